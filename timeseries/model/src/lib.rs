@@ -1,1 +1,28 @@
-//! Labels, matchers and batches of samples.
+//! The data model of metrics tables: labels, matchers, batches of samples, query results and hourly roll-ups.
+//!
+//! A series is a metric name and a canonical label set (see [`labels`]). Times are microseconds since the Unix epoch.
+
+mod batch;
+pub mod binary;
+mod error;
+pub mod key;
+pub mod labels;
+mod matcher;
+mod re2;
+mod rollup;
+mod select;
+mod series;
+mod strings;
+mod time;
+
+pub use batch::{BatchBuilder, Sample, SampleBatch, series_hash};
+pub use error::{Error, Result};
+pub use key::KeyBounds;
+pub use labels::{MAX_SERIES_BYTES, NAME_LABEL};
+pub use matcher::{MatchOp, Matcher, matches_all};
+pub use re2::anchored_regex;
+pub use rollup::{Rollup, RollupSeries, counter_step};
+pub use select::{Select, SelectOutput};
+pub use series::{STALE_NAN, STALE_NAN_BITS, Series, is_stale, read_series, write_series};
+pub use strings::{Interner, Strings};
+pub use time::{HOUR, TimeRange, hour_start};

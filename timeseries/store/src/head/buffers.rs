@@ -1,0 +1,167 @@
+//! The append buffers of all series in the head.
+//!
+//! An append touches only the two adjacent cache lines of its series. Full tails move to a shared arena, which is written
+//! sequentially.
+
+use super::arena::Arena;
+use super::id_table::{GROUP, NO_ID, preload};
+use super::record::Version;
+use crate::versions::Versions;
+use foldhash::HashMap;
+use series_model::TimeRange;
+
+const TAIL_BYTES: usize = 51;
+/// A long series is cut into segments of this many versions, which a read skips by their time bounds.
+const SEGMENT_VERSIONS: u16 = 2048;
+
+/// The interned name and label set of a series.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct SeriesKey {
+    pub(super) name: u32,
+    pub(super) set: u32,
+}
+
+/// Whole undo records, and a link to the older ones.
+#[derive(Clone, Copy)]
+struct Tail {
+    older: u32,
+    len: u8,
+    records: [u8; TAIL_BYTES],
+}
+
+#[repr(C, align(128))]
+struct Segment {
+    key: SeriesKey,
+    latest: Version,
+    times: TimeRange,
+    tail: Tail,
+}
+
+const _: () = assert!(size_of::<Segment>() == 128);
+
+impl Segment {
+    fn new(key: SeriesKey, latest: Version) -> Self {
+        let tail = Tail { older: NO_ID, len: 0, records: [0; TAIL_BYTES] };
+        Self { key, latest, times: TimeRange::new(latest.time, latest.time), tail }
+    }
+
+    /// Appends the versions within `times`, the latest write first.
+    fn read_backwards(&self, spilled: &Arena<Tail>, times: TimeRange, out: &mut Versions) {
+        let (mut version, mut next_tail) = (self.latest, Some(&self.tail));
+        let (mut records, mut end) = ([0; TAIL_BYTES + 8], 0);
+        loop {
+            if times.contains(version.time) {
+                out.push(version.time, version.value(), version.seq);
+            } else if version.in_order && version.time < times.min {
+                return;
+            }
+            while end == 0 {
+                let Some(tail) = next_tail else { return };
+                records[..TAIL_BYTES].copy_from_slice(&tail.records);
+                (end, next_tail) = (tail.len.into(), spilled.get(tail.older));
+            }
+            end = version.undo(&records, end);
+        }
+    }
+}
+
+/// Series are numbered in order of creation.
+#[derive(Default)]
+pub(super) struct Buffers {
+    open: Arena<Segment>,
+    sealed: HashMap<u32, Vec<Segment>>,
+    sealed_count: usize,
+    spilled: Arena<Tail>,
+}
+
+impl Buffers {
+    pub(super) fn len(&self) -> u32 {
+        self.open.len()
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.open.memory_bytes() + self.spilled.memory_bytes() + self.sealed_count * 2 * size_of::<Segment>()
+    }
+
+    pub(super) fn key(&self, series: u32) -> SeriesKey {
+        self.open[series].key
+    }
+
+    /// Whether a series exists and has this key.
+    pub(super) fn has_key(&self, series: u32, key: SeriesKey) -> bool {
+        self.open.get(series).is_some_and(|segment| segment.key == key)
+    }
+
+    /// The seq of the latest append.
+    pub(super) fn latest_seq(&self, series: u32) -> u64 {
+        self.open[series].latest.seq
+    }
+
+    pub(super) fn preload(&self, series: &[u32]) {
+        preload(series.iter().filter_map(|series| self.open.get(*series)).map(|segment| segment.key.set ^ segment.tail.older));
+    }
+
+    /// Loads the spilled records of up to [`GROUP`] series, following their links in lockstep.
+    pub(super) fn preload_records(&self, series: &[u32]) {
+        const MAX_LINKS: usize = 64;
+        let mut links = [NO_ID; GROUP];
+        links.iter_mut().zip(series).for_each(|(link, series)| *link = self.open[*series].tail.older);
+        for _ in 0..MAX_LINKS {
+            if links == [NO_ID; GROUP] {
+                break;
+            }
+            preload(links.iter_mut().filter_map(|link| {
+                let tail = self.spilled.get(*link)?;
+                *link = tail.older;
+                Some(tail.records[TAIL_BYTES - 1].into())
+            }));
+        }
+    }
+
+    /// Creates a series with its first version.
+    pub(super) fn create(&mut self, key: SeriesKey, time: i64, value: Option<f64>, seq: u64) -> u32 {
+        self.open.push(Segment::new(key, Version::first(time, value, seq)))
+    }
+
+    #[inline]
+    pub(super) fn append(&mut self, series: u32, time: i64, value: Option<f64>, seq: u64) {
+        let segment = &mut self.open[series];
+        if segment.latest.count == SEGMENT_VERSIONS {
+            return self.seal(series, Version::first(time, value, seq));
+        }
+        segment.times = segment.times.union(TimeRange::new(time, time));
+        let record = segment.latest.advance(time, value, seq);
+        let (tail, record) = (&mut segment.tail, record.bytes());
+        if usize::from(tail.len) + record.len() > TAIL_BYTES {
+            (tail.older, tail.len) = (self.spilled.push(*tail), 0);
+        }
+        tail.records[tail.len.into()..][..record.len()].copy_from_slice(record);
+        tail.len += record.len() as u8;
+    }
+
+    #[cold]
+    fn seal(&mut self, series: u32, next: Version) {
+        let next = Segment::new(self.key(series), next);
+        self.sealed.entry(series).or_default().push(std::mem::replace(&mut self.open[series], next));
+        self.sealed_count += 1;
+    }
+
+    fn segments(&self, series: u32) -> impl Iterator<Item = &Segment> {
+        self.sealed.get(&series).map_or(&[][..], Vec::as_slice).iter().chain([&self.open[series]])
+    }
+
+    /// Bounds on the times of a series that are within `times`.
+    pub(super) fn times(&self, series: u32, times: TimeRange) -> TimeRange {
+        let parts = self.segments(series).map(|segment| segment.times.intersect(times));
+        parts.filter(|part| !part.is_empty()).fold(TimeRange::EMPTY, TimeRange::union)
+    }
+
+    /// Appends the versions within `times` in the order in which they were written.
+    pub(super) fn read(&self, series: u32, times: TimeRange, out: &mut Versions) {
+        for segment in self.segments(series).filter(|segment| segment.times.overlaps(times)) {
+            let start = out.len();
+            segment.read_backwards(&self.spilled, times, out);
+            out.reverse_from(start);
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! The MVCC versions of one series, and their merge.
+
+use series_model::TimeRange;
+use std::cmp::Reverse;
+use std::ops::Range;
+
+/// Samples and tombstones of one series, in columns of equal length.
+///
+/// They are *sorted* if times ascend, and seqs descend within a time. To merge sources, let each append, then call [`Self::sort`].
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Versions {
+    /// The sample times.
+    pub times: Vec<i64>,
+    /// The values. A tombstone has 0.
+    pub values: Vec<f64>,
+    /// The seq of each write.
+    pub seqs: Vec<u64>,
+    /// Whether each version is a tombstone.
+    pub deleted: Vec<bool>,
+}
+
+/// Runs the same statement on all four columns.
+macro_rules! each_column {
+    ($versions:expr, |$column:ident| $body:expr) => {
+        each_column!($versions, $column, $body, times values seqs deleted)
+    };
+    ($versions:expr, $column:ident, $body:expr, $($field:ident)*) => {{
+        $(let $column = &mut $versions.$field; $body;)*
+    }};
+}
+
+impl Versions {
+    /// The number of versions.
+    #[inline]
+    pub fn len(&self) -> usize {
+        self.times.len()
+    }
+
+    /// Whether there are no versions.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.times.is_empty()
+    }
+
+    /// Removes all versions and keeps the memory.
+    pub fn clear(&mut self) {
+        self.truncate(0);
+    }
+
+    /// Keeps the first `count` versions.
+    pub fn truncate(&mut self, count: usize) {
+        each_column!(self, |column| column.truncate(count));
+    }
+
+    /// Removes the first `count` versions.
+    pub fn remove_first(&mut self, count: usize) {
+        each_column!(self, |column| column.drain(..count));
+    }
+
+    /// Appends a sample, or a tombstone for `None`.
+    #[inline]
+    pub fn push(&mut self, time: i64, value: Option<f64>, seq: u64) {
+        self.times.push(time);
+        self.values.push(value.unwrap_or(0.0));
+        self.seqs.push(seq);
+        self.deleted.push(value.is_none());
+    }
+
+    /// Appends a part of `other`.
+    pub fn extend_from(&mut self, other: &Self, part: Range<usize>) {
+        self.times.extend_from_slice(&other.times[part.clone()]);
+        self.values.extend_from_slice(&other.values[part.clone()]);
+        self.seqs.extend_from_slice(&other.seqs[part.clone()]);
+        self.deleted.extend_from_slice(&other.deleted[part]);
+    }
+
+    /// The first and the last time of sorted versions.
+    pub fn time_range(&self) -> TimeRange {
+        self.times.first().zip(self.times.last()).map_or(TimeRange::EMPTY, |(min, max)| TimeRange::new(*min, *max))
+    }
+
+    /// Sorts the versions by merging their sorted runs. Of versions with equal time and seq, the last one stays.
+    pub fn sort(&mut self) {
+        self.sort_from(0);
+    }
+
+    pub(crate) fn sort_from(&mut self, start: usize) {
+        if self.is_sorted(start..self.len()) {
+            return;
+        }
+        let mut order: Vec<_> = (start..self.len()).map(|at| (self.times[at], Reverse(self.seqs[at]), Reverse(at))).collect();
+        order.sort();
+        order.dedup_by_key(|(time, seq, _)| (*time, *seq));
+        each_column!(self, |column| {
+            let unsorted = column.split_off(start);
+            column.extend(order.iter().map(|(_, _, Reverse(at))| unsorted[at - start]));
+        });
+    }
+
+    pub(crate) fn is_sorted(&self, part: Range<usize>) -> bool {
+        let (times, seqs) = (&self.times[part.clone()], &self.seqs[part]);
+        times.is_sorted_by(|a, b| a < b) || times.iter().zip(seqs.iter().map(Reverse)).is_sorted_by(|a, b| a < b)
+    }
+
+    pub(crate) fn reverse_from(&mut self, start: usize) {
+        each_column!(self, |column| column[start..].reverse());
+    }
+
+    /// Keeps the sorted versions that are within `times`.
+    pub fn clip(&mut self, times: TimeRange) {
+        self.clip_from(0, times);
+    }
+
+    pub(crate) fn clip_from(&mut self, start: usize, times: TimeRange) {
+        let kept = times.positions(&self.times[start..]);
+        self.truncate(start + kept.end);
+        each_column!(self, |column| column.drain(start..start + kept.start));
+    }
+
+    /// Keeps the versions for which `keep(time, seq)` holds.
+    pub fn retain(&mut self, mut keep: impl FnMut(i64, u64) -> bool) {
+        self.retain_versions(|time, seq, _| keep(time, seq));
+    }
+
+    fn retain_versions(&mut self, mut keep: impl FnMut(i64, u64, bool) -> bool) {
+        let mut kept = 0;
+        for at in 0..self.len() {
+            if keep(self.times[at], self.seqs[at], self.deleted[at]) {
+                if kept != at {
+                    each_column!(self, |column| column[kept] = column[at]);
+                }
+                kept += 1;
+            }
+        }
+        self.truncate(kept);
+    }
+
+    /// Applies a range delete, which removes the versions with a lower seq.
+    pub fn delete_range(&mut self, times: TimeRange, delete_seq: u64) {
+        if !times.is_empty() {
+            self.retain(|time, seq| seq >= delete_seq || !times.contains(time));
+        }
+    }
+
+    /// Reduces sorted versions to the samples that a read at seq `at` sees.
+    pub fn keep_visible(&mut self, at: u64) {
+        let mut previous = None;
+        self.retain_versions(|time, seq, deleted| seq <= at && previous.replace(time) != Some(time) && !deleted);
+    }
+
+    /// Rounds each seq up to the next of the sorted `boundaries`, and keeps the newest of the sorted versions that become equal.
+    ///
+    /// Reads at a boundary or above the last one see the same samples as before. A tombstone whose rounded seq is at most
+    /// `drop_tombstones_up_to` is removed if no older version of its time remains.
+    pub fn collapse(&mut self, boundaries: &[u64], drop_tombstones_up_to: Option<u64>) {
+        for seq in &mut self.seqs {
+            *seq = boundaries.iter().copied().find(|boundary| *boundary >= *seq).unwrap_or(*seq);
+        }
+        let mut previous = None;
+        self.retain(|time, seq| previous.replace((time, seq)) != Some((time, seq)));
+        if let Some(limit) = drop_tombstones_up_to.filter(|_| self.deleted.contains(&true)) {
+            let mut kept_time = None;
+            self.reverse_from(0);
+            self.retain_versions(|time, seq, deleted| {
+                if !deleted || seq > limit {
+                    kept_time = Some(time);
+                }
+                kept_time == Some(time)
+            });
+            self.reverse_from(0);
+        }
+    }
+}

@@ -1,0 +1,8 @@
+//! Seeded property tests of the head, the file format and the version merge.
+#![allow(clippy::unwrap_used)]
+
+mod codecs;
+mod format;
+mod selects;
+mod support;
+mod versions;
