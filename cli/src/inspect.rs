@@ -89,6 +89,9 @@ fn sstable(page: &mut Page, table: &Sstable, all: bool) {
     page.field("SSTable", sstable_name(&p.name));
     page.field("size", format!("{} bytes, {} before encoding", table.size, p.bytes));
     page.field("content", format!("{} of {}, {}", count(p.puts, "cell"), count(p.rows, "row"), count(p.deletes, "delete")));
+    if let Some((samples, first, last)) = table.samples {
+        page.field("samples", format!("{samples} from {} to {}; each row is a page", first.to_rfc3339(), last.to_rfc3339()));
+    }
     page.field("keys", span(p.keys.as_ref()));
     page.field("delete keys", span(p.delete_keys.as_ref()));
     for (range, seq) in &table.range_deletes {
@@ -199,6 +202,7 @@ fn what(record: &LogRecord) -> String {
         LogBody::Conditional { matched: Some(held), .. } => {
             format!("conditional write, its condition {}", if *held { "held" } else { "did not hold" })
         }
+        LogBody::Samples { count: samples, .. } => format!("write {}", count(u64::from(*samples), "sample")),
         LogBody::Restart => "restart".into(),
         LogBody::Ingest { sstables, .. } => {
             let rows: u64 = sstables.iter().map(|s| s.rows).sum();

@@ -13,6 +13,7 @@
 //! Packed rows travel as they are. A server of the previous release ignores them, and then receives the same piece as mutations.
 
 mod fenced;
+mod sample_rows;
 
 use super::Cluster;
 use super::call::{RETRY_TIMEOUT, is_transient};
@@ -38,7 +39,7 @@ const MAX_PIECE_BYTES: usize = 4 << 20;
 pub(super) const MAX_CONCURRENT_WRITES: usize = 8;
 /// How long an overloaded tablet server is retried before its rejection is returned. Rows should wait in the clients, because a
 /// gateway would have to buffer the rows of all of them.
-const OVERLOAD_RETRY_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const OVERLOAD_RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 
 const _: () = assert!(MAX_PIECE_BYTES + limits::MAX_CELL_BYTES < limits::MAX_RPC_MESSAGE_BYTES);
 
@@ -100,8 +101,14 @@ struct Piece {
 /// A piece and the tablet's response to it.
 type PieceOutcome = (Piece, Result<WriteResponse>);
 
-pub(super) async fn write(cluster: &Cluster, table: &Table, rows: Vec<RowMutation>, internal: bool) -> Result<Vec<Result<Committed>>> {
-    let results = rows.iter().map(|r| r.check().err().map(Err)).collect();
+pub(super) async fn write(cluster: &Cluster, table: &Table, mut rows: Vec<RowMutation>, internal: bool) -> Result<Vec<Result<Committed>>> {
+    let results = if table.is_metrics() {
+        // The tablets learn each other's series counts, for the series limit.
+        Box::pin(cluster.refresh_series_counts(table)).await?;
+        rows.iter_mut().map(|r| sample_rows::normalize_key(r).and_then(|()| r.check()).err().map(Err)).collect()
+    } else {
+        rows.iter().map(|r| r.check().err().map(Err)).collect()
+    };
     route(cluster, table, Batch::Mutations(&rows), results, Writer { internal, epoch: 0 }).await
 }
 
@@ -111,6 +118,9 @@ impl Cluster {
     /// # Errors
     /// As [`Self::write`].
     pub async fn write_packed(&self, table: &Table, rows: &PackedRows) -> Result<Vec<Result<Committed>>> {
+        if table.is_metrics() {
+            return Box::pin(write(self, table, rows.mutations(), false)).await;
+        }
         route(self, table, Batch::Packed(rows), vec![None; rows.len()], Writer::default()).await
     }
 }

@@ -72,6 +72,9 @@ pub struct MasterConfig {
     /// Authentication of clients.
     #[serde(flatten)]
     pub auth: AuthConfig,
+    /// Whether this process stores its own metrics in the metrics table `metrics.stele`, every 15 seconds.
+    #[serde(default)]
+    pub self_metrics: bool,
     /// Certificates.
     #[serde(flatten)]
     pub tls: TlsSettings,
@@ -111,6 +114,7 @@ impl MasterConfig {
             procedures_at_once: default_procedures(),
             allowed_hosts: Vec::new(),
             auth: AuthConfig::default(),
+            self_metrics: false,
             tls: TlsSettings::default(),
         }
     }
@@ -157,6 +161,10 @@ pub struct TabletServerConfig {
     /// Memory in bytes for all memtables together. More memory gives fewer and larger SSTables.
     #[serde(default = "default_memtable_bytes")]
     pub memtable_bytes: usize,
+    /// Memory in bytes for the memtables of metrics tables, in addition to `memtable_bytes`. More memory saves CPU and storage with many
+    /// series, and lengthens recovery. With less than 8 GiB of memory, the default is 1/8 of it.
+    #[serde(default = "default_series_memtable_bytes")]
+    pub series_memtable_bytes: usize,
     /// Memory in bytes for the cache of decoded blocks. More memory means fewer reads from disk and from the object store. With 16 GiB
     /// of memory or more, the default is 1/16 of it, up to 4 GiB.
     #[serde(default = "default_cache_bytes")]
@@ -192,6 +200,9 @@ pub struct TabletServerConfig {
     /// Disk space in bytes that the stage worker may use in `spill_dir`. A query or run that needs more fails.
     #[serde(default = "default_spill_bytes")]
     pub spill_bytes: u64,
+    /// Whether this process stores its own metrics in the metrics table `metrics.stele`, every 15 seconds.
+    #[serde(default)]
+    pub self_metrics: bool,
     /// Certificates.
     #[serde(flatten)]
     pub tls: TlsSettings,
@@ -227,6 +238,7 @@ impl TabletServerConfig {
             masters,
             log: LogKind::default(),
             memtable_bytes: default_memtable_bytes(),
+            series_memtable_bytes: default_series_memtable_bytes(),
             cache_bytes: default_cache_bytes(),
             disk_cache_bytes: None,
             cache_dir: None,
@@ -235,6 +247,7 @@ impl TabletServerConfig {
             stage_memory_bytes: None,
             spill_dir: None,
             spill_bytes: default_spill_bytes(),
+            self_metrics: false,
             tls: TlsSettings::default(),
         }
     }
@@ -255,6 +268,10 @@ impl TabletServerConfig {
 
 fn default_memtable_bytes() -> usize {
     256 << 20
+}
+
+fn default_series_memtable_bytes() -> usize {
+    1 << 30
 }
 
 fn default_cache_bytes() -> u64 {
@@ -349,6 +366,9 @@ pub struct GatewayConfig {
     /// Authentication of clients.
     #[serde(flatten)]
     pub auth: AuthConfig,
+    /// Whether this process stores its own metrics in the metrics table `metrics.stele`, every 15 seconds.
+    #[serde(default)]
+    pub self_metrics: bool,
     /// Certificates.
     #[serde(flatten)]
     pub tls: TlsSettings,
@@ -380,6 +400,7 @@ impl GatewayConfig {
             postgres: PostgresConfig::default(),
             connector: ConnectorConfig::default(),
             auth: AuthConfig::default(),
+            self_metrics: false,
             tls: TlsSettings::default(),
         }
     }

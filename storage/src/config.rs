@@ -28,6 +28,8 @@ pub struct EngineConfig {
     /// Bytes that all memtables may hold together. At half of it the largest is flushed; at all of it
     /// writers wait. More: fewer and larger SSTables, longer recovery.
     pub memtable_bytes: usize,
+    /// The same for the memtables of metrics tables, which have a budget of their own. They may retain twice as many bytes of WAL.
+    pub series_memtable_bytes: usize,
     /// Bytes of rows that one ingest holds in memory before they are in the store. Less: more SSTables where its rows lie in
     /// many slices.
     pub ingest_bytes: usize,
@@ -195,6 +197,7 @@ impl EngineConfig {
             log: LogConfig::Disk { dir: log_dir },
             clock,
             memtable_bytes: 256 << 20,
+            series_memtable_bytes: 1 << 30,
             ingest_bytes: 128 << 20,
             staged_bytes: 1 << 30,
             staged_sstable_bytes: 256 << 10,

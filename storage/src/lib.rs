@@ -11,6 +11,7 @@
 //! - `wal`, `memtable`, `sstable`, `manifest`: the components of the LSM tree.
 //! - `read`: merging iterators and MVCC visibility.
 //! - [`mod@arrow`]: scans that return Arrow record batches.
+//! - `series`: reads the memtables and SSTables of metrics tables.
 //! - `compaction`: picks and runs compactions.
 //! - `change_log`: mutations in commit order, for change streams.
 //! - [`procedures`]: snapshots, clones, splits and merges.
@@ -38,6 +39,7 @@ pub mod procedures;
 mod range_delete;
 mod raw;
 mod read;
+mod series;
 mod shared;
 mod slice;
 mod sstable;
@@ -51,9 +53,11 @@ pub use config::{CompactionConfig, DiskCacheConfig, EngineConfig, LogConfig, Obj
 pub use engine::{Engine, EngineUsage, remove_dead_wals};
 pub use failpoints::FAILPOINTS;
 pub use metrics::MetricsSnapshot;
+pub use series::{SeriesBatches, SeriesSpec};
 pub use store_requests::Requests;
 pub use tablet::{
-    ArrowBatches, ChangeBatches, ChangePage, Ingest, KeySample, PackedBatches, RequestId, RowBatches, Tablet, TabletOpen, TabletStats,
+    ArrowBatches, ChangeBatches, ChangePage, Ingest, KeySample, PackedBatches, RequestId, RowBatches, SamplesOutcome, Tablet, TabletOpen,
+    TabletStats,
 };
 pub use wal::fence_log;
 

@@ -40,6 +40,8 @@ counters! {
     rows_written,
     /// Bytes of row mutations acknowledged.
     bytes_written,
+    /// Samples acknowledged in sample batches.
+    samples_written,
     /// Rows returned by reads.
     rows_read,
     /// Rows of scans that went from pages to arrays without a look at single cells.
@@ -159,6 +161,9 @@ impl MetricsSnapshot {
 pub(crate) struct Sizes {
     pub(crate) memtable_bytes: usize,
     pub(crate) memtable_limit_bytes: usize,
+    pub(crate) series_memtable_bytes: usize,
+    pub(crate) series_memtable_limit_bytes: usize,
+    pub(crate) active_series: u64,
     pub(crate) sstables: usize,
     pub(crate) sorted_runs_max: usize,
     /// 0 without a disk cache.
@@ -178,6 +183,7 @@ pub(crate) fn export(stats: &MetricsSnapshot, sizes: &Sizes, samples: &mut Sampl
 fn export_counters(stats: &MetricsSnapshot, samples: &mut Samples) {
     for (name, help, value) in [
         ("stele_rows_written", "Row mutations acknowledged", stats.rows_written),
+        ("stele_samples_written", "Samples acknowledged in sample batches", stats.samples_written),
         ("stele_rows_read", "Rows returned by reads and scans", stats.rows_read),
         ("stele_wal_commits", "WAL group commits", stats.log_groups),
         ("stele_wal_bytes", "Bytes appended to the WAL", stats.log_bytes),
@@ -199,6 +205,9 @@ fn export_sizes(stats: &MetricsSnapshot, sizes: &Sizes, samples: &mut Samples) {
     for (name, help, value) in [
         ("stele_memtable_bytes", "Bytes in memtables", sizes.memtable_bytes as f64),
         ("stele_memtable_limit_bytes", "Memtable bytes at which writes wait", sizes.memtable_limit_bytes as f64),
+        ("stele_series_memtable_bytes", "Bytes in memtables of metrics tables", sizes.series_memtable_bytes as f64),
+        ("stele_series_memtable_limit_bytes", "Bytes in those memtables at which writes wait", sizes.series_memtable_limit_bytes as f64),
+        ("stele_active_series", "Series that count towards series limits", sizes.active_series as f64),
         ("stele_sstables", "Live SSTables of open tablets", sizes.sstables as f64),
         ("stele_sstable_bytes", "Bytes of live SSTables of open tablets", stats.stored_bytes as f64),
         ("stele_sorted_runs_max", "Read amplification of the worst tablet, in overlapping SSTables", sizes.sorted_runs_max as f64),

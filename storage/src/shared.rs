@@ -23,6 +23,8 @@ pub(crate) struct Shared {
     pub(crate) reader: ReaderContext,
     /// Bytes of memtables and of writes on their way there.
     pub(crate) memory: Budget,
+    /// The same for metrics tables.
+    pub(crate) series_memory: Budget,
     /// Bytes of staged rows.
     pub(crate) staged: Budget,
     /// Wakes the maintenance.

@@ -57,6 +57,15 @@ impl Slicer {
         Self { table: table.clone(), ages, time: time_part(table), hours_from: hours_from(now), days_from }
     }
 
+    pub(crate) fn table(&self) -> &Table {
+        &self.table
+    }
+
+    /// The start of the first day that is cut by hours.
+    pub(crate) fn hours_start(&self) -> Micros {
+        self.hours_from.times().start
+    }
+
     /// Whether the slice is that of the row key.
     pub(crate) fn is_by_key(&self) -> bool {
         self.time.is_some()

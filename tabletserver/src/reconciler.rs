@@ -166,6 +166,10 @@ async fn update(host: &Host, tablet: &Tablet, assigned: &AssignedTablet) {
 async fn apply_assignment(host: &Host, tablet: &Tablet, assigned: &AssignedTablet) -> Result<Option<SplitPoint>> {
     if tablet.table() != assigned.table {
         tablet.set_table(assigned.table.clone());
+        if assigned.table.is_metrics() {
+            // Once the schema is acknowledged, no further sample may appear in the hours that it seals.
+            tablet.wait_for_pending_writes().await?;
+        }
     }
     tablet.set_pin(assigned.desired.pin);
     host.publish(tablet, &assigned.desired.runs).await?;
@@ -186,11 +190,18 @@ async fn split_point(host: &Host, tablet: &Tablet, by: SplitBy) -> Result<SplitP
     let by_load = (by == SplitBy::Load).then(|| host.registry.meter(tablet.id()).middle()).flatten();
     let range = tablet.range();
     let cuts = |key: &Bytes| range.contains(key) && *key > range.start;
-    if let Some(key) = by_load.filter(cuts) {
+    if let Some(key) = by_load.map(|key| between_series(tablet, key)).filter(cuts) {
         return Ok(SplitPoint { at: Some(key) });
     }
     let middle = tablet.split_points(2).await?.into_iter().next().map(|sample| sample.key);
     Ok(SplitPoint { at: middle.filter(cuts) })
+}
+
+/// Moves a split key of a metrics table to the start of its series.
+fn between_series(tablet: &Tablet, key: Bytes) -> Bytes {
+    let table = tablet.table();
+    let length = table.key_schema().prefix_len(&key).filter(|_| table.is_metrics());
+    key.slice(..length.unwrap_or(key.len()))
 }
 
 /// Flushes every open tablet once. What cannot be flushed is in the log.

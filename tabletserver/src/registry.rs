@@ -431,7 +431,7 @@ impl Slot {
             _ => (Seq::ZERO, Seq::ZERO),
         };
         let stats = open.map(Tablet::stats);
-        let bytes = stats.map_or(0, |s| s.stored_bytes + s.memtable_bytes);
+        let bytes = open.zip(stats).map_or(0, |(tablet, stats)| tablet.split_size(&stats));
         let storage = stats.map(|s| TabletStorage {
             sstables: s.sstables as u64,
             sorted_runs: s.sorted_runs as u64,

@@ -237,7 +237,17 @@ fn engine_settings(
     let (memtable_bytes, cache_bytes) = (config.memtable_bytes, config.cache_bytes);
     let compaction = CompactionConfig { concurrent: threads.half(1), ..CompactionConfig::default() };
     let pins = Arc::new(ClusterPins::new(env.net.clone(), config.masters.clone()));
-    EngineConfig { remote_store: config.has_remote_store(), memtable_bytes, cache_bytes, disk_cache, pins, compaction, threads, ..defaults }
+    EngineConfig {
+        remote_store: config.has_remote_store(),
+        memtable_bytes,
+        series_memtable_bytes: config.series_memtable_bytes,
+        cache_bytes,
+        disk_cache,
+        pins,
+        compaction,
+        threads,
+        ..defaults
+    }
 }
 
 impl Parts {

@@ -19,6 +19,7 @@ const MAX_LARGE_CACHE: u64 = 4 << 30;
 const MAX_BUFFER: u64 = 256 * MIB;
 /// The default of `stele up` for its memtables, and for its write buffer.
 pub const UP_BUFFER_BYTES: u64 = 64 * MIB;
+const MAX_SERIES_MEMTABLES: u64 = 1 << 30;
 const MAX_QUERY_MEMORY: u64 = 3 << 30;
 const MAX_QUERY_WORKERS: u64 = 32;
 const MAX_RUN_MEMORY: u64 = 2 << 30;
@@ -197,8 +198,16 @@ fn machine_memory() -> Option<u64> {
 /// The settings whose defaults follow this process's memory, by name. Fails if its limit is invalid.
 pub fn defaults(process: Process) -> Result<Vec<(&'static str, u64)>> {
     let limit = memory_limit()?;
-    let large = || fit_large(process, limit.into_iter().chain(machine_memory()).min());
-    Ok(fit(process, limit).or_else(large).unwrap_or_default().settings())
+    let memory = limit.into_iter().chain(machine_memory()).min();
+    let mut settings = fit(process, limit).or_else(|| fit_large(process, memory)).unwrap_or_default().settings();
+    settings.extend(series_memtable_bytes(process, memory).map(|bytes| ("series_memtable_bytes", bytes)));
+    Ok(settings)
+}
+
+/// The memtables of metrics tables take their default from the [reserve](Process::reserve), because most servers have none.
+fn series_memtable_bytes(process: Process, memory: Option<u64>) -> Option<u64> {
+    let memory = memory.filter(|_| matches!(process, Process::TabletServer | Process::Up { .. }))?;
+    Some(whole_mib(memory.max(process.minimum().1) / 8).min(MAX_SERIES_MEMTABLES))
 }
 
 /// Logs the effective settings, warns if they exceed the memory limit, and returns the runner's shares. `None` without a limit.
@@ -342,6 +351,12 @@ mod tests {
         assert_eq!(settings(UP, 16), [("cache_bytes", 1 << 30)]);
         assert_eq!(settings(Process::TabletServer, 512), [("cache_bytes", MAX_LARGE_CACHE)]);
         assert!(settings(UP, 15).is_empty() && settings(GATEWAY, 64).is_empty() && fit_large(UP, None).is_none());
+    }
+
+    #[test]
+    fn memtables_of_metrics_tables_get_an_eighth_of_the_memory() {
+        let bytes = |process, gib: u64| series_memtable_bytes(process, Some(gib << 30));
+        assert_eq!([bytes(UP, 2), bytes(Process::TabletServer, 64), bytes(GATEWAY, 2)], [Some(256 * MIB), Some(1 << 30), None]);
     }
 
     #[test]

@@ -97,6 +97,11 @@ impl ErasedRows {
         self.matches(&row.key, row.cells.iter().map(|cell| (cell.family, &cell.qualifier, &cell.value[..])))
     }
 
+    /// Whether a row key holds an erased subject.
+    pub(crate) fn contains_key(&mut self, key: &[u8]) -> bool {
+        self.matches(key, std::iter::empty())
+    }
+
     /// Rejects mutations that store data of an erased subject. Deletes pass.
     pub(crate) fn check(&mut self, key: &[u8], mutations: &[Mutation]) -> Result<()> {
         for mutation in mutations {

@@ -5,6 +5,7 @@
 //! - `retain`, `aggregates`, `range_deletes`: decide which cells and tombstones to keep.
 //! - `worker`, `chunk`: run one merge, and pass its rows from the reading task to the writing one.
 //! - `outputs`: writes one series of SSTables per time slice.
+//! - `series`: flushes and merges the samples of metrics tables.
 //! - `pool`: the background threads for flushes and compactions.
 //! - `rate_limiter`: bounds compaction throughput.
 //! - `space`: estimates space amplification.
@@ -16,6 +17,7 @@ mod pool;
 mod range_deletes;
 mod rate_limiter;
 mod retain;
+pub(crate) mod series;
 mod snapshot_list;
 mod space;
 mod strategy;

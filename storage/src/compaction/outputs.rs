@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// Slices that are open at once; rows of further ones are cut by months.
 const MAX_OPEN: usize = super::MAX_SLICES;
 /// SSTables that are finished concurrently, so that the hourly slices of a day take one round trip.
-const CONCURRENT_FINISHES: usize = 32;
+pub(super) const CONCURRENT_FINISHES: usize = 32;
 
 /// Rows after which it is looked at what is in memory.
 const CHECK_ROWS: usize = 256;
@@ -39,7 +39,7 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    fn writer(&self) -> Writer {
+    pub(super) fn writer(&self) -> Writer {
         Writer::new(self.store.clone(), (self.names)(), self.layout.clone()).warming(self.warm.clone())
     }
 }

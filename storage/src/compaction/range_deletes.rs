@@ -28,6 +28,11 @@ impl RangeDeletes {
         }
     }
 
+    /// Notes deletes that hide a sample which was kept.
+    pub(super) fn need(&mut self, seqs: impl Iterator<Item = Seq>) {
+        self.needed.extend(seqs);
+    }
+
     /// What stays, in key order, those of one seq that meet as one.
     pub(super) fn keep(&self, retention: Option<&Retention>) -> Vec<RangeDelete> {
         let mut kept: Vec<RangeDelete> = Vec::new();

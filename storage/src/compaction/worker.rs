@@ -58,6 +58,9 @@ where
 
 /// Writes all that a memtable holds to new SSTables.
 pub(crate) async fn flush(table: &Arc<Memtable>, target: Target) -> Result<Vec<Output>> {
+    if target.slicer.table().is_metrics() {
+        return Box::pin(super::series::flush(table, target)).await;
+    }
     let mut outputs = Outputs::new(target);
     match copy_table(table, &mut outputs).await {
         Ok(()) => {

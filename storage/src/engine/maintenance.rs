@@ -5,6 +5,7 @@
 use super::wal_recovery::WalRecovery;
 use super::{Slot, open_tablets};
 use crate::shared::Shared;
+use crate::tablet::Inner;
 use common::ids::TabletId;
 use parking_lot::Mutex;
 use std::collections::{BinaryHeap, HashMap};
@@ -21,6 +22,13 @@ const PERIODIC_COMPACTION_INTERVAL: Duration = Duration::from_secs(10);
 /// Hundreds of tablets that were written together become due together, and handling all at once would stall reads for a second.
 /// A constant low limit would not keep up with a slow store.
 const WAL_RELEASE_CONCURRENCY: [(usize, usize); 5] = [(3, 2), (4, 8), (5, 32), (6, 128), (8, usize::MAX)];
+
+/// Each flush of a metrics table writes all labels again, so its memtable may retain a longer WAL from this size on.
+const LONG_WAL_MEMTABLE_BYTES: usize = 4 << 20;
+/// The bytes of that WAL, as a multiple of `series_memtable_bytes`.
+const LONG_WAL_BYTES_FACTOR: u64 = 2;
+/// Its segments, as a multiple of `log_segments`.
+const LONG_WAL_SEGMENTS_FACTOR: usize = 8;
 
 type Tablets = Mutex<HashMap<TabletId, Slot>>;
 
@@ -70,7 +78,10 @@ pub(super) async fn delete_obsolete_wals(tablets: Arc<Tablets>, wal_recovery: Ar
 fn flush_for_memory(shared: &Shared, tablets: &Tablets) {
     let open = open_tablets(tablets);
     open.iter().filter(|t| t.has_frozen()).for_each(|t| t.maintain());
-    largest_above(&open, |t| t.active_bytes(), shared.memory.limit() / 2).for_each(|t| t.maintain());
+    let (series, rows): (Vec<_>, Vec<_>) = open.into_iter().partition(|t| t.is_metrics());
+    for (tablets, budget) in [(rows, &shared.memory), (series, &shared.series_memory)] {
+        largest_above(&tablets, |t| t.active_bytes(), budget.limit() / 2).for_each(|t| t.maintain());
+    }
 }
 
 /// The largest ones, without which the others hold at most `limit` bytes. Each is asked once: they are written meanwhile.
@@ -86,9 +97,19 @@ fn largest_above<T>(all: &[T], mut bytes: impl FnMut(&T) -> usize, limit: usize)
 
 /// Makes tablets that retain more than three quarters of the WAL budget release old segments. Each completion wakes the next round.
 fn release_old_wal_segments(shared: &Shared, tablets: &Tablets) {
-    let (bytes, segments) = (shared.config.log_bytes / 4, shared.config.log_segments.div_ceil(4));
+    let config = &shared.config;
+    let has_long_wal = |t: &Arc<Inner>| t.is_metrics() && t.active_bytes() >= LONG_WAL_MEMTABLE_BYTES;
+    let (long, short): (Vec<_>, Vec<_>) = open_tablets(tablets).into_iter().partition(has_long_wal);
+    release_above(shared, &short, config.log_bytes, config.log_segments);
+    if !long.is_empty() {
+        let bytes = (config.series_memtable_bytes as u64).saturating_mul(LONG_WAL_BYTES_FACTOR).max(config.log_bytes);
+        release_above(shared, &long, bytes, config.log_segments.saturating_mul(LONG_WAL_SEGMENTS_FACTOR));
+    }
+}
+
+fn release_above(shared: &Shared, open: &[Arc<Inner>], max_bytes: u64, max_segments: usize) {
+    let (bytes, segments) = (max_bytes / 4, max_segments.div_ceil(4));
     let keep_from = |quarters: usize| shared.log.keep_from(bytes.saturating_mul(quarters as u64), segments.saturating_mul(quarters));
-    let open = open_tablets(tablets);
     furthest_behind(open.iter().map(|t| t.log_from()), keep_from).into_iter().for_each(|at| open[at].release_old_wal());
 }
 

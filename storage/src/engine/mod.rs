@@ -100,6 +100,7 @@ impl Engine {
             reader: ReaderContext { store: config.store.clone(), cache, metrics: metrics.clone(), remote },
             metrics,
             memory: Budget::new("memtables", config.memtable_bytes),
+            series_memory: Budget::new("memtables of metrics tables", config.series_memtable_bytes),
             staged: Budget::new("staged rows of unpublished runs", config.staged_bytes),
             wake: Notify::new(),
             master_time: AtomicI64::new(i64::MAX),
@@ -296,6 +297,9 @@ impl Engine {
         let sizes = Sizes {
             memtable_bytes: self.shared.memory.used(),
             memtable_limit_bytes: self.shared.memory.limit(),
+            series_memtable_bytes: self.shared.series_memory.used(),
+            series_memtable_limit_bytes: self.shared.series_memory.limit(),
+            active_series: tablets.iter().map(|inner| inner.active_series_count()).sum(),
             sstables: tablets.iter().map(|inner| inner.state().sstables.len()).sum(),
             sorted_runs_max: tablets.iter().map(|inner| inner.sorted_runs.load(Ordering::Relaxed)).max().unwrap_or(0),
             disk_cache_capacity: self.shared.config.disk_cache.as_ref().map_or(0, |disk| disk.bytes),

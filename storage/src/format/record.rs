@@ -3,6 +3,7 @@
 use super::manifest::SstableRef;
 use super::row::{StoredCell, StoredRow};
 use super::rows::Rows;
+use bytes::Bytes;
 use common::envelope::{self, AsJson, Magic};
 use common::ids::{Epoch, RunId, Seq, TabletId};
 use common::key::KeyRange;
@@ -112,6 +113,15 @@ pub enum LogBody {
         /// They get their seq when the run is applied.
         sstables: Vec<SstableRef>,
     },
+    /// Samples of a metrics table. They all have the seq `last`.
+    Samples {
+        /// The timestamp that the server gave.
+        timestamp: Micros,
+        /// The number of samples.
+        count: u32,
+        /// An encoded [`series_model::SampleBatch`].
+        batch: Bytes,
+    },
 }
 
 /// A request id and the result that a retry of the request receives.
@@ -153,6 +163,7 @@ impl LogRecord {
     pub fn encode(&self) -> Result<Vec<u8>> {
         let rows = match &self.body {
             LogBody::Write { rows, .. } | LogBody::Stage { rows, .. } => rows.bytes(),
+            LogBody::Samples { batch, .. } => batch.len(),
             _ => 0,
         };
         envelope::encode_about(RECORD_MAGIC, RECORD_FORMAT, self, rows + RECORD_OVERHEAD_BYTES)

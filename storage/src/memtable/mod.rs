@@ -12,18 +12,21 @@
 //! - `cursor`: iterates in key order.
 //! - `commits`: the mutations in commit order, for a change stream.
 //! - `times`: the event times and seqs that were written.
+//! - `series`: the samples of a metrics table, which go to a head instead of the map.
 
 mod commits;
 mod cursor;
 mod entry;
 mod key;
 mod row_map;
+mod series;
 mod times;
 mod versions;
 
 pub(crate) use commits::{Commit, Commits};
 pub(crate) use cursor::{Flushed, MemtableCursor};
 pub(crate) use entry::{Batch, Entry};
+pub(crate) use series::HEAD_BYTES_PER_STORED_BYTE;
 pub(crate) use times::WrittenTimes;
 pub(crate) use versions::{Newest, Versions};
 
@@ -33,9 +36,10 @@ use common::ids::Seq;
 use common::time::Micros;
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 use row_map::RowMap;
+use series_store::Head;
 use std::ops::{Bound, RangeInclusive};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 /// The row counts of a batch whose indexing is deferred. A smaller batch gains nothing, and a larger one would delay a reader too long.
 const DEFERRED_ROWS: RangeInclusive<usize> = 64..=1_024;
@@ -49,6 +53,8 @@ pub(crate) struct Memtable {
     deferred: Mutex<Vec<Entry>>,
     /// Whether there is such a batch. It changes only under that lock, and is cleared after `count` includes the batch.
     has_deferred: AtomicBool,
+    /// The samples of a metrics table, from the first one on.
+    head: OnceLock<Arc<Head>>,
     /// In seq order. Held while one is added or all are looked at.
     range_deletes: RwLock<Vec<RangeDelete>>,
     /// How many these are: most have none.
@@ -71,6 +77,7 @@ impl Memtable {
         Arc::new(Self {
             rows: RwLock::default(),
             deferred: Mutex::default(),
+            head: OnceLock::new(),
             has_deferred: AtomicBool::new(false),
             range_deletes: RwLock::default(),
             ranges: AtomicUsize::new(0),
@@ -177,6 +184,9 @@ impl Memtable {
 
     /// Keys along it, about `wanted`, each with the bytes that lie from it to the next. The lock is given back between two.
     pub(crate) fn samples(&self, wanted: usize) -> Vec<(Bytes, u64)> {
+        if let Some(head) = self.head() {
+            return series::key_samples(head, wanted);
+        }
         let (rows, bytes) = (self.rows(), self.bytes() as u64);
         let step = rows.div_ceil(wanted.max(1)).max(1);
         let mut samples: Vec<(Bytes, u64)> = Vec::new();

@@ -29,6 +29,21 @@ impl WrittenTimes {
         *minute = (joined(minute.0, (time, time)), joined(minute.1, (seq, seq)));
     }
 
+    /// Samples of these times were written.
+    pub(crate) fn add_samples(&mut self, seq: Seq, times: &[i64]) {
+        // A batch mostly lies within a minute, and then touches only the minutes of its ends.
+        let (first, last) = times.iter().fold((i64::MAX, i64::MIN), |span, time| joined(span, (*time, *time)));
+        let ends = [first, last];
+        let distinct = if last.abs_diff(first) < MINUTE_MICROS as u64 { &ends } else { times };
+        for run in distinct.chunk_by(|a, b| a.div_euclid(MINUTE_MICROS) == b.div_euclid(MINUTE_MICROS)) {
+            let number = run[0].div_euclid(MINUTE_MICROS);
+            let start = number.saturating_mul(MINUTE_MICROS);
+            let span = (Micros(start.max(first)), Micros(start.saturating_add(MINUTE_MICROS - 1).min(last)));
+            let minute = self.minutes.entry(number).or_insert((span, (seq, seq)));
+            *minute = (joined(minute.0, span), joined(minute.1, (seq, seq)));
+        }
+    }
+
     /// What has these seqs may have changed rows of any time.
     pub(crate) fn add_untold(&mut self, seqs: Span<Seq>) {
         self.untold = Some(self.untold.map_or(seqs, |known| joined(known, seqs)));

@@ -13,12 +13,14 @@ use crate::format::{SstableName, names};
 use crate::range_delete::RangeDelete;
 use crate::raw::Scan;
 use ::bytes::Bytes;
-use common::ids::Seq;
+use common::ids::{FamilyId, Seq};
 use common::key::KeyRange;
 use common::store::{SharedStore, failed};
+use common::time::Micros;
 use common::{Error, Result, envelope};
 use object_store::ObjectStoreExt;
 use object_store::memory::InMemory;
+use series_store::PageId;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -48,6 +50,8 @@ pub struct Sstable {
     pub filters: usize,
     /// Whether the filter knows prefixes of keys too.
     pub prefixes: bool,
+    /// If its rows are the pages of a metrics table: the number of samples, and their first and last time.
+    pub samples: Option<(u64, Micros, Micros)>,
 }
 
 impl Sstable {
@@ -99,6 +103,7 @@ impl Sstable {
         observed.check(&properties).map_err(|why| reader.damaged(footer.properties.offset, &why))?;
         observed.check_columns(&meta.dictionary).map_err(|why| reader.damaged(footer.dictionary.offset, &why))?;
         Ok(Self {
+            samples: samples(&reader, &properties).await?,
             size,
             sections: footer.named().map(|(name, place)| (name, place.offset, place.length)).into(),
             properties,
@@ -111,6 +116,17 @@ impl Sstable {
             prefixes: meta.filter.prefixes,
         })
     }
+}
+
+async fn samples(reader: &Reader, properties: &Properties) -> Result<Option<(u64, Micros, Micros)>> {
+    // The families of tables are numbered from 1.
+    let ends_with_directory = properties.keys.as_ref().is_some_and(|(_, last)| last[..] == PageId::Directory.key());
+    if !ends_with_directory || properties.families != [FamilyId(0)] {
+        return Ok(None);
+    }
+    let directory = reader.directory().await?;
+    let blocks = directory.blocks().iter().map(|block| (block.samples, Micros(block.times.min), Micros(block.times.max)));
+    Ok(blocks.reduce(|a, b| (a.0 + b.0, a.1.min(b.1), a.2.max(b.2))))
 }
 
 /// Footer and properties: with them it has a name.

@@ -16,10 +16,12 @@ pub use read::change_log::ChangePage;
 pub use read::key_samples::KeySample;
 pub(crate) use state::inner::Inner;
 pub use write::ingest::Ingest;
+pub use write::samples::SamplesOutcome;
 
 pub(crate) use lifecycle::open::{LogNeed, LogSource, open};
 
 use crate::arrow::ScanSpec;
+use crate::memtable::HEAD_BYTES_PER_STORED_BYTE;
 use arrow_array::RecordBatch;
 use bytes::Bytes;
 use common::Result;
@@ -373,6 +375,10 @@ impl Tablet {
     pub fn set_table(&self, table: Arc<Table>) {
         self.inner.change_state(|state| state.known = table.into());
         self.inner.update_compaction_debt();
+        if self.inner.is_metrics() {
+            // Samples may have expired.
+            self.inner.at_rest.store(u64::MAX, std::sync::atomic::Ordering::Release);
+        }
     }
 
     /// Flushes everything visible now to SSTables.
@@ -439,6 +445,12 @@ impl Tablet {
     #[must_use]
     pub fn verify_sstables(&self) -> BoxStream<'static, Result<()>> {
         self.inner.verify_sstables()
+    }
+
+    /// The size by which it is split and merged: its SSTables, and about what a flush would add to them.
+    #[must_use]
+    pub fn split_size(&self, stats: &TabletStats) -> u64 {
+        stats.stored_bytes + stats.memtable_bytes / if self.inner.is_metrics() { HEAD_BYTES_PER_STORED_BYTE } else { 1 }
     }
 
     /// Its size.

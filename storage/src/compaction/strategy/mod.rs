@@ -10,10 +10,13 @@
 //! - `leveled`: leveled compaction.
 //! - `size_tiered`: size-tiered compaction.
 //! - `windowed`: time-window compaction.
+//!
+//! `series` has the rules that differ for metrics tables.
 
 mod coalesce;
 mod leveled;
 mod obsolete;
+mod series;
 #[cfg(test)]
 mod simulation;
 mod size_tiered;
@@ -95,6 +98,8 @@ pub(crate) struct Strategy {
     pub(crate) ages: Vec<(FamilyId, Option<u64>)>,
     pub(crate) size_tiered: SizeTiered,
     pub(crate) leveled: Leveled,
+    /// Present for a metrics table: its earlier samples have expired.
+    expired_before: Option<Micros>,
 }
 
 impl Strategy {
@@ -107,10 +112,11 @@ impl Strategy {
         let sliced = table.key_schema().has_time() || ages.iter().any(|(_, age)| age.is_some());
         let default = if sliced { CompactionKind::TimeWindowed } else { CompactionKind::SizeTiered };
         Self {
-            kind: table.spec.compaction.unwrap_or(default),
+            kind: table.spec.compaction.filter(|_| !table.is_metrics()).unwrap_or(default),
             ages,
             size_tiered: SizeTiered::default(),
             leveled: Leveled::of(memtable_bytes, file_bytes),
+            expired_before: table.is_metrics().then(|| table.expired_before()),
         }
     }
 
@@ -126,7 +132,7 @@ impl Strategy {
             return choice;
         }
         let rest = coalesce::join(&groups, at).or_else(|| obsolete::tombstones(at)).or_else(|| obsolete::aged(self, at));
-        match rest {
+        match rest.or_else(|| series::rewrite(&groups, at, self.expired_before?)) {
             // Its outputs need not fit between the others of a level.
             Some(merging) if self.kind == CompactionKind::Leveled && merging.trigger == Trigger::Tombstones => {
                 Choice::Merge(MergePlan { level: 0, ..merging })
@@ -154,6 +160,7 @@ impl Strategy {
 
     fn within(&self, key: SliceKey, files: &[&SstableRef], at: &PickerInput<'_>) -> Choice {
         match self.kind {
+            _ if self.expired_before.is_some() && series::is_filling(files, at) => self.size_tiered.choose(files),
             CompactionKind::SizeTiered => self.size_tiered.choose(files),
             CompactionKind::Leveled => self.leveled.choose(files),
             CompactionKind::TimeWindowed => windowed::choose(&self.size_tiered, key, files, at.now),

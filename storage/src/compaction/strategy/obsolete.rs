@@ -38,7 +38,10 @@ fn below<'a>(file: &SstableRef, at: &PickerInput<'a>) -> Vec<&'a SstableRef> {
 
 /// SSTables without anything that a reader can see or that hides something, to be dropped whole.
 pub(super) fn expired(strategy: &Strategy, at: &PickerInput<'_>) -> Vec<SstableName> {
-    let gone = |f: &&&SstableRef| !at.busy.contains(&f.slice) && has_expired(strategy, f, at.removal) && below(f, at).is_empty();
+    // A tombstone of an expired sample hides only expired samples.
+    let samples_expired = |f: &SstableRef| strategy.expired_before.zip(f.event_times).is_some_and(|(before, (_, last))| last < before);
+    let is_obsolete = |f: &SstableRef| samples_expired(f) || (has_expired(strategy, f, at.removal) && below(f, at).is_empty());
+    let gone = |f: &&&SstableRef| !at.busy.contains(&f.slice) && is_obsolete(f);
     at.files.iter().filter(gone).map(|f| f.name).collect()
 }
 

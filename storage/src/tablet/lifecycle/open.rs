@@ -109,7 +109,7 @@ async fn replay(shared: &Shared, logs: &dyn LogSource, open: &TabletOpen, taken:
         let LogPart { log, tablet, epoch } = *part;
         inherited.push(logs.records(LogNeed { log, part: (tablet, epoch), from: NO_SEGMENT, fence: None }).await?);
     }
-    Replayed::read(taken, records, inherited, shared.config.clock.as_ref(), open.table.spec.change_stream.is_some()).await
+    Replayed::read(taken, records, inherited, shared.config.clock.as_ref(), &open.table).await
 }
 
 /// Deletes the request ids that the previous owner saved. This server's WAL has them now. What stays is deleted with the tablet.
@@ -292,6 +292,7 @@ fn begin(shared: &Arc<Shared>, open: &TabletOpen, manifest: ManifestStore, repla
         visible: VisibleSeq::new(visible),
         shapes,
         hot: HotRows::default(),
+        active_series: open.table.is_metrics().then(Mutex::default),
         snapshots,
         flushing: tokio::sync::Mutex::default(),
         trimming: tokio::sync::Mutex::default(),

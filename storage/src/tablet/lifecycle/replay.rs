@@ -7,10 +7,12 @@ use crate::tablet::state::request_dedup::{DedupCache, is_recent, joined, of_reco
 use crate::tablet::state::sstable_handle::FreshSstables;
 use crate::tablet::state::staging::{Part, Staged};
 use crate::wal::RecordStream;
-use common::Result;
 use common::ids::{RunId, Seq};
+use common::schema::Table;
 use common::time::{Clock, Micros};
+use common::{Error, Result};
 use futures::TryStreamExt;
+use series_model::SampleBatch;
 use std::sync::Arc;
 
 /// A tablet's state in memory after replay.
@@ -28,7 +30,7 @@ pub(crate) struct Replayed {
     pub(crate) visible: Seq,
     pub(crate) highest: Micros,
     pub(crate) shapes: Shapes,
-    has_change_stream: bool,
+    table: Arc<Table>,
 }
 
 impl Replayed {
@@ -42,11 +44,15 @@ impl Replayed {
         mut records: RecordStream,
         inherited: Vec<RecordStream>,
         clock: &dyn Clock,
-        has_change_stream: bool,
+        table: &Arc<Table>,
     ) -> Result<Self> {
-        let mut this = Self::of(manifest, has_change_stream);
+        let mut this = Self::of(manifest, table.clone());
         while let Some((segment, record)) = records.try_next().await? {
-            this.record(manifest, segment, record);
+            this.record(manifest, segment, record)?;
+            if table.is_metrics() {
+                // One chunk of the WAL can hold a million samples.
+                tokio::task::yield_now().await;
+            }
         }
         let mut known = vec![std::mem::take(&mut this.remembered)];
         for records in inherited {
@@ -59,7 +65,7 @@ impl Replayed {
         Ok(this)
     }
 
-    fn of(manifest: &Manifest, has_change_stream: bool) -> Self {
+    fn of(manifest: &Manifest, table: Arc<Table>) -> Self {
         Self {
             memtable: Memtable::new(),
             ingested: Vec::new(),
@@ -70,14 +76,14 @@ impl Replayed {
             visible: manifest.flushed,
             highest: manifest.highest_timestamp,
             shapes: Shapes::default(),
-            has_change_stream,
+            table,
         }
     }
 
     /// Forgets everything but request ids.
     fn restart(&mut self, manifest: &Manifest) {
         let (remembered, highest) = (std::mem::take(&mut self.remembered), self.highest);
-        *self = Self { remembered, highest, ..Self::of(manifest, self.has_change_stream) };
+        *self = Self { remembered, highest, ..Self::of(manifest, self.table.clone()) };
     }
 
     fn stage(&mut self, run: RunId, part: u32, content: Part, segment: u64) {
@@ -88,11 +94,18 @@ impl Replayed {
     }
 
     fn insert(&self, batch: Batch, time: Micros, segment: u64) {
-        self.memtable.commits().add_rows(time, &batch, self.has_change_stream);
-        self.memtable.insert(batch, segment);
+        self.memtable.commits().add_rows(time, &batch, self.table.spec.change_stream.is_some());
+        if self.table.is_metrics() { self.memtable.insert_sample_rows(&batch, segment) } else { self.memtable.insert(batch, segment) }
     }
 
-    fn record(&mut self, manifest: &Manifest, segment: u64, record: LogRecord) {
+    fn insert_samples(&mut self, encoded: &[u8], seq: Seq, segment: u64) -> Result<()> {
+        let batch = SampleBatch::decode(encoded).map_err(|e| Error::corrupt(format!("WAL segment {segment}, seq {seq}: {e}")))?;
+        self.memtable.insert_samples(&batch, seq, segment);
+        self.visible = seq;
+        Ok(())
+    }
+
+    fn record(&mut self, manifest: &Manifest, segment: u64, record: LogRecord) -> Result<()> {
         let above = record.last > manifest.flushed;
         self.remembered.extend(of_record(&record));
         match record.body {
@@ -103,6 +116,12 @@ impl Replayed {
                     rows.share(&self.shapes);
                     self.insert(Batch::rising(record.first, timestamp, rows), timestamp, segment);
                     self.visible = record.last;
+                }
+            }
+            LogBody::Samples { timestamp, batch, .. } => {
+                self.highest = self.highest.max(timestamp);
+                if above {
+                    self.insert_samples(&batch, record.last, segment)?;
                 }
             }
             LogBody::Conditional { timestamp, row, .. } => {
@@ -116,7 +135,7 @@ impl Replayed {
                 self.highest = self.highest.max(timestamp);
                 if above {
                     let delete = RangeDelete { range, seq: record.last };
-                    self.memtable.commits().add_range(timestamp, &delete, self.has_change_stream);
+                    self.memtable.commits().add_range(timestamp, &delete, self.table.spec.change_stream.is_some());
                     self.memtable.insert_range_delete(delete, segment);
                     self.visible = record.last;
                 }
@@ -151,6 +170,7 @@ impl Replayed {
             LogBody::Restart => self.restart(manifest),
             LogBody::ClosedTablet => {}
         }
+        Ok(())
     }
 }
 

@@ -5,7 +5,7 @@
 
 use crate::compaction::{
     AGE_SLACK, Below, Between, Choice, MergePlan, Names, PickerInput, Retention, SnapshotList, Strategy, Target, Trigger, keys_meet, merge,
-    months_until,
+    months_until, series,
 };
 use crate::format::{Manifest, Slice, SliceKey, SstableName, SstableRef};
 use crate::metrics::COMPACTION_SECONDS;
@@ -92,7 +92,7 @@ impl Inner {
         self.check_serving()?;
         let shape = self.shape();
         let points = self.retained().await;
-        let deletes = self.range_deletes().await?;
+        let deletes = range_deletes(&self.state()).await?;
         let (choice, _reserved) = self.choose(&points, &deletes);
         match choice {
             Choice::Nothing => {
@@ -194,17 +194,11 @@ impl Inner {
     async fn retained(&self) -> SnapshotList {
         let flushed = self.manifest.lock().await.current().flushed;
         let now = self.shared.config.clock.monotonic();
-        self.snapshots.retained(now, self.visible().min(flushed), &self.state().readable)
-    }
-
-    /// The row-range deletes in SSTables.
-    async fn range_deletes(&self) -> Result<Vec<RangeDelete>> {
-        let state = self.state();
-        let mut all = Vec::new();
-        for table in state.sstables.iter().filter(|s| s.0.entry.range_deletes.is_some()) {
-            all.extend(table.range_deletes().await?.iter().cloned());
+        if self.is_metrics() {
+            // The floor of an idle tablet must reach its last write, because samples carry their seqs until then.
+            self.snapshots.note(now, self.visible());
         }
-        Ok(all)
+        self.snapshots.retained(now, self.visible().min(flushed), &self.state().readable)
     }
 
     fn choose(&self, points: &SnapshotList, deletes: &[RangeDelete]) -> (Choice, Option<Reserved<'_>>) {
@@ -293,7 +287,13 @@ impl Inner {
         let sources = Sources { memtables: Vec::new(), sstables: inputs.clone() };
         let warm = Reader::warm_as(&self.shared.reader, &inputs);
         let (target, shared) = (self.target(merging.file_bytes, Some(warm)), self.shared.clone());
-        let merged = async move { merge(sources, rule, target, &shared.rate_limiter).await };
+        let samples = if self.is_metrics() { Some(sample_retention(&state, &merging.inputs, &points).await?) } else { None };
+        let merged = async move {
+            match samples {
+                Some(samples) => series::merge(sources, (rule, samples), merging.trigger, target, &shared.rate_limiter).await,
+                None => merge(sources, rule, target, &shared.rate_limiter).await,
+            }
+        };
         let outputs = tokio::select! {
             outputs = self.shared.pool.run(merged) => outputs?,
             () = self.until_leaving() => return Err(Error::unavailable(format!("tablet {} closes", self.id))),
@@ -358,6 +358,21 @@ impl Inner {
         };
         by_trigger.add(1);
     }
+}
+
+/// The row-range deletes in SSTables.
+async fn range_deletes(state: &State) -> Result<Vec<RangeDelete>> {
+    let mut all = Vec::new();
+    for table in state.sstables.iter().filter(|s| s.0.entry.range_deletes.is_some()) {
+        all.extend(table.range_deletes().await?.iter().cloned());
+    }
+    Ok(all)
+}
+
+/// What a merge of `inputs` keeps of a metrics table.
+async fn sample_retention(state: &State, inputs: &[SstableName], points: &SnapshotList) -> Result<series::SampleRetention> {
+    let (merged, others): (Vec<_>, Vec<_>) = state.sstables.iter().map(|s| &s.0.entry).partition(|f| inputs.contains(&f.name));
+    Ok(series::SampleRetention::new(points.clone(), &merged, &others, range_deletes(state).await?))
 }
 
 /// Says that what `points` cannot tell apart is gone.

@@ -73,7 +73,7 @@ impl Inner {
             state.sstables.extend(new.into_iter().map(SstHandle));
         };
         self.put_manifest(Some(&frozen.table), edit, install).await?;
-        self.shared.memory.release(frozen.table.bytes());
+        self.memory().release(frozen.table.bytes());
         if !frozen.table.is_empty() {
             self.shared.metrics.flushes.add(1);
             FLUSH_SECONDS.observe(started.elapsed().as_secs_f64());

@@ -1,5 +1,6 @@
 //! Key sampling: estimates how a tablet's bytes are distributed over its keys, to choose split points and to sample rows.
 
+use crate::sstable::Reader;
 use crate::tablet::state::inner::Inner;
 use bytes::Bytes;
 use common::Result;
@@ -28,7 +29,8 @@ impl Inner {
             table.samples(MEMTABLE_SAMPLES).into_iter().for_each(&mut add);
         }
         for sstable in &state.sstables {
-            sstable.samples().await?.into_iter().for_each(&mut add);
+            let samples = if self.is_metrics() { series_samples(sstable).await? } else { sstable.samples().await? };
+            samples.into_iter().for_each(&mut add);
         }
         self.check_serving()?;
         let (mut samples, mut offset) = (Vec::with_capacity(weights.len()), 0);
@@ -46,6 +48,17 @@ impl Inner {
         let (samples, total) = self.samples().await?;
         Ok(cut(&samples, total, parts))
     }
+}
+
+/// For each block of a metrics table's SSTable: the key prefix of its first series, and its bytes. Splits thus fall between series.
+async fn series_samples(sstable: &Reader) -> Result<Vec<(Bytes, u64)>> {
+    if sstable.entry().keys.is_none() {
+        return Ok(Vec::new());
+    }
+    let (directory, range) = (sstable.directory().await?, &sstable.entry().range);
+    let blocks = (0..).zip(directory.blocks()).map(|(number, block)| (directory.start_key(number), u64::from(block.bytes)));
+    let prefix = |key: &[u8]| Bytes::copy_from_slice(&key[..key.len().saturating_sub(size_of::<i64>())]);
+    Ok(blocks.filter(|(key, _)| range.contains(key)).map(|(key, bytes)| (prefix(key), bytes)).collect())
 }
 
 /// Of these samples those nearest to equal parts, each at most once.

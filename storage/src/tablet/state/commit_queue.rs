@@ -7,6 +7,7 @@ use crate::range_delete::RangeDelete;
 use bytes::Bytes;
 use common::ids::{RunId, Seq};
 use common::time::Micros;
+use series_model::SampleBatch;
 use std::collections::{HashMap, VecDeque, hash_map};
 
 /// Runs published together, and their version.
@@ -16,6 +17,7 @@ pub(crate) type Version = (Vec<RunId>, Seq);
 #[derive(Debug)]
 pub(crate) enum Effect {
     Write(Batch),
+    Samples(Seq, Box<SampleBatch>),
     Stage {
         run: RunId,
         part: u32,

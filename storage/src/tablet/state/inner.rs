@@ -3,6 +3,7 @@
 //! The synchronous locks are taken in the order `numbering`, `queue`, `changing`, and are never held across an await.
 //! The async locks are taken before those, in the order `building`, `flushing`, `trimming`, `compacting`, `manifest`.
 
+use super::active_series::ActiveSeries;
 use super::commit_queue::CommitQueue;
 use super::hot_rows::HotRows;
 use super::read_view::State;
@@ -14,7 +15,7 @@ use crate::format::{LogBody, LogRecord, Shapes, SliceKey, SstableName};
 use crate::manifest::ManifestStore;
 use crate::memtable::Memtable;
 use crate::read::Rules;
-use crate::shared::{Retired, Shared};
+use crate::shared::{Budget, Retired, Shared};
 use crate::tablet::RequestId;
 use arc_swap::ArcSwap;
 use common::ids::{Epoch, Seq, TabletId};
@@ -63,6 +64,8 @@ pub(crate) struct Inner {
     pub(crate) shapes: Shapes,
     /// Rows that read-modify-writes change again and again.
     pub(crate) hot: HotRows,
+    /// Present for a metrics table. No other lock is taken while this one is held.
+    pub(crate) active_series: Option<Mutex<ActiveSeries>>,
     pub(crate) snapshots: Arc<Snapshots>,
     pub(crate) flushing: tokio::sync::Mutex<()>,
     /// Held while files of the change log are replaced.
@@ -98,6 +101,24 @@ pub(crate) struct Inner {
 impl Inner {
     pub(crate) fn table(&self) -> Arc<Table> {
         self.state.load().known.table.clone()
+    }
+
+    pub(crate) fn is_metrics(&self) -> bool {
+        self.active_series.is_some()
+    }
+
+    /// The budget that its memtables count in.
+    pub(crate) fn memory(&self) -> &Budget {
+        if self.is_metrics() { &self.shared.series_memory } else { &self.shared.memory }
+    }
+
+    /// Refuses an operation that metrics tables do not support.
+    pub(crate) fn check_not_metrics(&self, operation: &str) -> Result<()> {
+        if self.is_metrics() {
+            let name = &self.table().name;
+            return Err(Error::refused(format!("table '{name}' is a metrics table, which takes no {operation}: use a plain write")));
+        }
+        Ok(())
     }
 
     /// The GC rules of its table.
@@ -186,7 +207,7 @@ impl Inner {
             freed = state.memtable_bytes();
             (state.active, state.frozen, state.sstables) = (Memtable::new(), Vec::new(), Vec::new());
         });
-        self.shared.memory.release(freed);
+        self.memory().release(freed);
         self.shared.staged.release(queue.staged_weight());
     }
 

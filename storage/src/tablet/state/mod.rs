@@ -9,10 +9,12 @@
 //! - `commit_queue`: WAL appends that are not yet applied.
 //! - `request_dedup`: makes retried writes idempotent.
 //! - `staging`: rows of unpublished runs.
+//! - `active_series`: the series that count towards the limit of a metrics table.
 //! - `hot_rows`: the cache of frequently modified rows.
 //! - `memory_reservation`: memory held by writes in progress.
 //! - `validate`: checks the rows of a write.
 
+pub(super) mod active_series;
 pub(super) mod change_files;
 pub(super) mod commit_queue;
 pub(super) mod hot_rows;

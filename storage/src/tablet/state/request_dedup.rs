@@ -109,6 +109,7 @@ pub(crate) fn of_record(record: &LogRecord) -> Option<DedupEntry> {
             request.map(|request| single(request, record.last, *timestamp))
         }
         LogBody::Stage { .. }
+        | LogBody::Samples { .. }
         | LogBody::Apply { .. }
         | LogBody::StageSstables { .. }
         | LogBody::DropStaged { .. }

@@ -38,7 +38,8 @@ impl Inner {
         if let Some(answer) = self.repeated(request) {
             return results(&*answered(answer).await?);
         }
-        let CheckedRows { refused, reserved, alone } = self.hold(&rows).await?;
+        let CheckedRows { refused, reserved, alone } =
+            if self.is_metrics() { self.check_sample_rows(&rows).await? } else { self.hold(&rows).await? };
         let batch = self.validate(&rows, refused)?;
         if batch.rows.is_empty() {
             // What they were held against may still be on its way to the log.
@@ -111,12 +112,12 @@ impl Inner {
     /// Room in memory for so many bytes, once there is some.
     pub(crate) async fn reserve(&self, weight: usize) -> Result<(MemoryReservation<'_>, usize)> {
         self.admit(weight).await?;
-        Ok((MemoryReservation::new(&self.shared.memory, weight), weight))
+        Ok((MemoryReservation::new(self.memory(), weight), weight))
     }
 
     pub(crate) async fn admit(&self, weight: usize) -> Result<()> {
         self.shared.log.ready().inspect_err(|_| self.shared.metrics.writes_refused.add(1))?;
-        let memory = &self.shared.memory;
+        let memory = self.memory();
         if memory.used() >= memory.limit() / 2 {
             self.shared.wake.notify_one();
         }

@@ -1,7 +1,7 @@
 //! Second half of the commit path: waits for the WAL append to be durable, inserts into the memtable, publishes the seq and acknowledges.
 
 use crate::format::DedupEntry;
-use crate::memtable::Batch;
+use crate::memtable::{Batch, Memtable};
 use crate::tablet::state::commit_queue::{CommitQueue, Effect, Pending, Version};
 use crate::tablet::state::inner::{Inner, Status};
 use crate::tablet::state::request_dedup::{DedupResult, PendingResult};
@@ -135,12 +135,19 @@ impl Inner {
         let Pending { log_from, commit_time, effect, reserved, .. } = pending;
         self.log_change(commit_time, &effect);
         match effect {
+            Effect::Samples(seq, batch) => self.insert_series(seq, reserved, |active| active.insert_samples(&batch, seq, log_from)),
+            Effect::Write(batch) if self.is_metrics() => {
+                self.insert_series(batch.last().unwrap_or_default(), reserved, |active| active.insert_sample_rows(&batch, log_from));
+                if batch.entries.iter().any(|entry| entry.row().cell_count() == 0) {
+                    self.note_series_deletes();
+                }
+            }
             Effect::Write(batch) => {
                 let (last, bytes) = (batch.last().unwrap_or_default(), batch.bytes);
                 // What was reserved goes over to the memtable.
-                self.shared.memory.take(bytes.saturating_sub(reserved));
+                self.memory().take(bytes.saturating_sub(reserved));
                 self.insert(batch, log_from);
-                self.shared.memory.release(reserved.saturating_sub(bytes));
+                self.memory().release(reserved.saturating_sub(bytes));
                 self.visible.set(last);
             }
             Effect::DeleteRange(delete) => {
@@ -149,9 +156,10 @@ impl Inner {
                 active.times().add_untold((seq, seq));
                 active.insert_range_delete(delete, log_from);
                 self.visible.set(seq);
+                self.note_series_deletes();
             }
             Effect::Ingest { seq, files } => self.show(seq, files, &FreshSstables::new(), log_from),
-            Effect::Note => self.shared.memory.release(reserved),
+            Effect::Note => self.memory().release(reserved),
             Effect::Stage { run, part, content } => {
                 queue.staged_bytes += reserved;
                 if let Some(replaced) = queue.staged.add(run, part, content, log_from) {
@@ -174,7 +182,7 @@ impl Inner {
         match effect {
             Effect::Write(batch) => state.active.commits().add_rows(time, batch, state.has_change_stream()),
             Effect::DeleteRange(delete) => state.active.commits().add_range(time, delete, state.has_change_stream()),
-            Effect::Ingest { seq, .. } => state.active.commits().skip(time, *seq),
+            Effect::Ingest { seq, .. } | Effect::Samples(seq, _) => state.active.commits().skip(time, *seq),
             Effect::Note | Effect::Stage { .. } | Effect::Drop { .. } | Effect::Apply { .. } => {}
         }
     }
@@ -192,7 +200,7 @@ impl Inner {
         let log_from = taken.log_from.min(log_from);
         let batch = Batch::at(version, &taken.rows);
         if !batch.entries.is_empty() {
-            self.shared.memory.take(batch.bytes);
+            self.memory().take(batch.bytes);
             self.insert(batch, log_from);
         }
         queue.staged.remember(runs, version);
@@ -217,9 +225,20 @@ impl Inner {
         state.active.insert(batch, log_from);
     }
 
+    /// Inserts into the active memtable of a metrics table, whose growth is known only afterwards, and publishes `last`.
+    fn insert_series(&self, last: Seq, reserved: usize, insert: impl FnOnce(&Memtable)) {
+        let state = self.state();
+        let counted = state.active.bytes() + reserved;
+        insert(&state.active);
+        let bytes = state.active.bytes();
+        self.memory().take(bytes.saturating_sub(counted));
+        self.memory().release(counted.saturating_sub(bytes));
+        self.visible.set(last);
+    }
+
     fn give_back(&self, pending: &Pending) {
         match &pending.effect {
-            Effect::Write(_) | Effect::DeleteRange(_) | Effect::Note => self.shared.memory.release(pending.reserved),
+            Effect::Write(_) | Effect::Samples(..) | Effect::DeleteRange(_) | Effect::Note => self.memory().release(pending.reserved),
             Effect::Stage { .. } => self.shared.staged.release(pending.reserved),
             Effect::Ingest { .. } | Effect::Apply { .. } | Effect::Drop { .. } => {}
         }

@@ -79,6 +79,7 @@ impl Inner {
     async fn conditional(self: &Arc<Self>, request: &Request, id: Option<RequestId>) -> Result<Arc<DedupEntry>> {
         self.check_open()?;
         self.check_kind(false)?;
+        self.check_not_metrics("conditional writes or increments")?;
         if let Some(answer) = self.repeated(id) {
             return answered(answer).await;
         }

@@ -24,7 +24,7 @@ impl Inner {
         self.check_range(&range, erasure)?;
         let weight = RangeDelete::weight(&range);
         self.admit(weight).await?;
-        let reserved = MemoryReservation::new(&self.shared.memory, weight);
+        let reserved = MemoryReservation::new(self.memory(), weight);
         match self.number_range(range, request, weight)? {
             Step::New(numbered) => {
                 reserved.keep();

@@ -59,6 +59,7 @@ impl Ingest {
     pub(crate) async fn begin(inner: &Arc<Inner>, request: Option<RequestId>) -> Result<Self> {
         inner.check_open()?;
         inner.check_kind(false)?;
+        inner.check_not_metrics("SSTable ingests")?;
         inner.shared.log.ready()?;
         let table = inner.table();
         if table.spec.append_only {

@@ -3,6 +3,7 @@
 //! - `commit`: validates rows, assigns seqs and appends to the WAL.
 //! - `commit_apply`: applies durable appends and acknowledges them.
 //! - `packed`: the fast path for packed rows.
+//! - `samples`, `sample_rows`, `series_limit`: writes to metrics tables.
 //! - `write_stall`: delays or rejects writes while compaction is behind.
 //! - `conditional`: conditional writes and read-modify-writes.
 //! - `append_only`: protects existing rows of append-only tables.
@@ -19,5 +20,8 @@ pub(super) mod derived;
 pub(super) mod external_sstables;
 pub(super) mod ingest;
 mod packed;
+mod sample_rows;
+pub(super) mod samples;
+mod series_limit;
 pub(super) mod stage_edits;
 pub(super) mod write_stall;

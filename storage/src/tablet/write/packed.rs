@@ -27,6 +27,7 @@ impl Tablet {
     fn accepts_all(&self, rows: &PackedRows) -> bool {
         let table = self.inner.table();
         !table.spec.append_only
+            && !table.is_metrics()
             && rows.mutation_count() <= limits::MAX_MUTATIONS_PER_REQUEST
             && rows.columns().iter().all(|(family, _)| table.family_by_id(*family).is_some())
             && rows.iter().all(|row| self.range().contains(row.head.key))

@@ -88,6 +88,9 @@ impl Tablet {
     }
 
     async fn supersede_in(&self, rows: &mut [RowMutation], probed: fn(&SstableRef) -> bool) -> Result<()> {
+        if self.inner.is_metrics() {
+            return Ok(());
+        }
         let now = self.inner.timestamp(&mut self.inner.numbering.lock());
         let state = self.inner.state();
         let sstables: Vec<&SstHandle> = state.sstables.iter().filter(|sst| probed(&sst.0.entry)).collect();
