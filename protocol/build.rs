@@ -61,6 +61,8 @@ fn main() {
             Rpc("conditional", "Conditional", "tablet::ConditionalRequest", "tablet::ConditionalResponse", Neither),
             Rpc("read", "Read", "tablet::ReadRequest", "tablet::ReadResponse", Server),
             Rpc("read_page", "ReadPage", "tablet::WirePageRead", "tablet::WirePage", Neither),
+            Rpc("write_samples", "WriteSamples", "tablet::WriteSamplesRequest", "tablet::WriteSamplesResponse", Neither),
+            Rpc("select", "Select", "tablet::WireSeriesRead", "tablet::WireSeriesPage", Server),
             Rpc("scan", "Scan", "tablet::ScanRequest", "tablet::ArrowChunk", Server),
             Rpc("changes", "Changes", "tablet::ChangesRequest", "tablet::ArrowChunk", Server),
             Rpc("changed_times", "ChangedTimes", "tablet::ChangesRequest", "tablet::ChangedTimes", Neither),

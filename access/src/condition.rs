@@ -13,6 +13,8 @@ pub enum Condition {
     Any(Vec<Self>),
     /// A test of the named column.
     Column(String, Operator),
+    /// A test of `column->>'member'`, such as a label: the JSON column, the member and the test.
+    Member(String, String, Operator),
 }
 
 /// A test of one value. Null passes only [`Self::IsNull`].
@@ -80,6 +82,10 @@ impl Condition {
                 values.extend_from_slice(more);
                 true
             }
+            (Self::Member(a, x, Operator::In(values)), Self::Member(b, y, Operator::In(more))) if a == b && x == y => {
+                values.extend_from_slice(more);
+                true
+            }
             (this, other) => this == other,
         }
     }
@@ -92,6 +98,7 @@ impl Condition {
             Self::All(terms) => Self::All(each(terms)?),
             Self::Any(terms) => Self::Any(each(terms)?),
             Self::Column(name, operator) => Self::Column(rename(name)?, operator.clone()),
+            Self::Member(name, member, operator) => Self::Member(rename(name)?, member.clone(), operator.clone()),
         })
     }
 }

@@ -1,10 +1,10 @@
 //! Row filters: a [`Condition`] bound to a table and a principal, and its evaluation on rows and Arrow batches.
 
 use crate::condition::{Condition, Literal, Operator};
-use arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch, Scalar};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, Scalar};
 use arrow::buffer::BooleanBuffer;
 use arrow::compute::kernels::cmp;
-use common::predicate::{Comparison, Predicate, Test};
+use common::predicate::{Comparison, Predicate, Test, TextRule, TextTest};
 use common::row::Row;
 use common::schema::Table;
 use common::value::{Value, ValueType, to_array};
@@ -36,6 +36,10 @@ impl RowFilter {
                 let test = bind_test(operator, column_type(table, column)?, user).map_err(|e| e.context(format!("column '{column}'")))?;
                 Self::Test(Predicate { column: column.clone(), test })
             }
+            Condition::Member(column, member, operator) => match declared_type(table, column)? {
+                ValueType::Json => Self::Test(Predicate { column: column.clone(), test: Test::Text(bind_member(member, operator, user)) }),
+                ty => return Err(Error::invalid(format!("column '{column}' has the type {ty}: use ->> on a json column"))),
+            },
         })
     }
 
@@ -58,6 +62,7 @@ impl RowFilter {
             Self::Any(terms) => terms.iter().try_fold(false, |any, term| Ok(any || term.passes(table, row)?)),
             Self::Test(predicate) => Ok(match (&predicate.test, value_of(table, row, &predicate.column)?) {
                 (Test::IsNull, value) => value.is_none(),
+                (Test::Text(test), value) => test.passes(value.map(|value| value.to_text()).as_deref()),
                 (_, None) => false,
                 (Test::IsNotNull, Some(_)) => true,
                 (Test::In(values), Some(value)) => values.contains(&value),
@@ -78,6 +83,7 @@ impl RowFilter {
                 match &predicate.test {
                     Test::IsNull => Ok(!&valid()),
                     Test::IsNotNull => Ok(valid()),
+                    Test::Text(test) => Ok(test.passes_each(column.as_string_opt::<i32>().ok_or_else(failed)?.iter()).collect()),
                     Test::In(values) => values.iter().try_fold(none(), |rows, value| Ok(&rows | &compare(column, Comparison::Eq, value)?)),
                     Test::Compare(comparison, value) => compare(column, *comparison, value),
                 }
@@ -86,15 +92,33 @@ impl RowFilter {
     }
 }
 
+fn declared_type(table: &Table, name: &str) -> Result<ValueType> {
+    let part = table.key_part(name).filter(|(_, part)| !part.hidden).map(|(_, part)| part.codec.ty);
+    part.or_else(|| table.column(name).map(|column| column.ty))
+        .ok_or_else(|| Error::invalid(format!("table '{}' has no column '{name}': use a key part or a declared column", table.name)))
+}
+
 fn column_type(table: &Table, name: &str) -> Result<ValueType> {
     use ValueType::{Bool, Date, Decimal, Int64, String, Timestamp, Uuid};
-    let part = table.key_part(name).filter(|(_, part)| !part.hidden).map(|(_, part)| part.codec.ty);
-    match part.or_else(|| table.column(name).map(|column| column.ty)) {
-        Some(ty @ (String | Int64 | Bool | Timestamp | Date | Uuid | Decimal { .. })) => Ok(ty),
-        Some(ty) => Err(Error::invalid(format!(
+    match declared_type(table, name)? {
+        ty @ (String | Int64 | Bool | Timestamp | Date | Uuid | Decimal { .. }) => Ok(ty),
+        ty => Err(Error::invalid(format!(
             "column '{name}' has the type {ty}: use a string, int64, bool, timestamp, date, uuid or decimal column"
         ))),
-        None => Err(Error::invalid(format!("table '{}' has no column '{name}': use a key part or a declared column", table.name))),
+    }
+}
+
+fn bind_member(member: &str, operator: &Operator, user: &str) -> TextTest {
+    let member = Some(member.to_owned());
+    let text = |literal: &Literal| match literal {
+        Literal::Text(text) => text.clone(),
+        Literal::CurrentUser => user.to_owned(),
+    };
+    match operator {
+        Operator::Compare(comparison, literal) => TextTest::new(member, TextRule::Compare(*comparison, text(literal))),
+        Operator::In(literals) => TextTest::new(member, TextRule::one_of(literals.iter().map(text).collect())),
+        Operator::IsNull => TextTest::null(member, true),
+        Operator::IsNotNull => TextTest::null(member, false),
     }
 }
 

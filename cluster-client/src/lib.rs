@@ -14,6 +14,7 @@
 //! - `stage_workers` finds the stage workers that are reachable, and connects to them.
 //! - `version` takes MVCC snapshots.
 //! - `row_stream`, `scan` and `changes` read across tablets, using `remaining_ranges` and `ipc`.
+//! - `sample_writes` and `select` write and read the series of metrics tables.
 //! - [`cdc`] reads change streams and change feeds.
 //! - `sample` fetches and caches row samples for statistics.
 //! - [`erasure`] rejects rows of erased subjects, and purges deleted data.
@@ -44,7 +45,9 @@ mod router;
 mod row_stream;
 pub mod rows;
 mod sample;
+mod sample_writes;
 mod scan;
+mod select;
 mod stage;
 mod stage_workers;
 #[cfg(test)]
@@ -78,6 +81,7 @@ use refresh::LastRefresh;
 pub use router::fit_one_request;
 pub use row_stream::{FilteredRead, TabletRows};
 pub use sample::{ColumnSummary, TableSample};
+pub use sample_writes::{Refusal, RefusedSamples, SamplesWritten};
 pub use scan::{TabletScan, is_interrupted_scan};
 pub use stage::WriteToken;
 use stage_workers::StageWorkers;
@@ -108,6 +112,7 @@ pub struct Cluster {
     clock: SharedClock,
     traffic: Traffic,
     samples: sample::SampleCache,
+    series_counts: sample_writes::SeriesCounts,
     stage_workers: StageWorkers,
     /// Derived tables of which a read has come upon damage.
     suspects: watch::Sender<BTreeSet<TableId>>,
@@ -179,6 +184,7 @@ impl Cluster {
             clock: env.clock.clone(),
             traffic: Traffic::default(),
             samples: sample::SampleCache::default(),
+            series_counts: sample_writes::SeriesCounts::default(),
             stage_workers: StageWorkers::default(),
             suspects: watch::Sender::default(),
             _watcher: Some(watcher),
@@ -230,6 +236,7 @@ impl Cluster {
             clock: env.clock.clone(),
             traffic: Traffic::default(),
             samples: sample::SampleCache::default(),
+            series_counts: sample_writes::SeriesCounts::default(),
             stage_workers: StageWorkers::default(),
             suspects: watch::Sender::default(),
             _watcher: None,

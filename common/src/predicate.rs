@@ -1,8 +1,10 @@
 //! Conditions on single columns of typed rows, as scans take them.
 
 mod key_set;
+mod text;
 
 pub use key_set::KeySet;
+pub use text::{Pattern, TextRule, TextTest};
 
 use crate::value::Value;
 use serde::{Deserialize, Serialize};
@@ -18,7 +20,7 @@ pub struct Predicate {
     pub test: Test,
 }
 
-/// What must hold of a value. All but [`Test::IsNull`] fail for null.
+/// What must hold of a value. Only [`Test::IsNull`] and [`Test::Text`] can pass null.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Test {
     /// Compares the column with this value. Floats compare in IEEE 754's total order, except that -0 equals 0, as in SQL. Text and
@@ -31,6 +33,8 @@ pub enum Test {
     IsNull,
     /// Not null.
     IsNotNull,
+    /// A test of a string, or of a member of a JSON object. Servers of release 0.1.0 refuse it.
+    Text(TextTest),
 }
 
 /// How a value compares with another.
@@ -73,6 +77,7 @@ impl fmt::Display for Predicate {
             Test::In(values) => write!(f, "{column} in {} values", values.len()),
             Test::IsNull => write!(f, "{column} is null"),
             Test::IsNotNull => write!(f, "{column} is not null"),
+            Test::Text(test) => write!(f, "{column}{test}"),
         }
     }
 }

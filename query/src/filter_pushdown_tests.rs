@@ -90,6 +90,7 @@ fn holds(test: &Test, value: Option<Value>) -> bool {
         _ => panic!("{a:?} against {b:?}"),
     };
     match (test, value) {
+        (Test::Text(test), value) => test.passes(value.map(|value| value.to_text()).as_deref()),
         (Test::IsNull, value) => value.is_none(),
         (_, None) => false,
         (Test::IsNotNull, _) => true,

@@ -7,13 +7,15 @@
 //! - `table` is the table provider, and `exec` is its scan operator. `system` has the virtual system tables.
 //! - [`authorization`] decides which tables, columns and rows a principal may read.
 //! - `stored_view` plans deployed views. `bound_view` lets a query read a view of another SQL version.
-//! - `filter_pushdown`, `row_predicates` and `time_predicates` do predicate pushdown. `residual` restores inexact filters.
+//! - `filter_pushdown`, `row_predicates`, `label_predicates` and `time_predicates` do predicate pushdown.
+//!   `residual` restores inexact filters.
 //! - `planner` applies the final rewrites, including `partial_aggregate` and `day_truncation`.
 //! - `statistics` estimates row counts and orders joins. `runtime_filter` sends join keys to tablet scans.
 //! - [`distributed`] executes statements, and spreads the large ones over the stage workers.
 //! - `fast_path` and `wide` reduce planning time for small runs and for wide tables.
 //! - [`client`] describes and runs the prepared statements of SQL drivers.
 //! - [`lookup`] answers key lookups without planning.
+//! - [`series`] reads the series of metrics tables for the Prometheus APIs.
 //! - `result_forms` decides how decimals and intervals of a result are written.
 //! - [`spill`] holds the files of operators that exceed their memory.
 //! - [`metrics`] counts queries and busy workers.
@@ -38,6 +40,7 @@ mod filter_pushdown;
 mod filter_pushdown_tests;
 pub mod functions;
 pub mod isolation;
+mod label_predicates;
 pub mod lookup;
 mod memory;
 pub mod metrics;
@@ -48,6 +51,7 @@ mod residual;
 mod result_forms;
 mod row_predicates;
 mod runtime_filter;
+pub mod series;
 mod session;
 pub mod spill;
 mod statistics;

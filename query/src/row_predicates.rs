@@ -1,6 +1,7 @@
 //! Row predicate pushdown: converts a filter into predicates that tablets evaluate on each row, so that only matching rows are
 //! sent.
 
+use crate::label_predicates;
 use common::predicate::{Comparison, Predicate, Test};
 use common::schema::Table;
 use common::time::Micros;
@@ -13,6 +14,10 @@ const MAX_IN_LIST_VALUES: usize = 1000;
 
 /// Conditions that all hold where a filter does, and nowhere else; `None` if it says what they cannot.
 pub(super) fn conditions(table: &Table, filter: &Expr) -> Option<Vec<Predicate>> {
+    column_conditions(table, filter).or_else(|| label_predicates::conditions(table, filter))
+}
+
+fn column_conditions(table: &Table, filter: &Expr) -> Option<Vec<Predicate>> {
     let one = |column: &Expr, test: &dyn Fn(ValueType) -> Option<Test>| {
         let Expr::Column(column) = column else { return None };
         Some(vec![Predicate { column: column.name.clone(), test: test(type_of(table, &column.name)?)? }])

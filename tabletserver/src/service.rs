@@ -10,18 +10,22 @@ mod purge;
 mod read;
 mod sample;
 mod scan;
+mod select;
 mod write;
+mod write_samples;
 
 use crate::host::Host;
 use crate::pool::ScanPool;
 use common::Result;
 use common::threads::Threads;
 use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt};
 use protocol::rpc::tablet::cdc::{ChangeLogRequest, ChangeLogResponse, RowDiffRequest, RowDiffResponse};
 use protocol::rpc::tablet::{
     ApplyRequest, ArrowChunk, ChangedTimes, ChangesRequest, ConditionalRequest, ConditionalResponse, DeleteRangeRequest,
     DeleteRangeResponse, Done, DropStagedRequest, PurgeRequest, PurgeResponse, ReadRequest, ReadResponse, ScanRequest, StageRequest,
-    StatusRequest, StatusResponse, WirePage, WirePageRead, WriteRequest, WriteResponse,
+    StatusRequest, StatusResponse, WirePage, WirePageRead, WireSeriesPage, WireSeriesRead, WriteRequest, WriteResponse,
+    WriteSamplesRequest, WriteSamplesResponse,
 };
 use protocol::rpc::tablets_service::tablets_server::Tablets;
 use std::sync::Arc;
@@ -58,6 +62,7 @@ type Answer<T> = Result<Response<T>, Status>;
 #[tonic::async_trait]
 impl Tablets for TabletsService {
     type ReadStream = BoxStream<'static, Result<ReadResponse, Status>>;
+    type SelectStream = BoxStream<'static, Result<WireSeriesPage, Status>>;
     type ScanStream = BoxStream<'static, Result<ArrowChunk, Status>>;
     type ChangesStream = BoxStream<'static, Result<ArrowChunk, Status>>;
     type SurveyStream = BoxStream<'static, Result<Done, Status>>;
@@ -65,6 +70,16 @@ impl Tablets for TabletsService {
     async fn write(&self, request: Request<WriteRequest>) -> Answer<WriteResponse> {
         let span = tablet_span!("tablet.write", request);
         Ok(Response::new(write::write(&self.host, request.into_inner()).instrument(span).await?))
+    }
+
+    async fn write_samples(&self, request: Request<WriteSamplesRequest>) -> Answer<WriteSamplesResponse> {
+        let span = tablet_span!("tablet.write_samples", request);
+        Ok(Response::new(write_samples::write(&self.host, request.into_inner()).instrument(span).await?))
+    }
+
+    async fn select(&self, request: Request<WireSeriesRead>) -> Answer<Self::SelectStream> {
+        let pages = select::select(self.host.clone(), request.into_inner().try_into()?)?;
+        Ok(Response::new(pages.map_ok(WireSeriesPage::from).map_err(Status::from).boxed()))
     }
 
     async fn delete_range(&self, request: Request<DeleteRangeRequest>) -> Answer<DeleteRangeResponse> {

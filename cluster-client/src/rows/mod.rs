@@ -5,14 +5,12 @@
 //! - [`json`] converts JSON objects to mutations, and rows to JSON objects.
 //! - [`values`] converts single typed values from and to JSON and plain text.
 //! - [`qualifiers`] gives binary qualifiers their JSON names.
-//! - [`documents`] extracts parts of a JSON document.
 //! - [`bounded`] limits the size and depth of JSON input.
 //! - [`ranges`] turns constraints on key parts into key ranges.
 //! - [`projection`] selects columns when a read names very many.
 //! - [`merge`] merges sorted row streams.
 
 pub mod bounded;
-pub mod documents;
 pub mod json;
 pub mod merge;
 pub mod projection;

@@ -3,7 +3,7 @@
 //! Such a read has the metrics and the span of the `Read` RPC.
 
 use super::metrics::Call;
-use super::tablet::{Page, PageRead, ReadAt, Target};
+use super::tablet::{Page, PageRead, ReadAt, SeriesPages, SeriesRead, Target};
 use common::Result;
 use common::ids::Seq;
 use common::row::packed::PackedRows;
@@ -90,6 +90,12 @@ pub trait LocalReader: Debug + Send + Sync {
 
     /// Serves a `ReadPage` call on the caller's task.
     fn read_page(&self, request: PageRead) -> BoxFuture<'_, Result<Page>>;
+
+    /// Begins a `Select` call, whose pages are produced on the caller's task.
+    ///
+    /// # Errors
+    /// Those of the RPC.
+    fn select(self: Arc<Self>, request: SeriesRead) -> Result<SeriesPages>;
 }
 
 /// A [`LocalReader`] with shared ownership.

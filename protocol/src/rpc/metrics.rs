@@ -37,8 +37,10 @@ enum Traced {
 }
 
 /// The path of each method. The last entry stands for all unknown paths.
-const METHODS: [(&str, Shape, Traced); 25] = [
+const METHODS: [(&str, Shape, Traced); 27] = [
     ("/stele.v1.Tablets/Read", Shape::Stream, Traced::Always),
+    ("/stele.v1.Tablets/Select", Shape::Stream, Traced::Always),
+    ("/stele.v1.Tablets/WriteSamples", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/Write", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/DeleteRange", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/Conditional", Shape::Unary, Traced::Always),

@@ -6,6 +6,7 @@
 //! - `conditional`: check-and-mutate and read-modify-write.
 //! - `read`: row reads, Arrow scans and change scans.
 //! - `filtered`: paged row reads with a cell filter.
+//! - `samples`, `select`: writes and reads of metrics tables.
 //! - [`cdc`]: change streams and change feeds.
 //! - `purge`: the physical removal of deleted data.
 //! - `runs`: the output of runs of derived tables.
@@ -16,6 +17,8 @@ mod filtered;
 mod purge;
 mod read;
 mod runs;
+mod samples;
+mod select;
 mod write;
 
 pub use conditional::{Conditional, ConditionalRequest, ConditionalResponse};
@@ -26,6 +29,8 @@ pub use read::{
     WireCell, WireColumn, WireReadSpec, WireRow,
 };
 pub use runs::{ApplyRequest, DropStagedRequest, StageRequest};
+pub use samples::*;
+pub use select::{SeriesPage, SeriesPages, SeriesRead, WireSeriesPage, WireSeriesRead};
 pub use write::{DeleteRangeRequest, DeleteRangeResponse, RowResult, WireMutation, WireRowMutation, WriteRequest, WriteResponse};
 
 use bytes::Bytes;

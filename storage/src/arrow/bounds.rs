@@ -11,7 +11,7 @@ use std::cmp::Ordering;
 pub(super) fn may_pass(shape: &Shape, binding: &Binding, entry: &IndexEntry) -> bool {
     let mut conditions = shape.filter.columns.iter().zip(&shape.needs.conditions);
     conditions.all(|(condition, need)| {
-        let absent = condition.check == Check::Null(true);
+        let absent = condition.check.passes(None);
         match binding.columns[*need] {
             None => !binding.complete || absent,
             Some(place) if !binding.bounded.get(place as usize).is_some_and(|bounded| *bounded) => true,

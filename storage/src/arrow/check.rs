@@ -2,7 +2,7 @@
 
 use arrow_buffer::BooleanBuffer;
 use common::key::PartRef;
-use common::predicate::{Comparison, Test};
+use common::predicate::{Comparison, Test, TextTest};
 use common::value::{Value, ValueType};
 use common::{Error, Result};
 use std::cmp::Ordering;
@@ -21,6 +21,8 @@ pub(super) enum Check {
     Bytes(Condition<Vec<u8>>),
     /// Decimals and UUIDs, by their cells as [`wide`] numbers.
     Wide(Condition<u128>),
+    /// A pattern on text, or a test of a JSON member.
+    Text(TextTest),
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -50,7 +52,7 @@ impl<T: Ord> Condition<T> {
                 list.sort();
                 Self::In(list)
             }
-            Test::IsNull | Test::IsNotNull => return None,
+            Test::IsNull | Test::IsNotNull | Test::Text(_) => return None,
         })
     }
 
@@ -102,6 +104,9 @@ impl Check {
         if let Test::IsNull | Test::IsNotNull = test {
             return Ok(Self::Null(*test == Test::IsNull));
         }
+        if let (Test::Text(test), ValueType::String | ValueType::Json) = (test, ty) {
+            return Ok(Self::Text(test.clone()));
+        }
         let check = match ty {
             ValueType::Int64 | ValueType::Timestamp | ValueType::Date => Condition::of(test, |v| int(ty, v)).map(Self::Int),
             ValueType::Float64 => {
@@ -121,6 +126,8 @@ impl Check {
     pub(super) fn passes(&self, value: Option<PartRef<'_>>) -> bool {
         match (self, value) {
             (Self::Null(wanted), value) => value.is_none() == *wanted,
+            (Self::Text(test), None) => test.accepts_null,
+            (Self::Text(test), Some(PartRef::Text(text))) => test.passes(Some(text)),
             (_, None) => false,
             (Self::Int(c), Some(PartRef::Int(n))) => c.accepts_by(|v| n.cmp(v)),
             (Self::Float(c), Some(PartRef::Float(f))) => c.accepts_by(|v| total_order(f).cmp(v)),

@@ -16,13 +16,14 @@ pub(super) fn mask_column(check: &Check, column: &Column, rows: usize) -> Result
         Form::Eights { values, nulls } => eights(check, values, nulls.as_ref()),
         Form::Text(array) => mask(check, array),
         Form::Plain(array) => mask(check, array),
-        Form::Absent => Ok(all(*check == Check::Null(true), rows)),
+        Form::Absent => Ok(all(check.passes(None), rows)),
         Form::Dict { entries, codes } => {
             if let Check::Null(wanted) = check {
                 return Ok(nulls(*wanted, codes.nulls(), rows));
             }
             // Each entry once, then the rows by their codes.
-            Ok(present(by_code(&mask(check, entries)?, codes.values()), codes.nulls()))
+            let passing = present(by_code(&mask(check, entries)?, codes.values()), codes.nulls());
+            Ok(if check.passes(None) { &passing | &nulls(true, codes.nulls(), rows) } else { passing })
         }
     }
 }
@@ -55,6 +56,7 @@ fn mask(check: &Check, array: &dyn Array) -> Result<BooleanBuffer> {
     let len = array.len();
     let passing = match (check, array.data_type()) {
         (Check::Null(wanted), _) => return Ok(nulls(*wanted, array.nulls(), len)),
+        (Check::Text(test), DataType::Utf8) => return Ok(test.passes_each(array.as_string::<i32>().iter()).collect()),
         (Check::Int(c), DataType::Int64) => numbers(c, array.as_primitive::<Int64Type>().values()),
         (Check::Int(c), DataType::Timestamp(..)) => numbers(c, array.as_primitive::<TimestampMicrosecondType>().values()),
         (Check::Int(c), DataType::Date32) => {

@@ -22,6 +22,7 @@
 //! - `assemble`, `gather`: build batches from array slices.
 //! - `builder`, `column`, `value`: build batches row by row.
 //! - `readahead`: reads and decodes the first and the following blocks of a long scan on other threads.
+//! - `samples`, `index_matchers`: scan a metrics table through its label index.
 //! - `groups`: returns partial aggregates instead of rows.
 
 mod assemble;
@@ -34,6 +35,7 @@ mod column;
 mod filter;
 mod gather;
 mod groups;
+mod index_matchers;
 mod key_parts;
 mod mask;
 mod merge_free;
@@ -46,6 +48,7 @@ mod projection_cache;
 mod readahead;
 mod required_columns;
 mod runs;
+mod samples;
 mod scan;
 mod spec;
 mod value;
@@ -57,5 +60,6 @@ pub(crate) use plan::{Plan, ScanTable};
 pub use position::ScanPosition;
 pub use projection::Projection;
 pub(crate) use projection_cache::ProjectionCache;
+pub(crate) use samples::SampleScan;
 pub(crate) use scan::scan;
 pub use spec::{RuntimeFilter, ScanSpec};

@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 /// Rows that are found in one way, in key order.
 #[derive(Debug, PartialEq, Eq)]
-enum Segment {
+pub(crate) enum Segment {
     /// By their changes.
     Changed(Vec<KeyRange>),
     /// All that there are: a row-range delete covers them.
@@ -169,7 +169,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug, G> State<R, G> {
 }
 
 /// Cuts `ranges` where `covered` begin and end; both are in order and disjoint.
-fn segments(ranges: Vec<KeyRange>, covered: Vec<KeyRange>) -> VecDeque<Segment> {
+pub(crate) fn segments(ranges: Vec<KeyRange>, covered: Vec<KeyRange>) -> VecDeque<Segment> {
     let (mut out, mut changed) = (VecDeque::new(), Vec::new());
     let mut covered = covered.into_iter().peekable();
     for mut rest in ranges {

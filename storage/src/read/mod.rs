@@ -18,7 +18,7 @@ mod range_tombstones;
 mod segments;
 mod stream;
 
-pub(crate) use changes::{KeyTimes, changes};
+pub(crate) use changes::{KeyTimes, Segment as ChangeSegment, changes, segments as change_segments};
 pub(crate) use merge::{Merge, Source, Sources, sources_of};
 pub(crate) use mvcc::{Deletes, Rules, View, rules};
 pub(crate) use point::{NonBlockingRead, row_now, stored, with_memory};

@@ -107,6 +107,11 @@ impl View {
         Self::new(gc, &ReadSpec { cells_per_column: 0, ..ReadSpec::default() }, now)
     }
 
+    /// The cell timestamps that it shows.
+    pub(crate) fn timestamps(&self) -> TimeRange {
+        self.timestamps
+    }
+
     /// How many cells of a column it shows at most, and within which timestamps; `None`: all.
     pub(crate) fn newest(&self) -> Option<(u32, TimeRange)> {
         (self.cells_per_column > 0).then_some((self.cells_per_column, self.timestamps))

@@ -64,6 +64,8 @@ pub(super) enum Rows {
 pub(super) enum Partition {
     Index(Arc<Vec<IndexEntry>>),
     Filter(Arc<FilterPartition>),
+    /// The block directory of a file of a metrics table.
+    Directory(Arc<series_store::Directory>),
 }
 
 impl Rows {
@@ -87,6 +89,7 @@ impl Partition {
         match self {
             Self::Index(entries) => entries.iter().map(|e| 160 + e.first_key.len() as u64 + 96 * e.values.len() as u64).sum(),
             Self::Filter(filter) => filter.size() as u64,
+            Self::Directory(directory) => directory.memory_bytes() as u64,
         }
     }
 }

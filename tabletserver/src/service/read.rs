@@ -21,7 +21,8 @@ use futures::stream::{BoxStream, try_unfold};
 use futures::{StreamExt, TryStreamExt};
 use protocol::rpc::local_read::{LocalReader, RowBatch, SmallRead, SmallRows};
 use protocol::rpc::tablet::{
-    ChangedTimes, ChangesRequest, Page, PageRead, ReadAt, ReadRequest, ReadResponse, StatusRequest, StatusResponse, WireReadSpec, required,
+    ChangedTimes, ChangesRequest, Page, PageRead, ReadAt, ReadRequest, ReadResponse, SeriesPages, SeriesRead, StatusRequest,
+    StatusResponse, WireReadSpec, required,
 };
 use std::sync::Arc;
 use storage::{PackedBatches, Requests, RowBatches, Tablet};
@@ -61,6 +62,10 @@ impl LocalReader for Host {
     fn read_page(&self, request: PageRead) -> BoxFuture<'_, Result<Page>> {
         let span = tracing::debug_span!(target: "stele_trace", "tablet.read", tablet = request.target.tablet);
         Box::pin(read_page(self, request).instrument(span))
+    }
+
+    fn select(self: Arc<Self>, request: SeriesRead) -> Result<SeriesPages> {
+        super::select::select(self, request)
     }
 }
 

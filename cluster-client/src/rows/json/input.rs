@@ -2,10 +2,10 @@
 
 use super::{JsonRows, Role, WriteMode, named};
 use crate::rows::bounded::check_depth;
-use crate::rows::documents::member;
 use crate::rows::values::{BASE64, from_json, shown};
 use base64::Engine;
 use bytes::Bytes;
+use common::documents::member;
 use common::ids::FamilyId;
 use common::row::{Mutation, RowMutation};
 use common::schema::{Column, ROW_MARKER, Table};

@@ -124,6 +124,7 @@ impl Tablets for Fake {
     }
 
     type ReadStream = BoxStream<'static, Result<ReadResponse, Status>>;
+    type SelectStream = futures::stream::Empty<Result<WireSeriesPage, Status>>;
     type ScanStream = BoxStream<'static, Result<ArrowChunk, Status>>;
     type ChangesStream = BoxStream<'static, Result<ArrowChunk, Status>>;
 
@@ -252,6 +253,14 @@ impl Tablets for Fake {
 
     async fn change_log(&self, _: Request<ChangeLogRequest>) -> Answer<ChangeLogResponse> {
         Err(Status::unimplemented("no changes"))
+    }
+
+    async fn write_samples(&self, _: Request<WriteSamplesRequest>) -> Answer<WriteSamplesResponse> {
+        Err(Status::unimplemented("no metrics tables"))
+    }
+
+    async fn select(&self, _: Request<WireSeriesRead>) -> Answer<Self::SelectStream> {
+        Err(Status::unimplemented("no metrics tables"))
     }
 
     async fn row_diff(&self, _: Request<RowDiffRequest>) -> Answer<RowDiffResponse> {

@@ -77,8 +77,21 @@ fn inequality(operator: &BinaryOperator) -> Option<Comparison> {
 }
 
 fn column(expr: &Expr, operator: Operator) -> Option<Condition> {
+    match expr {
+        Expr::Nested(inner) => column(inner, operator),
+        Expr::BinaryOp { left, op: BinaryOperator::LongArrow, right } => {
+            let Expr::Value(member) = right.as_ref() else { return None };
+            // A member is text, so `>` would silently compare numbers as text.
+            let is_ordering = matches!(operator, Operator::Compare(comparison, _) if comparison != Comparison::NotEq);
+            (!is_ordering).then_some(Condition::Member(column_name(left)?, member.value.clone().into_string()?, operator))
+        }
+        _ => Some(Condition::Column(column_name(expr)?, operator)),
+    }
+}
+
+fn column_name(expr: &Expr) -> Option<String> {
     let Expr::Identifier(name) = expr else { return None };
-    Some(Condition::Column(if name.quote_style.is_some() { name.value.clone() } else { name.value.to_ascii_lowercase() }, operator))
+    Some(if name.quote_style.is_some() { name.value.clone() } else { name.value.to_ascii_lowercase() })
 }
 
 fn literal(expr: &Expr) -> Option<Literal> {
@@ -113,6 +126,7 @@ mod tests {
             ("n<=-1 or n<>-2", "n <= '-1' or n <> '-2'"),
             ("day >= date '2026-01-31'", "day >= '2026-01-31'"),
             ("ts < timestamptz '2026-01-31 12:00+02'", "ts < '2026-01-31 12:00+02'"),
+            ("labels->>'a' = 'x' or (labels->>'a') = 'y'", "labels->>'a' in ('x', 'y')"),
             ("n not between 1 and 5", "n < 1 or n > 5"),
         ] {
             assert_eq!(parse(written).unwrap().condition, parse(plain).unwrap().condition, "{written}");

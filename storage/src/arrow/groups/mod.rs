@@ -7,11 +7,14 @@
 //! - `ids`: assigns dense ids to integers and to pairs of ids.
 //! - `keys`: maps each row to its group.
 //! - `table`: the groups and their accumulators.
+//! - `samples`, `rollups`: group the samples of a metrics table.
 //! - `bypass`: returns single rows as groups, where grouping would merge few of them.
 
 mod bypass;
 mod ids;
 mod keys;
+mod rollups;
+mod samples;
 mod table;
 mod values;
 
@@ -77,6 +80,9 @@ where
     R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static,
     G: Send + 'static,
 {
+    if rollups::has_rollup(&grouping) {
+        return Err(Error::invalid(format!("'{}' is not a metrics table, so its tablets compute no roll-ups", plan.table.name)));
+    }
     let schema = grouping.schema(plan.shape.projection.schema())?;
     let (groups, built) = (no_groups(&plan, &grouping), BatchBuilder::new(plan.shape.projection.clone()));
     let scan = RowScan::new(sources, plan, metrics, guard);

@@ -96,7 +96,7 @@ impl Groups {
                 let (number, any) = measure.numbers[*group as usize];
                 any.then_some(match measure.function {
                     _ if at == sum => *value,
-                    Function::Count | Function::Sum => 0,
+                    Function::Count | Function::Sum | Function::Rollup => 0,
                     Function::Min | Function::Max => number,
                 })
             });
@@ -122,7 +122,7 @@ impl Accumulator {
     fn add(&mut self, values: &Values, groups: &[u32], all: usize) {
         let start = match self.function {
             Function::Count => (0, true),
-            Function::Sum => (0, false),
+            Function::Sum | Function::Rollup => (0, false),
             Function::Min => (i64::MAX, false),
             Function::Max => (i64::MIN, false),
         };
@@ -137,6 +137,8 @@ impl Accumulator {
             Function::Count | Function::Sum => self.fold(numbers, groups, i64::checked_add),
             Function::Min => self.fold(numbers, groups, |a, b| Some(a.min(b))),
             Function::Max => self.fold(numbers, groups, |a, b| Some(a.max(b))),
+            // Groupings with a roll-up never use a hash table.
+            Function::Rollup => {}
         }
     }
 

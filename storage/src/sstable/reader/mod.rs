@@ -6,6 +6,7 @@
 //! - `fresh`: opens a new SSTable with the data that its writer left in memory.
 //! - `load`, `wide`, `readahead`: load partitions, blocks and the pages of wide columns.
 //! - `lookup`, `row_location`, `rowwise`: point lookups.
+//! - `series_pages`: the pages in a file of a metrics table.
 //! - `prefetch`, `speculation`, `preload`, `remote`: save round trips to a remote store, within shared limits.
 
 mod end;
@@ -18,6 +19,7 @@ mod readahead;
 mod remote;
 mod row_location;
 mod rowwise;
+mod series_pages;
 mod speculation;
 mod wide;
 
@@ -77,7 +79,7 @@ impl std::fmt::Debug for Reader {
 impl Drop for Reader {
     fn drop(&mut self) {
         if let Some(meta) = self.meta.get() {
-            self.context.cache.forget_partitions(meta.partitions().map(|offset| (self.number, offset)));
+            self.context.cache.forget_partitions(meta.partitions().chain([series_pages::DIRECTORY]).map(|offset| (self.number, offset)));
         }
     }
 }

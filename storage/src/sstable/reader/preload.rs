@@ -11,10 +11,11 @@ const PARTITIONS_PER_READ: usize = 64;
 
 impl Reader {
     /// Loads the index and filter into the block cache and the disk cache, as far as they fit. `cancelled` is checked between reads.
+    /// A file that `has_series` gets its block directory loaded instead of its filter.
     ///
     /// # Errors
     /// `Corrupt` naming object and offset, `NotFound`, `Unavailable`.
-    pub(crate) async fn preload(&self, cancelled: impl Fn() -> bool + Send + Sync) -> Result<()> {
+    pub(crate) async fn preload(&self, has_series: bool, cancelled: impl Fn() -> bool + Send + Sync) -> Result<()> {
         let _permit = match &self.context.remote {
             Some(limits) => limits.index_loads.acquire().await.ok(),
             None => None,
@@ -35,6 +36,9 @@ impl Reader {
                 }
                 self.read_partitions(section, numbers).await?;
             }
+        }
+        if has_series {
+            return self.directory().await.map(drop);
         }
         let filters = &meta.filter.partitions;
         let missing: Vec<usize> = (0..filters.len()).filter(|n| is_missing(filters[*n].offset)).collect();

@@ -3,6 +3,7 @@
 //! - `point`: point lookups.
 //! - `scan`: scans at a snapshot, and reads of changes.
 //! - `scan_parts`: the key ranges of a parallel scan.
+//! - `select`: the series of a metrics table.
 //! - `preload`: loads indexes and filters before reads need them.
 //! - `change_log`: pages of the change log.
 //! - `changed_times`: the event-time ranges that changed.
@@ -15,3 +16,4 @@ pub(super) mod point;
 pub(super) mod preload;
 pub(super) mod scan;
 mod scan_parts;
+mod select;

@@ -4,6 +4,7 @@ use crate::event_time::EventTimes;
 use crate::metrics::Metrics;
 use crate::raw::{RawRow, Scan};
 use crate::read::{BATCH_BYTES, BATCH_ROWS, NonBlockingRead, View, row_now, stored, with_memory};
+use crate::series::SampleRows;
 use crate::tablet::RowBatches;
 use crate::tablet::state::inner::Inner;
 use crate::tablet::state::read_view::State;
@@ -38,6 +39,9 @@ pub(crate) fn of_row(table: &Arc<Table>, spec: &ReadSpec, at: Seq) -> Scan {
 
 /// A row of a state, if it is in memory and its like is read without a wait.
 fn now(state: &State, key: &[u8], scan: &Scan, view: &View) -> Result<NonBlockingRead> {
+    if state.known.table.is_metrics() {
+        return Ok(NonBlockingRead::Unsure);
+    }
     let time = scan.event_times.as_ref().and_then(|times| times.time(key));
     let sstables = state.sstables.iter().filter(|sst| time.is_none_or(|time| sst.may_hold(time)));
     row_now(sstables.map(|sst| &**sst), state.memtables(), key, scan, view)
@@ -53,6 +57,9 @@ async fn row(state: &State, key: &[u8], scan: &Scan, view: &View) -> Result<Opti
 
 /// One row of a state that [`now`] does not give.
 async fn read_row(state: &State, key: &[u8], scan: &Scan, view: &View) -> Result<Option<Row>> {
+    if state.known.table.is_metrics() {
+        return Box::pin(read_sample(state, key, scan, view)).await;
+    }
     let sstables = state.sstables_at(scan.event_times.as_ref().and_then(|times| times.time(key)));
     let found = if sstables.is_empty() { RawRow::default() } else { stored(&sstables, key, scan).await? };
     let mut found = with_memory(found, key, state.memtables(), None, scan, view.newest());
@@ -61,6 +68,13 @@ async fn read_row(state: &State, key: &[u8], scan: &Scan, view: &View) -> Result
     }
     found.key = Bytes::copy_from_slice(key);
     Ok(view.resolve(found, scan.at))
+}
+
+/// One row of a metrics table.
+async fn read_sample(state: &State, key: &[u8], scan: &Scan, view: &View) -> Result<Option<Row>> {
+    let (table, ranges) = (&state.known.table, vec![KeyRange::single(key)]);
+    let scan = Scan { event_times: EventTimes::of(table, &ranges, None), ranges, ..scan.clone() };
+    SampleRows::new(state.sources_of(None), table, scan, view.clone()).next().await
 }
 
 struct KeysRead {

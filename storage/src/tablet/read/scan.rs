@@ -2,10 +2,11 @@
 
 use super::point::of_row;
 use super::scan_parts::part_ranges;
-use crate::arrow::{Plan, ScanSpec, ScanTable, scan, scan_groups};
+use crate::arrow::{Plan, SampleScan, ScanSpec, ScanTable, scan, scan_groups};
 use crate::event_time::EventTimes;
 use crate::raw::{Scan, normalize, single_key};
 use crate::read::{KeyTimes, RowBatch, View, changes, rows};
+use crate::series::{self, SampleRows, live_times};
 use crate::sstable::Sstable;
 use crate::tablet::state::inner::Inner;
 use crate::tablet::state::read_view::{SstHandle, State};
@@ -47,6 +48,10 @@ impl Inner {
         let prefix = scan.event_times.as_ref().and_then(|times| times.common_prefix(&ranges));
         let scan = Scan { reverse: spec.reverse, ranges, prefix, ..scan };
         let view = View::new(state.known.rules.clone(), spec, self.now_for(&state));
+        if state.known.table.is_metrics() {
+            let rows = SampleRows::new(state.sources_of(None), &state.known.table, scan, view);
+            return Ok(rows.batches(spec.row_limit, self.shared.metrics.clone(), guard));
+        }
         Ok(rows(&state.sources_of(scan.event_times.as_ref()), scan, view, spec.row_limit, self.shared.metrics.clone(), guard))
     }
 
@@ -64,6 +69,10 @@ impl Inner {
         let known = ScanTable { table: &known.table, rules: &known.rules, projections: &known.projections };
         let (guard, now) = (Arc::new(guard), self.shared.config.clock.now());
         let start = |plan: Plan| {
+            if known.table.is_metrics() {
+                let scan = SampleScan::new(state.sources_of(None), plan, self.shared.metrics.clone(), guard.clone());
+                return if let Some(grouping) = grouping { scan.groups(grouping.clone()) } else { Ok(scan.batches()) };
+            }
             let (sources, metrics) = (state.sources_of(plan.event_times()), self.shared.metrics.clone());
             match grouping {
                 Some(grouping) => scan_groups(&sources, plan, grouping.clone(), metrics, guard.clone()),
@@ -73,7 +82,7 @@ impl Inner {
         let whole = Plan::new(known, &spec, &self.range, at, now)?;
         if max_parts > 1 && !spec.ordered && spec.row_limit == 0 {
             let sstables = state.sources_of(whole.event_times()).sstables;
-            let ranges = part_ranges(&sstables, &normalize(&spec.ranges, &self.range), &self.range, max_parts);
+            let ranges = part_ranges(known.table, &sstables, &normalize(&spec.ranges, &self.range), &self.range, max_parts);
             if ranges.len() > 1 {
                 return ranges.iter().map(|range| start(Plan::new(known, &spec, range, at, now)?)).collect();
             }
@@ -96,6 +105,10 @@ impl Inner {
         }
         let view = View::whole(self.rules(), self.shared.config.clock.now());
         let ranges = normalize(std::slice::from_ref(range), &self.range);
+        let table = &state.known.table;
+        if table.is_metrics() {
+            return Ok(series::changes(state.sources_of(None), table, (from, to), (ranges, live_times(table, wanted)), guard));
+        }
         let times = EventTimes::of(&self.table(), &ranges, wanted);
         Ok(changes(state.sources_of(times.as_ref()), (from, to), ranges, (self.key_times(wanted), view), guard))
     }

@@ -252,6 +252,7 @@ fn order(a: &Value, b: &Value) -> std::cmp::Ordering {
 
 fn holds(test: &Test, value: Option<&Value>) -> bool {
     match (test, value) {
+        (Test::Text(test), v) => test.passes(v.map(Value::to_text).as_deref()),
         (Test::IsNull, v) => v.is_none(),
         (Test::IsNotNull, v) => v.is_some(),
         (_, None) => false,

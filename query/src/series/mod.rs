@@ -1,0 +1,191 @@
+//! Authorized reads of metrics tables: a caller, label matchers and a time range go in, and series come out.
+//!
+//! Samples come from a select, unless a row policy needs more than label matchers. Then, and for roll-ups, they come from a scan.
+//!
+//! - `matchers` converts between matchers, predicates and key ranges.
+//! - `scan` turns the rows of a scan under a policy into series.
+//! - `parts` joins the parts of a series.
+//! - `cardinality` counts series by metric and label.
+
+mod cardinality;
+mod matchers;
+mod parts;
+mod scan;
+
+pub use cardinality::Cardinality;
+pub use series_model::RollupSeries;
+
+use crate::authorization::{Caller, ReadLog};
+use crate::label_predicates::{LABELS, NAME, has_labels};
+use access::{Right, TableAccess};
+use cardinality::CardinalityCounter;
+use cluster_client::Cluster;
+use common::schema::Table;
+use common::time::{Micros, TimeRange};
+use common::{Error, Result};
+use futures::TryStreamExt;
+use futures::stream::BoxStream;
+use scan::{ROLLUP_COLUMNS, SAMPLE_COLUMNS, SeriesScan};
+use series_model::{MatchOp, Matcher, NAME_LABEL, Select, SelectOutput, Series, labels};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+const TIME: &str = "time";
+/// The limit on the label names or values of one result.
+const MAX_LABEL_BYTES: usize = 64 << 20;
+
+type Batches<T> = BoxStream<'static, Result<Vec<T>>>;
+
+/// The series that satisfy all matchers and have a sample in a time range.
+#[derive(Clone, Debug)]
+pub struct Selector {
+    /// The metric name is the label `__name__`. Without matchers, all series are selected.
+    pub matchers: Vec<Matcher>,
+    /// The end is exclusive.
+    pub times: TimeRange,
+}
+
+/// A metrics table, or its roll-up, as one caller may read it. Results are in key order, and have each series once.
+///
+/// A read fails with `PermissionDenied` if it needs a column that is masked or not granted.
+#[derive(Clone, Debug)]
+pub struct SeriesReader {
+    cluster: Arc<Cluster>,
+    caller: Caller,
+    table: Arc<Table>,
+    access: Option<Arc<TableAccess>>,
+    log: ReadLog,
+}
+
+impl SeriesReader {
+    /// Opens a metrics table. Reads are recorded in `log`.
+    ///
+    /// # Errors
+    /// `PermissionDenied` whether or not the table exists, `NotFound`, and `InvalidArgument` for another kind of table.
+    pub fn open(cluster: &Arc<Cluster>, caller: &Caller, table: &str, log: ReadLog) -> Result<Self> {
+        let reader = Self::find(cluster, caller, table, log)?.ok_or_else(|| caller.not_found(&cluster.catalog(), table))?;
+        if !reader.table.is_metrics() {
+            return Err(Error::invalid(format!("'{table}' is not a metrics table: name one that has the setting 'metrics', or use SQL")));
+        }
+        Ok(reader)
+    }
+
+    fn find(cluster: &Arc<Cluster>, caller: &Caller, name: &str, log: ReadLog) -> Result<Option<Self>> {
+        caller.require_on(Right::Read, name).inspect_err(|_| log.deny(name))?;
+        let Some(table) = caller.catalog().unwrap_or_else(|| cluster.catalog()).table(name).cloned() else { return Ok(None) };
+        let access = caller.read(&table).inspect_err(|_| log.deny(name))?;
+        Ok(Some(Self { cluster: cluster.clone(), caller: caller.clone(), table, access, log }))
+    }
+
+    /// The table.
+    #[must_use]
+    pub fn table(&self) -> &Arc<Table> {
+        &self.table
+    }
+
+    /// The reader of the table's roll-up, if it has one.
+    ///
+    /// # Errors
+    /// `PermissionDenied` without the right to read the roll-up.
+    pub fn hourly(&self) -> Result<Option<Self>> {
+        let Some(name) = self.table.spec.rollup_name() else { return Ok(None) };
+        Ok(Self::find(&self.cluster, &self.caller, &name, self.log.clone())?.filter(|reader| has_labels(&reader.table)))
+    }
+
+    /// The series with their samples, including stale markers.
+    pub fn select(&self, selector: &Selector) -> Batches<Series> {
+        parts::joined(self.read(selector, SelectOutput::Samples))
+    }
+
+    /// The series without samples.
+    pub fn series(&self, selector: &Selector) -> Batches<Series> {
+        parts::joined(self.read(selector, SelectOutput::Series))
+    }
+
+    /// The hours that start in the time range, from a reader of [`Self::hourly`].
+    pub fn rollups(&self, selector: &Selector) -> Batches<RollupSeries> {
+        parts::joined(self.authorize(ROLLUP_COLUMNS).and_then(|()| self.scan(selector).rollups()))
+    }
+
+    /// The label names of the series, including `__name__`.
+    ///
+    /// # Errors
+    /// Those of the read, and `InvalidArgument` above 64 MiB.
+    pub async fn label_names(&self, selector: &Selector) -> Result<BTreeSet<String>> {
+        let names = |series: Series| labels::iter(&series.labels).map(|(name, _)| name.into_owned()).chain([NAME_LABEL.into()]).collect();
+        distinct(self.read(selector, SelectOutput::LabelNames)?, names).await
+    }
+
+    /// The values of one label of the series.
+    ///
+    /// # Errors
+    /// As [`Self::label_names`].
+    pub async fn label_values(&self, label: &str, selector: &Selector) -> Result<BTreeSet<String>> {
+        let output = SelectOutput::LabelValues(label.to_owned());
+        if label == NAME_LABEL {
+            return distinct(self.read(selector, output)?, |series| vec![series.name]).await;
+        }
+        // This lets the index skip blocks without the label.
+        let mut selector = selector.clone();
+        selector.matchers.extend(Matcher::new(label, MatchOp::NotEqual, ""));
+        distinct(self.read(&selector, output)?, |series| labels::get(&series.labels, label).into_iter().map(Into::into).collect()).await
+    }
+
+    /// Counts the series, and lists the `top` metrics and labels with the most.
+    ///
+    /// # Errors
+    /// Those of the read, and `InvalidArgument` for too many distinct labels.
+    pub async fn cardinality(&self, selector: &Selector, top: usize) -> Result<Cardinality> {
+        let (mut batches, mut counter) = (self.series(selector), CardinalityCounter::new(top));
+        while let Some(batch) = batches.try_next().await? {
+            batch.iter().try_for_each(|series| counter.add(series))?;
+        }
+        Ok(counter.finish())
+    }
+
+    fn read(&self, selector: &Selector, output: SelectOutput) -> Result<Batches<Series>> {
+        let wants_samples = output == SelectOutput::Samples;
+        self.authorize(if wants_samples { SAMPLE_COLUMNS } else { &[] })?;
+        let policy = self.access.as_deref().map_or_else(|| Some(Vec::new()), matchers::of_policy);
+        let Some(mut matchers) = policy.filter(|_| self.table.is_metrics()) else {
+            return if wants_samples { self.scan(selector).samples() } else { self.scan(selector).series() };
+        };
+        matchers.extend_from_slice(&selector.matchers);
+        let TimeRange { start, end } = selector.times;
+        let times = series_model::TimeRange::new(start.0, if end == Micros::MAX { end.0 } else { end.0.saturating_sub(1) });
+        let ranges = matchers::key_ranges(&self.table, &matchers)?;
+        Ok(self.cluster.select_series(&self.table, &ranges, &Select { matchers, times, output }))
+    }
+
+    fn scan<'a>(&'a self, selector: &'a Selector) -> SeriesScan<'a> {
+        SeriesScan { cluster: &self.cluster, table: &self.table, access: self.access.as_ref(), selector }
+    }
+
+    /// Requires the stored values of the key and of `columns`, and logs the read. A series with masked labels would have no identity.
+    fn authorize(&self, columns: &[&str]) -> Result<()> {
+        let Some(access) = &self.access else { return Ok(()) };
+        let (table, read) = (&self.table.name, [&[NAME, LABELS, TIME][..], columns].concat());
+        access.check_enforceable().inspect_err(|_| self.log.deny(table))?;
+        if let Some(column) = read.iter().find(|column| !access.is_clear(column)) {
+            self.log.deny(table);
+            return Err(Error::denied(format!("an access policy restricts the column '{column}' of '{table}': read the table with SQL")));
+        }
+        self.log.add(access, |column| read.contains(&column));
+        Ok(())
+    }
+}
+
+async fn distinct(mut batches: Batches<Series>, texts: impl Fn(Series) -> Vec<String>) -> Result<BTreeSet<String>> {
+    let (mut found, mut bytes) = (BTreeSet::new(), 0);
+    while let Some(batch) = batches.try_next().await? {
+        for text in batch.into_iter().flat_map(&texts) {
+            let size = text.len() + size_of::<String>();
+            bytes += if found.insert(text) { size } else { 0 };
+        }
+        if bytes > MAX_LABEL_BYTES {
+            let limit = MAX_LABEL_BYTES >> 20;
+            return Err(Error::invalid(format!("the label names or values exceed {limit} MiB: add matchers, or shorten the time range")));
+        }
+    }
+    Ok(found)
+}

@@ -1,0 +1,46 @@
+//! Read path of metrics tables: merges the series of heads and files in key order.
+//!
+//! - `file_cursor`: the selected chunks of one file, with readahead.
+//! - `merge`: the merging iterator, which returns all versions. Compaction uses it too.
+//! - `visibility`, `samples`: the samples that are visible at a seq.
+//! - `select`, `rows`, `changes`: return those samples as series, as rows and as changed rows.
+
+mod changes;
+mod file_cursor;
+mod merge;
+mod rows;
+mod samples;
+mod select;
+mod visibility;
+
+pub(crate) use changes::changes;
+pub(crate) use merge::{MergeOptions, SeriesMerge};
+pub(crate) use rows::SampleRows;
+pub(crate) use samples::SampleCursor;
+pub(crate) use select::select;
+pub use select::{SeriesBatches, SeriesSpec};
+
+use crate::sstable::Reader;
+use common::key::KeyRange;
+use common::schema::Table;
+use common::time::Micros;
+use series_model::{KeyBounds, TimeRange};
+use std::ops::Deref;
+
+/// An open file that a stream can own.
+pub(crate) trait File: Deref<Target = Reader> + Clone + Send + Sync + 'static {}
+
+impl<R: Deref<Target = Reader> + Clone + Send + Sync + 'static> File for R {}
+
+pub(crate) fn key_bounds(range: &KeyRange) -> KeyBounds {
+    KeyBounds::new(&range.start, range.end.as_deref())
+}
+
+/// The times in all of `ranges` at which the table's samples have not expired.
+pub(crate) fn live_times(table: &Table, ranges: impl IntoIterator<Item = common::time::TimeRange>) -> TimeRange {
+    let inclusive = |range: common::time::TimeRange| match range.end {
+        Micros::MAX => TimeRange::new(range.start.0, i64::MAX),
+        end => end.0.checked_sub(1).map_or(TimeRange::EMPTY, |max| TimeRange::new(range.start.0, max)),
+    };
+    ranges.into_iter().map(inclusive).fold(TimeRange::new(table.expired_before().0, i64::MAX), TimeRange::intersect)
+}

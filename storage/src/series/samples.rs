@@ -1,0 +1,129 @@
+//! Snapshot iterator: the visible samples of some key ranges, series by series.
+
+use super::merge::{MergeOptions, SeriesMerge};
+use super::visibility::Visibility;
+use super::{File, key_bounds};
+use crate::raw::Scan;
+use crate::read::{FragmentedTombstones, Sources};
+use common::Result;
+use common::ids::Seq;
+use common::key::{KeyRange, prefix_end};
+use series_model::key::name_prefix;
+use series_model::{Matcher, TimeRange};
+use series_store::{Selection, Versions};
+use std::ops::Range;
+
+/// Consecutive samples of one series, with ascending times.
+pub(crate) struct Samples<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) labels: &'a str,
+    pub(crate) times: &'a [i64],
+    pub(crate) values: &'a [f64],
+}
+
+/// An iterator over visible samples. A series that spans several key ranges comes once for each.
+pub(crate) struct SampleCursor<R> {
+    sources: Sources<R>,
+    selection: Selection,
+    options: MergeOptions,
+    at: Seq,
+    /// The ranges that are not finished. `merge` reads the last.
+    ranges: Vec<KeyRange>,
+    merge: Option<SeriesMerge<R>>,
+    /// `None` until the range deletes are read.
+    visibility: Option<Visibility>,
+    piece: Versions,
+    /// The part of `piece` that is not taken yet.
+    rest: Range<usize>,
+}
+
+impl<R: File> SampleCursor<R> {
+    /// Takes the ranges, the direction, the seq and the cache mode from `scan`.
+    pub(crate) fn new(sources: Sources<R>, scan: &Scan, matchers: Vec<Matcher>, times: TimeRange) -> Self {
+        Self {
+            sources,
+            selection: Selection { matchers, times, ..Selection::default() },
+            options: MergeOptions { reverse: scan.reverse, fill_cache: scan.fill_cache },
+            at: scan.at,
+            ranges: (0..scan.ranges.len()).rev().filter_map(|n| scan.range(n).cloned()).collect(),
+            merge: None,
+            visibility: None,
+            piece: Versions::default(),
+            rest: 0..0,
+        }
+    }
+
+    /// The name and labels of the current series.
+    pub(crate) fn series(&self) -> (&str, &str) {
+        self.merge.as_ref().map_or(("", ""), |merge| (merge.name(), merge.labels()))
+    }
+
+    /// Moves to the next series, which may have no visible sample.
+    pub(crate) async fn next_series(&mut self) -> Result<bool> {
+        self.rest = 0..0;
+        while !self.ranges.is_empty() {
+            let Some(merge) = &mut self.merge else {
+                Box::pin(self.open_range()).await?;
+                continue;
+            };
+            if merge.next_series().await? {
+                return Ok(true);
+            }
+            self.merge = None;
+            self.ranges.pop();
+        }
+        Ok(false)
+    }
+
+    async fn open_range(&mut self) -> Result<()> {
+        if self.visibility.is_none() {
+            self.visibility = Some(Visibility::new(&FragmentedTombstones::new(self.sources.range_deletes(self.at).await?), self.at));
+        }
+        let Some(range) = self.ranges.last() else { return Ok(()) };
+        let selection = Selection { keys: key_bounds(range), ..self.selection.clone() };
+        tokio::task::coop::consume_budget().await;
+        self.merge = Some(SeriesMerge::open(&self.sources, selection, self.options).await?);
+        Ok(())
+    }
+
+    /// Seeks past the current metric name, in a forward scan.
+    pub(super) fn skip_metric(&mut self) {
+        let Some(start) = prefix_end(&name_prefix(self.series().0)) else { return };
+        let rest = self.ranges.pop().and_then(|range| range.intersect(&KeyRange { start, end: None }));
+        self.ranges.extend(rest);
+        self.merge = None;
+    }
+
+    /// Decodes samples of the current series for [`Self::take`]. False if it has no more.
+    pub(crate) async fn fill(&mut self) -> Result<bool> {
+        self.decode(false).await
+    }
+
+    /// As [`Self::fill`], but decodes as little as possible.
+    pub(super) async fn has_sample(&mut self) -> Result<bool> {
+        self.decode(true).await
+    }
+
+    async fn decode(&mut self, wants_one: bool) -> Result<bool> {
+        let (Some(merge), Some(visibility)) = (&mut self.merge, &self.visibility) else { return Ok(false) };
+        while self.rest.is_empty() {
+            let found = if wants_one { merge.read_at_least(1, &mut self.piece).await? } else { merge.read(&mut self.piece).await? };
+            if !found {
+                return Ok(false);
+            }
+            visibility.resolve(merge.name(), merge.labels(), &mut self.piece);
+            self.rest = 0..self.piece.times.len();
+        }
+        Ok(true)
+    }
+
+    /// Takes the next decoded samples in scan order, at most `limit`.
+    pub(crate) fn take(&mut self, limit: usize) -> Samples<'_> {
+        let (Range { start, end }, count) = (self.rest.clone(), limit.min(self.rest.len()));
+        let taken;
+        (taken, self.rest) =
+            if self.options.reverse { (end - count..end, start..end - count) } else { (start..start + count, start + count..end) };
+        let (name, labels) = self.series();
+        Samples { name, labels, times: &self.piece.times[taken.clone()], values: &self.piece.values[taken] }
+    }
+}

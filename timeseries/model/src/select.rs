@@ -1,0 +1,29 @@
+//! The request of a select.
+
+use crate::matcher::Matcher;
+use crate::time::TimeRange;
+use serde::{Deserialize, Serialize};
+
+/// Selects the series that satisfy all matchers and have a sample in a time range.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Select {
+    /// Without matchers, every series is selected.
+    pub matchers: Vec<Matcher>,
+    /// The times of the samples.
+    pub times: TimeRange,
+    /// The part of the selected series that is returned.
+    pub output: SelectOutput,
+}
+
+/// The result of a [`Select`]. Only [`Self::Samples`] returns samples.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SelectOutput {
+    /// All series with their samples.
+    Samples,
+    /// All series.
+    Series,
+    /// At least one series for each label name.
+    LabelNames,
+    /// At least one series for each value of this label.
+    LabelValues(String),
+}
