@@ -131,6 +131,12 @@ impl Interner {
         })
     }
 
+    /// Makes room for `count` more strings.
+    pub(crate) fn reserve(&mut self, count: usize) {
+        self.strings.ends.reserve(count);
+        self.table.reserve(count, |entry| widen(entry.0));
+    }
+
     /// Removes all strings and keeps the memory.
     pub fn clear(&mut self) {
         self.strings.text.clear();

@@ -5,6 +5,9 @@ use crate::error::{Error, Result, excerpt};
 use crate::labels;
 use crate::strings::Interner;
 
+/// A larger batch probably has many samples for each series.
+const MAX_RESERVED_SETS: usize = 10_000;
+
 /// Builds a [`SampleBatch`]. A call that fails adds no sample, and the builder stays usable.
 #[derive(Debug, Default)]
 pub struct BatchBuilder {
@@ -24,6 +27,7 @@ impl BatchBuilder {
     pub fn with_capacity(samples: usize) -> Self {
         let mut builder = Self::default();
         builder.columns.reserve(samples);
+        builder.label_sets.reserve(samples.min(MAX_RESERVED_SETS));
         builder
     }
 

@@ -164,9 +164,9 @@ fn sort_and_check(pairs: &mut [(&[u8], &[u8])]) -> Result<()> {
 
 /// Counts quotes, backslashes and control characters.
 fn count_special(bytes: &[u8]) -> usize {
-    let count = |bytes: &[u8]| usize::from(bytes.iter().fold(0u8, |count, byte| count + u8::from(json::needs_escape(*byte))));
-    let (chunks, rest) = bytes.as_chunks::<32>();
-    chunks.iter().map(|chunk| count(chunk)).sum::<usize>() + count(rest)
+    // A loop of variable length over byte counters is the form that the compiler vectorises.
+    let count = |chunk: &[u8]| chunk.iter().fold(0u8, |count, byte| count + u8::from(json::needs_escape(*byte)));
+    bytes.chunks(224).map(|chunk| usize::from(count(chunk))).sum()
 }
 
 /// Returns the number of pairs written.

@@ -24,7 +24,8 @@ impl ColumnWriter {
         if self.cells.len() < entry {
             self.cells.resize(entry, ABSENT);
         }
-        self.cells.push(self.values.intern(value).into());
+        let repeated = self.cells.last().copied().filter(|cell| *cell != ABSENT && self.values.strings().get(*cell as u32) == value);
+        self.cells.push(repeated.unwrap_or_else(|| self.values.intern(value).into()));
     }
 
     /// Appends the column and empties the writer.
@@ -146,6 +147,9 @@ impl Column {
             let middle = rest.and_then(|rest| rest.strip_suffix(&page[self.suffix.clone()]));
             for (accepted, index) in values {
                 *accepted = Some(self.middles.get(page, index)?) == middle;
+                if *accepted {
+                    break;
+                }
             }
             return Ok(accepted);
         }

@@ -5,12 +5,12 @@
 
 use super::arena::Arena;
 use super::id_table::{GROUP, NO_ID, preload};
-use super::record::Version;
+use super::record::{SPARE_BYTES, Version};
 use crate::versions::Versions;
 use foldhash::HashMap;
 use series_model::TimeRange;
 
-const TAIL_BYTES: usize = 51;
+const TAIL_BYTES: usize = 43;
 /// A long series is cut into segments of this many versions, which a read skips by their time bounds.
 const SEGMENT_VERSIONS: u16 = 2048;
 
@@ -23,10 +23,19 @@ pub(super) struct SeriesKey {
 
 /// Whole undo records, and a link to the older ones.
 #[derive(Clone, Copy)]
-struct Tail {
+struct Tail<const BYTES: usize = TAIL_BYTES> {
     older: u32,
     len: u8,
-    records: [u8; TAIL_BYTES],
+    records: [u8; BYTES],
+}
+
+impl<const BYTES: usize> Tail<BYTES> {
+    /// Adds or removes the spare bytes.
+    fn resized<const TO: usize>(&self) -> Tail<TO> {
+        let mut records = [0; TO];
+        records[..TAIL_BYTES].copy_from_slice(&self.records[..TAIL_BYTES]);
+        Tail { older: self.older, len: self.len, records }
+    }
 }
 
 #[repr(C, align(128))]
@@ -34,33 +43,31 @@ struct Segment {
     key: SeriesKey,
     latest: Version,
     times: TimeRange,
-    tail: Tail,
+    tail: Tail<{ TAIL_BYTES + SPARE_BYTES }>,
 }
 
 const _: () = assert!(size_of::<Segment>() == 128);
 
 impl Segment {
     fn new(key: SeriesKey, latest: Version) -> Self {
-        let tail = Tail { older: NO_ID, len: 0, records: [0; TAIL_BYTES] };
+        let tail = Tail { older: NO_ID, len: 0, records: [0; _] };
         Self { key, latest, times: TimeRange::new(latest.time, latest.time), tail }
     }
 
     /// Appends the versions within `times`, the latest write first.
     fn read_backwards(&self, spilled: &Arena<Tail>, times: TimeRange, out: &mut Versions) {
-        let (mut version, mut next_tail) = (self.latest, Some(&self.tail));
-        let (mut records, mut end) = ([0; TAIL_BYTES + 8], 0);
+        let (mut version, mut tail, mut end) = (self.latest, self.tail, self.tail.len.into());
         loop {
             if times.contains(version.time) {
                 out.push(version.time, version.value(), version.seq);
             } else if version.in_order && version.time < times.min {
                 return;
             }
-            while end == 0 {
-                let Some(tail) = next_tail else { return };
-                records[..TAIL_BYTES].copy_from_slice(&tail.records);
-                (end, next_tail) = (tail.len.into(), spilled.get(tail.older));
+            if end == 0 {
+                let Some(older) = spilled.get(tail.older) else { return };
+                (tail, end) = (older.resized(), older.len.into());
             }
-            end = version.undo(&records, end);
+            end = version.undo(&tail.records, end);
         }
     }
 }
@@ -131,11 +138,11 @@ impl Buffers {
         }
         segment.times = segment.times.union(TimeRange::new(time, time));
         let record = segment.latest.advance(time, value, seq);
-        let (tail, record) = (&mut segment.tail, record.bytes());
+        let tail = &mut segment.tail;
         if usize::from(tail.len) + record.len() > TAIL_BYTES {
-            (tail.older, tail.len) = (self.spilled.push(*tail), 0);
+            (tail.older, tail.len) = (self.spilled.push(tail.resized()), 0);
         }
-        tail.records[tail.len.into()..][..record.len()].copy_from_slice(record);
+        record.write(&mut tail.records, tail.len.into());
         tail.len += record.len() as u8;
     }
 

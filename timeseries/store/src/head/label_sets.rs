@@ -6,7 +6,6 @@ use super::label_index::LabelIndex;
 use series_model::{Strings, labels};
 
 const PAGE_BYTES: usize = u16::MAX as usize;
-const CACHE_LINE_BYTES: usize = 64;
 
 struct Span {
     page: u32,
@@ -42,10 +41,11 @@ impl LabelSets {
         self.table.find(self.table.hash(text), |set| self.get(set) == text)
     }
 
-    pub(super) fn preload(&self, sets: &[u32]) {
+    pub(super) fn preload(&self, sets: &[u32; GROUP]) {
         preload(sets.iter().filter_map(|set| self.spans.get(*set)).map(|span| span.page));
-        let lines = |text: &[u8]| text.iter().step_by(CACHE_LINE_BYTES).chain(text.last()).fold(0, |all, byte| all ^ u32::from(*byte));
-        preload(sets.iter().map(|set| lines(self.bytes(*set))));
+        let texts = sets.map(|set| self.bytes(set));
+        // Three loads reach all cache lines of a typical label set, without a branch on its length.
+        preload(texts.iter().filter(|text| !text.is_empty()).map(|text| u32::from(text[0] ^ text[text.len() / 2] ^ text[text.len() - 1])));
     }
 
     /// The id of a label set, or [`NO_ID`] if it is not canonical.

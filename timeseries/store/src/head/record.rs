@@ -28,20 +28,28 @@ const VALUE_CODES: [u8; 9] = [0, 1, 2, 3, 4, 5, 5, 6, 7];
 const MILLISECONDS_CODE: u8 = 1;
 const KIND_CHANGED: u8 = 0x80;
 
+/// Fields are written and read as whole words, so a buffer needs this many bytes after its last record.
+pub(super) const SPARE_BYTES: usize = 8;
+
 pub(super) struct Record {
-    bytes: [u8; 40],
-    len: usize,
+    /// Each field with its length.
+    fields: [(u64, usize); 4],
+    header: u8,
 }
 
 impl Record {
     #[inline]
-    fn put(&mut self, field: u64, bytes: usize) {
-        self.bytes[self.len..self.len + 8].copy_from_slice(&field.to_le_bytes());
-        self.len += bytes;
+    pub(super) fn len(&self) -> usize {
+        self.fields.iter().map(|field| field.1).sum::<usize>() + 1
     }
 
-    pub(super) fn bytes(&self) -> &[u8] {
-        &self.bytes[..self.len]
+    #[inline]
+    pub(super) fn write(&self, records: &mut [u8], mut at: usize) {
+        for (field, bytes) in self.fields {
+            records[at..at + 8].copy_from_slice(&field.to_le_bytes());
+            at += bytes;
+        }
+        records[at] = self.header;
     }
 }
 
@@ -100,17 +108,18 @@ impl Version {
         let (seq_field, value_field) = (zigzag(seq_step.wrapping_sub(self.seq_step)), zigzag(number.wrapping_sub(self.number)));
         let (seq_code, value_code) = (SEQ_CODES[byte_width(seq_field)], VALUE_CODES[byte_width(value_field)]);
 
-        let mut record = Record { bytes: [0; _], len: 0 };
-        record.put(time_field, TIME_BYTES[usize::from(time_code)]);
-        record.put(seq_field, SEQ_BYTES[usize::from(seq_code)]);
-        record.put(value_field, VALUE_BYTES[usize::from(value_code)]);
-        record.put(self.kind.into(), usize::from(kind != self.kind));
-        record.put((time_code | seq_code << 2 | value_code << 4 | if kind == self.kind { 0 } else { KIND_CHANGED }).into(), 1);
+        let fields = [
+            (time_field, TIME_BYTES[usize::from(time_code)]),
+            (seq_field, SEQ_BYTES[usize::from(seq_code)]),
+            (value_field, VALUE_BYTES[usize::from(value_code)]),
+            (self.kind.into(), usize::from(kind != self.kind)),
+        ];
+        let header = time_code | seq_code << 2 | value_code << 4 | if kind == self.kind { 0 } else { KIND_CHANGED };
         *self = Self { time, seq, time_step, seq_step, number, kind, in_order: self.in_order && time >= self.time, count: self.count + 1 };
-        record
+        Record { fields, header }
     }
 
-    /// Undoes the record that ends at `end`, and returns its start. `records` should have eight spare bytes after it.
+    /// Undoes the record that ends at `end`, and returns its start.
     #[inline]
     pub(super) fn undo(&mut self, records: &[u8], mut end: usize) -> usize {
         const MASKS: [u64; 9] = [0, !0 >> 56, !0 >> 48, !0 >> 40, !0 >> 32, !0 >> 24, !0 >> 16, !0 >> 8, !0];
