@@ -80,7 +80,7 @@ fn batches_split_at_any_bytes_as_their_row_keys_compare() {
         }
         cuts.sort();
         let cuts: Vec<&[u8]> = cuts.iter().map(Vec::as_slice).collect();
-        let parts = batch.clone().split(&cuts);
+        let parts: Vec<_> = batch.partition(&cuts).into_iter().map(|(number, indexes)| (number, batch.take(&indexes))).collect();
         assert_eq!(parts.iter().map(|(_, part)| part.len()).sum::<usize>(), batch.len());
         for (number, part) in &parts {
             assert!(part.iter().eq(batch.iter().filter(|sample| cuts.partition_point(|cut| **cut <= *key_of(sample)) == *number)));

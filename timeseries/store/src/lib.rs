@@ -11,7 +11,7 @@ mod selection;
 mod sorted;
 mod versions;
 
-pub use file::{Block, BlockMeta, Directory, FileSummary, FileWriter, Page, PageId, for_each_label};
+pub use file::{Block, BlockMeta, Directory, FileSummary, FileWriter, Page, PageId};
 pub use head::{Head, HeadCursor, HeadStats};
 pub use selection::Selection;
 pub use versions::Versions;

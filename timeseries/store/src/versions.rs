@@ -52,11 +52,6 @@ impl Versions {
         each_column!(self, |column| column.truncate(count));
     }
 
-    /// Removes the first `count` versions.
-    pub fn remove_first(&mut self, count: usize) {
-        each_column!(self, |column| column.drain(..count));
-    }
-
     /// Appends a sample, or a tombstone for `None`.
     #[inline]
     pub fn push(&mut self, time: i64, value: Option<f64>, seq: u64) {
@@ -146,28 +141,5 @@ impl Versions {
     pub fn keep_visible(&mut self, at: u64) {
         let mut previous = None;
         self.retain_versions(|time, seq, deleted| seq <= at && previous.replace(time) != Some(time) && !deleted);
-    }
-
-    /// Rounds each seq up to the next of the sorted `boundaries`, and keeps the newest of the sorted versions that become equal.
-    ///
-    /// Reads at a boundary or above the last one see the same samples as before. A tombstone whose rounded seq is at most
-    /// `drop_tombstones_up_to` is removed if no older version of its time remains.
-    pub fn collapse(&mut self, boundaries: &[u64], drop_tombstones_up_to: Option<u64>) {
-        for seq in &mut self.seqs {
-            *seq = boundaries.iter().copied().find(|boundary| *boundary >= *seq).unwrap_or(*seq);
-        }
-        let mut previous = None;
-        self.retain(|time, seq| previous.replace((time, seq)) != Some((time, seq)));
-        if let Some(limit) = drop_tombstones_up_to.filter(|_| self.deleted.contains(&true)) {
-            let mut kept_time = None;
-            self.reverse_from(0);
-            self.retain_versions(|time, seq, deleted| {
-                if !deleted || seq > limit {
-                    kept_time = Some(time);
-                }
-                kept_time == Some(time)
-            });
-            self.reverse_from(0);
-        }
     }
 }

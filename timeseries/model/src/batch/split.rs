@@ -27,21 +27,9 @@ impl SampleBatch {
         uncertain.map(|index| self.get(index)).all(|sample| bounds.times(sample.name, sample.labels).contains(sample.time))
     }
 
-    /// Splits the batch at sorted row keys and returns the parts that have samples.
+    /// Splits the batch at sorted row keys and returns the sample indexes of each part that has any.
     ///
     /// Part `n` holds the keys from `boundaries[n - 1]` up to `boundaries[n]`.
-    pub fn split(self, boundaries: &[&[u8]]) -> Vec<(usize, Self)> {
-        if boundaries.is_empty() && !self.is_empty() {
-            return vec![(0, self)];
-        }
-        let parts = self.partition(boundaries);
-        match parts[..] {
-            [(part, _)] => vec![(part, self)],
-            _ => parts.iter().map(|(part, indexes)| (*part, self.take(indexes))).collect(),
-        }
-    }
-
-    /// Like [`Self::split`], but returns the sample indexes of each part.
     pub fn partition(&self, boundaries: &[&[u8]]) -> Vec<(usize, Vec<u32>)> {
         let within_name = |name| {
             let start = boundaries.partition_point(|bound| compare_name(name, bound).is_gt());

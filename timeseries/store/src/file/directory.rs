@@ -93,16 +93,6 @@ impl Directory {
         &self.blocks
     }
 
-    /// The row key of the first version in a block.
-    pub fn start_key(&self, block: u32) -> &[u8] {
-        &self.body[self.start_keys[block as usize].clone()]
-    }
-
-    /// The postings pages that hold the values of one label, or of all labels. They may hold other labels too.
-    pub fn label_pages(&self, label: Option<&str>) -> Range<u32> {
-        label.map_or(0..self.first_terms.len() as u32, |label| self.with_prefix(&self.first_terms, &term(label, "")))
-    }
-
     /// The postings pages that [`Self::select`] needs, in order.
     pub fn posting_pages(&self, selection: &Selection) -> Vec<u32> {
         let lookups = self.lookups(selection, self.candidates(selection).len());

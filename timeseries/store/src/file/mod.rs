@@ -11,5 +11,4 @@ mod writer;
 pub use block::Block;
 pub use directory::{BlockMeta, Directory};
 pub use page::{Page, PageId};
-pub use postings::for_each_label;
 pub use writer::{FileSummary, FileWriter};

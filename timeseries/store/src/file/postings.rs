@@ -127,12 +127,3 @@ pub(super) fn mark_matches(page: &[u8], matcher: &Matcher, marks: &mut [bool]) -
         Ok(())
     })
 }
-
-/// Visits the (name, value) pairs of a postings page in order. Metric names appear as `__name__`.
-pub fn for_each_label(page: &[u8], visit: &mut dyn FnMut(&str, &str)) -> Result<()> {
-    for_each_term(page, |term, _| {
-        let (name, value) = utf8(term)?.split_once('\0').ok_or_else(|| Error::corrupt("a term has no value"))?;
-        visit(name, value);
-        Ok(())
-    })
-}

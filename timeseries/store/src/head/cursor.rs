@@ -148,14 +148,9 @@ impl HeadCursor {
 
     /// Appends the selected versions of the current series, sorted.
     pub fn read(&self, out: &mut Versions) {
-        self.read_within(TimeRange::ALL, out);
-    }
-
-    /// Like [`Self::read`], but only for `times`.
-    pub fn read_within(&self, times: TimeRange, out: &mut Versions) {
-        if times.overlaps(self.times) {
+        if !self.times.is_empty() {
             let start = out.len();
-            self.state.read().buffers.read(self.series, times.intersect(self.times), out);
+            self.state.read().buffers.read(self.series, self.times, out);
             out.sort_from(start);
         }
     }

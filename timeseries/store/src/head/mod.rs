@@ -18,7 +18,7 @@ pub use state::HeadStats;
 use crate::selection::Selection;
 use crate::versions::Versions;
 use parking_lot::RwLock;
-use series_model::{SampleBatch, TimeRange, series_hash};
+use series_model::{SampleBatch, TimeRange};
 use state::State;
 use std::fmt;
 use std::sync::Arc;
@@ -46,19 +46,6 @@ impl Head {
     /// Adds one sample, or a tombstone for `None`.
     pub fn put(&self, name: &str, labels: &str, time: i64, value: Option<f64>, seq: u64) {
         self.state.write().put(name, labels, time, value, seq);
-    }
-
-    /// The indexes of the samples whose series is not in the head.
-    pub fn unknown(&self, batch: &SampleBatch) -> Vec<u32> {
-        let state = self.state.read();
-        (0..).zip(batch.iter()).filter(|(_, sample)| state.find_by_text(sample.name, sample.labels).is_none()).map(|(at, _)| at).collect()
-    }
-
-    /// The hash of each series in order of creation, without the first `from`.
-    pub fn series_hashes(&self, from: usize) -> Vec<u64> {
-        let state = self.state.read();
-        let keys = (0..state.buffers.len()).skip(from).map(|series| state.buffers.key(series));
-        keys.map(|key| series_hash(state.names.strings().get(key.name), state.sets.get(key.set))).collect()
     }
 
     /// The current size and bounds.

@@ -103,18 +103,15 @@ fn the_index_narrows_a_select_to_one_block() {
         head.put("cpu", &format!(r#"{{"dc":"{}","host":"{host}"}}"#, host % 7), 0, Some(1.0), 1);
     }
     let (pages, _) = flush(&head);
-    let (directory, mut hosts) = (Directory::decode(page(&pages, PageId::Directory)).unwrap(), Vec::new());
-    assert!(directory.label_pages(Some("host")).len() > 2);
-    for number in directory.label_pages(Some("host")) {
-        let start = hosts.len();
-        for_each_label(page(&pages, PageId::Postings(number)), &mut |name, value| hosts.extend((name == "host").then(|| value.to_owned())))
-            .unwrap();
-        for host in [&hosts[start], &hosts[hosts.len() - 1]] {
-            let selection = Selection { matchers: vec![Matcher::equal("host", host)], ..Selection::default() };
+    let (directory, mut used) = (Directory::decode(page(&pages, PageId::Directory)).unwrap(), BTreeSet::new());
+    for host in (0..3000).map(|host| host.to_string()).collect::<BTreeSet<_>>() {
+        let selection = Selection { matchers: vec![Matcher::equal("host", host)], ..Selection::default() };
+        // The first value of each postings page.
+        if used.insert(directory.posting_pages(&selection)) {
             assert_eq!((select_blocks(&pages, &selection).unwrap().len(), read_file(&pages, &selection).unwrap().len()), (1, 1));
         }
     }
-    assert_eq!(hosts.len(), 3000);
+    assert!(used.len() > 2 && used.iter().all(|pages| pages.len() == 1));
 }
 
 #[test]
