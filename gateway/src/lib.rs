@@ -5,6 +5,7 @@
 //! - `server` starts and stops a [`Gateway`]. `shutdown_delay` announces its shutdown to clients.
 //! - `connections` accepts client connections and enforces their limits and timeouts.
 //! - [`rest`] is the REST API. [`frontend`] is what the crates of the other client protocols call, and [`grpc`] has gRPC's conventions.
+//! - [`timeseries`] has the conventions of the Prometheus and InfluxDB routes.
 //! - `control_plane` is the [`ControlPlane`]: the admin console and the REST routes that a master serves.
 //! - `app` is the state that the REST handlers share. `row_codecs` is its cache of JSON row codecs.
 //! - [`api`] exports the REST response types that clients deserialize.
@@ -33,6 +34,8 @@ mod row_codecs;
 mod server;
 mod shutdown_delay;
 mod telemetry;
+pub mod timeseries;
 
 pub use control_plane::ControlPlane;
 pub use server::Gateway;
+pub use telemetry::host_name;

@@ -68,7 +68,7 @@ impl Gateway {
         Self::start_with(config, env, shares, |_| Router::new()).await
     }
 
-    /// As [`Self::start_in`], and serves the gRPC methods of `services` on the same port. Each method needs an access rule.
+    /// As [`Self::start_in`], and serves the routes and gRPC methods of `services` on the same port. Each needs an access rule.
     ///
     /// # Errors
     /// As there.

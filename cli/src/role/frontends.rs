@@ -1,4 +1,4 @@
-//! Assembles a gateway with its front ends: the Bigtable API and Flight SQL on its HTTP port, and PostgreSQL on a port of its own.
+//! Assembles a gateway with its front ends: Bigtable, Flight SQL, Prometheus and InfluxDB on its HTTP port, and PostgreSQL on its own port.
 
 use super::security::warn_if_client_port_is_open;
 use anyhow::{Context, Result, ensure};
@@ -69,13 +69,20 @@ impl Frontends {
         if let PgPort::Open(address) = self.pg_port {
             config.postgres.pg_listen = Some(PgListen::At(address));
         }
+        let self_metrics = config.self_metrics;
         let (settings, name, connectors) = (config.postgres.clone(), config.name.clone(), config.connector.clone());
-        let grpc = |frontend: &Frontend| bigtable_frontend::routes(frontend.clone()).merge(flight_frontend::routes(frontend.clone()));
-        let gateway = Gateway::start_with(config, env, shares, grpc).await.context("the gateway does not start")?;
+        let routes = |frontend: &Frontend| {
+            let grpc = bigtable_frontend::routes(frontend.clone()).merge(flight_frontend::routes(frontend.clone()));
+            grpc.merge(prometheus_frontend::routes(frontend.clone()))
+        };
+        let gateway = Gateway::start_with(config, env, shares, routes).await.context("the gateway does not start")?;
         if let Some(listener) = self.listener {
             gateway.spawn(move |frontend| postgres_frontend::serve(frontend, listener, settings));
         }
         super::connector::start_in(&gateway, name, connectors);
+        if self_metrics {
+            super::self_metrics::start_in(&gateway);
+        }
         Ok(gateway)
     }
 }

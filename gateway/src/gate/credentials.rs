@@ -1,18 +1,20 @@
 //! HTTP authentication: reads a token from the `Authorization` header, and tells clients where to get one.
 
-use axum::http::HeaderValue;
+use crate::timeseries::Api;
 use axum::http::header::CONTENT_SECURITY_POLICY;
+use axum::http::{HeaderValue, Uri};
 use axum::response::Response;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
 use common::{Error, Result};
+use percent_encoding::percent_decode_str;
 use protocol::config::AuthConfig;
 use std::borrow::Cow;
 
 /// Makes a browser ask for a password.
 pub(super) const BASIC_CHALLENGE: &str = "Basic realm=\"stele: use a token as the password\"";
 
-/// The token of an `Authorization` header. Browsers repeat Basic credentials by themselves, so no data route accepts those.
+/// The token of an `Authorization` header. Browsers repeat Basic credentials by themselves, so no REST data route accepts those.
 pub(super) fn token(header: Option<&HeaderValue>, accepts_basic: bool) -> Result<Cow<'_, str>> {
     let missing = "the request has no token: run `stele login`, set STELE_TOKEN, or send the header `Authorization: Bearer TOKEN`";
     let found = header.and_then(|header| str::from_utf8(header.as_bytes()).ok()?.split_once(' ')).and_then(|(scheme, value)| {
@@ -22,6 +24,21 @@ pub(super) fn token(header: Option<&HeaderValue>, accepts_basic: bool) -> Result
         (accepts_basic && scheme.eq_ignore_ascii_case("basic")).then(|| basic_password(value))?.map(Cow::from)
     });
     found.ok_or_else(|| Error::unauthenticated(missing))
+}
+
+/// Converts the credential of a time series client to a bearer header: a Basic password, or InfluxDB's `Token` scheme or parameter `p`.
+///
+/// A browser may repeat a Basic password for another site's page. The origin check rejects such a write, and the page cannot see a response.
+pub(super) fn of_series_client(template: Option<&str>, header: Option<HeaderValue>, uri: &Uri) -> Option<HeaderValue> {
+    let Some(header) = header else {
+        let query = uri.query().filter(|_| matches!(template.and_then(Api::of), Some(Api::InfluxWrite | Api::InfluxSetup)))?;
+        return bearer(&percent_decode_str(query.split('&').find_map(|pair| pair.strip_prefix("p="))?).decode_utf8().ok()?);
+    };
+    match str::from_utf8(header.as_bytes()).ok()?.split_once(' ')? {
+        (scheme, value) if scheme.eq_ignore_ascii_case("token") => bearer(value),
+        (scheme, value) if scheme.eq_ignore_ascii_case("basic") => bearer(&basic_password(value)?),
+        _ => Some(header),
+    }
 }
 
 /// The `Authorization` header that presents `token`.

@@ -44,6 +44,7 @@ impl Gate {
         let route = Route::of(template, &request);
         let headers = request.headers_mut();
         let header = if template == Some(CHANGE_STREAM) { headers.get(AUTHORIZATION).cloned() } else { headers.remove(AUTHORIZATION) };
+        let header = if route.rule == Some(Rule::Series) { credentials::of_series_client(template, header, request.uri()) } else { header };
         if needs_no_principal(route.rule, header.as_ref()) {
             return self.finish_public(route.rule, header.as_ref(), handler(request).await);
         }

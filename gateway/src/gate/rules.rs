@@ -1,5 +1,6 @@
 //! The access rule of every route. A route without a rule is refused, even to admins.
 
+use crate::timeseries;
 use access::Right;
 use axum::http::Method;
 use std::sync::LazyLock;
@@ -25,6 +26,8 @@ pub(super) enum Rule {
     HandlerRows,
     /// As `Handler`, and the request is audited.
     HandlerChange,
+    /// As `Handler`. The token may also come as Prometheus and InfluxDB clients send it.
+    Series,
     /// The metrics token, or the `monitor` right.
     Metrics,
     /// The `deploy` right on anything. The handler checks the tables of the project.
@@ -39,9 +42,9 @@ pub(super) enum Rule {
     Admin,
 }
 
-/// Each route is its methods and its template. `GET` includes `HEAD`.
+/// Each route is its methods and its template. `GET` includes `HEAD`, and a time series route includes its form with a table prefix.
 const RULES: &[(Rule, &[&str])] = &[
-    (Rule::Probe, &["GET /healthz", "GET /readyz"]),
+    (Rule::Probe, &["GET /healthz", "GET /readyz", "GET /ping", "GET /health"]),
     (Rule::ConsoleFile, &["GET /", "GET /console", "GET /console/", "GET /console/{*path}"]),
     (Rule::ApiDocs, &["GET /docs", "GET /docs/", "GET /docs/{*rest}", "GET /openapi.json"]),
     (Rule::Login, &["POST /v1/auth/login"]),
@@ -107,6 +110,29 @@ const RULES: &[(Rule, &[&str])] = &[
             "GET /v1/tables/{table}/feed/consumers",
             "POST /v1/tables/{table}/row/check",
             "POST /v1/tables/{table}/row/modify",
+        ],
+    ),
+    (
+        Rule::Series,
+        &[
+            "POST /api/v1/write",
+            "POST /api/v1/read",
+            "POST /write",
+            "POST /api/v2/write",
+            "POST /api/v3/write_lp",
+            "GET,POST /query",
+            "GET,POST /api/v1/query",
+            "GET,POST /api/v1/query_range",
+            "GET,POST /api/v1/series",
+            "GET,POST /api/v1/labels",
+            "GET,POST /api/v1/label/{name}/values",
+            "GET,POST /api/v1/query_exemplars",
+            "GET,POST /api/v1/format_query",
+            "GET,POST /api/v1/metadata",
+            "GET,POST /api/v1/rules",
+            "GET,POST /api/v1/alerts",
+            "GET,POST /api/v1/status/buildinfo",
+            "GET,POST /api/v1/status/tsdb",
         ],
     ),
     (
@@ -236,6 +262,7 @@ fn entries() -> impl Iterator<Item = Entry> {
 impl Rule {
     pub(super) fn of(method: &Method, template: &str) -> Option<Self> {
         let method = if method == Method::HEAD { "GET" } else { method.as_str() };
+        let template = timeseries::unprefixed(template);
         ENTRIES.iter().find(|(route, _)| route.1 == template && route.0 == method).map(|(_, rule)| *rule)
     }
 

@@ -1,5 +1,6 @@
 //! Request statistics for the console: a latency histogram for each class of client request, and counts of failures.
 
+use crate::timeseries::Api;
 use axum::http::StatusCode;
 use protocol::rpc::master::telemetry::{Latency, RequestStats};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,7 +16,7 @@ pub enum RequestClass {
     Read,
     /// A row write, through any protocol.
     Write,
-    /// A SQL query.
+    /// A SQL or PromQL query.
     Query,
 }
 
@@ -32,7 +33,12 @@ impl RequestClass {
             ("POST", "/google.bigtable.v2.Bigtable/CheckAndMutateRow" | "/google.bigtable.v2.Bigtable/ReadModifyWriteRow")
             | ("POST", "postgres/write" | "/arrow.flight.protocol.FlightService/DoPut") => Some(Self::Write),
             ("POST", "/v1/sql" | "postgres/query" | "/arrow.flight.protocol.FlightService/DoGet") => Some(Self::Query),
-            _ => None,
+            _ => match Api::of(route)? {
+                Api::RemoteWrite | Api::InfluxWrite => Some(Self::Write),
+                Api::RemoteRead => Some(Self::Read),
+                Api::Query => (route.ends_with("/query") || route.ends_with("/query_range")).then_some(Self::Query),
+                Api::InfluxSetup => None,
+            },
         }
     }
 }
@@ -91,6 +97,8 @@ mod tests {
             ("DELETE", "/v1/tables/{table}/rows", Some(RequestClass::Write)),
             ("POST", "/google.bigtable.v2.Bigtable/MutateRow", Some(RequestClass::Write)),
             ("POST", "/v1/sql", Some(RequestClass::Query)),
+            ("POST", "/timeseries/{table}/api/v1/write", Some(RequestClass::Write)),
+            ("GET", "/api/v1/query_range", Some(RequestClass::Query)),
             ("GET", "/v1/sql", None),
             ("GET", "/v1/tables/{table}", None),
             ("GET", "/v1/admin/queries", None),

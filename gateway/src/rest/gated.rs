@@ -1,8 +1,9 @@
-//! Passes a request through the access gate, and renders a refusal for REST or gRPC.
+//! Passes a request through the access gate, and renders a refusal in the route's protocol.
 
 use super::problem::ApiError;
 use crate::gate::Gate;
 use crate::grpc;
+use crate::timeseries::Api;
 use axum::extract::Request;
 use axum::http::header::WWW_AUTHENTICATE;
 use axum::response::{IntoResponse, Response};
@@ -25,5 +26,8 @@ fn refusal(gate: &Gate, template: Option<&str>, error: Error) -> Response {
         return status.into_http();
     }
     let challenge = (error.kind == ErrorKind::Unauthenticated).then(|| [(WWW_AUTHENTICATE, gate.challenge(template))]);
-    (challenge, ApiError(error)).into_response()
+    match template.and_then(Api::of) {
+        Some(api) => (challenge, api.failure(&error)).into_response(),
+        None => (challenge, ApiError(error)).into_response(),
+    }
 }

@@ -11,6 +11,7 @@ use crate::support::{Cluster, Finished, Http, Running, stele, wait_for};
 use common::time::SystemClock;
 use gateway::frontend::Frontend;
 use gateway::rest::{App, Role};
+use gateway::timeseries::TABLE_PREFIX;
 use protocol::runtime::RuntimeEnv;
 use reqwest::{Client, Method};
 use std::collections::BTreeSet;
@@ -19,8 +20,11 @@ use tonic::Code;
 
 /// The probes, and the static files that show the login form.
 const PUBLIC: [&str; 6] = ["/healthz", "/readyz", "/", "/console", "/console/", "/console/{*path}"];
+/// The probes of InfluxDB clients. Only gateways have them.
+const INFLUX_PROBES: [&str; 2] = ["/ping", "/health"];
 /// What a principal without any role may do successfully. Its lists are empty.
-const OPEN_TO_PRINCIPALS: [&str; 12] = [
+const OPEN_TO_PRINCIPALS: [&str; 13] = [
+    "/api/v1/status/buildinfo",
     "/arrow.flight.protocol.FlightService/Handshake",
     "/docs",
     "/docs/",
@@ -40,8 +44,8 @@ fn templates() -> BTreeSet<String> {
     let (cluster, _feed) = cluster_client::Cluster::shown(&RuntimeEnv::machine(SystemClock::shared()));
     let app = Arc::new(App::new(Role::Gateway, cluster.clone(), query::Sql::within(cluster.clone(), 16 << 20).unwrap()));
     let frontend = Frontend::detached(app.clone()).unwrap();
-    let grpc = bigtable_frontend::routes(frontend.clone()).merge(flight_frontend::routes(frontend));
-    let router = format!("{:?}", gateway::rest::router(app).merge(grpc));
+    let grpc = bigtable_frontend::routes(frontend.clone()).merge(flight_frontend::routes(frontend.clone()));
+    let router = format!("{:?}", gateway::rest::router(app).merge(grpc).merge(prometheus_frontend::routes(frontend)));
     router.split('"').filter(|text| text.starts_with('/') && !text.contains("__private__")).map(str::to_owned).collect()
 }
 
@@ -76,9 +80,9 @@ async fn call(client: &Client, url: &str, (method, template): &(Method, String),
 async fn check_routes(url: &str, routes: &[(Method, String)], admin: &str, nobody: &str) {
     let client = Client::new();
     for route in routes {
-        let (template, status) = (route.1.as_str(), |token| call(&client, url, route, token));
-        if PUBLIC.contains(&template) {
-            assert!(matches!(status(None).await, 200 | 404), "{route:?}");
+        let (template, status) = (route.1.trim_start_matches(TABLE_PREFIX), |token| call(&client, url, route, token));
+        if PUBLIC.contains(&template) || INFLUX_PROBES.contains(&template) {
+            assert!(matches!(status(None).await, 200 | 204 | 404), "{route:?}");
             continue;
         }
         assert_eq!([status(None).await, status(Some("a-wrong-token")).await], [401, 401], "{route:?}");
@@ -124,7 +128,7 @@ fn every_route_of_gateways_and_masters_has_a_rule_and_needs_credentials() {
     assert_eq!([&gateway_url, &master_url].map(|url| status(&Http::new(url), "/no/such/path")), [401, 401]);
     // An RPC port takes only the metrics token for this route.
     assert_eq!(status(&Http::new(&master_url), "/metrics"), 401);
-    routes.retain(|(_, template)| template != "/metrics");
+    routes.retain(|(_, template)| template != "/metrics" && !INFLUX_PROBES.contains(&template.trim_start_matches(TABLE_PREFIX)));
     block_on(check_routes(&master_url, &routes, &admin, &nobody));
 
     let events = at_master.get("/v1/auth/audit?kind=admin&limit=1000");

@@ -1,0 +1,39 @@
+//! Counters of written and read samples.
+
+use common::metrics::{Counter, Counters, counter, counters};
+use std::sync::LazyLock;
+
+static RECEIVED: LazyLock<Counters<2>> =
+    LazyLock::new(|| counters("stele_samples_received", "Samples of writes to metrics tables, by protocol and outcome"));
+pub static REMOTE_READ_SAMPLES: LazyLock<Counter> =
+    LazyLock::new(|| counter("stele_remote_read_samples", "Samples that remote reads have selected"));
+
+#[derive(Clone, Copy)]
+pub enum Protocol {
+    RemoteWrite1,
+    RemoteWrite2,
+    Influx,
+    Exposition,
+}
+
+impl Protocol {
+    pub fn count(self, stored: usize, rejected: usize) {
+        let protocol = match self {
+            Self::RemoteWrite1 => "remote_write_1",
+            Self::RemoteWrite2 => "remote_write_2",
+            Self::Influx => "influx",
+            Self::Exposition => "exposition",
+        };
+        for (outcome, samples) in [("stored", stored), ("rejected", rejected)] {
+            RECEIVED.get_or_create_owned(&[("protocol", protocol), ("outcome", outcome)]).inc_by(samples as u64);
+        }
+    }
+}
+
+/// Creates all series, so that the first rejection shows as an increase.
+pub fn register() {
+    LazyLock::force(&REMOTE_READ_SAMPLES);
+    for protocol in [Protocol::RemoteWrite1, Protocol::RemoteWrite2, Protocol::Influx, Protocol::Exposition] {
+        protocol.count(0, 0);
+    }
+}

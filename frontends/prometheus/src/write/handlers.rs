@@ -1,0 +1,72 @@
+//! The routes of Prometheus remote write and InfluxDB line protocol.
+
+use super::pipeline::{Encoding, Format, write};
+use super::store::Outcome;
+use crate::failure::Failure;
+use crate::request::{compression, header, parameter};
+use crate::target::Target;
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
+use axum::routing::post;
+use gateway::frontend::Frontend;
+use gateway::timeseries::Api;
+use series_wire::influx::{Options, Precision};
+use series_wire::remote_write::Version;
+use series_wire::{Compression, Error};
+
+const INFLUX_3_ROUTE: &str = "/api/v3/write_lp";
+
+pub fn routes() -> Router<Frontend> {
+    Router::new()
+        .route("/api/v1/write", post(remote_write))
+        .route("/write", post(influx_write))
+        .route("/api/v2/write", post(influx_write))
+        .route(INFLUX_3_ROUTE, post(influx_write))
+}
+
+async fn remote_write(State(frontend): State<Frontend>, target: Target, request: Request) -> Response {
+    let encoding = remote_write_encoding(request.headers());
+    let outcome = write(&frontend, &target.name, encoding, request).await;
+    let written = [
+        ("x-prometheus-remote-write-samples-written", outcome.as_ref().map_or(0, |outcome| outcome.stored)),
+        ("x-prometheus-remote-write-histograms-written", 0),
+        ("x-prometheus-remote-write-exemplars-written", 0),
+    ];
+    (written.map(|(name, count)| (name, HeaderValue::from(count))), response(Api::RemoteWrite, outcome)).into_response()
+}
+
+fn remote_write_encoding(headers: &HeaderMap) -> Result<Encoding, Error> {
+    let format = Format::RemoteWrite(Version::of_content_type(header(headers, CONTENT_TYPE))?);
+    Ok(Encoding { format, compression: compression(headers, &[("snappy", Compression::Snappy)])? })
+}
+
+/// A database or bucket with a dot names the table. Any other becomes a label, which keeps the series of two databases apart.
+async fn influx_write(State(frontend): State<Frontend>, target: Target, request: Request) -> Response {
+    let mut database = parameter(request.uri(), "db").or_else(|| parameter(request.uri(), "bucket")).map(String::from);
+    let table = database.take_if(|name| *name == target.name || (!target.is_explicit && name.contains('.'))).unwrap_or(target.name);
+    let encoding = influx_encoding(&request, database, frontend.cluster().clock().now().0);
+    response(Api::InfluxWrite, write(&frontend, &table, encoding, request).await)
+}
+
+fn influx_encoding(request: &Request, database: Option<String>, now: i64) -> Result<Encoding, Error> {
+    let precision = match parameter(request.uri(), "precision") {
+        Some(given) => Precision::parse(&given)?,
+        None if request.uri().path() == INFLUX_3_ROUTE => Precision::Auto,
+        None => Precision::Nanos,
+    };
+    if parameter(request.uri(), "accept_partial").is_some_and(|given| given == "false") {
+        return Err(Error::Malformed("accept_partial=false is not supported, because a write is not atomic: remove it".to_owned()));
+    }
+    let compression = compression(request.headers(), &[("identity", Compression::Identity), ("gzip", Compression::Gzip)])?;
+    Ok(Encoding { format: Format::Influx(Options { precision, now, database }), compression })
+}
+
+fn response(api: Api, outcome: Result<Outcome, Failure>) -> Response {
+    match outcome.and_then(|outcome| outcome.check().map_err(Failure::from)) {
+        Ok(()) => StatusCode::NO_CONTENT.into_response(),
+        Err(failure) => failure.response(api),
+    }
+}

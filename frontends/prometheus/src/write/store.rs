@@ -1,0 +1,55 @@
+//! Writes decoded samples, and accounts for each of them.
+
+use super::table;
+use crate::metrics::Protocol;
+use cluster_client::Cluster;
+use common::schema::Table;
+use common::time::Micros;
+use common::{Error, ErrorKind, Result};
+use series_wire::{Decoded, Rejections, exposition};
+
+/// The result of a write that must not be retried.
+pub struct Outcome {
+    /// These samples are durable.
+    pub stored: usize,
+    rejected: Rejections,
+}
+
+impl Outcome {
+    /// Fails if anything was rejected. Telegraf recognizes the words "partial write", and does not retry.
+    pub fn check(&self) -> Result<()> {
+        let Self { stored, rejected } = self;
+        if rejected.is_empty() {
+            return Ok(());
+        }
+        Err(Error::invalid(format!("partial write: stored {stored} of {} samples: {rejected}", stored + rejected.samples())))
+    }
+}
+
+pub async fn store(cluster: &Cluster, table: &Table, decoded: Decoded, protocol: Protocol) -> Result<Outcome> {
+    let mut outcome = Outcome { stored: 0, rejected: decoded.rejected };
+    if !decoded.batch.is_empty() {
+        // The table may have been replaced, so only the lookup of a retry can tell that it is gone.
+        let retry_if_missing = |e: Error| if e.kind == ErrorKind::NotFound { Error::unavailable(e.message) } else { e };
+        let result = cluster.write_samples(table, &decoded.batch).await.map_err(retry_if_missing)?;
+        outcome.stored = result.written;
+        for refused in result.refused {
+            outcome.rejected.add(refused.samples.len(), || refused.message);
+        }
+    }
+    protocol.count(outcome.stored, outcome.rejected.samples());
+    Ok(outcome)
+}
+
+/// Stores a scrape in the Prometheus or OpenMetrics text format, and returns its number of samples. It checks no rights.
+///
+/// Each sample gets `labels`, and the time `at` unless it has its own. Only the default table is created if it is missing.
+///
+/// # Errors
+/// `InvalidArgument` if samples are rejected; the others are stored. Otherwise as [`Cluster::write_samples`].
+pub async fn store_exposition(cluster: &Cluster, table: &str, text: &str, labels: &[(&str, &str)], at: Micros) -> Result<usize> {
+    let table = table::for_server(cluster, table).await?;
+    let decoded = exposition::decode(text, labels, at.0).map_err(|e| Error::invalid(e.to_string()))?;
+    let outcome = store(cluster, &table, decoded, Protocol::Exposition).await?;
+    outcome.check().map(|()| outcome.stored)
+}
