@@ -49,6 +49,9 @@ pub enum Function {
     Min,
     /// The highest.
     Max,
+    /// The encoded roll-up of consecutive samples of one series. The time ranges of a series' roll-ups do not overlap.
+    /// It is only for the `value` of a metrics table, with `name` and `labels` among the keys.
+    Rollup,
 }
 
 /// Every decimal of this many digits fits 64 bits.
@@ -73,6 +76,7 @@ impl Function {
     pub fn takes(self, ty: &DataType) -> bool {
         match self {
             Self::Count => is_groupable(ty),
+            Self::Rollup => *ty == DataType::Float64,
             _ if matches!(ty, DataType::Decimal128(..)) => is_groupable(ty),
             Self::Sum => *ty == DataType::Int64,
             Self::Min | Self::Max => matches!(ty, DataType::Int64 | DataType::Timestamp(..) | DataType::Date32),
@@ -113,6 +117,7 @@ impl Grouping {
         for measure in &self.measures {
             let ty = match (measure.function, field(&measure.column, &|ty| measure.function.takes(ty))?.data_type()) {
                 (Function::Count, _) => DataType::Int64,
+                (Function::Rollup, _) => DataType::Binary,
                 (Function::Sum, DataType::Decimal128(_, scale)) => DataType::Decimal128(SUM_DIGITS, *scale),
                 (_, ty) => ty.clone(),
             };

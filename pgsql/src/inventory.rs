@@ -34,6 +34,7 @@ impl Inventory {
         let mut aggregate = session.aggregate_functions().take().unwrap_or_default();
         let mut wrapped = Vec::new();
         for function in &aggregate {
+            wrapped.extend(crate::merging_rollups(function));
             wrapped.extend(sets::recomputed(function));
             wrapped.extend(functions::self_sorting_variants(function));
         }

@@ -7,6 +7,7 @@
 //! - `relational`: subqueries, joins, grouping sets, and three-valued logic.
 //! - `functions`: text, JSON, list and aggregate functions, and the function names of other databases.
 //! - `sets`: `ARRAY(SELECT …)`, correlated `VALUES`, sliding frames and `median`.
+//! - `rollup`: the time series aggregates `rollup_agg` and `counter_increase`.
 //! - `session_values`: `current_user` and the other session information functions.
 //! - [`client`]: text forms, session time zones and column types for PostgreSQL clients.
 //! - `inventory`: lists every function, so that a plan can be sent to another process.
@@ -22,6 +23,7 @@ mod numeric;
 mod parts;
 mod random;
 mod relational;
+mod rollup;
 mod session_values;
 mod sets;
 mod temporal;
@@ -38,6 +40,7 @@ pub use grammar::{WarehouseDialect, syntax_corrections};
 pub use inventory::Inventory;
 pub use numeric::{fixed_type, functions_of_type};
 use parts::Parts;
+pub use rollup::merging_rollups;
 pub use session_values::{SessionValues, bind_session};
 use std::collections::BTreeSet;
 pub use version::SqlVersion;
@@ -52,7 +55,7 @@ pub fn install(session: SessionStateBuilder, version: SqlVersion) -> SessionStat
 fn parts(version: SqlVersion) -> Parts {
     let mut parts = Parts::default();
     if version == SqlVersion::V2 {
-        for install in [sets::install, relational::install, temporal::install, functions::install, numeric::install] {
+        for install in [sets::install, relational::install, temporal::install, functions::install, numeric::install, rollup::install] {
             install(&mut parts);
         }
     }

@@ -14,8 +14,10 @@ use cluster_client::near;
 use common::Error;
 use common::schema::{Table, TableKind};
 use datafusion::catalog::{CatalogProvider, SchemaProvider, TableProvider};
+use datafusion::datasource::ViewTable;
 use datafusion::error::DataFusionError;
 use datafusion::execution::SessionStateDefaults;
+use derived::rollup;
 use protocol::catalog::{CHANGES_TABLE, Catalog};
 use protocol::environment;
 use std::collections::BTreeSet;
@@ -82,6 +84,11 @@ impl Dataset {
         self.all.catalog.table(&format!("{}.{name}", self.name)).filter(|table| self.all.caller.sees(&table.name))
     }
 
+    /// The metrics table whose view of all resolutions has this name.
+    fn viewed_metrics(&self, name: &str) -> Option<&Arc<Table>> {
+        self.find(name.strip_suffix(rollup::VIEW_SUFFIX)?).filter(|table| table.is_metrics())
+    }
+
     /// The environment whose system tables lie here; `""` is production, whose tables tell of all.
     fn system_of(&self) -> Option<&str> {
         self.find("runs").filter(|runs| runs.kind == TableKind::System).map(|runs| environment::of(&runs.name))
@@ -123,6 +130,11 @@ impl SchemaProvider for Dataset {
         if let Some(table) = self.find(name) {
             return self.all.provider(table).await.map(Some).map_err(into_datafusion);
         }
+        if let Some(metrics) = self.viewed_metrics(name) {
+            let sql = rollup::view_sql(metrics);
+            let plan = self.all.views.plan_sql(name, &sql, Arc::new(self.all.clone())).await.map_err(into_datafusion)?;
+            return Ok(Some(Arc::new(ViewTable::new(plan, Some(sql)))));
+        }
         if self.made().any(|made| made == name)
             && let Some(made) = self.make(name).await?
         {
@@ -146,6 +158,6 @@ impl SchemaProvider for Dataset {
     }
 
     fn table_exist(&self, name: &str) -> bool {
-        self.find(name).is_some() || self.made().any(|made| made == name)
+        self.find(name).is_some() || self.viewed_metrics(name).is_some() || self.made().any(|made| made == name)
     }
 }

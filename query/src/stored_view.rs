@@ -8,7 +8,7 @@ use common::{Error, Result};
 use datafusion::catalog::{CatalogProvider, CatalogProviderList, MemoryCatalogProviderList};
 use datafusion::datasource::ViewTable;
 use datafusion::execution::session_state::SessionState;
-use datafusion::logical_expr::{Expr, LogicalPlanBuilder};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use derived::Artifact;
 use derived::sql::at_run_time;
 use protocol::catalog::Catalog;
@@ -35,14 +35,19 @@ impl ViewPlanner {
         let definition = catalog.definition(&view.name).ok_or_else(|| Error::not_found(format!("view '{}' is retired", view.name)))?;
         let resolve = |input: &str| catalog.resolve(definition.environment(), input).map_or_else(|| input.to_owned(), |t| t.name.clone());
         let artifact = Artifact::from_document(&definition.document)?.placed(&definition.name, resolve)?;
+        let plan = self.plan_sql(&view.name, &at_run_time(&artifact.sql, self.now), tables).await?;
+        Ok(ViewTable::new(plan, Some(artifact.source)))
+    }
+
+    /// Plans the SQL of the view `name` over `tables`.
+    pub(super) async fn plan_sql(&self, name: &str, sql: &str, tables: Arc<dyn CatalogProvider>) -> Result<LogicalPlan> {
         let mut session = (self.new_session)()?;
         let catalogs = MemoryCatalogProviderList::new();
         catalogs.register_catalog(session.config_options().catalog.default_catalog.clone(), tables);
         session.register_catalog_list(Arc::new(catalogs));
-        let in_view = |e: Error| e.context(format!("view '{}'", view.name));
-        let statement = derived::sql::parse(&session, &at_run_time(&artifact.sql, self.now)).map_err(in_view)?;
-        let plan = session.statement_to_plan(statement).await.map_err(|e| in_view(from_datafusion(&e)))?;
-        Ok(ViewTable::new(plan, Some(artifact.source)))
+        let in_view = |e: Error| e.context(format!("view '{name}'"));
+        let statement = derived::sql::parse(&session, sql).map_err(in_view)?;
+        session.statement_to_plan(statement).await.map_err(|e| in_view(from_datafusion(&e)))
     }
 }
 

@@ -17,6 +17,7 @@
 //! - `events` writes the run log and delivers webhook notices.
 //! - [`deploy`] plans, applies, previews and tests definitions.
 //! - [`erasure`] removes the data of subjects from all tables and files.
+//! - [`retention`] deploys the roll-ups of metrics tables, and expires their samples.
 //! - `ops` holds the operator commands, verification and repair.
 
 pub mod api;
@@ -29,6 +30,7 @@ mod events;
 mod execute;
 mod metrics;
 mod ops;
+pub mod retention;
 mod run_spec;
 mod runner;
 mod schedule;

@@ -1,6 +1,6 @@
 //! The [`Runner`] handle: owns the background tasks of one runner and answers status queries.
 //!
-//! The tasks are the scheduler loop, claim renewal, the outbox drain and, where needed, the report exchange and alert delivery.
+//! The tasks are the scheduler loop, claim renewal, the outbox drain and, where needed, retention, the report exchange and alert delivery.
 
 use crate::compute::pipeline::RunPipeline;
 use crate::compute::worker::Workers;
@@ -68,6 +68,8 @@ impl Runner {
     fn start_at(backend: Backend, cluster: Arc<Cluster>, sql: Arc<Sql>, name: String, scope: Scope) -> Arc<Self> {
         let (shared, claims) = (SharedState::new(), Claims::new(cluster.clone()));
         let exchange = scope.exchanges_reports().then(|| shared.exchange.clone().run(cluster.clone(), name.clone()));
+        let is_gateway = matches!(scope, Scope::All | Scope::WithoutPods);
+        let retention = is_gateway.then(|| crate::retention::run(cluster.clone(), sql.clone()));
         let executor = Arc::new(Executor { cluster: cluster.clone(), backend, slots: RunSlots::default(), claims: claims.clone(), name });
         let scheduler = Scheduler::new(executor, sql, shared.clone(), scope);
         let mut tasks = vec![
@@ -76,6 +78,7 @@ impl Runner {
             AbortOnDropHandle::new(tokio::spawn(drain(cluster.clone()))),
         ];
         tasks.extend(exchange.map(|task| AbortOnDropHandle::new(tokio::spawn(task))));
+        tasks.extend(retention.map(|task| AbortOnDropHandle::new(tokio::spawn(task))));
         Arc::new(Self { cluster, shared, claims, tasks: Mutex::new(tasks), stopped: CancellationToken::new() })
     }
 

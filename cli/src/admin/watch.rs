@@ -88,7 +88,10 @@ pub async fn begin(wait: &WaitArgs, wanted: &Value) -> Result<()> {
 }
 
 /// Waits for a procedure's end, and says what it was.
-pub async fn wait_for(client: &Client, wait: &WaitArgs, StartedProcedure { id }: StartedProcedure) -> Result<()> {
+pub async fn wait_for(client: &Client, wait: &WaitArgs, StartedProcedure { id, warning }: StartedProcedure) -> Result<()> {
+    if let Some(warning) = warning {
+        eprintln!("warning: {warning}");
+    }
     if wait.no_wait {
         if wait.json {
             println!("{}", json!({ "id": id }));

@@ -98,6 +98,7 @@ impl TableSpec {
         let mut listed: Vec<String> = warnings.by_ref().take(MAX_WARNED_COLUMNS).collect();
         let more = warnings.count();
         listed.extend((more > 0).then(|| format!("the same applies to {more} more new columns")));
+        listed.extend(self.metrics.as_ref().zip(new.metrics.as_ref()).and_then(|(old, new)| old.change_warning(new)));
         listed
     }
 }
@@ -127,6 +128,9 @@ fn hidden_cells(column: &ColumnSpec) -> String {
 fn check_form(old: &TableSpec, new: &TableSpec) -> Result<(), String> {
     let stays =
         |what: &str| Err(format!("its {what} cannot change, as existing rows are stored by it: keep the old one, or create another table"));
+    if old.metrics.is_some() != new.metrics.is_some() {
+        return Err("`metrics` cannot be added or removed, as samples are stored differently from rows: create another table".into());
+    }
     if old.bigtable != new.bigtable {
         let remedy = old.bigtable.as_ref().map_or_else(|| "remove it".to_owned(), |name| format!("write `bigtable: {name}`"));
         return Err(format!("`bigtable` cannot change: {remedy}"));

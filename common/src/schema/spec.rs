@@ -6,6 +6,7 @@ use super::family_type::FamilyType;
 use super::gc::GcRule;
 use super::key_part::KeyPartSpec;
 use super::key_role::{PartRole, Salt};
+use super::metrics::MetricsSpec;
 use super::names::{check_column_name, check_family_name, check_table_name};
 use super::subject::SubjectSpec;
 use crate::row::Aggregate;
@@ -34,7 +35,7 @@ pub const VIEW_KEY_PART: &str = "_view";
 /// lateness: 1h
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, remote = "Self")]
 pub struct TableSpec {
     /// `dataset.name`, lower case letters, digits and `_`.
     pub name: String,
@@ -85,6 +86,22 @@ pub struct TableSpec {
     /// Records the table's mutations for the Bigtable API's `ReadChangeStream`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub change_stream: Option<ChangeStreamSpec>,
+    /// Makes this a metrics table, whose key and columns are fixed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metrics: Option<MetricsSpec>,
+}
+
+impl Serialize for TableSpec {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Self::serialize(self, serializer)
+    }
+}
+
+/// Wraps the derived code, so that every API accepts a metrics table without its fixed schema.
+impl<'de> Deserialize<'de> for TableSpec {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::deserialize(deserializer).map(Self::with_metrics_schema)
+    }
 }
 
 /// The compaction strategy of a table. In a table with time slices, it applies within each slice.
@@ -244,6 +261,7 @@ impl TableSpec {
     pub fn newer_feature(&self) -> Option<String> {
         let mut types = self.key.iter().map(|part| part.ty).chain(self.columns.iter().map(|column| column.ty));
         let of_type = types.find(|ty| !ty.is_basic()).map(|ty| format!("the type {}", ty.name()));
+        let of_type = of_type.or_else(|| self.metrics.as_ref().map(|_| "`metrics`".to_owned()));
         let of_type = of_type.or_else(|| self.subject.as_ref().map(|_| "`subject`".to_owned()));
         let of_type = of_type.or_else(|| self.uses_bigtable_settings().then(|| "settings of the Bigtable API".to_owned()));
         of_type.or_else(|| self.raw_salt().map(|_| "a salted key".to_owned())).or_else(|| self.is_view().then(|| "`kind: view`".to_owned()))
@@ -283,6 +301,7 @@ impl TableSpec {
             subject: None,
             bigtable: None,
             change_stream: None,
+            metrics: None,
         }
     }
 
@@ -306,6 +325,7 @@ impl TableSpec {
 
     fn check_parts(&self) -> Result<(), String> {
         check_table_name(&self.name)?;
+        self.check_metrics().map_err(|e| format!("metrics: {e}"))?;
         let mut names = BTreeSet::new();
         for name in self.key.iter().map(|p| &p.name).chain(self.columns.iter().map(|c| &c.name)) {
             check_column_name(name)?;

@@ -1,6 +1,7 @@
 use super::family_type::FamilyType;
 use super::gc::GcRule;
 use super::keyspec::{KeyPart, KeySchema};
+use super::metrics::SampleExpiry;
 use super::spec::{ColumnSpec, TableSpec};
 use super::stored::StoredQualifier;
 use crate::delta_sync::Keyed;
@@ -61,6 +62,9 @@ pub struct Table {
     /// The backup from which the Bigtable API restored the table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_from: Option<Box<RestoreOrigin>>,
+    /// How far the samples of a metrics table have expired.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sample_expiry: Option<SampleExpiry>,
 }
 
 /// A backup of the Bigtable API, as it was when a table was restored from it.
@@ -198,6 +202,7 @@ impl Table {
             origins: Vec::new(),
             last_dropped_family: None,
             restored_from: None,
+            sample_expiry: None,
         })
     }
 
@@ -287,7 +292,7 @@ impl Table {
     #[must_use]
     pub fn max_age(&self) -> Option<Duration> {
         let shown = self.families.iter().filter(|f| !f.hidden);
-        shown.filter_map(|f| f.gc.max_age()).min().map(Duration::from_secs)
+        shown.filter_map(|f| f.gc.max_age()).min().map(Duration::from_secs).or_else(|| self.sample_max_age())
     }
 
     /// How late a row may be, from the spec; zero if it says nothing.

@@ -176,6 +176,7 @@ pub(crate) fn retention(table: &Table) -> Option<String> {
     let seconds = table.max_age()?.as_secs();
     Some(match table.kind {
         TableKind::Derived => format!("`keep: {}`", length(seconds.saturating_mul(1_000_000))),
+        TableKind::Raw if table.is_metrics() => "`metrics.retention.raw`".to_owned(),
         TableKind::Raw | TableKind::System => format!("`max_age_seconds: {seconds}`"),
     })
 }

@@ -3,7 +3,9 @@
 use super::problem::Problem;
 use super::serde_helpers::{self, ColumnDeclaration};
 use super::yaml;
-use common::schema::{ChangeStreamSpec, ColumnNote, ColumnSpec, CompactionKind, FamilySpec, KeyPartSpec, SubjectSpec, TableSpec};
+use common::schema::{
+    ChangeStreamSpec, ColumnNote, ColumnSpec, CompactionKind, FamilySpec, KeyPartSpec, MetricsSpec, SubjectSpec, TableSpec,
+};
 use common::time::parse_duration;
 use protocol::connectors::Connector;
 use schemars::JsonSchema;
@@ -64,6 +66,8 @@ pub struct SourceFile {
     bigtable: Option<String>,
     /// Records the table's mutations for the Bigtable API's `ReadChangeStream`.
     change_stream: Option<ChangeStreamSpec>,
+    /// Makes this a metrics table, with the fixed columns `name`, `labels`, `time` and `value`. `{}` selects the defaults.
+    metrics: Option<MetricsSpec>,
 }
 
 /// A table that applications write.
@@ -96,16 +100,17 @@ impl Source {
         let at = |key: &str, message: String| Problem::at_key(file, text, key, message);
         let freshness =
             declaration.freshness.as_deref().map(parse_duration).transpose().map_err(|e| at("freshness", format!("freshness: {e}")))?;
-        let mut columns = Vec::new();
+        let implied = TableSpec { metrics: declaration.metrics, ..TableSpec::named(declaration.name) };
+        let (fixed, mut columns) = (implied.clone().with_metrics_schema(), Vec::new());
         for c in &declaration.columns {
-            let in_key = declaration.key.iter().any(|p| p.name == c.name);
+            let in_key = declaration.key.iter().chain(&fixed.key).any(|p| p.name == c.name);
             let wrong = |message: &str| Problem::at_path(file, text, &["columns", &c.name], format!("column '{}': {message}", c.name));
             match c.ty {
                 Some(ty) if !in_key => {
                     columns.push(ColumnSpec { name: c.name.clone(), ty, family: c.family.clone(), qualifier: c.qualifier.clone() })
                 }
                 Some(_) => return Err(wrong("the type of a key part is declared in key: remove it here")),
-                None if !in_key => return Err(wrong("it needs a type")),
+                None if !in_key && fixed.type_of(&c.name).is_none() => return Err(wrong("it needs a type")),
                 None => {}
             }
         }
@@ -125,8 +130,9 @@ impl Source {
             subject: declaration.subject.map(Box::new),
             bigtable: declaration.bigtable,
             change_stream: declaration.change_stream,
-            ..TableSpec::named(declaration.name)
-        };
+            ..implied
+        }
+        .with_metrics_schema();
         spec.check().map_err(|e| Problem::at_key(file, text, about(&spec, &e.message), e.message))?;
         Ok(Self { file: file.into(), spec, owner: declaration.owner, tags: declaration.tags, freshness, connector: None })
     }
@@ -140,7 +146,7 @@ pub(super) fn notes(columns: &[ColumnDeclaration]) -> BTreeMap<String, ColumnNot
 
 /// The key of the file that a table's own check is about.
 fn about(spec: &TableSpec, message: &str) -> &'static str {
-    let keys = ["subject", "time_column", "lateness", "from", "family", "column", "key part"];
+    let keys = ["metrics", "subject", "time_column", "lateness", "from", "family", "column", "key part"];
     let said = message.strip_prefix(&format!("table '{}': ", spec.name)).unwrap_or(message);
     match keys.into_iter().find(|key| said.starts_with(key)) {
         Some("family") => "families",

@@ -362,7 +362,7 @@ impl<'a> PlanBuilder<'a> {
         let mut kept: BTreeSet<_> = compiled.nodes.iter().map(|n| name_in(environment, &n.name)).collect();
         kept.extend(plan.entries.iter().filter_map(|e| e.renamed_from.clone()));
         let members = self.catalog.definitions.values().filter(|d| d.environment() == environment);
-        for gone in members.filter(|d| !kept.contains(&d.name)) {
+        for gone in members.filter(|d| !kept.contains(&d.name) && crate::rollup::deployed(d).is_none()) {
             plan.remove.push(gone.name.clone());
             plan.entries.push(Entry { change: Change::Removed, ..Entry::of(&split(&gone.name).1, "") });
         }

@@ -46,7 +46,7 @@ pub fn why_frozen(artifact: &Artifact, catalog: &Catalog, now: Micros, windows: 
 fn by_input<'a>(artifact: &'a Artifact, catalog: &'a Catalog, now: Micros) -> impl Iterator<Item = (&'a Arc<Table>, RangeSet)> {
     let of_input = move |input: &'a Input| {
         let (window, table) = (artifact.window.as_ref()?, catalog.table(&input.name)?);
-        let oldest = now.before(table.max_age()?);
+        let oldest = oldest_row(artifact, table, now)?;
         let gone = RangeSet::of(Micros::MIN, input.time.as_ref()?.value(oldest));
         let windows = input.reach.dirty(&window.windows, &gone);
         if windows.ranges().last().is_none_or(|r| r.1 != Micros::MAX) {
@@ -56,6 +56,16 @@ fn by_input<'a>(artifact: &'a Artifact, catalog: &'a Catalog, now: Micros) -> im
         Some((table, complete.intersect(&RangeSet::of(Micros::MIN, window.windows.ceil(oldest)))))
     };
     artifact.inputs.iter().filter_map(of_input)
+}
+
+/// The time from which an input has all its rows; `None` if none expire.
+fn oldest_row(reader: &Artifact, input: &Table, now: Micros) -> Option<Micros> {
+    if !input.is_metrics() {
+        return Some(now.before(input.max_age()?));
+    }
+    // Sealed hours are about to expire, and only the roll-up holds them back.
+    let expiry = input.sample_expiry?;
+    Some(if crate::rollup::is_generated(&reader.file) { expiry.expired_before } else { expiry.sealed_before }).filter(|t| *t != Micros::MIN)
 }
 
 /// The complete windows of a table. On trial in an environment it counts production's too: it could only publish them empty.

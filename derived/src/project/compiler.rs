@@ -15,6 +15,7 @@ use crate::compile::{Draft, InputTable, NewSession, Planner, keeps_rows};
 use crate::definition::problem::Problem;
 use crate::definition::template::{Renderer, Templates};
 use crate::definition::{Defaults, check_exports, with_deployed_columns};
+use crate::rollup;
 use common::Result as CommonResult;
 use common::ids::TableId;
 use common::schema::{Table, TableKind};
@@ -150,19 +151,38 @@ impl Compiler {
         }
         graph.add_cluster(cluster);
         problems.extend(opt_out::check_sources(&mut graph));
-        self.drafts.retain(|(path, _), _| project.file(path).is_some());
-        for (path, text) in project.definitions() {
-            graph.add(path, text, self.any_draft(project, path, text));
-        }
+        self.add_drafts(project, &mut graph);
         let (nodes, notes) = self.nodes(project, &mut graph);
+        let (rollups, nodes) = split_off_rollups(nodes, &graph);
         let wrong = nodes.iter().filter(|node| !matches!(node.state, NodeState::Compiled(_)));
         let outlines = wrong.filter_map(|node| Some((node.file.clone(), self.outline(&node.file)?))).collect();
         let exporting = graph.drafts.values().map(|draft| &draft.definition).filter(|d| !d.exports.is_empty());
         let exports = exporting.map(|d| (d.name.clone(), d.exports.iter().map(|export| export.connector(d)).collect())).collect();
-        let mut compiled =
-            Compiled { sources: graph.sources, seeds: graph.seeds, nodes, problems, unknown: graph.unknown, outlines, notes, exports };
+        let mut compiled = Compiled {
+            sources: graph.sources,
+            seeds: graph.seeds,
+            nodes,
+            rollups,
+            problems,
+            unknown: graph.unknown,
+            outlines,
+            notes,
+            exports,
+        };
         compiled.problems.extend(super::access_files::problems(project, &compiled));
         compiled
+    }
+
+    /// Adds the project's definitions to the graph, and the roll-ups of its metrics tables.
+    fn add_drafts(&mut self, project: &Project, graph: &mut Graph) {
+        let rollups: BTreeMap<_, _> = graph.known.values().filter_map(|input| rollup::definition(&input.table.spec)).collect();
+        self.drafts.retain(|(path, _), _| project.file(path).is_some() || rollups.contains_key(path));
+        for (path, text) in project.definitions() {
+            graph.add(path, text, self.any_draft(project, path, text));
+        }
+        for (path, text) in &rollups {
+            graph.add(path, text, self.any_draft(project, path, text));
+        }
     }
 
     fn outline(&self, file: &str) -> Option<Outline> {
@@ -308,6 +328,12 @@ impl Project {
             Err(e) => Compiled { problems: vec![Problem::in_file("", e.message)], ..Compiled::default() },
         }
     }
+}
+
+/// Separates the roll-ups from the project's nodes. One that does not compile stays with the project if it blocks a definition.
+fn split_off_rollups(nodes: Vec<Node>, graph: &Graph) -> (Vec<Node>, Vec<Node>) {
+    let blocks = |node: &Node| node.artifact().is_none() && graph.drafts.values().any(|draft| draft.parsed.reads.contains(&node.name));
+    nodes.into_iter().partition(|node| rollup::is_generated(&node.file) && !blocks(node))
 }
 
 fn alike((a, b): (&Arc<InputTable>, &Arc<InputTable>)) -> bool {

@@ -18,6 +18,8 @@ pub struct Compiled {
     pub seeds: Vec<Seed>,
     /// Derived tables, inputs first; failed ones at the end.
     pub nodes: Vec<Node>,
+    /// The generated roll-ups of all known metrics tables. Definitions can read them, but they are no part of the project.
+    pub rollups: Vec<Node>,
     /// What is wrong with files that are no definitions.
     pub problems: Vec<Problem>,
     /// Tables that definitions read and nobody knows.
@@ -63,13 +65,18 @@ pub enum NodeState {
     Blocked(Vec<String>),
 }
 
+impl Node {
+    /// The compiled definition, if it compiles.
+    #[must_use]
+    pub fn artifact(&self) -> Option<&Artifact> {
+        if let NodeState::Compiled(artifact) = &self.state { Some(artifact) } else { None }
+    }
+}
+
 impl Compiled {
     /// Compiled definitions, inputs first.
     pub fn artifacts(&self) -> impl Iterator<Item = &Artifact> {
-        self.nodes.iter().filter_map(|n| match &n.state {
-            NodeState::Compiled(artifact) => Some(artifact.as_ref()),
-            _ => None,
-        })
+        self.nodes.iter().filter_map(Node::artifact)
     }
 
     /// The table of this name, as SQL sees it. `cluster`: the raw tables that the project was compiled with.
@@ -77,7 +84,8 @@ impl Compiled {
     pub fn table(&self, name: &str, cluster: &[Table]) -> Option<Table> {
         let of = |spec: &TableSpec, kind| Table::create(TableId(0), kind, spec.clone()).ok();
         let source = self.sources.iter().map(|s| &s.spec).chain(self.seeds.iter().map(|s| &s.spec)).find(|s| s.name == name);
-        let derived = || self.artifacts().find(|a| a.name == name).and_then(|a| of(&a.spec, TableKind::Derived));
+        let artifacts = || self.nodes.iter().chain(&self.rollups).filter_map(Node::artifact);
+        let derived = || artifacts().find(|a| a.name == name).and_then(|a| of(&a.spec, TableKind::Derived));
         source.and_then(|s| of(s, TableKind::Raw)).or_else(derived).or_else(|| cluster.iter().find(|t| t.name == name).cloned())
     }
 

@@ -102,6 +102,7 @@ async fn commit(node: &Node, command: Command) -> Result<Reply> {
             | Command::Promote { .. }
             | Command::DropEnvironment { .. }
             | Command::ReleaseTable { .. }
+            | Command::ExpireSamples(_)
             | Command::ProtectTable { .. }
             | Command::DropSnapshot { .. }
             | Command::ScheduleSnapshots { .. }

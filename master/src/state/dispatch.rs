@@ -3,7 +3,7 @@
 //! The state's version grows only if the entry changed something.
 
 use super::derived::{change_log, claims, commands, definitions, environments, publishing, retirement, seeds};
-use super::tables::{alerts, ddl, maintenance, managed_backups, quarantine, snapshots, system, table_procedures, watermarks};
+use super::tables::{alerts, ddl, maintenance, managed_backups, quarantine, retention, snapshots, system, table_procedures, watermarks};
 use super::tablets::{assignment, fences, procedures, servers, tablet_gc};
 use super::{ClusterState, Fence, WHY_SCHEDULE, records, restored};
 use crate::entry::{Change, Entry, Operation};
@@ -34,6 +34,7 @@ pub fn apply(state: &mut ClusterState, entry: &Entry) -> Result<Reply> {
                 Command::RemoveMaster { .. } if audited => done(),
                 plain => run_command(&mut next, plain, entry.at)?,
             };
+            retention::follow_command(state, &mut next, entry.at)?;
             change_log::note(state, &mut next, command.0.without_author(), author, audited, entry.at);
             // Release 0.1.0 does not do this, and never applies an audited entry. It follows the audit record, which omits repeats.
             if audited {
@@ -110,6 +111,7 @@ fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Resul
         Command::WriteRecords { writes, with: None, .. } => records::write(state, writes, at).map(|()| done()),
         Command::WriteRecords { .. } => Err(Error::invalid("writes of records cannot be nested")),
         Command::ReleaseTable { table } => quarantine::release(state, *table, at).map(|()| done()),
+        Command::ExpireSamples(step) => retention::expire(state, *step).map(|()| done()),
         Command::By { .. } => Err(Error::invalid("a command can have only one author")),
         Command::SetWatermark { name, at } => watermarks::set(state, name, *at).map(|()| done()),
         Command::RegisterServer => Ok(Reply::Registered { server: servers::register(state) }),

@@ -167,7 +167,7 @@ fn copies_have_their_sources(state: &ClusterState) -> Result<(), String> {
             }
             continue;
         }
-        if state.table_named(&table.name).is_some() || !names.insert(&table.name) {
+        if (table.kind == TableKind::Raw && state.table_named(&table.name).is_some()) || !names.insert(&table.name) {
             return Err(format!("procedure {id} makes a table whose name is taken"));
         }
     }

@@ -13,7 +13,9 @@ use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use datafusion::physical_expr::PhysicalExpr;
 use std::sync::Arc;
 
-const WITHOUT_RETRACTION: [&str; 9] = [
+const WITHOUT_RETRACTION: [&str; 11] = [
+    "counter_increase",
+    "rollup_agg",
     "any_value",
     "approx_distinct",
     "approx_median",

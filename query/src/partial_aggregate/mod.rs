@@ -10,11 +10,13 @@
 //! - `grain` finds the columns that expressions use, and their time precision.
 //! - `calls` rewrites aggregate calls to merge partial results.
 //! - `exact` does so for `avg` and for decimals, in SQL version 2 and where no join lies between the scan and the aggregate.
+//! - `rollup` does so for the time series aggregates on a metrics table.
 
 mod calls;
 mod exact;
 mod grain;
 mod pushdown_path;
+mod rollup;
 
 use super::table::TabletTable;
 use calls::{Finish, Merged, is_groupable, merged};
@@ -95,7 +97,7 @@ fn over_groups(
 ) -> Result<Option<LogicalPlan>> {
     let schema = aggregate.input.schema();
     let calls = aggregate.aggr_expr.iter().map(|call| {
-        let found = if exact { merged_exactly(call, schema)? } else { None };
+        let found = if exact { merged_exactly(call, schema)? } else { rollup::merged_rollups(call, aggregate, path, &input.table)? };
         if found.is_some() { Ok(found) } else { merged(call, schema, path, version) }
     });
     let Some(calls) = calls.collect::<Result<Option<Vec<_>>>>()? else { return Ok(None) };
@@ -106,6 +108,9 @@ fn over_groups(
     let mut measures: Vec<_> = calls.iter().flat_map(|call| call.measures.clone()).collect();
     measures.sort_by_key(ToString::to_string);
     measures.dedup();
+    if rollup::would_interleave(&keys, &measures) {
+        return Ok(None);
+    }
     let added: Vec<_> = measures.iter().map(ToString::to_string).chain([Grouping::ROWS.to_owned()]).collect();
     let Some(source) = input.grouped(Grouping { keys, measures }) else { return Ok(None) };
     let projected_schema = Arc::new(DFSchema::try_from_qualified_schema(path.scan.table_name.clone(), &source.schema())?);

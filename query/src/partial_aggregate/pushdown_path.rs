@@ -51,11 +51,15 @@ impl<'a> PushdownPath<'a> {
         filtering.flat_map(|(at, (node, _))| node.expressions().into_iter().map(move |expr| lower(expr, &self.steps[..=at]))).collect()
     }
 
+    pub(super) fn has_join(&self) -> bool {
+        self.steps.iter().any(|(node, _)| matches!(node, LogicalPlan::Join(_)))
+    }
+
     /// The aggregate at its upper end in terms of the scan's columns, with only filters between the two. `None` if the path has a join.
     pub(super) fn flatten(&self, aggregate: &Aggregate) -> Result<Option<Aggregate>> {
         let (outputs, keys) = (aggregate.schema.columns(), aggregate.group_expr.len());
         // Equal group keys share one output column.
-        if outputs.len() != keys + aggregate.aggr_expr.len() || self.steps.iter().any(|(node, _)| matches!(node, LogicalPlan::Join(_))) {
+        if outputs.len() != keys + aggregate.aggr_expr.len() || self.has_join() {
             return Ok(None);
         }
         let mut input = LogicalPlan::TableScan(self.scan.clone());

@@ -228,10 +228,11 @@ pub async fn apply(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOption
     // Rows of seeds must not be readable before their policy is.
     found.seeds.iter_mut().for_each(|seed| seed.is_small &= planned.policy.write.is_none());
     let beside = load(cluster, options, &planned.seeds, &mut found.seeds).await?;
-    let put = plan.put.iter().map(definition).collect::<Result<Vec<_>>>()?;
     // Those of seeds are there by now, or come whole.
     let created = plan.create.iter().filter(|spec| !planned.is_seed(spec));
-    let sources = created.chain(plan.change.iter().map(|change| &change.spec)).cloned().collect();
+    let sources: Vec<_> = created.chain(plan.change.iter().map(|change| &change.spec)).cloned().collect();
+    let rollups = crate::retention::rollups::plan(sql, &cluster.catalog(), &sources).await?;
+    let put = rollups.into_iter().map(Ok).chain(plan.put.iter().map(definition)).collect::<Result<Vec<_>>>()?;
     let remove = plan.remove.clone();
     let records: Vec<_> = planned.policy.write.iter().chain(&planned.connectors.writes).cloned().collect();
     if !plan.is_empty() || !beside.is_empty() || !records.is_empty() {

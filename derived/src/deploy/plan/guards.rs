@@ -1,4 +1,5 @@
-//! Plan guards: reject changes that would discard the history of an `scd2` table, or leave a deployed table reading a view.
+//! Plan guards: reject changes that would discard the history of an `scd2` table, leave a deployed table reading a view, or
+//! replace the roll-up of a metrics table.
 
 use super::{Change, Entry, PlanBuilder};
 use crate::artifact::retained_history::Frozen;
@@ -9,6 +10,9 @@ use protocol::catalog::Definition;
 impl PlanBuilder<'_> {
     /// The reason why `artifact` must not replace `serving`. `is_rebuilt`: it would get a new table.
     pub(super) fn guard(&self, artifact: &Artifact, serving: &Definition, entry: &Entry, is_rebuilt: bool) -> Option<Problem> {
+        if let Some(rollup) = crate::rollup::deployed(serving) {
+            return Some(Problem::in_file(&artifact.file, format!("'{}' belongs to {}: use another name", serving.name, rollup.file)));
+        }
         // An environment leaves production's tables alone until it is promoted.
         if !self.options.environment.is_empty() || entry.change == Change::Unchanged {
             return None;

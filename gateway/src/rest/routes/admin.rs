@@ -1,13 +1,14 @@
 //! Admin routes: masters, tablet servers and procedures. Each request becomes a command to the master leader.
 
+mod started;
+
 use super::operations::DecodedKey;
 use crate::rest::App;
 use crate::rest::extract::{Json, Params};
 use crate::rest::problem::{ApiError, Problem, no_content};
 use crate::telemetry::ask;
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use bytes::Bytes;
 use common::ids::{ProcedureId, ServerId, TabletId};
 use common::schema::Table;
@@ -17,6 +18,8 @@ use protocol::catalog::{Catalog, StageWorkerStatus};
 use protocol::rpc::master::telemetry::{ServerStats, TelemetryReply, TelemetryRequest};
 use protocol::rpc::master::{Command, Load, Maintenance, MasterNode, Procedure, ProcedureView, Reply, ServerView, TableSource};
 use serde::{Deserialize, Serialize};
+pub use started::StartedProcedure;
+pub(super) use started::start_procedure;
 use std::sync::Arc;
 use utoipa::ToSchema;
 
@@ -202,21 +205,6 @@ pub enum ProcedureRequest {
         /// The name of the new table, as `dataset.name`.
         name: String,
     },
-}
-
-/// A procedure that has started.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[schema(as = Begun)]
-pub struct StartedProcedure {
-    /// The procedure id.
-    pub id: u64,
-}
-
-impl StartedProcedure {
-    /// The response for `procedure`.
-    pub(crate) fn of(procedure: ProcedureId) -> Self {
-        Self { id: procedure.0 }
-    }
 }
 
 /// A list of all tablet servers.
@@ -432,10 +420,7 @@ pub async fn begin(State(app): State<Arc<App>>, Json(wanted): Json<ProcedureRequ
         }
         ProcedureRequest::Restore { location, name } => Command::RestoreTable { location, name, contents: None },
     };
-    match app.cluster.submit(command).await? {
-        Reply::Begun { procedure } => Ok((StatusCode::ACCEPTED, axum::Json(StartedProcedure::of(procedure))).into_response()),
-        other => Err(unexpected(&other)),
-    }
+    start_procedure(&app, command).await
 }
 
 fn source(table: String, snapshot: Option<String>, at: Option<String>) -> Result<TableSource> {

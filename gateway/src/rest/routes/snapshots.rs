@@ -1,12 +1,11 @@
 //! Routes for table snapshots, snapshot schedules and drop protection.
 
-use super::admin::{StartedProcedure, unexpected};
+use super::admin::{StartedProcedure, start_procedure, unexpected};
 use crate::rest::App;
 use crate::rest::extract::{Json, Params};
 use crate::rest::problem::{ApiError, Problem, no_content};
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use common::time::{Micros, parse_duration};
 use common::{Error, Result};
 use protocol::rpc::master::{Command, Reply, Schedule, SnapshotPartView, SnapshotStage, SnapshotView};
@@ -166,10 +165,7 @@ pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<axum::J
 pub async fn take(State(app): State<Arc<App>>, Json(wanted): Json<SnapshotRequest>) -> Result<Response, ApiError> {
     let expires_after = wanted.expires_after.as_deref().map(|text| seconds(text, "expires_after")).transpose()?;
     let name = wanted.name.unwrap_or_else(|| app.cluster.clock().now().to_rfc3339());
-    match app.cluster.submit(Command::TakeSnapshot { table: wanted.table, name, expires_after }).await? {
-        Reply::Begun { procedure } => Ok((StatusCode::ACCEPTED, axum::Json(StartedProcedure::of(procedure))).into_response()),
-        other => Err(unexpected(&other)),
-    }
+    start_procedure(&app, Command::TakeSnapshot { table: wanted.table, name, expires_after }).await
 }
 
 /// Drop a snapshot.

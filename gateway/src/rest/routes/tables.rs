@@ -33,6 +33,9 @@ pub struct TableInfo {
     open: usize,
     /// The time before which the table's data is complete, if a loader or a run has set it.
     watermark: Option<String>,
+    /// For a metrics table: writes of earlier samples are refused, and queries read earlier times from the roll-up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    raw_samples_from: Option<String>,
     /// Whether a bulk ingest is open.
     ingesting: bool,
     /// Whether the table is protected from being dropped.
@@ -78,6 +81,7 @@ impl TableInfo {
             tablets: tablets.len(),
             open: tablets.iter().filter(|t| t.open).count(),
             watermark,
+            raw_samples_from: table.sample_expiry.map(|expiry| expiry.sealed_before.to_rfc3339()),
             ingesting: catalog.ingesting.contains(&table.id),
             protected: catalog.protected.contains(&table.id),
             spec: table.spec.clone(),
@@ -93,7 +97,7 @@ impl TableInfo {
         Some(if Arc::ptr_eq(&redacted, table) {
             info
         } else {
-            Self { tablets: 1, open: usize::from(info.open == info.tablets), watermark: None, ..info }
+            Self { tablets: 1, open: usize::from(info.open == info.tablets), watermark: None, raw_samples_from: None, ..info }
         })
     }
 
@@ -119,6 +123,7 @@ pub async fn create(State(app): State<Arc<App>>, Json(spec): Json<TableSpec>) ->
     let Reply::Table { table, .. } = app.cluster.submit(Command::CreateTable { spec }).await? else {
         return Err(Error::internal("unexpected reply from the master to a table creation").into());
     };
+    deploy_rollup(&app, &table).await;
     Ok((StatusCode::CREATED, axum::Json(TableInfo::of(&table, &app.cluster.catalog()))).into_response())
 }
 
@@ -155,7 +160,15 @@ pub async fn change(
     let Reply::Table { table, .. } = app.cluster.submit(Command::ChangeTable { spec }).await? else {
         return Err(Error::internal("unexpected reply from the master to a table change").into());
     };
+    deploy_rollup(&app, &table).await;
     Ok(axum::Json(TableInfo { warnings, ..TableInfo::of(&table, &app.cluster.catalog()) }))
+}
+
+/// Lets the client use the roll-up of a metrics table as soon as it has the response.
+async fn deploy_rollup(app: &App, table: &Table) {
+    if let Err(e) = runner::retention::deploy_rollup(&app.cluster, &app.sql, table.id).await {
+        tracing::debug!(table = %table.name, error = %e, "the roll-up is left to the runner");
+    }
 }
 
 /// List all tables.

@@ -23,6 +23,8 @@ const NEWER_SPECS_VERSION: u32 = 2;
 const RECORDS_FORMAT: u32 = 3;
 /// The first log format with the commands and table settings of the Bigtable admin API.
 const BIGTABLE_FORMAT: u32 = 4;
+/// The first log format with metrics tables.
+const METRICS_FORMAT: u32 = 5;
 
 /// Carries out a client's command.
 ///
@@ -47,6 +49,9 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
     if has_settings || matches!(command.plain(), Command::TableAdmin { .. }) {
         check_format(node, BIGTABLE_FORMAT, "use the Bigtable admin API or its table settings").await?;
     }
+    if declared_specs(&mut command).iter().any(|spec| spec.metrics.is_some()) {
+        check_format(node, METRICS_FORMAT, "use a metrics table").await?;
+    }
     let feature = declared_specs(&mut command).into_iter().find_map(|spec| newer_feature(spec));
     let feature =
         feature.or_else(|| matches!(command.plain(), Command::TableAdmin { .. }).then(|| "this uses the Bigtable admin API".into()));
@@ -62,6 +67,9 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
             let contents = Box::new(backup::read(&location).await?.contents());
             if contents.table.spec.uses_bigtable_settings() || contents.table.last_dropped_family.is_some() {
                 check_format(node, BIGTABLE_FORMAT, "restore a table with settings of the Bigtable API").await?;
+            }
+            if contents.table.is_metrics() {
+                check_format(node, METRICS_FORMAT, "restore a metrics table").await?;
             }
             check_releases(node, newer_feature(&contents.table.spec)).await?;
             Command::RestoreTable { location, name, contents: Some(contents) }

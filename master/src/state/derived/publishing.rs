@@ -3,7 +3,7 @@
 //! The refresh state includes the version, the computed windows, and a cursor and dirty windows for each input.
 
 use super::claims::{check_fingerprint, end, log_run};
-use crate::state::tables::environment_clones;
+use crate::state::tables::{environment_clones, retention};
 use crate::state::{Claim, ClusterState, DerivedState};
 use common::ids::{RunId, Seq, TableId};
 use common::time::Micros;
@@ -21,6 +21,7 @@ pub(crate) fn publish(state: &mut ClusterState, publish: &Publish, at: Micros) -
     let claim = state.claims.get(&publish.claim).cloned();
     let claim = claim.ok_or_else(|| Error::refused(format!("claim {} has ended: the run was aborted", publish.claim)))?;
     check_fingerprint(state, claim.table, &publish.fingerprint)?;
+    retention::check_unexpired(state, claim.table, &publish.windows)?;
     let derived = derived_mut(state, claim.table)?;
     check_inputs(derived, &publish.inputs)?;
     check_windows(derived, &claim, &publish.windows)?;

@@ -78,6 +78,9 @@ pub enum TableOperation {
         backup: String,
         /// The backed-up table's watermark.
         watermark: Option<Micros>,
+        /// The published version, if the table is a roll-up.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        version: Option<common::ids::Seq>,
         /// The new table.
         table: Arc<Table>,
         /// Its tablets in key order.

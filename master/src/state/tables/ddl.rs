@@ -1,6 +1,6 @@
 //! Table DDL: creates, alters, renames, protects and drops tables. Creating or dropping a table includes its tablets.
 
-use super::{alerts, copied_tags, maintenance, snapshots, table_procedures};
+use super::{alerts, copied_tags, maintenance, rollups, snapshots, table_procedures};
 use crate::state::ClusterState;
 use crate::state::model::names;
 use crate::state::tablets::{assignment, presplit, procedures, tablet_gc};
@@ -97,7 +97,8 @@ fn drop_families(state: &mut ClusterState, mut table: Table, families: &[String]
 /// `NotFound`, `FailedPrecondition`.
 pub(crate) fn check_subject_change(state: &ClusterState, spec: &TableSpec) -> Result<()> {
     let table = state.existing(&spec.name)?;
-    if table.spec.subject != spec.subject && state.definitions.values().any(|d| d.inputs.contains(&spec.name)) {
+    let rollup = rollups::rollup_of(state, table).map(|rollup| rollup.id);
+    if table.spec.subject != spec.subject && state.definitions.values().any(|d| d.inputs.contains(&spec.name) && Some(d.table) != rollup) {
         return Err(Error::refused(format!(
             "derived tables read '{}': change its subject in the project's sources, and run `stele derived apply`",
             spec.name
@@ -178,7 +179,7 @@ pub(crate) fn check_unprotected(state: &ClusterState, id: TableId) -> Result<()>
     }
 }
 
-/// Drops a raw table.
+/// Drops a raw table, and its roll-up.
 ///
 /// # Errors
 /// `NotFound`; `FailedPrecondition` if it is protected, or a definition makes or reads it; `InvalidArgument` for a system table.
@@ -187,6 +188,7 @@ pub(crate) fn drop_raw(state: &mut ClusterState, name: &str, at: Micros) -> Resu
     match table.kind {
         TableKind::Raw => {}
         TableKind::Derived => {
+            rollups::check_unmanaged(state, &table)?;
             return Err(Error::refused(format!("table '{name}' is made by a definition: remove the definition instead")));
         }
         TableKind::System => return Err(Error::invalid(format!("table '{name}' belongs to Stele and cannot be dropped"))),
@@ -198,13 +200,29 @@ pub(crate) fn drop_raw(state: &mut ClusterState, name: &str, at: Micros) -> Resu
         )));
     }
     check_unprotected(state, table.id)?;
+    if let Some(rollup) = rollups::rollup_of(state, &table).cloned() {
+        drop_rollup(state, &rollup, at)?;
+    }
     check_unread(state, &table)?;
     remove(state, table.id, at);
     Ok(())
 }
 
+/// Drops a roll-up with its definition.
+///
+/// # Errors
+/// `FailedPrecondition` if it is protected, or a definition reads it.
+pub(super) fn drop_rollup(state: &mut ClusterState, rollup: &Table, at: Micros) -> Result<()> {
+    check_unprotected(state, rollup.id)?;
+    check_unread(state, rollup)?;
+    state.definitions.remove(&rollup.name);
+    remove(state, rollup.id, at);
+    state.definitions_version += 1;
+    Ok(())
+}
+
 /// Refuses a table that a definition reads.
-fn check_unread(state: &ClusterState, table: &Table) -> Result<()> {
+pub(super) fn check_unread(state: &ClusterState, table: &Table) -> Result<()> {
     let name = &table.name;
     let follows = |reader: TableId| state.derived.get(&reader).is_some_and(|d| d.inputs.iter().any(|f| f.input == table.id));
     let readers: Vec<_> = state.definitions.iter().filter(|(_, d)| follows(d.table)).map(|(n, _)| n.as_str()).collect();

@@ -9,6 +9,8 @@
 //! - `copied_tags` passes the privacy tags of a dropped table to its copies.
 //! - `maintenance` runs the flushes and compactions that operators request.
 //! - `environment_clones` completes the clone of a production table for an environment.
+//! - `retention` expires the samples of metrics tables and guards their roll-ups.
+//! - `rollups` finds roll-ups, and `rollup_copies` installs their clones and restores.
 //! - `watermarks` records watermarks and open bulk ingests.
 //! - `alerts` records alerts and queues their notifications.
 
@@ -19,6 +21,9 @@ pub(super) mod environment_clones;
 pub(super) mod maintenance;
 pub(super) mod managed_backups;
 pub(super) mod quarantine;
+pub(super) mod retention;
+mod rollup_copies;
+mod rollups;
 pub(super) mod snapshots;
 pub(super) mod system;
 pub(super) mod table_procedures;

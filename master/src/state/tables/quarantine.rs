@@ -2,11 +2,11 @@
 //!
 //! Such a table appears under a temporary name. A gateway applies the erasure ledger to it, and then releases it.
 
-use super::{ddl, table_procedures};
+use super::{ddl, rollup_copies, table_procedures};
 use crate::state::{ClusterState, records};
 use common::Result;
 use common::ids::{ProcedureId, TableId};
-use common::schema::{SubjectSpec, Table};
+use common::schema::{SubjectSpec, Table, TableKind};
 use common::time::Micros;
 use protocol::catalog::RecordWrite;
 use protocol::catalog::erasure::{LEDGER_KEY, QUARANTINE, QuarantinedTable};
@@ -19,8 +19,9 @@ pub(crate) fn finish_procedure(state: &mut ClusterState, procedure: ProcedureId,
     let running = state.copies.get(&procedure).filter(|p| p.is_under_way() && p.begins().is_none());
     let restored = running.is_some_and(|p| p.snapshot(procedure) != Some(procedure));
     let planned = running.and_then(|p| p.new_table()).cloned();
+    rollup_copies::finish(state, procedure, at);
     table_procedures::done(state, procedure, at);
-    let Some(table) = planned.filter(|table| state.tables.contains_key(&table.id)) else { return Ok(()) };
+    let Some(table) = planned.filter(|table| table.kind == TableKind::Raw && state.tables.contains_key(&table.id)) else { return Ok(()) };
     let Some(subject) = subject_of_origin(state, &table).or_else(|| table.spec.subject.clone()) else { return Ok(()) };
     if let Some(stored) = state.tables.get_mut(&table.id) {
         Arc::make_mut(stored).spec.subject = Some(subject);

@@ -85,7 +85,7 @@ pub fn object_name(id: ProcedureId) -> String {
     format!("s{id}")
 }
 
-/// A raw table that snapshots can be taken of.
+/// A raw table or roll-up that snapshots can be taken of.
 ///
 /// # Errors
 /// `NotFound`, `FailedPrecondition` for other kinds.
@@ -93,6 +93,7 @@ pub(crate) fn snapshotted(state: &ClusterState, name: &str) -> Result<Arc<Table>
     let table = state.existing(name)?;
     match table.kind {
         TableKind::Raw => Ok(table.clone()),
+        TableKind::Derived if super::rollups::source_of(state, table).is_some() => Ok(table.clone()),
         TableKind::Derived => Err(Error::refused(format!(
             "table '{name}' is made by a definition, which can recompute it: only raw tables support snapshots, clones and backups"
         ))),

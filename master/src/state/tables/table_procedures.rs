@@ -9,8 +9,8 @@
 //! is not in the catalog while it is being created, but its name is reserved. It appears atomically, with all its tablets, in
 //! the entry that ends the procedure.
 
-use super::environment_clones;
 use super::snapshots::{self, WHY_SCHEDULE};
+use super::{environment_clones, rollups};
 use crate::state::model::names::check_dataset;
 use crate::state::tablets::tablet_gc;
 use crate::state::{ClusterState, PlannedTablet, TableOperation, TableProcedure, TableStep, Tablet};
@@ -83,9 +83,10 @@ pub(crate) fn clone_table(state: &mut ClusterState, source: &TableSource, name: 
     if let Some(id) = under_way(state, same) {
         return Ok(id);
     }
-    check_new(state, name)?;
+    check_copy_name(state, name)?;
     let (id, snapshot, shape) = find_source(state, source, at)?;
     let table = Arc::new(copy_of(&shape, state.ids.table(), name)?);
+    check_copy(state, &table)?;
     let step = if snapshot == id { TableStep::Flushing } else { TableStep::Copying };
     let what = TableOperation::Clone { source: source.clone(), snapshot, table, makes: Vec::new(), begins: None };
     insert(state, id, what, OPERATOR, step, at);
@@ -127,13 +128,15 @@ pub(crate) fn restore_table(
     if let Some(id) = under_way(state, same) {
         return Ok(id);
     }
-    check_new(state, name)?;
+    check_copy_name(state, name)?;
     let id = state.ids.procedure();
     let table = Arc::new(copy_of(&contents.table, state.ids.table(), name)?);
+    check_copy(state, &table)?;
+    let version = rollups::copy_version(contents.parts.iter().map(|part| part.seq)).filter(|_| table.kind == TableKind::Derived);
     let parts = contents.parts.iter();
     let makes = parts.map(|p| PlannedTablet { tablet: state.ids.tablet(), range: p.range.clone(), from: p.tablet }).collect();
     let (location, backup, watermark) = (location.to_owned(), contents.backup.clone(), contents.watermark);
-    insert(state, id, TableOperation::Restore { location, backup, watermark, table, makes }, OPERATOR, TableStep::Copying, at);
+    insert(state, id, TableOperation::Restore { location, backup, watermark, version, table, makes }, OPERATOR, TableStep::Copying, at);
     Ok(id)
 }
 
@@ -149,6 +152,20 @@ pub(super) fn check_new(state: &ClusterState, name: &str) -> Result<()> {
         return Err(Error::already_exists(format!("table '{name}' exists already: choose another name")));
     }
     Ok(())
+}
+
+/// A name that some copy can have: a new one, or that of a roll-up.
+fn check_copy_name(state: &ClusterState, name: &str) -> Result<()> {
+    let is_rollup = state.table_named(name).is_some_and(|table| rollups::source_of(state, table).is_some());
+    if is_rollup { check_free(state, name) } else { check_new(state, name) }
+}
+
+/// Whether this copy can have its name.
+fn check_copy(state: &ClusterState, copy: &Table) -> Result<()> {
+    if copy.kind == TableKind::Derived {
+        return rollups::copy_target(state, copy).map(drop);
+    }
+    check_new(state, &copy.name).and_then(|()| rollups::check_rollup_name(state, copy))
 }
 
 /// The number of the procedure that begins, the snapshot that it reads (its own number: one that is taken first), and the table in it.
@@ -184,7 +201,7 @@ fn copy_of(table: &Table, id: TableId, name: &str) -> Result<Table> {
     spec.check_consistency()?;
     let earlier = table.origins.iter().filter(|origin| **origin != table.name);
     let origins = std::iter::once(&table.name).chain(earlier).cloned().collect();
-    Ok(Table { id, name: name.to_owned(), kind: TableKind::Raw, spec, origins, restored_from: None, ..table.clone() })
+    Ok(Table { id, name: name.to_owned(), spec, origins, restored_from: None, ..table.clone() })
 }
 
 /// Notes a procedure that begins.
@@ -197,6 +214,10 @@ pub(crate) fn insert(state: &mut ClusterState, id: ProcedureId, what: TableOpera
 pub(crate) fn part(state: &mut ClusterState, id: ProcedureId, part: &SnapshotPartView, at: Micros) {
     if !snapshots::part(state, id, part, at) {
         return;
+    }
+    let of_rollup = state.snapshots.get(&id).filter(|snapshot| rollups::source_of(state, &snapshot.table).is_some());
+    if of_rollup.is_some_and(|snapshot| rollups::copy_version(snapshot.parts.iter().map(|part| part.seq)).is_none()) {
+        return fail(state, id, "a run of the roll-up was published while its snapshot was taken: try again", at);
     }
     if let Some(p) = state.copies.get_mut(&id).filter(|p| p.is_under_way()) {
         Arc::make_mut(p).step = TableStep::Copying;
@@ -226,6 +247,8 @@ pub(crate) fn done(state: &mut ClusterState, id: ProcedureId, at: Micros) {
             };
             environment_clones::done(state, table.id, makes, version, begins, at);
         }
+        // `rollup_copies` has installed it.
+        TableOperation::Clone { table, .. } | TableOperation::Restore { table, .. } if table.kind == TableKind::Derived => {}
         TableOperation::Clone { snapshot, table, makes, begins: None, .. } => {
             let watermark = state.snapshots.get(snapshot).and_then(|s| s.watermark);
             add_table(state, table, makes, watermark);

@@ -3,8 +3,8 @@
 
 use super::telemetry::TelemetryRequest;
 use super::{
-    BackupContents, Cutover, InputProgress, Maintenance, PodReport, Procedure, Publish, RunCommand, Schedule, TableAdminCommand,
-    TableReport, TableSource,
+    BackupContents, Cutover, ExpiryStep, InputProgress, Maintenance, PodReport, Procedure, Publish, RunCommand, Schedule,
+    TableAdminCommand, TableReport, TableSource,
 };
 use crate::catalog::{Alert, AlertKind, Author, RecordNote, RecordWrite, RunRecord};
 use bytes::Bytes;
@@ -396,6 +396,8 @@ pub enum Command {
         /// The table.
         table: TableId,
     },
+    /// Seals or expires the old samples of a metrics table. Needs log format 5.
+    ExpireSamples(ExpiryStep),
     /// Reads what holds data outside the catalog's tables and the named snapshots.
     ListLeftovers,
     /// Changes a table or a backup for the Bigtable admin API. Needs log format 4.

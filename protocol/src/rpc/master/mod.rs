@@ -6,6 +6,7 @@
 //! - `admin`: tablet procedures and operator views.
 //! - `copies`: snapshots, clones and backups.
 //! - `table_admin`: the commands behind the Bigtable admin API.
+//! - `retention`: the expiry of samples.
 //! - `runs`: runs of derived tables.
 //! - `reports`: soft state of runners and their pods.
 //! - [`telemetry`]: statistics for the console.
@@ -17,6 +18,7 @@ mod copies;
 mod heartbeat;
 mod reply;
 mod reports;
+mod retention;
 mod runs;
 mod table_admin;
 pub mod telemetry;
@@ -27,6 +29,7 @@ pub use copies::{BackupContents, BackupPart, Schedule, SnapshotPartView, Snapsho
 pub use heartbeat::{Assignments, DesiredTablet, Maintained, Maintenance, Report, SplitBy, SplitPoint, TabletReport, TabletState};
 pub use reply::{MasterNode, Reply};
 pub use reports::{FailureReport, PodReport, PodState, TableReport, report_message};
+pub use retention::ExpiryStep;
 pub use runs::{Cutover, InputProgress, Publish, RunCommand};
 pub use table_admin::{ManagedBackup, TableAdminCommand, TableAlteration};
 pub use telemetry::{Load, ServerView};

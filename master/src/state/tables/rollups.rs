@@ -1,0 +1,58 @@
+//! Roll-ups of metrics tables: finds one table from the other, and checks names and the targets of copies. It changes no state.
+
+use crate::state::ClusterState;
+use common::ids::Seq;
+use common::schema::{ROLLUP_SUFFIX, Table};
+use common::time::Micros;
+use common::{Error, Result};
+use protocol::catalog::erasure::LEDGER_KEY;
+use std::sync::Arc;
+
+/// The deployed roll-up of a metrics table.
+pub(super) fn rollup_of<'a>(state: &'a ClusterState, table: &Table) -> Option<&'a Arc<Table>> {
+    let definition = state.definitions.get(&table.spec.rollup_name()?).filter(|definition| definition.inputs.contains(&table.name))?;
+    state.tables.get(&definition.table)
+}
+
+/// The metrics table of a roll-up.
+pub(super) fn source_of<'a>(state: &'a ClusterState, rollup: &Table) -> Option<&'a Arc<Table>> {
+    let source = state.table_named(rollup.name.strip_suffix(ROLLUP_SUFFIX)?)?;
+    (rollup_of(state, source)?.id == rollup.id).then_some(source)
+}
+
+/// Refuses a direct change of a roll-up.
+pub(super) fn check_unmanaged(state: &ClusterState, table: &Table) -> Result<()> {
+    let Some(source) = source_of(state, table) else { return Ok(()) };
+    Err(Error::refused(format!("table '{}' is the roll-up of '{}': change that table's retention, or drop it", table.name, source.name)))
+}
+
+/// Refuses a metrics table whose roll-up would need the name of another table.
+pub(super) fn check_rollup_name(state: &ClusterState, table: &Table) -> Result<()> {
+    let Some(name) = table.spec.rollup_name().filter(|name| state.table_named(name).is_some()) else { return Ok(()) };
+    Err(Error::already_exists(format!("table '{}' needs the name '{name}' for its roll-up: use another name for one of them", table.name)))
+}
+
+/// The version of a copy whose tablets have these versions; `None` if a run was published between them.
+pub(super) fn copy_version(mut parts: impl Iterator<Item = Seq>) -> Option<Seq> {
+    let first = parts.next()?;
+    parts.all(|version| version == first).then_some(first)
+}
+
+/// The roll-up that `copy` replaces, and its metrics table.
+///
+/// # Errors
+/// `FailedPrecondition` if there is none, or if data would be lost or erased subjects would come back.
+pub(super) fn copy_target(state: &ClusterState, copy: &Table) -> Result<(Arc<Table>, Arc<Table>)> {
+    let refuse = |reason: &str| Err(Error::refused(format!("cannot copy a roll-up to '{}': {reason}", copy.name)));
+    let found = state.table_named(&copy.name).and_then(|rollup| Some((rollup, source_of(state, rollup)?)));
+    let Some((rollup, source)) = found.filter(|(rollup, _)| rollup.spec.fits(&copy.spec)) else {
+        return refuse("copy its metrics table first, wait for that table's `_hourly` table, and name that as the target");
+    };
+    if state.derived.get(&rollup.id).is_some_and(|derived| derived.windows.meets(Micros::MIN, source.sealed_before())) {
+        return refuse("it has expired hours of its own, which would be lost: copy both tables under a new name");
+    }
+    if rollup.spec.subject.is_some() && state.records.contains_key(LEDGER_KEY) {
+        return refuse("it may hold erased subjects: copy it in a cluster without erasures");
+    }
+    Ok((rollup.clone(), source.clone()))
+}

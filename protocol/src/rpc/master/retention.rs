@@ -1,0 +1,16 @@
+//! The command that advances the [`SampleExpiry`](common::schema::SampleExpiry) of a metrics table.
+
+use common::ids::{SchemaVersion, TableId};
+use common::time::Micros;
+use serde::{Deserialize, Serialize};
+
+/// The next expiry state of a metrics table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExpiryStep {
+    /// The table and the schema version that the sender has checked. The command fails if the table has changed since.
+    pub base: (TableId, SchemaVersion),
+    /// Writes of earlier samples are refused.
+    pub sealed_before: Micros,
+    /// Earlier samples are invisible.
+    pub expired_before: Micros,
+}
