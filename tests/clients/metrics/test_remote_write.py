@@ -1,10 +1,13 @@
 """Remote write 1.0 and 2.0: what is stored, and what a sender is told."""
 
+import http.client
 import struct
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import pytest
+from harness.rest import wait_for
 from support import servers
 from support.metrics import (
     STALE,
@@ -181,3 +184,28 @@ def test_the_parameter_selects_a_metrics_table(stele, metrics):
             == status
         )
     assert metrics.read([("__name__", "=", "selected")]) == series
+
+
+def test_a_full_write_buffer_answers_503(binary, tmp_path):
+    with servers.up(binary, tmp_path, f"--write-buffer-bytes={1 << 20}") as server:
+        metrics = Metrics.of(server)
+        metrics.write(ONE)
+
+        def refusals_during_an_upload():
+            with closing(http.client.HTTPConnection(server.address)) as unfinished:
+                unfinished.request(
+                    "POST", "/write", b"#" * (1 << 20), {"content-length": str(2 << 20)}
+                )
+                wait_for(
+                    "a full buffer",
+                    lambda: server.rest.metric("stele_write_buffer_bytes") >= 1 << 20,
+                )
+                return [
+                    response
+                    for response in [metrics.send(ONE)]
+                    if response.status != 204
+                ]
+
+        (refusal,) = wait_for("a refusal", refusals_during_an_upload)
+        assert (refusal.status, "retry-after" in refusal.headers) == (503, True)
+        metrics.write(ONE)

@@ -57,6 +57,7 @@ def field(number: int, value: float | str | bytes) -> bytes:
 
 def fields(message: bytes) -> dict[int, list[Any]]:
     found: dict[int, list[Any]] = defaultdict(list)
+    value: Any
     at = 0
     while at < len(message):
         tag, at = read_varint(message, at)
@@ -65,7 +66,8 @@ def fields(message: bytes) -> dict[int, list[Any]]:
         else:
             value, at = read_varint(message, at)
         if tag & 7 == 2:
-            value, at = message[at : at + value], at + value
+            end = at + value
+            value, at = message[at:end], end
         found[tag >> 3].append(value)
     return found
 
