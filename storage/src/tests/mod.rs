@@ -22,6 +22,7 @@ mod reads;
 mod recovery;
 mod remote;
 mod scans;
+mod series_versions;
 mod slices;
 mod staged_sstables;
 mod wal;
