@@ -1,5 +1,7 @@
 //! `stele table`: infers, creates, changes, lists, shows and deletes tables.
 
+mod cardinality;
+
 use crate::client::{ChangeArgs, Client, UrlArgs};
 use crate::ingest::{InferArgs, print_inferred};
 use crate::print::Grid;
@@ -45,6 +47,8 @@ pub enum TableCommand {
         #[command(flatten)]
         url: UrlArgs,
     },
+    /// Show the active series of a metrics table, and the metrics and labels that cause most of them.
+    Cardinality(cardinality::CardinalityArgs),
     /// Delete a table with all its rows.
     Delete {
         /// The table, as dataset.name.
@@ -82,6 +86,7 @@ pub async fn run(command: TableCommand) -> Result<ExitCode> {
             let found: Value = Client::new(&url.url)?.get(&["tables", &table]).await?;
             println!("{}", serde_json::to_string_pretty(&found)?);
         }
+        TableCommand::Cardinality(args) => cardinality::show(&args).await?,
         TableCommand::Delete { table, url } => {
             let client = url.client()?;
             client.done(client.request(Method::DELETE, &["tables", &table])).await?;

@@ -12,4 +12,4 @@ mod request_window;
 
 pub use derived_tables::{derived_states, derived_status};
 pub use leader::ask;
-pub use reporter::Reporter;
+pub use reporter::{Reporter, host_name};

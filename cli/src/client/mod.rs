@@ -78,10 +78,15 @@ impl Client {
 
     /// A request of `path` segments under `/v1`; each segment is escaped.
     pub fn request(&self, method: Method, path: &[&str]) -> RequestBuilder {
+        self.request_under("v1", method, path)
+    }
+
+    /// As [`Self::request`], under another first segment.
+    pub fn request_under(&self, root: &str, method: Method, path: &[&str]) -> RequestBuilder {
         let mut url = self.base.clone();
         if let Ok(mut segments) = url.path_segments_mut() {
             // A URL drops `.` and `..`, which would address another resource. As empty segments, `send` rejects them.
-            segments.pop_if_empty().push("v1").extend(path.iter().map(|segment| if matches!(*segment, "." | "..") { "" } else { segment }));
+            segments.pop_if_empty().push(root).extend(path.iter().map(|segment| if matches!(*segment, "." | "..") { "" } else { segment }));
         }
         self.http.request(method, url).headers(self.author.clone())
     }

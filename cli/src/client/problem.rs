@@ -12,6 +12,9 @@ struct Problem {
     title: Option<String>,
     #[serde(default)]
     detail: Option<String>,
+    /// The message of the Prometheus query API.
+    #[serde(default)]
+    error: Option<String>,
 }
 
 /// An error response from the gateway.
@@ -50,7 +53,7 @@ pub async fn refusal(response: Response) -> ErrorResponse {
 
 fn message(body: &str) -> Option<String> {
     let problem: Problem = serde_json::from_str(body).ok()?;
-    problem.detail.or(problem.title)
+    problem.detail.or(problem.title).or(problem.error)
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@
 //! - `file`: reads the settings file.
 //! - `security`: loads certificates, and warns about open ports.
 //! - `connector`: runs sources and exports, alone or in a gateway.
+//! - `self_metrics`: stores the metrics of this process in a metrics table.
 //! - `lock`: locks a data folder.
 //! - `signal`: shutdown signals and graceful shutdown.
 
@@ -26,6 +27,7 @@ mod lock;
 mod master_api;
 mod schema;
 mod security;
+mod self_metrics;
 mod settings;
 mod signal;
 mod stage_worker;
@@ -161,6 +163,9 @@ async fn run_master(args: MasterArgs) -> Result<ExitCode> {
         master::Master::start_in(config.clone(), env.clone()).await.context("the master does not start")
     };
     let Some(running) = unless_shutdown(&mut signals, starting).await? else { return Ok(ExitCode::SUCCESS) };
+    let own_address = config.advertise.clone().unwrap_or_else(|| running.local_addr().to_string());
+    let masters = [own_address].into_iter().chain(config.masters.clone()).collect();
+    let _self_metrics = config.self_metrics.then(|| self_metrics::start(masters, running.local_addr()));
     let audit_flush = master_api::serve(&running, &MasterConfig { allowed_hosts, ..config }, &env)?;
     announce(running.local_addr());
     tokio::select! {
@@ -185,6 +190,7 @@ pub async fn tabletserver(args: TabletServerArgs) -> Result<ExitCode> {
         let Some(running) = unless_shutdown(&mut signals, starting).await? else { return Ok(ExitCode::SUCCESS) };
         // Port 0 is a free one once only: others find the next life where this one was.
         config.listen = running.local_addr();
+        let _self_metrics = config.self_metrics.then(|| self_metrics::start(config.masters.clone(), config.listen));
         if !announced {
             announce(running.local_addr());
             announced = true;

@@ -55,6 +55,11 @@ impl Frontend {
         &self.0.app.admission
     }
 
+    /// The text that `/metrics` serves.
+    pub async fn exposition(&self) -> String {
+        crate::rest::routes::metrics::exposition(self.app()).await
+    }
+
     /// Whether clients must authenticate.
     #[must_use]
     pub fn is_auth_enforced(&self) -> bool {

@@ -134,7 +134,9 @@ fn display_name(name: String, address: SocketAddr, host: impl FnOnce() -> Option
     host().map_or(name, |host| format!("{host}:{}", address.port()))
 }
 
-fn host_name() -> Option<String> {
+/// The name of this machine or container.
+#[must_use]
+pub fn host_name() -> Option<String> {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname").ok().or_else(|| std::env::var("HOSTNAME").ok())?;
     Some(name.trim().to_owned()).filter(|name| !name.is_empty())
 }

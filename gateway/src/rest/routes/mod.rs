@@ -34,7 +34,7 @@ pub(crate) mod environments;
 pub(super) mod feed;
 pub(super) mod health;
 pub(crate) mod ingest;
-pub(super) mod metrics;
+pub(crate) mod metrics;
 pub(super) mod mutate;
 pub(crate) mod operations;
 pub(crate) mod privacy;
