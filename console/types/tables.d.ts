@@ -16,6 +16,7 @@ interface TableSpec {
   append_only: boolean;
   compaction?: string;
   bigtable?: string;
+  metrics?: MetricsSpec;
   change_stream?: { retention: string };
   subject?: { column: string; kind: string; opt_out?: string | null };
 }

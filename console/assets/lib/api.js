@@ -92,7 +92,9 @@ export function toApiError(error) {
 /** @param {Response} response */
 async function detailOf(response) {
   const problem = await response.json().catch(() => null);
-  return typeof problem?.detail === "string" ? problem.detail : `${location.host} answered with status ${response.status}`;
+  // The Prometheus query API names it `error`.
+  const detail = problem?.detail ?? problem?.error;
+  return typeof detail === "string" ? detail : `${location.host} answered with status ${response.status}`;
 }
 
 /**

@@ -24,6 +24,7 @@ export class Resource {
   loadedAt = 0;
   /** Whether the data are those of the previous URL, while the new one loads. */
   outdated = false;
+  timeoutMs = TIMEOUT_MS;
   /** @type {string | null} */
   #url = null;
   /** @type {AbortController | null} */
@@ -75,7 +76,7 @@ export class Resource {
   async #load(url) {
     const loading = (this.#loading = new AbortController());
     try {
-      const data = await call("GET", url, { signal: AbortSignal.any([loading.signal, AbortSignal.timeout(TIMEOUT_MS)]) }, this.#parser);
+      const data = await call("GET", url, { signal: AbortSignal.any([loading.signal, AbortSignal.timeout(this.timeoutMs)]) }, this.#parser);
       if (loading.signal.aborted) return;
       [this.data, this.error, this.loadedAt] = [/** @type {T} */ (data), null, Date.now()];
     } catch (error) {

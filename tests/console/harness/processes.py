@@ -124,7 +124,9 @@ def wait_for_leader(master: Process) -> None:
 
 
 @contextmanager
-def cluster(binary: str, folder: Path, servers: int = 2, log: str = "object", gateway_options: Sequence[str] = ()) -> Iterator[Cluster]:
+def cluster(
+    binary: str, folder: Path, servers: int = 2, log: str = "object", gateway_options: Sequence[str] = (), options: Sequence[str] = ()
+) -> Iterator[Cluster]:
     def storage(name: str) -> list[str]:
         return ["--data-dir", str(folder / name), "--store", str(folder / "bucket")]
 
@@ -133,7 +135,7 @@ def cluster(binary: str, folder: Path, servers: int = 2, log: str = "object", ga
 
         def start(name: str, *arguments: str) -> Process:
             known = ["--masters", ",".join(master.address for master in masters)] if masters else []
-            process = Process([binary, *arguments, *known], folder / f"{name}.log")
+            process = Process([binary, *arguments, *known, *options], folder / f"{name}.log")
             stack.callback(process.kill)
             return process
 

@@ -10,6 +10,7 @@ import { tokenPager } from "../../ui/controls.js";
 import { badge, card, empty, loaded, notice, pageHeader, queryButton, stats } from "../../ui/parts.js";
 import { takeSnapshot, toggleProtection } from "../actions/backups.js";
 import { compact, flush } from "../actions/tablets.js";
+import { metricsView } from "./metrics.js";
 import { schema } from "./schema.js";
 import { keyRange, tabletGrid } from "./tablets.js";
 
@@ -30,6 +31,7 @@ export default function table(page) {
   const tablets = page.poll(() => ifFound(withQuery("/v1/admin/tablets", { table: name, limit: PAGE_SIZE, ...place() })));
   /** @type {import("../../lib/page.js").Resource<{ servers: ServerStatus[] }>} */
   const servers = page.poll(() => "/v1/admin/servers", 10_000);
+  const metrics = metricsView(page, () => info.data?.spec.metrics);
 
   return () => {
     const parent = /** @type {[string, string]} */ (["Tables", href("tables")]);
@@ -45,6 +47,7 @@ export default function table(page) {
     return [
       header,
       summary.data && figures(summary.data),
+      metrics(),
       card(
         "Tablets",
         { note: "In key order" },
@@ -63,6 +66,7 @@ export default function table(page) {
 function badges(table) {
   return [
     badge(isView(table.spec) ? "view" : table.kind),
+    table.spec.metrics && badge("metrics", "info"),
     table.protected && badge("protected", "info"),
     table.ingesting && badge("ingesting", "info"),
   ];

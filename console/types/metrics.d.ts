@@ -1,0 +1,21 @@
+// The settings of a metrics table, and the responses of the Prometheus query API.
+
+interface MetricsSpec {
+  retention?: { raw?: string; hourly?: string };
+  max_series?: Int;
+}
+
+type NamedCounts = { name: string; value: Int }[];
+
+/** GET /api/v1/status/tsdb */
+interface Cardinality {
+  headStats: { numSeries: Int };
+  seriesCountByMetricName: NamedCounts;
+  labelValueCountByLabelName: NamedCounts;
+}
+
+/** GET /api/v1/query_range */
+interface RangeSeries {
+  metric: Record<string, string>;
+  values: [seconds: number, value: string][];
+}
