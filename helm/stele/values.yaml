@@ -301,6 +301,8 @@ tracing:
   sampleRatio: 0.01
 
 monitoring:
+  # Masters, tablet servers and gateways store their own metrics in the table metrics.stele.
+  selfMetrics: false
   # Adds prometheus.io/scrape annotations to the pods.
   podAnnotations: false
   # This and prometheusRule need the CRDs of the Prometheus Operator.

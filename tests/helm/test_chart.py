@@ -262,6 +262,17 @@ def test_settings_become_variables():
     assert env(found["updater"])["OTEL_TRACES_SAMPLER_ARG"] == "0.25"
 
 
+def test_self_metrics_reach_the_roles_that_have_the_setting():
+    def enabled(values):
+        return {name for name, pod in pods(render(values)).items() if env(pod).get("STELE_SELF_METRICS") == "true"}
+
+    on = {"monitoring": {"selfMetrics": True}}
+    assert enabled(CLUSTER) == set()
+    assert enabled(on) == {"standalone"}
+    assert enabled(FULL | on) == {"master", "tabletserver", "gateway"}
+    assert enabled(CLUSTER | on | {"master": {"settings": {"self_metrics": False}}}) == {"tabletserver", "gateway"}
+
+
 def test_overrides_replace_the_defaults():
     probe = {"tcpSocket": {"port": "http"}}
     gateway = {"readinessProbe": probe, "livenessProbe": {}, "topologySpreadConstraints": [], "podDisruptionBudget": {"enabled": False}}

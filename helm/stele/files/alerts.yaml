@@ -251,6 +251,16 @@ groups:
           summary: "The {{ $labels.kind }} {{ $labels.connector }} of {{ $labels.job }} cannot convert some rows."
           runbook_url: docs/guides/runbook.md#steleconnectordeadletters
 
+  - name: stele.metrics
+    rules:
+      - alert: SteleSamplesRejected
+        expr: sum by (namespace, job, protocol) (rate(stele_samples_received_total{job!="", outcome="rejected"}[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} keeps rejecting samples that arrive by {{ $labels.protocol }}."
+          runbook_url: docs/guides/runbook.md#stelesamplesrejected
+
   - name: stele.security
     rules:
       - alert: SteleCertificateExpiring

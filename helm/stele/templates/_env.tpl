@@ -17,6 +17,9 @@
 {{- if eq .component (include "stele.clientComponent" .root) -}}
   {{- $_ := set $env "STELE_PG_LISTEN" (($all.postgres).enabled | default false | ternary (printf "%s:5432" $all.listenAddress) "off") -}}
 {{- end -}}
+{{- if and $all.monitoring.selfMetrics (has .component (list "standalone" "master" "tabletserver" "gateway")) -}}
+  {{- $_ := set $env "STELE_SELF_METRICS" "true" -}}
+{{- end -}}
 {{- with include "stele.connectorAccess" . | fromYaml -}}
   {{- if .existingSecret }}{{ $_ := set $env "STELE_CONNECTOR_SECRETS_DIR" "/run/secrets/stele" }}{{ end -}}
   {{- with .exportLocations }}{{ $_ := set $env "STELE_EXPORT_LOCATIONS" (join "," .) }}{{ end -}}
