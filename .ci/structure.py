@@ -193,6 +193,10 @@ def layer_violations() -> Iterator[str]:
             yield from connector_violations(crate, imported)
             if imported.startswith("frontends/") and crate != "cli" and (crate, imported) not in ALLOWED_FRONTEND_IMPORTS:
                 yield f"{crate} imports {imported}, but only cli assembles front ends. Move the shared code into gateway or below."
+            if crate.startswith("timeseries/") and imported != "timeseries/model":
+                yield f"{crate} imports {imported}, but the time series crates share only timeseries/model. Move that code to the caller."
+            if imported == "timeseries/store" and crate != "storage":
+                yield f"{crate} imports {imported}, which is private to storage. Use the types of timeseries/model."
             if crate.startswith("frontends/") and imported in SERVER_CRATES:
                 yield f"{crate} imports {imported}. Reach it through gateway::frontend or cluster-client."
 
