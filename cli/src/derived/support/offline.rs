@@ -159,6 +159,10 @@ impl LoadedProject {
                 } else {
                     format!("did you mean {}?", near.join(" or "))
                 };
+                let causes: Vec<_> = self.problems(None).iter().map(ToString::to_string).collect();
+                if !causes.is_empty() {
+                    bail!("there is no definition of '{name}': {hint}\nIt may be in an invalid file:\n{}", causes.join("\n"));
+                }
                 bail!("there is no definition of '{name}': {hint}")
             }
         }
