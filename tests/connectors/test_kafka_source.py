@@ -16,7 +16,7 @@ from harness.rest import wait_for
 from kit import kafka_server
 from kit.kafka_server import PASSWORD, USER, finish
 from kit.sources import Connector, deploy, seconds_of, secret
-from kit.workload import run_with_kills
+from kit.workload import repeating, run_with_kills
 
 pytestmark = pytest.mark.long
 
@@ -57,6 +57,8 @@ def test_discovery_keys_compacted_topics_by_key_and_others_by_offset(stele, kafk
     clicks, users = kafka.create_topic(2, name="web.clicks"), kafka.create_topic(1, {"cleanup.policy": "compact"}, "web.users")
     clicks.send(("a", {"page": {"id": 2**63 - 1}}), ("a", None), partition=1, timestamp=1000)
     users.send(("a", {"age": 1}), ("a", {"age": 2}), ("b", {"age": 3}), ("b", None))
+    kafka.create_topic(name="orders.v1").send((None, {"v": 1}))
+    assert "name: kafka.orders_v1" in stele.cli("source", "discover", kafka.url, "--tables=orders.v1", "--out=-")
     kafka.create_topic(name="web.images").send((None, b"\xff"))
     stele.cli("source", "discover", kafka.url, "--name=web", "--tables=web.*", cwd=tmp_path)
     assert "images" not in (tmp_path / "sources/web.yaml").read_text()
@@ -104,6 +106,48 @@ def test_only_committed_messages_arrive_and_a_final_marker_counts_as_read(stele,
     assert seconds_of(source.wait_until("the other partition", lambda status: status["rows"] == 7)["complete_until"]) < blocked_at
     producer.commit_transaction()
     assert values(source) == [0, *range(2, 10)]
+
+
+def test_readers_see_whole_transactions_that_interleave(stele, kafka):
+    topic, early, late = kafka.create_topic(2), kafka.transactional_producer(), kafka.transactional_producer()
+    source = capture(stele, topic, BY_OFFSET, f"{kafka.url}?transaction_wait_seconds=20")
+    source.catch_up()
+    early.begin_transaction()
+    topic.send(*numbered(0), producer=early, partition=0)
+    late.begin_transaction()
+    for partition, amount in enumerate([-5, 5]):
+        topic.send(*numbered(amount), producer=late, partition=partition)
+    late.commit_transaction()
+    # A consumer can now read the credit, while the debit waits behind the open transaction.
+    end = time.monotonic() + 1.5
+    while time.monotonic() < end:
+        assert stele.rest.sql(f"select v from {topic.name}.t") == []
+    early.commit_transaction()
+    assert values(source) == [-5, 0, 5]
+
+
+def test_readers_see_whole_transactions_that_exceed_the_buffers(stele, kafka):
+    topic, producer = kafka.create_topic(2), kafka.transactional_producer()
+    source = capture(stele, topic, BY_OFFSET | {"exclude": ["_rest"]}, f"{kafka.url}?transaction_wait_seconds=20")
+    source.catch_up()
+    paddings = [500_000, 0, 500_000, *[0] * 20]
+    rows = 60 * len(paddings)
+
+    def transfer():
+        if paddings:
+            padding = "x" * paddings.pop(0)
+            producer.begin_transaction()
+            for partition, amount in enumerate([-1, 1]):
+                topic.send(*[(None, {"v": amount, "pad": padding})] * 30, producer=producer, partition=partition)
+            producer.commit_transaction()
+
+    def has_all():
+        [[count, total]] = stele.rest.sql(f"select count(*) as n, coalesce(sum(v), 0) as total from {topic.name}.t")
+        assert (count % 60, total) == (0, 0)
+        return count == rows
+
+    with repeating(transfer):
+        wait_for("all transactions", has_all, kafka_server.DEADLINE_SECONDS)
 
 
 def test_the_watermark_passes_silent_partitions_and_new_ones_are_read_whole(stele, kafka):

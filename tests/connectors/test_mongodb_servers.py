@@ -1,6 +1,7 @@
 """The MongoDB source, against servers with their own setup: a short oplog, restores, logins, failover and shards."""
 
 import shutil
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness.rest import wait_for
@@ -112,25 +113,52 @@ def test_the_stream_follows_a_new_primary(stele):
         assert source.status()["snapshots"] == 1
 
 
-def test_a_sharded_collection(stele):
+@pytest.fixture(scope="module")
+def sharded():
+    """The router of a cluster, and one of its two shards."""
     noops = "--setParameter=periodicNoopIntervalSecs=1"
     with (
         started("--configsvr", noops) as config,
         spawned("mongos", f"--configdb=rs0/{config.address}") as router,
-        started("--shardsvr", noops, name="rs1") as shard,
+        started("--shardsvr", noops, "--setParameter=enableTestCommands=1", name="rs1") as shard,
     ):
-        db, admin = router.create_database(), router.client.admin
-        admin.command("transitionFromDedicatedConfigServer")
-        admin.command("addShard", f"rs1/{shard.address}")
-        t = db.collection("t")
-        admin.command("shardCollection", t.full_name, key={"k": "hashed"})
-        t.insert_many({"_id": n, "k": n, "v": n} for n in range(200))
-        source = capture(stele, db, f"{db.url}?chunk_rows=50")
-        assert "several shards" in source.catch_up()["warnings"][0]
-        t.update_many({}, {"$inc": {"v": 1}})
-        # These move documents between the shards. For a few, the insert event comes before the delete event.
-        for n in range(100):
-            t.update_one({"k": n}, {"$set": {"k": n + 1000}})
-        with paused(source):
-            t.delete_many({"v": {"$gt": 150}})
-        assert_equal(source, t)
+        router.client.admin.command("transitionFromDedicatedConfigServer")
+        router.client.admin.command("addShard", f"rs1/{shard.address}")
+        yield router, shard
+
+
+def sharded_collection(router):
+    db = router.create_database()
+    t = db.collection("t")
+    router.client.admin.command("shardCollection", t.full_name, key={"k": "hashed"})
+    t.insert_many({"_id": n, "k": n, "v": n} for n in range(200))
+    return db, t
+
+
+def test_a_sharded_collection(stele, sharded):
+    db, t = sharded_collection(sharded[0])
+    source = capture(stele, db, f"{db.url}?chunk_rows=50")
+    assert "several shards" in source.catch_up()["warnings"][0]
+    t.update_many({}, {"$inc": {"v": 1}})
+    # These move documents between the shards. For a few, the insert event comes before the delete event.
+    for n in range(100):
+        t.update_one({"k": n}, {"$set": {"k": n + 1000}})
+    with paused(source):
+        t.delete_many({"v": {"$gt": 150}})
+    assert_equal(source, t)
+
+
+def test_a_transaction_stays_whole_if_one_shard_commits_late(stele, sharded):
+    router, shard = sharded
+    db, t = sharded_collection(router)
+    capture(stele, db, f"{db.url}?transaction_wait_seconds=15").catch_up()
+    delay = {"failCommands": ["commitTransaction"], "failInternalCommands": True, "failLocalClients": True, "blockConnection": True}
+    shard.client.admin.command("configureFailPoint", "failCommand", mode={"times": 1}, data=delay | {"blockTimeMS": 4000})
+
+    def changed_rows():
+        return stele.rest.sql(f"select count(*) as n from {db.name}.t where v < 0")[0][0]
+
+    with router.client.start_session() as session, ThreadPoolExecutor(1) as pool:
+        commit = pool.submit(session.with_transaction, lambda _: t.update_many({}, {"$set": {"v": -1}}, session=session))
+        assert wait_for("the transaction", changed_rows, DEADLINE_SECONDS) == 200
+        commit.result()

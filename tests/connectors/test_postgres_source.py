@@ -67,6 +67,34 @@ def test_values_outside_their_type_become_dead_letters_or_text(stele, db):
     assert len(source.dead_letters()) == 4
 
 
+def test_a_corrected_dead_letter_gets_its_toast_value_back(stele, db):
+    db.sql("create table t (id int, k bytea, d date, big text, primary key (k, id))")
+    db.sql(f"insert into t values (1, 'a''b', null, '{LARGE}'), (2, '\\x00', 'infinity', '{LARGE}x')")
+    source = deploy(stele, db.name, db.url, [TABLE | {"key": [{"id": "int64"}, {"k": "bytes"}]}])
+    source.catch_up()
+    db.sql("update t set d = 'infinity' where id = 1")
+    assert source.rows("t") == []
+    db.sql("update t set d = '2021-01-01'; update t set id = 3 where id = 2")
+    assert source.rows("t", "id, big") == db.sql("select id, big from t order by id")
+    assert len(source.dead_letters()) == 2
+
+
+@pytest.mark.long
+def test_a_correction_waits_until_its_commit_is_visible_and_needs_no_snapshot(stele):
+    with postgres_server.started("synchronous_standby_names=absent", "synchronous_commit=local") as server:
+        db = server.create_database()
+        db.sql(f"create table t (id int primary key, d date, big text); insert into t values (1, 'infinity', '{LARGE}')")
+        source = deploy(stele, db.name, db.url, [TABLE])
+        source.catch_up()
+        with db.connect() as waiting:
+            waiting.pgconn.send_query(b"set synchronous_commit = on; update t set d = null")
+            wait_for("the read", lambda: db.sql("select 1 from pg_stat_activity where application_name = 'stele' and query ~ 'pg_locks'"))
+            db.sql(f"select pg_terminate_backend({waiting.info.backend_pid})")
+            waiting.close()
+        assert_equal(source, db)
+        assert source.status()["snapshots"] == 1
+
+
 @pytest.mark.long
 def test_toast_key_changes_truncates_and_rewrites(stele, db):
     db.sql("create table t (id int primary key, n int, big text)")

@@ -50,6 +50,20 @@ def test_discover_apply_operate_and_remove(stele, db, tmp_path):
     assert "hunter2" not in stele.process.output()
 
 
+def test_discovery_keeps_all_parts_of_a_dotted_name(stele, db, tmp_path):
+    db.sql('create schema o; create table o."a.b" (id int primary key); insert into o."a.b" values (1)')
+    stele.cli("source", "discover", db.url, "--tables=a.b", cwd=tmp_path)
+    stele.cli("derived", "apply", cwd=tmp_path)
+    assert Connector(stele, db.name).rows("a_b") == [{"id": 1}]
+
+
+def test_show_reports_the_syntax_error_of_a_source_file(stele, tmp_path):
+    (tmp_path / "sources").mkdir()
+    (tmp_path / "sources/broken.yaml").write_text("name: broken\nconnection:\n\turl: postgres://127.0.0.1/d\n")
+    with pytest.raises(AssertionError, match=r"sources/broken\.yaml:3"):
+        stele.cli("derived", "show", "broken.payments", cwd=tmp_path)
+
+
 @pytest.mark.parametrize(
     ("connection", "table", "message"),
     [

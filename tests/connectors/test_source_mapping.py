@@ -121,3 +121,31 @@ def test_a_private_column_does_not_escape_by_giving_its_name_away(stele, db, rul
     db.sql("alter table t rename v to v_old; alter table t add v text; update t set harmless = 2")
     source.wait_for_state("paused", "'v_old' may be a renamed private one")
     assert "PRIVATE" not in str(stele.rest.sql(f"select * from {db.name}.t"))
+
+
+SWAP = "alter table t rename v to x; alter table t rename w to v; alter table t rename x to w"
+
+
+@pytest.mark.parametrize(
+    ("hashes", "ddl"),
+    [
+        (True, SWAP),
+        pytest.param(False, SWAP, marks=pytest.mark.long),
+        (False, "alter table t drop w; alter table t rename v to w; alter table t add v text"),
+    ],
+)
+def test_a_private_column_does_not_escape_by_taking_another_name(stele, db, hashes, ddl):
+    def protect(private, public):
+        columns = {public: "string"} | ({private: {"hash": True}} if hashes else {})
+        table = TABLE | {"columns": columns, "exclude": [] if hashes else [private]}
+        return deploy(stele, db.name, db.url, [table], hash_key=secret(stele, "key", "k"))
+
+    db.sql("create table t (id int primary key, w text, v text); insert into t values (1, 'public', 'PRIVATE')")
+    source = protect("v", "w")
+    source.catch_up()
+    db.sql(ddl)
+    db.sql("update t set id = 2")
+    source.wait_for_state("paused", "'w' has taken the place of the private column 'v'")
+    assert query(stele.rest, f"select id, w from {db.name}.t") == [{"id": 1, "w": "public"}]
+    assert protect("w", "v").rows("t", "id, v") == db.sql("select id, v from t")
+    assert "PRIVATE" not in str(source.rows("t"))

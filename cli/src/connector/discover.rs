@@ -60,7 +60,7 @@ pub(super) async fn run(args: DiscoverArgs) -> Result<()> {
     lines.extend(args.connection_lines(&connection, &variable));
     lines.push("tables:".into());
     let mut names = BTreeSet::new();
-    lines.extend(tables.iter().flat_map(|table| table_lines(&name, table, &mut names)));
+    lines.extend(tables.iter().flat_map(|table| table_lines(&name, &connection.address.scheme, table, &mut names)));
     let text = lines.join("\n") + "\n";
     SourceFile::parse(&path.display().to_string(), &text)?.check(&connection).await?;
     if connection.password.is_some() {
@@ -94,7 +94,7 @@ impl DiscoverArgs {
 
     fn choose(&self, mut tables: Vec<DiscoveredTable>) -> Result<Vec<DiscoveredTable>> {
         let matches = |pattern: &str, table: &DiscoveredTable| {
-            let names = [table.name.as_str(), last_part(&table.name)];
+            let names = [table.name.as_str(), unqualified(&table.name)];
             names.iter().any(|name| pattern.strip_suffix('*').map_or(pattern == *name, |start| name.starts_with(start)))
         };
         if let Some(pattern) = self.tables.iter().find(|pattern| !tables.iter().any(|table| matches(pattern, table))) {
@@ -123,8 +123,10 @@ impl DiscoverArgs {
     }
 }
 
-fn table_lines(dataset: &str, table: &DiscoveredTable, table_names: &mut BTreeSet<String>) -> Vec<String> {
-    let short = identifier(last_part(&table.name));
+fn table_lines(dataset: &str, scheme: &str, table: &DiscoveredTable, table_names: &mut BTreeSet<String>) -> Vec<String> {
+    // A topic has no schema, so it only loses a prefix that repeats the dataset.
+    let has_qualifier = scheme != "kafka" || table.name.starts_with(&format!("{dataset}."));
+    let short = identifier(if has_qualifier { unqualified(&table.name) } else { &table.name });
     let name = unique(if table_names.contains(&short) { identifier(&table.name) } else { short }, table_names);
     let (mut key, mut columns, mut names) = (Vec::new(), Vec::new(), BTreeSet::new());
     for (from, ty) in &table.columns {
@@ -144,8 +146,9 @@ fn table_lines(dataset: &str, table: &DiscoveredTable, table_names: &mut BTreeSe
     head.into_iter().chain((!columns.is_empty()).then(|| "    columns:".into())).chain(columns).collect()
 }
 
-fn last_part(name: &str) -> &str {
-    name.rsplit('.').next().unwrap_or(name)
+/// The name without its schema or database. It can have dots of its own.
+fn unqualified(name: &str) -> &str {
+    name.split_once('.').map_or(name, |(_, table)| table)
 }
 
 fn unique(mut name: String, taken: &mut BTreeSet<String>) -> String {

@@ -48,16 +48,19 @@ pub enum Event {
         /// All transactions that committed before this time, by the source's clock, have been sent.
         time: Option<Micros>,
     },
+    /// A position that may be inside a transaction. The stream resumes there, but readers see nothing new before the next commit.
+    Progress(Position),
 }
 
 impl Event {
     /// The approximate bytes of memory that it holds.
-    pub(crate) fn weight(&self) -> usize {
+    #[must_use]
+    pub fn weight(&self) -> usize {
         let size = |row: &Row| row.as_bytes().len();
         let payload = match self {
             Self::Change(_, Change::Insert(row) | Change::Delete(row) | Change::Invalid { row, .. }) => size(row),
             Self::Change(_, Change::Update { old, new }) => old.as_ref().map_or(0, size) + size(new),
-            Self::Commit { position, .. } => position.len(),
+            Self::Commit { position, .. } | Self::Progress(position) => position.len(),
             Self::Layout(_, layout) => size_of_val(layout.columns.as_slice()),
             Self::Truncate(_) | Self::Resnapshot(_) => 0,
         };

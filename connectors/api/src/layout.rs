@@ -22,6 +22,8 @@ pub struct Layout {
 pub struct SourceColumn {
     /// Its name at the source.
     pub name: String,
+    /// An identifier that survives a rename, if the database has one.
+    pub id: Option<String>,
     /// The type of its cells. It holds every ordinary value without loss.
     pub ty: ValueType,
     /// A text that changes if DDL may have rewritten the values, such as the column's number and native type. A change copies the
@@ -34,7 +36,7 @@ pub struct SourceColumn {
 impl SourceColumn {
     /// A column without a revision, which may have been backfilled.
     pub fn new(name: impl Into<String>, ty: ValueType) -> Self {
-        Self { name: name.into(), ty, revision: String::new(), backfilled: true }
+        Self { name: name.into(), id: None, ty, revision: String::new(), backfilled: true }
     }
 }
 

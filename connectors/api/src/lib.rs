@@ -22,4 +22,7 @@ pub use failure::{Failure, FailureKind, Result};
 pub use layout::{DOCUMENT_COLUMN, DiscoveredTable, Layout, SourceColumn};
 pub use queue::{EventReceiver, EventSender, event_queue};
 pub use row::{Datum, Row};
-pub use source::{Finding, HEARTBEAT_INTERVAL, Snapshot, Source, SourceConfig, SourceDriver, SourceTable, StreamRequest, StreamTable};
+pub use source::{
+    Finding, HEARTBEAT_INTERVAL, Snapshot, Source, SourceConfig, SourceDriver, SourceTable, StreamRequest, StreamTable,
+    TRANSACTION_WAIT_OPTION,
+};

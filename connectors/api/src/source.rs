@@ -5,16 +5,23 @@
 
 use crate::connection::Connection;
 use crate::event::Position;
-use crate::failure::Result;
+use crate::failure::{Failure, Result};
 use crate::layout::{DiscoveredTable, Layout};
 use crate::queue::EventSender;
+use crate::row::Row;
 use async_trait::async_trait;
+use common::value::Value;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
 /// The longest time between two commit events of an idle stream.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+/// The option of drivers whose log does not show where a transaction ends. See [`SourceConfig::transaction_wait`].
+pub const TRANSACTION_WAIT_OPTION: &str = "transaction_wait_seconds";
+const DEFAULT_TRANSACTION_WAIT_SECONDS: u64 = 2;
+/// Well below the silence after which the runtime restarts a stream.
+const MAX_TRANSACTION_WAIT_SECONDS: u64 = 20;
 
 /// One kind of source database.
 #[async_trait]
@@ -36,6 +43,21 @@ pub struct SourceConfig {
     pub connection: Connection,
     /// The captured tables, without duplicates. Discovery has none.
     pub tables: Vec<SourceTable>,
+}
+
+impl SourceConfig {
+    /// How long a driver delays a commit to keep transactions whole.
+    ///
+    /// # Errors
+    /// If the option is out of range.
+    pub fn transaction_wait(&self) -> Result<Duration> {
+        match self.connection.option(TRANSACTION_WAIT_OPTION)?.unwrap_or(DEFAULT_TRANSACTION_WAIT_SECONDS) {
+            seconds @ 0..=MAX_TRANSACTION_WAIT_SECONDS => Ok(Duration::from_secs(seconds)),
+            seconds => Err(Failure::incompatible(format!(
+                "option {TRANSACTION_WAIT_OPTION} is {seconds}: write 0 to {MAX_TRANSACTION_WAIT_SECONDS}"
+            ))),
+        }
+    }
 }
 
 /// A captured table, collection or topic.
@@ -67,6 +89,11 @@ pub trait Source: Send + Sync {
     /// Checks settings, grants and tables, and changes nothing.
     async fn check(&self) -> Result<Vec<Finding>>;
 
+    /// The present warnings of [`Self::check`], or `None` if DDL cannot change them. It is polled while the source streams.
+    async fn warnings(&self) -> Result<Option<Vec<String>>> {
+        Ok(None)
+    }
+
     /// The present layout of each captured table. It is polled every few seconds. A missing table is an incompatible change.
     async fn describe(&self) -> Result<Vec<Layout>>;
 
@@ -81,6 +108,13 @@ pub trait Source: Send + Sync {
     /// It fails with `HistoryLost` unless it can begin exactly there. The position may be of another server, or older than one that was
     /// confirmed. An event that it does not understand is an incompatible change.
     async fn stream(&self, request: StreamRequest, events: &mut EventSender) -> Result<()>;
+
+    /// Reads the rows with these keys, no earlier than all events that were sent. Also returns a position as [`Snapshot::end`] does.
+    ///
+    /// `from` is a position of the stream. Only a driver that sends [`Datum::Unchanged`](crate::Datum::Unchanged) needs this.
+    async fn fetch(&self, _table: usize, _layout: &Layout, _keys: &[Vec<Value>], _from: &str) -> Result<(Vec<Row>, Position)> {
+        Err(Failure::incompatible("the log omits values of a row that is not stored: run `stele source resnapshot`"))
+    }
 
     /// Whether a stream at `position` has sent everything up to `target`.
     fn has_reached(&self, position: &str, target: &str) -> bool;

@@ -24,6 +24,9 @@ pub(crate) async fn blocking<T: Send + 'static>(call: impl FnOnce() -> Result<T>
 
 pub(crate) struct Brokers {
     client: Client,
+    /// Its end offsets stop before the first open transaction.
+    stable_client: Client,
+    pub transaction_wait: Duration,
     pub settings: ClientConfig,
     pub cluster_id: String,
     pub tables: Vec<SourceTable>,
@@ -31,14 +34,16 @@ pub(crate) struct Brokers {
 }
 
 impl Brokers {
-    pub fn connect(SourceConfig { id, connection, tables }: SourceConfig) -> Result<Self> {
+    pub fn connect(config: SourceConfig) -> Result<Self> {
+        let (transaction_wait, SourceConfig { id, connection, tables }) = (config.transaction_wait()?, config);
         let (settings, key_type) = (settings::client(&connection, &id)?, settings::key_type(&connection)?);
         // End offsets include open transactions, because committed messages can wait behind them.
         let client = observer::create(settings.clone().set("isolation.level", "read_uncommitted"))?;
         for limit in CONNECT_SECONDS.map(Duration::from_secs) {
             if client.fetch_metadata(tables.first().map(|table| table.name.as_str()), limit).is_ok() {
                 let cluster_id = client.client().fetch_cluster_id(TIMEOUT).ok_or_else(|| Failure::transient("the cluster has no id"))?;
-                return Ok(Self { client, settings, cluster_id, tables, key_type });
+                let stable_client = observer::create(settings.clone().set("isolation.level", "read_committed"))?;
+                return Ok(Self { client, stable_client, transaction_wait, settings, cluster_id, tables, key_type });
             }
             if take_errors(&client).iter().any(|code| matches!(code, Code::Authentication | Code::SSL)) {
                 break;
@@ -62,6 +67,11 @@ impl Brokers {
 
     /// The `Beginning` or the `End` of all present partitions, with one request to each leader.
     pub fn offsets(&self, which: Offset) -> Result<Offsets> {
+        self.list_offsets(&self.offset_request(which)?)
+    }
+
+    /// A request for all present partitions.
+    pub fn offset_request(&self, which: Offset) -> Result<TopicPartitionList> {
         let mut request = TopicPartitionList::new();
         for SourceTable { name, .. } in &self.tables {
             for partition in 0..self.partition_count(name).map_err(|failure| failure.context(name))? {
@@ -72,7 +82,29 @@ impl Brokers {
             return Err(Failure::incompatible(format!("a source reads at most {MAX_PARTITIONS} partitions: divide its topics")));
         }
         request.set_all_offsets(which).map_err(failure)?;
-        let reply = self.explain(self.client.offsets_for_times(request, TIMEOUT))?;
+        Ok(request)
+    }
+
+    pub fn list_offsets(&self, request: &TopicPartitionList) -> Result<Offsets> {
+        self.ask(&self.client, request)
+    }
+
+    /// The last stable offsets, for a request of the `End`.
+    pub fn list_stable_offsets(&self, request: &TopicPartitionList) -> Result<Offsets> {
+        self.ask(&self.stable_client, request)
+    }
+
+    /// Prepares [`Self::list_stable_offsets`], which would otherwise wait for the leaders of new partitions.
+    pub fn refresh_stable_client(&self, has_new_partitions: bool) -> Result<()> {
+        take_errors(&self.stable_client);
+        for table in self.tables.iter().filter(|_| has_new_partitions) {
+            self.explain(self.stable_client.fetch_metadata(Some(&table.name), TIMEOUT))?;
+        }
+        Ok(())
+    }
+
+    fn ask(&self, client: &Client, request: &TopicPartitionList) -> Result<Offsets> {
+        let reply = client.offsets_for_times(request.clone(), TIMEOUT).or_else(|error| self.explain(Err(error)))?;
         self.tables.iter().map(|table| topic_offsets(&reply, &table.name).map_err(|failure| failure.context(&table.name))).collect()
     }
 

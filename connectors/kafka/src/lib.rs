@@ -3,10 +3,12 @@
 //! - `driver` has the entry points. `settings` configures librdkafka, and `observer` receives its callbacks.
 //! - `brokers` reads metadata and offsets. `sampler` reads a few messages, for `discovery` and the setup checks.
 //! - `stream` resumes at a `position`, and runs the `reader` on a thread. `rows` converts messages.
+//! - `heads` finds the offsets at which the reader commits.
 
 mod brokers;
 mod discovery;
 mod driver;
+mod heads;
 mod observer;
 mod position;
 mod reader;

@@ -1,12 +1,12 @@
 //! The settings of librdkafka. A source file cannot set them directly, because some load libraries or read files.
 
 use common::value::ValueType;
-use connector_api::{Connection, Failure, Result};
+use connector_api::{Connection, Failure, Result, TRANSACTION_WAIT_OPTION};
 use rdkafka::ClientConfig;
 
 const MECHANISM_OPTION: &str = "sasl_mechanism";
 const KEY_FORMAT_OPTION: &str = "key_format";
-pub(crate) const OPTIONS: &[&str] = &[MECHANISM_OPTION, KEY_FORMAT_OPTION];
+pub(crate) const OPTIONS: &[&str] = &[MECHANISM_OPTION, KEY_FORMAT_OPTION, TRANSACTION_WAIT_OPTION];
 const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
 const DEFAULT_PORT: u16 = 9092;
 

@@ -1,10 +1,10 @@
 //! The stream: compares the stored offsets with the log, runs the reader on a thread, and tells it the ends of the partitions.
 
 use crate::brokers::{Brokers, blocking};
+use crate::heads::{Head, Heads};
 use crate::position::{Cursor, LogPosition};
-use crate::reader::{Head, Reader, reread};
+use crate::reader::{Reader, reread};
 use crate::rows;
-use common::time::SystemClock;
 use connector_api::{Event, EventSender, Failure, Result};
 use rdkafka::Offset;
 use std::sync::Arc;
@@ -18,7 +18,8 @@ type Batch = Result<Vec<Event>>;
 
 pub(crate) async fn run(brokers: &Arc<Brokers>, from: &str, events: &mut EventSender) -> Result<()> {
     let (mut position, shared) = (LogPosition::parse(from, &brokers.cluster_id)?, brokers.clone());
-    let (starts, head) = (blocking(move || shared.offsets(Offset::Beginning)).await?, read_head(brokers).await?);
+    let mut samples = Heads::new(brokers.clone());
+    let (starts, head) = (blocking(move || shared.offsets(Offset::Beginning)).await?, samples.next().await?);
     let mut topics = Vec::new();
     for (table, source) in brokers.tables.iter().enumerate() {
         let stored = position.topics.remove(&source.name);
@@ -33,7 +34,7 @@ pub(crate) async fn run(brokers: &Arc<Brokers>, from: &str, events: &mut EventSe
     let batches = spawn_reader(brokers.clone(), topics, heads.subscribe())?;
     tokio::select! {
         outcome = forward(batches, events) => outcome,
-        outcome = watch_heads(brokers, heads) => outcome,
+        outcome = watch_heads(samples, heads) => outcome,
     }
 }
 
@@ -90,18 +91,13 @@ async fn forward(mut batches: mpsc::Receiver<Batch>, events: &mut EventSender) -
 }
 
 /// It also notices an outage, during which the consumer only waits.
-async fn watch_heads(brokers: &Arc<Brokers>, heads: watch::Sender<Head>) -> Result<()> {
+async fn watch_heads(mut samples: Heads, heads: watch::Sender<Head>) -> Result<()> {
     loop {
         tokio::time::sleep(HEAD_INTERVAL).await;
-        let head = read_head(brokers).await?;
+        let head = samples.next().await?;
         if !heads.borrow().ends.iter().zip(&head.ends).all(|(old, new)| are_within(old.iter().copied(), new)) {
             return Err(Failure::transient("a topic has become shorter"));
         }
         heads.send_replace(head);
     }
-}
-
-async fn read_head(brokers: &Arc<Brokers>) -> Result<Head> {
-    let (brokers, time) = (brokers.clone(), SystemClock::shared().now());
-    Ok(Head { time, ends: blocking(move || brokers.offsets(Offset::End)).await? })
 }

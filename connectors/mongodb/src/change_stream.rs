@@ -28,7 +28,9 @@ impl ChangeStream {
             wanted.extend([doc! { "ns.db": db, "ns.coll": coll }, doc! { "to.db": db, "to.coll": coll }]);
         }
         // Without `updateDescription`, an event has each value once, and so fits the limit of 16 MB.
-        let fields = doc! { "operationType": 1, "clusterTime": 1, "txnNumber": 1, "ns": 1, "to": 1, "documentKey": 1, "fullDocument": 1 };
+        let fields = doc! {
+            "operationType": 1, "clusterTime": 1, "lsid": 1, "txnNumber": 1, "ns": 1, "to": 1, "documentKey": 1, "fullDocument": 1,
+        };
         let mut options = doc! { "fullDocument": if server.looks_up_updates { "updateLookup" } else { "whenAvailable" } };
         if let Some(time) = from {
             options.insert("startAtOperationTime", time);

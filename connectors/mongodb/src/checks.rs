@@ -26,7 +26,8 @@ pub(crate) async fn run(server: &Server) -> Result<Vec<Finding>> {
         findings.push(Finding::Warning(format!("with {UPDATES_OPTION}=lookup, readers can see part of a transaction")));
     }
     if server.is_sharded() {
-        findings.push(Finding::Warning("a transaction over several shards can arrive one shard at a time".into()));
+        let wait = server.transaction_wait.as_secs();
+        findings.push(Finding::Warning(format!("readers can see part of a transaction that several shards commit over {wait} s apart")));
     }
     Ok(findings)
 }

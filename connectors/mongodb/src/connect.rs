@@ -1,7 +1,7 @@
 //! The MongoDB client of a connection, and the classification of its errors.
 
 use common::connection::Address;
-use connector_api::{Connection, Failure, Result, Tls};
+use connector_api::{Connection, Failure, Result, TRANSACTION_WAIT_OPTION, Tls};
 use mongodb::Client;
 use mongodb::error::{Error, ErrorKind};
 use mongodb::options::{ClientOptions, TlsOptions};
@@ -14,9 +14,19 @@ use tempfile::NamedTempFile;
 pub(crate) const UPDATES_OPTION: &str = "updates";
 pub(crate) const CHUNK_ROWS_OPTION: &str = "chunk_rows";
 const MECHANISM_OPTION: &str = "authMechanism";
-/// All but the first two go to the client. The last two have no effect on reads, but the URLs of hosted services have them.
-pub(crate) const OPTIONS: &[&str] =
-    &[UPDATES_OPTION, CHUNK_ROWS_OPTION, MECHANISM_OPTION, "authSource", "replicaSet", "directConnection", "appName", "retryWrites", "w"];
+/// All but the first three go to the client. The last two have no effect on reads, but the URLs of hosted services have them.
+pub(crate) const OPTIONS: &[&str] = &[
+    UPDATES_OPTION,
+    CHUNK_ROWS_OPTION,
+    TRANSACTION_WAIT_OPTION,
+    MECHANISM_OPTION,
+    "authSource",
+    "replicaSet",
+    "directConnection",
+    "appName",
+    "retryWrites",
+    "w",
+];
 /// The other mechanisms would use the credentials of the process.
 const MECHANISMS: [&str; 4] = ["SCRAM-SHA-256", "SCRAM-SHA-1", "MONGODB-X509", "PLAIN"];
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -45,7 +55,8 @@ fn url(Connection { address, password, .. }: &Connection) -> String {
     let password = password.as_ref().map(|password| format!(":{}", encode(password.expose()))).unwrap_or_default();
     let login = address.user.as_ref().map(|user| format!("{}{password}@", encode(user))).unwrap_or_default();
     let mut url = Address { database: encode(&address.database), ..address.clone() }.to_string().replacen("://", &format!("://{login}"), 1);
-    let options = address.options.iter().filter(|(name, _)| ![UPDATES_OPTION, CHUNK_ROWS_OPTION].contains(&name.as_str()));
+    let options =
+        address.options.iter().filter(|(name, _)| ![UPDATES_OPTION, CHUNK_ROWS_OPTION, TRANSACTION_WAIT_OPTION].contains(&name.as_str()));
     url.extend(options.enumerate().map(|(at, (name, value))| format!("{}{name}={}", if at == 0 { '?' } else { '&' }, encode(value))));
     url
 }

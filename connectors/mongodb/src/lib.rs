@@ -3,6 +3,7 @@
 //! - `driver` has the entry points. `connect` makes the client, and `server` runs commands on it.
 //! - `catalog` describes collections for `discovery` and `checks`.
 //! - `snapshot` copies ranges of `_id`. `stream` follows a `change_stream` from a `position`, and `decoder` converts its events.
+//! - `lookahead` keeps transactions over several shards whole.
 //! - `rows` turns documents into rows, with values in `extended_json`.
 
 mod catalog;
@@ -13,6 +14,7 @@ mod decoder;
 mod discovery;
 mod driver;
 mod extended_json;
+mod lookahead;
 mod position;
 mod rows;
 mod server;

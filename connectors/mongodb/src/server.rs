@@ -24,6 +24,7 @@ pub(crate) struct Server {
     /// Whether an update brings the present document, and not its post-image.
     pub looks_up_updates: bool,
     pub chunk_rows: u64,
+    pub transaction_wait: Duration,
 }
 
 /// The end of the oplog at one moment.
@@ -45,7 +46,15 @@ impl Server {
         let chunk_rows = connection.option(CHUNK_ROWS_OPTION)?.map_or(DEFAULT_CHUNK_ROWS, NonZeroU64::get);
         let namespaces = config.tables.iter().map(|table| namespace(&connection.address.database, &table.name)).collect::<Result<_>>()?;
         let client = connect::client(connection).await?;
-        Ok(Self { hello: hello(&client).await?, client, config, namespaces, looks_up_updates, chunk_rows })
+        Ok(Self {
+            transaction_wait: config.transaction_wait()?,
+            hello: hello(&client).await?,
+            client,
+            config,
+            namespaces,
+            looks_up_updates,
+            chunk_rows,
+        })
     }
 
     pub fn is_sharded(&self) -> bool {

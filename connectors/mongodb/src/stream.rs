@@ -1,10 +1,12 @@
 //! Follows the change stream, and finds the ends of transactions.
 //!
-//! MongoDB has no commit event. All events of a transaction have one cluster time, so it has ended once the stream is past that time.
+//! MongoDB has no commit event. All events of a transaction on one shard have one cluster time, so it has ended there once the stream
+//! is past that time.
 
 use crate::change_stream::{ChangeStream, POLL_INTERVAL};
 use crate::connect::malformed;
 use crate::decoder::Decoder;
+use crate::lookahead::Lookahead;
 use crate::position::{OplogPosition, before};
 use crate::server::{Head, Server, documents};
 use common::time::Micros;
@@ -18,6 +20,7 @@ pub(crate) async fn run(server: &Server, request: StreamRequest, events: &mut Ev
     check_history(server, &position, head).await?;
     let mut stream = ChangeStream::open(server, Some(position.time)).await?;
     let (mut progress, mut head_read_at) = (Progress { position, open: None, head }, Instant::now());
+    let mut lookahead = Lookahead::new(server.transaction_wait);
     loop {
         let (batch, complete) = stream.next().await?;
         for event in documents(&batch)? {
@@ -26,13 +29,20 @@ pub(crate) async fn run(server: &Server, request: StreamRequest, events: &mut Ev
             if time <= progress.position.time {
                 continue;
             }
-            progress.commit(before(time), events).await;
+            progress.commit(before(time), &mut lookahead);
+            if server.is_sharded()
+                && let (Ok(session), Ok(number)) = (event.get_document("lsid"), event.get_i64("txnNumber"))
+            {
+                lookahead.record_transaction((session.as_bytes().to_vec(), number), time);
+            }
             progress.open = Some(time);
             if let Some(event) = decoder.decode(event, time).await? {
-                events.send(event).await;
+                lookahead.push(event);
             }
+            lookahead.release(events).await;
         }
-        progress.commit(complete, events).await;
+        progress.commit(complete, &mut lookahead);
+        lookahead.release(events).await;
         if progress.has_reached_head() && head_read_at.elapsed() >= POLL_INTERVAL {
             (progress.head, head_read_at) = (server.head().await?, Instant::now());
         }
@@ -69,7 +79,7 @@ impl Progress {
     }
 
     /// Reports that all events up to `complete` have been sent, unless a later transaction is open.
-    async fn commit(&mut self, complete: Timestamp, events: &mut EventSender) {
+    fn commit(&mut self, complete: Timestamp, lookahead: &mut Lookahead) {
         if self.open > Some(complete) {
             return;
         }
@@ -77,6 +87,6 @@ impl Progress {
         self.position.last_event = self.open.take().or(self.position.last_event);
         let second = Micros(i64::from(self.position.time.time) * 1_000_000);
         let time = self.head.wall_time.filter(|_| self.has_reached_head()).max(Some(second));
-        events.send(Event::Commit { position: self.position.to_string(), time }).await;
+        lookahead.push_commit(self.position.time, Event::Commit { position: self.position.to_string(), time });
     }
 }

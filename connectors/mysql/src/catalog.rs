@@ -74,6 +74,7 @@ pub(crate) struct KeyPart {
     pub column: String,
     /// Whether the index has whole values in ascending order.
     pub is_sorted: bool,
+    pub is_primary: bool,
 }
 
 pub(crate) struct Table {
@@ -110,7 +111,9 @@ impl Table {
         let describe = |column: &Column| SourceColumn {
             name: column.name.clone(),
             ty: column.kind.value_type(),
-            revision: column.native_type.clone(),
+            id: None,
+            // Tables that hold addresses in the notation of RFC 5952 have the revision `inet6`, and are copied again.
+            revision: if column.kind == Kind::Inet6 { "inet6 as printed".to_owned() } else { column.native_type.clone() },
             backfilled: column.backfilled,
         };
         let key = self.key.iter().map(|part| part.column.clone()).collect();
@@ -163,5 +166,9 @@ async fn key(session: &mut Session, table: &TableName) -> Result<Vec<KeyPart>> {
         session.rows::<4>(&format!("{query} and non_unique = 0 order by index_name <> 'PRIMARY', index_name, seq_in_index")).await?;
     let mut indexes = parts.chunk_by(|[a, ..], [b, ..]| a == b);
     let index = indexes.find(|index| index.iter().all(|[_, column, nullable, _]| !column.is_empty() && nullable != "YES"));
-    Ok(index.into_iter().flatten().map(|[_, column, _, sorted]| KeyPart { column: column.clone(), is_sorted: sorted == "1" }).collect())
+    Ok(index
+        .into_iter()
+        .flatten()
+        .map(|[name, column, _, sorted]| KeyPart { column: column.clone(), is_primary: name == "PRIMARY", is_sorted: sorted == "1" })
+        .collect())
 }

@@ -18,17 +18,24 @@ pub(crate) async fn run(server: &Server) -> Result<Vec<Finding>> {
     }
     let mut session = server.session().await?;
     let mut errors = setting_errors(server, session.is_mariadb);
-    let mut warnings = setting_warnings(server);
     let tables = match server.tables().await {
         Err(missing) if missing.kind == FailureKind::Incompatible && !errors.is_empty() => Vec::new(),
         tables => tables?,
     };
     for table in &tables {
         errors.extend(obstacle(&mut session, table).await?);
-        warnings.extend(limits(server, &mut session, table).await?);
     }
+    let warnings = warnings(server, &mut session, &tables).await?;
     errors.extend(log_errors(session, &tables).await?);
     Ok(errors.into_iter().map(Finding::Error).chain(warnings.into_iter().map(Finding::Warning)).collect())
+}
+
+pub(crate) async fn warnings(server: &Server, session: &mut Session, tables: &[Table]) -> Result<Vec<String>> {
+    let mut warnings = setting_warnings(server);
+    for table in tables {
+        warnings.extend(limits(server, session, table).await?);
+    }
+    Ok(warnings)
 }
 
 fn setting_errors(server: &Server, is_mariadb: bool) -> Vec<String> {

@@ -46,6 +46,10 @@ impl Source for MysqlSource {
         checks::run(&self.0).await
     }
 
+    async fn warnings(&self) -> Result<Option<Vec<String>>> {
+        checks::warnings(&self.0, &mut self.0.session().await?, &self.0.tables().await?).await.map(Some)
+    }
+
     async fn describe(&self) -> Result<Vec<Layout>> {
         Ok(self.0.tables().await?.iter().map(Table::layout).collect())
     }

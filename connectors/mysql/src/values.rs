@@ -128,6 +128,21 @@ pub(crate) fn trim_leading_zeros(digits: &str) -> &str {
     &digits[digits.as_bytes().windows(2).take_while(|pair| pair[0] == b'0' && pair[1] != b'.').count()..]
 }
 
+/// An address as MariaDB prints it. Unlike RFC 5952, it also shortens a single zero group, and has the form `::1.2.3.4`.
+fn inet6_text(address: Ipv6Addr) -> String {
+    let groups = address.segments();
+    let zeros_from = |at: usize| groups[at..].iter().take_while(|group| **group == 0).count();
+    let join = |groups: &[u16]| groups.iter().map(|group| format!("{group:x}")).collect::<Vec<_>>().join(":");
+    // Of equally long runs, this takes the first.
+    let start = (0..groups.len()).rev().max_by_key(|at| zeros_from(*at)).unwrap_or(0);
+    match (zeros_from(start), address.to_ipv4()) {
+        (0, _) => join(&groups),
+        (5, Some(mapped)) => format!("::ffff:{mapped}"),
+        (6, Some(compatible)) => format!("::{compatible}"),
+        (zeros, _) => format!("{}::{}", join(&groups[..start]), join(&groups[start + zeros..])),
+    }
+}
+
 pub(crate) enum Scalar<'a> {
     Null,
     Integer(i128),
@@ -205,7 +220,7 @@ impl Converter {
             Kind::Json if bytes.contains(&b'\n') => str::from_utf8(bytes).ok()?.replace('\n', "\\n").into(),
             Kind::Text | Kind::Labels | Kind::Json | Kind::JsonText => self.charset.decode(bytes)?,
             Kind::Inet4 => Ipv4Addr::from(<[u8; 4]>::try_from(bytes).ok()?).to_string().into(),
-            Kind::Inet6 => Ipv6Addr::from(<[u8; 16]>::try_from(bytes).ok()?).to_string().into(),
+            Kind::Inet6 => inet6_text(<[u8; 16]>::try_from(bytes).ok()?.into()).into(),
             _ => return None,
         };
         row.push(Datum::Cell(text.as_bytes()));

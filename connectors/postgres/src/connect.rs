@@ -35,7 +35,7 @@ impl Client {
         if let Some(password) = &connection.password {
             config.password(password.expose());
         }
-        let (client, io) = in_time(async { config.connect_raw(socket(connection).await?, NoTls).await.map_err(failure) }).await?;
+        let (client, io) = in_time(async { config.connect_raw(socket(connection, Ok).await?, NoTls).await.map_err(failure) }).await?;
         Ok(Self { client, task: tokio::spawn(io).abort_handle() })
     }
 
@@ -83,15 +83,19 @@ pub(crate) async fn in_time<T>(login: impl Future<Output = Result<T>>) -> Result
     tokio::time::timeout(CONNECT_TIMEOUT, login).await.map_err(late)?
 }
 
-/// A socket that is ready for the startup message.
-pub(crate) async fn socket(connection: &Connection) -> Result<Box<dyn Socket>> {
+/// A socket that is ready for the startup message. `wrap` adds a layer below TLS.
+pub(crate) async fn socket<S: Socket + 'static>(
+    connection: &Connection,
+    wrap: fn(TcpStream) -> std::io::Result<S>,
+) -> Result<Box<dyn Socket>> {
     let [(host, port)] = connection.address.hosts.as_slice() else {
         return Err(Failure::incompatible("the url must have one host: name the primary"));
     };
     let port = port.unwrap_or(DEFAULT_PORT);
     let unreachable = |e| Failure::transient(format!("cannot connect to {host}:{port}: {e}"));
-    let mut stream = TcpStream::connect((host.as_str(), port)).await.map_err(unreachable)?;
+    let stream = TcpStream::connect((host.as_str(), port)).await.map_err(unreachable)?;
     stream.set_nodelay(true)?;
+    let mut stream = wrap(stream)?;
     let Some(tls) = &connection.tls else { return Ok(Box::new(stream)) };
     let mut request = BytesMut::new();
     postgres_protocol::message::frontend::ssl_request(&mut request);

@@ -77,11 +77,7 @@ impl DeadLetters {
     /// # Errors
     /// If the write fails. With `on_error: stop`, any stored letter is an incompatible change.
     pub async fn write(&self, mut letters: Vec<DeadLetter>) -> Result<()> {
-        let catalog = self.cluster.catalog();
-        letters.retain(|letter| {
-            let erased = letter.subject.clone().zip(ErasedRows::of(&catalog, &letter.table));
-            !erased.is_some_and(|(subject, mut erased)| erased.is_erased(Value::String(subject)))
-        });
+        letters.retain(|letter| !letter.subject.clone().is_some_and(|subject| is_erased(&self.cluster, &letter.table, subject)));
         let Some(first) = letters.first() else { return Ok(()) };
         let rows = letters.iter().map(|letter| self.mutation(letter)).collect::<Result<_>>()?;
         self.cluster.write(&self.table, rows).await?.into_iter().try_for_each(|written| written.map(drop))?;
@@ -113,6 +109,11 @@ impl DeadLetters {
         });
         Ok(RowMutation { key, mutations: sets.collect() })
     }
+}
+
+/// Whether the subject with this text has been erased from a table.
+pub(crate) fn is_erased(cluster: &Cluster, table: &Table, subject: String) -> bool {
+    ErasedRows::of(&cluster.catalog(), table).is_some_and(|mut erased| erased.is_erased(Value::String(subject)))
 }
 
 fn spec(name: &str, subject: Option<&SubjectSpec>) -> common::Result<TableSpec> {

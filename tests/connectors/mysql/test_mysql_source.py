@@ -50,6 +50,39 @@ def test_setup_checks_name_what_is_missing(stele, db, set_global):
 
 
 @long
+@pytest.mark.parametrize("server", ["mariadb"], indirect=True)
+def test_a_new_cascade_raises_a_warning_while_streaming(db, source):
+    db.sql("create table parent (id int primary key); insert into parent values (1), (2)")
+    db.sql("alter table t add constraint fk foreign key (id) references parent (id) on delete cascade")
+    assert source.wait_until("the warning", lambda status: "`fk`" in str(status["warnings"]))["snapshots"] == 1
+
+
+@pytest.mark.parametrize("ddl", ["drop index u on t", pytest.param("alter table t drop key u", marks=long)])
+def test_a_dropped_unique_key_stops_the_source_before_a_duplicate(stele, db, ddl):
+    db.sql("create table t (id int not null, v int, unique key u (id)); insert into t values (1, 1)")
+    source = deploy(stele, db.name, db.url, [TABLE])
+    source.catch_up()
+    db.sql(f"{ddl}; insert into t values (1, 2)")
+    wait_for_error(source, "has no key")
+    assert stele.rest.sql(f"select id, v from {db.name}.t") == [[1, 1]]
+    db.sql("update t set id = v; create unique index u on t (id)")
+    assert source.rows("t") == db.sql("select * from t order by id")
+
+
+@long
+def test_swapped_names_pause_the_source_until_a_resnapshot_accepts_them(stele, db):
+    db.sql("create table t (id int primary key, v text, w text); insert into t values (1, 'excluded', 'public')")
+    source = deploy(stele, db.name, db.url, [TABLE | {"exclude": ["v"]}])
+    source.catch_up()
+    db.sql("alter table t rename column v to w, rename column w to v; update t set id = 2")
+    source.wait_for_state("paused", "'w' has taken the place of the private column 'v'")
+    assert stele.rest.sql(f"select id, w from {db.name}.t") == [[1, "public"]]
+    source.request("resnapshot")
+    source.wait_for_state("streaming")
+    assert source.rows("t") == db.sql("select id, w from t")
+
+
+@long
 def test_tls_verifies_the_server_and_presents_a_certificate(stele, db, binary, tmp_path):
     for folder in ["own", "other"]:
         subprocess.run([binary, "certs", "create", "--dir", tmp_path / folder], check=True, capture_output=True)

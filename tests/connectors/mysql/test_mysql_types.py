@@ -91,6 +91,14 @@ def test_extremes_of_every_type(stele, db, set_global):
         assert nulls == [None] * len(kinds)
 
 
+@pytest.mark.parametrize("server", ["mariadb"], indirect=True)
+def test_inet6_has_the_text_of_the_server(stele, db):
+    addresses = [":".join(group if n >> at & 1 else "0" for at in range(8)) for group in ["102", "ffff"] for n in range(256)]
+    db.sql(f"create table t (id int primary key, a inet6); insert into t values {', '.join(map(str, enumerate(addresses)))}")
+    for rows in both_paths(deploy(stele, db.name, db.url, [TABLE]), db):
+        assert rows == [[row["a"]] for row in db.sql("select a from t order by id")]
+
+
 @pytest.mark.long
 def test_invalid_dates_and_text_become_strings_or_dead_letters(stele, db):
     db.sql("create table t (id int primary key, d date, dt datetime(2), ts timestamp null, typed date, v text charset cp1251)")

@@ -114,6 +114,13 @@ impl<'a> Output<'a> {
         Ok(())
     }
 
+    /// Without a primary key, the index may have been the one that kept the key unique. Its name at that time is not known.
+    pub async fn drop_index(&mut self, gtid: &Gtid, name: TableName) -> Result<()> {
+        let mut tables = self.candidates(&[name]);
+        tables.retain(|table| !self.tables[*table].table.key.iter().any(|part| part.is_primary));
+        self.copy_again(gtid, tables).await
+    }
+
     /// Requests new snapshots of tables that a transaction has changed in an unknown way.
     pub async fn copy_again(&mut self, gtid: &Gtid, mut tables: Vec<usize>) -> Result<()> {
         tables.retain(|table| self.needs(*table, gtid));

@@ -5,6 +5,8 @@
 
 use crate::catalog::TableName;
 
+const PRIMARY: &str = "primary|`primary`|\"primary\"";
+
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Statement {
     Begin,
@@ -19,6 +21,8 @@ pub(super) enum Statement {
     Truncate(TableName),
     /// DDL that may change rows without row events. An empty table name stands for the whole database.
     Rewrite(Vec<TableName>),
+    /// DDL that drops a secondary index or a constraint, and keeps all rows.
+    DropIndex(TableName),
     /// A change in statement format. Through triggers, views and functions it can reach any table.
     Dml,
     Harmless,
@@ -141,6 +145,8 @@ impl Parser<'_> {
             "create" if self.eat("table if not exists") => Statement::Harmless,
             "create" if self.eat("table") || self.eat("or replace table") => Statement::Rewrite(vec![self.table()?]),
             "create" if self.eat("or replace database|schema") => self.whole_database()?,
+            "create" if self.eat("or replace index|unique|fulltext|spatial") => self.drop_index()?,
+            "drop" if self.eat("index") => self.drop_index()?,
             "drop" if self.eat("database|schema") => self.whole_database()?,
             "drop" | "rename" | "repair" if self.eat("table|tables") => self.table_list()?,
             "analyze" if self.eat("table|tables") => Statement::Harmless,
@@ -152,6 +158,12 @@ impl Parser<'_> {
             "insert" | "replace" | "delete" if self.eat("into|from") && self.table()?.database == "mysql" => Statement::Harmless,
             _ => Statement::Dml,
         })
+    }
+
+    fn drop_index(&mut self) -> Option<Statement> {
+        let is_primary = self.has(PRIMARY);
+        self.seek("on").then_some(())?;
+        Some(if is_primary { Statement::Rewrite(vec![self.table()?]) } else { Statement::DropIndex(self.table()?) })
     }
 
     fn whole_database(&mut self) -> Option<Statement> {
@@ -173,7 +185,7 @@ impl Parser<'_> {
             depth == 0 && *token == ","
         });
         if !ignores && clauses.all(|tokens| Parser { tokens, ..*self }.keeps_rows()) {
-            return Some(Statement::Harmless);
+            return Some(if self.has("drop index|key|constraint") { Statement::DropIndex(tables.pop()?) } else { Statement::Harmless });
         }
         // A new name, and the other table of a partition exchange, change too.
         while self.seek("rename|table") {
@@ -194,7 +206,7 @@ impl Parser<'_> {
             "engine = innodb",
             "alter|algorithm|lock|comment|auto_increment|force|row_format|key_block_size",
         ];
-        if self.has("primary|`primary`|versioning") {
+        if self.has(PRIMARY) || self.has("versioning") {
             return false;
         }
         if HARMLESS.iter().any(|phrase| self.eat(phrase)) {
@@ -216,6 +228,7 @@ mod tests {
         match Statement::classify(sql, "d", true) {
             Statement::Truncate(table) => format!("truncate {table}"),
             Statement::Rewrite(tables) => tables.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
+            Statement::DropIndex(table) => format!("index of {table}"),
             other => format!("{other:?}"),
         }
     }
@@ -233,6 +246,10 @@ mod tests {
             ("alter table t add (a int default null, b int default 1)", "d.t"),
             ("alter table t add index (a), drop `index`", "d.t"),
             ("alter ignore table t add unique (a)", "d.t"),
+            ("drop index if exists `on` on e.t", "index of e.t"),
+            ("create or replace unique index u using btree on t (a)", "index of d.t"),
+            ("alter table t add index (a), drop constraint u", "index of d.t"),
+            ("drop index `PRIMARY` on t", "d.t"),
             ("drop schema if exists e", "e."),
             ("insert into mysql.rds_heartbeat2 values (1)", "Harmless"),
             ("analyze delete from t", "Dml"),

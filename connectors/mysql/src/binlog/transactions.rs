@@ -191,6 +191,7 @@ impl<'a> Transactions<'a> {
                 return Ok(Step::End);
             }
             Statement::Truncate(name) => self.output.truncate(gtid, name).await?,
+            Statement::DropIndex(name) => self.output.drop_index(gtid, name).await?,
             Statement::Rewrite(names) => self.output.copy_again(gtid, self.output.candidates(&names)).await?,
             Statement::Dml if self.output.all_tables().any(|table| self.output.needs(table, gtid)) => {
                 return Err(undecodable("a change in statement format: set binlog_format to ROW in every session"));

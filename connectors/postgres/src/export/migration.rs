@@ -4,8 +4,8 @@
 
 use super::names::{MAX_NAME_BYTES, list};
 use super::queries::{exists, holds, query};
-use super::values::sql_type;
 use crate::connect::Client;
+use crate::input::sql_type;
 use common::value::ValueType;
 use connector_api::export::Schema;
 use connector_api::{Failure, Result};

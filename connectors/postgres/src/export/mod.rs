@@ -1,6 +1,6 @@
 //! The PostgreSQL target. Each version becomes visible in one transaction, together with its checkpoint.
 //!
-//! - `names` parses and quotes identifiers, `values` maps types and values, and `queries` runs small statements.
+//! - `names` parses and quotes identifiers, and `queries` runs small statements.
 //! - `marker` is the table's row in `_stele_exports`.
 //! - `migration` compares the table with the exported schema.
 //! - `statements` builds the SQL that applies changes, and `writer` runs it.
@@ -10,7 +10,6 @@ mod migration;
 mod names;
 mod queries;
 mod statements;
-mod values;
 mod writer;
 
 use async_trait::async_trait;

@@ -3,7 +3,7 @@
 //! The batch and the staging table both have the columns `deleted, c0, c1, ...`.
 
 use super::names::{Names, list};
-use super::values::sql_type;
+use crate::input::sql_type;
 use connector_api::export::Schema;
 
 pub(super) struct Statements {

@@ -5,8 +5,8 @@ use super::migration::Migration;
 use super::names::Names;
 use super::queries::{exists, holds};
 use super::statements::Statements;
-use super::values;
 use crate::connect::{Client, failure};
+use crate::input;
 use async_trait::async_trait;
 use common::value::Value;
 use connector_api::export::{Batch, Occupant, Pass, RowChange, Target, TargetConfig};
@@ -52,7 +52,7 @@ impl Writer {
         let mut columns = vec![Vec::new(); self.config.schema.columns.len()];
         for RowChange::Upsert { row, .. } | RowChange::Delete(row) in changes {
             for (at, column) in columns.iter_mut().enumerate() {
-                column.push(row.get(at).and_then(Option::as_ref).map(values::text).transpose().map_err(Failure::incompatible)?);
+                column.push(row.get(at).and_then(Option::as_ref).map(input::text).transpose().map_err(Failure::incompatible)?);
             }
         }
         let mut parameters = vec![(&deleted as &(dyn ToSql + Sync), Type::BOOL_ARRAY)];
@@ -106,11 +106,11 @@ impl Target for Writer {
 
     fn refuses(&self, column: usize, value: Option<&Value>) -> Option<String> {
         let is_key = column < self.config.schema.key_len;
-        value.map_or(is_key.then_some("a primary key cannot be null"), values::refusal).map(str::to_owned)
+        value.map_or(is_key.then_some("a primary key cannot be null"), input::refusal).map(str::to_owned)
     }
 
     fn refuses_key(&self, key: &[Option<Value>]) -> Option<String> {
-        values::key_refusal(key)
+        input::key_refusal(key)
     }
 
     async fn begin(&mut self, _pass: Pass, _checkpoint: &str) -> Result<()> {

@@ -37,7 +37,7 @@ const COLUMNS: &str = "
     select a.attname::text, a.atttypid, a.atttypmod,
         concat_ws(':', a.attrelid, a.xmin, (
             select md5(string_agg(enumlabel, ',' order by oid)) from pg_enum where enumtypid in (t.oid, t.typelem, t.typbasetype))),
-        a.atthasdef or a.atthasmissing or a.attnotnull or c.relfilenode <> c.oid
+        a.atthasdef or a.atthasmissing or a.attnotnull or c.relfilenode <> c.oid, concat_ws(':', a.attrelid, a.attnum)
     from pg_attribute a join pg_class c on c.oid = a.attrelid join pg_type t on t.oid = a.atttypid
     where a.attrelid = $1 and a.attnum > 0 and not a.attisdropped and a.attgenerated = '' order by a.attnum";
 
@@ -107,8 +107,13 @@ impl Table {
     pub async fn layout(&self, client: &Client) -> Result<Layout> {
         let rows = client.query(COLUMNS, &[&self.oid]).await.map_err(failure)?;
         let types = value_types(client, rows.iter().map(|row| (row.get(1), row.get(2))).collect()).await?;
-        let columns =
-            rows.iter().zip(types).map(|(row, ty)| SourceColumn { name: row.get(0), ty, revision: row.get(3), backfilled: row.get(4) });
+        let columns = rows.iter().zip(types).map(|(row, ty)| SourceColumn {
+            name: row.get(0),
+            id: row.get(5),
+            ty,
+            revision: row.get(3),
+            backfilled: row.get(4),
+        });
         Ok(Layout { columns: columns.collect(), key: self.key.clone(), deferred_key: self.deferred_key })
     }
 }

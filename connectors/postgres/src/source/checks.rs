@@ -68,7 +68,7 @@ fn publication_obstacle(server: &Server, table: &Table) -> Option<String> {
     ))
 }
 
-fn limits(table: &Table) -> Vec<String> {
+pub(super) fn limits(table: &Table) -> Vec<String> {
     let name = &table.quoted;
     let generated = |column| format!("the generated column {column} of {name} is not captured: compute it in a derived table");
     let partitions = table.is_partitioned.then(|| {

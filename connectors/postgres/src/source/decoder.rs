@@ -32,10 +32,9 @@ impl TableDecoder {
         let types = value_types(client, columns.iter().map(|column| column.declared).collect()).await?;
         self.logs_key = self.layout.key.iter().all(|name| columns.iter().any(|column| column.identifies && column.name == name));
         let new = columns.iter().map(|column| column.name).zip(types);
-        if !self.layout.columns.iter().map(|column| (column.name.as_str(), column.ty)).eq(new.clone()) {
-            self.layout.columns = new.map(|(name, ty)| SourceColumn::new(name, ty)).collect();
-            self.is_layout_sent = false;
-        }
+        self.layout.columns = new.map(|(name, ty)| SourceColumn::new(name, ty)).collect();
+        // Even the same names and types can be those of other columns.
+        self.is_layout_sent = false;
         Ok(())
     }
 

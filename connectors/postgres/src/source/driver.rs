@@ -3,10 +3,11 @@
 use super::catalog::Table;
 use super::server::{PUBLICATION_OPTION, Server};
 use super::snapshot::ExportedSnapshot;
-use super::{checks, position, stream};
+use super::{checks, fetch, position, stream};
 use async_trait::async_trait;
+use common::value::Value;
 use connector_api::{
-    DiscoveredTable, EventSender, Finding, Layout, Position, Result, Snapshot, Source, SourceConfig, SourceDriver, StreamRequest,
+    DiscoveredTable, EventSender, Finding, Layout, Position, Result, Row, Snapshot, Source, SourceConfig, SourceDriver, StreamRequest,
 };
 use futures::future::try_join_all;
 use std::sync::Arc;
@@ -41,6 +42,10 @@ impl Source for Server {
         checks::run(self).await
     }
 
+    async fn warnings(&self) -> Result<Option<Vec<String>>> {
+        Ok(Some(self.tables().await?.iter().flat_map(checks::limits).collect()))
+    }
+
     async fn describe(&self) -> Result<Vec<Layout>> {
         try_join_all(self.tables().await?.iter().map(|table| table.layout(&self.client))).await
     }
@@ -51,6 +56,10 @@ impl Source for Server {
 
     async fn stream(&self, request: StreamRequest, events: &mut EventSender) -> Result<()> {
         stream::run(self, request, events).await
+    }
+
+    async fn fetch(&self, table: usize, layout: &Layout, keys: &[Vec<Value>], from: &str) -> Result<(Vec<Row>, Position)> {
+        fetch::run(self, table, layout, keys, from).await
     }
 
     fn has_reached(&self, position: &str, target: &str) -> bool {

@@ -34,8 +34,8 @@ pub(super) enum RowChange<'a> {
 pub(super) enum Message<'a> {
     /// The server has decoded its WAL up to here.
     Keepalive(PgLsn),
-    /// The position of the transaction's commit record.
-    Begin(PgLsn),
+    /// The position of the transaction's commit record, and its ID.
+    Begin(PgLsn, u32),
     /// The end of the commit record, and its time.
     Commit(PgLsn, Micros),
     Relation(u32, Vec<Column<'a>>),
@@ -54,7 +54,10 @@ pub(super) fn parse(mut input: &[u8]) -> Option<Message<'_>> {
         _ => return None,
     };
     Some(match input.try_get_u8().ok()? {
-        b'B' => Message::Begin(lsn(input)?),
+        b'B' => {
+            let (commit, _time) = (lsn(input)?, input.try_get_i64().ok()?);
+            Message::Begin(commit, input.try_get_u32().ok()?)
+        }
         b'C' => {
             let (_flags, _start) = (input.try_get_u8().ok()?, lsn(input)?);
             Message::Commit(lsn(input)?, Micros(input.try_get_i64().ok()?.checked_add(EPOCH_MICROS)?))

@@ -1,5 +1,6 @@
 //! Replication connections. `tokio-postgres` has neither their startup parameter nor their two-way `COPY`.
 
+use super::coalescing::CoalescingSocket;
 use super::position;
 use super::values::SESSION_SETTINGS;
 use crate::connect::{self, Socket};
@@ -36,7 +37,7 @@ pub(super) struct Writer(WriteHalf<Box<dyn Socket>>);
 impl Replication {
     pub async fn connect(connection: &Connection) -> Result<Self> {
         connect::in_time(async {
-            let (socket, writer) = tokio::io::split(connect::socket(connection).await?);
+            let (socket, writer) = tokio::io::split(connect::socket(connection, CoalescingSocket::buffered).await?);
             let mut this = Self { reader: Reader { socket, buffer: BytesMut::new() }, writer: Writer(writer), server: String::new() };
             this.log_in(connection).await?;
             this.command::<0>(SESSION_SETTINGS).await?;
@@ -149,6 +150,8 @@ impl Reader {
             {
                 return Ok(length);
             }
+            // The socket is outside the reactor, so a long backlog would never let the feedback run.
+            tokio::task::coop::consume_budget().await;
             self.buffer.reserve(READ_BYTES);
             if self.socket.read_buf(&mut self.buffer).await? == 0 {
                 return Err(closed());

@@ -5,13 +5,17 @@ use super::position::History;
 use super::values::SESSION_SETTINGS;
 use crate::connect::{Client, failure};
 use connector_api::{Connection, Failure, Result, SourceConfig};
+use parking_lot::Mutex;
 use postgres_protocol::escape::escape_identifier;
+use std::collections::VecDeque;
 use std::time::Duration;
 use tokio_postgres::types::PgLsn;
 
 pub(super) const PUBLICATION_OPTION: &str = "publication";
 const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const RELEASE_POLLS: usize = 100;
+const VISIBILITY_POLL_INTERVAL: Duration = Duration::from_millis(10);
+const REMEMBERED_TRANSACTIONS: usize = 4_096;
 
 /// Row filters and column lists exist from version 15 on, so they are read through JSON.
 const PUBLISHED_TABLES: &str = "
@@ -28,6 +32,8 @@ pub(super) struct Server {
     pub config: SourceConfig,
     pub client: Client,
     pub publication: String,
+    /// The IDs of the last streamed transactions.
+    streamed: Mutex<VecDeque<u32>>,
 }
 
 /// A connection whose values have the text that the decoder expects.
@@ -41,7 +47,23 @@ pub(super) async fn session(connection: &Connection) -> Result<Client> {
 impl Server {
     pub async fn connect(config: SourceConfig) -> Result<Self> {
         let publication = config.connection.option(PUBLICATION_OPTION)?.unwrap_or_else(|| config.id.clone());
-        Ok(Self { client: session(&config.connection).await?, publication, config })
+        Ok(Self { client: session(&config.connection).await?, publication, config, streamed: Mutex::default() })
+    }
+
+    pub fn record_streamed(&self, transaction: u32) {
+        let mut streamed = self.streamed.lock();
+        streamed.truncate(REMEMBERED_TRANSACTIONS - 1);
+        streamed.push_front(transaction);
+    }
+
+    /// A transaction is streamed before queries see it, above all while it waits for a synchronous standby.
+    pub async fn wait_until_streamed_is_visible(&self) -> Result<()> {
+        let running = "select from pg_locks where granted and mode = 'ExclusiveLock' and transactionid::text::oid = any($1)";
+        let streamed = Vec::from(self.streamed.lock().clone());
+        while self.client.execute(running, &[&streamed]).await.map_err(failure)? > 0 {
+            tokio::time::sleep(VISIBILITY_POLL_INTERVAL).await;
+        }
+        Ok(())
     }
 
     /// Whether Stele creates, changes and drops the publication.

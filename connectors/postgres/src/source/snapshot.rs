@@ -8,7 +8,7 @@ use super::{checks, position, values};
 use crate::connect::{Client, failure};
 use async_trait::async_trait;
 use connector_api::{Change, Datum, Event, EventSender, Failure, Layout, Position, Result, Row, Snapshot, SourceConfig};
-use futures::TryStreamExt;
+use futures::{Stream, StreamExt, TryStreamExt};
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 use std::borrow::Cow;
 use std::pin::pin;
@@ -95,15 +95,9 @@ impl Snapshot for ExportedSnapshot {
     }
 
     async fn read(&self, table: usize, layout: &Layout, chunk: &str, events: &mut EventSender) -> Result<()> {
-        let is_excluded = |name: &String| self.config.tables[table].excluded.contains(name) && !layout.key.contains(name);
-        let selected =
-            layout.columns.iter().map(|column| if is_excluded(&column.name) { "null".into() } else { escape_identifier(&column.name) });
-        let query = format!("select {} from {} where {chunk}", selected.collect::<Vec<_>>().join(", "), self.tables[table].own_rows());
         let client = self.reader().await?;
-        // The server sends one message for each row.
-        let mut lines = pin!(client.copy_out(&format!("copy ({query}) to stdout")).await.map_err(failure)?);
-        while let Some(line) = lines.try_next().await.map_err(failure)? {
-            let row = parse_line(&line, layout).ok_or_else(|| Failure::transient("COPY has sent a malformed row"))?;
+        let mut rows = pin!(copy_rows(&client, &self.tables[table], layout, &self.config.tables[table].excluded, chunk).await?);
+        while let Some(row) = rows.try_next().await? {
             events.send(Event::Change(table, Change::Insert(row))).await;
         }
         client.run("commit").await
@@ -114,6 +108,24 @@ impl Snapshot for ExportedSnapshot {
         let rewritten = self.reader().await?.query_opt(END_OF_REWRITES, &[&self.copied]).await.map_err(failure)?;
         Ok(rewritten.map_or_else(|| self.start(), |row| position::format(row.get(0), &self.history)))
     }
+}
+
+/// The rows that meet a SQL condition. Excluded columns are null.
+pub(super) async fn copy_rows(
+    client: &Client,
+    table: &Table,
+    layout: &Layout,
+    excluded: &[String],
+    condition: &str,
+) -> Result<impl Stream<Item = Result<Row>>> {
+    let is_excluded = |name: &String| excluded.contains(name) && !layout.key.contains(name);
+    let selected =
+        layout.columns.iter().map(|column| if is_excluded(&column.name) { "null".into() } else { escape_identifier(&column.name) });
+    let query = format!("select {} from {} where {condition}", selected.collect::<Vec<_>>().join(", "), table.own_rows());
+    // The server sends one message for each row.
+    let lines = client.copy_out(&format!("copy ({query}) to stdout")).await.map_err(failure)?;
+    Ok(lines
+        .map(move |line| parse_line(&line.map_err(failure)?, layout).ok_or_else(|| Failure::transient("COPY has sent a malformed row"))))
 }
 
 /// Keys that divide a table evenly, in order, each as a list of SQL literals.

@@ -41,7 +41,7 @@ pub(super) async fn run(server: &Server, request: StreamRequest, events: &mut Ev
     let decoders =
         tables.iter().zip(request.tables).enumerate().map(|(index, (table, state))| Ok((table.oid, TableDecoder::new(index, state)?)));
     let (decoders, probe) = (decoders.collect::<Result<_>>()?, Probe::default());
-    let receiver = Receiver { client: &server.client, probe: &probe, decoders, history: &history, reached: from, transaction: None };
+    let receiver = Receiver { server, probe: &probe, decoders, history: &history, reached: from, transaction: None };
     tokio::select! {
         failed = receiver.run(reader, events) => failed,
         failed = send_feedback(&server.client, writer, &request.confirmed, &probe) => failed,
@@ -69,7 +69,7 @@ async fn watch_publication(server: &Server, tables: &[Table], history: &History)
 }
 
 struct Receiver<'a> {
-    client: &'a Client,
+    server: &'a Server,
     probe: &'a Probe,
     decoders: BTreeMap<u32, TableDecoder>,
     history: &'a History,
@@ -85,12 +85,15 @@ impl Receiver<'_> {
         loop {
             let bytes = reader.next().await?;
             match pgoutput::parse(&bytes).ok_or_else(unknown)? {
-                Message::Begin(commit) => self.transaction = Some(commit),
+                Message::Begin(commit, id) => {
+                    self.transaction = Some(commit);
+                    self.server.record_streamed(id);
+                }
                 Message::Commit(end, time) => events.send(self.commit(end, Some(time))).await,
                 Message::Keepalive(end) if self.transaction.is_none() => events.send(self.commit(end, None)).await,
                 Message::Relation(table, columns) => {
                     if let Some(decoder) = self.decoders.get_mut(&table) {
-                        decoder.set_columns(self.client, &columns).await?;
+                        decoder.set_columns(&self.server.client, &columns).await?;
                     }
                 }
                 Message::Change(table, change) => {

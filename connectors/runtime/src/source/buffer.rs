@@ -11,7 +11,7 @@ use foldhash::HashMap;
 use std::sync::Arc;
 
 /// The rows of one lookup. They can be large, since only large values are left out of the log.
-const MAX_LOOKUP_KEYS: usize = 32;
+pub(super) const MAX_LOOKUP_KEYS: usize = 32;
 /// The size at which the buffer is written before the end of its batch.
 const MAX_BUFFER_BYTES: usize = 8 << 20;
 /// The size of the rows that share their key with another. Above it, the table is copied again.
@@ -19,7 +19,7 @@ const MAX_DISPLACED_BYTES: usize = 64 << 20;
 const ENTRY_BYTES: usize = 128;
 
 /// A source row with the mapper of its layout.
-type SourceRow = (Arc<Mapper>, Row);
+pub(super) type SourceRow = (Arc<Mapper>, Row);
 
 /// A converted change. It first removes one row, and then adds one.
 #[derive(Default)]
@@ -153,10 +153,10 @@ impl Buffer {
         Ok(count)
     }
 
-    /// Returns the source row if its unchanged values are lost. A fuzzy snapshot only lacks rows that a later event deletes.
+    /// Returns the source row if its unchanged values are in no stored row.
     fn fold(&mut self, mut edit: Edit, is_fuzzy: bool) -> Option<SourceRow> {
         if let Some(key) = edit.base_key() {
-            let Some(base) = self.rows.get(key).and_then(|entry| entry.row.as_ref()) else { return edit.incomplete.filter(|_| !is_fuzzy) };
+            let Some(base) = self.rows.get(key).and_then(|entry| entry.row.as_ref()) else { return edit.incomplete };
             edit.added = edit.added.map(|(key, row)| (key, completed(&row, base)));
         }
         if let Some((key, row)) = edit.removed {

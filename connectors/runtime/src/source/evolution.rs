@@ -22,6 +22,14 @@ pub(super) struct KnownColumn {
     revision: String,
     /// A hash of how its values are stored. `None` if they are not.
     usage: Option<String>,
+    #[serde(default)]
+    id: Option<String>,
+    /// Its index in the layout.
+    #[serde(default)]
+    pub place: usize,
+    /// Whether any part of it is left out, hashed or tagged.
+    #[serde(default)]
+    pub is_private: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,7 +88,10 @@ impl Schemas<'_> {
         let mut needs_copy = known.iter().any(|(name, old)| old.usage.is_some() && !self.has(name));
         for (at, (column, role)) in self.layout.columns.iter().zip(roles).enumerate() {
             let readers: Vec<_> = bindings.iter().filter(|binding| binding.place.column == at).collect();
-            let new = KnownColumn { role, ty: column.ty, revision: column.revision.clone(), usage: self.usage(&readers) };
+            let is_private = !matches!(role, Role::Declared | Role::Added)
+                || readers.iter().any(|reader| reader.is_private || !reader.removals.private.is_empty());
+            let (id, revision) = (column.id.clone(), column.revision.clone());
+            let new = KnownColumn { role, ty: column.ty, revision, usage: self.usage(&readers), id, place: at, is_private };
             needs_copy |= match known.get(&column.name) {
                 None => new.usage.is_some() && column.backfilled,
                 Some(old) if old.usage != new.usage => true,
@@ -158,6 +169,34 @@ impl Schemas<'_> {
         let digest = digest::digest(&digest::SHA256, json!(described).to_string().as_bytes());
         (!readers.is_empty()).then(|| hex::encode(&digest.as_ref()[..8]))
     }
+}
+
+/// Fails if a private column may now be stored under the rules of another name, and the file has not changed those rules.
+///
+/// A column is recognized by its id, or else by its rank among the names that both sides have.
+pub(super) fn check_renames(old: &KnownColumns, new: &KnownColumns) -> Result<()> {
+    let by_rank: BTreeMap<_, _> = shared_names(new, old).into_iter().zip(shared_names(old, new)).collect();
+    let by_id: BTreeMap<_, _> = old.iter().filter_map(|(name, column)| Some((column.id.as_ref()?, name))).collect();
+    for (name, column) in new.iter().filter(|(_, column)| column.usage.is_some()) {
+        let former = column.id.as_ref().map_or(by_rank.get(name), |id| by_id.get(id)).copied();
+        let has_same_rules = |known: &KnownColumn| known.usage == column.usage && known.is_private == column.is_private;
+        if let Some(former) = former.filter(|former| *former != name && old[*former].is_private)
+            && old.get(name).map_or(column.role == Role::Added, has_same_rules)
+        {
+            return Err(Failure::incompatible(format!(
+                "column '{name}' has taken the place of the private column '{former}': exclude, hash or tag it, \
+                 or run `stele source resnapshot` to store it as the file says"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// The names that `other` has too, in the order of `columns`.
+fn shared_names<'a>(columns: &'a KnownColumns, other: &KnownColumns) -> Vec<&'a String> {
+    let mut names: Vec<_> = columns.keys().filter(|name| other.contains_key(*name)).collect();
+    names.sort_by_key(|name| columns[*name].place);
+    names
 }
 
 fn add_column(column: &SourceColumn, spec: &mut TableSpec, rules: &mut TableRules) -> Result<(), String> {

@@ -34,6 +34,12 @@ pub(super) struct TableState {
     pub copy: Option<CopyState>,
 }
 
+impl TableState {
+    pub fn has_private_column(&self) -> bool {
+        self.columns.values().any(|column| column.is_private)
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct CopyState {
     pub start: Position,

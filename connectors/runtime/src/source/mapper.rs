@@ -167,9 +167,26 @@ impl Mapper {
         self.key.iter().chain(&self.cells).flatten()
     }
 
+    /// The text of a source row's subject, if the table declares one and it is readable.
+    pub fn subject(&self, row: &Row) -> Option<String> {
+        let column = &self.table.spec.subject.as_ref()?.column;
+        let binding = self.bindings().find(|binding| binding.name == *column)?;
+        self.value(binding, &mut self.fields(row)).ok()?.map(|value| value.to_text())
+    }
+
+    /// The key of a source row as the source has it, without casts and hashes.
+    pub fn source_key(&self, row: &Row) -> Option<Vec<Value>> {
+        let part = |name: &String| match self.layout.columns.iter().zip(row.iter()).find(|(column, _)| column.name == *name)? {
+            (column, Datum::Cell(cell)) => Value::from_slice(column.ty, cell).ok(),
+            (_, Datum::Text(text)) => Some(Value::String(text.to_owned())),
+            _ => None,
+        };
+        self.layout.key.iter().map(part).collect()
+    }
+
     /// The dead letter of a source row. It has the source columns that the table stores in the clear.
     pub fn dead_letter(&self, row: &Row, reason: String) -> DeadLetter {
-        let (mut fields, mut json) = (self.fields(row), String::from("{"));
+        let (fields, mut json) = (self.fields(row), String::from("{"));
         for (at, column) in self.layout.columns.iter().enumerate() {
             let Some(value) = self.shown(at, fields.get(at)) else { continue };
             write_string(&column.name, &mut json);
@@ -177,8 +194,7 @@ impl Mapper {
             value.write_json(&mut json);
             json.push(',');
         }
-        let subject = self.table.spec.subject.as_ref().and_then(|subject| self.bindings().find(|binding| binding.name == subject.column));
-        let subject = subject.and_then(|binding| self.value(binding, &mut fields).ok()?).map(|value| value.to_text());
+        let subject = self.subject(row);
         let (identity, row) = (row.as_bytes().to_vec(), format!("{}}}", json.trim_end_matches(',')));
         DeadLetter { table: self.table.clone(), identity, reason, row, subject }
     }

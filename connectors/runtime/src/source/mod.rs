@@ -3,13 +3,14 @@
 //! - `ledger` holds the checkpoint, and recovers the tables to it. `target` reads and writes one table.
 //! - `evolution` compares the source's schema with the file, `binding` resolves columns and paths, and `mapper` converts rows.
 //! - `session` is one attempt. `snapshot` copies tables, and `stream` follows the log.
-//! - `buffer` folds changes into one write for each row.
+//! - `buffer` folds changes into one write for each row. `refetch` reads the rows that it cannot complete from the source.
 
 mod binding;
 mod buffer;
 mod evolution;
 mod ledger;
 mod mapper;
+mod refetch;
 mod session;
 mod snapshot;
 mod stream;

@@ -1,6 +1,6 @@
 //! One attempt of a source: its checked connection, and its tables with their present schemas.
 
-use super::evolution::Schemas;
+use super::evolution::{Schemas, check_renames};
 use super::ledger::Ledger;
 use super::mapper::Mapper;
 use crate::dead_letters::DeadLetters;
@@ -52,11 +52,14 @@ impl<'a> Session<'a> {
         let schemas =
             Schemas { table: &table, rules: &self.settings.tables[index], layout, new_columns: self.settings.new_columns, hash_key };
         let evolution = schemas.evolve(&captured.state.columns)?;
+        let (state, request) = (&mut captured.state, control.resnapshots.get(&link.table).copied().unwrap_or(0));
+        if state.request == request && state.remote == link.remote {
+            check_renames(&state.columns, &evolution.columns).map_err(|failure| failure.context(&link.table))?;
+        }
         if evolution.spec != table.spec {
             tracing::info!(connector = %connector.id, table = link.table, "adding the source's new columns");
             cluster.submit(change_table(evolution.spec, base)).await?;
         }
-        let (state, request) = (&mut captured.state, control.resnapshots.get(&link.table).copied().unwrap_or(0));
         // The stream omits the changes before a snapshot's start, which may have filled a column that the snapshot did not read.
         let has_missed_column = state.copy.is_some() && state.columns != evolution.columns;
         let has_skipped_values = std::mem::take(&mut state.skipped).iter().any(|name| evolution.columns.contains_key(name));
@@ -85,7 +88,11 @@ fn report(context: &Context, findings: Vec<Finding>) -> Result<()> {
             Finding::Warning(text) => warnings.push(text),
         }
     }
+    report_warnings(context, warnings);
+    if errors.is_empty() { Ok(()) } else { Err(Failure::transient(errors.join("; "))) }
+}
+
+pub(super) fn report_warnings(context: &Context, mut warnings: Vec<String>) {
     warnings.truncate(MAX_WARNINGS);
     context.claim.report(|report| report.warnings = warnings);
-    if errors.is_empty() { Ok(()) } else { Err(Failure::transient(errors.join("; "))) }
 }

@@ -4,9 +4,10 @@
 
 use super::buffer::{Applied, Buffer, Edit};
 use super::ledger::{CapturedTable, CopyState};
-use super::session::{CALL_TIMEOUT, Session};
+use super::refetch;
+use super::session::{CALL_TIMEOUT, Session, report_warnings};
 use crate::dead_letters::DeadLetter;
-use crate::worker::within;
+use crate::worker::{Context, within};
 use common::time::Micros;
 use connector_api::{Event, EventReceiver, Failure, Layout, Position, Result, Source, StreamRequest, StreamTable, event_queue};
 use futures::future::try_join_all;
@@ -24,7 +25,7 @@ const IDLE_CHECKPOINT_INTERVAL: Duration = Duration::from_millis(400);
 /// How often a checkpoint also takes the versions of unchanged tables, which an erasure may have written.
 const FULL_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(2);
 const SCHEMA_POLL_INTERVAL: Duration = Duration::from_secs(3);
-const ORPHAN: &str = "the log omits unchanged values, and the previous row is not stored: run `stele source resnapshot` for the table";
+const WARNING_POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Why a stream ends.
 enum Stop {
@@ -42,7 +43,7 @@ impl From<Failure> for Stop {
 
 /// Follows the log. Returns `Ok` if the next attempt must adapt a schema or copy a table.
 pub(super) async fn follow(session: &mut Session<'_>) -> Result<()> {
-    let (source, layouts) = (session.source.clone(), session.layouts.clone());
+    let (context, source, layouts) = (session.context, session.source.clone(), session.layouts.clone());
     let watch_schemas = async {
         loop {
             tokio::time::sleep(SCHEMA_POLL_INTERVAL).await;
@@ -51,6 +52,7 @@ pub(super) async fn follow(session: &mut Session<'_>) -> Result<()> {
     };
     let outcome = tokio::select! {
         outcome = watch_schemas => outcome,
+        outcome = watch_warnings(context, source.as_ref()) => outcome,
         outcome = Stream::run(session) => outcome,
     };
     match outcome {
@@ -60,6 +62,16 @@ pub(super) async fn follow(session: &mut Session<'_>) -> Result<()> {
         Err(Stop::Copy(table)) => {
             session.ledger.tables[table].discard();
             session.ledger.save().await
+        }
+    }
+}
+
+async fn watch_warnings(context: &Context, source: &dyn Source) -> Result<(), Stop> {
+    loop {
+        tokio::time::sleep(WARNING_POLL_INTERVAL).await;
+        // A refused connection is no reason to end a working stream.
+        if let Ok(Some(warnings)) = within(CALL_TIMEOUT, source.warnings()).await {
+            report_warnings(context, warnings);
         }
     }
 }
@@ -76,6 +88,8 @@ struct Commit {
     /// The number of steps before it.
     steps: usize,
     position: Position,
+    /// Whether the position is between transactions.
+    is_consistent: bool,
 }
 
 struct Stream<'s, 'a> {
@@ -118,7 +132,7 @@ impl<'s, 'a> Stream<'s, 'a> {
         };
         // An exact snapshot is published without waiting for an event.
         if stream.session.ledger.tables.iter().all(|table| table.state.copy.as_ref().is_some_and(|copy| copy.end.as_ref() == Some(&from))) {
-            stream.checkpoint(from).await?;
+            stream.checkpoint(from, true).await?;
         }
         stream.consume(receiver).await?;
         Ok(driver.await.map_err(|_| Failure::transient("the driver panicked: see the log"))??)
@@ -139,7 +153,7 @@ impl<'s, 'a> Stream<'s, 'a> {
             self.write(commit.as_ref().map_or(self.steps.len(), |commit| commit.steps)).await?;
             let is_due = self.written.iter().any(|steps| *steps > 0) || self.next_checkpoint <= Instant::now() || self.is_catching_up();
             if let Some(commit) = commit.filter(|_| is_due) {
-                self.checkpoint(commit.position).await?;
+                self.checkpoint(commit.position, commit.is_consistent).await?;
             }
             converted?;
         }
@@ -147,8 +161,9 @@ impl<'s, 'a> Stream<'s, 'a> {
     }
 
     async fn convert(&mut self, events: Vec<Event>) -> Result<(), Stop> {
-        let Session { source, layouts, ledger, mappers, dead_letters, .. } = &mut *self.session;
+        let mut is_schema_checked = false;
         for event in events {
+            let Session { ledger, mappers, dead_letters, .. } = &*self.session;
             match event {
                 Event::Change(table, change) => {
                     let (edit, letter) = Edit::of(&mappers[table], change);
@@ -159,23 +174,35 @@ impl<'s, 'a> Stream<'s, 'a> {
                     self.steps.push((table, Some(edit)));
                 }
                 Event::Truncate(table) => self.steps.push((table, None)),
-                Event::Layout(table, layout) if has_same_columns(&layout, &mappers[table].layout) => {}
                 Event::Layout(table, layout) => {
-                    // If the source's schema is still the known one, this layout is an earlier one, or its commit is not visible yet.
-                    check_schemas(source.as_ref(), layouts).await?;
-                    let state = &mut ledger.tables[table].state;
-                    state
-                        .skipped
-                        .extend(layout.columns.iter().map(|column| column.name.clone()).filter(|name| !state.columns.contains_key(name)));
-                    mappers[table] = Arc::new(mappers[table].with_columns(*layout));
+                    // After renames, the same names can stand for other columns.
+                    if ledger.tables[table].state.has_private_column() || !has_same_columns(&layout, &mappers[table].layout) {
+                        if !std::mem::replace(&mut is_schema_checked, true) {
+                            check_schemas(self.session.source.as_ref(), &self.session.layouts).await?;
+                        }
+                        self.adopt_layout(table, *layout)?;
+                    }
                 }
+                Event::Progress(position) => self.commit = Some(Commit { steps: self.steps.len(), position, is_consistent: false }),
                 Event::Resnapshot(table) => return Err(Stop::Copy(table)),
                 Event::Commit { position, time } => {
-                    self.commit = Some(Commit { steps: self.steps.len(), position });
+                    self.commit = Some(Commit { steps: self.steps.len(), position, is_consistent: true });
                     self.commit_time = self.commit_time.max(time);
                 }
             }
         }
+        Ok(())
+    }
+
+    /// The source's schema is still the known one, so this layout may be an earlier one, or one whose commit is not visible yet.
+    fn adopt_layout(&mut self, table: usize, layout: Layout) -> Result<(), Stop> {
+        let (state, mapper) = (&mut self.session.ledger.tables[table].state, &mut self.session.mappers[table]);
+        let places = layout.columns.iter().filter_map(|column| state.columns.get(&column.name)).map(|known| known.place);
+        if state.has_private_column() && !places.is_sorted() {
+            return Err(Stop::Copy(table));
+        }
+        state.skipped.extend(layout.columns.iter().map(|column| column.name.clone()).filter(|name| !state.columns.contains_key(name)));
+        *mapper = Arc::new(mapper.with_columns(layout));
         Ok(())
     }
 
@@ -198,14 +225,15 @@ impl<'s, 'a> Stream<'s, 'a> {
                 buffer.apply(edits, table.state.copy.as_ref().is_some_and(CopyState::is_fuzzy)).await
             });
         }
-        for (table, applied) in try_join_all(writes).await?.into_iter().enumerate() {
+        let outcomes = try_join_all(writes).await?;
+        for (table, applied) in outcomes.into_iter().enumerate() {
             let Applied::Done(orphans) = applied else { return Err(Stop::Copy(table)) };
-            self.letters.extend(orphans.iter().map(|(mapper, row)| mapper.dead_letter(row, ORPHAN.to_owned())));
+            refetch::run(self.session, table, &mut self.buffers[table], orphans).await?;
         }
         Ok(self.session.dead_letters.write(std::mem::take(&mut self.letters)).await?)
     }
 
-    async fn checkpoint(&mut self, position: Position) -> Result<()> {
+    async fn checkpoint(&mut self, position: Position, is_consistent: bool) -> Result<()> {
         let (Session { context, ledger, source, .. }, now) = (&mut *self.session, Instant::now());
         let is_full = self.next_full_checkpoint <= now;
         let changed = ledger.tables.iter_mut().zip(&self.written).filter(|(_, steps)| is_full || **steps > 0);
@@ -215,7 +243,7 @@ impl<'s, 'a> Stream<'s, 'a> {
             table.state.copy.take_if(|copy| copy.end.as_ref().is_some_and(|end| source.has_reached(&position, end)));
         }
         ledger.position = Some(position.clone());
-        let state = if ledger.publish(self.commit_time) { ConnectorState::Streaming } else { ConnectorState::CatchingUp };
+        let state = if is_consistent && ledger.publish(self.commit_time) { ConnectorState::Streaming } else { ConnectorState::CatchingUp };
         context.claim.report(|report| {
             report.enter(state);
             report.rows += self.written.iter_mut().map(std::mem::take).sum::<u64>();

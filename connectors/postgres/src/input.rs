@@ -18,7 +18,7 @@ const MAX_JSON_DEPTH: usize = 1_000;
 const HAS_NUL: &str = "PostgreSQL cannot store the character U+0000";
 
 /// The type as `format_type` prints it.
-pub(super) fn sql_type(ty: ValueType) -> String {
+pub(crate) fn sql_type(ty: ValueType) -> String {
     match ty {
         ValueType::Int64 => "bigint".into(),
         ValueType::Float64 => "double precision".into(),
@@ -36,7 +36,7 @@ pub(super) fn sql_type(ty: ValueType) -> String {
 }
 
 /// The text input of a value, which no session setting affects. Fails with the reason why it has none.
-pub(super) fn text(value: &Value) -> Result<Cow<'_, str>, &'static str> {
+pub(crate) fn text(value: &Value) -> Result<Cow<'_, str>, &'static str> {
     Ok(Cow::Owned(match value {
         Value::String(text) => return if text.contains('\0') { Err(HAS_NUL) } else { Ok(text.into()) },
         Value::Bytes(bytes) => format!("\\x{}", hex::encode(bytes)),
@@ -56,14 +56,14 @@ pub(super) fn text(value: &Value) -> Result<Cow<'_, str>, &'static str> {
     }))
 }
 
-pub(super) fn refusal(value: &Value) -> Option<&'static str> {
+pub(crate) fn refusal(value: &Value) -> Option<&'static str> {
     match value {
         Value::Int64(_) | Value::Float64(_) | Value::Bool(_) | Value::Decimal { .. } | Value::Uuid(_) | Value::Bytes(_) => None,
         _ => text(value).err(),
     }
 }
 
-pub(super) fn key_refusal(key: &[Option<Value>]) -> Option<String> {
+pub(crate) fn key_refusal(key: &[Option<Value>]) -> Option<String> {
     let variable_bytes = |value: &Value| match value {
         Value::String(text) | Value::Json(text) => text.len(),
         Value::Bytes(bytes) => bytes.len(),
