@@ -1,5 +1,6 @@
-//! Parsing with `promql-parser`. A pass over the tokens first enforces limits, and rewrites two things that the parser handles badly.
+//! Parsing with `promql-parser`. The text is first checked against limits, and rewritten where the parser handles it badly.
 //!
+//! - Raw strings become quoted strings, because the lexer takes their backslashes for escapes.
 //! - Durations are checked and normalized, because the parser panics on huge numbers and ignores components above 32 bits.
 //! - `=~` and `!~` become `=` with a marker before the pattern. The parser would compile each pattern, in Rust's syntax instead of RE2's.
 
@@ -35,10 +36,30 @@ type Token = (TokenId, Range<usize>);
 pub(crate) fn parse(text: &str) -> Result<Expr> {
     check_limit(text.len(), MAX_QUERY_BYTES, "bytes")?;
     HOLT_WINTERS.clone().map_err(parse_error)?;
+    let text = &quote_raw_strings(text);
     let lexer = parser::lexer(text).map_err(parse_error)?;
     let tokens: Vec<Token> = lexer.iter().flatten().map(|lexeme| (lexeme.tok_id(), lexeme.span().start()..lexeme.span().end())).collect();
     check_tokens(text, &tokens)?;
     parser::parse(&rewrite(text, &tokens)?).map_err(parse_error)
+}
+
+fn quote_raw_strings(text: &str) -> String {
+    // `open` is the character that began the current string or comment.
+    let (mut out, mut chars, mut open) = (String::with_capacity(text.len()), text.chars(), None);
+    while let Some(next) = chars.next() {
+        match (open, next) {
+            (None | Some('`'), '`') => out.push('"'),
+            (Some('`'), '"' | '\\' | '\n') => out.extend(next.escape_default()),
+            (Some('"' | '\''), '\\') => out.extend([next].into_iter().chain(chars.next())),
+            _ => out.push(next),
+        }
+        open = match (open, next) {
+            (None, '"' | '\'' | '`' | '#') => Some(next),
+            (Some('#'), '\n' | '\r') | (Some('"'), '"') | (Some('\''), '\'') | (Some('`'), '`') => None,
+            _ => open,
+        };
+    }
+    out
 }
 
 fn parse_error(message: String) -> Error {

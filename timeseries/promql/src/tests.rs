@@ -109,6 +109,13 @@ fn additions_of_prometheus_3() {
 }
 
 #[test]
+fn raw_strings_keep_their_backslashes() {
+    for (text, expected) in [("`\\d\"\n#\\`", "\\d\"\n#\\"), ("# it's `\n`\\.`", "\\."), (r#""\"`""#, "\"`")] {
+        assert_eq!(query(text, 0, &[]).unwrap()["data"]["result"][1], expected);
+    }
+}
+
+#[test]
 fn the_deepest_queries_fit_a_small_stack_and_deeper_ones_are_refused() {
     let nested = |open: &str, close: &str, depth: usize| format!("{}x{}", open.repeat(depth), close.repeat(depth));
     let subquery = ("last_over_time(", "[1s:290y] offset 290y)", 128);
