@@ -1,0 +1,134 @@
+"""Stele and a real Prometheus 2.42 get the same samples, and must answer the same requests alike."""
+
+import math
+from urllib.parse import urlencode
+
+import pytest
+from promql_cases import SECONDS, START, requests, samples
+from support import LONG
+from support.metrics import Metrics
+from support.prometheus import prometheus
+
+NOW = START + 900
+FORM = {"content-type": "application/x-www-form-urlencoded"}
+
+
+@pytest.fixture(scope="module")
+def pair(stele, tmp_path_factory):
+    """Stele has half of the samples in a file, and half in memory."""
+    with prometheus(tmp_path_factory.mktemp("prometheus")) as reference:
+        version = reference.get("status/buildinfo")["version"]
+        if not version.startswith("2.42."):
+            pytest.skip(f"needs Prometheus 2.42, as in Debian 12, and found {version}")
+        ours, data = Metrics.create(stele, "promql.samples"), list(samples(1))
+        reference.write(data)
+        ours.write((labels, points[::2]) for labels, points in data)
+        stele.cli("admin", "flush", ours.table)
+        ours.write((labels, points[1::2]) for labels, points in data if points[1::2])
+        yield ours, reference
+
+
+def answer(client, route, parameters):
+    """The status, and the data or the type of the error."""
+    form, path = urlencode(parameters, doseq=True), f"/api/v1/{route}"
+    response = client.request("GET", f"{path}?{form}") if "/" in route else client.request("POST", path, form.encode(), FORM)
+    body = response.json
+    assert "warnings" not in body
+    if route == "query" and response.status == 200 and body["data"]["resultType"] == "matrix":
+        # Prometheus sorts only the result of a range query.
+        body["data"]["result"].sort(key=lambda series: sorted(series["metric"].items()))
+    return response.status, body.get("errorType") or body["data"]
+
+
+def flatten(data):
+    """The labels, time and value of each point. A vector has no defined order, but a matrix has."""
+    if data["resultType"] == "scalar":
+        return [([], *data["result"])]
+    points = [
+        (sorted(series["metric"].items()), *point) for series in data["result"] for point in series.get("values") or [series["value"]]
+    ]
+    return sorted(points) if data["resultType"] == "vector" else points
+
+
+def difference(ours, theirs):
+    if (ours[0], theirs[0]) != (200, 200) or ours[1]["resultType"] != theirs[1]["resultType"]:
+        return None if ours == theirs else f"{ours!s:.200} instead of {theirs!s:.200}"
+    actual, expected = flatten(ours[1]), flatten(theirs[1])
+    for a, b in zip(actual, expected, strict=False):
+        if a != b and not (a[:2] == b[:2] and math.isclose(float(a[2]), float(b[2]), rel_tol=1e-9, abs_tol=1e-9)):
+            return f"{a} instead of {b}"
+    return None if len(actual) == len(expected) else f"{len(actual)} points instead of {len(expected)}"
+
+
+def compare(pair, cases):
+    """Returns the number of results that are not empty."""
+    failures, filled = [], 0
+    for route, parameters in cases:
+        ours, theirs = (answer(client, route, parameters) for client in pair)
+        filled += theirs[0] == 200 and bool(theirs[1]["result"])
+        if found := difference(ours, theirs):
+            failures.append(f"{parameters}: {found}")
+    assert not failures, f"{len(failures)} differences:\n" + "\n".join(sorted(failures, key=len)[:20])
+    return filled
+
+
+def test_seeded_queries(pair):
+    count = 5000 if LONG else 800
+    assert compare(pair, requests(1, count)) > count * 0.6
+
+
+def test_syntax_and_errors(pair):
+    queries = r"""
+        -2^2; 2^3^2; 1 - -1 * 3 % 2; 010 + .5e1; +Inf - inf; SUM(up) BY (job,); up # comment; (up[1m]); up[3m:50s] offset 1m; up[1s:7h]
+        exp(load); sinh(load); cosh(load); offset - 1.5; text{value="é 日本"}; text{value=~"\\Qa.b\\E|quo\"te"}; text{value=~"\\w .*"}
+        text{value=~"(?i)A{1,2}|{"}; absent(none{a="1",a="2",b="3",c!="4"}); absent_over_time({job="api"}[5m]); count({job!~""})
+        sum(rate({__name__=~"up|load"}[5m])); -{job="api"}; up + on (job) load; requests_total / ignoring (code) up; topk(NaN, up)
+        label_replace(up, "a-b", "", "", ""); label_replace(up, "a", "", "", "("); count_values("", up); holt_winters(up[5m], 1, 0.5)
+        up{; {}; {job=~".*"}; up{job=~"("}; rate(up); sum(up[1m]); nothing(up); 1 > 2; up and 1; ln(0); up[0s]; up[300y]; up offset Inf
+        up[1e30]; up @ 1e30; up up; (up; up{a="1" or a="2"}; up[1m1h]; -up[1m:]
+    """
+    texts = [query.strip() for line in queries.strip().splitlines() for query in line.split(";")]
+    times = {"time": NOW, "start": NOW, "end": NOW + 120, "step": "1m"}
+    assert compare(pair, ((route, {"query": text, **times}) for text in texts for route in ["query", "query_range"])) > 30
+
+
+def test_parameters(pair):
+    valid = {"query": "up", "start": NOW, "end": NOW + 60, "step": 20}
+    changes = {
+        "query": ["", "'text'"],
+        "start": ["", "soon", NOW + 61, "2024-03-01T00:44:10.25+01:00"],
+        "end": [NOW + 20 * 11_000, NOW + 20 * 11_001],
+        "step": ["", 0, -1, "1x", "1m1s", 2.5],
+        "timeout": ["1m", "never"],
+    }
+    assert compare(pair, (("query_range", valid | {name: value}) for name, values in changes.items() for value in values)) == 5
+
+
+@pytest.mark.parametrize(
+    "query",
+    ["formats[1h:5m]", "count_values('v', formats)[1h:5m]", "1e21", "1e-7", "'a\"b'", "sort(load)", "sort_desc(load)", "topk(3, load)"],
+)
+def test_number_formats_and_order(pair, query):
+    ours, theirs = (answer(client, "query", {"query": query, "time": NOW + 0.05})[1] for client in pair)
+    assert ours == theirs
+    assert ours["result"]
+
+
+def test_listings(pair):
+    for route in ["series", "labels", "label/__name__/values", "label/value/values", "label/host/values", "label/none/values"]:
+        for match in [[], ["text"], ["up{job='db'}", "{Zone='eu'}"], ["none"], ["sum(up)"], ["{job=''}"]]:
+            for times in [{}, {"start": START, "end": START + SECONDS}, {"start": START + 86_400}]:
+                answers = [answer(client, route, {"match[]": match, **times}) for client in pair]
+                if route == "series" and answers[1][0] == 200:
+                    answers[1][1].sort(key=lambda labels: sorted(labels.items()))
+                assert answers[0] == answers[1], (route, match, times)
+
+
+def test_other_routes(pair):
+    query = "sum(rate(up{a=~'x.*',b!~`\\d`}[90m] offset 1d))by(job)>1"
+    for route in ["format_query", "metadata", "rules", "alerts", "query_exemplars"]:
+        assert pair[0].get(route, query=query) == pair[1].get(route, query=query)
+    ours, theirs = (client.get("status/tsdb") for client in pair)
+    assert ours["headStats"].items() <= theirs["headStats"].items()
+    for ranking in ["seriesCountByMetricName", "labelValueCountByLabelName"]:
+        assert sorted(map(str, ours[ranking])) == sorted(map(str, theirs[ranking]))
