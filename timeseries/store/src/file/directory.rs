@@ -88,6 +88,11 @@ impl Directory {
         self.body.len() + size_of_val(&self.start_keys[..]) + size_of_val(&self.first_terms[..]) + size_of_val(&self.blocks[..])
     }
 
+    /// The row key of a block's first sample.
+    pub fn start_key(&self, block: u32) -> &[u8] {
+        &self.body[self.start_keys[block as usize].clone()]
+    }
+
     /// The statistics of each block.
     pub fn blocks(&self) -> &[BlockMeta] {
         &self.blocks
