@@ -78,6 +78,33 @@ def test_a_tombstone_deletes_by_a_json_key(stele, kafka, origin):
     assert len(source.dead_letters()) == 1
 
 
+def test_an_unreadable_value_removes_the_row_that_its_key_names(stele, kafka):
+    topic = kafka.create_topic()
+    topic.send(*[('{"id": 1}', value) for value in [{"id": 1, "v": 1}, {"id": 2, "v": 2}, b"bad"]])
+    source = capture(stele, topic, BY_KEY | {"columns": {"v": "int64"}})
+    assert values(source) == [2]
+    assert len(source.dead_letters()) == 1
+
+
+def test_a_private_path_in_the_key_needs_json_keys(stele, kafka):
+    topic, table = kafka.create_topic(), BY_OFFSET | {"exclude": ["_key.mail"]}
+    topic.send(('{"id": 1, "mail": "PRIVATE"}', {"v": 1}))
+    capture(stele, topic, table).wait_for_state("failing", "key_format=json")
+    assert capture(stele, topic, table, f"{kafka.url}?key_format=json").rows("t", "v, _key") == [{"v": 1, "_key": {"id": 1}}]
+
+
+def test_a_later_exclusion_warns_of_rows_whose_messages_have_expired(stele, kafka):
+    topic = kafka.create_topic()
+    topic.send(*[(str(n), {"mail": "a@b"}) for n in range(2)])
+    assert not capture(stele, topic).catch_up()["warnings"]
+    finish(kafka.admin.delete_records([TopicPartition(topic.name, 0, 1)]))
+    source = capture(stele, topic, BY_KEY | {"exclude": ["mail"]})
+    source.wait_until("the warning", lambda status: "now private" in str(status["warnings"]))
+    assert [row["_rest"] for row in source.rows("t")] == [{"mail": "a@b"}, {}]
+    source.request("resnapshot")
+    assert not source.catch_up()["warnings"]
+
+
 def test_every_compression_is_read_and_bad_messages_become_dead_letters(stele, kafka):
     topic = kafka.create_topic()
     for number, codec in enumerate(["gzip", "snappy", "lz4", "zstd"]):

@@ -14,7 +14,7 @@ from bson.raw_bson import RawBSONDocument
 from harness.rest import RestError
 from kit import mongodb_server
 from kit.mongodb_sources import TABLE, assert_equal, capture, paused
-from kit.sources import Connector, apply, deploy, pod
+from kit.sources import Connector, apply, deploy, pod, secret
 from kit.workload import repeating, run_with_kills
 
 pytestmark = pytest.mark.long
@@ -61,6 +61,24 @@ def test_discovery_infers_keys_and_typed_columns(stele, db, tmp_path):
     assert list(row.values()) == [str(OID), "2026-01-02T03:04:05.006Z", "Oslo", str(UUID), 1999, [1], {"ship": {"zip": "0150"}}]
     assert source.rows("mixed", "_id_json") == [{"_id_json": '"1"'}, {"_id_json": "1"}]
     assert source.rows("compound", "_id") == [{"_id": '{"a":1}'}]
+
+
+def test_discovery_does_not_round_large_integers(stele, db):
+    db.collection("t").insert_many([{"wide": 2**53 + 1, "narrow": 1}, {"wide": 1.5, "narrow": 1.5}])
+    file = stele.cli("source", "discover", db.url, "--out=-")
+    assert "wide: json" in file and "narrow: float64" in file
+
+
+def test_a_private_path_in_the_id_needs_a_hashed_key(stele, db):
+    def keyed_by(rule):
+        table = TABLE | JSON_KEY | {"columns": {"id": rule}, "exclude": ["_id.mail"]}
+        return deploy(stele, db.name, db.url, [table], hash_key=secret(stele, "key", "k"))
+
+    db.collection("t").insert_many({"_id": {"k": 1, "mail": f"PRIVATE{n}"}} for n in range(2))
+    keyed_by({"from": "_id_json"}).wait_for_state("failing", "'_id.mail' cannot be read or excluded")
+    keyed_by({"from": "_id"}).wait_for_state("paused", "would not be unique")
+    rows = keyed_by({"from": "_id", "hash": True}).rows("t")
+    assert len(rows) == 2 and "PRIVATE" not in str(rows)
 
 
 def test_snapshot_and_stream_give_the_extended_json_of_every_type(stele, db):

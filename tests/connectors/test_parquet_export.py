@@ -82,6 +82,14 @@ def test_an_export_stays_in_the_allowed_folder(stele, store):
     assert not (stele.folder / "lakeside").exists()
 
 
+def test_a_symbolic_link_does_not_lead_out_of_the_allowed_folder(stele, store, tmp_path):
+    store.root.mkdir(exist_ok=True)
+    (store.root / "link").symlink_to(tmp_path)
+    export = checks.export_query(stele, "plink", f"{store.connection()['url']}/link", "select 1 as id", ["id"])
+    checks.wait_for_error(export, "--export-locations")
+    assert not list(tmp_path.iterdir())
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("check", [check_lifecycle, checks.check_takeover])
 def test_delivery(stele, store, tmp_path, check):

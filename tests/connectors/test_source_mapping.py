@@ -123,6 +123,25 @@ def test_a_private_column_does_not_escape_by_giving_its_name_away(stele, db, rul
     assert "PRIVATE" not in str(stele.rest.sql(f"select * from {db.name}.t"))
 
 
+def test_paths_match_flattened_members(stele, db):
+    document = {"u.ssn": "PRIVATE", "u.ssn.old": "PRIVATE", "u.mail": "a@b", "u.ssnx": 1, "u": {"ssn": "PRIVATE"}}
+    db.sql(f"create table t (id int primary key, doc json); insert into t values (1, '{json.dumps(document)}')")
+    table = TABLE | {"columns": {"mail": {"hash": True, "from": "doc.u.mail"}}, "exclude": ["doc.u.ssn"]}
+    rows = deploy(stele, db.name, db.url, [table], hash_key=secret(stele, "key", "k")).rows("t")
+    assert rows == [{"id": 1, "mail": hmac.new(b"k", b"a@b", "sha256").hexdigest(), "doc": {"u.ssnx": 1, "u": {}}}]
+
+
+def test_json_values_convert_exactly_or_not_at_all(stele, db):
+    ids = {"oid": {"$oid": "ff" * 12}, "uuid": {"$binary": {"base64": "A" * 22 + "==", "subType": "04"}}}
+    documents = [json.dumps(ids | {"n": 1e18}), '{"n": 1.0000000000000000001e18}', '{"n": 1e19}', '{"f": 1e999}']
+    db.sql(f"create table t (id int primary key, doc json); insert into t values {', '.join(map(str, enumerate(documents)))}")
+    types = {"n": "int64", "f": "float64", "oid": "bytes", "uuid": "bytes"}
+    columns = {name: {"type": ty, "from": f"doc.{name}"} for name, ty in types.items()}
+    source = deploy(stele, db.name, db.url, [TABLE | {"columns": columns}])
+    assert source.rows("t", "n, oid, uuid") == [{"n": 10**18, "oid": "/" * 16, "uuid": "A" * 22 + "=="}]
+    assert len(source.dead_letters()) == 3
+
+
 SWAP = "alter table t rename v to x; alter table t rename w to v; alter table t rename x to w"
 
 

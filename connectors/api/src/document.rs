@@ -9,6 +9,7 @@ use common::value::{Value, ValueType};
 use common::{Error, Result};
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
+use std::collections::BTreeSet;
 use std::fmt;
 
 /// The levels of nested objects whose members are inferred as columns.
@@ -49,12 +50,15 @@ impl<'a> Object<'a> {
         json.trim_start().starts_with('{').then(|| serde_json::from_str(json).ok())?
     }
 
-    /// The value at a non-empty path of member names.
+    /// The value at a non-empty path of member names. If it is not nested there, a flattened name such as `a.b` counts.
     #[must_use]
     pub fn find(&self, path: &[impl AsRef<str>]) -> Option<&'a RawValue> {
-        let (first, rest) = path.split_first()?;
-        let value = self.0.iter().rfind(|(name, _)| name == first.as_ref())?.1;
-        if rest.is_empty() { Some(value) } else { Self::parse(value.get())?.find(rest) }
+        let below = |name: &str, rest: &[_]| {
+            let value = self.0.iter().rfind(|(member, _)| member == name)?.1;
+            if rest.is_empty() { Some(value) } else { Self::parse(value.get())?.find(rest) }
+        };
+        let flattened = |parts: usize| below(&path[..parts].iter().map(AsRef::as_ref).collect::<Vec<&str>>().join("."), &path[parts..]);
+        below(path.first()?.as_ref(), &path[1..]).or_else(|| (2..=path.len()).find_map(flattened))
     }
 }
 
@@ -63,8 +67,22 @@ impl<'a> Object<'a> {
 pub struct Removal<'a> {
     /// Member names.
     pub path: &'a [String],
-    /// Whether the path also continues in each element of an array.
-    pub in_arrays: bool,
+    /// Whether the path also continues in each element of an array, and matches flattened names.
+    pub is_private: bool,
+}
+
+impl Removal<'_> {
+    /// The rest of the path within a member, if it leads there.
+    fn within(&self, member: &str) -> Option<Self> {
+        let mut path = self.path;
+        if !self.is_private {
+            return (path.split_off_first()? == member).then_some(Self { path, ..*self });
+        }
+        for part in member.split('.').take(path.len()) {
+            path.split_off_first().filter(|name| *name == part)?;
+        }
+        Some(Self { path, ..*self })
+    }
 }
 
 /// A document without some paths.
@@ -83,8 +101,7 @@ fn write_without(json: &str, removals: &[Removal<'_>], depth: usize, out: &mut S
         Some(b'{') => {
             out.push('{');
             for (name, value) in Object::parse(json)?.0 {
-                let matching = removals.iter().filter(|removal| removal.path.first() == Some(&name));
-                let inner: Vec<_> = matching.map(|removal| Removal { path: &removal.path[1..], ..*removal }).collect();
+                let inner: Vec<_> = removals.iter().filter_map(|removal| removal.within(&name)).collect();
                 if inner.iter().all(|removal| !removal.path.is_empty()) {
                     write_string(&name, out);
                     out.push(':');
@@ -96,7 +113,7 @@ fn write_without(json: &str, removals: &[Removal<'_>], depth: usize, out: &mut S
         }
         Some(b'[') => {
             out.push('[');
-            let inner: Vec<_> = removals.iter().filter(|removal| removal.in_arrays).copied().collect();
+            let inner: Vec<_> = removals.iter().filter(|removal| removal.is_private).copied().collect();
             for element in serde_json::from_str::<Vec<&RawValue>>(json).ok()? {
                 write_without(element.get(), &inner, depth, out)?;
                 out.push(',');
@@ -118,8 +135,11 @@ fn write_without(json: &str, removals: &[Removal<'_>], depth: usize, out: &mut S
 /// # Errors
 /// `InvalidArgument`, quoting the value.
 pub fn typed(ty: ValueType, json: &RawValue) -> Result<Option<Value>> {
-    if let Some((_, text)) = (ty != ValueType::Json).then(|| unwrap(json)).flatten() {
-        return Value::parse(ty, &text).map(Some);
+    if let Some((own, text)) = (ty != ValueType::Json).then(|| unwrap(json)).flatten() {
+        return match (ty, own) {
+            (ValueType::Bytes, ValueType::String | ValueType::Uuid) => id_bytes(&text).map(Some),
+            _ => Value::parse(ty, &text).map(Some),
+        };
     }
     match (ty, json.get().bytes().next()) {
         (ValueType::String, Some(first)) if !matches!(first, b'"' | b'n') => Ok(Some(Value::String(json.get().to_owned()))),
@@ -127,8 +147,27 @@ pub fn typed(ty: ValueType, json: &RawValue) -> Result<Option<Value>> {
             let elements: Vec<&RawValue> = serde_json::from_str(json.get()).map_err(|e| Error::invalid(e.to_string()))?;
             Ok(Some(Value::List(ty, elements.into_iter().map(|json| typed(*element, json)).collect::<Result<_>>()?)))
         }
+        (ValueType::Int64, _) => Value::from_json(ty, json).or_else(|error| exact_integer(json.get()).map(Some).ok_or(error)),
+        (ValueType::Float64, Some(b'-' | b'0'..=b'9')) => match Value::from_json(ty, json)? {
+            Some(Value::Float64(number)) if number.is_infinite() => Err(Error::invalid(format!("{json} is too large for float64"))),
+            value => Ok(value),
+        },
         _ => Value::from_json(ty, json),
     }
+}
+
+/// The bytes of an ObjectId or a UUID.
+fn id_bytes(text: &str) -> Result<Value> {
+    let digits = text.replace('-', "");
+    let bytes: Option<Vec<u8>> = (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok()).collect();
+    bytes.map(|bytes| Value::Bytes(bytes.into())).ok_or_else(|| Error::invalid(format!("'{text}' is not hexadecimal")))
+}
+
+/// A number such as `1e18`, if its digits and its double are the same integer.
+fn exact_integer(text: &str) -> Option<Value> {
+    let double: f64 = text.parse().ok()?;
+    let integer: i64 = double.to_string().parse().ok()?;
+    (format!("{double:e}") == text.to_lowercase().replace('+', "") && integer == double as i64).then_some(Value::Int64(integer))
 }
 
 /// The type and the text of an Extended JSON scalar.
@@ -158,25 +197,30 @@ fn unwrap(json: &RawValue) -> Option<(ValueType, String)> {
 
 /// Dotted paths with types that hold the values of all sample documents. Arrays and paths of mixed types are JSON.
 pub fn infer<'a>(documents: impl IntoIterator<Item = &'a str>) -> Vec<(String, ValueType)> {
-    let mut columns = Vec::new();
+    let (mut columns, mut wide) = (Vec::new(), BTreeSet::new());
     for object in documents.into_iter().filter_map(Object::parse) {
-        infer_members(&object, "", MAX_INFERRED_DEPTH, &mut columns);
+        infer_members(&object, "", MAX_INFERRED_DEPTH, &mut columns, &mut wide);
     }
     let parents: Vec<_> = columns.iter().map(|(path, _)| path.clone()).collect();
     for (path, ty) in &mut columns {
-        if parents.iter().any(|other| other.strip_prefix(path.as_str()).is_some_and(|rest| rest.starts_with('.'))) {
+        let would_round = *ty == ValueType::Float64 && wide.contains(path);
+        if would_round || parents.iter().any(|other| other.strip_prefix(path.as_str()).is_some_and(|rest| rest.starts_with('.'))) {
             *ty = ValueType::Json;
         }
     }
     columns
 }
 
-fn infer_members(object: &Object<'_>, prefix: &str, depth: usize, columns: &mut Vec<(String, ValueType)>) {
+/// `wide` collects the paths with an integer that float64 would round.
+fn infer_members(object: &Object<'_>, prefix: &str, depth: usize, columns: &mut Vec<(String, ValueType)>, wide: &mut BTreeSet<String>) {
     let is_addressable = |name: &str| !name.is_empty() && !name.contains('.') && !name.starts_with('$');
     for (name, value) in object.0.iter().filter(|(name, value)| is_addressable(name) && value.get() != "null") {
         let (path, ty) = (format!("{prefix}{name}"), type_of(value));
+        if ty == ValueType::Int64 && matches!(typed(ty, value), Ok(Some(Value::Int64(n))) if n.unsigned_abs() > 1 << f64::MANTISSA_DIGITS) {
+            wide.insert(path.clone());
+        }
         if let Some(inner) = Object::parse(value.get()).filter(|_| ty == ValueType::Json && depth > 1) {
-            infer_members(&inner, &format!("{path}."), depth - 1, columns);
+            infer_members(&inner, &format!("{path}."), depth - 1, columns, wide);
         } else if let Some((_, known)) = columns.iter_mut().find(|(known, _)| *known == path) {
             *known = common_type(*known, ty);
         } else if columns.len() < MAX_INFERRED_COLUMNS {
@@ -220,7 +264,7 @@ mod tests {
     fn removal_keeps_digits_and_enters_arrays_only_on_request() {
         let json = r#"{"n":1.00000000000000000001,"a":[{"b":1,"c":","}],"a":{"b":2}}"#;
         let path = ["a".to_owned(), "b".to_owned()];
-        let rest = |in_arrays| without(json, &[Removal { path: &path, in_arrays }]).unwrap();
+        let rest = |is_private| without(json, &[Removal { path: &path, is_private }]).unwrap();
         assert_eq!(rest(true), r#"{"n":1.00000000000000000001,"a":[{"c":","}],"a":{}}"#);
         assert_eq!(rest(false), r#"{"n":1.00000000000000000001,"a":[{"b":1,"c":","}],"a":{}}"#);
     }

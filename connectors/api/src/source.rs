@@ -67,6 +67,8 @@ pub struct SourceTable {
     pub name: String,
     /// The source columns or paths of the declared key.
     pub key: Vec<String>,
+    /// All columns and paths that the file declares or excludes.
+    pub mentioned: Vec<String>,
     /// The excluded columns and paths. The driver may send null for them.
     pub excluded: Vec<String>,
 }

@@ -72,7 +72,8 @@ impl Source for Topics {
 fn check_topics(brokers: &Brokers) -> Result<Vec<Finding>> {
     let sampler = Sampler::new(brokers)?;
     let failures = brokers.tables.iter().filter_map(|table| Some(sampler.check(&table.name).err()?.context(&table.name)));
-    Ok(failures.map(|failure| Finding::Error(failure.message)).collect())
+    let obstacles = brokers.tables.iter().filter_map(|table| Format::new(table, brokers.key_type).obstacle(table));
+    Ok(failures.map(|failure| failure.message).chain(obstacles).map(Finding::Error).collect())
 }
 
 /// The snapshot of some topics, which is the stream from their beginning to their present end.

@@ -1,6 +1,7 @@
 //! The rows of a topic: a message's partition, offset, timestamp, key and value.
 
 use common::value::ValueType;
+use common::value::text::is_json;
 use connector_api::document::Object;
 use connector_api::{Change, DOCUMENT_COLUMN, Datum, Layout, Row, SourceColumn, SourceTable};
 use rdkafka::Message;
@@ -38,6 +39,13 @@ impl Format {
         }
     }
 
+    /// A path in a key that is not JSON would match nothing, and so protect nothing.
+    pub fn obstacle(&self, table: &SourceTable) -> Option<String> {
+        let path = table.mentioned.iter().find(|path| path.split_once('.').is_some_and(|(column, _)| column == KEY))?;
+        (self.key_type != ValueType::Json)
+            .then(|| format!("{}: the path '{path}' needs JSON keys: set the option key_format=json", table.name))
+    }
+
     pub fn layout(&self) -> Layout {
         Layout { columns: columns(self.key_type).map(|(name, ty)| SourceColumn::new(name, ty)).into(), ..Layout::default() }
     }
@@ -45,18 +53,25 @@ impl Format {
     pub fn change(&self, message: &impl Message) -> Change {
         let value = message.payload().map(json_of);
         if value.is_some() || self.keeps_history {
-            return Change::Update { old: None, new: self.row(message, value) };
+            // A value that is not JSON names no row, but its dead letter must still remove the previous version.
+            let is_unreadable = || value.is_some_and(|value| !str::from_utf8(value).is_ok_and(is_json));
+            let needs_key = !self.keeps_history && !self.value_paths.is_empty() && is_unreadable();
+            return Change::Update { old: needs_key.then(|| self.row_from_key(message)).flatten(), new: self.row(message, value) };
         }
         if self.value_paths.is_empty() {
             return Change::Delete(self.row(message, None));
         }
-        // A message key with the same members stands in for the missing value.
-        let key = message.key().map(json_of);
-        let members = key.and_then(|key| Object::parse(str::from_utf8(key).ok()?));
-        if members.is_some_and(|members| self.value_paths.iter().all(|path| members.find(path).is_some())) {
-            return Change::Delete(self.row(message, key));
+        if let Some(row) = self.row_from_key(message) {
+            return Change::Delete(row);
         }
         Change::Invalid { row: self.row(message, None), reason: format!("the tombstone names no row: take the table's key from {KEY}") }
+    }
+
+    /// A message key with the members of the table's key stands in for the value.
+    fn row_from_key(&self, message: &impl Message) -> Option<Row> {
+        let key = json_of(message.key()?);
+        let members = Object::parse(str::from_utf8(key).ok()?)?;
+        self.value_paths.iter().all(|path| members.find(path).is_some()).then(|| self.row(message, Some(key)))
     }
 
     fn row(&self, message: &impl Message, value: Option<&[u8]>) -> Row {

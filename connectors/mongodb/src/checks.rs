@@ -3,7 +3,7 @@
 use crate::catalog::Collection;
 use crate::change_stream::ChangeStream;
 use crate::connect::UPDATES_OPTION;
-use crate::rows::{ID_JSON, has_json_key};
+use crate::rows::{ID_JSON, has_json_key, id_obstacle};
 use crate::server::Server;
 use connector_api::{Finding, Result};
 
@@ -50,7 +50,7 @@ async fn check_collection(server: &Server, table: usize) -> Result<Option<Findin
         return Ok(Some(Finding::Error(format!("{namespace} is in the source file twice: remove one entry"))));
     }
     let collection = Collection::find(server, namespace).await?;
-    if let Some(obstacle) = collection.obstacle(server) {
+    if let Some(obstacle) = collection.obstacle(server).or_else(|| id_obstacle(&server.config.tables[table])) {
         return Ok(Some(Finding::Error(format!("{namespace}: {obstacle}"))));
     }
     let can_collide = collection.has_mixed_ids(server).await? && !has_json_key(&server.config.tables[table]);

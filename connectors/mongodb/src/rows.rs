@@ -13,6 +13,17 @@ pub(crate) fn has_json_key(table: &SourceTable) -> bool {
     table.key == [ID_JSON]
 }
 
+/// A row has only one form of the id. A path in the other would match nothing, and so protect nothing.
+pub(crate) fn id_obstacle(table: &SourceTable) -> Option<String> {
+    let is_missing = |path: &&String| match path.split('.').next() {
+        Some(ID) => has_json_key(table),
+        Some(ID_JSON) => !has_json_key(table) || *path != ID_JSON,
+        _ => false,
+    };
+    let path = table.mentioned.iter().find(is_missing)?;
+    Some(format!("'{path}' cannot be read or excluded with this key: use only {ID} and its paths, or only {ID_JSON} as a whole"))
+}
+
 /// The collection's UUID is the revision, so a replaced collection is copied again.
 pub(crate) fn layout(table: &SourceTable, uuid: String) -> Layout {
     let (key, ty) = if has_json_key(table) { (ID_JSON, ValueType::String) } else { (ID, ValueType::Json) };

@@ -11,6 +11,7 @@ use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::prefix::PrefixStore;
 use object_store::{Certificate, ClientOptions, RetryConfig};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use url::Url;
@@ -58,7 +59,11 @@ pub fn open(connection: &Connection, name: &str) -> Result<SharedStore> {
         return Err(Failure::incompatible("a user, tls and the option endpoint need a bucket and a password: add one, or remove them"));
     }
     let url = format!("{}://{bucket}/{path}", address.scheme);
-    if !connection.locations.iter().any(|location| contains(location, &url)) {
+    let allows = |location: &String| match local_path(location).zip(local_path(&url)) {
+        Some((allowed, folder)) => folder.starts_with(allowed),
+        None => address.scheme != "file" && contains(location, &url),
+    };
+    if !connection.locations.iter().any(allows) {
         return Err(Failure::transient(format!(
             "exports may not write to {url} with this process's permissions: add it to --export-locations"
         )));
@@ -114,10 +119,16 @@ fn path(address: &Address, name: &str) -> String {
     }
 }
 
-/// Whether `url` is at or under `location`, which is a URL or an absolute path.
+/// An absolute path or a file URL, with the symbolic links of its existing part resolved.
+fn local_path(location: &str) -> Option<PathBuf> {
+    let path = Some(Path::new(location.strip_prefix("file://").unwrap_or(location))).filter(|path| path.is_absolute())?;
+    let existing = path.ancestors().find(|ancestor| ancestor.symlink_metadata().is_ok())?;
+    Some(existing.canonicalize().ok()?.join(path.strip_prefix(existing).ok()?))
+}
+
+/// Whether `url` is at or under the URL `location`.
 fn contains(location: &str, url: &str) -> bool {
-    let scheme = if location.starts_with('/') { "file://" } else { "" };
-    format!("{url}/").starts_with(&format!("{scheme}{}/", location.trim_end_matches('/')))
+    format!("{url}/").starts_with(&format!("{}/", location.trim_end_matches('/')))
 }
 
 fn is_word(text: &str) -> bool {

@@ -43,8 +43,8 @@ pub(super) struct Removals {
 
 impl Removals {
     pub fn list(&self) -> Vec<Removal<'_>> {
-        let private = self.private.iter().map(|path| Removal { path, in_arrays: true });
-        private.chain(self.extracted.iter().map(|path| Removal { path, in_arrays: false })).collect()
+        let private = self.private.iter().map(|path| Removal { path, is_private: true });
+        private.chain(self.extracted.iter().map(|path| Removal { path, is_private: false })).collect()
     }
 }
 
@@ -73,7 +73,8 @@ pub(super) fn bind(table: &Table, rules: &TableRules, layout: &Layout) -> Vec<Bi
     let extracted: Vec<_> = bindings.iter().map(|binding| binding.place.clone()).collect();
     let mut private: Vec<_> = rules.exclude.iter().filter_map(|name| Place::find(layout, name)).collect();
     private.extend(bindings.iter().filter(|binding| binding.is_private).map(|binding| binding.place.clone()));
-    for Binding { place, removals, .. } in &mut bindings {
+    // A hashed key must stay unique, and reveals none of its parts.
+    for Binding { place, removals, .. } in bindings.iter_mut().filter(|binding| !binding.hash || table.key_part(&binding.name).is_none()) {
         removals.private = private.iter().filter_map(|inner| place.descent(inner)).collect();
         if place.path.is_empty() && layout.columns[place.column].name == DOCUMENT_COLUMN {
             removals.extracted = extracted.iter().filter_map(|inner| place.descent(inner)).collect();

@@ -85,6 +85,7 @@ impl Schemas<'_> {
         }
         let table = spec.check().and_then(|()| self.table.redeclared(&spec)).map_err(|e| format!("{e}; exclude the new column"))?;
         let (bindings, mut columns) = (bind(&table, &rules, self.layout), KnownColumns::new());
+        check_key_is_whole(&table, &bindings)?;
         let mut needs_copy = known.iter().any(|(name, old)| old.usage.is_some() && !self.has(name));
         for (at, (column, role)) in self.layout.columns.iter().zip(roles).enumerate() {
             let readers: Vec<_> = bindings.iter().filter(|binding| binding.place.column == at).collect();
@@ -192,6 +193,11 @@ pub(super) fn check_renames(old: &KnownColumns, new: &KnownColumns) -> Result<()
     Ok(())
 }
 
+/// Whether a private column was stored under other rules.
+pub(super) fn changes_private(old: &KnownColumns, new: &KnownColumns) -> bool {
+    new.iter().any(|(name, column)| column.is_private && old.get(name).is_some_and(|old| old.usage.is_some() && old.usage != column.usage))
+}
+
 /// The names that `other` has too, in the order of `columns`.
 fn shared_names<'a>(columns: &'a KnownColumns, other: &KnownColumns) -> Vec<&'a String> {
     let mut names: Vec<_> = columns.keys().filter(|name| other.contains_key(*name)).collect();
@@ -210,6 +216,15 @@ fn add_column(column: &SourceColumn, spec: &mut TableSpec, rules: &mut TableRule
         Some(stored) => return Err(changed_type(column, stored)),
     }
     Ok(())
+}
+
+fn check_key_is_whole(table: &Table, bindings: &[Binding]) -> Result<(), String> {
+    match bindings.iter().find(|binding| table.key_part(&binding.name).is_some() && !binding.removals.private.is_empty()) {
+        Some(Binding { name, .. }) => {
+            Err(format!("key part '{name}' has a private path, and would not be unique without it: hash '{name}'"))
+        }
+        None => Ok(()),
+    }
 }
 
 fn check_types(column: &SourceColumn, readers: &[&Binding]) -> Result<(), String> {

@@ -30,6 +30,9 @@ pub(super) struct TableState {
     pub columns: KnownColumns,
     /// Columns whose values the stream has skipped, because the source did not describe them then.
     pub skipped: BTreeSet<String>,
+    /// Whether the rules of a private column have changed since the last resnapshot request, in a source that has only a log.
+    #[serde(default)]
+    pub may_keep_private: bool,
     /// The snapshot, until the stream has passed its end.
     pub copy: Option<CopyState>,
 }

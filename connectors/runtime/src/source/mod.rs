@@ -107,6 +107,7 @@ fn source_tables(connector: &Connector, tables: &[Arc<Table>]) -> Result<Vec<Sou
     let describe = |((link, rules), table): ((&Link, TableRules), &Arc<Table>)| SourceTable {
         name: link.remote.clone(),
         key: evolution::key_origins(table, &rules),
+        mentioned: rules.columns.values().map(|rule| &rule.from).chain(&rules.exclude).cloned().collect(),
         excluded: rules.exclude.into_iter().filter(|name| name != DOCUMENT_COLUMN).collect(),
     };
     Ok(connector.tables.iter().zip(settings.tables).zip(tables).map(describe).collect())

@@ -1,6 +1,6 @@
 //! One attempt of a source: its checked connection, and its tables with their present schemas.
 
-use super::evolution::{Schemas, check_renames};
+use super::evolution::{Schemas, changes_private, check_renames};
 use super::ledger::Ledger;
 use super::mapper::Mapper;
 use crate::dead_letters::DeadLetters;
@@ -17,6 +17,8 @@ use std::time::Duration;
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The warnings in the status.
 const MAX_WARNINGS: usize = 20;
+const KEEPS_PRIVATE: &str = "rows whose messages have expired may keep values that are now private: capture the topic under a new \
+    name and drop this table, or run `stele source resnapshot` to keep the rows and clear this warning";
 
 pub(super) struct Session<'a> {
     pub context: &'a Context,
@@ -59,6 +61,14 @@ impl<'a> Session<'a> {
         if evolution.spec != table.spec {
             tracing::info!(connector = %connector.id, table = link.table, "adding the source's new columns");
             cluster.submit(change_table(evolution.spec, base)).await?;
+        }
+        state.may_keep_private = (state.may_keep_private && state.request == request)
+            || (self.source.is_log() && changes_private(&state.columns, &evolution.columns));
+        if state.may_keep_private {
+            self.context.claim.report(|report| {
+                report.warnings.truncate(MAX_WARNINGS - 1);
+                report.warnings.push(format!("{}: {KEEPS_PRIVATE}", link.table));
+            });
         }
         // The stream omits the changes before a snapshot's start, which may have filled a column that the snapshot did not read.
         let has_missed_column = state.copy.is_some() && state.columns != evolution.columns;
