@@ -115,6 +115,9 @@ pub async fn wait_for(client: &Client, wait: &WaitArgs, StartedProcedure { id, w
             let made: Vec<_> = ended["made"].as_array().into_iter().flatten().map(ToString::to_string).collect();
             let made = if made.is_empty() { String::new() } else { format!("; new tablet ids: {}", made.join(", ")) };
             println!("procedure {id} is done{made}");
+            if let Some((_, warning)) = ended["what"].as_str().and_then(|what| what.rsplit_once("; warning: ")) {
+                println!("warning: {warning}");
+            }
             return Ok(());
         }
         if began.elapsed() > Duration::from_secs(wait.timeout) {

@@ -19,7 +19,7 @@ pub const MAX_RETENTION: Duration = Duration::from_secs(200 * 365 * DAY_SECONDS)
 
 /// The settings of a metrics table.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "{} or settings such as {retention: {raw: 90d, hourly: 5y}}")]
 pub struct MetricsSpec {
     /// How long samples and hourly roll-ups are kept. By default, samples never expire and are not rolled up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -31,7 +31,7 @@ pub struct MetricsSpec {
 
 /// Retention and downsampling. Each value is an age, such as `36h`, `90d`, `2w` or `5y`, or `forever`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a retention such as {raw: 90d, hourly: 5y}")]
 pub struct RetentionSpec {
     /// How long raw samples are kept. Default: `forever`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -66,6 +66,15 @@ impl MetricsSpec {
     #[must_use]
     pub fn series_limit(&self) -> u64 {
         self.max_series.unwrap_or(Self::DEFAULT_MAX_SERIES)
+    }
+
+    /// Reads the key `metrics` of a spec.
+    ///
+    /// # Errors
+    /// Also for null, as in a bare `metrics:`, which would otherwise make an ordinary table.
+    pub fn deserialize_key<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Self>, D::Error> {
+        let empty = || serde::de::Error::custom("`metrics` has no value: write `metrics: {}` for the defaults, or remove it");
+        Option::deserialize(deserializer)?.map(Some).ok_or_else(empty)
     }
 
     /// Whether samples are rolled up.
@@ -104,6 +113,9 @@ impl MetricsSpec {
         let Some(RetentionSpec { raw, hourly }) = &self.retention else { return Ok(()) };
         let (raw, hourly) = (raw.as_deref().unwrap_or(FOREVER), hourly.as_deref().unwrap_or(FOREVER));
         let age = |key: &str, text| parse_age(text).map(|age| age.unwrap_or(Duration::MAX)).map_err(|e| format!("retention.{key}: {e}"));
+        if age("hourly", hourly)? < Duration::from_secs(DAY_SECONDS) {
+            return Err(format!("retention.hourly ({hourly}) must be at least 1d: m means minutes, so write months in days, as in 180d"));
+        }
         if age("raw", raw)? > age("hourly", hourly)? {
             return Err(format!("retention.hourly ({hourly}) is shorter than retention.raw ({raw}): raise hourly, or lower raw"));
         }

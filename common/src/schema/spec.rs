@@ -87,7 +87,7 @@ pub struct TableSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub change_stream: Option<ChangeStreamSpec>,
     /// Makes this a metrics table, whose key and columns are fixed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "MetricsSpec::deserialize_key")]
     pub metrics: Option<MetricsSpec>,
 }
 

@@ -67,6 +67,7 @@ pub struct SourceFile {
     /// Records the table's mutations for the Bigtable API's `ReadChangeStream`.
     change_stream: Option<ChangeStreamSpec>,
     /// Makes this a metrics table, with the fixed columns `name`, `labels`, `time` and `value`. `{}` selects the defaults.
+    #[serde(default, deserialize_with = "MetricsSpec::deserialize_key")]
     metrics: Option<MetricsSpec>,
 }
 

@@ -86,17 +86,21 @@ impl Step<'_> {
         catalog.ingesting.contains(&self.table.id) || (lacks_hours && expired != Micros::MIN && !self.table.origins.is_empty())
     }
 
+    /// Waits for the quiet period and for the roll-up. False if hours before `cutoff` are written, or the table changes.
     async fn may_seal(&self, end: Micros, cutoff: Micros) -> Result<bool> {
         let mut version = self.cluster.snapshot(self.table).await?;
+        let mut waited = Duration::ZERO;
         // In steps, because tablets keep old versions only briefly.
-        for _ in 0..self.quiet.as_millis().div_ceil(self.grace.as_millis()) {
+        while waited < self.quiet || !self.is_rolled_up(end).await? {
             sleep(self.grace).await;
+            waited += self.grace;
             let earlier = std::mem::replace(&mut version, self.cluster.snapshot(self.table).await?);
-            if self.samples.changed_since(&earlier, self.table.expired_before(), cutoff).await? {
+            let is_current = self.cluster.catalog().table_by_id(self.table.id).is_some_and(|table| **table == *self.table);
+            if !is_current || self.samples.changed_since(&earlier, self.table.expired_before(), cutoff).await? {
                 return Ok(false);
             }
         }
-        self.is_rolled_up(end).await
+        Ok(!self.is_held(&self.cluster.catalog()))
     }
 
     async fn may_expire(&self, end: Micros) -> Result<bool> {

@@ -45,13 +45,15 @@ impl RunSpecBuilder<'_> {
         let table = self.catalog.table(&decision.table)?.clone();
         let window = planned.range.and(artifact.window.as_ref());
         let last = self.full_runs.around(artifact, self.last);
+        let is_rollup = derived::rollup::is_generated(&artifact.file);
         // One hour of a roll-up can have millions of rows, so its first run only measures their number.
-        let is_probe = derived::rollup::is_generated(&artifact.file) && !last.contains_key(&decision.table);
+        let is_probe = is_rollup && !last.contains_key(&decision.table);
         let room = |window| if is_probe { 1 } else { next_run::room(window, last.get(&decision.table)) };
         let ranges = window.map(|w| next_run::coalesce(decision, planned, &w.windows, room(w), artifact.rows_move()));
         let ranges = ranges.map(|ranges| self.shared.failures(|f| f.narrow(table.id, &ranges)));
         let rows = |input: &str| self.tracker.versions().rows(self.catalog.table(input)?.id);
-        let small = is_small(artifact, ranges.as_ref(), &last, rows);
+        // A small run has no aggregate pushdown, so a wrong estimate would make a roll-up buffer all its samples.
+        let small = !is_rollup && is_small(artifact, ranges.as_ref(), &last, rows);
         if !small && !may_be_large {
             return None;
         }

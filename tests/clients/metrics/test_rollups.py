@@ -156,6 +156,14 @@ def test_samples_stay_until_they_are_rolled_up(stele):
     assert rolled_up(stele, table) == expected(data)
 
 
+def test_a_run_after_empty_hours_still_has_the_tablets_roll_up(stele):
+    table, data = "rollups.dense", {"a": {START + n: float(n % 100) for n in range(30_000)}}
+    Metrics.create(stele, table, retention=KEEP).write(series(data))
+    assert rolled_up(stele, table) == expected(data)
+    runs = f"select bytes_read from system.runs where table_name = '{table}_hourly' and rows_out > 0"
+    assert wait_for("the run's record", lambda: stele.rest.sql(runs))[0][0] < 8 * len(data["a"])
+
+
 def test_raw_alone_expires_samples_without_a_rollup(stele):
     table = "rollups.none"
     metrics = Metrics.create(stele, table, retention=KEEP)
@@ -173,7 +181,7 @@ def test_counter_increase_is_the_same_with_and_without_pushdown(stele):
         Metrics.of(stele, table).write(series({host: dict(list(samples.items())[half::2]) for host, samples in data.items()}))
     wanted = comparable(increase([value for _, value in live(data[host])]) for host in sorted(data))
     for keys, pushed_down in [("name, labels", True), ("1", False)]:
-        query = f"select labels->>'host', counter_increase(value, time) from {table} group by {keys} order by 1"
+        query = f"select labels->>'host' as host, counter_increase(value, time) from {table} group by {keys} order by 1"
         assert comparable(row[1] for row in stele.rest.sql(query)) == wanted
         assert ("grouped by" in str(stele.rest.sql(f"explain {query}"))) == pushed_down
     edge = f"from {table} where labels->>'host' = 'edge'"
@@ -185,6 +193,7 @@ def test_counter_increase_is_the_same_with_and_without_pushdown(stele):
         stele.rest.sql(f"select counter_increase(name, time) {edge}")
 
 
+@pytest.mark.long
 def test_clones_and_backups_keep_the_expired_hours(stele, tmp_path):
     table, data = "rollups.original", counters(4)
     # History also loads into a table that has its retention already.
@@ -197,7 +206,10 @@ def test_clones_and_backups_keep_the_expired_hours(stele, tmp_path):
         stele.cli("admin", "restore", (tmp_path / f"backup{suffix}").as_uri(), f"rollups.restored{suffix}")
         wait_for("the new roll-ups", lambda: {"rollups.clone_hourly", "rollups.restored_hourly"} <= tables(stele))
     with pytest.raises(AssertionError, match="expired hours of its own"):
-        stele.cli("admin", "clone", "rollups.clone_hourly", f"{table}_hourly")
+        stele.cli("admin", "clone", f"{table}_hourly", "rollups.clone_hourly")
+    Metrics.create(stele, "rollups.unrelated", retention=KEEP)
+    with pytest.raises(AssertionError, match="no copy of that table"):
+        stele.cli("admin", "clone", f"{table}_hourly", "rollups.unrelated_hourly")
     stele.rest.call("DELETE", f"/v1/tables/{table}")
     assert f"{table}_hourly" not in tables(stele)
     later = {"later": {START + 9 * HOUR: 1.0}}
@@ -205,6 +217,32 @@ def test_clones_and_backups_keep_the_expired_hours(stele, tmp_path):
         Metrics.of(stele, copy).write(series(later))
         assert rolled_up(stele, copy) == expected(data | later)
         stele.cli("derived", "verify", f"{copy}_hourly")
+
+
+@pytest.mark.long
+def test_copies_warn_of_the_hours_that_they_may_lack(stele, tmp_path):
+    table = "rollups.gap"
+    metrics = Metrics.create(stele, table, retention=EXPIRE)
+    for hour in (0, 1):
+        metrics.write(series({"a": {START + hour * HOUR: 1.0}}))
+        wait_for("the expiry", lambda: count(stele.rest, table) == 0)
+        stele.cli("admin", "backup", f"{table}_hourly", (tmp_path / str(hour)).as_uri())
+    for hour, is_older in [(0, True), (1, False)]:
+        assert "are missing until" in stele.cli("admin", "clone", table, f"{table}{hour}")
+        rollup = f"{table}{hour}_hourly"
+        wait_for("the new roll-up", lambda name=rollup: name in tables(stele))
+        assert ("may be incomplete" in stele.cli("admin", "restore", (tmp_path / str(hour)).as_uri(), rollup)) == is_older
+
+
+@pytest.mark.long
+def test_stage_workers_compute_rollups(cluster):
+    table, data = "rollups.staged", counters(5)
+    Metrics.create(cluster, table, retention=KEEP).write(series(data))
+    for keys in ("name, labels", "labels"):
+        query = f"select labels, rollup_agg(value, time) from {table} group by {keys} order by labels->>'host'"
+        assert cluster.rest.sql(f"/*+ tasks(3) */ {query}") == cluster.rest.sql(query)
+    expire(cluster, table)
+    assert rolled_up(cluster, table) == expected(data)
 
 
 def test_a_project_reads_the_rollup_and_cannot_remove_it(stele, tmp_path):
@@ -250,11 +288,17 @@ def test_policies_and_erasure_reach_the_rollups_of_expired_hours(secured):
     wait_for("the erasure", lambda: secured.rest.sql(f"select name, max from {table}_hourly") == [["meter_b", 2]])
 
 
-def test_bad_settings_are_refused(stele):
+def test_bad_settings_are_refused(stele, tmp_path):
+    (tmp_path / "bare.yaml").write_text("name: rollups.bad\nmetrics:\n")
+    with pytest.raises(AssertionError, match="has no value"):
+        stele.cli("table", "create", tmp_path / "bare.yaml")
     stele.rest.post("/v1/tables", {"name": "rollups.bad_hourly"})
     for spec, refusal in [
         ({"metrics": {"retention": {"raw": "soon"}}}, "retention.raw: 'soon' is not an age"),
         ({"metrics": {"retention": {"raw": "90d", "hourly": "1w"}}}, "shorter than retention.raw"),
+        ({"metrics": {"retention": {"raw": "1m", "hourly": "6m"}}}, "m means minutes"),
+        ({"metrics": {"retention": "90d"}}, "such as {raw: 90d"),
+        ({"metrics": None}, "has no value"),
         ({"metrics": {"max_series": 0}}, "at least 1"),
         ({"metrics": {}, "columns": {"other": "int64"}}, "`columns` is fixed"),
         ({"metrics": {"retention": KEEP}}, "needs the name 'rollups.bad_hourly'"),

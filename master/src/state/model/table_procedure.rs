@@ -24,6 +24,9 @@ pub struct TableProcedure {
     pub ended_at: Option<Micros>,
     /// Why it failed.
     pub error: Option<String>,
+    /// What its new table may lack.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// The step of a table procedure that is in progress.
@@ -129,15 +132,16 @@ impl TableProcedure {
         self.ended_at.is_none()
     }
 
-    /// What it does, in words.
+    /// What it does, in words, followed by its warning.
     #[must_use]
     pub fn describe(&self) -> String {
-        match &self.what {
+        let action = match &self.what {
             TableOperation::Snapshot { table, name } => format!("snapshot '{table}@{name}'"),
             TableOperation::Clone { source, table, .. } => format!("clone {source} as '{}'", table.name),
             TableOperation::Backup { source, location, .. } => format!("back up {source} to '{location}'"),
             TableOperation::Restore { location, table, .. } => format!("restore '{}' from '{location}'", table.name),
-        }
+        };
+        self.warning.as_ref().map(|warning| format!("{action}; warning: {warning}")).unwrap_or(action)
     }
 
     /// The tablets that it makes.

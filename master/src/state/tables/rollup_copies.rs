@@ -53,7 +53,7 @@ fn install(state: &mut ClusterState, copy: &Table, parts: &[PlannedTablet], vers
     let (inputs, complete) = (old.inputs.iter().map(restart).collect(), windows.clone());
     ddl::remove(state, rollup.id, at);
     state.derived.insert(copy.id, DerivedState { version, published_at: at, windows, complete, forced, inputs, ..DerivedState::default() });
-    state.tables.insert(copy.id, Arc::new(copy.respecified(TableSpec::clone(&rollup.spec))));
+    state.tables.insert(copy.id, Arc::new(Table { sample_expiry: None, ..copy.respecified(TableSpec::clone(&rollup.spec)) }));
     for part in parts {
         state.tablets.insert(part.tablet, Tablet::with_manifest(copy.id, part.range.clone()));
     }

@@ -38,6 +38,16 @@ pub(super) fn copy_version(mut parts: impl Iterator<Item = Seq>) -> Option<Seq> 
     parts.all(|version| version == first).then_some(first)
 }
 
+/// What the new table of a clone or restore may lack. An older roll-up is accepted, because it may be the only one left.
+pub(super) fn copy_warning(state: &ClusterState, copy: &Table) -> Option<String> {
+    if let Some((boundary, rollup)) = copy.rollup_boundary().zip(copy.spec.rollup_name()) {
+        return Some(format!("the hours before {boundary} are missing until the original's roll-up is copied to '{rollup}'"));
+    }
+    let needed = copy_target(state, copy).ok()?.1.expired_before();
+    let from = copy.sample_expiry.map(|expiry| format!("from {} and ", expiry.sealed_before)).unwrap_or_default();
+    (copy.sealed_before() < needed).then(|| format!("the roll-up is older than the samples: hours {from}before {needed} may be incomplete"))
+}
+
 /// The roll-up that `copy` replaces, and its metrics table.
 ///
 /// # Errors
@@ -48,6 +58,10 @@ pub(super) fn copy_target(state: &ClusterState, copy: &Table) -> Result<(Arc<Tab
     let Some((rollup, source)) = found.filter(|(rollup, _)| rollup.spec.fits(&copy.spec)) else {
         return refuse("copy its metrics table first, wait for that table's `_hourly` table, and name that as the target");
     };
+    let original = copy.origins.first().and_then(|name| name.strip_suffix(ROLLUP_SUFFIX)).unwrap_or_default();
+    if !source.origins.iter().any(|origin| origin == original) {
+        return refuse(&format!("it belongs to '{original}', and '{}' is no copy of that table: copy that one first", source.name));
+    }
     if state.derived.get(&rollup.id).is_some_and(|derived| derived.windows.meets(Micros::MIN, source.sealed_before())) {
         return refuse("it has expired hours of its own, which would be lost: copy both tables under a new name");
     }

@@ -91,9 +91,12 @@ pub fn object_name(id: ProcedureId) -> String {
 /// `NotFound`, `FailedPrecondition` for other kinds.
 pub(crate) fn snapshotted(state: &ClusterState, name: &str) -> Result<Arc<Table>> {
     let table = state.existing(name)?;
+    if let Some(source) = super::rollups::source_of(state, table) {
+        // A copy of a roll-up records up to which hour it is final.
+        return Ok(Arc::new(Table { sample_expiry: source.sample_expiry, ..Table::clone(table) }));
+    }
     match table.kind {
         TableKind::Raw => Ok(table.clone()),
-        TableKind::Derived if super::rollups::source_of(state, table).is_some() => Ok(table.clone()),
         TableKind::Derived => Err(Error::refused(format!(
             "table '{name}' is made by a definition, which can recompute it: only raw tables support snapshots, clones and backups"
         ))),

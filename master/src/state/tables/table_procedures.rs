@@ -207,7 +207,9 @@ fn copy_of(table: &Table, id: TableId, name: &str) -> Result<Table> {
 /// Notes a procedure that begins.
 pub(crate) fn insert(state: &mut ClusterState, id: ProcedureId, what: TableOperation, why: &str, step: TableStep, at: Micros) {
     let why = why.to_owned();
-    state.copies.insert(id, Arc::new(TableProcedure { what, why, step, begun_at: at, ended_at: None, error: None }));
+    let procedure = TableProcedure { what, why, step, begun_at: at, ended_at: None, error: None, warning: None };
+    let warning = procedure.new_table().and_then(|copy| rollups::copy_warning(state, copy));
+    state.copies.insert(id, Arc::new(TableProcedure { warning, ..procedure }));
 }
 
 /// A part of a procedure's own snapshot is there; once all are, the leader works.
