@@ -108,3 +108,26 @@ def test_invalid_requests_are_explained(metrics):
             response.text
         )
     assert metrics.read([("__name__", "=", "invalid_v")]) == []
+
+
+def test_a_byte_order_mark_is_not_part_of_the_name(metrics):
+    assert metrics.request("POST", "/write?precision=ms", f"bom v=1 {T}".encode("utf-8-sig")).status == 204
+    assert metrics.read([("__name__", "=~", ".*bom_v")]) == [({"__name__": "bom_v"}, [(T, 1)])]
+
+
+def test_a_bucket_with_a_retention_policy_names_the_table(secured, metrics):
+    path = f"/api/v2/write?precision=ms&bucket={metrics.table}/autogen"
+    assert Metrics.of(secured).request("POST", path, f"policy v=1 {T}".encode()).status == 204
+    assert metrics.read([("__name__", "=", "policy_v")]) == [({"__name__": "policy_v"}, [(T, 1)])]
+
+
+def test_a_forgotten_precision_gets_a_hint(secured):
+    recent = Metrics.create(secured, "influx.recent", retention={"raw": "1d"})
+    for path, has_hint in [("/write", True), ("/write?precision=ms", False)]:
+        response = recent.request("POST", path, f"old v=1 {T}".encode())
+        assert (response.status, "`precision`" in response.text) == (400, has_hint)
+
+
+def test_a_range_selector_returns_one_sample_for_each_millisecond(metrics):
+    assert metrics.request("POST", "/write?precision=us", f"fine v=1 {T}100\nfine v=2 {T}900".encode()).status == 204
+    assert metrics.get("query", query="fine_v[1m]", time=T // 1000 + 1)["result"][0]["values"] == [[T // 1000, "2"]]

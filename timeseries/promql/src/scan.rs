@@ -5,6 +5,7 @@ use crate::error::Result;
 use crate::labels::Labels;
 use crate::operators::aggregate::Aggregator;
 use crate::range::SlidingWindow;
+use crate::time::MILLISECOND;
 use crate::vector::{ABSENT, Row, Vector, drop_names, is_present, points};
 use series_model::{Rollup, Series, TimeRange};
 
@@ -27,7 +28,10 @@ impl StoredSeries {
         let kept = self.hours.iter().flat_map(|hour| [(hour.first_time, hour.first), (hour.last_time, hour.last)]);
         let all = kept.chain(self.raw.times.into_iter().zip(self.raw.values));
         let mut samples: Vec<_> = all.filter(|(time, value)| times.contains(*time) && is_present(*value)).collect();
-        samples.dedup_by_key(|(time, _)| *time);
+        // The response has milliseconds. The last sample of each stays, as in remote read.
+        samples.reverse();
+        samples.dedup_by_key(|(time, _)| time.div_euclid(MILLISECOND));
+        samples.reverse();
         (Labels { name: self.raw.name, json: self.raw.labels }, samples)
     }
 }

@@ -46,9 +46,18 @@ fn remote_write_encoding(headers: &HeaderMap) -> Result<Encoding, Error> {
 /// A database or bucket with a dot names the table. Any other becomes a label, which keeps the series of two databases apart.
 async fn influx_write(State(frontend): State<Frontend>, target: Target, request: Request) -> Response {
     let mut database = parameter(request.uri(), "db").or_else(|| parameter(request.uri(), "bucket")).map(String::from);
-    let table = database.take_if(|name| *name == target.name || (!target.is_explicit && name.contains('.'))).unwrap_or(target.name);
+    let named = database.take_if(|name| {
+        let name = without_retention_policy(name);
+        name == target.name || (!target.is_explicit && name.contains('.'))
+    });
+    let table = named.as_deref().map_or(target.name.as_str(), without_retention_policy);
     let encoding = influx_encoding(&request, database, frontend.cluster().clock().now().0);
-    response(Api::InfluxWrite, write(&frontend, &table, encoding, request).await)
+    response(Api::InfluxWrite, write(&frontend, table, encoding, request).await)
+}
+
+/// Clients of InfluxDB 2 address a database of version 1 as the bucket `database/policy`.
+fn without_retention_policy(bucket: &str) -> &str {
+    bucket.split_once('/').map_or(bucket, |(database, _)| database)
 }
 
 fn influx_encoding(request: &Request, database: Option<String>, now: i64) -> Result<Encoding, Error> {

@@ -2,11 +2,16 @@
 
 use super::table;
 use crate::metrics::Protocol;
-use cluster_client::Cluster;
+use cluster_client::{Cluster, Refusal};
 use common::schema::Table;
 use common::time::Micros;
 use common::{Error, ErrorKind, Result};
 use series_wire::{Decoded, Rejections, exposition};
+use std::ops::Range;
+
+/// Current timestamps fall here if they are read in too fine a unit.
+const YEAR_1970: Range<i64> = 0..365 * 24 * series_model::HOUR;
+const PRECISION_HINT: &str = "a time in 1970 suggests the wrong unit, so set the parameter `precision` to s, ms or us; ";
 
 /// The result of a write that must not be retried.
 pub struct Outcome {
@@ -34,7 +39,10 @@ pub async fn store(cluster: &Cluster, table: &Table, decoded: Decoded, protocol:
         let result = cluster.write_samples(table, &decoded.batch).await.map_err(retry_if_missing)?;
         outcome.stored = result.written;
         for refused in result.refused {
-            outcome.rejected.add(refused.samples.len(), || refused.message);
+            let is_in_1970 = refused.samples.first().is_some_and(|first| YEAR_1970.contains(&decoded.batch.times()[*first as usize]));
+            let hint =
+                if is_in_1970 && matches!((protocol, refused.reason), (Protocol::Influx, Refusal::TooOld)) { PRECISION_HINT } else { "" };
+            outcome.rejected.add(refused.samples.len(), || format!("{hint}{}", refused.message));
         }
     }
     protocol.count(outcome.stored, outcome.rejected.samples());

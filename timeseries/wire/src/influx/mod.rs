@@ -10,6 +10,7 @@ use series_model::BatchBuilder;
 use std::borrow::Cow;
 use syntax::{Field, split, unescape};
 
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 const DATABASE_LABEL: &[u8] = b"db";
 const MAX_FIELDS: usize = 100_000;
 const TYPICAL_LINE_BYTES: usize = 200;
@@ -63,7 +64,8 @@ pub struct Options {
 }
 
 /// Decodes an uncompressed request. Invalid lines and string fields are rejected one by one.
-pub fn decode(mut text: &[u8], options: &Options) -> Result<Decoded> {
+pub fn decode(text: &[u8], options: &Options) -> Result<Decoded> {
+    let mut text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
     let collector = Collector::new(text.len() / TYPICAL_LINE_BYTES);
     let mut decoder = Decoder { options, collector, line_number: 1, fields: Vec::new(), name: Vec::new() };
     while !text.is_empty() {
