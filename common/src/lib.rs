@@ -2,7 +2,6 @@
 //!
 //! - Data model: [`ids`], [`time`], [`key`], [`value`], [`row`], [`schema`], [`version`] and [`limits`].
 //! - Operations on rows: [`conditional`] writes, the [`edit`]s of a run, and [`predicate`] and [`partial_aggregate`] pushdown.
-//! - Lazy access to JSON [`documents`].
 //! - The row filters of the Bigtable API: [`cell_filter`].
 //! - Errors: [`error`], its conversion to a [`grpc_status`], retry [`backoff`], and [`suggest`] for "did you mean" hints.
 //! - Object store: [`store`] access, names of [`objects`], the versioned [`register`], the record [`envelope`] and the cluster
@@ -17,7 +16,6 @@ pub mod cgroup;
 pub mod conditional;
 pub mod connection;
 pub mod delta_sync;
-pub mod documents;
 pub mod edit;
 pub mod envelope;
 pub mod error;

@@ -4,6 +4,7 @@
 //! - `cell` has the cell encodings, which `storage/FORMAT.md` specifies.
 //! - [`text`] and `json` parse and format values. `decimal`, `uuid` and `interval` have the details of those types.
 //! - [`pg_array`] parses PostgreSQL's array literals.
+//! - [`documents`] extracts parts of a JSON document.
 //! - `digits` writes integers and timestamps without allocation.
 //! - `fields` maps types to Arrow fields and back, and `arrays` does the same for values.
 
@@ -11,6 +12,7 @@ mod arrays;
 mod cell;
 mod decimal;
 mod digits;
+pub mod documents;
 mod fields;
 mod interval;
 mod json;

@@ -7,8 +7,7 @@
 //! - `table` is the table provider, and `exec` is its scan operator. `system` has the virtual system tables.
 //! - [`authorization`] decides which tables, columns and rows a principal may read.
 //! - `stored_view` plans deployed views. `bound_view` lets a query read a view of another SQL version.
-//! - `filter_pushdown`, `row_predicates`, `label_predicates` and `time_predicates` do predicate pushdown.
-//!   `residual` restores inexact filters.
+//! - `filter_pushdown`, `row_predicates` and `time_predicates` do predicate pushdown. `residual` restores inexact filters.
 //! - `planner` applies the final rewrites, including `partial_aggregate` and `day_truncation`.
 //! - `statistics` estimates row counts and orders joins. `runtime_filter` sends join keys to tablet scans.
 //! - [`distributed`] executes statements, and spreads the large ones over the stage workers.
@@ -40,7 +39,6 @@ mod filter_pushdown;
 mod filter_pushdown_tests;
 pub mod functions;
 pub mod isolation;
-mod label_predicates;
 pub mod lookup;
 mod memory;
 pub mod metrics;

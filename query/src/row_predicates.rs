@@ -1,7 +1,8 @@
 //! Row predicate pushdown: converts a filter into predicates that tablets evaluate on each row, so that only matching rows are
 //! sent.
 
-use crate::label_predicates;
+pub(crate) mod label_predicates;
+
 use common::predicate::{Comparison, Predicate, Test};
 use common::schema::Table;
 use common::time::Micros;

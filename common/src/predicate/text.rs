@@ -1,7 +1,7 @@
 //! Text predicates: tests of a string, or of `document->>'member'`. Label matchers reach tablets in this form.
 
 use super::Comparison;
-use crate::documents::{as_text, member};
+use crate::value::documents::{as_text, member};
 use crate::{Error, Result};
 use regex::Regex;
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,9 @@
 //! Row-wise scalar functions: one `ScalarUDFImpl` that checks argument types, evaluates a Rust function per row and builds the result.
 
 use common::value::{ValueType, arrow_field};
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, BinaryBuilder, BooleanBuilder, Int64Builder, ListBuilder, StringBuilder};
+use datafusion::arrow::array::{
+    Array, ArrayRef, AsArray, BinaryBuilder, BooleanBuilder, Int64Builder, ListBuilder, StringArray, StringBuilder,
+};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Int64Type};
 use datafusion::common::{Result, ScalarValue, exec_err, plan_err};
 use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
@@ -85,6 +87,7 @@ pub(super) enum Returns {
 }
 
 /// The result for one row. A value of another kind than the function [`Returns`] counts as null.
+#[derive(Clone)]
 pub(super) enum Out<'a> {
     Null,
     Bool(bool),
@@ -213,6 +216,20 @@ impl RowFunction {
         ScalarUDF::from(self)
     }
 
+    /// The left operand of a JSON operator whose right operand is constant.
+    fn only_varying_documents<'a>(&self, columns: &'a [ArrayRef]) -> Option<&'a StringArray> {
+        let [documents, key] = columns else { return None };
+        documents.as_string_opt().filter(|_| self.strict && self.operator.is_some() && documents.len() > 1 && key.len() == 1)
+    }
+
+    /// Parses a run of equal documents once. All samples of a series have the same labels.
+    fn eval_unless_repeated<'a>(&self, row: &Row<'a>, document: &'a str, previous: &mut Option<(&'a str, Out<'a>)>) -> Result<Out<'a>> {
+        match previous {
+            Some((same, out)) if *same == document => Ok(out.clone()),
+            _ => Ok(previous.insert((document, (self.eval)(row)?)).1.clone()),
+        }
+    }
+
     fn result_field(&self) -> Field {
         let texts = || DataType::new_list(DataType::Utf8, true);
         let ty = match self.returns {
@@ -299,9 +316,14 @@ impl ScalarUDFImpl for RowFunction {
         let columns = args.args.iter().map(to_array).collect::<Result<Vec<ArrayRef>>>()?;
         let (mut builder, mut bytes) = (Builder::new(self.returns), 0);
         let rows = if constant { 1 } else { args.number_rows };
+        let (documents, mut previous) = (self.only_varying_documents(&columns), None);
         for index in 0..rows {
             let row = Row { columns: &columns, fields: &args.arg_fields, index };
-            let out = if self.strict && (0..row.count()).any(|arg| row.is_null(arg)) { Out::Null } else { (self.eval)(&row)? };
+            let out = match documents {
+                _ if self.strict && (0..row.count()).any(|arg| row.is_null(arg)) => Out::Null,
+                Some(documents) => self.eval_unless_repeated(&row, documents.value(index), &mut previous)?,
+                None => (self.eval)(&row)?,
+            };
             bytes += out.bytes();
             if bytes > MAX_RESULT_BYTES {
                 return exec_err!("{} returns more than 1 GiB for one batch of rows: use shorter values", self.name);

@@ -1,6 +1,6 @@
 //! The functions `json_get` and `json_get_text`: a document and a name or index go in, and that member or element comes out.
 
-use common::documents::{as_text, element, member};
+use common::value::documents::{as_text, element, member};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, MapArray, StringBuilder};
 use datafusion::arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::{Result, exec_err, plan_err};

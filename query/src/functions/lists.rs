@@ -1,7 +1,7 @@
 //! The functions `json_keys`, `json_array_length`, `json_array_elements` and `json_array_elements_text`.
 
 use super::get::document_type;
-use common::documents::{as_text, elements, names};
+use common::value::documents::{as_text, elements, names};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Int64Array, ListBuilder, StringBuilder};
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::{Result, exec_err, plan_err};

@@ -1,6 +1,6 @@
 //! Conversions between label matchers, scan predicates and key ranges.
 
-use crate::label_predicates::{self, LABELS, NAME};
+use crate::row_predicates::label_predicates::{self, LABELS, NAME};
 use access::TableAccess;
 use cluster_client::rows::ranges::{self, KeyPartConstraint, MAX_KEY_RANGES};
 use common::key::KeyRange;

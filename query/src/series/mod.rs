@@ -16,7 +16,7 @@ pub use cardinality::Cardinality;
 pub use series_model::RollupSeries;
 
 use crate::authorization::{Caller, ReadLog};
-use crate::label_predicates::{LABELS, NAME, has_labels};
+use crate::row_predicates::label_predicates::{LABELS, NAME, has_labels};
 use access::{Right, TableAccess};
 use cardinality::CardinalityCounter;
 use cluster_client::Cluster;

@@ -1,7 +1,7 @@
 //! Series from rows: scans a metrics table or a roll-up in key order under a row policy, and groups the rows by series.
 
 use super::{Batches, Selector, TIME, matchers};
-use crate::label_predicates::{LABELS, NAME};
+use crate::row_predicates::label_predicates::{LABELS, NAME};
 use access::TableAccess;
 use cluster_client::{Cluster, TabletScan};
 use common::ids::Seq;

@@ -22,7 +22,7 @@
 //! - `assemble`, `gather`: build batches from array slices.
 //! - `builder`, `column`, `value`: build batches row by row.
 //! - `readahead`: reads and decodes the first and the following blocks of a long scan on other threads.
-//! - `samples`, `index_matchers`: scan a metrics table through its label index.
+//! - `samples`: scans a metrics table through its label index.
 //! - `groups`: returns partial aggregates instead of rows.
 
 mod assemble;
@@ -35,7 +35,6 @@ mod column;
 mod filter;
 mod gather;
 mod groups;
-mod index_matchers;
 mod key_parts;
 mod mask;
 mod merge_free;

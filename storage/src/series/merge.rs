@@ -60,7 +60,7 @@ impl<R: File> Source<R> {
 
     fn advance(&mut self) -> Result<Step> {
         match self {
-            Self::Head(head) => Ok(if head.advance() { Step::Chunk } else { Step::End }),
+            Self::Head(head) => Ok(if head.advance_chunk() { Step::Chunk } else { Step::End }),
             Self::File(file) => file.advance(),
         }
     }

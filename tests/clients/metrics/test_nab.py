@@ -90,7 +90,8 @@ def nab(stele):
 @pytest.mark.parametrize("name", QUERIES)
 def test_sql_gives_the_known_answer(stele, name):
     for found, expected in zip(stele.rest.sql(POINTS + QUERIES[name]), answer(name), strict=True):
-        assert list(map(parsed, found)) == pytest.approx(list(map(parsed, expected)), rel=1e-9)
+        close = [pytest.approx(value, rel=1e-9) if isinstance(value, float) else value for value in map(parsed, expected)]
+        assert list(map(parsed, found)) == close
 
 
 def test_promql_gives_the_hourly_answer(nab):

@@ -82,8 +82,13 @@ def labels_of(host):
     return {"host": host} | ({"zone": zone} if zone else {})
 
 
+def canonical(document):
+    """An ordinary table keeps a JSON key as it is written."""
+    return json.dumps(document, separators=(",", ":"), ensure_ascii=False)
+
+
 def labels_text(host):
-    return json.dumps(labels_of(host), separators=(",", ":"), ensure_ascii=False)
+    return canonical(labels_of(host))
 
 
 def row_key(name, host, time):
@@ -105,12 +110,15 @@ class Twins:
 
     def __init__(self, server, dataset, seed):
         self.rest, self.random, self.model = server.rest, random.Random(seed), {}
-        self.tables = self.table, self.ordinary = f"{dataset}.samples", f"{dataset}.ordinary"
+        self.tables = self.table, self.ordinary = (f"{dataset}.samples", f"{dataset}.ordinary")
         self.metrics = Metrics.create(server, self.table)
         server.rest.post("/v1/tables", {"name": self.ordinary} | ORDINARY)
 
+    def post(self, path, body):
+        return json.loads(self.rest.text("POST", path, canonical(body)))
+
     def key(self):
-        return self.random.choice(NAMES), self.random.choice(self.random.choice([HOSTS, HOSTS[:7]])), self.random.choice(TIMES)
+        return (self.random.choice(NAMES), self.random.choice(self.random.choice([HOSTS, HOSTS[:7]])), self.random.choice(TIMES))
 
     def write(self, count=700):
         samples = {self.key(): self.random.choice([None, *range(-5, 9), 0.25]) for _ in range(count)}
@@ -119,14 +127,14 @@ class Twins:
             for (name, host, time), value in samples.items()
         )
         rows = [{"set": row_key(*key) | {"value": value}} for key, value in samples.items()]
-        self.rest.post(f"/v1/tables/{self.ordinary}/rows?mode=replace", {"rows": rows})
+        self.post(f"/v1/tables/{self.ordinary}/rows?mode=replace", {"rows": rows})
         self.model |= samples
 
     def delete(self):
-        keys, (name, host, start) = self.random.sample(sorted(self.model), 40), self.key()
+        keys, (name, host, start) = (self.random.sample(sorted(self.model), 40), self.key())
         rest_of_series = urlencode({"name": name, "labels": labels_text(host), "from": timestamp(start)})
         for table in self.tables:
-            self.rest.post(f"/v1/tables/{table}/rows", {"rows": [{"key": row_key(*key), "delete": "row"} for key in keys]})
+            self.post(f"/v1/tables/{table}/rows", {"rows": [{"key": row_key(*key), "delete": "row"} for key in keys]})
             self.rest.call("DELETE", f"/v1/tables/{table}/rows?{rest_of_series}")
         for key in keys + [(name, host, time) for time in TIMES if time >= start]:
             self.model.pop(key, None)
@@ -157,7 +165,7 @@ class Twins:
 
     def check_rows(self):
         for order in ("asc", "desc"):
-            (name, host, _), (start, end) = self.key(), map(timestamp, sorted(self.random.sample(TIMES, 2)))
+            (name, host, _), (start, end) = (self.key(), map(timestamp, sorted(self.random.sample(TIMES, 2))))
             for parameters in [
                 {"limit": 500},
                 {"prefix": "cpu", "columns": "value"},
@@ -169,12 +177,12 @@ class Twins:
         keys = [self.key() for _ in range(20)]
         assert [self.point(self.table, *key) for key in keys] == [self.point(self.ordinary, *key) for key in keys]
         reads = ({"reads": [{"table": table, "keys": [row_key(*key) for key in keys]}]} for table in self.tables)
-        found, expected = (self.rest.post("/v1/rows:batchGet", read)["results"][0]["rows"] for read in reads)
+        found, expected = (self.post("/v1/rows:batchGet", read)["tables"][0]["rows"] for read in reads)
         assert found == expected
 
     def check_selects(self):
         for _ in range(4):
-            matchers, (start, end) = [("__name__", "=~", ".+"), *self.random.sample(MATCHERS, 2)], sorted(self.random.choices(TIMES, k=2))
+            matchers, (start, end) = ([("__name__", "=~", ".+"), *self.random.sample(MATCHERS, 2)], sorted(self.random.choices(TIMES, k=2)))
             expected = defaultdict(list)
             for (name, host, time), value in sorted(self.model.items()):
                 if start <= time <= end and all(matches({"__name__": name} | labels_of(host), matcher) for matcher in matchers):
@@ -210,7 +218,8 @@ def test_reads_equal_an_ordinary_table_through_flush_split_and_compaction(reques
             server.cli("admin", step, twins.table)
         twins.check()
     assert twins.metrics.get("label/__name__/values") == NAMES
-    server.rest.sql(f"analyze {twins.table}")
+    sampled = f"select sampled_rows from system.statistics where table_name = '{twins.table}' and column_name = 'name'"
+    assert 0 < server.rest.sql(sampled)[0][0] <= len(twins.model)
 
 
 def test_label_filters_are_pushed_down(stele):
@@ -228,7 +237,7 @@ def test_label_filters_are_pushed_down(stele):
 def test_pages_show_one_snapshot(stele):
     twins = Twins(stele, "reads_snapshot", 2)
     twins.write()
-    expected, pages = list(twins.pages(twins.ordinary, {})), twins.pages(twins.table, {"limit": 100})
+    expected, pages = (list(twins.pages(twins.ordinary, {})), twins.pages(twins.table, {"limit": 100}))
     first = next(pages)
     twins.write()
     twins.delete()
@@ -256,7 +265,7 @@ def test_a_derived_table_follows_the_changes(stele):
 def test_a_long_series_is_merged_in_pieces_while_its_tablet_splits(cluster):
     table, count, model = "reads.long", 70_000, {}
     metrics = Metrics.create(cluster, table)
-    for version, steps in enumerate([range(count), range(5, count, 3), range(30_000, 40_000, 7)]):
+    for version, steps in enumerate([range(count), range(30_000, 40_000, 7), range(5, count, 3)]):
         cluster.cli("admin", "flush", table)
         samples = {START + step: version for step in steps}
         metrics.write([({"__name__": "long"}, list(samples.items()))])

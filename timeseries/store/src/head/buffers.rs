@@ -157,6 +157,21 @@ impl Buffers {
         self.sealed.get(&series).map_or(&[][..], Vec::as_slice).iter().chain([&self.open[series]])
     }
 
+    /// Cuts `times` into ascending ranges in which about equally many segments start. Empty for a short series.
+    pub(super) fn windows(&self, series: u32, times: TimeRange) -> Vec<TimeRange> {
+        const MIN_SEGMENTS: usize = 8;
+        // A segment that was written out of order is decoded once for each window.
+        const MAX_WINDOWS: usize = 64;
+        let Some(sealed) = self.sealed.get(&series).filter(|sealed| sealed.len() > MIN_SEGMENTS) else { return Vec::new() };
+        let mut starts: Vec<i64> = sealed.iter().map(|segment| segment.times.min).filter(|start| times.contains(*start)).collect();
+        starts.push(times.min);
+        starts.sort_unstable();
+        starts.dedup();
+        let starts = starts.iter().step_by(starts.len().div_ceil(MAX_WINDOWS).max(MIN_SEGMENTS));
+        let ends = starts.clone().skip(1).map(|next| next - 1).chain([times.max]);
+        starts.zip(ends).map(|(start, end)| TimeRange::new(*start, end)).collect()
+    }
+
     /// Bounds on the times of a series that are within `times`.
     pub(super) fn times(&self, series: u32, times: TimeRange) -> TimeRange {
         let parts = self.segments(series).map(|segment| segment.times.intersect(times));

@@ -29,6 +29,8 @@ pub struct HeadCursor {
     name: String,
     labels: String,
     times: TimeRange,
+    /// The remaining chunks of a long series, the next one last.
+    windows: Vec<TimeRange>,
 }
 
 impl HeadCursor {
@@ -58,6 +60,7 @@ impl HeadCursor {
             name: String::new(),
             labels: String::new(),
             times: TimeRange::EMPTY,
+            windows: Vec::new(),
         }
     }
 
@@ -81,6 +84,21 @@ impl HeadCursor {
                 return false;
             }
         }
+    }
+
+    /// Like [`Self::advance`], but visits a long series in several chunks with disjoint times, which bounds the memory of a read.
+    pub fn advance_chunk(&mut self) -> bool {
+        if self.windows.is_empty() {
+            if !self.advance() {
+                return false;
+            }
+            self.windows = self.state.read().buffers.windows(self.series, self.times);
+            if !self.reverse {
+                self.windows.reverse();
+            }
+        }
+        self.times = self.windows.pop().unwrap_or(self.times);
+        true
     }
 
     fn enter_metric(&mut self, state: &State, name: u32) {

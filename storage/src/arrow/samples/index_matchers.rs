@@ -1,6 +1,6 @@
 //! Index selection: converts a scan's text conditions into matchers for the label index. They may match more series, never fewer.
 
-use super::check::Check;
+use crate::arrow::check::Check;
 use common::predicate::{TextRule, TextTest};
 use series_model::{MatchOp, Matcher, NAME_LABEL};
 

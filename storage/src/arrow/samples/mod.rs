@@ -1,7 +1,8 @@
 //! Columnar scans of a metrics table. Conditions on the name and the labels are tested once for each series.
 
+mod index_matchers;
+
 use super::check::Check;
-use super::index_matchers::index_matchers;
 use super::page::{Form, internal};
 use super::plan::Plan;
 use crate::metrics::Metrics;
@@ -17,6 +18,7 @@ use common::key::PartRef;
 use common::predicate::TextTest;
 use futures::StreamExt;
 use futures::stream::{BoxStream, try_unfold};
+use index_matchers::index_matchers;
 use series_model::key::write_row_key;
 use series_model::{is_stale, labels};
 use std::sync::Arc;

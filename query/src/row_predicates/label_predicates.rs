@@ -35,7 +35,7 @@ pub(crate) fn conditions(table: &Table, filter: &Expr) -> Option<Vec<Predicate>>
 fn test(filter: &Expr) -> Option<TextTest> {
     match filter {
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::Or, right }) => either(test(left)?, test(right)?),
-        Expr::BinaryExpr(BinaryExpr { left, op, right }) => binary(left, *op, right),
+        Expr::BinaryExpr(BinaryExpr { left, op, right }) => binary(left, *op, right).or_else(|| binary(right, op.swap()?, left)),
         Expr::InList(list) => {
             let texts = list.list.iter().map(|item| text(item).map(str::to_owned)).collect::<Option<_>>()?;
             on(&list.expr, TextRule::one_of(texts), list.negated)
