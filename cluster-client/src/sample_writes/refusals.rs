@@ -8,7 +8,7 @@ use series_model::{Sample, SampleBatch, key};
 /// Why a sample was not stored. Sending it again does not help.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Refusal {
-    /// It is older than the table's raw retention.
+    /// Its hour is sealed, or is beyond the table's longest retention.
     TooOld,
     /// Its series is new, and the table has reached its series limit.
     SeriesLimit,
@@ -52,8 +52,8 @@ impl Refusal {
         let (table, Sample { name, labels, time, .. }) = (&table.name, sample);
         match self {
             Self::TooOld => format!(
-                "the sample of {name}{labels} at {} is older than the raw retention of table '{table}': \
-                 load old samples before you set `metrics.retention`",
+                "the sample of {name}{labels} at {} is too old for table '{table}', whose retention has closed that hour: \
+                 see `raw_samples_from` and `metrics.retention` in `stele table get {table}`",
                 Micros(*time).to_rfc3339()
             ),
             Self::SeriesLimit => format!(

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use cluster_client::rows::json::{JsonRows, Shape};
 use cluster_client::rows::projection::Projection;
 use cluster_client::rows::ranges::{KeyPartConstraint, key_ranges};
-use cluster_client::rows::values::{from_text, shown};
+use cluster_client::rows::values::{from_text, shown, stored_key_part};
 use common::ids::FamilyId;
 use common::key::KeyRange;
 use common::row::{Columns, ReadSpec, Row};
@@ -199,9 +199,8 @@ impl Parser<'_> {
         let mut gap: Option<&str> = None;
         for part in self.visible() {
             match (self.params.part(&part.name), gap) {
-                (Some(value), None) => {
-                    values.push(KeyPartConstraint::OneOf(vec![value.map(|value| part_value(part, &part.name, value)).transpose()?]))
-                }
+                (Some(value), None) => values
+                    .push(KeyPartConstraint::OneOf(vec![value.map(|value| part_value(self.table, part, &part.name, value)).transpose()?])),
                 (Some(_), Some(missing)) => return Err(missing_predecessor(&part.name, missing)),
                 (None, _) => gap = gap.or(Some(&part.name)),
             }
@@ -223,7 +222,7 @@ impl Parser<'_> {
         };
         // An empty bound of a nullable part is no bound.
         let bound = |name: &str| self.params.option(name).filter(|value| !value.is_empty() || !part.codec.nullable);
-        let at = |name: &str| bound(name).map(|value| part_value(part, name, value)).transpose();
+        let at = |name: &str| bound(name).map(|value| part_value(self.table, part, name, value)).transpose();
         let lower = at("from")?.map_or(Bound::Unbounded, Bound::Included);
         let upper = at("to")?.map_or(Bound::Unbounded, Bound::Excluded);
         Ok(Some(Bounds::Key(KeyPartConstraint::Between(lower, upper))))
@@ -315,12 +314,12 @@ impl Parser<'_> {
 }
 
 /// The value of a key part, or a bound of it, in the parameter `name`.
-fn part_value(part: &KeyPart, name: &str, value: &[u8]) -> Result<Value> {
+fn part_value(table: &Table, part: &KeyPart, name: &str, value: &[u8]) -> Result<Value> {
     if part.codec.ty == ValueType::Bytes {
         return Ok(Value::Bytes(decode_base64(name, value)?.into()));
     }
     let text = utf8(name, value)?;
-    from_text(part.codec.ty, text).map_err(|e| invalid_value(name, text, &e))
+    stored_key_part(table, from_text(part.codec.ty, text).map_err(|e| invalid_value(name, text, &e))?)
 }
 
 fn invalid_value(name: &str, text: &str, reason: &str) -> Error {

@@ -5,6 +5,9 @@ use common::ids::Seq;
 use common::time::{MINUTE_MICROS, Micros};
 use std::collections::BTreeMap;
 
+/// Samples are tracked for this many minutes. A minute takes far more memory than a sample, and no budget counts it.
+const MAX_SAMPLE_MINUTES: usize = 1 << 14;
+
 /// The lowest and the highest of some values.
 type Span<T> = (T, T);
 
@@ -37,6 +40,9 @@ impl WrittenTimes {
         let distinct = if last.abs_diff(first) < MINUTE_MICROS as u64 { &ends } else { times };
         for run in distinct.chunk_by(|a, b| a.div_euclid(MINUTE_MICROS) == b.div_euclid(MINUTE_MICROS)) {
             let number = run[0].div_euclid(MINUTE_MICROS);
+            if self.minutes.len() >= MAX_SAMPLE_MINUTES && !self.minutes.contains_key(&number) {
+                return self.add_untold((seq, seq));
+            }
             let start = number.saturating_mul(MINUTE_MICROS);
             let span = (Micros(start.max(first)), Micros(start.saturating_add(MINUTE_MICROS - 1).min(last)));
             let minute = self.minutes.entry(number).or_insert((span, (seq, seq)));
@@ -54,5 +60,19 @@ impl WrittenTimes {
         let meets = |(first, last): Span<Seq>| from < last && first <= to;
         let minutes = || self.minutes.values().filter(|(_, seqs)| meets(*seqs)).map(|(times, _)| *times).collect();
         (!self.untold.is_some_and(meets)).then(minutes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sparse_samples_take_bounded_memory() {
+        let mut times = WrittenTimes::default();
+        times.add_samples(Seq(1), &[7, 5]);
+        assert_eq!(times.between(Seq(0), Seq(1)), Some(vec![(Micros(5), Micros(7))]));
+        times.add_samples(Seq(2), &Vec::from_iter((0..20_000).map(|minute| minute * MINUTE_MICROS)));
+        assert_eq!((times.minutes.len(), times.between(Seq(1), Seq(2))), (MAX_SAMPLE_MINUTES, None));
     }
 }

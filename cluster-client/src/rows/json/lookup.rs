@@ -3,7 +3,7 @@
 use super::JsonRows;
 use super::input::Object;
 use crate::rows::ranges::{KeyPartConstraint, key_ranges};
-use crate::rows::values::{from_json, from_text, shown};
+use crate::rows::values::{from_json, from_text, shown, stored_key_part};
 use common::key::KeyRange;
 use common::schema::KeyPart;
 use common::value::{Value, ValueType};
@@ -40,7 +40,8 @@ impl JsonRows {
             return Err(Error::invalid(format!("'{}' is not a key part; a key is {}", shown(name), self.key_parts())));
         }
         let given = visible().map_while(|part| Some((part, object.get(&part.name)?)));
-        let values = given.map(|(part, json)| Ok(KeyPartConstraint::OneOf(vec![part_value(part, json)?]))).collect::<Result<Vec<_>>>()?;
+        let stored = |part, json| part_value(part, json)?.map(|value| stored_key_part(&self.table, value)).transpose();
+        let values = given.map(|(part, json)| Ok(KeyPartConstraint::OneOf(vec![stored(part, json)?]))).collect::<Result<Vec<_>>>()?;
         match visible().nth(values.len()) {
             Some(part) if values.len() < object.members.len() || visible().skip(values.len()).any(|rest| rest.role.is_declared()) => {
                 Err(Error::invalid(format!("key part '{}' is missing: one row needs all of them", part.name)))

@@ -31,7 +31,11 @@ impl Inner {
             }
         }
         let outcome = self.admit_samples(&hashes, &times)?;
-        let too_old = format!("the sample is older than the raw retention of table '{}'", table.name);
+        let too_old = format!(
+            "the sample is too old for table '{0}', whose retention has closed that hour: \
+             see `raw_samples_from` and `metrics.retention` in `stele table get {0}`",
+            table.name
+        );
         let over_limit =
             format!("table '{}' has its limit of {} active series: raise `metrics.max_series`", table.name, self.series_limit());
         for (samples, message) in [(outcome.too_old, too_old), (outcome.over_limit, over_limit)] {
@@ -46,6 +50,10 @@ fn check_row(row: &RowMutation, table: &Table) -> Result<(u64, i64)> {
     let (name, labels, time) = key::parse(&row.key).ok_or_else(|| Error::invalid("the row key must be a name, labels and a time"))?;
     labels::check_series(name, labels).map_err(|e| Error::invalid(e.to_string()))?;
     row.mutations.iter().try_for_each(|mutation| check_mutation(mutation, Micros(time), table))?;
+    // A merge of no value must keep the stored one, but it would become a stale marker.
+    if row.mutations.iter().all(|mutation| matches!(mutation, Mutation::Set { qualifier, .. } if qualifier == ROW_MARKER)) {
+        return Err(Error::invalid("the row has no 'value': give one, or use the mode 'replace' to write a stale marker"));
+    }
     Ok((series_hash(name, labels), time))
 }
 
