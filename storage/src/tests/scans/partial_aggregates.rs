@@ -45,6 +45,7 @@ fn totals(grouping: &Grouping, batches: &[RecordBatch], grouped: bool) -> Totals
                 Function::Count | Function::Sum => a + b,
                 Function::Min => a.min(b),
                 Function::Max => a.max(b),
+                Function::Rollup => unreachable!("roll-ups need a metrics table"),
             });
         }
     }
