@@ -42,7 +42,7 @@ def test_key_reads_and_range_deletes_accept_unsorted_labels(stele: servers.Stele
     path = "/v1/tables/kept.unsorted/rows?" + urlencode({"name": "up", "labels": json.dumps(labels)})
     (row,) = stele.rest.get(path)["rows"]
     read = {"table": "kept.unsorted", "keys": [{"name": "up", "labels": labels, "time": row["time"]}]}
-    assert stele.rest.post("/v1/rows:batchGet", {"reads": [read]})["reads"][0]["rows"] == [row]
+    assert stele.rest.post("/v1/rows:batchGet", {"reads": [read]})["tables"][0]["rows"] == [row]
     stele.rest.call("DELETE", path)
     assert metrics.read(ALL) == []
 
