@@ -35,6 +35,13 @@ pub struct DiscoverArgs {
     /// Connect with TLS, and trust the certificates in this file.
     #[arg(long, value_name = "FILE")]
     tls_ca: Option<PathBuf>,
+    /// The Schema Registry of a Kafka cluster, such as https://USER@HOST. Its password is in the URL, or in the source's variable with
+    /// _REGISTRY appended.
+    #[arg(long, value_name = "URL")]
+    schema_registry: Option<String>,
+    /// Trust the certificates in this file for the Schema Registry.
+    #[arg(long, value_name = "FILE", requires = "schema_registry")]
+    schema_registry_ca: Option<PathBuf>,
     /// The file to write, or `-` for standard output. Default: sources/NAME.yaml.
     #[arg(long, short, value_name = "FILE")]
     out: Option<PathBuf>,
@@ -53,11 +60,18 @@ pub(super) async fn run(args: DiscoverArgs) -> Result<()> {
     let variable = args.password_env.clone().unwrap_or_else(|| format!("{}{}", ConnectorConfig::SECRET_PREFIX, name.to_uppercase()));
     let password = password.or_else(|| std::env::var(&variable).ok());
     ensure!(password.is_some() || args.password_env.is_none(), "the variable {variable} is not set");
-    let connection = Connection { address, password: password.map(Into::into), tls: args.tls()?, locations: Vec::new() };
+    let registry_variable = format!("{variable}_REGISTRY");
+    let schema_registry = args.registry(&address, &registry_variable)?.map(Box::new);
+    let tls = read_tls(args.tls, args.tls_ca.as_deref())?;
+    let connection = Connection { address, password: password.map(Into::into), tls, locations: Vec::new(), schema_registry };
 
     let tables = args.choose(list_tables(&connection).await.map_err(|failure| connection.redact(failure))?)?;
     let mut lines = vec![format!("name: {}", scalar(&name))];
-    lines.extend(args.connection_lines(&connection, &variable));
+    lines.extend(connection_lines("connection", &connection, &variable, args.tls_ca.as_deref()));
+    if let Some(registry) = &connection.schema_registry {
+        let nested = connection_lines("schema_registry", registry, &registry_variable, args.schema_registry_ca.as_deref());
+        lines.extend(nested.iter().map(|line| format!("  {line}")));
+    }
     lines.push("tables:".into());
     let mut names = BTreeSet::new();
     lines.extend(tables.iter().flat_map(|table| table_lines(&name, &connection.address.scheme, table, &mut names)));
@@ -65,6 +79,9 @@ pub(super) async fn run(args: DiscoverArgs) -> Result<()> {
     SourceFile::parse(&path.display().to_string(), &text)?.check(&connection).await?;
     if connection.password.is_some() {
         eprintln!("note: set {variable} to the password for the process that runs the source");
+    }
+    if connection.schema_registry.as_ref().is_some_and(|registry| registry.password.is_some()) {
+        eprintln!("note: set {registry_variable} to the registry's password for the process that runs the source");
     }
     write(&path, &text, tables.len())
 }
@@ -85,11 +102,19 @@ fn write(path: &Path, text: &str, tables: usize) -> Result<()> {
     Ok(())
 }
 
+fn read_tls(is_required: bool, ca: Option<&Path>) -> Result<Option<Tls>> {
+    let read = |path: &Path| std::fs::read_to_string(path).with_context(|| format!("cannot read '{}'", path.display()));
+    let ca = ca.map(read).transpose()?;
+    Ok((is_required || ca.is_some()).then(|| Tls { ca: ca.map(Into::into), identity: None }))
+}
+
 impl DiscoverArgs {
-    fn tls(&self) -> Result<Option<Tls>> {
-        let read = |path: &PathBuf| std::fs::read_to_string(path).with_context(|| format!("cannot read '{}'", path.display()));
-        let ca = self.tls_ca.as_ref().map(read).transpose()?;
-        Ok((self.tls || ca.is_some()).then(|| Tls { ca: ca.map(Into::into), identity: None }))
+    fn registry(&self, database: &Address, variable: &str) -> Result<Option<Connection>> {
+        let Some(url) = &self.schema_registry else { return Ok(None) };
+        let (address, password) = Address::parse(url).map_err(Error::msg).context("--schema-registry")?;
+        let (password, tls) = (password.or_else(|| std::env::var(variable).ok()), read_tls(false, self.schema_registry_ca.as_deref())?);
+        database.check_registry(&address, tls.is_some()).map_err(Error::msg)?;
+        Ok(Some(Connection { address, password: password.map(Into::into), tls, locations: Vec::new(), schema_registry: None }))
     }
 
     fn choose(&self, mut tables: Vec<DiscoveredTable>) -> Result<Vec<DiscoveredTable>> {
@@ -108,19 +133,18 @@ impl DiscoverArgs {
         ensure!(!tables.is_empty(), "the database has no table that can be captured: check the URL's database and the user's grants");
         Ok(tables)
     }
+}
 
-    fn connection_lines(&self, connection: &Connection, variable: &str) -> Vec<String> {
-        let address = &connection.address;
-        let login = address.user.as_ref().map(|user| format!("{}@", utf8_percent_encode(user, RESERVED))).unwrap_or_default();
-        let url = Address { database: utf8_percent_encode(&address.database, RESERVED).to_string(), ..address.clone() }.to_string();
-        let mut lines = vec!["connection:".into(), format!("  url: {}", url.replacen("://", &format!("://{login}"), 1))];
-        lines.extend(connection.password.as_ref().map(|_| format!("  password: {{env: {}}}", scalar(variable))));
-        let ca =
-            self.tls_ca.as_ref().and_then(|path| path.file_name()).map(|file| format!("ca: {{file: {}}}", scalar(&file.to_string_lossy())));
-        lines.extend(connection.tls.as_ref().map(|_| format!("  tls: {{{}}}", ca.unwrap_or_default())));
-        lines.extend((!address.options.is_empty()).then(|| format!("  options: {}", serde_json::json!(address.options))));
-        lines
-    }
+fn connection_lines(key: &str, connection: &Connection, variable: &str, ca: Option<&Path>) -> Vec<String> {
+    let address = &connection.address;
+    let login = address.user.as_ref().map(|user| format!("{}@", utf8_percent_encode(user, RESERVED))).unwrap_or_default();
+    let url = Address { database: utf8_percent_encode(&address.database, RESERVED).to_string(), ..address.clone() }.to_string();
+    let mut lines = vec![format!("{key}:"), format!("  url: {}", url.replacen("://", &format!("://{login}"), 1))];
+    lines.extend(connection.password.as_ref().map(|_| format!("  password: {{env: {}}}", scalar(variable))));
+    let ca = ca.and_then(Path::file_name).map(|file| format!("ca: {{file: {}}}", scalar(&file.to_string_lossy())));
+    lines.extend(connection.tls.as_ref().map(|_| format!("  tls: {{{}}}", ca.unwrap_or_default())));
+    lines.extend((!address.options.is_empty()).then(|| format!("  options: {}", serde_json::json!(address.options))));
+    lines
 }
 
 fn table_lines(dataset: &str, scheme: &str, table: &DiscoveredTable, table_names: &mut BTreeSet<String>) -> Vec<String> {

@@ -23,6 +23,9 @@ pub struct ConnectionSpec {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "scalars")]
     #[schemars(with = "BTreeMap<String, Value>")]
     pub options: BTreeMap<String, String>,
+    /// The Schema Registry of a Kafka cluster: an `http` or `https` URL, or a map with `url`, `password` and `tls`.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "registry")]
+    pub schema_registry: Option<Box<ConnectionSpec>>,
 }
 
 /// The TLS settings of a connection. The server's certificate and host name are always verified.
@@ -88,6 +91,10 @@ pub fn checked<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ConnectionS
     Ok(spec)
 }
 
+fn registry<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box<ConnectionSpec>>, D::Error> {
+    checked(deserializer).map(|spec| Some(Box::new(spec))).map_err(|e| D::Error::custom(format!("schema_registry: {e}")))
+}
+
 impl ConnectionSpec {
     /// The parts of the URL, with the options added.
     ///
@@ -101,6 +108,9 @@ impl ConnectionSpec {
         }
         if self.tls.as_ref().is_some_and(|tls| tls.cert.is_some() != tls.key.is_some()) {
             return Err("tls has only one of cert and key: give both or neither".into());
+        }
+        if let Some(registry) = &self.schema_registry {
+            address.check_registry(&registry.address()?, registry.tls.is_some())?;
         }
         Ok(address)
     }
@@ -129,6 +139,21 @@ impl Address {
     pub fn parse(url: &str) -> Result<(Self, Option<String>), String> {
         let form = "the url is invalid: write SCHEME://USER@HOST:PORT/DATABASE, and percent-encode special characters";
         Self::split(url).ok_or_else(|| form.to_owned())
+    }
+
+    /// Checks that this database can have a Schema Registry at that address.
+    ///
+    /// # Errors
+    /// What is wrong, and what to write instead.
+    pub fn check_registry(&self, registry: &Self, has_tls: bool) -> Result<(), String> {
+        let problem = match registry.scheme.as_str() {
+            _ if self.scheme != "kafka" => "only a kafka connection has a schema registry: remove it",
+            _ if !registry.options.is_empty() => "the schema registry has no options: remove them",
+            "http" if has_tls => "the schema registry has TLS settings: begin its url with https://",
+            "http" | "https" => return Ok(()),
+            _ => "the url of the schema registry must begin with http:// or https://",
+        };
+        Err(problem.into())
     }
 
     fn split(url: &str) -> Option<(Self, Option<String>)> {

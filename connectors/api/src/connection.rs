@@ -91,6 +91,7 @@ impl Secrets {
             password: read(&spec.password)?,
             tls: spec.tls.as_ref().map(tls).transpose()?,
             locations: self.locations.clone(),
+            schema_registry: spec.schema_registry.as_ref().map(|registry| self.resolve(registry).map(Box::new)).transpose()?,
         })
     }
 }
@@ -106,6 +107,8 @@ pub struct Connection {
     pub tls: Option<Tls>,
     /// See [`Secrets::locations`].
     pub locations: Vec<String>,
+    /// The Schema Registry of a Kafka cluster.
+    pub schema_registry: Option<Box<Connection>>,
 }
 
 impl Connection {
@@ -123,6 +126,7 @@ impl Connection {
     /// A short password, or one like the user's name, is left alone. Replacing an ordinary word of the message would reveal it.
     #[must_use]
     pub fn redact(&self, failure: Failure) -> Failure {
+        let failure = self.schema_registry.iter().fold(failure, |failure, registry| registry.redact(failure));
         let public = format!("{:?}", self.address);
         match self
             .password
