@@ -44,7 +44,7 @@ impl SourceFile {
         for finding in checked.map_err(|failure| connection.redact(failure))? {
             match finding {
                 Finding::Warning(text) => eprintln!("warning: {text}"),
-                Finding::Error(text) => {
+                Finding::Error(text) | Finding::Table(_, text) => {
                     eprintln!("problem: {text}");
                     errors += 1;
                 }

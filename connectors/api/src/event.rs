@@ -39,13 +39,20 @@ pub enum Event {
     Truncate(usize),
     /// The table's later rows have this layout. Only the names and types of its columns count.
     Layout(usize, Box<Layout>),
-    /// A table has changed in a way that the log does not describe, so it must be copied again.
+    /// A table has changed in a way that the log does not describe, so it must be copied again. The stream goes on, and the runtime
+    /// ignores the table's later events.
     Resnapshot(usize),
+    /// A table cannot be followed past this point. The text says why, and names a remedy. The stream goes on as after `Resnapshot`, but
+    /// the table is copied only once an operator resumes the source or changes its file.
+    Stop(usize, String),
+    /// The driver is receiving data that gives no other event, as inside a long transaction. It is sent about once a second.
+    Alive,
     /// The end of a transaction, or a heartbeat between two transactions.
     Commit {
         /// A stream from here delivers exactly the later events.
         position: Position,
-        /// All transactions that committed before this time, by the source's clock, have been sent.
+        /// All transactions that committed before this time, by the source's clock, have been sent. It advances on an idle stream,
+        /// because a source counts as healthy only while its position or this time advances.
         time: Option<Micros>,
     },
     /// A position that may be inside a transaction. The stream resumes there, but readers see nothing new before the next commit.
@@ -62,7 +69,8 @@ impl Event {
             Self::Change(_, Change::Update { old, new }) => old.as_ref().map_or(0, size) + size(new),
             Self::Commit { position, .. } | Self::Progress(position) => position.len(),
             Self::Layout(_, layout) => size_of_val(layout.columns.as_slice()),
-            Self::Truncate(_) | Self::Resnapshot(_) => 0,
+            Self::Stop(_, reason) => reason.len(),
+            Self::Truncate(_) | Self::Resnapshot(_) | Self::Alive => 0,
         };
         size_of::<Self>() + payload
     }

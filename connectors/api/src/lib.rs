@@ -23,6 +23,6 @@ pub use layout::{DOCUMENT_COLUMN, DiscoveredTable, Layout, SourceColumn};
 pub use queue::{EventReceiver, EventSender, event_queue};
 pub use row::{Datum, Row};
 pub use source::{
-    Finding, HEARTBEAT_INTERVAL, Snapshot, Source, SourceConfig, SourceDriver, SourceTable, StreamRequest, StreamTable,
+    Finding, HEARTBEAT_INTERVAL, Health, Snapshot, Source, SourceConfig, SourceDriver, SourceTable, StreamRequest, StreamTable,
     TRANSACTION_WAIT_OPTION,
 };

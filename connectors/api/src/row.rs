@@ -14,7 +14,8 @@ pub enum Datum<'a> {
     Null,
     /// The log omits the value because the update has not changed it, as with PostgreSQL's TOAST.
     Unchanged,
-    /// A value of the column's type, encoded as by [`Value::to_cell`]. The runtime validates it.
+    /// A value of the column's type, encoded as by [`Value::to_cell`]. The runtime validates it, so text that is not UTF-8
+    /// costs only its value or its row.
     Cell(&'a [u8]),
     /// The source's text for a value that may not fit the column's type, such as `NaN` or `0000-00-00`. A string column stores it.
     /// Any other column parses it, and a failure makes the row a dead letter.

@@ -1,7 +1,11 @@
 //! The traits of a source driver.
 //!
-//! The runtime opens a source, checks it, describes its tables, copies those that need it, and then streams. After any failure it starts
-//! again with a new [`Source`], so a driver never retries. Any call can be cancelled by dropping its future.
+//! The runtime opens a source, checks it, describes its tables, and streams. Tables that need a copy are copied while the others stream,
+//! and the stream then starts again from an earlier position to bring them up to date. The runtime retries, so a driver never does. Any
+//! call can be cancelled by dropping its future.
+//!
+//! A problem of one table must not fail a call that concerns all. See [`Finding::Table`], [`Source::describe_each`] and
+//! [`Event::Stop`](crate::Event::Stop).
 
 use crate::connection::Connection;
 use crate::event::Position;
@@ -78,8 +82,19 @@ pub struct SourceTable {
 pub enum Finding {
     /// The source cannot start.
     Error(String),
+    /// The table with this index cannot be captured. The others can.
+    Table(usize, String),
     /// The source works, with a limit.
     Warning(String),
+}
+
+/// What a source costs its database, and what holds it up.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Health {
+    /// The bytes of log that the database keeps only for this source. `None` if it keeps none on a reader's behalf.
+    pub retained_bytes: Option<u64>,
+    /// What a snapshot is waiting for, such as `transaction 812 of process 77 in database "jobs"`. It quotes no statement.
+    pub waits_for: Option<String>,
 }
 
 /// A connected source. Its methods are called concurrently.
@@ -96,19 +111,43 @@ pub trait Source: Send + Sync {
         Ok(None)
     }
 
-    /// The present layout of each captured table. It is polled every few seconds. A missing table is an incompatible change.
-    async fn describe(&self) -> Result<Vec<Layout>>;
+    /// The present layout of each captured table. A driver implements either this or [`Self::describe_each`].
+    async fn describe(&self) -> Result<Vec<Layout>> {
+        self.describe_each().await?.into_iter().collect()
+    }
+
+    /// The present layout of each captured table, or its own failure. It is polled every few seconds, and must wait for no lock.
+    ///
+    /// An incompatible change, such as a missing table, stops that table until it has a layout again, and it is then copied. After a
+    /// transient failure, a table keeps its last layout.
+    async fn describe_each(&self) -> Result<Vec<Result<Layout>>> {
+        Ok(self.describe().await?.into_iter().map(Ok).collect())
+    }
+
+    /// Whether a column's values may have been rewritten between two of its [revisions](crate::SourceColumn::revision).
+    ///
+    /// `known` may have been stored by an earlier release.
+    fn is_rewritten(&self, known: &str, present: &str) -> bool {
+        known != present
+    }
+
+    /// Is polled every few seconds, also on a new connection while the source is paused or failing.
+    async fn health(&self) -> Result<Health> {
+        Ok(Health::default())
+    }
 
     /// Begins a snapshot of the tables with these indexes.
     ///
     /// Without `resume`, the stream will begin at [`Snapshot::start`], so the driver sets up log retention afresh. With it, the stream
-    /// will continue at that position, and must include any added tables from the start of the snapshot.
+    /// will continue at that position, and must include any added tables from the start of the snapshot. A stream and other snapshots
+    /// may then be running, and must not be disturbed. The other tables may be missing or unsuitable.
     async fn snapshot(&self, tables: &[usize], resume: Option<&Position>) -> Result<Arc<dyn Snapshot>>;
 
     /// Sends all events after `request.from`, and ends only with a failure.
     ///
     /// It fails with `HistoryLost` unless it can begin exactly there. The position may be of another server, or older than one that was
-    /// confirmed. An event that it does not understand is an incompatible change.
+    /// confirmed. An event that it does not understand is an incompatible change. It is called again after its future was dropped, with
+    /// any position from the confirmed one on.
     async fn stream(&self, request: StreamRequest, events: &mut EventSender) -> Result<()>;
 
     /// Reads the rows with these keys, no earlier than all events that were sent. Also returns a position as [`Snapshot::end`] does.
@@ -123,13 +162,13 @@ pub trait Source: Send + Sync {
 
     /// Whether the source has only a log, as Kafka does.
     ///
-    /// Its snapshots have no chunks and delete no rows. The stream always continues at [`Snapshot::start`], which is `resume` with the
-    /// snapshot's tables rewound.
+    /// Its snapshots have no chunks, and are taken while no stream runs. The stream always continues at [`Snapshot::start`], which is
+    /// `resume` with the snapshot's tables rewound. Its positions keep the place of a skipped table, which later continues there.
     fn is_log(&self) -> bool {
         false
     }
 
-    /// Drops what the driver has created at the source. It is idempotent.
+    /// Drops what the driver has created at the source, and so frees the retained log. It is idempotent.
     async fn teardown(&self) -> Result<()> {
         Ok(())
     }
@@ -148,8 +187,15 @@ pub trait Snapshot: Send + Sync {
     async fn read(&self, table: usize, layout: &Layout, chunk: &str, events: &mut EventSender) -> Result<()>;
 
     /// A position that includes every transaction which the reads have seen. An idle stream must reach it. It equals
-    /// [`Self::start`] if all chunks were read at exactly that position.
+    /// [`Self::start`] if all chunks were read at exactly that position. It is called whenever some tables are complete, and must not
+    /// wait for a lock on the others.
     async fn end(&self) -> Result<Position>;
+
+    /// Whether the log of a source that [has only a log](Source::is_log) holds every row of a table, as a compacted topic does. The
+    /// table is then replaced. Otherwise it keeps the rows that the log has lost.
+    fn replaces(&self, _table: usize) -> bool {
+        false
+    }
 }
 
 /// The parameters of a stream.
@@ -159,7 +205,7 @@ pub struct StreamRequest {
     pub from: Position,
     /// One entry for each captured table.
     pub tables: Vec<StreamTable>,
-    /// The newest durable position. The source may discard its log up to there, and no further.
+    /// The source may discard its log up to here, and no further. While a table is copied, it stays behind `from`.
     pub confirmed: watch::Receiver<Position>,
 }
 
@@ -168,6 +214,9 @@ pub struct StreamRequest {
 pub struct StreamTable {
     /// The layout of its rows until the first layout event.
     pub layout: Layout,
-    /// The start of its snapshot. The driver omits the table's changes, truncates and resnapshot events before this position.
+    /// The start of its snapshot, or a commit of an earlier stream. The driver omits exactly the table's events before this position.
     pub copied_at: Option<Position>,
+    /// Whether the table is stopped or being copied. It may be missing at the source, and its layout may be empty. The driver neither
+    /// verifies nor decodes it, but the log must go on recording it.
+    pub is_skipped: bool,
 }

@@ -94,7 +94,7 @@ fn report(context: &Context, findings: Vec<Finding>) -> Result<()> {
     let (mut errors, mut warnings) = (Vec::new(), Vec::new());
     for finding in findings {
         match finding {
-            Finding::Error(text) => errors.push(text),
+            Finding::Error(text) | Finding::Table(_, text) => errors.push(text),
             Finding::Warning(text) => warnings.push(text),
         }
     }
