@@ -7,6 +7,8 @@ use cluster_client::rows::values::BASE64;
 use common::ids::TableId;
 use common::version::VersionMap;
 use common::{Error, Result};
+use protocol::catalog::Catalog;
+use protocol::catalog::history::History;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -17,6 +19,9 @@ const URL_SAFE: GeneralPurpose = GeneralPurpose::new(&base64::alphabet::URL_SAFE
 pub struct PageToken {
     /// The table that the read began with.
     table: TableId,
+    /// The history that `version` belongs to.
+    #[serde(default)]
+    history: History,
     /// Of the read's parameters: a token goes on with its own read only.
     query: String,
     /// The snapshot.
@@ -28,8 +33,8 @@ pub struct PageToken {
 impl PageToken {
     /// A token of the read of `table` with these parameters.
     #[must_use]
-    pub fn new(table: TableId, params: &[(String, Vec<u8>)], version: VersionMap, after: Bytes) -> Self {
-        Self { table, query: fingerprint(params), version, after }
+    pub fn new(table: TableId, history: History, params: &[(String, Vec<u8>)], version: VersionMap, after: Bytes) -> Self {
+        Self { table, history, query: fingerprint(params), version, after }
     }
 
     /// The text for clients. With a key it is encrypted, because its version has tablet boundaries and write counts.
@@ -61,6 +66,17 @@ impl PageToken {
         }
         Ok(token)
     }
+
+    /// Checks that the table still has the token's version.
+    ///
+    /// # Errors
+    /// `SnapshotTooOld` after a restore.
+    pub fn check_history(&self, catalog: &Catalog) -> Result<()> {
+        if self.history.continues_in(catalog, self.table) {
+            return Ok(());
+        }
+        Err(Error::snapshot_too_old("page_token is from before a restore, or of another cluster: read again from the first page"))
+    }
 }
 
 /// Of the parameters that decide which rows a read gives, in any order.
@@ -86,7 +102,8 @@ mod tests {
     fn a_token_goes_on_with_its_own_read_only() {
         let params = |text: &[(&str, &str)]| text.iter().map(|(n, v)| ((*n).to_owned(), v.as_bytes().to_vec())).collect::<Vec<_>>();
         let read = params(&[("user", "u"), ("from", "2016")]);
-        let token = PageToken::new(TableId(3), &read, VersionMap::whole(Seq(9)), Bytes::from_static(&[0, 255]));
+        let token =
+            PageToken::new(TableId(3), History { lineage: 5, start: 6 }, &read, VersionMap::whole(Seq(9)), Bytes::from_static(&[0, 255]));
         let text = token.encode(None).unwrap();
         assert!(text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_')), "{text}");
         let same = params(&[("from", "2016"), ("user", "u")]);

@@ -10,6 +10,7 @@
 //! - [`Record`]: an entry of the replicated key-value store for tokens, policies and erasures.
 //! - [`erasure`]: the records of erasures that several roles read.
 //! - [`feed_holds`]: the records that keep history for change feeds.
+//! - [`history`]: the ids that tie cursors and tokens to one history of a table.
 //! - [`table_state`]: the records with the failures and clocks of tables.
 //! - [`CatalogChanges`]: the delta between two catalog versions.
 
@@ -17,6 +18,7 @@ mod changes;
 mod cost;
 pub mod erasure;
 pub mod feed_holds;
+pub mod history;
 mod notices;
 mod pod;
 mod records;

@@ -7,6 +7,7 @@
 //! continue [`RESTORE_GAP`] higher.
 
 use super::derived::claims;
+use super::model::history;
 use super::tables::table_procedures;
 use super::tablets::{procedures, tablet_gc};
 use super::{ClusterState, Step, TableStep, WalRef};
@@ -64,6 +65,7 @@ pub struct RestoreSummary {
 pub fn restore(state: &mut ClusterState, found: &StoreInventory, at: Micros) -> RestoreSummary {
     state.version += RESTORE_GAP;
     state.ids.skip(found_ids(state, found), RESTORE_GAP);
+    history::fork_cluster(state, at);
     end_incarnations(state, found);
     end_claims(state, found, at);
     settle_procedures(state, found, at);

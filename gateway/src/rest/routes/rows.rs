@@ -24,6 +24,7 @@ use common::version::VersionMap;
 use common::{Error, Result};
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, TryStreamExt};
+use protocol::catalog::history::History;
 use protocol::rpc::local_read::RowBatch;
 use std::sync::Arc;
 
@@ -170,7 +171,9 @@ async fn small_page(app: &App, rows: &JsonRows, query: &RowQuery, params: &RowPa
     };
     match version {
         None if page.is_full => Ok(None),
-        version => page.finish(params, version.unwrap_or_default(), None).map(Some),
+        version => {
+            page.finish(params, || History::of(&app.cluster.catalog(), rows.table().id), version.unwrap_or_default(), None).map(Some)
+        }
     }
 }
 
@@ -239,10 +242,19 @@ impl<'a> Page<'a> {
     }
 
     /// The response. The next page, if there is one, is read at `version`.
-    fn finish(mut self, params: &RowParams, version: VersionMap, key: Option<&PolicyKey>) -> Result<Response> {
+    fn finish(
+        mut self,
+        params: &RowParams,
+        history: impl FnOnce() -> History,
+        version: VersionMap,
+        key: Option<&PolicyKey>,
+    ) -> Result<Response> {
         let mut end = String::from("],\"next_page_token\":");
         if self.is_full {
-            write_string(&PageToken::new(self.rows.table().id, params.selection(), version, self.last_key).encode(key)?, &mut end);
+            write_string(
+                &PageToken::new(self.rows.table().id, history(), params.selection(), version, self.last_key).encode(key)?,
+                &mut end,
+            );
         } else {
             end.push_str("null");
         }
@@ -258,20 +270,24 @@ struct RangeRead {
     reader: TableReader,
     query: RowQuery,
     version: VersionMap,
+    /// The catalog from before `version` was fixed.
+    catalog: Arc<protocol::catalog::Catalog>,
 }
 
 impl RangeRead {
     async fn begin(app: Arc<App>, reader: TableReader, mut query: RowQuery, params: &RowParams) -> Result<Self> {
         let (rows, key) = (&reader.rows, reader.restriction().map(TableAccess::key));
+        let catalog = app.cluster.catalog();
         let version = match &query.page_token {
             None => app.cluster.snapshot_in(rows.table(), &query.spec.ranges).await?,
             Some(text) => {
                 let token = PageToken::decode(text, rows.table().id, params.selection(), key)?;
+                token.check_history(&catalog)?;
                 query.spec.ranges = behind(&query.spec, &token.after, rows.table().key_schema().bucket_bytes());
                 token.version
             }
         };
-        Ok(Self { app, reader, query, version })
+        Ok(Self { app, reader, query, version, catalog })
     }
 
     /// The rows that pass; at most `limit` are read where none can be left out.
@@ -296,7 +312,8 @@ impl RangeRead {
         {
             page.extend(rows)?;
         }
-        page.finish(params, self.version.clone(), self.reader.restriction().map(TableAccess::key))
+        let history = || History::of(&self.catalog, self.reader.rows.table().id);
+        page.finish(params, history, self.version.clone(), self.reader.restriction().map(TableAccess::key))
     }
 
     fn lines(self) -> impl Stream<Item = Result<Bytes>> + Send + 'static {

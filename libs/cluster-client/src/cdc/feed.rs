@@ -17,6 +17,7 @@ use common::schema::Table;
 use common::version::VersionMap;
 use common::{Error, ErrorKind, Result};
 use futures::TryStreamExt;
+use protocol::catalog::history::History;
 use protocol::rpc::tablet::cdc::RowDiffRequest;
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -65,6 +66,8 @@ pub struct ChangeFeed {
     pub(super) cluster: Arc<Cluster>,
     pub(super) table: Arc<Table>,
     policy: Option<Arc<dyn RowPolicy>>,
+    /// As of before any version was read, so that a cursor never names a later history than its versions.
+    history: History,
 }
 
 /// Old and new images of consecutive rows.
@@ -78,7 +81,7 @@ impl ChangeFeed {
     /// Without a policy, the consumer sees all rows and values.
     #[must_use]
     pub fn new(cluster: Arc<Cluster>, table: Arc<Table>, policy: Option<Arc<dyn RowPolicy>>) -> Self {
-        Self { cluster, table, policy }
+        Self { history: History::of(&cluster.catalog(), table.id), cluster, table, policy }
     }
 
     /// The cursor before a snapshot of the current version.
@@ -105,7 +108,7 @@ impl ChangeFeed {
         let policy = self.policy.as_ref().map(|policy| checksum("policy", policy.fingerprint().as_bytes())).unwrap_or_default();
         let families = self.table.families.iter().map(|family| family.id.0).collect();
         let max_ages = self.table.families.iter().map(|family| family.gc.max_age().unwrap_or(u64::MAX)).collect();
-        FeedCursor { table: self.table.id, policy, families, max_ages, base, target, next_key: Bytes::new() }
+        FeedCursor { table: self.table.id, history: self.history, policy, families, max_ages, base, target, next_key: Bytes::new() }
     }
 
     /// Fixes the version that the next pass leads to. Reads from the result are repeatable. Within a pass, the cursor is unchanged.
@@ -142,6 +145,8 @@ impl ChangeFeed {
             }
             outcome => outcome?,
         }
+        // The read may have waited for a tablet that was then rewound.
+        self.check(&page.cursor)?;
         FEED_CHANGES.inc_by(page.changes.len() as u64);
         Ok(page)
     }
@@ -150,6 +155,9 @@ impl ChangeFeed {
         let current = self.cursor(None, None);
         if cursor.table != current.table {
             return Err(self.lost("it is of another table, or the table was replaced"));
+        }
+        if !cursor.history.continues_in(&self.cluster.catalog(), cursor.table) {
+            return Err(self.lost("it is from before a restore, or of another cluster"));
         }
         if cursor.policy != current.policy {
             return Err(self.lost("the access policy has changed"));

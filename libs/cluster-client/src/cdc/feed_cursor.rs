@@ -6,6 +6,7 @@ use common::ids::{Seq, TableId};
 use common::key::KeyRange;
 use common::version::VersionMap;
 use common::{Error, Result};
+use protocol::catalog::history::History;
 
 const TOKEN_KIND: &str = "feed cursor 1";
 
@@ -13,6 +14,7 @@ const TOKEN_KIND: &str = "feed cursor 1";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FeedCursor {
     pub(super) table: TableId,
+    pub(super) history: History,
     /// A hash of the policy under which the consumer has read.
     pub(super) policy: Vec<u8>,
     /// The table's family ids. Dropping a family deletes cells without a new version.
@@ -42,6 +44,10 @@ struct WireCursor {
     next_key: Bytes,
     #[prost(uint64, repeated, tag = "7")]
     max_ages: Vec<u64>,
+    #[prost(fixed64, tag = "8")]
+    lineage: u64,
+    #[prost(fixed32, tag = "9")]
+    start: u32,
 }
 
 /// The seq of the keys from `start` to the start of the next entry.
@@ -68,10 +74,20 @@ impl FeedCursor {
     /// An opaque token. It contains row keys, so encrypt it for a caller whose rows are filtered.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let Self { table, policy, families, max_ages, base, target, next_key } = self.clone();
+        let Self { table, history: History { lineage, start }, policy, families, max_ages, base, target, next_key } = self.clone();
         token::encode(
             TOKEN_KIND,
-            &WireCursor { table: table.0, policy, families, max_ages, base: entries(base), target: entries(target), next_key },
+            &WireCursor {
+                table: table.0,
+                lineage,
+                start,
+                policy,
+                families,
+                max_ages,
+                base: entries(base),
+                target: entries(target),
+                next_key,
+            },
         )
     }
 
@@ -84,9 +100,10 @@ impl FeedCursor {
             map.first().is_none_or(|first| first.start.is_empty()) && map.windows(2).all(|pair| pair[0].start < pair[1].start)
         };
         let wire = token::decode::<WireCursor>(TOKEN_KIND, bytes).filter(|wire| is_valid(&wire.base) && is_valid(&wire.target));
-        let WireCursor { table, policy, families, max_ages, base, target, next_key } =
+        let WireCursor { table, lineage, start, policy, families, max_ages, base, target, next_key } =
             wire.ok_or_else(|| Error::invalid("the cursor is malformed: pass it exactly as the feed returned it"))?;
-        Ok(Self { table: TableId(table), policy, families, max_ages, base: version(&base), target: version(&target), next_key })
+        let history = History { lineage, start };
+        Ok(Self { table: TableId(table), history, policy, families, max_ages, base: version(&base), target: version(&target), next_key })
     }
 }
 

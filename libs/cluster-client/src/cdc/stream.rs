@@ -15,6 +15,7 @@ use common::time::Micros;
 use common::version::{ChangePosition, LoggedChange};
 use common::{Error, Result};
 use protocol::catalog::Tablet;
+use protocol::catalog::history::History;
 use protocol::rpc::tablet::cdc::{ChangeLogRequest, ChangeLogResponse};
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,6 +73,7 @@ impl ChangeStream {
     pub async fn open(cluster: Arc<Cluster>, table: Arc<Table>, range: KeyRange, start: StreamStart, end: Option<Micros>) -> Result<Self> {
         let (now, name) = (cluster.clock().now(), &table.name);
         let oldest = now.before(retention(&table)?);
+        let history = History::of(&cluster.catalog(), table.id);
         let (tablet, parts) = match start {
             StreamStart::Now => (None, log_ends(&cluster, &table, &range).await?),
             StreamStart::Time(time) if time > now.after(MAX_CLOCK_SKEW) => {
@@ -82,10 +84,11 @@ impl ChangeStream {
                 return Err(Error::invalid(format!("a continuation token is of another table than '{name}', or of one that was dropped")));
             }
             StreamStart::Cursors(cursors) => {
+                cursors.iter().try_for_each(|cursor| check_history(&cluster, &table, cursor))?;
                 (cursors.first().and_then(|cursor| cursor.tablet), cursors.into_iter().flat_map(|cursor| cursor.parts).collect())
             }
         };
-        let cursor = StreamCursor::new(table.id, tablet, parts).filter(|cursor| cursor.range() == range);
+        let cursor = StreamCursor::new(table.id, history, tablet, parts).filter(|cursor| cursor.range() == range);
         let cursor = cursor.ok_or_else(|| Error::invalid("the continuation tokens must cover the partition exactly, without overlap"))?;
         if cursor.watermark() < oldest {
             return Err(history_lost(&table, oldest));
@@ -123,6 +126,7 @@ impl ChangeStream {
             let from = self.cursor.parts.iter().map(|part| &part.next).min().map(ChangePosition::encode).unwrap_or_default();
             if let Some(page) = fetch(&self.cluster, tablet, from, wait).await? {
                 self.wait_for_schema(page.schema_version).await?;
+                check_history(&self.cluster, &self.table, &self.cursor)?;
                 return self.accept(page).map(StreamEvent::Changes);
             }
         }
@@ -170,6 +174,18 @@ impl ChangeStream {
 fn retention(table: &Table) -> Result<Duration> {
     let missing = || Error::refused(format!("table '{}' has no change stream: set its change stream retention first", table.name));
     table.change_stream_retention().ok_or_else(missing)
+}
+
+fn check_history(cluster: &Cluster, table: &Table, cursor: &StreamCursor) -> Result<()> {
+    let catalog = cluster.catalog();
+    if catalog.table_by_id(table.id).is_none() || cursor.history.continues_in(&catalog, table.id) {
+        return Ok(());
+    }
+    Err(lost(format!(
+        "this position in the change stream of '{}' is from before a restore, or of another cluster: read the table again, and start \
+         a new stream",
+        table.name
+    )))
 }
 
 fn history_lost(table: &Table, oldest: Micros) -> Error {

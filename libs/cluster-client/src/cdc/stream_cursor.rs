@@ -7,6 +7,7 @@ use common::key::KeyRange;
 use common::time::Micros;
 use common::version::ChangePosition;
 use common::{Error, Result};
+use protocol::catalog::history::History;
 use protocol::rpc::tablet::WireRange;
 
 const TOKEN_KIND: &str = "stream cursor 1";
@@ -25,6 +26,7 @@ pub(super) struct Progress {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamCursor {
     pub(super) table: TableId,
+    pub(super) history: History,
     /// The tablet that the reader knows to hold the partition.
     pub(super) tablet: Option<TabletId>,
     /// At least one, with adjacent ranges in key order.
@@ -39,6 +41,10 @@ struct WireCursor {
     tablet: Option<u64>,
     #[prost(message, repeated, tag = "3")]
     parts: Vec<WireProgress>,
+    #[prost(fixed64, tag = "4")]
+    lineage: u64,
+    #[prost(fixed32, tag = "5")]
+    start: u32,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -53,10 +59,15 @@ struct WireProgress {
 
 impl StreamCursor {
     /// `None` unless the parts form one range.
-    pub(super) fn new(table: TableId, tablet: Option<TabletId>, mut parts: Vec<Progress>) -> Option<Self> {
+    pub(super) fn new(table: TableId, history: History, tablet: Option<TabletId>, mut parts: Vec<Progress>) -> Option<Self> {
         parts.sort_by(|a, b| a.range.start.cmp(&b.range.start));
         let are_adjacent = parts.windows(2).all(|pair| pair[0].range.end.as_ref() == Some(&pair[1].range.start));
-        (are_adjacent && !parts.is_empty() && parts.iter().all(|part| !part.range.is_empty())).then_some(Self { table, tablet, parts })
+        (are_adjacent && !parts.is_empty() && parts.iter().all(|part| !part.range.is_empty())).then_some(Self {
+            table,
+            history,
+            tablet,
+            parts,
+        })
     }
 
     /// The partition.
@@ -94,7 +105,7 @@ impl StreamCursor {
     /// The part of the cursor within a tablet's range.
     pub(super) fn within(&self, tablet: TabletId, range: &KeyRange) -> Option<Self> {
         let clip = |part: &Progress| Some(Progress { range: part.range.intersect(range)?, ..part.clone() });
-        Self::new(self.table, Some(tablet), self.parts.iter().filter_map(clip).collect())
+        Self::new(self.table, self.history, Some(tablet), self.parts.iter().filter_map(clip).collect())
     }
 
     /// An opaque token. It contains row keys.
@@ -103,7 +114,8 @@ impl StreamCursor {
         let wire =
             |part: &Progress| WireProgress { range: part.range.clone().into(), next: part.next.encode(), watermark: part.watermark.0 };
         let parts = self.parts.iter().map(wire).collect();
-        token::encode(TOKEN_KIND, &WireCursor { table: self.table.0, tablet: self.tablet.map(|tablet| tablet.0), parts })
+        let History { lineage, start } = self.history;
+        token::encode(TOKEN_KIND, &WireCursor { table: self.table.0, lineage, start, tablet: self.tablet.map(|tablet| tablet.0), parts })
     }
 
     /// The inverse of [`Self::encode`].
@@ -115,7 +127,8 @@ impl StreamCursor {
             Some(Progress { range: wire.range.into(), next: ChangePosition::decode(&wire.next)?, watermark: Micros(wire.watermark) })
         };
         let cursor = |wire: WireCursor| {
-            Self::new(TableId(wire.table), wire.tablet.map(TabletId), wire.parts.into_iter().map(part).collect::<Option<_>>()?)
+            let history = History { lineage: wire.lineage, start: wire.start };
+            Self::new(TableId(wire.table), history, wire.tablet.map(TabletId), wire.parts.into_iter().map(part).collect::<Option<_>>()?)
         };
         let decoded = token::decode(TOKEN_KIND, bytes).and_then(cursor);
         decoded.ok_or_else(|| Error::invalid("the continuation token is malformed: pass it exactly as the stream returned it"))

@@ -95,6 +95,7 @@ async fn enable_undo(node: &Arc<Node>, command: &Command) -> Result<()> {
             | Command::Promote { .. }
             | Command::ChangeTable { .. }
             | Command::DropTable { .. }
+            | Command::RestoreTable { .. }
             | Command::TableAdmin { .. }
     );
     if !alters || node.state().state.records.contains_key(undo::ENABLED) {

@@ -3,6 +3,7 @@
 //! - `captured` reads the owners and checkpoints of the tables that sources write.
 //! - `records` defines tablets, servers, definitions, refresh state and claims.
 //! - `table_procedure` defines snapshot, clone, backup and restore procedures.
+//! - `history` records restores, which invalidate cursors and tokens.
 //! - `ids` allocates ids.
 //! - `reference_index` stores object pins.
 //! - `by_table` indexes tablets and readers by table.
@@ -12,6 +13,7 @@
 pub(super) mod by_table;
 mod captured;
 pub(super) mod graph;
+pub(super) mod history;
 pub(super) mod ids;
 pub(super) mod names;
 pub(super) mod records;

@@ -253,6 +253,7 @@ pub(crate) fn remove(state: &mut ClusterState, id: TableId, at: Micros) {
     state.derived.remove(&id);
     crate::state::retain(&mut state.retired, |_, d| d.table != id);
     alerts::forget(state, id);
+    state.records.remove(&protocol::catalog::history::table_key(id));
     state.watermarks.remove(&id);
     state.ingesting.remove(&id);
 }

@@ -260,6 +260,12 @@ pub(crate) fn done(state: &mut ClusterState, id: ProcedureId, at: Micros) {
         TableOperation::Restore { watermark, table, makes, .. } => add_table(state, table, makes, *watermark),
         TableOperation::Backup { .. } => {}
     }
+    // Another cluster may have given the same id to the table that a backup was taken from.
+    if let TableOperation::Restore { table, .. } = &p.what
+        && state.records.contains_key(protocol::environment::undo::ENABLED)
+    {
+        crate::state::model::history::fork_table(state, table.id, at);
+    }
     if p.snapshot(id) == Some(id) && !matches!(p.what, TableOperation::Snapshot { .. }) {
         snapshots::discard(state, id);
     }
