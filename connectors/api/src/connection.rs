@@ -1,6 +1,7 @@
 //! Connection settings with their secrets, and the rule for which secrets a project file may name.
 
 use crate::failure::{Failure, Result};
+use crate::verification::{Verification, Verifier};
 use common::connection::{Address, ConnectionSpec, SecretRef, TlsSpec};
 use std::fmt;
 use std::path::{Component, Path, PathBuf};
@@ -86,10 +87,11 @@ impl Secrets {
     pub fn resolve(&self, spec: &ConnectionSpec) -> Result<Connection> {
         let read = |secret: &Option<SecretRef>| secret.as_ref().map(|secret| self.read(secret)).transpose();
         let tls = |tls: &TlsSpec| -> Result<Tls> { Ok(Tls { ca: read(&tls.ca)?, identity: read(&tls.cert)?.zip(read(&tls.key)?) }) };
+        let address = spec.address().map_err(Failure::incompatible)?;
         Ok(Connection {
-            address: spec.address().map_err(Failure::incompatible)?,
             password: read(&spec.password)?,
-            tls: spec.tls.as_ref().map(tls).transpose()?,
+            tls: Tls::with_files(spec.tls.as_ref().map(tls).transpose()?, &address, |name| self.read(&SecretRef::File(name.into())))?,
+            address,
             locations: self.locations.clone(),
             schema_registry: spec.schema_registry.as_ref().map(|registry| self.resolve(registry).map(Box::new)).transpose()?,
         })
@@ -103,7 +105,7 @@ pub struct Connection {
     pub address: Address,
     /// The user's password.
     pub password: Option<Secret>,
-    /// If set, TLS is required and the server is verified. Otherwise the connection is not encrypted.
+    /// If set, TLS is required and the server is verified. Otherwise the connection is not encrypted. A driver's options can change both.
     pub tls: Option<Tls>,
     /// See [`Secrets::locations`].
     pub locations: Vec<String>,
@@ -150,22 +152,61 @@ pub struct Tls {
 }
 
 impl Tls {
+    /// The URL options of libpq that name the files of [`Self::ca`] and [`Self::identity`].
+    pub const FILE_OPTIONS: [&str; 3] = ["sslrootcert", "sslcert", "sslkey"];
+
+    /// Adds the files that [`Self::FILE_OPTIONS`] name to the settings of a connection. `sslrootcert=system` names no file.
+    ///
+    /// # Errors
+    /// If `read` fails, or the options are incomplete or repeat a setting.
+    pub fn with_files(tls: Option<Self>, address: &Address, read: impl Fn(&str) -> Result<Secret>) -> Result<Option<Self>> {
+        let [ca, cert, key] = Self::FILE_OPTIONS.map(|name| address.options.get(name).map(String::as_str));
+        if [ca, cert, key] == [None; 3] {
+            return Ok(tls);
+        }
+        let tls = tls.unwrap_or_default();
+        if cert.is_some() != key.is_some() {
+            return Err(Failure::incompatible("the url has only one of sslcert and sslkey: give both or neither"));
+        }
+        if (ca.is_some() && tls.ca.is_some()) || (cert.is_some() && tls.identity.is_some()) {
+            return Err(Failure::incompatible("both `tls` and an option of the url name a certificate: remove one of them"));
+        }
+        let identity = cert.map(&read).transpose()?.zip(key.map(&read).transpose()?);
+        Ok(Some(Self { ca: ca.filter(|name| *name != "system").map(&read).transpose()?.or(tls.ca), identity: identity.or(tls.identity) }))
+    }
+
     /// The settings for rustls.
     ///
     /// # Errors
     /// If a certificate or the key is invalid.
     pub fn client_config(&self) -> Result<Arc<ClientConfig>> {
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(match &self.ca {
-            Some(ca) => certificates(ca, "ca")?,
-            None => rustls_native_certs::load_native_certs().certs,
-        });
+        roots.add_parsable_certificates(self.trusted()?);
+        self.config(roots).map(Arc::new)
+    }
+
+    /// The settings for rustls, with a chosen verification of the server.
+    ///
+    /// # Errors
+    /// As [`Self::client_config`].
+    pub fn client_config_with(&self, verification: Verification) -> Result<Arc<ClientConfig>> {
+        let mut config = self.config(RootCertStore::empty())?;
+        let trusted = if verification == Verification::None { Vec::new() } else { self.trusted()? };
+        let verifier = Verifier::new(verification, trusted, config.crypto_provider().signature_verification_algorithms);
+        config.dangerous().set_certificate_verifier(Arc::new(verifier));
+        Ok(Arc::new(config))
+    }
+
+    fn config(&self, roots: RootCertStore) -> Result<ClientConfig> {
         let builder = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()));
         let builder = builder.with_safe_default_protocol_versions().map_err(Failure::transient)?.with_root_certificates(roots);
-        let Some((chain, key)) = &self.identity else { return Ok(Arc::new(builder.with_no_client_auth())) };
+        let Some((chain, key)) = &self.identity else { return Ok(builder.with_no_client_auth()) };
         let key = PrivateKeyDer::from_pem_slice(key.0.as_bytes()).map_err(|_| Failure::transient("tls.key is not a private key in PEM"))?;
-        let config = builder.with_client_auth_cert(certificates(chain, "cert")?, key);
-        config.map(Arc::new).map_err(|e| Failure::transient(e).context("tls.cert and tls.key"))
+        builder.with_client_auth_cert(certificates(chain, "cert")?, key).map_err(|e| Failure::transient(e).context("tls.cert and tls.key"))
+    }
+
+    fn trusted(&self) -> Result<Vec<CertificateDer<'static>>> {
+        self.ca.as_ref().map_or_else(|| Ok(rustls_native_certs::load_native_certs().certs), |ca| certificates(ca, "ca"))
     }
 }
 

@@ -5,7 +5,9 @@
 //! - [`export`] has the traits that an export driver implements.
 //! - [`document`] reads paths of JSON documents, and infers their types.
 //! - `connection` resolves secrets and TLS settings, and `failure` classifies errors. Exports use these two as well.
+//! - `verification` checks the `certificate` of a server.
 
+mod certificate;
 mod connection;
 pub mod document;
 mod event;
@@ -15,7 +17,9 @@ mod layout;
 mod queue;
 mod row;
 mod source;
+mod verification;
 
+pub use certificate::Certificate;
 pub use connection::{Connection, Secret, Secrets, Tls};
 pub use event::{Change, Event, Position};
 pub use failure::{Failure, FailureKind, Result};
@@ -26,3 +30,4 @@ pub use source::{
     Finding, HEARTBEAT_INTERVAL, Health, Snapshot, Source, SourceConfig, SourceDriver, SourceTable, StreamRequest, StreamTable,
     TRANSACTION_WAIT_OPTION,
 };
+pub use verification::Verification;
