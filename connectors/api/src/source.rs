@@ -14,7 +14,9 @@ use crate::layout::{DiscoveredTable, Layout};
 use crate::queue::EventSender;
 use crate::row::Row;
 use async_trait::async_trait;
-use common::value::Value;
+use common::connection::Address;
+use common::value::{Value, ValueType};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -32,6 +34,14 @@ const MAX_TRANSACTION_WAIT_SECONDS: u64 = 20;
 pub trait SourceDriver: Send + Sync {
     /// The names of its connection options. A plan rejects all others.
     fn options(&self) -> &'static [&'static str];
+
+    /// Checks the `options` of a table for a plan, without connecting.
+    ///
+    /// # Errors
+    /// What is wrong, and what to write instead.
+    fn check_table(&self, address: &Address, options: &BTreeMap<String, String>) -> Result<(), String> {
+        if options.is_empty() { Ok(()) } else { Err(format!("a table of a {} source has no options: remove them", address.scheme)) }
+    }
 
     /// Connects, and changes nothing at the source.
     async fn open(&self, config: SourceConfig) -> Result<Arc<dyn Source>>;
@@ -75,6 +85,10 @@ pub struct SourceTable {
     pub mentioned: Vec<String>,
     /// The excluded columns and paths. The driver may send null for them.
     pub excluded: Vec<String>,
+    /// The declared types, by source column or path.
+    pub types: BTreeMap<String, ValueType>,
+    /// The table's options, which [`SourceDriver::check_table`] has accepted.
+    pub options: BTreeMap<String, String>,
 }
 
 /// The result of a setup check that did not pass. The text names what is missing, and the statement or setting that adds it.

@@ -5,6 +5,7 @@ use connector_api::SourceDriver;
 use connector_runtime::Worker;
 use connector_runtime::export::ExportWorker;
 use connector_runtime::source::SourceWorker;
+use protocol::connectors::source::SourceSettings;
 use protocol::connectors::{Connector, ConnectorKind};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,7 +46,11 @@ pub fn workers() -> BTreeMap<ConnectorKind, Arc<dyn Worker>> {
 pub fn check(connector: &Connector) -> Result<(), String> {
     let address = connector.connection.address()?;
     if connector.id.kind == ConnectorKind::Source {
-        return check_options(&address, source(&address.scheme)?.options());
+        let (driver, settings) = (source(&address.scheme)?, connector.settings::<SourceSettings>().map_err(|e| e.message)?);
+        check_options(&address, driver.options())?;
+        let mut tables = connector.tables.iter().zip(&settings.tables);
+        return tables
+            .try_for_each(|(link, rules)| driver.check_table(&address, &rules.options).map_err(|why| format!("{}: {why}", link.remote)));
     }
     let driver = targets::target(&address.scheme)?;
     check_options(&address, driver.options())?;

@@ -123,6 +123,8 @@ fn source_tables(connector: &Connector, tables: &[Arc<Table>]) -> Result<Vec<Sou
         name: link.remote.clone(),
         key: evolution::key_origins(table, &rules),
         mentioned: rules.columns.values().map(|rule| &rule.from).chain(&rules.exclude).cloned().collect(),
+        types: rules.columns.iter().filter_map(|(name, rule)| Some((rule.from.clone(), table.spec.type_of(name)?))).collect(),
+        options: rules.options,
         excluded: rules.exclude.into_iter().filter(|name| name != DOCUMENT_COLUMN).collect(),
     };
     Ok(connector.tables.iter().zip(settings.tables).zip(tables).map(describe).collect())

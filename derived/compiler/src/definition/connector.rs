@@ -12,6 +12,7 @@ use protocol::connectors::source::{ColumnRule, NewColumns, SourceSettings, Table
 use protocol::connectors::{Connector, ConnectorId, Link, OnError};
 use schemars::JsonSchema;
 use serde::Deserialize;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The name becomes part of a replication slot's name, which has at most 63 bytes.
@@ -64,6 +65,10 @@ struct CapturedTable {
     /// The source columns and dotted paths that are never stored.
     #[serde(default)]
     exclude: Vec<String>,
+    /// Options of the driver for this table. Only Kafka has any, such as `envelope` and `start`.
+    #[serde(default, deserialize_with = "connection::scalars")]
+    #[schemars(with = "BTreeMap<String, serde_json::Value>")]
+    options: BTreeMap<String, String>,
     /// A description of the table, for documentation.
     description: Option<String>,
     /// The person or team responsible for the table.
@@ -189,7 +194,8 @@ impl CapturedTable {
         }
         let mut spec = self.spec_without_columns(&source.name);
         let plain = |part: &KeyPartSpec| (part.name.clone(), ColumnRule { from: part.name.clone(), hash: false });
-        let mut rules = TableRules { columns: spec.unsalted_key().map(plain).collect(), exclude: self.exclude.clone() };
+        let mut rules =
+            TableRules { columns: spec.unsalted_key().map(plain).collect(), exclude: self.exclude.clone(), options: self.options.clone() };
         for (name, column) in &self.columns {
             let declared = column.declare(name, &mut spec, source.hash_key.is_some());
             rules.columns.insert(name.clone(), declared.map_err(|message| (vec!["columns", name], format!("column '{name}': {message}")))?);

@@ -25,6 +25,9 @@ pub struct TableRules {
     pub columns: BTreeMap<String, ColumnRule>,
     /// The source columns and paths that are never stored.
     pub exclude: Vec<String>,
+    /// The driver's options for this table.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub options: BTreeMap<String, String>,
 }
 
 /// The origin of one column.
