@@ -39,12 +39,14 @@ pub enum Event {
     Truncate(usize),
     /// The table's later rows have this layout. Only the names and types of its columns count.
     Layout(usize, Box<Layout>),
-    /// A table has changed in a way that the log does not describe, so it must be copied again. The stream goes on, and the runtime
-    /// ignores the table's later events.
+    /// A table has changed in a way that the log does not describe, so it must be copied again. The runtime discards all events
+    /// since the last commit, and streams from there without the table.
     Resnapshot(usize),
-    /// A table cannot be followed past this point. The text says why, and names a remedy. The stream goes on as after `Resnapshot`, but
-    /// the table is copied only once an operator resumes the source or changes its file.
+    /// A table cannot be followed past this point. The text says why, and names a remedy. As after `Resnapshot`, but the table is
+    /// copied only once the source is resumed, changed or reconnected.
     Stop(usize, String),
+    /// A table's new [origin](crate::Snapshot::origin). It is stored with the next commit.
+    Origin(usize, String),
     /// The driver is receiving data that gives no other event, as inside a long transaction. It is sent about once a second.
     Alive,
     /// The end of a transaction, or a heartbeat between two transactions.
@@ -69,7 +71,7 @@ impl Event {
             Self::Change(_, Change::Update { old, new }) => old.as_ref().map_or(0, size) + size(new),
             Self::Commit { position, .. } | Self::Progress(position) => position.len(),
             Self::Layout(_, layout) => size_of_val(layout.columns.as_slice()),
-            Self::Stop(_, reason) => reason.len(),
+            Self::Stop(_, text) | Self::Origin(_, text) => text.len(),
             Self::Truncate(_) | Self::Resnapshot(_) | Self::Alive => 0,
         };
         size_of::<Self>() + payload

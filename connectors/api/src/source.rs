@@ -197,6 +197,13 @@ pub trait Snapshot: Send + Sync {
     /// Divides a table into at most 1,024 key ranges that cover all possible keys. After a failure, a later snapshot reads the rest.
     async fn chunks(&self, table: usize, layout: &Layout) -> Result<Vec<String>>;
 
+    /// What the snapshot copies of a table, such as its files and partitions. It comes back as [`StreamTable::origin`].
+    ///
+    /// A resumed copy keeps its first origin. With an origin, the stream must notice rewrites, and column revisions are ignored.
+    async fn origin(&self, _table: usize) -> Result<Option<String>> {
+        Ok(None)
+    }
+
     /// Sends the rows of a chunk as inserts in this layout. Several chunks are read at once.
     async fn read(&self, table: usize, layout: &Layout, chunk: &str, events: &mut EventSender) -> Result<()>;
 
@@ -233,4 +240,6 @@ pub struct StreamTable {
     /// Whether the table is stopped or being copied. It may be missing at the source, and its layout may be empty. The driver neither
     /// verifies nor decodes it, but the log must go on recording it.
     pub is_skipped: bool,
+    /// The last durable [`Snapshot::origin`] or [`Event::Origin`](crate::Event::Origin).
+    pub origin: Option<String>,
 }

@@ -113,7 +113,7 @@ impl<'s, 'a> Stream<'s, 'a> {
         let (mut tables, mut buffers) = (Vec::new(), Vec::new());
         for (table, layout) in session.ledger.tables.iter().zip(&session.layouts) {
             let copied_at = table.state.copy.as_ref().map(|copy| copy.start.clone());
-            tables.push(StreamTable { layout: layout.clone(), copied_at, is_skipped: false });
+            tables.push(StreamTable { layout: layout.clone(), copied_at, is_skipped: false, origin: None });
             buffers.push(Buffer::new(table.target.clone(), layout.deferred_key));
         }
         let (confirmed, (mut sender, receiver)) = (watch::Sender::new(from.clone()), event_queue());
@@ -187,7 +187,7 @@ impl<'s, 'a> Stream<'s, 'a> {
                 Event::Progress(position) => self.commit = Some(Commit { steps: self.steps.len(), position, is_consistent: false }),
                 Event::Resnapshot(table) => return Err(Stop::Copy(table)),
                 Event::Stop(_, reason) => return Err(Failure::incompatible(reason).into()),
-                Event::Alive => {}
+                Event::Alive | Event::Origin(..) => {}
                 Event::Commit { position, time } => {
                     self.commit = Some(Commit { steps: self.steps.len(), position, is_consistent: true });
                     self.commit_time = self.commit_time.max(time);
