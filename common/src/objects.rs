@@ -1,4 +1,4 @@
-//! Which stored objects exist, by name, and whose manifests hold them.
+//! Which stored objects exist, by name, whose manifests hold them, and how they can be damaged.
 
 use crate::ids::{Epoch, TabletId};
 use serde::{Deserialize, Serialize};
@@ -13,6 +13,14 @@ pub struct SstableName {
     pub epoch: Epoch,
     /// Counts within the home tablet.
     pub number: u64,
+}
+
+impl SstableName {
+    /// The path of its object in the cluster's store.
+    #[must_use]
+    pub fn path(&self) -> String {
+        format!("tablets/{}/sst/{:010}-{:020}", self.home, self.epoch.0, self.number)
+    }
 }
 
 /// Whose manifest names SSTables of other tablets.
@@ -35,6 +43,37 @@ impl fmt::Display for Referrer {
         match self {
             Self::Tablet(tablet) => write!(f, "tablet {tablet}"),
             Self::Snapshot { name, tablet } => write!(f, "snapshot '{name}' of tablet {tablet}"),
+        }
+    }
+}
+
+/// What is wrong with a stored object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Damage {
+    /// The object store does not have it.
+    Missing,
+    /// Its size or one of its checksums is wrong.
+    Corrupt,
+}
+
+/// A damaged object of a tablet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DamagedObject {
+    /// The SSTable, or `None` for the tablet's newest manifest.
+    pub sstable: Option<SstableName>,
+    /// What is wrong with it.
+    pub damage: Damage,
+}
+
+impl DamagedObject {
+    /// A clause with the object's path, such as `object 'tablets/7/sst/…' is missing`.
+    #[must_use]
+    pub fn describe(&self, tablet: TabletId) -> String {
+        let damage = if self.damage == Damage::Missing { "missing" } else { "corrupt" };
+        match self.sstable {
+            Some(name) => format!("object '{}' is {damage}", name.path()),
+            None => format!("the newest object in 'tablets/{tablet}/manifest' is {damage}"),
         }
     }
 }

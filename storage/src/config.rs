@@ -80,7 +80,9 @@ pub struct EngineConfig {
     pub pins: Arc<dyn ObjectPins>,
     /// How SSTables are compacted.
     pub compaction: CompactionConfig,
-    /// Whether flushes, compactions and the loading of indexes start by themselves.
+    /// How stored objects are verified.
+    pub scrub: ScrubConfig,
+    /// Whether flushes, compactions, scrubs, orphan collection and the loading of indexes start by themselves.
     pub background: bool,
     /// Where they run.
     pub threads: Threads,
@@ -117,6 +119,15 @@ impl Default for CompactionConfig {
             level0_stop: 40,
         }
     }
+}
+
+/// How an engine verifies the stored objects of its tablets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ScrubConfig {
+    /// The time between two background scrubs of a tablet. Default: no background scrubs.
+    pub interval: Option<Duration>,
+    /// Bytes that all scrubs together read a second. Default: no limit.
+    pub bytes_per_second: u64,
 }
 
 /// A cache on a local disk of what SSTables hold, as it is stored.
@@ -219,6 +230,7 @@ impl EngineConfig {
             write_stall_timeout: Duration::from_secs(1),
             pins: Arc::new(NothingPinned),
             compaction: CompactionConfig::default(),
+            scrub: ScrubConfig { interval: None, bytes_per_second: u64::MAX },
             background: true,
             threads: Threads::Own,
         }

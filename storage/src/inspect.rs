@@ -6,9 +6,14 @@ pub use crate::sstable::{
 pub use crate::wal::{LogGroup, LogSegment, LogSegmentKind};
 
 use crate::format::{MANIFEST_MAGIC, Manifest};
+use crate::sstable::VerifiedChunks;
 use bytes::Bytes;
+use common::objects::SstableName;
 use common::register::Register;
+use common::store::SharedStore;
 use common::{Error, Result, store};
+use futures::StreamExt;
+use futures::stream::{self, BoxStream};
 use std::path::Path;
 
 /// Reads the object at `path`: a local file, or an object in a store as `s3://bucket/…/name` or `gs://bucket/…/name`.
@@ -25,6 +30,19 @@ pub async fn read_object(path: &str) -> Result<Bytes> {
             found.ok_or_else(|| Error::not_found(format!("object '{path}' does not exist")))
         }
     }
+}
+
+/// All bytes of the object at `path` in order, which must be the SSTable `name` of `size` bytes. Every checksum is verified, and no row
+/// is decoded. The stream ends with `Corrupt` if the object is missing or damaged, or with `Unavailable`.
+#[must_use]
+pub fn verified_chunks(
+    store: &SharedStore,
+    path: &object_store::path::Path,
+    name: SstableName,
+    size: u64,
+) -> BoxStream<'static, Result<Bytes>> {
+    let chunks = VerifiedChunks::new(store.clone(), path.clone(), name, size);
+    stream::try_unfold(chunks, |mut chunks| async move { Ok::<_, Error>(chunks.next().await?.map(|chunk| (chunk, chunks))) }).boxed()
 }
 
 fn read_file(path: &Path) -> Result<Bytes> {

@@ -49,15 +49,15 @@ mod tablet;
 mod wal;
 
 pub use arrow::ScanSpec;
-pub use config::{CompactionConfig, DiskCacheConfig, EngineConfig, LogConfig, ObjectLogSettings};
+pub use config::{CompactionConfig, DiskCacheConfig, EngineConfig, LogConfig, ObjectLogSettings, ScrubConfig};
 pub use engine::{Engine, EngineUsage, remove_dead_wals};
 pub use failpoints::FAILPOINTS;
 pub use metrics::MetricsSnapshot;
 pub use series::{SeriesBatches, SeriesSpec};
 pub use store_requests::Requests;
 pub use tablet::{
-    ArrowBatches, ChangeBatches, ChangePage, Ingest, KeySample, PackedBatches, RequestId, RowBatches, SamplesOutcome, Tablet, TabletOpen,
-    TabletStats,
+    ArrowBatches, ChangeBatches, ChangePage, Ingest, KeySample, PackedBatches, RequestId, RowBatches, SamplesOutcome, Tablet, TabletHealth,
+    TabletOpen, TabletStats,
 };
 pub use wal::fence_log;
 

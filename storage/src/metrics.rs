@@ -136,6 +136,14 @@ counters! {
     writes_refused,
     /// Stored data that failed its checksum or did not decode.
     checksum_errors,
+    /// Bytes that scrubs have read.
+    scrub_bytes,
+    /// Bytes of obsolete SSTables that garbage collection has deleted.
+    sstable_bytes_deleted,
+    /// Bytes of obsolete SSTables that pins keep now.
+    pinned_bytes,
+    /// Bytes of obsolete SSTables whose last deletion has failed.
+    orphaned_bytes,
     /// Bytes of live SSTables of the open tablets now.
     stored_bytes,
     /// Of these, bytes that full compactions would keep, about: see [`TabletStats::kept_bytes`](crate::TabletStats::kept_bytes).

@@ -35,7 +35,9 @@ pub(crate) struct Shared {
     pub(crate) compactions: Semaphore,
     /// Bounds the throughput of compactions.
     pub(crate) rate_limiter: RateLimiter,
-    /// Where flushes and compactions run.
+    /// Bounds the throughput of scrubs.
+    pub(crate) scrub_limiter: RateLimiter,
+    /// Where flushes, compactions and scrubs run.
     pub(crate) pool: Pool,
     /// Sends obsolete SSTables of local tablets to garbage collection.
     pub(crate) gc_queue: mpsc::UnboundedSender<Retired>,
@@ -50,6 +52,8 @@ pub(crate) struct Retired {
     pub(crate) tablet: TabletId,
     /// The epoch of that tablet's owner.
     pub(crate) epoch: Epoch,
+    /// Its size, or 0 if that is not known.
+    pub(crate) bytes: u64,
 }
 
 impl Shared {

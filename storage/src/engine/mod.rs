@@ -1,12 +1,14 @@
 //! The [`Engine`]: opens tablets and owns the resources that they share. Each tablet server process has one.
 //!
 //! - `dead_wals`: finds and deletes the WALs of servers that have stopped.
+//! - `integrity`: background loops that collect orphaned SSTables and scrub tablets.
 //! - `maintenance`: background loops that trigger flushes, compactions and WAL trimming.
 //! - `purge`: deletes old WAL segments and empties the disk cache, for erasures.
 //! - `sstable_gc`: deletes obsolete SSTables.
 //! - `wal_recovery`: reads WALs back for replay, and deletes obsolete ones.
 
 mod dead_wals;
+mod integrity;
 mod maintenance;
 mod purge;
 mod sstable_gc;
@@ -35,6 +37,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::task::JoinSet;
 use wal_recovery::WalRecovery;
+
+/// Bytes that scrubs may read at once after a pause.
+const SCRUB_BURST_BYTES: u64 = 8 << 20;
 
 /// A tablet's place here.
 #[derive(Clone, Debug)]
@@ -106,19 +111,28 @@ impl Engine {
             master_time: AtomicI64::new(i64::MAX),
             compactions: Semaphore::new(config.compaction.concurrent.max(1)),
             rate_limiter: RateLimiter::new(config.compaction.bytes_per_second, config.compaction.burst_bytes),
+            scrub_limiter: RateLimiter::new(config.scrub.bytes_per_second, SCRUB_BURST_BYTES),
             // One more for flushes. While there is none, it runs the reading task of a compaction.
             pool: Pool::new(config.threads, config.compaction.concurrent.max(1) + 1)?,
             gc_queue,
             config,
         });
-        let tablets = Arc::default();
+        let tablets: Arc<Mutex<HashMap<TabletId, Slot>>> = Arc::default();
         let wal_recovery = Arc::new(WalRecovery::new(shared.clone()).await?);
         let mut tasks = JoinSet::new();
-        tasks.spawn(sstable_gc::run(shared.config.store.clone(), shared.config.pins.clone(), dead));
+        let (store, pins) = (shared.config.store.clone(), shared.config.pins.clone());
+        tasks.spawn(sstable_gc::Collector { store, pins, metrics: shared.metrics.clone() }.run(dead));
         if shared.config.background {
             tasks.spawn(maintenance::run(shared.clone(), Arc::clone(&tablets)));
             tasks.spawn(maintenance::trim_log(shared.clone(), Arc::clone(&tablets)));
             tasks.spawn(maintenance::delete_obsolete_wals(Arc::clone(&tablets), wal_recovery.clone()));
+            let slots = Arc::clone(&tablets);
+            let open = move || open_tablets(&slots);
+            tasks.spawn(integrity::collect_orphans(open.clone()));
+            tasks.spawn(integrity::watch_damage(open.clone()));
+            if let Some(interval) = shared.config.scrub.interval {
+                tasks.spawn(integrity::scrub(shared.clone(), open, interval));
+            }
         }
         Ok(Arc::new(Self { shared, tablets, wal_recovery, tasks: Mutex::new(tasks) }))
     }
@@ -155,9 +169,6 @@ impl Engine {
         let inner = opened?;
         if self.shared.config.remote_store && self.shared.config.background {
             self.start_loading_indexes(inner.clone());
-        }
-        if inner.table().spec.subject.is_some() {
-            self.start_collecting_orphans(inner.clone());
         }
         Ok(Tablet::new(inner))
     }
@@ -305,6 +316,7 @@ impl Engine {
             disk_cache_capacity: self.shared.config.disk_cache.as_ref().map_or(0, |disk| disk.bytes),
         };
         crate::metrics::export(&self.metrics(), &sizes, samples);
+        integrity::export_metrics(&self.shared, &tablets, samples);
     }
 }
 

@@ -2,15 +2,12 @@
 
 use super::{Engine, open_tablets};
 use crate::format::{LogBody, LogRecord, names};
-use crate::tablet::Inner;
 use crate::wal::{EncodedRecords, MIN_SEGMENT_RETENTION};
 use common::ids::{Epoch, Seq, TabletId};
 use common::{Error, Result};
-use std::sync::Arc;
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-const RETRY_DELAY: Duration = Duration::from_secs(30);
 /// The time after which a purge fails if a tablet still needs an old WAL segment.
 const TRIM_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -36,20 +33,6 @@ impl Engine {
         tokio::time::sleep((started + MIN_SEGMENT_RETENTION).saturating_sub(clock.monotonic())).await;
         let needed = self.wal_recovery.remove_recovered(dead).await?;
         Ok(needed.into_iter().map(|log| names::log_prefix(log).to_string()).collect())
-    }
-
-    /// Keeps the promise of a receipt across restarts: erased rows that a snapshot pins are deleted with that snapshot.
-    pub(super) fn start_collecting_orphans(&self, tablet: Arc<Inner>) {
-        let mut tasks = self.tasks.lock();
-        while tasks.try_join_next().is_some() {}
-        tasks.spawn(async move {
-            while let Err(e) = tablet.collect_orphans().await
-                && !tablet.has_ended()
-            {
-                tracing::warn!(tablet = %tablet.id, error = %e, "failed to list obsolete SSTables; will retry");
-                tokio::time::sleep(RETRY_DELAY).await;
-            }
-        });
     }
 
     /// Begins a new segment with a record of no tablet, and returns its number.

@@ -3,6 +3,7 @@
 //! An engine deletes only the SSTables of its own tablets, and only after all object pins on them are released.
 
 use crate::format::{SstableName, names};
+use crate::metrics::Metrics;
 use crate::pins::ObjectPins;
 use crate::shared::Retired;
 use common::ids::{Epoch, TabletId};
@@ -17,73 +18,75 @@ use tokio::sync::mpsc;
 /// Time between checks whether obsolete SSTables are still pinned.
 const PIN_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The obsolete SSTables of each tablet and epoch.
-type ObsoleteSstables = BTreeMap<(TabletId, Epoch), Vec<SstableName>>;
+/// Obsolete SSTables with their sizes.
+type Sstables = BTreeMap<SstableName, u64>;
 
-/// Runs until the engine stops. Pinned SSTables are checked again later. The scrubber finds those that remain at shutdown.
-pub(super) async fn run(store: SharedStore, pins: Arc<dyn ObjectPins>, mut retired: mpsc::UnboundedReceiver<Retired>) {
-    let mut dead = ObsoleteSstables::new();
-    loop {
-        let next = if dead.is_empty() {
-            retired.recv().await
-        } else {
-            match tokio::time::timeout(PIN_CHECK_INTERVAL, retired.recv()).await {
-                Ok(next) => next,
-                Err(_) => {
-                    delete_all(&store, pins.as_ref(), &mut dead).await;
-                    continue;
+/// The garbage collector of one engine.
+pub(super) struct Collector {
+    pub(super) store: SharedStore,
+    pub(super) pins: Arc<dyn ObjectPins>,
+    pub(super) metrics: Arc<Metrics>,
+}
+
+impl Collector {
+    /// Runs until the engine stops. Pinned SSTables are checked again later. Those that remain are orphans for the tablet's next owner.
+    pub(super) async fn run(self, mut retired: mpsc::UnboundedReceiver<Retired>) {
+        let mut dead: BTreeMap<(TabletId, Epoch), Sstables> = BTreeMap::new();
+        loop {
+            let next = if dead.is_empty() {
+                retired.recv().await
+            } else {
+                match tokio::time::timeout(PIN_CHECK_INTERVAL, retired.recv()).await {
+                    Ok(next) => next,
+                    Err(_) => {
+                        self.delete_all(&mut dead).await;
+                        continue;
+                    }
+                }
+            };
+            let Some(first) = next else { return };
+            let mut add = |Retired { name, tablet, epoch, bytes }| dead.entry((tablet, epoch)).or_default().insert(name, bytes);
+            add(first);
+            while let Ok(more) = retired.try_recv() {
+                add(more);
+            }
+            self.delete_all(&mut dead).await;
+        }
+    }
+
+    async fn delete_all(&self, dead: &mut BTreeMap<(TabletId, Epoch), Sstables>) {
+        let (mut pinned, mut orphaned) = (0, 0);
+        for ((tablet, epoch), mut objects) in std::mem::take(dead) {
+            match self.give_up(tablet, epoch, &mut objects).await {
+                Ok(()) => pinned += objects.values().sum::<u64>(),
+                // The next owner, or the tablet's end, decides.
+                Err(e) if e.kind == ErrorKind::Fenced => continue,
+                Err(e) => {
+                    tracing::warn!(tablet = %tablet, error = %e, "failed to delete obsolete SSTables; keeping them for now");
+                    orphaned += objects.values().sum::<u64>();
                 }
             }
-        };
-        let Some(first) = next else { return };
-        let mut add = |Retired { name, tablet, epoch }| dead.entry((tablet, epoch)).or_default().push(name);
-        add(first);
-        while let Ok(more) = retired.try_recv() {
-            add(more);
-        }
-        delete_all(&store, pins.as_ref(), &mut dead).await;
-    }
-}
-
-async fn delete_all(store: &SharedStore, pins: &dyn ObjectPins, dead: &mut ObsoleteSstables) {
-    for ((tablet, epoch), mut objects) in std::mem::take(dead) {
-        // Each erasure queues the pinned ones again.
-        objects.sort_unstable();
-        objects.dedup();
-        let left = match give_up(store, pins, (tablet, epoch), &objects).await {
-            Ok(left) => left,
-            // The next owner, or the tablet's end, decides.
-            Err(e) if e.kind == ErrorKind::Fenced => continue,
-            Err(e) => {
-                tracing::warn!(tablet = %tablet, error = %e, "failed to delete obsolete SSTables; keeping them for now");
-                objects
+            if !objects.is_empty() {
+                dead.insert((tablet, epoch), objects);
             }
-        };
-        if !left.is_empty() {
-            dead.insert((tablet, epoch), left);
         }
+        self.metrics.pinned_bytes.set(pinned);
+        self.metrics.orphaned_bytes.set(orphaned);
     }
-}
 
-/// Releases what belongs to others, deletes what is free; returns what is not.
-async fn give_up(
-    store: &SharedStore,
-    pins: &dyn ObjectPins,
-    (tablet, epoch): (TabletId, Epoch),
-    objects: &[SstableName],
-) -> Result<Vec<SstableName>> {
-    let (own, others): (Vec<_>, Vec<_>) = objects.iter().partition(|name| name.home == tablet);
-    if !others.is_empty() {
-        pins.release(&Referrer::Tablet(tablet), &others).await?;
+    /// Releases the SSTables of other tablets, and deletes the tablet's own that are not pinned. Removes both from `objects`.
+    async fn give_up(&self, tablet: TabletId, epoch: Epoch, objects: &mut Sstables) -> Result<()> {
+        let (own, others): (Vec<SstableName>, Vec<SstableName>) = objects.keys().copied().partition(|name| name.home == tablet);
+        if !others.is_empty() {
+            self.pins.release(&Referrer::Tablet(tablet), &others).await?;
+            objects.retain(|name, _| name.home == tablet);
+        }
+        if own.is_empty() {
+            return Ok(());
+        }
+        let free = self.pins.deletable(tablet, epoch, &own).await?;
+        delete_objects(&self.store, &Vec::from_iter(free.iter().map(names::sstable))).await?;
+        self.metrics.sstable_bytes_deleted.add(free.iter().filter_map(|name| objects.remove(name)).sum());
+        Ok(())
     }
-    if own.is_empty() {
-        return Ok(own);
-    }
-    let free = pins.deletable(tablet, epoch, &own).await?;
-    let mut left: Vec<_> = own.into_iter().filter(|name| !free.contains(name)).collect();
-    if let Err(e) = delete_objects(store, &Vec::from_iter(free.iter().map(names::sstable))).await {
-        tracing::warn!(error = %e, "failed to delete an obsolete SSTable; will retry");
-        left.extend(free);
-    }
-    Ok(left)
 }

@@ -5,6 +5,7 @@
 //! - `record`: WAL records.
 //! - `row`: row mutations, reduced to tombstones followed by cells.
 //! - `rows`: the encoded write batch of a WAL record.
+//! - `scrub_record`: the result of a tablet's last scrub.
 //! - `slice`: the time slices that partition SSTables.
 
 mod manifest;
@@ -12,6 +13,7 @@ pub mod names;
 mod record;
 mod row;
 mod rows;
+mod scrub_record;
 mod slice;
 
 pub use common::objects::SstableName;
@@ -21,4 +23,5 @@ pub use row::{CellKind, Delete, StoredCell, StoredRow};
 pub(crate) use row::{combine, integer, integer_bytes, joined};
 pub use rows::{CellRef, RowLocation, RowRef, Rows, RowsBuilder};
 pub(crate) use rows::{Columns, RowBuffer, Shapes};
+pub(crate) use scrub_record::ScrubRecord;
 pub use slice::{Slice, SliceKey};

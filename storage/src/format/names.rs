@@ -21,7 +21,7 @@ pub fn manifest_prefix(tablet: TabletId) -> Path {
 /// The object of an SSTable: home tablet, epoch and number.
 #[must_use]
 pub fn sstable(name: &SstableName) -> Path {
-    Path::from(format!("tablets/{}/sst/{:010}-{:020}", name.home, name.epoch.0, name.number))
+    Path::from(name.path())
 }
 
 /// The folder of a tablet's own SSTables.
@@ -47,6 +47,12 @@ pub fn saved_requests_prefix(tablet: TabletId) -> Path {
 #[must_use]
 pub fn saved_requests(tablet: TabletId, epoch: Epoch) -> Path {
     Path::from(format!("tablets/{tablet}/requests/{:010}", epoch.0))
+}
+
+/// The result of a tablet's last scrub.
+#[must_use]
+pub fn scrub_record(tablet: TabletId) -> Path {
+    Path::from(format!("tablets/{tablet}/scrub"))
 }
 
 /// The manifest of a tablet in a named snapshot.

@@ -58,6 +58,11 @@ impl ManifestStore {
         Ok(this)
     }
 
+    /// The number of the last version that this owner has put.
+    pub(crate) fn number(&self) -> u64 {
+        self.number
+    }
+
     pub(crate) fn current(&self) -> &Manifest {
         &self.current
     }

@@ -1,14 +1,14 @@
 //! The end of a tablet, and looking for objects that nobody names.
 
 use super::{Procedures, Referrer};
-use crate::format::{Manifest, NO_SEGMENT, SstableName, names};
+use crate::format::{Manifest, SstableName, names};
 use crate::manifest::ManifestStore;
 use crate::wal::saved_requests;
 use common::ids::{Epoch, TabletId};
-use common::store::{delete_objects, failed};
+use common::store::{SharedStore, delete_objects, failed};
 use common::{Error, Result};
 use futures::TryStreamExt;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// SSTables per pin query to the master.
 const PIN_CHECK_BATCH_SIZE: usize = 256;
@@ -39,32 +39,10 @@ impl Procedures {
         let held = self.delete_unheld(tablet, epoch, there).await?;
         if held == 0 {
             saved_requests::remove_all(&self.store, tablet).await?;
+            delete_objects(&self.store, &[names::scrub_record(tablet)]).await?;
             ManifestStore::remove(self.store.clone(), tablet).await?;
         }
         Ok(held)
-    }
-
-    /// Deletes SSTables of a tablet that its manifest does not name, nobody holds, and no living owner can still be
-    /// writing or recover: those of epochs below the manifest's, and below that of a log that is not recovered. Returns how many were deleted.
-    ///
-    /// # Errors
-    /// `Corrupt`, `Unavailable`.
-    pub async fn scrub(&self, tablet: TabletId) -> Result<usize> {
-        let (epoch, orphans) = self.orphans(tablet).await?;
-        let all = orphans.len();
-        Ok(all - self.delete_unheld(tablet, epoch, orphans).await?)
-    }
-
-    /// The manifest's epoch, and the SSTables that [`Self::scrub`] deletes unless they are pinned.
-    pub(crate) async fn orphans(&self, tablet: TabletId) -> Result<(Epoch, Vec<SstableName>)> {
-        // The list first: what appears in a manifest later was not an orphan.
-        let there = self.objects(tablet).await?;
-        let manifest = self.manifest(tablet).await?;
-        let named: BTreeSet<_> = manifest.named().collect();
-        // Until recovery is done the log of an earlier epoch may name what it ingested.
-        let recovered = if manifest.log_from == NO_SEGMENT { manifest.epoch } else { manifest.log_epoch.min(manifest.epoch) };
-        let orphans: Vec<_> = there.into_iter().filter(|name| name.epoch < recovered && !named.contains(name)).collect();
-        Ok((manifest.epoch, orphans))
     }
 
     /// The SSTables in a tablet's folder that are neither in its manifest nor pinned.
@@ -82,9 +60,7 @@ impl Procedures {
 
     /// The SSTables in a tablet's folder.
     async fn objects(&self, tablet: TabletId) -> Result<Vec<SstableName>> {
-        let folder = names::sstables_prefix(tablet);
-        let listed: Vec<_> = self.store.list(Some(&folder)).try_collect().await.map_err(|e| failed("list", &folder, &e))?;
-        Ok(listed.iter().filter_map(|o| names::parse_sstable(tablet, o.location.filename()?)).collect())
+        Ok(list_sstables(&self.store, tablet).await?.into_keys().collect())
     }
 
     /// Deletes those that nobody holds; how many are held.
@@ -97,4 +73,11 @@ impl Procedures {
         }
         Ok(held)
     }
+}
+
+/// The SSTables in a tablet's folder, with their sizes.
+pub(crate) async fn list_sstables(store: &SharedStore, home: TabletId) -> Result<BTreeMap<SstableName, u64>> {
+    let folder = names::sstables_prefix(home);
+    let listed: Vec<_> = store.list(Some(&folder)).try_collect().await.map_err(|e| failed("list", &folder, &e))?;
+    Ok(listed.iter().filter_map(|o| Some((names::parse_sstable(home, o.location.filename()?)?, o.size))).collect())
 }

@@ -22,6 +22,7 @@ pub use crate::pins::{NothingPinned, ObjectPins, PinBook};
 pub use crate::sstable::RenamedEnd;
 pub use common::objects::Referrer;
 pub use derive::{NewTablet, Source};
+pub(crate) use end::list_sstables;
 
 use crate::format::{Manifest, SstableName};
 use crate::manifest::ManifestStore;

@@ -12,6 +12,7 @@ mod read;
 mod state;
 mod write;
 
+pub use maintenance::scrub::TabletHealth;
 pub use read::change_log::ChangePage;
 pub use read::key_samples::KeySample;
 pub(crate) use state::inner::Inner;
@@ -247,7 +248,7 @@ impl Tablet {
     /// With a [remote store](crate::EngineConfig::remote_store), the engine starts this when the tablet opens.
     ///
     /// # Errors
-    /// `Corrupt` naming object and offset, `NotFound`, `Unavailable`.
+    /// `Corrupt` naming object and offset, `Unavailable`.
     pub async fn load_indexes(&self) -> Result<()> {
         self.inner.load_indexes().await
     }
@@ -440,11 +441,31 @@ impl Tablet {
         self.inner.split_points(parts).await
     }
 
-    /// Reads its SSTables from the store, past all caches, and verifies all of each: one item for each, `Corrupt` or `NotFound` for one
+    /// Reads its SSTables from the store, past all caches, and verifies all of each: one item for each, `Corrupt` for one
     /// that is damaged or lost. Each is held in memory whole.
     #[must_use]
     pub fn verify_sstables(&self) -> BoxStream<'static, Result<()>> {
         self.inner.verify_sstables()
+    }
+
+    /// Verifies its manifest and the checksums of all its SSTables against the store, at the [rate](crate::ScrubConfig) of scrubs.
+    ///
+    /// # Errors
+    /// `Corrupt`, naming the first damaged object; `Unavailable`, `NotMine` or `Fenced` if the scrub has not completed.
+    pub async fn scrub(&self) -> Result<()> {
+        self.inner.scrub().await
+    }
+
+    /// The damage that reads, listings and scrubs have found.
+    #[must_use]
+    pub fn health(&self) -> TabletHealth {
+        self.inner.health()
+    }
+
+    /// Whether it has been closed or fenced. Its next owner may then delete the SSTables that reads here still use.
+    #[must_use]
+    pub fn has_ended(&self) -> bool {
+        self.inner.has_ended()
     }
 
     /// The size by which it is split and merged: its SSTables, and about what a flush would add to them.

@@ -214,7 +214,7 @@ impl Cluster {
                 self.end(id).await;
             }
             Op::Restart => self.restart().await,
-            Op::Scrub(_) => drop(self.procedures().scrub(id).await.unwrap()),
+            Op::Scrub(_) => drop(self.tablets[&id].tablet.inner_for_tests().collect_orphans().await.unwrap()),
             Op::Check(_) => self.check(id).await,
         }
     }

@@ -72,7 +72,7 @@ async fn a_truncated_sstable_is_damage() {
         world.store.put(&path, whole.slice(..size).into()).await.unwrap();
         let (_, t) = world.start().await;
         let e = read_all(&t).await.unwrap_err();
-        assert!(matches!(e.kind, ErrorKind::Corrupt | ErrorKind::Unavailable), "{size}: {e}");
+        assert_eq!(e.kind, ErrorKind::Corrupt, "{size}: {e}");
         assert!(e.message.contains(path.as_ref()), "{e}");
     }
     world.store.put(&path, whole.into()).await.unwrap();

@@ -184,18 +184,19 @@ async fn an_ingest_that_is_given_up_leaves_no_objects() {
 }
 
 #[tokio::test]
-async fn a_scrub_leaves_what_only_a_log_names() {
+async fn orphan_collection_leaves_what_only_a_log_names() {
     let mut world = World::new();
-    let (engine, t) = world.start().await;
+    let (_engine, t) = world.start().await;
     ingest(&t, vec![set("a", "1")]).await;
+    assert_eq!(t.inner_for_tests().collect_orphans().await.unwrap(), 0);
     // The next owner dies after its first step.
     let (number, found) = ManifestStore::newest(world.store.clone(), TabletId(9)).await.unwrap().unwrap();
     ManifestStore::take(world.store.clone(), number, Manifest { epoch: Epoch(2), ..found }).await.unwrap();
-    assert_eq!(engine.procedures().scrub(TabletId(9)).await.unwrap(), 0);
+    assert_eq!(t.inner_for_tests().collect_orphans().await.unwrap_err().kind, ErrorKind::Fenced);
     let engine = world.engine().await;
     let t = engine.open_tablet(TabletOpen { epoch: Epoch(3), ..world.opening() }).await.unwrap();
     assert_eq!(values(&t, Seq::MAX).await, ["a=1"]);
-    assert_eq!(engine.procedures().scrub(TabletId(9)).await.unwrap(), 0);
+    assert_eq!(t.inner_for_tests().collect_orphans().await.unwrap(), 0);
     assert_eq!(world.objects("tablets/9/sst").await.len(), 1);
 }
 

@@ -1,7 +1,7 @@
 //! Runs whose edits are so many that they are staged as SSTables.
 
 use super::harness::{World, changes, family, read, values};
-use crate::procedures::{NewTablet, Procedures, Source};
+use crate::procedures::{NewTablet, Source};
 use crate::{Tablet, TabletOpen};
 use bytes::Bytes;
 use common::ErrorKind;
@@ -37,8 +37,8 @@ async fn apply(tablet: &Tablet, run: u64) {
     tablet.apply(&[(RunId(run), tablet.visible().next())]).await.unwrap();
 }
 
-async fn scrub(world: &World, tablet: &Tablet) -> usize {
-    Procedures::new(world.store.clone(), world.pins.clone()).scrub(tablet.id()).await.unwrap()
+async fn collect_orphans(tablet: &Tablet) -> usize {
+    tablet.inner_for_tests().collect_orphans().await.unwrap()
 }
 
 async fn until_sstables_are(world: &World, count: usize) {
@@ -87,7 +87,7 @@ async fn what_is_dropped_refused_or_staged_twice_leaves_no_object() {
 }
 
 #[tokio::test]
-async fn the_scrub_leaves_what_an_earlier_owner_has_staged() {
+async fn orphan_collection_leaves_what_an_earlier_owner_has_staged() {
     let mut world = world();
     let (_, t) = world.start().await;
     for run in 1..=2 {
@@ -96,11 +96,11 @@ async fn the_scrub_leaves_what_an_earlier_owner_has_staged() {
     }
     stage(&t, 3, "bcd").await;
     let (_engine, t) = world.start().await;
-    assert_eq!(scrub(&world, &t).await, 0);
+    assert_eq!(collect_orphans(&t).await, 0);
     apply(&t, 3).await;
     // Its manifest comes before the one that lists what was applied.
     t.compact().await.unwrap();
-    scrub(&world, &t).await;
+    collect_orphans(&t).await;
     let (_engine, t) = world.start().await;
     assert_eq!(values(&t, Seq::MAX).await, ["a=2", "b=3", "c=3", "d=3"]);
 }
@@ -205,14 +205,13 @@ async fn follow(steps: Vec<Step>) {
             Step::Copy => drop(t.inner_for_tests().copy_to_tail().await.unwrap()),
             Step::Close => {
                 engine.close_tablet(t.id()).await.unwrap();
-                scrub(&world, &t).await;
                 (engine, t) = world.start().await;
             }
             Step::Crash => (engine, t) = world.start().await,
         }
         world.clock.advance(Duration::from_secs(100));
         engine.trim_for_tests(t.inner_for_tests().log_from()).await;
-        scrub(&world, &t).await;
+        collect_orphans(&t).await;
         assert_eq!(values(&t, Seq::MAX).await, model.values().flatten().cloned().collect::<Vec<_>>());
     }
 }

@@ -62,7 +62,7 @@ impl Reader {
         let disk = self.context.cache.disk()?;
         let bytes = disk.find(self.entry.name, TAIL_KEY).await?;
         let tail = Tail { from: self.entry.size.checked_sub(bytes.len() as u64)?, bytes };
-        let Ok(meta) = self.footer(&tail).and_then(|footer| self.decode_meta(&tail, footer)) else {
+        let Ok(meta) = self.object.decode_cached(|| self.footer(&tail).and_then(|footer| self.decode_meta(&tail, footer))) else {
             disk.remove(self.entry.name, TAIL_KEY);
             return None;
         };

@@ -12,12 +12,13 @@ use crate::sstable::index::{BlockKind, IndexEntry, PARTITION_MAGIC, PartitionEnt
 use crate::sstable::page::{self, RawPage};
 use bytes::Bytes;
 use common::store::failed;
-use common::{Error, Result};
+use common::{Error, ErrorKind, Result};
 use futures::FutureExt;
 use futures::future::{join_all, try_join_all};
 use std::ops::Range;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Ranges less than this apart may be read in one request.
 const MAX_GAP: u64 = 1 << 20;
@@ -25,10 +26,12 @@ const MAX_GAP: u64 = 1 << 20;
 const SMALL_GAP: u64 = 32 << 10;
 /// Bytes of such a request at most, unless one range alone is larger.
 const MAX_REQUEST: u64 = 8 << 20;
+/// The time that a failed read may spend on checking the object's size.
+const SIZE_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// When checksums of pages that may not be needed are verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Check {
+pub(super) enum Check {
     Now,
     /// When they are decoded.
     Later,
@@ -86,9 +89,23 @@ impl Reader {
         // `object_store` joins ranges and cuts what a store gives without looking at its length: a short answer panics there.
         let asked = AssertUnwindSafe(self.context.store.get_ranges(&self.object.path, ranges)).catch_unwind().await;
         let Ok(read) = asked else { return Err(self.damaged(ranges.first().map_or(0, |r| r.start), "the object is cut short")) };
-        let read = read.map_err(|e| failed("read", &self.object.path, &e))?;
+        let read = match read {
+            Ok(read) => read,
+            Err(e) => return Err(Box::pin(self.explain(e)).await),
+        };
         self.context.metrics.sstable_bytes_read.add(read.iter().map(|bytes| bytes.len() as u64).sum());
         Ok(read)
+    }
+
+    /// The error of a failed read. Stores reject a range beyond the end of a truncated object with a generic error, so the size is checked.
+    async fn explain(&self, error: object_store::Error) -> Error {
+        if matches!(error, object_store::Error::NotFound { .. }) {
+            return self.object.missing();
+        }
+        match tokio::time::timeout(SIZE_CHECK_TIMEOUT, self.check_size()).await {
+            Ok(Err(damage)) if damage.kind == ErrorKind::Corrupt => damage,
+            _ => failed("read", &self.object.path, &error),
+        }
     }
 
     /// Reads and decodes rising ranges, from the disk cache what it has of them. `fill`: what was not there stays there.
@@ -99,7 +116,8 @@ impl Reader {
         };
         let mut found: Vec<Option<T>> = Vec::with_capacity(ranges.len());
         for (i, stored) in join_all(ranges.iter().map(|range| disk.get(self.entry.name, range))).await.into_iter().enumerate() {
-            found.push(stored.and_then(|stored| self.undamaged(disk, &ranges[i], decode(i, &stored, Check::Now))));
+            let decoded = stored.map(|stored| self.object.decode_cached(|| decode(i, &stored, Check::Now)));
+            found.push(decoded.and_then(|decoded| self.undamaged(disk, &ranges[i], decoded)));
         }
         let missing: Vec<usize> = (0..ranges.len()).filter(|i| found[*i].is_none()).collect();
         let read = self.get_joined(&missing.iter().map(|i| ranges[*i].clone()).collect::<Vec<_>>()).await?;
@@ -229,7 +247,7 @@ impl Reader {
         Some(page)
     }
 
-    fn parse(&self, entry: &IndexEntry, bytes: &Bytes, check: Check) -> Result<Block> {
+    pub(super) fn parse(&self, entry: &IndexEntry, bytes: &Bytes, check: Check) -> Result<Block> {
         let parsed = match entry.kind {
             BlockKind::Columnar => block::parse(&self.object, entry.offset, bytes).map(|block| Block::Columnar(Arc::new(block))),
             BlockKind::Cells | BlockKind::Deletes => {

@@ -6,6 +6,7 @@
 //! - `fresh`: opens a new SSTable with the data that its writer left in memory.
 //! - `load`, `wide`, `readahead`: load partitions, blocks and the pages of wide columns.
 //! - `lookup`, `row_location`, `rowwise`: point lookups.
+//! - `scrub`: verifies the stored object, and tracks its damage.
 //! - `series_pages`: the pages in a file of a metrics table.
 //! - `prefetch`, `speculation`, `preload`, `remote`: save round trips to a remote store, within shared limits.
 
@@ -19,6 +20,7 @@ mod readahead;
 mod remote;
 mod row_location;
 mod rowwise;
+mod scrub;
 mod series_pages;
 mod speculation;
 mod wide;
@@ -44,6 +46,7 @@ use parking_lot::Mutex;
 pub(crate) use readahead::PrefetchedBlocks;
 pub(crate) use remote::{PrefetchLimits, RemoteLimits};
 pub(crate) use row_location::{MergeFreeRead, RowLookup};
+pub(crate) use scrub::VerifiedChunks;
 use speculation::WideSample;
 use std::sync::Arc;
 use tokio::sync::OnceCell;
@@ -117,7 +120,8 @@ pub(super) type Step<T> = std::result::Result<T, Stop>;
 impl Reader {
     /// Opens the SSTable that a manifest names; reads nothing.
     pub(crate) fn new(context: ReaderContext, entry: SstableRef) -> Self {
-        let object = Object { path: names::sstable(&entry.name), metrics: context.metrics.clone(), given: entry.given };
+        let object =
+            Object { path: names::sstable(&entry.name), metrics: context.metrics.clone(), given: entry.given, finding: Default::default() };
         Self {
             number: next_number(),
             object: Arc::new(object),
@@ -151,7 +155,7 @@ impl Reader {
     /// All its row-range deletes, clipped to the part of it that counts.
     ///
     /// # Errors
-    /// `Corrupt` naming object and offset, `NotFound`, `Unavailable`.
+    /// `Corrupt` naming object and offset, `Unavailable`.
     pub(crate) async fn range_deletes(&self) -> Result<Arc<[RangeDelete]>> {
         if self.entry.range_deletes.is_none() {
             return Ok(Arc::default());

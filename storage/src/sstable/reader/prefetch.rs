@@ -58,7 +58,7 @@ impl Reader {
     /// Loads the start of `range`, in the scan's direction, into the block cache.
     ///
     /// # Errors
-    /// `NotFound`, `Unavailable`. Corruption is left to the read, which may not need the damaged data.
+    /// `Unavailable`. Corruption is left to the read, which may not need the damaged data.
     pub(crate) async fn prefetch(&self, scan: &Scan, range: &KeyRange, limits: PrefetchLimits) -> Result<()> {
         let Some(range) = range.intersect(self.range()) else { return Ok(()) };
         let (cells, deletes) = (meets(&range, self.entry.keys.as_ref()), meets(&range, self.entry.delete_keys.as_ref()));

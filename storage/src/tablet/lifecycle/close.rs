@@ -107,7 +107,7 @@ impl Inner {
             let Some((run, taken)) = self.queue.lock().staged.unsealed() else { return Ok(()) };
             let rows = Memtable::new();
             rows.insert(Batch::at(UNNUMBERED, &taken.rows), NO_SEGMENT);
-            let made = self.write_table(&rows, None).await?;
+            let made = self.write_table(&rows, self.target(u64::MAX, None)).await?;
             let mut queue = self.queue.lock();
             // One that has ended has given its memory back.
             self.check_serving()?;

@@ -25,6 +25,7 @@ use crate::tablet::state::change_files::ChangeFiles;
 use crate::tablet::state::commit_queue::CommitQueue;
 use crate::tablet::state::hot_rows::HotRows;
 use crate::tablet::state::inner::{Inner, Status};
+use crate::tablet::state::integrity::Integrity;
 use crate::tablet::state::read_view::{SstHandle, State};
 use crate::tablet::state::sequencer::Sequencer;
 use crate::tablet::state::snapshots::Snapshots;
@@ -308,6 +309,7 @@ fn begin(shared: &Arc<Shared>, open: &TabletOpen, manifest: ManifestStore, repla
         compaction_debt: AtomicU64::new(0),
         next_sstable: Arc::new(AtomicU64::new(current.next_sstable)),
         log_from: AtomicU64::new(current.log_from),
+        integrity: Integrity::new(current, config.clock.now()),
         manifest: tokio::sync::Mutex::new(manifest),
         busy: AtomicBool::new(false),
     })

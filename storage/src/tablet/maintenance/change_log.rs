@@ -107,17 +107,20 @@ impl Inner {
         let range = self.range.clone();
         let own = move |record: RawRow| ready(position_of(&record.key).map(|position| range.contains(&position.key).then_some(record)));
         let records = read_files(inputs, KeyRange::new(cut.encode(), None)).try_filter_map(own).boxed();
+        let pending = self.integrity.begin_outputs();
         let files = tokio::select! {
             biased;
             () = self.until_leaving() => return Err(Error::unavailable(format!("tablet {} closes", self.id))),
-            files = write(&self.shared, records, self.target(u64::MAX, None)) => files?,
+            files = write(&self.shared, records, pending.track(self.target(u64::MAX, None))) => files?,
         };
         let edit = |manifest: &mut Manifest| {
             let mut log = manifest.change_log_or_empty();
             log.files.retain(|file| !names.contains(&file.name));
             manifest.change_log = Some(log.join(ChangeLogRef { complete_from: cut, files }));
         };
-        self.put_manifest(None, edit, |_| {}).await
+        self.put_manifest(None, edit, |_| {}).await?;
+        pending.commit();
+        Ok(())
     }
 }
 

@@ -304,7 +304,8 @@ impl Inner {
             Retention::new(table, self.shared.removal_time(), points.clone(), below, between).with_lowest(lowest(&state, &merging.inputs));
         let sources = Sources { memtables: Vec::new(), sstables: inputs.clone() };
         let warm = Reader::warm_as(&self.shared.reader, &inputs);
-        let target = Target { slicer: self.slicer_of(table), ..self.target(merging.file_bytes, Some(warm)) };
+        let pending = self.integrity.begin_outputs();
+        let target = pending.track(Target { slicer: self.slicer_of(table), ..self.target(merging.file_bytes, Some(warm)) });
         let shared = self.shared.clone();
         let samples = if self.is_metrics() { Some(sample_retention(&state, &merging.inputs, &points).await?) } else { None };
         let merged = async move {
@@ -328,6 +329,7 @@ impl Inner {
             forget(m, &points);
         };
         self.replace(edit, &merging.inputs, made).await?;
+        pending.commit();
         self.count(merging.trigger, read, written);
         Ok(())
     }

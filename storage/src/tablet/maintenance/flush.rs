@@ -7,7 +7,7 @@
 //! 3. An SSTable is deleted only when no manifest references it.
 
 use super::change_log::flush_changes;
-use crate::compaction::{self, Output, SnapshotList};
+use crate::compaction::{self, Output, SnapshotList, Target};
 use crate::format::{ChangeLogRef, Manifest, NO_SEGMENT};
 use crate::memtable::Memtable;
 use crate::metrics::FLUSH_SECONDS;
@@ -56,8 +56,9 @@ impl Inner {
     async fn flush_one(&self, frozen: Frozen) -> Result<()> {
         let started = Instant::now();
         let warm = Warm { cache: self.shared.reader.cache.clone(), rows: true, partitions: true };
-        let outputs = self.write_table(&frozen.table, Some(warm)).await?;
-        let inputs = || (self.state().sources_of(None), self.target(u64::MAX, None));
+        let pending = self.integrity.begin_outputs();
+        let outputs = self.write_table(&frozen.table, pending.track(self.target(u64::MAX, Some(warm)))).await?;
+        let inputs = || (self.state().sources_of(None), pending.track(self.target(u64::MAX, None)));
         let changes = flush_changes(&self.shared, &self.table(), &frozen.table, inputs).await?;
         let new = self.open_outputs(&outputs, 0);
         let entries: Vec<_> = new.iter().map(|sst| sst.entry.clone()).collect();
@@ -73,6 +74,7 @@ impl Inner {
             state.sstables.extend(new.into_iter().map(SstHandle));
         };
         self.put_manifest(Some(&frozen.table), edit, install).await?;
+        pending.commit();
         self.memory().release(frozen.table.bytes());
         if !frozen.table.is_empty() {
             self.shared.metrics.flushes.add(1);
@@ -81,11 +83,11 @@ impl Inner {
         Ok(())
     }
 
-    pub(crate) async fn write_table(&self, table: &Arc<Memtable>, warm: Option<Warm>) -> Result<Vec<Output>> {
+    pub(crate) async fn write_table(&self, table: &Arc<Memtable>, target: Target) -> Result<Vec<Output>> {
         if table.is_empty() {
             return Ok(Vec::new());
         }
-        let (table, target) = (table.clone(), self.target(u64::MAX, warm));
+        let table = table.clone();
         self.shared.pool.run(async move { compaction::flush(&table, target).await }).await
     }
 
@@ -153,7 +155,7 @@ impl Inner {
         {
             let queue = self.queue.lock();
             next.applied_runs = queue.staged.applied_up_to(next.flushed);
-            // Those of an applied run stay named until they are listed: of an earlier epoch, the scrub would take them for orphans.
+            // Those of an applied run stay named until they are listed: of an earlier epoch, a next owner would take them for orphans.
             let waiting: Vec<_> = self.state().unlisted().filter(|name| next.sstables.iter().all(|s| s.name != *name)).collect();
             next.staged.retain(|run| run.sstables.iter().any(|s| waiting.contains(&s.name)));
             next.staged.extend(queue.staged.references());

@@ -5,11 +5,15 @@
 //! - `wal_rewrite`: copies a small tablet's records to the WAL tail, so that old segments can be trimmed.
 //! - `change_log`: writes, merges and expires the files of the change log.
 //! - `purge`: removes deleted data physically.
+//! - `orphans`: finds the SSTables that crashes and failures have left behind.
+//! - `scrub`: verifies the stored objects.
 //! - `hooks`: entry points for the engine's background loops.
 
 pub(super) mod change_log;
 pub(super) mod compact;
 pub(super) mod flush;
 pub(super) mod hooks;
+pub(super) mod orphans;
 pub(super) mod purge;
+pub(super) mod scrub;
 pub(super) mod wal_rewrite;

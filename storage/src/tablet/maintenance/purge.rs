@@ -2,7 +2,6 @@
 
 use crate::format::{SstableName, names};
 use crate::procedures::Procedures;
-use crate::shared::Retired;
 use crate::tablet::state::inner::Inner;
 use crate::tablet::state::sstable_handle::Sst;
 use common::ids::Seq;
@@ -48,18 +47,6 @@ impl Inner {
 
     fn procedures(&self) -> Procedures {
         Procedures::new(self.shared.config.store.clone(), self.shared.config.pins.clone())
-    }
-
-    /// Passes the obsolete SSTables of earlier owners to the garbage collector, which deletes them once no snapshot pins them.
-    pub(crate) async fn collect_orphans(&self) -> Result<()> {
-        // These may be compacted meanwhile, and then still have readers.
-        let live: Vec<_> = self.state().sstables.iter().map(|sstable| sstable.0.entry.name).collect();
-        let (_, orphans) = self.procedures().orphans(self.id).await?;
-        for name in orphans.into_iter().filter(|name| !live.contains(name)) {
-            // Without a receiver, the engine has stopped.
-            let _ = self.shared.gc_queue.send(Retired { name, tablet: self.id, epoch: self.epoch });
-        }
-        Ok(())
     }
 
     pub(crate) async fn sweep(&self) -> Result<Vec<String>> {

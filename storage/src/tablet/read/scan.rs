@@ -7,11 +7,9 @@ use crate::event_time::EventTimes;
 use crate::raw::{Scan, normalize, single_key};
 use crate::read::{KeyTimes, RowBatch, View, changes, rows};
 use crate::series::{self, SampleRows, live_times};
-use crate::sstable::Sstable;
 use crate::tablet::state::inner::Inner;
 use crate::tablet::state::read_view::{SstHandle, State};
 use crate::tablet::state::snapshots::SnapshotGuard;
-use crate::tablet::state::sstable_handle::Sst;
 use crate::tablet::{ArrowBatches, ChangeBatches, PackedBatches, RowBatches, TabletStats};
 use arc_swap::Guard;
 use common::ids::Seq;
@@ -153,16 +151,6 @@ impl Inner {
                 return Err(Error::snapshot_too_old(text));
             }
         }
-    }
-
-    pub(crate) fn verify_sstables(&self) -> BoxStream<'static, Result<()>> {
-        let store = self.shared.reader.store.clone();
-        // An SSTable that is held is not deleted.
-        let one = move |sstable: Arc<Sst>| {
-            let store = store.clone();
-            async move { Sstable::of_object(&store, &sstable.entry.name).await.map(drop) }
-        };
-        stream::iter(self.state().sstables.iter().map(|s| s.0.clone()).collect::<Vec<_>>()).then(one).boxed()
     }
 
     pub(crate) fn stats(&self) -> TabletStats {

@@ -6,6 +6,7 @@
 use super::active_series::ActiveSeries;
 use super::commit_queue::CommitQueue;
 use super::hot_rows::HotRows;
+use super::integrity::Integrity;
 use super::read_view::State;
 use super::request_dedup::PendingResult;
 use super::sequencer::Sequencer;
@@ -96,6 +97,7 @@ pub(crate) struct Inner {
     pub(crate) log_from: AtomicU64,
     /// Whether a maintenance task works on it.
     pub(crate) busy: AtomicBool,
+    pub(crate) integrity: Integrity,
 }
 
 impl Inner {
@@ -214,8 +216,8 @@ impl Inner {
     /// Queues SSTables that no reader has ever seen for garbage collection.
     pub(crate) fn schedule_deletion(&self, names: impl Iterator<Item = SstableName>) {
         for name in names {
-            // Without a receiver the engine is gone; the scrub finds them.
-            let _ = self.shared.gc_queue.send(Retired { name, tablet: self.id, epoch: self.epoch });
+            // Without a receiver the engine is gone; the next owner collects them as orphans.
+            let _ = self.shared.gc_queue.send(Retired { name, tablet: self.id, epoch: self.epoch, bytes: 0 });
         }
     }
 

@@ -12,6 +12,7 @@
 //! - `active_series`: the series that count towards the limit of a metrics table.
 //! - `hot_rows`: the cache of frequently modified rows.
 //! - `memory_reservation`: memory held by writes in progress.
+//! - `integrity`: the ledger of orphaned SSTables, and the results of scrubs.
 //! - `validate`: checks the rows of a write.
 
 pub(super) mod active_series;
@@ -19,6 +20,7 @@ pub(super) mod change_files;
 pub(super) mod commit_queue;
 pub(super) mod hot_rows;
 pub(super) mod inner;
+pub(super) mod integrity;
 pub(super) mod memory_reservation;
 pub(super) mod read_view;
 pub(super) mod request_dedup;

@@ -75,8 +75,8 @@ impl Deref for Sst {
 impl Drop for Sst {
     fn drop(&mut self) {
         if let Some((tablet, epoch)) = self.retired_by.get().copied() {
-            // Without a receiver the engine is gone; the object is then an orphan for the scrub.
-            let _ = self.gc_queue.send(Retired { name: self.entry.name, tablet, epoch });
+            // Without a receiver the engine is gone; the object is then an orphan for the next owner.
+            let _ = self.gc_queue.send(Retired { name: self.entry.name, tablet, epoch, bytes: self.entry.size });
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The writer owns the objects until it hands a record that references them to the WAL. If it is dropped earlier, it has them deleted.
 //! Afterwards the record owns them, even if the append fails, because the WAL may hold the record.
-//! The scrubber finds the objects that a crashed owner left. It skips epochs whose WAL is not yet recovered.
+//! The next owner collects the objects that a crashed one left, after it has recovered the WAL.
 
 use crate::compaction::{Names, Outputs, Target};
 use crate::format::{RowsBuilder, SstableName, SstableRef};
