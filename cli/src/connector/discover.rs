@@ -5,9 +5,10 @@ use crate::print::count;
 use anyhow::{Context, Error, Result, bail, ensure};
 use clap::Args;
 use common::connection::Address;
+use common::limits::MAX_TABLE_NAME_BYTES;
 use connector_api::{Connection, DiscoveredTable, SourceConfig, Tls};
 use connector_drivers as drivers;
-use derived::definition::identifier;
+use derived::definition::{identifier, parse_sources};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use protocol::config::ConnectorConfig;
 use std::collections::BTreeSet;
@@ -73,8 +74,20 @@ pub(super) async fn run(args: DiscoverArgs) -> Result<()> {
         lines.extend(nested.iter().map(|line| format!("  {line}")));
     }
     lines.push("tables:".into());
-    let mut names = BTreeSet::new();
-    lines.extend(tables.iter().flat_map(|table| table_lines(&name, &connection.address.scheme, table, &mut names)));
+    let (head, mut names, mut listed) = (lines.join("\n"), BTreeSet::new(), 0);
+    parse_sources(&path.display().to_string(), &format!("{head}\n  - {{from: t, key: [id: int64]}}"))
+        .map_err(|problem| problem.to_error())?;
+    for table in &tables {
+        let entry = table_lines(&name, &connection.address.scheme, table, &mut names).join("\n");
+        match parse_sources("", &format!("{head}\n{entry}\n")) {
+            Ok(_) => {
+                lines.push(entry);
+                listed += 1;
+            }
+            Err(problem) => eprintln!("warning: {} is left out: {}", table.name, problem.message),
+        }
+    }
+    ensure!(listed > 0, "the database has no table that can be captured: see the warnings");
     let text = lines.join("\n") + "\n";
     SourceFile::parse(&path.display().to_string(), &text)?.check(&connection).await?;
     if connection.password.is_some() {
@@ -83,7 +96,7 @@ pub(super) async fn run(args: DiscoverArgs) -> Result<()> {
     if connection.schema_registry.as_ref().is_some_and(|registry| registry.password.is_some()) {
         eprintln!("note: set {registry_variable} to the registry's password for the process that runs the source");
     }
-    write(&path, &text, tables.len())
+    write(&path, &text, listed)
 }
 
 async fn list_tables(connection: &Connection) -> connector_api::Result<Vec<DiscoveredTable>> {
@@ -154,7 +167,7 @@ fn table_lines(dataset: &str, scheme: &str, table: &DiscoveredTable, table_names
     let name = unique(if table_names.contains(&short) { identifier(&table.name) } else { short }, table_names);
     let (mut key, mut columns, mut names) = (Vec::new(), Vec::new(), BTreeSet::new());
     for (from, ty) in &table.columns {
-        let (name, ty) = (scalar(&unique(from.replace(['.', '"'], "_"), &mut names)), scalar(&ty.to_string()));
+        let (name, ty) = (scalar(&unique(column_name(from), &mut names)), scalar(&ty.to_string()));
         let (place, from) = (table.key.iter().position(|part| part == from), scalar(from));
         key.extend(place.map(|place| (place, format!("{name}: {ty}"))));
         match (place, name == from) {
@@ -168,6 +181,12 @@ fn table_lines(dataset: &str, scheme: &str, table: &DiscoveredTable, table_names
     let key = key.into_iter().map(|(_, part)| part).collect::<Vec<_>>().join(", ");
     let head = [format!("  - from: {}", scalar(&table.name)), format!("    name: {dataset}.{name}"), format!("    key: [{key}]")];
     head.into_iter().chain((!columns.is_empty()).then(|| "    columns:".into())).chain(columns).collect()
+}
+
+/// A path or a long name, as a column's name. It leaves room for [`unique`].
+fn column_name(from: &str) -> String {
+    let end = if from.len() > MAX_TABLE_NAME_BYTES { MAX_TABLE_NAME_BYTES - 16 } else { from.len() };
+    from.char_indices().take_while(|(at, c)| at + c.len_utf8() <= end).map(|(_, c)| if matches!(c, '.' | '"') { '_' } else { c }).collect()
 }
 
 /// The name without its schema or database. It can have dots of its own.

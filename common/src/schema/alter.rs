@@ -1,11 +1,11 @@
 //! Schema evolution (`ALTER TABLE`): applies a new [`TableSpec`] to a table that may already have rows.
 //!
 //! Columns and families can be added, decimal columns can gain precision, and GC rules can change. A change that would require
-//! rewriting existing rows is rejected.
+//! rewriting existing rows is rejected, except for a new column type in a table that its source can copy again.
 
 use super::grace::TAKE_BACK;
 use super::{Column, ColumnSpec, Family, GcRule, Table, TableSpec};
-use crate::ids::FamilyId;
+use crate::ids::{ColumnId, FamilyId};
 use crate::value::ValueType;
 use crate::{Error, Result};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +23,7 @@ impl Table {
         let families = self.redeclared_families(spec);
         let family_by_name: BTreeMap<&str, &Family> = families.iter().map(|f| (f.name.as_str(), f)).collect();
         let column_by_name: BTreeMap<&str, &Column> = self.columns.iter().map(|c| (c.name.as_str(), c)).collect();
-        let mut last = self.columns.iter().map(|c| c.id).max().unwrap_or_default();
+        let mut last = self.last_column_id();
         let mut columns = Vec::with_capacity(spec.columns.len());
         for declared in &spec.columns {
             columns.push(match column_by_name.get(declared.name.as_str()).copied() {
@@ -35,6 +35,39 @@ impl Table {
             });
         }
         Ok(Self { families, columns, schema_version: self.schema_version.next(), spec: spec.clone(), ..self.clone() })
+    }
+
+    /// [`Self::redeclared`] for a table that a source writes, in which a column may take any other type.
+    ///
+    /// Such a column gets a new id. It is therefore null in existing rows, until the source has copied them again.
+    ///
+    /// # Errors
+    /// As there, also for a new type of the subject column.
+    pub fn retyped(&self, spec: &TableSpec) -> Result<Self> {
+        let (mut table, mut last) = (self.clone(), self.last_column_id());
+        for (column, declared) in table.columns.iter_mut().zip(&mut table.spec.columns) {
+            let Some(ty) = spec.type_of(&column.name).filter(|ty| !column.ty.widens_to(*ty)) else { continue };
+            if [&self.spec, spec].iter().any(|spec| spec.subject.as_ref().is_some_and(|subject| subject.column == column.name)) {
+                return Err(Error::refused(format!(
+                    "table '{}': the subject column '{}' cannot become {ty}, as an erasure would miss its rows until they are copied \
+                     again: capture the table under a new name",
+                    self.name, column.name
+                )));
+            }
+            last = last.next();
+            (column.id, column.ty, declared.ty) = (last, ty, ty);
+        }
+        table.redeclared(spec)
+    }
+
+    /// How often [`Self::retyped`] has replaced a column. Each time leaves a gap among the ids.
+    #[must_use]
+    pub fn retypings(&self) -> u32 {
+        self.last_column_id().0.saturating_sub(self.columns.len() as u32)
+    }
+
+    fn last_column_id(&self) -> ColumnId {
+        self.columns.iter().map(|column| column.id).max().unwrap_or_default()
     }
 
     /// Removes a family, which hides its cells. A later family of the same name gets a new id, and so starts empty.
@@ -204,6 +237,16 @@ mod tests {
         let log = new.family("log").unwrap();
         assert_eq!((log.id, &log.gc), (new.column("d").unwrap().family, &GcRule::MaxVersions(3)));
         assert!(new.schema_version > old.schema_version && new.spec == wanted && new.id == old.id);
+    }
+
+    #[test]
+    fn a_retyped_column_gets_a_new_id() {
+        let wanted = spec(json!({"columns": {"a": "timestamp", "b": "int64", "c": "bool"}}));
+        let new = table().retyped(&wanted).unwrap();
+        assert_eq!(new.columns.iter().map(|c| c.id.0).collect::<Vec<_>>(), [3, 2, 4]);
+        assert_eq!((table().retypings(), new.retypings(), new.retyped(&wanted).unwrap().retypings()), (0, 1, 1));
+        let subject = spec(json!({"columns": {"a": "int64", "b": "int64"}, "subject": {"column": "a", "kind": "user"}}));
+        assert!(table().retyped(&subject).unwrap_err().message.contains("subject column"));
     }
 
     #[test]

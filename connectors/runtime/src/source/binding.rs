@@ -4,7 +4,7 @@ use common::schema::Table;
 use common::value::ValueType;
 use connector_api::document::Removal;
 use connector_api::{DOCUMENT_COLUMN, Layout};
-use protocol::connectors::source::TableRules;
+use protocol::connectors::source::{Conversion, TableRules};
 use serde::Serialize;
 
 /// A source column, or a path within a JSON column.
@@ -56,6 +56,9 @@ pub(super) struct Binding {
     pub place: Place,
     pub source_type: ValueType,
     pub hash: bool,
+    pub conversion: Conversion,
+    /// Whether it is a key part.
+    pub is_key: bool,
     /// Whether it is hashed or tagged.
     pub is_private: bool,
     pub removals: Removals,
@@ -67,14 +70,17 @@ pub(super) fn bind(table: &Table, rules: &TableRules, layout: &Layout) -> Vec<Bi
     for (name, rule) in &rules.columns {
         let Some((ty, place)) = table.spec.type_of(name).zip(Place::find(layout, &rule.from)) else { continue };
         let is_private = rule.hash || table.spec.notes.get(name).is_some_and(|note| !note.tags.is_empty());
-        let source_type = layout.columns[place.column].ty;
-        bindings.push(Binding { name: name.clone(), ty, place, source_type, hash: rule.hash, is_private, removals: Removals::default() });
+        let (source_type, is_key) = (layout.columns[place.column].ty, table.key_part(name).is_some());
+        let is_subject = table.spec.subject.as_ref().is_some_and(|subject| subject.column == *name);
+        let sets_null = (rule.conversion.sets_null || rules.sets_null) && !is_key && !is_subject;
+        let (hash, conversion, removals) = (rule.hash, Conversion { sets_null, ..rule.conversion }, Removals::default());
+        bindings.push(Binding { name: name.clone(), ty, place, source_type, hash, conversion, is_key, is_private, removals });
     }
     let extracted: Vec<_> = bindings.iter().map(|binding| binding.place.clone()).collect();
     let mut private: Vec<_> = rules.exclude.iter().filter_map(|name| Place::find(layout, name)).collect();
     private.extend(bindings.iter().filter(|binding| binding.is_private).map(|binding| binding.place.clone()));
     // A hashed key must stay unique, and reveals none of its parts.
-    for Binding { place, removals, .. } in bindings.iter_mut().filter(|binding| !binding.hash || table.key_part(&binding.name).is_none()) {
+    for Binding { place, removals, .. } in bindings.iter_mut().filter(|binding| !binding.hash || !binding.is_key) {
         removals.private = private.iter().filter_map(|inner| place.descent(inner)).collect();
         if place.path.is_empty() && layout.columns[place.column].name == DOCUMENT_COLUMN {
             removals.extracted = extracted.iter().filter_map(|inner| place.descent(inner)).collect();

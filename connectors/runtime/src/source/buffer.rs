@@ -30,6 +30,9 @@ pub(super) struct Edit {
     is_insert: bool,
     /// The source row, if the added row has unchanged values.
     incomplete: Option<SourceRow>,
+    /// The values of the added row that did not convert, and became null.
+    #[expect(dead_code)]
+    pub null_values: u64,
 }
 
 impl Edit {
@@ -47,7 +50,9 @@ impl Edit {
         match mapper.key(&mut fields).and_then(|key| Ok((key, mapper.cells(&mut fields, new.as_bytes().len())?))) {
             Ok((key, cells)) => {
                 let is_incomplete = !is_insert && cells.iter().any(|datum| datum == Datum::Unchanged);
-                (Self { removed, added: Some((key, cells)), is_insert, incomplete: is_incomplete.then(|| (mapper.clone(), new)) }, None)
+                let null_values = fields.null_values;
+                let incomplete = is_incomplete.then(|| (mapper.clone(), new));
+                (Self { removed, added: Some((key, cells)), is_insert, incomplete, null_values }, None)
             }
             Err(reason) => {
                 let removed = removed.or_else(|| identify(mapper, &new).ok());

@@ -6,7 +6,7 @@ use super::binding::{Binding, Place, bind};
 use common::schema::{ColumnSpec, DATA_FAMILY, Table, TableSpec};
 use common::value::ValueType;
 use connector_api::{Failure, Layout, Result, SourceColumn};
-use protocol::connectors::source::{ColumnRule, NewColumns, TableRules};
+use protocol::connectors::source::{ColumnRule, Conversion, NewColumns, TableRules};
 use ring::{digest, hmac};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -96,7 +96,7 @@ impl Schemas<'_> {
             needs_copy |= match known.get(&column.name) {
                 None => new.usage.is_some() && column.backfilled,
                 Some(old) if old.usage != new.usage => true,
-                Some(old) if old.ty != new.ty => check_types(column, &readers).map(|()| new.usage.is_some())?,
+                Some(old) if old.ty != new.ty => check_types(&table, column, &readers).map(|()| new.usage.is_some())?,
                 Some(old) => new.usage.is_some() && old.revision != new.revision,
             };
             columns.insert(column.name.clone(), new);
@@ -166,7 +166,9 @@ impl Schemas<'_> {
 
     fn usage(&self, readers: &[&Binding]) -> Option<String> {
         let key_id = |binding: &Binding| self.hash_key.filter(|_| binding.hash).map(|key| hex::encode(hmac::sign(key, b"")));
-        let described: Vec<_> = readers.iter().map(|b| json!([b.name, b.ty, b.place.path, b.removals, key_id(b)])).collect();
+        let mut described: Vec<_> = readers.iter().map(|b| json!([b.name, b.ty, b.place.path, b.removals, key_id(b)])).collect();
+        // The hash of an exact conversion must stay the one that earlier releases have stored.
+        described.extend(readers.iter().filter(|b| b.conversion != Conversion::default()).map(|b| json!([b.name, b.conversion])));
         let digest = digest::digest(&digest::SHA256, json!(described).to_string().as_bytes());
         (!readers.is_empty()).then(|| hex::encode(&digest.as_ref()[..8]))
     }
@@ -207,13 +209,13 @@ fn shared_names<'a>(columns: &'a KnownColumns, other: &KnownColumns) -> Vec<&'a 
 
 fn add_column(column: &SourceColumn, spec: &mut TableSpec, rules: &mut TableRules) -> Result<(), String> {
     let SourceColumn { name, ty, .. } = column;
-    if rules.columns.insert(name.clone(), ColumnRule { from: name.clone(), hash: false }).is_some() {
+    if rules.columns.insert(name.clone(), ColumnRule::plain(name)).is_some() {
         return Err(format!("the name of the source's column '{name}' is taken: declare it under another name, or exclude it"));
     }
     match spec.type_of(name) {
         None => spec.columns.push(ColumnSpec { name: name.clone(), ty: *ty, family: DATA_FAMILY.into(), qualifier: None }),
         Some(stored) if holds(stored, *ty) => {}
-        Some(stored) => return Err(changed_type(column, stored)),
+        Some(stored) => return Err(changed_type(column, name, stored)),
     }
     Ok(())
 }
@@ -227,18 +229,22 @@ fn check_key_is_whole(table: &Table, bindings: &[Binding]) -> Result<(), String>
     }
 }
 
-fn check_types(column: &SourceColumn, readers: &[&Binding]) -> Result<(), String> {
-    readers.iter().find(|binding| !holds(binding.ty, column.ty)).map_or(Ok(()), |binding| Err(changed_type(column, binding.ty)))
+fn check_types(table: &Table, column: &SourceColumn, readers: &[&Binding]) -> Result<(), String> {
+    let Some(binding) = readers.iter().find(|binding| !holds(binding.ty, column.ty) && !binding.conversion.sets_null) else {
+        return Ok(());
+    };
+    let is_subject = table.spec.subject.as_ref().is_some_and(|subject| subject.column == binding.name);
+    if binding.is_key || (!binding.ty.widens_to(column.ty) && (is_subject || table.time_column.as_ref() == Some(&binding.name))) {
+        let SourceColumn { name, ty, .. } = column;
+        return Err(format!("column '{name}' has become {ty} at the source: declare the table with that type, under a new table name"));
+    }
+    Err(changed_type(column, &binding.name, binding.ty))
 }
 
 fn holds(stored: ValueType, source: ValueType) -> bool {
     source.widens_to(stored) || stored == ValueType::String
 }
 
-fn changed_type(SourceColumn { name, ty, .. }: &SourceColumn, stored: ValueType) -> String {
-    let remedy = match stored.widens_to(*ty) {
-        true => format!("declare it as {ty}"),
-        false => format!("replace it in the source file by a new column with `{{type: \"{ty}\", from: {name}}}`"),
-    };
-    format!("column '{name}' has become {ty} at the source, and is stored as {stored}: {remedy}")
+fn changed_type(SourceColumn { name, ty, .. }: &SourceColumn, stored_name: &str, stored: ValueType) -> String {
+    format!("column '{name}' has become {ty} at the source, and is stored as {stored}: declare '{stored_name}' as {ty} in the source file")
 }

@@ -1,6 +1,7 @@
 //! Row mapping: a source row goes in, and a row key with a stored row, or a dead letter, comes out.
 
 use super::binding::{Binding, Removals, bind};
+use super::numbers;
 use super::target::stored_columns;
 use crate::dead_letters::DeadLetter;
 use bytes::Bytes;
@@ -24,6 +25,8 @@ pub(super) struct Fields<'a> {
     datums: Vec<Datum<'a>>,
     /// The JSON column that was parsed last.
     parsed: Option<(usize, Object<'a>)>,
+    /// The values that did not convert, and became null.
+    pub null_values: u64,
 }
 
 impl<'a> Fields<'a> {
@@ -85,7 +88,7 @@ impl Mapper {
     pub fn fields<'a>(&self, row: &'a Row) -> Fields<'a> {
         let mut datums = Vec::with_capacity(self.layout.columns.len());
         datums.extend(row.iter());
-        Fields { datums, parsed: None }
+        Fields { datums, parsed: None, null_values: 0 }
     }
 
     pub fn key(&self, fields: &mut Fields<'_>) -> Converted<Bytes> {
@@ -108,21 +111,42 @@ impl Mapper {
                 row.push(Datum::Null);
                 continue;
             };
-            match fields.get(binding.place.column) {
-                datum @ (Datum::Null | Datum::Unchanged) => row.push(datum),
-                Datum::Cell(cell) if binding.ty == binding.source_type && binding.ty != ValueType::Json && !binding.hash => {
-                    Value::check_cell(binding.ty, cell).map_err(|_| misfit(binding))?;
-                    row.push(Datum::Cell(cell));
+            match self.push_cell(binding, fields, &mut row) {
+                Err(_) if binding.conversion.sets_null && self.has_document(binding, fields) => {
+                    fields.null_values += 1;
+                    row.push(Datum::Null);
                 }
-                _ => match self.value(binding, fields)? {
-                    Some(value) => row.push_value(&value),
-                    None => row.push(Datum::Null),
-                },
+                outcome => outcome?,
             }
         }
         match row.as_bytes().len() {
             size if size > MAX_CELL_BYTES => Err(format!("the row has {size} bytes; at most {MAX_CELL_BYTES} are allowed")),
             _ => Ok(row),
+        }
+    }
+
+    fn push_cell(&self, binding: &Binding, fields: &mut Fields<'_>, row: &mut Row) -> Converted<()> {
+        match fields.get(binding.place.column) {
+            datum @ (Datum::Null | Datum::Unchanged) => row.push(datum),
+            Datum::Cell(cell) if binding.ty == binding.source_type && binding.ty != ValueType::Json && !binding.hash => {
+                Value::check_cell(binding.ty, cell).map_err(|_| misfit(binding))?;
+                row.push(Datum::Cell(cell));
+            }
+            _ => match self.value(binding, fields)? {
+                Some(value) => row.push_value(&value),
+                None => row.push(Datum::Null),
+            },
+        }
+        Ok(())
+    }
+
+    /// False for a malformed message, which must become a dead letter and not a row of nulls.
+    fn has_document(&self, binding: &Binding, fields: &Fields<'_>) -> bool {
+        match fields.get(binding.place.column) {
+            _ if self.layout.columns[binding.place.column].name != DOCUMENT_COLUMN => true,
+            Datum::Cell(json) => str::from_utf8(json).is_ok_and(is_json),
+            Datum::Text(json) => is_json(json),
+            Datum::Null | Datum::Unchanged => true,
         }
     }
 
@@ -154,13 +178,13 @@ impl Mapper {
         };
         let removals = binding.removals.list();
         if removals.is_empty() && binding.ty != ValueType::Json {
-            return document::typed(binding.ty, found).map_err(|_| misfit(binding));
+            return typed(found, binding);
         }
         let rest = document::without(found.get(), &removals).map_err(|e| e.message)?;
         if binding.ty == ValueType::Json {
             return Ok(Some(Value::Json(rest)));
         }
-        document::typed(binding.ty, &RawValue::from_string(rest).map_err(|_| malformed())?).map_err(|_| misfit(binding))
+        typed(&RawValue::from_string(rest).map_err(|_| malformed())?, binding)
     }
 
     fn bindings(&self) -> impl Iterator<Item = &Binding> {
@@ -218,6 +242,27 @@ impl Mapper {
     }
 }
 
+/// Converts a JSON value to its declared type.
+fn typed(json: &RawValue, binding: &Binding) -> Converted<Option<Value>> {
+    let is_inexact = binding.conversion.rounds || binding.conversion.epoch_unit.is_some();
+    // Extended JSON says itself what is a time.
+    let is_time = || json.get().starts_with('{') && json.get().contains("\"$date\"");
+    let text = (is_inexact && !is_time()).then(|| document::typed(ValueType::String, json).ok().flatten()).flatten();
+    match text {
+        Some(Value::String(text)) if numbers::is_number(&text) => parse(&text, binding).map(Some),
+        _ => document::typed(binding.ty, json).map_err(|_| misfit(binding)),
+    }
+}
+
+fn parse(text: &str, binding: &Binding) -> Converted<Value> {
+    let value = match binding.conversion.epoch_unit {
+        Some(unit) if numbers::is_number(text) => numbers::epoch_time(text, unit, binding.ty, binding.is_key),
+        _ if binding.conversion.rounds => numbers::rounded(text, binding.ty),
+        _ => Value::parse(binding.ty, text).ok(),
+    };
+    value.ok_or_else(|| misfit(binding))
+}
+
 /// Converts a value to its declared type, through its text.
 fn cast(value: Value, binding: &Binding) -> Converted<Value> {
     match (value, binding.ty) {
@@ -225,10 +270,13 @@ fn cast(value: Value, binding: &Binding) -> Converted<Value> {
         (Value::Int64(flag @ (0 | 1)), ValueType::Bool) => Ok(Value::Bool(flag == 1)),
         (Value::String(text), ValueType::Bytes) => Ok(Value::Bytes(text.into())),
         (Value::Bytes(bytes), ValueType::Uuid) => Value::from_slice(ValueType::Uuid, &bytes).map_err(|_| misfit(binding)),
-        (value, ty) => Value::parse(ty, &value.to_text()).map_err(|_| misfit(binding)),
+        (value, _) => parse(&value.to_text(), binding),
     }
 }
 
 fn misfit(binding: &Binding) -> String {
-    format!("the value of '{}' does not fit the type {}", binding.name, binding.ty)
+    let is_time = matches!(binding.ty, ValueType::Timestamp | ValueType::Date);
+    let may_be_number = matches!(binding.source_type, ValueType::Json | ValueType::Int64 | ValueType::Float64 | ValueType::Decimal { .. });
+    let hint = if is_time && may_be_number { " (a number needs the right `epoch_unit`)" } else { "" };
+    format!("the value of '{}' does not fit the type {}{hint}", binding.name, binding.ty)
 }

@@ -10,6 +10,7 @@ mod buffer;
 mod evolution;
 mod ledger;
 mod mapper;
+mod numbers;
 mod refetch;
 mod session;
 mod snapshot;

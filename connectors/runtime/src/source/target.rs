@@ -38,6 +38,8 @@ pub(super) struct Batch<'a> {
     target: &'a Target,
     puts: PackedBuilder,
     deletes: Vec<Bytes>,
+    /// Whether stored rows may have cells of a column's earlier type.
+    has_former_columns: bool,
 }
 
 impl Batch<'_> {
@@ -46,7 +48,8 @@ impl Batch<'_> {
         let table = &self.target.table;
         let cells = || row.iter().enumerate().filter_map(|(at, datum)| if let Datum::Cell(cell) = datum { Some((at, cell)) } else { None });
         let count = cells().count();
-        let head = RowHead { key, timestamp: table.key_schema().event_time(key), replaces: !is_new && count < table.columns.len() };
+        let replaces = !is_new && (count < table.columns.len() || self.has_former_columns);
+        let head = RowHead { key, timestamp: table.key_schema().event_time(key), replaces };
         if count > 0 {
             return self.puts.push_row(head, count, cells());
         }
@@ -73,7 +76,7 @@ impl Target {
     pub fn batch(&self) -> Batch<'_> {
         let mut puts = PackedBuilder::default();
         self.packed_columns().iter().for_each(|column| _ = puts.column(column));
-        Batch { target: self, puts, deletes: Vec::new() }
+        Batch { target: self, puts, deletes: Vec::new(), has_former_columns: self.table.retypings() > 0 }
     }
 
     pub async fn truncate(&self) -> Result<()> {

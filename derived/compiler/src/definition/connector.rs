@@ -4,11 +4,12 @@ use super::placement::RunnerKind;
 use super::problem::Problem;
 use super::source::Source;
 use super::{serde_helpers, yaml};
+use bytesize::ByteSize;
 use common::connection::{self, ConnectionSpec, SecretRef};
 use common::schema::{ColumnNote, ColumnSpec, DATA_FAMILY, KeyPartSpec, SubjectSpec, Table, TableSpec};
 use common::time::parse_duration;
 use common::value::ValueType;
-use protocol::connectors::source::{ColumnRule, NewColumns, SourceSettings, TableRules};
+use protocol::connectors::source::{ColumnRule, Conversion, EpochUnit, NewColumns, SourceSettings, TableRules};
 use protocol::connectors::{Connector, ConnectorId, Link, OnError};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -20,6 +21,8 @@ const MAX_NAME_BYTES: usize = 40;
 const MAX_TABLES: usize = 500;
 const DEFAULT_PARALLELISM: usize = 4;
 const MAX_PARALLELISM: usize = 32;
+/// A database keeps a few segments of log for a source that is up to date.
+const MIN_RETAINED_LOG: ByteSize = ByteSize::mib(16);
 
 /// A source that replicates tables of another database.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
@@ -35,7 +38,7 @@ pub struct ConnectorFile {
     tables: Vec<CapturedTable>,
     /// What happens to a row that cannot be converted.
     #[serde(default)]
-    on_error: OnError,
+    on_error: SourceOnError,
     /// What happens to a source column that the file neither declares nor excludes.
     #[serde(default)]
     new_columns: NewColumns,
@@ -46,6 +49,33 @@ pub struct ConnectorFile {
     runner: Option<RunnerKind>,
     /// The secret key of hashed columns. Sources with the same key give equal values the same hash.
     hash_key: Option<SecretRef>,
+    /// The most log that the database may keep for the source, such as `50GiB`. Beyond it, Stele drops its replication slot and copies
+    /// all tables again. Default: no limit.
+    max_retained_log: Option<String>,
+}
+
+/// What happens to a row that cannot be converted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+enum SourceOnError {
+    /// The row goes to the dead-letter table, and the source continues.
+    #[default]
+    DeadLetter,
+    /// The source pauses before the row's transaction. The dead-letter table shows the row.
+    Stop,
+    /// The value becomes null, and is counted. A bad key or subject still makes the row a dead letter.
+    SetNull,
+}
+
+/// What happens to a value that cannot be converted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+enum ColumnOnError {
+    /// The source's `on_error` applies.
+    #[default]
+    Inherit,
+    /// The value becomes null, and is counted.
+    SetNull,
 }
 
 /// One captured table.
@@ -101,6 +131,14 @@ struct CapturedColumn {
     /// Stores the HMAC-SHA-256 of the value's text under `hash_key`, in hexadecimal. The type must be `string`.
     #[serde(default)]
     hash: bool,
+    /// What happens to a value that does not fit the type.
+    #[serde(default)]
+    on_error: ColumnOnError,
+    /// Rounds a number to the scale of a `decimal` or `int64` column, with halves away from zero.
+    #[serde(default)]
+    round: bool,
+    /// The unit of a number in a `timestamp` or `date` column: `days`, `s`, `ms`, `us` or `ns` since 1970.
+    epoch_unit: Option<EpochUnit>,
     /// A description of the column, for documentation.
     description: Option<String>,
     /// Privacy tags.
@@ -169,16 +207,25 @@ impl ConnectorFile {
         if !(1..=MAX_TABLES).contains(&count) {
             return Err(("tables", format!("the source has {count} tables: list 1 to {MAX_TABLES}")));
         }
+        if let Some(text) = self.max_retained_log.as_ref().filter(|_| self.retained_log_limit() < Some(MIN_RETAINED_LOG.as_u64())) {
+            return Err(("max_retained_log", format!("max_retained_log is '{text}': write a size of at least 16MiB, such as 50GiB")));
+        }
         match self.snapshot_parallelism.filter(|number| !(1..=MAX_PARALLELISM).contains(number)) {
             Some(number) => Err(("snapshot_parallelism", format!("snapshot_parallelism is {number}: write 1 to {MAX_PARALLELISM}"))),
             None => Ok(()),
         }
     }
 
+    fn retained_log_limit(&self) -> Option<u64> {
+        self.max_retained_log.as_ref()?.parse::<ByteSize>().ok().map(|size| size.as_u64())
+    }
+
     fn into_connector(self, links: Vec<Link>, tables: Vec<TableRules>) -> Connector {
-        let Self { name, connection, on_error, new_columns, hash_key, .. } = self;
+        let max_retained_log = self.retained_log_limit();
+        let on_error = if self.on_error == SourceOnError::Stop { OnError::Stop } else { OnError::DeadLetter };
+        let Self { name, connection, new_columns, hash_key, .. } = self;
         let snapshot_parallelism = self.snapshot_parallelism.unwrap_or(DEFAULT_PARALLELISM);
-        let settings = serde_json::json!(SourceSettings { tables, new_columns, snapshot_parallelism, hash_key });
+        let settings = serde_json::json!(SourceSettings { tables, new_columns, snapshot_parallelism, hash_key, max_retained_log });
         let own_pod = self.runner == Some(RunnerKind::Pod);
         Connector { id: ConnectorId::source(name), connection, tables: links, own_pod, on_error, settings, removed: false }
     }
@@ -193,9 +240,9 @@ impl CapturedTable {
             return Err((vec!["key"], "the key is empty: list the source's key columns, as in [id: int64]".into()));
         }
         let mut spec = self.spec_without_columns(&source.name);
-        let plain = |part: &KeyPartSpec| (part.name.clone(), ColumnRule { from: part.name.clone(), hash: false });
-        let mut rules =
-            TableRules { columns: spec.unsalted_key().map(plain).collect(), exclude: self.exclude.clone(), options: self.options.clone() };
+        let plain = |part: &KeyPartSpec| (part.name.clone(), ColumnRule::plain(&part.name));
+        let (columns, sets_null) = (spec.unsalted_key().map(plain).collect(), source.on_error == SourceOnError::SetNull);
+        let mut rules = TableRules { columns, exclude: self.exclude.clone(), options: self.options.clone(), sets_null };
         for (name, column) in &self.columns {
             let declared = column.declare(name, &mut spec, source.hash_key.is_some());
             rules.columns.insert(name.clone(), declared.map_err(|message| (vec!["columns", name], format!("column '{name}': {message}")))?);
@@ -229,11 +276,27 @@ impl CapturedColumn {
             spec.notes.insert(name.into(), ColumnNote { description: self.description.clone(), tags: self.tags.clone() });
         }
         let is_subject = spec.subject.as_ref().is_some_and(|subject| subject.column == name);
+        let conversion = self.conversion(spec.type_of(name), is_subject || spec.key.iter().any(|part| part.name == name))?;
         match self.hash {
             true if spec.type_of(name) != Some(ValueType::String) => Err("a hashed column must have the type string"),
             true if !has_hash_key => Err("hashing needs a key: add `hash_key: {env: VARIABLE}` to the source"),
             true if is_subject => Err("an erasure would not find a hashed subject: tag the column instead"),
-            hash => Ok(ColumnRule { from: self.from.clone().unwrap_or_else(|| name.into()), hash }),
+            hash => Ok(ColumnRule { from: self.from.clone().unwrap_or_else(|| name.into()), hash, conversion }),
         }
+    }
+
+    /// `identifies` says that the column is a key part or the subject.
+    fn conversion(&self, ty: Option<ValueType>, identifies: bool) -> Result<Conversion, &'static str> {
+        let conversion = Conversion { sets_null: self.on_error == ColumnOnError::SetNull, rounds: self.round, epoch_unit: self.epoch_unit };
+        if identifies && (conversion.sets_null || self.round) {
+            return Err("a key part or a subject must keep its exact value: remove `on_error` and `round`");
+        }
+        if self.round && !matches!(ty, Some(ValueType::Decimal { .. } | ValueType::Int64)) {
+            return Err("`round` needs the type decimal or int64");
+        }
+        if self.epoch_unit.is_some() && !matches!(ty, Some(ValueType::Timestamp | ValueType::Date)) {
+            return Err("`epoch_unit` needs the type timestamp or date");
+        }
+        Ok(conversion)
     }
 }

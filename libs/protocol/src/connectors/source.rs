@@ -16,6 +16,9 @@ pub struct SourceSettings {
     pub snapshot_parallelism: usize,
     /// The key of hashed columns.
     pub hash_key: Option<SecretRef>,
+    /// The bytes of log that the database may keep for the source. Beyond them, the source gives up its position.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_retained_log: Option<u64>,
 }
 
 /// How the rows of a source table become rows of a Stele table.
@@ -28,6 +31,9 @@ pub struct TableRules {
     /// The driver's options for this table.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub options: BTreeMap<String, String>,
+    /// Whether [`Conversion::sets_null`] applies to all columns that may be null, also to added ones.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub sets_null: bool,
 }
 
 /// The origin of one column.
@@ -37,6 +43,50 @@ pub struct ColumnRule {
     pub from: String,
     /// Whether the value is replaced by its keyed hash.
     pub hash: bool,
+    /// How a value gets the column's type.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub conversion: Conversion,
+}
+
+impl ColumnRule {
+    /// The rule of a column that is stored as the source has it.
+    #[must_use]
+    pub fn plain(name: &str) -> Self {
+        Self { from: name.to_owned(), hash: false, conversion: Conversion::default() }
+    }
+}
+
+/// The deviations from an exact conversion.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Conversion {
+    /// Whether a value that does not convert becomes null, instead of making its row a dead letter.
+    pub sets_null: bool,
+    /// Whether a number is rounded to the column's scale.
+    pub rounds: bool,
+    /// The unit of a number in a timestamp or date column.
+    pub epoch_unit: Option<EpochUnit>,
+}
+
+/// The unit of a time that counts from 1970.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum EpochUnit {
+    /// Days.
+    Days,
+    /// Seconds.
+    S,
+    /// Milliseconds.
+    Ms,
+    /// Microseconds.
+    Us,
+    /// Nanoseconds.
+    Ns,
+}
+
+/// Settings without newer keys keep their earlier encoding, so an unchanged file changes no deployed source.
+pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// What happens to a source column that the file neither declares nor excludes.

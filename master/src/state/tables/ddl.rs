@@ -8,6 +8,7 @@ use common::ids::TableId;
 use common::schema::{Table, TableKind, TableSpec};
 use common::time::Micros;
 use common::{Error, Result};
+use protocol::environment::undo;
 use protocol::rpc::master::TableAlteration;
 use std::sync::Arc;
 
@@ -43,7 +44,8 @@ pub(crate) fn change_raw(state: &mut ClusterState, spec: &TableSpec) -> Result<A
     if table.spec == *spec {
         return Ok(table.clone());
     }
-    let table = Arc::new(table.redeclared(spec)?);
+    let is_captured = state.owner_of(table.id).is_some() && state.records.contains_key(undo::ENABLED);
+    let table = Arc::new(if is_captured { table.retyped(spec) } else { table.redeclared(spec) }?);
     state.tables.insert(table.id, table.clone());
     // Who has planned on the old one has to plan again.
     state.definitions_version += 1;

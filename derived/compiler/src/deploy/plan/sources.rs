@@ -8,6 +8,7 @@ use common::schema::{SubjectSpec, Table, TableKind, TableSpec};
 use common::{Error, Result};
 use protocol::catalog::Catalog;
 use protocol::catalog::erasure::LEDGER_KEY;
+use protocol::connectors::captured::Owner;
 
 /// A raw table that gets another spec; its rows stay as they are.
 #[derive(Clone, Debug, PartialEq)]
@@ -33,7 +34,7 @@ pub(super) fn place(compiled: &Compiled, catalog: &Catalog, options: PlanOptions
             plan.create.push(source.spec.clone());
             continue;
         };
-        match changed(source, table, options) {
+        match changed(source, table, catalog, options) {
             Ok(change) => plan.change.extend(change.map(|change| with_ledger_warning(change, table, catalog))),
             Err(e) => plan.problems.push(Problem::in_file(&source.file, e.message)),
         }
@@ -62,7 +63,7 @@ fn noted(seed: &Seed, table: &Table) -> Option<SourceChange> {
 }
 
 /// How a table that is there changes. One that an environment shares with production has to hold what is declared, and stays.
-fn changed(source: &Source, table: &Table, options: PlanOptions<'_>) -> Result<Option<SourceChange>> {
+fn changed(source: &Source, table: &Table, catalog: &Catalog, options: PlanOptions<'_>) -> Result<Option<SourceChange>> {
     let (name, spec) = (&table.name, &source.spec);
     if table.kind != TableKind::Raw {
         return Err(Error::refused(format!("table '{name}' is there already and is no source: give this one another name")));
@@ -70,8 +71,16 @@ fn changed(source: &Source, table: &Table, options: PlanOptions<'_>) -> Result<O
     if table.spec == *spec {
         return Ok(None);
     }
-    let new = table.redeclared(spec)?;
+    let is_captured = source.connector.is_some() && Owner::of(catalog, name).is_some();
+    let new = if is_captured { table.retyped(spec) } else { table.redeclared(spec) }?;
+    let retyped: Vec<_> = new.columns.iter().filter(|c| table.column(&c.name).is_some_and(|old| old.id != c.id)).collect();
     if !options.environment.is_empty() {
+        if let Some(column) = retyped.first() {
+            return Err(Error::refused(format!(
+                "column '{}' of table '{name}' has another type than in this file: apply the file to production first",
+                column.name
+            )));
+        }
         // One on clones is never promoted.
         if loses_tag(&table.spec, spec) && options.fixed.is_empty() {
             return Err(Error::refused(format!(
@@ -95,11 +104,15 @@ fn changed(source: &Source, table: &Table, options: PlanOptions<'_>) -> Result<O
     let keys = table.spec.differences(spec);
     let is_harmless = keys.iter().all(|key| COMPATIBLE_KEYS.contains(&key.as_str()));
     let change = match () {
-        () if !is_harmless || loses_tag(&table.spec, spec) => Change::Changed,
+        () if !is_harmless || !retyped.is_empty() || loses_tag(&table.spec, spec) => Change::Changed,
         () if keys == ["notes"] => Change::Metadata,
         () => Change::Additive,
     };
-    Ok(Some(SourceChange { spec: spec.clone(), keys, change, warnings: table.spec.change_warnings(spec) }))
+    let mut warnings = table.spec.change_warnings(spec);
+    warnings.extend(retyped.iter().map(|column| {
+        format!("column '{}' becomes {}: the table is copied again, and the column is null until then", column.name, column.ty)
+    }));
+    Ok(Some(SourceChange { spec: spec.clone(), keys, change, warnings }))
 }
 
 /// Whether a column loses a privacy tag. That frees all who read it from the tag rule, so it should not pass for harmless.

@@ -194,7 +194,8 @@ fn write_cells(index: &ColumnIndex, row: &Row, out: &mut String) -> Result<()> {
     out.push('[');
     let mut first = true;
     // The marker of a row without cells is no cell to anybody else.
-    for cell in row.cells.iter().filter(|c| !c.qualifier.is_empty()) {
+    let is_retyped = |cell: &Cell| StoredQualifier::declared_id(&cell.qualifier).is_some_and(|id| index.position(id).is_none());
+    for cell in row.cells.iter().filter(|c| !c.qualifier.is_empty() && !is_retyped(c)) {
         let Some(family) = table.family_by_id(cell.family).filter(|f| !f.hidden) else { continue };
         if !first {
             out.push(',');
