@@ -1,0 +1,97 @@
+//! Lost WALs: an operator gives up the volume of a dead server, and its tablets continue from their SSTables.
+//!
+//! 1. [`abandon`] takes the tablets out of placement, and reserves an epoch for each.
+//! 2. The leader writes each tablet's manifest at that epoch, without the WAL.
+//! 3. [`abandoned`] returns the tablet to placement, and resets the readers of its table.
+
+use super::fences;
+use crate::state::derived::claims;
+use crate::state::model::history;
+use crate::state::{ClusterState, Tablet, WalRef, records};
+use common::ids::{Epoch, Incarnation, ServerId, TableId, TabletId};
+use common::time::Micros;
+use common::{Error, Result};
+use protocol::catalog::RecordWrite;
+use protocol::config::LogKind;
+use protocol::connectors::captured::Versions;
+use protocol::connectors::{ConnectorId, Control};
+
+/// Marks a tablet between steps 1 and 3. No server has this id, so none can take the tablet, not even the one that was given up.
+const ABANDONING: WalRef = WalRef { server: ServerId(0), incarnation: Incarnation(0), log: LogKind::Disk };
+
+impl Tablet {
+    /// Whether its manifest has yet to be freed of a WAL that an operator has given up.
+    #[must_use]
+    pub fn is_abandoning_wal(&self) -> bool {
+        self.logs.contains(&ABANDONING)
+    }
+
+    /// Whether this WAL of the tablet is in the object store, where the loss of a volume does not affect it.
+    #[must_use]
+    pub fn has_object_wal(&self, server: ServerId, incarnation: Incarnation) -> bool {
+        self.logs.contains(&WalRef { server, incarnation, log: LogKind::Object })
+    }
+}
+
+impl ClusterState {
+    /// The tablets that wait for the volume of a dead server.
+    ///
+    /// # Errors
+    /// `NotFound` for an unknown server, `FailedPrecondition` for a live one.
+    pub fn tablets_on_volume(&self, server: ServerId) -> Result<Vec<(TabletId, &Tablet)>> {
+        let known = self.servers.get(&server).ok_or_else(|| Error::not_found(format!("server {server} does not exist")))?;
+        if known.live {
+            return Err(Error::refused(format!(
+                "server {server} is running at {}, so its WAL is not lost: if that WAL is damaged, stop the server first",
+                known.address
+            )));
+        }
+        Ok(self.tablets.iter().filter(|(_, tablet)| tablet.waits_for_server() == Some(server)).map(|(id, tablet)| (*id, tablet)).collect())
+    }
+}
+
+/// Step 1. A repeated command changes nothing.
+pub(crate) fn abandon(state: &mut ClusterState, server: ServerId, at: Micros) -> Result<()> {
+    let waiting = state.tablets_on_volume(server)?.into_iter().filter(|(_, tablet)| !tablet.is_abandoning_wal());
+    for (id, table) in waiting.map(|(id, tablet)| (id, tablet.table)).collect::<Vec<_>>() {
+        state.change_tablet(id, |tablet| {
+            tablet.epoch = tablet.epoch.next();
+            tablet.logs.push(ABANDONING);
+        });
+        // The published version must not move until the tablets are compared with it.
+        if let Some(derived) = state.derived.get_mut(&table) {
+            derived.unverified = true;
+            claims::abort_all(state, table, at);
+        }
+    }
+    Ok(())
+}
+
+/// Step 3. `has_lost`: writes may be missing.
+pub(crate) fn abandoned(state: &mut ClusterState, id: TabletId, epoch: Epoch, has_lost: bool, at: Micros) -> Result<()> {
+    let Some(table) = state.tablets.get(&id).filter(|t| t.is_abandoning_wal() && t.epoch == epoch).map(|t| t.table) else { return Ok(()) };
+    state.change_tablet(id, |tablet| tablet.logs.retain(|wal| wal.log == LogKind::Object));
+    fences::prune(state);
+    if !has_lost {
+        return Ok(());
+    }
+    state.change_tablet(id, |tablet| tablet.manifest_epoch = Some(epoch));
+    history::fork_table(state, table, at);
+    if let Some(derived) = state.derived.get_mut(&table) {
+        derived.forced = derived.forced.union(&derived.windows);
+        derived.resumed += 1;
+    }
+    copy_from_source(state, table, at)
+}
+
+/// Makes the source of a captured table copy it again, because the source's position is past the lost writes.
+fn copy_from_source(state: &mut ClusterState, table: TableId, at: Micros) -> Result<()> {
+    let (Some(owner), Some(name)) = (state.owner_of(table), state.tables.get(&table).map(|table| table.name.clone())) else {
+        return Ok(());
+    };
+    let key = ConnectorId::source(&owner.source).control_key();
+    let mut control: Control = state.records.get(&key).and_then(|record| record.parse().ok()).unwrap_or_default();
+    control.requests += 1;
+    control.resnapshots.insert(name.clone(), control.requests);
+    records::write(state, &[RecordWrite::put(key, &control)?, RecordWrite::put(Versions::key(&name), &Versions::default())?], at)
+}

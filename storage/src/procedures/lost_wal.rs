@@ -1,0 +1,59 @@
+//! Lost WALs: makes a tablet's manifest independent of a WAL that no longer exists.
+
+use super::Procedures;
+use crate::format::{LogName, Manifest, NO_SEGMENT};
+use crate::manifest::ManifestStore;
+use common::ids::{Epoch, Incarnation, Seq, ServerId, TabletId};
+use common::{Error, Result};
+
+/// A raw tablet continues this far above its flushed seq. No WAL holds as many writes, so no lost seq is used again.
+const SEQ_GAP: u64 = 1 << 40;
+/// The owner of a manifest whose WAL was given up.
+const WITHOUT_WAL: LogName = LogName { server: ServerId(0), incarnation: Incarnation(u64::MAX) };
+
+impl Manifest {
+    /// The WAL that may hold writes which the SSTables lack. `None` after a clean close.
+    #[must_use]
+    pub fn needed_wal(&self) -> Option<LogName> {
+        (self.had_owner() && self.log_from != NO_SEGMENT).then_some(self.log)
+    }
+}
+
+impl Procedures {
+    /// Fences a tablet's owners at `epoch`, and gives up its WAL if `is_lost`. Returns whether writes may have been lost.
+    ///
+    /// The tablet then continues at a seq above all lost ones, and no earlier seq stays readable. Every reader of its changes
+    /// therefore fails with `ChangesLost`. `published` is the version of a derived table, which has no seqs above that.
+    ///
+    /// # Errors
+    /// `Fenced` if the tablet has a later owner; `Corrupt`; `Unavailable`, after which the call can be repeated.
+    pub async fn abandon_wal(
+        &self,
+        tablet: TabletId,
+        epoch: Epoch,
+        is_lost: impl FnOnce(LogName) -> bool,
+        published: Option<Seq>,
+    ) -> Result<bool> {
+        let Some((number, found)) = ManifestStore::newest(self.store.clone(), tablet).await? else { return Ok(false) };
+        if found.epoch > epoch {
+            return Err(Error::fenced(format!("tablet {tablet}: epoch {epoch} is not above {}", found.epoch)));
+        }
+        if found.epoch == epoch {
+            return Ok(found.owner == WITHOUT_WAL);
+        }
+        let next = if found.needed_wal().is_some_and(is_lost) { without_wal(found, published) } else { found };
+        let has_lost = next.owner == WITHOUT_WAL;
+        ManifestStore::take(self.store.clone(), number, Manifest { epoch, ..next }).await?;
+        Ok(has_lost)
+    }
+}
+
+fn without_wal(found: Manifest, published: Option<Seq>) -> Manifest {
+    let closed = Manifest { log_from: NO_SEGMENT, staged: Vec::new(), ..found };
+    let (flushed, applied) = match published {
+        Some(version) if closed.applied == version => return closed,
+        Some(version) => (version.next().max(closed.flushed), version.next().max(closed.flushed)),
+        None => (Seq(closed.flushed.0 + SEQ_GAP), closed.applied),
+    };
+    Manifest { owner: WITHOUT_WAL, flushed, applied, floor: flushed, points: Vec::new(), ..closed }
+}
