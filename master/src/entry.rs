@@ -140,7 +140,7 @@ pub enum Change {
     ForgetRetired,
     /// Ends claims that nobody has kept; their runs are aborted.
     ExpireClaims(Vec<ClaimId>),
-    /// What the tablets of a derived table show, after the masters' state was restored from a copy.
+    /// What releases up to 0.2.0 commit instead of [`Self::Resynced`].
     Verified {
         /// The table.
         table: TableId,
@@ -193,6 +193,33 @@ pub enum Change {
         /// The reason.
         error: String,
     },
+    /// What the tablets of a derived table have, after a restore of the masters or the loss of a WAL. Needs log format 6.
+    Resynced {
+        /// The table.
+        table: TableId,
+        /// From the manifests of all its tablets.
+        found: TabletRuns,
+    },
+    /// A tablet's manifest no longer needs the WAL that an operator has given up. Needs log format 6.
+    WalAbandoned {
+        /// The tablet.
+        tablet: TabletId,
+        /// The epoch of that manifest.
+        epoch: Epoch,
+        /// Whether writes may be missing.
+        has_lost: bool,
+    },
+}
+
+/// The runs that the tablets of a derived table know.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TabletRuns {
+    /// The highest version that any of them has applied.
+    pub version: Seq,
+    /// The runs that made versions above the published one, as far as a tablet remembers them.
+    pub applied: Vec<(RunId, Seq)>,
+    /// The runs with staged rows.
+    pub staged: Vec<RunId>,
 }
 
 /// A tablet given to one incarnation of a server.

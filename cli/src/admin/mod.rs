@@ -1,11 +1,13 @@
 //! `stele admin`: monitors the cluster, and starts procedures such as moves, splits and backups.
 //!
 //! - `address`: the options that select a server and give the reason for a change.
+//! - `lost_wal`: gives up the WAL on a lost volume.
 //! - `monitor`: the cluster's status, gateways, hot keys, running queries and the change log.
 //! - `tables`: snapshots, clones, backups, restores and drop protection.
 //! - `watch`: prints lists, and waits for procedures.
 
 mod address;
+mod lost_wal;
 mod monitor;
 mod tables;
 mod watch;
@@ -105,6 +107,10 @@ pub enum AdminCommand {
         #[command(flatten)]
         wait: WaitArgs,
     },
+    /// Give up the WAL of a stopped `log: disk` server whose volume is lost, and reopen its tablets from their flushed data.
+    ///
+    /// Writes that the server has not flushed are lost for good. The command lists them by tablet, and asks for confirmation.
+    AbandonWal(lost_wal::AbandonWalArgs),
     /// Assign tablets to a drained server again.
     Undrain {
         /// The server's id.
@@ -211,6 +217,7 @@ pub async fn run(command: AdminCommand) -> Result<ExitCode> {
         AdminCommand::Flush(args) => maintain("flush", &args).await?,
         AdminCommand::Compact(args) => maintain("compact", &args).await?,
         AdminCommand::Drain { server, wait } => drain(server, &wait).await?,
+        AdminCommand::AbandonWal(args) => lost_wal::run(&args).await?,
         AdminCommand::Undrain { server, url } => {
             let client = url.client()?;
             client.done(client.request(Method::DELETE, &["admin", "servers", &server.to_string(), "drain"])).await?;
@@ -255,7 +262,7 @@ async fn drain(server: u64, wait: &WaitArgs) -> Result<()> {
         if waiting > 0 && found["live"] == false {
             bail!(
                 "server {server} is stopped, and its volume holds the only WAL of {waiting} tablets: keep the volume, start the \
-                 server on it, and run this command again"
+                 server on it, and run this command again; if the volume is lost, run `stele admin abandon-wal {server}`"
             );
         }
         let left = waiting + found["tablets"].as_u64().unwrap_or(0);

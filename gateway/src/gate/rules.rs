@@ -233,6 +233,7 @@ const RULES: &[(Rule, &[&str])] = &[
             "DELETE /v1/admin/masters/{node}",
             "GET /v1/admin/servers",
             "PUT,DELETE /v1/admin/servers/{server}/drain",
+            "POST /v1/admin/servers/{server}/abandon-wal",
             "GET /v1/admin/tablets",
             "GET,POST /v1/admin/procedures",
             "DELETE /v1/admin/procedures/{procedure}",

@@ -78,7 +78,7 @@ use utoipa_swagger_ui::SwaggerUi;
         connectors::list_connectors, connectors::get_connector, connectors::pause_connector, connectors::resume_connector,
         connectors::resnapshot_connector, connectors::remove_connector,
         environments::list, environments::promote, environments::diff, environments::discard,
-        admin::masters, admin::remove_master, admin::servers, admin::drain, admin::undrain, tablets::list, admin::procedures, admin::begin, admin::cancel,
+        admin::masters, admin::remove_master, admin::servers, admin::drain, admin::undrain, admin::lost_wal::abandon_wal, tablets::list, admin::procedures, admin::begin, admin::cancel,
         snapshots::list, snapshots::take, snapshots::discard, snapshots::schedule, snapshots::unschedule, snapshots::protect,
         snapshots::unprotect, privacy::erase, privacy::erasures, privacy::receipt,
         operations::process, operations::overview, operations::history, operations::gateways, operations::tables, operations::table,
@@ -185,6 +185,7 @@ pub(crate) fn api_routes(app: Arc<App>, api: &serde_json::Value) -> Router {
         .route("/v1/admin/masters", get(admin::masters))
         .route("/v1/admin/masters/{node}", delete(admin::remove_master))
         .route("/v1/admin/servers", get(admin::servers))
+        .route("/v1/admin/servers/{server}/abandon-wal", post(admin::lost_wal::abandon_wal))
         .route("/v1/admin/servers/{server}/drain", put(admin::drain).delete(admin::undrain))
         .route("/v1/admin/tablets", get(tablets::list))
         .route("/v1/admin/procedures", get(admin::procedures).post(admin::begin))

@@ -58,7 +58,13 @@ pub(super) async fn snapshot(cluster: &Cluster, table: &Table) -> Result<Version
 /// A version of the parts of the table that meet `ranges`; elsewhere it may say nothing.
 pub(super) async fn snapshot_of(cluster: &Cluster, table: &Table, ranges: &[KeyRange]) -> Result<VersionMap> {
     if table.kind == TableKind::Derived {
-        return Ok(VersionMap::whole(published(cluster, table)?));
+        let mut backoff = Backoff::with_timeout(RETRY_TIMEOUT);
+        loop {
+            match published(cluster, table) {
+                Err(e) if e.kind == ErrorKind::Unavailable && cluster.wait(&mut backoff, &e).await => {}
+                version => return version.map(VersionMap::whole),
+            }
+        }
     }
     match Versions::of(&cluster.catalog(), &table.name).published {
         Some(published) => Ok(published),
@@ -85,7 +91,14 @@ async fn visible(cluster: &Cluster, table: &Table, ranges: &[KeyRange]) -> Resul
 /// The newest version of a derived table.
 pub(super) fn published(cluster: &Cluster, table: &Table) -> Result<Seq> {
     cluster.view().tablets(table)?;
-    Ok(cluster.catalog().published(table.id).map_or(Seq::ZERO, |p| p.version))
+    match cluster.catalog().published(table.id) {
+        // Its version may be older than one that was read before.
+        Some(state) if state.resyncing => Err(Error::unavailable(format!(
+            "table '{}' is recovering, and waits until all its tablets are open: retry, or see `stele admin tablets`",
+            table.name
+        ))),
+        state => Ok(state.map_or(Seq::ZERO, |state| state.version)),
+    }
 }
 
 /// A version for a request to one tablet. `at` = `None`: the newest of a raw table.

@@ -115,7 +115,6 @@ pub fn decide(state: &ClusterState, soft_state: &SoftState, policy: &MasterConfi
     changes.extend(snapshots::due(state, soft_state, now));
     changes.extend(snapshots::outlived(state, now));
     changes.extend(snapshots::overdue(state, now));
-    changes.extend(progress::verified(state, soft_state));
     changes.extend(progress::settled(soft_state, now));
     changes.extend(expiry::retired(state, now));
     changes.extend(expiry::claims(state, soft_state, now));

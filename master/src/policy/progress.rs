@@ -1,9 +1,8 @@
-//! Tablet progress: turns server reports into changes that record opened tablets, applied runs and the verification after a
-//! restore.
+//! Tablet progress: turns server reports into changes that record opened tablets and applied runs.
 
 use super::{Now, SoftState};
 use crate::entry::Change;
-use crate::state::{ClusterState, DerivedState, Tablet};
+use crate::state::{DerivedState, Tablet};
 use crate::timing::ABORTED_RUN_RETENTION;
 use common::ids::{RunId, Seq, TableId, TabletId};
 use protocol::rpc::master::TabletState;
@@ -22,7 +21,7 @@ pub(super) fn settled(soft_state: &SoftState, now: Now) -> Option<Change> {
 }
 
 fn settled_in(table: TableId, derived: &DerivedState, soft_state: &SoftState, now: Now) -> Option<Change> {
-    if derived.runs.is_empty() && derived.aborted.is_empty() {
+    if derived.unverified || (derived.runs.is_empty() && derived.aborted.is_empty()) {
         return None;
     }
     let applied = applied_everywhere(table, soft_state)?;
@@ -30,19 +29,6 @@ fn settled_in(table: TableId, derived: &DerivedState, soft_state: &SoftState, no
     let dropped: Vec<RunId> = derived.aborted.iter().filter(|a| a.at < long_ago).map(|a| a.run).collect();
     let moves = derived.runs.first().is_some_and(|(_, version)| *version <= applied);
     (moves || !dropped.is_empty()).then_some(Change::Settled { table, applied, dropped })
-}
-
-/// Derived tables of a restored state that can be computed on, or cannot.
-pub(super) fn verified(state: &ClusterState, soft_state: &SoftState) -> Vec<Change> {
-    let verified = soft_state.index.awaited().filter(|(_, d)| d.unverified).filter_map(|(table, derived)| {
-        let paused = state.definitions.values().any(|d| d.table == table && d.paused);
-        let report = |(id, t)| soft_state.report_on(id, t).filter(|r| r.state == TabletState::Open);
-        let reports: Vec<_> = state.tablets_of(table).map(report).collect();
-        let ahead = reports.iter().flatten().any(|r| r.visible_seq > derived.version);
-        let all = reports.iter().all(Option::is_some);
-        (if ahead { !paused } else { all }).then_some(Change::Verified { table, ahead })
-    });
-    verified.collect()
 }
 
 /// The lowest version that all tablets of a table show; `None` unless all of them are open.

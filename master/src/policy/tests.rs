@@ -601,23 +601,6 @@ fn small_tablets_of_a_dead_server_are_spread_by_number() {
 }
 
 #[test]
-fn derived_tables_of_a_restored_state_are_computed_on_once_all_tablets_are_open_and_none_is_ahead() {
-    for ahead in [false, true] {
-        let (mut leader, server) = serving();
-        let table = define(&mut leader);
-        let at = leader.now().wall;
-        crate::state::restore(&mut leader.state, &crate::state::StoreInventory::default(), at);
-        leader.report(server, 2, Vec::new());
-        leader.settle();
-        assert!(leader.state.derived[&table].unverified && leader.owners().iter().all(|owner| *owner == Some(server)));
-        leader.report(server, 2, leader.tablets(&TabletState::Open, u64::from(ahead)));
-        leader.settle();
-        let derived = &leader.state.derived[&table];
-        assert_eq!((derived.unverified, leader.state.definitions["core.b"].paused), (ahead, ahead));
-    }
-}
-
-#[test]
 fn the_leader_takes_and_gives_up_the_snapshots_of_a_schedule() {
     let (mut leader, _) = serving();
     leader.command(Command::CreateTable { spec: TableSpec::named("raw.a") });

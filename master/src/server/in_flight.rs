@@ -4,7 +4,7 @@
 //! await.
 
 use crate::state::WalRef;
-use common::ids::{Epoch, Incarnation, ProcedureId, ServerId, TabletId};
+use common::ids::{Epoch, Incarnation, ProcedureId, ServerId, TableId, TabletId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,6 +26,10 @@ pub(super) enum Task {
     Table(ProcedureId),
     /// A dropped snapshot.
     Drop(ProcedureId),
+    /// A tablet whose WAL was given up.
+    AbandonWal(TabletId),
+    /// A derived table whose tablets may be ahead of the state.
+    Resync(TableId),
 }
 
 impl RunningTasks {

@@ -96,11 +96,6 @@ async fn commit_all(node: &Node, changes: Vec<Change>) -> bool {
             }
             Change::GiveUp { procedure, error } => tracing::warn!(procedure = procedure.0, error, "procedure timed out"),
             Change::MaintenanceFailed { procedure, error } => tracing::warn!(procedure = procedure.0, error, "flush or compaction failed"),
-            Change::Verified { table, ahead: true } => tracing::error!(
-                table = table.0,
-                "a tablet of this derived table shows a run that the restored state does not know: the table is paused and keeps serving its rows; apply its \
-                 definition under another name, or remove it and apply it again, to recompute it"
-            ),
             Change::ExpireClaims(claims) => tracing::warn!(?claims, "claims expired; aborting their runs"),
             other => tracing::debug!(change = ?other, "cluster change"),
         }

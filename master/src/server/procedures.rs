@@ -1,6 +1,8 @@
 //! The leader's own work on procedures: manifests of new tablets, deletion of ended ones. Each piece can be done twice, and
 //! by two leaders: manifests are created if absent, under epochs that Raft has given.
 
+pub(super) mod recovery;
+
 use super::in_flight::{MAX_CONCURRENT_TASKS, Task};
 use super::node::Node;
 use super::pins::NodePins;
@@ -29,7 +31,7 @@ pub(super) fn start(node: &Arc<Node>) {
     // They may take hours, splits and merges may not wait for them.
     let tables = table_procedures::waiting(&applied.state).into_iter().take(MAX_CONCURRENT_TASKS / 2).map(Task::Table);
     let drops = table_procedures::dropped(&applied.state).into_iter().map(Task::Drop);
-    for work in derive.chain(end).chain(parts).chain(tables).chain(drops) {
+    for work in derive.chain(recovery::due(node)).chain(end).chain(parts).chain(tables).chain(drops) {
         if node.tasks.is_full() {
             return;
         }
@@ -53,13 +55,15 @@ async fn run_task(node: &Arc<Node>, work: Task) -> Result<()> {
     let procedures = Procedures::new(node.store.clone(), pins.clone());
     let applied = node.state();
     // What is deleted, and which tablets begin, must be known to whoever restores the state from its copy.
-    if !matches!(work, Task::Part(..)) {
+    if !matches!(work, Task::Part(..) | Task::Resync(_)) {
         node.checkpointer.wait(applied.index()).await?;
     }
     match work {
         Task::Part(id, tablet) => table_procedures::snapshot_tablet(node, id, tablet).await,
         Task::Table(id) => table_procedures::execute(node, id).await,
         Task::Drop(id) => table_procedures::drop_snapshot(node, id).await,
+        Task::AbandonWal(tablet) => recovery::abandon_wal(node, &procedures, tablet).await,
+        Task::Resync(table) => recovery::resync(node, table).await,
         Task::Derive(id) => {
             let Some(under_way) = applied.state.procedures.get(&id) else { return Ok(()) };
             let change = match derive(&procedures, &applied.state, under_way).await {

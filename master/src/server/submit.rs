@@ -51,6 +51,7 @@ pub(super) async fn submit(node: &Arc<Node>, command: Command) -> Result<Reply> 
         }
         Command::ListProcedures => seen(node, admin::procedures).await,
         Command::ListLeftovers => seen(node, admin::leftovers).await,
+        Command::ListLostWrites { server } => super::procedures::recovery::lost_writes(node, server).await,
         Command::ListSnapshots => seen(node, admin::snapshots).await,
         Command::RestoreTable { location, name, .. } => {
             node.check_leads()?;

@@ -2,11 +2,11 @@
 //!
 //! The state's version grows only if the entry changed something.
 
-use super::derived::{change_log, claims, commands, definitions, environments, publishing, retirement, seeds};
+use super::derived::{change_log, claims, commands, definitions, environments, publishing, resync, retirement, seeds};
 use super::tables::{
     alerts, ddl, maintenance, managed_backups, quarantine, retention, snapshots, subjects, system, table_procedures, watermarks,
 };
-use super::tablets::{assignment, fences, procedures, servers, tablet_gc};
+use super::tablets::{assignment, fences, lost_wal, procedures, servers, tablet_gc};
 use super::{ClusterState, Fence, WHY_SCHEDULE, records, restored, undo};
 use crate::entry::{Change, Entry, Operation};
 use common::schema::Table;
@@ -157,6 +157,7 @@ fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Resul
             table_procedures::restore_table(state, location, name, contents.as_deref(), at).map(|procedure| Reply::Begun { procedure })
         }
         Command::Drain { server, drain } => servers::drain(state, *server, *drain).map(|()| done()),
+        Command::AbandonWal { server } => lost_wal::abandon(state, *server, at).map(|()| done()),
         Command::PinHome { referrer, .. } | Command::NarrowPins { referrer, .. } if !state.may_hold(referrer) => {
             Err(Error::refused(format!("{referrer} is not being taken, so it cannot pin objects")))
         }
@@ -186,6 +187,7 @@ fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Resul
         | Command::ListProcedures
         | Command::ListSnapshots
         | Command::ListLeftovers
+        | Command::ListLostWrites { .. }
         | Command::ReportPods { .. }
         | Command::ExchangeReports { .. }
         | Command::Telemetry(_)
@@ -250,6 +252,8 @@ fn run_change(state: &mut ClusterState, change: &Change, at: Micros) -> Result<(
         Change::ExpireClaims(expired) => expired.iter().for_each(|c| claims::abort(state, *c, at)),
         Change::Verified { table, ahead: false } => restored::verified(state, *table),
         Change::Verified { table, ahead: true } => restored::ahead(state, *table),
+        Change::Resynced { table, found } => resync::resync(state, *table, found, at),
+        Change::WalAbandoned { tablet, epoch, has_lost } => lost_wal::abandoned(state, *tablet, *epoch, *has_lost, at)?,
         Change::Settled { table, applied, dropped } => publishing::settled(state, *table, *applied, dropped),
         Change::Ingesting(tables) => watermarks::ingesting(state, tables),
         Change::All(changes) => changes.iter().try_for_each(|change| run_change(state, change, at))?,

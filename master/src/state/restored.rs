@@ -191,15 +191,14 @@ fn unknown(state: &ClusterState, found: &StoreInventory) -> Vec<TabletId> {
     found.manifests.keys().filter(|id| !known(id)).copied().collect()
 }
 
-/// A derived table is computed on: no tablet shows a version that the copy did not know.
+/// Replays [`Change::Verified`](crate::entry::Change::Verified) for a table whose tablets were not ahead.
 pub(super) fn verified(state: &mut ClusterState, table: TableId) {
     if let Some(derived) = state.derived.get_mut(&table) {
         derived.unverified = false;
     }
 }
 
-/// A tablet shows a version that the copy did not know: the refresh state of that run is lost, so no other may take its number. The
-/// table is paused, and shows what it did.
+/// Replays that entry for a table with a tablet that was ahead. It stays paused after its resynchronization, until it is resumed.
 pub(super) fn ahead(state: &mut ClusterState, table: TableId) {
     let of_table = state.definitions.iter().find(|(_, d)| d.table == table).map(|(name, _)| name.clone());
     if let Some(definition) = of_table.and_then(|name| state.definitions.get_mut(&name)) {

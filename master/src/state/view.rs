@@ -121,6 +121,7 @@ fn published(state: &ClusterState, table: TableId, d: &DerivedState) -> RefreshS
         late_rows: d.late_rows,
         resumed: d.resumed,
         runs: d.runs.clone(),
+        resyncing: d.unverified,
     }
 }
 
@@ -143,7 +144,8 @@ pub fn desired_tablet(state: &ClusterState, by_table: &ByTable, id: TabletId, ow
         table: tablet.table,
         pin: pin(state, by_table, tablet),
         runs: derived.map(|d| d.runs.clone()).unwrap_or_default(),
-        aborted: derived.map(|d| d.aborted.iter().map(|a| a.run).collect()).unwrap_or_default(),
+        // An aborted run of an unverified table may turn out to be published.
+        aborted: derived.filter(|d| !d.unverified).map(|d| d.aborted.iter().map(|a| a.run).collect()).unwrap_or_default(),
         fences: fences(state, tablet),
         split: split(state, tablet),
         flush: flush(state, tablet),

@@ -13,9 +13,11 @@
 //! - `snapshot`: creates and deletes snapshots.
 //! - `derive`: clones, splits and merges tablets.
 //! - `end`: retires tablets and deletes their unpinned objects.
+//! - `lost_wal`: frees a manifest of a WAL that is gone.
 
 mod derive;
 mod end;
+mod lost_wal;
 mod snapshot;
 
 pub use crate::pins::{NothingPinned, ObjectPins, PinBook};

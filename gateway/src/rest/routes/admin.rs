@@ -1,5 +1,6 @@
 //! Admin routes: masters, tablet servers and procedures. Each request becomes a command to the master leader.
 
+pub mod lost_wal;
 mod started;
 
 use super::operations::DecodedKey;

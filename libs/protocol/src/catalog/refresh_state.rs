@@ -48,6 +48,9 @@ pub struct RefreshState {
     pub resumed: u64,
     /// Published runs that some tablet has not yet reported as applied, oldest first.
     pub runs: Vec<(RunId, Seq)>,
+    /// Whether the tablets may have a later version than this, after a restore of the masters or the loss of a WAL. Readers wait.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub resyncing: bool,
 }
 
 /// Windows whose rows are those of a table with fewer columns, and right in these.

@@ -7,6 +7,7 @@
 
 use crate::backup;
 use crate::server::node::Node;
+use crate::server::procedures::recovery::RECOVERY_FORMAT;
 use crate::server::{members, submit};
 use crate::state::declared_specs;
 use common::schema::TableSpec;
@@ -61,6 +62,9 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
     check_releases(node, feature).await?;
     if matches!(command.plain(), Command::EndGracePeriod { .. }) {
         check_format(node, UNDO_FORMAT, "end a grace period").await?;
+    }
+    if matches!(command.plain(), Command::AbandonWal { .. }) {
+        check_format(node, RECOVERY_FORMAT, "give up a WAL").await?;
     }
     enable_undo(node, &command).await?;
     let (author, what) = match command {

@@ -40,7 +40,7 @@ pub(crate) fn claim(state: &mut ClusterState, request: &ClaimRequest<'_>, at: Mi
     }
     if state.derived.get(&request.table).is_some_and(|d| d.unverified) {
         return Err(Error::refused(format!(
-            "table {} waits until all its tablets are open: the masters' state was restored",
+            "table {} waits until all its tablets are open: the masters' state was restored, or a WAL was given up",
             request.table
         )));
     }

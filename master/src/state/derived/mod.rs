@@ -3,6 +3,7 @@
 //! - `definitions` creates, replaces and removes definitions.
 //! - `initial_clone` starts an environment's table as a clone of production's.
 //! - `environments` promotes and drops environments.
+//! - `resync` moves a table forward to the version that its tablets have.
 //! - `retirement` keeps replaced definitions for rollback.
 //! - `seeds` manages the seed tables of environments.
 //! - `claims` grants runners exclusive rights to windows.
@@ -17,5 +18,6 @@ pub(super) mod definitions;
 pub(super) mod environments;
 mod initial_clone;
 pub(super) mod publishing;
+pub(super) mod resync;
 pub(super) mod retirement;
 pub(super) mod seeds;

@@ -7,13 +7,10 @@
 use crate::entry::TabletRuns;
 use crate::state::tables::environment_clones;
 use crate::state::{AbortedRun, ClusterState};
+use crate::timing::MAX_CLOCK_SKEW;
 use common::ids::{RunId, Seq, TableId};
 use common::time::Micros;
 use common::version::RangeSet;
-use std::time::Duration;
-
-/// A run computes no window that begins later than this after its own time. The longest window is a year.
-const MAX_WINDOW: Duration = Duration::from_secs(367 * 86_400);
 
 /// Applies what the manifests of all tablets show. It does nothing unless the table is unverified and all its tablets are open.
 pub(crate) fn resync(state: &mut ClusterState, table: TableId, found: &TabletRuns, at: Micros) {
@@ -53,8 +50,8 @@ fn recheck_rows(state: &mut ClusterState, table: TableId, at: Micros) {
         _ => {}
     }
     let Some(derived) = state.derived.get_mut(&table) else { return };
-    // A run reads the stored rows of a window that was never published only if something is forced.
-    let unknown = if derived.windows.is_empty() { RangeSet::all() } else { RangeSet::of(Micros::MIN, at.after(MAX_WINDOW)) };
+    // A run reads the stored rows of a window that was never published only if something is forced. Future windows never run.
+    let unknown = if derived.windows.is_empty() { RangeSet::all() } else { RangeSet::of(Micros::MIN, at.after(MAX_CLOCK_SKEW)) };
     derived.forced = derived.forced.union(&unknown.subtract(&derived.windows));
     for input in &mut derived.inputs {
         input.dirty = input.dirty.union(&derived.windows);

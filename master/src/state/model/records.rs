@@ -173,7 +173,7 @@ pub struct DerivedState {
     /// The table that it began as a clone of, and the version that the clone has at least: up to there both have the same seqs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clone_of: Option<(TableId, Seq)>,
-    /// The masters' state was restored, and it is not known yet whether a tablet shows a version that it does not know.
+    /// The masters' state was restored or a WAL was given up, so a tablet may have a later version than this state.
     #[serde(default)]
     pub unverified: bool,
 }

@@ -102,3 +102,14 @@ pub struct TabletView {
     #[serde(default)]
     pub storage: Option<TabletStorage>,
 }
+
+/// What a tablet loses if its WAL is given up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostWrites {
+    /// The tablet.
+    pub tablet: TabletId,
+    /// Its table.
+    pub table: TableId,
+    /// The time of its last flushed write, or [`Micros::MIN`] if there is none. `None`: it loses nothing.
+    pub lost_after: Option<Micros>,
+}

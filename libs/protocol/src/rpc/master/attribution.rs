@@ -51,6 +51,7 @@ impl Command {
                 | Self::Maintain { .. }
                 | Self::Cancel { .. }
                 | Self::Drain { .. }
+                | Self::AbandonWal { .. }
                 | Self::TakeSnapshot { .. }
                 | Self::DropSnapshot { .. }
                 | Self::ScheduleSnapshots { .. }

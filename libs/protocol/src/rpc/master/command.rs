@@ -412,6 +412,16 @@ pub enum Command {
         /// The table.
         table: TableId,
     },
+    /// Reads what the tablets that wait for a dead server would lose with its WAL.
+    ListLostWrites {
+        /// The server.
+        server: ServerId,
+    },
+    /// Gives up the WAL on the volume of a dead server. Its tablets continue from their SSTables. Needs log format 6.
+    AbandonWal {
+        /// The server.
+        server: ServerId,
+    },
 }
 
 impl Command {

@@ -24,7 +24,7 @@ mod runs;
 mod table_admin;
 pub mod telemetry;
 
-pub use admin::{Procedure, ProcedureView, TabletView};
+pub use admin::{LostWrites, Procedure, ProcedureView, TabletView};
 pub use arguments::{PutDefinition, WatchRequest};
 pub use command::{CLAIM_TTL, Command, INGEST_TTL, SHORT_CLAIM_TTL, UNDO_TTL};
 pub use copies::{BackupContents, BackupPart, Schedule, SnapshotPartView, SnapshotStage, SnapshotView, TableSource};

@@ -108,6 +108,11 @@ pub enum Reply {
         /// The tablet servers that are not running.
         stopped_servers: Vec<ServerId>,
     },
+    /// The tablets that wait for a dead server.
+    LostWrites {
+        /// By id.
+        tablets: Vec<super::LostWrites>,
+    },
 }
 
 /// A master node.

@@ -32,6 +32,13 @@ pub(super) fn action(before: &ClusterState, command: &Command) -> Option<Action>
             let kind = if *drain { "drain" } else { "undrain" };
             Action { kind, tables: Vec::new(), detail: format!("{kind} server {server}") }
         }
+        Command::AbandonWal { server } => {
+            let tablets = before.tablets_on_volume(*server).ok()?;
+            let tables = tablets.iter().filter_map(|(_, tablet)| before.tables.get(&tablet.table)).map(|table| table.name.clone());
+            let ids: Vec<String> = tablets.iter().map(|(id, _)| id.to_string()).collect();
+            let detail = format!("give up the WAL of server {server}; unflushed writes may be lost in tablets {}", ids.join(", "));
+            Action { kind: "abandon_wal", tables: tables.collect(), detail }
+        }
         Command::RemoveMaster { node } => Action { kind: "remove_master", tables: Vec::new(), detail: format!("remove master {node}") },
         Command::TakeSnapshot { table, name, .. } => snapshot(table, name),
         Command::DropSnapshot { table, name } => on("drop_snapshot", table, format!("drop snapshot '{table}@{name}'")),
