@@ -12,6 +12,7 @@ mod diff;
 mod family_type;
 mod gc;
 mod grace;
+mod history;
 mod key_part;
 mod key_role;
 mod keyspec;

@@ -1,6 +1,6 @@
 //! Grace period: after a retention is shortened, reads follow it at once, but compaction follows the earlier one for a day.
 //!
-//! The change can be taken back in that time. It covers GC rules, the samples of metrics tables, and change streams.
+//! The change can be taken back in that time. It covers GC rules, the samples of metrics tables, change streams and history.
 
 use super::gc::GcRule;
 use crate::ids::FamilyId;
@@ -22,6 +22,8 @@ pub struct Grace {
     pub(super) rules: Vec<(FamilyId, GcRule)>,
     pub(super) change_stream: Option<Duration>,
     pub(super) samples: Option<KeptSamples>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) history: Option<Duration>,
 }
 
 /// The earlier states of `retention.raw`. `Duration::MAX` is forever.

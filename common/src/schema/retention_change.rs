@@ -52,9 +52,12 @@ impl Table {
             samples = samples.filter(|_| is < kept.longest);
         }
 
+        is_shorter |= self.history() < old.history();
+        let history = old.stored_history(at).filter(|kept| self.history() < Some(*kept));
+
         let until = if is_shorter { Some(at.after(GRACE_PERIOD)) } else { earlier.map(|grace| grace.until) };
-        let keeps_any = !rules.is_empty() || change_stream.is_some() || samples.is_some();
-        let grace = until.filter(|_| keeps_any).map(|until| Box::new(Grace { until, rules, change_stream, samples }));
+        let keeps_any = !rules.is_empty() || change_stream.is_some() || samples.is_some() || history.is_some();
+        let grace = until.filter(|_| keeps_any).map(|until| Box::new(Grace { until, rules, change_stream, samples, history }));
         Self { grace, sample_expiry, ..self.clone() }
     }
 

@@ -89,6 +89,9 @@ pub struct TableSpec {
     /// Makes this a metrics table, whose key and columns are fixed.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "MetricsSpec::deserialize_key")]
     pub metrics: Option<MetricsSpec>,
+    /// How long earlier states stay readable and restorable, from `1s` to `90d`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<String>,
 }
 
 impl Serialize for TableSpec {
@@ -210,7 +213,7 @@ impl TableSpec {
             let family =
                 |name: String| (name.clone(), FamilySpec { gc: gc(&name), hidden: hidden(&name), value_type: spec.family_type(&name) });
             let families = spec.family_names().into_iter().map(family);
-            Self { description: None, subject: None, notes: BTreeMap::new(), families: families.collect(), ..spec.clone() }
+            Self { description: None, subject: None, history: None, notes: BTreeMap::new(), families: families.collect(), ..spec.clone() }
         };
         form(self) == form(other)
     }
@@ -302,6 +305,7 @@ impl TableSpec {
             bigtable: None,
             change_stream: None,
             metrics: None,
+            history: None,
         }
     }
 
@@ -338,6 +342,7 @@ impl TableSpec {
         if let Some(stream) = &self.change_stream {
             stream.parse_retention().map_err(named("change_stream"))?;
         }
+        self.parse_history().map_err(named("history"))?;
         self.check_aggregates().map_err(at("families"))?;
         self.check_key().map_err(at("key"))?;
         self.check_from(&names).map_err(at("from"))?;

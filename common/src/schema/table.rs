@@ -69,6 +69,9 @@ pub struct Table {
     /// The data that compaction keeps after a retention was shortened.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grace: Option<Box<Grace>>,
+    /// No earlier time is in its history: the table was created, restored or given a longer history then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history_from: Option<Micros>,
 }
 
 /// A backup of the Bigtable API, as it was when a table was restored from it.
@@ -208,6 +211,7 @@ impl Table {
             restored_from: None,
             sample_expiry: None,
             grace: None,
+            history_from: None,
         })
     }
 

@@ -64,6 +64,46 @@ impl VersionMap {
         if range.end.as_ref().is_some_and(|end| at >= *end) { lowest } else { Seq::ZERO }
     }
 
+    /// The entries within `range`. Equal neighbours are joined.
+    #[must_use]
+    pub fn within(&self, range: &KeyRange) -> Self {
+        let mut entries: Vec<(KeyRange, Seq)> = Vec::new();
+        for (part, seq) in self.entries.iter().filter_map(|(entry, seq)| Some((entry.intersect(range)?, *seq))) {
+            match entries.last_mut().filter(|(last, same)| *same == seq && last.end.as_ref() == Some(&part.start)) {
+                Some((last, _)) => last.end = part.end,
+                None => entries.push((part, seq)),
+            }
+        }
+        Self { entries }
+    }
+
+    /// The higher seq of each key that both maps cover.
+    #[must_use]
+    pub fn max(&self, other: &Self) -> Self {
+        self.combined(other, Ord::max)
+    }
+
+    /// The lower seq of each key that both maps cover.
+    #[must_use]
+    pub fn min(&self, other: &Self) -> Self {
+        self.combined(other, Ord::min)
+    }
+
+    fn combined(&self, other: &Self, choose: fn(Seq, Seq) -> Seq) -> Self {
+        let mut entries = Vec::new();
+        for (range, own) in &self.entries {
+            entries.extend(other.within(range).entries.into_iter().map(|(part, seq)| (part, choose(*own, seq))));
+        }
+        Self { entries }.within(&KeyRange::ALL)
+    }
+
+    /// Whether it has a seq for every key of `range`.
+    #[must_use]
+    pub fn covers(&self, range: &KeyRange) -> bool {
+        let joined = Self { entries: self.entries.iter().map(|(entry, _)| (entry.clone(), Seq::ZERO)).collect() }.within(range);
+        matches!(joined.entries.as_slice(), [(all, _)] if all == range)
+    }
+
     /// The version of exactly this table's whole key space, if one seq holds for all of it.
     #[must_use]
     pub fn single(&self) -> Option<Seq> {

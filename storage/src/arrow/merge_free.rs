@@ -23,13 +23,16 @@ pub(super) struct Window {
 
 impl Window {
     /// Whether every cell within the bounds is shown if it is the newest of its column.
-    fn shows_all(&self, bounds: &Bounds, fresh_from: Micros) -> bool {
+    fn shows_all(&self, bounds: &Bounds, binding: &Binding) -> bool {
         let (oldest, newest) = bounds.timestamps;
-        bounds.seqs.1 <= self.at && oldest >= fresh_from && self.timestamps.contains(oldest) && self.timestamps.contains(newest)
+        bounds.seqs.1 <= self.at.min(binding.cap)
+            && oldest >= binding.fresh_from
+            && self.timestamps.contains(oldest)
+            && self.timestamps.contains(newest)
     }
 
-    fn shows(&self, timestamp: i64, seq: u64, fresh_from: Micros) -> bool {
-        seq <= self.at.0 && timestamp >= fresh_from.0 && self.timestamps.contains(Micros(timestamp))
+    fn shows(&self, timestamp: i64, seq: u64, binding: &Binding) -> bool {
+        seq <= self.at.min(binding.cap).0 && timestamp >= binding.fresh_from.0 && self.timestamps.contains(Micros(timestamp))
     }
 }
 
@@ -42,7 +45,7 @@ pub(super) fn needs_mvcc(block: &ColumnarBlock, binding: &Binding, window: &Wind
     if !binding.known {
         return Ok(Some(BooleanBuffer::new_set(rows)));
     }
-    let plain = window.shows_all(bounds, binding.fresh_from);
+    let plain = window.shows_all(bounds, binding);
     let mut out = if plain { None } else { Some(by_version(block, binding, window)?) };
     if let Some(overflow) = block.overflow()? {
         let mut checker = OverflowChecker { block, overflow, window, binding, standings: Vec::new() };
@@ -66,7 +69,7 @@ fn by_version(block: &ColumnarBlock, binding: &Binding, window: &Window) -> Resu
     let versions = block.versions()?;
     let hidden = BooleanBuffer::collect_bool(block.rows(), |row| {
         let (timestamp, seq) = versions.of(row);
-        !window.shows(timestamp, seq, binding.fresh_from)
+        !window.shows(timestamp, seq, binding)
     });
     let mut out = BooleanBufferBuilder::new(block.rows());
     out.append_buffer(&hidden);
@@ -82,7 +85,7 @@ fn by_version(block: &ColumnarBlock, binding: &Binding, window: &Window) -> Resu
         };
         let exceptions = &page.exceptions;
         for ((row, timestamp), seq) in exceptions.rows.iter().zip(&exceptions.timestamps).zip(&exceptions.seqs) {
-            if !window.shows(*timestamp, *seq, binding.fresh_from) && (*row as usize) < block.rows() {
+            if !window.shows(*timestamp, *seq, binding) && (*row as usize) < block.rows() {
                 out.set_bit(*row as usize, true);
             }
         }

@@ -106,6 +106,8 @@ pub(super) struct Binding {
     pub(super) in_time: bool,
     /// Lowest and highest event time, if the key of every row has one.
     pub(super) event_times: Option<(Micros, Micros)>,
+    /// Later cells of the SSTable do not count.
+    pub(super) cap: common::ids::Seq,
 }
 
 impl Binding {
@@ -124,6 +126,7 @@ impl Binding {
             known: families.iter().all(Option::is_some),
             in_time: false,
             event_times: None,
+            cap: common::ids::Seq::MAX,
         }
     }
 }

@@ -295,6 +295,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> Head<R> 
             let in_time = shape.filter.times.as_ref().is_none_or(|times| times.have(reader.entry().event_times));
             let binding = Binding {
                 in_time,
+                cap: self.source.cap(),
                 event_times: reader.entry().event_times,
                 ..Binding::new(&shape.needs, &shape.window.wanted, meta, table, all.now)
             };

@@ -129,6 +129,7 @@ mod tests {
             seqs: (Seq(1), Seq(1)),
             delete_seqs: None,
             given: None,
+            caps: None,
             timestamps: (Micros(0), Micros(0)),
             event_times: None,
             size,

@@ -1,5 +1,6 @@
 //! The manifest: a tablet's live SSTables and its position in the log.
 
+use super::history::History;
 use super::slice::SliceKey;
 use bytes::Bytes;
 use common::Result;
@@ -8,7 +9,7 @@ use common::ids::{Epoch, FamilyId, Incarnation, RunId, SchemaVersion, Seq, Serve
 use common::key::KeyRange;
 use common::objects::SstableName;
 use common::time::Micros;
-use common::version::ChangePosition;
+use common::version::{ChangePosition, VersionMap};
 use serde::{Deserialize, Serialize};
 
 /// Kind of a manifest.
@@ -17,6 +18,11 @@ pub const MANIFEST_MAGIC: Magic = *b"STLM";
 pub const MANIFEST_FORMAT: u16 = 4;
 /// Format version of manifests that have a change log.
 const CHANGE_LOG_FORMAT: u16 = 5;
+/// Format version of manifests that have a history or seq caps.
+const HISTORY_FORMAT: u16 = 6;
+
+/// The fields of format 6: those of format 4, the change log, the history, and the caps by position in `sstables`.
+type HistoryFormat = (Manifest, Option<ChangeLogRef>, Option<History>, Vec<(u32, VersionMap)>);
 
 /// `log_from` of a tablet that ended cleanly, with everything flushed.
 pub const NO_SEGMENT: u64 = u64::MAX;
@@ -79,6 +85,9 @@ pub struct SstableRef {
     pub puts: u64,
     /// Deletes.
     pub deletes: u64,
+    /// Cells and deletes above these seqs do not count, and `seqs` omits them. The caps cover `range`. Format 6 stores them apart.
+    #[serde(skip)]
+    pub caps: Option<VersionMap>,
 }
 
 impl SstableRef {
@@ -91,7 +100,8 @@ impl SstableRef {
         };
         let range_deletes = self.range_deletes.as_ref().and_then(|deleted| deleted.intersect(&range));
         let any = meets(&self.keys) || meets(&self.delete_keys) || range_deletes.is_some();
-        any.then(|| Self { range, range_deletes, ..self.clone() })
+        let caps = self.caps.as_ref().map(|caps| caps.within(&range));
+        any.then(|| Self { range, range_deletes, caps, ..self.clone() })
     }
 
     /// The same, as of one seq: of an SSTable that was written before it was numbered.
@@ -102,7 +112,9 @@ impl SstableRef {
 
     /// Whether what it says of its seqs fits together.
     fn is_numbered_well(&self) -> bool {
-        self.seqs.0 <= self.seqs.1 && self.given.is_none_or(|seq| self.seqs == (seq, seq))
+        self.seqs.0 <= self.seqs.1
+            && self.given.is_none_or(|seq| self.seqs == (seq, seq))
+            && self.caps.as_ref().is_none_or(|caps| caps.covers(&self.range))
     }
 
     /// A range that holds the row-range deletes of two parts of one SSTable, this one behind the other.
@@ -218,6 +230,9 @@ pub struct Manifest {
     /// The change log of a table with a change stream. Format 5 appends it to the fields of format 4.
     #[serde(skip)]
     pub change_log: Option<ChangeLogRef>,
+    /// The history of a table with that setting. It may reach above `flushed`. Format 6 stores it.
+    #[serde(skip)]
+    pub history: Option<History>,
 }
 
 impl Manifest {
@@ -226,6 +241,10 @@ impl Manifest {
     /// # Errors
     /// `Internal` if it cannot be encoded.
     pub fn encode(&self) -> Result<Vec<u8>> {
+        let caps: Vec<_> = (0_u32..).zip(&self.sstables).filter_map(|(at, sstable)| Some((at, sstable.caps.as_ref()?))).collect();
+        if self.history.is_some() || !caps.is_empty() {
+            return envelope::encode(MANIFEST_MAGIC, HISTORY_FORMAT, &(self, &self.change_log, &self.history, caps));
+        }
         match &self.change_log {
             None => envelope::encode(MANIFEST_MAGIC, MANIFEST_FORMAT, self),
             Some(log) => envelope::encode(MANIFEST_MAGIC, CHANGE_LOG_FORMAT, &(self, log)),
@@ -237,14 +256,30 @@ impl Manifest {
     /// # Errors
     /// `Corrupt`, naming what does not fit.
     pub fn decode(bytes: &[u8]) -> Result<Self> {
-        let manifest = if envelope::open(MANIFEST_MAGIC, bytes)?.0 == CHANGE_LOG_FORMAT {
-            let (manifest, log): (Self, ChangeLogRef) = envelope::decode(MANIFEST_MAGIC, CHANGE_LOG_FORMAT, bytes)?;
-            Self { change_log: Some(log), ..manifest }
-        } else {
-            envelope::decode(MANIFEST_MAGIC, MANIFEST_FORMAT, bytes)?
+        let manifest = match envelope::open(MANIFEST_MAGIC, bytes)?.0 {
+            HISTORY_FORMAT => Self::of_history_format(envelope::decode(MANIFEST_MAGIC, HISTORY_FORMAT, bytes)?)?,
+            CHANGE_LOG_FORMAT => {
+                let (manifest, log): (Self, ChangeLogRef) = envelope::decode(MANIFEST_MAGIC, CHANGE_LOG_FORMAT, bytes)?;
+                Self { change_log: Some(log), ..manifest }
+            }
+            _ => envelope::decode(MANIFEST_MAGIC, MANIFEST_FORMAT, bytes)?,
         };
         manifest.check()?;
         Ok(manifest)
+    }
+
+    fn of_history_format((mut manifest, change_log, history, caps): HistoryFormat) -> Result<Self> {
+        let tablet = manifest.tablet;
+        for (at, caps) in caps {
+            let missing = || common::Error::corrupt(format!("manifest of tablet {tablet}: it caps SSTable {at}, which it does not list"));
+            manifest.sstables.get_mut(at as usize).ok_or_else(missing)?.caps = Some(caps);
+        }
+        Ok(Self { change_log, history, ..manifest })
+    }
+
+    /// Its history, or one that begins after all flushed writes.
+    pub(crate) fn history_or_latest(&self) -> History {
+        self.history.clone().unwrap_or_else(|| History::new(self.range.clone(), self.highest_timestamp, self.flushed))
     }
 
     /// Whether it has been open. If not, no log has anything of it.
@@ -278,7 +313,8 @@ impl Manifest {
     fn check(&self) -> Result<()> {
         let flushed = self.sstables.iter().all(|s| s.is_numbered_well() && s.seqs.1 <= self.flushed);
         let points = self.points.windows(2).all(|w| w[0] < w[1]) && self.points.last().is_none_or(|p| *p < self.floor);
-        if points && flushed && self.floor <= self.flushed && self.applied <= self.flushed && self.log_epoch <= self.epoch {
+        let history = self.history.as_ref().is_none_or(|history| history.is_valid(&self.range));
+        if points && flushed && history && self.floor <= self.flushed && self.applied <= self.flushed && self.log_epoch <= self.epoch {
             return Ok(());
         }
         Err(common::Error::corrupt(format!("manifest of tablet {}: its fields contradict each other", self.tablet)))

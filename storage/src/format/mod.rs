@@ -2,12 +2,16 @@
 //!
 //! - `names`: paths in the object store.
 //! - `manifest`: the contents of a manifest.
+//! - `history`: the samples that map times to seqs.
+//! - `cap`: manifests of earlier versions.
 //! - `record`: WAL records.
 //! - `row`: row mutations, reduced to tombstones followed by cells.
 //! - `rows`: the encoded write batch of a WAL record.
 //! - `scrub_record`: the result of a tablet's last scrub.
 //! - `slice`: the time slices that partition SSTables.
 
+mod cap;
+mod history;
 mod manifest;
 pub mod names;
 mod record;
@@ -17,6 +21,7 @@ mod scrub_record;
 mod slice;
 
 pub use common::objects::SstableName;
+pub use history::History;
 pub use manifest::{ChangeLogRef, LogName, LogPart, MANIFEST_FORMAT, MANIFEST_MAGIC, Manifest, NO_SEGMENT, SstableRef, StagedRef};
 pub use record::{DedupEntry, LogBody, LogRecord, Outcome, RECORD_FORMAT, RECORD_MAGIC};
 pub use row::{CellKind, Delete, StoredCell, StoredRow};

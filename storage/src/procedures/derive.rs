@@ -6,6 +6,8 @@ use crate::format::{LogName, Manifest, NO_SEGMENT, SstableName, SstableRef, Stag
 use crate::manifest::ManifestStore;
 use common::ids::{Epoch, Incarnation, Seq, ServerId, TableId, TabletId};
 use common::key::KeyRange;
+use common::time::Micros;
+use common::version::VersionMap;
 use common::{Error, Result};
 use futures::future::join_all;
 use std::fmt;
@@ -52,11 +54,23 @@ impl Procedures {
     /// `FailedPrecondition` if the range is not inside the source's, if another tablet has that id, or without object
     /// pins; `NotFound` if there is no such source; `Unavailable`: it can be repeated.
     pub async fn clone_tablet(&self, source: &Source, new: &NewTablet) -> Result<()> {
+        self.clone_tablet_as_of(source, new, None).await
+    }
+
+    /// As [`Self::clone_tablet`], with the state at `time` if there is one.
+    ///
+    /// # Errors
+    /// As there, and as for [`Manifest::version_at`].
+    pub async fn clone_tablet_as_of(&self, source: &Source, new: &NewTablet, time: Option<Micros>) -> Result<()> {
         let referrer = Referrer::Tablet(new.tablet);
         let found = self.pinned(&referrer, source).await?;
         if !found.range.covers(&new.range) || new.range.is_empty() {
             return Err(Error::refused(format!("range {:?} does not lie in that of {source}, {:?}", new.range, found.range)));
         }
+        let found = match time {
+            Some(time) => found.capped(&found.version_at(time)?)?,
+            None => found,
+        };
         self.begin(child(&found, new)).await
     }
 
@@ -160,7 +174,9 @@ impl Procedures {
 /// The first manifest of a tablet made of a part of another. Nobody has owned it: its epoch is 0. Requests to the other one
 /// are none to it.
 fn child(of: &Manifest, new: &NewTablet) -> Manifest {
+    let flushed = VersionMap::from_ranges(vec![(new.range.clone(), of.flushed)]);
     Manifest {
+        history: of.history.as_ref().map(|history| history.up_to(&flushed, of.highest_timestamp, of.flushed)),
         table: new.table,
         tablet: new.tablet,
         range: new.range.clone(),
@@ -204,9 +220,11 @@ fn joined(left: &Manifest, right: &Manifest, into: &NewTablet) -> Result<Manifes
     let points = |m: &Manifest| SnapshotList::new(m.points.clone(), m.floor);
     let readable = points(left).meet(&points(right));
     let has_change_log = left.change_log.is_some() || right.change_log.is_some();
+    let (has_history, flushed) = (left.history.is_some() || right.history.is_some(), left.flushed.max(right.flushed));
     Ok(Manifest {
+        history: has_history.then(|| left.history_or_latest().join(right.history_or_latest(), flushed)),
         change_log: has_change_log.then(|| left.change_log_or_empty().join(right.change_log_or_empty())),
-        flushed: left.flushed.max(right.flushed),
+        flushed,
         floor: readable.floor(),
         points: readable.kept().to_vec(),
         highest_timestamp: left.highest_timestamp.max(right.highest_timestamp),
@@ -243,6 +261,11 @@ fn join_references(left: &[SstableRef], right: &[SstableRef]) -> Result<Vec<Ssta
         match all.iter_mut().find(|s| s.name == part.name) {
             None => all.push(part.clone()),
             Some(there) if there.range.end.as_ref() == Some(&part.range.start) => {
+                if there.caps.is_some() || part.caps.is_some() {
+                    there.caps = Some(VersionMap::from_ranges([there.caps_or_none().entries(), part.caps_or_none().entries()].concat()));
+                    there.seqs = there.seqs.max(part.seqs);
+                    there.delete_seqs = there.delete_seqs.max(part.delete_seqs);
+                }
                 there.range.end = part.range.end.clone();
                 there.range_deletes = part.span_of_both(there);
             }

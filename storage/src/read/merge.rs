@@ -122,6 +122,14 @@ impl<R: Deref<Target = Reader>> Source<R> {
         }
     }
 
+    /// The highest seq that counts in an SSTable: that of the scan, or a lower cap.
+    pub(crate) fn cap(&self) -> Seq {
+        match self {
+            Self::Memtable(_) => Seq::MAX,
+            Self::Sstable(cursor) => cursor.at(),
+        }
+    }
+
     pub(crate) fn sstable(&self) -> Option<&R> {
         match self {
             Self::Memtable(_) => None,
@@ -141,11 +149,20 @@ fn parts_of<R: Deref<Target = Reader> + Clone>(sources: &Sources<R>, scan: &Arc<
         out.push(Source::Memtable(MemtableCursor::new(table.clone(), scan.clone())));
     }
     for table in sources.sstables.iter().filter(|s| overlaps(Some(s.entry().seqs), scan)) {
-        let (entry, scan) = (table.entry(), &part(table));
-        for (section, keys) in [(Section::Deletes, &entry.delete_keys), (Section::Cells, &entry.keys)] {
-            if keys.as_ref().is_some_and(|(first, last)| meets(scan, first, last)) {
-                out.push(Source::Sstable(Box::new(BlockCursor::new(table.clone(), section, scan.clone()))));
+        let (entry, scan) = (table.entry(), part(table));
+        let mut open = |scan: &Arc<Scan>| {
+            for (section, keys) in [(Section::Deletes, &entry.delete_keys), (Section::Cells, &entry.keys)] {
+                if keys.as_ref().is_some_and(|(first, last)| meets(scan, first, last)) {
+                    out.push(Source::Sstable(Box::new(BlockCursor::new(table.clone(), section, scan.clone()))));
+                }
             }
+        };
+        let Some(caps) = &entry.caps else {
+            open(&scan);
+            continue;
+        };
+        for (range, cap) in caps.entries() {
+            open(&Arc::new(Scan { ranges: normalize(&scan.ranges, range), at: scan.at.min(*cap), ..Scan::clone(&scan) }));
         }
     }
     out

@@ -5,6 +5,7 @@
 use super::{File, key_bounds};
 use bytes::Bytes;
 use common::Result;
+use common::ids::Seq;
 use common::key::KeyRange;
 use series_model::key::name_prefix;
 use series_model::{InclusiveTimeRange, Matcher, NAME_LABEL};
@@ -27,6 +28,7 @@ pub(super) enum Step {
 pub(super) struct FileCursor<R> {
     file: R,
     selection: Selection,
+    cap: Seq,
     reverse: bool,
     /// The numbers of the blocks that are not read yet, in scan order. `None` before the index is read.
     unread: Option<VecDeque<u32>>,
@@ -45,7 +47,8 @@ pub(super) struct FileCursor<R> {
 
 impl<R: File> FileCursor<R> {
     /// `None` if the manifest entry shows that the file has nothing of the selection, whose keys are `range`.
-    pub(super) fn new(file: &R, selection: &Selection, range: &KeyRange, reverse: bool) -> Option<Self> {
+    /// Versions above `cap` are left out.
+    pub(super) fn new(file: &R, selection: &Selection, (range, cap): (&KeyRange, Seq), reverse: bool) -> Option<Self> {
         let entry = file.entry();
         let times = entry.event_times.map_or(InclusiveTimeRange::ALL, |(min, max)| InclusiveTimeRange::new(min.0, max.0));
         if !times.overlaps(selection.times) || entry.seqs.1.0 < selection.min_seq {
@@ -61,6 +64,7 @@ impl<R: File> FileCursor<R> {
         let keys = key_bounds(&KeyRange { start, end });
         Some(Self {
             file: file.clone(),
+            cap,
             selection: Selection { keys, matchers: selection.matchers.clone(), ..*selection },
             reverse,
             unread: None,
@@ -124,7 +128,15 @@ impl<R: File> FileCursor<R> {
     /// Appends the selected versions of the current chunk.
     pub(super) fn read(&self, out: &mut Versions) -> Result<()> {
         let Some(block) = &self.block else { return Ok(()) };
-        block.read(self.entry, self.selection.times_of(&self.name, &self.labels), out).map_err(|e| self.file.damaged_page(&e))
+        let times = self.selection.times_of(&self.name, &self.labels);
+        if self.cap == Seq::MAX {
+            return block.read(self.entry, times, out).map_err(|e| self.file.damaged_page(&e));
+        }
+        let mut versions = Versions::default();
+        block.read(self.entry, times, &mut versions).map_err(|e| self.file.damaged_page(&e))?;
+        versions.retain(|_, seq| seq <= self.cap.0);
+        out.extend_from(&versions, 0..versions.len());
+        Ok(())
     }
 }
 

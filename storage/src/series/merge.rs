@@ -228,11 +228,21 @@ impl<R: File> SeriesMerge<R> {
 
 fn cursors<R: File>(sources: &Sources<R>, selection: &Selection, reverse: bool) -> Vec<Source<R>> {
     let range = KeyRange::new(selection.keys.start.clone(), selection.keys.end.clone().map(Bytes::from));
-    let files = sources.sstables.iter().filter_map(|file| FileCursor::new(file, selection, &range, reverse));
+    let mut files = Vec::new();
+    for file in &sources.sstables {
+        match &file.entry().caps {
+            None => files.extend(FileCursor::new(file, selection, (&range, common::ids::Seq::MAX), reverse)),
+            Some(caps) => {
+                for (range, cap) in caps.within(&range).entries() {
+                    files.extend(FileCursor::new(file, selection, (range, *cap), reverse));
+                }
+            }
+        }
+    }
     let heads = sources.memtables.iter().filter_map(|memtable| memtable.head()).filter(|head| {
         let stats = head.stats();
         stats.times.overlaps(selection.times) && stats.max_seq >= selection.min_seq
     });
     let heads = heads.map(|head| Source::Head(Box::new(head.cursor(selection.clone(), reverse))));
-    files.map(|file| Source::File(Box::new(file))).chain(heads).collect()
+    files.into_iter().map(|file| Source::File(Box::new(file))).chain(heads).collect()
 }

@@ -37,6 +37,7 @@ fn reference(finished: &Finished) -> SstableRef {
         seqs: p.seqs,
         delete_seqs: p.delete_seqs,
         given: None,
+        caps: None,
         timestamps: p.timestamps,
         event_times: p.event_times,
         size: finished.size,

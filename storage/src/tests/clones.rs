@@ -1,5 +1,7 @@
 //! Snapshots, clones, splits and merges share SSTables: every tablet stays what its model is, and nothing shared is lost.
 
+mod history;
+
 use super::harness::{World, bytes, delete_row, ingest, opening_of, set, table, values, without_cache_at_times, write};
 use crate::format::{SstableName, names};
 use crate::procedures::{NewTablet, NothingPinned, ObjectPins, Procedures, Referrer, RenamedEnd, Source};

@@ -62,6 +62,7 @@ fn ingested() -> SstableRef {
         seqs: (Seq(1), Seq(1)),
         delete_seqs: None,
         given: None,
+        caps: None,
         timestamps: (Micros(3), Micros(4)),
         event_times: None,
         size: 8192,
@@ -124,6 +125,7 @@ fn manifest_bytes_are_as_released() {
         seqs: (Seq(1), Seq(10)),
         delete_seqs: Some((Seq(2), Seq(4))),
         given: None,
+        caps: None,
         timestamps: (Micros(-1), Micros(1_700_000_000_000_000)),
         event_times: Some((Micros(0), Micros(5))),
         size: 4096,
@@ -133,6 +135,7 @@ fn manifest_bytes_are_as_released() {
     };
     let manifest = Manifest {
         change_log: None,
+        history: None,
         table: TableId(5),
         tablet: TabletId(9),
         range: KeyRange::new("a", None),
@@ -168,6 +171,18 @@ fn manifest_bytes_with_a_change_log_are_as_released() {
     assert_eq!((log.complete_from.time, log.complete_from.seq), (Micros::MIN, Seq(1)));
     assert_eq!(Vec::from_iter(log.files.iter().map(|file| (file.name.number, file.seqs, file.size))), [(2, (Seq(1), Seq(2)), 612)]);
     assert_eq!(manifest.encode().unwrap(), bytes);
+}
+
+#[test]
+fn manifest_bytes_with_a_history_and_caps_are_as_specified() {
+    let mut manifest = Manifest::decode(include_bytes!("../../testdata/manifest-v4")).unwrap();
+    let mut history = crate::format::History::new(manifest.range.clone(), Micros(100), Seq(3));
+    history.record(Micros(120), Seq(10));
+    manifest.history = Some(history);
+    manifest.sstables[0].caps = Some(common::version::VersionMap::whole(Seq(10)).within(&manifest.sstables[0].range));
+    let bytes = manifest.encode().unwrap();
+    golden("manifest-v6", &bytes);
+    assert_eq!(Manifest::decode(&bytes).unwrap(), manifest);
 }
 
 #[test]

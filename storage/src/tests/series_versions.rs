@@ -1,13 +1,15 @@
 //! Metrics tables against a model: every readable seq shows its own state, whatever was flushed, merged or replayed since.
 
-use super::harness::{World, changes, object_log, read, write};
+use super::harness::{World, changes, object_log, opening_of, read, write};
 use super::sized;
-use crate::Tablet;
 use crate::format::{LogBody, LogRecord};
+use crate::procedures::NewTablet;
+use crate::{Engine, Tablet};
 use common::ids::Seq;
 use common::key::KeyRange;
 use common::row::{Mutation, ReadSpec, Row, RowMutation};
 use common::schema::{MetricsSpec, TableSpec};
+use common::version::VersionMap;
 use rand::prelude::*;
 use series_model::{BatchBuilder, HOUR, SampleBatch, key};
 use std::collections::BTreeMap;
@@ -71,6 +73,25 @@ async fn check(tablet: &Tablet, history: &BTreeMap<Seq, Model>, seed: u64) {
     }
 }
 
+/// A copy that is capped at a readable seq has that state, also under later writes and compactions.
+async fn check_capped(world: &World, engine: &Engine, tablet: &Tablet, cap: Seq, history: &BTreeMap<Seq, Model>, seed: u64) {
+    tablet.flush().await.unwrap();
+    let capped = engine.procedures().manifest(tablet.id()).await.unwrap().capped(&VersionMap::whole(cap)).unwrap();
+    let open = opening_of(world, 10);
+    let new = NewTablet { tablet: open.tablet, table: open.table.id, range: KeyRange::ALL };
+    engine.procedures().adopt_tablet(&capped, &new, |sstable| (sstable.name, sstable.size)).await.unwrap();
+    let (copy, mut random) = (engine.open_tablet(open).await.unwrap(), StdRng::seed_from_u64(seed));
+    let mut model = history.get(&cap).cloned().unwrap_or_default();
+    for step in 0..20 {
+        mutate(&copy, &mut model, &mut random).await;
+        if step == 15 {
+            copy.flush().await.unwrap();
+            copy.compact().await.unwrap();
+        }
+        check(&copy, &BTreeMap::from([(copy.visible(), model.clone())]), seed).await;
+    }
+}
+
 async fn run(seed: u64) {
     let (mut world, mut random) = (World::new(), StdRng::seed_from_u64(seed));
     world.spec = TableSpec::of_metrics("test.samples", MetricsSpec::default());
@@ -101,6 +122,7 @@ async fn run(seed: u64) {
         assert!(pins.iter().all(|pin| tablet.is_readable(*pin)), "seed {seed}");
         check(&tablet, &history, seed).await;
     }
+    check_capped(&world, &engine, &tablet, pins[0], &history, seed).await;
     tablet.purge(tablet.visible()).await.unwrap();
     assert_eq!(tablet.stats().row_estimate, model.len() as u64, "seed {seed}: a purge leaves no old version and no tombstone");
     check(&tablet, &history, seed).await;

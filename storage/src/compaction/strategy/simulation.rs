@@ -27,6 +27,7 @@ pub(super) fn file(number: u64, size: u64) -> SstableRef {
         seqs: (Seq(number), Seq(number)),
         delete_seqs: None,
         given: None,
+        caps: None,
         timestamps: (Micros(0), Micros(0)),
         event_times: None,
         size,

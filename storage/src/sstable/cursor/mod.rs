@@ -137,6 +137,11 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
         }
     }
 
+    /// The seq that it reads at.
+    pub(crate) fn at(&self) -> common::ids::Seq {
+        self.scan.at
+    }
+
     /// Leaves out columnar blocks of which `skip` says so. Whoever asks for it answers for what other sources have in
     /// their keys.
     pub(crate) fn set_skip(&mut self, skip: Skip) {

@@ -183,6 +183,10 @@ impl Reader {
     fn decode_range_deletes(&self, offset: u64, bytes: &[u8]) -> Result<Arc<[RangeDelete]>> {
         let all: Vec<RangeDelete> = self.decode(offset, bytes, RANGE_DELETES_MAGIC)?;
         let numbered = |d: RangeDelete| RangeDelete { seq: self.entry.given.unwrap_or(d.seq), ..d };
-        Ok(all.iter().filter_map(|d| d.within(&self.entry.range)).map(numbered).collect())
+        let mut counted = Vec::new();
+        for (range, cap) in self.entry.caps_or_none().entries() {
+            counted.extend(all.iter().filter_map(|d| d.within(range)).map(numbered).filter(|d| d.seq <= *cap));
+        }
+        Ok(counted.into())
     }
 }

@@ -17,6 +17,7 @@ use common::Result;
 use common::key::KeyRange;
 use futures::FutureExt;
 use futures::future::try_join;
+use std::borrow::Cow;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -47,7 +48,7 @@ impl Reader {
     /// `Corrupt` naming object and offset.
     pub(crate) fn row_now(&self, key: &[u8], hash: KeyHash, scan: &Scan) -> Result<Found> {
         let mut row = RawRow::default();
-        match self.read_row_now((key, hash), scan, &PinnedReads::default(), &mut row) {
+        match self.read_row_now((key, hash), &self.capped(key, scan), &PinnedReads::default(), &mut row) {
             Ok(LookupPath::Done) => Ok(Found::Row((!row.is_empty()).then_some(row))),
             Ok(LookupPath::Cursor(_)) | Err(Stop::Need(_)) => Ok(Found::NotInMemory),
             Err(Stop::Failed(e)) => Err(e),
@@ -59,6 +60,8 @@ impl Reader {
     /// # Errors
     /// `Corrupt` naming object and offset, `NotFound`, `Unavailable`.
     pub(crate) async fn row(&self, key: &[u8], hash: KeyHash, scan: &Scan) -> Result<Option<RawRow>> {
+        let capped = self.capped(key, scan);
+        let scan: &Scan = &capped;
         let mut held = PinnedReads::default();
         let mut may_prefetch = self.is_remote() && scan.fill_cache;
         loop {
@@ -80,6 +83,12 @@ impl Reader {
                 Err(Stop::Need(need)) => self.fetch(need, scan.fill_cache, &mut held).await?,
             }
         }
+    }
+
+    /// The scan, at the seq cap of a row if that is lower.
+    fn capped<'s>(&self, key: &[u8], scan: &'s Scan) -> Cow<'s, Scan> {
+        let cap = self.entry.cap_at(key);
+        if cap < scan.at { Cow::Owned(Scan { at: cap, ..scan.clone() }) } else { Cow::Borrowed(scan) }
     }
 
     /// Decodes the pages inside a block that the scan wants.

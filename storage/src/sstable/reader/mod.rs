@@ -186,6 +186,7 @@ impl Reader {
             seqs: (common::ids::Seq::ZERO, common::ids::Seq::MAX),
             delete_seqs: None,
             given: None,
+            caps: None,
             timestamps: (common::time::Micros::MIN, common::time::Micros::MAX),
             event_times: None,
             size,

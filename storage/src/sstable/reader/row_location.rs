@@ -58,7 +58,7 @@ impl Reader {
         if !self.entry.range.contains(key) {
             return Ok(RowLookup::Absent);
         }
-        if within(self.entry.delete_keys.as_ref(), key) {
+        if within(self.entry.delete_keys.as_ref(), key) || self.entry.caps.is_some() {
             return Ok(RowLookup::Unsure);
         }
         if !within(self.entry.keys.as_ref(), key) {

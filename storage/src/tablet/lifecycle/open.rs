@@ -24,7 +24,7 @@ use crate::tablet::maintenance::change_log::flush_changes;
 use crate::tablet::state::change_files::ChangeFiles;
 use crate::tablet::state::commit_queue::CommitQueue;
 use crate::tablet::state::hot_rows::HotRows;
-use crate::tablet::state::inner::{Inner, Status};
+use crate::tablet::state::inner::{Inner, LiveHistory, Status};
 use crate::tablet::state::integrity::Integrity;
 use crate::tablet::state::read_view::{SstHandle, State};
 use crate::tablet::state::sequencer::Sequencer;
@@ -159,6 +159,7 @@ fn first_manifest(shared: &Shared, open: &TabletOpen) -> Manifest {
         next_sstable: 1,
         sstables: Vec::new(),
         change_log: None,
+        history: None,
     }
 }
 
@@ -230,7 +231,9 @@ async fn start_serving(shared: &Arc<Shared>, open: &TabletOpen, mut manifest: Ma
 fn manifest_for_own_wal(shared: &Shared, open: &TabletOpen, taken: &Manifest, replayed: &mut Replayed) -> Manifest {
     let (log_from, visible) = (shared.log.newest(), replayed.visible);
     replayed.staged.moved_to(log_from);
+    replayed.history.expire(Micros::MIN);
     Manifest {
+        history: open.table.stored_history(shared.config.clock.now()).map(|_| replayed.history.clone()),
         log: shared.log.name(),
         log_epoch: open.epoch,
         log_from,
@@ -261,7 +264,7 @@ fn carried_over(open: &TabletOpen, replayed: &mut Replayed) -> Result<EncodedRec
 
 /// The tablet as it begins to serve.
 fn begin(shared: &Arc<Shared>, open: &TabletOpen, manifest: ManifestStore, replayed: Replayed) -> Arc<Inner> {
-    let Replayed { staged, staged_bytes, requests, visible, highest, shapes, .. } = replayed;
+    let Replayed { staged, staged_bytes, requests, visible, highest, history, shapes, .. } = replayed;
     let (current, config, now) = (manifest.current(), &shared.config, shared.config.clock.monotonic());
     let snapshots = Snapshots::new(config.snapshot_retention, config.change_retention);
     snapshots.set_tail(now, open.pin);
@@ -295,6 +298,7 @@ fn begin(shared: &Arc<Shared>, open: &TabletOpen, manifest: ManifestStore, repla
         hot: HotRows::default(),
         active_series: open.table.is_metrics().then(Mutex::default),
         snapshots,
+        history: Mutex::new(LiveHistory { samples: history, commits: 0 }),
         flushing: tokio::sync::Mutex::default(),
         trimming: tokio::sync::Mutex::default(),
         compacting: tokio::sync::RwLock::default(),

@@ -1,6 +1,6 @@
 //! WAL replay: applies records on top of a manifest, and rebuilds the in-memory state that the previous owner lost.
 
-use crate::format::{DedupEntry, LogBody, LogRecord, Manifest, Shapes, SstableRef};
+use crate::format::{DedupEntry, History, LogBody, LogRecord, Manifest, Shapes, SstableRef};
 use crate::memtable::{Batch, Memtable};
 use crate::range_delete::RangeDelete;
 use crate::tablet::state::request_dedup::{DedupCache, is_recent, joined, of_record};
@@ -10,6 +10,7 @@ use crate::wal::RecordStream;
 use common::ids::{RunId, Seq};
 use common::schema::Table;
 use common::time::{Clock, Micros};
+use common::version::VersionMap;
 use common::{Error, Result};
 use futures::TryStreamExt;
 use series_model::SampleBatch;
@@ -29,6 +30,7 @@ pub(crate) struct Replayed {
     pub(crate) requests: DedupCache,
     pub(crate) visible: Seq,
     pub(crate) highest: Micros,
+    pub(crate) history: History,
     pub(crate) shapes: Shapes,
     table: Arc<Table>,
 }
@@ -49,11 +51,14 @@ impl Replayed {
         let mut this = Self::of(manifest, table.clone());
         while let Some((segment, record)) = records.try_next().await? {
             this.record(manifest, segment, record)?;
+            this.history.record(this.highest, this.visible);
             if table.is_metrics() {
                 // One chunk of the WAL can hold a million samples.
                 tokio::task::yield_now().await;
             }
         }
+        // The manifest may have samples of versions that were visible, but not yet durable.
+        this.history = this.history.up_to(&VersionMap::whole(this.visible), this.highest, this.visible);
         let mut known = vec![std::mem::take(&mut this.remembered)];
         for records in inherited {
             known.push(requests(records).await?);
@@ -75,15 +80,16 @@ impl Replayed {
             requests: DedupCache::default(),
             visible: manifest.flushed,
             highest: manifest.highest_timestamp,
+            history: manifest.history_or_latest(),
             shapes: Shapes::default(),
             table,
         }
     }
 
-    /// Forgets everything but request ids.
+    /// Forgets everything but request ids and times.
     fn restart(&mut self, manifest: &Manifest) {
         let (remembered, highest) = (std::mem::take(&mut self.remembered), self.highest);
-        *self = Self { remembered, highest, ..Self::of(manifest, self.table.clone()) };
+        *self = Self { remembered, highest, history: self.history.clone(), ..Self::of(manifest, self.table.clone()) };
     }
 
     fn stage(&mut self, run: RunId, part: u32, content: Part, segment: u64) {

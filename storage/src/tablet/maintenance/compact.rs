@@ -206,7 +206,7 @@ impl Inner {
             // The floor of an idle tablet must reach its last write, because samples carry their seqs until then.
             self.snapshots.note(now, self.visible());
         }
-        self.snapshots.retained(now, self.visible().min(flushed), &self.state().readable)
+        self.with_history(self.snapshots.retained(now, self.visible().min(flushed), &self.state().readable))
     }
 
     fn choose(&self, points: &SnapshotList, deletes: &[RangeDelete]) -> (Choice, Option<Reserved<'_>>) {

@@ -160,6 +160,7 @@ impl Inner {
             next.staged.retain(|run| run.sstables.iter().any(|s| waiting.contains(&s.name)));
             next.staged.extend(queue.staged.references());
         }
+        next.history = self.history_to_store();
         let (log_from, readable) = (next.log_from, SnapshotList::new(next.points.clone(), next.floor));
         if let Err(e) = store.put(next).await {
             if e.kind == ErrorKind::Fenced {

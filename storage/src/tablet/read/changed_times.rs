@@ -27,7 +27,7 @@ impl Inner {
     }
 
     pub(crate) fn changed_times(&self, from: Seq, to: Seq) -> Result<Option<RangeSet>> {
-        let (to, state) = self.state_at(to)?;
+        let (to, state) = self.state_at(to, |_| true)?;
         if from >= to {
             return Ok(Some(RangeSet::empty()));
         }

@@ -120,7 +120,7 @@ impl Inner {
             let text = format!("key {:?} lies outside the tablet: refresh the tablet map", Bytes::copy_from_slice(key));
             return Err(Error::not_mine(text));
         }
-        let (at, state) = self.state_at(at)?;
+        let (at, state) = self.state_at(at, |span| span.contains(key))?;
         let scan = of_row(&state.known.table, spec, at);
         let view = View::new(state.known.rules.clone(), spec, self.now_for(&state));
         match now(&state, key, &scan, &view)? {
@@ -148,7 +148,7 @@ impl Inner {
 
     /// Single rows, in key order: each looked up, some at a time.
     pub(crate) fn read_keys(self: &Arc<Self>, mut keys: Vec<KeyRange>, spec: ReadSpec, at: Seq) -> Result<RowBatches> {
-        let (at, guard, state) = self.snapshot(at)?;
+        let (at, guard, state) = self.snapshot(at, &keys)?;
         if !spec.reverse {
             keys.reverse();
         }

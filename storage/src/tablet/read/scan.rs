@@ -41,7 +41,7 @@ impl Inner {
     }
 
     fn read_ranges<B: RowBatch>(&self, ranges: Vec<KeyRange>, spec: &ReadSpec, at: Seq) -> Result<BoxStream<'static, Result<B>>> {
-        let (at, guard, state) = self.snapshot(at)?;
+        let (at, guard, state) = self.snapshot(at, &ranges)?;
         let scan = of_row(&state.known.table, spec, at);
         let prefix = scan.event_times.as_ref().and_then(|times| times.common_prefix(&ranges));
         let scan = Scan { reverse: spec.reverse, ranges, prefix, ..scan };
@@ -62,7 +62,7 @@ impl Inner {
             Some(grouping) => ScanSpec { columns: grouping.columns(), ordered: false, reverse: false, row_limit: 0, ..spec },
             None => spec,
         };
-        let (at, guard, state) = self.snapshot(at)?;
+        let (at, guard, state) = self.snapshot(at, &spec.ranges)?;
         let known = &state.known;
         let known = ScanTable { table: &known.table, rules: &known.rules, projections: &known.projections };
         let (guard, now) = (Arc::new(guard), self.shared.config.clock.now());
@@ -89,7 +89,7 @@ impl Inner {
     }
 
     pub(crate) fn changes(&self, from: Seq, to: Seq, range: &KeyRange, wanted: Option<TimeRange>) -> Result<ChangeBatches> {
-        let (to, guard, state) = self.snapshot(to)?;
+        let (to, guard, state) = self.snapshot(to, std::slice::from_ref(range))?;
         if from >= to {
             return Ok(stream::empty().boxed());
         }
@@ -122,11 +122,11 @@ impl Inner {
     }
 
     /// [`Self::state_at`], held readable for other reads too.
-    pub(crate) fn snapshot(&self, at: Seq) -> Result<(Seq, SnapshotGuard, Arc<State>)> {
+    pub(crate) fn snapshot(&self, at: Seq, ranges: &[KeyRange]) -> Result<(Seq, SnapshotGuard, Arc<State>)> {
         loop {
             // Held before the state is taken, or a compaction could come in between.
             let guard = self.snapshots.hold(at.min(self.visible()));
-            let (seq, state) = self.state_at(at)?;
+            let (seq, state) = self.state_at(at, |span| ranges.iter().any(|range| range.intersect(span).is_some()))?;
             if guard.at() == seq {
                 return Ok((seq, guard, Guard::into_inner(state)));
             }
@@ -134,7 +134,9 @@ impl Inner {
     }
 
     /// The state that holds everything up to `at`: whoever holds it reads there, whatever is compacted meanwhile.
-    pub(crate) fn state_at(&self, at: Seq) -> Result<(Seq, Guard<Arc<State>>)> {
+    ///
+    /// `is_read` says whether the read has keys in a range. After a merge, the history of some keys begins below the floor.
+    pub(crate) fn state_at(&self, at: Seq, is_read: impl Fn(&KeyRange) -> bool) -> Result<(Seq, Guard<Arc<State>>)> {
         loop {
             // `visible` first: the state taken after holds all of it. Then the status: an end before it shows an empty tablet.
             let (visible, state) = (self.visible(), self.state.load());
@@ -143,7 +145,7 @@ impl Inner {
                 return Err(Error::refused(format!("tablet {} has reached seq {visible}; {at} was asked for", self.id)));
             }
             let seq = at.min(visible);
-            if state.readable.is_readable(seq) {
+            if state.readable.is_readable(seq) || self.history.lock().samples.retains(seq, &is_read) {
                 return Ok((seq, state));
             }
             if at != Seq::MAX {

@@ -13,7 +13,7 @@ impl Tablet {
     /// # Errors
     /// `InvalidArgument` if the table is not a metrics table, and those of [`Self::read`].
     pub fn select(&self, spec: SeriesSpec, at: Seq) -> Result<SeriesBatches> {
-        let (at, guard, state) = self.inner.snapshot(at)?;
+        let (at, guard, state) = self.inner.snapshot(at, &spec.ranges)?;
         let (table, Select { matchers, times, output }) = (&state.known.table, spec.select);
         if !table.is_metrics() {
             return Err(Error::invalid(format!("'{}' is not a metrics table: read it as rows", table.name)));

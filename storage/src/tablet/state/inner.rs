@@ -12,7 +12,7 @@ use super::request_dedup::PendingResult;
 use super::sequencer::Sequencer;
 use super::snapshots::Snapshots;
 use super::visible_seq::VisibleSeq;
-use crate::format::{LogBody, LogRecord, Shapes, SliceKey, SstableName};
+use crate::format::{History, LogBody, LogRecord, Shapes, SliceKey, SstableName};
 use crate::manifest::ManifestStore;
 use crate::memtable::Memtable;
 use crate::read::Rules;
@@ -36,6 +36,14 @@ pub(crate) enum Status {
     Closing,
     /// Closed or fenced: every call gets this error.
     Ended(Error),
+}
+
+/// The history of an open tablet.
+#[derive(Debug)]
+pub(crate) struct LiveHistory {
+    pub(crate) samples: History,
+    /// Commits since old samples were last dropped.
+    pub(crate) commits: u32,
 }
 
 /// The state that all handles of an open tablet share.
@@ -68,6 +76,8 @@ pub(crate) struct Inner {
     /// Present for a metrics table. No other lock is taken while this one is held.
     pub(crate) active_series: Option<Mutex<ActiveSeries>>,
     pub(crate) snapshots: Arc<Snapshots>,
+    /// No other lock is taken while this one is held.
+    pub(crate) history: Mutex<LiveHistory>,
     pub(crate) flushing: tokio::sync::Mutex<()>,
     /// Held while files of the change log are replaced.
     pub(crate) trimming: tokio::sync::Mutex<()>,

@@ -6,6 +6,7 @@
 //! - `change_files`: the open files of the change log.
 //! - `sequencer`, `visible_seq`: assign seqs and timestamps, and publish the newest readable seq.
 //! - `snapshots`: the seqs that readers still use.
+//! - `history`: the times at which seqs became visible.
 //! - `commit_queue`: WAL appends that are not yet applied.
 //! - `request_dedup`: makes retried writes idempotent.
 //! - `staging`: rows of unpublished runs.
@@ -18,6 +19,7 @@
 pub(super) mod active_series;
 pub(super) mod change_files;
 pub(super) mod commit_queue;
+mod history;
 pub(super) mod hot_rows;
 pub(super) mod inner;
 pub(super) mod integrity;

@@ -117,6 +117,7 @@ pub(crate) fn reference(output: &Output, level: u32, range: &KeyRange) -> Sstabl
         seqs: p.seqs,
         delete_seqs: p.delete_seqs,
         given: None,
+        caps: None,
         timestamps: (p.timestamps.0, p.timestamps.1.max(marker.unwrap_or(p.timestamps.1))),
         event_times: output.event_times,
         size: finished.size,

@@ -127,6 +127,7 @@ impl Inner {
         while let Some(pending) = queue.pop_up_to(ticket) {
             self.take_effect(&mut queue, pending);
         }
+        self.record_history();
         self.snapshots.note(self.shared.config.clock.monotonic(), self.visible());
         Ok(())
     }

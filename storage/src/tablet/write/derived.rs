@@ -77,6 +77,9 @@ impl Inner {
         let Some((_, last)) = versions.last() else { return Ok(None) };
         numbering.next = last.next();
         let mut encoded = EncodedRecords::default();
+        if let Some(time) = self.time_record(&mut numbering) {
+            encoded.push(&time)?;
+        }
         for (runs, version) in &versions {
             encoded.push(&self.record(*version, *version, LogBody::Apply { runs: runs.clone() }))?;
         }
@@ -93,6 +96,7 @@ impl Inner {
         let is_remembered = queue.applying() + runs().count() <= MAX_APPLIED_RUNS;
         if self.visible() == after && !runs().any(|run| queue.is_staging(*run)) && is_remembered && self.check_serving().is_ok() {
             self.show_versions(&mut queue, versions, self.shared.log.newest());
+            self.record_history();
         }
     }
 

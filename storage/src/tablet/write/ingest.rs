@@ -177,7 +177,10 @@ impl Inner {
         let seq = numbering.next;
         let files: Vec<_> = made.files.iter().cloned().map(|f| f.numbered(seq)).collect();
         let record = self.record(seq, seq, LogBody::Ingest { request, timestamp, sstables: files.clone() });
-        let encoded = EncodedRecords::one(&record)?;
+        let mut encoded = EncodedRecords::default();
+        for record in self.time_record(&mut numbering).into_iter().chain([record]) {
+            encoded.push(&record)?;
+        }
         made.hand_over();
         numbering.next = seq.next();
         let (ticket, durable) = self.submit(&mut numbering, encoded, Effect::Ingest { seq, files }, 0);
