@@ -5,7 +5,10 @@ use crate::values::Kind;
 use connector_api::{Failure, Layout, Result, SourceColumn};
 use std::fmt;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+const TRANSACTIONAL_ENGINES: [&str; 2] = ["InnoDB", "ROCKSDB"];
+const TABLE_LOCKING_ENGINES: [&str; 2] = ["MyISAM", "Aria"];
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct TableName {
     pub database: String,
     pub table: String,
@@ -43,12 +46,12 @@ impl TableName {
     }
 
     /// The CREATE TABLE statement, or nothing without a table privilege. MariaDB's catalog views hide constraints from read-only users.
-    pub async fn definition(&self, session: &mut Session) -> Result<String> {
+    async fn definition(&self, session: &mut Session) -> Result<String> {
         let rows = session.rows_if_allowed(&format!("show create table {}", self.quoted())).await?;
         Ok(rows.into_iter().flatten().map(|[_, definition]| definition).collect())
     }
 
-    fn query(&self, columns: &str, view: &str) -> String {
+    pub fn query(&self, columns: &str, view: &str) -> String {
         let (database, table) = (literal(&self.database), literal(&self.table));
         format!("select {columns} from information_schema.{view} where table_schema = {database} and table_name = {table}")
     }
@@ -67,6 +70,9 @@ pub(crate) struct Column {
     pub native_type: String,
     pub charset: String,
     pub is_excluded: bool,
+    pub is_nullable: bool,
+    pub is_auto_increment: bool,
+    pub is_generated: bool,
     backfilled: bool,
 }
 
@@ -79,19 +85,56 @@ pub(crate) struct KeyPart {
 
 pub(crate) struct Table {
     pub name: TableName,
-    pub table_type: String,
-    pub engine: String,
+    table_type: String,
+    engine: String,
+    /// The default of new columns.
+    pub collation: String,
+    /// The names of the foreign keys that change its rows.
+    pub cascades: Vec<String>,
+    /// The columns that the source file excludes, which need not exist.
+    excluded: Vec<String>,
     pub columns: Vec<Column>,
     pub key: Vec<KeyPart>,
 }
 
 impl Table {
     pub async fn load(session: &mut Session, name: &TableName, excluded: &[String]) -> Result<Option<Self>> {
-        let found = session.rows(&name.query("table_schema, table_name, table_type, engine", "tables")).await?.pop();
-        let Some([database, table, table_type, engine]) = found else { return Ok(None) };
+        let query = name.query("table_schema, table_name, table_type, engine, table_collation", "tables");
+        let Some([database, table, table_type, engine, collation]) = session.catalog_rows(&query).await?.pop() else { return Ok(None) };
         let name = TableName { database, table };
-        let (columns, key) = (columns(session, &name, excluded).await?, key(session, &name).await?);
-        Ok(Some(Self { name, table_type, engine, columns, key }))
+        let definition = name.definition(session).await?;
+        let (columns, key) = (columns(session, &name, &definition, excluded).await?, key(session, &name).await?);
+        let foreign_keys = definition.lines().filter_map(|line| line.split_once(" FOREIGN KEY "));
+        let cascading = foreign_keys.filter(|(_, rule)| rule.contains(" CASCADE") || rule.contains(" SET NULL"));
+        let cascades = cascading.map(|(constraint, _)| constraint.trim().trim_start_matches("CONSTRAINT ").to_owned()).collect();
+        Ok(Some(Self { name, table_type, engine, collation, cascades, excluded: excluded.to_vec(), columns, key }))
+    }
+
+    pub fn has_transactions(&self) -> bool {
+        TRANSACTIONAL_ENGINES.contains(&self.engine.as_str())
+    }
+
+    /// Why its definition does not allow capturing it.
+    pub fn obstacle(&self) -> Option<String> {
+        let (name, engine) = (self.name.quoted(), self.engine.as_str());
+        Some(if self.table_type != "BASE TABLE" {
+            format!("{name} has the type {}: capture only ordinary tables", self.table_type)
+        } else if self.columns.is_empty() {
+            self.unreadable()
+        } else if !self.has_transactions() && !TABLE_LOCKING_ENGINES.contains(&engine) {
+            format!("the binary log does not describe {engine} tables: run ALTER TABLE {name} ENGINE = InnoDB")
+        } else if self.key.is_empty() {
+            format!("{name} has no key: add a primary key")
+        } else if self.columns.iter().any(|column| column.native_type.contains("/* mariadb-5.3 */")) {
+            format!("{name} stores times in the format of MariaDB 5.3: run ALTER TABLE {name} FORCE")
+        } else {
+            let column = self.columns.iter().find(|column| column.kind == Kind::Unknown && !column.is_excluded)?;
+            format!("column '{}' of {name} has the unsupported type {}: exclude it", column.name, column.native_type)
+        })
+    }
+
+    pub fn unreadable(&self) -> String {
+        format!("the user cannot read {0}: GRANT SELECT ON {0}", self.name.quoted())
     }
 
     pub async fn estimate_rows(&self, session: &mut Session) -> Result<u64> {
@@ -99,8 +142,13 @@ impl Table {
         Ok(rows.parse().unwrap_or(0))
     }
 
-    pub fn charsets(tables: &[Self]) -> Vec<&str> {
-        tables.iter().flat_map(|table| &table.columns).map(|column| column.charset.as_str()).collect()
+    pub fn charsets(&self) -> impl Iterator<Item = &str> {
+        self.columns.iter().map(|column| column.charset.as_str())
+    }
+
+    /// Whether no value of this column is read.
+    pub fn excludes(&self, name: &str) -> bool {
+        self.excluded.iter().any(|excluded| excluded == name)
     }
 
     pub fn column(&self, name: &str) -> Option<&Column> {
@@ -137,21 +185,22 @@ impl Table {
     }
 }
 
-async fn columns(session: &mut Session, table: &TableName, excluded: &[String]) -> Result<Vec<Column>> {
+async fn columns(session: &mut Session, table: &TableName, definition: &str, excluded: &[String]) -> Result<Vec<Column>> {
     let fields = "column_name, data_type, column_type, numeric_precision, numeric_scale, character_set_name, collation_name,
-        is_nullable = 'NO' or coalesce(column_default, 'NULL') <> 'NULL' or extra <> ''";
-    let rows = session.rows::<8>(&format!("{} order by ordinal_position", table.query(fields, "columns"))).await?;
-    // MariaDB's JSON is LONGTEXT with a check constraint.
-    let may_have_json = session.is_mariadb && rows.iter().any(|[_, data_type, ..]| data_type == "longtext");
-    let definition = if may_have_json { table.definition(session).await? } else { String::new() };
-    let column = |[name, data_type, full_type, precision, scale, charset, collation, backfilled]: [String; 8]| Column {
+        coalesce(column_default, 'NULL') <> 'NULL', is_nullable, extra";
+    let rows = session.catalog_rows(&format!("{} order by ordinal_position", table.query(fields, "columns"))).await?;
+    let column = |[name, data_type, full_type, precision, scale, charset, collation, has_default, nullable, extra]: [String; 10]| Column {
+        // MariaDB's JSON is LONGTEXT with a check constraint.
         kind: match data_type == "longtext" && definition.contains(&format!("CHECK (json_valid({}))", identifier(&name))) {
             true => Kind::JsonText,
             false => Kind::of(&data_type, &full_type, precision.parse().unwrap_or(0), scale.parse().unwrap_or(0)),
         },
         native_type: format!("{full_type} {collation}").trim_end().to_owned(),
         is_excluded: excluded.contains(&name),
-        backfilled: backfilled == "1",
+        is_nullable: nullable == "YES",
+        is_generated: extra.contains(" GENERATED") && (extra.contains("VIRTUAL") || extra.contains("STORED")),
+        is_auto_increment: extra.contains("auto_increment"),
+        backfilled: nullable != "YES" || has_default == "1" || !extra.is_empty(),
         charset,
         name,
     };
@@ -163,7 +212,7 @@ async fn key(session: &mut Session, table: &TableName) -> Result<Vec<KeyPart>> {
     let query =
         table.query("index_name, column_name, nullable, sub_part is null and collation = 'A' and index_type <> 'HASH'", "statistics");
     let parts =
-        session.rows::<4>(&format!("{query} and non_unique = 0 order by index_name <> 'PRIMARY', index_name, seq_in_index")).await?;
+        session.catalog_rows::<4>(&format!("{query} and non_unique = 0 order by index_name <> 'PRIMARY', index_name, seq_in_index")).await?;
     let mut indexes = parts.chunk_by(|[a, ..], [b, ..]| a == b);
     let index = indexes.find(|index| index.iter().all(|[_, column, nullable, _]| !column.is_empty() && nullable != "YES"));
     Ok(index

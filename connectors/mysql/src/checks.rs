@@ -1,41 +1,39 @@
 //! Setup checks: server settings, grants, and tables whose changes the binary log would miss.
 
 use crate::catalog::Table;
-use crate::connect::{Session, if_allowed, literal};
+use crate::connect::{LOCK_WAIT_TIMEOUT, Session, if_allowed};
 use crate::server::Server;
-use crate::values::Kind;
 use connector_api::{FailureKind, Finding, Result};
-use mysql_async::BinlogStreamRequest;
+use mysql_async::prelude::Queryable;
+use mysql_async::{BinlogStreamRequest, Error};
+use std::sync::Arc;
 
 const REQUIRED_SETTINGS: [(&str, &str); 3] = [("binlog_format", "ROW"), ("binlog_row_image", "FULL"), ("binlog_row_metadata", "FULL")];
-const TRANSACTIONAL_ENGINES: [&str; 2] = ["InnoDB", "ROCKSDB"];
-const TABLE_LOCKING_ENGINES: [&str; 2] = ["MyISAM", "Aria"];
+/// Each takes a second, and a dump can lock all tables.
+const MAX_LOCK_WAITS: usize = 3;
 const MIN_RETENTION_SECONDS: u64 = 86_400;
 
 pub(crate) async fn run(server: &Server) -> Result<Vec<Finding>> {
     if server.variable("binlog_row_metadata").is_empty() {
         return Ok(vec![Finding::Error("the server is older than MySQL 8.0 or MariaDB 10.5: upgrade it".to_owned())]);
     }
-    let mut session = server.session().await?;
-    let mut errors = setting_errors(server, session.is_mariadb);
-    let tables = match server.tables().await {
-        Err(missing) if missing.kind == FailureKind::Incompatible && !errors.is_empty() => Vec::new(),
-        tables => tables?,
-    };
-    for table in &tables {
-        errors.extend(obstacle(&mut session, table).await?);
+    let (mut session, tables) = (server.catalog_session().await?, server.tables().await?);
+    let mut findings: Vec<_> = setting_errors(server, session.is_mariadb).into_iter().map(Finding::Error).collect();
+    let mut probe = Probe::default();
+    for (index, table) in tables.iter().enumerate() {
+        let obstacle = match table {
+            Ok(table) => probe.obstacle(&mut session, table).await?,
+            Err(failure) => (failure.kind == FailureKind::Incompatible).then(|| failure.message.clone()),
+        };
+        findings.extend(obstacle.map(|text| Finding::Table(index, text)));
     }
-    let warnings = warnings(server, &mut session, &tables).await?;
-    errors.extend(log_errors(session, &tables).await?);
-    Ok(errors.into_iter().map(Finding::Error).chain(warnings.into_iter().map(Finding::Warning)).collect())
+    findings.extend(log_findings(session, &tables).await?);
+    findings.extend(warnings(server, &tables).into_iter().map(Finding::Warning));
+    Ok(findings)
 }
 
-pub(crate) async fn warnings(server: &Server, session: &mut Session, tables: &[Table]) -> Result<Vec<String>> {
-    let mut warnings = setting_warnings(server);
-    for table in tables {
-        warnings.extend(limits(server, session, table).await?);
-    }
-    Ok(warnings)
+pub(crate) fn warnings(server: &Server, tables: &[Result<Arc<Table>>]) -> Vec<String> {
+    setting_warnings(server).into_iter().chain(tables.iter().flatten().flat_map(|table| limits(server, table))).collect()
 }
 
 fn setting_errors(server: &Server, is_mariadb: bool) -> Vec<String> {
@@ -71,64 +69,66 @@ fn setting_warnings(server: &Server) -> Vec<String> {
 }
 
 /// Privileges can come from nested roles, so they are tested by using them.
-async fn log_errors(mut session: Session, tables: &[Table]) -> Result<Vec<String>> {
-    let [account] = session.row("select current_user()").await?;
-    let (user, host) = account.rsplit_once('@').unwrap_or((&account, "%"));
-    let lacks = |privilege| format!("the user lacks a privilege: run GRANT {privilege} ON *.* TO {}@{}", literal(user), literal(host));
+async fn log_findings(mut session: Session, tables: &[Result<Arc<Table>>]) -> Result<Vec<Finding>> {
+    let account = session.account().await?;
+    let lacks = |privilege| Finding::Error(format!("the user lacks a privilege: run GRANT {privilege} ON *.* TO {account}"));
     let has_new_syntax = !session.is_mariadb && session.conn.server_version() >= (8, 2, 0);
     let status = session.rows_if_allowed(if has_new_syntax { "show binary log status" } else { "show master status" }).await?;
-    let mut errors = Vec::from_iter(status.is_none().then(|| lacks("REPLICATION CLIENT")));
+    let mut findings = Vec::from_iter(status.is_none().then(|| lacks("REPLICATION CLIENT")));
     for [_, _, only, ignored] in status.into_iter().flatten() {
-        for Table { name, .. } in tables {
+        for (index, name) in tables.iter().enumerate().filter_map(|(index, table)| Some((index, &table.as_ref().ok()?.name))) {
             let is_in = |list: &str| list.split(',').any(|database| database == name.database);
-            let is_logged = if only.is_empty() { !is_in(&ignored) } else { is_in(&only) };
-            errors.extend((!is_logged).then(|| format!("the binary log omits {name}: remove binlog_do_db and binlog_ignore_db")));
+            let is_omitted = if only.is_empty() { is_in(&ignored) } else { !is_in(&only) };
+            if is_omitted {
+                findings.push(Finding::Table(index, format!("the binary log omits {name}: remove binlog_do_db and binlog_ignore_db")));
+            }
         }
     }
     // The ID 0 is for clients that are not replicas, and displaces no running connector.
     if if_allowed(session.conn.get_binlog_stream(BinlogStreamRequest::new(0).with_non_blocking()).await)?.is_none() {
-        errors.push(lacks("REPLICATION SLAVE"));
+        findings.push(lacks("REPLICATION SLAVE"));
     }
-    Ok(errors)
+    Ok(findings)
 }
 
-/// Why a table cannot be captured.
-pub(crate) async fn obstacle(session: &mut Session, table: &Table) -> Result<Option<String>> {
-    let (name, engine) = (table.name.quoted(), table.engine.as_str());
-    Ok(Some(if table.table_type != "BASE TABLE" {
-        format!("{name} has the type {}: capture only ordinary tables", table.table_type)
-    } else if table.columns.is_empty() || session.rows_if_allowed::<0>(&format!("{} limit 0", table.select())).await?.is_none() {
-        format!("the user cannot read {name}: GRANT SELECT ON {name}")
-    } else if !TRANSACTIONAL_ENGINES.contains(&engine) && !TABLE_LOCKING_ENGINES.contains(&engine) {
-        format!("the binary log does not describe {engine} tables: run ALTER TABLE {name} ENGINE = InnoDB")
-    } else if table.key.is_empty() {
-        format!("{name} has no key: add a primary key")
-    } else if table.columns.iter().any(|column| column.native_type.contains("/* mariadb-5.3 */")) {
-        format!("{name} stores times in the format of MariaDB 5.3: run ALTER TABLE {name} FORCE")
-    } else if let Some(column) = table.columns.iter().find(|column| column.kind == Kind::Unknown && !column.is_excluded) {
-        format!("column '{}' of {name} has the unsupported type {}: exclude it", column.name, column.native_type)
-    } else {
-        return Ok(None);
-    }))
+/// Tests whether tables can be captured.
+#[derive(Default)]
+pub(crate) struct Probe {
+    /// The reads that have waited for a lock in vain.
+    locked: usize,
 }
 
-async fn limits(server: &Server, session: &mut Session, table: &Table) -> Result<Vec<String>> {
+impl Probe {
+    /// Why a table cannot be captured. A locked table counts as readable: if it is not, its copy says so.
+    pub async fn obstacle(&mut self, session: &mut Session, table: &Table) -> Result<Option<String>> {
+        if !table.columns.is_empty() && self.locked < MAX_LOCK_WAITS {
+            match session.conn.query_drop(format!("{} limit 0", table.select())).await {
+                Err(Error::Server(error)) if error.code == LOCK_WAIT_TIMEOUT => self.locked += 1,
+                outcome => match if_allowed(outcome) {
+                    Ok(Some(())) => {}
+                    Ok(None) => return Ok(Some(table.unreadable())),
+                    // A damaged table, or one without its tablespace.
+                    Err(failure) => return session.run("do 0").await.map(|()| Some(failure.context(&table.name).message)),
+                },
+            }
+        }
+        Ok(table.obstacle())
+    }
+}
+
+fn limits(server: &Server, table: &Table) -> Vec<String> {
     let (name, mut limits) = (&table.name, Vec::new());
-    if TABLE_LOCKING_ENGINES.contains(&table.engine.as_str()) {
+    if !table.has_transactions() && table.obstacle().is_none() {
         limits.push(format!("{name} has no transactions, and a snapshot blocks its writers: convert it to InnoDB"));
     }
     // From 9.6 on, MySQL runs cascades above the storage engine, and logs them.
-    if server.variable("innodb_native_foreign_keys") == "OFF" {
-        return Ok(limits);
+    if server.variable("innodb_native_foreign_keys") != "OFF" {
+        limits.extend(table.cascades.iter().map(|constraint| {
+            format!(
+                "the foreign key {constraint} of {name} cascades, and the binary log omits cascaded changes: change child rows \
+                 explicitly, or run `stele source verify` afterwards"
+            )
+        }));
     }
-    for (constraint, rule) in name.definition(session).await?.lines().filter_map(|line| line.split_once(" FOREIGN KEY ")) {
-        if rule.contains(" CASCADE") || rule.contains(" SET NULL") {
-            limits.push(format!(
-                "the foreign key {} of {name} cascades, and the binary log omits cascaded changes: change child rows explicitly, \
-                 or run `stele source resnapshot` afterwards",
-                constraint.trim().trim_start_matches("CONSTRAINT ")
-            ));
-        }
-    }
-    Ok(limits)
+    limits
 }

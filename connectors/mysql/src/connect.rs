@@ -1,55 +1,28 @@
-//! SQL sessions: TLS, session settings, errors and quoting.
+//! SQL sessions: their settings, errors and quoting.
 
-use connector_api::{Connection, Failure, Result, Secret, Tls};
+use crate::options::Endpoint;
+use connector_api::{Failure, Result};
 use mysql_async::prelude::Queryable;
-use mysql_async::{ClientIdentity, Conn, Error, Opts, OptsBuilder, Row, SslOpts, Value};
-use std::time::Duration;
+use mysql_async::{Conn, DriverError, Error, Row, Value};
 
-const DEFAULT_PORT: u16 = 3306;
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
-const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
-/// The protocol's limit. A binlog event can exceed the server's `max_allowed_packet`.
-const MAX_PACKET_BYTES: usize = 1 << 30;
+pub(crate) const LOCK_WAIT_TIMEOUT: u16 = 1205;
+const SKIPPED_FOR_DDL: u16 = 1684;
+const LOCKED: &str = "another session has locked the table, as LOCK TABLES and DDL do: SHOW PROCESSLIST lists the sessions";
 /// Access is denied to a database, a user, a table, a column or an operation.
 const ACCESS_ERRORS: [u16; 5] = [1044, 1045, 1142, 1143, 1227];
 
-/// Overrides the server's defaults that would change values, hide rows, or end a session under backpressure.
+/// Overrides the server's defaults that would change values, hide rows, wait for a lock for days, or end a session under backpressure.
 const SESSION_SETTINGS: [&str; 2] = [
     "set names utf8mb4, sql_mode = '', time_zone = '+00:00', autocommit = 1, sql_select_limit = 18446744073709551615, \
-     sql_big_selects = 1, sql_quote_show_create = 1, net_write_timeout = 3600, wait_timeout = 604800",
+     sql_big_selects = 1, sql_quote_show_create = 1, net_write_timeout = 3600, wait_timeout = 604800, lock_wait_timeout = 5",
     "set session transaction isolation level repeatable read",
 ];
 
-pub(crate) fn options(connection: &Connection) -> Result<Opts> {
-    let address = &connection.address;
-    let (Some(user), [(host, port)]) = (&address.user, address.hosts.as_slice()) else {
-        return Err(Failure::incompatible("the url needs a user and exactly one host: write mysql://USER@HOST/DATABASE"));
-    };
-    let options = OptsBuilder::default()
-        .ip_or_hostname(host)
-        .tcp_port(port.unwrap_or(DEFAULT_PORT))
-        .user(Some(user))
-        .pass(connection.password.as_ref().map(Secret::expose))
-        .db_name(Some(&address.database).filter(|name| !name.is_empty()))
-        .ssl_opts(connection.tls.as_ref().map(tls_options).transpose()?)
-        // The client would otherwise move to whichever Unix socket the server names.
-        .prefer_socket(false)
-        .tcp_keepalive(Some(TCP_KEEPALIVE))
-        .max_allowed_packet(Some(MAX_PACKET_BYTES))
-        .init(SESSION_SETTINGS.to_vec());
-    Ok(options.into())
-}
-
-fn tls_options(tls: &Tls) -> Result<SslOpts> {
-    // Its errors name the setting that is invalid.
-    tls.client_config()?;
-    let bytes = |pem: &Secret| pem.expose().as_bytes().to_vec();
-    let roots = match &tls.ca {
-        Some(ca) => vec![bytes(ca).into()],
-        None => rustls_native_certs::load_native_certs().certs.iter().map(|certificate| certificate.to_vec().into()).collect(),
-    };
-    let identity = tls.identity.as_ref().map(|(chain, key)| ClientIdentity::new(bytes(chain).into(), bytes(key).into()));
-    Ok(SslOpts::default().with_disable_built_in_roots(true).with_root_certs(roots).with_client_identity(identity))
+async fn connect(endpoint: &Endpoint) -> Result<Conn, Error> {
+    match (Conn::new(endpoint.options.clone()).await, &endpoint.unencrypted) {
+        (Err(Error::Driver(DriverError::NoClientSslFlagFromServer)), Some(options)) => Conn::new(options.clone()).await,
+        (outcome, _) => outcome,
+    }
 }
 
 pub(crate) struct Session {
@@ -60,10 +33,13 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub async fn open(options: &Opts) -> Result<Self> {
-        let connected = tokio::time::timeout(CONNECT_TIMEOUT, Conn::new(options.clone())).await;
+    pub async fn open(endpoint: &Endpoint) -> Result<Self> {
+        let connected = tokio::time::timeout(endpoint.timeout, connect(endpoint)).await;
         let conn = connected.map_err(|_| Failure::transient("MySQL did not answer in time: check the host and port"))?.map_err(failure)?;
         let mut session = Self { conn, is_mariadb: false, identity: String::new() };
+        for setting in SESSION_SETTINGS {
+            session.run(setting).await?;
+        }
         let [version, identity] = session.row("select version(), concat(@@hostname, '/', @@global.server_id)").await?;
         (session.is_mariadb, session.identity) = (version.contains("MariaDB"), identity);
         session.run(if session.is_mariadb { "set max_statement_time = 0" } else { "set max_execution_time = 0" }).await?;
@@ -82,6 +58,25 @@ impl Session {
     /// Like [`Self::rows`], but `None` if the user lacks a privilege.
     pub async fn rows_if_allowed<const N: usize>(&mut self, sql: &str) -> Result<Option<Vec<[String; N]>>> {
         if_allowed(self.conn.query_map(sql, texts).await)
+    }
+
+    /// Like [`Self::rows`], for a view of `information_schema`. MariaDB leaves a locked table out of these, with only a warning.
+    pub async fn catalog_rows<const N: usize>(&mut self, sql: &str) -> Result<Vec<[String; N]>> {
+        let rows = self.rows(sql).await?;
+        if self.is_mariadb && self.conn.get_warnings() > 0 {
+            let is_lock = |[_, code]: &[String; 2]| code.parse().is_ok_and(|code| [LOCK_WAIT_TIMEOUT, SKIPPED_FOR_DDL].contains(&code));
+            if self.rows("show warnings").await?.iter().any(is_lock) {
+                return Err(Failure::transient(LOCKED));
+            }
+        }
+        Ok(rows)
+    }
+
+    /// The user and the host of the account, each as a literal.
+    pub async fn account(&mut self) -> Result<String> {
+        let [account] = self.row("select current_user()").await?;
+        let (user, host) = account.rsplit_once('@').unwrap_or((&account, "%"));
+        Ok(format!("{}@{}", literal(user), literal(host)))
     }
 
     pub async fn row<const N: usize>(&mut self, sql: &str) -> Result<[String; N]> {
@@ -105,10 +100,12 @@ pub(crate) fn if_allowed<T>(result: Result<T, Error>) -> Result<Option<T>> {
 
 pub(crate) fn failure(error: Error) -> Failure {
     Failure::transient(match error {
+        Error::Server(error) if error.code == LOCK_WAIT_TIMEOUT => LOCKED.to_owned(),
         Error::Server(error) => format!("MySQL error {}: {}", error.code, error.message),
         Error::Io(error) => format!("MySQL: {error}"),
+        Error::Driver(DriverError::NoClientSslFlagFromServer) => "the server offers no TLS: give it a certificate".to_owned(),
         // The packet may hold row values.
-        Error::Driver(mysql_async::DriverError::UnexpectedPacket { .. }) => "MySQL sent an unexpected packet".to_owned(),
+        Error::Driver(DriverError::UnexpectedPacket { .. }) => "MySQL sent an unexpected packet".to_owned(),
         other => format!("MySQL: {other}"),
     })
 }

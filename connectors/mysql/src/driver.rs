@@ -2,12 +2,13 @@
 
 use crate::catalog::{Table, TableName};
 use crate::position::Checkpoint;
-use crate::server::{OPTIONS, Server};
-use crate::snapshot::FuzzySnapshot;
-use crate::{binlog, checks};
+use crate::server::Server;
+use crate::snapshot::ChunkedSnapshot;
+use crate::sql::ColumnType;
+use crate::{binlog, checks, options};
 use async_trait::async_trait;
 use connector_api::{
-    DiscoveredTable, EventSender, Finding, Layout, Position, Result, Snapshot, Source, SourceConfig, SourceDriver, StreamRequest,
+    DiscoveredTable, EventSender, Failure, Finding, Layout, Position, Result, Snapshot, Source, SourceConfig, SourceDriver, StreamRequest,
 };
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ pub struct Driver;
 #[async_trait]
 impl SourceDriver for Driver {
     fn options(&self) -> &'static [&'static str] {
-        OPTIONS
+        options::ALL
     }
 
     async fn open(&self, config: SourceConfig) -> Result<Arc<dyn Source>> {
@@ -31,10 +32,18 @@ struct MysqlSource(Arc<Server>);
 #[async_trait]
 impl Source for MysqlSource {
     async fn discover(&self) -> Result<Vec<DiscoveredTable>> {
-        let (mut session, mut found) = (self.0.session().await?, Vec::new());
+        let (mut session, mut probe, mut found) = (self.0.catalog_session().await?, checks::Probe::default(), Vec::new());
         for name in TableName::list(&mut session, &self.0.config.connection.address.database).await? {
-            let Some(table) = Table::load(&mut session, &name, &[]).await? else { continue };
-            let obstacle = checks::obstacle(&mut session, &table).await?;
+            let table = match Table::load(&mut session, &name, &[]).await {
+                Ok(Some(table)) => table,
+                Ok(None) => continue,
+                Err(failure) => {
+                    session.run("do 0").await?;
+                    found.push(DiscoveredTable { name: name.to_string(), obstacle: Some(failure.message), ..Default::default() });
+                    continue;
+                }
+            };
+            let obstacle = probe.obstacle(&mut session, &table).await?;
             let Layout { columns, key, .. } = table.layout();
             let columns = columns.into_iter().map(|column| (column.name, column.ty)).collect();
             found.push(DiscoveredTable { name: name.to_string(), key, columns, obstacle });
@@ -47,15 +56,24 @@ impl Source for MysqlSource {
     }
 
     async fn warnings(&self) -> Result<Option<Vec<String>>> {
-        checks::warnings(&self.0, &mut self.0.session().await?, &self.0.tables().await?).await.map(Some)
+        Ok(Some(checks::warnings(&self.0, &self.0.tables().await?)))
     }
 
-    async fn describe(&self) -> Result<Vec<Layout>> {
-        Ok(self.0.tables().await?.iter().map(Table::layout).collect())
+    async fn describe_each(&self) -> Result<Vec<Result<Layout>>> {
+        let layout = |table: Arc<Table>| table.obstacle().map_or_else(|| Ok(table.layout()), |text| Err(Failure::incompatible(text)));
+        Ok(self.0.tables().await?.into_iter().map(|table| table.and_then(layout)).collect())
     }
 
-    async fn snapshot(&self, _tables: &[usize], _resume: Option<&Position>) -> Result<Arc<dyn Snapshot>> {
-        Ok(Arc::new(FuzzySnapshot::begin(self.0.clone()).await?))
+    fn is_rewritten(&self, known: &str, present: &str) -> bool {
+        known != present && !ColumnType::printed(known).zip(ColumnType::printed(present)).is_some_and(|(old, new)| old.widens_to(&new))
+    }
+
+    async fn snapshot(&self, tables: &[usize], _resume: Option<&Position>) -> Result<Arc<dyn Snapshot>> {
+        Ok(Arc::new(ChunkedSnapshot::fuzzy(self.0.clone(), tables).await?))
+    }
+
+    async fn comparison(&self, table: usize, _position: &Position) -> Result<Arc<dyn Snapshot>> {
+        Ok(Arc::new(ChunkedSnapshot::consistent(self.0.clone(), table).await?))
     }
 
     async fn stream(&self, request: StreamRequest, events: &mut EventSender) -> Result<()> {

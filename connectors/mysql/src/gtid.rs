@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Gtid {
     /// `origin` is `UUID` or `UUID:TAG`.
     Mysql {
@@ -15,6 +15,15 @@ pub(crate) enum Gtid {
         server: u32,
         number: u64,
     },
+}
+
+impl fmt::Display for Gtid {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Mysql { origin, number } => write!(f, "{origin}:{number}"),
+            Self::Mariadb { domain, server, number } => write!(f, "{domain}-{server}-{number}"),
+        }
+    }
 }
 
 /// A server fills only the map of its own flavour.
@@ -76,6 +85,27 @@ impl GtidSet {
         }
     }
 
+    /// The last transaction of each origin or domain.
+    pub fn newest(&self) -> Vec<Gtid> {
+        let origins = self.origins.iter().filter_map(|(origin, ranges)| Some(Gtid::Mysql { origin: origin.clone(), number: ranges.last()?.1 }));
+        origins.chain(self.domains.iter().map(|(&domain, &(server, number))| Gtid::Mariadb { domain, server, number })).collect()
+    }
+
+    /// The set from which a server sends this transaction first.
+    pub fn before(mut self, gtid: &Gtid) -> Self {
+        match *gtid {
+            Gtid::Mysql { ref origin, number } => {
+                for (first, last) in self.origins.remove(origin).unwrap_or_default() {
+                    let parts = [(first, last.min(number.saturating_sub(1))), (first.max(number.saturating_add(1)), last)];
+                    parts.into_iter().filter(|(first, last)| first <= last).for_each(|(first, last)| self.add_range(origin, first, last));
+                }
+            }
+            Gtid::Mariadb { domain, number: 0 | 1, .. } => _ = self.domains.remove(&domain),
+            Gtid::Mariadb { domain, server, number } => _ = self.domains.insert(domain, (server, number - 1)),
+        }
+        self
+    }
+
     pub fn contains(&self, gtid: &Gtid) -> bool {
         match gtid {
             Gtid::Mysql { origin, number } => self.has_range(origin, *number, *number),
@@ -126,6 +156,14 @@ mod tests {
         gtids.add(&Gtid::Mysql { origin: "a".into(), number: 4 });
         assert_eq!(gtids.to_string(), "a:1-5,a:tag:7-7,b:2-2");
         assert_eq!(set(&gtids.to_string()), gtids);
+    }
+
+    #[test]
+    fn a_set_can_be_rewound_to_one_transaction() {
+        for (all, gtid, before) in [("a:1-9,b:1", "a:4", "a:1-3:5-9,b:1"), ("a:1-9,b:1", "b:1", "a:1-9"), ("0-1-9,1-1-1", "0-1-4", "0-1-3,1-1-1")] {
+            let gtid = set(gtid).newest().remove(0);
+            assert_eq!(set(all).before(&gtid), set(before));
+        }
     }
 
     #[test]

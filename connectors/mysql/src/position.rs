@@ -4,7 +4,7 @@
 //! So each flavour needs an extra step for one of the two bounds of a snapshot.
 
 use crate::connect::{Session, literal};
-use crate::gtid::GtidSet;
+use crate::gtid::{Gtid, GtidSet};
 use common::time::Micros;
 use connector_api::{Failure, Result};
 use std::fmt;
@@ -40,22 +40,42 @@ pub(crate) struct Cursor {
     pub file: Option<LogFile>,
 }
 
-/// A stored position: `gtid=SET [restart=SET] [file=SERVER/NUMBER/CREATED]`.
+/// A transaction with its original commit time. A restored server gives the same GTID to another transaction, at a later time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Anchor {
+    pub gtid: Gtid,
+    pub time: Micros,
+}
+
+impl Anchor {
+    fn parse(text: &str) -> Option<Self> {
+        let (gtid, time) = text.split_once('@')?;
+        Some(Self { gtid: GtidSet::parse(gtid)?.newest().pop()?, time: Micros(time.parse().ok()?) })
+    }
+}
+
+/// A stored position: `gtid=SET [restart=SET] [last=GTID@TIME] [file=SERVER/NUMBER/CREATED]`.
 #[derive(Clone, Debug)]
 pub(crate) struct Checkpoint {
     pub delivered: GtidSet,
     /// Where reading resumes. It stays before the oldest prepared XA transaction, whose rows are needed at its commit.
     pub restart: Cursor,
+    /// The last delivered transaction.
+    pub last: Option<Anchor>,
 }
 
 impl Checkpoint {
+    pub fn at(gtids: GtidSet) -> Self {
+        Self { delivered: gtids.clone(), restart: Cursor { gtids, file: None }, last: None }
+    }
+
     pub fn parse(text: &str) -> Result<Self> {
         let field = |name: &str| text.split(' ').find_map(|field| field.strip_prefix(name));
         let set = |field: Option<&str>| {
             field.and_then(GtidSet::parse).ok_or_else(|| Failure::history_lost(format!("'{text}' is not a position of MySQL")))
         };
         let restart = Cursor { gtids: set(field("restart=").or(field("gtid=")))?, file: field("file=").and_then(LogFile::parse) };
-        Ok(Self { delivered: set(field("gtid="))?, restart })
+        Ok(Self { delivered: set(field("gtid="))?, restart, last: field("last=").and_then(Anchor::parse) })
     }
 }
 
@@ -64,6 +84,9 @@ impl fmt::Display for Checkpoint {
         write!(f, "gtid={}", self.delivered)?;
         if self.restart.gtids != self.delivered {
             write!(f, " restart={}", self.restart.gtids)?;
+        }
+        if let Some(Anchor { gtid, time }) = &self.last {
+            write!(f, " last={gtid}@{}", time.0)?;
         }
         self.restart.file.map_or(Ok(()), |LogFile { server, number, created }| write!(f, " file={server}/{number}/{created}"))
     }

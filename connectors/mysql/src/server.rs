@@ -1,23 +1,25 @@
 //! The source's server: its settings, sessions and captured tables.
 
 use crate::catalog::{Table, TableName};
-use crate::connect::{self, Session};
+use crate::catalog_cache::CatalogCache;
+use crate::connect::Session;
+use crate::options::{self, Endpoint};
 use connector_api::{Failure, Result, SourceConfig};
-use mysql_async::Opts;
 use std::collections::BTreeMap;
 use std::num::{NonZeroU32, NonZeroU64};
+use std::sync::Arc;
 use tokio::sync::Mutex;
+use tokio::time::Instant;
 
-const CHUNK_ROWS_OPTION: &str = "chunk_rows";
-const SERVER_ID_OPTION: &str = "server_id";
-pub(crate) const OPTIONS: &[&str] = &[CHUNK_ROWS_OPTION, SERVER_ID_OPTION];
+const CATALOG_SETTINGS: &str = "set lock_wait_timeout = 1";
 const DEFAULT_CHUNK_ROWS: u64 = 200_000;
 
 pub(crate) struct Server {
     pub config: SourceConfig,
     pub chunk_rows: u64,
     replica_id: Option<NonZeroU32>,
-    options: Opts,
+    pub cache: CatalogCache,
+    endpoint: Endpoint,
     identity: String,
     variables: BTreeMap<String, String>,
     /// The session for catalog queries. It is taken out while in use, so that a cancelled query closes it.
@@ -26,11 +28,13 @@ pub(crate) struct Server {
 
 impl Server {
     pub async fn connect(config: SourceConfig) -> Result<Self> {
-        let chunk_rows = config.connection.option(CHUNK_ROWS_OPTION)?.map_or(DEFAULT_CHUNK_ROWS, NonZeroU64::get);
-        let (replica_id, options) = (config.connection.option(SERVER_ID_OPTION)?, connect::options(&config.connection)?);
-        let mut session = Session::open(&options).await?;
+        let chunk_rows = config.connection.option(options::CHUNK_ROWS)?.map_or(DEFAULT_CHUNK_ROWS, NonZeroU64::get);
+        let (replica_id, endpoint) = (config.connection.option(options::SERVER_ID)?, Endpoint::of(&config.connection)?);
+        let mut session = Session::open(&endpoint).await?;
+        session.run(CATALOG_SETTINGS).await?;
         let variables = session.rows("show global variables").await?.into_iter().map(|[name, value]| (name, value)).collect();
-        Ok(Self { config, chunk_rows, replica_id, options, variables, identity: session.identity.clone(), idle: Mutex::new(Some(session)) })
+        let (cache, identity) = (CatalogCache::new(config.tables.len()), session.identity.clone());
+        Ok(Self { config, chunk_rows, replica_id, cache, endpoint, variables, identity, idle: Mutex::new(Some(session)) })
     }
 
     /// A global variable at the time of the connection. It is empty if the server has no such variable.
@@ -44,7 +48,7 @@ impl Server {
     }
 
     pub async fn session(&self) -> Result<Session> {
-        let session = Session::open(&self.options).await?;
+        let session = Session::open(&self.endpoint).await?;
         if session.identity != self.identity {
             let (old, new) = (&self.identity, &session.identity);
             return Err(Failure::transient(format!("the address led to the servers {old} and {new}: do not use a load balancer")));
@@ -52,26 +56,56 @@ impl Server {
         Ok(session)
     }
 
-    /// The captured tables, in the order of the source file.
-    pub async fn tables(&self) -> Result<Vec<Table>> {
+    pub async fn catalog_session(&self) -> Result<Session> {
+        let mut session = self.session().await?;
+        session.run(CATALOG_SETTINGS).await?;
+        Ok(session)
+    }
+
+    /// The name of a captured table, as the source file spells it.
+    pub fn name(&self, index: usize) -> Result<TableName> {
+        TableName::parse(&self.config.tables[index].name, &self.config.connection.address.database)
+    }
+
+    /// Reads the present definition of a captured table. The inner failure concerns only that table.
+    pub async fn table(&self, index: usize) -> Result<Result<Arc<Table>>> {
         let mut idle = self.idle.lock().await;
         let mut session = match idle.take() {
             Some(session) => session,
-            None => self.session().await?,
+            None => self.catalog_session().await?,
         };
-        let mut tables: Vec<Table> = Vec::new();
-        for captured in &self.config.tables {
-            let name = TableName::parse(&captured.name, &self.config.connection.address.database)?;
-            let Some(table) = Table::load(&mut session, &name, &captured.excluded).await? else {
-                let remedy = "GRANT SELECT on it, or correct `from`; `stele source discover` lists the tables";
-                return Err(Failure::incompatible(format!("table '{name}' does not exist, or the user cannot see it: {remedy}")));
-            };
-            if tables.iter().any(|other| other.name == table.name) {
-                return Err(Failure::incompatible(format!("table '{name}' is listed under two names: remove one")));
-            }
-            tables.push(table);
+        let (read_at, table) = (Instant::now(), self.load(&mut session, index).await);
+        self.cache.put(index, read_at, table.as_ref().ok().cloned());
+        if table.is_err() {
+            session.run("do 0").await?;
         }
         *idle = Some(session);
+        Ok(table)
+    }
+
+    async fn load(&self, session: &mut Session, index: usize) -> Result<Arc<Table>> {
+        let name = self.name(index)?;
+        let Some(table) = Table::load(session, &name, &self.config.tables[index].excluded).await? else {
+            let remedy = "GRANT SELECT on it, or correct `from`; `stele source discover` lists the tables";
+            return Err(Failure::incompatible(format!("table '{name}' does not exist, or the user cannot see it: {remedy}")));
+        };
+        Ok(Arc::new(table))
+    }
+
+    /// The captured tables in the order of the source file, from the cache if possible.
+    pub async fn tables(&self) -> Result<Vec<Result<Arc<Table>>>> {
+        let mut tables: Vec<Result<Arc<Table>>> = Vec::new();
+        for index in 0..self.config.tables.len() {
+            let table = match self.cache.get(index) {
+                Some(table) => Ok(table),
+                None => self.table(index).await?,
+            };
+            let table = table.and_then(|table| match tables.iter().flatten().any(|other| other.name == table.name) {
+                true => Err(Failure::incompatible(format!("table '{}' is listed under two names: remove one", table.name))),
+                false => Ok(table),
+            });
+            tables.push(table);
+        }
         Ok(tables)
     }
 }

@@ -1,36 +1,58 @@
-//! Fuzzy snapshots: each chunk is one SELECT, without a global lock or a long transaction.
+//! Snapshots: each chunk is one SELECT, without a global lock.
 //!
-//! The binary log has whole rows, so replaying it from the snapshot's start to its end makes the tables consistent.
+//! A copy is fuzzy, and so needs no long transaction. The binary log has whole rows, so replaying it from the snapshot's start to its
+//! end makes the tables consistent. A comparison reads all chunks in one read view, as `mysqldump --single-transaction` does.
 
 use crate::catalog::{Column, Table};
 use crate::charset::Charsets;
-use crate::chunks;
-use crate::connect::failure;
-use crate::position::{self, Checkpoint, Cursor};
+use crate::connect::{Session, failure};
+use crate::position::{self, Checkpoint};
 use crate::server::Server;
+use crate::{binlog, chunks};
 use crate::values::{Converter, DateTime, Scalar, time_micros};
 use async_trait::async_trait;
-use connector_api::{Change, Event, EventSender, Layout, Position, Result, Row, Snapshot};
+use connector_api::{Change, Event, EventSender, Failure, Layout, Position, Result, Row, Snapshot};
 use mysql_async::Value;
 use mysql_async::prelude::Queryable;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Mutex;
 
 /// How far the stream reads back for XA transactions that are prepared at the start. An older one causes a new copy when it commits.
 const XA_WINDOW: Duration = Duration::from_secs(1);
 
-pub(crate) struct FuzzySnapshot {
+pub(crate) struct ChunkedSnapshot {
     server: Arc<Server>,
-    tables: Vec<Table>,
+    tables: HashMap<usize, Result<Arc<Table>>>,
     charsets: Charsets,
     start: Checkpoint,
+    /// The session with the read view, and the position that includes all that it sees.
+    view: Option<(Mutex<Session>, Position)>,
 }
 
-impl FuzzySnapshot {
-    pub async fn begin(server: Arc<Server>) -> Result<Self> {
+impl ChunkedSnapshot {
+    pub async fn fuzzy(server: Arc<Server>, tables: &[usize]) -> Result<Self> {
+        let mut snapshot = Self::begin(server, tables).await?;
+        snapshot.start.last = binlog::newest_anchor(&snapshot.server, &snapshot.start.delivered).await?;
+        Ok(snapshot)
+    }
+
+    /// It is fuzzy too if the table has no transactions.
+    pub async fn consistent(server: Arc<Server>, table: usize) -> Result<Self> {
+        let mut snapshot = Self::begin(server, &[table]).await?;
+        if snapshot.table(table)?.has_transactions() {
+            let mut session = snapshot.server.session().await?;
+            session.run("start transaction with consistent snapshot, read only").await?;
+            session.run("savepoint unlocked").await?;
+            snapshot.view = Some((Mutex::new(session), snapshot.end().await?));
+        }
+        Ok(snapshot)
+    }
+
+    async fn begin(server: Arc<Server>, indexes: &[usize]) -> Result<Self> {
         let mut session = server.session().await?;
-        let gtids = position::lower_bound(&mut session).await?;
-        let mut start = Checkpoint { delivered: gtids.clone(), restart: Cursor { gtids, file: None } };
+        let mut start = Checkpoint::at(position::lower_bound(&mut session).await?);
         let [_, xa_prepares] = session.row("show global status like 'com_xa_prepare'").await?;
         if xa_prepares != "0" {
             tokio::time::sleep(XA_WINDOW).await;
@@ -38,28 +60,26 @@ impl FuzzySnapshot {
             // MariaDB logs XA COMMIT shortly before the rows become visible.
             tokio::time::sleep(XA_WINDOW).await;
         }
-        let tables = server.tables().await?;
-        let charsets = Charsets::load(&mut session, Table::charsets(&tables)).await?;
-        Ok(Self { server, tables, charsets, start })
-    }
-}
-
-#[async_trait]
-impl Snapshot for FuzzySnapshot {
-    fn start(&self) -> Position {
-        self.start.to_string()
+        let mut tables = HashMap::new();
+        for &index in indexes {
+            tables.insert(index, server.table(index).await?);
+        }
+        let names = tables.values().flatten().flat_map(|table| table.charsets()).collect();
+        let charsets = Charsets::load(&mut session, names).await?;
+        Ok(Self { server, tables, charsets, start, view: None })
     }
 
-    async fn chunks(&self, table: usize, _layout: &Layout) -> Result<Vec<String>> {
-        chunks::plan(&mut self.server.session().await?, &self.tables[table], self.server.chunk_rows).await
+    fn table(&self, index: usize) -> Result<Arc<Table>> {
+        let table = self.tables.get(&index).cloned().ok_or_else(|| Failure::transient("the table is not in the snapshot"))??;
+        match table.obstacle() {
+            Some(obstacle) => Err(Failure::incompatible(obstacle)),
+            None => Ok(table),
+        }
     }
 
-    async fn read(&self, index: usize, layout: &Layout, chunk: &str, events: &mut EventSender) -> Result<()> {
-        let table = &self.tables[index];
-        table.verify(layout)?;
+    async fn send_rows(&self, session: &mut Session, index: usize, table: &Table, chunk: &str, events: &mut EventSender) -> Result<()> {
         let converter = |column: &Column| Converter::new(&column.name, column.kind, self.charsets.get(&column.charset));
         let converters: Vec<_> = table.columns.iter().map(converter).collect();
-        let mut session = self.server.session().await?;
         // Text arrives as it is stored, like in the log. The statement is prepared because the text protocol rounds floats.
         session.run("set character_set_results = null").await?;
         let mut rows = session.conn.exec_iter(format!("{} where {chunk}", table.select()), ()).await.map_err(failure)?;
@@ -68,10 +88,37 @@ impl Snapshot for FuzzySnapshot {
         }
         Ok(())
     }
+}
+
+#[async_trait]
+impl Snapshot for ChunkedSnapshot {
+    fn start(&self) -> Position {
+        self.start.to_string()
+    }
+
+    async fn chunks(&self, index: usize, layout: &Layout) -> Result<Vec<String>> {
+        let table = self.table(index)?;
+        table.verify(layout)?;
+        chunks::plan(&mut self.server.session().await?, &table, self.server.chunk_rows).await
+    }
+
+    async fn read(&self, index: usize, layout: &Layout, chunk: &str, events: &mut EventSender) -> Result<()> {
+        let table = self.table(index)?;
+        table.verify(layout)?;
+        let Some((view, _)) = &self.view else {
+            return self.send_rows(&mut self.server.session().await?, index, &table, chunk, events).await;
+        };
+        let mut session = view.lock().await;
+        self.send_rows(&mut session, index, &table, chunk, events).await?;
+        // This frees the table's metadata lock. DDL would wait for it, and all writers would wait behind the DDL.
+        session.run("rollback to savepoint unlocked").await
+    }
 
     async fn end(&self) -> Result<Position> {
-        let gtids = position::upper_bound(&mut self.server.session().await?).await?;
-        Ok(Checkpoint { delivered: gtids.clone(), restart: Cursor { gtids, file: None } }.to_string())
+        match &self.view {
+            Some((_, end)) => Ok(end.clone()),
+            None => Ok(Checkpoint::at(position::upper_bound(&mut self.server.session().await?).await?).to_string()),
+        }
     }
 }
 

@@ -218,7 +218,15 @@ impl Converter {
             Kind::Decimal { .. } => return self.try_push(row, Scalar::Integer(str::from_utf8(bytes).ok()?.replace('.', "").parse().ok()?)),
             // MySQL prints binary values inside JSON as Base64, with line breaks that it does not escape.
             Kind::Json if bytes.contains(&b'\n') => str::from_utf8(bytes).ok()?.replace('\n', "\\n").into(),
-            Kind::Text | Kind::Labels | Kind::Json | Kind::JsonText => self.charset.decode(bytes)?,
+            Kind::Text => match self.charset.decode(bytes) {
+                Some(text) => text,
+                None => {
+                    // The runtime rejects the value, as it is not UTF-8. The column's rules then decide about the row.
+                    row.push(Datum::Cell(if str::from_utf8(bytes).is_err() { bytes } else { &[u8::MAX] }));
+                    return Some(());
+                }
+            },
+            Kind::Labels | Kind::Json | Kind::JsonText => self.charset.decode(bytes)?,
             Kind::Inet4 => Ipv4Addr::from(<[u8; 4]>::try_from(bytes).ok()?).to_string().into(),
             Kind::Inet6 => inet6_text(<[u8; 16]>::try_from(bytes).ok()?.into()).into(),
             _ => return None,

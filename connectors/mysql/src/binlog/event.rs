@@ -1,10 +1,10 @@
 //! Event classification for both flavours. Only listed event types are skipped; any other one pauses the source.
 
 use super::rows::{Operation, RowsEvent};
-use super::statement::Statement;
 use super::wire::{self, Reader, undecodable};
 use crate::catalog::TableName;
 use crate::gtid::Gtid;
+use crate::sql::{SqlMode, Statement};
 use crate::values::MICROS_PER_SECOND;
 use common::time::Micros;
 use common::value::Value;
@@ -26,13 +26,16 @@ const MARIADB_COMPRESSED_DELETE: u8 = 168;
 
 const GTID_FLAG_STANDALONE: u8 = 1;
 const GTID_FLAG_PREPARED_XA: u8 = 64;
-const MODE_NO_BACKSLASH_ESCAPES: u64 = 1 << 20;
+/// The fields that the event of LOAD DATA has beyond those of a query.
+const LOAD_HEADER_BYTES: usize = 13;
 
 /// The start of a transaction.
 pub(super) struct Begin {
     pub gtid: Gtid,
     /// The commit time. MariaDB has only the second in which the committing statement started.
     pub time: Micros,
+    /// The same time at the server where the transaction began.
+    pub original_time: Micros,
     /// Whether it is one statement without a commit event, as DDL is.
     pub is_standalone: bool,
     pub is_xa: bool,
@@ -103,8 +106,8 @@ fn common_event(event_type: EventType, event: &Event) -> Option<LogEvent<'_>> {
         UPDATE_ROWS_EVENT => rows(data, Operation::Update, RowsFormat::V2)?,
         DELETE_ROWS_EVENT => rows(data, Operation::Delete, RowsFormat::V2)?,
         PARTIAL_UPDATE_ROWS_EVENT => rows(data, Operation::PartialUpdate, RowsFormat::V2)?,
-        QUERY_EVENT => query(data, false)?,
-        EXECUTE_LOAD_QUERY_EVENT => LogEvent::Statement(Statement::Dml),
+        QUERY_EVENT => query(data, 0, false)?,
+        EXECUTE_LOAD_QUERY_EVENT => query(data, LOAD_HEADER_BYTES, false)?,
         // The first byte is set for XA COMMIT ONE PHASE.
         XA_PREPARE_LOG_EVENT if *data.first()? == 0 => LogEvent::XaPrepare,
         XID_EVENT | XA_PREPARE_LOG_EVENT => LogEvent::Statement(Statement::Commit),
@@ -122,7 +125,7 @@ fn common_event(event_type: EventType, event: &Event) -> Option<LogEvent<'_>> {
 fn mariadb_event(code: u8, event: &Event) -> Option<LogEvent<'_>> {
     match code {
         MARIADB_GTID => mariadb_begin(event).map(LogEvent::Begin),
-        MARIADB_COMPRESSED_QUERY => query(event.data(), true),
+        MARIADB_COMPRESSED_QUERY => query(event.data(), 0, true),
         MARIADB_COMPRESSED_WRITE => rows(event.data(), Operation::Insert, RowsFormat::Compressed),
         MARIADB_COMPRESSED_UPDATE => rows(event.data(), Operation::Update, RowsFormat::Compressed),
         MARIADB_COMPRESSED_DELETE => rows(event.data(), Operation::Delete, RowsFormat::Compressed),
@@ -146,15 +149,18 @@ fn mysql_begin(event: &GtidEvent) -> Begin {
     let uuid = Value::Uuid(event.sid()).to_text();
     let origin = event.tag().map(|tag| format!("{uuid}:{tag}")).unwrap_or(uuid);
     let time = Micros(event.immediate_commit_timestamp().cast_signed());
-    Begin { gtid: Gtid::Mysql { origin, number: event.gno() }, time, is_standalone: true, is_xa: false }
+    let original_time = Micros(event.original_commit_timestamp().cast_signed());
+    Begin { gtid: Gtid::Mysql { origin, number: event.gno() }, time, original_time, is_standalone: true, is_xa: false }
 }
 
 fn mariadb_begin(event: &Event) -> Option<Begin> {
     let (header, mut reader) = (event.header(), Reader(event.data()));
     let (number, domain, flags) = (reader.number(8)?, reader.number(4)? as u32, reader.byte()?);
+    let time = Micros(i64::from(header.timestamp()) * MICROS_PER_SECOND);
     Some(Begin {
         gtid: Gtid::Mariadb { domain, server: header.server_id(), number },
-        time: Micros(i64::from(header.timestamp()) * MICROS_PER_SECOND),
+        time,
+        original_time: time,
         is_standalone: flags & GTID_FLAG_STANDALONE != 0,
         is_xa: flags & GTID_FLAG_PREPARED_XA != 0,
     })
@@ -183,15 +189,16 @@ fn rows(data: &[u8], operation: Operation, format: RowsFormat) -> Option<LogEven
     Some(LogEvent::Rows { table_id, rows: RowsEvent { operation, is_compressed: format == RowsFormat::Compressed, body } })
 }
 
-fn query(data: &[u8], is_compressed: bool) -> Option<LogEvent<'_>> {
+fn query(data: &[u8], extra_header_bytes: usize, is_compressed: bool) -> Option<LogEvent<'_>> {
     let mut reader = Reader(data);
     let (_thread_and_duration, database_bytes, _error) = (reader.take(8)?, reader.size(1)?, reader.take(2)?);
+    let (status_bytes, _extra) = (reader.size(2)?, reader.take(extra_header_bytes)?);
     // The status variables start with the session's flags (0) and its SQL mode (1).
-    let sql_mode = match reader.prefixed(2)? {
+    let sql_mode = match reader.take(status_bytes)? {
         [0, _, _, _, _, 1, mode @ ..] | [1, mode @ ..] => Reader(mode).number(8)?,
         _ => 0,
     };
     let (database, _terminator) = (String::from_utf8_lossy(reader.take(database_bytes)?), reader.byte()?);
     let sql = if is_compressed { &wire::inflate(reader.0)?[..] } else { reader.0 };
-    Some(LogEvent::Statement(Statement::classify(&String::from_utf8_lossy(sql), &database, sql_mode & MODE_NO_BACKSLASH_ESCAPES == 0)))
+    Some(LogEvent::Statement(Statement::classify(&String::from_utf8_lossy(sql), &database, SqlMode(sql_mode))))
 }

@@ -4,16 +4,18 @@
 //! the watermark once the stream has delivered those GTIDs. Nothing is written at the source.
 
 use super::event::LogEvent;
+use super::history::{self, ERROR_READING_BINLOG, verify_includes};
 use super::output::Output;
 use super::transactions::Transactions;
-use crate::connect::{Session, failure, literal};
+use crate::connect::{Session, failure};
 use crate::gtid::GtidSet;
 use crate::position::{self, Checkpoint, Head};
 use crate::server::Server;
 use common::time::Micros;
-use connector_api::{EventSender, Failure, HEARTBEAT_INTERVAL, Result, StreamRequest};
+use connector_api::{Event, EventSender, Failure, HEARTBEAT_INTERVAL, Result, StreamRequest};
 use futures::StreamExt;
-use mysql_async::{BinlogStream, BinlogStreamRequest, Error, Sid};
+use mysql_async::{BinlogStream, BinlogStreamRequest, Error};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -21,12 +23,19 @@ use tokio::time::Instant;
 const TICK: Duration = HEARTBEAT_INTERVAL.checked_div(2).expect("the divisor is not zero");
 /// The heartbeats at one offset, while transactions are outstanding, after which the stream reconnects.
 const MAX_STALLED_HEARTBEATS: u32 = 120;
-const ERROR_READING_BINLOG: u16 = 1236;
 
 pub(crate) async fn follow(server: &Server, request: StreamRequest, events: &mut EventSender) -> Result<()> {
-    let (from, mut session) = (Checkpoint::parse(&request.from)?, server.session().await?);
-    verify_history(&position::upper_bound(&mut session).await?, &from.delivered)?;
-    let output = Output::new(server, &mut session, &request, events).await?;
+    let (mut from, mut session) = (Checkpoint::parse(&request.from)?, server.session().await?);
+    let present = position::upper_bound(&mut session).await?;
+    let copies = request.tables.iter().filter(|table| !table.is_skipped).filter_map(|table| table.copied_at.as_ref());
+    for position in copies.chain([&request.from]).collect::<BTreeSet<_>>() {
+        history::verify(server, &present, &Checkpoint::parse(position)?).await?;
+        events.send(Event::Alive).await;
+    }
+    if from.last.is_none() {
+        from.last = history::newest_anchor(server, &from.delivered).await?;
+    }
+    let output = Output::new(server, &mut session, &request.tables, &from, events).await?;
     let mut watermark = Watermark { head: Head::read(&mut session).await?, session, time: None, stall: (0, 0) };
     let mut log = open_log(server, &from.restart.gtids).await?;
     let mut transactions = Transactions::new(output, from.restart);
@@ -40,6 +49,7 @@ pub(crate) async fn follow(server: &Server, request: StreamRequest, events: &mut
         let committed = transactions.apply(event).await?;
         if is_due {
             watermark.sample(&transactions.output.delivered).await?;
+            server.cache.follow();
             next_sample = Instant::now() + TICK;
         }
         if is_due || committed.is_some() {
@@ -51,19 +61,9 @@ pub(crate) async fn follow(server: &Server, request: StreamRequest, events: &mut
 }
 
 async fn open_log(server: &Server, after: &GtidSet) -> Result<BinlogStream> {
-    let (mut session, period, after) = (server.session().await?, TICK.as_nanos(), after.to_string());
+    let (mut session, period) = (server.session().await?, TICK.as_nanos());
     session.run(&format!("set @master_heartbeat_period = {period}, @source_heartbeat_period = {period}")).await?;
-    let mut request = BinlogStreamRequest::new(server.replica_id());
-    if session.is_mariadb {
-        // Capability 4 stands for GTID events.
-        let state = literal(&after);
-        session.run(&format!("set @mariadb_slave_capability = 4, @slave_gtid_strict_mode = 1, @slave_connect_state = {state}")).await?;
-    } else {
-        session.run("set @source_binlog_checksum = @@global.binlog_checksum").await?;
-        let origins = after.split_terminator(',').map(str::parse).collect::<Result<Vec<Sid<'_>>, _>>().map_err(Failure::history_lost)?;
-        request = request.with_gtid().with_gtid_set(origins);
-    }
-    session.conn.get_binlog_stream(request).await.map_err(failure)
+    history::open_log(session, BinlogStreamRequest::new(server.replica_id()), after).await
 }
 
 /// An error after some progress is retried first. If the log really is gone, the next stream fails at its start.
@@ -75,13 +75,6 @@ fn log_failure(error: Error, has_advanced: bool) -> Failure {
         }
         other => failure(other),
     }
-}
-
-fn verify_history(present: &GtidSet, earlier: &GtidSet) -> Result<()> {
-    if present.includes(earlier) {
-        return Ok(());
-    }
-    Err(Failure::history_lost(format!("the server has the transactions '{present}', which do not include '{earlier}'")))
 }
 
 struct Watermark {
@@ -107,7 +100,7 @@ impl Watermark {
     async fn sample(&mut self, delivered: &GtidSet) -> Result<()> {
         if delivered.includes(&self.head.gtids) {
             let head = Head::read(&mut self.session).await?;
-            verify_history(&head.gtids, &self.head.gtids)?;
+            verify_includes(&head.gtids, &self.head.gtids)?;
             (self.time, self.head, self.stall) = (Some(self.head.time), head, (0, 0));
         }
         Ok(())

@@ -10,9 +10,9 @@
 use super::event::{Begin, LogEvent};
 use super::output::{Output, TableRows};
 use super::rows::RowsEvent;
-use super::statement::Statement;
 use super::wire::undecodable;
 use crate::position::{Cursor, LogFile};
+use crate::sql::Statement;
 use common::time::Micros;
 use connector_api::{Failure, Result};
 use std::collections::{BTreeSet, HashMap};
@@ -70,7 +70,7 @@ impl<'a> Transactions<'a> {
 
     pub async fn report(&mut self, time: Option<Micros>) {
         let restart = self.prepared.first().map_or(&self.cursor, |(before, _)| before).clone();
-        self.output.report(restart, time).await;
+        self.output.report(restart, time, self.open.is_some()).await;
     }
 
     /// Returns the commit time if the event ends a transaction.
@@ -115,7 +115,7 @@ impl<'a> Transactions<'a> {
         let mut open = self.open.take().ok_or_else(|| undecodable("a change without a GTID"))?;
         let before = match self.step(&mut open, event).await? {
             Step::Continue => {
-                self.limit_memory(&mut open).await?;
+                self.limit_memory(&mut open).await;
                 self.open = Some(open);
                 return Ok(None);
             }
@@ -123,7 +123,7 @@ impl<'a> Transactions<'a> {
             Step::End => None,
         };
         self.cursor.gtids.add(&open.begin.gtid);
-        self.output.finish(&open.begin.gtid);
+        self.output.finish(&open.begin);
         let time = open.begin.time;
         self.prepared.extend(before.map(|before| (before, open)));
         Ok(Some(time))
@@ -152,19 +152,19 @@ impl<'a> Transactions<'a> {
             return Ok(());
         }
         open.released.insert(table);
-        self.output.rows(&open.begin.gtid, TableRows { table, definition, rows }).await
+        self.output.rows(&open.begin.gtid, TableRows { table, definition, rows }).await;
+        Ok(())
     }
 
-    async fn limit_memory(&mut self, open: &mut Transaction) -> Result<()> {
+    async fn limit_memory(&mut self, open: &mut Transaction) {
         if open.held.bytes + self.prepared.iter().map(|(_, prepared)| prepared.held.bytes).sum::<usize>() > MAX_HELD_BYTES {
             for rows in take(&mut open.held).rows {
                 open.released.insert(rows.table);
                 if !open.begin.is_xa {
-                    self.output.rows(&open.begin.gtid, rows).await?;
+                    self.output.rows(&open.begin.gtid, rows).await;
                 }
             }
         }
-        Ok(())
     }
 
     async fn statement(&mut self, open: &mut Transaction, statement: Statement) -> Result<Step> {
@@ -177,28 +177,28 @@ impl<'a> Transactions<'a> {
                 open.held.bytes += name.len() + ENTRY_BYTES;
                 open.held.savepoints.insert(name, open.held.rows.len());
             }
-            Statement::RollbackTo(name) => self.roll_back(open, Some(&name)).await?,
-            Statement::Rollback => return self.roll_back(open, None).await.map(|()| Step::End),
-            Statement::Commit => return self.commit(open).await,
+            Statement::RollbackTo(name) => self.roll_back(open, Some(&name)).await,
+            Statement::Rollback => {
+                self.roll_back(open, None).await;
+                return Ok(Step::End);
+            }
+            Statement::Commit => return Ok(self.commit(open).await),
             Statement::XaCommit(xid) => {
                 let unknown = (Held::default(), self.output.all_tables().collect());
                 (open.held, open.released) = self.take_prepared(&xid).map_or(unknown, |prepared| (prepared.held, prepared.released));
                 open.begin.is_xa = true;
-                return self.commit(open).await;
+                return Ok(self.commit(open).await);
             }
             Statement::XaRollback(xid) => {
                 self.take_prepared(&xid);
                 return Ok(Step::End);
             }
-            Statement::Truncate(name) => self.output.truncate(gtid, name).await?,
-            Statement::DropIndex(name) => self.output.drop_index(gtid, name).await?,
-            Statement::Rewrite(names) => self.output.copy_again(gtid, self.output.candidates(&names)).await?,
-            Statement::Dml if self.output.all_tables().any(|table| self.output.needs(table, gtid)) => {
-                return Err(undecodable("a change in statement format: set binlog_format to ROW in every session"));
-            }
-            // The snapshots have this transaction, but may lack its XA COMMIT.
-            Statement::Dml => open.released.extend(self.output.all_tables()),
-            Statement::Harmless => {}
+            Statement::Truncate(name) => self.output.truncate(gtid, name).await,
+            Statement::Alter(name, caveats) => self.output.alter(gtid, name, &caveats).await,
+            Statement::Rewrite(names) => self.output.rewrite(gtid, &names).await,
+            // The snapshots may have this transaction, but lack its XA COMMIT.
+            Statement::Dml(dml) => open.released.extend(self.output.statement(gtid, &dml).await?),
+            Statement::Harmless => self.output.forget_catalog(self.output.all_tables().collect()),
         }
         Ok(if open.begin.is_standalone { Step::End } else { Step::Continue })
     }
@@ -208,22 +208,24 @@ impl<'a> Transactions<'a> {
         Some(self.prepared.remove(at).1)
     }
 
-    async fn roll_back(&mut self, open: &mut Transaction, savepoint: Option<&str>) -> Result<()> {
+    async fn roll_back(&mut self, open: &mut Transaction, savepoint: Option<&str>) {
         if let Some(kept) = savepoint.and_then(|name| open.held.savepoints.get(name)) {
             open.held.rows.truncate(*kept);
-            return Ok(());
+            return;
         }
         open.released.extend(take(&mut open.held).rows.iter().map(|rows| rows.table));
-        if open.begin.is_xa { Ok(()) } else { self.output.copy_again(&open.begin.gtid, open.released.iter().copied().collect()).await }
+        if !open.begin.is_xa {
+            self.output.copy_again(&open.begin.gtid, open.released.iter().copied().collect()).await;
+        }
     }
 
-    async fn commit(&mut self, open: &mut Transaction) -> Result<Step> {
+    async fn commit(&mut self, open: &mut Transaction) -> Step {
         if open.begin.is_xa {
-            self.output.copy_again(&open.begin.gtid, open.released.iter().copied().collect()).await?;
+            self.output.copy_again(&open.begin.gtid, open.released.iter().copied().collect()).await;
         }
         for rows in take(&mut open.held).rows {
-            self.output.rows(&open.begin.gtid, rows).await?;
+            self.output.rows(&open.begin.gtid, rows).await;
         }
-        Ok(Step::End)
+        Step::End
     }
 }

@@ -12,7 +12,7 @@ const DIGITS_PER_GROUP: usize = 9;
 /// The size of a decimal's group, by its number of digits.
 const GROUP_BYTES: [usize; DIGITS_PER_GROUP + 1] = [0, 1, 1, 2, 2, 3, 3, 4, 4, 4];
 
-/// Pauses the source, because skipping the event could lose changes.
+/// Stops the event's table, or else the source, because skipping the event could lose changes.
 pub(super) fn undecodable(what: impl Display) -> Failure {
     Failure::incompatible(format!("the binary log has {what}. Run `stele source resnapshot` to continue after it"))
 }
