@@ -157,6 +157,14 @@ pub trait Source: Send + Sync {
     /// may then be running, and must not be disturbed. The other tables may be missing or unsuitable.
     async fn snapshot(&self, tables: &[usize], resume: Option<&Position>) -> Result<Arc<dyn Snapshot>>;
 
+    /// Begins a snapshot that is compared with a table while the stream runs. `position` is one of that stream.
+    ///
+    /// It should read all chunks in one state, and know its [end](Snapshot::end) at once. A fuzzy one gives the same results, but a
+    /// table that changes must then be read more often.
+    async fn comparison(&self, table: usize, position: &Position) -> Result<Arc<dyn Snapshot>> {
+        self.snapshot(&[table], Some(position)).await
+    }
+
     /// Sends all events after `request.from`, and ends only with a failure.
     ///
     /// It fails with `HistoryLost` unless it can begin exactly there. The position may be of another server, or older than one that was

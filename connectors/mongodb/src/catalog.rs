@@ -22,10 +22,10 @@ impl Collection {
         entries.iter().map(|entry| Self::parse(database, entry)).collect()
     }
 
-    /// A missing collection is a transient failure, because applications empty a collection by dropping it.
-    pub async fn find(server: &Server, namespace: &Namespace) -> Result<Self> {
+    /// The inner failure says that the collection is missing.
+    pub async fn find(server: &Server, namespace: &Namespace) -> Result<Result<Self>> {
         let found = Self::list(server, &namespace.db, doc! { "name": &namespace.coll }).await?.pop();
-        found.ok_or_else(|| Failure::transient("the collection does not exist: create it, or correct the source file"))
+        Ok(found.ok_or_else(|| Failure::incompatible("the collection does not exist: create it, or correct the source file")))
     }
 
     fn parse(database: &str, entry: &RawDocument) -> Result<Self> {

@@ -17,7 +17,7 @@ pub(crate) async fn run(server: &Server) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
     for (table, namespace) in server.namespaces.iter().enumerate() {
         let finding = check_collection(server, table).await;
-        findings.extend(finding.unwrap_or_else(|failure| Some(Finding::Error(failure.context(namespace).message))));
+        findings.extend(finding.unwrap_or_else(|failure| Some(Finding::Table(table, failure.context(namespace).message))));
     }
     if let Err(failure) = ChangeStream::open(server, None).await {
         findings.push(Finding::Error(format!("cannot open a change stream (over several databases, it needs readAnyDatabase): {failure}")));
@@ -47,11 +47,11 @@ pub(crate) fn server_obstacle(server: &Server) -> Option<&'static str> {
 async fn check_collection(server: &Server, table: usize) -> Result<Option<Finding>> {
     let namespace = &server.namespaces[table];
     if server.namespaces[..table].contains(namespace) {
-        return Ok(Some(Finding::Error(format!("{namespace} is in the source file twice: remove one entry"))));
+        return Ok(Some(Finding::Table(table, format!("{namespace} is in the source file twice: remove one entry"))));
     }
-    let collection = Collection::find(server, namespace).await?;
+    let collection = Collection::find(server, namespace).await??;
     if let Some(obstacle) = collection.obstacle(server).or_else(|| id_obstacle(&server.config.tables[table])) {
-        return Ok(Some(Finding::Error(format!("{namespace}: {obstacle}"))));
+        return Ok(Some(Finding::Table(table, format!("{namespace}: {obstacle}"))));
     }
     let can_collide = collection.has_mixed_ids(server).await? && !has_json_key(&server.config.tables[table]);
     let warning = format!("{namespace}: _id has several types, and ids such as 1 and \"1\" would share a row: take the key from {ID_JSON}");

@@ -14,7 +14,9 @@ use tempfile::NamedTempFile;
 pub(crate) const UPDATES_OPTION: &str = "updates";
 pub(crate) const CHUNK_ROWS_OPTION: &str = "chunk_rows";
 const MECHANISM_OPTION: &str = "authMechanism";
-/// All but the first three go to the client. The last two have no effect on reads, but the URLs of hosted services have them.
+/// The options that go to the client.
+const CLIENT_OPTIONS: [&str; 7] =
+    [MECHANISM_OPTION, "authSource", "replicaSet", "directConnection", "appName", "connectTimeoutMS", "serverSelectionTimeoutMS"];
 pub(crate) const OPTIONS: &[&str] = &[
     UPDATES_OPTION,
     CHUNK_ROWS_OPTION,
@@ -24,8 +26,30 @@ pub(crate) const OPTIONS: &[&str] = &[
     "replicaSet",
     "directConnection",
     "appName",
+    "connectTimeoutMS",
+    "serverSelectionTimeoutMS",
+    "tls",
+    "ssl",
+    "tlsAllowInvalidCertificates",
+    "tlsInsecure",
+    // The URLs of applications have these. They have no effect: the driver only reads, from the primary, with its own connections.
+    "compressors",
+    "journal",
+    "maxIdleTimeMS",
+    "maxPoolSize",
+    "maxStalenessSeconds",
+    "minPoolSize",
+    "readConcernLevel",
+    "readPreference",
+    "readPreferenceTags",
+    "retryReads",
     "retryWrites",
+    "retrywrites",
+    "socketTimeoutMS",
+    "uuidRepresentation",
     "w",
+    "waitQueueTimeoutMS",
+    "wtimeoutMS",
 ];
 /// The other mechanisms would use the credentials of the process.
 const MECHANISMS: [&str; 4] = ["SCRAM-SHA-256", "SCRAM-SHA-1", "MONGODB-X509", "PLAIN"];
@@ -42,10 +66,21 @@ pub(crate) async fn client(connection: &Connection) -> Result<Client> {
     }
     let mut options = ClientOptions::parse(url(connection).as_str()).await.map_err(failure)?;
     options.app_name.get_or_insert_with(|| "stele".into());
-    (options.connect_timeout, options.server_selection_timeout) = (Some(CONNECT_TIMEOUT), Some(CONNECT_TIMEOUT));
+    options.connect_timeout.get_or_insert(CONNECT_TIMEOUT);
+    options.server_selection_timeout.get_or_insert(CONNECT_TIMEOUT);
     let mut files = Vec::new();
-    if let Some(tls) = &connection.tls {
-        options.tls = tls_options(tls, &mut files)?.into();
+    let is_encrypted = connection.option::<bool>("tls")?.or(connection.option("ssl")?);
+    let is_unverified =
+        connection.option::<bool>("tlsAllowInvalidCertificates")? == Some(true) || connection.option("tlsInsecure")? == Some(true);
+    let is_implied = connection.tls.is_some() || connection.address.scheme.ends_with("+srv") || is_unverified;
+    if is_encrypted == Some(false) && is_implied {
+        return Err(Failure::incompatible("the options turn TLS off, but `tls`, mongodb+srv or another option needs it: remove one"));
+    } else if is_unverified && connection.tls.as_ref().is_some_and(|tls| tls.ca.is_some()) {
+        return Err(Failure::incompatible("the options accept any certificate, but `tls.ca` names an authority: remove one"));
+    } else if is_implied || is_encrypted == Some(true) {
+        let mut tls = tls_options(&connection.tls.clone().unwrap_or_default(), &mut files)?;
+        tls.allow_invalid_certificates = Some(is_unverified);
+        options.tls = tls.into();
     }
     Client::with_options(options).map_err(failure)
 }
@@ -55,8 +90,7 @@ fn url(Connection { address, password, .. }: &Connection) -> String {
     let password = password.as_ref().map(|password| format!(":{}", encode(password.expose()))).unwrap_or_default();
     let login = address.user.as_ref().map(|user| format!("{}{password}@", encode(user))).unwrap_or_default();
     let mut url = Address { database: encode(&address.database), ..address.clone() }.to_string().replacen("://", &format!("://{login}"), 1);
-    let options =
-        address.options.iter().filter(|(name, _)| ![UPDATES_OPTION, CHUNK_ROWS_OPTION, TRANSACTION_WAIT_OPTION].contains(&name.as_str()));
+    let options = address.options.iter().filter(|(name, _)| CLIENT_OPTIONS.contains(&name.as_str()));
     url.extend(options.enumerate().map(|(at, (name, value))| format!("{}{name}={}", if at == 0 { '?' } else { '&' }, encode(value))));
     url
 }

@@ -18,7 +18,7 @@ pub(crate) struct Decoder<'a> {
 impl<'a> Decoder<'a> {
     pub fn new(server: &'a Server, states: &[StreamTable]) -> Result<Self> {
         let mut tables = HashMap::new();
-        for (index, (namespace, state)) in server.namespaces.iter().zip(states).enumerate() {
+        for (index, (namespace, state)) in server.namespaces.iter().zip(states).enumerate().filter(|(_, (_, state))| !state.is_skipped) {
             let copied_at = state.copied_at.as_deref().map(OplogPosition::parse).transpose()?;
             tables.insert((namespace.db.as_str(), namespace.coll.as_str()), (index, copied_at.map(|position| position.time)));
         }
@@ -50,7 +50,7 @@ impl<'a> Decoder<'a> {
             ("update", None) if self.server.looks_up_updates => return Ok(None),
             // The post-image has expired, or was never recorded.
             ("update", None) | ("drop" | "rename", _) => return Ok(Some(Event::Resnapshot(table))),
-            _ => return Err(Failure::incompatible(format!("cannot apply a '{operation}' event: run `stele source resnapshot`"))),
+            _ => return Ok(Some(Event::Stop(table, format!("cannot apply a '{operation}' event: run `stele source resnapshot`")))),
         };
         Ok(Some(Event::Change(table, change)))
     }

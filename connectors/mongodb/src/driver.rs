@@ -7,7 +7,7 @@ use crate::snapshot::RangeSnapshot;
 use crate::{checks, connect, discovery, rows, stream};
 use async_trait::async_trait;
 use connector_api::{
-    DiscoveredTable, EventSender, Finding, Layout, Position, Result, Snapshot, Source, SourceConfig, SourceDriver, StreamRequest,
+    DiscoveredTable, EventSender, Failure, Finding, Layout, Position, Result, Snapshot, Source, SourceConfig, SourceDriver, StreamRequest,
 };
 use std::sync::Arc;
 
@@ -36,11 +36,15 @@ impl Source for Server {
         checks::run(self).await
     }
 
-    async fn describe(&self) -> Result<Vec<Layout>> {
+    async fn describe_each(&self) -> Result<Vec<Result<Layout>>> {
         let mut layouts = Vec::new();
         for (namespace, table) in self.namespaces.iter().zip(&self.config.tables) {
             let collection = Collection::find(self, namespace).await.map_err(|failure| failure.context(namespace))?;
-            layouts.push(rows::layout(table, collection.uuid));
+            let layout = collection.and_then(|collection| match collection.obstacle(self).or_else(|| rows::id_obstacle(table)) {
+                Some(obstacle) => Err(Failure::incompatible(obstacle)),
+                None => Ok(rows::layout(table, collection.uuid)),
+            });
+            layouts.push(layout.map_err(|failure| failure.context(namespace)));
         }
         Ok(layouts)
     }

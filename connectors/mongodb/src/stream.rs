@@ -42,6 +42,9 @@ pub(crate) async fn run(server: &Server, request: StreamRequest, events: &mut Ev
             lookahead.release(events).await;
         }
         progress.commit(complete, &mut lookahead);
+        if progress.open.is_some() {
+            events.send(Event::Alive).await;
+        }
         lookahead.release(events).await;
         if progress.has_reached_head() && head_read_at.elapsed() >= POLL_INTERVAL {
             (progress.head, head_read_at) = (server.head().await?, Instant::now());

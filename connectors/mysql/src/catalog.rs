@@ -211,8 +211,9 @@ async fn columns(session: &mut Session, table: &TableName, definition: &str, exc
 async fn key(session: &mut Session, table: &TableName) -> Result<Vec<KeyPart>> {
     let query =
         table.query("index_name, column_name, nullable, sub_part is null and collation = 'A' and index_type <> 'HASH'", "statistics");
-    let parts =
-        session.catalog_rows::<4>(&format!("{query} and non_unique = 0 order by index_name <> 'PRIMARY', index_name, seq_in_index")).await?;
+    let parts = session
+        .catalog_rows::<4>(&format!("{query} and non_unique = 0 order by index_name <> 'PRIMARY', index_name, seq_in_index"))
+        .await?;
     let mut indexes = parts.chunk_by(|[a, ..], [b, ..]| a == b);
     let index = indexes.find(|index| index.iter().all(|[_, column, nullable, _]| !column.is_empty() && nullable != "YES"));
     Ok(index

@@ -87,7 +87,8 @@ impl GtidSet {
 
     /// The last transaction of each origin or domain.
     pub fn newest(&self) -> Vec<Gtid> {
-        let origins = self.origins.iter().filter_map(|(origin, ranges)| Some(Gtid::Mysql { origin: origin.clone(), number: ranges.last()?.1 }));
+        let origins =
+            self.origins.iter().filter_map(|(origin, ranges)| Some(Gtid::Mysql { origin: origin.clone(), number: ranges.last()?.1 }));
         origins.chain(self.domains.iter().map(|(&domain, &(server, number))| Gtid::Mariadb { domain, server, number })).collect()
     }
 
@@ -160,7 +161,9 @@ mod tests {
 
     #[test]
     fn a_set_can_be_rewound_to_one_transaction() {
-        for (all, gtid, before) in [("a:1-9,b:1", "a:4", "a:1-3:5-9,b:1"), ("a:1-9,b:1", "b:1", "a:1-9"), ("0-1-9,1-1-1", "0-1-4", "0-1-3,1-1-1")] {
+        for (all, gtid, before) in
+            [("a:1-9,b:1", "a:4", "a:1-3:5-9,b:1"), ("a:1-9,b:1", "b:1", "a:1-9"), ("0-1-9,1-1-1", "0-1-4", "0-1-3,1-1-1")]
+        {
             let gtid = set(gtid).newest().remove(0);
             assert_eq!(set(all).before(&gtid), set(before));
         }

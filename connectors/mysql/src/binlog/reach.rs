@@ -51,8 +51,9 @@ impl Reach {
         }
         let mut session = server.session().await?;
         let (database, name) = (literal(&table.database), literal(&table.table));
-        let triggers =
-            format!("select trigger_name from information_schema.triggers where event_object_schema = {database} and event_object_table = {name}");
+        let triggers = format!(
+            "select trigger_name from information_schema.triggers where event_object_schema = {database} and event_object_table = {name}"
+        );
         let doubt = match session.catalog_rows(&table.query("table_type", "tables")).await?.pop() {
             None => "which the user cannot see, or which no longer exists".to_owned(),
             Some([table_type]) if table_type == "VIEW" => "which is a view".to_owned(),

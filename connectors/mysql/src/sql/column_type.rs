@@ -96,7 +96,9 @@ impl ColumnType {
             _ => [&INTEGERS[..], &TEXTS, &BLOBS].iter().any(|family| rank(family, old).is_some() && rank(family, old) <= rank(family, new)),
         };
         let charsets = (self.charset.as_deref(), wider.charset.as_deref());
-        keeps_values && self.is_unsigned == wider.is_unsigned && (charsets.0 == charsets.1 || charsets == (Some("utf8mb3"), Some("utf8mb4")))
+        keeps_values
+            && self.is_unsigned == wider.is_unsigned
+            && (charsets.0 == charsets.1 || charsets == (Some("utf8mb3"), Some("utf8mb4")))
     }
 }
 
