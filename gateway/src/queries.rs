@@ -1,7 +1,9 @@
-//! The registry of running SQL queries: lists them, and cancels them by id.
+//! The registry of running SQL queries: lists them, cancels them by id, and keeps the last finished ones for the next report.
 //!
 //! A query stops when its request future or its response body is dropped, which kills its query worker. The server does not poll
 //! the body of a client that is not reading. The registry therefore owns each body, so that a cancellation can drop it at any time.
+
+mod redact;
 
 use crate::metrics::{QUERIES_RUNNING, QUERY_CANCELLATIONS};
 use axum::body::{Body, BodyDataStream};
@@ -10,18 +12,21 @@ use common::time::Micros;
 use common::{Error, Reason, Result};
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
-use protocol::rpc::master::telemetry::RunningQuery;
+use protocol::rpc::master::telemetry::{FinishedQuery, QueryOutcome, RunningQuery, SLOW_QUERY_MS};
 use query::isolation::body_error;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// How much of a query's SQL text is kept.
 const MAX_SQL_BYTES: usize = 2 << 10;
 /// How much of a user name is kept.
 const MAX_USER_BYTES: usize = 256;
+/// The most fast queries, and the most slow ones, that wait for a report. The newest are kept.
+const MAX_FINISHED: usize = 20;
 
 /// The protocol of a query that did not arrive through REST.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,6 +83,15 @@ struct State {
     last_number: u64,
     /// By number, which is the order of arrival.
     running: BTreeMap<u64, Arc<Entry>>,
+    /// The slow and the fast queries that have ended since the last report.
+    finished: [VecDeque<Finished>; 2],
+}
+
+/// A query that has ended. Its text is redacted only if it is reported.
+struct Finished {
+    entry: Arc<Entry>,
+    duration_ms: u64,
+    outcome: QueryOutcome,
 }
 
 struct Entry {
@@ -129,13 +143,34 @@ impl RunningQueries {
         let entry = Arc::new(entry);
         state.running.insert(number, entry.clone());
         QUERIES_RUNNING.inc();
-        Registration { registry: self.clone(), number, entry }
+        Registration { registry: self.clone(), number, entry, began: Instant::now(), outcome: Some(QueryOutcome::Cancelled) }
     }
 
     /// Up to `limit` queries, oldest first.
     pub(crate) fn oldest(&self, limit: usize) -> Vec<RunningQuery> {
         let entries: Vec<Arc<Entry>> = self.state.lock().running.values().take(limit).cloned().collect();
         entries.iter().map(|entry| entry.listed()).collect()
+    }
+
+    /// Takes the queries that have ended since the last call, oldest first.
+    pub(crate) fn take_finished(&self) -> Vec<FinishedQuery> {
+        let finished = std::mem::take(&mut self.state.lock().finished);
+        let describe = |Finished { entry, duration_ms, outcome }| {
+            let RunningQuery { id, sql, user, started_at } = entry.listed();
+            FinishedQuery { id, gateway: String::new(), sql: redact::redact(&sql), user, started_at, duration_ms, outcome }
+        };
+        let mut queries: Vec<FinishedQuery> = finished.into_iter().flatten().map(describe).collect();
+        queries.sort_by_key(|query| query.started_at);
+        queries
+    }
+
+    fn record(&self, query: Finished) {
+        let mut state = self.state.lock();
+        let list = &mut state.finished[usize::from(query.duration_ms < SLOW_QUERY_MS)];
+        if list.len() == MAX_FINISHED {
+            list.pop_front();
+        }
+        list.push_back(query);
     }
 
     /// The ids of the queries with this tag.
@@ -194,9 +229,23 @@ pub(crate) struct Registration {
     registry: Arc<RunningQueries>,
     number: u64,
     entry: Arc<Entry>,
+    began: Instant,
+    /// Its outcome if it ended now. `None` leaves it out of the history.
+    outcome: Option<QueryOutcome>,
 }
 
 impl Registration {
+    /// Records whether the response is a result or an error.
+    pub(crate) fn answered(&mut self, is_result: bool) {
+        self.outcome = Some(if is_result { QueryOutcome::Completed } else { QueryOutcome::Failed });
+    }
+
+    /// The registration of a statement that is only planned, which the history leaves out.
+    pub(crate) fn without_history(mut self) -> Self {
+        self.outcome = None;
+        self
+    }
+
     /// The query's id.
     pub(crate) fn id(&self) -> &str {
         &self.entry.id
@@ -222,15 +271,22 @@ impl Registration {
         Body::from_stream(stream::try_unfold(self, Self::next_chunk))
     }
 
-    async fn next_chunk(self) -> Result<Option<(Bytes, Self)>> {
-        let chunk = self.run(poll_fn(|cx| self.entry.poll_chunk(cx))).await??;
-        Ok(chunk.map(|chunk| (chunk, self)))
+    async fn next_chunk(mut self) -> Result<Option<(Bytes, Self)>> {
+        let chunk = self.run(poll_fn(|cx| self.entry.poll_chunk(cx))).await?;
+        self.answered(chunk.is_ok());
+        Ok(chunk?.map(|chunk| (chunk, self)))
     }
 }
 
 impl Drop for Registration {
     fn drop(&mut self) {
         self.registry.remove(self.number);
+        // The entry may outlive this in the history, and must not keep a worker busy.
+        self.entry.drop_body();
+        if let Some(outcome) = self.outcome {
+            let outcome = if self.entry.cancelled.is_cancelled() { QueryOutcome::Cancelled } else { outcome };
+            self.registry.record(Finished { entry: self.entry.clone(), duration_ms: self.began.elapsed().as_millis() as u64, outcome });
+        }
     }
 }
 

@@ -130,7 +130,7 @@ impl Gateway {
         let threads = Pool::new(env.threads, "http", processors.max(MIN_HTTP_THREADS))?;
         guards.push(AbortOnDropHandle::new(threads.spawn(gate.clone().run(None))));
         let server = threads.spawn(connections::serve(listener, routes, stop.clone()));
-        let reporter = Reporter::start(app, name, address);
+        let reporter = Reporter::start(app, name, address, env.threads);
         Ok(Self {
             address,
             cluster,

@@ -38,6 +38,15 @@ pub(crate) fn export_telemetry(telemetry: Arc<Telemetry>) -> Collector {
     collect(move |samples| samples.gauge("stele_telemetry_bytes", "Memory of the console's telemetry", &[], telemetry.bytes() as f64))
 }
 
+/// Exports the free space of a master's data folder until the result is dropped.
+pub(crate) fn export_disk(data_dir: std::path::PathBuf) -> Collector {
+    collect(move |samples| {
+        if let Some(disk) = common::metrics::resources::DiskSpace::of(&data_dir) {
+            disk.export("master", samples);
+        }
+    })
+}
+
 fn export_raft(raft: &RaftState, samples: &mut Samples) {
     let leader = leader(raft);
     for (name, help, value) in [

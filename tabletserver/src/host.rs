@@ -70,8 +70,11 @@ impl Host {
     }
 
     /// The answer to a client whose request failed so: a tablet that was fenced off is dropped at once
-    /// and is somebody else's for the client.
+    /// and is somebody else's for the client. So is one that has left, whose next owner may have deleted the SSTables of a read.
     pub fn refuse(&self, tablet: &Tablet, e: Error) -> Error {
+        if e.kind == ErrorKind::Corrupt && (tablet.has_ended() || !self.lease.holds()) {
+            return Error::not_mine(format!("tablet {} has left this server during the read", tablet.id()));
+        }
         if e.kind != ErrorKind::Fenced {
             return e;
         }

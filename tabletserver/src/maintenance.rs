@@ -1,4 +1,4 @@
-//! Manual flushes and major compactions: runs the requests in the assignments in the background, and records their results.
+//! Manual flushes, major compactions and scrubs: runs the requests in the assignments in the background, and records their results.
 //!
 //! The reconciler never waits for these tasks. A tablet that closes aborts its compaction and reports no result, so the request
 //! passes to its next owner. A withdrawn request does not start, but work that has started runs to its end.
@@ -26,13 +26,15 @@ pub struct MaintenanceQueue {
     stop: CancellationToken,
     flushes: Semaphore,
     compactions: Semaphore,
+    /// One at a time, because they share a rate limit.
+    scrubs: Semaphore,
 }
 
 impl MaintenanceQueue {
     /// A queue whose work starts only while `assignments` request it, and not after `stop`.
     pub fn new(host: Arc<Host>, assignments: watch::Receiver<Option<Arc<AssignedTablets>>>, stop: CancellationToken) -> Arc<Self> {
         let (flushes, compactions) = (Semaphore::new(MAX_CONCURRENT_FLUSHES), Semaphore::new(MAX_CONCURRENT_COMPACTIONS));
-        Arc::new(Self { host, assignments, stop, flushes, compactions })
+        Arc::new(Self { host, assignments, stop, flushes, compactions, scrubs: Semaphore::new(1) })
     }
 
     /// Queues each new request of an open tablet.
@@ -50,6 +52,7 @@ impl MaintenanceQueue {
         let slots = match work {
             Maintenance::Flush => &self.flushes,
             Maintenance::Compact => &self.compactions,
+            Maintenance::Scrub => &self.scrubs,
         };
         let _slot = slots.acquire().await;
         if !self.is_requested(&tablet, procedure) {
@@ -68,9 +71,12 @@ impl MaintenanceQueue {
 }
 
 async fn perform(tablet: &Tablet, work: Maintenance) -> Result<()> {
-    tablet.flush().await?;
     match work {
-        Maintenance::Flush => Ok(()),
-        Maintenance::Compact => tablet.compact().await,
+        Maintenance::Flush => tablet.flush().await,
+        Maintenance::Compact => {
+            tablet.flush().await?;
+            tablet.compact().await
+        }
+        Maintenance::Scrub => tablet.scrub().await,
     }
 }

@@ -432,11 +432,14 @@ impl Slot {
         };
         let stats = open.map(Tablet::stats);
         let bytes = open.zip(stats).map_or(0, |(tablet, stats)| tablet.split_size(&stats));
-        let storage = stats.map(|s| TabletStorage {
+        let storage = stats.zip(open.map(Tablet::health)).map(|(s, health)| TabletStorage {
             sstables: s.sstables as u64,
             sorted_runs: s.sorted_runs as u64,
             memtable_bytes: s.memtable_bytes,
             compaction_debt_bytes: s.compaction_debt_bytes,
+            damaged_objects: health.damaged_objects,
+            first_damaged: health.first_damaged,
+            scrubbed_at: health.scrubbed_at,
         });
         let (flushed, maintained) = (self.flushed, self.maintained.clone());
         let (load, split) = (self.meter.load(now), self.found.clone());

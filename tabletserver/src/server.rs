@@ -14,6 +14,7 @@ use crate::registry::Registry;
 use crate::service::TabletsService;
 use common::identity::ClusterId;
 use common::metrics::Collector;
+use common::metrics::resources::{ResourceMonitor, Volumes};
 use common::store::SharedStore;
 use common::threads::Threads;
 use common::time::SharedClock;
@@ -31,7 +32,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use storage::{CompactionConfig, DiskCacheConfig, Engine, EngineConfig};
+use storage::{CompactionConfig, DiskCacheConfig, Engine, EngineConfig, ScrubConfig};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -123,6 +124,12 @@ impl TabletServer {
     /// # Errors
     /// As there.
     pub async fn start_in(config: TabletServerConfig, env: RuntimeEnv) -> Result<Self> {
+        if config.scrub_bytes_per_second == 0 {
+            return Err(Error::invalid(
+                "scrub_bytes_per_second is 0: set a rate, or disable background scrubs with scrub_interval_seconds: 0",
+            ));
+        }
+        let volumes = Volumes::new(&config.data_dir, &config.store);
         let data = DataDir::take(&config.data_dir)?;
         let cache = config.cache_dir.as_deref().map(CacheFolder::take).transpose()?;
         let (store, cluster) = bootstrap::open_store(&config, &env, &data).await?;
@@ -147,7 +154,7 @@ impl TabletServer {
         let (stage_worker, reported) = watch::channel(None);
         let (log, masters) = (config.log, config.masters);
         let reporter = Reporter { identity: identity.clone(), address, log, masters, net, stage_worker: reported };
-        let parts = Parts::start(host, data, cache, reporter, listening, threads, cluster.clone())?;
+        let parts = Parts::start(host, (data, volumes), cache, reporter, listening, threads, cluster.clone())?;
         let (stop, (tell, ended)) = (CancellationToken::new(), watch::channel(None));
         tokio::spawn(supervise(parts, stop.clone(), tell));
         Ok(Self { local_addr, identity, cluster, stage_worker, stop, ended })
@@ -236,6 +243,7 @@ fn engine_settings(
     }
     let (memtable_bytes, cache_bytes) = (config.memtable_bytes, config.cache_bytes);
     let compaction = CompactionConfig { concurrent: threads.half(1), ..CompactionConfig::default() };
+    let interval = (config.scrub_interval_seconds > 0).then_some(Duration::from_secs(config.scrub_interval_seconds));
     let pins = Arc::new(ClusterPins::new(env.net.clone(), config.masters.clone()));
     EngineConfig {
         remote_store: config.has_remote_store(),
@@ -245,6 +253,7 @@ fn engine_settings(
         disk_cache,
         pins,
         compaction,
+        scrub: ScrubConfig { interval, bytes_per_second: config.scrub_bytes_per_second },
         threads,
         ..defaults
     }
@@ -253,7 +262,7 @@ fn engine_settings(
 impl Parts {
     fn start(
         host: Arc<Host>,
-        data: DataDir,
+        (data, volumes): (DataDir, Volumes),
         cache: Option<CacheFolder>,
         reporter: Reporter,
         listening: Listening,
@@ -292,12 +301,13 @@ impl Parts {
         });
         let heartbeat = Heartbeat::new(host.clone(), reporter, Mailbox::new(desired, progress));
         let heartbeat = heartbeat.spawn(threads, stop_heartbeat.clone())?;
-        crate::telemetry::spawn(host.clone(), stop_heartbeat.clone());
+        let monitor = (threads == Threads::Own).then(|| ResourceMonitor::new(volumes.clone()));
+        crate::telemetry::spawn(host.clone(), monitor, stop_heartbeat.clone());
         Ok(Self {
             reconciler_task: tokio::spawn(reconciler::run(host.clone(), assignments, stop_reconciler.clone())),
             heartbeat,
             progress: progressed,
-            _metrics: crate::metrics::export(Arc::downgrade(&host)),
+            _metrics: crate::metrics::export(Arc::downgrade(&host), volumes),
             host,
             data,
             _cache: cache,

@@ -5,6 +5,7 @@
 
 use crate::heat::Summarizer;
 use crate::host::Host;
+use common::metrics::resources::ResourceMonitor;
 use protocol::rpc::master::telemetry::{ServerStats, ServerTelemetry, TELEMETRY_INTERVAL};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,8 +15,8 @@ use tokio_util::sync::CancellationToken;
 /// The longest time between two checks of the clock and of the previous message.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Starts the task. The first interval begins now.
-pub fn spawn(host: Arc<Host>, stop: CancellationToken) {
+/// Starts the task. The first interval begins now. A simulation has no `monitor`.
+pub fn spawn(host: Arc<Host>, monitor: Option<ResourceMonitor>, stop: CancellationToken) {
     let started_at = host.clock.now();
     let first = Interval { start: host.clock.monotonic(), usage: host.engine.usage() };
     let stats = ServerStats { version: env!("CARGO_PKG_VERSION").to_owned(), started_at, ..ServerStats::default() };
@@ -23,7 +24,7 @@ pub fn spawn(host: Arc<Host>, stop: CancellationToken) {
         tokio::select! {
             biased;
             () = stop.cancelled() => {}
-            () = run(&host, &stats, first) => {}
+            () = run(&host, &stats, first, monitor) => {}
         }
     });
 }
@@ -34,14 +35,15 @@ struct Interval {
     usage: EngineUsage,
 }
 
-async fn run(host: &Host, constants: &ServerStats, mut current: Interval) {
+async fn run(host: &Host, constants: &ServerStats, mut current: Interval, mut monitor: Option<ResourceMonitor>) {
     let (mut summarizer, mut due) = (Summarizer::default(), current.start + TELEMETRY_INTERVAL);
     for sequence in 1.. {
         wait_until_due(host, due).await;
         let next = Interval { start: host.clock.monotonic(), usage: host.engine.usage() };
         let samples = host.heat.take();
         let (activity, tablets) = summarizer.summarize(samples).await;
-        let stats = ServerStats { sequence, activity, ..engine_stats(&current, &next, constants) };
+        let resources = monitor.as_mut().map(ResourceMonitor::sample);
+        let stats = ServerStats { sequence, activity, resources, ..engine_stats(&current, &next, constants) };
         *host.telemetry.lock() = Some(Box::new(ServerTelemetry { stats, tablets }));
         host.registry.reportable.notify_one();
         // A short delay does not shift the schedule. A long one restarts it.

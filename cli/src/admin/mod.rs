@@ -3,12 +3,14 @@
 //! - `address`: the options that select a server and give the reason for a change.
 //! - `lost_wal`: gives up the WAL on a lost volume.
 //! - `monitor`: the cluster's status, gateways, hot keys, running queries and the change log.
+//! - `scrub`: verifies stored objects.
 //! - `tables`: snapshots, clones, backups, restores and drop protection.
 //! - `watch`: prints lists, and waits for procedures.
 
 mod address;
 mod lost_wal;
 mod monitor;
+mod scrub;
 mod tables;
 mod watch;
 
@@ -54,6 +56,14 @@ pub enum AdminCommand {
     HotKeys(HotKeysArgs),
     /// List running SQL queries.
     Queries(ListArgs),
+    /// List finished SQL queries without their literals, newest first.
+    QueryHistory {
+        /// List the queries that took at least a second.
+        #[arg(long)]
+        slow: bool,
+        #[command(flatten)]
+        show: ListArgs,
+    },
     /// Cancel a running SQL query.
     CancelQuery {
         /// The query's id, as `stele admin queries` lists it.
@@ -100,6 +110,10 @@ pub enum AdminCommand {
     ///
     /// Without --tablet, it also deletes the data that a recently shortened retention hides, so that change cannot be undone.
     Compact(MaintenanceArgs),
+    /// Verify the stored objects of tables now, and fail if one is missing or corrupt.
+    ///
+    /// It reads from the object store, not from caches, at each server's scrub_bytes_per_second.
+    Scrub(scrub::ScrubArgs),
     /// Move all tablets off a server, and stop assigning tablets to it.
     Drain {
         /// The server's id.
@@ -199,6 +213,7 @@ pub async fn run(command: AdminCommand) -> Result<ExitCode> {
         AdminCommand::Tablets { table, show } => list(&show, &["admin", "tablets"], table.as_deref(), "tablets").await?,
         AdminCommand::HotKeys(args) => monitor::hot_keys(&args).await?,
         AdminCommand::Queries(show) => monitor::queries(&show).await?,
+        AdminCommand::QueryHistory { slow, show } => monitor::query_history(&show, slow).await?,
         AdminCommand::CancelQuery { id, url } => {
             let client = url.client()?;
             client.done(client.request(Method::DELETE, &["admin", "queries", &id])).await?;
@@ -216,6 +231,7 @@ pub async fn run(command: AdminCommand) -> Result<ExitCode> {
         }
         AdminCommand::Flush(args) => maintain("flush", &args).await?,
         AdminCommand::Compact(args) => maintain("compact", &args).await?,
+        AdminCommand::Scrub(args) => scrub::run(&args).await?,
         AdminCommand::Drain { server, wait } => drain(server, &wait).await?,
         AdminCommand::AbandonWal(args) => lost_wal::run(&args).await?,
         AdminCommand::Undrain { server, url } => {

@@ -89,6 +89,12 @@ pub async fn queries(show: &ListArgs) -> Result<()> {
     print_document(show, &["admin", "queries"], &[], render_queries).await.map(drop)
 }
 
+/// Prints the recent or the slow queries.
+pub async fn query_history(show: &ListArgs, slow: bool) -> Result<()> {
+    let render: fn(&Value) -> String = if slow { |all| render_finished(&all["slow"]) } else { |all| render_finished(&all["recent"]) };
+    print_document(show, &["admin", "query-history"], &[], render).await.map(drop)
+}
+
 /// Prints one page of the change log.
 pub async fn changes(args: &ChangesArgs) -> Result<()> {
     let query = [
@@ -203,6 +209,14 @@ fn render_queries(document: &Value) -> String {
         let sql = text(&query["sql"]).split_whitespace().collect::<Vec<_>>().join(" ");
         let [id, gateway, user, protocol] = ["id", "gateway", "user", "protocol"].map(|name| text(&query[name]));
         vec![id, gateway, user, protocol, milliseconds(&query["elapsed_ms"]), sql]
+    })
+}
+
+fn render_finished(queries: &Value) -> String {
+    grid(queries, "no such query has been reported", &["started", "gateway", "user", "protocol", "outcome", ">duration", "sql"], |query| {
+        let mut row: Vec<_> = ["started_at", "gateway", "user", "protocol", "outcome"].map(|name| text(&query[name])).into();
+        row.extend([milliseconds(&query["duration_ms"]), text(&query["sql"])]);
+        row
     })
 }
 

@@ -67,7 +67,7 @@ pub async fn list(show: &ListArgs, path: &[&str], table: Option<&str>, member: &
 /// The fields of a list that only `--json` prints. Scripts rely on the columns of the text output.
 fn json_only(list: &str) -> &'static [&'static str] {
     match list {
-        "masters" => &["term", "lag", "silent_ms"],
+        "masters" => &["term", "lag", "silent_ms", "resources"],
         "procedures" => &["split_key"],
         "servers" => &["stats", "stage_worker"],
         "tablets" => &["start_key", "end_key", "storage"],

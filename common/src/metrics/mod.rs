@@ -7,6 +7,7 @@
 //! - State that the process already keeps is read at each scrape, with [`collect`]. It costs nothing between scrapes.
 
 mod collected;
+pub mod resources;
 
 pub use collected::{Collector, Samples, collect};
 pub use prometheus_client::metrics::counter::Counter;

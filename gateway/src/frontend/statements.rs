@@ -69,10 +69,12 @@ impl Frontend {
     /// # Errors
     /// Those of the SQL, of access control and of the query workers' limits.
     pub async fn run(&self, statement: &Statement<'_>, parameters: Vec<ScalarValue>) -> Result<ResultStream> {
-        let registration = self.register(statement);
+        let mut registration = self.register(statement);
         let call = Box::pin(self.call_worker(wire::RUN_ROUTE, statement, &parameters));
-        let response = registration.run(query::metrics::count_query(call)).await??;
-        ResultStream::open(registration.stream(response.into_body())).await
+        let response = registration.run(query::metrics::count_query(call)).await?;
+        registration.answered(response.is_ok());
+        let body = response?.into_body();
+        ResultStream::open(registration.stream(body)).await
     }
 
     /// Cancels the statements with this tag, and returns whether there was one. Other gateways report theirs once a second.
@@ -119,7 +121,7 @@ impl Frontend {
     }
 
     async fn plan(&self, route: &str, statement: &Statement<'_>, parameters: &[ScalarValue]) -> Result<Bytes> {
-        let response = self.register(statement).run(Box::pin(self.call_worker(route, statement, parameters))).await??;
+        let response = self.register(statement).without_history().run(Box::pin(self.call_worker(route, statement, parameters))).await??;
         collect(response.into_body()).await
     }
 

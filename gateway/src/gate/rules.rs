@@ -228,6 +228,7 @@ const RULES: &[(Rule, &[&str])] = &[
             "GET /v1/admin/heatmap",
             "GET /v1/admin/hot-keys",
             "GET /v1/admin/queries",
+            "GET /v1/admin/query-history",
             "DELETE /v1/admin/queries/{query}",
             "GET /v1/admin/masters",
             "DELETE /v1/admin/masters/{node}",

@@ -66,9 +66,10 @@ async fn join_trace(request: Request) -> Request {
 pub(super) async fn forward_sql(State(app): State<Arc<App>>, request: Request) -> Response {
     let user = request.headers().get(author::USER_HEADER).map(|user| String::from_utf8_lossy(user.as_bytes()).into_owned());
     let user = gate::principal().map(|principal| principal.name.clone()).or(user);
-    let registration = app.queries.register(&user.unwrap_or_default(), app.cluster.clock().now());
+    let mut registration = app.queries.register(&user.unwrap_or_default(), app.cluster.clock().now());
     let outcome = registration.run(answer_sql(&app, request, &registration)).await;
     let mut response = outcome.unwrap_or_else(|cancelled| Err(ApiError(cancelled))).into_response();
+    registration.answered(response.status().is_success());
     if let Ok(id) = HeaderValue::from_str(registration.id()) {
         response.headers_mut().insert(QUERY_ID_HEADER, id);
     }

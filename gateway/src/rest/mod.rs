@@ -82,7 +82,7 @@ use utoipa_swagger_ui::SwaggerUi;
         snapshots::list, snapshots::take, snapshots::discard, snapshots::schedule, snapshots::unschedule, snapshots::protect,
         snapshots::unprotect, privacy::erase, privacy::erasures, privacy::receipt,
         operations::process, operations::overview, operations::history, operations::gateways, operations::tables, operations::table,
-        operations::heat_map, operations::hot_keys, queries::list, queries::cancel, changes::list, dag::graph, dag::status, dag::details,
+        operations::heat_map, operations::hot_keys, operations::query_history, queries::list, queries::cancel, changes::list, dag::graph, dag::status, dag::details,
         session::whoami, session::login, session::relay,
         tokens::list_tokens, tokens::issue_token, tokens::rotate_token, tokens::revoke_token,
         quotas::list_quotas, quotas::set_quota, quotas::remove_quota, audit::list_audit_events, roles::list,
@@ -180,6 +180,7 @@ pub(crate) fn api_routes(app: Arc<App>, api: &serde_json::Value) -> Router {
         .route("/v1/admin/tables/{table}", get(operations::table))
         .route("/v1/admin/heatmap", get(operations::heat_map))
         .route("/v1/admin/hot-keys", get(operations::hot_keys))
+        .route("/v1/admin/query-history", get(operations::query_history))
         .route("/v1/admin/queries", get(queries::list))
         .route("/v1/admin/queries/{query}", delete(queries::cancel))
         .route("/v1/admin/masters", get(admin::masters))

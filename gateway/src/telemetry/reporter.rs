@@ -5,6 +5,8 @@ use super::request_window::{RequestWindow, Sample};
 use crate::app::App;
 use crate::metrics::REQUEST_TOTALS;
 use common::Result;
+use common::metrics::resources::{ResourceMonitor, Volumes};
+use common::threads::Threads;
 use protocol::rpc::master::telemetry::{
     DerivedUpdate, GATEWAY_REPORT_INTERVAL, GatewayOrders, GatewayReport, TelemetryReply, TelemetryRequest,
 };
@@ -31,7 +33,7 @@ pub struct Reporter {
 impl Reporter {
     /// Starts reporting, with the first report at once. `address` is where the gateway listens.
     #[must_use]
-    pub fn start(app: Arc<App>, name: String, address: SocketAddr) -> Self {
+    pub fn start(app: Arc<App>, name: String, address: SocketAddr, threads: Threads) -> Self {
         let name = display_name(name, address, host_name);
         app.queries.set_gateway_name(name.clone());
         let identity = GatewayReport {
@@ -43,7 +45,8 @@ impl Reporter {
             runs: app.runner.is_some(),
             ..GatewayReport::default()
         };
-        let heartbeat = Heartbeat { requests: RequestWindow::new(sample(&app)), app, identity, feed: None };
+        let monitor = (threads == Threads::Own).then(|| ResourceMonitor::new(Volumes::default()));
+        let heartbeat = Heartbeat { requests: RequestWindow::new(sample(&app)), app, identity, feed: None, monitor };
         let (leaving, left) = (CancellationToken::new(), CancellationToken::new());
         let task = AbortOnDropHandle::new(tokio::spawn(heartbeat.run(leaving.clone(), left.clone())));
         Self { leaving, left, _task: task }
@@ -65,6 +68,8 @@ struct Heartbeat {
     requests: RequestWindow,
     /// Present while the leader wants the status of derived tables from this gateway.
     feed: Option<StatusFeed>,
+    /// Absent in a simulation.
+    monitor: Option<ResourceMonitor>,
 }
 
 impl Heartbeat {
@@ -85,7 +90,8 @@ impl Heartbeat {
         let derived = self.derived_update().await;
         let end = sample(&self.app);
         let (requests, queries) = (self.requests.until(&end), self.app.queries.oldest(MAX_REPORTED_QUERIES));
-        let orders = send(&self.app, GatewayReport { requests, queries, derived, ..self.identity.clone() }).await;
+        let (finished, resources) = (self.app.queries.take_finished(), self.monitor.as_mut().map(ResourceMonitor::sample));
+        let orders = send(&self.app, GatewayReport { requests, queries, finished, resources, derived, ..self.identity.clone() }).await;
         self.requests.reported(end, orders.is_ok());
         match orders {
             Ok(orders) => self.carry_out(&orders),

@@ -178,6 +178,14 @@ pub struct TabletServerConfig {
     #[serde(default)]
     #[schemars(example = "/var/cache/stele")]
     pub cache_dir: Option<PathBuf>,
+    /// Seconds between two background scrubs of a tablet. A scrub reads the tablet's objects from the object store and verifies their
+    /// checksums. A lower value finds damage sooner, at the cost of more reads. 0 disables background scrubs.
+    #[serde(default = "default_scrub_interval_seconds")]
+    pub scrub_interval_seconds: u64,
+    /// Bytes per second that all scrubs of this server may read, including those of `stele admin scrub`. It should exceed the size of
+    /// the server's tablets divided by `scrub_interval_seconds`. A higher value takes more CPU and bandwidth from requests.
+    #[serde(default = "default_scrub_bytes_per_second")]
+    pub scrub_bytes_per_second: u64,
     /// Whether the server runs a stage worker: a child process with a low CPU priority that executes the stages of large queries and
     /// runs. Without any reachable stage worker, each query and each run executes in one process.
     #[serde(default = "yes")]
@@ -242,6 +250,8 @@ impl TabletServerConfig {
             cache_bytes: default_cache_bytes(),
             disk_cache_bytes: None,
             cache_dir: None,
+            scrub_interval_seconds: default_scrub_interval_seconds(),
+            scrub_bytes_per_second: default_scrub_bytes_per_second(),
             stage_worker: true,
             stage_listen: None,
             stage_memory_bytes: None,
@@ -272,6 +282,14 @@ fn default_memtable_bytes() -> usize {
 
 fn default_series_memtable_bytes() -> usize {
     1 << 30
+}
+
+fn default_scrub_interval_seconds() -> u64 {
+    7 * 86_400
+}
+
+fn default_scrub_bytes_per_second() -> u64 {
+    16 << 20
 }
 
 fn default_cache_bytes() -> u64 {

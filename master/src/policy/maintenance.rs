@@ -4,7 +4,7 @@ use super::SoftState;
 use crate::entry::Change;
 use crate::state::{ClusterState, MaintenanceProcedure};
 use common::ids::ProcedureId;
-use protocol::rpc::master::TabletState;
+use protocol::rpc::master::{Maintenance, TabletState};
 
 /// Characters of a tablet's error that are kept in the Raft state.
 const MAX_ERROR_CHARS: usize = 1000;
@@ -15,7 +15,7 @@ pub(super) fn answered(state: &ClusterState, soft_state: &SoftState) -> Vec<Chan
 }
 
 fn answered_in(id: ProcedureId, procedure: &MaintenanceProcedure, soft_state: &SoftState) -> Option<Change> {
-    let mut tablets = Vec::new();
+    let (mut tablets, mut failure, mut is_pending) = (Vec::new(), None, false);
     for (tablet_id, tablet) in soft_state.index.of_table(procedure.table).filter(|(_, t)| procedure.wants(&t.range)) {
         let Some((server, _)) = tablet.owner else { continue };
         let Some(report) = soft_state.report_on(tablet_id, tablet).filter(|r| r.state == TabletState::Open) else { continue };
@@ -31,8 +31,15 @@ fn answered_in(id: ProcedureId, procedure: &MaintenanceProcedure, soft_state: &S
             None if report.storage.is_none() => {
                 format!("tablet {tablet_id} is on server {server}, whose release cannot flush or compact on request: upgrade that server")
             }
-            None => continue,
+            None => {
+                is_pending = true;
+                continue;
+            }
         };
+        failure.get_or_insert(error);
+    }
+    // A scrub goes on after damage, so that one run finds all of it.
+    if let Some(error) = failure.filter(|_| procedure.work != Maintenance::Scrub || !is_pending) {
         return Some(Change::MaintenanceFailed { procedure: id, error });
     }
     (!tablets.is_empty()).then_some(Change::TabletsMaintained { procedure: id, tablets })

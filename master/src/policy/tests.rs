@@ -113,6 +113,7 @@ impl Leader {
             leaving: false,
             telemetry: None,
             rpc_version: protocol::rpc::version::RPC_VERSION,
+            scrubs: true,
             stage_worker: None,
         };
         self.soft_state.record_report(report, self.now());
@@ -539,6 +540,7 @@ fn changed(leader: &Leader, (server, incarnation): (ServerId, u64), sequence: u6
         leaving: false,
         telemetry: None,
         rpc_version: protocol::rpc::version::RPC_VERSION,
+        scrubs: true,
         stage_worker: None,
     }
 }

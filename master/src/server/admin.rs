@@ -9,6 +9,7 @@ use crate::policy::SoftState;
 use crate::state::{ClusterState, Step, TableProcedure, TableStep, Tablet, TabletProcedure};
 use bytes::Bytes;
 use common::ids::{ProcedureId, ServerId, TableId, TabletId};
+use protocol::rpc::master::telemetry::DamagedTablet;
 use protocol::rpc::master::{Load, ProcedureView, Reply, ServerView, TabletState, TabletView};
 use std::collections::BTreeMap;
 
@@ -56,6 +57,7 @@ fn all_servers(node: &Node) -> Vec<ServerView> {
             waiting_tablets: 0,
             stats: contact.and_then(|contact| contact.stats),
             stage_worker: seen.filter(|_| server.live).and_then(|seen| Some(seen.report.stage_worker.as_ref()?.status.clone())),
+            damaged: Vec::new(),
         };
         views.insert(*id, view);
     }
@@ -70,6 +72,8 @@ fn all_servers(node: &Node) -> Vec<ServerView> {
             view.bytes += report.bytes;
             view.load.reads += report.load.reads;
             view.load.writes += report.load.writes;
+            let damaged = report.storage.and_then(|storage| Some((storage.first_damaged?, storage.damaged_objects)));
+            view.damaged.extend(damaged.map(|(first, objects)| DamagedTablet { table: tablet.table, tablet: *id, objects, first }));
         }
     }
     views.into_values().collect()

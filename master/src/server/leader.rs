@@ -1,3 +1,4 @@
+pub(super) mod ended_tablets;
 pub(super) mod wal_gc;
 
 use super::node::{Node, stopped};
@@ -95,7 +96,9 @@ async fn commit_all(node: &Node, changes: Vec<Change>) -> bool {
                 tracing::info!(procedure = %procedure.0, why, "starting procedure");
             }
             Change::GiveUp { procedure, error } => tracing::warn!(procedure = procedure.0, error, "procedure timed out"),
-            Change::MaintenanceFailed { procedure, error } => tracing::warn!(procedure = procedure.0, error, "flush or compaction failed"),
+            Change::MaintenanceFailed { procedure, error } => {
+                tracing::warn!(procedure = procedure.0, error, "flush, compaction or scrub failed")
+            }
             Change::ExpireClaims(claims) => tracing::warn!(?claims, "claims expired; aborting their runs"),
             other => tracing::debug!(change = ?other, "cluster change"),
         }

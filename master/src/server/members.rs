@@ -123,6 +123,7 @@ pub(super) fn list(node: &Node) -> Reply {
         term: metrics.current_term,
         lag: if *id == node.id { 0 } else { metrics.last_log_index.unwrap_or(0).saturating_sub(matched(id)) },
         silent_ms: if *id == node.id { Some(0) } else { node.responses.silence(*id).map(|silence| silence.as_millis() as u64) },
+        resources: node.telemetry.master_resources(*id),
     });
     Reply::Masters { nodes: nodes.collect() }
 }

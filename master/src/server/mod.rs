@@ -7,7 +7,7 @@
 //! - `assignment_stream` computes the replies of one heartbeat stream.
 //! - `admin` lists servers, tablets, procedures and snapshots for operators. `admin::telemetry` runs [`crate::telemetry`].
 //! - `leader` is the loop that commits the decisions of [`crate::policy::decide`]. It transfers leadership at shutdown.
-//!   `leader::wal_gc` deletes the WALs of servers that have stopped.
+//!   `leader::wal_gc` deletes the WALs of servers that have stopped, and `leader::ended_tablets` the SSTables whose pins have ended.
 //! - `fencing` fences the WALs of dead incarnations.
 //! - `procedures` writes the manifests of new tablets and deletes obsolete tablets, with object pins from `pins`.
 //! - `table_procedures` takes snapshots, and clones, backs up and restores tables.

@@ -91,6 +91,7 @@ impl Running {
         let tasks = vec![
             tokio::spawn(leader::run(node.clone())),
             tokio::spawn(leader::wal_gc::run(node.clone())),
+            tokio::spawn(leader::ended_tablets::run(node.clone())),
             tokio::spawn(checkpoint_task.run(stopping)),
             tokio::spawn(serve(node.clone(), listening, net, http.clone())),
             tokio::spawn(join::group(node.clone(), address, config.masters)),

@@ -87,6 +87,7 @@ impl Fake {
             leaving: false,
             telemetry: None,
             rpc_version: self.rpc_version,
+            scrubs: true,
             stage_worker: None,
         };
         self.up.send(Json::of(&report).unwrap()).await.unwrap();

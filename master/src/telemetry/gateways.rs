@@ -55,6 +55,7 @@ impl Gateway {
             version: truncated(&report.version, MAX_LABEL_BYTES),
             started_at: report.started_at,
             runs: report.runs,
+            resources: report.resources,
             ..GatewayView::default()
         };
         (self.last_report, self.query_bytes) = (now, 0);

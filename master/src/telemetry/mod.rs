@@ -7,6 +7,7 @@
 //! - `heat` is the traffic of one column by key range. It uses `counts`, `span`, and the re-bucketing of `grid`.
 //! - `heat_map` and `history` answer queries on a window of columns, and `tables` lists tables.
 //! - `gateways`, `derived_status` and `roster` hold the last reports of gateways, runners and tablet servers. `text` cuts their text.
+//! - `query_history` holds the recent and the slow SQL queries.
 
 mod archive;
 mod counts;
@@ -17,6 +18,7 @@ mod heat;
 mod heat_map;
 mod history;
 mod inbox;
+mod query_history;
 mod recorder;
 mod roster;
 mod span;
@@ -31,6 +33,7 @@ pub(crate) use tables::{TabletUsage, list_tables};
 use crate::policy::{Now, StorageTotal};
 use crate::state::ClusterState;
 use common::ids::{Incarnation, ServerId};
+use common::metrics::resources::Resources;
 use common::{Error, Result};
 use derived_status::DerivedStatus;
 use gateways::Gateways;
@@ -41,12 +44,17 @@ use protocol::rpc::master::telemetry::{
     DerivedSnapshot, GatewayOrders, GatewayReport, GatewayView, HeatMap, HeatQuery, HotKeyQuery, HotKeyView, ServerTelemetry,
     TelemetryReply,
 };
+use query_history::QueryHistory;
 use recorder::{Page, Position, Recorder, Sample};
 use roster::{LastContact, Roster};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
+
+/// The most masters whose resource usage is kept. Node ids ascend, so the lowest is dropped.
+const MAX_MASTERS: usize = 32;
 
 /// The leader's view of the cluster at the time of a request.
 #[derive(Clone, Copy, Debug)]
@@ -81,6 +89,9 @@ pub(crate) struct Telemetry {
     /// Taken before `derived` and `inbox`.
     gateways: Mutex<Gateways>,
     derived: Mutex<DerivedStatus>,
+    queries: Mutex<QueryHistory>,
+    /// The last resource usage of this master, and of the followers that have reported to it.
+    masters: Mutex<BTreeMap<u64, Resources>>,
     /// The sizes of `recorder`, `gateways` and `derived`, so that a scrape does not wait for those locks.
     history_bytes: AtomicUsize,
     gateway_bytes: AtomicUsize,
@@ -110,7 +121,30 @@ impl Telemetry {
         self.roster.lock().retain(|server| !context.state.has_forgotten(server));
         self.gateway_bytes.store(self.current_gateways(context).bytes(), Ordering::Relaxed);
         self.derived_bytes.store(self.current_derived(context).bytes(), Ordering::Relaxed);
+        self.queries.lock().expire(context.state, context.now.wall);
         self.record_inbox(&mut self.recorder.lock(), context)
+    }
+
+    /// Records the resource usage of a master.
+    pub(crate) fn record_master(&self, node: u64, resources: Resources) {
+        let mut masters = self.masters.lock();
+        if masters.len() >= MAX_MASTERS && !masters.contains_key(&node) {
+            masters.pop_first();
+        }
+        masters.insert(node, resources);
+    }
+
+    /// The last resource usage of a master.
+    pub(crate) fn master_resources(&self, node: u64) -> Option<Resources> {
+        self.masters.lock().get(&node).copied()
+    }
+
+    /// The recent and the slow SQL queries.
+    pub(crate) fn query_history(&self, context: Context<'_>) -> TelemetryReply {
+        let mut history = self.queries.lock();
+        history.expire(context.state, context.now.wall);
+        let (recent, slow) = history.lists();
+        TelemetryReply::QueryHistory { recent, slow }
     }
 
     /// Records a gateway's heartbeat.
@@ -122,6 +156,7 @@ impl Telemetry {
         let mut registry = self.current_gateways(context);
         self.inbox.lock().push(Sample::Gateway(gateways::bounded(&report.requests)), now);
         let cancel = registry.report(&report, now)?;
+        self.queries.lock().record(&report.name, &report.finished);
         if !registry.elect_reporter(&report.id, now) {
             return Ok(GatewayOrders { cancel, derived_version: None });
         }
@@ -188,13 +223,14 @@ impl Telemetry {
         to_json(&Export { page, servers })
     }
 
-    /// On a follower, the position to send to the leader. Drops the reports that an earlier leadership has left in the queue.
+    /// On a follower, the position to send to the leader. Drops the reports and queries that an earlier leadership has left.
     ///
     /// # Errors
     /// `Internal` if it has no JSON form.
     pub(crate) fn position(&self) -> Result<Value> {
         let position = self.recorder.lock().position();
         self.inbox.lock().take();
+        *self.queries.lock() = QueryHistory::default();
         to_json(&position)
     }
 

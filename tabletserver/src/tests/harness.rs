@@ -164,6 +164,8 @@ impl World {
             cache_bytes: 64 << 20,
             disk_cache_bytes: None,
             cache_dir: None,
+            scrub_interval_seconds: 0,
+            scrub_bytes_per_second: 16 << 20,
             stage_worker: false,
             stage_listen: None,
             self_metrics: false,

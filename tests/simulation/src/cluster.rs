@@ -62,6 +62,8 @@ async fn tablet_server(world: Arc<World>, n: usize) -> turmoil::Result {
         cache_bytes: CACHE_BYTES,
         disk_cache_bytes: Some(0),
         cache_dir: None,
+        scrub_interval_seconds: 20,
+        scrub_bytes_per_second: 16 << 20,
         stage_worker: false,
         stage_listen: None,
         self_metrics: false,

@@ -3,7 +3,7 @@
 pub mod lost_wal;
 mod started;
 
-use super::operations::DecodedKey;
+use super::operations::{DecodedKey, ProcessResources, ServerStatistics, StageWorkerState};
 use crate::rest::App;
 use crate::rest::extract::{Json, Params};
 use crate::rest::problem::{ApiError, Problem, no_content};
@@ -15,8 +15,8 @@ use common::ids::{ProcedureId, ServerId, TabletId};
 use common::schema::Table;
 use common::time::Micros;
 use common::{Error, Result};
-use protocol::catalog::{Catalog, StageWorkerStatus};
-use protocol::rpc::master::telemetry::{ServerStats, TelemetryReply, TelemetryRequest};
+use protocol::catalog::Catalog;
+use protocol::rpc::master::telemetry::{TelemetryReply, TelemetryRequest};
 use protocol::rpc::master::{Command, Load, Maintenance, MasterNode, Procedure, ProcedureView, Reply, ServerView, TableSource};
 use serde::{Deserialize, Serialize};
 pub use started::StartedProcedure;
@@ -56,48 +56,6 @@ pub struct ServerStatus {
     stats: Option<ServerStatistics>,
     /// The process that executes query stages beside the server. Null if the server is dead or has none.
     stage_worker: Option<StageWorkerState>,
-}
-
-/// The state of a tablet server's stage worker.
-#[derive(Debug, Serialize, ToSchema)]
-pub struct StageWorkerState {
-    /// The RPC address. Null while the worker is starting or has failed.
-    address: Option<String>,
-    /// The id of its executable. Gateways use only workers of their own build.
-    build: String,
-    /// Its resident memory, in bytes.
-    memory_bytes: u64,
-    /// Its hard memory limit, in bytes.
-    memory_limit_bytes: u64,
-    /// The number of restarts since the server's process started.
-    restarts: u64,
-    /// The reason for the latest restart.
-    last_failure: Option<String>,
-}
-
-/// The statistics of a tablet server. Rates cover about five seconds.
-#[derive(Debug, Serialize, ToSchema)]
-pub struct ServerStatistics {
-    /// The release.
-    version: String,
-    /// The start time of the incarnation.
-    started_at: String,
-    /// The size of all memtables, in bytes.
-    memtable_bytes: u64,
-    /// The limit of `memtable_bytes`.
-    memtable_limit_bytes: u64,
-    /// The size of the block cache, in bytes.
-    cache_bytes: u64,
-    /// The limit of `cache_bytes`.
-    cache_limit_bytes: u64,
-    /// The share of block cache lookups that were hits, from 0 to 1. Null without lookups.
-    cache_hit_ratio: Option<f64>,
-    /// The size of the WAL that has not been trimmed, in bytes.
-    wal_bytes: u64,
-    /// Bytes appended to the WAL per second.
-    wal_write_rate: f64,
-    /// Write stalls per second.
-    write_stall_rate: f64,
 }
 
 /// The status of a procedure: a long-running operation such as a split or a backup.
@@ -173,6 +131,15 @@ pub enum ProcedureRequest {
         #[serde(default)]
         tablet: Option<u64>,
     },
+    /// Verify the stored objects of a table or of one tablet. The procedure fails if one is missing or corrupt.
+    Scrub {
+        /// The table name. It may be omitted with `tablet`.
+        #[serde(default)]
+        table: Option<String>,
+        /// The tablet id. Default: all tablets of `table`.
+        #[serde(default)]
+        tablet: Option<u64>,
+    },
     /// Create a table that shares the SSTables of another, without copying data. The source may be dropped afterwards.
     Clone {
         /// The source, a raw table. With `snapshot` or `at`, it may be a dropped table.
@@ -234,6 +201,8 @@ pub struct MasterStatus {
     lag: u64,
     /// Milliseconds since the leader last had an answer from the node. Null if it has had none.
     silent_ms: Option<u64>,
+    /// Its last reported resource usage. Null if it has reported none.
+    resources: Option<ProcessResources>,
 }
 
 /// A list of the master nodes.
@@ -274,36 +243,10 @@ impl From<ServerView> for ServerStatus {
     }
 }
 
-impl From<StageWorkerStatus> for StageWorkerState {
-    fn from(status: StageWorkerStatus) -> Self {
-        let StageWorkerStatus { address, build, memory_bytes, memory_limit_bytes, restarts, last_failure } = status;
-        Self { address, build, memory_bytes, memory_limit_bytes, restarts, last_failure }
-    }
-}
-
-impl From<ServerStats> for ServerStatistics {
-    fn from(stats: ServerStats) -> Self {
-        let seconds = stats.interval_ms.max(1) as f64 / 1000.0;
-        let lookups = stats.cache_hits.saturating_add(stats.cache_misses);
-        Self {
-            version: stats.version,
-            started_at: stats.started_at.to_rfc3339(),
-            memtable_bytes: stats.memtable_bytes,
-            memtable_limit_bytes: stats.memtable_limit_bytes,
-            cache_bytes: stats.cache_bytes,
-            cache_limit_bytes: stats.cache_limit_bytes,
-            cache_hit_ratio: (lookups > 0).then_some(stats.cache_hits as f64 / lookups as f64),
-            wal_bytes: stats.wal_bytes,
-            wal_write_rate: stats.wal_written_bytes as f64 / seconds,
-            write_stall_rate: stats.write_stalls as f64 / seconds,
-        }
-    }
-}
-
 impl From<MasterNode> for MasterStatus {
     fn from(n: MasterNode) -> Self {
-        let MasterNode { node, address, votes, leads, matched, term, lag, silent_ms } = n;
-        Self { node, address, votes, leads, matched, term, lag, silent_ms }
+        let MasterNode { node, address, votes, leads, matched, term, lag, silent_ms, resources } = n;
+        Self { node, address, votes, leads, matched, term, lag, silent_ms, resources: resources.map(Into::into) }
     }
 }
 
@@ -399,7 +342,7 @@ pub async fn procedures(State(app): State<Arc<App>>) -> Result<axum::Json<Proced
     }
 }
 
-/// Start a procedure: move, split, merge, flush or compact tablets, or clone, back up or restore a table.
+/// Start a procedure: move, split, merge, flush, compact or scrub tablets, or clone, back up or restore a table.
 ///
 /// The response is sent as soon as the procedure has started. Look for its id in `GET /v1/admin/procedures` to follow it.
 #[utoipa::path(post, path = "/v1/admin/procedures", tag = "admin", request_body(content = ProcedureRequest, example = json!({"procedure": "split", "tablet": 7, "at": ["user500"]})),
@@ -415,6 +358,7 @@ pub async fn begin(State(app): State<Arc<App>>, Json(wanted): Json<ProcedureRequ
         ProcedureRequest::Merge { lower, upper } => begin(Procedure::Merge { tablets: [TabletId(lower), TabletId(upper)] }),
         ProcedureRequest::Flush { table, tablet } => maintain(&app, table, tablet.map(TabletId), Maintenance::Flush)?,
         ProcedureRequest::Compact { table, tablet } => maintain(&app, table, tablet.map(TabletId), Maintenance::Compact)?,
+        ProcedureRequest::Scrub { table, tablet } => maintain(&app, table, tablet.map(TabletId), Maintenance::Scrub)?,
         ProcedureRequest::Clone { table, snapshot, at, name } => Command::CloneTable { source: source(table, snapshot, at)?, name },
         ProcedureRequest::Backup { table, snapshot, at, location } => {
             Command::BackupTable { source: source(table, snapshot, at)?, location }
@@ -433,10 +377,10 @@ fn source(table: String, snapshot: Option<String>, at: Option<String>) -> Result
     }
 }
 
-/// The command for a flush or compaction of a table, or of one of its tablets.
+/// The command for a flush, compaction or scrub of a table, or of one of its tablets.
 fn maintain(app: &App, table: Option<String>, tablet: Option<TabletId>, work: Maintenance) -> Result<Command> {
     let Some(id) = tablet else {
-        let table = table.ok_or_else(|| Error::invalid("a flush or compaction needs a target: give 'table' or 'tablet'"))?;
+        let table = table.ok_or_else(|| Error::invalid("a flush, compaction or scrub needs a target: give 'table' or 'tablet'"))?;
         return Ok(Command::Maintain { table, tablet, work });
     };
     let owner = table_of(app, id)?.name.clone();

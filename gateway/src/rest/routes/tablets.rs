@@ -76,6 +76,10 @@ pub struct TabletStorageStatus {
     memtable_bytes: u64,
     /// The number of bytes that are waiting for compaction.
     compaction_debt_bytes: u64,
+    /// The number of its objects that are known to be missing or corrupt.
+    damaged_objects: u64,
+    /// When its last complete scrub began. Null if it has had none.
+    scrubbed_at: Option<String>,
 }
 
 /// A page of tablets.
@@ -119,6 +123,8 @@ impl TabletStatus {
                 sorted_runs: s.sorted_runs,
                 memtable_bytes: s.memtable_bytes,
                 compaction_debt_bytes: s.compaction_debt_bytes,
+                damaged_objects: s.damaged_objects,
+                scrubbed_at: s.scrubbed_at.map(|at| at.to_rfc3339()),
             }),
         }
     }

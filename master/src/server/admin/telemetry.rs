@@ -6,6 +6,7 @@ use crate::server::node::{Node, stopped};
 use crate::state::Tablet;
 use crate::telemetry::{Context, TabletUsage, list_tables};
 use common::ids::TabletId;
+use common::metrics::resources::{ResourceMonitor, Volumes};
 use common::{Error, Result};
 use protocol::rpc::Json;
 use protocol::rpc::master::telemetry::{TelemetryReply, TelemetryRequest};
@@ -46,7 +47,13 @@ fn reply(node: &Node, request: TelemetryRequest, context: Context<'_>) -> Result
         TelemetryRequest::HotKeys(query) => TelemetryReply::HotKeys { keys: telemetry.hot_keys(&query, context)? },
         TelemetryRequest::Tables(query) => list_tables(context.state, &query, |id, tablet| usage(node, id, tablet)),
         TelemetryRequest::Derived { table } => TelemetryReply::Derived(telemetry.derived(table.as_deref(), context)),
-        TelemetryRequest::Export { position } => TelemetryReply::Exported { history: telemetry.export(position, context)? },
+        TelemetryRequest::Export { position, follower } => {
+            if let Some((id, resources)) = follower {
+                telemetry.record_master(id, *resources);
+            }
+            TelemetryReply::Exported { history: telemetry.export(position, context)? }
+        }
+        TelemetryRequest::QueryHistory => telemetry.query_history(context),
         TelemetryRequest::DeadServers => TelemetryReply::DeadServers { servers: super::dead_servers(node) },
     })
 }
@@ -73,6 +80,7 @@ fn usage(node: &Node, id: TabletId, tablet: &Tablet) -> TabletUsage {
 /// Runs until the master stops.
 pub(in crate::server) async fn run(node: Arc<Node>) {
     let _metrics = crate::metrics::export_telemetry(Arc::clone(&node.telemetry));
+    let _disk = crate::metrics::export_disk(node.policy.data_dir.clone());
     let mut stop = node.stop.clone();
     tokio::select! {
         () = stopped(&mut stop) => {}
@@ -81,7 +89,12 @@ pub(in crate::server) async fn run(node: Arc<Node>) {
 }
 
 async fn repeat(node: &Arc<Node>) {
+    let volumes = Volumes { data: Some(node.policy.data_dir.clone()), store: None };
+    let mut monitor = node.has_own_threads().then(|| ResourceMonitor::new(volumes));
     loop {
+        if let Some(monitor) = &mut monitor {
+            node.telemetry.record_master(node.id, monitor.sample());
+        }
         let round = match node.leads_in() {
             Some(_) => as_leader(node, |node, context| Ok(node.telemetry.advance(context))).await,
             None => copy_from_leader(node).await,
@@ -99,7 +112,8 @@ async fn repeat(node: &Arc<Node>) {
 async fn copy_from_leader(node: &Arc<Node>) -> Result<Duration> {
     let leader = node.leader_address().ok_or_else(|| Error::unavailable("no master leader is elected"))?;
     let position = off_thread(node, |node| node.telemetry.position()).await?;
-    let command = Command::Telemetry(TelemetryRequest::Export { position });
+    let follower = node.telemetry.master_resources(node.id).map(|resources| (node.id, Box::new(resources)));
+    let command = Command::Telemetry(TelemetryRequest::Export { position, follower });
     let reply = tokio::time::timeout(COPY_TIMEOUT, node.clients.submit(&leader, &command)).await;
     let reply = reply.map_err(|_| Error::deadline(format!("master {leader} does not answer")))??;
     let Reply::Telemetry(TelemetryReply::Exported { history }) = reply else {

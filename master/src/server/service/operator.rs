@@ -15,7 +15,7 @@ use common::{Error, Result};
 use protocol::catalog::{Author, RecordWrite};
 use protocol::connectors::DEFINITIONS;
 use protocol::environment::undo;
-use protocol::rpc::master::{Command, Reply};
+use protocol::rpc::master::{Command, Maintenance, Reply};
 use std::sync::Arc;
 
 /// The first RPC version whose tablet servers read every [`TableSpec::newer_feature`].
@@ -40,6 +40,9 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
             "cannot flush or compact: a master runs an older release, or has not answered since the leader started; upgrade, start or \
              remove that master",
         ));
+    }
+    if matches!(command.plain(), Command::Maintain { work: Maintenance::Scrub, .. }) {
+        check_scrubs(node).await?;
     }
     let has_subject = declared_specs(&mut command).iter().any(|spec| spec.subject.is_some());
     if has_subject || matches!(command.without_author(), Command::WriteRecords { .. }) {
@@ -142,6 +145,18 @@ async fn check_releases(node: &Node, feature: Option<String>) -> Result<()> {
         Some(address) => Err(Error::refused(format!("{feature}, but the tablet server at {address} runs an older release: upgrade it"))),
         None => Ok(()),
     }
+}
+
+/// Rejects a scrub while a master or a live tablet server could not decode it.
+async fn check_scrubs(node: &Node) -> Result<()> {
+    check_format(node, UNDO_FORMAT, "scrub").await?;
+    let (applied, soft_state) = (node.state(), node.soft_state());
+    for (id, server) in applied.state.servers.iter().filter(|(_, server)| server.live) {
+        if soft_state.report_of(*id, server.incarnation).is_some_and(|latest| !latest.report.scrubs) {
+            return Err(Error::refused(format!("cannot scrub: the tablet server at {} runs an older release: upgrade it", server.address)));
+        }
+    }
+    Ok(())
 }
 
 /// The address of a live tablet server that has reported an older RPC version to this leader.

@@ -1,4 +1,4 @@
-//! Maintenance procedures: the flushes and major compactions that operators request.
+//! Maintenance procedures: the flushes, major compactions and scrubs that operators request.
 //!
 //! A procedure tracks key ranges and locks no tablet. Every tablet that overlaps a remaining range is asked to do the work, and its
 //! success removes its range. Splits, merges, moves and failovers therefore need no special handling.
@@ -76,6 +76,7 @@ pub(crate) fn verb(work: Maintenance) -> &'static str {
     match work {
         Maintenance::Flush => "flush",
         Maintenance::Compact => "compact",
+        Maintenance::Scrub => "scrub",
     }
 }
 
@@ -171,6 +172,7 @@ fn view(state: &ClusterState, id: ProcedureId, procedure: &MaintenanceProcedure)
         (Some(_), None, _) => "done",
         (None, _, Maintenance::Flush) => "flushing",
         (None, _, Maintenance::Compact) => "compacting",
+        (None, _, Maintenance::Scrub) => "scrubbing",
     };
     ProcedureView {
         id,

@@ -56,6 +56,14 @@ impl Pins {
         self.objects.of(referrer).eq(wanted) && self.whole.of(referrer).next().is_none()
     }
 
+    /// The number of pinned SSTables of a home. `None` while all of it is pinned.
+    pub(crate) fn pinned_objects(&self, home: TabletId) -> Option<usize> {
+        let from = |name: SstableName| self.objects.first_from(name).filter(|found| found.home == home);
+        let first = from(SstableName { home, epoch: Epoch(0), number: 0 });
+        let pinned = std::iter::successors(first, |name| from(SstableName { number: name.number + 1, ..*name }));
+        (!self.whole.holds(home)).then(|| pinned.count())
+    }
+
     /// Whether anybody holds anything of this home.
     #[must_use]
     pub fn hold(&self, home: TabletId) -> bool {
@@ -111,9 +119,11 @@ mod tests {
         pins.narrow(&kept, &[name(1, 2)]);
         assert!(!pins.whole.holds(TabletId(1)) && pins.objects.holds(name(1, 1)) && !pins.hold(TabletId(7)), "its own need no hold");
         assert!(pins.is_narrow(&child, &[name(1, 2), name(1, 1)]) && !pins.is_narrow(&child, &[name(1, 1)]));
+        assert_eq!([1, 2].map(|home| pins.pinned_objects(TabletId(home))), [Some(2), Some(0)]);
         pins.release(&child, &[name(1, 1), name(1, 2)]);
         assert!(!pins.objects.holds(name(1, 1)) && pins.objects.holds(name(1, 2)) && pins.hold(TabletId(1)));
         pins.pin_home(TabletId(3), &kept);
+        assert_eq!(pins.pinned_objects(TabletId(3)), None);
         pins.narrow(&child, &[name(1, 1)]);
         pins.release_snapshot("r");
         assert!(pins.holds_of(&kept) && pins.holds_of(&child));

@@ -54,6 +54,13 @@ pub(crate) fn done(state: &mut ClusterState, tablet: TabletId) {
 }
 
 impl ClusterState {
+    /// The ended tablets that nobody has open and of which only single SSTables are pinned, each with the number of those.
+    #[must_use]
+    pub fn partly_pinned_tablets(&self) -> Vec<(TabletId, Epoch, usize)> {
+        let closed = self.ended.iter().filter(|(_, e)| e.owner.is_none());
+        closed.filter_map(|(id, e)| Some((*id, e.epoch, self.pins.pinned_objects(*id).filter(|count| *count > 0)?))).collect()
+    }
+
     /// Tablets whose objects can be deleted now: nobody has them open, nobody holds their SSTables.
     #[must_use]
     pub fn deletable_tablets(&self) -> Vec<(TabletId, Epoch)> {

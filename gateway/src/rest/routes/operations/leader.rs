@@ -4,7 +4,8 @@ use crate::telemetry::ask;
 use cluster_client::Cluster;
 use common::{Error, Result};
 use protocol::rpc::master::telemetry::{
-    GatewayView, HeatMap, HeatQuery, HistoryPoint, HotKeyQuery, HotKeyView, TableQuery, TableSummary, TelemetryReply, TelemetryRequest,
+    FinishedQuery, GatewayView, HeatMap, HeatQuery, HistoryPoint, HotKeyQuery, HotKeyView, TableQuery, TableSummary, TelemetryReply,
+    TelemetryRequest,
 };
 use protocol::rpc::master::{Command, MasterNode, ProcedureView, Reply, ServerView};
 
@@ -42,6 +43,13 @@ pub async fn gateways(cluster: &Cluster) -> Result<Vec<GatewayView>> {
     let reply = ask(cluster, TelemetryRequest::Gateways).await?;
     let TelemetryReply::Gateways { gateways } = reply else { return Err(wrong_reply("gateways")) };
     Ok(gateways)
+}
+
+/// The recent and the slow SQL queries, newest first.
+pub async fn query_history(cluster: &Cluster) -> Result<(Vec<FinishedQuery>, Vec<FinishedQuery>)> {
+    let reply = ask(cluster, TelemetryRequest::QueryHistory).await?;
+    let TelemetryReply::QueryHistory { recent, slow } = reply else { return Err(wrong_reply("a query history")) };
+    Ok((recent, slow))
 }
 
 /// The length of a step in seconds, and the points of the history.

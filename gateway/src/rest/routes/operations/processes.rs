@@ -1,6 +1,7 @@
 //! Routes that describe processes: the one that answers, and the gateways.
 
 use super::leader;
+use super::statistics::ProcessResources;
 use super::traffic::Percentiles;
 use crate::rest::problem::{ApiError, Problem};
 use crate::rest::{App, Role};
@@ -54,6 +55,8 @@ pub struct GatewayStatus {
     write_latency_ms: Option<Percentiles>,
     /// The number of running SQL queries that it has reported.
     running_queries: usize,
+    /// The resource usage of its process. Null if its release reports none.
+    resources: Option<ProcessResources>,
 }
 
 /// A list of gateways.
@@ -80,6 +83,7 @@ impl From<GatewayView> for GatewayStatus {
             read_latency_ms: view.read_latency.map(Into::into),
             write_latency_ms: view.write_latency.map(Into::into),
             running_queries: view.queries.len(),
+            resources: view.resources.map(Into::into),
         }
     }
 }

@@ -37,7 +37,8 @@ pub struct Overview {
     writes: Option<u64>,
     /// The number of running procedures.
     running_procedures: Option<usize>,
-    /// The number of derived tables in production, by state. The state is `unknown` if no gateway has reported it.
+    /// The number of derived tables in production, by state. The state is `unknown` if no gateway has reported it, and
+    /// `unavailable` or `damaged` if the table cannot be read.
     derived: BTreeMap<String, u64>,
 }
 

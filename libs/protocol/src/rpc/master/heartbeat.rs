@@ -44,6 +44,9 @@ pub struct Report {
     /// The server's RPC version; 0 for release 0.1.0, which names none.
     #[serde(default)]
     pub rpc_version: u32,
+    /// Whether the server knows [`Maintenance::Scrub`]. Up to release 0.2.0, it cannot decode assignments with it.
+    #[serde(default)]
+    pub scrubs: bool,
     /// The server's stage worker, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stage_worker: Option<StageWorkerReport>,
@@ -180,7 +183,7 @@ pub struct DesiredTablet {
     /// The tablet must not open without a manifest of at least this epoch. `None`: it may be new.
     #[serde(default)]
     pub manifest_epoch: Option<Epoch>,
-    /// The flush or compaction that an operator has requested.
+    /// The flush, compaction or scrub that an operator has requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub maintenance: Option<(ProcedureId, Maintenance)>,
     /// The writer epoch of a captured table.
@@ -196,6 +199,8 @@ pub enum Maintenance {
     Flush,
     /// Flushes, and then runs a major compaction.
     Compact,
+    /// Verifies the stored objects. It needs log format 6, and a server that [scrubs](Report::scrubs).
+    Scrub,
 }
 
 /// The result of a [`Maintenance`] request on one tablet.

@@ -137,4 +137,7 @@ pub struct MasterNode {
     /// Milliseconds since the leader last had an answer from it. `None` if it has had none.
     #[serde(default)]
     pub silent_ms: Option<u64>,
+    /// Its last reported resource usage.
+    #[serde(default)]
+    pub resources: Option<common::metrics::resources::Resources>,
 }

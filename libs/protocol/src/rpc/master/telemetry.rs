@@ -12,10 +12,10 @@ mod reports;
 
 pub use measures::{Activity, HexKey, Latency, Load, Metric};
 pub use queries::{
-    DerivedSnapshot, GatewayView, HeatMap, HeatQuery, HeatRow, HistoryPoint, HotKeyQuery, HotKeyView, Percentiles, ServerView, TableOrder,
-    TableQuery, TableSummary, TelemetryReply, TelemetryRequest,
+    DamagedTablet, DerivedSnapshot, GatewayView, HeatMap, HeatQuery, HeatRow, HistoryPoint, HotKeyQuery, HotKeyView, Percentiles,
+    ServerView, TableOrder, TableQuery, TableSummary, TelemetryReply, TelemetryRequest,
 };
 pub use reports::{
-    DerivedEntry, DerivedUpdate, GATEWAY_REPORT_INTERVAL, GatewayOrders, GatewayReport, HotKey, KeyBucket, MAX_BOUND_BYTES, RequestStats,
-    RunningQuery, ServerStats, ServerTelemetry, TELEMETRY_INTERVAL, TabletHeat, TabletStorage,
+    DerivedEntry, DerivedUpdate, FinishedQuery, GATEWAY_REPORT_INTERVAL, GatewayOrders, GatewayReport, HotKey, KeyBucket, MAX_BOUND_BYTES,
+    QueryOutcome, RequestStats, RunningQuery, SLOW_QUERY_MS, ServerStats, ServerTelemetry, TELEMETRY_INTERVAL, TabletHeat, TabletStorage,
 };

@@ -4,9 +4,9 @@ use common::Result;
 use common::ids::{Epoch, ServerId, TableId, TabletId};
 use common::time::Micros;
 use protocol::catalog::{Catalog, Definition};
-use protocol::rpc::master::telemetry::{DerivedSnapshot, GatewayView, HotKeyView, TableSummary};
+use protocol::rpc::master::telemetry::{DamagedTablet, DerivedSnapshot, GatewayView, HotKeyView, TableSummary};
 use protocol::rpc::master::{MasterNode, ProcedureView, ServerView};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 /// A master or tablet server is silent if the leader has not heard from it for this long. That is several heartbeats of either.
@@ -75,14 +75,24 @@ impl Facts {
         self.dead_servers.iter().flatten().filter(|dead| !dead.draining && !is_listed(dead)).collect()
     }
 
-    /// The derived tables of production, each with its state.
+    /// The open tablets that have missing or corrupt objects.
+    pub fn damaged_tablets(&self) -> impl Iterator<Item = &DamagedTablet> {
+        self.servers.iter().flatten().filter(|server| server.live).flat_map(|server| &server.damaged)
+    }
+
+    /// The derived tables of production, each with its state. One that cannot be read is `unavailable` or `damaged`, however fresh.
     pub fn derived_states(&self) -> Vec<(&Definition, &str)> {
         let entries = self.derived.iter().flat_map(|snapshot| &snapshot.tables);
         let reported: HashMap<&str, &str> = entries.map(|entry| (entry.table.as_str(), entry.state.as_str())).collect();
+        let is_stuck = |tablet: &&ClosedTablet| tablet.failure.is_some() || (tablet.state == "waiting" && !tablet.in_procedure);
+        let unavailable: HashSet<TableId> = self.closed_tablets.iter().filter(is_stuck).map(|tablet| tablet.table).collect();
+        let damaged: HashSet<TableId> = self.damaged_tablets().map(|tablet| tablet.table).collect();
         let mut states = Vec::new();
         for definition in self.catalog.definitions.values().filter(|definition| definition.environment().is_empty()) {
             // The reported state may be old, but the catalog knows whether a table is paused now.
             let state = match (reported.get(definition.name.as_str()).copied(), definition.paused) {
+                _ if unavailable.contains(&definition.table) => "unavailable",
+                _ if damaged.contains(&definition.table) => "damaged",
                 (Some(state @ ("broken" | "running")), _) => state,
                 (_, true) => "paused",
                 (None | Some("paused"), false) => "unknown",

@@ -1,6 +1,7 @@
 //! The items of the attention list, and the order and size of that list.
 
 use crate::admission::truncate_middle;
+use common::ids::ServerId;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -48,18 +49,25 @@ pub struct Attention {
     pub subject: Subject,
     /// The table name, if the problem is about one table.
     pub table: Option<String>,
+    /// The server id, if the problem is about one tablet server.
+    pub server: Option<u64>,
 }
 
 impl Attention {
     /// A problem that is not about one table.
     pub fn new(severity: Severity, subject: Subject, kind: &str, message: &str, advice: &str) -> Self {
         let message = truncate_middle(message, MAX_MESSAGE_BYTES);
-        Self { severity, kind: kind.to_owned(), message, advice: advice.to_owned(), subject, table: None }
+        Self { severity, kind: kind.to_owned(), message, advice: advice.to_owned(), subject, table: None, server: None }
     }
 
     /// The same problem, attributed to a table.
     pub fn about(self, table: &str) -> Self {
         Self { table: Some(table.to_owned()), ..self }
+    }
+
+    /// The same problem, attributed to a tablet server.
+    pub fn on_server(self, server: ServerId) -> Self {
+        Self { server: Some(server.0), ..self }
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! - `sources` takes the snapshot, which `facts` defines. It is the only part that does I/O.
 //! - `process_rules` checks masters, tablet servers and gateways.
+//! - `storage_rules` checks for damaged objects and full disks.
 //! - `table_rules` checks tablets, procedures and derived tables.
 //! - `connector_rules` checks sources and exports.
 //! - `item` defines a problem, and orders and bounds the list.
@@ -11,6 +12,7 @@ mod facts;
 mod item;
 mod process_rules;
 mod sources;
+mod storage_rules;
 mod table_rules;
 #[cfg(test)]
 mod tests;
@@ -23,6 +25,7 @@ pub use sources::gather;
 pub fn evaluate(facts: &Facts) -> Vec<Attention> {
     let mut found = Vec::new();
     process_rules::check(facts, &mut found);
+    storage_rules::check(facts, &mut found);
     table_rules::check(facts, &mut found);
     connector_rules::check(facts, &mut found);
     item::bounded(found)

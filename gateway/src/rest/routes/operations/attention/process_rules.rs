@@ -92,15 +92,15 @@ fn servers(all: &[ServerView], lost: &[&ServerView], found: &mut Vec<Attention>)
     for server in all.iter().chain(lost.iter().copied()) {
         let name = format!("Tablet server {} at {}", server.id, server.address);
         if !server.live {
-            found.push(dead_server(&name, server));
+            found.push(dead_server(&name, server).on_server(server.id));
             continue;
         }
         if let Some(silent) = server.silent_ms.filter(|silent| *silent > SILENT_MS) {
             let message = format!("{name} has not reported for {}.", duration(silent));
             let advice = "Check its process and its network. It stops serving when its lease expires.";
-            found.push(Attention::new(Warning, Servers, "silent_server", &message, advice));
+            found.push(Attention::new(Warning, Servers, "silent_server", &message, advice).on_server(server.id));
         } else if let Some(stats) = &server.stats {
-            found.extend(backpressure(&name, stats));
+            found.extend(backpressure(&name, stats).map(|item| item.on_server(server.id)));
         }
         if server.draining {
             let message = match server.tablets {
@@ -108,15 +108,19 @@ fn servers(all: &[ServerView], lost: &[&ServerView], found: &mut Vec<Attention>)
                 tablets => format!("{name} is draining, and still owns {tablets} of its tablets."),
             };
             let advice = format!("Stop it once it is empty, or run `stele admin undrain {}` to use it again.", server.id);
-            found.push(Attention::new(Info, Servers, "draining_server", &message, &advice));
+            found.push(Attention::new(Info, Servers, "draining_server", &message, &advice).on_server(server.id));
         }
     }
 }
 
 fn dead_server(name: &str, server: &ServerView) -> Attention {
+    let keep_volume = format!(
+        "Keep the volume, and start the server on it. Only if the volume is lost, give up its WAL with `stele admin abandon-wal {}`.",
+        server.id
+    );
     let (severity, message, advice) = if server.waiting_tablets > 0 {
         let message = format!("{name} is dead, and its volume holds the only WAL of {} of its tablets.", server.waiting_tablets);
-        (Critical, message, "Keep the volume, and start the server on it. No other server can open these tablets.")
+        (Critical, message, keep_volume.as_str())
     } else if server.tablets > 0 {
         let message = format!("{name} is dead, and still owns {} of its tablets.", server.tablets);
         (Critical, message, "Start it again, or check that another server can take its tablets.")

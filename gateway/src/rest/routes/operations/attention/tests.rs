@@ -5,10 +5,14 @@ use super::item::Severity::{self, Critical, Info, Warning};
 use super::{Facts, evaluate};
 use common::Error;
 use common::ids::{Epoch, ServerId, TableId, TabletId};
+use common::metrics::resources::{DiskSpace, Resources};
+use common::objects::{Damage, DamagedObject};
 use common::schema::{Table, TableKind};
 use common::time::Micros;
 use protocol::catalog::{Alert, AlertKind, Catalog, Definition};
-use protocol::rpc::master::telemetry::{DerivedEntry, DerivedSnapshot, GatewayView, HexKey, HotKeyView, ServerStats, TableSummary};
+use protocol::rpc::master::telemetry::{
+    DamagedTablet, DerivedEntry, DerivedSnapshot, GatewayView, HexKey, HotKeyView, ServerStats, TableSummary,
+};
 use protocol::rpc::master::{MasterNode, ProcedureView, ServerView};
 use serde_json::json;
 use std::sync::Arc;
@@ -215,4 +219,33 @@ fn the_list_is_bounded_and_starts_with_the_most_severe() {
     expected.extend([(Warning, "dead_server", "is dead"); 5]);
     expected.push((Warning, "dead_server", "And 95 more"));
     expect(|f| (f.dead_servers, f.closed_tablets) = (Ok((10..110).map(dead).collect()), vec![closed("waiting", 2)]), &expected);
+}
+
+#[test]
+fn damage_is_critical_and_an_unreadable_derived_table_is_not_fresh() {
+    let first = DamagedObject { sstable: None, damage: Damage::Missing };
+    let mut facts = healthy();
+    let damaged = vec![DamagedTablet { table: DAILY, tablet: TabletId(7), objects: 2, first }];
+    facts.servers = Ok(vec![ServerView { damaged, ..server(1) }]);
+    let found = evaluate(&facts);
+    assert_eq!((found[0].severity, found[0].kind.as_str(), found[0].table.as_deref()), (Critical, "damaged_table", Some("app.daily")));
+    assert!(found[0].message.contains("tablets/7/manifest") && found[0].advice.contains("--repair"));
+    assert_eq!(facts.derived_states()[0].1, "damaged");
+    facts.closed_tablets = vec![ClosedTablet { table: DAILY, ..closed("waiting", 2) }];
+    assert_eq!(facts.derived_states()[0].1, "unavailable");
+}
+
+#[test]
+fn a_volume_is_low_only_if_both_its_share_and_its_bytes_are() {
+    let severities = |free_mib: u64, total_gib: u64| {
+        let data_disk = Some(DiskSpace { free_bytes: free_mib << 20, total_bytes: total_gib << 30 });
+        let resources = Some(Resources { data_disk, store_disk: data_disk, ..Resources::default() });
+        let mut facts = healthy();
+        facts.masters = Ok(vec![MasterNode { resources, ..master(1) }]);
+        facts.servers = Ok(vec![ServerView { stats: Some(ServerStats { resources, ..ServerStats::default() }), ..server(1) }]);
+        evaluate(&facts).iter().filter(|item| item.kind == "low_disk").map(|item| item.severity).collect::<Vec<_>>()
+    };
+    assert!(severities(1100, 10).is_empty() && severities(5000, 1000).is_empty());
+    assert_eq!(severities(900, 10), [Warning; 2]);
+    assert_eq!(severities(10, 10), [Critical; 2]);
 }

@@ -1,9 +1,11 @@
 //! Telemetry requests to the leader, and its replies. Rates are per second.
 
 use super::measures::{HexKey, Load, Metric};
-use super::reports::{DerivedEntry, GatewayOrders, GatewayReport, RunningQuery, ServerStats};
+use super::reports::{DerivedEntry, FinishedQuery, GatewayOrders, GatewayReport, RunningQuery, ServerStats};
 use crate::catalog::StageWorkerStatus;
-use common::ids::{Incarnation, ServerId, TableId};
+use common::ids::{Incarnation, ServerId, TableId, TabletId};
+use common::metrics::resources::Resources;
+use common::objects::DamagedObject;
 use common::schema::TableKind;
 use common::time::Micros;
 use serde::{Deserialize, Serialize};
@@ -41,9 +43,14 @@ pub enum TelemetryRequest {
     Export {
         /// The follower's position, in a format that only masters know.
         position: serde_json::Value,
+        /// The follower's node id and resource usage.
+        #[serde(default)]
+        follower: Option<(u64, Box<Resources>)>,
     },
     /// Lists the tablet servers that died in the last hour without a graceful stop, and that `ListServers` leaves out.
     DeadServers,
+    /// Lists recent and slow SQL queries.
+    QueryHistory,
 }
 
 /// The reply to a [`TelemetryRequest`].
@@ -92,6 +99,13 @@ pub enum TelemetryReply {
         /// Ordered by id.
         servers: Vec<ServerView>,
     },
+    /// Finished SQL queries, newest first.
+    QueryHistory {
+        /// The last ones.
+        recent: Vec<FinishedQuery>,
+        /// The last slow ones.
+        slow: Vec<FinishedQuery>,
+    },
 }
 
 /// The median and the 99th percentile of a latency, in milliseconds.
@@ -136,6 +150,22 @@ pub struct ServerView {
     /// Its stage worker, if it is live and has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stage_worker: Option<StageWorkerStatus>,
+    /// Its tablets that have missing or corrupt objects.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub damaged: Vec<DamagedTablet>,
+}
+
+/// A tablet with missing or corrupt objects.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DamagedTablet {
+    /// Its table.
+    pub table: TableId,
+    /// The tablet.
+    pub tablet: TabletId,
+    /// The number of those objects.
+    pub objects: u64,
+    /// The first of them.
+    pub first: DamagedObject,
 }
 
 /// A gateway, as of its last report. Rates and latencies cover its last ten seconds.
@@ -170,6 +200,8 @@ pub struct GatewayView {
     pub write_latency: Option<Percentiles>,
     /// Its running queries. Empty unless it is live.
     pub queries: Vec<RunningQuery>,
+    /// The resource usage of its process.
+    pub resources: Option<Resources>,
 }
 
 /// The cluster during one step of the history.

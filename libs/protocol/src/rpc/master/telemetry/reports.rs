@@ -2,6 +2,8 @@
 
 use super::measures::{Activity, HexKey, Latency};
 use common::ids::{TableId, TabletId};
+use common::metrics::resources::Resources;
+use common::objects::DamagedObject;
 use common::time::Micros;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -10,6 +12,8 @@ use std::time::Duration;
 pub const TELEMETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The time between two [`GatewayReport`]s.
 pub const GATEWAY_REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// A SQL query is slow from this many milliseconds on.
+pub const SLOW_QUERY_MS: u64 = 1_000;
 /// The longest key in telemetry. A longer key is cut, and then names a prefix.
 pub const MAX_BOUND_BYTES: usize = 128;
 
@@ -55,6 +59,8 @@ pub struct ServerStats {
     pub wal_written_bytes: u64,
     /// Write stalls in the interval.
     pub write_stalls: u64,
+    /// The resource usage of its process.
+    pub resources: Option<Resources>,
 }
 
 /// The LSM tree of a tablet.
@@ -69,6 +75,14 @@ pub struct TabletStorage {
     pub memtable_bytes: u64,
     /// Bytes that the compaction strategy wants to rewrite now.
     pub compaction_debt_bytes: u64,
+    /// The number of its objects that are missing or corrupt.
+    pub damaged_objects: u64,
+    /// The first of them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub first_damaged: Option<DamagedObject>,
+    /// When its last complete scrub began.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scrubbed_at: Option<Micros>,
 }
 
 /// The traffic of one tablet in one interval.
@@ -129,6 +143,10 @@ pub struct GatewayReport {
     pub requests: RequestStats,
     /// The oldest of the running queries.
     pub queries: Vec<RunningQuery>,
+    /// Some of the queries that have ended since the previous report, oldest first.
+    pub finished: Vec<FinishedQuery>,
+    /// The resource usage of its process.
+    pub resources: Option<Resources>,
     /// The status of derived tables, if the leader asked for it.
     pub derived: Option<DerivedUpdate>,
 }
@@ -163,6 +181,39 @@ pub struct RunningQuery {
     pub user: String,
     /// When the request arrived.
     pub started_at: Micros,
+}
+
+/// A SQL query that has ended.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FinishedQuery {
+    /// [`RunningQuery::id`].
+    pub id: String,
+    /// The name of its gateway. The leader sets it.
+    pub gateway: String,
+    /// The start of the SQL text, without literals and comments.
+    pub sql: String,
+    /// [`RunningQuery::user`].
+    pub user: String,
+    /// When the request arrived.
+    pub started_at: Micros,
+    /// Milliseconds until its response ended.
+    pub duration_ms: u64,
+    /// How it ended.
+    pub outcome: QueryOutcome,
+}
+
+/// How a SQL query has ended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum QueryOutcome {
+    /// It has returned a result, as far as its client has read.
+    #[default]
+    Completed,
+    /// It has returned an error.
+    Failed,
+    /// An operator or its client has stopped it.
+    Cancelled,
 }
 
 /// Changes to the leader's copy of the status of derived tables.
