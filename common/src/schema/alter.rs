@@ -135,6 +135,8 @@ impl TableSpec {
         let mut shorter = self.family_names().into_iter().filter(|name| !new.gc_rule(name).keeps_all_of(&self.gc_rule(name)));
         listed
             .extend(shorter.next().map(|name| format!("the GC rule of family '{name}' gets stricter: older cells are deleted{TAKE_BACK}")));
+        let is_shorter = new.history_length() < self.history_length();
+        listed.extend(is_shorter.then(|| format!("the history gets shorter: earlier states are deleted{TAKE_BACK}")));
         listed.extend(self.metrics.as_ref().zip(new.metrics.as_ref()).and_then(|(old, new)| old.change_warning(new)));
         listed
     }

@@ -102,6 +102,8 @@ pub struct Definition {
     /// The retention period, such as `90d`. Older rows are dropped, and their windows are never recomputed. Default: keep all
     /// rows. Requires `window`, and is not allowed with `merge`.
     pub keep: Option<String>,
+    /// How long earlier versions stay readable with `FOR SYSTEM_TIME AS OF`. From `1s` to `90d`. Default: none.
+    pub history: Option<String>,
     /// When due work may start: `on_data` (as soon as possible, the default), an interval such as `every 1h`, or a cron pattern.
     /// The time zone is that of `window`, or else UTC.
     pub schedule: Option<String>,

@@ -104,6 +104,12 @@ impl TableReader {
         }
     }
 
+    /// The table's version at an earlier time.
+    pub async fn version_at(&self, app: &App, time: common::time::Micros) -> Result<VersionMap> {
+        caller(app).check_as_of(self.rows.table(), time)?;
+        Box::pin(app.cluster.version_at(self.rows.table(), time)).await
+    }
+
     /// The visible rows of `spec`, with masked values.
     pub fn read(&self, app: &App, spec: ReadSpec, at: Option<VersionMap>) -> BoxStream<'static, Result<Vec<Row>>> {
         read_rows(&app.cluster, self.rows.table(), self.access.as_ref(), spec, at)

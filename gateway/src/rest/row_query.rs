@@ -30,6 +30,8 @@ pub struct RowQuery {
     pub shape: Shape,
     /// Where the client wants to go on.
     pub page_token: Option<String>,
+    /// The earlier time to read at.
+    pub as_of: Option<Micros>,
     /// A condition on the event time that the key cannot answer.
     filter: Option<TimeFilter>,
     /// The requested columns, if `spec` asks for more.
@@ -184,6 +186,7 @@ impl Parser<'_> {
             limit: self.limit()?,
             shape,
             page_token: self.params.text("page_token")?.map(str::to_owned),
+            as_of: self.params.text("as_of")?.map(Micros::parse).transpose().map_err(|e| Error::invalid(format!("as_of: {e}")))?,
             filter,
             projection,
         })

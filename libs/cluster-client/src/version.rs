@@ -8,22 +8,23 @@ use common::backoff::Backoff;
 use common::ids::Seq;
 use common::key::KeyRange;
 use common::schema::{Table, TableKind};
+use common::time::Micros;
 use common::version::VersionMap;
 use common::{Error, ErrorKind, Result};
 use futures::future::try_join_all;
-use protocol::catalog::Tablet;
+use protocol::catalog::{Tablet, erasure};
 use protocol::connectors::captured::Versions;
-use protocol::rpc::tablet::{ReadAt, RunVersion, StatusRequest, StatusResponse};
+use protocol::rpc::tablet::{ReadAt, RunVersion, StatusRequest, StatusResponse, required};
 
 /// The maximum number of tablets that are called concurrently.
 pub(super) const MAX_CONCURRENT_CALLS: usize = 16;
 
 pub(super) async fn status(cluster: &Cluster, table: &Table) -> Result<Vec<(Tablet, StatusResponse)>> {
-    status_of(cluster, table, &[KeyRange::ALL]).await
+    status_of(cluster, table, &[KeyRange::ALL], None).await
 }
 
 /// The state of those tablets that meet any of `ranges`.
-async fn status_of(cluster: &Cluster, table: &Table, ranges: &[KeyRange]) -> Result<Vec<(Tablet, StatusResponse)>> {
+async fn status_of(cluster: &Cluster, table: &Table, ranges: &[KeyRange], as_of: Option<Micros>) -> Result<Vec<(Tablet, StatusResponse)>> {
     let mut backoff = Backoff::with_timeout(RETRY_TIMEOUT);
     loop {
         let meets = |t: &&Tablet| ranges.iter().any(|r| r.intersect(&t.range).is_some());
@@ -31,7 +32,7 @@ async fn status_of(cluster: &Cluster, table: &Table, ranges: &[KeyRange]) -> Res
         let mut found = Vec::with_capacity(tablets.len());
         let mut failed = None;
         for some in tablets.chunks(MAX_CONCURRENT_CALLS) {
-            match try_join_all(some.iter().map(|t| ask(cluster, t))).await {
+            match try_join_all(some.iter().map(|t| ask(cluster, t, as_of))).await {
                 Ok(answers) => found.extend(answers),
                 Err(e) => failed = Some(e),
             }
@@ -45,8 +46,10 @@ async fn status_of(cluster: &Cluster, table: &Table, ranges: &[KeyRange]) -> Res
     }
 }
 
-async fn ask(cluster: &Cluster, tablet: &Tablet) -> Result<(Tablet, StatusResponse)> {
-    let send = |mut client: super::call::Client, target| async move { client.status(StatusRequest { target: Some(target) }).await };
+async fn ask(cluster: &Cluster, tablet: &Tablet, as_of: Option<Micros>) -> Result<(Tablet, StatusResponse)> {
+    let send = |mut client: super::call::Client, target| async move {
+        client.status(StatusRequest { target: Some(target), as_of: as_of.map(|time| time.0) }).await
+    };
     let response = cluster.call(tablet.table, tablet.id, send).await?;
     Ok((tablet.clone(), response))
 }
@@ -80,10 +83,40 @@ impl Cluster {
     pub async fn latest_version(&self, table: &Table) -> Result<VersionMap> {
         visible(self, table, &[KeyRange::ALL]).await
     }
+
+    /// The version of a table at a time in its history. For a derived table, that is the version that was published by then.
+    ///
+    /// # Errors
+    /// `FailedPrecondition` for a time outside the history, naming its range, and while an erasure is removing rows of the table.
+    pub async fn version_at(&self, table: &Table, time: Micros) -> Result<VersionMap> {
+        let (catalog, now) = (self.catalog(), self.clock().now());
+        catalog.table_by_id(table.id).map_or(table, |current| &**current).check_in_history(time, now)?;
+        if let Some(id) = erasure::unpurged(&catalog, table.id) {
+            return Err(Error::refused(format!(
+                "erasure {id} is ending the history of table '{}', so it cannot be read as of {time}: see `stele privacy list`",
+                table.name
+            )));
+        }
+        let tablets = status_of(self, table, &[KeyRange::ALL], Some(time)).await?;
+        if let Some(start) = tablets.iter().filter_map(|(_, status)| status.history_from).max() {
+            return Err(table.outside_history(time, Micros(start), now));
+        }
+        let mut entries = Vec::new();
+        for entry in tablets.into_iter().flat_map(|(_, status)| status.version) {
+            entries.push((KeyRange::from(required(entry.range, "range")?), Seq(entry.seq)));
+        }
+        let version = VersionMap::from_ranges(entries);
+        if !version.covers(&KeyRange::ALL) {
+            return Err(Error::unavailable(format!("not all tablets of '{}' have reported their history: retry", table.name)));
+        }
+        // A tablet applies a version only after it is published, and some do so later than others.
+        let newest = version.entries().iter().map(|(_, seq)| *seq).max().unwrap_or_default();
+        Ok(if table.kind == TableKind::Derived { VersionMap::whole(newest) } else { version })
+    }
 }
 
 async fn visible(cluster: &Cluster, table: &Table, ranges: &[KeyRange]) -> Result<VersionMap> {
-    let tablets = status_of(cluster, table, ranges).await?;
+    let tablets = status_of(cluster, table, ranges, None).await?;
     let range = |t: &Tablet, s: StatusResponse| (s.range.map_or_else(|| t.range.clone(), Into::into), Seq(s.visible_seq));
     Ok(VersionMap::from_ranges(tablets.into_iter().map(|(t, s)| range(&t, s)).collect()))
 }

@@ -49,7 +49,7 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::Statement;
 pub use deviations::{DEVIATIONS, Deviation, deviations};
 pub use error::{into_datafusion, wrapped_error};
-pub use grammar::{WarehouseDialect, syntax_corrections};
+pub use grammar::{WarehouseDialect, syntax_corrections, take_system_times};
 pub use inventory::Inventory;
 pub use numeric::{fixed_type, functions_of_type};
 use parts::Parts;

@@ -12,6 +12,7 @@ use access_policy::Right;
 use cluster_client::near;
 use common::Error;
 use common::schema::{Table, TableKind};
+use common::time::Micros;
 use datafusion::catalog::{CatalogProvider, SchemaProvider, TableProvider};
 use datafusion::datasource::ViewTable;
 use datafusion::error::DataFusionError;
@@ -40,6 +41,11 @@ pub(super) struct Datasets {
 }
 
 impl Datasets {
+    /// The same tables and rights, with the rows of an earlier time.
+    pub(super) fn as_of(&self, time: Micros) -> Self {
+        Self { versions: Arc::new(self.versions.as_of(time)), ..self.clone() }
+    }
+
     /// The names of the tables that the caller may read.
     fn names(&self) -> impl Iterator<Item = &str> {
         self.catalog.tables.by_name().filter(|table| self.caller.may_read(table)).map(|table| table.name.as_str())
@@ -50,6 +56,7 @@ impl Datasets {
         let access = self.caller.read(table).inspect_err(|_| self.log.deny(&table.name))?;
         let guard = access.map(|access| ScanGuard { access, log: self.log.clone() });
         if !table.spec.is_view() {
+            self.versions.time().map_or(Ok(()), |time| self.caller.check_as_of(table, time))?;
             return Ok(Arc::new(TabletTable::new(table.clone(), self.versions.clone(), guard)));
         }
         let view = self.views.plan(table, &self.catalog, Arc::new(self.clone())).await?;
@@ -102,6 +109,9 @@ impl Dataset {
     }
 
     async fn make(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>, DataFusionError> {
+        if self.all.versions.time().is_some() {
+            return Err(into_datafusion(Error::invalid(format!("'{}.{name}' has no history: remove FOR SYSTEM_TIME AS OF", self.name))));
+        }
         let (Some(environment), Some(changes)) = (self.system_of(), self.all.catalog.table(CHANGES_TABLE)) else { return Ok(None) };
         Ok(Some(
             match system::VirtualTable::named(name, environment, self.all.versions.cluster(), &self.all.caller, &self.all.log)

@@ -8,6 +8,7 @@ mod describe;
 mod restrictions;
 #[cfg(test)]
 mod tests;
+pub(crate) mod time_travel;
 
 use crate::authorization::{Authorizer, Caller, ReadLog};
 use crate::catalog::{Datasets, NO_DATASET, SEARCH_PATH};
@@ -330,8 +331,9 @@ async fn run_as(
     if let Some(tasks) = Tasks::from_hint(sql)? {
         set_tasks(&mut session, tasks);
     }
-    let statement = sql_dialect::parse::parse_with(&session, sql, |statement| sql_dialect::bind_session(statement, &values))?;
-    if let Some((frame, schema)) = plan_bundled(&session, &statement, &params).await {
+    let mut statement = sql_dialect::parse::parse_with(&session, sql, |statement| sql_dialect::bind_session(statement, &values))?;
+    let looks_back = time_travel::bind(&session, &mut statement, &params, &Ok).await?;
+    if !looks_back && let Some((frame, schema)) = plan_bundled(&session, &statement, &params).await {
         return Ok(wide::unbundle(execute(frame, params).await?, schema));
     }
     let planned = plan_read(&session, statement, &params).await?.plan;

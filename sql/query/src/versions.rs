@@ -4,6 +4,7 @@ use cluster_client::Cluster;
 use common::Error;
 use common::ids::TableId;
 use common::schema::Table;
+use common::time::Micros;
 use common::version::VersionMap;
 use parking_lot::Mutex;
 use protocol::catalog::{Catalog, Tablet};
@@ -21,6 +22,8 @@ pub(super) type TabletSizes = Arc<Vec<(Tablet, StatusResponse)>>;
 pub(super) struct Versions {
     cluster: Arc<Cluster>,
     pins: HashMap<TableId, VersionMap>,
+    /// The time of `FOR SYSTEM_TIME AS OF`.
+    time: Option<Micros>,
     /// The catalog at the first use of any table. All tables of a source are read at its checkpoint in it.
     catalog: OnceLock<Arc<Catalog>>,
     /// A plain lock for finding the cell; taking the snapshot waits on the cell alone.
@@ -31,7 +34,16 @@ pub(super) struct Versions {
 
 impl Versions {
     pub(super) fn new(cluster: Arc<Cluster>, pins: HashMap<TableId, VersionMap>) -> Self {
-        Self { cluster, pins, catalog: OnceLock::new(), taken: Mutex::default(), sizes: Mutex::default() }
+        Self { cluster, pins, time: None, catalog: OnceLock::new(), taken: Mutex::default(), sizes: Mutex::default() }
+    }
+
+    /// The versions at an earlier time.
+    pub(super) fn as_of(&self, time: Micros) -> Self {
+        Self { time: Some(time), ..Self::new(self.cluster.clone(), HashMap::new()) }
+    }
+
+    pub(super) fn time(&self) -> Option<Micros> {
+        self.time
     }
 
     pub(super) fn cluster(&self) -> &Arc<Cluster> {
@@ -54,6 +66,9 @@ impl Versions {
             return Ok(pin.clone());
         }
         let cell = self.taken.lock().entry(table.id).or_default().clone();
+        if let Some(time) = self.time {
+            return cell.get_or_try_init(|| self.cluster.version_at(table, time)).await.cloned();
+        }
         if let Some(published) = captured::Versions::of(self.catalog.get_or_init(|| self.cluster.catalog()), &table.name).published {
             return Ok(cell.get_or_init(|| async { published }).await.clone());
         }

@@ -55,5 +55,7 @@ fn without_wal(found: Manifest, published: Option<Seq>) -> Manifest {
         Some(version) => (version.next().max(closed.flushed), version.next().max(closed.flushed)),
         None => (Seq(closed.flushed.0 + SEQ_GAP), closed.applied),
     };
-    Manifest { owner: WITHOUT_WAL, flushed, applied, floor: flushed, points: Vec::new(), ..closed }
+    let kept = common::version::VersionMap::whole(closed.flushed);
+    let history = closed.history.as_ref().map(|history| history.up_to(&kept, closed.highest_timestamp, flushed));
+    Manifest { owner: WITHOUT_WAL, history, flushed, applied, floor: flushed, points: Vec::new(), ..closed }
 }

@@ -230,7 +230,12 @@ fn record_miss(host: &Host, tablet: &Tablet, meter: &Meter, key: &[u8]) {
 pub fn status(host: &Host, request: StatusRequest) -> Result<StatusResponse> {
     let tablet = host.tablet(request.target)?;
     let stats = tablet.stats();
+    let earlier =
+        request.as_of.map(|time| tablet.version_at(common::time::Micros(time))).transpose().map_err(|e| host.refuse(&tablet, e))?;
+    let entries = earlier.iter().flatten().flat_map(|version| version.entries());
     let status = StatusResponse {
+        version: entries.map(|(range, seq)| protocol::rpc::tablet::RangeSeq { range: Some(range.clone().into()), seq: seq.0 }).collect(),
+        history_from: earlier.and_then(|found| found.err()).map(|start| start.0),
         visible_seq: tablet.visible().0,
         floor: tablet.floor().0,
         range: Some(tablet.range().clone().into()),

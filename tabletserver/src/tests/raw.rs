@@ -16,7 +16,7 @@ async fn rows_are_written_read_scanned_and_followed() {
     let (server, mut c) = world.serve(&[&t], 1).await;
     let results = write(&mut c, &t, vec![set(&t, "b", 2), set(&t, "a", 1), mark(&t, "c")]).await.unwrap();
     assert!(results.iter().all(|r| r.error().is_none() && r.seq > 0));
-    let before = c.status(StatusRequest { target: target(&t) }).await.unwrap().into_inner().visible_seq;
+    let before = c.status(StatusRequest { target: target(&t), as_of: None }).await.unwrap().into_inner().visible_seq;
 
     let rows = read(&mut c, &t, ReadSpec::row(&key(&t, "a")), ReadAt::newest()).await.unwrap();
     assert_eq!((rows.len(), rows[0].cells.len()), (1, 1));

@@ -99,6 +99,7 @@ pub(super) fn table(definition: &Definition, columns: &[Column]) -> Result<(Tabl
         description: definition.description.clone(),
         key: key(definition, columns, merge.as_ref())?,
         undeclared: Some("none".into()),
+        history: definition.history.clone(),
         ..TableSpec::named(&definition.name)
     };
     let in_key: BTreeSet<_> = spec.key.iter().map(|p| p.name.clone()).collect();
@@ -129,7 +130,7 @@ pub(super) fn table(definition: &Definition, columns: &[Column]) -> Result<(Tabl
             return Err(("time_column", format!("time_column '{name}' is of type {}: it must be timestamp or date", column.ty)));
         }
     }
-    spec.check().map_err(|e| ("key", e.message))?;
+    spec.check().map_err(|e| (if e.subject.as_deref() == Some("history") { "history" } else { "key" }, e.message))?;
     Ok((spec, merge))
 }
 

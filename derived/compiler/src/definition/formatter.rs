@@ -8,7 +8,7 @@ use super::yaml;
 use serde_yaml_ng::Value;
 
 /// The canonical order of a definition's keys.
-const KEY_ORDER: [&str; 32] = [
+const KEY_ORDER: [&str; 33] = [
     "name",
     "kind",
     "renamed_from",
@@ -31,6 +31,7 @@ const KEY_ORDER: [&str; 32] = [
     "repair_interval",
     "late",
     "keep",
+    "history",
     "key",
     "inputs",
     "freshness",

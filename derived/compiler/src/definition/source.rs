@@ -66,6 +66,8 @@ pub struct SourceFile {
     bigtable: Option<String>,
     /// Records the table's mutations for the Bigtable API's `ReadChangeStream`.
     change_stream: Option<ChangeStreamSpec>,
+    /// How long earlier states stay readable with `FOR SYSTEM_TIME AS OF`, and restorable. From `1s` to `90d`. Default: none.
+    history: Option<String>,
     /// Makes this a metrics table, with the fixed columns `name`, `labels`, `time` and `value`. `{}` selects the defaults.
     #[serde(default, deserialize_with = "MetricsSpec::deserialize_key")]
     metrics: Option<MetricsSpec>,
@@ -131,6 +133,7 @@ impl Source {
             subject: declaration.subject.map(Box::new),
             bigtable: declaration.bigtable,
             change_stream: declaration.change_stream,
+            history: declaration.history,
             ..implied
         }
         .with_metrics_schema();

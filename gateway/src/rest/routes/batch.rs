@@ -58,13 +58,16 @@ pub struct TableKeys {
     /// The columns, families and undeclared attributes to return. Default: all.
     #[serde(default, deserialize_with = "list::<_, _, MAX_COLUMNS>")]
     columns: Vec<String>,
+    /// An RFC 3339 time in the table's history. Default: now.
+    #[serde(default)]
+    as_of: Option<String>,
 }
 
 /// Read rows of several tables by key.
 ///
 /// The response has one entry per element of `reads`, in request order. An entry's rows follow the order of its keys, with null
 /// for a missing row. All rows of an entry come from one version of the table, given in `version`. For a derived table, `as_of`
-/// is the time when that version was published. For other tables it is the time of the read.
+/// is the time when that version was published. For other tables it is the time of the read. A requested `as_of` is returned as it is.
 ///
 /// One request reads at most 10,000 keys and 256 MiB.
 #[utoipa::path(post, path = "/v1/rows:batchGet", tag = "rows", request_body = Batch,
@@ -118,7 +121,11 @@ async fn read<'r>(app: &App, reader: &'r TableReader, reads: &TableKeys, fetched
     let (table, keys) = (rows.table(), key_ranges(rows, reads)?);
     let (spec, projection) = spec(rows, &keys, &reads.columns)?;
     reader.audit(&spec.columns);
-    let version = cluster.snapshot_in(table, &spec.ranges).await?;
+    let time = reads.as_of.as_deref().map(common::time::Micros::parse).transpose().map_err(|e| Error::invalid(format!("as_of: {e}")))?;
+    let version = match time {
+        Some(time) => reader.version_at(app, time).await?,
+        None => cluster.snapshot_in(table, &spec.ranges).await?,
+    };
     let (keep_empty, mut by_key) = (spec.keep_empty_rows, BTreeMap::new());
     let mut found = reader.read(app, spec, Some(version.clone()));
     while let Some(some) = found.try_next().await? {
@@ -133,7 +140,7 @@ async fn read<'r>(app: &App, reader: &'r TableReader, reads: &TableKeys, fetched
     let published = (table.kind == TableKind::Derived).then(|| cluster.catalog().published(table.id).map(|p| p.published_at)).flatten();
     // Versions and publish times count the writes of hidden rows too.
     let (version, published) = if reader.restriction().is_some() { (0, None) } else { (newest(&version), published) };
-    let as_of = published.unwrap_or_else(|| cluster.clock().now()).to_rfc3339();
+    let as_of = time.or(published).unwrap_or_else(|| cluster.clock().now()).to_rfc3339();
     Ok(TableResult { version, as_of, keys, by_key, rows })
 }
 

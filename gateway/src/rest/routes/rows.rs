@@ -46,6 +46,7 @@ const MEMBER_BYTES: usize = 24;
 #[utoipa::path(get, path = "/v1/tables/{table}/row", tag = "rows",
     params(("table", Path, description = "the table name, as `dataset.name`"),
         ("columns" = Option<String>, Query, description = "columns, families and undeclared attributes, separated by commas; default: all"),
+        ("as_of" = Option<String>, Query, description = "an RFC 3339 time in the table's history; default: now"),
         ("cells" = Option<bool>, Query, description = "list all cells with family, qualifier and timestamp"),
         ("cells_from" = Option<String>, Query, description = "inclusive lower bound of cell timestamps"),
         ("cells_to" = Option<String>, Query, description = "exclusive upper bound of cell timestamps")),
@@ -63,10 +64,15 @@ pub async fn read_one(app: &App, name: &str, query: &str) -> Result<Response, Ap
     reader.audit(&query.spec.columns);
     let spec = || ReadSpec { row_limit: 1, ..query.spec.clone() };
     // One row is never too large.
-    let small = if reader.restriction().is_none() { app.cluster.read_small(rows.table(), spec(), usize::MAX).await? } else { None };
+    let at = match query.as_of {
+        Some(time) => Some(reader.version_at(app, time).await?),
+        None => None,
+    };
+    let small =
+        if reader.restriction().is_none() && at.is_none() { app.cluster.read_small(rows.table(), spec(), usize::MAX).await? } else { None };
     let first = match small {
         Some(found) => found.rows.into_iter().next(),
-        None => reader.read(app, spec(), None).try_next().await?.into_iter().flatten().next(),
+        None => reader.read(app, spec(), at).try_next().await?.into_iter().flatten().next(),
     };
     let Some(row) = first.map(|row| query.select(rows.table(), row)).transpose()?.flatten() else {
         return Err(Error::not_found(format!("table '{name}' has no row of this key")).into());
@@ -105,6 +111,7 @@ fn json_response(text: impl Into<Body>) -> Response {
         ("order" = Option<String>, Query, description = "`asc` or `desc` by the first key part that is not given; default: the key's own order"),
         ("limit" = Option<usize>, Query, description = "maximum rows per page (default 1000; a page ends at 50,000 rows or 32 MiB) or per stream (default: all)"),
         ("page_token" = Option<String>, Query, description = "`next_page_token` of the previous page; all pages are read at the same version"),
+        ("as_of" = Option<String>, Query, description = "an RFC 3339 time in the table's history; default: now"),
         ("cells" = Option<bool>, Query, description = "list all cells with family, qualifier and timestamp"),
         ("cells_from" = Option<String>, Query, description = "inclusive lower bound of cell timestamps"),
         ("cells_to" = Option<String>, Query, description = "exclusive upper bound of cell timestamps")),
@@ -151,7 +158,7 @@ async fn stream_range(
 /// A first page that one call to one tablet fills. That call also reports the version, so no snapshot is taken before it.
 async fn small_page(app: &App, rows: &JsonRows, query: &RowQuery, params: &RowParams) -> Result<Option<Response>> {
     let mut page = Page::new(rows, query);
-    if query.page_token.is_some() || query.filters() || page.limit > DEFAULT_PAGE_ROWS {
+    if query.page_token.is_some() || query.as_of.is_some() || query.filters() || page.limit > DEFAULT_PAGE_ROWS {
         return Ok(None);
     }
     let spec = ReadSpec { row_limit: page.limit as u64 + 1, ..query.spec.clone() };
@@ -278,9 +285,14 @@ impl RangeRead {
     async fn begin(app: Arc<App>, reader: TableReader, mut query: RowQuery, params: &RowParams) -> Result<Self> {
         let (rows, key) = (&reader.rows, reader.restriction().map(TableAccess::key));
         let catalog = app.cluster.catalog();
-        let version = match &query.page_token {
-            None => app.cluster.snapshot_in(rows.table(), &query.spec.ranges).await?,
-            Some(text) => {
+        let earlier = match query.as_of {
+            Some(time) => Some(reader.version_at(&app, time).await?),
+            None => None,
+        };
+        let version = match (&query.page_token, earlier) {
+            (None, Some(version)) => version,
+            (None, None) => app.cluster.snapshot_in(rows.table(), &query.spec.ranges).await?,
+            (Some(text), _) => {
                 let token = PageToken::decode(text, rows.table().id, params.selection(), key)?;
                 token.check_history(&catalog)?;
                 query.spec.ranges = behind(&query.spec, &token.after, rows.table().key_schema().bucket_bytes());

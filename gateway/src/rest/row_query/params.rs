@@ -19,7 +19,8 @@ use common::{Error, Result, limits};
 use std::collections::BTreeMap;
 
 /// Parameters that are not key parts.
-const OPTIONS: [&str; 11] = ["from", "to", "prefix", "columns", "limit", "page_token", "order", "cells", "cells_from", "cells_to", "table"];
+const OPTIONS: [&str; 12] =
+    ["from", "to", "prefix", "columns", "limit", "page_token", "order", "cells", "cells_from", "cells_to", "as_of", "table"];
 /// Options that bound the next key part.
 pub const BOUNDS: [&str; 3] = ["prefix", "from", "to"];
 /// Options that may change from page to page.

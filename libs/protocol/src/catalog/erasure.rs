@@ -3,6 +3,7 @@
 use super::Catalog;
 use common::ids::{ProcedureId, TableId};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// The record with the secret key of the ledger's hashes. It exists from the first erasure on.
 pub const LEDGER_KEY: &str = "ledger/key";
@@ -23,6 +24,47 @@ pub const DONE: &str = "erasure/done/";
 pub fn progress(catalog: &Catalog) -> u64 {
     let last_done = catalog.records.range(DONE.to_owned()..format!("{DONE}~")).next_back().map(|(_, record)| record);
     catalog.records_under(OPEN).chain(last_done).map(|record| record.version).max().unwrap_or(0)
+}
+
+/// The members of an unfinished erasure that say which tables it has yet to purge.
+#[derive(Deserialize)]
+struct Pending {
+    id: u64,
+    kinds: BTreeSet<String>,
+    copies: BTreeSet<u64>,
+    tables: Vec<Progress>,
+}
+
+#[derive(Deserialize)]
+struct Progress {
+    id: u64,
+    purged: bool,
+}
+
+/// The id of an erasure whose subjects may still be in the history of a table. A record that does not decode counts as erasure 0.
+#[must_use]
+pub fn unpurged(catalog: &Catalog, table: TableId) -> Option<u64> {
+    catalog.records_under(OPEN).find_map(|record| {
+        let Ok(erasure) = record.parse::<Pending>() else { return Some(0) };
+        let is_purged = erasure.tables.iter().any(|progress| progress.id == table.0 && progress.purged);
+        (!is_purged && erasure.reaches(catalog, table)).then_some(erasure.id)
+    })
+}
+
+impl Pending {
+    /// Whether the table or one upstream of it has rows of the subjects.
+    fn reaches(&self, catalog: &Catalog, table: TableId) -> bool {
+        let (mut waiting, mut seen) = (vec![table], BTreeSet::from([table]));
+        while let Some(id) = waiting.pop() {
+            let subject = catalog.table_by_id(id).and_then(|table| table.spec.subject.as_ref());
+            if self.copies.contains(&id.0) || subject.is_some_and(|subject| self.kinds.contains(&subject.kind)) {
+                return true;
+            }
+            let inputs = catalog.published(id).into_iter().flat_map(|state| &state.inputs).map(|followed| followed.input);
+            waiting.extend(inputs.filter(|input| seen.insert(*input)));
+        }
+        false
+    }
 }
 
 /// A restored or cloned table that has a temporary name until the rows of erased subjects are deleted from it.

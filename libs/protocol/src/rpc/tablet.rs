@@ -181,6 +181,20 @@ pub struct StatusRequest {
     /// Which tablet.
     #[prost(message, optional, tag = "1")]
     pub target: Option<Target>,
+    /// Also asks for its version at this time, in µs. Release 0.2.0 ignores it.
+    #[prost(sint64, optional, tag = "2")]
+    pub as_of: Option<i64>,
+}
+
+/// The seq of a key range.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct RangeSeq {
+    /// The keys.
+    #[prost(message, optional, tag = "1")]
+    pub range: Option<WireRange>,
+    /// [`Seq`].
+    #[prost(uint64, tag = "2")]
+    pub seq: u64,
 }
 
 /// One tablet's state.
@@ -210,4 +224,10 @@ pub struct StatusResponse {
     /// The version of the schema that the tablet applies. Release 0.1.0 does not send it.
     #[prost(uint64, optional, tag = "12")]
     pub schema_version: Option<u64>,
+    /// Its version at [`StatusRequest::as_of`]. Empty if its history begins later.
+    #[prost(message, repeated, tag = "30")]
+    pub version: Vec<RangeSeq>,
+    /// The later time at which its history begins, in µs.
+    #[prost(sint64, optional, tag = "31")]
+    pub history_from: Option<i64>,
 }

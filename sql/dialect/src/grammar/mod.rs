@@ -2,6 +2,7 @@
 //!
 //! - `dialect` is the dialect of both versions, and `operators` has the operator precedence of version 2.
 //! - `tokens` and `subqueries` add what the parser library lacks, and `grouping` expands grouping sets.
+//! - `system_time` reads `FOR SYSTEM_TIME AS OF`.
 //! - `forms` rewrites syntax such as `COLLATE` and `BETWEEN SYMMETRIC`, and `quantifiers` rewrites `ANY(list)`.
 //! - `hints` rejects unsupported functions and types with an alternative.
 //! - `template` constructs syntax nodes.
@@ -13,6 +14,7 @@ mod hints;
 mod operators;
 mod quantifiers;
 mod subqueries;
+mod system_time;
 pub(crate) mod template;
 #[cfg(test)]
 mod tests;
@@ -25,11 +27,12 @@ use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{TokenWithSpan, Tokenizer};
 pub use dialect::WarehouseDialect;
 pub(crate) use grouping::{distinct_sets, flatten_sets, sets_of};
+pub use system_time::take_system_times;
 pub(crate) use tokens::{BREADTH_FIRST, CYCLE, DEPTH_FIRST, EXCLUDED_GROUP, EXCLUDED_ROW, EXCLUDED_TIES, JOIN_ALIAS, WITH_TIES};
 
 /// The tokens for a parser of this dialect.
 pub(crate) fn tokenize(dialect: &WarehouseDialect, sql: &str) -> Result<Vec<TokenWithSpan>, ParserError> {
-    let tokens = Tokenizer::new(dialect, sql).tokenize_with_location()?;
+    let tokens = system_time::rewrite(dialect, Tokenizer::new(dialect, sql).tokenize_with_location()?)?;
     Ok(if dialect.0.is_v1() { tokens } else { tokens::rewrite(tokens) })
 }
 

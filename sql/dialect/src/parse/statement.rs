@@ -17,10 +17,18 @@ use std::ops::ControlFlow;
 /// # Errors
 /// `InvalidArgument`: it does not parse, is not one, or has something that cannot be computed, with what to write instead.
 pub fn parse(state: &SessionState, sql: &str) -> Result<Statement> {
-    parse_with(state, sql, |_| {})
+    let mut has_time = false;
+    let statement = parse_with(state, sql, |statement| crate::grammar::take_system_times(statement, &mut |_, _| has_time = true))?;
+    if has_time {
+        return Err(Reason::FeatureNotSupported.error(
+            "FOR SYSTEM_TIME AS OF is for queries, not for definitions: remove it, or restore the table as of that time and read the copy",
+        ));
+    }
+    Ok(statement)
 }
 
-/// As [`parse`]. `prepare` may change the statement as it was written, before any rewrite.
+/// As [`parse`]. `prepare` may change the statement as it was written, before any rewrite. The caller must
+/// [take](crate::take_system_times) its `FOR SYSTEM_TIME AS OF` clauses.
 ///
 /// # Errors
 /// As [`parse`].

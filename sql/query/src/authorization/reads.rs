@@ -84,3 +84,20 @@ async fn take_batch((mut batches, left): Limited) -> Result<Option<(Vec<Row>, Li
         (rows, (batches, left))
     }))
 }
+
+impl super::Caller {
+    /// Checks a read as of `time`. The masks of a derived table follow its present definition, which earlier rows may not fit.
+    ///
+    /// # Errors
+    /// `FailedPrecondition` for a time before that definition, unless the caller is an admin.
+    pub fn check_as_of(&self, table: &Table, time: common::time::Micros) -> Result<()> {
+        let applied = self.catalog().and_then(|catalog| Some(catalog.definition(&table.name)?.applied_at));
+        match applied.filter(|applied| time < *applied && table.history().is_some() && !self.is_admin()) {
+            None => Ok(()),
+            Some(applied) => Err(common::Error::refused(format!(
+                "the definition of '{}' was changed at {applied}, and only admins read its earlier rows: choose a later time",
+                table.name
+            ))),
+        }
+    }
+}

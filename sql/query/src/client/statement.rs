@@ -8,7 +8,7 @@ use super::types::{PgType, Scalar};
 use super::{binding, driver_syntax, time_zone};
 use crate::distributed::{self, Tasks, set_tasks};
 use crate::error::from_datafusion;
-use crate::session::{Sql, plan_read, refuse_row_policies};
+use crate::session::{Sql, plan_read, refuse_row_policies, time_travel};
 use crate::versions::Versions;
 use common::{Error, ErrorKind, Result};
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
@@ -161,10 +161,15 @@ impl<'a> Planner<'a> {
 
     async fn plan(&self, arguments: Vec<Option<Argument>>) -> Result<(LogicalPlan, Vec<Label>)> {
         let mut items = Vec::new();
-        let statement = sql_dialect::parse::parse_with(&self.session, &self.sql, |statement| {
+        let mut statement = sql_dialect::parse::parse_with(&self.session, &self.sql, |statement| {
             items = columns::written_items(statement);
             self.bind(statement, &arguments);
         })?;
+        let zone = |plan: LogicalPlan| match self.postgres {
+            Some(postgres) => time_zone::apply(plan, &postgres.time_zone, &self.session),
+            None => Ok(plan),
+        };
+        time_travel::bind(&self.session, &mut statement, &[], &zone).await?;
         let Planned { plan, columns } = plan_read(&self.session, statement, &[]).await?;
         let labels = columns::labels(&items, &columns);
         let Some(postgres) = self.postgres else { return Ok((plan, labels)) };
