@@ -1,5 +1,7 @@
 //! Cluster identity: the id that ties an object store, data folders and processes to one cluster.
 
+pub mod tenure;
+
 use crate::store::{SharedStore, get_opt};
 use crate::{Error, Result};
 use object_store::path::Path;

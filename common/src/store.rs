@@ -3,6 +3,7 @@
 //! - `cloud`, `s3`, `aws_profile`, `gcs`, `azure`, `credentials`: configure the S3, GCS and Azure clients.
 //! - `encryption`: server-side encryption with the customer's key.
 //! - `durable_local`: a local folder as a durable store.
+//! - `free_space`: the limits that keep a local disk from filling up.
 //! - `timeouts`, `http_errors`, `diagnosis`: HTTP timeouts, and the classification and explanation of failures.
 //! - `create`, `delete`, `suffix`: create-if-absent, batched deletes, and reads of an object's tail.
 //! - `hedged_retry`: hedging and backoff for idempotent requests.
@@ -21,6 +22,7 @@ mod diagnosis;
 mod durable_local;
 mod encryption;
 mod faulty;
+pub mod free_space;
 mod gcs;
 mod hedged_retry;
 mod http_errors;

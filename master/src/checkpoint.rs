@@ -5,6 +5,7 @@
 
 use crate::raft::{Applied, NodeId, Raft};
 use crate::state::RESTORE_GAP;
+use crate::succession::Holder;
 use crate::timing::CHECKPOINT_INTERVAL;
 use common::register::Register;
 use common::store::SharedStore;
@@ -42,6 +43,8 @@ pub struct CheckpointTask {
     fenced: watch::Sender<Option<Error>>,
     /// The version that the next put creates.
     next: u64,
+    /// The claim of a node that started as the only voter. No peer would stop it from leading beside a copy of itself.
+    sole_holder: Option<Holder>,
 }
 
 /// The copies.
@@ -60,6 +63,7 @@ pub async fn open(
     id: NodeId,
     applied: watch::Receiver<Arc<Applied>>,
     alone: bool,
+    holder: Option<Holder>,
 ) -> Result<(Checkpointer, CheckpointTask)> {
     let register = register(store);
     let (next, done, _) = newest(&register).await?;
@@ -75,7 +79,18 @@ pub async fn open(
     let fenced = watch::Sender::new(None);
     Ok((
         Checkpointer { wanted, copied: copy_seen },
-        CheckpointTask { register, raft, id, term: None, applied, wanted: want_seen, copied, fenced, next },
+        CheckpointTask {
+            register,
+            raft,
+            id,
+            term: None,
+            applied,
+            wanted: want_seen,
+            copied,
+            fenced,
+            next,
+            sole_holder: holder.filter(|_| alone),
+        },
     ))
 }
 
@@ -116,10 +131,10 @@ impl Checkpointer {
 }
 
 impl CheckpointTask {
-    /// Receives an error once a restored group has replaced this one, which must then stop.
+    /// Gets an error once a restored group or a copy of this node has replaced it. The node must then stop.
     #[must_use]
-    pub fn watch_fenced(&self) -> watch::Receiver<Option<Error>> {
-        self.fenced.subscribe()
+    pub fn fenced(&self) -> watch::Sender<Option<Error>> {
+        self.fenced.clone()
     }
 
     /// Copies until `stop`, and once more then if something has changed.
@@ -171,6 +186,9 @@ impl CheckpointTask {
         }
         let applied = self.applied.borrow().clone();
         while applied.index() > *self.copied.borrow() {
+            if let Some(holder) = &self.sole_holder {
+                holder.check().await?;
+            }
             if self.register.put(self.next, term, &applied.encode()?).await? {
                 self.next += 1;
                 self.copied.send_replace(applied.index());

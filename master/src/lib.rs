@@ -10,6 +10,7 @@
 //! - `admission` validates commands before they are proposed.
 //! - `server` runs the gRPC services and the leader loop.
 //! - `bootstrap` creates a cluster, and `identity` ties data folders and object stores to it.
+//! - `succession` refuses a data folder that is a copy of another one.
 //! - `checkpoint` writes the state to the object store, and `restore` rebuilds a master from it.
 //! - `runner_reports` relays the state of derived table runners and their pods.
 //! - `telemetry` keeps the heat map, the history and the status of gateways for the console.
@@ -34,6 +35,7 @@ mod restore;
 mod runner_reports;
 mod server;
 pub mod state;
+mod succession;
 mod telemetry;
 pub mod timing;
 

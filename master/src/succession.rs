@@ -31,7 +31,9 @@ pub(crate) async fn admit(disk: &Disk, store: &SharedStore, net: &SharedNet, id:
             Ok(false) => {}
             Ok(true) => {
                 let problem = format!("this data folder is a copy of that of master node {id}, which is running at {address}");
-                return Err(Error::refused(format!("{problem}: to add a master, start it on an empty folder")).with_reason(Reason::CopiedFolder));
+                return Err(
+                    Error::refused(format!("{problem}: to add a master, start it on an empty folder")).with_reason(Reason::CopiedFolder)
+                );
             }
             Err(_) => {
                 let problem = format!("master node {id} last ran at {address}, where a process listens but does not answer");

@@ -3,6 +3,7 @@
 use crate::heat::Recorder;
 use crate::lease::LeaseGuard;
 use crate::registry::Registry;
+use crate::volume::Volume;
 use common::ids::{RunId, Seq};
 use common::time::SharedClock;
 use common::{Error, ErrorKind, Result};
@@ -22,6 +23,8 @@ pub struct Host {
     pub registry: Registry,
     /// Whether requests may be served.
     pub lease: LeaseGuard,
+    /// Its local disks.
+    pub volume: Volume,
     /// Time.
     pub clock: SharedClock,
     /// It is about to end: the master is asked to give its tablets to others.
@@ -44,6 +47,29 @@ impl Host {
     pub fn tablet(&self, target: Option<Target>) -> Result<Tablet> {
         self.lease.check()?;
         self.registry.open(&protocol::rpc::tablet::required(target, "target")?)
+    }
+
+    /// As [`Self::tablet`], for a client's write that adds data.
+    ///
+    /// # Errors
+    /// As there; `ResourceExhausted` while a local disk is almost full.
+    pub fn writable_tablet(&self, target: Option<Target>) -> Result<Tablet> {
+        let tablet = self.tablet(target)?;
+        self.volume.admit(self.clock.monotonic())?;
+        Ok(tablet)
+    }
+
+    /// Passes the result of a durable write on to its client, unless this server may be fenced.
+    ///
+    /// A WAL in the object store rejects a fenced writer itself. One on disk does not, and an operator may have given it up.
+    ///
+    /// # Errors
+    /// `Unavailable` without a lease: the write may or may not take effect.
+    pub fn acknowledge<T>(&self, written: T) -> Result<T> {
+        if self.volume.has_wal && !self.lease.holds() {
+            return Err(Error::unavailable("this tablet server has lost its lease during the write: retry"));
+        }
+        Ok(written)
     }
 
     /// Applies published runs to a derived table's tablet, oldest first; the master is told at once how far it is.

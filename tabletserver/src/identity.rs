@@ -1,6 +1,7 @@
 //! Who this server is: kept on its volume, which one process holds at a time.
 
 use common::identity::ClusterId;
+use common::identity::tenure::Claim;
 use common::ids::{Incarnation, ServerId};
 use common::{Error, Result};
 use serde::{Deserialize, Serialize};
@@ -10,6 +11,9 @@ use std::path::{Path, PathBuf};
 
 const LOCK: &str = "lock";
 const IDENTITY: &str = "identity.json";
+const CLAIM: &str = "tenure.json";
+/// Exists in a folder that was started while its original ran.
+const COPY_MARKER: &str = "copy-of-a-running-server";
 
 /// What the volume remembers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,6 +86,59 @@ impl DataDir {
         Ok(identity)
     }
 
+    /// The folder itself.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// The folder's claim on its identity. Releases up to 0.2.0 wrote none.
+    ///
+    /// # Errors
+    /// `Corrupt`, `Unavailable`.
+    pub fn claim(&self) -> Result<Option<Claim>> {
+        let at = self.path.join(CLAIM);
+        match std::fs::read(&at) {
+            Ok(bytes) => Claim::decode(&bytes).map(Some).map_err(|e| e.context(format!("'{}'", at.display()))),
+            Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            Err(e) => Err(unusable(&at, &e)),
+        }
+    }
+
+    /// Whether the folder holds a WAL, or may hold one.
+    #[must_use]
+    pub fn has_wal(&self) -> bool {
+        std::fs::read_dir(self.log_dir()).map_or_else(|e| e.kind() != std::io::ErrorKind::NotFound, |mut entries| entries.next().is_some())
+    }
+
+    /// Whether [`Self::mark_as_copy`] was called on this folder.
+    #[must_use]
+    pub fn is_marked_as_copy(&self) -> bool {
+        self.path.join(COPY_MARKER).exists()
+    }
+
+    /// Records that another process runs on the original of this folder.
+    ///
+    /// # Errors
+    /// `Unavailable`.
+    pub fn mark_as_copy(&self) -> Result<()> {
+        write_atomically(&self.path, COPY_MARKER, &[]).map_err(|e| unusable(&self.path.join(COPY_MARKER), &e))
+    }
+
+    /// Makes the folder that of a new server.
+    ///
+    /// # Errors
+    /// `Unavailable`.
+    pub fn forget_identity(&self) -> Result<()> {
+        for at in [IDENTITY, CLAIM, COPY_MARKER].map(|name| self.path.join(name)) {
+            match std::fs::remove_file(&at) {
+                Err(e) if e.kind() != std::io::ErrorKind::NotFound => return Err(unusable(&at, &e)),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
     /// The folder of the server's disk cache.
     #[must_use]
     pub fn cache_dir(&self) -> PathBuf {
@@ -110,13 +167,25 @@ impl DataDir {
     }
 
     fn replace(&self, identity: &Identity) -> std::io::Result<()> {
-        let temporary = self.path.join("identity.json.new");
-        let mut file = File::create(&temporary)?;
-        file.write_all(&serde_json::to_vec(identity)?)?;
-        file.sync_all()?;
-        std::fs::rename(&temporary, self.path.join(IDENTITY))?;
-        File::open(&self.path)?.sync_all()
+        write_atomically(&self.path, IDENTITY, &serde_json::to_vec(identity)?)
     }
+}
+
+/// Makes a claim durable in a data folder that this process holds.
+///
+/// # Errors
+/// `Unavailable`.
+pub fn save_claim(folder: &Path, claim: &Claim) -> Result<()> {
+    write_atomically(folder, CLAIM, &claim.encode()).map_err(|e| unusable(&folder.join(CLAIM), &e))
+}
+
+fn write_atomically(folder: &Path, name: &str, content: &[u8]) -> std::io::Result<()> {
+    let temporary = folder.join(format!("{name}.new"));
+    let mut file = File::create(&temporary)?;
+    file.write_all(content)?;
+    file.sync_all()?;
+    std::fs::rename(&temporary, folder.join(name))?;
+    File::open(folder)?.sync_all()
 }
 
 fn unusable(path: &Path, e: &std::io::Error) -> Error {

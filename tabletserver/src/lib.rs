@@ -2,6 +2,8 @@
 //!
 //! - `server`: starts and stops all parts.
 //! - `bootstrap`, `identity`: check the cluster identity, and keep the server id and incarnation in the data folder.
+//! - `succession`: refuses a data folder that is a copy of another one.
+//! - `volume`: rejects writes while a local disk is almost full.
 //! - `heartbeat`, `lease`: report to the master leader and receive assignments. The server serves only while it holds a lease.
 //! - `reconcile_plan`, `reconciler`: decide and execute the steps that make the local tablets match the assignments.
 //! - `registry`, `host`: the state of each local tablet, and the state that all parts share.
@@ -33,9 +35,11 @@ mod reconciler;
 mod registry;
 mod server;
 mod service;
+mod succession;
 mod telemetry;
 #[cfg(test)]
 mod tests;
+mod volume;
 mod writer_fence;
 
 pub use identity::Identity;

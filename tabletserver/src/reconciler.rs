@@ -3,13 +3,14 @@
 //! It is level-triggered: any change to the assignments or to a tablet re-evaluates all tablets. A lost message or a failed step
 //! therefore costs only a retry. [`plan`] decides the actions, and this module starts one job for each.
 
+use crate::heartbeat::Masters;
 use crate::host::Host;
 use crate::maintenance::MaintenanceQueue;
 use crate::reconcile_plan::{Action, AssignedTablet, AssignedTablets, plan};
 use bytes::Bytes;
 use common::{ErrorKind, Result};
 use futures::{StreamExt, stream};
-use protocol::rpc::master::{SplitBy, SplitPoint};
+use protocol::rpc::master::{Command, Reply, SplitBy, SplitPoint};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::format::LogName;
@@ -25,14 +26,14 @@ const MAX_CONCURRENT_TABLETS: usize = 32;
 pub type AssignmentWatch = watch::Receiver<Option<Arc<AssignedTablets>>>;
 
 /// Keeps the tablets held at what is desired, until `stop`. Jobs under way are finished first.
-pub async fn run(host: Arc<Host>, mut assignments: AssignmentWatch, stop: CancellationToken) {
+pub async fn run(host: Arc<Host>, masters: Arc<Masters>, mut assignments: AssignmentWatch, stop: CancellationToken) {
     let (mut jobs, slots) = (JoinSet::new(), Arc::new(Semaphore::new(MAX_CONCURRENT_TABLETS)));
     let maintenance = MaintenanceQueue::new(host.clone(), assignments.clone(), stop.clone());
     while !stop.is_cancelled() {
         let assigned = assignments.borrow_and_update().clone();
         let next_retry = assigned.and_then(|assigned| {
             maintenance.enqueue(&assigned);
-            start(&host, &assigned, &mut jobs, &slots)
+            start(&host, &masters, &assigned, &mut jobs, &slots)
         });
         // A look goes over all tablets: those that are opened one after the other share one.
         tokio::select! {
@@ -52,10 +53,16 @@ pub async fn run(host: Arc<Host>, mut assignments: AssignmentWatch, stop: Cancel
 }
 
 /// Starts every step that is due; when to look again.
-fn start(host: &Arc<Host>, assigned: &AssignedTablets, jobs: &mut JoinSet<()>, slots: &Arc<Semaphore>) -> Option<Duration> {
+fn start(
+    host: &Arc<Host>,
+    masters: &Arc<Masters>,
+    assigned: &AssignedTablets,
+    jobs: &mut JoinSet<()>,
+    slots: &Arc<Semaphore>,
+) -> Option<Duration> {
     let plan = plan(assigned, &host.registry.held(assigned), host.clock.monotonic());
     for action in plan.actions {
-        let (host, slots) = (host.clone(), slots.clone());
+        let (host, masters, slots) = (host.clone(), masters.clone(), slots.clone());
         match action {
             Action::Open(id) => {
                 let Some(assigned) = assigned.get(&id).cloned() else { continue };
@@ -78,11 +85,12 @@ fn start(host: &Arc<Host>, assigned: &AssignedTablets, jobs: &mut JoinSet<()>, s
                 if let Some(tablet) = host.registry.begin_update(id) {
                     jobs.spawn(async move {
                         let _slot = slots.acquire().await;
-                        flush_and_close(&host, tablet).await;
+                        flush_and_close(&host, &masters, tablet).await;
                     });
                 } else if let Some(tablet) = host.registry.begin_close(id) {
                     jobs.spawn(async move {
                         let _slot = slots.acquire().await;
+                        discard_if_dropped(&host, &masters, &tablet).await;
                         close(&host, tablet).await;
                     });
                 }
@@ -121,7 +129,7 @@ async fn open(host: &Host, assigned: &AssignedTablet) {
 const HANDOVER_COMPACTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Twice, so that the second time finds little.
-async fn flush_and_close(host: &Host, tablet: Tablet) {
+async fn flush_and_close(host: &Host, masters: &Masters, tablet: Tablet) {
     // One that goes from hand to hand would else be flushed each time and compacted never.
     if let Err(e) = tablet.relieve(HANDOVER_COMPACTION_TIMEOUT).await {
         tracing::debug!(tablet = tablet.id().0, error = %e, "cannot compact the tablet before its handover");
@@ -129,6 +137,9 @@ async fn flush_and_close(host: &Host, tablet: Tablet) {
     for _ in 0..2 {
         match tablet.flush().await {
             Err(e) if !matches!(e.kind, ErrorKind::Fenced | ErrorKind::NotMine | ErrorKind::NotFound) => {
+                if discard_if_dropped(host, masters, &tablet).await {
+                    break;
+                }
                 tracing::warn!(tablet = tablet.id().0, error = %e, "tablet cannot be flushed; it stays open");
                 return host.registry.flush_failed(&tablet, host.clock.monotonic());
             }
@@ -138,6 +149,16 @@ async fn flush_and_close(host: &Host, tablet: Tablet) {
     if let Some(tablet) = host.registry.begin_close(tablet.id()) {
         close(host, tablet).await;
     }
+}
+
+/// Ends a tablet without a flush if its table is gone. On a full disk, the flush would wait for the space that the tablet holds.
+async fn discard_if_dropped(host: &Host, masters: &Masters, tablet: &Tablet) -> bool {
+    let listed = masters.submit(&Command::ListTablets { table: Some(tablet.table().id), after: None, limit: 1 }).await;
+    let is_dropped = matches!(listed, Ok(Reply::Tablets { tablets, .. }) if tablets.is_empty());
+    if is_dropped {
+        host.engine.discard_tablet(tablet.id()).await;
+    }
+    is_dropped
 }
 
 async fn close(host: &Host, tablet: Tablet) {

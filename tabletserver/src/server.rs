@@ -2,7 +2,7 @@
 
 use crate::bootstrap;
 use crate::cache_folder::CacheFolder;
-use crate::heartbeat::{Heartbeat, Mailbox, Reporter};
+use crate::heartbeat::{Heartbeat, Mailbox, Masters, Reporter};
 use crate::host::Host;
 use crate::identity::{DataDir, Identity};
 use crate::lease::LeaseGuard;
@@ -12,6 +12,8 @@ use crate::reconcile_plan::AssignedTablets;
 use crate::reconciler;
 use crate::registry::Registry;
 use crate::service::TabletsService;
+use crate::succession::{self, Holder};
+use crate::volume::Volume;
 use common::identity::ClusterId;
 use common::metrics::Collector;
 use common::metrics::resources::{ResourceMonitor, Volumes};
@@ -134,6 +136,9 @@ impl TabletServer {
         let cache = config.cache_dir.as_deref().map(CacheFolder::take).transpose()?;
         let (store, cluster) = bootstrap::open_store(&config, &env, &data).await?;
         let env = RuntimeEnv { net: peer_check::bind(env.net.clone(), cluster.clone()), ..env };
+        if !env.owns_store {
+            succession::admit(&config, &env.net, &data, &store).await?;
+        }
         let taken = |e| Error::unavailable(format!("cannot listen on {}: {e}", config.listen));
         let listening = env.net.listen(config.listen).await.map_err(taken)?;
         let local_addr = listening.address;
@@ -142,6 +147,7 @@ impl TabletServer {
             Some(known) => known.server,
             None => bootstrap::register(&config, &env, &store).await?,
         };
+        let holder = if env.owns_store { None } else { Some(Holder::take(&data, &store, server, &address, env.threads).await?) };
         let identity = data.begin_incarnation(server, &cluster)?;
         tracing::info!(server = server.0, incarnation = identity.incarnation.0, %local_addr, "tablet server starts");
         let settings = engine_settings(&config, &identity, &cluster, store, &data, cache.as_ref(), &env);
@@ -150,13 +156,14 @@ impl TabletServer {
         let (lease, registry) = (LeaseGuard::new(clock.clone()), Registry::default());
         let (leaving, others, assigning) = (AtomicBool::new(false), AtomicBool::new(false), AtomicBool::new(true));
         let (heat, telemetry) = Default::default();
-        let host = Arc::new(Host { engine, registry, lease, clock, leaving, others, assigning, heat, telemetry });
+        let host =
+            Arc::new(Host { engine, registry, lease, volume: Volume::of(&config), clock, leaving, others, assigning, heat, telemetry });
         let (stage_worker, reported) = watch::channel(None);
         let (log, masters) = (config.log, config.masters);
         let reporter = Reporter { identity: identity.clone(), address, log, masters, net, stage_worker: reported };
         let parts = Parts::start(host, (data, volumes), cache, reporter, listening, threads, cluster.clone())?;
         let (stop, (tell, ended)) = (CancellationToken::new(), watch::channel(None));
-        tokio::spawn(supervise(parts, stop.clone(), tell));
+        tokio::spawn(supervise(parts, holder, stop.clone(), tell));
         Ok(Self { local_addr, identity, cluster, stage_worker, stop, ended })
     }
 
@@ -299,12 +306,13 @@ impl Parts {
             });
             served.await.map_err(|e| Error::unavailable(format!("rpc listener: {e}")))
         });
+        let masters = Arc::new(Masters::new(reporter.net.clone(), reporter.masters.clone()));
         let heartbeat = Heartbeat::new(host.clone(), reporter, Mailbox::new(desired, progress));
         let heartbeat = heartbeat.spawn(threads, stop_heartbeat.clone())?;
         let monitor = (threads == Threads::Own).then(|| ResourceMonitor::new(volumes.clone()));
         crate::telemetry::spawn(host.clone(), monitor, stop_heartbeat.clone());
         Ok(Self {
-            reconciler_task: tokio::spawn(reconciler::run(host.clone(), assignments, stop_reconciler.clone())),
+            reconciler_task: tokio::spawn(reconciler::run(host.clone(), masters, assignments, stop_reconciler.clone())),
             heartbeat,
             progress: progressed,
             _metrics: crate::metrics::export(Arc::downgrade(&host), volumes),
@@ -399,11 +407,12 @@ async fn await_final_report(host: &Host, mut progress: watch::Receiver<(u64, u64
 }
 
 /// Runs until told to stop or until a part ends by itself; then ends the others. The folder is free afterwards.
-async fn supervise(mut parts: Parts, stop: CancellationToken, tell: watch::Sender<Option<Result<()>>>) {
+async fn supervise(mut parts: Parts, holder: Option<Holder>, stop: CancellationToken, tell: watch::Sender<Option<Result<()>>>) {
     let why = tokio::select! {
         () = stop.cancelled() => Ok(()),
         ended = &mut parts.heartbeat => Err(reason(ended)),
         ended = &mut parts.rpc => Err(reason(ended)),
+        taken_over = keep_identity(holder, &parts.host) => Err(taken_over),
         failure = log_failure(&parts.host) => Err(failure),
     };
     let how = match why {
@@ -417,6 +426,14 @@ async fn supervise(mut parts: Parts, stop: CancellationToken, tell: watch::Sende
         }
     };
     tell.send_replace(Some(how));
+}
+
+/// Waits until another process has taken the server's identity.
+async fn keep_identity(holder: Option<Holder>, host: &Host) -> Error {
+    match holder {
+        Some(mut holder) => holder.keep(host).await,
+        None => std::future::pending().await,
+    }
 }
 
 /// Waits until the WAL fails. Its tail is then unknown, and only recovery by a new incarnation makes writes safe again.

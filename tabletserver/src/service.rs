@@ -1,5 +1,5 @@
 //! `stele.v1.Tablets`: requests in, answers out. Every answer passes the lease once more before it is sent,
-//! except to what has become durable: that is true whoever owns the tablet now.
+//! except to a write that is durable in the object store: that is true whoever owns the tablet now.
 
 mod cdc;
 mod conditional;
@@ -69,12 +69,12 @@ impl Tablets for TabletsService {
 
     async fn write(&self, request: Request<WriteRequest>) -> Answer<WriteResponse> {
         let span = tablet_span!("tablet.write", request);
-        Ok(Response::new(write::write(&self.host, request.into_inner()).instrument(span).await?))
+        Ok(Response::new(self.host.acknowledge(write::write(&self.host, request.into_inner()).instrument(span).await?)?))
     }
 
     async fn write_samples(&self, request: Request<WriteSamplesRequest>) -> Answer<WriteSamplesResponse> {
         let span = tablet_span!("tablet.write_samples", request);
-        Ok(Response::new(write_samples::write(&self.host, request.into_inner()).instrument(span).await?))
+        Ok(Response::new(self.host.acknowledge(write_samples::write(&self.host, request.into_inner()).instrument(span).await?)?))
     }
 
     async fn select(&self, request: Request<WireSeriesRead>) -> Answer<Self::SelectStream> {
@@ -84,12 +84,12 @@ impl Tablets for TabletsService {
 
     async fn delete_range(&self, request: Request<DeleteRangeRequest>) -> Answer<DeleteRangeResponse> {
         let span = tablet_span!("tablet.delete_range", request);
-        Ok(Response::new(write::delete_range(&self.host, request.into_inner()).instrument(span).await?))
+        Ok(Response::new(self.host.acknowledge(write::delete_range(&self.host, request.into_inner()).instrument(span).await?)?))
     }
 
     async fn conditional(&self, request: Request<ConditionalRequest>) -> Answer<ConditionalResponse> {
         let span = tablet_span!("tablet.conditional", request);
-        Ok(Response::new(conditional::conditional(&self.host, request.into_inner()).instrument(span).await?))
+        Ok(Response::new(self.host.acknowledge(conditional::conditional(&self.host, request.into_inner()).instrument(span).await?)?))
     }
 
     async fn read(&self, request: Request<ReadRequest>) -> Answer<Self::ReadStream> {
@@ -126,7 +126,7 @@ impl Tablets for TabletsService {
 
     async fn stage(&self, request: Request<StageRequest>) -> Answer<Done> {
         let span = tablet_span!("tablet.stage", request);
-        Ok(Response::new(derived::stage(&self.host, request.into_inner()).instrument(span).await?))
+        Ok(Response::new(self.host.acknowledge(derived::stage(&self.host, request.into_inner()).instrument(span).await?)?))
     }
 
     async fn apply(&self, request: Request<ApplyRequest>) -> Answer<Done> {

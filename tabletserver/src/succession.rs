@@ -51,7 +51,8 @@ pub async fn admit(config: &TabletServerConfig, net: &SharedNet, data: &DataDir,
     let Some(known) = data.identity()? else { return Ok(()) };
     let (tenure, server, folder) = (open(data, store, known.server).await?, known.server, config.data_dir.display());
     let is_old = tenure.is_superseded() || data.is_marked_as_copy();
-    let found = if is_old && data.has_wal() { Predecessor::Replaced } else { predecessor(config, net, &known, tenure.last_address()).await? };
+    let found =
+        if is_old && data.has_wal() { Predecessor::Replaced } else { predecessor(config, net, &known, tenure.last_address()).await? };
     match found {
         Predecessor::Ended if !is_old => Ok(()),
         Predecessor::Running(address) => {

@@ -3,6 +3,8 @@
 use super::fit::{self, Process, Sizes};
 use super::frontends::{Frontends, PgPort};
 use super::lock::FolderLock;
+use super::reserve;
+use super::run_marker::RunMarker;
 use super::security::secure_client_port;
 use super::store_binding::StoreBinding;
 use super::up_settings::UpConfig;
@@ -15,6 +17,7 @@ use protocol::runtime::RuntimeEnv;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use tls::Authentication;
+use tokio_util::task::AbortOnDropHandle;
 
 /// RPC stays on this machine, on a free port.
 const LOOPBACK: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -28,6 +31,8 @@ pub struct Local {
     /// For restarts of the tablet server.
     server_config: TabletServerConfig,
     env: RuntimeEnv,
+    marker: RunMarker,
+    _reserve: AbortOnDropHandle<()>,
     _lock: FolderLock,
 }
 
@@ -37,6 +42,7 @@ impl Local {
         let UpConfig { dir, mut store, mut log, store_is_variable, log_is_variable, master, server, gateway } = config;
         secure_client_port(&gateway.tls, &gateway.auth, gateway.listen, Authentication::SingleProcess)?;
         let shares = fit::review(Process::Up { runs: gateway.runs }, Sizes::of(Some(&server), Some(&gateway)))?;
+        reserve::release_if_full(&dir);
         let lock = FolderLock::take(&dir)?;
         check_free(gateway.listen)?;
         let frontends = Frontends::bind_local(&gateway)?;
@@ -52,13 +58,16 @@ impl Local {
         let binding = StoreBinding::choose(&dir, store.as_deref(), log)?;
         let store = binding.url(&dir);
         // A read is then answered where it is asked for: it waits for no thread but its own.
-        let env = RuntimeEnv { net: InProcessNet::shared(), ..RuntimeEnv::machine(SystemClock::shared()) };
+        let env =
+            RuntimeEnv { net: InProcessNet::shared(), owns_store: binding.is_in_folder(), ..RuntimeEnv::machine(SystemClock::shared()) };
 
         let config = MasterConfig { listen: LOOPBACK, data_dir: dir.join("master"), store: store.clone(), ..master };
         let master = master::Master::start_in(config, env.clone()).await.map_err(|e| master_error(e, &dir, &store))?;
         if !is_unrecorded {
             binding.save(&dir)?;
         }
+        master.record_start(RunMarker::is_copied(&dir)).await.context("the master cannot record this start")?;
+        let marker = RunMarker::create(&dir)?;
         let masters = vec![master.local_addr().to_string()];
 
         let server_config = TabletServerConfig {
@@ -78,7 +87,7 @@ impl Local {
         if generates_first_token {
             auth::bootstrap::generate_first_token(gateway.cluster(), &dir).await.context("cannot generate the first admin token")?;
         }
-        Ok(Self { master, tabletserver, gateway, pg_port, server_config, env, _lock: lock })
+        Ok(Self { master, tabletserver, gateway, pg_port, server_config, env, marker, _reserve: reserve::keep(dir), _lock: lock })
     }
 
     /// Where HTTP listens.
@@ -118,19 +127,28 @@ impl Local {
         self.gateway.shutdown().await?;
         self.tabletserver.shutdown().await?;
         self.master.shutdown().await?;
+        self.marker.remove();
         Ok(())
     }
 }
 
 /// The master's own advice for an empty data folder names settings that `stele up` does not have.
 fn master_error(error: common::Error, dir: &Path, store: &str) -> anyhow::Error {
+    if error.has_reason(Reason::CopiedFolder) {
+        return anyhow::anyhow!(
+            "the folder '{}' is a copy of one that uses the object store '{store}', or has used it since: start the original; if that is \
+             lost, empty this folder, and run `stele master restore --data-dir {} --store {store}`",
+            dir.display(),
+            dir.join("master").display()
+        );
+    }
     if !error.has_reason(Reason::RestoreNeeded) {
         return anyhow::Error::new(error).context("the master does not start");
     }
     anyhow::anyhow!(
         "the object store '{store}' has a cluster, but the folder '{}' does not have its master's state: pass that cluster's folder with \
-         --dir, or choose an empty store; if the folder is lost and had `log: object`, run \
-         `stele master restore --data-dir {} --store {store}` and start again",
+         --dir, or choose an empty store; if the folder is lost, run \
+         `stele master restore --data-dir {} --store {store}` and start again; with `log: disk`, then run `stele admin abandon-wal`",
         dir.display(),
         dir.join("master").display()
     )

@@ -15,6 +15,8 @@
 //! - `connector`: runs sources and exports, alone or in a gateway.
 //! - `self_metrics`: stores the metrics of this process in a metrics table.
 //! - `lock`: locks a data folder.
+//! - `reserve`: the disk space that a start on a full disk uses.
+//! - `run_marker`: detects a folder of `stele up` that was copied while it ran.
 //! - `signal`: shutdown signals and graceful shutdown.
 
 mod connector;
@@ -25,6 +27,8 @@ mod frontends;
 mod local;
 mod lock;
 mod master_api;
+mod reserve;
+mod run_marker;
 mod schema;
 mod security;
 mod self_metrics;
@@ -158,11 +162,13 @@ async fn run_master(args: MasterArgs) -> Result<ExitCode> {
     security::warn_if_rpc_is_open(config.listen);
     let allowed_hosts = master_api::allowed_hosts(&config.allowed_hosts, args.is_variable("allowed_hosts"))?;
     let env = RuntimeEnv::machine(SystemClock::shared());
+    reserve::release_if_full(&config.data_dir);
     let starting = async {
         master::check_bootstrapped(&config).await.context("the master does not start")?;
         master::Master::start_in(config.clone(), env.clone()).await.context("the master does not start")
     };
     let Some(running) = unless_shutdown(&mut signals, starting).await? else { return Ok(ExitCode::SUCCESS) };
+    let _reserve = reserve::keep(config.data_dir.clone());
     let own_address = config.advertise.clone().unwrap_or_else(|| running.local_addr().to_string());
     let masters = [own_address].into_iter().chain(config.masters.clone()).collect();
     let _self_metrics = config.self_metrics.then(|| self_metrics::start(masters, running.local_addr()));
@@ -186,8 +192,10 @@ pub async fn tabletserver(args: TabletServerArgs) -> Result<ExitCode> {
     let worker_settings = WorkerSettings::of(&config, args.is_variable("spill_dir"))?;
     let (mut announced, mut supervisor) = (false, None);
     loop {
+        reserve::release_if_full(&config.data_dir);
         let starting = start_tabletserver(&config, announced);
         let Some(running) = unless_shutdown(&mut signals, starting).await? else { return Ok(ExitCode::SUCCESS) };
+        let _reserve = reserve::keep(config.data_dir.clone());
         // Port 0 is a free one once only: others find the next life where this one was.
         config.listen = running.local_addr();
         let _self_metrics = config.self_metrics.then(|| self_metrics::start(config.masters.clone(), config.listen));

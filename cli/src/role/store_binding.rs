@@ -50,6 +50,11 @@ impl StoreBinding {
         !dir.join(FILE).exists() && !is_uninitialized_folder(&dir.join(BUCKET).display().to_string())
     }
 
+    /// Whether the store is the default one, inside the data folder.
+    pub fn is_in_folder(&self) -> bool {
+        self.store.is_none()
+    }
+
     /// The URL or path of the store.
     pub fn url(&self, dir: &Path) -> String {
         self.store.clone().unwrap_or_else(|| dir.join(BUCKET).display().to_string())

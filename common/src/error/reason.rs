@@ -127,6 +127,8 @@ reasons! {
     WorkerLost = "58000",
     /// A stage has stopped for no fault of the query or of a known worker.
     StageAbandoned = "58000",
+    /// A data folder is a copy of another one that is or was in use.
+    CopiedFolder = "55000",
 }
 
 impl Reason {

@@ -73,7 +73,9 @@ impl Tenure {
     #[must_use]
     pub fn is_superseded(&self) -> bool {
         let Some(stored) = &self.stored else { return false };
-        self.local.as_ref().is_none_or(|local| local.number < stored.number || (local.number == stored.number && local.token != stored.token))
+        self.local
+            .as_ref()
+            .is_none_or(|local| local.number < stored.number || (local.number == stored.number && local.token != stored.token))
     }
 
     /// The next claim. The caller makes it durable in the folder, and then calls [`Self::commit`].

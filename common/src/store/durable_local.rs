@@ -54,6 +54,10 @@ impl DurableLocal {
     fn put_blocking(&self, location: &Path, payload: &PutPayload, mode: &PutMode) -> StoreResult<PutResult> {
         let place = self.inner.path_to_filesystem(location)?;
         let io = |e: io::Error| generic(location, e);
+        // A drop is acknowledged only after a metadata checkpoint, which may be large.
+        if !location.as_ref().starts_with("cluster/") {
+            super::free_space::check_room(&self.root, payload.content_length()).map_err(io)?;
+        }
         let staged = self.stage(&place).map_err(io)?;
         staged.write_at(0, payload).and_then(|()| staged.sync()).map_err(io)?;
         match mode {
@@ -198,7 +202,11 @@ impl MultipartUpload for DurableUpload {
         Box::pin(async move {
             let Some(staged) = staged else { return Err(upload_ended(&location)) };
             // Syncing each part keeps the final sync short, which would otherwise delay the WAL's syncs on the same disk.
-            blocking(&location, move || staged.write_at(offset, &data).and_then(|()| staged.sync())).await
+            let write = move || {
+                super::free_space::check_room(staged.path(), data.content_length())?;
+                staged.write_at(offset, &data).and_then(|()| staged.sync())
+            };
+            blocking(&location, write).await
         })
     }
 

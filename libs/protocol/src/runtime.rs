@@ -18,13 +18,15 @@ pub struct RuntimeEnv {
     pub threads: Threads,
     /// The object store, instead of the one that the role's settings name.
     pub store: Option<SharedStore>,
+    /// Whether the store is inside the folder that this process has locked. A copy of that folder then shares nothing with it.
+    pub owns_store: bool,
 }
 
 impl RuntimeEnv {
     /// A process on its machine, by this clock.
     #[must_use]
     pub fn machine(clock: SharedClock) -> Self {
-        Self { clock, net: Tcp::shared(), threads: Threads::Own, store: None }
+        Self { clock, net: Tcp::shared(), threads: Threads::Own, store: None, owns_store: false }
     }
 
     /// The object store: the one at `url`, unless there is another one.

@@ -127,6 +127,12 @@ impl PeerControl {
     }
 }
 
+/// Whether node `id` answers at `address`. A port that serves no Raft counts as format 1, like a master of release 0.1.0.
+pub(crate) async fn is_running(net: &SharedNet, id: NodeId, address: &str) -> bool {
+    let transport = Transport { id, address: address.to_owned(), connections: Connections::new(net.clone()) };
+    transport.log_format().await.is_some_and(|format| format > 1)
+}
+
 fn other_members(metrics: &Metrics) -> Vec<NodeId> {
     metrics.membership_config.nodes().map(|(id, _)| *id).filter(|id| *id != metrics.id).collect()
 }

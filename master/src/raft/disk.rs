@@ -84,7 +84,7 @@ impl Disk {
 
     /// Whether a write may keep its thread waiting.
     #[must_use]
-    pub(super) fn waits(&self) -> bool {
+    pub(crate) fn waits(&self) -> bool {
         self.open.lock.is_some()
     }
 

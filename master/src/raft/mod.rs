@@ -27,7 +27,7 @@ mod install_tests;
 #[cfg(test)]
 mod suite;
 
-pub(crate) use control::{LOG_FORMAT, PeerControl};
+pub(crate) use control::{LOG_FORMAT, PeerControl, is_running};
 pub use disk::Disk;
 pub use log::LogStore;
 pub use machine::{Applied, Machine};

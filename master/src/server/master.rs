@@ -1,13 +1,17 @@
 mod applied_catalog;
 
 use super::start::Running;
+use crate::entry::Operation;
 use crate::raft::Disk;
 use applied_catalog::AppliedCatalog;
+use common::envelope::AsJson;
 use common::identity::ClusterId;
 use common::time::SharedClock;
 use common::{Error, Result};
+use protocol::catalog::{RecordWrite, history};
 use protocol::config::MasterConfig;
 use protocol::rpc::http_api::{CatalogSource, HttpApi};
+use protocol::rpc::master::Command;
 use protocol::runtime::RuntimeEnv;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -80,6 +84,21 @@ impl Master {
     /// `Internal` if the master already has an HTTP API.
     pub fn serve_http(&self, api: Box<dyn HttpApi>) -> Result<()> {
         self.running.http.set(api).map_err(|_| Error::internal("this master already has an HTTP API"))
+    }
+
+    /// Records a start of `stele up`, whose master is the only voter. With `is_rewound`, all earlier cursors and tokens become invalid.
+    ///
+    /// # Errors
+    /// `Unavailable` if it cannot be committed.
+    pub async fn record_start(&self, is_rewound: bool) -> Result<()> {
+        let node = self.running.node.clone();
+        let starts = node.state().state.records.get(history::STARTS).and_then(|record| record.parse().ok()).unwrap_or_default();
+        let mut writes = vec![history::append_start(starts, rand::random())?];
+        if is_rewound {
+            writes.push(RecordWrite::put(history::CLUSTER, &rand::random::<u64>())?);
+        }
+        let command = Operation::Command(AsJson(Command::write_records(writes)));
+        self.threads.run(async move { node.propose(command).await.map(drop) }).await
     }
 
     /// Returns once Raft has stopped by itself, because its disk failed or it met a state that must not be.

@@ -6,6 +6,7 @@ use super::service::Service;
 use super::{admin, join, leader, members};
 use crate::identity::{self, Membership};
 use crate::raft::{self, Disk, Started};
+use crate::succession::{self, Holder};
 use crate::{bootstrap, checkpoint};
 use common::identity::ClusterId;
 use common::limits::MAX_RPC_MESSAGE_BYTES;
@@ -37,7 +38,7 @@ pub struct Running {
     pub(super) node: Arc<Node>,
     pub(super) http: HttpApiSlot,
     disk: Disk,
-    /// Receives an error once a restored group has replaced this one.
+    /// Receives an error once a restored group or a copy of this node has replaced it.
     fenced: watch::Receiver<Option<Error>>,
     stop: watch::Sender<bool>,
     tasks: Vec<JoinHandle<()>>,
@@ -54,7 +55,7 @@ impl Running {
             identity::check_store_folder(&disk, &config).await?;
         }
         let store = around.open_store(&config.store)?;
-        let RuntimeEnv { clock, net, threads, .. } = around;
+        let RuntimeEnv { clock, net, threads, owns_store, .. } = around;
         store::prove_create_if_absent(&store).await?;
         let membership = identity::verify_or_create(&disk, &store, !config.masters.is_empty()).await?;
         let net = peer_check::bind(net, membership.cluster());
@@ -67,6 +68,7 @@ impl Running {
                 (identity, id)
             }
         };
+        let tenure = if owns_store { None } else { Some(succession::admit(&disk, &store, &net, id).await?) };
         let taken = |e| Error::unavailable(format!("cannot listen on {}: {e}", config.listen));
         let listening = match waiting {
             Some(waiting) => waiting.into_listening(),
@@ -74,10 +76,15 @@ impl Running {
         };
         let bound = listening.address;
         let address = advertised(&config, bound)?;
+        let holder = match tenure {
+            Some(tenure) => Some(Holder::take(tenure, &disk, address.clone()).await?),
+            None => None,
+        };
         let bootstrap_address = identity::is_bootstrap_node(id).then_some(address.as_str());
         let Started { raft, machine, alone, responses } = raft::start(&disk, id, bootstrap_address, net.clone()).await?;
-        let (checkpointer, checkpoint_task) = checkpoint::open(store.clone(), raft.clone(), id, machine.watch(), alone).await?;
-        let fenced = checkpoint_task.watch_fenced();
+        let (checkpointer, checkpoint_task) =
+            checkpoint::open(store.clone(), raft.clone(), id, machine.watch(), alone, holder.clone()).await?;
+        let (fence, fenced) = (checkpoint_task.fenced(), checkpoint_task.fenced().subscribe());
         let (stop, stopping) = watch::channel(false);
         let (watch, cluster) = (machine.watch(), identity.cluster.clone());
         let policy = config.clone();
@@ -88,7 +95,7 @@ impl Running {
             leader::reconcile(&node).await;
         }
         let http = HttpApiSlot::default();
-        let tasks = vec![
+        let mut tasks = vec![
             tokio::spawn(leader::run(node.clone())),
             tokio::spawn(leader::wal_gc::run(node.clone())),
             tokio::spawn(leader::ended_tablets::run(node.clone())),
@@ -98,6 +105,7 @@ impl Running {
             tokio::spawn(members::upkeep::run(node.clone())),
             tokio::spawn(admin::telemetry::run(node.clone())),
         ];
+        tasks.extend(holder.map(|holder| tokio::spawn(holder.keep(disk.clone(), node.raft.clone(), node.stop.clone(), fence))));
         tracing::info!(address = %bound, cluster = %identity.cluster, node = id, "master started");
         Ok(Self { address: bound, cluster: identity.cluster, node, http, disk, fenced, stop, tasks })
     }

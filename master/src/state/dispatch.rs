@@ -6,8 +6,8 @@ use super::derived::{change_log, claims, commands, definitions, environments, pu
 use super::tables::{
     alerts, ddl, maintenance, managed_backups, quarantine, retention, snapshots, subjects, system, table_procedures, watermarks,
 };
-use super::tablets::{assignment, fences, lost_wal, procedures, servers, tablet_gc};
-use super::{ClusterState, Fence, WHY_SCHEDULE, records, restored, undo};
+use super::tablets::{assignment, fences, procedures, servers, tablet_gc};
+use super::{ClusterState, Fence, WHY_SCHEDULE, lost_wal, records, restored, undo};
 use crate::entry::{Change, Entry, Operation};
 use common::schema::Table;
 use common::time::Micros;

@@ -13,6 +13,7 @@
 //! - `view` derives what gateways and tablet servers see.
 //! - `upstream_closure` restricts the state to the dependencies of one derived table.
 //! - `restored` brings a checkpoint up to date after a restore.
+//! - `lost_wal` gives up the WAL on a lost volume.
 //! - `legacy` repairs specs that are nested too deeply.
 //! - [`invariants`] checks the properties of every valid state.
 
@@ -20,6 +21,7 @@ mod derived;
 mod dispatch;
 pub mod invariants;
 mod legacy;
+mod lost_wal;
 mod model;
 mod records;
 mod restored;

@@ -209,6 +209,16 @@ impl Engine {
         Ok(())
     }
 
+    /// Ends the tablet of a table that no longer exists, without a flush.
+    pub async fn discard_tablet(&self, id: TabletId) {
+        let inner = match self.tablets.lock().get(&id) {
+            Some(Slot::Open(inner)) => inner.clone(),
+            _ => return,
+        };
+        inner.stop().await;
+        self.tablets.lock().remove(&id);
+    }
+
     /// Ends cleanly: waits for writes and closes the log. Unflushed rows stay in the log.
     ///
     /// # Errors

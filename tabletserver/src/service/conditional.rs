@@ -12,7 +12,7 @@ use protocol::rpc::tablet::{Conditional, ConditionalRequest, ConditionalResponse
 
 /// Decides and writes one row.
 pub async fn conditional(host: &Host, request: ConditionalRequest) -> Result<ConditionalResponse> {
-    let tablet = host.tablet(request.target)?;
+    let tablet = host.writable_tablet(request.target)?;
     let table = tablet.table();
     check_writer(&table, false)?;
     let id = request_id(&request.request_id)?;

@@ -18,7 +18,7 @@ pub async fn stage(host: &Host, request: StageRequest) -> Result<Done> {
 }
 
 async fn stage_edits(host: &Host, request: StageRequest) -> Result<()> {
-    let tablet = host.tablet(request.target)?;
+    let tablet = host.writable_tablet(request.target)?;
     check_owner(&tablet.table(), &request.environment)?;
     tablet.stage_edits(RunId(request.run), request.part, request.edits.clone()).await.map_err(|e| host.refuse(&tablet, e))?;
     let edits = RowEdit::unpack(&request.edits).flatten();

@@ -23,7 +23,8 @@ pub async fn write(host: &Arc<Host>, request: WriteRequest) -> Result<WriteRespo
 }
 
 async fn write_admitted(host: &Host, request: WriteRequest) -> Result<WriteResponse> {
-    let tablet = host.tablet(request.target)?;
+    // The audit log must go on, or nobody could drop a table.
+    let tablet = if request.internal { host.tablet(request.target)? } else { host.writable_tablet(request.target)? };
     let table = tablet.table();
     check_writer(&table, request.internal)?;
     let request_id = request_id(&request.request_id)?;

@@ -95,6 +95,7 @@ async fn a_withdrawn_request_does_not_start() {
         engine: Engine::open(config).await.unwrap(),
         registry: Registry::default(),
         lease: LeaseGuard::new(clock.clone()),
+        volume: crate::volume::Volume::default(),
         clock,
         leaving: AtomicBool::default(),
         others: AtomicBool::default(),

@@ -134,7 +134,7 @@ impl World {
     pub fn surroundings(&self, host: &str) -> RuntimeEnv {
         let store = self.stores.get(host).map(|store| store.shared());
         let clock = self.clocks.get(host).cloned().unwrap_or_else(|| SimClock::ahead(Duration::ZERO));
-        RuntimeEnv { clock, net: SimNet::shared(host, &self.trace), threads: Threads::Callers, store }
+        RuntimeEnv { clock, net: SimNet::shared(host, &self.trace), threads: Threads::Callers, store, owns_store: false }
     }
 
     /// The host's way to the store.

@@ -3,7 +3,6 @@
 //! - `servers` registers servers, and starts and ends their incarnations.
 //! - `assignment` creates tablets and gives them owners.
 //! - `fences` records where the WALs of dead incarnations end.
-//! - `lost_wal` gives up the WAL on a lost volume.
 //! - `presplit` computes the initial key ranges of a table.
 //! - `procedures` moves, splits and merges tablets.
 //! - `pins` records references to the SSTables of other tablets.
@@ -11,7 +10,6 @@
 
 pub(super) mod assignment;
 pub(super) mod fences;
-pub(super) mod lost_wal;
 pub(super) mod pins;
 pub(super) mod presplit;
 pub(super) mod procedures;

@@ -4,9 +4,9 @@
 //! 2. The leader writes each tablet's manifest at that epoch, without the WAL.
 //! 3. [`abandoned`] returns the tablet to placement, and resets the readers of its table.
 
-use super::fences;
 use crate::state::derived::claims;
 use crate::state::model::history;
+use crate::state::tablets::fences;
 use crate::state::{ClusterState, Tablet, WalRef, records};
 use common::ids::{Epoch, Incarnation, ServerId, TableId, TabletId};
 use common::time::Micros;
