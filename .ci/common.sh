@@ -72,6 +72,19 @@ test_connectors() {
   tests/connectors/run.sh "$1"
 }
 
+# Also runs the tests that use PostgreSQL on its oldest, a middle and its newest version. The MySQL tests list their own versions.
+test_connector_versions() {
+  local version failed=0
+  test_connectors "$1" || failed=1
+  for version in 13 15 18; do
+    # The first run has used the system's newest version.
+    if [ "$version" = "$(find /usr/lib/postgresql -mindepth 1 -maxdepth 1 -printf '%f\n' 2>/dev/null | sort -n | tail -1)" ]; then continue; fi
+    printf '\n== connectors on PostgreSQL %s\n' "$version"
+    STELE_TEST_POSTGRES="$version" tests/connectors/run.sh "$1" || failed=1
+  done
+  return "$failed"
+}
+
 # Logs in to a real Keycloak, which the tests install with Maven.
 test_keycloak() {
   if ! command -v chromium >/dev/null && [ "$(id -u)" -eq 0 ]; then debian_packages chromium; fi

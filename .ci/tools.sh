@@ -26,6 +26,14 @@ conda_packages() {
   PATH="$prefix/bin:$PATH"
 }
 
+# postgres_version MAJOR: installs that PostgreSQL from conda-forge, and prints the folder of its programs.
+postgres_version() {
+  local tools="$tools"
+  # Root runs the server as `nobody`, who cannot enter root's home.
+  if [ "$(id -u)" -eq 0 ]; then tools=/var/cache/stele-test-tools; fi
+  conda_packages "postgresql-$1" "postgresql=$1" >&2 && echo "$tools/postgresql-$1/bin"
+}
+
 # Installs the console's linters and type checker, at the versions of its lock file.
 node_packages() {
   local prefix="$tools/console"

@@ -13,6 +13,11 @@ for variable in [name for name in os.environ if name.startswith("PG")]:
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    # The run for another version of PostgreSQL leaves out the tests that do not use one.
+    if postgres_server.VERSION:
+        used = [item for item in items if "upstream" in getattr(item, "fixturenames", ()) or "postgres" in item.nodeid]
+        config.hook.pytest_deselected(items=[item for item in items if item not in used])
+        items[:] = used
     if not LONG:
         config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("long")])
         items[:] = [item for item in items if not item.get_closest_marker("long")]

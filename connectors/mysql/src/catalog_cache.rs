@@ -44,17 +44,32 @@ impl CatalogCache {
         (is_followed && Some(*read_at) >= entry.valid_from && read_at.elapsed() < MAX_AGE).then(|| table.clone())
     }
 
-    pub fn put(&self, index: usize, read_at: Instant, table: Option<Arc<Table>>) {
-        self.state().entries[index].table = table.map(|table| (read_at, table));
+    /// The definition that was read last, however old it is.
+    pub fn last(&self, index: usize) -> Option<Arc<Table>> {
+        self.state().entries[index].table.as_ref().map(|(_, table)| table.clone())
+    }
+
+    pub fn put(&self, index: usize, read_at: Instant, table: Arc<Table>) {
+        self.state().entries[index].table = Some((read_at, table));
     }
 
     pub fn invalidate(&self, tables: impl IntoIterator<Item = usize>) {
         let (mut state, settled) = (self.state(), Instant::now() + SETTLING_TIME);
         tables.into_iter().for_each(|index| state.entries[index].valid_from = Some(settled));
     }
+}
 
-    /// Records that a stream is reading the log.
-    pub fn follow(&self) {
-        self.state().followed_at = Some(Instant::now());
+/// A stream that reads the log. The cache is used only while it does.
+pub(crate) struct Follower<'a>(pub &'a CatalogCache);
+
+impl Follower<'_> {
+    pub fn renew(&self) {
+        self.0.state().followed_at = Some(Instant::now());
+    }
+}
+
+impl Drop for Follower<'_> {
+    fn drop(&mut self) {
+        self.0.state().followed_at = None;
     }
 }

@@ -75,9 +75,12 @@ impl Server {
             None => self.catalog_session().await?,
         };
         let (read_at, table) = (Instant::now(), self.load(&mut session, index).await);
-        self.cache.put(index, read_at, table.as_ref().ok().cloned());
-        if table.is_err() {
-            session.run("do 0").await?;
+        match &table {
+            Ok(table) => self.cache.put(index, read_at, table.clone()),
+            Err(_) => {
+                self.cache.invalidate([index]);
+                session.run("do 0").await?;
+            }
         }
         *idle = Some(session);
         Ok(table)

@@ -1,9 +1,7 @@
 """MariaDB from Debian and MySQL from conda-forge, with a binary log. A test can crash and restart them."""
 
-import functools
 import getpass
 import itertools
-import os
 import shutil
 import tempfile
 from collections.abc import Iterator
@@ -15,13 +13,19 @@ from typing import Any
 import pymysql
 import pytest
 from harness.server import Server, free_port
-from support import ROOT, programs
+from support import programs
 
-# The installer of each flavour, and a script that prints the path of its server.
+from .daemon import install
+
+# The installer of each release, and a script that prints the path of its server. conda-forge has no MariaDB server.
 INSTALLS = {
     "mariadb": ("apt-get", "debian_packages mariadb-server-core mariadb-client-core >&2 && echo /usr/sbin/mariadbd"),
     "mysql": ("micromamba", "conda_packages mysql mysql-server >&2 && command -v mysqld"),
+    "mysql-8.0": ("micromamba", "conda_packages mysql-8.0 mysql-server=8.0 >&2 && command -v mysqld"),
+    "mysql-8.4": ("micromamba", "conda_packages mysql-8.4 mysql-server=8.4 >&2 && command -v mysqld"),
 }
+# For `params`: MariaDB, and in the long suite also each version of MySQL.
+RELEASES = [pytest.param(release, marks=[] if release == "mariadb" else [pytest.mark.long]) for release in INSTALLS]
 COMMON = ["bind-address=127.0.0.1", "log-bin=binlog", "binlog-format=ROW", "binlog-row-metadata=FULL", "character-set-server=utf8mb4"]
 # A killed process loses nothing that it has written, so the servers need no fsync.
 FAST = ["sync-binlog=0", "innodb-flush-log-at-trx-commit=2", "performance-schema=OFF"]
@@ -30,22 +34,14 @@ START_SECONDS = 300
 NUMBERS = itertools.count(1)
 
 
-@functools.cache
-def server_program(flavour: str) -> str:
-    installer, script = INSTALLS[flavour]
-    if not shutil.which(installer):
-        pytest.skip(f"needs {installer} to install {flavour}")
-    return programs.run("bash", "-c", f"source .ci/tools.sh && {script}", env=os.environ, cwd=ROOT).strip()
-
-
 class MysqlServer:
     """The user `root` has no password."""
 
-    def __init__(self, flavour: str, folder: Path, *settings: str) -> None:
-        self.flavour, self.folder, self.port = flavour, folder, free_port()
-        self.settings = [*COMMON, *FAST, *SETTINGS[flavour], "server-id=1", *settings]
+    def __init__(self, release: str, folder: Path, *settings: str) -> None:
+        self.flavour, self.folder, self.port = release.partition("-")[0], folder, free_port()
+        self.settings = [*COMMON, *FAST, *SETTINGS[self.flavour], "server-id=1", *settings]
         self._child: Server | None = None
-        self._program = server_program(flavour)
+        self._program = install(*INSTALLS[release])
         self._options = ["--no-defaults", f"--datadir={folder}/data", f"--tmpdir={folder}", f"--user={getpass.getuser()}"]
         if self.is_mariadb:
             programs.run("mariadb-install-db", *self._options, "--auth-root-authentication-method=normal", "--skip-test-db", "--force")
@@ -73,6 +69,23 @@ class MysqlServer:
         if self._child:
             self._child.kill()
             self._child = None
+
+    @property
+    def version(self) -> tuple[int, ...]:
+        text = Database(self, "mysql").sql("select version() as text")[0]["text"]
+        return tuple(int(part) for part in text.split(".")[:2])
+
+    @contextmanager
+    def disk_snapshot(self) -> Iterator[None]:
+        """Copies the files, and at the end of the block starts the server from that copy."""
+        self.kill()
+        shutil.copytree(self.folder / "data", self.folder / "copy")
+        self.start()
+        yield
+        self.kill()
+        shutil.rmtree(self.folder / "data")
+        (self.folder / "copy").rename(self.folder / "data")
+        self.start()
 
     def create_database(self, name: str = "") -> "Database":
         """The default name is also a free name for a source."""
@@ -120,10 +133,10 @@ def execute(connection: Any, statements: str) -> list[dict[str, Any]]:
 
 
 @contextmanager
-def started(flavour: str = "mariadb", *settings: str) -> Iterator[MysqlServer]:
+def started(release: str = "mariadb", *settings: str) -> Iterator[MysqlServer]:
     # The path of a Unix socket must be shorter than pytest's folders are.
     with tempfile.TemporaryDirectory() as folder:
-        server = MysqlServer(flavour, Path(folder), *settings)
+        server = MysqlServer(release, Path(folder), *settings)
         try:
             server.start()
             yield server

@@ -1,5 +1,6 @@
 """A PostgreSQL with logical replication, which a test can crash and restart."""
 
+import functools
 import itertools
 import os
 import shutil
@@ -18,14 +19,25 @@ from harness.server import Server, free_port
 from psycopg.rows import DictRow, dict_row
 from support.postgres import postgres_program
 
+from .daemon import install
+
 SETTINGS = ["listen_addresses=127.0.0.1", "wal_level=logical", "max_replication_slots=200", "max_wal_senders=40", "fsync=off", "jit=off"]
 # The superuser needs no password. All other users do.
 HBA = "host all postgres 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 scram-sha-256\n"
 NUMBERS = itertools.count(1)
+# A major version from conda-forge. Without one, the tests use the system's PostgreSQL.
+VERSION = os.environ.get("STELE_TEST_POSTGRES", "")
+
+
+@functools.cache
+def programs(version: str) -> Path:
+    """The folder of a major version's programs."""
+    return Path(install("micromamba", f"postgres_version {int(version)}")) if version else postgres_program("initdb").parent
 
 
 class PostgresServer:
-    def __init__(self, folder: Path, *settings: str) -> None:
+    def __init__(self, folder: Path, *settings: str, version: str = VERSION) -> None:
+        self.programs = programs(version)
         self.folder, self.port, self.settings = folder, free_port(), [*SETTINGS, "timezone=UTC", *settings]
         self._user: dict[str, Any] = {"env": {"LC_ALL": "C"}, "cwd": folder}
         self._child: Server | None = None
@@ -33,14 +45,14 @@ class PostgresServer:
         if os.geteuid() == 0:
             shutil.chown(folder, "nobody")
             self._user |= {"user": "nobody", "group": "nogroup", "extra_groups": []}
-        init = [str(postgres_program("initdb")), "-D", "data", "-U", "postgres", "-E", "UTF8", "--no-sync"]
+        init = [str(self.programs / "initdb"), "-D", "data", "-U", "postgres", "-E", "UTF8", "--no-sync"]
         subprocess.run(init, check=True, capture_output=True, **self._user)
         (folder / "data/pg_hba.conf").write_text(HBA)
 
     def start(self) -> None:
         """Starts the server unless it runs."""
         if self._child is None:
-            command = [str(postgres_program("postgres")), "-D", "data", "-k", "", "-p", str(self.port), *(f"--{s}" for s in self.settings)]
+            command = [str(self.programs / "postgres"), "-D", "data", "-k", "", "-p", str(self.port), *(f"--{s}" for s in self.settings)]
             self._child = Server(command, self.folder / "log", self._answers, **self._user)
 
     def _answers(self) -> bool:
@@ -101,10 +113,10 @@ class Database:
 
 
 @contextmanager
-def started(*settings: str) -> Iterator[PostgresServer]:
+def started(*settings: str, version: str = VERSION) -> Iterator[PostgresServer]:
     # The server may run as another user, who cannot enter pytest's folders.
     with tempfile.TemporaryDirectory() as folder:
-        server = PostgresServer(Path(folder), *settings)
+        server = PostgresServer(Path(folder), *settings, version=version)
         try:
             server.start()
             yield server

@@ -1,4 +1,4 @@
-"""Each test runs against MariaDB, and in the long suite also against MySQL."""
+"""Each test runs against MariaDB, and in the long suite also against MySQL 8.0, 8.4 and the newest."""
 
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -8,7 +8,7 @@ from kit import mysql_server, sources
 from support import servers
 
 
-@pytest.fixture(scope="package", params=["mariadb", pytest.param("mysql", marks=pytest.mark.long)])
+@pytest.fixture(scope="package", params=mysql_server.RELEASES)
 def server(request: pytest.FixtureRequest) -> Iterator[mysql_server.MysqlServer]:
     with mysql_server.started(request.param) as started:
         yield started

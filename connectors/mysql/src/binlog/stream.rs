@@ -7,6 +7,7 @@ use super::event::LogEvent;
 use super::history::{self, ERROR_READING_BINLOG, verify_includes};
 use super::output::Output;
 use super::transactions::Transactions;
+use crate::catalog_cache::Follower;
 use crate::connect::{Session, failure};
 use crate::gtid::GtidSet;
 use crate::position::{self, Checkpoint, Head};
@@ -39,7 +40,7 @@ pub(crate) async fn follow(server: &Server, request: StreamRequest, events: &mut
     let mut watermark = Watermark { head: Head::read(&mut session).await?, session, time: None, stall: (0, 0) };
     let mut log = open_log(server, &from.restart.gtids).await?;
     let mut transactions = Transactions::new(output, from.restart);
-    let mut next_sample = Instant::now() + TICK;
+    let (follower, mut next_sample) = (Follower(&server.cache), Instant::now() + TICK);
     while let Some(event) = log.next().await {
         let event = event.map_err(|error| log_failure(error, transactions.output.delivered != from.delivered))?;
         let event = LogEvent::parse(&event)?;
@@ -49,7 +50,7 @@ pub(crate) async fn follow(server: &Server, request: StreamRequest, events: &mut
         let committed = transactions.apply(event).await?;
         if is_due {
             watermark.sample(&transactions.output.delivered).await?;
-            server.cache.follow();
+            follower.renew();
             next_sample = Instant::now() + TICK;
         }
         if is_due || committed.is_some() {
