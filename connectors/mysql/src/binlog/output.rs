@@ -66,7 +66,8 @@ impl<'a> Output<'a> {
                 continue;
             }
             // A locked table keeps its last definition. The runtime learns of a missing one from its next description.
-            let table = server.table(index).await?.or_else(|failure| server.cache.last(index).ok_or(failure)).map_err(Failure::transient)?;
+            let table =
+                server.table(index).await?.or_else(|failure| server.cache.last(index).ok_or(failure)).map_err(Failure::transient)?;
             table.verify(&state.layout)?;
             let copied = state.copied_at.as_deref().map(Checkpoint::parse).transpose()?.map(|start| start.delivered);
             names.push(table.name.clone());
