@@ -451,7 +451,6 @@ def test_a_network_policy_admits_console_peers_to_the_masters_and_masters_to_tab
         ({}, "standalone.persistence.size=10GB", "standalone.persistence.size"),
         ({}, "serviceAccount.create=false,serviceAccount.annotations.a=b", "serviceAccount.annotations"),
         ({}, "standalone.restore=true", "store.url"),
-        (STANDALONE_RESTORE, "standalone.settings.log=disk", "standalone.settings.log"),
         ({}, "ingress.enabled=true", "ingress.hosts"),
         ({}, "service.nodePort=30080", "service.nodePort"),
         ({}, "service.loadBalancerSourceRanges={10.0.0.0/8}", "service.loadBalancerSourceRanges"),

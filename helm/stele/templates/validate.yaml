@@ -21,9 +21,6 @@
   {{- if and $roles.standalone.restore (not $store.url) }}
     {{- fail "standalone.restore needs store.url, because without it the volume holds the only copy of the data: remove it, and restore the tables from backups" }}
   {{- end }}
-  {{- if and $roles.standalone.restore (eq ($roles.standalone.settings.log | default "object") "disk") }}
-    {{- fail "standalone.restore cannot recover a pod with standalone.settings.log=disk, because its tablets need the WAL on the lost volume: install a new release, and restore the tables from backups" }}
-  {{- end }}
 {{- else }}
   {{- range $key, $_ := $all.standalone }}
     {{- fail (printf "standalone.%s has no effect with mode=cluster: remove it, and configure master, tabletserver and gateway" $key) }}

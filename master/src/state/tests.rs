@@ -9,6 +9,7 @@ mod maintenance;
 mod procedures;
 mod properties;
 mod publishing;
+mod recovery;
 mod restored;
 mod seeds;
 mod servers;

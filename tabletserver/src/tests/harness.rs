@@ -113,7 +113,9 @@ impl Master for FakeMaster {
     type WatchStream = BoxStream<'static, Result<Json, Status>>;
 
     async fn submit(&self, request: Request<Json>) -> Result<Response<Json>, Status> {
-        assert_eq!(request.into_inner().parse::<Command>()?, Command::RegisterServer);
+        if request.into_inner().parse::<Command>()? != Command::RegisterServer {
+            return Err(Error::unimplemented("this command").into());
+        }
         Ok(Response::new(Json::of(&Reply::Registered { server: ServerId(1) })?))
     }
 
