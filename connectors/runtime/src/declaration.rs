@@ -14,6 +14,9 @@ pub struct Declaration {
     pub(crate) subject: Option<Subject>,
     /// The columns and paths of a payload that a letter must not have.
     private: BTreeSet<String>,
+    /// The types of a source's declared columns, and its table's retypings. They concern no letter.
+    #[serde(skip)]
+    types: (Vec<ValueType>, u32),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -34,7 +37,12 @@ impl Declaration {
             let tags = table.spec.notes.get(&column).map(|note| note.tags.clone()).unwrap_or_default();
             Some(Subject { ty: table.spec.type_of(&column)?, origin: origin(&column), column, kind, tags })
         });
-        Self { table: table.name.clone(), subject, private }
+        Self { table: table.name.clone(), subject, private, types: Default::default() }
+    }
+
+    /// Makes a source restart for a new column type too, which its definition does not show.
+    pub(crate) fn with_types(self, types: Vec<ValueType>, retypings: u32) -> Self {
+        Self { types: (types, retypings), ..self }
     }
 
     /// Whether it restricts any letter.
@@ -76,7 +84,7 @@ mod tests {
     fn a_payload_gives_its_subject_and_loses_its_private_values() {
         let subject =
             Subject { column: "id".into(), kind: "user".into(), tags: Vec::new(), ty: ValueType::Int64, origin: Some("user.id".into()) };
-        let declaration = Declaration { table: "a.b".into(), subject: Some(subject), private: ["mail".into(), "user.name".into()].into() };
+        let declaration = Declaration { table: "a.b".into(), subject: Some(subject), private: ["mail".into(), "user.name".into()].into(), types: Default::default() };
         for (payload, subject, rest) in [
             (r#"{"mail":"m","user":{"id":"007","name":"n"},"n":1}"#, Some("7"), r#"{"user":{"id":"007"},"n":1}"#),
             (r#"{"_rest":{"mail":"m","user":{"id":8}}}"#, Some("8"), r#"{"_rest":{"user":{"id":8}}}"#),

@@ -2,7 +2,7 @@
 
 use cluster_client::Cluster;
 use common::metrics::{Collector, collect};
-use protocol::connectors::ConnectorStatus;
+use protocol::connectors::{ConnectorKind, ConnectorStatus, TableCondition};
 use std::sync::Arc;
 
 pub(crate) fn register(cluster: Arc<Cluster>) -> Collector {
@@ -14,6 +14,21 @@ pub(crate) fn register(cluster: Arc<Cluster>) -> Collector {
             samples.gauge("stele_connector_failing", "1 if an error stops a connector", &labels, f64::from(status.error.is_some()));
             if let Some(lag) = status.lag_ms {
                 samples.gauge("stele_connector_lag_seconds", "How far a connector is behind", &labels, lag as f64 / 1000.0);
+            }
+            if let Some(log) = status.retained_log {
+                let (bytes, threshold) = (log.bytes as f64, log.warning_bytes as f64);
+                samples.gauge("stele_connector_retained_log_bytes", "Log that a database keeps for a source", &labels, bytes);
+                samples.gauge("stele_connector_retained_log_warning_bytes", "Retained log above which to warn", &labels, threshold);
+                samples.counter("stele_connector_log_releases", "Positions given up for max_retained_log", &labels, log.releases as f64);
+            }
+            if status.id.kind == ConnectorKind::Source {
+                for state in TableCondition::ALL {
+                    let count = status.table_states.iter().filter(|table| table.state == state).count() as f64;
+                    let labels = [labels[0], labels[1], ("state", state.name())];
+                    samples.gauge("stele_connector_tables", "Tables of a source, by their state", &labels, count);
+                }
+                let nulls = status.table_states.iter().map(|table| table.null_values).sum::<u64>() as f64;
+                samples.counter("stele_connector_null_values", "Values that did not convert, and became null", &labels, nulls);
             }
             samples.counter("stele_connector_rows", "Delivered rows and changes", &labels, status.rows as f64);
             samples.counter("stele_connector_dead_letters", "Rows that could not be converted", &labels, status.dead_letters as f64);

@@ -31,7 +31,6 @@ pub(super) struct Edit {
     /// The source row, if the added row has unchanged values.
     incomplete: Option<SourceRow>,
     /// The values of the added row that did not convert, and became null.
-    #[expect(dead_code)]
     pub null_values: u64,
 }
 

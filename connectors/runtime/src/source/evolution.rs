@@ -71,10 +71,15 @@ pub(super) fn key_origins(table: &Table, rules: &TableRules) -> Vec<String> {
 
 impl Schemas<'_> {
     pub fn evolve(&self, known: &KnownColumns) -> Result<Evolution> {
-        self.compare(known).map_err(|message| Failure::incompatible(message).context(&self.table.name))
+        self.evolve_with(known, &|known, present| known != present)
     }
 
-    fn compare(&self, known: &KnownColumns) -> Result<Evolution, String> {
+    /// `is_rewritten` compares a column's known and present revision.
+    pub fn evolve_with(&self, known: &KnownColumns, is_rewritten: &dyn Fn(&str, &str) -> bool) -> Result<Evolution> {
+        self.compare(known, is_rewritten).map_err(|message| Failure::incompatible(message).context(&self.table.name))
+    }
+
+    fn compare(&self, known: &KnownColumns, is_rewritten: &dyn Fn(&str, &str) -> bool) -> Result<Evolution, String> {
         self.check_missing(known)?;
         self.check_key()?;
         let roles = self.layout.columns.iter().map(|column| self.role(column, known)).collect::<Result<Vec<_>, _>>()?;
@@ -97,7 +102,7 @@ impl Schemas<'_> {
                 None => new.usage.is_some() && column.backfilled,
                 Some(old) if old.usage != new.usage => true,
                 Some(old) if old.ty != new.ty => check_types(&table, column, &readers).map(|()| new.usage.is_some())?,
-                Some(old) => new.usage.is_some() && old.revision != new.revision,
+                Some(old) => new.usage.is_some() && old.revision != new.revision && is_rewritten(&old.revision, &new.revision),
             };
             columns.insert(column.name.clone(), new);
         }
@@ -193,6 +198,12 @@ pub(super) fn check_renames(old: &KnownColumns, new: &KnownColumns) -> Result<()
         }
     }
     Ok(())
+}
+
+/// Whether both have the same columns in the same places, whatever their revisions.
+pub(super) fn has_same_shape(a: &KnownColumns, b: &KnownColumns) -> bool {
+    let is_same = |a: &KnownColumn, b: &KnownColumn| *a == KnownColumn { revision: a.revision.clone(), ..b.clone() };
+    a.keys().eq(b.keys()) && a.values().zip(b.values()).all(|(a, b)| is_same(a, b))
 }
 
 /// Whether a private column was stored under other rules.

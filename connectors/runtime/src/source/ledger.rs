@@ -1,147 +1,58 @@
-//! The durable state of a source: its position, and the versions, columns and snapshot progress of its tables.
+//! The durable state of a source: its position, its watermark and its tables.
 //!
-//! Invariant: a table's checkpoint version holds exactly the events before the stored position. Both change in one commit.
+//! Invariant: a table's checkpoint version holds exactly the events before the stored position, unless its [`CopyState`] says that it is
+//! ahead. Both change in one commit.
 
-use super::evolution::KnownColumns;
+use super::table::{CapturedTable, CopyState, PendingCopy, TableState};
 use super::target::Target;
 use crate::claim::next_epoch;
 use crate::worker::Context;
-use common::ErrorKind;
 use common::time::Micros;
-use connector_api::{Failure, Position, Result};
+use connector_api::{Failure, Position, Result, Source};
 use futures::future::try_join_all;
 use protocol::catalog::RecordWrite;
-use protocol::connectors::captured::{Owner, Versions, WATERMARK};
-use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use protocol::connectors::captured::{Behind, Owner, Versions, WATERMARK};
 
 const POSITION: &str = "position";
 const TABLES: &str = "tables/";
 /// Tables that are rolled back at once.
 const CONCURRENT_ROLLBACKS: usize = 8;
-
-/// What a source remembers of one table.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct TableState {
-    /// The source table that was copied.
-    pub remote: String,
-    /// The last resnapshot request that was accepted.
-    pub request: u64,
-    pub columns: KnownColumns,
-    /// Columns whose values the stream has skipped, because the source did not describe them then.
-    pub skipped: BTreeSet<String>,
-    /// Whether the rules of a private column have changed since the last resnapshot request, in a source that has only a log.
-    #[serde(default)]
-    pub may_keep_private: bool,
-    /// The snapshot, until the stream has passed its end.
-    pub copy: Option<CopyState>,
-}
-
-impl TableState {
-    pub fn has_private_column(&self) -> bool {
-        self.columns.values().any(|column| column.is_private)
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct CopyState {
-    pub start: Position,
-    /// The chunks that are not durable yet.
-    pub chunks: Vec<String>,
-    /// Set once all chunks are durable.
-    pub end: Option<Position>,
-}
-
-impl CopyState {
-    /// Whether the copied rows may be newer than the events that follow.
-    pub fn is_fuzzy(&self) -> bool {
-        self.end.as_ref() != Some(&self.start)
-    }
-}
-
-pub(super) struct CapturedTable {
-    pub target: Target,
-    pub versions: Versions,
-    pub state: TableState,
-    /// Both as of the last commit.
-    saved: (Versions, TableState),
-}
-
-impl CapturedTable {
-    /// Makes the next snapshot copy the table. Readers keep its published version.
-    pub fn discard(&mut self) {
-        (self.versions.checkpoint, self.state.copy) = (None, None);
-    }
-
-    pub fn is_discarded(&self) -> bool {
-        self.versions.checkpoint.is_none() && self.state.copy.is_none()
-    }
-
-    /// Takes the table's present version as its checkpoint.
-    pub async fn mark(&mut self) -> Result<()> {
-        self.versions.checkpoint = Some(self.target.version().await?);
-        Ok(())
-    }
-
-    async fn recover(&mut self) -> Result<()> {
-        let Target { cluster, table, epoch } = &self.target;
-        cluster.fence(table, *epoch).await?;
-        let Some(checkpoint) = &self.versions.checkpoint else { return Ok(()) };
-        match self.target.roll_back(checkpoint).await {
-            Err(error) if error.kind == ErrorKind::ChangesLost => {
-                tracing::warn!(table = table.name, %error, "cannot roll a captured table back; it will be copied again");
-                self.discard();
-                return Ok(());
-            }
-            outcome => outcome?,
-        }
-        let was_published = self.versions.published == self.versions.checkpoint;
-        self.mark().await?;
-        if was_published {
-            self.versions.published.clone_from(&self.versions.checkpoint);
-        }
-        Ok(())
-    }
-}
+/// The length of a table's error in the status.
+const MAX_ERROR_CHARS: usize = 1000;
 
 /// The state of one attempt. Changes take effect with [`Ledger::save`].
 pub(super) struct Ledger<'a> {
     context: &'a Context,
-    owner: Owner,
     pub tables: Vec<CapturedTable>,
     pub position: Option<Position>,
-    watermark: Option<Micros>,
+    pub watermark: Option<Micros>,
 }
 
 impl<'a> Ledger<'a> {
     /// Fences all earlier attempts, and rolls the tables back to the last checkpoint.
     pub async fn recover(context: &'a Context) -> Result<Self> {
-        let (Context { cluster, claim, connector, .. }, owner) = (context, take_ownership(context).await?);
-        let (catalog, mut tables) = (cluster.catalog(), Vec::new());
+        let (Context { cluster, claim, connector, .. }, epoch) = (context, take_ownership(context).await?);
+        let (position, mut tables): (Option<Position>, _) = (claim.state(POSITION)?.flatten(), Vec::new());
         for name in connector.tables.iter().map(|link| &link.table) {
-            let target = Target { cluster: cluster.clone(), table: cluster.table(name)?, epoch: owner.epoch };
-            let (versions, state): (_, TableState) = (Versions::of(&catalog, name), claim.state(&part(name))?.unwrap_or_default());
-            let mut table = CapturedTable { target, saved: (versions.clone(), state.clone()), versions, state };
-            // An apply deletes the versions of a table that leaves the source.
-            if catalog.record(&Versions::key(name)).is_none() {
-                table.state = TableState::default();
-            }
-            tables.push(table);
+            let target = Target { cluster: cluster.clone(), table: cluster.table(name)?, epoch };
+            tables.push(CapturedTable::load(target, claim.state(&part(name))?.unwrap_or_default()));
         }
         for some in tables.chunks_mut(CONCURRENT_ROLLBACKS) {
-            try_join_all(some.iter_mut().map(CapturedTable::recover)).await?;
+            try_join_all(some.iter_mut().map(|table| recover_table(table, position.as_ref()))).await?;
         }
-        let mut ledger = Self { context, owner, tables, position: claim.state(POSITION)?.flatten(), watermark: claim.state(WATERMARK)? };
+        let mut ledger = Self { context, tables, position, watermark: claim.state(WATERMARK)? };
         ledger.save().await?;
         Ok(ledger)
     }
 
-    /// Whether a table has writes after its checkpoint.
+    /// Whether a table has writes after its checkpoint, or an erasure has changed an intact one.
     pub async fn has_drifted(context: &Context) -> Result<bool> {
         let cluster = &context.cluster;
-        for link in &context.connector.tables {
-            let (table, checkpoint) = (cluster.table(&link.table)?, Versions::of(&cluster.catalog(), &link.table).checkpoint);
-            if checkpoint.is_some() && checkpoint != Some(cluster.latest_version(&table).await?) {
+        for name in context.connector.tables.iter().map(|link| &link.table) {
+            let Versions { published, checkpoint, .. } = Versions::of(&cluster.catalog(), name);
+            let is_intact = checkpoint.is_none() && context.claim.state(&part(name))?.is_some_and(|state: TableState| state.is_intact);
+            let (table, known) = (cluster.table(name)?, if is_intact { published } else { checkpoint });
+            if known.is_some() && known != Some(cluster.latest_version(&table).await?) {
                 return Ok(true);
             }
         }
@@ -154,63 +65,151 @@ impl<'a> Ledger<'a> {
     }
 
     /// Makes the next attempt copy all tables.
-    pub async fn forget_position(&self) -> Result<()> {
-        let claim = &self.context.claim;
+    pub async fn forget_position(context: &Context) -> Result<()> {
+        let claim = &context.claim;
         Ok(claim.commit(vec![claim.put(POSITION, &None::<Position>)?]).await?)
     }
 
-    /// Shows the checkpoint to readers, unless a table has yet to catch up with its snapshot. Returns whether it does.
-    pub fn publish(&mut self, time: Option<Micros>) -> bool {
-        let is_consistent = self.tables.iter().all(|table| table.state.copy.is_none() && table.versions.checkpoint.is_some());
-        if is_consistent {
-            self.tables.iter_mut().for_each(|table| table.versions.published.clone_from(&table.versions.checkpoint));
-            self.watermark = self.watermark.max(time);
+    /// Rejects the writes that a cancelled copy of a table has left in flight.
+    pub async fn fence(&mut self, index: usize) -> Result<()> {
+        let (Context { cluster, claim, connector, .. }, target) = (self.context, &mut self.tables[index].target);
+        let (key, old) = (Owner::key(&target.table.name), Owner { source: connector.id.name.clone(), epoch: target.epoch });
+        let record = cluster.catalog().record(&key).cloned().filter(|record| record.parse::<Owner>().is_ok_and(|owner| owner == old));
+        let (version, epoch) = (record.ok_or_else(|| has_left(&target.table.name))?.version, next_epoch(cluster, old.epoch));
+        claim.commit(vec![RecordWrite::put(key, &Owner { epoch, ..old })?.if_version(version)]).await?;
+        target.epoch = epoch;
+        Ok(cluster.fence(&target.table, epoch).await?)
+    }
+
+    /// The position from which the database must keep its log.
+    pub fn retained(&self, source: &dyn Source) -> Option<Position> {
+        let copies = self.tables.iter().filter_map(|table| table.state.pending.as_ref());
+        Some(earliest(source, self.position.as_ref()?, copies.map(|copy| &copy.resume)).clone())
+    }
+
+    /// Adds the copied tables to the stream. It goes back to where their copies began, and the other tables are then ahead of it.
+    pub async fn join_copies(&mut self, source: &dyn Source) -> Result<()> {
+        let Some(now) = self.position.clone().filter(|_| self.tables.iter().any(CapturedTable::is_copied)) else { return Ok(()) };
+        let copies = self.tables.iter().filter(|table| table.is_copied()).filter_map(|table| table.state.pending.as_ref());
+        let from = earliest(source, &now, copies.filter(|copy| !source.has_reached(&copy.start, &now)).map(|copy| &copy.resume)).clone();
+        for table in self.tables.iter_mut().filter(|table| from != now && table.versions.checkpoint.is_some()) {
+            table.state.copy = Some(match table.state.copy.take() {
+                Some(copy) if source.has_reached(&copy.start, &now) => copy,
+                Some(copy) if copy.is_fuzzy() => CopyState { start: now.clone(), ..copy },
+                _ => CopyState::between(now.clone(), now.clone()),
+            });
         }
-        is_consistent
+        for table in self.tables.iter_mut().filter(|table| table.is_copied()) {
+            table.state.copy = table.state.pending.take().map(|copy| CopyState { start: copy.start, chunks: Vec::new(), end: copy.end });
+            table.state.is_intact = false;
+            table.mark().await?;
+        }
+        self.position = Some(from);
+        self.save().await
+    }
+
+    /// Shows the checkpoint of the followed tables to readers, and returns whether it does.
+    ///
+    /// A table that is ahead of the stream delays all, so that transactions stay whole. In a log it only delays itself.
+    pub fn publish(&mut self, time: Option<Micros>, is_log: bool) -> bool {
+        if !is_log && self.tables.iter().any(|table| table.is_followed() && table.state.copy.is_some()) {
+            return false;
+        }
+        for table in self.tables.iter_mut().filter(|table| table.is_followed() && table.state.copy.is_none()) {
+            table.versions.published.clone_from(&table.versions.checkpoint);
+            (table.versions.retypings, table.behind) = (table.state.retypings, None);
+        }
+        self.watermark = self.watermark.max(time);
+        true
+    }
+
+    /// Shows why a table makes no progress. An error that lasts keeps its first time.
+    pub fn report_error(&mut self, index: usize, failure: &Failure) {
+        let (context, is_stopped) = (self.context, self.tables[index].is_stopped);
+        let redacted = context.connection().map_or_else(|_| failure.clone(), |connection| connection.redact(failure.clone()));
+        let name = self.tables[index].name().to_owned();
+        let message = redacted.message.strip_prefix(&format!("{name}: ")).unwrap_or(&redacted.message);
+        let (message, behind) = (message.chars().take(MAX_ERROR_CHARS).collect::<String>(), self.fall_behind(index));
+        let (since, previous) = behind.error.take().unwrap_or((context.cluster.clock().now(), String::new()));
+        if previous != message {
+            tracing::warn!(connector = %context.connector.id, table = name, error = message, is_stopped, "a captured table makes no progress");
+        }
+        (behind.error, behind.is_stopped) = (Some((since, message)), is_stopped);
+    }
+
+    pub fn clear_error(&mut self, index: usize) {
+        if let Some(behind) = &mut self.tables[index].behind {
+            (behind.error, behind.is_stopped) = (None, false);
+        }
+    }
+
+    /// Keeps a table's watermark where it is.
+    fn fall_behind(&mut self, index: usize) -> &mut Behind {
+        let table = &mut self.tables[index];
+        let complete_until = self.watermark.filter(|_| table.versions.published.is_some());
+        table.behind.get_or_insert(Behind { complete_until, ..Behind::default() })
     }
 
     /// Commits all changes atomically.
     pub async fn save(&mut self) -> Result<()> {
-        let claim = &self.context.claim;
+        let Context { claim, connector, .. } = self.context;
         let mut writes = vec![claim.put(POSITION, &self.position)?];
         writes.extend(self.watermark.map(|time| claim.put(WATERMARK, &time)).transpose()?);
-        for CapturedTable { target, versions, state, saved } in &mut self.tables {
-            let (name, has_new_state) = (&target.table.name, saved.1 != *state);
-            if has_new_state || saved.0 != *versions {
-                // No record has this version, so the write passes only if the owner is unchanged.
-                writes.push(RecordWrite::put(Owner::key(name), &self.owner)?.if_version(u64::MAX));
-                writes.push(RecordWrite::put(Versions::key(name), versions)?);
-                saved.0.clone_from(versions);
+        for index in 0..self.tables.len() {
+            if !self.tables[index].is_followed() {
+                self.fall_behind(index);
             }
-            if has_new_state {
-                writes.push(claim.put(&part(name), state)?);
-                saved.1.clone_from(state);
-            }
+            self.tables[index].save(&connector.id.name, |name| connector.id.state_key(&part(name)), &mut writes)?;
         }
         claim.report(|report| (report.position, report.complete_until) = (self.position.clone(), self.watermark));
         Ok(claim.commit(writes).await?)
     }
 }
 
+async fn recover_table(table: &mut CapturedTable, position: Option<&Position>) -> Result<()> {
+    table.target.cluster.fence(&table.target.table, table.target.epoch).await?;
+    table.roll_back().await?;
+    let Some(position) = position else {
+        table.discard();
+        return Ok(());
+    };
+    // Release 0.2 copied while the stream stood still.
+    if let Some(copy) = table.state.copy.take_if(|_| table.versions.checkpoint.is_none()) {
+        table.state.pending = Some(PendingCopy { start: copy.start, chunks: Some(copy.chunks), ..PendingCopy::at(position) });
+    }
+    table.state.pending.take_if(|copy| !copy.is_resumable());
+    Ok(())
+}
+
+fn earliest<'p>(source: &dyn Source, first: &'p Position, others: impl Iterator<Item = &'p Position>) -> &'p Position {
+    others.fold(first, |least, other| if other == least || source.has_reached(other, least) { least } else { other })
+}
+
 fn part(table: &str) -> String {
     format!("{TABLES}{table}")
 }
 
+fn has_left(table: &str) -> Failure {
+    Failure::transient(format!("table '{table}' has left the source"))
+}
+
 /// Commits a new writer epoch for all tables, and forgets the tables that have left the source.
-async fn take_ownership(context: &Context) -> Result<Owner> {
+async fn take_ownership(context: &Context) -> Result<u64> {
     let Context { cluster, claim, connector, .. } = context;
     let (catalog, source, mut last, mut records) = (cluster.catalog(), connector.id.name.clone(), 0, Vec::new());
     for link in &connector.tables {
         let owner = Owner::of(&catalog, &link.table).filter(|owner| owner.source == source);
-        last = last.max(owner.ok_or_else(|| Failure::transient(format!("table '{}' has left the source", link.table)))?.epoch);
+        last = last.max(owner.ok_or_else(|| has_left(&link.table))?.epoch);
         records.extend(catalog.record(&Owner::key(&link.table)));
     }
     let (owner, prefix, mut writes) = (Owner { source, epoch: next_epoch(cluster, last) }, connector.id.state_key(TABLES), Vec::new());
     for record in records {
         writes.push(RecordWrite::put(&record.key, &owner)?.if_version(record.version));
     }
-    let has_left = |key: &str| connector.tables.iter().all(|link| link.table != key[prefix.len()..]);
-    writes.extend(catalog.records_under(&prefix).filter(|record| has_left(&record.key)).map(|record| RecordWrite::delete(&record.key)));
+    let is_own = |table: &str| connector.tables.iter().any(|link| link.table == table);
+    let gone = catalog.records_under(&prefix).filter(|record| !is_own(&record.key[prefix.len()..]));
+    writes.extend(gone.map(|record| RecordWrite::delete(&record.key)));
+    claim.report(|report| report.null_values.retain(|table, _| is_own(table)));
     claim.commit(writes).await?;
-    Ok(owner)
+    Ok(owner.epoch)
 }

@@ -1,20 +1,26 @@
 //! The worker of sources: change data capture from a driver into raw tables.
 //!
-//! - `ledger` holds the checkpoint, and recovers the tables to it. `target` reads and writes one table.
-//! - `evolution` compares the source's schema with the file, `binding` resolves columns and paths, and `mapper` converts rows.
-//! - `session` is one attempt. `snapshot` copies tables, and `stream` follows the log.
+//! - `ledger` holds the checkpoint, and recovers each `table` to it. `target` reads and writes one table.
+//! - `evolution` compares the source's schema with the file, and `binding` resolves columns and paths. `mapper` and `numbers` convert rows.
+//! - `session` is the state of one attempt, and `attempt` its event loop. `monitor` polls the source, and `retention` bounds its log.
+//! - `arrangement` decides what happens to each table. `copy` loads tables, while `stream` follows the log for the others.
 //! - `buffer` folds changes into one write for each row. `refetch` reads the rows that it cannot complete from the source.
 
+mod arrangement;
+mod attempt;
 mod binding;
 mod buffer;
+mod copy;
 mod evolution;
 mod ledger;
 mod mapper;
+mod monitor;
 mod numbers;
 mod refetch;
+mod retention;
 mod session;
-mod snapshot;
 mod stream;
+mod table;
 mod target;
 
 use crate::declaration::Declaration;
@@ -55,11 +61,14 @@ impl SourceWorker {
         let config = SourceConfig { id: "stele_check".into(), connection, tables: source_tables(connector, tables)? };
         let source = self.open(config).await?;
         let mut findings = within(CALL_TIMEOUT, source.check()).await?;
-        if findings.iter().all(|finding| matches!(finding, Finding::Warning(_))) {
-            let layouts = within(CALL_TIMEOUT, source.describe()).await?;
-            for ((table, rules), layout) in tables.iter().zip(&settings.tables).zip(&layouts) {
-                let schemas = evolution::Schemas { table, rules, layout, new_columns: settings.new_columns, hash_key: None };
-                findings.extend(schemas.evolve(&Default::default()).err().map(|failure| Finding::Error(failure.message)));
+        if !findings.iter().any(|finding| matches!(finding, Finding::Error(_))) {
+            let (layouts, unfit) = (within(CALL_TIMEOUT, source.describe_each()).await?, session::table_findings(&findings));
+            for (index, layout) in layouts.into_iter().enumerate().filter(|(index, _)| !unfit.contains_key(index)) {
+                let (table, rules, new_columns) = (&tables[index], &settings.tables[index], settings.new_columns);
+                let compared = layout.and_then(|layout| {
+                    evolution::Schemas { table, rules, layout: &layout, new_columns, hash_key: None }.evolve(&Default::default())
+                });
+                findings.extend(compared.err().map(|failure| Finding::Table(index, failure.message)));
             }
         }
         Ok(findings)
@@ -78,14 +87,12 @@ impl Worker for SourceWorker {
     async fn run(&self, context: &Context) -> Result<()> {
         let ledger = Ledger::recover(context).await?;
         let tables: Vec<_> = ledger.tables.iter().map(|table| table.target.table.clone()).collect();
-        let mut session = Session::start(context, ledger, self.connect(context, &tables).await?).await?;
-        let outcome = match snapshot::copy_tables(&mut session).await {
-            Ok(()) => stream::follow(&mut session).await,
-            failed => failed,
-        };
+        let source = self.connect(context, &tables).await?;
+        let outcome = follow(context, ledger, source.clone()).await;
+        context.claim.report(|report| report.detail = None);
         match outcome {
             Err(failure) if failure.kind == FailureKind::HistoryLost => {
-                session.ledger.forget_position().await?;
+                retention::give_up_position(context, source.as_ref()).await?;
                 Err(failure.context("a new snapshot begins, because history is lost"))
             }
             other => other,
@@ -97,9 +104,18 @@ impl Worker for SourceWorker {
         connector.tables.iter().zip(&rules).filter_map(|(link, rules)| Some(declaration(catalog.table(&link.table)?, rules))).collect()
     }
 
-    /// Undoes a partial transaction, and publishes the deletes of erasures.
+    /// Undoes a partial transaction, publishes the deletes of erasures, and watches the log that the database keeps meanwhile.
     async fn idle(&self, context: &Context) -> Result<()> {
-        if Ledger::has_drifted(context).await? { Ledger::recover(context).await.map(drop) } else { Ok(()) }
+        if Ledger::has_drifted(context).await? {
+            Ledger::recover(context).await?;
+        }
+        if retention::is_due(context) {
+            let source = within(retention::MEASURE_TIMEOUT, self.connect(context, &[])).await?;
+            if retention::measure(context, source.as_ref()).await.is_err() {
+                retention::give_up_position(context, source.as_ref()).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn teardown(&self, context: &Context) -> Result<()> {
@@ -110,12 +126,19 @@ impl Worker for SourceWorker {
     }
 }
 
+async fn follow<'a>(context: &'a Context, ledger: Ledger<'a>, source: Arc<dyn Source>) -> Result<()> {
+    retention::measure(context, source.as_ref()).await?;
+    attempt::run(Session::start(context, ledger, source).await?).await
+}
+
 fn declaration(table: &Table, rules: &TableRules) -> Declaration {
     let origin = |name: &str| rules.columns.get(name).map_or(name, |rule| rule.from.as_str()).to_owned();
     let tagged = table.spec.notes.iter().filter(|(_, note)| !note.tags.is_empty()).map(|(name, _)| origin(name));
     let hashed = rules.columns.values().filter(|rule| rule.hash).map(|rule| rule.from.clone());
     let private = tagged.chain(hashed).chain(rules.exclude.iter().cloned()).collect();
+    let types = rules.columns.keys().filter_map(|name| table.spec.type_of(name)).collect();
     Declaration::new(table, private, |name| rules.columns.get(name).is_none_or(|rule| !rule.hash).then(|| origin(name)))
+        .with_types(types, table.retypings())
 }
 
 fn source_tables(connector: &Connector, tables: &[Arc<Table>]) -> Result<Vec<SourceTable>> {

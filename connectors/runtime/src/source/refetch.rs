@@ -3,36 +3,53 @@
 //! The row may be newer than the stream, so it counts as a fuzzy snapshot. Nothing is published until the stream has passed the read.
 
 use super::buffer::{Buffer, Edit, MAX_LOOKUP_KEYS, SourceRow};
-use super::ledger::CopyState;
 use super::mapper::Mapper;
-use super::session::{CALL_TIMEOUT, Session};
+use super::session::Session;
+use super::table::CopyState;
 use super::target::Target;
 use crate::dead_letters::is_erased;
-use crate::worker::within;
 use common::value::Value;
 use connector_api::{Change, Failure, Result, Row};
 use std::sync::Arc;
+use std::time::Duration;
+
+/// The stream waits for a read, so a locked table is copied instead.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Stores the present versions of these rows. If the source lacks one, a later event deletes it or changes its key.
-pub(super) async fn run(session: &mut Session<'_>, table: usize, buffer: &mut Buffer, rows: Vec<SourceRow>) -> Result<()> {
+///
+/// Returns false if the table must be copied instead.
+pub(super) async fn run(session: &mut Session<'_>, table: usize, buffer: &mut Buffer, rows: Vec<SourceRow>) -> Result<bool> {
     let (target, mut keys) = (&session.ledger.tables[table].target, Vec::new());
     for (mapper, row) in rows.iter().filter(|(mapper, row)| may_store(target, mapper, row)) {
-        keys.push(mapper.source_key(row).ok_or_else(|| Failure::history_lost("the log has an update without its key"))?);
+        let Some(key) = mapper.source_key(row) else { return Ok(false) };
+        keys.push(key);
     }
     keys.dedup();
     for keys in keys.chunks(MAX_LOOKUP_KEYS) {
-        buffer.apply(fetch(session, table, keys).await?, false).await?;
+        let Some(edits) = fetch(session, table, keys).await? else { return Ok(false) };
+        buffer.apply(edits, false).await?;
     }
-    Ok(())
+    Ok(true)
 }
 
-async fn fetch(session: &mut Session<'_>, table: usize, keys: &[Vec<Value>]) -> Result<Vec<Edit>> {
-    let Session { source, layouts, ledger, mappers, dead_letters, .. } = session;
-    let (start, captured) = (ledger.position.clone().unwrap_or_default(), &mut ledger.tables[table]);
-    let (rows, end) = within(CALL_TIMEOUT, source.fetch(table, &layouts[table], keys, &start)).await?;
-    if captured.state.has_private_column() && within(CALL_TIMEOUT, source.describe()).await? != *layouts {
-        return Err(Failure::transient("the source's columns have just changed"));
+async fn fetch(session: &mut Session<'_>, table: usize, keys: &[Vec<Value>]) -> Result<Option<Vec<Edit>>> {
+    let (start, layout) = (session.ledger.position.clone().unwrap_or_default(), &session.layouts[table]);
+    let fetched = tokio::time::timeout(FETCH_TIMEOUT, session.source.fetch(table, layout, keys, &start)).await;
+    let (rows, end) = match fetched.unwrap_or_else(|_| Err(Failure::transient("the read has timed out"))) {
+        Ok(found) => found,
+        Err(failure) => {
+            // An outage ends the attempt here, and costs no copy.
+            session.describe().await?;
+            tracing::warn!(table = session.ledger.tables[table].name(), kind = ?failure.kind, "cannot read rows; the table is copied again");
+            return Ok(None);
+        }
+    };
+    if session.ledger.tables[table].state.has_private_column() && session.describe().await?[table].as_ref() != Ok(layout) {
+        return Ok(None);
     }
+    let Session { layouts, ledger, mappers, dead_letters, .. } = session;
+    let captured = &mut ledger.tables[table];
     let (mapper, mut edits, mut letters) = (Arc::new(mappers[table].with_columns(layouts[table].clone())), Vec::new(), Vec::new());
     for new in rows.into_iter().filter(|row| may_store(&captured.target, &mapper, row)) {
         match Edit::of(&mapper, Change::Update { old: None, new }) {
@@ -44,7 +61,7 @@ async fn fetch(session: &mut Session<'_>, table: usize, keys: &[Vec<Value>]) -> 
         captured.state.copy.get_or_insert(CopyState { start, chunks: Vec::new(), end: None }).end = Some(end);
     }
     dead_letters.write(letters).await?;
-    Ok(edits)
+    Ok(Some(edits))
 }
 
 fn may_store(target: &Target, mapper: &Mapper, row: &Row) -> bool {

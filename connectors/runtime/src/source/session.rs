@@ -1,15 +1,14 @@
 //! One attempt of a source: its checked connection, and its tables with their present schemas.
 
-use super::evolution::{Schemas, changes_private, check_renames};
 use super::ledger::Ledger;
 use super::mapper::Mapper;
 use crate::dead_letters::DeadLetters;
 use crate::worker::{Context, within};
-use common::schema::TableSpec;
-use connector_api::{Failure, Finding, Layout, Result, Source};
-use protocol::connectors::source::SourceSettings;
-use protocol::rpc::master::Command;
+use connector_api::{Failure, FailureKind, Finding, Layout, Result, Source};
+use protocol::connectors::ConnectorState;
+use protocol::connectors::source::{SourceSettings, TableRules};
 use ring::hmac;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,84 +24,116 @@ pub(super) struct Session<'a> {
     pub settings: SourceSettings,
     pub ledger: Ledger<'a>,
     pub source: Arc<dyn Source>,
-    /// The layouts at the start of the attempt, which ends when they change.
-    pub layouts: Vec<Layout>,
-    pub mappers: Vec<Arc<Mapper>>,
     pub dead_letters: Arc<DeadLetters>,
+    pub hash_key: Option<hmac::Key>,
+    /// The layouts at the start of the stream, which ends when they change. That of a missing table is empty.
+    pub layouts: Vec<Layout>,
+    /// Only those of tables that are not stopped are valid.
+    pub mappers: Vec<Arc<Mapper>>,
+    /// The setup problems of single tables.
+    pub findings: BTreeMap<usize, String>,
+    /// The tables that stay stopped until the next attempt.
+    pub halts: BTreeMap<usize, Failure>,
+    /// The driver's warnings.
+    pub warnings: Vec<String>,
+    /// Whether the stream must end, so that the tables are arranged anew.
+    pub is_outdated: bool,
 }
 
 impl<'a> Session<'a> {
-    /// Checks the source, adds new columns, and discards the tables that must be copied again.
-    pub async fn start(context: &'a Context, ledger: Ledger<'a>, source: Arc<dyn Source>) -> Result<Self> {
-        report(context, within(CALL_TIMEOUT, source.check()).await?)?;
-        let (settings, layouts) = (context.connector.settings()?, within(CALL_TIMEOUT, source.describe()).await?);
-        let dead_letters = Arc::new(DeadLetters::open(context).await?);
-        let mut session = Self { context, settings, ledger, source, layouts, mappers: Vec::new(), dead_letters };
-        let secret = session.settings.hash_key.as_ref().map(|key| context.secrets.read(key)).transpose()?;
+    /// Checks the source.
+    pub async fn start(context: &'a Context, mut ledger: Ledger<'a>, source: Arc<dyn Source>) -> Result<Self> {
+        let (settings, dead_letters): (SourceSettings, _) = (context.connector.settings()?, Arc::new(DeadLetters::open(context).await?));
+        let secret = settings.hash_key.as_ref().map(|key| context.secrets.read(key)).transpose()?;
         let hash_key = secret.map(|key| hmac::Key::new(hmac::HMAC_SHA256, key.expose().as_bytes()));
-        for index in 0..session.ledger.tables.len() {
-            session.evolve(index, hash_key.as_ref()).await?;
+        let (layouts, mut mappers) = (vec![Layout::default(); ledger.tables.len()], Vec::new());
+        for table in &mut ledger.tables {
+            mappers.push(Arc::new(Mapper::new(table.target.table.clone(), TableRules::default(), Layout::default(), None)));
+            table.behind.iter_mut().filter(|behind| !behind.is_stopped).for_each(|behind| behind.error = None);
         }
-        session.ledger.save().await?;
-        Ok(session)
+        let (findings, halts, warnings) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+        let mut session =
+            Self { context, settings, ledger, source, dead_letters, hash_key, layouts, mappers, findings, halts, warnings, is_outdated: false };
+        let errors = session.check().await?;
+        if errors.is_empty() {
+            return Ok(session);
+        }
+        Err(Failure::transient(errors.into_iter().chain(session.findings.into_values()).collect::<Vec<_>>().join("; ")))
     }
 
-    async fn evolve(&mut self, index: usize, hash_key: Option<&hmac::Key>) -> Result<()> {
-        let Context { cluster, connector, control, .. } = self.context;
-        let (link, layout, captured) = (&connector.tables[index], &self.layouts[index], &mut self.ledger.tables[index]);
-        let (base, table) = (cluster.catalog().definitions_version, cluster.table(&link.table)?);
-        let schemas =
-            Schemas { table: &table, rules: &self.settings.tables[index], layout, new_columns: self.settings.new_columns, hash_key };
-        let evolution = schemas.evolve(&captured.state.columns)?;
-        let (state, request) = (&mut captured.state, control.resnapshots.get(&link.table).copied().unwrap_or(0));
-        if state.request == request && state.remote == link.remote {
-            check_renames(&state.columns, &evolution.columns).map_err(|failure| failure.context(&link.table))?;
+    /// Runs the setup checks, and returns the errors that concern all tables.
+    pub async fn check(&mut self) -> Result<Vec<String>> {
+        let (findings, mut errors) = (within(CALL_TIMEOUT, self.source.check()).await?, Vec::new());
+        (self.findings, self.warnings) = (table_findings(&findings), Vec::new());
+        for finding in findings {
+            match finding {
+                Finding::Error(text) => errors.push(text),
+                Finding::Warning(text) => self.warnings.push(text),
+                Finding::Table(..) => {}
+            }
         }
-        if evolution.spec != table.spec {
-            tracing::info!(connector = %connector.id, table = link.table, "adding the source's new columns");
-            cluster.submit(change_table(evolution.spec, base)).await?;
+        self.report_warnings();
+        Ok(errors)
+    }
+
+    pub fn report_warnings(&self) {
+        let private = self.ledger.tables.iter().filter(|table| table.state.may_keep_private);
+        let warnings = private.map(|table| format!("{}: {KEEPS_PRIVATE}", table.name())).chain(self.warnings.iter().cloned());
+        self.context.claim.report(|report| report.warnings = warnings.take(MAX_WARNINGS).collect());
+    }
+
+    /// Records progress, which ends an error of the whole source.
+    pub fn report_progress(&self, state: ConnectorState) {
+        self.context.claim.report(|report| (report.state, report.error) = (state, None));
+    }
+
+    pub fn count_rows(&self, table: usize, rows: u64, null_values: u64) {
+        self.context.claim.report(|report| {
+            report.rows += rows;
+            if null_values > 0 {
+                *report.null_values.entry(self.ledger.tables[table].name().to_owned()).or_default() += null_values;
+            }
+        });
+    }
+
+    /// Whether a description differs from the known layouts.
+    pub fn differs(&self, described: &[Result<Layout>]) -> bool {
+        described.iter().zip(&self.layouts).zip(&self.ledger.tables).any(|((answer, known), table)| match answer {
+            Ok(layout) if table.state.origin.is_some() => layout != known && without_revisions(layout) != without_revisions(known),
+            Ok(layout) => layout != known,
+            Err(failure) if failure.kind == FailureKind::Transient => false,
+            Err(_) => !known.columns.is_empty() || table.state.pending.is_some(),
+        })
+    }
+
+    pub async fn describe(&self) -> Result<Vec<Result<Layout>>> {
+        within(CALL_TIMEOUT, self.source.describe_each()).await
+    }
+
+    /// Stops a table until the next attempt. It must have no writes after its checkpoint.
+    pub fn halt(&mut self, table: usize, reason: &str) {
+        let resume = format!("`stele source resume {}`", self.context.connector.id.name);
+        let retry = if self.source.is_log() { "tries again" } else { "copies the table again" };
+        self.halts.insert(table, Failure::incompatible(format!("{reason} ({resume} {retry})")));
+        self.is_outdated = true;
+        if !self.source.is_log() {
+            self.ledger.tables[table].discard();
         }
-        state.may_keep_private = (state.may_keep_private && state.request == request)
-            || (self.source.is_log() && changes_private(&state.columns, &evolution.columns));
-        if state.may_keep_private {
-            self.context.claim.report(|report| {
-                report.warnings.truncate(MAX_WARNINGS - 1);
-                report.warnings.push(format!("{}: {KEEPS_PRIVATE}", link.table));
-            });
-        }
-        // The stream omits the changes before a snapshot's start, which may have filled a column that the snapshot did not read.
-        let has_missed_column = state.copy.is_some() && state.columns != evolution.columns;
-        let has_skipped_values = std::mem::take(&mut state.skipped).iter().any(|name| evolution.columns.contains_key(name));
-        let is_stale =
-            evolution.needs_copy || has_skipped_values || has_missed_column || state.remote != link.remote || state.request != request;
-        (state.remote, state.request, state.columns) = (link.remote.clone(), request, evolution.columns);
-        if is_stale || self.ledger.position.is_none() {
-            captured.discard();
-        }
-        captured.target.table = cluster.table(&link.table)?;
-        self.mappers.push(Arc::new(Mapper::new(captured.target.table.clone(), evolution.rules, layout.clone(), hash_key.cloned())));
-        Ok(())
     }
 }
 
-/// Unlike `ChangeTable`, it cannot undo a concurrent apply.
-fn change_table(spec: TableSpec, base: u64) -> Command {
-    Command::ApplyDefinitions { sources: vec![spec], put: Vec::new(), remove: Vec::new(), base: Some(base), seeds: String::new() }
-}
-
-fn report(context: &Context, findings: Vec<Finding>) -> Result<()> {
-    let (mut errors, mut warnings) = (Vec::new(), Vec::new());
+pub(super) fn table_findings(findings: &[Finding]) -> BTreeMap<usize, String> {
+    let mut tables: BTreeMap<usize, String> = BTreeMap::new();
     for finding in findings {
-        match finding {
-            Finding::Error(text) | Finding::Table(_, text) => errors.push(text),
-            Finding::Warning(text) => warnings.push(text),
+        if let Finding::Table(table, text) = finding {
+            tables.entry(*table).and_modify(|all| *all = format!("{all}; {text}")).or_insert_with(|| text.clone());
         }
     }
-    report_warnings(context, warnings);
-    if errors.is_empty() { Ok(()) } else { Err(Failure::transient(errors.join("; "))) }
+    tables
 }
 
-pub(super) fn report_warnings(context: &Context, mut warnings: Vec<String>) {
-    warnings.truncate(MAX_WARNINGS);
-    context.claim.report(|report| report.warnings = warnings);
+fn without_revisions(layout: &Layout) -> Layout {
+    let mut layout = layout.clone();
+    layout.columns.iter_mut().for_each(|column| column.revision.clear());
+    layout
 }

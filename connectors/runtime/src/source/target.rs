@@ -90,7 +90,7 @@ impl Target {
     /// The newest stored rows of these keys.
     pub async fn read(&self, keys: &[Bytes]) -> Result<Vec<(Bytes, Row)>> {
         let spec = ReadSpec { ranges: keys.iter().map(|key| KeyRange::single(key)).collect(), ..ReadSpec::default() };
-        let (rows, columns) = (self.cluster.read(&self.table, spec, None).try_concat().await?, self.packed_columns());
+        let (rows, columns) = (self.cluster.read_newest(&self.table, spec).try_concat().await?, self.packed_columns());
         let convert = |found: common::row::Row| {
             let mut row = Row::with_capacity(columns.len(), found.bytes());
             for (family, qualifier) in &columns {

@@ -1,6 +1,7 @@
 //! Captured tables: the raw tables that a source writes. Readers see them at the source's last published checkpoint.
 
 use super::definition::{ConnectorId, PROGRESS};
+use super::source::is_default;
 use crate::catalog::{Catalog, Record, RecordWrite};
 use common::ids::Seq;
 use common::key::KeyRange;
@@ -10,6 +11,8 @@ use serde::{Deserialize, Serialize};
 
 /// The part of a source's state that holds the commit time of its published checkpoint.
 pub const WATERMARK: &str = "watermark";
+/// The prefix of the [`Behind`] records, under [`PROGRESS`].
+const BEHIND: &str = "progress/behind/";
 
 /// The only writer of a table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +50,9 @@ pub struct Versions {
     pub published: Option<VersionMap>,
     /// The version at the stored position, to which a recovery rolls back. `None` if the table has yet to be copied.
     pub checkpoint: Option<VersionMap>,
+    /// The [`Table::retypings`](common::schema::Table::retypings) that the published rows have.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub retypings: u32,
 }
 
 impl Versions {
@@ -65,33 +71,70 @@ impl Versions {
     /// The oldest seq that a tablet must keep readable for such a record.
     #[must_use]
     pub fn pin(record: &Record, range: &KeyRange) -> Option<Seq> {
-        let Self { published, checkpoint } = record.parse().ok()?;
+        let Self { published, checkpoint, .. } = record.parse().ok()?;
         published.or(checkpoint).map(|version| version.lowest(range))
     }
 }
 
-/// The table of an [`Owner`] or [`Versions`] record.
+/// The record of a table that does not advance with its source, because it is stopped or being copied.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Behind {
+    /// The commit time of its published version.
+    pub complete_until: Option<Micros>,
+    /// When it stopped making progress, and the latest error.
+    pub error: Option<(Micros, String)>,
+    /// Whether it waits for the error's cause to go. Otherwise its copy runs, or is retried.
+    pub is_stopped: bool,
+}
+
+impl Behind {
+    /// The key of a table's record.
+    #[must_use]
+    pub fn key(table: &str) -> String {
+        format!("{BEHIND}{table}")
+    }
+
+    /// The record of a table. It allocates nothing while no table is behind, as every lookup asks.
+    #[must_use]
+    pub fn of(catalog: &Catalog, table: &str) -> Option<Self> {
+        catalog.records.get_next(BEHIND).filter(|(key, _)| key.starts_with(BEHIND))?;
+        catalog.record(&Self::key(table))?.parse().ok()
+    }
+}
+
+/// The version that lookups read while a table is behind. Its newest rows may be part of a copy.
+#[must_use]
+pub fn served(catalog: &Catalog, table: &str) -> Option<VersionMap> {
+    Behind::of(catalog, table).and_then(|_| Versions::of(catalog, table).published)
+}
+
+/// The table of an [`Owner`], [`Versions`] or [`Behind`] record.
 #[must_use]
 pub fn table_of(key: &str) -> Option<&str> {
     let (kind, table) = key.strip_prefix(PROGRESS)?.split_once('/')?;
-    matches!(kind, "owner" | "versions").then_some(table)
+    matches!(kind, "owner" | "versions" | "behind").then_some(table)
 }
 
-/// Whether a table is captured, and has no published version yet.
+/// Whether a table is captured, and has no published version with its present column types yet.
 #[must_use]
 pub fn awaits_snapshot(catalog: &Catalog, table: &str) -> bool {
-    Owner::of(catalog, table).is_some() && Versions::of(catalog, table).published.is_none()
+    Owner::of(catalog, table).is_some() && {
+        let Versions { published, retypings, .. } = Versions::of(catalog, table);
+        published.is_none() || catalog.table(table).is_some_and(|table| table.retypings() != retypings)
+    }
 }
 
 /// The source's commit time before which a captured table is complete.
 #[must_use]
 pub fn watermark(catalog: &Catalog, table: &str) -> Option<Micros> {
     let record = catalog.record(&Owner::of(catalog, table)?.watermark_key());
-    Some(record.and_then(|record| record.parse().ok()).unwrap_or(Micros::MIN))
+    let time = Behind::of(catalog, table).map_or_else(|| record?.parse().ok(), |behind| behind.complete_until);
+    Some(time.unwrap_or(Micros::MIN))
 }
 
 /// The writes that make a captured table an ordinary one.
 #[must_use]
-pub fn release(table: &str) -> [RecordWrite; 2] {
-    [RecordWrite::delete(Owner::key(table)), RecordWrite::delete(Versions::key(table))]
+pub fn release(table: &str) -> [RecordWrite; 3] {
+    [Owner::key(table), Versions::key(table), Behind::key(table)].map(RecordWrite::delete)
 }

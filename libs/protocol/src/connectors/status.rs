@@ -1,9 +1,11 @@
 //! Connector status: the claim that a worker renews with its report, and the view that clients get.
 
-use super::definition::{Connector, ConnectorId, Control, Link};
+use super::definition::{Connector, ConnectorId, ConnectorKind, Control, Link};
+use super::table_status::{RetainedLog, TableStatus, Tables};
 use crate::catalog::Catalog;
 use common::time::Micros;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Another process may take a claim that has not been renewed for this long.
@@ -18,13 +20,13 @@ pub enum ConnectorState {
     /// It is connecting, or has yet to act on a change or a request.
     #[default]
     Starting,
-    /// It copies whole tables.
+    /// It copies whole tables. The other tables of a source advance meanwhile.
     Snapshotting,
     /// It applies the changes that were made during a snapshot.
     CatchingUp,
     /// It follows changes.
     Streaming,
-    /// It retries after an error.
+    /// It retries after an error, or a table of a source is stopped.
     Failing,
     /// An operator or an incompatible change has stopped it.
     Paused,
@@ -75,12 +77,33 @@ pub struct Report {
     pub snapshots: u64,
     /// The attempts that have failed.
     pub failures: u64,
+    /// For each table of a source, the values that did not convert and became null.
+    pub null_values: BTreeMap<String, u64>,
+    /// The bytes of log that the database keeps for a source.
+    pub retained_log: Option<u64>,
+    /// When that was last measured.
+    pub measured_at: Option<Micros>,
+    /// How often a source has given up its position for `max_retained_log`.
+    pub log_releases: u64,
 }
 
 impl Report {
     /// Records progress, which ends an error.
     pub fn enter(&mut self, state: ConnectorState) {
         (self.state, self.detail, self.error) = (state, None, None);
+    }
+
+    /// A source is only as healthy and as complete as its worst table.
+    fn add_tables(&mut self, tables: &Tables<'_>) {
+        self.complete_until = tables.complete_until(self.complete_until);
+        if !matches!(self.state, ConnectorState::Snapshotting | ConnectorState::CatchingUp | ConnectorState::Streaming) {
+            return;
+        }
+        if let Some(error) = tables.error() {
+            (self.state, self.error) = (ConnectorState::Failing, Some(error));
+        } else if self.state == ConnectorState::Streaming && tables.has_behind() {
+            self.state = ConnectorState::Snapshotting;
+        }
     }
 }
 
@@ -133,6 +156,12 @@ pub struct ConnectorStatus {
     pub snapshots: u64,
     /// Failed attempts.
     pub failures: u64,
+    /// The state of each table of a source.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub table_states: Vec<TableStatus>,
+    /// The log that a source's database keeps for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retained_log: Option<RetainedLog>,
 }
 
 impl ConnectorStatus {
@@ -159,6 +188,12 @@ impl ConnectorStatus {
             report.enter(ConnectorState::Starting);
         }
         let age_ms = |time: Micros| u64::try_from(now.0.saturating_sub(time.0) / 1000).unwrap_or(0);
+        let captured = connector.tables.iter().filter(|_| connector.id.kind == ConnectorKind::Source && !connector.removed);
+        let tables = Tables::of(catalog, captured.map(|link| link.table.as_str()));
+        let table_states = tables.states(report.complete_until, age_ms, |table| report.null_values.get(table).copied().unwrap_or(0));
+        report.add_tables(&tables);
+        let retained_log = report.retained_log.map(|bytes| RetainedLog::new(&connector, bytes, report.log_releases));
+        report.warnings.splice(..0, retained_log.and_then(|log| log.warning()));
         Self {
             state: if connector.removed { ConnectorState::Removing } else { report.state },
             url: connector.connection.address().ok().map(|address| address.to_string()),
@@ -176,6 +211,8 @@ impl ConnectorStatus {
             dead_letters: report.dead_letters,
             snapshots: report.snapshots,
             failures: report.failures,
+            table_states,
+            retained_log,
         }
     }
 
@@ -183,7 +220,10 @@ impl ConnectorStatus {
     #[must_use]
     pub fn restricted(mut self, sees: impl Fn(&str) -> bool) -> Option<Self> {
         self.tables.retain(|link| sees(&link.table));
-        self.error = self.error.map(|_| "only admins see the error".to_owned());
+        self.table_states.retain(|status| sees(&status.table));
+        let hidden = |error: Option<String>| error.map(|_| "only admins see the error".to_owned());
+        self.table_states.iter_mut().for_each(|status| (status.error, status.null_values) = (hidden(status.error.take()), 0));
+        (self.error, self.retained_log) = (hidden(self.error.take()), None);
         (self.url, self.worker, self.position, self.detail) = (None, None, None, None);
         (self.warnings, self.rows, self.dead_letters) = (Vec::new(), 0, 0);
         (!self.tables.is_empty()).then_some(self)
