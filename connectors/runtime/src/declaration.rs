@@ -84,7 +84,12 @@ mod tests {
     fn a_payload_gives_its_subject_and_loses_its_private_values() {
         let subject =
             Subject { column: "id".into(), kind: "user".into(), tags: Vec::new(), ty: ValueType::Int64, origin: Some("user.id".into()) };
-        let declaration = Declaration { table: "a.b".into(), subject: Some(subject), private: ["mail".into(), "user.name".into()].into(), types: Default::default() };
+        let declaration = Declaration {
+            table: "a.b".into(),
+            subject: Some(subject),
+            private: ["mail".into(), "user.name".into()].into(),
+            types: Default::default(),
+        };
         for (payload, subject, rest) in [
             (r#"{"mail":"m","user":{"id":"007","name":"n"},"n":1}"#, Some("7"), r#"{"user":{"id":"007"},"n":1}"#),
             (r#"{"_rest":{"mail":"m","user":{"id":8}}}"#, Some("8"), r#"{"_rest":{"user":{"id":8}}}"#),

@@ -405,8 +405,9 @@ impl Cluster {
 
     /// The rows of `spec` in key order (largest first if it says so), over all tablets that it meets.
     /// Without `at`, the newest: of a raw table as each tablet shows it when its turn comes, of a derived table at one version.
+    /// A captured table that is stopped or being copied shows its published version.
     pub fn read(self: &Arc<Self>, table: &Arc<Table>, spec: ReadSpec, at: Option<VersionMap>) -> BoxStream<'static, Result<Vec<Row>>> {
-        row_stream::read(self.clone(), table.clone(), spec, at)
+        row_stream::read(self.clone(), table.clone(), spec, at.or_else(|| version::served(self, table)))
     }
 
     /// Named columns of the rows of `spec` as Arrow, tablet after tablet in key order. Without `at`, as [`Self::read`].

@@ -25,6 +25,13 @@ use protocol::rpc::tablet::{ReadRequest, ReadResponse, Target};
 use std::sync::Arc;
 use tonic::Streaming;
 
+impl Cluster {
+    /// [`Self::read`] without `at`, but with the rows that a source has not published.
+    pub fn read_newest(self: &Arc<Self>, table: &Arc<Table>, spec: ReadSpec) -> BoxStream<'static, Result<Vec<Row>>> {
+        read(self.clone(), table.clone(), spec, None)
+    }
+}
+
 pub(super) fn read(
     cluster: Arc<Cluster>,
     table: Arc<Table>,

@@ -13,7 +13,7 @@ use common::version::VersionMap;
 use common::{Error, ErrorKind, Result};
 use futures::future::try_join_all;
 use protocol::catalog::{Tablet, erasure};
-use protocol::connectors::captured::Versions;
+use protocol::connectors::captured::{self, Versions};
 use protocol::rpc::tablet::{ReadAt, RunVersion, StatusRequest, StatusResponse, required};
 
 /// The maximum number of tablets that are called concurrently.
@@ -119,6 +119,11 @@ async fn visible(cluster: &Cluster, table: &Table, ranges: &[KeyRange]) -> Resul
     let tablets = status_of(cluster, table, ranges, None).await?;
     let range = |t: &Tablet, s: StatusResponse| (s.range.map_or_else(|| t.range.clone(), Into::into), Seq(s.visible_seq));
     Ok(VersionMap::from_ranges(tablets.into_iter().map(|(t, s)| range(&t, s)).collect()))
+}
+
+/// The version for reads of the newest rows, while a captured table is stopped or being copied.
+pub(super) fn served(cluster: &Cluster, table: &Table) -> Option<VersionMap> {
+    captured::served(cluster.view().catalog(), &table.name)
 }
 
 /// The newest version of a derived table.

@@ -85,7 +85,9 @@ impl Attempt {
                 self.copier.advance(session).await?;
             }
             (Input::News(News::Described(described)), _) => session.is_outdated |= session.differs(&described?),
-            (Input::News(News::Checked(findings)), _) => session.is_outdated |= !table_findings(&findings).keys().eq(session.findings.keys()),
+            (Input::News(News::Checked(findings)), _) => {
+                session.is_outdated |= !table_findings(&findings).keys().eq(session.findings.keys())
+            }
             (Input::News(News::Warnings(warnings)), _) => {
                 session.warnings = warnings;
                 session.report_warnings();

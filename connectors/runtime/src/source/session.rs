@@ -52,8 +52,20 @@ impl<'a> Session<'a> {
             table.behind.iter_mut().filter(|behind| !behind.is_stopped).for_each(|behind| behind.error = None);
         }
         let (findings, halts, warnings) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
-        let mut session =
-            Self { context, settings, ledger, source, dead_letters, hash_key, layouts, mappers, findings, halts, warnings, is_outdated: false };
+        let mut session = Self {
+            context,
+            settings,
+            ledger,
+            source,
+            dead_letters,
+            hash_key,
+            layouts,
+            mappers,
+            findings,
+            halts,
+            warnings,
+            is_outdated: false,
+        };
         let errors = session.check().await?;
         if errors.is_empty() {
             return Ok(session);

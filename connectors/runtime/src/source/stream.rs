@@ -273,7 +273,8 @@ impl Stream {
 
     /// Makes the first steps and all dead letters durable. Tables are written concurrently. False if one needs a copy instead.
     async fn write(&mut self, session: &mut Session<'_>, count: usize) -> Result<bool> {
-        let (mut work, is_log): (Vec<(bool, Vec<Edit>)>, _) = (self.buffers.iter().map(|_| Default::default()).collect(), session.source.is_log());
+        let (mut work, is_log): (Vec<(bool, Vec<Edit>)>, _) =
+            (self.buffers.iter().map(|_| Default::default()).collect(), session.source.is_log());
         for (table, edit) in self.steps.drain(..count) {
             self.written[table].steps += 1;
             match edit {
@@ -312,12 +313,14 @@ impl Stream {
     async fn checkpoint(&mut self, session: &mut Session<'_>, position: Position, is_consistent: bool) -> Result<()> {
         let (Session { ledger, source, .. }, now) = (&mut *session, Instant::now());
         let (is_full, watermark) = (self.next_full_checkpoint <= now, ledger.watermark);
-        let changed = ledger.tables.iter_mut().zip(&self.written).filter(|(table, written)| table.is_followed() && (is_full || written.steps > 0));
+        let changed =
+            ledger.tables.iter_mut().zip(&self.written).filter(|(table, written)| table.is_followed() && (is_full || written.steps > 0));
         let marks: Vec<_> = changed.map(|(table, _)| CapturedTable::mark(table)).collect();
         try_join_all(marks).await?;
         let mut has_advanced = std::mem::take(&mut self.has_ticked) || ledger.position.as_ref() != Some(&position);
         for table in ledger.tables.iter_mut().filter(|table| table.is_followed()) {
-            has_advanced |= table.state.copy.take_if(|copy| copy.end.as_ref().is_some_and(|end| source.has_reached(&position, end))).is_some();
+            has_advanced |=
+                table.state.copy.take_if(|copy| copy.end.as_ref().is_some_and(|end| source.has_reached(&position, end))).is_some();
         }
         for (table, origin) in std::mem::take(&mut self.origins[1]) {
             ledger.tables[table].state.origin = Some(origin);

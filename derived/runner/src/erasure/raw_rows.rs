@@ -34,7 +34,7 @@ fn scan_for(cluster: &Arc<Cluster>, table: &Arc<Table>, mut erased: ErasedRows) 
         rows.retain(|row| erased.contains(row));
         std::future::ready(Ok((!rows.is_empty()).then_some(rows)))
     };
-    cluster.read(table, spec, None).try_filter_map(matching).boxed()
+    cluster.read_newest(table, spec).try_filter_map(matching).boxed()
 }
 
 /// Whether [`scan`] finds a row.

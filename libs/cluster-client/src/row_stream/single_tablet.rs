@@ -12,6 +12,7 @@ use common::schema::{Table, TableKind};
 use common::version::VersionMap;
 use common::{Error, Result};
 use futures::FutureExt;
+use protocol::connectors::captured;
 use protocol::rpc::local_read::{self, LocalReader, RowBatch, SmallRead, SmallRows};
 use protocol::rpc::tablet::{ReadAt, ReadRequest, Target};
 use std::pin::pin;
@@ -70,7 +71,7 @@ impl Cluster {
         let [range] = spec.ranges.as_slice() else { return Ok(None) };
         let view = self.view();
         let tablet = view.tablet_at(table, &range.start)?;
-        if range.is_empty() || !tablet.range.covers(range) {
+        if range.is_empty() || !tablet.range.covers(range) || captured::served(view.catalog(), &table.name).is_some() {
             return Ok(None);
         }
         let (mut published, mut at) = (None, ReadAt::newest());

@@ -193,7 +193,7 @@ impl ConnectorStatus {
         let table_states = tables.states(report.complete_until, age_ms, |table| report.null_values.get(table).copied().unwrap_or(0));
         report.add_tables(&tables);
         let retained_log = report.retained_log.map(|bytes| RetainedLog::new(&connector, bytes, report.log_releases));
-        report.warnings.splice(..0, retained_log.and_then(|log| log.warning()));
+        report.warnings.extend(retained_log.and_then(|log| log.warning()));
         Self {
             state: if connector.removed { ConnectorState::Removing } else { report.state },
             url: connector.connection.address().ok().map(|address| address.to_string()),

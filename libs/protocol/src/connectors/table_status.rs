@@ -110,7 +110,8 @@ impl<'a> Tables<'a> {
 
     /// The errors of single tables as one error of the source, with its first time.
     pub fn error(&self) -> Option<(Micros, String)> {
-        let failing: Vec<_> = self.0.iter().filter_map(|(name, behind)| Some((name, behind.as_ref()?, behind.as_ref()?.error.as_ref()?))).collect();
+        let failing: Vec<_> =
+            self.0.iter().filter_map(|(name, behind)| Some((name, behind.as_ref()?, behind.as_ref()?.error.as_ref()?))).collect();
         let (since, mut parts) = (failing.iter().map(|(_, _, error)| error.0).min()?, Vec::new());
         for (name, behind, (_, message)) in failing.iter().take(MAX_NAMED_TABLES) {
             parts.push(format!("table {name} {}: {message}", if behind.is_stopped { "is stopped" } else { "cannot be copied" }));

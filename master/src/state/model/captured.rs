@@ -3,7 +3,7 @@
 use crate::state::ClusterState;
 use common::ids::{Seq, TableId};
 use common::key::KeyRange;
-use protocol::connectors::captured::{Owner, Versions};
+use protocol::connectors::captured::{Behind, Owner, Versions};
 
 impl ClusterState {
     /// The source that writes a table, with its writer epoch.
@@ -17,8 +17,8 @@ impl ClusterState {
     }
 
     /// The keys of the records that a run needs to read a captured table.
-    pub(crate) fn captured_keys(&self, table: TableId) -> Option<[String; 3]> {
+    pub(crate) fn captured_keys(&self, table: TableId) -> Option<[String; 4]> {
         let (owner, name) = (self.owner_of(table)?, &self.tables.get(&table)?.name);
-        Some([Owner::key(name), Versions::key(name), owner.watermark_key()])
+        Some([Owner::key(name), Versions::key(name), Behind::key(name), owner.watermark_key()])
     }
 }

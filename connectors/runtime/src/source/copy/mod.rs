@@ -140,7 +140,8 @@ impl Copier {
     pub fn detail(&self, session: &Session<'_>, waits_for: Option<&str>) -> Option<String> {
         let names: Vec<_> = self.jobs.keys().take(MAX_NAMED_TABLES).map(|table| session.ledger.tables[*table].name()).collect();
         let more = if self.jobs.len() > names.len() { format!(" and {} more", self.jobs.len() - names.len()) } else { String::new() };
-        let chunks: usize = self.jobs.values().map(|job| (job.waiting() + job.running).max(usize::from(job.stage == Stage::Unplanned))).sum();
+        let chunks: usize =
+            self.jobs.values().map(|job| (job.waiting() + job.running).max(usize::from(job.stage == Stage::Unplanned))).sum();
         let wait = waits_for.map(|cause| format!("; waiting for {cause}")).unwrap_or_default();
         (!names.is_empty()).then(|| format!("copying {}{more}; chunks left: {chunks}{wait}", names.join(", ")))
     }
@@ -254,7 +255,10 @@ impl Copier {
             Outcome::Planned(table, Ok(plan)) => self.planned(session, table, plan),
             Outcome::Read(table, range, Ok(counts)) => self.read(session, table, &range, &counts),
             Outcome::Ended(_, Ok(end)) => tables.into_iter().for_each(|table| self.ended(session, table, &end)),
-            Outcome::Begun(Err(failure)) | Outcome::Planned(_, Err(failure)) | Outcome::Read(_, _, Err(failure)) | Outcome::Ended(_, Err(failure)) => {
+            Outcome::Begun(Err(failure))
+            | Outcome::Planned(_, Err(failure))
+            | Outcome::Read(_, _, Err(failure))
+            | Outcome::Ended(_, Err(failure)) => {
                 self.failed(session, &tables, failure)?;
             }
         }
