@@ -6,7 +6,7 @@ use anyhow::{Context, Error, Result, bail, ensure};
 use clap::Args;
 use common::connection::Address;
 use common::limits::MAX_TABLE_NAME_BYTES;
-use connector_api::{Connection, DiscoveredTable, SourceConfig, Tls};
+use connector_api::{Connection, DiscoveredTable, Failure, Secret, SourceConfig, Tls};
 use connector_drivers as drivers;
 use derived::definition::{identifier, parse_sources};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -52,7 +52,7 @@ pub struct DiscoverArgs {
 }
 
 pub(super) async fn run(args: DiscoverArgs) -> Result<()> {
-    let (address, password) = Address::parse(&args.url).map_err(Error::msg)?;
+    let (mut address, password) = Address::parse(&args.url).map_err(Error::msg)?;
     drivers::source(&address.scheme).and_then(|driver| drivers::check_options(&address, driver.options())).map_err(Error::msg)?;
     let name =
         args.name.clone().unwrap_or_else(|| identifier(if address.database.is_empty() { &address.scheme } else { &address.database }));
@@ -63,7 +63,7 @@ pub(super) async fn run(args: DiscoverArgs) -> Result<()> {
     ensure!(password.is_some() || args.password_env.is_none(), "the variable {variable} is not set");
     let registry_variable = format!("{variable}_REGISTRY");
     let schema_registry = args.registry(&address, &registry_variable)?.map(Box::new);
-    let tls = read_tls(args.tls, args.tls_ca.as_deref())?;
+    let tls = read_tls_options(read_tls(args.tls, args.tls_ca.as_deref())?, &mut address)?;
     let connection = Connection { address, password: password.map(Into::into), tls, locations: Vec::new(), schema_registry };
 
     let tables = args.choose(list_tables(&connection).await.map_err(|failure| connection.redact(failure))?)?;
@@ -121,6 +121,18 @@ fn read_tls(is_required: bool, ca: Option<&Path>) -> Result<Option<Tls>> {
     Ok((is_required || ca.is_some()).then(|| Tls { ca: ca.map(Into::into), identity: None }))
 }
 
+/// Reads the files that the URL names, and leaves only their names in it. The source finds them in its secrets folder.
+fn read_tls_options(tls: Option<Tls>, address: &mut Address) -> Result<Option<Tls>> {
+    let read = |path: &str| {
+        std::fs::read_to_string(path).map(Secret::from).map_err(|e| Failure::incompatible(format!("cannot read '{path}': {e}")))
+    };
+    let tls = Tls::with_files(tls, address, read)?;
+    for (_, path) in address.options.iter_mut().filter(|(name, _)| Tls::FILE_OPTIONS.contains(&name.as_str())) {
+        *path = Path::new(path.as_str()).file_name().unwrap_or_default().to_string_lossy().into_owned();
+    }
+    Ok(tls)
+}
+
 impl DiscoverArgs {
     fn registry(&self, database: &Address, variable: &str) -> Result<Option<Connection>> {
         let Some(url) = &self.schema_registry else { return Ok(None) };
@@ -168,11 +180,14 @@ fn table_lines(dataset: &str, scheme: &str, table: &DiscoveredTable, table_names
     let (mut key, mut columns, mut names) = (Vec::new(), Vec::new(), BTreeSet::new());
     for (from, ty) in &table.columns {
         let (name, ty) = (scalar(&unique(column_name(from), &mut names)), scalar(&ty.to_string()));
+        let is_rounded = table.rounded.contains(from);
         let (place, from) = (table.key.iter().position(|part| part == from), scalar(from));
         key.extend(place.map(|place| (place, format!("{name}: {ty}"))));
         match (place, name == from) {
             (Some(_), true) => {}
             (Some(_), false) => columns.push(format!("      {name}: {{from: {from}}}")),
+            (None, true) if is_rounded => columns.push(format!("      {name}: {{type: {ty}, round: true}}")),
+            (None, false) if is_rounded => columns.push(format!("      {name}: {{type: {ty}, from: {from}, round: true}}")),
             (None, true) => columns.push(format!("      {name}: {ty}")),
             (None, false) => columns.push(format!("      {name}: {{type: {ty}, from: {from}}}")),
         }

@@ -49,6 +49,8 @@ pub struct DiscoveredTable {
     pub key: Vec<String>,
     /// Column names or dotted paths, with their types.
     pub columns: Vec<(String, ValueType)>,
+    /// The decimal columns whose values can have more places than their proposed type.
+    pub rounded: Vec<String>,
     /// Why the table cannot be captured, if it cannot.
     pub obstacle: Option<String>,
 }

@@ -23,7 +23,7 @@ pub(crate) fn run(brokers: &Brokers) -> Result<Vec<DiscoveredTable>> {
             false => (vec![PARTITION.into(), OFFSET.into()], key_type),
         };
         match sampler.sample(&name).and_then(|messages| columns(&messages, key_type)) {
-            Ok(columns) => DiscoveredTable { name, key, columns, obstacle: None },
+            Ok(columns) => DiscoveredTable { name, key, columns, ..Default::default() },
             Err(failure) => DiscoveredTable { name, obstacle: Some(failure.message), ..Default::default() },
         }
     };

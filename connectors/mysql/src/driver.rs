@@ -46,7 +46,7 @@ impl Source for MysqlSource {
             let obstacle = probe.obstacle(&mut session, &table).await?;
             let Layout { columns, key, .. } = table.layout();
             let columns = columns.into_iter().map(|column| (column.name, column.ty)).collect();
-            found.push(DiscoveredTable { name: name.to_string(), key, columns, obstacle });
+            found.push(DiscoveredTable { name: name.to_string(), key, columns, obstacle, ..Default::default() });
         }
         Ok(found)
     }

@@ -23,12 +23,12 @@ pub struct ExportDriver;
 #[async_trait]
 impl TargetDriver for ExportDriver {
     fn options(&self) -> &'static [&'static str] {
-        &[]
+        &crate::connect::OPTIONS[1..]
     }
 
     fn validate(&self, address: &Address, name: &str) -> Result<(), String> {
-        if address.user.is_none() || address.database.is_empty() || address.hosts.len() != 1 {
-            return Err("the url needs a user, one host and a database: write postgres://USER@HOST/DATABASE".into());
+        if address.user.is_none() || address.database.is_empty() || address.hosts.is_empty() {
+            return Err("the url needs a user, a host and a database: write postgres://USER@HOST/DATABASE".into());
         }
         names::split(name).map(drop)
     }

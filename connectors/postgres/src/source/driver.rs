@@ -1,16 +1,19 @@
 //! The source driver's entry points.
 
-use super::catalog::Table;
-use super::server::{PUBLICATION_OPTION, Server};
+use super::position::WalPosition;
+use super::server::Server;
 use super::snapshot::ExportedSnapshot;
-use super::{checks, fetch, position, stream};
+use super::{checks, discovery, fetch, publication, slot, stream};
 use async_trait::async_trait;
 use common::value::Value;
 use connector_api::{
-    DiscoveredTable, EventSender, Finding, Layout, Position, Result, Row, Snapshot, Source, SourceConfig, SourceDriver, StreamRequest,
+    DiscoveredTable, EventSender, Finding, Health, Layout, Position, Result, Row, Snapshot, Source, SourceConfig, SourceDriver,
+    StreamRequest,
 };
-use futures::future::try_join_all;
 use std::sync::Arc;
+use std::time::Duration;
+
+const MAX_WARNING_AGE: Duration = Duration::from_secs(5);
 
 /// Captures PostgreSQL tables by logical replication.
 #[derive(Clone, Copy, Debug)]
@@ -19,7 +22,7 @@ pub struct Driver;
 #[async_trait]
 impl SourceDriver for Driver {
     fn options(&self) -> &'static [&'static str] {
-        &[PUBLICATION_OPTION]
+        &crate::connect::OPTIONS
     }
 
     async fn open(&self, config: SourceConfig) -> Result<Arc<dyn Source>> {
@@ -30,12 +33,7 @@ impl SourceDriver for Driver {
 #[async_trait]
 impl Source for Server {
     async fn discover(&self) -> Result<Vec<DiscoveredTable>> {
-        let mut found = Vec::new();
-        for table in Table::list(&self.client, None).await? {
-            let columns = table.layout(&self.client).await?.columns.into_iter().map(|column| (column.name, column.ty)).collect();
-            found.push(DiscoveredTable { obstacle: checks::obstacle(&table), name: table.name, key: table.key, columns });
-        }
-        Ok(found)
+        discovery::run(self).await
     }
 
     async fn check(&self) -> Result<Vec<Finding>> {
@@ -43,11 +41,22 @@ impl Source for Server {
     }
 
     async fn warnings(&self) -> Result<Option<Vec<String>>> {
-        Ok(Some(self.tables().await?.iter().flat_map(checks::limits).collect()))
+        Ok(Some(checks::warnings(&self.read_all(MAX_WARNING_AGE).await?)))
     }
 
-    async fn describe(&self) -> Result<Vec<Layout>> {
-        try_join_all(self.tables().await?.iter().map(|table| table.layout(&self.client))).await
+    /// It also withdraws a table whose DDL has made Stele's publication forbid its updates.
+    async fn describe_each(&self) -> Result<Vec<Result<Layout>>> {
+        let readings = self.read_all(Duration::ZERO).await?;
+        for reading in &readings {
+            if let Some(table) = reading.table.as_ref().filter(|table| table.is_listed && checks::identity_obstacle(table).is_some()) {
+                publication::withdraw(self, &table.quoted).await;
+            }
+        }
+        Ok(checks::suitable(self, &readings).into_iter().map(|table| table.map(|table| table.layout())).collect())
+    }
+
+    async fn health(&self) -> Result<Health> {
+        slot::health(self).await
     }
 
     async fn snapshot(&self, tables: &[usize], resume: Option<&Position>) -> Result<Arc<dyn Snapshot>> {
@@ -63,10 +72,11 @@ impl Source for Server {
     }
 
     fn has_reached(&self, position: &str, target: &str) -> bool {
-        matches!((position::parse(position), position::parse(target)), (Ok((at, _)), Ok((target, _))) if at >= target)
+        matches!((WalPosition::parse(position), WalPosition::parse(target)), (Ok(at), Ok(target)) if at.lsn >= target.lsn)
     }
 
     async fn teardown(&self) -> Result<()> {
-        Server::teardown(self).await
+        slot::drop_all(self).await?;
+        publication::remove(self, &self.session().await?).await
     }
 }

@@ -1,24 +1,39 @@
 //! The PostgreSQL source: `COPY` under a replication slot's exported snapshot, and then the slot's `pgoutput` stream.
 //!
-//! Both deliver values as text under the same session settings, so one decoder serves both.
+//! Both deliver values as text under the same session settings, so `encoding` and `values` serve both.
 //!
-//! - `driver` implements the runtime's traits with `checks`, `snapshot`, `stream` and `fetch`.
-//! - `server` manages the slot and the publication, and `catalog` describes tables.
-//! - `replication` is the replication protocol, on a `coalescing` socket. `pgoutput` parses its messages, and `decoder` makes events.
-//! - `values` converts values, and `position` is a place in the WAL.
+//! - `driver` implements the runtime's traits with `discovery`, `checks`, `snapshot`, `stream` and `fetch`. `copy` reads rows.
+//! - `server` holds the connection, and `slot` and `publication` manage what Stele keeps there.
+//! - `catalog` reads each `table`, with the `visibility` of that reading.
+//! - `replication` is the replication protocol, on a `coalescing` socket. `pgoutput` parses its messages. `receiver` follows their
+//!   transactions, and `decoder` makes events.
+//! - `position` is a place in the WAL, and `replay` verifies that the server still has that WAL.
+//! - `origin` records what was copied. `watch` compares it with the catalog, and `evidence` settles doubts.
 
 mod catalog;
 mod checks;
 mod coalescing;
+mod copy;
 mod decoder;
+mod discovery;
 mod driver;
+mod encoding;
+mod evidence;
 mod fetch;
+mod origin;
 mod pgoutput;
 mod position;
+mod publication;
+mod receiver;
+mod replay;
 mod replication;
 mod server;
+mod slot;
 mod snapshot;
 mod stream;
+mod table;
 mod values;
+mod visibility;
+mod watch;
 
 pub use driver::Driver;

@@ -13,11 +13,11 @@ const WAL_DATA_HEADER_BYTES: usize = 24;
 pub(super) enum Field<'a> {
     Null,
     Unchanged,
-    Text(&'a str),
+    Text(&'a [u8]),
 }
 
 pub(super) struct Column<'a> {
-    pub name: &'a str,
+    pub name: &'a [u8],
     /// The type's OID and modifier.
     pub declared: (u32, i32),
     /// Whether it is part of the replica identity.
@@ -30,7 +30,7 @@ pub(super) enum RowChange<'a> {
     Delete(Vec<Field<'a>>),
 }
 
-/// Tables are identified by their OID.
+/// Tables are identified by their OID. Names and values are in the connection's encoding.
 pub(super) enum Message<'a> {
     /// The server has decoded its WAL up to here.
     Keepalive(PgLsn),
@@ -89,9 +89,9 @@ fn oid(input: &mut &[u8]) -> Option<u32> {
     input.try_get_u32().ok()
 }
 
-fn name<'a>(input: &mut &'a [u8]) -> Option<&'a str> {
+fn name<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = input.iter().position(|byte| *byte == 0)?;
-    str::from_utf8(&input.split_off(..=length)?[..length]).ok()
+    Some(&input.split_off(..=length)?[..length])
 }
 
 fn column<'a>(input: &mut &'a [u8]) -> Option<Column<'a>> {
@@ -107,7 +107,7 @@ fn tuple<'a>(input: &mut &'a [u8]) -> Option<Vec<Field<'a>>> {
             b'u' => Field::Unchanged,
             b't' => {
                 let length = input.try_get_u32().ok()? as usize;
-                Field::Text(str::from_utf8(input.split_off(..length)?).ok()?)
+                Field::Text(input.split_off(..length)?)
             }
             _ => return None,
         });

@@ -1,17 +1,19 @@
 //! Replication connections. `tokio-postgres` has neither their startup parameter nor their two-way `COPY`.
 
 use super::coalescing::CoalescingSocket;
-use super::position;
+use super::encoding::Encoding;
+use super::position::WalPosition;
 use super::values::SESSION_SETTINGS;
-use crate::connect::{self, Socket};
+use crate::connect::{Channel, Endpoint, Socket};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use connector_api::{Connection, Failure, Result, Secret};
+use connector_api::{Failure, Result, Secret};
 use postgres_protocol::authentication::md5_hash;
-use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
+use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, SCRAM_SHA_256_PLUS, ScramSha256};
 use postgres_protocol::message::backend::{COPY_DATA_TAG, ErrorResponseBody, Header, Message};
 use postgres_protocol::message::frontend;
 use std::io;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
+use tokio_postgres::config::ChannelBinding as BindingMode;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::fallible_iterator::FallibleIterator;
 use tokio_postgres::types::PgLsn;
@@ -30,49 +32,75 @@ pub(super) struct Replication {
 pub(super) struct Reader {
     socket: ReadHalf<Box<dyn Socket>>,
     buffer: BytesMut,
+    /// The bytes that have arrived.
+    pub received: u64,
 }
 
 pub(super) struct Writer(WriteHalf<Box<dyn Socket>>);
 
 impl Replication {
-    pub async fn connect(connection: &Connection) -> Result<Self> {
-        connect::in_time(async {
-            let (socket, writer) = tokio::io::split(connect::socket(connection, CoalescingSocket::buffered).await?);
-            let mut this = Self { reader: Reader { socket, buffer: BytesMut::new() }, writer: Writer(writer), server: String::new() };
-            this.log_in(connection).await?;
+    pub async fn connect(endpoint: &Endpoint, encoding: Encoding) -> Result<Self> {
+        let login = async {
+            let Channel { socket, binding } = endpoint.open(CoalescingSocket::buffered).await?;
+            let (socket, writer) = tokio::io::split(socket);
+            let reader = Reader { socket, buffer: BytesMut::new(), received: 0 };
+            let mut this = Self { reader, writer: Writer(writer), server: String::new() };
+            this.start_up(endpoint, encoding).await?;
+            this.log_in(endpoint, binding).await?;
             this.command::<0>(SESSION_SETTINGS).await?;
             this.server = this.command::<2>("IDENTIFY_SYSTEM").await?.join("/");
             Ok(this)
-        })
-        .await
+        };
+        endpoint.in_time(login).await
     }
 
-    async fn log_in(&mut self, connection: &Connection) -> Result<()> {
-        let (user, password) = (connect::user(connection)?, connection.password.as_ref().map_or("", Secret::expose).as_bytes());
-        let parameters = [
-            ("user", user),
-            ("database", connect::database(connection)?),
+    async fn start_up(&mut self, endpoint: &Endpoint, encoding: Encoding) -> Result<()> {
+        let mut parameters = vec![
+            ("user", endpoint.user()?),
+            ("database", endpoint.database()?),
             ("replication", "database"),
-            ("client_encoding", "UTF8"),
-            ("application_name", connect::APPLICATION_NAME),
+            ("client_encoding", encoding.wire_name()),
+            ("application_name", endpoint.options.application_name.as_str()),
         ];
-        self.writer.send(|out| frontend::startup_message(parameters, out)).await?;
-        let mut scram = ScramSha256::new(password, ChannelBinding::unsupported());
+        parameters.extend(endpoint.options.server_options.as_deref().map(|text| ("options", text)));
+        let mut message = BytesMut::new();
+        frontend::startup_message(parameters, &mut message)?;
+        self.writer.write(&message).await
+    }
+
+    async fn log_in(&mut self, endpoint: &Endpoint, binding: Option<Vec<u8>>) -> Result<()> {
+        let (user, password) = (endpoint.user()?, endpoint.connection.password.as_ref().map_or("", Secret::expose).as_bytes());
+        let binding = binding.filter(|_| endpoint.options.channel_binding != BindingMode::Disable);
+        let needs_binding = endpoint.options.channel_binding == BindingMode::Require;
+        let unbound =
+            || Failure::transient("the server does not use channel binding: use scram-sha-256 with TLS, or remove channel_binding");
+        let (mut scram, mut is_bound, mut is_proven) = (ScramSha256::new(password, ChannelBinding::unsupported()), false, false);
         loop {
             match self.reader.message().await? {
+                Message::AuthenticationCleartextPassword | Message::AuthenticationMd5Password(_) if needs_binding => return Err(unbound()),
+                Message::AuthenticationOk | Message::ReadyForQuery(_) if needs_binding && !is_proven => return Err(unbound()),
                 Message::AuthenticationCleartextPassword => self.writer.send(|out| frontend::password_message(password, out)).await?,
                 Message::AuthenticationMd5Password(body) => {
                     let hash = md5_hash(user.as_bytes(), password, body.salt());
                     self.writer.send(|out| frontend::password_message(hash.as_bytes(), out)).await?;
                 }
-                Message::AuthenticationSasl(_) => {
-                    self.writer.send(|out| frontend::sasl_initial_response(SCRAM_SHA_256, scram.message(), out)).await?
+                Message::AuthenticationSasl(body) => {
+                    let is_offered = body.mechanisms().any(|name| Ok(name == SCRAM_SHA_256_PLUS))?;
+                    let (mechanism, channel) = match binding.clone() {
+                        Some(hash) if is_offered => (SCRAM_SHA_256_PLUS, ChannelBinding::tls_server_end_point(hash)),
+                        _ if needs_binding => return Err(unbound()),
+                        Some(_) => (SCRAM_SHA_256, ChannelBinding::unrequested()),
+                        None => (SCRAM_SHA_256, ChannelBinding::unsupported()),
+                    };
+                    (scram, is_bound) = (ScramSha256::new(password, channel), mechanism == SCRAM_SHA_256_PLUS);
+                    self.writer.send(|out| frontend::sasl_initial_response(mechanism, scram.message(), out)).await?;
                 }
+                Message::AuthenticationSaslContinue(_) if needs_binding && !is_bound => return Err(unbound()),
                 Message::AuthenticationSaslContinue(body) => {
                     scram.update(body.data())?;
                     self.writer.send(|out| frontend::sasl_response(scram.message(), out)).await?;
                 }
-                Message::AuthenticationSaslFinal(body) => scram.finish(body.data())?,
+                Message::AuthenticationSaslFinal(body) => is_proven = scram.finish(body.data()).map(|()| true)?,
                 Message::AuthenticationOk | Message::BackendKeyData(_) | Message::ParameterStatus(_) | Message::NoticeResponse(_) => {}
                 Message::ReadyForQuery(_) => return Ok(()),
                 _ => return Err(Failure::transient("the server's authentication method is not supported: use scram-sha-256 or cert")),
@@ -80,10 +108,10 @@ impl Replication {
         }
     }
 
-    /// The LSN of a stored position, which must be of this server.
-    pub fn locate(&self, stored: &str) -> Result<PgLsn> {
-        match position::parse(stored)? {
-            (lsn, history) if history.server == self.server => Ok(lsn),
+    /// A stored position, which must be of this server.
+    pub fn locate(&self, stored: &str) -> Result<WalPosition> {
+        match WalPosition::parse(stored)? {
+            position if position.history.server == self.server => Ok(position),
             _ => Err(Failure::history_lost("the server was replaced, restored or promoted")),
         }
     }
@@ -116,7 +144,18 @@ impl Replication {
 }
 
 impl Reader {
-    /// The next message of the stream.
+    /// The next message of the stream, if all of it has arrived.
+    pub fn buffered(&mut self) -> Option<Bytes> {
+        let length = Header::parse(&self.buffer).ok()?.filter(|header| header.tag() == COPY_DATA_TAG)?.len() as usize + 1;
+        (length <= self.buffer.len()).then(|| self.take(length))
+    }
+
+    fn take(&mut self, length: usize) -> Bytes {
+        self.buffer.advance(HEADER_BYTES);
+        self.buffer.split_to(length - HEADER_BYTES).freeze()
+    }
+
+    /// The next message of the stream. It is cancel safe.
     pub async fn next(&mut self) -> Result<Bytes> {
         self.body_of(COPY_DATA_TAG).await
     }
@@ -125,8 +164,7 @@ impl Reader {
         loop {
             let length = self.fill().await?;
             if self.buffer[0] == tag {
-                self.buffer.advance(HEADER_BYTES);
-                return Ok(self.buffer.split_to(length - HEADER_BYTES).freeze());
+                return Ok(self.take(length));
             }
             if !matches!(self.message().await?, Message::NoticeResponse(_) | Message::ParameterStatus(_)) {
                 return Err(closed());
@@ -153,15 +191,16 @@ impl Reader {
             // The socket is outside the reactor, so a long backlog would never let the feedback run.
             tokio::task::coop::consume_budget().await;
             self.buffer.reserve(READ_BYTES);
-            if self.socket.read_buf(&mut self.buffer).await? == 0 {
-                return Err(closed());
+            match self.socket.read_buf(&mut self.buffer).await? {
+                0 => return Err(closed()),
+                bytes => self.received += bytes as u64,
             }
         }
     }
 }
 
 impl Writer {
-    /// Lets the server discard its WAL before `lsn`, and asks it for a keepalive.
+    /// Lets the server discard its WAL before `lsn`, and asks it for a keepalive. It ignores the LSN 0.
     pub async fn confirm(&mut self, lsn: PgLsn) -> Result<()> {
         let mut status = vec![b'r'];
         // The written, flushed and applied positions, and the client's time, which is optional.
@@ -175,7 +214,11 @@ impl Writer {
     async fn send(&mut self, encode: impl FnOnce(&mut BytesMut) -> io::Result<()>) -> Result<()> {
         let mut out = BytesMut::new();
         encode(&mut out)?;
-        self.0.write_all(&out).await?;
+        self.write(&out).await
+    }
+
+    async fn write(&mut self, bytes: &[u8]) -> Result<()> {
+        self.0.write_all(bytes).await?;
         Ok(self.0.flush().await?)
     }
 }
@@ -190,7 +233,14 @@ fn reported(body: &ErrorResponseBody) -> Failure {
         found.map(|field| String::from_utf8_lossy(field.value_bytes()).into_owned()).unwrap_or_default()
     };
     let message = format!("PostgreSQL: {}", field(b'M'));
+    let code = SqlState::from_code(&field(b'C'));
+    if [SqlState::UNTRANSLATABLE_CHARACTER, SqlState::CHARACTER_NOT_IN_REPERTOIRE].contains(&code) {
+        return Failure::history_lost("the WAL has a value that PostgreSQL cannot convert to UTF-8");
+    }
     // The slot, the publication or a WAL segment is missing.
-    let is_lost = [SqlState::UNDEFINED_OBJECT, SqlState::UNDEFINED_FILE].contains(&SqlState::from_code(&field(b'C')));
-    if is_lost { Failure::history_lost(message) } else { Failure::transient(message) }
+    if [SqlState::UNDEFINED_OBJECT, SqlState::UNDEFINED_FILE].contains(&code) {
+        Failure::history_lost(message)
+    } else {
+        Failure::transient(message)
+    }
 }

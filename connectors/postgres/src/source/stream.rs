@@ -1,125 +1,126 @@
-//! The change stream of a slot: transactions and heartbeats come in, and confirmations go out.
+//! The change stream of a slot: it verifies the stored state, starts a receiver, and sends confirmations.
 
-use super::catalog::Table;
+use super::catalog::Reading;
 use super::decoder::TableDecoder;
-use super::pgoutput::{self, Message};
-use super::position::{self, History};
-use super::replication::{Reader, Replication, Writer};
+use super::origin::Origin;
+use super::position::{Anchor, WalPosition};
+use super::receiver::{Progress, Receiver};
+use super::replay::{self, Replay};
+use super::replication::{Replication, Writer};
 use super::server::Server;
-use crate::connect::{Client, failure};
+use super::slot::{self, SlotState};
+use super::watch::Watch;
+use super::{checks, publication};
+use crate::connect::failure;
 use common::time::Micros;
-use connector_api::{Event, EventSender, Failure, HEARTBEAT_INTERVAL, Position, Result, StreamRequest};
-use parking_lot::Mutex;
+use connector_api::{EventSender, Failure, HEARTBEAT_INTERVAL, Position, Result, StreamRequest, StreamTable};
 use postgres_protocol::escape::escape_identifier;
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio_postgres::types::PgLsn;
 
-const PUBLICATION_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-const PROBE: &str = "select pg_current_wal_flush_lsn(), (extract(epoch from statement_timestamp()) * 1000000)::int8";
-
-/// The end of the WAL at some time. A keepalive has the server's present time even if the stream lags, so only a probe that the stream
-/// has passed can advance the watermark.
-type Probe = Mutex<Option<(PgLsn, Micros)>>;
+const PROBE: &str = "select pg_current_wal_flush_lsn(), (extract(epoch from statement_timestamp()) * 1000000)::int8,
+    current_setting('synchronous_standby_names')";
 
 pub(super) async fn run(server: &Server, request: StreamRequest, events: &mut EventSender) -> Result<()> {
-    let (replication, tables) = (Replication::connect(&server.config.connection).await?, server.tables().await?);
+    let replication = Replication::connect(&server.client.endpoint, server.catalog.encoding).await?;
     let from = replication.locate(&request.from)?;
-    server.release_slot().await?;
-    server.verify_slot(from).await?;
-    server.verify_publication(&tables).await?;
-    let history = server.history(&replication.server, &tables).await?;
-    for (table, state) in tables.iter().zip(&request.tables) {
-        let (_, then) = position::parse(state.copied_at.as_ref().unwrap_or(&request.from))?;
-        server.verify_history(&then, std::slice::from_ref(table)).await?;
-    }
-    let (slot, publication) = (escape_identifier(&server.config.id), escape_identifier(&server.publication).replace('\'', "''"));
-    let command = format!("START_REPLICATION SLOT {slot} LOGICAL {from} (proto_version '1', publication_names '{publication}')");
-    let (reader, writer) = replication.start(&command).await?;
+    slot::release(server).await?;
+    let (slot, readings) = (slot::verify(server, from.lsn).await?, server.read_all(Duration::ZERO).await?);
+    let history = publication::history(server, &replication.server, &readings)?;
+    readings.iter().try_for_each(|reading| publication::verify(server, &from.history, reading))?;
 
-    let decoders =
-        tables.iter().zip(request.tables).enumerate().map(|(index, (table, state))| Ok((table.oid, TableDecoder::new(index, state)?)));
-    let (decoders, probe) = (decoders.collect::<Result<_>>()?, Probe::default());
-    let receiver = Receiver { server, probe: &probe, decoders, history: &history, reached: from, transaction: None };
+    let mut start = Start { server, from: &from, slot: &slot, replay: Replay::default() };
+    if !start.expect(&from) {
+        return Err(replay::restored());
+    }
+    let first = if start.replay.is_done() { from.lsn } else { slot.confirmed };
+    let (mut watch, mut decoders) = (Watch::new(server, history.clone()), BTreeMap::new());
+    for (index, (table, reading)) in request.tables.into_iter().zip(&readings).enumerate() {
+        if table.is_skipped {
+            continue;
+        }
+        let is_stored = table.origin.is_some();
+        match start.follow(index, table, reading) {
+            Ok((origin, decoder)) => {
+                decoders.insert(origin.table, decoder);
+                watch.add(index, origin, is_stored);
+            }
+            Err(reason) => watch.give_up(index, &reason, events).await,
+        }
+    }
+    watch.when_idle(events).await?;
+
+    let (name, publication) = (escape_identifier(&server.config.id), escape_identifier(&server.catalog.publication).replace('\'', "''"));
+    let command = format!("START_REPLICATION SLOT {name} LOGICAL {first} (proto_version '1', publication_names '{publication}')");
+    let (reader, writer) = replication.start(&command).await?;
+    let anchor = from.anchor.or(Some(Anchor { end: from.lsn, transaction: None, time: slot.started }));
+    let progress = Progress::default();
+    let receiver = Receiver::new(server, &progress, decoders, watch, start.replay, WalPosition { lsn: from.lsn, history, anchor });
     tokio::select! {
         failed = receiver.run(reader, events) => failed,
-        failed = send_feedback(&server.client, writer, &request.confirmed, &probe) => failed,
-        failed = watch_publication(server, &tables, &history) => failed,
+        failed = send_feedback(writer, &request.confirmed, &progress) => failed,
+        failed = probe(server, &progress) => failed,
     }
 }
 
-async fn send_feedback(client: &Client, mut writer: Writer, confirmed: &watch::Receiver<Position>, probe: &Probe) -> Result<()> {
-    let statement = client.prepare(PROBE).await.map_err(failure)?;
+/// Verifies what the runtime has stored.
+struct Start<'a> {
+    server: &'a Server,
+    from: &'a WalPosition,
+    slot: &'a SlotState,
+    replay: Replay,
+}
+
+impl Start<'_> {
+    /// Returns whether the position can be of this server's WAL.
+    fn expect(&mut self, position: &WalPosition) -> bool {
+        self.server.is_verified.load(Ordering::Relaxed)
+            || (position.history.server == self.from.history.server
+                && position.lsn <= self.slot.end
+                && self.replay.expect(position, self.slot.confirmed, self.slot.started))
+    }
+
+    /// Fails with the reason for a new copy.
+    fn follow(&mut self, index: usize, state: StreamTable, reading: &Reading) -> Result<(Origin, TableDecoder), String> {
+        let table = checks::suitable_one(self.server, index, reading).map_err(|obstacle| obstacle.message)?;
+        let copied_at = state.copied_at.as_deref().map(WalPosition::parse).transpose().map_err(|failure| failure.message)?;
+        if copied_at.as_ref().is_some_and(|position| position.lsn > self.from.lsn && !self.expect(position)) {
+            return Err("the server has restarted or was restored since its copy".into());
+        }
+        let then = &copied_at.as_ref().unwrap_or(self.from).history;
+        let origin = match &state.origin {
+            Some(text) => serde_json::from_str(text).map_err(|e| format!("its stored origin cannot be read: {e}"))?,
+            None if table.member.is_none() || publication::listed_entry(&table) > Some(then.newest_member) => {
+                return Err("it has left the publication".into());
+            }
+            None => Origin::of(&table, reading.visibility.horizon, &[]),
+        };
+        let copied_at = copied_at.map(|position| position.lsn);
+        Ok((origin, TableDecoder::new(index, &table, state.layout, copied_at, self.server.catalog.encoding)))
+    }
+}
+
+/// Confirms nothing before the start is verified, because a confirmed position counts as verified.
+async fn send_feedback(mut writer: Writer, confirmed: &watch::Receiver<Position>, progress: &Progress) -> Result<()> {
     loop {
-        let now = client.query_one(&statement, &[]).await.map_err(failure)?;
-        probe.lock().get_or_insert((now.get(0), Micros(now.get(1))));
-        let durable = position::parse(&confirmed.borrow())?.0;
-        writer.confirm(durable).await?;
+        let durable = WalPosition::parse(&confirmed.borrow())?.lsn;
+        writer.confirm(if progress.has_started.load(Ordering::Relaxed) { durable } else { PgLsn::from(0) }).await?;
         tokio::time::sleep(HEARTBEAT_INTERVAL).await;
     }
 }
 
-async fn watch_publication(server: &Server, tables: &[Table], history: &History) -> Result<()> {
+/// Its failure also ends the stream of a server that shuts down, which would otherwise wait for all its WAL to be confirmed.
+async fn probe(server: &Server, progress: &Progress) -> Result<()> {
+    let statement = server.client.prepare(PROBE).await.map_err(failure)?;
     loop {
-        tokio::time::sleep(PUBLICATION_CHECK_INTERVAL).await;
-        server.verify_publication(tables).await?;
-        server.verify_history(history, tables).await?;
-    }
-}
-
-struct Receiver<'a> {
-    server: &'a Server,
-    probe: &'a Probe,
-    decoders: BTreeMap<u32, TableDecoder>,
-    history: &'a History,
-    /// The server decodes from before the requested position, so its first keepalives can be behind this.
-    reached: PgLsn,
-    /// The commit record of the open transaction.
-    transaction: Option<PgLsn>,
-}
-
-impl Receiver<'_> {
-    async fn run(mut self, mut reader: Reader, events: &mut EventSender) -> Result<()> {
-        let unknown = || Failure::incompatible("the stream has a message that Stele cannot read: run `stele source resnapshot`");
-        loop {
-            let bytes = reader.next().await?;
-            match pgoutput::parse(&bytes).ok_or_else(unknown)? {
-                Message::Begin(commit, id) => {
-                    self.transaction = Some(commit);
-                    self.server.record_streamed(id);
-                }
-                Message::Commit(end, time) => events.send(self.commit(end, Some(time))).await,
-                Message::Keepalive(end) if self.transaction.is_none() => events.send(self.commit(end, None)).await,
-                Message::Relation(table, columns) => {
-                    if let Some(decoder) = self.decoders.get_mut(&table) {
-                        decoder.set_columns(&self.server.client, &columns).await?;
-                    }
-                }
-                Message::Change(table, change) => {
-                    if let Some(decoder) = self.decoder(table) {
-                        decoder.send(change, bytes.len(), events).await?;
-                    }
-                }
-                Message::Truncate(tables) => {
-                    for table in tables {
-                        if let Some(decoder) = self.decoder(table) {
-                            events.send(Event::Truncate(decoder.index)).await;
-                        }
-                    }
-                }
-                Message::Keepalive(_) | Message::Name => {}
-            }
+        let now = server.client.query_one(&statement, &[]).await.map_err(failure)?;
+        if let Some(problem) = checks::standby_problem(server, now.get(2)) {
+            return Err(Failure::transient(problem));
         }
-    }
-
-    fn decoder(&mut self, table: u32) -> Option<&mut TableDecoder> {
-        self.decoders.get_mut(&table).filter(|decoder| decoder.wants(self.transaction))
-    }
-
-    fn commit(&mut self, end: PgLsn, time: Option<Micros>) -> Event {
-        (self.transaction, self.reached) = (None, self.reached.max(end));
-        let passed = self.probe.lock().take_if(|(lsn, _)| *lsn <= self.reached).map(|(_, time)| time);
-        Event::Commit { position: position::format(self.reached, self.history), time: time.max(passed) }
+        progress.probe.lock().get_or_insert((now.get(0), Micros(now.get(1))));
+        tokio::time::sleep(HEARTBEAT_INTERVAL).await;
     }
 }

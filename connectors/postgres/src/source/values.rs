@@ -6,13 +6,33 @@ use common::value::{MAX_NESTED_VALUES, Value, ValueType, pg_array};
 use connector_api::{Datum, Row};
 use tokio_postgres::types::Type;
 
-/// The settings that fix the text of values. With `row_security` off, a policy is an error and hides no rows.
+/// The settings that fix the text of values, and that lift the time limits of the role or the server.
+///
+/// With `row_security` off, a policy is an error and hides no rows. Stele's own commits wait for no standby.
 pub(super) const SESSION_SETTINGS: &str = "set datestyle = 'ISO, YMD'; set timezone = 'UTC'; set intervalstyle = iso_8601; \
-    set extra_float_digits = 3; set bytea_output = hex; set lc_monetary = 'C'; set row_security = off; set statement_timeout = 0; \
-    set idle_in_transaction_session_timeout = 0";
+    set extra_float_digits = 3; set bytea_output = hex; set lc_monetary = 'C'; set row_security = off; set synchronous_commit = local; \
+    set statement_timeout = 0; set lock_timeout = 0; set idle_in_transaction_session_timeout = 0; \
+    select set_config(name, '0', false) from unnest(array['idle_session_timeout', 'transaction_timeout']) as name \
+    where current_setting(name, true) is not null";
+
+/// What is left of a column's type without domains, and without one level of arrays.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct BaseType {
+    pub oid: u32,
+    pub modifier: i32,
+    pub is_array: bool,
+    pub is_enum: bool,
+}
+
+impl BaseType {
+    pub fn value_type(self) -> ValueType {
+        let scalar = scalar_type(self.oid, self.modifier);
+        if self.is_array { ValueType::list(scalar).unwrap_or(ValueType::String) } else { scalar }
+    }
+}
 
 /// The type that holds all ordinary values of a base type.
-pub(super) fn scalar_type(oid: u32, modifier: i32) -> ValueType {
+fn scalar_type(oid: u32, modifier: i32) -> ValueType {
     match Type::from_oid(oid).unwrap_or(Type::TEXT) {
         Type::INT2 | Type::INT4 | Type::INT8 | Type::OID => ValueType::Int64,
         Type::FLOAT4 | Type::FLOAT8 => ValueType::Float64,
@@ -44,6 +64,12 @@ pub(super) fn push(row: &mut Row, ty: ValueType, text: &str) {
         Some(value) => row.push_value(&value),
         None => row.push(Datum::Text(text)),
     }
+}
+
+/// Appends a value that is not text in the database's encoding, as a cell that the runtime refuses.
+pub(super) fn push_invalid(row: &mut Row, ty: ValueType, bytes: &[u8]) {
+    let is_refused = matches!(ty, ValueType::String | ValueType::Json) && str::from_utf8(bytes).is_err();
+    row.push(Datum::Cell(if is_refused { bytes } else { &[0xff] }));
 }
 
 fn parse(ty: ValueType, text: &str) -> Option<Value> {
