@@ -15,7 +15,7 @@ import { sidebar, staleBanner } from "./ui/shell.js";
  */
 const SECTIONS = [
   { section: "", title: "Overview", list: "overview.js", icon: "M2 10h3.5L8 4l4 12 2.5-6H18" },
-  { section: "servers", title: "Servers", list: "servers.js", icon: "M3 3.5h14v5H3zM3 11.5h14v5H3zM6 6h.01M6 14h.01" },
+  { section: "servers", title: "Servers", list: "servers.js", detail: "server.js", icon: "M3 3.5h14v5H3zM3 11.5h14v5H3zM6 6h.01M6 14h.01" },
   { section: "tables", title: "Tables", list: "tables/list.js", detail: "tables/table.js", icon: "M3 4h14v12H3zM3 8h14M3 12h14M8 8v8" },
   {
     section: "heatmap",
@@ -29,6 +29,7 @@ const SECTIONS = [
     list: "procedures/page.js",
     icon: "M3 5l1.5 1.5L7 4M3 13l1.5 1.5L7 12M10.5 5.5H17M10.5 13.5H17",
   },
+  { section: "backups", title: "Backups", list: "backups/page.js", icon: "M2.5 4h15v4h-15zM4 8v8.5h12V8M8 11.5h4" },
   {
     section: "derived",
     title: "Derived tables",

@@ -38,9 +38,11 @@ interface Attention {
   message: string;
   advice: string;
   /** What the item is about. */
-  subject: "masters" | "servers" | "gateways" | "tables" | "procedures" | "derived" | "connectors";
+  subject: "masters" | "servers" | "gateways" | "tables" | "procedures" | "derived" | "connectors" | "backups";
   /** The table, if it is about one. */
   table: string | null;
+  /** The tablet server, if it is about one. */
+  server?: Int | null;
 }
 
 /** GET /v1/admin/overview. A count is null if its source did not answer. */
@@ -83,6 +85,21 @@ interface ClusterHistory {
   points: HistoryPoint[];
 }
 
+interface VolumeSpace {
+  free_bytes: number;
+  total_bytes: number;
+}
+
+interface ProcessResources {
+  uptime_seconds: number;
+  cpu_cores: number | null;
+  cpu_limit_cores: number;
+  memory_bytes: number | null;
+  memory_limit_bytes: number | null;
+  disk: VolumeSpace | null;
+  store_disk: VolumeSpace | null;
+}
+
 /** GET /v1/admin/masters, in `masters` */
 interface MasterStatus {
   node: Int;
@@ -93,6 +110,7 @@ interface MasterStatus {
   term: Int;
   lag: Int;
   silent_ms: number | null;
+  resources: ProcessResources | null;
 }
 
 /** GET /v1/admin/servers, in `servers` */
@@ -120,6 +138,7 @@ interface ServerStatus {
     wal_bytes: number;
     wal_write_rate: number;
     write_stall_rate: number;
+    resources: ProcessResources | null;
   } | null;
   /** Null if the server is dead or has none. */
   stage_worker: {
@@ -149,6 +168,7 @@ interface GatewayStatus {
   read_latency_ms: Percentiles | null;
   write_latency_ms: Percentiles | null;
   running_queries: number;
+  resources: ProcessResources | null;
 }
 
 /** GET /v1/admin/queries, in `queries` */
@@ -160,6 +180,18 @@ interface RunningQuery {
   user: string | null;
   started_at: string;
   elapsed_ms: number;
+}
+
+interface PastQuery extends Omit<RunningQuery, "elapsed_ms"> {
+  duration_ms: number;
+  outcome: "completed" | "failed" | "cancelled";
+}
+
+/** GET /v1/admin/query-history */
+interface QueryHistory {
+  recent: PastQuery[];
+  slow: PastQuery[];
+  slow_ms: number;
 }
 
 /** GET /v1/admin/tables?search=&kind=&order=&offset=&limit= gives `{total, tables}`. GET /v1/admin/tables/{table} gives one. */
@@ -195,7 +227,7 @@ interface TabletStatus {
   writes: number;
   procedure: Int | null;
   waits_for_server: Int | null;
-  storage: { sstables: number; sorted_runs: number; memtable_bytes: number; compaction_debt_bytes: Int } | null;
+  storage: { sstables: number; sorted_runs: number; memtable_bytes: number; compaction_debt_bytes: Int; damaged_objects: number; scrubbed_at: string | null } | null;
 }
 
 interface HeatRow {

@@ -15,6 +15,7 @@ interface TableSpec {
   lateness: string | null;
   append_only: boolean;
   compaction?: string;
+  history?: string;
   bigtable?: string;
   metrics?: MetricsSpec;
   change_stream?: { retention: string };
@@ -29,6 +30,8 @@ interface TableInfo {
   ingesting: boolean;
   watermark: string | null;
   grace_until?: string;
+  /** The earliest time that can be read. Absent without `history`. */
+  history_from?: string;
   spec: TableSpec;
 }
 

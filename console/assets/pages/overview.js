@@ -6,7 +6,8 @@ import * as format from "../lib/format.js";
 import { href } from "../lib/route.js";
 import { chart, legend, timeTicks } from "../ui/chart.js";
 import { WINDOWS, segmented } from "../ui/controls.js";
-import { badge, card, empty, loaded, pageHeader, stats } from "../ui/parts.js";
+import { badge, card, empty, loaded, pageHeader, prose, stats } from "../ui/parts.js";
+import { pageOf, remedies } from "./advice.js";
 
 /**
  * @typedef {object} Panel
@@ -41,15 +42,6 @@ const PANELS = [
     series: { "Server errors": (p) => p.errors, Throttled: (p) => p.throttled },
   },
 ];
-const SECTION_OF = {
-  masters: "servers",
-  servers: "servers",
-  gateways: "servers",
-  tables: "tables",
-  procedures: "procedures",
-  derived: "derived",
-  connectors: "connectors",
-};
 
 /** @type {import("../lib/page.js").Mount} */
 export default function overview(page) {
@@ -59,7 +51,7 @@ export default function overview(page) {
   const history = page.poll(() => withQuery("/v1/admin/history", { window: page.param("window", "15m") }), 5000);
   return () => [
     pageHeader("Overview", { actions: segmented("Time window", "window", page.param("window", "15m"), WINDOWS) }),
-    loaded(state, (data) => [attention(data.attention, state.error !== null), figures(data)]),
+    loaded(state, (data) => [attention(page, data.attention, state.error !== null), figures(data)]),
     loaded(history, (data) =>
       h(
         "div.columns",
@@ -71,10 +63,11 @@ export default function overview(page) {
 }
 
 /**
+ * @param {import("../lib/page.js").Page} page
  * @param {Attention[]} items
  * @param {boolean} isStale
  */
-function attention(items, isStale) {
+function attention(page, items, isStale) {
   const problems = items.filter((item) => item.severity !== "info");
   const healthy = isStale ? "Nothing needed attention at the last update" : "Nothing needs attention";
   const title = problems.length === 0 ? healthy : `${format.plural(problems.length, "problem needs", "problems need")} attention`;
@@ -83,7 +76,8 @@ function attention(items, isStale) {
       "li",
       null,
       badge(item.severity, item.severity),
-      h("div", null, h("a", { href: linkOf(item) }, format.visible(item.message)), h("p.muted", null, item.advice)),
+      h("div", null, h("a", { href: pageOf(item) }, prose(format.visible(item.message))), h("p.muted", null, prose(item.advice))),
+      h("div.row", null, remedies(page, item)),
     );
   return h(
     "section.card.health",
@@ -91,13 +85,6 @@ function attention(items, isStale) {
     h("header", null, h("i", { "aria-hidden": "true" }, problems.length === 0 ? "✓" : "!"), h("h2", { role: "status" }, title)),
     h("ul", null, items.map(line)),
   );
-}
-
-/** @param {Attention} item */
-function linkOf({ kind, subject, table }) {
-  if (kind.includes("hot_key")) return href("heatmap", null, { table });
-  if (subject === "connectors") return href(subject, null, { search: table });
-  return href(SECTION_OF[subject], subject === "tables" || subject === "derived" ? table : null);
 }
 
 /** @param {Overview} data */
@@ -110,7 +97,7 @@ function figures(data) {
     tone: n !== null && n.live < n.total && /** @type {const} */ ("critical"),
   });
   const derived = Object.values(data.derived).reduce((sum, n) => sum + n, 0);
-  const failed = (data.derived.failed ?? 0) + (data.derived.broken ?? 0);
+  const failed = ["failed", "broken", "unavailable", "damaged"].reduce((sum, state) => sum + (data.derived[state] ?? 0), 0);
   const closed = data.tablets.total - data.tablets.open;
   const tablets = format.plural(data.tablets.total, "tablet") + (closed > 0 ? `, ${format.count(closed)} closed` : "");
   return stats([

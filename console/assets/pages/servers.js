@@ -1,16 +1,14 @@
 // The processes of the cluster: masters, tablet servers and gateways.
 
-import { path } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import * as format from "../lib/format.js";
+import { href } from "../lib/route.js";
 import { actionButton } from "../ui/action.js";
 import { grid } from "../ui/grid.js";
 import { badge, card, empty, loaded, meter, pageHeader } from "../ui/parts.js";
+import { abandonWalButton, removeMaster, toggleDrain } from "./actions/servers.js";
 
-/**
- * @typedef {import("../lib/page.js").Page} Page
- * @typedef {import("../ui/action.js").Action} Action
- */
+/** @typedef {import("../lib/page.js").Page} Page */
 
 /** Processes report at least once a second. The figures of one that is silent for longer than this count as stale. */
 const SILENT_MS = 3000;
@@ -44,7 +42,7 @@ export default function servers(page) {
 }
 
 /** @param {{ silent_ms: number | null }} process */
-function isSilent(process) {
+export function isSilent(process) {
   return process.silent_ms === null || process.silent_ms > SILENT_MS;
 }
 
@@ -54,19 +52,36 @@ function lastSeen({ silent_ms: ms }) {
 }
 
 /**
+ * A link to the page of one process.
+ * @param {string} name
+ * @param {string} label
+ */
+function processLink(name, label) {
+  return h("a", { href: href("servers", name) }, h("b", null, label));
+}
+
+/** @param {MasterStatus} master */
+export function masterRole(master) {
+  if (master.leads) return badge("leader", "ok");
+  return isSilent(master) ? [badge("silent", "critical"), lastSeen(master)] : badge(master.votes ? "follower" : "learner");
+}
+
+/** @param {GatewayStatus} gateway */
+export function gatewayState(gateway) {
+  if (gateway.live && !isSilent(gateway)) return badge("live", "ok");
+  return [badge("silent", gateway.live ? "warning" : "critical"), lastSeen(gateway)];
+}
+
+/**
  * @param {Page} page
  * @param {MasterStatus[]} masters
  */
 function masterGrid(page, masters) {
-  const role = (/** @type {MasterStatus} */ master) => {
-    if (master.leads) return badge("leader", "ok");
-    return isSilent(master) ? [badge("silent", "critical"), lastSeen(master)] : badge(master.votes ? "follower" : "learner");
-  };
   return grid(
     masters,
     [
-      { title: "Master", cell: (m) => [h("b", null, m.address), h("small", null, `node ${m.node}`)] },
-      { title: "Role", cell: role },
+      { title: "Master", cell: (m) => [processLink(`master-${m.node}`, m.address), h("small", null, `node ${m.node}`)] },
+      { title: "Role", cell: masterRole },
       { title: "Term", kind: "number", cell: (m) => format.count(m.term) },
       { title: "Log index", kind: "number", cell: (m) => format.count(m.matched) },
       { title: "Lag", kind: "number", cell: (m) => format.plural(m.lag, "entry", "entries") },
@@ -93,7 +108,7 @@ function serverGrid(page, servers) {
   return grid(
     servers,
     [
-      { title: "Server", cell: (s) => [h("b", null, s.address), h("small", null, `server ${s.id}`, s.stats && ` · ${s.stats.version}`)] },
+      { title: "Server", cell: (s) => [processLink(String(s.id), s.address), h("small", null, `server ${s.id}`, s.stats && ` · ${s.stats.version}`)] },
       { title: "State", cell: serverState },
       { title: "Tablets", kind: "number", cell: (s) => [format.count(s.tablets), h("small", null, format.bytes(s.bytes))] },
       { title: "Reads / writes per s", kind: "number", cell: load },
@@ -108,7 +123,7 @@ function serverGrid(page, servers) {
       {
         title: "Actions",
         kind: "actions",
-        cell: (s) => s.live && actionButton(page, s.draining ? "Undrain" : "Drain", toggleDrain(s, servers), { class: "small" }),
+        cell: (s) => s.live ? actionButton(page, s.draining ? "Undrain" : "Drain", toggleDrain(s, servers), { class: "small" }) : s.waiting_tablets > 0 && abandonWalButton(page, s.id, { class: "small" }),
       },
     ],
     { key: (s) => `${s.id} ${s.incarnation}`, rowClass: (s) => (!s.live || isSilent(s)) && "stale" },
@@ -116,7 +131,7 @@ function serverGrid(page, servers) {
 }
 
 /** @param {ServerStatus} server */
-function serverState(server) {
+export function serverState(server) {
   const waiting =
     server.waiting_tablets > 0 && h("small", null, `${format.plural(server.waiting_tablets, "tablet waits", "tablets wait")} for it`);
   if (!server.live) return [badge("dead", "critical"), lastSeen(server), waiting];
@@ -126,7 +141,7 @@ function serverState(server) {
 }
 
 /** @param {ServerStatus} server */
-function stageWorker({ stage_worker: worker }) {
+export function stageWorker({ stage_worker: worker }) {
   if (!worker) return format.NONE;
   const restarts = worker.restarts > 0 && h("small", { title: worker.last_failure ?? "" }, format.plural(worker.restarts, "restart"));
   if (worker.address !== null) return [usage(worker.memory_bytes, worker.memory_limit_bytes), restarts];
@@ -158,11 +173,8 @@ function gatewayGrid(gateways) {
   return grid(
     gateways,
     [
-      { title: "Gateway", kind: "text", cell: (g) => [h("b", null, g.name), h("small", null, about(g).filter(Boolean).join(" · "))] },
-      {
-        title: "State",
-        cell: (g) => (g.live && !isSilent(g) ? badge("live", "ok") : [badge("silent", g.live ? "warning" : "critical"), lastSeen(g)]),
-      },
+      { title: "Gateway", kind: "text", cell: (g) => [processLink(`gateway-${g.id}`, g.name), h("small", null, about(g).filter(Boolean).join(" · "))] },
+      { title: "State", cell: gatewayState },
       { title: "Requests", kind: "number", cell: (g) => format.rate(g.requests) },
       { title: "Errors", kind: "number", cell: (g) => format.rate(g.errors) },
       { title: "Read p99", kind: "number", cell: (g) => latency(g.read_latency_ms) },
@@ -171,41 +183,4 @@ function gatewayGrid(gateways) {
     ],
     { key: (g) => g.id, rowClass: (g) => isSilent(g) && "stale" },
   );
-}
-
-/**
- * @param {MasterStatus} master
- * @returns {Action}
- */
-function removeMaster({ node, address }) {
-  return {
-    title: `Remove master ${address}`,
-    text: "The master leaves the Raft group permanently, unless the others would have no quorum. It can come back only with an empty data folder, as a new node.",
-    confirm: "Remove",
-    destructive: true,
-    command: () => ["admin", "remove-master", node],
-    request: () => ({ method: "DELETE", url: path`/v1/admin/masters/${node}` }),
-    done: `Master ${address} is removed.`,
-  };
-}
-
-/**
- * @param {ServerStatus} server
- * @returns {Action}
- * @param {ServerStatus[]} all
- */
-function toggleDrain({ id, draining, tablets }, all) {
-  const isLast = !all.some((other) => other.id !== id && other.live && !other.draining);
-  const stuck = "No other server can take its tablets. They stay here until one starts, and new tables get no server meanwhile.";
-  const verb = draining ? "Undrain" : "Drain";
-  const moved = `Its ${format.plural(tablets, "tablet moves", "tablets move")} to other servers, and it gets no new ones.`;
-  return {
-    title: `${verb} server ${id}`,
-    text: draining ? "The server gets tablets again." : isLast ? stuck : moved,
-    confirm: verb,
-    destructive: !draining,
-    command: () => ["admin", verb.toLowerCase(), id],
-    request: () => ({ method: draining ? "DELETE" : "PUT", url: path`/v1/admin/servers/${id}/drain` }),
-    done: draining ? `Server ${id} gets tablets again.` : `Server ${id} is draining.`,
-  };
 }

@@ -6,7 +6,7 @@ import { option, shell } from "../lib/format.js";
 import { href } from "../lib/route.js";
 import { session } from "../lib/session.js";
 import { saveSetting, setting } from "../lib/settings.js";
-import { commandLine, notice } from "./parts.js";
+import { commandLine, notice, prose } from "./parts.js";
 
 /**
  * @typedef {(name: string) => string} Values Gives the trimmed value of a field. A checkbox gives `"on"` or `""`.
@@ -167,6 +167,6 @@ async function perform(action, values) {
 export function toast(...content) {
   const element = toasts.appendChild(document.createElement("div"));
   element.className = "toast";
-  render(element, content);
+  render(element, content.map((part) => (typeof part === "string" ? prose(part) : part)));
   setTimeout(() => element.remove(), TOAST_MS);
 }

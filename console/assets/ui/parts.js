@@ -102,7 +102,7 @@ export function meter(text, ratio, tone = "info") {
  * @param {string} [command]
  */
 export function empty(title, advice, command) {
-  return h("div.empty", null, h("strong", null, title), h("p.muted", null, advice), command && commandLine(command));
+  return h("div.empty", null, h("strong", null, title), h("p.muted", null, typeof advice === "string" ? prose(advice) : advice), command && commandLine(command));
 }
 
 /**
@@ -110,7 +110,23 @@ export function empty(title, advice, command) {
  * @param {...Child} content
  */
 export function notice(tone, ...content) {
-  return h("div.notice", { class: tone, role: tone === "critical" ? "alert" : "status" }, content);
+  return h("div.notice", { class: tone, role: tone === "critical" ? "alert" : "status" }, content.map((part) => (typeof part === "string" ? prose(part) : part)));
+}
+
+/**
+ * A server's message, with its `commands` and `settings` as code.
+ * @param {string} text
+ */
+export function prose(text) {
+  return text.split(/`([^`\n]+)`/).map((part, n) => (n % 2 === 1 ? h("code.inline", null, part) : part));
+}
+
+/**
+ * An error of a server. It may quote user data, and may end with advice.
+ * @param {string} text
+ */
+export function errorText(text) {
+  return h("bdi.literal", null, prose(format.visible(text)));
 }
 
 /**
@@ -141,7 +157,7 @@ export function loaded(resource, view) {
 }
 
 /**
- * User data, such as a key or an error, in a fixed-width font.
+ * User data, such as a key, in a fixed-width font.
  * @param {string} text
  */
 export function literal(text) {

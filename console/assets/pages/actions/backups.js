@@ -1,7 +1,7 @@
 // Actions that protect or copy a table: snapshots, schedules, clones, backups and restores.
 
 import { path } from "../../lib/api.js";
-import { option } from "../../lib/format.js";
+import { option, time } from "../../lib/format.js";
 import { procedure } from "./tablets.js";
 
 /**
@@ -158,6 +158,22 @@ export function clone({ table, snapshot }) {
     fields: [...tableField(table), NEW_NAME],
     command: (value) => ["admin", "clone", sourceName(table ?? value("table"), snapshot), value("name")],
     request: (value) => procedure({ procedure: "clone", table: table ?? value("table"), snapshot, name: value("name") }),
+  };
+}
+
+/**
+ * @param {string} table
+ * @param {string} earliest The start of its history.
+ * @returns {Action}
+ */
+export function restoreToTime(table, earliest) {
+  return {
+    title: `Restore ${table} to a time`,
+    text: "Creates a new table with the rows as they were at that time. No data is copied, and this table is not changed.",
+    confirm: "Restore",
+    fields: [{ name: "at", label: "Time", placeholder: "2026-01-31T12:00:00Z", hint: `From ${time(earliest)} UTC on.`, required: true }, NEW_NAME],
+    command: (value) => ["admin", "restore", table, value("name"), ...option("--at", value("at"))],
+    request: (value) => procedure({ procedure: "clone", table, at: value("at"), name: value("name") }),
   };
 }
 

@@ -1,4 +1,4 @@
-// Actions on tablets: split, merge, move, flush and compact.
+// Actions on tablets: split, merge, move, flush, compact and scrub.
 
 import { option } from "../../lib/format.js";
 import { parseValues, stringify } from "../../lib/json.js";
@@ -92,6 +92,15 @@ export function flush(table, tablet) {
 export function compact(table, tablet) {
   const text = "A major compaction rewrites the SSTables, and drops deleted and expired cells. It costs CPU and object store traffic.";
   return { ...maintenance("compact", "Compact", table, tablet), text };
+}
+
+/**
+ * @param {string} table
+ * @returns {Action}
+ */
+export function scrub(table) {
+  const text = "Reads the table's objects from the object store, and verifies their checksums. It fails if one is missing or corrupt.";
+  return { ...maintenance("scrub", "Scrub", table, undefined), text };
 }
 
 /**

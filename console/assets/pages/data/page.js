@@ -1,4 +1,4 @@
-// The data page, with tabs for SQL, row reads, running queries and clients. Only gateways read data.
+// The data page, with tabs for SQL, row reads, running and finished queries, and clients. Only gateways read data.
 
 import { h } from "../../lib/dom.js";
 import { href } from "../../lib/route.js";
@@ -14,7 +14,7 @@ import { sqlTab } from "./sql.js";
 const TABS = [
   ["sql", "SQL"],
   ["rows", "Rows"],
-  ["queries", "Running queries"],
+  ["queries", "Queries"],
   ["clients", "Clients"],
 ];
 

@@ -20,7 +20,7 @@ const pause = (table) => ({
 });
 
 /** @type {(table: string, label: string) => Action} */
-const resume = (table, label) => ({
+export const resume = (table, label) => ({
   title: `${label} ${table}`,
   text: "Due windows run again, and failed windows are retried.",
   confirm: label,

@@ -3,7 +3,7 @@
 import { h } from "../../lib/dom.js";
 import * as format from "../../lib/format.js";
 import { href } from "../../lib/route.js";
-import { literal, meter, notice, timeAgo } from "../../ui/parts.js";
+import { errorText, meter, notice, timeAgo } from "../../ui/parts.js";
 import { shownState } from "./states.js";
 
 /** The number of failures, and of reasons to wait, that are shown. */
@@ -28,12 +28,12 @@ export function activity({ status, settings }, backfill = status?.backfill ?? nu
   const hidden = Math.max(0, failures.length - MAX_ITEMS) + Math.max(0, waits.length - MAX_ITEMS);
   const isPodWell = pod?.state === "running" || pod?.state === "gateway";
   return [
-    broken && notice("critical", h("strong", null, "The definition cannot run"), "\n", literal(broken)),
-    repair && notice("critical", h("strong", null, "Needs a repair"), "\n", literal(`The table ${repair}`)),
+    broken && notice("critical", h("strong", null, "The definition cannot run"), "\n", errorText(broken)),
+    repair && notice("critical", h("strong", null, "Needs a repair"), "\n", errorText(`The table ${repair}`)),
     failures.slice(0, MAX_ITEMS).map(({ windows, error, attempts, given_up: isGivenUp, at }) => {
       const next = attempts > 0 && (isGivenUp ? ". A change that could repair it starts another attempt." : ". It has retries left.");
       const when = h("span.muted", null, attempts > 0 && `${format.plural(attempts, "attempt")}, `, timeAgo(at), next);
-      return notice("critical", heading("Failed", windows), literal(error), "\n", when);
+      return notice("critical", heading("Failed", windows), errorText(error), "\n", when);
     }),
     stale && notice("warning", h("strong", null, "Stale"), ` The lag exceeds the freshness of ${format.duration(settings.freshness_ms)}.`),
     holders.length > 0 &&
@@ -49,7 +49,7 @@ export function activity({ status, settings }, backfill = status?.backfill ?? nu
         h("strong", null, `Pod: ${pod.state}`),
         " ",
         pod.name,
-        pod.message && ["\n", literal(pod.message)],
+        pod.message && ["\n", errorText(pod.message)],
       ),
     running &&
       notice(

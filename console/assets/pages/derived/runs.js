@@ -6,7 +6,7 @@ import * as format from "../../lib/format.js";
 import { hrefWith } from "../../lib/route.js";
 import { offsetOf, pager } from "../../ui/controls.js";
 import { grid } from "../../ui/grid.js";
-import { card, empty, facts, literal, loaded, meter, timeAgo } from "../../ui/parts.js";
+import { card, empty, errorText, facts, loaded, meter, timeAgo } from "../../ui/parts.js";
 import { resultBadge } from "./states.js";
 
 const MAX_RUNS = 100;
@@ -32,7 +32,7 @@ const COLUMNS = [
     cell: ({ reason, windows, error }) => [
       reason,
       h("small", null, format.windows(windows?.slice(0, 2) ?? []), (windows?.length ?? 0) > 2 && ", …"),
-      error && h("div.dag-error", null, literal(error.length > MAX_ERROR_CHARS ? `${error.slice(0, MAX_ERROR_CHARS)}…` : error)),
+      error && h("div.dag-error", null, errorText(error.length > MAX_ERROR_CHARS ? `${error.slice(0, MAX_ERROR_CHARS)}…` : error)),
     ],
   },
   { title: "Rows in", kind: "number", cell: (run) => format.count(run.rows_in) },
@@ -55,7 +55,7 @@ function runDetails({ run, stages }) {
   ];
   const summary = facts([
     ["Result", resultBadge(run.status)],
-    ["Error", run.error && literal(run.error)],
+    ["Error", run.error && errorText(run.error)],
     ["Started", `${format.time(run.started_at)} UTC`],
     ["Windows", format.windows(run.windows ?? [])],
     ["Method", run.path],

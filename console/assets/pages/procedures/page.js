@@ -7,7 +7,7 @@ import { hrefWith } from "../../lib/route.js";
 import { actionButton } from "../../ui/action.js";
 import { offsetOf, pager, segmented } from "../../ui/controls.js";
 import { grid } from "../../ui/grid.js";
-import { badge, card, empty, literal, loaded, pageHeader, timeAgo } from "../../ui/parts.js";
+import { badge, card, empty, errorText, loaded, pageHeader, timeAgo } from "../../ui/parts.js";
 import { backUp, clone, restore, schedule, takeSnapshot } from "../actions/backups.js";
 import { scheduleGrid, snapshotGrid } from "./snapshots.js";
 
@@ -32,7 +32,7 @@ export default function procedures(page) {
       ? h("a.button.small", { href: hrefWith({ id: null }) }, "Show all")
       : segmented("State", "state", page.param("state"), FILTERS, { offset: null });
     return [
-      pageHeader("Procedures and backups", {
+      pageHeader("Procedures and snapshots", {
         actions: [
           actionButton(page, "Take snapshot", takeSnapshot()),
           actionButton(page, "Clone", clone({})),
@@ -81,7 +81,7 @@ function procedureList(page, all) {
   const elapsed = (/** @type {ProcedureStatus} */ p) => (p.ended_at ? Date.parse(p.ended_at) : Date.now()) - Date.parse(p.begun_at);
   const what = (/** @type {ProcedureStatus} */ p) => [
     format.visible(p.split_key ? `${p.what.split(" at ")[0]} at ${p.split_key}` : p.what),
-    p.error && h("small", null, literal(p.error)),
+    p.error && h("small", null, errorText(p.error)),
     !p.error && p.made.length > 0 && p.made.length <= 2 && h("small", null, `creates tablet ${p.made.join(" and ")}`),
   ];
   const rows = grid(

@@ -4,12 +4,12 @@ import { path, withQuery } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import * as format from "../../lib/format.js";
 import { href } from "../../lib/route.js";
-import { isView } from "../../lib/spec.js";
+import { isView, sampleQuery } from "../../lib/spec.js";
 import { actionButton } from "../../ui/action.js";
 import { tokenPager } from "../../ui/controls.js";
-import { badge, card, empty, loaded, notice, pageHeader, queryButton, stats } from "../../ui/parts.js";
-import { takeSnapshot, toggleProtection } from "../actions/backups.js";
-import { compact, flush } from "../actions/tablets.js";
+import { badge, card, empty, facts, loaded, notice, pageHeader, queryButton, stats } from "../../ui/parts.js";
+import { restoreToTime, takeSnapshot, toggleProtection } from "../actions/backups.js";
+import { compact, flush, scrub } from "../actions/tablets.js";
 import { metricsView } from "./metrics.js";
 import { schema } from "./schema.js";
 import { keyRange, tabletGrid } from "./tablets.js";
@@ -48,6 +48,7 @@ export default function table(page) {
       header,
       summary.data && figures(summary.data),
       metrics(),
+      data && history(page, data),
       card(
         "Tablets",
         { note: "In key order" },
@@ -85,9 +86,31 @@ function actions(page, { name, kind, spec, protected: isProtected }) {
     h("a.button", { href: href("heatmap", null, { table: name }) }, "Heat map"),
     actionButton(page, "Flush", flush(name)),
     actionButton(page, "Compact", compact(name)),
+    actionButton(page, "Scrub", scrub(name)),
     kind === "raw" && actionButton(page, "Snapshot", takeSnapshot(name)),
     kind === "raw" && actionButton(page, isProtected ? "Unprotect" : "Protect", toggleProtection(name, isProtected)),
   ];
+}
+
+/**
+ * @param {Page} page
+ * @param {TableInfo} table
+ */
+function history(page, { name, kind, spec, history_from: from }) {
+  if (!from) return null;
+  const sql = `${sampleQuery(name).replace(/ limit \d+$/, "")} for system_time as of '${new Date().toISOString().slice(0, 16)}:00Z' limit 100`;
+  const buttons = [
+    page.process.role === "gateway" && h("a.button.small", { href: href("data", null, { q: sql }) }, "Query at a time"),
+    kind === "raw" && actionButton(page, "Restore to a time", restoreToTime(name, from), { class: "small" }),
+  ];
+  return card(
+    "History",
+    { actions: buttons, padded: true },
+    facts([
+      ["Kept for", spec.history],
+      ["Readable from", format.time(from)],
+    ]),
+  );
 }
 
 /** @param {TableSummary} table */

@@ -6,7 +6,7 @@ import { href, hrefWith } from "../../lib/route.js";
 import { actionButton } from "../../ui/action.js";
 import { MAX_SERIES } from "../../ui/chart.js";
 import { grid } from "../../ui/grid.js";
-import { badge, keyLink, literal } from "../../ui/parts.js";
+import { badge, errorText, keyLink, literal, timeAgo } from "../../ui/parts.js";
 import { compact, flush, merge, move, split } from "../actions/tablets.js";
 
 /** @typedef {import("../../lib/page.js").Page} Page */
@@ -112,12 +112,13 @@ export function tabletGrid(page, tablets, following, servers) {
 }
 
 /** @param {TabletStatus} tablet */
-function state({ state: text, procedure, waits_for_server: awaited }) {
+function state({ state: text, procedure, waits_for_server: awaited, storage }) {
   const [word = "", ...reason] = text.split(": ");
   const tone = word === "open" ? "ok" : word === "opening" || word === "closing" ? "info" : "critical";
   return [
-    badge(word, tone),
-    reason.length > 0 && h("small", null, literal(reason.join(": "))),
+    storage?.damaged_objects ? badge("damaged", "critical") : badge(word, tone),
+    storage?.scrubbed_at && h("small", null, "scrubbed ", timeAgo(storage.scrubbed_at)),
+    reason.length > 0 && h("small", null, errorText(reason.join(": "))),
     awaited !== null && h("small", null, `for server ${awaited}`),
     procedure !== null && h("small", null, h("a", { href: href("procedures", null, { id: procedure }) }, `procedure ${procedure}`)),
   ];
