@@ -27,7 +27,7 @@ def test_the_shown_command_connects_and_its_queries_are_attributed(server, visit
         try:
             client_errors = console.row("Traffic by protocol", "PostgreSQL").locator("td").nth(3)
             expect(client_errors).to_have_text("1")
-            link(console.page, "Running queries").click()
+            link(console.page, "Queries").click()
             expect(console.row("Running queries", "PostgreSQL")).to_contain_text("generate_series")
         finally:
             client.kill()

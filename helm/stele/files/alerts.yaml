@@ -160,8 +160,76 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the object store requests of {{ $labels.instance }} in {{ $labels.job }} fail."
           runbook_url: docs/guides/runbook.md#steleobjectstoreerrors
 
+  - name: stele.recovery
+    rules:
+      # An object that was only damaged in transit verifies again within a minute.
+      - alert: SteleDamagedObjects
+        expr: sum by (namespace, job) (stele_damaged_objects{job!=""}) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} stored objects of {{ $labels.job }} are missing or corrupt."
+          runbook_url: docs/guides/runbook.md#steledamagedobjects
+
+      - alert: SteleScrubOverdue
+        expr: stele_scrub_overdue_tablets{job!=""} > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The scrub of {{ $value }} tablets on {{ $labels.instance }} of {{ $labels.job }} is overdue."
+          runbook_url: docs/guides/runbook.md#stelescruboverdue
+
+      - alert: SteleOrphansNotDeleted
+        expr: stele_orphaned_sstable_bytes{job!=""} > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} cannot delete {{ $value | humanize1024 }}B of unused SSTables."
+          runbook_url: docs/guides/runbook.md#steleorphansnotdeleted
+
+      - alert: SteleBackupOverdue
+        expr: |
+          max by (namespace, job) (stele_backup_age_seconds{job!=""})
+          > 2 * max by (namespace, job) (stele_backup_interval_seconds{job!=""}) + 600
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The last good backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old."
+          runbook_url: docs/guides/runbook.md#stelebackupoverdue
+
+      - alert: SteleBackupDamaged
+        expr: max by (namespace, job) (stele_backup_damaged{job!=""}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} backups of {{ $labels.job }} cannot be restored."
+          runbook_url: docs/guides/runbook.md#stelebackupdamaged
+
+      - alert: SteleBackupLedgerBehind
+        expr: max by (namespace, job) (stele_backup_ledger_behind{job!=""}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Erasures or revoked tokens of {{ $labels.job }} have not reached its backup location."
+          runbook_url: docs/guides/runbook.md#stelebackupledgerbehind
+
   - name: stele.resources
     rules:
+      - alert: SteleDiskSpaceLow
+        expr: stele_disk_free_bytes{job!=""} / stele_disk_size_bytes{job!=""} < 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.volume }} volume on {{ $labels.instance }} of {{ $labels.job }} has {{ $value | humanizePercentage }} free."
+          runbook_url: docs/guides/runbook.md#stelediskspacelow
+
+      - alert: SteleDiskFull
+        expr: stele_disk_free_bytes{job!=""} / stele_disk_size_bytes{job!=""} < 0.02
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The {{ $labels.volume }} volume on {{ $labels.instance }} of {{ $labels.job }} is almost full."
+          runbook_url: docs/guides/runbook.md#stelediskfull
+
       - alert: SteleMemoryNearLimit
         expr: process_resident_memory_bytes{job!=""} / stele_memory_limit_bytes{job!=""} > 0.9
         for: 15m

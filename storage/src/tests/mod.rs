@@ -13,6 +13,7 @@ mod faults;
 mod golden;
 mod harness;
 mod ingest;
+mod integrity;
 mod latency;
 mod model;
 mod mutated;
