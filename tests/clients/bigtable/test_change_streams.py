@@ -1,6 +1,7 @@
 """The protocol of `ReadChangeStream`, its retention and its access rules, with Google's Python client."""
 
 import random
+import shutil
 from datetime import timedelta
 from itertools import islice
 from pathlib import Path
@@ -22,7 +23,7 @@ from change_support import (
 from google.api_core import exceptions
 from harness.rest import RestError, wait_for
 from support import docs, servers
-from support.programs import java
+from support.programs import java, run
 from support.servers import Stele
 
 OUT_OF_RANGE = 11
@@ -123,6 +124,24 @@ def test_changes_that_were_not_recorded_are_an_error(stele: Stele, instance: Ins
             keys(instance, start_time=start)
         assert keys(instance, start_time=enabled) == [b"again"]
         run_procedure(stele.rest, "flush", table=f"{instance.dataset}.t")
+
+
+@pytest.mark.long
+def test_a_token_from_before_a_restore_of_the_masters_is_an_error(binary: str, tmp_path: Path) -> None:
+    store = f"--store={tmp_path}/bucket"
+    with servers.up(binary, tmp_path, store, "--log=object") as server:
+        instance, start = Instance(server), now()
+        instance.create("t", "f", change_stream_config=ONE_DAY)
+        instance.write("t", b"a", b"1")
+        (change,) = data_changes(read_stream(instance, "t", start_time=start, end_time=now()))
+        server.process.kill()
+        shutil.rmtree(tmp_path / "data")
+        run(binary, "master", "restore", f"--data-dir={tmp_path}/data/master", store)
+        server.process.start()
+        wait_for("the table", lambda: server.rest.sql(f"select count(*) from {instance.dataset}.t"))
+        with pytest.raises(exceptions.OutOfRange, match="before a restore"):
+            keys(instance, **resume({"token": change.token}))
+        assert keys(instance, start_time=start) == [b"a"]
 
 
 def test_bad_requests_are_refused(instance: Instance) -> None:

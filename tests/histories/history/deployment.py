@@ -1,11 +1,12 @@
 """The cluster of one history: a master, two tablet servers and two gateways, with authentication and mutual TLS."""
 
+import subprocess
 from contextlib import ExitStack
 from pathlib import Path
 
 from harness.processes import FREE_PG_PORT, Process
-from harness.rest import Rest, wait_for
-from harness.server import Server
+from harness.rest import DEADLINE_SECONDS, Rest, wait_for
+from harness.server import Server, environment
 from support.programs import run
 from support.servers import ADMIN_TOKEN, Stele
 
@@ -41,6 +42,19 @@ class Deployment:
         process = Process([self.binary, *arguments, *self._shared], self.folder / f"{name}.log", umask=UMASK)
         self.processes[name] = self._stack.enter_context(process)
         return process
+
+    def storage(self, name: str) -> list[str]:
+        return [f"--data-dir={self.folder}/{name}", f"--store={self.folder}/bucket"]
+
+    def extra_server(self, name: str, *options: str) -> Process:
+        """A further tablet server, which the caller ends."""
+        command = [self.binary, "tabletserver", *self.storage(name), "--stage-worker=false", *options, *self._shared]
+        return Process(command, self.folder / f"{name}.log", umask=UMASK)
+
+    def run_role(self, role: str, name: str) -> "subprocess.CompletedProcess[str]":
+        """Starts a role that is expected to exit, on the data folder `name`."""
+        command = [self.binary, role, "--listen=127.0.0.1:0", *self.storage(name), *self._shared]
+        return subprocess.run(command, env=environment(), capture_output=True, text=True, timeout=DEADLINE_SECONDS, check=False)
 
     def start_updater(self, table: str) -> None:
         command = [self.binary, "updater", "--watch", f"--table={table}", *self._shared]

@@ -1,0 +1,71 @@
+"""`stele admin abandon-wal` reopens the tablets of a lost volume."""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+from harness.rest import wait_for
+from recovery_support import PROJECT, USERS, expect_derived_equal_sql, expect_gone, positions, put, refusal, rows, small_cluster
+from support import servers
+from support.programs import run
+
+
+def test_flushed_rows_return_and_derived_tables_follow(binary: str, tmp_path: Path) -> None:
+    with small_cluster(binary, tmp_path, "disk") as cluster:
+        cluster.apply(PROJECT)
+        for plan in ("free", "team"):
+            put(cluster, range(10), plan)
+            cluster.cli("derived", "status", "--wait")
+        for table in (USERS, "app.history"):
+            cluster.cli("admin", "flush", table)
+        put(cluster, range(5, 15), "lost")
+        cluster.cli("derived", "status", "--wait")
+        old = positions(cluster)
+        assert "server 1 is running" in refusal(binary, "admin", "abandon-wal", "1", "--yes", variables=cluster.env)
+
+        cluster.roles.servers[0].kill()
+        shutil.move(tmp_path / "server0", tmp_path / "lost")
+        cluster.roles.servers[0].start()
+        wait_for("the server to be dead", lambda: cluster.rest.tablets(USERS)[0]["state"] == "waiting")
+        assert "repeat with --yes" in refusal(binary, "admin", "abandon-wal", "1", variables=cluster.env)
+        listed = json.loads(cluster.cli("admin", "abandon-wal", "1", "--dry-run", "--json"))
+        users = next(tablet for tablet in listed["tablets"] if tablet["table"] == USERS)
+        assert not listed["abandoned"] and users["may_lose_writes"] and users["flushed_until"]
+        assert cluster.rest.tablets(USERS)[0]["state"] == "waiting"
+
+        assert f"writes after {users['flushed_until']} may be lost" in cluster.cli("admin", "abandon-wal", "1", "--yes", "-m", "volume lost")
+        assert rows(cluster, "select plan, count(*) from raw.users group by 1") == [["team", 10]]
+        expect_derived_equal_sql(cluster)
+        assert rows(cluster, "select count(*) from app.history where plan = 'free'") == [[10]]
+        expect_gone(cluster, old)
+        (change,) = cluster.rest.get("/v1/changes?kind=abandon_wal")["changes"]
+        assert change["why"] == "volume lost" and USERS in change["tables"]
+        assert "no tablet waits" in cluster.cli("admin", "abandon-wal", "1", "--yes")
+
+        # The volume returns too late, and changes nothing.
+        cluster.roles.servers[0].stop()
+        put_back = tmp_path / "server0"
+        shutil.move(put_back, tmp_path / "second")
+        shutil.move(tmp_path / "lost", put_back)
+        cluster.roles.servers[0].start()
+        wait_for("the old server", lambda: [s for s in cluster.rest.get("/v1/admin/servers")["servers"] if s["id"] == 1 and s["live"]])
+        assert cluster.rest.tablets(USERS)[0]["waits_for_server"] == 2
+
+
+@pytest.mark.long
+def test_stele_up_with_authentication_survives_the_loss_of_its_folder(binary: str, tmp_path: Path) -> None:
+    with servers.up(binary, tmp_path, f"--store={tmp_path}/bucket", "--log=disk", auth=True) as stele:
+        stele.apply(PROJECT)
+        put(stele, range(10), "free")
+        stele.cli("admin", "flush", USERS)
+        put(stele, range(20), "lost")
+        stele.cli("derived", "status", "--wait")
+        stele.cli("admin", "flush", "app.plans")
+        stele.process.kill()
+        shutil.rmtree(tmp_path / "data")
+        run(binary, "master", "restore", "--data-dir", tmp_path / "data/master", "--store", tmp_path / "bucket")
+        stele.process.start()
+        stele.cli("admin", "abandon-wal", "1", "--yes")
+        assert rows(stele, "select plan, count(*) from raw.users group by 1") == [["free", 10]]
+        expect_derived_equal_sql(stele)
