@@ -1,6 +1,7 @@
 //! The properties of collections.
 
 use crate::connect::{UPDATES_OPTION, malformed};
+use crate::rows::id_obstacle;
 use crate::server::Server;
 use connector_api::{Failure, Result};
 use mongodb::Namespace;
@@ -22,10 +23,14 @@ impl Collection {
         entries.iter().map(|entry| Self::parse(database, entry)).collect()
     }
 
-    /// The inner failure says that the collection is missing.
-    pub async fn find(server: &Server, namespace: &Namespace) -> Result<Result<Self>> {
+    /// The inner failure says why it cannot be captured. That is transient, because applications empty a collection by dropping it.
+    pub async fn find(server: &Server, table: usize) -> Result<Result<Self>> {
+        let namespace = &server.namespaces[table];
         let found = Self::list(server, &namespace.db, doc! { "name": &namespace.coll }).await?.pop();
-        Ok(found.ok_or_else(|| Failure::incompatible("the collection does not exist: create it, or correct the source file")))
+        let found = found.ok_or_else(|| "the collection does not exist: create it, or correct the source file".to_owned());
+        let obstacle = |collection: &Self| collection.obstacle(server).or_else(|| id_obstacle(&server.config.tables[table]));
+        let usable = found.and_then(|collection| obstacle(&collection).map_or(Ok(collection), Err));
+        Ok(usable.map_err(|text| Failure::transient(text).context(namespace)))
     }
 
     fn parse(database: &str, entry: &RawDocument) -> Result<Self> {

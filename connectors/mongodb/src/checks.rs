@@ -3,7 +3,7 @@
 use crate::catalog::Collection;
 use crate::change_stream::ChangeStream;
 use crate::connect::UPDATES_OPTION;
-use crate::rows::{ID_JSON, has_json_key, id_obstacle};
+use crate::rows::{ID_JSON, has_json_key};
 use crate::server::Server;
 use connector_api::{Finding, Result};
 
@@ -49,10 +49,10 @@ async fn check_collection(server: &Server, table: usize) -> Result<Option<Findin
     if server.namespaces[..table].contains(namespace) {
         return Ok(Some(Finding::Table(table, format!("{namespace} is in the source file twice: remove one entry"))));
     }
-    let collection = Collection::find(server, namespace).await??;
-    if let Some(obstacle) = collection.obstacle(server).or_else(|| id_obstacle(&server.config.tables[table])) {
-        return Ok(Some(Finding::Table(table, format!("{namespace}: {obstacle}"))));
-    }
+    let collection = match Collection::find(server, table).await? {
+        Ok(collection) => collection,
+        Err(obstacle) => return Ok(Some(Finding::Table(table, obstacle.message))),
+    };
     let can_collide = collection.has_mixed_ids(server).await? && !has_json_key(&server.config.tables[table]);
     let warning = format!("{namespace}: _id has several types, and ids such as 1 and \"1\" would share a row: take the key from {ID_JSON}");
     Ok(can_collide.then_some(Finding::Warning(warning)))

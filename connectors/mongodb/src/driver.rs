@@ -7,7 +7,7 @@ use crate::snapshot::RangeSnapshot;
 use crate::{checks, connect, discovery, rows, stream};
 use async_trait::async_trait;
 use connector_api::{
-    DiscoveredTable, EventSender, Failure, Finding, Layout, Position, Result, Snapshot, Source, SourceConfig, SourceDriver, StreamRequest,
+    DiscoveredTable, EventSender, Finding, Layout, Position, Result, Snapshot, Source, SourceConfig, SourceDriver, StreamRequest,
 };
 use std::sync::Arc;
 
@@ -38,13 +38,8 @@ impl Source for Server {
 
     async fn describe_each(&self) -> Result<Vec<Result<Layout>>> {
         let mut layouts = Vec::new();
-        for (namespace, table) in self.namespaces.iter().zip(&self.config.tables) {
-            let collection = Collection::find(self, namespace).await.map_err(|failure| failure.context(namespace))?;
-            let layout = collection.and_then(|collection| match collection.obstacle(self).or_else(|| rows::id_obstacle(table)) {
-                Some(obstacle) => Err(Failure::incompatible(obstacle)),
-                None => Ok(rows::layout(table, collection.uuid)),
-            });
-            layouts.push(layout.map_err(|failure| failure.context(namespace)));
+        for (index, table) in self.config.tables.iter().enumerate() {
+            layouts.push(Collection::find(self, index).await?.map(|collection| rows::layout(table, collection.uuid)));
         }
         Ok(layouts)
     }

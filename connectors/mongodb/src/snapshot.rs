@@ -2,6 +2,7 @@
 //!
 //! A chunk is the `min` and `max` of a `find`, as BSON in base64. Unlike `$gte` and `$lt`, these bounds include ids of all types.
 
+use crate::catalog::Collection;
 use crate::connect::failure;
 use crate::position::OplogPosition;
 use crate::rows::RowWriter;
@@ -60,6 +61,8 @@ impl Snapshot for RangeSnapshot {
     }
 
     async fn chunks(&self, table: usize, _: &Layout) -> Result<Vec<String>> {
+        // A missing collection would read as an empty one.
+        Collection::find(&self.server, table).await??;
         let bounds = self.bounds(&self.server.namespaces[table]).await?;
         let mut ranges = vec![RawDocumentBuf::new(); bounds.len() + 1];
         for (at, bound) in bounds.iter().enumerate() {

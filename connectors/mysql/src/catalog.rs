@@ -128,9 +128,13 @@ impl Table {
         } else if self.columns.iter().any(|column| column.native_type.contains("/* mariadb-5.3 */")) {
             format!("{name} stores times in the format of MariaDB 5.3: run ALTER TABLE {name} FORCE")
         } else {
-            let column = self.columns.iter().find(|column| column.kind == Kind::Unknown && !column.is_excluded)?;
+            let column = self.unsupported_column()?;
             format!("column '{}' of {name} has the unsupported type {}: exclude it", column.name, column.native_type)
         })
+    }
+
+    pub fn unsupported_column(&self) -> Option<&Column> {
+        self.columns.iter().find(|column| column.kind == Kind::Unknown && !column.is_excluded)
     }
 
     pub fn unreadable(&self) -> String {

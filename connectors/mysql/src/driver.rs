@@ -60,7 +60,12 @@ impl Source for MysqlSource {
     }
 
     async fn describe_each(&self) -> Result<Vec<Result<Layout>>> {
-        let layout = |table: Arc<Table>| table.obstacle().map_or_else(|| Ok(table.layout()), |text| Err(Failure::incompatible(text)));
+        // The setup checks report an obstacle too, and are repeated until it is gone. Only the source file can exclude a column.
+        let layout = |table: Arc<Table>| match table.obstacle() {
+            None => Ok(table.layout()),
+            Some(text) if table.unsupported_column().is_some() => Err(Failure::incompatible(text)),
+            Some(text) => Err(Failure::transient(text)),
+        };
         Ok(self.0.tables().await?.into_iter().map(|table| table.and_then(layout)).collect())
     }
 

@@ -72,7 +72,7 @@ impl ChunkedSnapshot {
     fn table(&self, index: usize) -> Result<Arc<Table>> {
         let table = self.tables.get(&index).cloned().ok_or_else(|| Failure::transient("the table is not in the snapshot"))??;
         match table.obstacle() {
-            Some(obstacle) => Err(Failure::incompatible(obstacle)),
+            Some(obstacle) => Err(Failure::transient(obstacle)),
             None => Ok(table),
         }
     }

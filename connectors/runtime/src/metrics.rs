@@ -2,12 +2,14 @@
 
 use cluster_client::Cluster;
 use common::metrics::{Collector, collect};
+use protocol::connectors::verification::{TableVerification, Verdict};
 use protocol::connectors::{ConnectorKind, ConnectorStatus, TableCondition};
 use std::sync::Arc;
 
 pub(crate) fn register(cluster: Arc<Cluster>) -> Collector {
     collect(move |samples| {
-        for status in ConnectorStatus::all(&cluster.catalog(), cluster.clock().now()) {
+        let catalog = cluster.catalog();
+        for status in ConnectorStatus::all(&catalog, cluster.clock().now()) {
             let labels = [("kind", status.id.kind.name()), ("connector", status.id.name.as_str())];
             let with_state = [labels[0], labels[1], ("state", status.state.name())];
             samples.gauge("stele_connector_state", "1 for the state that a connector is in", &with_state, 1.0);
@@ -27,6 +29,9 @@ pub(crate) fn register(cluster: Arc<Cluster>) -> Collector {
                     let labels = [labels[0], labels[1], ("state", state.name())];
                     samples.gauge("stele_connector_tables", "Tables of a source, by their state", &labels, count);
                 }
+                let results = status.tables.iter().filter_map(|link| TableVerification::of(&catalog, &status.id, &link.table));
+                let differing = results.filter(|result| result.verdict == Verdict::Differs).count() as f64;
+                samples.gauge("stele_connector_differing_tables", "Tables that their last verification left different", &labels, differing);
                 let nulls = status.table_states.iter().map(|table| table.null_values).sum::<u64>() as f64;
                 samples.counter("stele_connector_null_values", "Values that did not convert, and became null", &labels, nulls);
             }

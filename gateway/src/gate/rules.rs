@@ -212,6 +212,7 @@ const RULES: &[(Rule, &[&str])] = &[
             "POST /v1/connectors/{kind}/{name}/pause",
             "POST /v1/connectors/{kind}/{name}/resume",
             "POST /v1/connectors/{kind}/{name}/resnapshot",
+            "GET,POST,DELETE /v1/connectors/{kind}/{name}/verify",
             "GET /v1/dag",
             "GET /v1/dag/status",
             "GET /v1/derived/{table}/details",

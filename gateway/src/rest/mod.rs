@@ -77,6 +77,7 @@ use utoipa_swagger_ui::SwaggerUi;
         runs::list, runs::get, runs::cancel, runs::of_table, runs::backfill, runs::release, runs::invalidate, runs::cancel_all, runs::pause, runs::resume,
         connectors::list_connectors, connectors::get_connector, connectors::pause_connector, connectors::resume_connector,
         connectors::resnapshot_connector, connectors::remove_connector,
+        connectors::verification::start_verification, connectors::verification::get_verification, connectors::verification::cancel_verification,
         environments::list, environments::promote, environments::diff, environments::discard,
         admin::masters, admin::remove_master, admin::servers, admin::drain, admin::undrain, admin::lost_wal::abandon_wal, tablets::list, admin::procedures, admin::begin, admin::cancel,
         snapshots::list, snapshots::take, snapshots::discard, snapshots::schedule, snapshots::unschedule, snapshots::protect,
@@ -148,6 +149,12 @@ pub(crate) fn api_routes(app: Arc<App>, api: &serde_json::Value) -> Router {
         .route("/v1/connectors/{kind}/{name}/pause", post(connectors::pause_connector))
         .route("/v1/connectors/{kind}/{name}/resume", post(connectors::resume_connector))
         .route("/v1/connectors/{kind}/{name}/resnapshot", post(connectors::resnapshot_connector))
+        .route(
+            "/v1/connectors/{kind}/{name}/verify",
+            get(connectors::verification::get_verification)
+                .post(connectors::verification::start_verification)
+                .delete(connectors::verification::cancel_verification),
+        )
         .route("/v1/environments", get(environments::list))
         .route("/v1/environments/{environment}/promote", post(environments::promote))
         .route("/v1/environments/{environment}/diff/{other}", get(environments::diff))

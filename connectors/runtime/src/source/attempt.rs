@@ -7,8 +7,10 @@ use super::monitor::{Monitor, News};
 use super::session::{Session, table_findings};
 use super::stream::Stream;
 use super::table::CapturedTable;
+use super::verify::{self, Probe};
 use super::{arrangement, retention};
 use connector_api::{Event, Failure, Result};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
@@ -35,7 +37,15 @@ struct Attempt {
 }
 
 /// Ends only with a failure of the whole source.
-pub(super) async fn run(mut session: Session<'_>) -> Result<()> {
+pub(super) async fn run(session: Session<'_>) -> Result<()> {
+    let (context, source, probe) = (session.context, session.source.clone(), Arc::<Probe>::default());
+    tokio::select! {
+        outcome = follow(session, &probe) => outcome,
+        never = verify::serve(context, source.as_ref(), &probe) => match never {},
+    }
+}
+
+async fn follow(mut session: Session<'_>, probe: &Arc<Probe>) -> Result<()> {
     let (monitor, now) = (Monitor::start(&session.source), Instant::now());
     let mut attempt = Attempt { copier: Copier::default(), monitor, waits_for: None, next_tick: now, next_maintenance: now };
     loop {
@@ -43,7 +53,7 @@ pub(super) async fn run(mut session: Session<'_>) -> Result<()> {
         arrangement::arrange(&mut session).await?;
         attempt.monitor.repeat_checks(!session.findings.is_empty());
         attempt.copier.advance(&mut session).await?;
-        let mut stream = Stream::open(&mut session).await?;
+        let mut stream = Stream::open(&mut session, probe.clone()).await?;
         while !session.is_outdated && !can_join(&session, stream.as_ref()) {
             let input = attempt.next(stream.as_mut()).await?;
             attempt.handle(&mut session, stream.as_mut(), input).await?;

@@ -66,6 +66,11 @@ impl Edit {
         (Self { removed: identified.ok(), ..Self::default() }, letter)
     }
 
+    /// The keys whose rows it changes.
+    pub fn keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.removed.iter().map(|(key, _)| key).chain(self.added_key())
+    }
+
     fn added_key(&self) -> Option<&Bytes> {
         self.added.as_ref().map(|(key, _)| key)
     }

@@ -5,6 +5,7 @@
 //! - `session` is the state of one attempt, and `attempt` its event loop. `monitor` polls the source, and `retention` bounds its log.
 //! - `arrangement` decides what happens to each table. `copy` loads tables, while `stream` follows the log for the others.
 //! - `buffer` folds changes into one write for each row. `refetch` reads the rows that it cannot complete from the source.
+//! - `verify` compares the tables with the source on request, and repairs them.
 
 mod arrangement;
 mod attempt;
@@ -22,6 +23,7 @@ mod session;
 mod stream;
 mod table;
 mod target;
+mod verify;
 
 use crate::declaration::Declaration;
 use crate::worker::{Context, Worker, within};

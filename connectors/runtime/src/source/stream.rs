@@ -6,6 +6,7 @@ use super::buffer::{Applied, Buffer, Edit};
 use super::refetch;
 use super::session::{CALL_TIMEOUT, Session};
 use super::table::{CapturedTable, CopyState};
+use super::verify::Probe;
 use crate::dead_letters::DeadLetter;
 use common::time::Micros;
 use connector_api::{Event, EventReceiver, Failure, FailureKind, Layout, Position, Result, StreamRequest, StreamTable, event_queue};
@@ -51,6 +52,7 @@ pub(super) struct Stream {
     driver: Option<AbortOnDropHandle<Result<()>>>,
     receiver: EventReceiver,
     confirmed: watch::Sender<Position>,
+    probe: Arc<Probe>,
     buffers: Vec<Buffer>,
     steps: Vec<Step>,
     letters: Vec<DeadLetter>,
@@ -74,7 +76,7 @@ pub(super) struct Stream {
 
 impl Stream {
     /// Starts the driver at the ledger's position, if any table is followed.
-    pub async fn open(session: &mut Session<'_>) -> Result<Option<Self>> {
+    pub async fn open(session: &mut Session<'_>, probe: Arc<Probe>) -> Result<Option<Self>> {
         let (source, ledger, now) = (session.source.clone(), &session.ledger, Instant::now());
         let positions = ledger.position.clone().zip(ledger.retained(source.as_ref()));
         let Some((from, retained)) = positions.filter(|_| ledger.tables.iter().any(CapturedTable::is_followed)) else { return Ok(None) };
@@ -92,6 +94,7 @@ impl Stream {
             driver: Some(AbortOnDropHandle::new(tokio::spawn(async move { source.stream(request, &mut sender).await }))),
             receiver,
             confirmed,
+            probe,
             written: vec![Written::default(); buffers.len()],
             buffers,
             steps: Vec::new(),
@@ -280,9 +283,13 @@ impl Stream {
             match edit {
                 Some(edit) => {
                     self.written[table].null_values += edit.null_values;
+                    self.probe.touch(table, edit.keys());
                     work[table].1.push(edit);
                 }
-                None => work[table] = (true, Vec::new()),
+                None => {
+                    self.probe.truncate(table);
+                    work[table] = (true, Vec::new());
+                }
             }
         }
         let mut writes = Vec::new();
@@ -311,6 +318,9 @@ impl Stream {
     }
 
     async fn checkpoint(&mut self, session: &mut Session<'_>, position: Position, is_consistent: bool) -> Result<()> {
+        if let Some((table, rows)) = self.probe.repair(session).await? {
+            self.written[table].steps += rows;
+        }
         let (Session { ledger, source, .. }, now) = (&mut *session, Instant::now());
         let (is_full, watermark) = (self.next_full_checkpoint <= now, ledger.watermark);
         let changed =
@@ -339,6 +349,9 @@ impl Stream {
         session.ledger.save().await?;
         if let Some(retained) = session.ledger.retained(session.source.as_ref()) {
             self.confirmed.send_replace(retained);
+        }
+        if let Some(table) = self.probe.checkpoint(session) {
+            self.leave(session, table, None);
         }
         self.next_checkpoint = now + IDLE_CHECKPOINT_INTERVAL;
         if is_full {

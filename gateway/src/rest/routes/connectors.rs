@@ -1,5 +1,7 @@
 //! Routes that show and control sources and exports. An apply deploys them.
 
+pub mod verification;
+
 use crate::rest::extract::Params;
 use crate::rest::problem::{ApiError, Problem};
 use crate::rest::{App, authorized};
