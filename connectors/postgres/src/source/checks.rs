@@ -67,13 +67,14 @@ pub(super) fn suitable(server: &Server, readings: &[Reading]) -> Vec<Result<Arc<
     readings.iter().enumerate().map(check).collect()
 }
 
+/// An obstacle is transient, because it is removed at the source, and nobody need resume anything then.
 pub(super) fn suitable_one(server: &Server, index: usize, reading: &Reading) -> Result<Arc<Table>> {
     let Some(table) = &reading.table else {
         let name = &server.config.tables[index].name;
         return Err(Failure::incompatible(format!("table '{name}' does not exist: `stele source discover` lists the tables")));
     };
     match obstacle(table).or_else(|| publication_obstacle(server, table)) {
-        Some(obstacle) => Err(Failure::incompatible(obstacle)),
+        Some(obstacle) => Err(Failure::transient(obstacle)),
         None => Ok(table.clone()),
     }
 }

@@ -20,6 +20,7 @@ use std::time::Duration;
 
 /// The lock timeout ends a reader whose client has gone.
 const READER_SETTINGS: &str = "set max_parallel_workers_per_gather = 0; set jit = off; set lock_timeout = '5min'";
+const MAX_NAMED_OBSTACLES: usize = 5;
 /// The function sees the present catalog, whatever the snapshot.
 const HAS_NEW_FILE: &str = "select from unnest($1::oid[], $2::oid[]) as leaf(id, file) where pg_relation_filenode(id) <> file limit 1";
 
@@ -58,12 +59,11 @@ impl ExportedSnapshot {
         }
         let mut tables = publish(server, &manager, copied).await?;
         drop(manager);
-        let readings = server.read_all(Duration::ZERO).await?;
-        if !server.catalog.owns_publication
-            && let Some(Err(obstacle)) = tables.values().next().filter(|_| readings[0].publication.is_none())
-        {
-            return Err(Failure::transient(obstacle));
+        if tables.values().all(Result::is_err) {
+            let obstacles: Vec<String> = tables.into_values().filter_map(Result::err).map(|obstacle| obstacle.message).collect();
+            return Err(Failure::transient(obstacles[..obstacles.len().min(MAX_NAMED_OBSTACLES)].join("; ")));
         }
+        let readings = server.read_all(Duration::ZERO).await?;
         let history = publication::history(server, &exporter.server, &readings)?;
         let (start, name) = slot::create(server, &mut exporter, history, resume.is_some()).await?;
 
