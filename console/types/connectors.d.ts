@@ -25,4 +25,15 @@ interface Connector {
   dead_letters: Int;
   snapshots: Int;
   failures: Int;
+  /** Only a source has them. */
+  table_states?: SourceTable[];
+  retained_log?: { bytes: Int; warning_bytes: Int; max_bytes: Int | null; releases: Int };
+}
+
+interface SourceTable {
+  table: string;
+  state: "following" | "copying" | "failing" | "stopped";
+  lag_ms: number | null;
+  error: string | null;
+  null_values: Int;
 }

@@ -3,15 +3,18 @@
 use crate::client::{ChangeArgs, Client, UrlArgs};
 use crate::print::{self, Grid};
 use anyhow::{Result, bail};
+use bytesize::ByteSize;
 use clap::{Args, Subcommand};
 use gateway::api::Connectors;
-use protocol::connectors::{ConnectorKind, ConnectorState, ConnectorStatus};
+use protocol::connectors::{ConnectorKind, ConnectorState, ConnectorStatus, TableCondition, TableStatus};
 use reqwest::Method;
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// `--wait` gives up on a connector that has had an error for this long.
 const MAX_FAILING_MS: u64 = 15_000;
+/// A database keeps up to this much log for a source that is up to date.
+const MIN_SHOWN_LOG_BYTES: u64 = 64 << 20;
 
 /// The subcommands that sources and exports share.
 #[derive(Debug, Subcommand)]
@@ -32,7 +35,7 @@ pub enum OperateCommand {
     },
     /// Stop delivering changes until `resume`.
     Pause(Named),
-    /// Continue after `pause`, or try again after an incompatible change.
+    /// Continue after `pause`, or try again after an incompatible change or a stopped table.
     Resume(Named),
     /// Copy all rows again.
     Resnapshot {
@@ -85,7 +88,7 @@ async fn fetch(client: &Client, kind: ConnectorKind, name: Option<&str>) -> Resu
 
 async fn list(client: &Client, kind: ConnectorKind, name: Option<&str>, wait: bool, json: bool) -> Result<()> {
     if wait {
-        catch_up(client, kind, name).await?;
+        catch_up(client, kind, name, |_| true).await?;
     }
     let connectors = fetch(client, kind, name).await?;
     match json {
@@ -95,19 +98,29 @@ async fn list(client: &Client, kind: ConnectorKind, name: Option<&str>, wait: bo
     Ok(())
 }
 
-/// Waits until connectors have delivered all changes before the call.
-pub async fn catch_up(client: &Client, kind: ConnectorKind, name: Option<&str>) -> Result<()> {
+/// Waits until connectors have delivered all changes before the call. Of a source's tables, only the `is_awaited` ones count.
+pub async fn catch_up(client: &Client, kind: ConnectorKind, name: Option<&str>, is_awaited: impl Fn(&TableStatus) -> bool) -> Result<()> {
     let began = Instant::now();
     loop {
         let (waited, mut behind) = (began.elapsed(), fetch(client, kind, name).await?);
+        let is_recent = |lag_ms: Option<u64>| lag_ms.is_some_and(|lag| Duration::from_millis(lag) < waited);
         behind.retain(|status| {
-            status.state != ConnectorState::Streaming || status.lag_ms.is_none_or(|lag| Duration::from_millis(lag) >= waited)
+            if status.table_states.iter().all(&is_awaited) {
+                return status.state != ConnectorState::Streaming || !is_recent(status.lag_ms);
+            }
+            let mut awaited = status.table_states.iter().filter(|table| is_awaited(table));
+            status.state == ConnectorState::Starting
+                || !awaited.all(|table| table.state == TableCondition::Following && is_recent(table.lag_ms))
         });
         if behind.is_empty() {
             return Ok(());
         }
-        if let Some(stuck) = behind.iter().find(|status| status.state == ConnectorState::Paused || status.failing_ms > Some(MAX_FAILING_MS))
-        {
+        // The error of a table that is not awaited can be old, so it counts only once the others have had their time.
+        let has_failed = |status: &ConnectorStatus| {
+            let is_excused = status.table_states.iter().any(|table| table.error.is_some() && !is_awaited(table));
+            status.failing_ms > Some(MAX_FAILING_MS) && (!is_excused || waited > Duration::from_millis(MAX_FAILING_MS))
+        };
+        if let Some(stuck) = behind.iter().find(|status| status.state == ConnectorState::Paused || has_failed(status)) {
             bail!("{} is {}: {}", stuck.id, stuck.state.name(), stuck.error.as_deref().unwrap_or("resume it"));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -120,8 +133,10 @@ pub fn render(connectors: &[ConnectorStatus]) -> String {
     for status in connectors {
         let lag = status.lag_ms.map(|ms| print::time(Duration::from_millis(ms))).unwrap_or_default();
         let [kind, name, state] = [status.id.kind.name(), &status.id.name, status.state.name()].map(str::to_owned);
-        let remarks = status.error.iter().chain(&status.detail).chain(&status.warnings);
-        notes.extend(remarks.map(|remark| format!("{name}: {remark}\n")));
+        let kept = status.retained_log.filter(|log| log.bytes >= MIN_SHOWN_LOG_BYTES && log.warning().is_none());
+        let kept = kept.map(|log| format!("the database keeps {} of log for it", ByteSize::b(log.bytes).display().iec()));
+        let remarks = status.error.iter().chain(&status.detail).chain(&status.warnings).chain(&kept);
+        notes.extend(remarks.map(|remark| format!("{name}: {}\n", print::escape(remark))));
         grid.push(vec![
             kind,
             name,
@@ -132,5 +147,17 @@ pub fn render(connectors: &[ConnectorStatus]) -> String {
             status.url.clone().unwrap_or_default(),
         ]);
     }
-    grid.render("", 160) + &notes
+    grid.render("", 160) + &notes + &render_tables(connectors)
+}
+
+/// The tables that are behind their source, or in which values became null.
+fn render_tables(connectors: &[ConnectorStatus]) -> String {
+    let tables = connectors.iter().flat_map(|status| &status.table_states);
+    let notable: Vec<_> = tables.filter(|table| table.state != TableCondition::Following || table.null_values > 0).collect();
+    let mut grid = Grid::with(&["table", "state", ">lag", ">null values", "error"]);
+    for TableStatus { table, state, lag_ms, error, null_values } in &notable {
+        let lag = lag_ms.map(|ms| print::time(Duration::from_millis(ms))).unwrap_or_default();
+        grid.push(vec![table.clone(), state.name().to_owned(), lag, null_values.to_string(), error.clone().unwrap_or_default()]);
+    }
+    if notable.is_empty() { String::new() } else { format!("\n{}", grid.render("", 1000)) }
 }

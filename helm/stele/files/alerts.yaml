@@ -312,6 +312,18 @@ groups:
           summary: "The {{ $labels.kind }} {{ $labels.connector }} of {{ $labels.job }} is {{ $value | humanizeDuration }} behind."
           runbook_url: docs/guides/runbook.md#steleconnectorlagging
 
+      # The threshold is 2 GiB, or half of a lower `max_retained_log`.
+      - alert: SteleSourceRetainsLog
+        expr: |
+          max by (namespace, job, connector) (
+            stele_connector_retained_log_bytes{job!=""} > stele_connector_retained_log_warning_bytes{job!=""}
+          )
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A database keeps {{ $value | humanize1024 }}B of log for the source {{ $labels.connector }} of {{ $labels.job }}."
+          runbook_url: docs/guides/runbook.md#stelesourceretainslog
+
       - alert: SteleConnectorDeadLetters
         expr: max by (namespace, job, kind, connector) (increase(stele_connector_dead_letters_total{job!=""}[15m])) > 0
         labels: {severity: warning}

@@ -47,3 +47,19 @@ tests:
         expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
         exp_samples:
           - {labels: '{alertname="SteleConnectorDeadLetters", namespace="a"}', value: 1}
+
+  - name: a slot grows past its threshold
+    interval: 1m
+    input_series:
+      - {series: 'stele_connector_retained_log_bytes{namespace="a", job="stele", instance="p1", kind="source", connector="c"}', values: 0+100x60}
+      - {series: 'stele_connector_retained_log_warning_bytes{namespace="a", job="stele", instance="p1", kind="source", connector="c"}', values: 1000+0x60}
+      - {series: 'stele_connector_retained_log_bytes{namespace="b", job="stele", instance="p1", kind="source", connector="c"}', values: 10+0x60}
+      - {series: 'stele_connector_retained_log_warning_bytes{namespace="b", job="stele", instance="p1", kind="source", connector="c"}', values: 1000+0x60}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 22m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="SteleSourceRetainsLog", namespace="a"}', value: 1}

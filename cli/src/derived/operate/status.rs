@@ -10,7 +10,7 @@ use clap::Subcommand;
 use gateway::api::Connectors;
 use indicatif::{ProgressBar, ProgressStyle};
 use protocol::catalog::RUNS_TABLE;
-use protocol::connectors::{ConnectorKind, ConnectorState, ConnectorStatus};
+use protocol::connectors::{ConnectorKind, ConnectorState, ConnectorStatus, TableCondition};
 use protocol::environment::{self, NEXT, split, system_for};
 use reqwest::Method;
 use runner::api::{PodStatus, Status, TableState, TableStatus};
@@ -227,7 +227,7 @@ async fn connectors(client: &Client, tables: &[String]) -> Vec<ConnectorStatus> 
     connectors
 }
 
-/// Waits for the sources upstream of these tables, or for all. Paused ones are left out.
+/// Waits for the sources upstream of these tables, or for all. Paused sources and stopped tables are left out.
 async fn wait_for_sources(client: &Client, tables: &[String]) -> Result<()> {
     let mut sources = connectors(client, &[]).await;
     sources.retain(|status| {
@@ -241,7 +241,10 @@ async fn wait_for_sources(client: &Client, tables: &[String]) -> Result<()> {
     for source in
         sources.iter().filter(|s| tables.is_empty() || s.tables.iter().any(|link| upstream.iter().any(|name| *name == link.table)))
     {
-        operate::catch_up(client, ConnectorKind::Source, Some(&source.id.name)).await?;
+        let is_upstream = |table: &str| tables.is_empty() || upstream.iter().any(|name| *name == *table);
+        let name = Some(source.id.name.as_str());
+        operate::catch_up(client, ConnectorKind::Source, name, |table| table.state != TableCondition::Stopped && is_upstream(&table.table))
+            .await?;
     }
     Ok(())
 }

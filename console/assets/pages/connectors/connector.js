@@ -6,7 +6,7 @@ import * as format from "../../lib/format.js";
 import { href } from "../../lib/route.js";
 import { paged } from "../../ui/controls.js";
 import { grid } from "../../ui/grid.js";
-import { card, empty, facts, literal, loaded, pageHeader, queryButton, stats, tableLink, timeAgo } from "../../ui/parts.js";
+import { badge, card, empty, facts, literal, loaded, pageHeader, queryButton, stats, tableLink, timeAgo } from "../../ui/parts.js";
 import { stateBadge } from "../derived/states.js";
 import { actions, messages } from "./parts.js";
 
@@ -17,6 +17,7 @@ import { actions, messages } from "./parts.js";
 
 const MAX_LETTERS = 20;
 const LETTERS_POLL_MS = 10_000;
+const TABLE_TONES = { following: "ok", copying: "info", failing: "critical", stopped: "critical" };
 
 /** @param {Connector} connector */
 function deadLetterTable({ kind, name }) {
@@ -44,7 +45,7 @@ export default function connector(page) {
     loaded(status, (data) => [
       messages(data),
       progress(data),
-      card("Tables", {}, paged(page, data.tables, tableGrid)),
+      card("Tables", {}, paged(page, withStates(data), tableGrid)),
       data.dead_letters > 0 && deadLetters(page, deadLetterTable(data), letters),
     ]),
   ];
@@ -52,6 +53,7 @@ export default function connector(page) {
 
 /** @param {Connector} data */
 function progress(data) {
+  const log = data.retained_log;
   return [
     stats([
       { label: "Lag", value: format.duration(data.lag_ms) },
@@ -67,18 +69,37 @@ function progress(data) {
         ["Database", data.url && literal(data.url)],
         ["Runs on", data.worker ?? "no process"],
         ["Complete until", data.complete_until && format.time(data.complete_until)],
+        ["Retained log", log && `${format.bytes(log.bytes)}${log.max_bytes ? ` of at most ${format.bytes(log.max_bytes)}` : ""}`],
         ["Position", data.position && literal(data.position)],
       ]),
     ),
   ];
 }
 
-/** @param {Connector["tables"]} tables */
+/**
+ * The tables with the states that a source gives them, those with an error first.
+ * @param {Connector} connector
+ */
+function withStates({ tables, table_states: states = [] }) {
+  const byName = new Map(states.map((status) => [status.table, status]));
+  return tables.map((link) => ({ ...link, status: byName.get(link.table) })).sort((a, b) => Number(!a.status?.error) - Number(!b.status?.error));
+}
+
+/** @param {ReturnType<typeof withStates>} tables */
 function tableGrid(tables) {
-  return grid(tables, [
+  /** @type {import("../../ui/grid.js").Column<(typeof tables)[number]>[]} */
+  const columns = [
     { title: "Table", kind: "text", cell: ({ table }) => tableLink(table) },
     { title: "In the other database", kind: "text", cell: ({ remote }) => literal(remote) },
-  ]);
+    {
+      title: "State",
+      kind: "text",
+      cell: ({ status }) => status && [badge(status.state, TABLE_TONES[status.state]), h("small", null, format.visible(status.error ?? ""))],
+    },
+    { title: "Lag", kind: "number", cell: ({ status }) => format.duration(status?.lag_ms ?? null) },
+    { title: "Values set to null", kind: "number", cell: ({ status }) => format.count(status?.null_values ?? 0) },
+  ];
+  return grid(tables, tables.some(({ status }) => status) ? columns : columns.slice(0, 2));
 }
 
 /**

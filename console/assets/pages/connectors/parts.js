@@ -10,15 +10,15 @@ import { facts, literal, notice } from "../../ui/parts.js";
 
 const ACTIONS = {
   pause: { label: "Pause", text: "Stops delivering changes. The log of undelivered changes grows meanwhile." },
-  resume: { label: "Resume", text: "Continues from the last checkpoint." },
-  resnapshot: { label: "Resnapshot", text: "Copies all rows again, which loads both databases. New changes wait for the copy." },
+  resume: { label: "Resume", text: "Continues from the last checkpoint, and tries stopped tables again." },
+  resnapshot: { label: "Resnapshot", text: "Copies all rows again, which loads both databases. Readers keep the earlier rows until the copy is complete." },
 };
 
 /**
  * @param {Page} page
  * @param {Connector} connector
  */
-export function actions(page, { kind, name, state }) {
+export function actions(page, { kind, name, state, table_states: tables = [] }) {
   const action = (/** @type {keyof ACTIONS} */ verb) => {
     const { label, text } = ACTIONS[verb];
     return actionButton(page, label, {
@@ -31,7 +31,8 @@ export function actions(page, { kind, name, state }) {
       done: `${name}: ${verb} requested.`,
     });
   };
-  return state !== "removing" && [action(state === "paused" ? "resume" : "pause"), action("resnapshot")];
+  const canResume = state === "paused" || tables.some((table) => table.state === "stopped");
+  return state !== "removing" && [canResume && action("resume"), state !== "paused" && action("pause"), action("resnapshot")];
 }
 
 /** @param {Connector} connector */

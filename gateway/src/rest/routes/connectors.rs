@@ -19,8 +19,9 @@ use utoipa::{IntoParams, ToSchema};
 /// A list of sources and exports.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Connectors {
-    /// Each has `kind`, `name`, `state`, `tables`, `lag_ms`, `complete_until`, `error` and `failing_ms`. Only admins get the values of
-    /// `url`, `worker`, `position`, `detail`, `warnings`, `rows` and `dead_letters`.
+    /// Each has `kind`, `name`, `state`, `tables`, `lag_ms`, `complete_until`, `error` and `failing_ms`. A source has
+    /// `table_states`, each with `table`, `state`, `lag_ms`, `error` and `null_values`. Only admins get the values of `url`, `worker`,
+    /// `position`, `detail`, `warnings`, `rows`, `dead_letters`, `null_values` and `retained_log`.
     #[schema(value_type = Vec<Object>)]
     pub connectors: Vec<ConnectorStatus>,
 }
@@ -68,7 +69,7 @@ pub async fn pause_connector(State(app): State<Arc<App>>, Path(path): Path<Conne
     request(&app, &path.id()?, "pause", |control| control.paused = true).await
 }
 
-/// Resume a source or an export, also after an incompatible change.
+/// Resume a source or an export, also after an incompatible change or a stopped table.
 #[utoipa::path(post, path = "/v1/connectors/{kind}/{name}/resume", tag = "derived", params(ConnectorPath),
     responses((status = 204), (status = 404, body = Problem)))]
 pub async fn resume_connector(State(app): State<Arc<App>>, Path(path): Path<ConnectorPath>) -> Result<StatusCode, ApiError> {

@@ -6,7 +6,7 @@ use common::Result;
 use common::time::Micros;
 use datafusion::arrow::array::RecordBatch;
 use protocol::catalog::Catalog;
-use protocol::connectors::ConnectorStatus;
+use protocol::connectors::{ConnectorStatus, Link, TableStatus};
 
 pub(super) fn rows(catalog: &Catalog, caller: &Caller, now: Micros) -> Vec<ConnectorStatus> {
     ConnectorStatus::all(catalog, now).filter_map(|status| caller.connector(status)).collect()
@@ -28,5 +28,14 @@ pub(super) fn batch(connectors: &[ConnectorStatus]) -> Result<RecordBatch> {
         ("dead_letters", numbers(rows, |(status, _)| Some(status.dead_letters))),
         ("worker", texts(rows, |(status, _)| status.worker.clone())),
         ("error", texts(rows, |(status, _)| status.error.clone())),
+        ("table_state", texts(rows, |(status, link)| Some(table(status, link)?.state.name().into()))),
+        ("table_lag_ms", numbers(rows, |(status, link)| table(status, link)?.lag_ms)),
+        ("table_error", texts(rows, |(status, link)| table(status, link)?.error.clone())),
+        ("null_values", numbers(rows, |(status, link)| Some(table(status, link)?.null_values))),
+        ("retained_log_bytes", numbers(rows, |(status, _)| Some(status.retained_log?.bytes))),
     ])
+}
+
+fn table<'a>(status: &'a ConnectorStatus, link: &Link) -> Option<&'a TableStatus> {
+    status.table_states.iter().find(|table| table.table == link.table)
 }
