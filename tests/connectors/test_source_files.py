@@ -74,6 +74,10 @@ def test_show_reports_the_syntax_error_of_a_source_file(stele, tmp_path):
         ("postgres://127.0.0.1/d", {"key": []}, "key is empty"),
         ("postgres://127.0.0.1/d", {"exclude": ["id"]}, "both declared and excluded"),
         ("postgres://127.0.0.1/d", {"columns": {"v": {"hash": True}}}, "hash_key"),
+        ("postgres://127.0.0.1/d", {"columns": {"id": {"on_error": "set_null"}}}, "must keep its exact value"),
+        ("postgres://127.0.0.1/d", {"columns": {"v": {"type": "int64", "on_error": None}}}, "on_error"),
+        ("postgres://127.0.0.1/d", {"columns": {"v": {"type": "string", "round": True}}}, "`round` needs"),
+        ("postgres://127.0.0.1/d", {"columns": {"v": {"type": "int64", "epoch_unit": "ms"}}}, "`epoch_unit` needs"),
     ],
 )
 def test_an_invalid_file_is_refused_whole(stele, connection, table, message):

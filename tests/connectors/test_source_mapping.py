@@ -47,12 +47,12 @@ def test_columns_and_tables_come_and_go(stele, db):
     assert source.rows("t") == db.sql("select * from t order by id")
 
     db.sql("alter table t alter n type text; update t set n = 'x' where id = 1")
-    source.wait_for_state("paused", "column 'n' has become string")
+    source.wait_for_table("t", "stopped", "column 'n' has become string")
     table = TABLE | {"columns": {"label": {"type": "string", "from": "n"}}}
     assert deploy(stele, db.name, db.url, [table, other]).rows("t", "label") == [{"label": "5"}, {"label": "x"}]
 
     db.sql("alter table t drop v; delete from t where id = 1; insert into u values (8)")
-    source.wait_for_state("paused", "column 'v' was dropped")
+    source.wait_for_table("t", "stopped", "column 'v' was dropped")
     deploy(stele, db.name, db.url, [table | {"exclude": ["v"]}, other])
     assert source.rows("t", "id, v is null and n is null as cleared") == [{"id": 2, "cleared": True}]
     assert source.rows("u") == [{"id": 7}, {"id": 8}]

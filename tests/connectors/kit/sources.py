@@ -68,6 +68,15 @@ class Connector:
     def wait_for_state(self, state: str, error: str = "") -> Any:
         return self.wait_until(f"{state} {error}", lambda status: status["state"] == state and error in (status["error"] or ""))
 
+    def wait_for_table(self, table: str, state: str, error: str = "") -> Any:
+        """Returns the source's status once one of its tables is in a state."""
+
+        def is_there(status: Any) -> bool:
+            [found] = [entry for entry in status["table_states"] if entry["table"] == f"{self.name}.{table}"]
+            return found["state"] == state and error in (found["error"] or "")
+
+        return self.wait_until(f"{table} to be {state} {error}", is_there)
+
     def catch_up(self, seconds: float = DEADLINE_SECONDS) -> Any:
         """Waits until all changes before the call are delivered. Fails at once if the connector pauses."""
         now = time.time()

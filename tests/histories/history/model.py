@@ -48,6 +48,8 @@ class Table:
     incarnation: int = 0
     # The URL of the database from which a source captures the table.
     upstream: str | None = None
+    # The file entries of that source's other tables, which the model does not follow.
+    neighbours: list[dict[str, Any]] = field(default_factory=list)
 
     @property
     def is_copy(self) -> bool:

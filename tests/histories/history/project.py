@@ -25,7 +25,7 @@ def _source(table: Table) -> dict[str, Any]:
     if not table.upstream:
         return table_spec(table)
     dataset, _, name = table.name.partition(".")
-    return {"name": dataset, "connection": table.upstream, "tables": [table_spec(table) | {"from": f"public.{name}"}]}
+    return {"name": dataset, "connection": table.upstream, "tables": [table_spec(table) | {"from": f"public.{name}"}, *table.neighbours]}
 
 
 def _definition(model: Model, definition: Definition) -> dict[str, Any]:

@@ -17,6 +17,7 @@ import { actions, messages } from "./parts.js";
 
 const MAX_LETTERS = 20;
 const LETTERS_POLL_MS = 10_000;
+/** @type {Record<SourceTable["state"], import("../../ui/parts.js").Tone>} */
 const TABLE_TONES = { following: "ok", copying: "info", failing: "critical", stopped: "critical" };
 
 /** @param {Connector} connector */
