@@ -50,6 +50,12 @@ impl<'a> Object<'a> {
         json.trim_start().starts_with('{').then(|| serde_json::from_str(json).ok())?
     }
 
+    /// The names and values, in order.
+    #[must_use]
+    pub fn members(&self) -> &[(String, &'a RawValue)] {
+        &self.0
+    }
+
     /// The value at a non-empty path of member names. If it is not nested there, a flattened name such as `a.b` counts.
     #[must_use]
     pub fn find(&self, path: &[impl AsRef<str>]) -> Option<&'a RawValue> {
@@ -83,6 +89,19 @@ impl Removal<'_> {
         }
         Some(Self { path, ..*self })
     }
+}
+
+/// An object with those members of `base` added that have these names. `None` unless both are objects.
+#[must_use]
+pub fn with_members(json: &str, base: &str, names: &[String]) -> Option<String> {
+    let (own, base, mut out) = (Object::parse(json)?, Object::parse(base)?, String::from("{"));
+    for (name, value) in own.0.iter().chain(base.0.iter().filter(|(name, _)| names.contains(name))) {
+        out.push_str(if out.len() > 1 { "," } else { "" });
+        write_string(name, &mut out);
+        out.push(':');
+        out.push_str(value.get());
+    }
+    Some(out + "}")
 }
 
 /// A document without some paths.

@@ -19,6 +19,15 @@ pub enum Change {
         /// The complete new row.
         new: Row,
     },
+    /// An update whose [document](crate::DOCUMENT_COLUMN) omits some members, because they have not changed.
+    Patch {
+        /// The previous row, if the key may have changed. It needs only the key columns.
+        old: Option<Row>,
+        /// The new row without those members.
+        new: Row,
+        /// Their names. Their values come from the stored row.
+        unchanged: Vec<String>,
+    },
     /// A deleted row. It needs only the key columns.
     Delete(Row),
     /// A row that the driver cannot decode. It becomes a dead letter.
@@ -68,7 +77,7 @@ impl Event {
         let size = |row: &Row| row.as_bytes().len();
         let payload = match self {
             Self::Change(_, Change::Insert(row) | Change::Delete(row) | Change::Invalid { row, .. }) => size(row),
-            Self::Change(_, Change::Update { old, new }) => old.as_ref().map_or(0, size) + size(new),
+            Self::Change(_, Change::Update { old, new } | Change::Patch { old, new, .. }) => old.as_ref().map_or(0, size) + size(new),
             Self::Commit { position, .. } | Self::Progress(position) => position.len(),
             Self::Layout(_, layout) => size_of_val(layout.columns.as_slice()),
             Self::Stop(_, text) | Self::Origin(_, text) => text.len(),

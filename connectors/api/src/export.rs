@@ -34,7 +34,7 @@ pub trait TargetDriver: Send + Sync {
 pub struct TargetConfig {
     /// How to connect.
     pub connection: Connection,
-    /// The table, key prefix or folder: the export's `to`.
+    /// The table, topic, key prefix or folder: the export's `to`.
     pub name: String,
     /// Identifies the export and its cluster.
     pub owner: String,
@@ -147,6 +147,11 @@ pub trait Target: Send + Sync {
 
     /// As [`Self::refuses`], for limits on the key as a whole.
     fn refuses_key(&self, _key: &[Option<Value>]) -> Option<String> {
+        None
+    }
+
+    /// As [`Self::refuses`], for limits on a row as a whole.
+    fn refuses_row(&self, _row: &[Option<Value>]) -> Option<String> {
         None
     }
 

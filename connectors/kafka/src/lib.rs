@@ -1,22 +1,16 @@
-//! The Kafka source, which reads JSON messages. It joins no consumer group: its offsets are the position of Stele's checkpoints.
+//! The Kafka source and export.
 //!
-//! - `driver` has the entry points. `settings` configures librdkafka, and `observer` receives its callbacks.
-//! - `brokers` reads metadata and offsets. `sampler` reads a few messages, for `discovery` and the setup checks.
-//! - `stream` resumes at a `position`, and runs the `reader` on a thread. `rows` converts messages.
-//! - `heads` finds the offsets at which the reader commits.
+//! - `source` reads topics into tables, and `export` writes a table to a compacted topic.
+//! - `format` decodes JSON, Avro and Protobuf, with the schemas of a `registry`.
+//! - `client` wraps librdkafka.
 
 #![cfg(feature = "driver")]
 
-mod brokers;
-mod discovery;
-mod driver;
-mod heads;
-mod observer;
-mod position;
-mod reader;
-mod rows;
-mod sampler;
-mod settings;
-mod stream;
+mod client;
+mod export;
+mod format;
+mod registry;
+mod source;
 
-pub use driver::Driver;
+pub use export::ExportDriver;
+pub use source::Driver;

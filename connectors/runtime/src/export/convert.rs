@@ -43,7 +43,7 @@ impl Converter<'_> {
                 FeedChange::Delete(key) => key,
                 FeedChange::Upsert(stored) => {
                     let row = self.view.decode(&stored)?;
-                    let Some(reason) = self.refusal(&row) else {
+                    let Some(reason) = self.refusal(&row).or_else(|| self.target.refuses_row(&row)) else {
                         page.changes.push(RowChange::Upsert { row, previous: previous.remove(&stored.key) });
                         continue;
                     };

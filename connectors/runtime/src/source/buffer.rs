@@ -6,6 +6,7 @@ use super::mapper::{Converted, Mapper};
 use super::target::Target;
 use crate::dead_letters::DeadLetter;
 use bytes::Bytes;
+use connector_api::document::with_members;
 use connector_api::{Change, Datum, Result, Row};
 use foldhash::HashMap;
 use std::sync::Arc;
@@ -30,6 +31,8 @@ pub(super) struct Edit {
     is_insert: bool,
     /// The source row, if the added row has unchanged values.
     incomplete: Option<SourceRow>,
+    /// The unchanged members of its document, and the indexes of the cells that lack them.
+    omitted: (Vec<String>, Vec<usize>),
     /// The values of the added row that did not convert, and became null.
     pub null_values: u64,
 }
@@ -38,20 +41,23 @@ impl Edit {
     /// A row that cannot be converted leaves the table, as it would be missing from a snapshot.
     pub fn of(mapper: &Arc<Mapper>, change: Change) -> (Self, Option<DeadLetter>) {
         let is_insert = matches!(change, Change::Insert(_));
-        let (old, new) = match change {
-            Change::Insert(new) => (None, new),
-            Change::Update { old, new } => (old, new),
+        let (old, new, unchanged) = match change {
+            Change::Insert(new) => (None, new, Vec::new()),
+            Change::Update { old, new } => (old, new, Vec::new()),
+            Change::Patch { old, new, unchanged } => (old, new, unchanged),
             Change::Delete(old) => return Self::removal(mapper, &old, None),
             Change::Invalid { row, reason } => return Self::removal(mapper, &row, Some(reason)),
         };
         let (mut fields, removed) = (mapper.fields(&new), old.as_ref().and_then(|old| identify(mapper, old).ok()));
         old.iter().for_each(|old| fields.complete(old));
+        fields.unchanged = &unchanged;
         match mapper.key(&mut fields).and_then(|key| Ok((key, mapper.cells(&mut fields, new.as_bytes().len())?))) {
             Ok((key, cells)) => {
-                let is_incomplete = !is_insert && cells.iter().any(|datum| datum == Datum::Unchanged);
+                let documents = mapper.cells_with(&unchanged);
+                let is_incomplete = !is_insert && (!documents.is_empty() || cells.iter().any(|datum| datum == Datum::Unchanged));
                 let null_values = fields.null_values;
                 let incomplete = is_incomplete.then(|| (mapper.clone(), new));
-                (Self { removed, added: Some((key, cells)), is_insert, incomplete, null_values }, None)
+                (Self { removed, added: Some((key, cells)), is_insert, incomplete, omitted: (unchanged, documents), null_values }, None)
             }
             Err(reason) => {
                 let removed = removed.or_else(|| identify(mapper, &new).ok());
@@ -166,7 +172,7 @@ impl Buffer {
     fn fold(&mut self, mut edit: Edit, is_fuzzy: bool) -> Option<SourceRow> {
         if let Some(key) = edit.base_key() {
             let Some(base) = self.rows.get(key).and_then(|entry| entry.row.as_ref()) else { return edit.incomplete };
-            edit.added = edit.added.map(|(key, row)| (key, completed(&row, base)));
+            edit.added = edit.added.map(|(key, row)| (key, completed(&row, base, &edit.omitted)));
         }
         if let Some((key, row)) = edit.removed {
             self.remove(key, row);
@@ -216,8 +222,17 @@ impl Buffer {
     }
 }
 
-fn completed(row: &Row, base: &Row) -> Row {
+fn completed(row: &Row, base: &Row, (members, documents): &(Vec<String>, Vec<usize>)) -> Row {
     let mut whole = Row::with_capacity(0, base.as_bytes().len());
-    row.iter().zip(base.iter()).for_each(|(new, old)| whole.push(if new == Datum::Unchanged { old } else { new }));
+    for (at, (new, old)) in row.iter().zip(base.iter()).enumerate() {
+        let merged = || match (new, old) {
+            (Datum::Cell(new), Datum::Cell(old)) => with_members(str::from_utf8(new).ok()?, str::from_utf8(old).ok()?, members),
+            _ => None,
+        };
+        match documents.contains(&at).then(merged).flatten() {
+            Some(json) => whole.push(Datum::Cell(json.as_bytes())),
+            None => whole.push(if new == Datum::Unchanged { old } else { new }),
+        }
+    }
     whole
 }

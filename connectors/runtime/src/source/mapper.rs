@@ -27,6 +27,8 @@ pub(super) struct Fields<'a> {
     parsed: Option<(usize, Object<'a>)>,
     /// The values that did not convert, and became null.
     pub null_values: u64,
+    /// The members that the document omits, because they have not changed.
+    pub unchanged: &'a [String],
 }
 
 impl<'a> Fields<'a> {
@@ -88,7 +90,7 @@ impl Mapper {
     pub fn fields<'a>(&self, row: &'a Row) -> Fields<'a> {
         let mut datums = Vec::with_capacity(self.layout.columns.len());
         datums.extend(row.iter());
-        Fields { datums, parsed: None, null_values: 0 }
+        Fields { datums, parsed: None, null_values: 0, unchanged: &[] }
     }
 
     pub fn key(&self, fields: &mut Fields<'_>) -> Converted<Bytes> {
@@ -127,6 +129,7 @@ impl Mapper {
 
     fn push_cell(&self, binding: &Binding, fields: &mut Fields<'_>, row: &mut Row) -> Converted<()> {
         match fields.get(binding.place.column) {
+            _ if fields.unchanged.iter().any(|member| self.is_within(binding, member)) => row.push(Datum::Unchanged),
             datum @ (Datum::Null | Datum::Unchanged) => row.push(datum),
             Datum::Cell(cell) if binding.ty == binding.source_type && binding.ty != ValueType::Json && !binding.hash => {
                 Value::check_cell(binding.ty, cell).map_err(|_| misfit(binding))?;
@@ -140,10 +143,31 @@ impl Mapper {
         Ok(())
     }
 
+    fn reads_document(&self, binding: &Binding) -> bool {
+        self.layout.columns[binding.place.column].name == DOCUMENT_COLUMN
+    }
+
+    /// Whether a binding's value is a member of the document, or a part of one.
+    fn is_within(&self, binding: &Binding, member: &str) -> bool {
+        let path = &binding.place.path;
+        self.reads_document(binding) && (path.first().is_some_and(|first| first == member) || path.join(".") == member)
+    }
+
+    /// The indexes of the stored cells that hold the whole document, and that have one of these members in it.
+    pub fn cells_with(&self, members: &[String]) -> Vec<usize> {
+        let holds = |binding: &Binding, member: &String| {
+            let Removals { private, extracted } = &binding.removals;
+            let is_removed = private.iter().chain(extracted).any(|path| path.as_slice() == std::slice::from_ref(member));
+            self.reads_document(binding) && binding.place.path.is_empty() && !is_removed
+        };
+        let has_any = |at: &usize| self.cells[*at].as_ref().is_some_and(|binding| members.iter().any(|member| holds(binding, member)));
+        if members.is_empty() { Vec::new() } else { (0..self.cells.len()).filter(has_any).collect() }
+    }
+
     /// False for a malformed message, which must become a dead letter and not a row of nulls.
     fn has_document(&self, binding: &Binding, fields: &Fields<'_>) -> bool {
         match fields.get(binding.place.column) {
-            _ if self.layout.columns[binding.place.column].name != DOCUMENT_COLUMN => true,
+            _ if !self.reads_document(binding) => true,
             Datum::Cell(json) => str::from_utf8(json).is_ok_and(is_json),
             Datum::Text(json) => is_json(json),
             Datum::Null | Datum::Unchanged => true,

@@ -15,11 +15,18 @@ use std::time::Duration;
 
 /// The stream waits for a read, so a locked table is copied instead.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
+/// A source that has only a log cannot be asked for a row.
+const NO_STORED_ROW: &str = "the message omits an unchanged large value, and no stored row has it: set REPLICA IDENTITY FULL on the \
+    table, and update the row or snapshot it again with Debezium";
 
 /// Stores the present versions of these rows. If the source lacks one, a later event deletes it or changes its key.
 ///
 /// Returns false if the table must be copied instead.
 pub(super) async fn run(session: &mut Session<'_>, table: usize, buffer: &mut Buffer, rows: Vec<SourceRow>) -> Result<bool> {
+    if session.source.is_log() {
+        let letters = rows.iter().map(|(mapper, row)| mapper.dead_letter(row, NO_STORED_ROW.to_owned())).collect();
+        return session.dead_letters.write(letters).await.map(|()| true);
+    }
     let (target, mut keys) = (&session.ledger.tables[table].target, Vec::new());
     for (mapper, row) in rows.iter().filter(|(mapper, row)| may_store(target, mapper, row)) {
         let Some(key) = mapper.source_key(row) else { return Ok(false) };

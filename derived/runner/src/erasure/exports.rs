@@ -41,6 +41,21 @@ pub(super) async fn deliver(cluster: &Cluster, scope: &Scope) -> Result<()> {
     Ok(())
 }
 
+/// The Kafka topics that exports write. A tombstone hides a row, but its earlier messages stay until Kafka compacts them.
+pub(super) fn topics(catalog: &Catalog, scope: &Scope) -> Vec<Remainder> {
+    let remainder = |export: Connector| {
+        let (address, topic) =
+            (export.connection.address().ok().filter(|address| address.scheme == "kafka")?, &export.tables.first()?.remote);
+        Some(Remainder {
+            kind: "topic".into(),
+            detail: format!("earlier messages and tombstones in {topic} at {address}, and row keys in _stele.{topic}"),
+            until: "Kafka has compacted both topics: see their max.compaction.lag.ms and delete.retention.ms".into(),
+            name: export.id.name.clone(),
+        })
+    };
+    affected(catalog, scope).into_iter().filter_map(remainder).collect()
+}
+
 /// The exports whose targets may still have the erased rows.
 pub(super) fn undelivered(cluster: &Cluster, scope: &Scope) -> Vec<Remainder> {
     let remainder = |status: ConnectorStatus| Remainder {

@@ -1,16 +1,13 @@
-//! The settings of librdkafka. A source file cannot set them directly, because some load libraries or read files.
+//! The settings of librdkafka. A project file cannot set them directly, because some load libraries or read files.
 
-use common::value::ValueType;
-use connector_api::{Connection, Failure, Result, TRANSACTION_WAIT_OPTION};
+use connector_api::{Connection, Failure, Result};
 use rdkafka::ClientConfig;
 
-const MECHANISM_OPTION: &str = "sasl_mechanism";
-const KEY_FORMAT_OPTION: &str = "key_format";
-pub(crate) const OPTIONS: &[&str] = &[MECHANISM_OPTION, KEY_FORMAT_OPTION, TRANSACTION_WAIT_OPTION];
+pub(crate) const MECHANISM_OPTION: &str = "sasl_mechanism";
 const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
 const DEFAULT_PORT: u16 = 9092;
 
-/// The settings that all clients of a source share.
+/// The settings that all clients of a connector share.
 pub(crate) fn client(connection: &Connection, id: &str) -> Result<ClientConfig> {
     let Connection { address, tls, .. } = connection;
     if !address.database.is_empty() {
@@ -71,15 +68,4 @@ pub(crate) fn consumer(client: &ClientConfig) -> ClientConfig {
         .set("fetch.queue.backoff.ms", "10")
         .set("fetch.wait.max.ms", "100");
     settings
-}
-
-/// The type of message keys, if the connection sets it.
-pub(crate) fn key_type(connection: &Connection) -> Result<Option<ValueType>> {
-    match connection.option::<String>(KEY_FORMAT_OPTION)?.as_deref() {
-        None => Ok(None),
-        Some("text") => Ok(Some(ValueType::String)),
-        Some("json") => Ok(Some(ValueType::Json)),
-        Some("bytes") => Ok(Some(ValueType::Bytes)),
-        Some(other) => Err(Failure::incompatible(format!("option {KEY_FORMAT_OPTION} is '{other}': write text, json or bytes"))),
-    }
 }

@@ -72,14 +72,16 @@ pub(crate) fn is_harmless(error: &KafkaError) -> bool {
     matches!(error.rdkafka_error_code(), Some(AllBrokersDown | BrokerTransportFailure | GroupAuthorizationFailed | Resolve))
 }
 
+pub(crate) fn is_missing(error: &KafkaError) -> bool {
+    matches!(error.rdkafka_error_code(), Some(Code::UnknownTopicOrPartition | Code::UnknownTopic))
+}
+
 pub(crate) fn failure(error: KafkaError) -> Failure {
     match (error.rdkafka_error_code(), error) {
         // The error's own text has the value, which may be a secret.
         (_, KafkaError::ClientConfig(_, _, name, _)) => Failure::transient(format!("the Kafka client rejects the value of {name}")),
         (Some(Code::TopicAuthorizationFailed), _) => Failure::transient("not authorized: allow the user to Read the topic"),
-        (Some(Code::UnknownTopicOrPartition | Code::UnknownTopic), _) => {
-            Failure::transient("the topic does not exist: create it, or correct the source file")
-        }
+        (_, error) if is_missing(&error) => Failure::transient("the topic does not exist: create it, or correct the project file"),
         (_, error) => Failure::transient(error),
     }
 }

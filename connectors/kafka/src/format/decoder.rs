@@ -1,0 +1,219 @@
+//! Finds the schema of each key and value, in the Schema Registry or in the message, and decodes it with exactly that schema.
+
+use super::avro::{self, Input};
+use super::shape::Columns;
+use super::{avro_schema, connect, protobuf};
+use crate::registry::{Registered, Registry, SchemaId};
+use connector_api::Failure;
+use prost_reflect::{FileDescriptor, MessageDescriptor};
+use std::borrow::Cow;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The compiled schemas of one topic. A full cache is emptied.
+const MAX_SCHEMAS: usize = 256;
+/// How long a replica of the registry may take to learn of a new schema.
+const REPLICA_DELAY: Duration = Duration::from_secs(1);
+/// For this long after an unknown id, that id is not looked up again, and no other waits for a replica.
+const UNKNOWN_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Why a key or a value has no document.
+pub(crate) enum Undecoded {
+    /// The message is bad. The reason quotes no value.
+    Message(String),
+    /// Its schema cannot be used, so later messages would fail too.
+    Schema(String),
+    /// The registry does not answer, or not as it should. The message is tried again.
+    Outage(Failure),
+}
+
+impl From<Failure> for Undecoded {
+    fn from(failure: Failure) -> Self {
+        Self::Outage(failure)
+    }
+}
+
+impl From<&'static str> for Undecoded {
+    fn from(reason: &'static str) -> Self {
+        Self::Message(reason.to_owned())
+    }
+}
+
+pub(crate) type Decoded<T> = Result<T, Undecoded>;
+
+#[derive(Clone)]
+enum Compiled {
+    Avro(Arc<avro_schema::Schema>),
+    Protobuf(FileDescriptor),
+    Json,
+}
+
+/// What has given a document its types.
+enum Typing {
+    Avro(Arc<avro_schema::Schema>),
+    Protobuf(MessageDescriptor),
+    Connect(Arc<connect::Schema>),
+}
+
+/// A decoded key or value.
+pub(crate) struct Document<'a> {
+    /// Without a schema, these are the message's own bytes, which may not be JSON.
+    pub json: Cow<'a, [u8]>,
+    typing: Option<Typing>,
+}
+
+impl<'a> Document<'a> {
+    pub fn plain(json: impl Into<Cow<'a, [u8]>>) -> Self {
+        Self { json: json.into(), typing: None }
+    }
+
+    fn typed(json: String, typing: Typing) -> Self {
+        Self { json: Cow::Owned(json.into_bytes()), typing: Some(typing) }
+    }
+
+    pub fn has_schema(&self) -> bool {
+        self.typing.is_some()
+    }
+
+    pub fn text(&self) -> Option<&str> {
+        str::from_utf8(&self.json).ok()
+    }
+
+    /// The columns of its schema, or of that schema's field `within`.
+    pub fn columns(&self, within: Option<&str>) -> Option<Columns> {
+        Some(match self.typing.as_ref()? {
+            Typing::Avro(schema) => schema.columns(within),
+            Typing::Protobuf(descriptor) => protobuf::columns(descriptor, within),
+            Typing::Connect(schema) => schema.columns(within),
+        })
+    }
+}
+
+/// Decodes the keys and values of one topic.
+#[derive(Default)]
+pub(crate) struct Decoder {
+    registry: Option<Arc<Registry>>,
+    topic: String,
+    /// The member names that the source file mentions.
+    names: BTreeSet<String>,
+    /// Whether an unknown id is always the message's fault.
+    trusts_registry: bool,
+    schemas: HashMap<SchemaId, Compiled>,
+    connect_schemas: HashMap<String, Arc<connect::Schema>>,
+    last_unknown: Option<(SchemaId, Instant)>,
+}
+
+impl Decoder {
+    pub fn new(registry: Option<Arc<Registry>>, topic: &str, names: BTreeSet<String>, trusts_registry: bool) -> Self {
+        Self { registry, topic: topic.to_owned(), names, trusts_registry, ..Self::default() }
+    }
+
+    pub fn has_registry(&self) -> bool {
+        self.registry.is_some()
+    }
+
+    /// The schema id is in `header` if there is one, or else in front of `bytes`. Bytes without an id are taken for JSON.
+    pub fn decode<'a>(&mut self, bytes: &'a [u8], header: Option<&[u8]>) -> Decoded<Document<'a>> {
+        let Some((registry, (id, rest))) = self.registry.clone().zip(split_id(header.unwrap_or(bytes), header.is_some())) else {
+            return Ok(Document::plain(json_of(bytes)));
+        };
+        let body = |rest: &[u8]| if header.is_some() { bytes } else { &bytes[bytes.len() - rest.len()..] };
+        let reason = |why: &str| Undecoded::Message(format!("schema {id}: {why}"));
+        match self.schema(&registry, id)? {
+            Compiled::Json => Ok(Document::plain(body(rest))),
+            Compiled::Avro(schema) => Ok(Document::typed(avro::decode(&schema, body(rest)).map_err(reason)?, Typing::Avro(schema))),
+            Compiled::Protobuf(file) => {
+                let mut input = Input(rest);
+                let descriptor = protobuf::message_type(&file, &mut input).map_err(reason)?;
+                Ok(Document::typed(protobuf::decode(&descriptor, body(input.0)).map_err(reason)?, Typing::Protobuf(descriptor)))
+            }
+        }
+    }
+
+    /// Takes the payload out of Kafka Connect's `{"schema": …, "payload": …}`. Any other document stays as it is.
+    pub fn unwrap_connect<'a>(&mut self, document: Document<'a>) -> Decoded<Document<'a>> {
+        let text = document.text().filter(|text| !document.has_schema() && text.trim_start().starts_with('{'));
+        let Some(connect::Wrapper { schema, payload }) = text.and_then(|text| serde_json::from_str(text).ok()) else { return Ok(document) };
+        if schema.get() == "null" {
+            return Ok(Document::plain(payload.get().as_bytes().to_vec()));
+        }
+        if !self.connect_schemas.contains_key(schema.get()) {
+            if self.connect_schemas.len() >= MAX_SCHEMAS {
+                self.connect_schemas.clear();
+            }
+            let parsed = connect::Schema::parse(schema.get()).ok_or("its schema is nested too deeply")?;
+            self.connect_schemas.insert(schema.get().to_owned(), Arc::new(parsed));
+        }
+        let schema = self.connect_schemas[schema.get()].clone();
+        Ok(Document::typed(schema.decode(payload.get())?, Typing::Connect(schema)))
+    }
+
+    fn schema(&mut self, registry: &Registry, id: SchemaId) -> Decoded<Compiled> {
+        if let Some(schema) = self.schemas.get(&id) {
+            return Ok(schema.clone());
+        }
+        let found = self.fetch(registry, id)?;
+        let references = registry.references(&found)?;
+        let compiled = match found.kind.as_deref().unwrap_or("AVRO") {
+            "AVRO" => avro_schema::Schema::compile(&found.schema, &references, &self.names).map(|schema| Compiled::Avro(Arc::new(schema))),
+            "PROTOBUF" => protobuf::compile(&found.schema, &references).map(Compiled::Protobuf),
+            "JSON" => Ok(Compiled::Json),
+            _ => Err("it is not Avro, Protobuf or JSON Schema".to_owned()),
+        };
+        let compiled = compiled.map_err(|why| Undecoded::Schema(format!("schema {id} cannot be used: {why}")))?;
+        if self.schemas.len() >= MAX_SCHEMAS {
+            self.schemas.clear();
+        }
+        self.schemas.insert(id, compiled.clone());
+        Ok(compiled)
+    }
+
+    /// An unknown id is the message's fault only if the registry knows the topic. An empty or wrong registry knows no id at all.
+    fn fetch(&mut self, registry: &Registry, id: SchemaId) -> Decoded<Registered> {
+        let unknown = || Undecoded::Message(format!("the schema registry has no schema {id}"));
+        let recent = self.last_unknown.filter(|(_, at)| at.elapsed() < UNKNOWN_INTERVAL);
+        if recent.is_some_and(|(last, _)| last == id) {
+            return Err(unknown());
+        }
+        let mut found = registry.schema(id)?;
+        if found.is_none() && recent.is_none() {
+            std::thread::sleep(REPLICA_DELAY);
+            found = registry.schema(id)?;
+        }
+        if let Some(found) = found {
+            return Ok(found);
+        }
+        let knows_topic = match self.schemas.keys().next() {
+            _ if self.trusts_registry => true,
+            Some(known) => registry.schema(*known)?.is_some(),
+            None => registry.has_subject(&format!("{}-value", self.topic))?,
+        };
+        if !knows_topic {
+            let advice = "restore its schemas or correct its url, or skip such messages with the option unknown_schema=dead_letter";
+            return Err(registry.failure(format!("it has no schema {id}, and no other of the topic {}: {advice}", self.topic)).into());
+        }
+        self.last_unknown = Some((id, Instant::now()));
+        Err(unknown())
+    }
+}
+
+/// A schema id, and the bytes after it. Only a header can have a GUID. No schema has the id 0, with which most 64-bit integers begin.
+fn split_id(bytes: &[u8], is_header: bool) -> Option<(SchemaId, &[u8])> {
+    match bytes.split_first()? {
+        (0, rest) => {
+            let (number, rest) = rest.split_first_chunk::<4>().filter(|(number, _)| **number != [0; 4])?;
+            Some((SchemaId::Number(u32::from_be_bytes(*number)), rest))
+        }
+        (1, rest) if is_header => rest.split_first_chunk::<16>().map(|(guid, rest)| (SchemaId::Guid(*guid), rest)),
+        _ => None,
+    }
+}
+
+/// Drops the schema id in front of a JSON object, which needs no registry. No JSON text begins with a zero.
+fn json_of(bytes: &[u8]) -> &[u8] {
+    match bytes {
+        [0, _, _, _, _, json @ ..] if json.starts_with(b"{") => json,
+        json => json,
+    }
+}

@@ -1,0 +1,16 @@
+//! Message formats: the bytes of a key or a value go in, and a JSON document comes out. Decimals, bytes and times stay exact.
+//!
+//! - `decoder` finds the schema that each message was written with.
+//! - `avro`, `protobuf` and `connect` each decode one format. `avro_schema` compiles Avro's schemas.
+//! - `logical` writes the logical types that they share, and `shape` proposes columns for a schema.
+
+mod avro;
+mod avro_schema;
+pub(crate) mod connect;
+mod decoder;
+mod logical;
+mod protobuf;
+mod shape;
+
+pub(crate) use decoder::{Decoded, Decoder, Document, Undecoded};
+pub(crate) use logical::ANY_DECIMAL;

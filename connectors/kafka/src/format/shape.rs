@@ -1,0 +1,40 @@
+//! The columns that discovery proposes for a schema.
+
+use common::value::ValueType;
+
+/// The levels of nested records whose fields become columns, as for JSON documents.
+const MAX_DEPTH: usize = 3;
+const MAX_COLUMNS: usize = 200;
+
+/// Dotted paths with their types.
+pub(crate) type Columns = Vec<(String, ValueType)>;
+
+/// One node of a schema.
+pub(super) enum Shape<T> {
+    Scalar(ValueType),
+    Record(Vec<(String, T)>),
+}
+
+/// The columns of a record, or of its field `within`.
+pub(super) fn columns<T>(root: T, within: Option<&str>, shape: &impl Fn(T) -> Shape<T>) -> Columns {
+    let mut found = Vec::new();
+    match (shape(root), within) {
+        (Shape::Scalar(_), _) => {}
+        (Shape::Record(fields), None) => add(fields, "", MAX_DEPTH, shape, &mut found),
+        (Shape::Record(fields), Some(member)) => {
+            found.extend(fields.into_iter().filter(|(name, _)| name == member).flat_map(|(_, inner)| columns(inner, None, shape)));
+        }
+    }
+    found
+}
+
+fn add<T>(fields: Vec<(String, T)>, prefix: &str, depth: usize, shape: &impl Fn(T) -> Shape<T>, found: &mut Columns) {
+    for (name, node) in fields.into_iter().filter(|(name, _)| !name.is_empty() && !name.contains('.')) {
+        match shape(node) {
+            _ if found.len() >= MAX_COLUMNS => return,
+            Shape::Record(inner) if depth > 1 && !inner.is_empty() => add(inner, &format!("{prefix}{name}."), depth - 1, shape, found),
+            Shape::Record(_) => found.push((format!("{prefix}{name}"), ValueType::Json)),
+            Shape::Scalar(ty) => found.push((format!("{prefix}{name}"), ty)),
+        }
+    }
+}
