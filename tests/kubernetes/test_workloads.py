@@ -190,6 +190,15 @@ def test_a_commit_deploys_itself(stele, spawn, tmp_path):
         catches_up(stele, "app.second")
 
 
+def test_the_kubectl_commands_of_the_runbook(stele):
+    """Without those that need a failure or run in the background. The test image has no `ls`."""
+    page = (ROOT / "docs/guides/runbook.md").read_text()
+    commands = [line for line in re.findall(r"^kubectl ([^#|\n]+)", page, re.MULTILINE) if not re.search("--previous|port-forward|exec", line)]
+    assert len(commands) > 10
+    for command in commands:
+        stele.kubectl(*command.replace("POD", "stele-tabletserver-0").replace("NAMESPACE", stele.namespace).split())
+
+
 def test_uninstalling_removes_the_table_pods(stele):
     assert stele.pods("updater")
     stele.helm("uninstall", "stele")
