@@ -53,10 +53,13 @@ pub enum TableCommand {
     },
     /// Show the active series of a metrics table, and the metrics and labels that cause most of them.
     Cardinality(cardinality::CardinalityArgs),
-    /// Delete a table with all its rows.
+    /// Drop a table. `stele admin undrop` brings it back for 7 days.
     Delete {
         /// The table, as dataset.name.
         table: String,
+        /// Drop the table for good, and free its space at once.
+        #[arg(long)]
+        purge: bool,
         #[command(flatten)]
         url: ChangeArgs,
     },
@@ -97,10 +100,16 @@ pub async fn run(command: TableCommand) -> Result<ExitCode> {
             println!("{}", serde_json::to_string_pretty(&found)?);
         }
         TableCommand::Cardinality(args) => cardinality::show(&args).await?,
-        TableCommand::Delete { table, url } => {
+        TableCommand::Delete { table, purge, url } => {
             let client = url.client()?;
-            client.done(client.request(Method::DELETE, &["tables", &table])).await?;
+            let request = client.request(Method::DELETE, &["tables", &table]);
+            let response = client.send(if purge { request.query(&[("purge", "true")]) } else { request }).await?;
             println!("table {table} is deleted");
+            match response.headers().get("stele-undrop-until").and_then(|until| until.to_str().ok()) {
+                Some(until) => eprintln!("note: `stele admin undrop {table}` brings it back until {until}"),
+                None if !purge => eprintln!("note: it cannot be brought back, except from a snapshot or a backup"),
+                None => {}
+            }
         }
     }
     Ok(ExitCode::SUCCESS)

@@ -44,4 +44,4 @@ pub use revert::Reverted;
 pub use spec::{ColumnSpec, CompactionKind, DATA_FAMILY, FamilySpec, TableSpec, UNDECLARED_FAMILY, VIEW_KEY_PART};
 pub use stored::{ROW_MARKER, StoredQualifier};
 pub use subject::SubjectSpec;
-pub use table::{Column, Family, RestoreOrigin, Table, TableKind};
+pub use table::{Column, Dropped, Family, RestoreOrigin, Table, TableKind};

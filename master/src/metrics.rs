@@ -88,15 +88,16 @@ struct ClusterSummary {
 
 impl ClusterSummary {
     fn of(state: &ClusterState) -> Self {
-        let unavailable: Vec<&Tablet> = state.tablets.values().filter(|tablet| !is_open(state, tablet)).collect();
+        let live = state.tablets.values().filter(|tablet| state.live_table(tablet.table).is_some());
+        let (open, unavailable): (Vec<&Tablet>, Vec<&Tablet>) = live.partition(|tablet| is_open(state, tablet));
         let needed: BTreeSet<ServerId> = unavailable.iter().flat_map(|tablet| &tablet.logs).map(|wal| wal.server).collect();
         Self {
             live_servers: state.servers.values().filter(|server| server.live && !server.draining).count(),
             draining_servers: state.servers.values().filter(|server| server.live && server.draining).count(),
             dead_servers: needed.iter().filter_map(|id| state.servers.get(id)).filter(|server| !server.live).count(),
-            open_tablets: state.tablets.len() - unavailable.len(),
+            open_tablets: open.len(),
             unavailable_tablets: unavailable.len(),
-            tables: state.tables.values().filter(|table| table.kind != TableKind::System).count(),
+            tables: state.tables.values().filter(|table| table.kind != TableKind::System && table.dropped.is_none()).count(),
             procedures: state.procedures.len() + state.maintenance.len() + state.copies.values().filter(|copy| copy.is_under_way()).count(),
         }
     }

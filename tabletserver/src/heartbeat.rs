@@ -232,6 +232,7 @@ impl Heartbeat {
             leaving: self.host.leaving.load(Ordering::Acquire),
             telemetry,
             rpc_version: protocol::rpc::version::RPC_VERSION,
+            keeps_history: true,
             scrubs: true,
             stage_worker: self.reporter.stage_worker.borrow().clone(),
         })?);

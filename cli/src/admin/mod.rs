@@ -10,6 +10,7 @@
 mod address;
 mod lost_wal;
 mod monitor;
+mod recovery;
 mod scrub;
 mod tables;
 mod watch;
@@ -154,7 +155,7 @@ pub enum AdminCommand {
         #[command(flatten)]
         wait: WaitArgs,
     },
-    /// Create a raw table from a backup (a URL) or from a snapshot (dataset.name@snapshot, or dataset.name --at TIME).
+    /// Create a raw table from a backup (a URL) or from a snapshot (dataset.name@snapshot) or from a time (dataset.name --at TIME).
     Restore {
         #[command(flatten)]
         source: SourceArgs,
@@ -162,7 +163,24 @@ pub enum AdminCommand {
         name: String,
         #[command(flatten)]
         wait: WaitArgs,
+        /// Replace the existing table of that name atomically. Its derived tables follow.
+        #[arg(long, conflicts_with = "no_wait")]
+        replace: bool,
     },
+    /// Replace a raw table by a restored or cloned copy of it. The copy takes its name, and its derived tables follow.
+    Replace {
+        /// The table, as dataset.name.
+        table: String,
+        /// The copy, as dataset.name.
+        with: String,
+        #[command(flatten)]
+        url: AuditArgs,
+    },
+    /// Bring back a table that was dropped in the last 7 days.
+    Undrop(recovery::UndropArgs),
+    /// List dropped tables, or delete them for good.
+    #[command(subcommand)]
+    Dropped(recovery::DroppedCommand),
     /// Protect a table from being dropped.
     Protect {
         /// The table, as dataset.name.
@@ -242,7 +260,13 @@ pub async fn run(command: AdminCommand) -> Result<ExitCode> {
         AdminCommand::Snapshot(command) => tables::snapshots(command).await?,
         AdminCommand::Clone { source, name, wait } => tables::clone(&source, &name, &wait).await?,
         AdminCommand::Backup { source, location, wait } => tables::back_up(&source, &location, &wait).await?,
-        AdminCommand::Restore { source, name, wait } => tables::restore(&source, &name, &wait).await?,
+        AdminCommand::Restore { source, name, wait, replace } => {
+            let restore = async |name: &str| tables::restore(&source, name, &wait).await;
+            if replace { recovery::restore_over(&name, &wait, restore).await? } else { restore(&name).await? }
+        }
+        AdminCommand::Replace { table, with, url } => recovery::replace(&table, &with, &url).await?,
+        AdminCommand::Undrop(args) => recovery::undrop(&args).await?,
+        AdminCommand::Dropped(command) => recovery::dropped(command).await?,
         AdminCommand::Protect { table, url } => tables::protect(&table, true, &url).await?,
         AdminCommand::Unprotect { table, url } => tables::protect(&table, false, &url).await?,
         AdminCommand::Cancel { procedure, url } => {

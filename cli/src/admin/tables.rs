@@ -61,7 +61,8 @@ pub enum SnapshotCommand {
 pub struct SourceArgs {
     /// A raw table in its current state (dataset.name), or a snapshot (dataset.name@snapshot).
     source: String,
-    /// Use the table's newest snapshot that contains no write after this time, such as 2026-01-31T12:00:00Z.
+    /// A time, such as 2026-01-31T12:00:00Z. A clone or restore takes that state from the table's history, if it reaches that far.
+    /// Otherwise, the newest snapshot that contains no later write is used.
     #[arg(long)]
     at: Option<String>,
 }

@@ -72,6 +72,20 @@ pub struct Table {
     /// No earlier time is in its history: the table was created, restored or given a longer history then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history_from: Option<Micros>,
+    /// Present while the table is dropped and can be brought back. It has a hidden name meanwhile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dropped: Option<Box<Dropped>>,
+}
+
+/// The drop of a table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Dropped {
+    /// The name that the table had.
+    pub name: String,
+    /// When it was dropped.
+    pub at: Micros,
+    /// When it is deleted for good.
+    pub until: Micros,
 }
 
 /// A backup of the Bigtable API, as it was when a table was restored from it.
@@ -212,6 +226,7 @@ impl Table {
             sample_expiry: None,
             grace: None,
             history_from: None,
+            dropped: None,
         })
     }
 

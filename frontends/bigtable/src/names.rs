@@ -39,6 +39,17 @@ impl<'a> TableName<'a> {
         own(&plain).or_else(|| own(&self.hashed(&plain))).or_else(|| catalog.table(self.id))
     }
 
+    /// The table of this name that was dropped last, and the Stele name that it had.
+    pub fn find_dropped(self, catalog: &Catalog) -> Option<(&Arc<Table>, &str)> {
+        let (plain, all) = (self.plain(), catalog.tables.dropped());
+        let is_own = |table: &Table, name: &str| {
+            table.spec.bigtable.as_deref() == Some(self.resource) && (name == plain || name == self.hashed(&plain))
+        };
+        let found =
+            all.iter().find(|(table, drop)| is_own(table, &drop.name)).or_else(|| all.iter().find(|(_, drop)| drop.name == self.id));
+        found.copied().map(|(table, drop)| (table, drop.name.as_str()))
+    }
+
     /// Refuses an id that names both `found` and another table. Either choice could send a write to the wrong readers.
     fn check_unambiguous(self, frontend: &Frontend, catalog: &Catalog, found: &Table) -> Result<()> {
         let (id, own) = (self.id, &found.name);

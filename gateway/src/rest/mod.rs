@@ -68,6 +68,7 @@ use utoipa_swagger_ui::SwaggerUi;
         author is then the token's principal."),
     paths(
         tables::create, tables::change, tables::list, tables::get, tables::delete, tables::set_watermark,
+        tables::recovery::list_dropped, tables::recovery::undrop, tables::recovery::purge_dropped, tables::recovery::replace,
         feed::get_feed, feed::post_feed, feed::list_consumers, feed::release_consumer,
         rows::one, rows::range, mutate::mutate, delete::range, conditional::check, conditional::modify, ingest::ingest, ingest::open, ingest::close,
         batch::get, sql::run,
@@ -200,6 +201,10 @@ pub(crate) fn api_routes(app: Arc<App>, api: &serde_json::Value) -> Router {
         .route("/v1/admin/procedures/{procedure}", delete(admin::cancel))
         .route("/v1/admin/snapshots", get(snapshots::list).post(snapshots::take))
         .route("/v1/admin/snapshots/{table}/{name}", delete(snapshots::discard))
+        .route("/v1/admin/dropped-tables", get(tables::recovery::list_dropped))
+        .route("/v1/admin/dropped-tables/{table}", delete(tables::recovery::purge_dropped))
+        .route("/v1/admin/dropped-tables/{table}/undrop", post(tables::recovery::undrop))
+        .route("/v1/admin/tables/{table}/replace", post(tables::recovery::replace))
         .route("/v1/admin/tables/{table}/schedule", put(snapshots::schedule).delete(snapshots::unschedule))
         .route("/v1/admin/tables/{table}/protection", put(snapshots::protect).delete(snapshots::unprotect))
         .route("/v1/auth/whoami", get(session::whoami))

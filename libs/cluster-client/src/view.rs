@@ -42,8 +42,10 @@ impl View {
 
     /// A table's tablets in key order; `NotFound` if the table has gone.
     pub(super) fn tablets(&self, table: &Table) -> Result<&[Tablet]> {
+        // Only an erasure asks for a table that it knows to be dropped.
+        let is_there = |stored: &Arc<Table>| stored.dropped.is_none() || table.dropped.is_some();
         match self.catalog.tablets_of(table.id) {
-            tablets if !tablets.is_empty() && self.catalog.table_by_id(table.id).is_some() => Ok(tablets),
+            tablets if !tablets.is_empty() && self.catalog.tables.stored(table.id).is_some_and(is_there) => Ok(tablets),
             _ => Err(Error::not_found(format!("table '{}' has been dropped", table.name))),
         }
     }

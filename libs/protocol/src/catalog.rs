@@ -123,6 +123,11 @@ impl Catalog {
         self.tables.get(id)
     }
 
+    /// The tablets of all tables that are not dropped.
+    pub fn live_tablets(&self) -> impl Iterator<Item = &Tablet> {
+        self.tablets.iter().filter(|tablet| self.tables.stored(tablet.table).is_none_or(|table| table.dropped.is_none()))
+    }
+
     /// The tablets of a table, in key order.
     #[must_use]
     pub fn tablets_of(&self, table: TableId) -> &[Tablet] {

@@ -33,7 +33,7 @@ pub(super) fn can_grow(command: &Command) -> bool {
     }
     match command.plain() {
         Command::ApplyDefinitions { sources, put, .. } => !sources.is_empty() || !put.is_empty(),
-        Command::TableAdmin { action } => !matches!(action, TableAdminCommand::DeleteBackup(_)),
+        Command::TableAdmin { action } => !matches!(action, TableAdminCommand::DeleteBackup(_) | TableAdminCommand::Undo(_)),
         Command::CreateTable { .. }
         | Command::ChangeTable { .. }
         | Command::CreateSeed { .. }
@@ -74,7 +74,7 @@ impl Footprint {
     fn check_growth(&self, next: &Self) -> Result<()> {
         if next.catalog > self.catalog.max(MAX_CATALOG_BYTES) {
             return Err(Error::refused(format!(
-                "the catalog would take {} bytes; at most {MAX_CATALOG_BYTES} are allowed: drop tables, definitions or environments first",
+                "the catalog would take {} bytes; at most {MAX_CATALOG_BYTES} are allowed: drop definitions or environments, or purge tables",
                 next.catalog
             )));
         }

@@ -14,14 +14,14 @@ pub(super) fn claims(state: &ClusterState, soft_state: &SoftState, now: Now) -> 
     (!expired.is_empty()).then_some(Change::ExpireClaims(expired))
 }
 
-/// Retired definitions that nobody can ask for any more.
+/// Retired definitions and dropped tables that nobody can ask for any more.
 pub(super) fn retired(state: &ClusterState, now: Now) -> Option<Change> {
-    (!overdue_retired(state, now.wall).is_empty()).then_some(Change::ForgetRetired)
+    (!overdue_retired(state, now.wall).is_empty() || !state.overdue_drops(now.wall).is_empty()).then_some(Change::ForgetRetired)
 }
 
 /// The tables with an open ingest, if they are others than committed.
 pub(super) fn ingests(state: &ClusterState, soft_state: &SoftState, now: Now) -> Option<Change> {
     let mut open = soft_state.ingesting(INGEST_TTL, now);
-    open.retain(|table| state.tables.contains_key(table));
+    open.retain(|table| state.live_table(*table).is_some());
     (open != state.ingesting).then_some(Change::Ingesting(open))
 }

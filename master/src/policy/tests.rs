@@ -113,6 +113,7 @@ impl Leader {
             leaving: false,
             telemetry: None,
             rpc_version: protocol::rpc::version::RPC_VERSION,
+            keeps_history: true,
             scrubs: true,
             stage_worker: None,
         };
@@ -540,6 +541,7 @@ fn changed(leader: &Leader, (server, incarnation): (ServerId, u64), sequence: u6
         leaving: false,
         telemetry: None,
         rpc_version: protocol::rpc::version::RPC_VERSION,
+        keeps_history: true,
         scrubs: true,
         stage_worker: None,
     }

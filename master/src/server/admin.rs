@@ -84,7 +84,7 @@ pub(super) fn tablets(node: &Node, table: Option<TableId>, after: Option<&(Strin
     let applied = node.state();
     let state = &applied.state;
     let mut found: Vec<_> = (state.tablets.iter())
-        .filter(|(_, t)| table.is_none_or(|only| only == t.table))
+        .filter(|(_, t)| table.map_or_else(|| state.live_table(t.table).is_some(), |only| only == t.table))
         .map(|(id, t)| (state.tables.get(&t.table).map_or("", |table| table.name.as_str()), &t.range.start, *id, t))
         .filter(|(name, start, ..)| after.is_none_or(|(table, key)| (*name, *start) > (table.as_str(), key)))
         .collect();
@@ -194,7 +194,7 @@ fn table_view(node: &Node, id: ProcedureId, p: &TableProcedure) -> ProcedureView
 pub(super) fn snapshots(node: &Node) -> Reply {
     let applied = node.state();
     let state = &applied.state;
-    let named = |id| state.tables.get(id).map(|t| t.name.clone());
+    let named = |id: &TableId| state.live_table(*id).map(|t| t.name.clone());
     let schedules = state.schedules.iter().filter_map(|(id, schedule)| Some((named(id)?, *schedule)));
     Reply::Snapshots { snapshots: state.snapshot_views(), schedules: schedules.collect() }
 }

@@ -11,10 +11,11 @@ use crate::state::{ClusterState, PlannedTablet, TableOperation, TableProcedure, 
 use common::ids::{Epoch, ProcedureId, TableId, TabletId};
 use common::objects::SstableName;
 use common::store::SharedStore;
+use common::time::Micros;
 use common::{Error, ErrorKind, Result};
 use futures::{StreamExt, TryStreamExt};
 use object_store::path::Path;
-use protocol::rpc::master::{SnapshotPartView, SnapshotStage};
+use protocol::rpc::master::{SnapshotPartView, SnapshotStage, TableSource};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -114,7 +115,15 @@ impl Attempt<'_> {
         match &procedure.what {
             // It counts once the state's copy has it.
             TableOperation::Snapshot { .. } => Ok(()),
-            TableOperation::Clone { snapshot: of, table, makes, .. } => self.clone_tablets(&snapshot(of)?.0, table.id, makes).await,
+            TableOperation::Clone { snapshot: of, source, table, makes, .. } => {
+                let (name, snapshot) = snapshot(of)?;
+                // A clone as of a time takes a snapshot of its own only if the table's history has that time.
+                let time = if let TableSource::At { at, .. } = source { Some(*at).filter(|_| *of == self.id) } else { None };
+                if let Some(time) = time {
+                    self.check_history(&name, snapshot, time).await?;
+                }
+                self.clone_tablets(&name, table.id, makes, time).await
+            }
             TableOperation::Backup { snapshot: of, location, .. } => {
                 let (name, snapshot) = snapshot(of)?;
                 self.back_up(&name, snapshot, location).await
@@ -132,13 +141,21 @@ impl Attempt<'_> {
         if self.is_active() { Ok(()) } else { Err(Error::unavailable("the procedure has ended, or another master leads")) }
     }
 
-    async fn clone_tablets(&self, snapshot: &str, table: TableId, makes: &[PlannedTablet]) -> Result<()> {
+    /// An erasure may have ended the history of the tablets later than the table's setting does.
+    async fn check_history(&self, name: &str, snapshot: &TableSnapshot, time: Micros) -> Result<()> {
+        let tablets: Vec<_> = snapshot.parts.iter().map(|part| self.procedures.snapshot(name, part.tablet)).collect();
+        let starts = futures::stream::iter(tablets).buffer_unordered(MAX_CONCURRENT_MANIFESTS).map_ok(|manifest| manifest.history_start());
+        let start = starts.try_collect::<Vec<_>>().await?.into_iter().max().unwrap_or(time);
+        if time < start { Err(snapshot.table.outside_history(time, start, snapshot.begun_at)) } else { Ok(()) }
+    }
+
+    async fn clone_tablets(&self, snapshot: &str, table: TableId, makes: &[PlannedTablet], time: Option<Micros>) -> Result<()> {
         let clone = |part: &PlannedTablet| {
             let source = Source::Snapshot { name: snapshot.to_owned(), tablet: part.from };
             let new = NewTablet { tablet: part.tablet, table, range: part.range.clone() };
             async move {
                 self.check_active()?;
-                self.procedures.clone_tablet(&source, &new).await
+                self.procedures.clone_tablet_as_of(&source, &new, time).await
             }
         };
         // Each is a future of its own before it is polled: closures that borrow are no streams of futures that are `Send`.

@@ -87,6 +87,7 @@ impl Fake {
             leaving: false,
             telemetry: None,
             rpc_version: self.rpc_version,
+            keeps_history: true,
             scrubs: true,
             stage_worker: None,
         };

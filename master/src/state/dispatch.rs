@@ -51,6 +51,7 @@ pub fn apply(state: &mut ClusterState, entry: &Entry) -> Result<Reply> {
             done()
         }
     };
+    undo::history::follow_tables(state, &mut next, entry.at);
     if next != *state {
         next.version += 1;
         *state = next;
@@ -70,7 +71,7 @@ fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Resul
             Ok(shown(&table))
         }
         Command::TableAdmin { action } => run_table_admin(state, action, at),
-        Command::DropTable { name } => ddl::drop_raw(state, name, at).map(|()| done()),
+        Command::DropTable { name } => undo::dropped::drop_table(state, name, at).map(|()| done()),
         Command::ApplyDefinitions { sources, put, remove, base, seeds } => {
             definitions::change(state, &definitions::ApplyRequest { sources, put, remove, base: *base, seeds }, at).map(|()| done())
         }
@@ -201,6 +202,7 @@ fn run_table_admin(state: &mut ClusterState, command: &TableAdminCommand, at: Mi
         TableAdminCommand::Create { spec, protected } => ddl::create_new(state, spec, *protected).map(|table| shown(&table)),
         TableAdminCommand::Alter(alteration) => ddl::alter(state, alteration).map(|table| shown(&table)),
         TableAdminCommand::CreateBackup { table, backup } => managed_backups::create(state, table, backup, at).map(begun),
+        TableAdminCommand::Undo(command) => undo::dropped::run(state, command, at).map(|()| done()),
         TableAdminCommand::CopyBackup(backup) => managed_backups::copy(state, backup, at).map(begun),
         TableAdminCommand::UpdateBackup(backup) => managed_backups::update(state, backup, at).map(|()| done()),
         TableAdminCommand::DeleteBackup(name) => managed_backups::delete(state, name, at).map(|()| done()),
@@ -248,7 +250,10 @@ fn run_change(state: &mut ClusterState, change: &Change, at: Micros) -> Result<(
         Change::TabletsMaintained { procedure, tablets } => maintenance::succeeded(state, *procedure, tablets, at),
         Change::MaintenanceFailed { procedure, error } => maintenance::fail(state, *procedure, error, at),
         Change::TabletEnded(tablet) => tablet_gc::done(state, *tablet),
-        Change::ForgetRetired => retirement::forget_retired(state, at),
+        Change::ForgetRetired => {
+            undo::dropped::expire(state, at);
+            retirement::forget_retired(state, at);
+        }
         Change::ExpireClaims(expired) => expired.iter().for_each(|c| claims::abort(state, *c, at)),
         Change::Verified { table, ahead: false } => restored::verified(state, *table),
         Change::Verified { table, ahead: true } => restored::ahead(state, *table),

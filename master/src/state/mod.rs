@@ -8,7 +8,7 @@
 //! - `tables` changes schemas, snapshots, table procedures, flushes, compactions, watermarks and alerts.
 //! - `derived` changes definitions, environments, claims and refresh state.
 //! - `records` changes the replicated key-value records.
-//! - `undo` keeps what a rollback needs, and the grace periods of shortened retentions.
+//! - `undo` keeps what a rollback needs, dropped tables, and the grace periods of shortened retentions.
 //! - `dispatch` routes each entry to one of those five.
 //! - `view` derives what gateways and tablet servers see.
 //! - `upstream_closure` restricts the state to the dependencies of one derived table.
@@ -167,10 +167,16 @@ pub(crate) fn differences<'a, K: Ord, V: PartialEq>(
 }
 
 impl ClusterState {
-    /// The table of this name.
+    /// The table of this name, unless it is dropped.
     #[must_use]
     pub fn table_named(&self, name: &str) -> Option<&Arc<Table>> {
-        self.tables.values().find(|t| t.name == name)
+        self.tables.values().find(|t| t.name == name && t.dropped.is_none())
+    }
+
+    /// The table of this id, unless it is dropped.
+    #[must_use]
+    pub fn live_table(&self, id: TableId) -> Option<&Arc<Table>> {
+        self.tables.get(&id).filter(|table| table.dropped.is_none())
     }
 
     fn existing(&self, name: &str) -> Result<&Arc<Table>> {

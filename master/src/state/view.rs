@@ -32,7 +32,7 @@ pub fn catalog_changes(from: Option<&ClusterState>, to: &ClusterState) -> Catalo
         tablets: part(&from.tablets, &to.tablets, |id, tablet| Some(shown(*id, tablet))),
         servers: part(&from.servers, &to.servers, |id, s| s.live.then(|| catalog::Server { id: *id, address: s.address.clone() })),
         definitions: part(&from.definitions, &to.definitions, |name, d| Some(definition(name, d))),
-        retired: part(&from.retired, &to.retired, |name, d| Some(definition(name, d))),
+        retired: part(&from.retired, &to.retired, |name, d| (!is_dropped(to, d.table)).then(|| definition(name, d))),
         definitions_version: to.definitions_version,
         published: published_part(from, to),
         watermarks: (base.is_none() || !same_watermarks).then(|| to.watermarks.iter().map(|(id, at)| (*id, *at)).collect()),
@@ -65,6 +65,11 @@ where
     part
 }
 
+/// Gateways see neither the definition nor the refresh state of a dropped roll-up.
+fn is_dropped(state: &ClusterState, table: TableId) -> bool {
+    state.tables.get(&table).is_some_and(|table| table.dropped.is_some())
+}
+
 fn shown(id: TabletId, t: &Tablet) -> catalog::Tablet {
     let server = t.owner.map(|(server, _)| server);
     catalog::Tablet { id, table: t.table, range: t.range.clone(), epoch: t.epoch, server, open: t.open }
@@ -74,7 +79,7 @@ fn shown(id: TabletId, t: &Tablet) -> catalog::Tablet {
 fn published_part(from: &ClusterState, to: &ClusterState) -> Part<RefreshState> {
     let mut part = Part::default();
     for table in refresh_state_changed(from, to) {
-        match to.derived.get(&table) {
+        match to.derived.get(&table).filter(|_| !is_dropped(to, table)) {
             Some(derived) => part.put.push(published(to, table, derived)),
             None => part.gone.push(table),
         }

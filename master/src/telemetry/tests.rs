@@ -61,6 +61,7 @@ impl Node {
             incarnation: Incarnation(1),
             address: String::new(),
             rpc_version: 2,
+            keeps_history: true,
             log: LogKind::Disk,
             sequence: 1,
             order_version: 0,

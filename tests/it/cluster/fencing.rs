@@ -118,6 +118,7 @@ fn report(server: ServerId, sequence: u64) -> Report {
         leaving: true,
         telemetry: None,
         rpc_version: protocol::rpc::version::RPC_VERSION,
+        keeps_history: true,
         scrubs: true,
         stage_worker: None,
     }

@@ -224,7 +224,7 @@ fn kept_write(old: &Kept, mut new: Kept, catalog: &Catalog) -> Result<Option<Rec
     if new == *old {
         return Ok(None);
     }
-    new.tables.retain(|id, _| catalog.table_by_id(*id).is_some());
+    new.tables.retain(|id, _| catalog.tables.stored(*id).is_some());
     Ok(Some(RecordWrite::put(KEPT_RECORD, &new)?.if_version(catalog.record(KEPT_RECORD).map_or(0, |record| record.version))))
 }
 

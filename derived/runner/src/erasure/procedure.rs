@@ -109,7 +109,7 @@ impl<'a> Procedure<'a> {
     }
 
     fn exists(&self, table: &Table) -> bool {
-        self.cluster.catalog().table_by_id(table.id).is_some()
+        self.cluster.catalog().tables.stored(table.id).is_some()
     }
 
     /// The first step. Returns the scope that it has worked on.
@@ -190,7 +190,7 @@ impl<'a> Procedure<'a> {
             return Ok(());
         }
         // The purge also removes what a shorter retention hides, so that change can no longer be taken back.
-        if self.cluster.catalog().table_by_id(table.id).is_some_and(|table| table.grace.is_some()) {
+        if self.cluster.catalog().tables.stored(table.id).is_some_and(|table| table.grace.is_some()) {
             self.cluster.submit(Command::EndGracePeriod { table: table.id }).await?;
         }
         let mut purged = BTreeSet::new();

@@ -208,7 +208,8 @@ fn undeclared(catalog: &Catalog, scope: &Scope) -> Vec<Remainder> {
         let column = &subjects.iter().find(|subject| table.spec.type_of(&subject.column).is_some())?.column;
         Some(entry("table", &table.name, format!("it has a column {column}, but no subject"), "it declares a subject"))
     };
-    catalog.tables.by_name().filter(|table| table.kind == TableKind::Raw && table.spec.subject.is_none()).filter_map(suspect).collect()
+    let tables = catalog.tables.by_name().chain(catalog.tables.dropped().into_iter().map(|(table, _)| table));
+    tables.filter(|table| table.kind == TableKind::Raw && table.spec.subject.is_none()).filter_map(suspect).collect()
 }
 
 /// What a purged table can hold that no scan shows.

@@ -95,7 +95,7 @@ fn validate(catalog: &Catalog, request: &ErasureRequest) -> Result<String> {
     if !(1..=MAX_SUBJECTS).contains(&count) {
         return Err(Error::invalid(format!("subjects: {count} are given: give 1 to {MAX_SUBJECTS}")));
     }
-    let declared = catalog.tables.iter().filter_map(|table| {
+    let declared = catalog.tables.all().filter_map(|table| {
         let subject = table.spec.subject.as_ref()?;
         Some((subject.kind.as_str(), table.spec.type_of(&subject.column)?))
     });

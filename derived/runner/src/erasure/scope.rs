@@ -36,7 +36,7 @@ pub(super) struct Scope {
 impl Scope {
     pub(super) fn of(catalog: &Catalog, erasure: &Erasure) -> Result<Self> {
         let has_kind = |table: &Table| table.spec.subject.as_ref().is_some_and(|subject| erasure.kinds.contains(&subject.kind));
-        let roots: Vec<_> = catalog.tables.iter().filter(|table| has_kind(table) || erasure.copies.contains(&table.id.0)).collect();
+        let roots: Vec<_> = catalog.tables.all().filter(|table| has_kind(table) || erasure.copies.contains(&table.id.0)).collect();
         let mut affected: BTreeSet<TableId> = roots.iter().map(|table| table.id).collect();
         let kinds = roots.iter().filter_map(|table| Some(table.spec.subject.as_ref()?.kind.clone())).chain(erasure.kinds.clone()).collect();
         let mut scope = Self { raw: roots.into_iter().filter(|table| table.kind == TableKind::Raw).cloned().collect(), ..Self::default() };
@@ -46,6 +46,11 @@ impl Scope {
             scope.add(catalog, definition, &affected)?;
         }
         scope.detached.extend(undo_environments(catalog, &affected)?);
+        // The roll-up of a dropped table follows no deletes either.
+        let rollups = catalog.tables.all().filter(|table| table.kind == TableKind::Derived && table.dropped.is_some());
+        let hidden = rollups.map(|rollup| environment::of(&rollup.name));
+        let hidden: Vec<_> = hidden.filter(|hidden| scope.raw.iter().any(|table| environment::of(&table.name) == *hidden)).collect();
+        scope.detached.extend(hidden.into_iter().map(str::to_owned));
         scope.derived.retain(|derived| !scope.detached.contains(environment::of(&derived.table.name)));
         for table in catalog.protected.iter().filter_map(|id| catalog.table_by_id(*id)) {
             scope.protected.extend(scope.detached.take(environment::of(&table.name)));

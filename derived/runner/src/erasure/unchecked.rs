@@ -30,7 +30,7 @@ pub(super) async fn apply_ledger(cluster: &Arc<Cluster>) -> Result<()> {
     let tables: Vec<_> = due(&catalog).take(MAX_TABLES).collect();
     let (mut checked, mut affected, mut outcome) = (Vec::new(), Vec::new(), Ok(()));
     for (id, record) in tables {
-        let found = match catalog.table_by_id(id) {
+        let found = match catalog.tables.stored(id) {
             Some(table) => raw_rows::has_erased(cluster, table, u64::MAX).await,
             None => Ok(false),
         };

@@ -126,7 +126,7 @@ fn garbage(catalog: &Catalog, sources: &Sources) -> Option<Command> {
     let states = catalog.records_under(table_state::PREFIX);
     let states = states.filter(|record| table_state::table_of(&record.key, table_state::PREFIX).is_some_and(|table| !is_live(table)));
     let declared = catalog.records_under(table_state::FRESHNESS_PREFIX).filter(|record| {
-        table_state::table_of(&record.key, table_state::FRESHNESS_PREFIX).is_some_and(|table| catalog.table_by_id(table).is_none())
+        table_state::table_of(&record.key, table_state::FRESHNESS_PREFIX).is_some_and(|table| catalog.tables.stored(table).is_none())
     });
     let writes: Vec<_> = states.chain(declared).map(|record| RecordWrite::delete(record.key.clone()).if_version(record.version)).collect();
     (!writes.is_empty()).then(|| Command::write_records(writes))

@@ -25,6 +25,8 @@ const INLINE_WAIT: Duration = Duration::from_secs(1);
 const MAX_POLL_DELAY: Duration = Duration::from_millis(100);
 /// The kind of a table update. Its number is its time, and it is always done.
 const UPDATE: &str = "update";
+/// The kind of an undelete, which is like an update.
+const UNDELETE: &str = "undelete";
 
 /// An operation whose number is that of a procedure of the master.
 #[derive(Clone, Copy)]
@@ -48,9 +50,10 @@ type Progress = (Option<Any>, Option<operation::Result>);
 pub async fn get(admin: Admin, request: GetOperationRequest) -> Result<Operation> {
     let unknown = || Error::not_found(format!("operation '{}' does not exist: use the name that a call has returned", request.name));
     let (resource, word, number) = parse(&request.name).ok_or_else(unknown)?;
-    if word == UPDATE {
+    if word == UPDATE || word == UNDELETE {
         let table = admin.visible_table(resource).await?;
-        return Ok(table_updated(&admin.describe(resource, &table, View::SchemaView), Micros(number.cast_signed())));
+        let finished = if word == UPDATE { table_updated } else { table_undeleted };
+        return Ok(finished(&admin.describe(resource, &table, View::SchemaView), Micros(number.cast_signed())));
     }
     let kind = [Kind::Backup, Kind::Restore].into_iter().find(|kind| kind.word() == word).ok_or_else(unknown)?;
     admin.require_admin(resource)?;
@@ -71,6 +74,12 @@ pub fn table_updated(table: &pb::Table, at: Micros) -> Operation {
     let metadata = pb::UpdateTableMetadata { name: table.name.clone(), start_time: Some(timestamp(at)), end_time: Some(timestamp(at)) };
     let result = operation::Result::Response(any_table(table.clone()));
     message(&table.name, UPDATE, at.0.cast_unsigned(), (Some(any("UpdateTableMetadata", &metadata)), Some(result)))
+}
+
+pub fn table_undeleted(table: &pb::Table, at: Micros) -> Operation {
+    let metadata = pb::UndeleteTableMetadata { name: table.name.clone(), start_time: Some(timestamp(at)), end_time: Some(timestamp(at)) };
+    let result = operation::Result::Response(any_table(table.clone()));
+    message(&table.name, UNDELETE, at.0.cast_unsigned(), (Some(any("UndeleteTableMetadata", &metadata)), Some(result)))
 }
 
 /// The operation of a procedure that the master has just begun.

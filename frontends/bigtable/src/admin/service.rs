@@ -26,6 +26,7 @@ pub fn routes(frontend: Frontend) -> Router {
         .route(&path("GetTable"), unary(tables::get))
         .route(&path("ListTables"), unary(tables::list))
         .route(&path("DeleteTable"), unary(tables::delete))
+        .route(&path("UndeleteTable"), unary(tables::undelete))
         .route(&path("DropRowRange"), unary(tables::drop_row_range))
         .route(&path("UpdateTable"), unary(schema_changes::update_table))
         .route(&path("ModifyColumnFamilies"), unary(schema_changes::modify_families))

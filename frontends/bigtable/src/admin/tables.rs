@@ -1,17 +1,18 @@
-//! Table methods: create, get, list and delete tables, and delete row ranges.
+//! Table methods: create, get, list, delete and undelete tables, and delete row ranges.
 
 use super::context::{Admin, unexpected_reply};
-use super::table_messages;
+use super::wire::longrunning::Operation;
 use super::wire::pb::drop_row_range_request::Target;
 use super::wire::pb::table::View;
 use super::wire::{page_size, pb};
+use super::{operations, table_messages};
 use crate::names::{self, TableName};
 use access_policy::Right;
 use common::key::{KeyRange, check_key};
 use common::schema::{Table, TableSpec};
 use common::{Error, ErrorKind, Result};
 use protocol::catalog::Catalog;
-use protocol::rpc::master::{Command, Reply, TableAdminCommand};
+use protocol::rpc::master::{Command, Reply, TableAdminCommand, UndoCommand};
 
 pub async fn create(admin: Admin, request: pb::CreateTableRequest) -> Result<pb::Table> {
     let resource = new_resource(&request.parent, &request.table_id)?;
@@ -92,6 +93,22 @@ pub async fn delete(admin: Admin, request: pb::DeleteTableRequest) -> Result<()>
     let name = admin.table_for(Right::Deploy, &request.name).await?.name.clone();
     admin.check_deploy(|rights| rights.check_drop(&name))?;
     admin.cluster().submit(Command::DropTable { name }).await.map(drop)
+}
+
+pub async fn undelete(admin: Admin, request: pb::UndeleteTableRequest) -> Result<Operation> {
+    let (resource, catalog) = (TableName::parse(&request.name)?, admin.current_catalog().await);
+    let (existing, dropped) = (resource.find(&catalog), resource.find_dropped(&catalog));
+    let known = existing.map(|table| table.name.as_str()).or(dropped.map(|(_, name)| name));
+    let name = known.map_or_else(|| resource.vacant(&catalog), str::to_owned);
+    admin.require_on(Right::Deploy, &name)?;
+    if existing.is_some() {
+        return Err(Error::already_exists(format!("table '{}' exists: only a deleted table can be undeleted", request.name)));
+    }
+    let missing = || Error::not_found(format!("table '{}' was not deleted in the last 7 days", request.name));
+    let table = dropped.ok_or_else(missing)?.0.id;
+    admin.submit(TableAdminCommand::Undo(UndoCommand::Undrop { table, name })).await?;
+    let table = admin.visible_table(&request.name).await?;
+    Ok(operations::table_undeleted(&admin.describe(&request.name, &table, View::SchemaView), admin.now()))
 }
 
 pub async fn drop_row_range(admin: Admin, request: pb::DropRowRangeRequest) -> Result<()> {

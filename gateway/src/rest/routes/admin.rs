@@ -147,7 +147,7 @@ pub enum ProcedureRequest {
         /// The name of the snapshot to clone. Default: the table's current state.
         #[serde(default)]
         snapshot: Option<String>,
-        /// An RFC 3339 time. Selects the newest snapshot that contains no later write.
+        /// An RFC 3339 time. Selects that state in the table's history, or else the newest snapshot that contains no later write.
         #[serde(default)]
         at: Option<String>,
         /// The name of the new table, as `dataset.name`.

@@ -1,9 +1,11 @@
 //! Routes for table schemas: create, change, list, get and drop tables, and set the watermark of a raw table.
 
+pub(crate) mod recovery;
+
 use crate::gate;
 use crate::rest::App;
 use crate::rest::authorized;
-use crate::rest::extract::Json;
+use crate::rest::extract::{Json, Params};
 use crate::rest::problem::{ApiError, Problem, no_content};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -13,7 +15,7 @@ use common::schema::{Table, TableKind, TableSpec};
 use common::time::{Micros, SystemClock};
 use common::{Error, Result};
 use protocol::catalog::Catalog;
-use protocol::rpc::master::{Command, Reply};
+use protocol::rpc::master::{Command, Reply, UndoCommand};
 use query::authorization::Caller;
 use runner::api::stream_history_warning;
 use serde::{Deserialize, Serialize};
@@ -40,6 +42,9 @@ pub struct TableInfo {
     /// After a retention or GC rule was shortened: the time until which the hidden data is kept, and the change can be taken back.
     #[serde(skip_serializing_if = "Option::is_none")]
     grace_until: Option<String>,
+    /// For a table with a `history`: the earliest time that it can be read and restored as of. An erasure can make that later.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    history_from: Option<String>,
     /// Whether a bulk ingest is open.
     ingesting: bool,
     /// Whether the table is protected from being dropped.
@@ -87,6 +92,10 @@ impl TableInfo {
             watermark,
             raw_samples_from: table.sample_expiry.map(|expiry| expiry.sealed_before.to_rfc3339()),
             grace_until: table.grace_at(SystemClock::shared().now()).map(|grace| grace.until.to_rfc3339()),
+            history_from: catalog
+                .table_by_id(table.id)
+                .and_then(|table| table.history_start(SystemClock::shared().now()))
+                .map(Micros::to_rfc3339),
             ingesting: catalog.ingesting.contains(&table.id),
             protected: catalog.protected.contains(&table.id),
             spec: table.spec.clone(),
@@ -202,16 +211,25 @@ pub async fn get(State(app): State<Arc<App>>, Path(name): Path<String>) -> Resul
     Ok(axum::Json(TableInfo::visible(&table, &catalog, &caller).ok_or_else(|| caller.not_found(&catalog, &name))?))
 }
 
-/// Drop a table and delete its rows.
+/// Drop a table.
 ///
-/// The request fails if a definition reads the table, or if the table is protected.
-#[utoipa::path(delete, path = "/v1/tables/{table}", tag = "tables", params(("table", description = "the table name, as `dataset.name`")),
+/// The table can be brought back for 7 days, until the time in the response header `stele-undrop-until`. Without that header, the
+/// drop is final. The request fails if a definition reads the table, or if the table is protected.
+#[utoipa::path(delete, path = "/v1/tables/{table}", tag = "tables",
+    params(("table", Path, description = "the table name, as `dataset.name`"),
+        ("purge" = Option<bool>, Query, description = "drop the table for good, and delete its files at once")),
     responses((status = 204), (status = 404, body = Problem), (status = 409, body = Problem)))]
-pub async fn delete(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<Response, ApiError> {
-    app.cluster.find_table(&name).await?;
+pub async fn delete(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params) -> Result<Response, ApiError> {
+    let is_final = params.flag("purge")?;
+    let id = app.cluster.find_table(&name).await?.id;
     authorized::check_deploy(&app, |rights| rights.check_drop(&name))?;
-    app.cluster.submit(Command::DropTable { name }).await?;
-    Ok(no_content())
+    app.cluster.submit(if is_final { UndoCommand::DropForGood(name).command() } else { Command::DropTable { name } }).await?;
+    let until = app.cluster.catalog().tables.stored(id).and_then(|table| Some(table.dropped.as_ref()?.until.to_rfc3339()));
+    let mut response = no_content();
+    if let Some(until) = until.and_then(|until| axum::http::HeaderValue::try_from(until).ok()) {
+        response.headers_mut().insert("stele-undrop-until", until);
+    }
+    Ok(response)
 }
 
 /// Set the watermark of a raw table.

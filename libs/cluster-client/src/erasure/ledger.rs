@@ -66,7 +66,7 @@ impl ErasedRows {
     /// It takes an id, because the declaration must be the catalog's. A long-lived writer's copy of the table can be older.
     #[must_use]
     pub fn of(catalog: &Arc<Catalog>, table: TableId) -> Option<Self> {
-        let table = catalog.table_by_id(table)?;
+        let table = catalog.tables.stored(table)?;
         let subject = table.spec.subject.as_ref()?;
         let (key, place) = (LedgerKey::of(catalog)?, SubjectPlace::of(table, &subject.column)?);
         let (table, kind) = (table.clone(), subject.kind.clone());

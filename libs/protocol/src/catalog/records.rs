@@ -34,12 +34,6 @@ pub struct Record {
 }
 
 impl Record {
-    /// The key under which the master keeps the privacy tags of a dropped raw table, as lists by column.
-    #[must_use]
-    pub fn dropped_tags_key(table: &str) -> String {
-        format!("dropped_tags/{table}")
-    }
-
     /// Decodes the value.
     ///
     /// # Errors

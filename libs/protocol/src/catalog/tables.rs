@@ -2,11 +2,11 @@
 
 use common::delta_sync::Part;
 use common::ids::TableId;
-use common::schema::Table;
+use common::schema::{Dropped, Table, TableKind};
 use imbl::OrdMap;
 use std::sync::Arc;
 
-/// Tables, found by id and by name.
+/// Tables, found by id and by name. Only [`Self::stored`], [`Self::all`] and [`Self::dropped`] return dropped tables.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Tables {
     by_id: OrdMap<TableId, Arc<Table>>,
@@ -17,7 +17,27 @@ impl Tables {
     /// The table of this id.
     #[must_use]
     pub fn get(&self, id: TableId) -> Option<&Arc<Table>> {
+        self.stored(id).filter(|table| table.dropped.is_none())
+    }
+
+    /// The table of this id, even if it is dropped.
+    #[must_use]
+    pub fn stored(&self, id: TableId) -> Option<&Arc<Table>> {
         self.by_id.get(&id)
+    }
+
+    /// All tables by id, with the dropped ones.
+    pub fn all(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.by_id.values()
+    }
+
+    /// The dropped raw tables that can be brought back, newest drop first.
+    #[must_use]
+    pub fn dropped(&self) -> Vec<(&Arc<Table>, &Dropped)> {
+        let raw = self.all().filter(|table| table.kind == TableKind::Raw);
+        let mut found: Vec<_> = raw.filter_map(|table| Some((table, table.dropped.as_deref()?))).collect();
+        found.sort_by_key(|(table, dropped)| std::cmp::Reverse((dropped.at, table.id)));
+        found
     }
 
     /// The table of this name.
@@ -28,7 +48,7 @@ impl Tables {
 
     /// All tables by id.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Table>> {
-        self.by_id.values()
+        self.all().filter(|table| table.dropped.is_none())
     }
 
     /// All tables by name.
@@ -45,7 +65,9 @@ impl Tables {
     /// Adds a table, or puts it in the place of the one that has its id.
     pub fn insert(&mut self, table: Arc<Table>) {
         self.remove(table.id);
-        self.ids.insert(table.name.clone(), table.id);
+        if table.dropped.is_none() {
+            self.ids.insert(table.name.clone(), table.id);
+        }
         self.by_id.insert(table.id, table);
     }
 
@@ -80,7 +102,7 @@ impl From<Vec<Arc<Table>>> for Tables {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::schema::{TableKind, TableSpec};
+    use common::schema::TableSpec;
 
     fn table(id: u64, name: &str) -> Arc<Table> {
         let spec: TableSpec = serde_json::from_value(serde_json::json!({ "name": name, "key": [{ "k": "string" }] })).unwrap();

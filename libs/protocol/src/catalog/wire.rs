@@ -120,7 +120,7 @@ impl From<Catalog> for CatalogChanges {
             cluster: all.cluster,
             base: None,
             version: all.version,
-            tables: put(all.tables.iter().cloned()),
+            tables: put(all.tables.all().cloned()),
             tablets: put(all.tablets.iter().cloned()),
             servers: put(all.servers.values().map(|s| Server::clone(s))),
             definitions: put(all.definitions.values().map(|d| Definition::clone(d))),

@@ -3,8 +3,10 @@
 //! A record belongs to the undo environment of its change. That environment may have no tables.
 
 use common::ids::TableId;
-use common::schema::TableSpec;
+use common::schema::{SubjectSpec, TableSpec};
+use common::value::ValueType;
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The key prefix of undo records. The name of the environment follows.
 pub const RECORDS: &str = "undo/";
@@ -17,6 +19,29 @@ pub const LOADED_SEEDS: &str = "features/loaded-seeds";
 #[must_use]
 pub fn key(environment: &str) -> String {
     format!("{RECORDS}{environment}")
+}
+
+/// The environment that hides a dropped table, and its roll-up.
+#[must_use]
+pub fn dropped_environment(table: TableId) -> String {
+    format!("undo_dropped{table}")
+}
+
+/// The declarations of the dropped tables of one name. They apply to the snapshots and backups of that name, which may be older.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct DroppedOrigin {
+    /// Privacy tags by column.
+    pub tags: BTreeMap<String, BTreeSet<String>>,
+    /// The subject, and the type of its column.
+    pub subject: Option<(Box<SubjectSpec>, ValueType)>,
+}
+
+impl DroppedOrigin {
+    /// The key of its record.
+    #[must_use]
+    pub fn key(table: &str) -> String {
+        format!("dropped/{table}")
+    }
 }
 
 /// The effects of one change that retired definitions and seeds do not show.

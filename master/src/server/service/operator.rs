@@ -15,7 +15,7 @@ use common::{Error, Result};
 use protocol::catalog::{Author, RecordWrite};
 use protocol::connectors::DEFINITIONS;
 use protocol::environment::undo;
-use protocol::rpc::master::{Command, Maintenance, Reply};
+use protocol::rpc::master::{Command, Maintenance, Reply, TableAdminCommand};
 use std::sync::Arc;
 
 /// The first RPC version whose tablet servers read every [`TableSpec::newer_feature`].
@@ -43,6 +43,12 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
     }
     if matches!(command.plain(), Command::Maintain { work: Maintenance::Scrub, .. }) {
         check_scrubs(node).await?;
+    }
+    if matches!(command.plain(), Command::TableAdmin { action: TableAdminCommand::Undo(_) }) {
+        check_format(node, UNDO_FORMAT, "undrop, purge or replace a table").await?;
+    }
+    if declared_specs(&mut command).iter().any(|spec| spec.history.is_some()) {
+        check_history(node).await?;
     }
     let has_subject = declared_specs(&mut command).iter().any(|spec| spec.subject.is_some());
     if has_subject || matches!(command.without_author(), Command::WriteRecords { .. }) {
@@ -81,6 +87,9 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
             let contents = Box::new(backup::read(&location).await?.contents());
             if contents.table.spec.uses_bigtable_settings() || contents.table.last_dropped_family.is_some() {
                 check_format(node, BIGTABLE_FORMAT, "restore a table with settings of the Bigtable API").await?;
+            }
+            if contents.table.spec.history.is_some() {
+                check_history(node).await?;
             }
             if contents.table.is_metrics() {
                 check_format(node, METRICS_FORMAT, "restore a metrics table").await?;
@@ -128,6 +137,17 @@ async fn check_format(node: &Node, format: u32, action: &str) -> Result<()> {
     )))
 }
 
+/// Rejects the setting `history` while a master or a live tablet server could not decode it.
+async fn check_history(node: &Node) -> Result<()> {
+    check_format(node, UNDO_FORMAT, "keep the history of a table").await?;
+    match server_without(node, |report| report.keeps_history) {
+        Some(address) => {
+            Err(Error::refused(format!("cannot keep a history: the tablet server at {address} runs an older release: upgrade it")))
+        }
+        None => Ok(()),
+    }
+}
+
 fn newer_feature(spec: &TableSpec) -> Option<String> {
     spec.newer_feature().map(|feature| format!("table '{}' uses {feature}", spec.name))
 }
@@ -141,7 +161,7 @@ async fn check_releases(node: &Node, feature: Option<String>) -> Result<()> {
              that master"
         )));
     }
-    match older_server(node) {
+    match server_without(node, |report| report.rpc_version >= NEWER_SPECS_VERSION) {
         Some(address) => Err(Error::refused(format!("{feature}, but the tablet server at {address} runs an older release: upgrade it"))),
         None => Ok(()),
     }
@@ -159,11 +179,11 @@ async fn check_scrubs(node: &Node) -> Result<()> {
     Ok(())
 }
 
-/// The address of a live tablet server that has reported an older RPC version to this leader.
-fn older_server(node: &Node) -> Option<String> {
+/// The address of a live tablet server whose report to this leader lacks a feature.
+fn server_without(node: &Node, has_feature: impl Fn(&protocol::rpc::master::Report) -> bool) -> Option<String> {
     let (applied, soft_state) = (node.state(), node.soft_state());
     for (id, server) in applied.state.servers.iter().filter(|(_, server)| server.live) {
-        if soft_state.report_of(*id, server.incarnation).is_some_and(|latest| latest.report.rpc_version < NEWER_SPECS_VERSION) {
+        if soft_state.report_of(*id, server.incarnation).is_some_and(|latest| !has_feature(&latest.report)) {
             return Some(server.address.clone());
         }
     }

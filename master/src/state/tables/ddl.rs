@@ -1,6 +1,6 @@
 //! Table DDL: creates, alters, renames, protects and drops tables. Creating or dropping a table includes its tablets.
 
-use super::{alerts, copied_tags, maintenance, rollups, snapshots, table_procedures};
+use super::{alerts, dropped_origins, maintenance, rollups, snapshots, table_procedures};
 use crate::state::ClusterState;
 use crate::state::model::names;
 use crate::state::tablets::{assignment, presplit, procedures, tablet_gc};
@@ -181,11 +181,25 @@ pub(crate) fn check_unprotected(state: &ClusterState, id: TableId) -> Result<()>
     }
 }
 
-/// Drops a raw table, and its roll-up.
+/// Drops a raw table and its roll-up for good.
 ///
 /// # Errors
-/// `NotFound`; `FailedPrecondition` if it is protected, or a definition makes or reads it; `InvalidArgument` for a system table.
+/// As [`droppable`]; `FailedPrecondition` if a definition reads it.
 pub(crate) fn drop_raw(state: &mut ClusterState, name: &str, at: Micros) -> Result<()> {
+    let table = droppable(state, name)?;
+    if let Some(rollup) = rollups::rollup_of(state, &table).cloned() {
+        drop_rollup(state, &rollup, at)?;
+    }
+    check_unread(state, &table)?;
+    remove(state, table.id, at);
+    Ok(())
+}
+
+/// A raw table that only its readers could keep from being dropped.
+///
+/// # Errors
+/// `NotFound`; `FailedPrecondition` if it is protected, or a definition or source writes it; `InvalidArgument` for a system table.
+pub(crate) fn droppable(state: &ClusterState, name: &str) -> Result<Arc<Table>> {
     let table = state.existing(name)?.clone();
     match table.kind {
         TableKind::Raw => {}
@@ -202,19 +216,14 @@ pub(crate) fn drop_raw(state: &mut ClusterState, name: &str, at: Micros) -> Resu
         )));
     }
     check_unprotected(state, table.id)?;
-    if let Some(rollup) = rollups::rollup_of(state, &table).cloned() {
-        drop_rollup(state, &rollup, at)?;
-    }
-    check_unread(state, &table)?;
-    remove(state, table.id, at);
-    Ok(())
+    Ok(table)
 }
 
 /// Drops a roll-up with its definition.
 ///
 /// # Errors
 /// `FailedPrecondition` if it is protected, or a definition reads it.
-pub(super) fn drop_rollup(state: &mut ClusterState, rollup: &Table, at: Micros) -> Result<()> {
+pub(crate) fn drop_rollup(state: &mut ClusterState, rollup: &Table, at: Micros) -> Result<()> {
     check_unprotected(state, rollup.id)?;
     check_unread(state, rollup)?;
     state.definitions.remove(&rollup.name);
@@ -224,7 +233,7 @@ pub(super) fn drop_rollup(state: &mut ClusterState, rollup: &Table, at: Micros) 
 }
 
 /// Refuses a table that a definition reads.
-pub(super) fn check_unread(state: &ClusterState, table: &Table) -> Result<()> {
+pub(crate) fn check_unread(state: &ClusterState, table: &Table) -> Result<()> {
     let name = &table.name;
     let follows = |reader: TableId| state.derived.get(&reader).is_some_and(|d| d.inputs.iter().any(|f| f.input == table.id));
     let readers: Vec<_> = state.definitions.iter().filter(|(_, d)| follows(d.table)).map(|(n, _)| n.as_str()).collect();
@@ -234,11 +243,21 @@ pub(super) fn check_unread(state: &ClusterState, table: &Table) -> Result<()> {
     Ok(())
 }
 
+/// Ends the procedures, alerts and ingests of a table that loses its name by a drop.
+pub(crate) fn withdraw(state: &mut ClusterState, id: TableId, at: Micros) {
+    table_procedures::table_dropped(state, id, at);
+    maintenance::table_dropped(state, id, at);
+    alerts::forget(state, id);
+    state.ingesting.remove(&id);
+    if let Some(table) = state.tables.get(&id).cloned() {
+        dropped_origins::pass_on(state, &table, at);
+    }
+}
+
 /// Takes out a table with all that belongs to it but its definition. Its servers see it leave their orders.
 pub(crate) fn remove(state: &mut ClusterState, id: TableId, at: Micros) {
-    table_procedures::table_dropped(state, id, at);
+    withdraw(state, id, at);
     snapshots::table_dropped(state, id, at);
-    maintenance::table_dropped(state, id, at);
     state.protected.remove(&id);
     state.seeds.remove(&id);
     let tablets: Vec<_> = state.tablets_of(id).map(|(tablet, _)| tablet).collect();
@@ -248,14 +267,10 @@ pub(crate) fn remove(state: &mut ClusterState, id: TableId, at: Micros) {
             tablet_gc::add(state, tablet, &was);
         }
     }
-    if let Some(table) = state.tables.remove(&id) {
-        copied_tags::pass_on(state, &table, at);
-    }
+    state.tables.remove(&id);
     crate::state::retain(&mut state.claims, |_, c| c.table != id);
     state.derived.remove(&id);
     crate::state::retain(&mut state.retired, |_, d| d.table != id);
-    alerts::forget(state, id);
     state.records.remove(&protocol::catalog::history::table_key(id));
     state.watermarks.remove(&id);
-    state.ingesting.remove(&id);
 }

@@ -7,7 +7,7 @@
 //! - `managed_backups` keeps the backups of the Bigtable API, which refer to snapshots.
 //! - `quarantine` withholds restored and cloned tables until the erasure ledger is applied.
 //! - `subjects` passes a new subject to a table's copies, and has the erasure ledger applied to their rows.
-//! - `copied_tags` passes the privacy tags of a dropped table to its copies.
+//! - `dropped_origins` passes the privacy tags and the subject of a dropped table to its copies.
 //! - `maintenance` runs the flushes and compactions that operators request.
 //! - `environment_clones` completes the clone of a production table for an environment.
 //! - `retention` expires the samples of metrics tables and guards their roll-ups.
@@ -16,15 +16,15 @@
 //! - `alerts` records alerts and queues their notifications.
 
 pub(super) mod alerts;
-mod copied_tags;
 pub(super) mod ddl;
+mod dropped_origins;
 pub(super) mod environment_clones;
 pub(super) mod maintenance;
 pub(super) mod managed_backups;
 pub(super) mod quarantine;
 pub(super) mod retention;
 mod rollup_copies;
-mod rollups;
+pub(super) mod rollups;
 pub(super) mod snapshots;
 pub(super) mod subjects;
 pub(super) mod system;

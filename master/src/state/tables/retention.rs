@@ -52,6 +52,12 @@ pub(crate) fn follow_command(before: &ClusterState, state: &mut ClusterState, at
         return Ok(());
     }
     for table in state.tables.clone().values().filter(|table| table.is_metrics()) {
+        // A drop, an undrop and a replacement look after the roll-up themselves.
+        let was = before.tables.get(&table.id);
+        let is_back = was.is_some_and(|was| was.dropped.is_some() || (was.name != table.name && before.table_named(&table.name).is_some()));
+        if table.dropped.is_some() || is_back {
+            continue;
+        }
         let old = before.tables.get(&table.id).filter(|old| old.spec.rollup_name().is_some());
         let Some(old) = old else {
             check_rollup_name(before, table)?;

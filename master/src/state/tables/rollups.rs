@@ -9,7 +9,7 @@ use protocol::catalog::erasure::LEDGER_KEY;
 use std::sync::Arc;
 
 /// The deployed roll-up of a metrics table.
-pub(super) fn rollup_of<'a>(state: &'a ClusterState, table: &Table) -> Option<&'a Arc<Table>> {
+pub(crate) fn rollup_of<'a>(state: &'a ClusterState, table: &Table) -> Option<&'a Arc<Table>> {
     let definition = state.definitions.get(&table.spec.rollup_name()?).filter(|definition| definition.inputs.contains(&table.name))?;
     state.tables.get(&definition.table)
 }
@@ -27,7 +27,7 @@ pub(super) fn check_unmanaged(state: &ClusterState, table: &Table) -> Result<()>
 }
 
 /// Refuses a metrics table whose roll-up would need the name of another table.
-pub(super) fn check_rollup_name(state: &ClusterState, table: &Table) -> Result<()> {
+pub(crate) fn check_rollup_name(state: &ClusterState, table: &Table) -> Result<()> {
     let Some(name) = table.spec.rollup_name().filter(|name| state.table_named(name).is_some()) else { return Ok(()) };
     Err(Error::already_exists(format!("table '{}' needs the name '{name}' for its roll-up: use another name for one of them", table.name)))
 }

@@ -207,11 +207,18 @@ pub(crate) fn schedule(state: &mut ClusterState, table: &str, schedule: Option<S
 }
 
 /// A table is dropped: its snapshots stay. Those of its schedule, which nothing prunes any more, stay for as long as they would have.
+/// The newest of these stays until it is dropped.
 pub(crate) fn table_dropped(state: &mut ClusterState, table: TableId, at: Micros) {
     let Some(Schedule { every, keep }) = state.schedules.remove(&table) else { return };
     let until = at.after(Duration::from_secs(every.saturating_mul(keep)));
     let of_schedule = state.snapshots.iter().filter(|(_, s)| s.table.id == table && s.why == WHY_SCHEDULE);
-    for id in of_schedule.map(|(id, _)| *id).collect::<Vec<_>>() {
+    let mut expiring: Vec<_> = of_schedule.map(|(id, snapshot)| (*id, snapshot.stage)).collect();
+    // Masters of an earlier release expire all of them, and replicas must not diverge.
+    let is_enabled = state.records.contains_key(protocol::environment::undo::ENABLED);
+    if let Some(newest) = expiring.iter().rposition(|(_, stage)| is_enabled && *stage == SnapshotStage::Ready) {
+        expiring.remove(newest);
+    }
+    for (id, _) in expiring {
         if let Some(snapshot) = state.snapshots.get_mut(&id).map(Arc::make_mut) {
             snapshot.expires_at = Some(snapshot.expires_at.map_or(until, |at| at.min(until)));
         }
@@ -243,7 +250,7 @@ impl ClusterState {
             let mut own = self.snapshots.values().filter(|s| s.table.id == **table && s.why == WHY_SCHEDULE);
             own.all(|s| s.stage != SnapshotStage::Taking && s.begun_at.after(Duration::from_secs(schedule.every)) <= now)
         });
-        due.filter_map(|(table, _)| self.tables.get(table).map(|t| t.name.clone())).collect()
+        due.filter_map(|(table, _)| self.live_table(*table).map(|t| t.name.clone())).collect()
     }
 
     /// The named snapshots, by table, then time.

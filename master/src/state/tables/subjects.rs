@@ -3,22 +3,16 @@
 //! The step compares the states before and after a command, so it covers every command that can declare a subject. It runs only
 //! once the record [`ENABLED`] exists, so that masters of all releases compute the same state.
 
-use super::ddl;
+use super::{ddl, dropped_origins};
 use crate::state::{ClusterState, differences, records};
 use common::Result;
 use common::ids::TableId;
 use common::schema::{SubjectSpec, Table, TableKind, TableSpec};
 use common::time::Micros;
-use common::value::ValueType;
 use protocol::catalog::RecordWrite;
 use protocol::catalog::erasure::{LEDGER_KEY, UNCHECKED};
 use protocol::environment::{self, undo::ENABLED};
 use std::sync::Arc;
-
-/// The prefix of the declarations of dropped tables, by name. The value is the subject and the type of its column.
-const DROPPED: &str = "erasure/dropped/";
-/// Beyond this, the oldest declaration of a dropped table is forgotten.
-const MAX_DROPPED: usize = 1_000;
 
 /// Follows the declarations that a command has changed.
 pub(crate) fn follow_command(before: &ClusterState, state: &mut ClusterState, at: Micros) -> Result<()> {
@@ -28,7 +22,6 @@ pub(crate) fn follow_command(before: &ClusterState, state: &mut ClusterState, at
     let changed: Vec<TableId> = differences(&before.tables, &state.tables).map(|(id, _)| *id).collect();
     for id in changed {
         match (before.tables.get(&id), state.tables.get(&id).cloned()) {
-            (Some(old), None) => remember(state, old, at)?,
             (old, Some(new)) if old.and_then(|old| identity(old)) != identity(&new) => declared(state, old, &new, at)?,
             _ => {}
         }
@@ -42,7 +35,7 @@ fn identity(table: &Table) -> Option<(&str, &str)> {
 }
 
 fn declared(state: &mut ClusterState, old: Option<&Arc<Table>>, table: &Table, at: Micros) -> Result<()> {
-    state.records.remove(&format!("{DROPPED}{}", table.name));
+    dropped_origins::forget_subject(state, &table.name);
     let Some(subject) = table.spec.subject.as_deref() else { return Ok(()) };
     let cloned = state.derived.get(&table.id).and_then(|derived| derived.clone_of).and_then(|(origin, _)| state.tables.get(&origin));
     if old.is_some() || cloned.is_some_and(|origin| identity(origin) != identity(table)) {
@@ -85,23 +78,6 @@ fn request_check(state: &mut ClusterState, table: TableId, at: Micros) -> Result
     records::write(state, &[write], at)
 }
 
-/// Keeps the declaration of a dropped table for the restore of its older backups.
-fn remember(state: &mut ClusterState, table: &Table, at: Micros) -> Result<()> {
-    let Some(declaration) = declaration(table).filter(|_| table.kind == TableKind::Raw) else { return Ok(()) };
-    let all = state.records.range(DROPPED.to_owned()..).map(|(_, record)| record).take_while(|record| record.key.starts_with(DROPPED));
-    let all: Vec<_> = all.collect();
-    let oldest = all.iter().min_by_key(|record| record.version).filter(|_| all.len() >= MAX_DROPPED);
-    let mut writes = Vec::from_iter(oldest.map(|record| RecordWrite::delete(&record.key)));
-    writes.push(RecordWrite::put(format!("{DROPPED}{}", table.name), &declaration)?);
-    records::write(state, &writes, at)
-}
-
-fn declaration(table: &Table) -> Option<(Box<SubjectSpec>, ValueType)> {
-    let subject = table.spec.subject.clone()?;
-    let ty = table.spec.type_of(&subject.column)?;
-    Some((subject, ty))
-}
-
 /// The current subject of a copy's origin, or for a `restored` copy the last one of a dropped origin.
 ///
 /// A backup or snapshot may be older than the declaration, or than a correction of it.
@@ -109,8 +85,8 @@ pub(super) fn of_origin(state: &ClusterState, copy: &Table, restored: bool) -> O
     // In release 0.2.0, a copy under its original name is its own origin.
     let is_other = |origin: &&Arc<Table>| origin.id != copy.id || !state.records.contains_key(ENABLED);
     copy.origins.iter().find_map(|name| {
-        let current = state.table_named(name).filter(is_other).and_then(|origin| declaration(origin));
-        let (subject, ty) = current.or_else(|| state.records.get(&format!("{DROPPED}{name}")).filter(|_| restored)?.parse().ok())?;
+        let current = state.table_named(name).filter(is_other).and_then(|origin| dropped_origins::declared_subject(origin));
+        let (subject, ty) = current.or_else(|| dropped_origins::remembered(state, name).subject.filter(|_| restored))?;
         (copy.spec.type_of(&subject.column) == Some(ty)).then_some(subject)
     })
 }

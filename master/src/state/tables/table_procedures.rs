@@ -10,7 +10,7 @@
 //! the entry that ends the procedure.
 
 use super::snapshots::{self, WHY_SCHEDULE};
-use super::{copied_tags, environment_clones, rollups};
+use super::{dropped_origins, environment_clones, rollups};
 use crate::state::model::names::check_dataset;
 use crate::state::tablets::tablet_gc;
 use crate::state::{ClusterState, PlannedTablet, TableOperation, TableProcedure, TableStep, Tablet};
@@ -84,15 +84,19 @@ pub(crate) fn clone_table(state: &mut ClusterState, source: &TableSource, name: 
         return Ok(id);
     }
     check_copy_name(state, name)?;
-    let (id, snapshot, shape) = find_source(state, source, at)?;
+    let (id, snapshot, shape) = match in_history(state, source, at)? {
+        Some(shape) => own_snapshot(state, shape, at),
+        None => find_source(state, source, at)?,
+    };
     let table = copy_of(&shape, state.ids.table(), name)?;
-    let table = Arc::new(copied_tags::take_over(state, table));
+    let table = Arc::new(dropped_origins::take_over(state, table));
     check_copy(state, &table)?;
     let step = if snapshot == id { TableStep::Flushing } else { TableStep::Copying };
     let what = TableOperation::Clone { source: source.clone(), snapshot, table, makes: Vec::new(), begins: None };
     insert(state, id, what, OPERATOR, step, at);
     if step == TableStep::Copying {
         choose_tablets(state, id);
+        warn_of_snapshot(state, id, snapshot, source);
     }
     Ok(id)
 }
@@ -132,7 +136,7 @@ pub(crate) fn restore_table(
     check_copy_name(state, name)?;
     let id = state.ids.procedure();
     let table = copy_of(&contents.table, state.ids.table(), name)?;
-    let table = Arc::new(copied_tags::take_over(state, table));
+    let table = Arc::new(dropped_origins::take_over(state, table));
     check_copy(state, &table)?;
     let version = rollups::copy_version(contents.parts.iter().map(|part| part.seq)).filter(|_| table.kind == TableKind::Derived);
     let parts = contents.parts.iter();
@@ -147,7 +151,7 @@ fn under_way(state: &ClusterState, is: impl Fn(&TableProcedure) -> bool) -> Opti
 }
 
 /// A name that a new table can have.
-pub(super) fn check_new(state: &ClusterState, name: &str) -> Result<()> {
+pub(crate) fn check_new(state: &ClusterState, name: &str) -> Result<()> {
     check_dataset(name)?;
     check_free(state, name)?;
     if state.table_named(name).is_some() {
@@ -175,9 +179,7 @@ fn find_source(state: &mut ClusterState, source: &TableSource, at: Micros) -> Re
     match source {
         TableSource::Table { table } => {
             let shape = snapshots::snapshotted(state, table)?;
-            let id = state.ids.procedure();
-            snapshots::add(state, id, &shape, None, OPERATOR, None, at);
-            Ok((id, id, shape))
+            Ok(own_snapshot(state, shape, at))
         }
         TableSource::Snapshot { table, snapshot } => {
             let none = || Error::not_found(format!("there is no snapshot '{table}@{snapshot}'"));
@@ -194,6 +196,44 @@ fn find_source(state: &mut ClusterState, source: &TableSource, at: Micros) -> Re
             let shape = there.table.clone();
             Ok((state.ids.procedure(), found, shape))
         }
+    }
+}
+
+/// Begins the unnamed snapshot of a procedure. Returns what [`find_source`] does.
+fn own_snapshot(state: &mut ClusterState, table: Arc<Table>, at: Micros) -> (ProcedureId, ProcedureId, Arc<Table>) {
+    let id = state.ids.procedure();
+    snapshots::add(state, id, &table, None, OPERATOR, None, at);
+    (id, id, table)
+}
+
+/// The raw table whose history has the time of a source. It may be dropped, and then has its former name.
+///
+/// # Errors
+/// `FailedPrecondition` if the table has a history without that time, and no snapshot stands in.
+fn in_history(state: &ClusterState, source: &TableSource, now: Micros) -> Result<Option<Arc<Table>>> {
+    let TableSource::At { table: name, at: time } = source else { return Ok(None) };
+    let had_name = |table: &Table| table.dropped.as_ref().map_or(table.name == *name, |drop| drop.name == *name && *time <= drop.at);
+    let all: Vec<_> = state.tables.values().filter(|t| t.kind == TableKind::Raw && t.history().is_some() && had_name(t)).collect();
+    let named = |table: &Table| Arc::new(Table { name: name.clone(), dropped: None, ..table.clone() });
+    if let Some(table) = all.iter().rfind(|table| table.check_in_history(*time, now).is_ok()) {
+        return Ok(Some(named(table)));
+    }
+    match all.last() {
+        Some(table) if now < *time || snapshots::newest_at(state, name, *time).is_none() => {
+            named(table).check_in_history(*time, now).map(|()| None)
+        }
+        _ => Ok(None),
+    }
+}
+
+/// Says that a table with a history is not cloned as of the requested time, but from an earlier snapshot.
+fn warn_of_snapshot(state: &mut ClusterState, id: ProcedureId, snapshot: ProcedureId, source: &TableSource) {
+    let TableSource::At { table, .. } = source else { return };
+    let has_history = state.table_named(table).is_some_and(|table| table.history().is_some());
+    let taken = state.snapshots.get(&snapshot).and_then(|snapshot| snapshot.taken_at).filter(|_| has_history);
+    if let Some((taken, procedure)) = taken.zip(state.copies.get_mut(&id).map(Arc::make_mut)) {
+        let own = format!("that time is before the table's history, so this is its snapshot of {taken}");
+        procedure.warning = Some(procedure.warning.take().into_iter().chain([own]).collect::<Vec<_>>().join("; "));
     }
 }
 

@@ -27,7 +27,7 @@ const POLICY: &str = "access/policy";
 pub(crate) fn restore_sources(state: &mut ClusterState, environment: &str) -> Result<bool> {
     let Some(record) = state.records.get(&undo::key(environment)) else { return Ok(false) };
     for SourceChange { table, before, after } in record.parse::<UndoRecord>()?.sources {
-        if let Some(spec) = state.tables.get(&table).map(|table| table.spec.reverted(&before, &after).spec) {
+        if let Some(spec) = state.live_table(table).map(|table| table.spec.reverted(&before, &after).spec) {
             ddl::change_raw(state, &spec)?;
         }
     }

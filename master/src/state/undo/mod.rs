@@ -1,12 +1,16 @@
 //! Undo: keeps changes reversible, whichever command makes them.
 //!
+//! - `dropped` keeps dropped tables, brings them back, and replaces a table by its copy.
+//! - `history` records from when each table can be read as of a time.
 //! - `grace` begins and ends the grace periods of shortened retentions.
 //! - `journal` records what a change to production did, and restores the specs of raw tables for a rollback.
 //!
-//! Both compare the states before and after a command. They run only once the record [`ENABLED`] exists, so that all releases compute the
-//! same state from earlier entries.
+//! The last two compare the states before and after a command. They run only once the record [`ENABLED`] exists, so that all releases
+//! compute the same state from earlier entries.
 
+pub(super) mod dropped;
 mod grace;
+pub(super) mod history;
 mod journal;
 
 use super::ClusterState;

@@ -9,8 +9,9 @@ use common::ids::TableId;
 use common::schema::{Table, TableKind};
 use derived::Artifact;
 use derived::analysis::lineage::ColumnRef;
-use protocol::catalog::{Catalog, Record};
+use protocol::catalog::Catalog;
 use protocol::environment::split;
+use protocol::environment::undo::DroppedOrigin;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
@@ -136,8 +137,8 @@ impl<'a> Inheritance<'a> {
     /// The last tags of the raw tables that were dropped after their reader was retired. The name may have a new table by now.
     fn dropped_inputs<'w>(&self, writer: &'w Decoded) -> HashMap<&'w String, Tags> {
         let Some(since) = writer.retired_at() else { return HashMap::new() };
-        let record = |name: &str| self.catalog.record(&Record::dropped_tags_key(name)).filter(|record| record.written_at >= since);
-        writer.input_names().filter_map(|name| Some((name, record(name)?.parse().ok()?))).collect()
+        let record = |name: &str| self.catalog.record(&DroppedOrigin::key(name)).filter(|record| record.written_at >= since);
+        writer.input_names().filter_map(|name| Some((name, record(name)?.parse::<DroppedOrigin>().ok()?.tags))).collect()
     }
 
     fn inherited_rows(&self, writer: &Decoded) -> Option<Condition> {

@@ -39,8 +39,8 @@ fn tables(old: &Tables, new: &Tables) -> Part<Arc<Table>> {
         return Part::default();
     }
     Part {
-        put: new.iter().filter(|table| !old.get(table.id).is_some_and(|before| Arc::ptr_eq(before, table))).cloned().collect(),
-        gone: old.iter().map(|table| table.id).filter(|id| new.get(*id).is_none()).collect(),
+        put: new.all().filter(|table| !old.stored(table.id).is_some_and(|before| Arc::ptr_eq(before, table))).cloned().collect(),
+        gone: old.all().map(|table| table.id).filter(|id| new.stored(*id).is_none()).collect(),
     }
 }
 

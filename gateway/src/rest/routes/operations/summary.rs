@@ -71,7 +71,7 @@ impl Overview {
     fn of(facts: &Facts) -> Self {
         let servers = facts.servers.as_ref().ok();
         let sum = |value: fn(&ServerView) -> u64| servers.map(|servers| servers.iter().map(value).fold(0, u64::saturating_add));
-        let tablets = &facts.catalog.tablets;
+        let tablets: Vec<_> = facts.catalog.live_tablets().collect();
         let mut derived: BTreeMap<String, u64> = BTreeMap::new();
         for (_, state) in facts.derived_states() {
             *derived.entry(state.to_owned()).or_default() += 1;

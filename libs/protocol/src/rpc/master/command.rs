@@ -36,7 +36,7 @@ pub enum Command {
         /// The table, under its name in production.
         spec: TableSpec,
     },
-    /// Drops a raw table: its data is hidden at once. Refused while a definition reads it.
+    /// Drops a raw table, which can be brought back for [`UNDO_TTL`](super::UNDO_TTL). Refused while a definition reads it.
     DropTable {
         /// `dataset.name`.
         name: String,
@@ -471,3 +471,11 @@ pub const INGEST_TTL: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// How long what a change has replaced is kept.
 pub const UNDO_TTL: std::time::Duration = std::time::Duration::from_secs(7 * 86_400);
+
+impl super::table_admin::UndoCommand {
+    /// The command that carries it.
+    #[must_use]
+    pub fn command(self) -> Command {
+        Command::TableAdmin { action: TableAdminCommand::Undo(self) }
+    }
+}

@@ -44,6 +44,9 @@ pub struct Report {
     /// The server's RPC version; 0 for release 0.1.0, which names none.
     #[serde(default)]
     pub rpc_version: u32,
+    /// Whether the server reads the table setting `history` and manifests of version 6. Release 0.2.0 does not.
+    #[serde(default)]
+    pub keeps_history: bool,
     /// Whether the server knows [`Maintenance::Scrub`]. Up to release 0.2.0, it cannot decode assignments with it.
     #[serde(default)]
     pub scrubs: bool,

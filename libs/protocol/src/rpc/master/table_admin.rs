@@ -1,4 +1,4 @@
-//! Table admin commands: the atomic changes behind the Bigtable admin API. They need log format 4.
+//! Table admin commands: the atomic changes behind the Bigtable admin API, which need log format 4, and [`UndoCommand`].
 
 use common::ids::{SchemaVersion, TableId};
 use common::schema::TableSpec;
@@ -39,6 +39,32 @@ pub enum TableAdminCommand {
         name: String,
         /// The resource name of the new table.
         resource: String,
+    },
+    /// Needs log format 6.
+    Undo(UndoCommand),
+}
+
+/// A command that takes a drop or a bad load back, or makes a drop final.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UndoCommand {
+    /// Drops the raw table with this name for good.
+    DropForGood(String),
+    /// Deletes these dropped tables for good.
+    Purge(Vec<TableId>),
+    /// Brings a dropped table back.
+    Undrop {
+        /// The table.
+        table: TableId,
+        /// Its name from now on.
+        name: String,
+    },
+    /// Drops a raw table, and gives its name, spec and readers to one of its copies.
+    Replace {
+        /// The table's name.
+        table: String,
+        /// The copy's name.
+        with: String,
     },
 }
 

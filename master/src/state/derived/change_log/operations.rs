@@ -3,7 +3,7 @@
 use crate::state::tables::maintenance;
 use crate::state::{ClusterState, TableOperation, TableProcedure};
 use common::ids::ProcedureId;
-use protocol::rpc::master::{Command, Procedure, RunCommand, TableAdminCommand, TableAlteration, TableSource};
+use protocol::rpc::master::{Command, Procedure, RunCommand, TableAdminCommand, TableAlteration, TableSource, UndoCommand};
 
 /// An administrative action.
 pub(super) struct Action {
@@ -62,9 +62,23 @@ fn table_admin(before: &ClusterState, command: &TableAdminCommand) -> Action {
         TableAdminCommand::CopyBackup(backup) => ("snapshot", None, format!("copy a backup to '{}'", backup.name)),
         TableAdminCommand::UpdateBackup(backup) => ("snapshot", None, format!("keep backup '{}' until {}", backup.name, backup.expires_at)),
         TableAdminCommand::DeleteBackup(name) => ("drop_snapshot", None, format!("delete backup '{name}'")),
+        TableAdminCommand::Undo(command) => return undo(before, command),
         TableAdminCommand::Restore { backup, name, .. } => return restore(backup, name),
     };
     Action { kind, tables: table.into_iter().cloned().collect(), detail }
+}
+
+fn undo(before: &ClusterState, command: &UndoCommand) -> Action {
+    let former = |id: &common::ids::TableId| Some(before.tables.get(id)?.dropped.as_ref()?.name.clone());
+    let (kind, tables, detail): (_, Vec<String>, _) = match command {
+        UndoCommand::DropForGood(name) => ("drop", vec![name.clone()], format!("drop table {name} for good")),
+        UndoCommand::Purge(ids) => ("purge", ids.iter().filter_map(former).collect(), "delete dropped tables for good".to_owned()),
+        UndoCommand::Undrop { table, name } => {
+            ("undrop", former(table).into_iter().chain([name.clone()]).collect(), format!("bring dropped table {table} back as {name}"))
+        }
+        UndoCommand::Replace { table, with } => ("replace", vec![table.clone(), with.clone()], format!("replace table {table} by {with}")),
+    };
+    Action { kind, tables, detail }
 }
 
 fn alteration(before: &ClusterState, change: &TableAlteration) -> String {

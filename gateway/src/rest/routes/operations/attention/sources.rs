@@ -80,7 +80,7 @@ async fn settled_gateways(cluster: &Cluster) -> Result<Vec<GatewayView>> {
 /// The tablets that stay closed for the grace period. Where the leader gives no state, it is inferred from the local catalog.
 async fn find_closed_tablets(cluster: &Cluster, deadline: Instant) -> Vec<ClosedTablet> {
     let mut catalog = cluster.catalog();
-    let mut ids: Vec<TabletId> = catalog.tablets.iter().filter(|tablet| !tablet.open).map(|tablet| tablet.id).collect();
+    let mut ids: Vec<TabletId> = catalog.live_tablets().filter(|tablet| !tablet.open).map(|tablet| tablet.id).collect();
     for _ in 0..GRACE_CHECKS {
         if ids.is_empty() {
             return Vec::new();

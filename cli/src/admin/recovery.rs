@@ -1,0 +1,102 @@
+//! Admin commands that undo mistakes with raw tables: undrop, purge, and the replacement of a table by its restored copy.
+
+use super::address::AuditArgs;
+use super::watch::{ListArgs, WaitArgs, list};
+use anyhow::{Context, Result, bail};
+use clap::{Args, Subcommand};
+use common::time::SystemClock;
+use reqwest::Method;
+use serde_json::{Value, json};
+
+/// Subcommands of `stele admin dropped`.
+#[derive(Debug, Subcommand)]
+pub enum DroppedCommand {
+    /// List the dropped tables that can be brought back, newest drop first.
+    List(ListArgs),
+    /// Delete the dropped tables of a name for good, and free their space.
+    Purge {
+        /// The name that the table had, as dataset.name.
+        table: String,
+        /// Delete only the table with this id [default: all of that name].
+        #[arg(long)]
+        id: Option<u64>,
+        #[command(flatten)]
+        url: AuditArgs,
+    },
+}
+
+/// Arguments of `stele admin undrop`.
+#[derive(Debug, Args)]
+pub struct UndropArgs {
+    /// The name that the table had, as dataset.name.
+    table: String,
+    /// Its new name [default: the name that it had].
+    #[arg(long = "as", value_name = "NAME")]
+    name: Option<String>,
+    /// Its id in `stele admin dropped list` [default: the table of that name that was dropped last].
+    #[arg(long)]
+    id: Option<u64>,
+    #[command(flatten)]
+    url: AuditArgs,
+}
+
+/// Lists or purges dropped tables.
+pub async fn dropped(command: DroppedCommand) -> Result<()> {
+    match command {
+        DroppedCommand::List(show) => list(&show, &["admin", "dropped-tables"], None, "tables").await,
+        DroppedCommand::Purge { table, id, url } => {
+            let (client, query) = (url.client()?, Vec::from_iter(id.map(|id| ("id", id))));
+            client.done(client.request(Method::DELETE, &["admin", "dropped-tables", &table]).query(&query)).await?;
+            println!("dropped table {table} is deleted for good");
+            Ok(())
+        }
+    }
+}
+
+/// Brings a dropped table back.
+pub async fn undrop(UndropArgs { table, name, id, url }: &UndropArgs) -> Result<()> {
+    let path = ["admin", "dropped-tables", table, "undrop"];
+    warn(&url.client()?.put_json(Method::POST, &path, &json!({"as": name, "id": id})).await?);
+    println!("table {} is back", name.as_ref().unwrap_or(table));
+    Ok(())
+}
+
+/// Replaces a table by a copy of it.
+pub async fn replace(table: &str, with: &str, url: &AuditArgs) -> Result<()> {
+    swap(table, with, url).await?;
+    println!("{}", replaced(table));
+    Ok(())
+}
+
+/// Restores a table under a temporary name, which `restore` gets, and then replaces the table by that copy.
+pub async fn restore_over(table: &str, wait: &WaitArgs, restore: impl AsyncFnOnce(&str) -> Result<()>) -> Result<()> {
+    let found: Value = wait.url.client()?.get(&["tables", table]).await.context("--replace needs an existing table")?;
+    if found["kind"] != "raw" {
+        bail!("table '{table}' is not a raw table, so it cannot be replaced: restore its inputs instead");
+    }
+    if found["protected"] == true {
+        bail!("table '{table}' is protected: run `stele admin unprotect {table}` first");
+    }
+    let dataset = table.split_once('.').map_or(table, |(dataset, _)| dataset);
+    let copy = format!("{dataset}.restored_{}", SystemClock::shared().now().0);
+    let finish = format!("run `stele admin replace {table} {copy}`, or `stele table delete {copy} --purge`");
+    restore(&copy).await.with_context(|| format!("table '{table}' is unchanged; if '{copy}' appears, {finish}"))?;
+    swap(table, &copy, &wait.url).await.with_context(|| format!("the restored rows are in '{copy}': {finish}"))?;
+    if !wait.json {
+        println!("{}", replaced(table));
+    }
+    Ok(())
+}
+
+async fn swap(table: &str, with: &str, url: &AuditArgs) -> Result<()> {
+    warn(&url.client()?.put_json(Method::POST, &["admin", "tables", table, "replace"], &json!({"with": with})).await?);
+    Ok(())
+}
+
+fn replaced(table: &str) -> String {
+    format!("table {table} is replaced; `stele admin undrop {table} --as NAME` brings the former one back for 7 days")
+}
+
+fn warn(table: &Value) {
+    table["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str).for_each(|warning| eprintln!("warning: {warning}"));
+}

@@ -1,0 +1,198 @@
+//! Undrop: keeps a dropped raw table for [`UNDO_TTL`], brings it back, or replaces a table by its restored copy.
+//!
+//! A dropped table keeps its id and its open tablets, so a drop needs no flush, and erasures reach its rows. It has a hidden name,
+//! and lookups skip it. Its roll-up is retired under the same hidden environment.
+
+use crate::state::derived::{claims, definitions};
+use crate::state::tables::{ddl, rollups, table_procedures};
+use crate::state::{ClusterState, Definition};
+use common::ids::TableId;
+use common::schema::{Dropped, Table, TableKind, TableSpec};
+use common::time::Micros;
+use common::version::RangeSet;
+use common::{Error, Result};
+use protocol::catalog::Record;
+use protocol::catalog::table_state::freshness_key;
+use protocol::environment::undo::{ENABLED, dropped_environment};
+use protocol::environment::{self, name_in};
+use protocol::rpc::master::{UNDO_TTL, UndoCommand};
+use std::sync::Arc;
+
+/// The most dropped tables that are kept. Beyond it, the oldest is deleted early.
+const MAX_DROPPED: usize = 1_000;
+
+/// Applies [`Command::DropTable`](protocol::rpc::master::Command::DropTable). A table of an environment is dropped for good.
+///
+/// # Errors
+/// As [`ddl::drop_raw`].
+pub(crate) fn drop_table(state: &mut ClusterState, name: &str, at: Micros) -> Result<()> {
+    if !state.records.contains_key(ENABLED) || !environment::of(name).is_empty() {
+        return ddl::drop_raw(state, name, at);
+    }
+    let table = ddl::droppable(state, name)?;
+    if let Some(rollup) = rollups::rollup_of(state, &table).cloned() {
+        retire_rollup(state, &table, &rollup, at)?;
+    }
+    ddl::check_unread(state, &table)?;
+    hide(state, &table, table.id, at);
+    Ok(())
+}
+
+/// Applies a command.
+///
+/// # Errors
+/// `NotFound`, `AlreadyExists`, `FailedPrecondition`, `InvalidArgument`.
+pub(crate) fn run(state: &mut ClusterState, command: &UndoCommand, at: Micros) -> Result<()> {
+    match command {
+        UndoCommand::DropForGood(name) => ddl::drop_raw(state, name, at),
+        UndoCommand::Purge(tables) => tables.iter().try_for_each(|id| find(state, *id).map(|_| purge(state, *id, at))),
+        UndoCommand::Undrop { table, name } => undrop(state, *table, name, at),
+        UndoCommand::Replace { table, with } => replace(state, table, with, at),
+    }
+}
+
+/// Deletes the dropped tables whose time is over.
+pub(crate) fn expire(state: &mut ClusterState, at: Micros) {
+    state.overdue_drops(at).into_iter().for_each(|id| purge(state, id, at));
+}
+
+impl ClusterState {
+    /// The dropped tables that are too old or too many.
+    #[must_use]
+    pub fn overdue_drops(&self, now: Micros) -> Vec<TableId> {
+        let raw = self.tables.values().filter(|table| table.kind == TableKind::Raw);
+        let mut all: Vec<_> = raw.filter_map(|table| Some((table.dropped.as_ref()?.until, table.id))).collect();
+        all.sort_unstable();
+        let overdue = all.partition_point(|(until, _)| *until <= now).max(all.len().saturating_sub(MAX_DROPPED));
+        all.into_iter().take(overdue).map(|(_, id)| id).collect()
+    }
+}
+
+/// A dropped raw table, and the name that it had.
+fn find(state: &ClusterState, id: TableId) -> Result<(Arc<Table>, String)> {
+    let found = state.tables.get(&id).filter(|table| table.kind == TableKind::Raw);
+    let found = found.and_then(|table| Some((table.clone(), table.dropped.as_ref()?.name.clone())));
+    found.ok_or_else(|| Error::not_found(format!("there is no dropped table with id {id}: see `stele admin dropped list`")))
+}
+
+/// Moves a table to the hidden environment of the raw table `owner`.
+fn hide(state: &mut ClusterState, table: &Table, owner: TableId, at: Micros) {
+    ddl::withdraw(state, table.id, at);
+    ddl::rename(state, table.id, &name_in(&dropped_environment(owner), &table.name));
+    if let Some(hidden) = state.tables.get_mut(&table.id).map(Arc::make_mut) {
+        hidden.dropped = Some(Box::new(Dropped { name: table.name.clone(), at, until: at.after(UNDO_TTL) }));
+    }
+}
+
+fn show(state: &mut ClusterState, id: TableId, name: &str) {
+    ddl::rename(state, id, name);
+    if let Some(table) = state.tables.get_mut(&id).map(Arc::make_mut) {
+        table.dropped = None;
+    }
+}
+
+fn retire_rollup(state: &mut ClusterState, source: &Table, rollup: &Table, at: Micros) -> Result<()> {
+    ddl::check_unprotected(state, rollup.id)?;
+    ddl::check_unread(state, rollup)?;
+    claims::abort_all(state, rollup.id, at);
+    hide(state, rollup, source.id, at);
+    if let Some(derived) = state.derived.get_mut(&rollup.id) {
+        derived.inputs.clear();
+    }
+    if let Some(definition) = state.definitions.remove(&rollup.name) {
+        state.retired.insert(name_in(&dropped_environment(source.id), &rollup.name), Definition { applied_at: at, ..definition });
+    }
+    state.definitions_version += 1;
+    Ok(())
+}
+
+/// The retired roll-up of a dropped table, by its hidden name.
+fn retired_rollup(state: &ClusterState, source: TableId) -> Option<(String, Definition)> {
+    let hidden = dropped_environment(source);
+    state.retired.iter().find(|(name, _)| environment::of(name) == hidden).map(|(name, definition)| (name.clone(), definition.clone()))
+}
+
+fn purge(state: &mut ClusterState, id: TableId, at: Micros) {
+    if let Some((_, rollup)) = retired_rollup(state, id) {
+        ddl::remove(state, rollup.table, at);
+    }
+    ddl::remove(state, id, at);
+}
+
+fn undrop(state: &mut ClusterState, id: TableId, name: &str, at: Micros) -> Result<()> {
+    let (table, former) = find(state, id)?;
+    let spec = TableSpec { name: name.to_owned(), ..table.spec.clone() };
+    spec.check_consistency()?;
+    if !environment::of(name).is_empty() {
+        return Err(Error::invalid(format!("table '{name}': '__' in a dataset name is reserved for environments; use a single '_'")));
+    }
+    table_procedures::check_new(state, name)?;
+    // The access policy of the former name applies under any name, even if the access files have removed it since.
+    let origins = std::iter::once(former.clone()).chain(table.origins.iter().filter(|origin| **origin != former).cloned()).collect();
+    let table = Table { name: name.to_owned(), spec, origins, dropped: None, ..Table::clone(&table) };
+    rollups::check_rollup_name(state, &table)?;
+    state.tables.insert(id, Arc::new(table.clone()));
+    let Some(((hidden, definition), rollup)) = retired_rollup(state, id).zip(table.spec.rollup_name()) else { return Ok(()) };
+    if name != former {
+        return Err(Error::refused(format!(
+            "the roll-up of metrics table '{former}' reads it by name: bring it back as '{former}', after dropping a table of that name"
+        )));
+    }
+    table_procedures::check_new(state, &rollup)?;
+    state.retired.remove(&hidden);
+    show(state, definition.table, &rollup);
+    state.definitions.insert(rollup, Definition { applied_at: at, ..definition });
+    refresh_readers(state, &table, at);
+    Ok(())
+}
+
+fn replace(state: &mut ClusterState, name: &str, with: &str, at: Micros) -> Result<()> {
+    let context = |e: Error| e.context(format!("cannot replace table '{name}' by '{with}'"));
+    let (old, copy) = (ddl::droppable(state, name).map_err(context)?, ddl::droppable(state, with).map_err(context)?);
+    let table = successor(&old, &copy).map_err(context)?;
+    if let Some(rollup) = rollups::rollup_of(state, &copy).cloned() {
+        ddl::drop_rollup(state, &rollup, at).map_err(context)?;
+    }
+    ddl::check_unread(state, &copy).map_err(context)?;
+    hide(state, &old, old.id, at);
+    state.tables.insert(table.id, Arc::new(table.clone()));
+    if let Some(schedule) = state.schedules.get(&old.id).copied() {
+        state.schedules.insert(table.id, schedule);
+    }
+    if let Some(watermark) = state.watermarks.get(&old.id).max(state.watermarks.get(&table.id)).copied() {
+        state.watermarks.insert(table.id, watermark);
+    }
+    if let Some(record) = state.records.get(&freshness_key(old.id)).cloned() {
+        let key = freshness_key(table.id);
+        state.records.insert(key.clone(), Record { key, version: state.version + 1, ..record });
+    }
+    refresh_readers(state, &table, at);
+    Ok(())
+}
+
+/// The copy with the name and the spec of the table that it replaces.
+fn successor(old: &Table, copy: &Table) -> Result<Table> {
+    if old.id == copy.id || !copy.origins.contains(&old.name) {
+        return Err(Error::refused("that is no copy of it: restore or clone it first, and name the new table"));
+    }
+    if !environment::of(&old.name).is_empty() || !environment::of(&copy.name).is_empty() {
+        return Err(Error::refused("a table of an environment cannot be replaced: use tables of production"));
+    }
+    if copy.expired_before() > old.expired_before() {
+        return Err(Error::refused(format!("the copy lacks the samples before {}: try again later", copy.expired_before())));
+    }
+    let spec = TableSpec { name: old.name.clone(), split_at: old.spec.split_at.clone(), ..copy.spec.clone() };
+    let origins = copy.origins.iter().chain(old.origins.iter().filter(|origin| !copy.origins.contains(origin))).cloned().collect();
+    Table { name: old.name.clone(), spec, origins, sample_expiry: old.sample_expiry, ..copy.clone() }.redeclared(&old.spec)
+}
+
+/// Has the readers of a name compare all their windows with `table`, which has just got that name.
+fn refresh_readers(state: &mut ClusterState, table: &Table, at: Micros) {
+    definitions::follow_inputs(state, at);
+    let rollup = rollups::rollup_of(state, table).map(|rollup| rollup.id);
+    if let Some(derived) = rollup.and_then(|rollup| state.derived.get_mut(&rollup)) {
+        // The roll-up is the only copy of the expired hours.
+        derived.forced = derived.windows.intersect(&RangeSet::of(table.expired_before(), Micros::MAX));
+    }
+    state.definitions_version += 1;
+}
