@@ -58,12 +58,12 @@ fn declared(state: &mut ClusterState, old: Option<&Arc<Table>>, table: &Table, a
     Ok(())
 }
 
-/// Whether `copy` is a clone or a restore of a raw table, or an environment's table with the SQL of a production table.
+/// Whether `copy` is a clone, a restore or a dropped namesake of a raw table, or an environment's table with the SQL of a production table.
 fn is_copy(state: &ClusterState, copy: &Table, table: &Table) -> bool {
     let fingerprint = |table: &Table| state.definitions.get(&table.name).map(|definition| &definition.fingerprint);
     match table.kind {
         _ if copy.id == table.id || copy.kind != table.kind => false,
-        TableKind::Raw => copy.origins.contains(&table.name),
+        TableKind::Raw => copy.origins.contains(&table.name) || copy.dropped.as_ref().is_some_and(|drop| drop.name == table.name),
         TableKind::Derived => environment::split(&copy.name).1 == table.name && fingerprint(copy) == fingerprint(table),
         TableKind::System => false,
     }
