@@ -3,6 +3,8 @@
 
 - Snapshot: against a binary COPY that is piped into a table with the same primary key.
 - Streaming: against a subscription. Each drains the same backlog of one-row transactions, while the other is stopped.
+- Sustained load: pgbench changes rows at a fixed rate, while the source's lag is sampled. Then the table is verified.
+- Memory: the peak resident size of `stele up`, which also holds the tablets, in each phase.
 - Latency: pgbench inserts orders, and Stele exports their totals by customer. Each order counts from its commit to the commit of the
   first exported total that includes it, by PostgreSQL's commit timestamps.
 
@@ -17,6 +19,7 @@ import tempfile
 import time
 from bisect import bisect_left
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -24,7 +27,7 @@ sys.path += [str(Path(__file__).resolve().parents[1] / "tests" / folder) for fol
 
 from kit import postgres_server
 from kit.sources import Connector, apply, deploy, query, seconds_of
-from support import servers
+from support import programs, servers
 from support.postgres import postgres_program
 
 # The retry interval keeps the start of a subscription's worker out of the measurement.
@@ -38,6 +41,7 @@ ARRIVALS = """create table arrivals (customer bigint, orders bigint);
     as 'begin insert into arrivals values (new.customer, new.orders); return null; end';
     create trigger arrive after insert or update on totals for each row execute function arrive()"""
 COMMITTED = "extract(epoch from pg_xact_commit_timestamp(xmin))::float8"
+ROWS_PER_TRANSACTION = 10
 CUSTOMERS, POLL_SECONDS, DEADLINE_SECONDS = 10_000, 0.02, 300
 
 
@@ -76,6 +80,13 @@ class Bench:
         ]
         if not found[0] == found[1] == found[2]:
             sys.exit(f"the copies differ: {found}")
+
+    def peak_memory(self, phase: str) -> str:
+        """Reports the peak since the last call."""
+        process = Path(f"/proc/{self.stele.process.pid}")
+        kibibytes = next(int(line.split()[1]) for line in (process / "status").read_text().splitlines() if line.startswith("VmHWM"))
+        (process / "clear_refs").write_text("5")
+        return f"| Peak memory, {phase} | {kibibytes / 1024:.0f} MiB | | | under 512 MiB |"
 
     def copy(self) -> None:
         psql = [str(postgres_program("psql")), "-Xqc"]
@@ -116,10 +127,34 @@ class Bench:
         self.second.sql("drop subscription peer")
         ours = transactions / seconds_until(lambda: self.source.request("resume"), lambda: has_reached(self.source, written))
         self.compare_events()
-        self.stele.rest.call("DELETE", self.source.path)
         return (
             f"| Stream of {transactions:,} transactions | {ours:,.0f}/s | {theirs:,.0f}/s | {ours / theirs:.2f} of the rate | at least 1 |"
         )
+
+    def sustained(self, rows: int, rate: int, seconds: int) -> str:
+        """Each transaction updates ten rows, spread over the table."""
+        step = rows // ROWS_PER_TRANSACTION
+        keys = ", ".join(f":first + {part * step}" for part in range(ROWS_PER_TRANSACTION))
+        script = f"\\set first random(1, {step})\nupdate events set account = account + 1 where id in ({keys})"
+        options = ["-n", "-f-", "-c16", f"-R{rate / ROWS_PER_TRANSACTION}", f"-T{seconds}", "--random-seed=1", self.origin.url]
+        before, lags = self.source.status()["rows"], []
+        with ThreadPoolExecutor(1) as pool:
+            load = pool.submit(programs.run, postgres_program("pgbench"), *options, stdin=script)
+            while not load.done():
+                lags.append(self.source.status()["lag_ms"] / 1000)
+                time.sleep(0.25)
+            load.result()
+        ended = time.time()
+        drained = seconds_until(lambda: None, lambda: has_reached(self.source, ended))
+        if self.origin.sql(CHECKSUM.format("")) != query(self.stele.rest, CHECKSUM.format("bulk.")):
+            sys.exit("the copy differs after the load")
+        what = f"Stream of {(self.source.status()['rows'] - before) / seconds:,.0f} changed rows/s for {seconds} s"
+        lag = f"lag p50 {statistics.median(lags):.2f} s, max {max(lags):.2f} s"
+        return f"| {what} | {lag} | | caught up {drained:.2f} s later | keeps up with 10,000/s |"
+
+    def verification(self) -> str:
+        took = seconds_until(lambda: self.stele.cli("source", "verify", "bulk", "--dry-run"), lambda: True)
+        return f"| `source verify` of that table | {took:.2f} s | | | |"
 
     def wait_for_totals(self) -> None:
         expected = self.origin.sql(f"{TOTALS.format('')} order by 1")
@@ -165,9 +200,10 @@ def main() -> None:
     parser.add_argument("--only", choices=["source", "latency"])
     parser.add_argument("--rows", type=int, default=2_000_000, help="rows of the snapshot")
     parser.add_argument("--transactions", type=int, default=300_000, help="transactions of the backlog")
+    parser.add_argument("--changes", type=int, default=10_000, help="changed rows a second of the sustained load")
     parser.add_argument("--orders", type=int, default=100_000, help="orders before the latency is measured")
     parser.add_argument("--rate", type=int, default=1_000, help="transactions a second while it is measured")
-    parser.add_argument("--seconds", type=int, default=20, help="the duration of that load")
+    parser.add_argument("--seconds", type=int, default=20, help="the duration of each load")
     options = parser.parse_args()
     with (
         tempfile.TemporaryDirectory() as folder,
@@ -179,7 +215,14 @@ def main() -> None:
         print("| Benchmark | Stele | PostgreSQL | Result | Target |\n|---|---|---|---|---|")
         if options.only != "latency":
             print(bench.snapshot(options.rows), flush=True)
+            print(bench.peak_memory("snapshot"), flush=True)
             print(bench.streaming(options.rows, options.transactions), flush=True)
+            print(bench.peak_memory("backlog"), flush=True)
+            print(bench.sustained(options.rows, options.changes, options.seconds), flush=True)
+            print(bench.peak_memory("sustained load"), flush=True)
+            print(bench.verification(), flush=True)
+            print(bench.peak_memory("verification"), flush=True)
+            stele.rest.call("DELETE", bench.source.path)
         if options.only != "source":
             print(bench.latency(options.orders, options.rate, options.seconds))
 

@@ -239,3 +239,17 @@ def test_a_sum_over_transfers_is_constant_in_every_version_through_kills(cluster
         run_with_kills(cluster, source, bank, lambda: cluster.rest.sql(f"{accounts} order by 1"))
     assert seen == {10_000}
     assert source.status()["snapshots"] == 1
+
+
+def test_an_application_url_a_dropped_neighbour_and_a_verification(stele, db):
+    t, other = db.collection("t"), db.collection("other")
+    t.insert_many({"_id": n, "v": n, "more": {"n": n}} for n in range(200))
+    url = f"{db.url}?tls=false&readPreference=secondary&maxPoolSize=5&retryWrites=true&connectTimeoutMS=5000"
+    source = deploy(stele, db.name, url, [TABLE, TABLE | {"from": "other"}])
+    source.catch_up()
+    other.drop()
+    source.wait_for_state("failing", "does not exist")
+    t.update_many({}, {"$set": {"v": 1}})
+    code, results = source.verify("--dry-run", "--table", f"{db.name}.t")
+    assert (code, results["t"]["verdict"]) == (0, "equal")
+    assert stele.rest.sql(f"select sum(v) from {db.name}.t") == [[200]]

@@ -1,6 +1,7 @@
 """Deployed connectors: their files, secrets, status and rows."""
 
 import json
+import subprocess
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -11,6 +12,7 @@ from typing import Any
 
 from harness.processes import Process
 from harness.rest import Rest, RestError, wait_for
+from harness.server import environment
 from support.servers import Cluster, Stele
 
 DEADLINE_SECONDS = 120.0
@@ -91,6 +93,13 @@ class Connector:
         """The rows of a source's table once it has caught up."""
         self.catch_up()
         return query(self.stele.rest, f"select {columns} from {self.name}.{table} order by {order}")
+
+    def verify(self, *options: str) -> tuple[int, dict[str, Any]]:
+        """Runs `stele source verify`. Returns its exit code, and the result of each table by its short name."""
+        command = [self.stele.binary, "source", "verify", self.name, "--json", *options]
+        done = subprocess.run(command, env=environment() | self.stele.env, capture_output=True, text=True, timeout=600, check=False)
+        assert done.stdout, done.stderr
+        return done.returncode, {result["table"].partition(".")[2]: result for result in json.loads(done.stdout)["tables"]}
 
     def dead_letters(self) -> Any:
         table = self.name if self.kind == "source" else "_" + self.name.replace(".", "_")

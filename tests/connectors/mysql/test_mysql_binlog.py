@@ -23,7 +23,7 @@ def paused(source):
 
 
 def recover(source, verify, error):
-    source.wait_for_state("paused", error)
+    source.wait_until(error, lambda status: status["state"] in ("paused", "failing") and error in status["error"])
     source.request("resnapshot")
     source.wait_for_state("streaming")
     verify(copied=True)
@@ -60,8 +60,7 @@ def test_ddl_that_changes_rows_copies_the_table_again(db, source, verify):
         "alter table t add hidden int default 3; alter table t alter hidden set default null",
         "alter table t drop n; alter table t add n int",
         "create table copy like t; insert into copy (id) values (5), (6), (7); rename table t to previous, copy to t",
-        "alter table t partition by hash (id) partitions 2",
-        "alter table t truncate partition p0",
+        "alter table t partition by hash (id) partitions 2; alter table t truncate partition p0",
     ]:
         with paused(source):
             db.sql(f"update t set n = id; {ddl}; update t set v = 'after' limit 1")
@@ -123,6 +122,8 @@ def test_an_xa_transaction_above_the_memory_limit_copies_the_table_again(db, ver
 
 @long
 def test_gtid_domains_tags_and_gaps(db, source, verify):
+    if not db.server.is_mariadb and db.server.version < (8, 3):
+        pytest.skip("tagged GTIDs need MySQL 8.3")
     for n in [9, 3]:
         mysql = ["gtid_next = 'automatic:tagged'", f"gtid_next = 'aaaaaaaa-0000-0000-0000-000000000000:{n}'"]
         with paused(source):
@@ -153,7 +154,7 @@ def test_an_idle_source_survives_a_purge_and_lost_history_takes_a_snapshot(db, s
     # After the second reset, the server again has every GTID of the position.
     for transactions in [1, 5]:
         with paused(source):
-            db.sql("do sleep(1); " + ("reset master" if db.server.is_mariadb else "reset binary logs and gtids"))
+            db.sql("do sleep(1); " + ("reset master" if db.server.is_mariadb or db.server.version < (8, 2) else "reset binary logs and gtids"))
             db.sql("update t set id = id + 1;" * transactions)
         verify(copied=True)
 

@@ -7,6 +7,7 @@ import struct
 import pytest
 from kit.sources import deploy
 from kit.workload import SEED
+from support import LONG
 
 TABLE = {"from": "t", "key": [{"id": "int64"}]}
 INTEGER_BITS = {"tinyint": 8, "smallint": 16, "mediumint": 24, "int": 32, "bigint": 64}
@@ -79,6 +80,8 @@ def both_paths(source, db, columns="*"):
         yield [list(row.values())[1:] for row in source.rows("t", columns)]
         db.sql("set sql_mode = 'allow_invalid_dates'; update t set id = id + 10000")
     assert source.status()["snapshots"] == 1
+    # A verification compares the bytes of the log's rows with those of a snapshot.
+    assert not LONG or source.verify("--dry-run")[0] == 0
 
 
 def test_extremes_of_every_type(stele, db, set_global):

@@ -97,3 +97,10 @@ def retype(world: World) -> None:
 
 def _expect_pets(world: World, expected: list[Row]) -> None:
     expect_rows(PETS, world.read(PETS), expected)
+
+
+@family.step(0.4)
+def verify(world: World) -> None:
+    """No history makes the table differ from its source, and erased rows are no difference."""
+    world.cli("source", "list", "--wait")
+    world.cli("source", "verify", "crm", "--dry-run")
