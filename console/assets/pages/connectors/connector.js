@@ -9,6 +9,7 @@ import { grid } from "../../ui/grid.js";
 import { badge, card, empty, facts, literal, loaded, pageHeader, queryButton, stats, tableLink, timeAgo } from "../../ui/parts.js";
 import { stateBadge } from "../derived/states.js";
 import { actions, messages } from "./parts.js";
+import { verificationCard } from "./verification.js";
 
 /**
  * @typedef {import("../../lib/page.js").Page} Page
@@ -36,6 +37,7 @@ export default function connector(page) {
     // A payload may have many megabytes, so only a query shows it.
     return withQuery(path`/v1/tables/${deadLetterTable(status.data)}/rows`, { columns: "at,reason", limit: MAX_LETTERS });
   }, LETTERS_POLL_MS);
+  const verification = verificationCard(page, kind, name);
   const graphLink = () => h("a.button", { href: href("derived", null, { around: page.name, table: page.name }) }, "Show in graph");
   return () => [
     pageHeader(page.name, {
@@ -47,6 +49,7 @@ export default function connector(page) {
       messages(data),
       progress(data),
       card("Tables", {}, paged(page, withStates(data), tableGrid)),
+      verification(),
       data.dead_letters > 0 && deadLetters(page, deadLetterTable(data), letters),
     ]),
   ];
