@@ -57,5 +57,5 @@ fn without_wal(found: Manifest, published: Option<Seq>) -> Manifest {
     };
     let kept = common::version::VersionMap::whole(closed.flushed);
     let history = closed.history.as_ref().map(|history| history.up_to(&kept, closed.highest_timestamp, flushed));
-    Manifest { owner: WITHOUT_WAL, history, flushed, applied, floor: flushed, points: Vec::new(), history: None, ..closed }
+    Manifest { owner: WITHOUT_WAL, history, flushed, applied, floor: flushed, points: Vec::new(), ..closed }
 }
