@@ -7,6 +7,9 @@ use common::time::Micros;
 /// A place between two transactions of the source's log. Only the driver interprets it. The status shows it.
 pub type Position = String;
 
+/// Starts the part of a position with which a driver verifies its log. A position is valid without it, and the status omits it.
+pub const PROOF_SEPARATOR: &str = " proof=";
+
 /// A change of one row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {

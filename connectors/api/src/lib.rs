@@ -21,7 +21,7 @@ mod verification;
 
 pub use certificate::Certificate;
 pub use connection::{Connection, Secret, Secrets, Tls};
-pub use event::{Change, Event, Position};
+pub use event::{Change, Event, PROOF_SEPARATOR, Position};
 pub use failure::{Failure, FailureKind, Result};
 pub use layout::{DOCUMENT_COLUMN, DiscoveredTable, Layout, SourceColumn};
 pub use queue::{EventReceiver, EventSender, event_queue};

@@ -1,6 +1,6 @@
-//! Positions in the WAL, written as `LSN@SYSTEM_ID/TIMELINE#SETTINGS.MEMBER+ANCHOR`. Those of release 0.2 have no anchor.
+//! Positions in the WAL, written as `LSN@SYSTEM_ID/TIMELINE#SETTINGS.MEMBER proof=ANCHOR`. Those of release 0.2 have no anchor.
 
-use connector_api::{Failure, Result};
+use connector_api::{Failure, PROOF_SEPARATOR, Result};
 use std::fmt;
 use tokio_postgres::types::PgLsn;
 
@@ -38,7 +38,7 @@ impl WalPosition {
     }
 
     fn split(text: &str) -> Option<Self> {
-        let parts: Vec<_> = text.split(['@', '#', '.', '+']).collect();
+        let parts: Vec<_> = text.split(PROOF_SEPARATOR).flat_map(|part| part.split(['@', '#', '.'])).collect();
         let [lsn, server, settings, member, anchor @ ..] = parts.as_slice() else { return None };
         let anchor = match anchor {
             [] => None,
@@ -58,7 +58,8 @@ impl fmt::Display for WalPosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let History { server, settings, newest_member } = &self.history;
         write!(f, "{}@{server}#{settings}.{newest_member}", self.lsn)?;
-        self.anchor.map_or(Ok(()), |Anchor { end, transaction, time }| write!(f, "+{end}.{}.{time}", transaction.unwrap_or(0)))
+        self.anchor
+            .map_or(Ok(()), |Anchor { end, transaction, time }| write!(f, "{PROOF_SEPARATOR}{end}.{}.{time}", transaction.unwrap_or(0)))
     }
 }
 
@@ -68,9 +69,9 @@ mod tests {
 
     #[test]
     fn positions_of_both_releases_keep_their_text() {
-        for text in ["0/1A@77/1#735.16400", "0/1A@77/1#735.0+0/10.0.5", "1/1A@77/2#735.16400+0/FF.812.1767225600000000"] {
+        for text in ["0/1A@77/1#735.16400", "0/1A@77/1#735.0 proof=0/10.0.5", "1/1A@77/2#735.16400 proof=0/FF.812.1767225600000000"] {
             assert_eq!(WalPosition::parse(text).unwrap().to_string(), text);
         }
-        assert!(WalPosition::parse("0/1A@77/1#735.0+0/10").is_err());
+        assert!(WalPosition::parse("0/1A@77/1#735.0 proof=0/10").is_err());
     }
 }

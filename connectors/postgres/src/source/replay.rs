@@ -70,7 +70,7 @@ mod tests {
 
     fn replay(transactions: &[Anchor]) -> Result<bool> {
         let mut replay = Replay::default();
-        assert!(replay.expect(&WalPosition::parse("0/40@7/1#1.1+0/20.9.5")?, 0x10_u64.into(), 1));
+        assert!(replay.expect(&WalPosition::parse("0/40@7/1#1.1 proof=0/20.9.5")?, 0x10_u64.into(), 1));
         for transaction in transactions {
             replay.transaction((u64::from(transaction.end) - 4).into(), *transaction)?;
             replay.reach(transaction.end)?;
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn an_unconfirmed_snapshot_needs_a_server_that_has_not_restarted() {
-        let snapshot = WalPosition::parse("0/20@7/1#1.1+0/20.0.5").unwrap();
+        let snapshot = WalPosition::parse("0/20@7/1#1.1 proof=0/20.0.5").unwrap();
         let verifies = |confirmed: u64, started| Replay::default().expect(&snapshot, confirmed.into(), started);
         assert_eq!([verifies(0x10, 5), verifies(0x10, 6), verifies(0x20, 6)], [true, false, true]);
     }

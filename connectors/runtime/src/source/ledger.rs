@@ -14,6 +14,8 @@ use protocol::catalog::RecordWrite;
 use protocol::connectors::captured::{Behind, Owner, Versions, WATERMARK};
 
 const POSITION: &str = "position";
+/// The position with its proof. Release 0.2 cannot parse that, and advances only the other record.
+const PROVEN_POSITION: &str = "proven_position";
 const TABLES: &str = "tables/";
 /// Tables that are rolled back at once.
 const CONCURRENT_ROLLBACKS: usize = 8;
@@ -32,7 +34,9 @@ impl<'a> Ledger<'a> {
     /// Fences all earlier attempts, and rolls the tables back to the last checkpoint.
     pub async fn recover(context: &'a Context) -> Result<Self> {
         let (Context { cluster, claim, connector, .. }, epoch) = (context, take_ownership(context).await?);
-        let (position, mut tables): (Option<Position>, _) = (claim.state(POSITION)?.flatten(), Vec::new());
+        let (position, proven): (Option<Position>, Option<Position>) = (claim.state(POSITION)?.flatten(), claim.state(PROVEN_POSITION)?);
+        let position = proven.filter(|proven| Some(without_proof(proven)) == position.as_deref()).or(position);
+        let mut tables = Vec::new();
         for name in connector.tables.iter().map(|link| &link.table) {
             let target = Target { cluster: cluster.clone(), table: cluster.table(name)?, epoch };
             tables.push(CapturedTable::load(target, claim.state(&part(name))?.unwrap_or_default()));
@@ -153,7 +157,11 @@ impl<'a> Ledger<'a> {
     /// Commits all changes atomically.
     pub async fn save(&mut self) -> Result<()> {
         let Context { claim, connector, .. } = self.context;
-        let mut writes = vec![claim.put(POSITION, &self.position)?];
+        let plain = self.position.as_deref().map(|position| without_proof(position).to_owned());
+        let mut writes = vec![claim.put(POSITION, &plain)?];
+        writes.extend(
+            self.position.as_ref().filter(|_| self.position != plain).map(|proven| claim.put(PROVEN_POSITION, proven)).transpose()?,
+        );
         writes.extend(self.watermark.map(|time| claim.put(WATERMARK, &time)).transpose()?);
         for index in 0..self.tables.len() {
             if !self.tables[index].is_followed() {
@@ -161,7 +169,7 @@ impl<'a> Ledger<'a> {
             }
             self.tables[index].save(&connector.id.name, |name| connector.id.state_key(&part(name)), &mut writes)?;
         }
-        claim.report(|report| (report.position, report.complete_until) = (self.position.clone(), self.watermark));
+        claim.report(|report| (report.position, report.complete_until) = (plain, self.watermark));
         Ok(claim.commit(writes).await?)
     }
 }
@@ -183,6 +191,10 @@ async fn recover_table(table: &mut CapturedTable, position: Option<&Position>) -
 
 fn earliest<'p>(source: &dyn Source, first: &'p Position, others: impl Iterator<Item = &'p Position>) -> &'p Position {
     others.fold(first, |least, other| if other == least || source.has_reached(other, least) { least } else { other })
+}
+
+fn without_proof(position: &str) -> &str {
+    position.split_once(connector_api::PROOF_SEPARATOR).map_or(position, |(plain, _)| plain)
 }
 
 fn part(table: &str) -> String {
