@@ -23,7 +23,7 @@ const LAST_RENEWAL_TIMEOUT: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// `FailedPrecondition` for the copy of a running master's folder, and for an old copy; `Unavailable`, `Corrupt`.
-pub(crate) async fn admit(disk: &Disk, store: &SharedStore, net: &SharedNet, id: NodeId) -> Result<Tenure> {
+pub(crate) async fn admit(disk: &Disk, store: &SharedStore, net: &SharedNet, id: NodeId, advertise: Option<&str>) -> Result<Tenure> {
     let local = disk.get(CLAIM)?.map(|bytes| Claim::decode(&bytes)).transpose()?;
     let tenure = Tenure::open(store.clone(), format!("master-{id}"), local).await?;
     if let Some(address) = tenure.last_address() {
@@ -35,6 +35,8 @@ pub(crate) async fn admit(disk: &Disk, store: &SharedStore, net: &SharedNet, id:
                     Error::refused(format!("{problem}: to add a master, start it on an empty folder")).with_reason(Reason::CopiedFolder)
                 );
             }
+            // A proxy at this master's own address may hold connections until it listens.
+            Err(_) if advertise == Some(address) => {}
             Err(_) => {
                 let problem = format!("master node {id} last ran at {address}, where a process listens but does not answer");
                 return Err(Error::unavailable(format!("{problem}: stop that process, and start again")));

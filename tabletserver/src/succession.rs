@@ -99,8 +99,8 @@ async fn predecessor(config: &TabletServerConfig, net: &SharedNet, known: &Ident
             }
             Some(Some(view)) if view.incarnation > known.incarnation => return Ok(Predecessor::Replaced),
             Some(_) => return Ok(Predecessor::Ended),
-            // Without masters, no process has a lease.
-            None if !matches!(reached, Some(Ok(()))) => return Ok(Predecessor::Ended),
+            // Without masters, no process has a lease. A proxy at this server's own address accepts connections for nobody.
+            None if !matches!(reached, Some(Ok(()))) || config.advertise.as_deref() == address => return Ok(Predecessor::Ended),
             None => {}
         }
         tokio::time::sleep(POLL_INTERVAL).await;

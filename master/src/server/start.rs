@@ -68,7 +68,7 @@ impl Running {
                 (identity, id)
             }
         };
-        let tenure = if owns_store { None } else { Some(succession::admit(&disk, &store, &net, id).await?) };
+        let tenure = if owns_store { None } else { Some(succession::admit(&disk, &store, &net, id, config.advertise.as_deref()).await?) };
         let taken = |e| Error::unavailable(format!("cannot listen on {}: {e}", config.listen));
         let listening = match waiting {
             Some(waiting) => waiting.into_listening(),
