@@ -57,6 +57,16 @@ def test_discovery_keeps_all_parts_of_a_dotted_name(stele, db, tmp_path):
     assert Connector(stele, db.name).rows("a_b") == [{"id": 1}]
 
 
+def test_apply_refuses_a_table_whose_updates_would_fail(stele, db, tmp_path):
+    db.sql(CREATE)
+    stele.cli("source", "discover", db.url, cwd=tmp_path)
+    db.sql("alter table t replica identity nothing")
+    with pytest.raises(AssertionError, match="REPLICA IDENTITY FULL.*nothing was applied"):
+        stele.cli("derived", "apply", cwd=tmp_path)
+    assert f"{db.name}.t" not in stele.rest.text("GET", "/v1/tables")
+    db.sql("update t set v = 'b'")
+
+
 def test_show_reports_the_syntax_error_of_a_source_file(stele, tmp_path):
     (tmp_path / "sources").mkdir()
     (tmp_path / "sources/broken.yaml").write_text("name: broken\nconnection:\n\turl: postgres://127.0.0.1/d\n")

@@ -1,7 +1,7 @@
-//! `stele source check`: runs the setup checks of a source file from this machine.
+//! `stele source check`: runs the setup checks of a source file from this machine. An apply runs those that protect the database.
 
 use super::secrets::SecretArgs;
-use crate::print::count;
+use crate::print::{count, escape};
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
 use common::ids::TableId;
@@ -52,6 +52,30 @@ impl SourceFile {
         }
         Ok(errors)
     }
+}
+
+/// Fails if one of the `changed` sources among a project's files would make its database's own writes fail or wait.
+///
+/// A database that this machine cannot reach passes. The process that runs the source refuses such a set-up too.
+pub async fn refuse_hazards<'a>(
+    files: impl Iterator<Item = (&'a String, &'a String)>,
+    changed: &[&str],
+    secrets: SecretArgs,
+) -> Result<()> {
+    let secrets = Secrets::from(secrets);
+    let parsed = files.filter(|(path, _)| !changed.is_empty() && path.starts_with("sources/"));
+    let parsed: Vec<_> = parsed.filter_map(|(path, text)| Some((path, SourceFile::parse(path, text).ok()?))).collect();
+    for (path, SourceFile { connector, tables }) in parsed {
+        if !changed.contains(&connector.id.to_string().as_str()) {
+            continue;
+        }
+        let Ok(connection) = secrets.resolve(&connector.connection) else { continue };
+        match drivers::SOURCES.hazards(&connector, &tables, connection.clone()).await {
+            Ok(hazards) => ensure!(hazards.is_empty(), "{path}: {}; nothing was applied", hazards.join("; ")),
+            Err(failure) => eprintln!("note: {path} cannot be checked from here: {}", escape(&connection.redact(failure).message)),
+        }
+    }
+    Ok(())
 }
 
 pub(super) async fn run(args: CheckArgs) -> Result<()> {

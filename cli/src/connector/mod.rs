@@ -10,6 +10,7 @@ pub mod operate;
 mod secrets;
 mod verify;
 
+pub use check::refuse_hazards;
 pub use secrets::SecretArgs;
 
 use anyhow::Result;

@@ -45,6 +45,11 @@ pub trait SourceDriver: Send + Sync {
 
     /// Connects, and changes nothing at the source.
     async fn open(&self, config: SourceConfig) -> Result<Arc<dyn Source>>;
+
+    /// The findings of [`Source::check`] with which capturing would make the database's own writes fail or wait. They refuse an apply.
+    async fn hazards(&self, _config: SourceConfig) -> Result<Vec<String>> {
+        Ok(Vec::new())
+    }
 }
 
 /// What a driver knows of a source file.
@@ -125,18 +130,11 @@ pub trait Source: Send + Sync {
         Ok(None)
     }
 
-    /// The present layout of each captured table. A driver implements either this or [`Self::describe_each`].
-    async fn describe(&self) -> Result<Vec<Layout>> {
-        self.describe_each().await?.into_iter().collect()
-    }
-
     /// The present layout of each captured table, or its own failure. It is polled every few seconds, and must wait for no lock.
     ///
     /// An incompatible change, such as a missing table, stops that table until it has a layout again, and it is then copied. After a
     /// transient failure, a table keeps its last layout.
-    async fn describe_each(&self) -> Result<Vec<Result<Layout>>> {
-        Ok(self.describe().await?.into_iter().map(Ok).collect())
-    }
+    async fn describe_each(&self) -> Result<Vec<Result<Layout>>>;
 
     /// Whether a column's values may have been rewritten between two of its [revisions](crate::SourceColumn::revision).
     ///

@@ -4,6 +4,7 @@
 
 use crate::client::{ChangeArgs, Client, UrlArgs};
 use crate::confirm;
+use crate::connector::{self, SecretArgs};
 use crate::derived::support::applied::terms;
 use crate::derived::support::old_windows::{OldWindowFields, OldWindows};
 use crate::derived::support::plan_output::{Plan, PlanFile};
@@ -52,6 +53,8 @@ pub enum ApplyCommand {
         /// Print JSON.
         #[arg(long)]
         json: bool,
+        #[command(flatten)]
+        secrets: SecretArgs,
         #[command(flatten)]
         url: ChangeArgs,
     },
@@ -114,7 +117,7 @@ pub async fn run(command: ApplyCommand) -> Result<ExitCode> {
             }
             show(&plan, json)
         }
-        ApplyCommand::Apply { from, to, yes, json, url } => {
+        ApplyCommand::Apply { from, to, yes, json, secrets, url } => {
             let client = url.client()?.with_commit_of(if from.is_file() { from.parent().unwrap_or(&from) } else { &from });
             let (sent, plan) = match from.is_file() {
                 true => {
@@ -131,6 +134,7 @@ pub async fn run(command: ApplyCommand) -> Result<ExitCode> {
             if !yes && plan.needs_confirmation() {
                 confirm::ask(&plan.render())?;
             }
+            connector::refuse_hazards(sent.files.iter(), &plan.deployed_connectors(), secrets).await?;
             let found = upload::send(&client, "apply", &DeployRequest { base: Some(plan.base), ..sent }).await?;
             match json {
                 true => println!("{}", serde_json::to_string_pretty(&found)?),

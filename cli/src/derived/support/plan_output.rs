@@ -161,6 +161,11 @@ impl Plan {
         if self.problems.is_empty() { Ok(()) } else { bail!(self.problems.join("\n")) }
     }
 
+    /// The connectors that the plan adds or changes, as `kind/name`.
+    pub fn deployed_connectors(&self) -> Vec<&str> {
+        self.connectors.iter().filter(|connector| connector.change != "removed").map(|connector| connector.name.as_str()).collect()
+    }
+
     /// Whether the plan has a breaking change, rebuilds a seed, retires a table, or widens access.
     pub fn needs_confirmation(&self) -> bool {
         let is_rebuilt = self.seeds.iter().any(|s| s.status == SeedStatus::Rebuilt);

@@ -34,14 +34,24 @@ pub(super) async fn run(server: &Server) -> Result<Vec<Finding>> {
     }
     let problems = server.client.query(SERVER_PROBLEMS, &[&server.config.id, &server.catalog.owns_publication]).await.map_err(failure)?;
     let mut findings: Vec<_> = problems.iter().map(|row| Finding::Error(row.get(0))).collect();
-    let standbys = server.client.query_one("select current_setting('synchronous_standby_names')", &[]).await.map_err(failure)?;
-    findings.extend(standby_problem(server, standbys.get(0)).map(Finding::Error));
+    findings.extend(standby_hazard(server).await?.map(Finding::Error));
     let readings = server.read_all(Duration::ZERO).await?;
     for (index, table) in suitable(server, &readings).into_iter().enumerate() {
         findings.extend(table.err().map(|failure| Finding::Table(index, failure.message)));
     }
     findings.extend(warnings(&readings).into_iter().map(Finding::Warning));
     Ok(findings)
+}
+
+/// The problems with which a publication or a stream would break the application's writes.
+pub(super) async fn hazards(server: &Server) -> Result<Vec<String>> {
+    let (standby, readings) = (standby_hazard(server).await?, server.read_all(Duration::ZERO).await?);
+    Ok(readings.iter().filter_map(|reading| identity_obstacle(reading.table.as_ref()?)).chain(standby).collect())
+}
+
+async fn standby_hazard(server: &Server) -> Result<Option<String>> {
+    let standbys = server.client.query_one("select current_setting('synchronous_standby_names')", &[]).await.map_err(failure)?;
+    Ok(standby_problem(server, standbys.get(0)))
 }
 
 /// Why the server would take Stele for a synchronous standby. Its commits would then wait for Stele, and not for a real standby.

@@ -28,6 +28,10 @@ impl SourceDriver for Driver {
     async fn open(&self, config: SourceConfig) -> Result<Arc<dyn Source>> {
         Ok(Arc::new(Server::connect(config).await?))
     }
+
+    async fn hazards(&self, config: SourceConfig) -> Result<Vec<String>> {
+        checks::hazards(&Server::connect(config).await?).await
+    }
 }
 
 #[async_trait]

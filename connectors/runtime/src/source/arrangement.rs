@@ -38,11 +38,11 @@ impl Verdict {
 
 /// Afterwards the stream can start. If no table can run, the source fails as a whole and keeps its position.
 pub(super) async fn arrange(session: &mut Session<'_>) -> Result<()> {
-    if session.ledger.tables.iter().any(|table| table.is_stopped) {
+    let (answers, mut verdicts) = (session.describe().await?, Vec::new());
+    if answers.iter().any(Result::is_err) || session.ledger.tables.iter().any(|table| table.is_stopped) {
         session.check().await?;
     }
-    let mut verdicts = Vec::new();
-    for (index, described) in session.describe().await?.into_iter().enumerate() {
+    for (index, described) in answers.into_iter().enumerate() {
         verdicts.push(examine(session, index, described).await?);
     }
     if let Some(failures) = verdicts.iter().map(Verdict::failure).collect::<Option<Vec<_>>>() {

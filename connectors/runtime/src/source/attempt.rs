@@ -51,7 +51,6 @@ async fn follow(mut session: Session<'_>, probe: &Arc<Probe>) -> Result<()> {
     loop {
         let began = Instant::now();
         arrangement::arrange(&mut session).await?;
-        attempt.monitor.repeat_checks(!session.findings.is_empty());
         attempt.copier.advance(&mut session).await?;
         let mut stream = Stream::open(&mut session, probe.clone()).await?;
         while !session.is_outdated && !can_join(&session, stream.as_ref()) {
@@ -94,7 +93,12 @@ impl Attempt {
                 self.copier.record(session, step).await?;
                 self.copier.advance(session).await?;
             }
-            (Input::News(News::Described(described)), _) => session.is_outdated |= session.differs(&described?),
+            (Input::News(News::Described(described)), _) => {
+                let described = described?;
+                session.is_outdated |= session.differs(&described);
+                // Only the checks tell a lock from an obstacle that stops the table.
+                self.monitor.repeat_checks(!session.findings.is_empty() || described.iter().any(Result::is_err));
+            }
             (Input::News(News::Checked(findings)), _) => {
                 session.is_outdated |= !table_findings(&findings).keys().eq(session.findings.keys())
             }

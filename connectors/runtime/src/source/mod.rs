@@ -36,6 +36,12 @@ use protocol::connectors::source::{SourceSettings, TableRules};
 use protocol::connectors::{Connector, Link};
 use session::{CALL_TIMEOUT, Session};
 use std::sync::Arc;
+use std::time::Duration;
+
+/// The id of a source that is only checked.
+const CHECK_ID: &str = "stele_check";
+/// An apply often runs where the database cannot be reached.
+const HAZARD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Finds the driver of a URL scheme, or says why there is none.
 pub type FindDriver = fn(&str) -> Result<&'static dyn SourceDriver, String>;
@@ -60,7 +66,7 @@ impl SourceWorker {
     /// If the source does not answer.
     pub async fn check(&self, connector: &Connector, tables: &[Arc<Table>], connection: Connection) -> Result<Vec<Finding>> {
         let settings: SourceSettings = connector.settings()?;
-        let config = SourceConfig { id: "stele_check".into(), connection, tables: source_tables(connector, tables)? };
+        let config = SourceConfig { id: CHECK_ID.into(), connection, tables: source_tables(connector, tables)? };
         let source = self.open(config).await?;
         let mut findings = within(CALL_TIMEOUT, source.check()).await?;
         if !findings.iter().any(|finding| matches!(finding, Finding::Error(_))) {
@@ -74,6 +80,16 @@ impl SourceWorker {
             }
         }
         Ok(findings)
+    }
+
+    /// The problems of a source file with which capturing would make the database's own writes fail or wait.
+    ///
+    /// # Errors
+    /// If the source does not answer within seconds.
+    pub async fn hazards(&self, connector: &Connector, tables: &[Arc<Table>], connection: Connection) -> Result<Vec<String>> {
+        let driver = self.0(&connection.address.scheme).map_err(Failure::incompatible)?;
+        let config = SourceConfig { id: CHECK_ID.into(), connection, tables: source_tables(connector, tables)? };
+        within(HAZARD_TIMEOUT, driver.hazards(config)).await
     }
 
     async fn connect(&self, context: &Context, tables: &[Arc<Table>]) -> Result<Arc<dyn Source>> {

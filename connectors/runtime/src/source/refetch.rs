@@ -52,8 +52,14 @@ async fn fetch(session: &mut Session<'_>, table: usize, keys: &[Vec<Value>]) -> 
             return Ok(None);
         }
     };
-    if session.ledger.tables[table].state.has_private_column() && session.describe().await?[table].as_ref() != Ok(layout) {
-        return Ok(None);
+    if session.ledger.tables[table].state.has_private_column() {
+        let described = session.describe().await?;
+        if session.differs(&described) {
+            return Err(Failure::transient("the source's columns have just changed"));
+        }
+        if described[table].is_err() {
+            return Ok(None);
+        }
     }
     let Session { layouts, ledger, mappers, dead_letters, .. } = session;
     let captured = &mut ledger.tables[table];
