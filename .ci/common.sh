@@ -26,9 +26,9 @@ fi
 everything=(--locked --workspace --features stele/all-connectors)
 
 test_log="$(mktemp)"
-timings=()
+timings="$(mktemp)"
 
-timing() { printf '%3d min %02d s  %s' $(($1 / 60)) $(($1 % 60)) "$2"; }
+timing() { printf '%3d min %02d s  %s\n' $(($1 / 60)) $(($1 % 60)) "$2"; }
 
 # step NAME COMMAND...: runs a command and records its time. A failure ends the script.
 step() {
@@ -37,8 +37,22 @@ step() {
   printf '\n== %s\n' "$name"
   "$@" || status=$?
   if [ "$status" -ne 0 ]; then name="$name FAILED"; fi
-  timings+=("$(timing $((SECONDS - started)) "$name")")
-  echo "== ${timings[-1]}"
+  printf '== %s\n' "$(timing $((SECONDS - started)) "$name" | tee -a "$timings")"
+  return "$status"
+}
+
+# in_parallel FUNCTION FUNCTION: runs both to their end, and fails if either fails. The second one's output follows the first one's.
+in_parallel() {
+  local log first second status=0
+  log="$(mktemp)"
+  "$1" &
+  first=$!
+  "$2" >"$log" 2>&1 &
+  second=$!
+  wait "$first" || status=$?
+  wait "$second" || status=$?
+  cat "$log"
+  rm -f "$log"
   return "$status"
 }
 
@@ -99,8 +113,9 @@ test_histories() {
 
 summary() {
   echo
-  printf '%s\n' "${timings[@]}" "$(timing "$SECONDS" total)"
+  cat "$timings"
+  timing "$SECONDS" total
   awk '/^test result:/ { passed += $4; failed += $6 } END { if (NR) printf "%d passed, %d failed\n", passed, failed }' "$test_log"
-  rm -f "$test_log"
+  rm -f "$test_log" "$timings"
 }
 trap summary EXIT

@@ -10,8 +10,10 @@ debian_packages() {
     [ "$(dpkg-query --show --showformat '${db:Status-Status}' "$name" 2>/dev/null)" = installed ] || missing+=("$name")
   done
   if [ ${#missing[@]} -gt 0 ]; then
-    apt-get update >/dev/null
-    DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends "${missing[@]}" >/dev/null
+    # Test suites run in parallel, and apt fails instead of waiting for another apt.
+    mkdir -p "$tools"
+    flock --close "$tools/apt.lock" apt-get update >/dev/null
+    DEBIAN_FRONTEND=noninteractive flock --close "$tools/apt.lock" apt-get install --yes --no-install-recommends "${missing[@]}" >/dev/null
   fi
 }
 
