@@ -53,10 +53,11 @@ with publication as (
                     where part >= 16384)
                 select id from used order by id) end as types,
             -- What publishes the table, and then each table above it: the OID of an entry, 0 for nothing, -1 for a filter.
+            -- The casts keep the planner from reading all of the publication's entries for each table.
             array(
                 select coalesce(
                     (select case when /*FILTER*/ then -1 else r.oid::int8 end
-                     from pg_publication_rel r where r.prrelid = line.id and r.prpubid = p.oid),
+                     from pg_publication_rel r where r.prrelid = line.id and r.prpubid::int8 = p.oid::int8),
                     /*SCHEMA*/,
                     case when p.puballtables then p.oid::int8 else 0 end)
                 from publication p, unnest(
@@ -71,7 +72,7 @@ select txid_current_snapshot()::text, p.version, p.pubviaroot, p.is_whole, p.has
         'oid', c.oid::int8, 'name', c.nspname || '.' || c.relname, 'quoted', format('%I.%I', c.nspname, c.relname),
         'is_partitioned', c.relkind = 'p', 'is_inherited', c.is_inherited, 'is_readable', c.is_readable, 'is_owned', c.is_owned,
         'hides_rows', c.hides_rows, 'last_column', c.relnatts, 'entries', c.entries,
-        'is_listed', exists (select from pg_publication_rel where prrelid = c.oid and prpubid = p.oid offset 0),
+        'is_listed', exists (select from pg_publication_rel where prrelid = c.oid and prpubid::int8 = p.oid::int8 offset 0),
         -- The replica identity's index, or else the primary key, or else a unique index without nulls.
         'key', (
             select json_build_object('names', k.names, 'is_deferred', not i.indimmediate)

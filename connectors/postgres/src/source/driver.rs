@@ -67,6 +67,10 @@ impl Source for Server {
         Ok(Arc::new(ExportedSnapshot::begin(self, tables, resume).await?))
     }
 
+    async fn comparison(&self, table: usize, position: &Position) -> Result<Arc<dyn Snapshot>> {
+        Ok(Arc::new(ExportedSnapshot::after(self, table, position).await?))
+    }
+
     async fn stream(&self, request: StreamRequest, events: &mut EventSender) -> Result<()> {
         stream::run(self, request, events).await
     }

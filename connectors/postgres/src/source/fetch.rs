@@ -13,7 +13,7 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use std::time::Duration;
 
 /// A read sees asynchronous commits that are not flushed yet. Taking a transaction ID logs a commit, so an idle stream gets this far.
-const END_OF_WAL: &str = "select pg_current_wal_insert_lsn(), txid_current()";
+pub(super) const END_OF_WAL: &str = "select pg_current_wal_insert_lsn(), txid_current()";
 /// All tables wait for the read.
 const LOCK_TIMEOUT: &str = "set lock_timeout = '2s'";
 

@@ -21,7 +21,7 @@ pub(super) struct Anchor {
     pub end: PgLsn,
     /// The ID of a transaction, or `None` for a snapshot.
     pub transaction: Option<u32>,
-    /// The time of the commit, or the start time of the snapshot's server. In microseconds.
+    /// The time of the commit, or the start time of the snapshot's server. In microseconds. 0 for a position of release 0.2.
     pub time: i64,
 }
 

@@ -23,7 +23,7 @@ impl Replay {
     /// that cannot be verified, because the server has restarted since. `started` is the server's start time.
     pub fn expect(&mut self, position: &WalPosition, confirmed: PgLsn, started: i64) -> bool {
         let Some(anchor) = position.anchor.filter(|_| position.lsn > confirmed) else { return true };
-        let is_found = anchor.end <= confirmed || (anchor.transaction.is_none() && anchor.time == started);
+        let is_found = anchor.end <= confirmed || (anchor.transaction.is_none() && [started, 0].contains(&anchor.time));
         let is_verifiable = is_found || anchor.transaction.is_some();
         if is_verifiable && self.0.iter().all(|known| (known.anchor, known.position) != (anchor, position.lsn)) {
             self.0.push(Expected { anchor, is_found, position: position.lsn });

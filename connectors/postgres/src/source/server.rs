@@ -2,6 +2,7 @@
 
 use super::catalog::{Catalog, PLANNER_SETTINGS, Reading, Wanted};
 use super::values::SESSION_SETTINGS;
+use super::visibility::Visibility;
 use crate::connect::{Client, Endpoint, failure};
 use connector_api::{Result, SourceConfig};
 use parking_lot::Mutex;
@@ -10,11 +11,14 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tokio::sync::OnceCell;
+use tokio::time::Instant;
 use tokio_postgres::Statement;
 
 const PUBLICATION_OPTION: &str = "publication";
 /// The stream depends on the shared connection, so that must not wait for a table.
 const SHARED_SETTINGS: &str = "set lock_timeout = '200ms'";
+/// For more tables, it pays to ask first whether anything can have changed.
+const MAX_CHEAP_TABLES: usize = 16;
 const VISIBILITY_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const REMEMBERED_TRANSACTIONS: usize = 4_096;
 
@@ -77,6 +81,15 @@ impl Server {
         let recent = indexes.iter().map(|index| known[*index].clone().filter(|reading| reading.at.elapsed() < max_age));
         if let Some(readings) = recent.collect::<Option<Vec<_>>>() {
             return Ok(readings);
+        }
+        if indexes.len() > MAX_CHEAP_TABLES {
+            let now = Visibility::parse(self.client.query_one("select txid_current_snapshot()::text", &[]).await.map_err(failure)?.get(0))?;
+            // No transaction has ended since these readings.
+            known.iter_mut().flatten().filter(|reading| *reading.visibility == now).for_each(|reading| reading.at = Instant::now());
+            let current = indexes.iter().map(|index| known[*index].clone().filter(|reading| *reading.visibility == now));
+            if let Some(readings) = current.collect::<Option<Vec<_>>>() {
+                return Ok(readings);
+            }
         }
         let wanted: Vec<_> = indexes.iter().map(|index| self.wanted(*index, known[*index].as_ref())).collect();
         let readings = self.catalog.read(&self.client, statement, &wanted).await?;

@@ -3,7 +3,9 @@
 use super::catalog::{PLANNER_SETTINGS, Reading};
 use super::copy::{self, Selection};
 use super::encoding::Encoding;
+use super::fetch::END_OF_WAL;
 use super::origin::Origin;
+use super::position::WalPosition;
 use super::replication::Replication;
 use super::server::{Server, session};
 use super::table::Table;
@@ -34,8 +36,9 @@ pub(super) struct ExportedSnapshot {
     horizon: u64,
     name: String,
     start: Position,
+    end: Position,
     /// The snapshot exists as long as this connection stays open and idle.
-    _exporter: Replication,
+    _exporter: Box<dyn Send + Sync>,
 }
 
 impl ExportedSnapshot {
@@ -78,7 +81,39 @@ impl ExportedSnapshot {
             }
         }
         let config = server.config.clone();
-        Ok(Self { config, endpoint, encoding, tables, horizon, name, start: start.to_string(), _exporter: exporter })
+        Ok(Self {
+            config,
+            endpoint,
+            encoding,
+            tables,
+            horizon,
+            name,
+            start: start.to_string(),
+            end: start.to_string(),
+            _exporter: Box::new(exporter),
+        })
+    }
+
+    /// A snapshot somewhere after a position of the stream. It needs no slot, so it waits for no transaction and changes nothing.
+    pub async fn after(server: &Server, index: usize, position: &str) -> Result<Self> {
+        let exporter = server.session().await?;
+        server.wait_until_streamed_is_visible().await?;
+        exporter.run(&format!("{PLANNER_SETTINGS}; begin isolation level repeatable read read only")).await?;
+        let name: String = exporter.query_one("select pg_export_snapshot()", &[]).await.map_err(failure)?.get(0);
+        let lsn = server.client.query_one(END_OF_WAL, &[]).await.map_err(failure)?.get(0);
+        let statement = server.catalog.prepare(&exporter).await?;
+        let readings = server.catalog.read(&exporter, &statement, &[server.wanted(index, None)]).await?;
+        Ok(Self {
+            config: server.config.clone(),
+            endpoint: server.client.endpoint.clone(),
+            encoding: server.catalog.encoding,
+            tables: BTreeMap::from([(index, checks::suitable_one(server, index, &readings[0]))]),
+            horizon: readings[0].visibility.horizon,
+            name,
+            start: position.to_owned(),
+            end: WalPosition { lsn, anchor: None, ..WalPosition::parse(position)? }.to_string(),
+            _exporter: Box::new(exporter),
+        })
     }
 
     fn table(&self, index: usize) -> Result<Arc<Table>> {
@@ -160,6 +195,6 @@ impl Snapshot for ExportedSnapshot {
     }
 
     async fn end(&self) -> Result<Position> {
-        Ok(self.start())
+        Ok(self.end.clone())
     }
 }

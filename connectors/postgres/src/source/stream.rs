@@ -56,7 +56,7 @@ pub(super) async fn run(server: &Server, request: StreamRequest, events: &mut Ev
     let (name, publication) = (escape_identifier(&server.config.id), escape_identifier(&server.catalog.publication).replace('\'', "''"));
     let command = format!("START_REPLICATION SLOT {name} LOGICAL {first} (proto_version '1', publication_names '{publication}')");
     let (reader, writer) = replication.start(&command).await?;
-    let anchor = from.anchor.or(Some(Anchor { end: from.lsn, transaction: None, time: slot.started }));
+    let anchor = from.anchor.or(Some(Anchor { end: from.lsn, transaction: None, time: 0 }));
     let progress = Progress::default();
     let receiver = Receiver::new(server, &progress, decoders, watch, start.replay, WalPosition { lsn: from.lsn, history, anchor });
     tokio::select! {

@@ -3,7 +3,7 @@
 use connector_api::{Failure, Result};
 
 /// The IDs have their epoch, unlike those of the stream.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub(super) struct Visibility {
     /// All earlier transactions had ended.
     pub horizon: u64,
