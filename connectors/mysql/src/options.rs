@@ -91,6 +91,7 @@ impl TlsMode {
                 Err(Failure::incompatible(format!("option {option} is '{value}', but `tls` requires TLS: remove one of them")))
             }
             (Self::Required, Some(Tls { ca: Some(_), .. })) => Ok(Self::VerifyCa),
+            (Self::Required, Some(_)) => Ok(Self::VerifyIdentity),
             _ => Ok(mode),
         }
     }

@@ -8,6 +8,7 @@ use connector_api::{Failure, Result, SourceConfig};
 use std::collections::BTreeMap;
 use std::num::{NonZeroU32, NonZeroU64};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -19,6 +20,8 @@ pub(crate) struct Server {
     pub chunk_rows: u64,
     replica_id: Option<NonZeroU32>,
     pub cache: CatalogCache,
+    /// Whether a stream has verified the stored positions. A restart of the server ends `idle`, and with it this connection.
+    pub is_verified: AtomicBool,
     endpoint: Endpoint,
     identity: String,
     variables: BTreeMap<String, String>,
@@ -34,7 +37,17 @@ impl Server {
         session.run(CATALOG_SETTINGS).await?;
         let variables = session.rows("show global variables").await?.into_iter().map(|[name, value]| (name, value)).collect();
         let (cache, identity) = (CatalogCache::new(config.tables.len()), session.identity.clone());
-        Ok(Self { config, chunk_rows, replica_id, cache, endpoint, variables, identity, idle: Mutex::new(Some(session)) })
+        Ok(Self {
+            config,
+            chunk_rows,
+            replica_id,
+            cache,
+            is_verified: AtomicBool::new(false),
+            endpoint,
+            variables,
+            identity,
+            idle: Mutex::new(Some(session)),
+        })
     }
 
     /// A global variable at the time of the connection. It is empty if the server has no such variable.

@@ -65,10 +65,12 @@ impl<'a> Output<'a> {
                 tables.push(None);
                 continue;
             }
-            // A locked table keeps its last definition. The runtime learns of a missing one from its next description.
-            let table =
-                server.table(index).await?.or_else(|failure| server.cache.last(index).ok_or(failure)).map_err(Failure::transient)?;
-            table.verify(&state.layout)?;
+            // A table that is locked, or has just changed, keeps the definition that the runtime knows. The log has the change.
+            let (earlier, present) = (server.cache.last(index), server.table(index).await?);
+            let table = match present.and_then(|table| table.verify(&state.layout).map(|()| table)) {
+                Ok(table) => table,
+                Err(failure) => earlier.filter(|table| table.layout() == state.layout).ok_or_else(|| Failure::transient(failure))?,
+            };
             let copied = state.copied_at.as_deref().map(Checkpoint::parse).transpose()?.map(|start| start.delivered);
             names.push(table.name.clone());
             tables.push(Some(Followed { table, copied: copied.unwrap_or_default(), definitions: Definitions::default(), logged: None }));

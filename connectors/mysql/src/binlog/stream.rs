@@ -17,6 +17,7 @@ use connector_api::{Event, EventSender, Failure, HEARTBEAT_INTERVAL, Result, Str
 use futures::StreamExt;
 use mysql_async::{BinlogStream, BinlogStreamRequest, Error};
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -24,17 +25,13 @@ use tokio::time::Instant;
 const TICK: Duration = HEARTBEAT_INTERVAL.checked_div(2).expect("the divisor is not zero");
 /// The heartbeats at one offset, while transactions are outstanding, after which the stream reconnects.
 const MAX_STALLED_HEARTBEATS: u32 = 120;
+const MAX_LOOKUP_SECONDS: u32 = 600;
 
 pub(crate) async fn follow(server: &Server, request: StreamRequest, events: &mut EventSender) -> Result<()> {
     let (mut from, mut session) = (Checkpoint::parse(&request.from)?, server.session().await?);
-    let present = position::upper_bound(&mut session).await?;
-    let copies = request.tables.iter().filter(|table| !table.is_skipped).filter_map(|table| table.copied_at.as_ref());
-    for position in copies.chain([&request.from]).collect::<BTreeSet<_>>() {
-        history::verify(server, &present, &Checkpoint::parse(position)?).await?;
-        events.send(Event::Alive).await;
-    }
-    if from.last.is_none() {
-        from.last = history::newest_anchor(server, &from.delivered).await?;
+    tokio::select! {
+        verified = verify_start(server, &mut session, &request, &mut from) => verified?,
+        () = report_life(events) => return Err(Failure::transient("MySQL takes too long to find the position in its binary log")),
     }
     let output = Output::new(server, &mut session, &request.tables, &from, events).await?;
     let mut watermark = Watermark { head: Head::read(&mut session).await?, session, time: None, stall: (0, 0) };
@@ -59,6 +56,30 @@ pub(crate) async fn follow(server: &Server, request: StreamRequest, events: &mut
         }
     }
     Err(Failure::transient("MySQL has closed the replication connection"))
+}
+
+/// Each lookup of a transaction scans a file of the log, so only the first stream of a connection makes them.
+async fn verify_start(server: &Server, session: &mut Session, request: &StreamRequest, from: &mut Checkpoint) -> Result<()> {
+    let present = position::upper_bound(session).await?;
+    if server.is_verified.load(Ordering::Relaxed) {
+        return verify_includes(&present, &from.delivered);
+    }
+    let copies = request.tables.iter().filter(|table| !table.is_skipped).filter_map(|table| table.copied_at.as_ref());
+    for position in copies.chain([&request.from]).collect::<BTreeSet<_>>() {
+        history::verify(server, &present, &Checkpoint::parse(position)?).await?;
+    }
+    if from.last.is_none() {
+        from.last = history::newest_anchor(server, &from.delivered).await?;
+    }
+    server.is_verified.store(true, Ordering::Relaxed);
+    Ok(())
+}
+
+async fn report_life(events: &mut EventSender) {
+    for _ in 0..MAX_LOOKUP_SECONDS {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        events.send(Event::Alive).await;
+    }
 }
 
 async fn open_log(server: &Server, after: &GtidSet) -> Result<BinlogStream> {
