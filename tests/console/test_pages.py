@@ -33,7 +33,7 @@ def test_every_page_shows_at_1024_px_in_light_and_dark(cluster, visit, role):
         console.show(view)
         assert console.page.evaluate(OVERFLOW) <= 0, view.name
         assert console.page.locator("main img").count() == 0, view.name
-        assert not re.search(r"\bundefined\b|\bNaN\b|\[object ", console.page.locator("main").inner_text()), view.name
+        assert not re.search(r"\bundefined\b|\bNaN\b|\[object |`stele ", console.page.locator("main").inner_text()), view.name
         for scheme in ("dark", "light"):
             console.page.emulate_media(color_scheme=scheme)
             assert is_dark(console.page) == (scheme == "dark"), view.name

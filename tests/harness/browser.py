@@ -73,10 +73,12 @@ def views(table: str, derived: str) -> list[View]:
     return [
         View("overview", "", ".health"),
         View("servers", "servers", "[aria-label='Tablet servers'] tbody tr"),
+        View("server", "servers/1", "[aria-label='Details']"),
         View("tables", "tables", "tbody tr"),
         View("table", f"tables/{table}", "main:has(.stats) .key-range"),
         View("heatmap", "heatmap", "[aria-label='Hottest keys']"),
         View("procedures", "procedures", "[aria-label='Schedules']"),
+        View("backups", "backups", "main:has(.stats) [aria-label='Dropped tables']"),
         View("derived-graph", "derived", ".dag-canvas canvas"),
         View("derived-list", "derived?view=list", ".dag-list tbody tr"),
         View("derived-table", f"derived/{derived}", "[aria-label='Definition'] pre", reads_tables=True),
