@@ -51,6 +51,10 @@ pub(super) async fn collect_orphans(open: impl Fn() -> Vec<Arc<Inner>>) {
     loop {
         sleep(POLL_INTERVAL).await;
         for (key, tablet) in by_key(open(), &mut last) {
+            // A new, empty tablet has had no earlier owner that could leave anything behind.
+            if tablet.epoch == Epoch(1) && tablet.integrity.inherited.is_empty() {
+                last.entry(key).or_insert_with(|| (Instant::now(), true));
+            }
             let delay = |succeeded: bool| if succeeded && !tablet.has_uncollected_orphans() { COLLECTION_INTERVAL } else { RETRY_DELAY };
             if last.get(&key).is_some_and(|(at, succeeded)| at.elapsed() < delay(*succeeded)) {
                 continue;
