@@ -90,7 +90,7 @@ fn clones_show_their_source_as_it_was_and_share_its_objects_until_nobody_needs_t
     std::fs::write(folder.join("0000000001-00000000000000000099.staging#1"), "half an SSTable").unwrap();
     // The source goes, and what the others need of it stays; nobody has it in a cache.
     let ended: Vec<_> = source.iter().cloned().chain(tablets(&http, TABLE)).collect();
-    assert_eq!(http.delete(&format!("/v1/tables/{TABLE}")), 204);
+    assert_eq!(http.delete(&format!("/v1/tables/{TABLE}?purge=true")), 204);
     for n in 0..2 {
         cluster.servers[n].kill();
         cluster.restart_server(n);
@@ -104,7 +104,7 @@ fn clones_show_their_source_as_it_was_and_share_its_objects_until_nobody_needs_t
     admin(&url, &["snapshot", "drop", &format!("{TABLE}@first")]).ok();
     assert!(snapshots(&http).is_empty());
     for table in ["raw.now", "raw.first", TABLE] {
-        assert_eq!(http.delete(&format!("/v1/tables/{table}")), 204);
+        assert_eq!(http.delete(&format!("/v1/tables/{table}?purge=true")), 204);
     }
     wait_for("the objects that nobody needs to be deleted", || (of_tablets(&cluster.bucket(), &ended) == 0).then_some(()));
     wait_for("the snapshot's manifests to be deleted", || (!has_files(&cluster.bucket().join("snapshots"))).then_some(()));

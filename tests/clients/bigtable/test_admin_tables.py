@@ -58,6 +58,19 @@ def test_a_table_without_families_is_created_listed_and_deleted(
             call(name=table.name)
 
 
+def test_a_deleted_table_is_undeleted(instance: Instance) -> None:
+    table = instance.create("a-b", "f")
+    instance.write("a-b", b"k", b"v")
+    written = instance.values("a-b")
+    with pytest.raises(errors.AlreadyExists):
+        instance.admin.undelete_table(name=table.name)
+    instance.admin.delete_table(name=table.name)
+    with pytest.raises(errors.NotFound):
+        instance.admin.undelete_table(name=instance.path("a_b"))
+    assert instance.admin.undelete_table(name=table.name).result() == table
+    assert instance.values("a-b") == written
+
+
 def test_similar_ids_are_different_tables(stele: Stele, instance: Instance) -> None:
     ids = ["a-b", "a_b", "a.b", "A-B", "_", "9" * 50]
     other = Instance(stele)
@@ -320,6 +333,7 @@ def test_admin_calls_need_the_rights_of_their_rest_routes(secured: Stele) -> Non
         lambda: other.get("missing"),
         lambda: other.modify("crm.users", {"id": "g", "create": {}}),
         lambda: other.admin.delete_table(name=name),
+        lambda: other.admin.undelete_table(name=name),
         lambda: other.admin.drop_row_range({"name": name, "row_key_prefix": b"a"}),
         lambda: owner.update("t", deletion_protection=False),
         lambda: owner.back_up("t", "b"),

@@ -67,11 +67,11 @@ def expect_derived_equal_sql(stele: Stele) -> None:
         assert "sound" in stele.cli("derived", "verify", table)
 
 
-def refusal(*command: str | Path, variables: dict[str, str] | None = None) -> str:
-    """The output of a command that must exit with code 1."""
+def refusal(*command: str | Path, variables: dict[str, str] | None = None, code: int = 1) -> str:
+    """The output of a command that must exit with `code`."""
     env = environment() | (variables or {})
     done = subprocess.run(command, env=env, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=DEADLINE_SECONDS, check=False)
-    assert done.returncode == 1, f"{command} exited with {done.returncode}:\n{done.stdout}{done.stderr}"
+    assert done.returncode == code, f"{command} exited with {done.returncode}:\n{done.stdout}{done.stderr}"
     return done.stdout + done.stderr
 
 

@@ -50,6 +50,7 @@ class Table:
     upstream: str | None = None
     # The file entries of that source's other tables, which the model does not follow.
     neighbours: list[dict[str, Any]] = field(default_factory=list)
+    history: str | None = None
 
     @property
     def is_copy(self) -> bool:

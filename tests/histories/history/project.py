@@ -18,6 +18,8 @@ def table_spec(table: Table) -> dict[str, Any]:
         "key": [{name: TYPES[name]} for name in table.key],
         "columns": {name: column for name, column in columns.items() if name not in table.key},
     }
+    if table.history:
+        spec["history"] = table.history
     return spec | ({"subject": {"column": "user_id"}} if table.has_subject else {})
 
 

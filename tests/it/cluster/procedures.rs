@@ -164,6 +164,7 @@ fn the_objects_of_ended_tablets_are_deleted() {
     let folder = |tablet: &str| cluster.bucket().join("tablets").join(tablet);
     assert!(!children.contains(&id(&parent)) && children.iter().all(|child| folder(child).exists()));
     assert_eq!(http.delete("/v1/tables/raw.killed"), 204);
+    assert_eq!(http.delete("/v1/admin/dropped-tables/raw.killed"), 204);
     wait_for("the dropped table's objects to be deleted", || {
         let left = children.iter().chain([&id(&parent)]).filter(|t| has_files(&folder(t))).count();
         (left == 0).then_some(())

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use common::ids::{Epoch, ProcedureId};
 use common::key::KeyRange;
 use common::objects::{Referrer, SstableName};
-use protocol::rpc::master::{BackupContents, BackupPart, Procedure, Schedule, SnapshotPartView, SnapshotStage, TableSource};
+use protocol::rpc::master::{BackupContents, BackupPart, Procedure, Schedule, SnapshotPartView, SnapshotStage, TableSource, UndoCommand};
 use std::time::Duration;
 
 const SECOND: i64 = 1_000_000;
@@ -268,6 +268,46 @@ fn a_schedule_takes_and_keeps_as_many_as_it_says() {
     let end = Micros(c.at).after(Duration::from_secs(20));
     assert_eq!(c.state.outlived_snapshots(end.before(Duration::from_secs(1))), []);
     assert_eq!(c.state.outlived_snapshots(end), taken[2..], "they live as long as they would have");
+}
+
+fn enable_undo(c: &mut Cluster) {
+    let enabled = protocol::catalog::RecordWrite::put(protocol::environment::undo::ENABLED, &true).unwrap();
+    c.command(Command::write_records(vec![enabled])).unwrap();
+}
+
+#[test]
+fn the_newest_scheduled_snapshot_outlives_its_table() {
+    let (mut c, _) = served();
+    enable_undo(&mut c);
+    c.command(Command::ScheduleSnapshots { table: "raw.a".into(), schedule: Some(Schedule { every: 10, keep: 2 }) }).unwrap();
+    let mut taken = Vec::new();
+    for name in ["older", "newer"] {
+        c.change(Change::TakeSnapshot { table: "raw.a".into(), name: name.into() });
+        let id = *c.state.snapshots.keys().next_back().unwrap();
+        parts(&mut c, id, "raw.a");
+        c.change(Change::TableDone { procedure: id });
+        taken.push(id);
+        c.at += 10 * SECOND;
+    }
+    c.command(UndoCommand::DropForGood("raw.a".into()).command()).unwrap();
+    assert_eq!(c.state.outlived_snapshots(Micros::MAX), taken[..1]);
+}
+
+#[test]
+fn a_copy_replaces_its_origin_under_the_readers() {
+    let (mut c, _) = served();
+    enable_undo(&mut c);
+    c.define(vec![put("core.x", "f", &["raw.a"])]).unwrap();
+    let replace = |with: &str| UndoCommand::Replace { table: "raw.a".into(), with: with.into() }.command();
+    let id = clone(&mut c, TableSource::Table { table: "raw.a".into() }, "raw.b").unwrap();
+    parts(&mut c, id, "raw.a");
+    c.change(Change::TableDone { procedure: id });
+    let (old, copy) = (c.id("raw.a"), c.id("raw.b"));
+    c.raw("raw.stranger");
+    assert_eq!(kind(c.command(replace("raw.stranger"))), ErrorKind::FailedPrecondition);
+    c.command(replace("raw.b")).unwrap();
+    assert!(c.id("raw.a") == copy && c.state.table_named("raw.b").is_none() && c.state.tables[&old].dropped.is_some());
+    assert!(c.state.derived[&c.id("core.x")].inputs.iter().all(|followed| followed.input != old));
 }
 
 #[test]

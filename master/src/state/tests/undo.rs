@@ -1,8 +1,9 @@
-//! Undo records and grace periods.
+//! Undo records, grace periods and dropped tables.
 
 use super::*;
 use protocol::catalog::RecordWrite;
 use protocol::environment::undo::{self, UndoRecord};
+use protocol::rpc::master::{UNDO_TTL, UndoCommand};
 
 fn enabled() -> Cluster {
     let mut c = chain();
@@ -71,4 +72,41 @@ fn renames_and_seeds_that_were_loaded_in_place_are_recorded_as_irreversible() {
     let record: UndoRecord = c.state.records[&undo::key(&newest(&c))].parse().unwrap();
     let texts: Vec<_> = record.irreversible.iter().map(|effect| effect.text.as_str()).collect();
     assert_eq!(texts, ["the rename of core.c to core.d", "the rows of seed raw.a"]);
+}
+
+fn dropped(c: &mut Cluster, name: &str) -> TableId {
+    let id = c.raw(name);
+    c.command(Command::DropTable { name: name.into() }).unwrap();
+    id
+}
+
+#[test]
+fn a_dropped_table_comes_back_until_its_time_is_over() {
+    let mut c = enabled();
+    let undrop = |table, name: &str| UndoCommand::Undrop { table, name: name.into() }.command();
+    let (first, second) = (dropped(&mut c, "raw.x"), dropped(&mut c, "raw.x"));
+    c.command(undrop(first, "raw.x")).unwrap();
+    assert_eq!(c.id("raw.x"), first);
+    assert_eq!(kind(c.command(undrop(second, "raw.x"))), ErrorKind::AlreadyExists);
+    assert_eq!(kind(c.command(UndoCommand::Purge(vec![first]).command())), ErrorKind::NotFound);
+    c.change(Change::ForgetRetired);
+    assert_eq!(c.state.tablets_of(second).count(), 1);
+    c.at = Micros(c.at).after(UNDO_TTL).0;
+    assert_eq!(c.state.overdue_drops(Micros(c.at)), [second]);
+    c.change(Change::ForgetRetired);
+    assert_eq!(c.state.tablets_of(second).count(), 0);
+    assert_eq!(kind(c.command(undrop(second, "raw.y"))), ErrorKind::NotFound);
+}
+
+#[test]
+fn a_history_begins_with_its_setting() {
+    let mut c = enabled();
+    let with = |history: &str| change(vec![TableSpec { history: Some(history.into()), ..spec("raw.a") }], Vec::new(), "");
+    let start = |c: &Cluster| c.state.table_named("raw.a").unwrap().history_start(Micros(c.at));
+    assert_eq!(start(&c), None);
+    c.command(with("1s")).unwrap();
+    assert_eq!(start(&c), Some(Micros(c.at)));
+    c.at += 10_000_000;
+    c.command(with("1h")).unwrap();
+    assert_eq!(start(&c), Some(Micros(c.at - 1_000_000)), "earlier states are gone");
 }

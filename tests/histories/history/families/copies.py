@@ -21,7 +21,7 @@ class Lost(dict[int, tuple[set[str], frozenset[str]]]):
     """The last tags and row policy of each dropped table, by its incarnation."""
 
 
-def _copied(world: World, content: Table, name: str) -> Table:
+def copied_table(world: World, content: Table, name: str) -> Table:
     """A copy follows the table that it was taken from. A subject also comes from a later table of that name."""
     origin = world.model.tables[content.origin]
     follows = content.incarnation == origin.incarnation
@@ -55,7 +55,7 @@ def drop_snapshot(world: World, table: str) -> None:
 def clone(world: World, table: str, name: str) -> None:
     require(name not in world.model.tables)
     world.cli("admin", "clone", table, name)
-    world.model.tables[name] = _copied(world, world.model.tables[table], name)
+    world.model.tables[name] = copied_table(world, world.model.tables[table], name)
 
 
 @family.step(3, table=ORIGINS, kind=KINDS, name=COPIES)
@@ -63,7 +63,7 @@ def restore(world: World, table: str, kind: str, name: str) -> None:
     require((table, kind) in world.state(Saved) and name not in world.model.tables)
     source, content = world.state(Saved)[table, kind]
     world.cli("admin", "restore", source, name)
-    world.model.tables[name] = _copied(world, content, name)
+    world.model.tables[name] = copied_table(world, content, name)
     world.model.apply_ledger()
 
 
