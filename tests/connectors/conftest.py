@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 from harness import processes
-from kit import postgres_server, sources
+from kit import kafka_server, postgres_server, schema_registry, sources
 from support import LONG, servers
 
 for variable in [name for name in os.environ if name.startswith("PG")]:
@@ -71,3 +71,16 @@ def db(upstream: postgres_server.PostgresServer) -> Iterator[postgres_server.Dat
     """A new database of `upstream`. Its name is also a free name for a source."""
     yield upstream.create_database()
     upstream.start()
+
+
+@pytest.fixture(scope="session")
+def kafka(binary: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[kafka_server.KafkaServer]:
+    with kafka_server.KafkaServer(binary, tmp_path_factory.mktemp("kafka")) as server:
+        yield server
+
+
+@pytest.fixture
+def registry() -> Iterator[schema_registry.SchemaRegistry]:
+    """An empty mock of the Schema Registry."""
+    with schema_registry.SchemaRegistry() as mock:
+        yield mock

@@ -12,45 +12,14 @@ from confluent_kafka.admin import (
     ConfigResource,
     NewPartitions,
 )
-from harness.rest import wait_for
+from harness.rest import RestError, wait_for
 from kit import kafka_server
 from kit.kafka_server import PASSWORD, USER, finish
+from kit.kafka_sources import BY_KEY, BY_OFFSET, capture, numbered, pause, resume, values
 from kit.sources import Connector, deploy, seconds_of, secret
 from kit.workload import repeating, run_with_kills
 
 pytestmark = pytest.mark.long
-
-BY_KEY = {"key": [{"id": "int64"}], "columns": {"id": {"from": "_key"}, "v": "int64"}}
-BY_OFFSET = {"key": [{"_partition": "int64"}, {"_offset": "int64"}], "columns": {"v": "int64"}}
-
-
-@pytest.fixture(scope="module")
-def kafka(binary, tmp_path_factory):
-    with kafka_server.KafkaServer(binary, tmp_path_factory.mktemp("kafka")) as server:
-        yield server
-
-
-def capture(stele, topic, table=BY_KEY, connection=None, **settings):
-    return deploy(stele, topic.name, connection or topic.server.url, [table | {"from": topic.name, "name": f"{topic.name}.t"}], **settings)
-
-
-def numbered(*numbers):
-    return [(str(number), {"v": number}) for number in numbers]
-
-
-def values(source):
-    return [row["v"] for row in source.rows("t", "v")]
-
-
-def pause(source):
-    source.catch_up()
-    source.request("pause")
-    source.wait_for_state("paused")
-
-
-def resume(source):
-    source.request("resume")
-    source.wait_for_state("streaming")
 
 
 def test_discovery_keys_compacted_topics_by_key_and_others_by_offset(stele, kafka, tmp_path):
@@ -224,8 +193,7 @@ def test_a_replaced_topic_is_read_from_its_beginning(stele, kafka, later):
     topic = kafka.create_topic()
     topic.send(*numbered(1, 2))
     pause(source := capture(stele, topic))
-    finish(kafka.admin.delete_topics([topic.name]))
-    wait_for("the deletion", lambda: topic.name not in kafka.admin.list_topics().topics)
+    topic.delete()
     kafka.create_topic(name=topic.name).send(*numbered(*later))
     resume(source)
     assert values(source) == [1, 2, *later]
@@ -234,8 +202,10 @@ def test_a_replaced_topic_is_read_from_its_beginning(stele, kafka, later):
 def test_setup_errors_name_their_cause(stele, kafka):
     topic = kafka_server.Topic(kafka, "missing")
     capture(stele, topic).wait_for_state("failing", "missing: the topic does not exist")
-    for ending, message in [("/events", "has no path"), ("?key_format=avro", "text, json or bytes"), ("?sasl_mechanism=plain", "a user")]:
+    for ending, message in [("/events", "has no path"), ("?sasl_mechanism=plain", "a user")]:
         capture(stele, topic, connection=kafka.url + ending).wait_for_state("paused", message)
+    with pytest.raises((RestError, AssertionError), match="text, json or bytes"):
+        capture(stele, topic, connection=f"{kafka.url}?key_format=avro")
 
 
 def test_sasl_tls_and_acls(stele, kafka):

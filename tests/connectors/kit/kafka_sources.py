@@ -5,7 +5,7 @@ from typing import Any
 from support.servers import Stele
 
 from .kafka_server import Topic
-from .sources import Connector, deploy
+from .sources import Connector, apply, deploy
 
 BY_KEY = {"key": [{"id": "int64"}], "columns": {"id": {"from": "_key"}, "v": "int64"}}
 BY_OFFSET = {"key": [{"_partition": "int64"}, {"_offset": "int64"}], "columns": {"v": "int64"}}
@@ -19,7 +19,7 @@ def capture(stele: Stele, topic: Topic, table: Any = BY_KEY, connection: object 
 def discover(stele: Stele, topic: Topic, *arguments: str, query: str = "") -> tuple[Connector, str]:
     """Applies the discovered file, and returns its text. The table is called as the topic."""
     text = stele.cli("source", "discover", topic.server.url + query, f"--name={topic.name}", f"--tables={topic.name}", "--out=-", *arguments)
-    stele.apply({f"sources/{topic.name}.yaml": text})
+    apply(stele, {f"sources/{topic.name}.yaml": text})
     return Connector(stele, topic.name), text
 
 

@@ -11,8 +11,6 @@ from pathlib import Path
 from typing import Any, Self
 from urllib.parse import unquote, urlsplit
 
-from confluent_kafka.schema_registry import SchemaRegistryClient
-
 Reply = tuple[int, Any]
 
 
@@ -51,6 +49,9 @@ class SchemaRegistry:
         self._server.server_close()
 
     def client(self) -> Any:
+        # The import takes a second, which only the tests with a serializer should pay.
+        from confluent_kafka.schema_registry import SchemaRegistryClient
+
         return SchemaRegistryClient({"url": self.url})
 
     def require_login(self, user: str, password: str) -> None:

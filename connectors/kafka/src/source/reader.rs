@@ -274,7 +274,8 @@ impl Reader {
         if !is_at_cut {
             return events.push(Event::Progress(position.to_text()));
         }
-        let is_reached = |head: &&Head| self.topics.values().all(|topic| topic.has_reached(&head.ends[topic.table]));
+        let visible: Vec<_> = self.topics.values().filter(|topic| !topic.is_copying()).collect();
+        let is_reached = |head: &&Head| !visible.is_empty() && visible.iter().all(|topic| topic.has_reached(&head.ends[topic.table]));
         let reached = self.heads.iter().take_while(is_reached).count();
         let time = self.heads.drain(..reached).next_back().map(|head| head.time);
         events.push(Event::Commit { position: position.to_text(), time });
