@@ -10,7 +10,7 @@ interface BackupSchedule {
   location: string;
   every_seconds: number;
   keep_seconds: number;
-  bytes_per_second: Int | null;
+  bytes_per_second: Int;
   point_in_time: boolean;
   paused: boolean;
   /** Whether the masters' settings define it, so that no request can change it. */
@@ -18,7 +18,7 @@ interface BackupSchedule {
 }
 
 interface ClusterBackup {
-  id: string | Int;
+  id: string;
   location: string;
   taken_at: string;
   expires_at: string | null;

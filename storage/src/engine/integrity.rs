@@ -150,7 +150,9 @@ async fn follow_up(tablet: &Inner, damaged: &[DamagedObject], state: &mut Watche
 
 /// Adds the metrics of damage, scrubs and orphans to a scrape.
 pub(super) fn export_metrics(shared: &Shared, open: &[Arc<Inner>], samples: &mut Samples) {
-    let damaged: Vec<DamagedObject> = open.iter().flat_map(|tablet| tablet.damaged_objects()).collect();
+    // A dropped table fails no request, and its damage is often the reason for the drop.
+    let live = open.iter().filter(|tablet| tablet.table().dropped.is_none());
+    let damaged: Vec<DamagedObject> = live.flat_map(|tablet| tablet.damaged_objects()).collect();
     for (label, damage) in [("missing", Damage::Missing), ("corrupt", Damage::Corrupt)] {
         let count = damaged.iter().filter(|object| object.damage == damage).count();
         samples.gauge("stele_damaged_objects", "Objects of open tablets that are damaged", &[("damage", label)], count as f64);

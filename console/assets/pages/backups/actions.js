@@ -39,7 +39,7 @@ export function backUpCluster(schedule) {
  * @returns {Action}
  */
 export function scheduleBackups(current) {
-  const rate = current?.bytes_per_second ?? undefined;
+  const rate = current?.bytes_per_second;
   return {
     title: "Schedule backups",
     text: "Backs up the whole cluster at a regular interval. The last good backup never expires.",
@@ -48,14 +48,14 @@ export function scheduleBackups(current) {
       location(current?.location),
       { name: "every", label: "Every", value: current ? `${current.every_seconds}s` : "1h", required: true },
       { name: "keep", label: "Keep for", value: current ? `${current.keep_seconds}s` : "30d", required: true },
-      { name: "any_time", label: "Allow a restore to any time between backups", value: current?.point_in_time ? "on" : "", checkbox: true },
+      { name: "any_time", label: "Allow a restore to any time between backups", value: current?.point_in_time === false ? "" : "on", checkbox: true },
     ],
     command: (value) => [
       ...["admin", "backup", "schedule", value("location")],
       ...option("--every", value("every")),
       ...option("--keep", value("keep")),
       ...option("--bytes-per-second", rate),
-      value("any_time") !== "" && "--point-in-time",
+      value("any_time") === "" && "--no-point-in-time",
     ],
     request: (value) => ({
       method: "PUT",
@@ -105,7 +105,6 @@ export function deleteBackup(id) {
     destructive: true,
     command: () => ["admin", "backup", "delete", id],
     request: () => ({ method: "DELETE", url: path`/v1/admin/backups/${id}` }),
-    done: `Backup ${id} is deleted.`,
   };
 }
 
@@ -136,8 +135,9 @@ export function resumeCluster() {
     title: "Resume the restored cluster",
     text: "Webhooks and schedules run again. Make sure first that the original cluster has stopped.",
     confirm: "Resume",
-    command: () => ["admin", "resume"],
-    request: () => ({ method: "POST", url: "/v1/admin/resume" }),
+    fields: [{ name: "take_over", label: "Take over the backup location, so that the original can no longer write to it", checkbox: true }],
+    command: (value) => ["admin", "resume", value("take_over") !== "" && "--take-over"],
+    request: (value) => ({ method: "POST", url: "/v1/admin/resume", body: { take_over: value("take_over") !== "" } }),
     done: "Webhooks and schedules are resumed.",
   };
 }

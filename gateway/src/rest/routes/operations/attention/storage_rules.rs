@@ -1,7 +1,7 @@
 //! Health rules for stored data: damaged objects and free disk space.
 
 use super::facts::Facts;
-use super::item::Severity::{Critical, Warning};
+use super::item::Severity::{Critical, Info, Warning};
 use super::item::Subject::{Masters, Servers, Tables};
 use super::item::{Attention, Subject};
 use common::ids::TableId;
@@ -29,8 +29,14 @@ fn damaged_tables(facts: &Facts, found: &mut Vec<Attention>) {
         by_table.entry(tablet.table).or_default().push(tablet);
     }
     for (id, tablets) in by_table {
-        let Some(table) = facts.catalog.table_by_id(id) else { continue };
+        let Some(table) = facts.catalog.tables.stored(id) else { continue };
         let (name, first) = (&table.name, tablets[0].first.describe(tablets[0].tablet));
+        if let Some(dropped) = &table.dropped {
+            let message = format!("The dropped table {} is damaged: {first}.", dropped.name);
+            let advice = format!("If it is not needed, delete it with `stele admin dropped purge {} --id {id}`.", dropped.name);
+            found.push(Attention::new(Info, Tables, "damaged_dropped_table", &message, &advice));
+            continue;
+        }
         let message = match tablets.iter().map(|tablet| tablet.objects).sum::<u64>() {
             1 => format!("{name} is damaged: {first}."),
             count => format!("{name} is damaged in {count} places. For example, {first}."),
