@@ -57,7 +57,8 @@ pub async fn abandon_wal(State(app): State<Arc<App>>, Path(id): Path<u64>, param
         app.cluster.submit(Command::AbandonWal { server }).await?;
     }
     let catalog = app.cluster.catalog();
-    let mut tablets: Vec<_> = tablets.iter().filter_map(|lost| Some(describe(&catalog, catalog.table_by_id(lost.table)?, lost))).collect();
+    let mut tablets: Vec<_> =
+        tablets.iter().filter_map(|lost| Some(describe(&catalog, catalog.tables.stored(lost.table)?, lost))).collect();
     tablets.sort_by(|a, b| (&a.table, a.tablet).cmp(&(&b.table, b.tablet)));
     Ok(axum::Json(LostWal { abandoned, tablets }))
 }
@@ -71,5 +72,6 @@ fn describe(catalog: &Catalog, table: &Table, lost: &LostWrites) -> LostWalTable
         (_, Some(owner)) => format!("{writes} may be lost; source '{}' copies the table again", owner.source),
         _ => format!("{writes} may be lost"),
     };
-    LostWalTablet { tablet: lost.tablet.0, table: table.name.clone(), may_lose_writes: lost.lost_after.is_some(), flushed_until, effect }
+    let table = table.dropped.as_ref().map_or_else(|| table.name.clone(), |dropped| format!("{} (dropped)", dropped.name));
+    LostWalTablet { tablet: lost.tablet.0, table, may_lose_writes: lost.lost_after.is_some(), flushed_until, effect }
 }
