@@ -62,7 +62,7 @@ def test_row_reads_take_a_time(stele: Stele, before: str) -> None:
     second = stele.rest.get(f"{path}&page_token={first['next_page_token']}")
     assert first["rows"] + second["rows"] == [{"id": i, "plan": "free"} for i in range(10)]
     read = {"table": TABLE, "keys": [{"id": 9}]}
-    results = stele.rest.post("/v1/rows:batchGet", {"reads": [read | {"as_of": before}, read]})["results"]
+    results = stele.rest.post("/v1/rows:batchGet", {"reads": [read | {"as_of": before}, read]})["tables"]
     assert [result["rows"] for result in results] == [[{"id": 9, "plan": "free"}], [None]]
 
 
