@@ -47,7 +47,7 @@ impl Volume {
             if space.is_low() {
                 let (free, needed) = (space.free >> 20, space.headroom >> 20);
                 let problem = format!("the disk of a tablet server is full ({free} MiB free, {needed} MiB needed)");
-                return Err(Error::exhausted(format!("{problem}: drop a table or enlarge the volume"), RETRY_AFTER));
+                return Err(Error::exhausted(format!("{problem}: purge a table or enlarge the volume"), RETRY_AFTER));
             }
             least = least.min(space.free);
         }

@@ -14,7 +14,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 pub fn release_if_full(folder: &Path) {
     let is_full = FreeSpace::of(folder).is_some_and(|space| space.free < space.reserve());
     if is_full && fs::remove_file(folder.join(FILE)).is_ok() {
-        tracing::warn!(folder = %folder.display(), "the disk is full; starting on the folder's reserve: drop a table or enlarge the volume");
+        tracing::warn!(folder = %folder.display(), "the disk is full; starting on the folder's reserve: purge a table or enlarge the volume");
     }
 }
 

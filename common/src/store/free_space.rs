@@ -50,7 +50,7 @@ pub(super) fn check_room(folder: &Path, bytes: usize) -> io::Result<()> {
     if bytes as u64 <= SMALL_OBJECT_BYTES || FreeSpace::of(folder).is_none_or(|space| space.admits(bytes as u64)) {
         return Ok(());
     }
-    Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is full: drop a table or enlarge the volume"))
+    Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is full: purge a table or enlarge the volume"))
 }
 
 /// Allocates the blocks of a new file without writing them.
