@@ -1,6 +1,7 @@
 //! Response types of the REST API that clients deserialize. Those that describe derived tables are in [`runner::api`].
 
 pub use crate::rest::routes::admin::StartedProcedure;
+pub use crate::rest::routes::admin::backups::{ClusterBackups, RestorableRange};
 pub use crate::rest::routes::admin::lost_wal::LostWal;
 pub use crate::rest::routes::auth::session::CallerInfo;
 pub use crate::rest::routes::connectors::Connectors;

@@ -1,5 +1,9 @@
 //! What goes through Raft: clients' commands and the leader's own changes, each stamped with the leader's time.
 
+mod backups;
+
+pub use backups::{BackupStep, ClusterOperation, Holds};
+
 use bytes::Bytes;
 use common::Error;
 use common::envelope::AsJson;
@@ -209,6 +213,8 @@ pub enum Change {
         /// Whether writes may be missing.
         has_lost: bool,
     },
+    /// A step in the backups of the cluster. Needs log format 6.
+    Backup(AsJson<Box<BackupStep>>),
 }
 
 /// The runs that the tablets of a derived table know.

@@ -14,7 +14,7 @@
 //! - `checkpoint` writes the state to the object store, and `restore` rebuilds a master from it.
 //! - `runner_reports` relays the state of derived table runners and their pods.
 //! - `telemetry` keeps the heat map, the history and the status of gateways for the console.
-//! - `backup` defines the format of table backups.
+//! - `backup` writes, verifies and restores the backups of tables and of the cluster.
 //! - `metrics` exports the Raft state and a summary of the cluster to Prometheus.
 //! - `json` measures JSON documents, and `offload` moves large encodings to blocking threads.
 //!
@@ -39,6 +39,8 @@ mod succession;
 mod telemetry;
 pub mod timing;
 
+pub use backup::Progress;
+pub use backup::cluster::{ClusterRestore, Repository, Verifier, restore_cluster};
 pub use bootstrap::{bootstrap_cluster, check_bootstrapped};
 pub use restore::{Report, restore};
 pub use server::{Master, Running};

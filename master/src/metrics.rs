@@ -7,11 +7,13 @@ use crate::raft::{Applied, NodeId};
 use crate::state::{ClusterState, Step, Tablet};
 use crate::telemetry::Telemetry;
 use common::ids::ServerId;
-use common::metrics::{Collector, Samples, collect};
+use common::metrics::{Collector, Counter, Samples, collect, counter};
 use common::schema::TableKind;
+use common::time::{Micros, SharedClock};
 use openraft::{BasicNode, RaftMetrics};
+use protocol::catalog::backups::Backups;
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use tokio::sync::watch;
 
 type RaftState = RaftMetrics<NodeId, BasicNode>;
@@ -19,8 +21,12 @@ type RaftState = RaftMetrics<NodeId, BasicNode>;
 /// A Raft leader without a quorum does not step down. After this many milliseconds it is no longer reported as the leader.
 const MAX_QUORUM_SILENCE_MS: u64 = 5_000;
 
+pub(crate) static BACKUP_COPIED_BYTES: LazyLock<Counter> =
+    LazyLock::new(|| counter("stele_backup_copied_bytes", "Bytes of SSTables that finished cluster backups have copied"));
+
 /// Exports the metrics of one master until the result is dropped.
-pub(crate) fn export(raft: watch::Receiver<RaftState>, applied: watch::Receiver<Arc<Applied>>) -> Collector {
+pub(crate) fn export(raft: watch::Receiver<RaftState>, applied: watch::Receiver<Arc<Applied>>, clock: SharedClock) -> Collector {
+    LazyLock::force(&BACKUP_COPIED_BYTES);
     collect(move |samples| {
         let raft = raft.borrow().clone();
         export_raft(&raft, samples);
@@ -29,6 +35,7 @@ pub(crate) fn export(raft: watch::Receiver<RaftState>, applied: watch::Receiver<
             samples.gauge("stele_raft_replication_lag_entries", "Raft log entries that the slowest voter lacks", &[], lag);
             let applied = applied.borrow().clone();
             ClusterSummary::of(&applied.state).export(samples);
+            export_backups(&applied.state.backups(), clock.now(), samples);
         }
     })
 }
@@ -45,6 +52,27 @@ pub(crate) fn export_disk(data_dir: std::path::PathBuf) -> Collector {
             disk.export("master", samples);
         }
     })
+}
+
+fn export_backups(backups: &Backups, now: Micros, samples: &mut Samples) {
+    let damaged = backups.finished.iter().filter(|backup| backup.damage.is_some()).count() as u64;
+    let behind = backups.repositories.iter().filter(|repository| repository.ledger_error.is_some()).count() as u64;
+    let interval = backups.schedule.as_ref().map(|(schedule, _)| schedule.every);
+    for (name, help, value) in [
+        (
+            "stele_backup_age_seconds",
+            "Age of the last good cluster backup, or of a schedule without one",
+            backups.age(now).map(|age| age.as_secs()),
+        ),
+        ("stele_backup_interval_seconds", "The interval of the backup schedule", interval),
+        ("stele_backup_failing", "1 if the last cluster backup has failed", Some(u64::from(backups.failure.is_some()))),
+        ("stele_backup_damaged", "Cluster backups in which a verification found damage", Some(damaged)),
+        ("stele_backup_ledger_behind", "Backup repositories that may lack erasures or token changes", Some(behind)),
+    ] {
+        if let Some(value) = value {
+            samples.gauge(name, help, &[], value as f64);
+        }
+    }
 }
 
 fn export_raft(raft: &RaftState, samples: &mut Samples) {

@@ -1,6 +1,7 @@
 //! `stele admin`: monitors the cluster, and starts procedures such as moves, splits and backups.
 //!
 //! - `address`: the options that select a server and give the reason for a change.
+//! - `backups`: backups of the cluster.
 //! - `lost_wal`: gives up the WAL on a lost volume.
 //! - `monitor`: the cluster's status, gateways, hot keys, running queries and the change log.
 //! - `scrub`: verifies stored objects.
@@ -8,6 +9,7 @@
 //! - `watch`: prints lists, and waits for procedures.
 
 mod address;
+mod backups;
 mod lost_wal;
 mod monitor;
 mod recovery;
@@ -145,17 +147,11 @@ pub enum AdminCommand {
         #[command(flatten)]
         wait: WaitArgs,
     },
-    /// Back up a raw table to a location outside the cluster. The masters must be able to reach the location.
-    Backup {
-        #[command(flatten)]
-        source: SourceArgs,
-        /// The destination, which must not hold a backup yet: s3://bucket/folder, gs://bucket/folder, az://container/folder or
-        /// file:///folder.
-        location: String,
-        #[command(flatten)]
-        wait: WaitArgs,
-    },
-    /// Create a raw table from a backup (a URL) or from a snapshot (dataset.name@snapshot) or from a time (dataset.name --at TIME).
+    /// Back up the cluster with a subcommand, or one table to a location outside the cluster. The masters must reach the location.
+    Backup(backups::BackupArgs),
+    /// Resume the webhooks, snapshot schedules and backup schedule of a cluster that was restored from a backup.
+    Resume(backups::ResumeArgs),
+    /// Create a table from a backup (a URL) or from a snapshot (dataset.name@snapshot) or from a time (dataset.name --at TIME).
     Restore {
         #[command(flatten)]
         source: SourceArgs,
@@ -163,6 +159,8 @@ pub enum AdminCommand {
         name: String,
         #[command(flatten)]
         wait: WaitArgs,
+        #[command(flatten)]
+        selection: tables::SelectionArgs,
         /// Replace the existing table of that name atomically. Its derived tables follow.
         #[arg(long, conflicts_with = "no_wait")]
         replace: bool,
@@ -259,9 +257,10 @@ pub async fn run(command: AdminCommand) -> Result<ExitCode> {
         }
         AdminCommand::Snapshot(command) => tables::snapshots(command).await?,
         AdminCommand::Clone { source, name, wait } => tables::clone(&source, &name, &wait).await?,
-        AdminCommand::Backup { source, location, wait } => tables::back_up(&source, &location, &wait).await?,
-        AdminCommand::Restore { source, name, wait, replace } => {
-            let restore = async |name: &str| tables::restore(&source, name, &wait).await;
+        AdminCommand::Backup(args) => backups::run(args).await?,
+        AdminCommand::Resume(args) => backups::resume(&args).await?,
+        AdminCommand::Restore { source, name, wait, selection, replace } => {
+            let restore = async |name: &str| tables::restore(&source, &selection, name, &wait).await;
             if replace { recovery::restore_over(&name, &wait, restore).await? } else { restore(&name).await? }
         }
         AdminCommand::Replace { table, with, url } => recovery::replace(&table, &with, &url).await?,

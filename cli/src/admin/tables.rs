@@ -60,11 +60,22 @@ pub enum SnapshotCommand {
 #[derive(Debug, Args)]
 pub struct SourceArgs {
     /// A raw table in its current state (dataset.name), or a snapshot (dataset.name@snapshot).
-    source: String,
+    pub(super) source: String,
     /// A time, such as 2026-01-31T12:00:00Z. A clone or restore takes that state from the table's history, if it reaches that far.
     /// Otherwise, the newest snapshot that contains no later write is used.
     #[arg(long)]
-    at: Option<String>,
+    pub(super) at: Option<String>,
+}
+
+/// One table of a cluster backup.
+#[derive(Debug, Args)]
+pub struct SelectionArgs {
+    /// The table to restore, if the source is a repository of cluster backups. --at is then one of its restorable times.
+    #[arg(long)]
+    table: Option<String>,
+    /// The id of the cluster backup [default: the newest one].
+    #[arg(long, requires = "table", conflicts_with = "at")]
+    backup: Option<String>,
 }
 
 impl SourceArgs {
@@ -155,11 +166,20 @@ pub async fn back_up(source: &SourceArgs, location: &str, wait: &WaitArgs) -> Re
 }
 
 /// Begins a restore of a backup, or of a kept snapshot, and waits for it.
-pub async fn restore(source: &SourceArgs, name: &str, wait: &WaitArgs) -> Result<()> {
+pub async fn restore(source: &SourceArgs, selection: &SelectionArgs, name: &str, wait: &WaitArgs) -> Result<()> {
     let is_place = source.source.contains("://") || source.source.starts_with('/');
+    let SelectionArgs { table, backup } = selection;
     match (is_place, &source.at) {
+        (true, at) if table.is_some() => {
+            begin(
+                wait,
+                &json!({"procedure": "restore", "location": source.source, "name": name, "table": table, "backup": backup, "at": at}),
+            )
+            .await
+        }
+        (false, _) if table.is_some() => bail!("--table needs the URL of a repository, but '{}' is none", source.source),
         (true, None) => begin(wait, &json!({"procedure": "restore", "location": source.source, "name": name})).await,
-        (true, Some(_)) => bail!("a backup has only one point in time: omit --at"),
+        (true, Some(_)) => bail!("a backup has only one point in time: omit --at, or name the --table of a cluster backup"),
         (false, None) if !source.source.contains('@') => {
             bail!("'{}' is neither a backup location nor a snapshot: write a URL, dataset.name@snapshot, or add --at TIME", source.source)
         }

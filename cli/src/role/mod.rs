@@ -14,11 +14,13 @@
 //! - `security`: loads certificates, and warns about open ports.
 //! - `connector`: runs sources and exports, alone or in a gateway.
 //! - `self_metrics`: stores the metrics of this process in a metrics table.
+//! - `cluster_restore`: restores a cluster from a backup repository.
 //! - `lock`: locks a data folder.
 //! - `reserve`: the disk space that a start on a full disk uses.
 //! - `run_marker`: detects a folder of `stele up` that was copied while it ran.
 //! - `signal`: shutdown signals and graceful shutdown.
 
+mod cluster_restore;
 mod connector;
 mod controller;
 mod file;
@@ -113,7 +115,9 @@ enum MasterVerb {
     ///
     /// The data folder must be empty. Pass the settings that the master will be started with. The other masters then join as new
     /// nodes.
-    Restore(MasterArgs),
+    ///
+    /// With --from, the object store is lost too. The whole cluster is then restored from a backup into an empty store.
+    Restore(cluster_restore::RestoreArgs),
 }
 
 /// Runs a master, or does what else was asked.
@@ -128,7 +132,10 @@ pub async fn master(args: MasterCommand) -> Result<ExitCode> {
             writeln!(out, "cluster {cluster} is bootstrapped: start `stele master` with the same settings")?;
             Ok(ExitCode::SUCCESS)
         }
-        Some(MasterVerb::Restore(settings)) => restore_master(&settings).await,
+        Some(MasterVerb::Restore(args)) => match &args.from {
+            Some(url) => cluster_restore::run(url, &args).await,
+            None => restore_master(&args.settings).await,
+        },
     }
 }
 

@@ -79,6 +79,7 @@ impl Client {
     pub async fn guard<T>(&self, action: Action, work: impl Future<Output = Result<T>>) -> Result<(T, RequestPermit)> {
         let endpoint = ENDPOINTS[action as usize];
         let mut request = RequestPermit::begin(endpoint);
+        self.gate.check_serves_rows().inspect_err(|e| request.fail(e))?;
         let work = pin!(work);
         let work = trace_context::in_span(&request.exchange.span, work);
         let outcome = if self.gate.is_enforced() {

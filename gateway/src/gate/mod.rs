@@ -4,6 +4,7 @@
 //! - `credentials` reads the `Authorization` header, and builds the challenge of a 401.
 //! - `state` is the [`Gate`] of one listener, and `pipeline` takes a request through it.
 //! - `direct` is that pipeline for requests without an HTTP route. `held_body` keeps quota permits until a response ends.
+//! - `restored` holds reads back while a restored cluster deletes erased subjects.
 //! - `context` gives handlers the principal, and collects the tables and tagged columns that they use.
 //! - [`worker`] carries that context to a query worker and back.
 
@@ -12,6 +13,7 @@ mod credentials;
 mod direct;
 mod held_body;
 mod pipeline;
+mod restored;
 mod route;
 mod rules;
 mod state;

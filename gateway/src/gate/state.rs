@@ -32,6 +32,8 @@ pub struct Gate {
     challenge: HeaderValue,
     /// It never changes back to false.
     is_enforced: AtomicBool,
+    /// Set once the catalog shows that no restore holds reads back.
+    pub(super) serves_rows: AtomicBool,
     /// Whether the settings leave the decision to the cluster.
     follows_cluster: bool,
 }
@@ -48,6 +50,7 @@ impl Gate {
             audit: AuditLog::new(cluster.clone(), server),
             limiters: Limiters::default(),
             is_enforced: config.is_enabled().into(),
+            serves_rows: AtomicBool::new(false),
             follows_cluster: config.auth.is_none(),
             cluster,
             sql,

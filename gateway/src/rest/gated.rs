@@ -21,7 +21,7 @@ pub(super) fn serve<F: Future<Output = Response>>(
     gate.serve(template, request, handler).unwrap_or_else(move |error| refusal(gate, template, error))
 }
 
-fn refusal(gate: &Gate, template: Option<&str>, error: Error) -> Response {
+pub(super) fn refusal(gate: &Gate, template: Option<&str>, error: Error) -> Response {
     if let Some(status) = template.and_then(|template| grpc::refusal(template, &error)) {
         return status.into_http();
     }

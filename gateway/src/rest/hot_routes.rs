@@ -92,6 +92,7 @@ impl Routes {
         if let Some(hot) = &self.hot
             && let Some(route) = HotRoute::of(&request)
             && !hot.is_closing.load(Ordering::Relaxed)
+            && hot.gate.check_serves_rows().is_ok()
             && hot.policy.check(&request).is_ok()
         {
             return hot.respond(route, request);

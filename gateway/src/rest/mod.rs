@@ -81,6 +81,8 @@ use utoipa_swagger_ui::SwaggerUi;
         connectors::verification::start_verification, connectors::verification::get_verification, connectors::verification::cancel_verification,
         environments::list, environments::promote, environments::diff, environments::discard,
         admin::masters, admin::remove_master, admin::servers, admin::drain, admin::undrain, admin::lost_wal::abandon_wal, tablets::list, admin::procedures, admin::begin, admin::cancel,
+        admin::backups::list_backups, admin::backups::back_up_cluster, admin::backups::verify_backups, admin::backups::delete_backup,
+        admin::backups::schedule_backups, admin::backups::unschedule_backups, admin::backups::forget_repository, admin::backups::resume_cluster,
         snapshots::list, snapshots::take, snapshots::discard, snapshots::schedule, snapshots::unschedule, snapshots::protect,
         snapshots::unprotect, privacy::erase, privacy::erasures, privacy::receipt,
         operations::process, operations::overview, operations::history, operations::gateways, operations::tables, operations::table,
@@ -199,6 +201,12 @@ pub(crate) fn api_routes(app: Arc<App>, api: &serde_json::Value) -> Router {
         .route("/v1/admin/tablets", get(tablets::list))
         .route("/v1/admin/procedures", get(admin::procedures).post(admin::begin))
         .route("/v1/admin/procedures/{procedure}", delete(admin::cancel))
+        .route("/v1/admin/backups", get(admin::backups::list_backups).post(admin::backups::back_up_cluster))
+        .route("/v1/admin/backups/{backup}", delete(admin::backups::delete_backup))
+        .route("/v1/admin/backups/forget", post(admin::backups::forget_repository))
+        .route("/v1/admin/backups/schedule", put(admin::backups::schedule_backups).delete(admin::backups::unschedule_backups))
+        .route("/v1/admin/backups/verify", post(admin::backups::verify_backups))
+        .route("/v1/admin/resume", post(admin::backups::resume_cluster))
         .route("/v1/admin/snapshots", get(snapshots::list).post(snapshots::take))
         .route("/v1/admin/snapshots/{table}/{name}", delete(snapshots::discard))
         .route("/v1/admin/dropped-tables", get(tables::recovery::list_dropped))

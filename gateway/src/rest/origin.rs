@@ -67,6 +67,10 @@ async fn observe_and_enforce(State(checks): State<Arc<Checks>>, request: Request
 }
 
 async fn enforce(checks: Arc<Checks>, request: Request, next: Next) -> Response {
+    let template = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
+    if let Err(held) = checks.gate.check_serves_route(request.method(), template) {
+        return gated::refusal(&checks.gate, template, held);
+    }
     let mut response = match checks.policy.check(&request) {
         Ok(()) if checks.gate.is_enforced() => {
             let route = request.extensions().get::<MatchedPath>().cloned();

@@ -8,12 +8,14 @@
 //! - [`PodResources`]: the pod that a definition asks for.
 //! - [`StageWorker`]: a process that executes query stages. The list of them is soft state of the leader.
 //! - [`Record`]: an entry of the replicated key-value store for tokens, policies and erasures.
+//! - [`backups`]: the records of cluster backups.
 //! - [`erasure`]: the records of erasures that several roles read.
 //! - [`feed_holds`]: the records that keep history for change feeds.
 //! - [`history`]: the ids that tie cursors and tokens to one history of a table.
 //! - [`table_state`]: the records with the failures and clocks of tables.
 //! - [`CatalogChanges`]: the delta between two catalog versions.
 
+pub mod backups;
 mod changes;
 mod cost;
 pub mod erasure;

@@ -4,10 +4,12 @@
 //! the JSON schema and the commented YAML. Unknown keys are rejected.
 
 mod auth;
+mod backup;
 mod connectors;
 mod postgres;
 
 pub use auth::AuthConfig;
+pub use backup::BackupConfig;
 pub use connectors::ConnectorConfig;
 pub use postgres::{PgListen, PostgresConfig};
 
@@ -69,6 +71,9 @@ pub struct MasterConfig {
     #[serde(default)]
     #[schemars(example = ["console.stele.example.com"])]
     pub allowed_hosts: Vec<String>,
+    /// Cluster backups.
+    #[serde(flatten)]
+    pub backup: BackupConfig,
     /// Authentication of clients.
     #[serde(flatten)]
     pub auth: AuthConfig,
@@ -113,6 +118,7 @@ impl MasterConfig {
             moves_per_minute: default_moves(),
             procedures_at_once: default_procedures(),
             allowed_hosts: Vec::new(),
+            backup: BackupConfig::default(),
             auth: AuthConfig::default(),
             self_metrics: false,
             tls: TlsSettings::default(),

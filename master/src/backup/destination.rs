@@ -1,7 +1,7 @@
 //! Validation of the location that a backup is written to. Nothing is created until all checks have passed.
 
-use super::DOCUMENT;
 use super::location::Location;
+use super::table::DOCUMENT;
 use common::store::SharedStore;
 use common::{Error, Result};
 use protocol::config::MasterConfig;
@@ -23,7 +23,8 @@ pub async fn open_destination(url: &str, config: &MasterConfig, folder: &str) ->
     checked(url, config, Some(folder)).await?.create()
 }
 
-async fn checked(url: &str, config: &MasterConfig, folder: Option<&str>) -> Result<Location> {
+/// The location, which must be empty unless it contains `folder`.
+pub(super) async fn checked(url: &str, config: &MasterConfig, folder: Option<&str>) -> Result<Location> {
     let location = Location::of_backup(url).await?;
     let context = |e: Error| e.context(format!("backup location '{url}'"));
     check_apart(&location, config).await.map_err(context)?;
@@ -38,7 +39,7 @@ async fn checked(url: &str, config: &MasterConfig, folder: Option<&str>) -> Resu
     Ok(location)
 }
 
-async fn check_apart(location: &Location, config: &MasterConfig) -> Result<()> {
+pub(super) async fn check_apart(location: &Location, config: &MasterConfig) -> Result<()> {
     if location.has_dot_segment() {
         return Err(Error::invalid("write the prefix without '.' and '..'"));
     }

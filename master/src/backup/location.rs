@@ -58,6 +58,14 @@ impl Location {
         Ok(Self::Bucket { bucket: format!("{scheme}://{name}"), prefix, query: query.to_owned() })
     }
 
+    /// Its URL.
+    pub(super) fn url(&self) -> String {
+        match self {
+            Self::Folder(path) => format!("file://{}", path.display()),
+            Self::Bucket { bucket, prefix, query } => format!("{bucket}/{}{query}", prefix.join("/")),
+        }
+    }
+
     /// Whether `other` is this location or lies inside it.
     pub(super) fn contains(&self, other: &Self) -> bool {
         match (self, other) {
@@ -82,7 +90,7 @@ impl Location {
                     .map_err(|e| Error::unavailable(format!("cannot open the folder '{}' as an object store: {e}", path.display())))?;
                 Ok(Arc::new(DurableLocal::open(path)?))
             }
-            Self::Bucket { bucket, prefix, query } => store::open(&format!("{bucket}/{}{query}", prefix.join("/"))),
+            Self::Bucket { .. } => store::open(&self.url()),
         }
     }
 

@@ -1,149 +1,313 @@
-//! Copying one object from store to store: streamed, checksummed on the way, whole at the target or not at all.
+//! Copying objects from store to store: streamed, verified on the way, and whole at the target or not at all.
 
-use super::BackupObject;
+use super::table::BackupObject;
 use bytes::Bytes;
-use common::store::{SharedStore, failed};
-use common::{Error, Result};
-use futures::{StreamExt, TryStreamExt};
+use common::objects::SstableName;
+use common::store::{SharedStore, delete_objects, failed};
+use common::{Error, ErrorKind, Result};
+use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
-use object_store::{ObjectStoreExt, WriteMultipart};
+use object_store::{ObjectStoreExt, PutPayload, WriteMultipart};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use storage::format::{Manifest, names};
+use storage::inspect::verified_chunks;
 use storage::procedures::RenamedEnd;
+use tokio::time::Instant;
 
-/// Bytes of a part. S3 wants at least 5 MiB and at most 10,000 parts; so much memory a copy takes.
-const PART_BYTES: usize = 16 << 20;
-/// Objects that are deleted concurrently.
-const MAX_CONCURRENT_DELETES: usize = 16;
+/// Objects that are copied concurrently. Each copy buffers about three parts.
+pub(super) const MAX_CONCURRENT_COPIES: usize = 4;
+/// Bytes of an uploaded part. S3 wants at least 5 MiB, and at most 10,000 parts.
+const PART_BYTES: usize = 8 << 20;
+/// Bytes of one read.
+const READ_BYTES: u64 = 4 << 20;
 
-/// An object in a store.
-#[derive(Clone, Debug)]
-pub struct ObjectRef<'a> {
-    /// The store.
-    pub store: &'a SharedStore,
-    /// The object.
-    pub path: Path,
+type Chunks = BoxStream<'static, Result<Bytes>>;
+
+/// The pace and the progress of one backup, restore or verification.
+pub struct Progress {
+    bytes_per_second: u64,
+    report: Box<dyn Fn(String) -> Result<()> + Send + Sync>,
+    /// Never held across an await.
+    counts: Mutex<Counts>,
 }
 
-/// The size and checksum of the bytes that were read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Digest {
-    size: u64,
-    crc32c: u32,
+#[derive(Default)]
+struct Counts {
+    done: usize,
+    expected: usize,
+    bytes: u64,
+    /// When the bytes so far are within the rate.
+    paid_at: Option<Instant>,
 }
 
-impl Digest {
-    const NONE: Self = Self { size: 0, crc32c: 0 };
-
-    fn add(&mut self, bytes: &[u8]) {
-        self.size += bytes.len() as u64;
-        self.crc32c = crc32c::crc32c_append(self.crc32c, bytes);
+impl Progress {
+    /// `bytes_per_second` is 0 for no limit. `report` receives a text after each chunk, and its error ends the work.
+    pub fn new(bytes_per_second: u64, report: impl Fn(String) -> Result<()> + Send + Sync + 'static) -> Self {
+        Self { bytes_per_second, report: Box::new(report), counts: Mutex::default() }
     }
-}
 
-/// Copies an object of this size, unless an earlier attempt has: then its copy is read and compared with the original.
-///
-/// # Errors
-/// `NotFound` without the original, `Corrupt` if it has another size, `Unavailable`: it can be repeated.
-pub async fn copy(from: ObjectRef<'_>, to: ObjectRef<'_>, size: u64) -> Result<BackupObject> {
-    if exists_with_size(&to, size).await? {
-        let (copied, original) = futures::future::try_join(sum(&to), sum(&from)).await?;
-        if copied == original {
-            return Ok(BackupObject { path: to.path.to_string(), size, crc32c: copied.crc32c });
+    pub(super) fn expect(&self, objects: usize) {
+        self.counts.lock().expected += objects;
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Counts)) -> Result<()> {
+        let text = {
+            let mut counts = self.counts.lock();
+            change(&mut counts);
+            format!("{} of {} objects, {} bytes", counts.done, counts.expected, counts.bytes)
+        };
+        (self.report)(text)
+    }
+
+    async fn admit(&self, bytes: usize) -> Result<()> {
+        self.update(|counts| counts.bytes += bytes as u64)?;
+        if self.bytes_per_second == 0 {
+            return Ok(());
         }
+        let until = {
+            let (mut counts, now) = (self.counts.lock(), Instant::now());
+            let cost = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
+            let until = counts.paid_at.map_or(now, |paid_at| paid_at.max(now)) + cost;
+            counts.paid_at = Some(until);
+            until
+        };
+        tokio::time::sleep_until(until).await;
+        Ok(())
     }
-    let path = to.path.to_string();
-    let fits = |sum: Digest| {
-        let other = || Error::corrupt(format!("object '{}' has {} bytes, its manifest says {size}", from.path, sum.size));
-        if sum.size == size { Ok(()) } else { Err(other()) }
+
+    fn object_done(&self) -> Result<()> {
+        self.update(|counts| counts.done += 1)
+    }
+}
+
+/// An SSTable of the cluster that a backup needs.
+#[derive(Clone, Debug)]
+pub struct SstableCopy {
+    /// Its name.
+    pub name: SstableName,
+    /// Its size.
+    pub size: u64,
+    /// The path of its copy.
+    pub path: String,
+    /// Whether an interrupted attempt may have made that copy.
+    pub may_exist: bool,
+}
+
+/// Copies SSTables of the cluster, and verifies every page on the way. An existing copy is verified instead.
+///
+/// # Errors
+/// `Corrupt`, naming a missing or damaged SSTable; `Unavailable`: it can be repeated.
+pub async fn copy_sstables(
+    from: &SharedStore,
+    to: &SharedStore,
+    copies: Vec<SstableCopy>,
+    progress: &Progress,
+) -> Result<BTreeMap<SstableName, BackupObject>> {
+    progress.expect(copies.len());
+    let copy = |sstable: SstableCopy| async move { copy_sstable(from, to, &sstable, progress).await.map(|object| (sstable.name, object)) };
+    stream::iter(copies).map(copy).buffer_unordered(MAX_CONCURRENT_COPIES).try_collect().await
+}
+
+async fn copy_sstable(from: &SharedStore, to: &SharedStore, sstable: &SstableCopy, progress: &Progress) -> Result<BackupObject> {
+    let (name, size, path) = (sstable.name, sstable.size, Path::from(sstable.path.as_str()));
+    let mut crc32c = None;
+    if sstable.may_exist && size_of(to, &path).await? == Some(size) {
+        crc32c = match checksum(verified_chunks(to, &path, name, size), progress).await {
+            Err(e) if e.kind == ErrorKind::Corrupt => None,
+            read => Some(read?),
+        };
+    }
+    let crc32c = match crc32c {
+        Some(known) => known,
+        None => {
+            upload(verified_chunks(from, &names::sstable(&name), name, size), Target { store: to, path, size, end: None }, None, progress)
+                .await?
+        }
     };
-    let sum = stream(&from, &to, None, fits).await?;
-    Ok(BackupObject { path, size, crc32c: sum.crc32c })
+    progress.object_done()?;
+    Ok(BackupObject { path: sstable.path.clone(), size, crc32c })
 }
 
-/// Copies an SSTable that must be what was noted of it, with the end that another name gives it. One that is there with its
-/// size was verified before it was put.
+/// Copies SSTables of a backup to these paths. A copy that has its size was verified before it was written.
+pub(super) async fn restore_sstables(
+    from: &SharedStore,
+    to: &SharedStore,
+    copies: Vec<(BackupObject, Path)>,
+    progress: &Progress,
+) -> Result<()> {
+    progress.expect(copies.len());
+    let copy = |(object, path): (BackupObject, Path)| async move {
+        restore(from, &object, Target { store: to, path, size: object.size, end: None }, progress).await
+    };
+    stream::iter(copies).map(copy).buffer_unordered(MAX_CONCURRENT_COPIES).try_collect().await
+}
+
+/// Copies SSTables of a backup, each from its old name to a new one. Returns the new name and size for each old name.
 ///
 /// # Errors
-/// `NotFound`, `Corrupt`, `Unavailable`: it can be repeated.
-pub async fn copy_renamed(from: ObjectRef<'_>, to: ObjectRef<'_>, expected: &BackupObject, end: &RenamedEnd) -> Result<()> {
-    if exists_with_size(&to, end.size()).await? {
-        return Ok(());
-    }
-    let fits = |sum: Digest| verify(&from.path, sum, expected);
-    stream(&from, &to, Some(end), fits).await.map(|_| ())
+/// `Corrupt`, naming a missing or damaged object; `Unavailable`: it can be repeated.
+pub async fn restore_renamed(
+    from: &SharedStore,
+    to: &SharedStore,
+    copies: Vec<(BackupObject, SstableName, SstableName)>,
+    progress: &Progress,
+) -> Result<BTreeMap<SstableName, (SstableName, u64)>> {
+    progress.expect(copies.len());
+    let copy = |(object, old, new): (BackupObject, SstableName, SstableName)| async move {
+        check_size(from, &object).await?;
+        let end = RenamedEnd::read(from, &Path::from(object.path.as_str()), object.size, old, new).await?;
+        let size = end.size();
+        restore(from, &object, Target { store: to, path: names::sstable(&new), size, end: Some(end) }, progress).await?;
+        Ok::<_, Error>((old, (new, size)))
+    };
+    stream::iter(copies).map(copy).buffer_unordered(MAX_CONCURRENT_COPIES).try_collect().await
 }
 
-/// Reads an object that must be what was noted of it.
+async fn restore(from: &SharedStore, object: &BackupObject, target: Target<'_>, progress: &Progress) -> Result<()> {
+    if size_of(target.store, &target.path).await? != Some(target.size) {
+        check_size(from, object).await?;
+        upload(chunks(from, object), target, Some(object), progress).await?;
+    }
+    progress.object_done()
+}
+
+/// Reads an object of a backup, and compares it with what was noted of it.
+pub(super) async fn check(store: &SharedStore, object: &BackupObject, progress: &Progress) -> Result<()> {
+    let read = async {
+        check_size(store, object).await?;
+        compare(object, checksum(chunks(store, object), progress).await?)
+    };
+    let outcome = read.await;
+    progress.object_done().and(outcome)
+}
+
+/// Reads a manifest of a backup.
 ///
 /// # Errors
-/// `NotFound`, `Corrupt`, `Unavailable`.
-pub async fn read_exactly(store: &SharedStore, expected: &BackupObject) -> Result<Bytes> {
-    let path = Path::from(expected.path.as_str());
-    let got = store.get(&path).await.map_err(|e| failed("read", &path, &e))?;
-    let bytes = got.bytes().await.map_err(|e| failed("read", &path, &e))?;
-    let mut sum = Digest::NONE;
-    sum.add(&bytes);
-    verify(&path, sum, expected)?;
-    Ok(bytes)
+/// `Corrupt` if it is missing or damaged; `Unavailable`.
+pub async fn read_manifest(store: &SharedStore, object: &BackupObject) -> Result<Manifest> {
+    let bytes = common::store::get_opt(store, &Path::from(object.path.as_str())).await?.ok_or_else(|| missing(object))?;
+    compare(object, crc32c::crc32c(&bytes))?;
+    Manifest::decode(&bytes).map_err(|e| e.context(format!("object '{}'", object.path)))
 }
 
-fn verify(path: &Path, sum: Digest, expected: &BackupObject) -> Result<()> {
-    let expected = Digest { size: expected.size, crc32c: expected.crc32c };
-    if sum == expected {
+fn missing(object: &BackupObject) -> Error {
+    Error::corrupt(format!("object '{}' is missing", object.path))
+}
+
+fn compare(object: &BackupObject, found: u32) -> Result<()> {
+    if found == object.crc32c {
         return Ok(());
     }
-    Err(Error::corrupt(format!(
-        "object '{path}' is damaged: {} bytes with checksum {:08x}, expected {} bytes with checksum {:08x}",
-        sum.size, sum.crc32c, expected.size, expected.crc32c
-    )))
+    Err(Error::corrupt(format!("object '{}' is damaged: its checksum is {found:08x}, not {:08x}", object.path, object.crc32c)))
 }
 
-async fn exists_with_size(at: &ObjectRef<'_>, size: u64) -> Result<bool> {
-    match at.store.head(&at.path).await {
-        Ok(meta) => Ok(meta.size == size),
-        Err(object_store::Error::NotFound { .. }) => Ok(false),
-        Err(e) => Err(failed("look up", &at.path, &e)),
+async fn check_size(store: &SharedStore, object: &BackupObject) -> Result<()> {
+    match size_of(store, &Path::from(object.path.as_str())).await? {
+        None => Err(missing(object)),
+        Some(size) if size == object.size => Ok(()),
+        Some(size) => Err(Error::corrupt(format!("object '{}' is damaged: it has {size} bytes, not {}", object.path, object.size))),
     }
 }
 
-async fn sum(of: &ObjectRef<'_>) -> Result<Digest> {
-    let wrong = |e: object_store::Error| failed("read", &of.path, &e);
-    let mut chunks = of.store.get(&of.path).await.map_err(wrong)?.into_stream();
-    let mut sum = Digest::NONE;
-    while let Some(chunk) = chunks.try_next().await.map_err(wrong)? {
-        sum.add(&chunk);
+async fn size_of(store: &SharedStore, path: &Path) -> Result<Option<u64>> {
+    match store.head(path).await {
+        Ok(meta) => Ok(Some(meta.size)),
+        Err(object_store::Error::NotFound { .. }) => Ok(None),
+        Err(e) => Err(failed("look up", path, &e)),
+    }
+}
+
+/// Ranged reads, so that no connection stays open while the rate limit holds a copy back.
+fn chunks(store: &SharedStore, object: &BackupObject) -> Chunks {
+    let (store, path, size) = (store.clone(), Path::from(object.path.as_str()), object.size);
+    let read = move |index: u64| {
+        let (store, path, start) = (store.clone(), path.clone(), index * READ_BYTES);
+        async move { store.get_range(&path, start..size.min(start + READ_BYTES)).await.map_err(|e| failed("read", &path, &e)) }
+    };
+    stream::iter(0..size.div_ceil(READ_BYTES)).then(read).boxed()
+}
+
+async fn checksum(mut chunks: Chunks, progress: &Progress) -> Result<u32> {
+    let mut sum = 0;
+    while let Some(chunk) = chunks.try_next().await? {
+        sum = crc32c::crc32c_append(sum, &chunk);
+        progress.admit(chunk.len()).await?;
     }
     Ok(sum)
 }
 
-/// Reads, sums up and writes, up to where another end takes the place of what was read; the target appears only if `fits` says so.
-async fn stream(from: &ObjectRef<'_>, to: &ObjectRef<'_>, end: Option<&RenamedEnd>, fits: impl Fn(Digest) -> Result<()>) -> Result<Digest> {
-    let unwritten = |e: object_store::Error| failed("create", &to.path, &e);
-    let parts = to.store.put_multipart(&to.path).await.map_err(unwritten)?;
-    let mut upload = WriteMultipart::new_with_chunk_size(parts, PART_BYTES);
-    match upload_chunks(from, &mut upload, end).await.and_then(|total| fits(total).map(|()| total)) {
-        Ok(total) => upload.finish().await.map(|_| total).map_err(unwritten),
-        Err(e) => {
+/// The object that a copy writes.
+struct Target<'a> {
+    store: &'a SharedStore,
+    path: Path,
+    size: u64,
+    /// What it has instead of the original's end.
+    end: Option<RenamedEnd>,
+}
+
+/// Where the chunks of a copy go. A small object takes one request instead of three.
+enum Sink {
+    Whole(Vec<Bytes>),
+    Parts(WriteMultipart),
+}
+
+impl Sink {
+    async fn put(&mut self, chunk: Bytes) -> object_store::Result<()> {
+        match self {
+            Self::Whole(chunks) => chunks.push(chunk),
+            Self::Parts(upload) => {
+                upload.wait_for_capacity(2).await?;
+                upload.put(chunk);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Writes the target, unless the chunks fail or differ from `expected`. Returns their checksum.
+async fn upload(chunks: Chunks, target: Target<'_>, expected: Option<&BackupObject>, progress: &Progress) -> Result<u32> {
+    let unwritten = |e: object_store::Error| failed("create", &target.path, &e);
+    let mut sink = match target.size <= PART_BYTES as u64 {
+        true => Sink::Whole(Vec::new()),
+        false => {
+            Sink::Parts(WriteMultipart::new_with_chunk_size(target.store.put_multipart(&target.path).await.map_err(unwritten)?, PART_BYTES))
+        }
+    };
+    let sent = send(chunks, &mut sink, &target, progress)
+        .await
+        .and_then(|sum| expected.map_or(Ok(()), |object| compare(object, sum)).map(|()| sum));
+    match (sink, sent) {
+        (Sink::Whole(chunks), Ok(sum)) => {
+            target.store.put(&target.path, PutPayload::from_iter(chunks)).await.map(|_| sum).map_err(unwritten)
+        }
+        (Sink::Parts(parts), Ok(sum)) => parts.finish().await.map(|_| sum).map_err(unwritten),
+        (Sink::Whole(_), Err(e)) => Err(e),
+        (Sink::Parts(parts), Err(e)) => {
             // Parts that were sent are removed as far as the store allows.
-            let _ = upload.abort().await;
+            let _ = parts.abort().await;
             Err(e)
         }
     }
 }
 
-async fn upload_chunks(from: &ObjectRef<'_>, upload: &mut WriteMultipart, end: Option<&RenamedEnd>) -> Result<Digest> {
-    let wrong = |e: object_store::Error| failed("copy", &from.path, &e);
-    let mut chunks = from.store.get(&from.path).await.map_err(wrong)?.into_stream();
-    let mut total = Digest::NONE;
-    while let Some(chunk) = chunks.try_next().await.map_err(wrong)? {
-        let left = end.map_or(u64::MAX, |end| end.keep.saturating_sub(total.size));
-        total.add(&chunk);
-        let kept = usize::try_from(left).map_or(chunk.len(), |left| left.min(chunk.len()));
-        // One part on its way at a time: several objects are copied beside each other.
-        upload.wait_for_capacity(1).await.map_err(wrong)?;
-        upload.put(chunk.slice(..kept));
+async fn send(mut chunks: Chunks, sink: &mut Sink, target: &Target<'_>, progress: &Progress) -> Result<u32> {
+    let unwritten = |e: object_store::Error| failed("create", &target.path, &e);
+    let (mut sum, mut left) = (0, target.end.as_ref().map_or(u64::MAX, |end| end.keep));
+    while let Some(chunk) = chunks.try_next().await? {
+        sum = crc32c::crc32c_append(sum, &chunk);
+        progress.admit(chunk.len()).await?;
+        let kept = left.min(chunk.len() as u64);
+        left -= kept;
+        sink.put(chunk.slice(..kept as usize)).await.map_err(unwritten)?;
     }
-    end.into_iter().for_each(|end| upload.put(end.end.clone()));
-    Ok(total)
+    if let Some(end) = &target.end {
+        sink.put(end.end.clone()).await.map_err(unwritten)?;
+    }
+    Ok(sum)
 }
 
 /// Deletes all objects under a prefix.
@@ -151,64 +315,70 @@ async fn upload_chunks(from: &ObjectRef<'_>, upload: &mut WriteMultipart, end: O
 /// # Errors
 /// `Unavailable`: it can be repeated.
 pub async fn delete_all(store: &SharedStore, prefix: &Path) -> Result<()> {
-    let listed: Vec<_> = store.list(Some(prefix)).try_collect().await.map_err(|e| failed("list", prefix, &e))?;
-    let delete = |at: Path| async move {
-        match store.delete(&at).await {
-            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-            Err(e) => Err(failed("delete", &at, &e)),
-        }
-    };
-    futures::stream::iter(listed).map(|o| delete(o.location)).buffer_unordered(MAX_CONCURRENT_DELETES).try_collect().await
+    let listed: Vec<Path> =
+        store.list(Some(prefix)).map_ok(|object| object.location).try_collect().await.map_err(|e| failed("list", prefix, &e))?;
+    delete_objects(store, &listed).await
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::ErrorKind;
     use object_store::memory::InMemory;
     use std::sync::Arc;
 
-    fn stores() -> (SharedStore, SharedStore) {
-        (Arc::new(InMemory::new()), Arc::new(InMemory::new()))
+    const GOLDEN: &[u8] = include_bytes!("../../../storage/testdata/sstable-v3");
+
+    fn stores() -> (SharedStore, SharedStore, Progress) {
+        (Arc::new(InMemory::new()), Arc::new(InMemory::new()), Progress::new(0, |_| Ok(())))
     }
 
-    fn at<'a>(store: &'a SharedStore, path: &str) -> ObjectRef<'a> {
-        ObjectRef { store, path: Path::from(path) }
-    }
-
-    #[tokio::test]
-    async fn an_object_of_several_parts_arrives_whole_and_is_not_copied_twice() {
-        let (from, to) = stores();
-        let bytes: Vec<u8> = (0..2 * PART_BYTES + 77).map(|i| ((i * 31) >> 7) as u8).collect();
-        from.put(&Path::from("a"), bytes.clone().into()).await.unwrap();
-        let stored = copy(at(&from, "a"), at(&to, "x/a"), bytes.len() as u64).await.unwrap();
-        assert_eq!((stored.path.as_str(), stored.crc32c), ("x/a", crc32c::crc32c(&bytes)));
-        assert_eq!(to.get(&Path::from("x/a")).await.unwrap().bytes().await.unwrap(), bytes);
-        assert_eq!(copy(at(&from, "a"), at(&to, "x/a"), bytes.len() as u64).await.unwrap(), stored);
-        // What an interrupted attempt may have left under the name is replaced.
-        to.put(&Path::from("x/a"), vec![0; bytes.len()].into()).await.unwrap();
-        assert_eq!(copy(at(&from, "a"), at(&to, "x/a"), bytes.len() as u64).await.unwrap(), stored);
-        assert_eq!(read_exactly(&to, &stored).await.unwrap(), bytes);
+    async fn content(store: &SharedStore, path: &str) -> Option<Bytes> {
+        common::store::get_opt(store, &Path::from(path)).await.unwrap()
     }
 
     #[tokio::test]
-    async fn what_is_not_as_noted_never_appears_at_the_target() {
-        let (from, to) = stores();
-        from.put(&Path::from("a"), "abc".into()).await.unwrap();
-        let expected = BackupObject { path: "a".into(), size: 3, crc32c: crc32c::crc32c(b"abc") };
-        let renamed = RenamedEnd { keep: 2, end: Bytes::from_static(b"xyz") };
-        copy_renamed(at(&from, "a"), at(&to, "good"), &expected, &renamed).await.unwrap();
-        assert_eq!(to.get(&Path::from("good")).await.unwrap().bytes().await.unwrap(), "abxyz");
-        for wrong in [BackupObject { size: 4, ..expected.clone() }, BackupObject { crc32c: 1, ..expected.clone() }] {
-            let e = copy_renamed(at(&from, "a"), at(&to, "b"), &wrong, &renamed).await.unwrap_err();
-            assert!(e.kind == ErrorKind::Corrupt && e.message.contains("object 'a'"), "{e}");
-            assert!(read_exactly(&from, &wrong).await.is_err());
+    async fn a_damaged_sstable_is_not_copied_and_a_damaged_copy_is_replaced() {
+        let (from, to, progress) = stores();
+        let name = storage::inspect::Sstable::read(Bytes::from_static(GOLDEN)).await.unwrap().properties.name;
+        let copy = vec![SstableCopy { name, size: GOLDEN.len() as u64, path: "copy".into(), may_exist: true }];
+        let mut damaged = GOLDEN.to_vec();
+        damaged[GOLDEN.len() / 4] ^= 1;
+        assert_eq!(copy_sstables(&from, &to, copy.clone(), &progress).await.unwrap_err().kind, ErrorKind::Corrupt);
+        from.put(&names::sstable(&name), damaged.clone().into()).await.unwrap();
+        assert_eq!(copy_sstables(&from, &to, copy.clone(), &progress).await.unwrap_err().kind, ErrorKind::Corrupt);
+        assert_eq!(content(&to, "copy").await, None);
+
+        from.put(&names::sstable(&name), GOLDEN.into()).await.unwrap();
+        to.put(&Path::from("copy"), damaged.into()).await.unwrap();
+        let copied = copy_sstables(&from, &to, copy.clone(), &progress).await.unwrap();
+        assert_eq!((content(&to, "copy").await.unwrap(), copied[&name].crc32c), (Bytes::from_static(GOLDEN), crc32c::crc32c(GOLDEN)));
+        delete_all(&from, &Path::default()).await.unwrap();
+        assert_eq!(copy_sstables(&from, &to, copy, &progress).await.unwrap(), copied, "a good copy is not made again");
+    }
+
+    #[tokio::test]
+    async fn only_what_is_as_noted_arrives_at_the_target() {
+        for size in [3, 2 * PART_BYTES + 77] {
+            let (from, to, progress) = stores();
+            let bytes: Vec<u8> = (0..size).map(|i| ((i * 31) >> 7) as u8).collect();
+            let object = BackupObject::of("a".into(), &bytes);
+            from.put(&Path::from("a"), bytes.clone().into()).await.unwrap();
+            let wrong = [BackupObject { size: 4, ..object.clone() }, BackupObject { crc32c: 1, ..object.clone() }];
+            for wrong in wrong.into_iter().chain([BackupObject { path: "absent".into(), ..object.clone() }]) {
+                let e = restore_sstables(&from, &to, vec![(wrong.clone(), Path::from("b"))], &progress).await.unwrap_err();
+                assert!(e.kind == ErrorKind::Corrupt && e.message.contains(&format!("object '{}'", wrong.path)), "{e}");
+                assert_eq!(check(&from, &wrong, &progress).await.unwrap_err().kind, ErrorKind::Corrupt);
+            }
+            assert_eq!(content(&to, "b").await, None);
+            restore_sstables(&from, &to, vec![(object, Path::from("b"))], &progress).await.unwrap();
+            assert!(content(&to, "b").await.unwrap() == bytes);
         }
-        assert_eq!(copy(at(&from, "a"), at(&to, "b"), 9).await.unwrap_err().kind, ErrorKind::Corrupt);
-        assert_eq!(copy(at(&from, "none"), at(&to, "b"), 9).await.unwrap_err().kind, ErrorKind::NotFound);
-        let objects: Vec<_> = to.list(None).try_collect().await.unwrap();
-        assert_eq!(objects.len(), 1, "{objects:?}");
-        delete_all(&to, &Path::default()).await.unwrap();
-        assert!(to.list(None).next().await.is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn concurrent_copies_share_the_rate() {
+        let (progress, began) = (Progress::new(1_000, |_| Ok(())), Instant::now());
+        futures::future::try_join_all([500, 1_500, 1_000].map(|bytes| progress.admit(bytes))).await.unwrap();
+        assert_eq!(began.elapsed().as_secs(), 3);
     }
 }

@@ -1,8 +1,8 @@
 //! In-flight background work of the leader: running procedure tasks, WAL fencing attempts and progress texts.
 //!
-//! The leader loop checks here that it does not start the same work twice. Nothing is replicated, and no lock is held across an
-//! await.
+//! The leader loop checks here that it does not start the same work twice. Nothing is replicated.
 
+use crate::backup::cluster::Recorder;
 use crate::state::WalRef;
 use common::ids::{Epoch, Incarnation, ProcedureId, ServerId, TableId, TabletId};
 use parking_lot::Mutex;
@@ -77,6 +77,20 @@ impl FenceAttempts {
         } else if let Some(attempt) = nonces.get_mut(&key) {
             attempt.under_way = false;
         }
+    }
+}
+
+/// The leader's work for the repositories of cluster backups.
+pub(super) struct BackupWork {
+    /// The recorder of restore points, with the term that it is of. Held while a point is written, so that points stay in order.
+    pub(super) recorder: tokio::sync::Mutex<Option<(u64, Recorder)>>,
+    /// The Raft index up to which the leader has tried to copy the ledger.
+    pub(super) ledger_index: tokio::sync::watch::Sender<u64>,
+}
+
+impl Default for BackupWork {
+    fn default() -> Self {
+        Self { recorder: tokio::sync::Mutex::new(None), ledger_index: tokio::sync::watch::Sender::new(0) }
     }
 }
 

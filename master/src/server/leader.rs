@@ -21,7 +21,7 @@ const COMMANDS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Carries out what is decided: at each tick, report and change of state, while this node leads.
 pub(super) async fn run(node: Arc<Node>) {
-    let _metrics = crate::metrics::export(node.raft.metrics(), node.applied.clone());
+    let _metrics = crate::metrics::export(node.raft.metrics(), node.applied.clone(), node.clock.clone());
     let mut stop = node.stop.clone();
     loop {
         tokio::select! {

@@ -11,12 +11,14 @@
 //! - `fencing` fences the WALs of dead incarnations.
 //! - `procedures` writes the manifests of new tablets and deletes obsolete tablets, with object pins from `pins`.
 //! - `table_procedures` takes snapshots, and clones, backs up and restores tables.
+//! - `backups` schedules and runs the backups of the cluster.
 //! - `read_index` confirms leadership in batches.
 //! - `members` changes the Raft membership, `join` adds this node to it, and `peers` serves the Raft RPCs.
 //! - `readiness` answers `/readyz`.
 
 mod admin;
 mod assignment_stream;
+mod backups;
 mod fencing;
 mod forward;
 mod heartbeat;

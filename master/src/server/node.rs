@@ -1,11 +1,12 @@
-use super::in_flight::{FenceAttempts, ProcedureProgress, RunningTasks};
+use super::in_flight::{BackupWork, FenceAttempts, ProcedureProgress, RunningTasks};
 use super::master_clients::MasterClients;
 use super::read_index::ReadIndex;
 use crate::checkpoint::Checkpointer;
-use crate::entry::{Change, Entry, Operation};
+use crate::entry::{BackupStep, Change, Entry, Operation};
 use crate::policy::{Now, SoftState};
 use crate::raft::{Applied, NodeId, PeerControl, PeerResponses, Raft};
 use crate::telemetry::Telemetry;
+use common::envelope::AsJson;
 use common::store::SharedStore;
 use common::threads::Threads;
 use common::time::SharedClock;
@@ -41,6 +42,7 @@ pub(super) struct Node {
     pub(super) tasks: RunningTasks,
     /// How far procedures on tables are.
     pub(super) progress: ProcedureProgress,
+    pub(super) backups: BackupWork,
     /// What it does with tablets by itself.
     pub(super) policy: MasterConfig,
     /// The cluster's id.
@@ -104,6 +106,7 @@ impl Node {
             fencing: FenceAttempts::default(),
             tasks: RunningTasks::default(),
             progress: ProcedureProgress::default(),
+            backups: BackupWork::default(),
             policy,
             cluster,
             clients,
@@ -173,6 +176,15 @@ impl Node {
     /// Commits and applies a change of the leader's own.
     pub(super) async fn change(&self, change: Change) -> Result<()> {
         self.propose(Operation::Change(change)).await.map(|_| ())
+    }
+
+    /// Commits a step in the backups of the cluster.
+    pub(super) async fn backup_step(&self, step: BackupStep) -> Result<()> {
+        self.change(Change::Backup(AsJson(Box::new(step)))).await.map(|()| self.wake.notify_one())
+    }
+
+    pub(super) fn backup_key_file(&self) -> Option<&std::path::Path> {
+        self.policy.backup.backup_key_file.as_deref()
     }
 
     /// Commits and applies an entry; gives its index too.

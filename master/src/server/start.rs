@@ -3,7 +3,7 @@ use super::node::{Node, stopped};
 use super::peers::PeerService;
 use super::readiness::MasterReadiness;
 use super::service::Service;
-use super::{admin, join, leader, members};
+use super::{admin, backups, join, leader, members};
 use crate::identity::{self, Membership};
 use crate::raft::{self, Disk, Started};
 use crate::succession::{self, Holder};
@@ -50,6 +50,7 @@ impl Running {
     /// # Errors
     /// As there.
     pub async fn start(config: MasterConfig, disk: Disk, around: RuntimeEnv) -> Result<Self> {
+        crate::backup::cluster::Repository::check_settings(&config).await?;
         let waiting = if config.bootstrap { Some(bootstrap::form_cluster(&config, &disk, &around).await?) } else { None };
         if around.store.is_none() {
             identity::check_store_folder(&disk, &config).await?;
@@ -97,6 +98,7 @@ impl Running {
         let http = HttpApiSlot::default();
         let mut tasks = vec![
             tokio::spawn(leader::run(node.clone())),
+            tokio::spawn(backups::run(node.clone())),
             tokio::spawn(leader::wal_gc::run(node.clone())),
             tokio::spawn(leader::ended_tablets::run(node.clone())),
             tokio::spawn(checkpoint_task.run(stopping)),

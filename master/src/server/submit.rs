@@ -1,9 +1,9 @@
 mod alerts;
 
 use super::node::Node;
-use super::{admin, members};
+use super::{admin, backups, members};
 use crate::entry::{Change, Operation};
-use crate::state::ClusterState;
+use crate::state::{ClusterState, Ledger};
 use crate::{backup, state};
 use common::envelope::AsJson;
 use common::ids::{ClaimId, TableId};
@@ -113,6 +113,7 @@ async fn commit(node: &Node, mut command: Command) -> Result<Reply> {
             | Command::DropSnapshot { .. }
             | Command::ScheduleSnapshots { .. }
             | Command::TableAdmin { .. }
+            | Command::Backups { .. }
             | Command::RegisterServer
     );
     alerts::gate_source(node, &mut command).await;
@@ -122,10 +123,14 @@ async fn commit(node: &Node, mut command: Command) -> Result<Reply> {
     if alters {
         alerts::settle_dropped(node, &command).await?;
     }
+    let before = node.state();
     let (index, reply) = node.propose(Operation::Command(AsJson(command))).await?;
     drop((permit, gate));
     node.wake.notify_one();
     if alters || writes_records {
+        if Ledger::differs(&before.state, &node.state().state) {
+            backups::ledger::wait(node, index).await;
+        }
         node.checkpointer.wait(index).await?;
     }
     Ok(reply)

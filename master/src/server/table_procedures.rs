@@ -5,25 +5,24 @@
 
 use super::node::Node;
 use super::pins::NodePins;
-use crate::backup::{self, Backup, ObjectRef, Part, Sstable};
+use crate::backup::cluster::{Repository, SelectedTable};
+use crate::backup::{self, Backup, BackupObject, Captured, Progress, SstableCopy};
 use crate::entry::Change;
 use crate::state::{ClusterState, PlannedTablet, TableOperation, TableProcedure, TableSnapshot, TableStep, object_name};
 use common::ids::{Epoch, ProcedureId, TableId, TabletId};
 use common::objects::SstableName;
-use common::store::SharedStore;
+use common::store::{SharedStore, failed};
 use common::time::Micros;
 use common::{Error, ErrorKind, Result};
 use futures::{StreamExt, TryStreamExt};
+use object_store::ObjectStoreExt;
 use object_store::path::Path;
-use protocol::rpc::master::{SnapshotPartView, SnapshotStage, TableSource};
-use std::collections::{BTreeMap, BTreeSet};
+use protocol::rpc::master::{BackedUpDefinition, SnapshotPartView, SnapshotStage, TableSelection, TableSource};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use storage::format::{Manifest, SstableRef, names};
-use storage::procedures::{NewTablet, Procedures, RenamedEnd, Source};
+use storage::format::{Manifest, SstableRef};
+use storage::procedures::{NewTablet, Procedures, Source};
 
-/// Objects that are copied concurrently. Each copy buffers one upload part.
-const MAX_CONCURRENT_COPIES: usize = 4;
 /// Manifests that are written concurrently.
 const MAX_CONCURRENT_MANIFESTS: usize = 8;
 
@@ -33,24 +32,27 @@ pub(super) fn flushed(node: &Node, state: &ClusterState) -> Vec<(ProcedureId, Ta
     if taking.is_empty() {
         return Vec::new();
     }
-    let soft_state = node.soft_state();
-    let mut flushed = Vec::new();
-    for (id, snapshot) in taking {
-        let wanted = state.tablets_of(snapshot.table.id).filter(|(_, t)| snapshot.wants(t.table, &t.range));
-        let done = wanted.filter(|(tablet, t)| soft_state.report_on(*tablet, t).is_some_and(|r| r.flushed >= Some(id)));
-        flushed.extend(done.map(|(tablet, _)| (id, tablet)));
+    let mut by_table = BTreeMap::<TableId, Vec<_>>::new();
+    taking.into_iter().for_each(|(id, snapshot)| by_table.entry(snapshot.table.id).or_default().push((id, snapshot)));
+    let (soft_state, mut flushed) = (node.soft_state(), Vec::new());
+    for (tablet, t) in &state.tablets {
+        let wanted = by_table.get(&t.table).into_iter().flatten().filter(|(_, snapshot)| snapshot.wants(t.table, &t.range));
+        let done = wanted.filter(|(id, _)| soft_state.report_on(*tablet, t).is_some_and(|r| r.flushed >= Some(*id)));
+        flushed.extend(done.map(|(id, _)| (*id, *tablet)));
     }
     flushed
 }
 
-/// Procedures that wait for the leader.
+/// Procedures on tables that wait for the leader.
 pub(super) fn waiting(state: &ClusterState) -> Vec<ProcedureId> {
-    state.copies.iter().filter(|(_, p)| p.is_under_way() && p.step == TableStep::Copying).map(|(id, _)| *id).collect()
+    let waits = |p: &TableProcedure| p.is_under_way() && p.step == TableStep::Copying && !matches!(p.what, TableOperation::Cluster(_));
+    state.copies.iter().filter(|(_, p)| waits(p)).map(|(id, _)| *id).collect()
 }
 
-/// Snapshots whose objects are to be deleted.
+/// Snapshots whose objects are to be deleted. A running backup of the cluster may still copy a named one.
 pub(super) fn dropped(state: &ClusterState) -> Vec<ProcedureId> {
-    state.snapshots.iter().filter(|(_, s)| s.stage == SnapshotStage::Dropping).map(|(id, _)| *id).collect()
+    let is_free = |s: &TableSnapshot| s.name.is_none() || state.backup_holds.running.is_none();
+    state.snapshots.iter().filter(|(_, s)| s.stage == SnapshotStage::Dropping && is_free(s)).map(|(id, _)| *id).collect()
 }
 
 /// Copies a tablet's manifest into a snapshot, and commits it as a part.
@@ -77,7 +79,7 @@ pub(super) async fn execute(node: &Arc<Node>, id: ProcedureId) -> Result<()> {
     let change = match work.execute(&applied.state, procedure).await {
         Ok(()) => Change::TableDone { procedure: id },
         // Whoever has ended it has said why.
-        Err(_) if !work.is_active() => return work.clean_up(procedure).await,
+        Err(_) if work.check_active().is_err() => return work.clean_up(procedure).await,
         Err(e) if is_final(&e) => {
             tracing::warn!(procedure = procedure.describe(), error = %e, "procedure failed");
             node.change(Change::TableFailed { procedure: id, error: e.message }).await?;
@@ -95,8 +97,14 @@ pub(super) async fn execute(node: &Arc<Node>, id: ProcedureId) -> Result<()> {
 
 /// Whether another attempt would end in the same way.
 fn is_final(e: &Error) -> bool {
-    use ErrorKind::{AlreadyExists, Corrupt, FailedPrecondition, InvalidArgument, NotFound};
-    matches!(e.kind, FailedPrecondition | InvalidArgument | NotFound | Corrupt | AlreadyExists)
+    use ErrorKind::{AlreadyExists, Corrupt, FailedPrecondition, InvalidArgument, NotFound, SnapshotTooOld};
+    matches!(e.kind, FailedPrecondition | InvalidArgument | NotFound | Corrupt | AlreadyExists | SnapshotTooOld)
+}
+
+/// Checks that this node leads and the procedure is still running.
+fn check_active(node: &Node, id: ProcedureId) -> Result<()> {
+    let is_active = node.leads_in().is_some() && node.state().state.copies.get(&id).is_some_and(|p| p.is_under_way());
+    if is_active { Ok(()) } else { Err(Error::unavailable("the procedure has ended, or another master leads")) }
 }
 
 /// One attempt to execute a procedure.
@@ -124,21 +132,18 @@ impl Attempt<'_> {
                 }
                 self.clone_tablets(&name, table.id, makes, time).await
             }
-            TableOperation::Backup { snapshot: of, location, .. } => {
-                let (name, snapshot) = snapshot(of)?;
-                self.back_up(&name, snapshot, location).await
+            TableOperation::Backup { snapshot: of, location, definition, .. } => {
+                self.back_up(*of, snapshot(of)?.1, definition.as_deref(), location).await
             }
-            TableOperation::Restore { location, backup, table, makes, .. } => self.restore(location, backup, table.id, makes).await,
+            TableOperation::Cluster(_) => Err(Error::internal("a procedure on cluster backups has its own executor")),
+            TableOperation::Restore { location, selection, backup, table, makes, .. } => {
+                self.restore(location, selection.as_ref(), backup, table.id, makes).await
+            }
         }
     }
 
-    /// Whether this node leads and the procedure is still running.
-    fn is_active(&self) -> bool {
-        self.node.leads_in().is_some() && self.node.state().state.copies.get(&self.id).is_some_and(|p| p.is_under_way())
-    }
-
     fn check_active(&self) -> Result<()> {
-        if self.is_active() { Ok(()) } else { Err(Error::unavailable("the procedure has ended, or another master leads")) }
+        check_active(self.node, self.id)
     }
 
     /// An erasure may have ended the history of the tablets later than the table's setting does.
@@ -163,80 +168,78 @@ impl Attempt<'_> {
         futures::stream::iter(all).buffer_unordered(MAX_CONCURRENT_MANIFESTS).try_collect().await
     }
 
-    async fn back_up(&self, name: &str, snapshot: &TableSnapshot, location: &str) -> Result<()> {
+    /// Reports progress, and ends the copy once the procedure has.
+    fn progress(&self) -> Progress {
+        let (node, id) = (self.node.clone(), self.id);
+        Progress::new(0, move |text| check_active(&node, id).map(|()| node.progress.set(id, text)))
+    }
+
+    async fn back_up(
+        &self,
+        of: ProcedureId,
+        snapshot: &Arc<TableSnapshot>,
+        definition: Option<&BackedUpDefinition>,
+        location: &str,
+    ) -> Result<()> {
         let folder = backup::name_of(&self.node.cluster, self.id);
         let backup_store = backup::open_destination(location, &self.node.policy, &folder).await?;
+        let captured = Captured::read(&self.procedures, of, snapshot, definition.map(|definition| definition.version)).await?;
+        let copy = |(name, size)| SstableCopy { name, size, path: Backup::sstable_path(&folder, &name), may_exist: true };
+        let copies: Vec<_> = captured.sstables().into_iter().map(copy).collect();
+        let sstables = backup::copy_sstables(&self.node.store, &backup_store, copies, &self.progress()).await?;
         let mut manifests = BTreeMap::new();
-        for tablet in snapshot.parts.iter().map(|p| p.tablet).collect::<BTreeSet<_>>() {
-            manifests.insert(tablet, self.procedures.snapshot(name, tablet).await?);
-        }
-        let mut sizes = BTreeMap::new();
-        for part in &snapshot.parts {
-            let named = manifests[&part.tablet].sstables.iter().filter_map(|s| s.within(&part.range));
-            sizes.extend(named.map(|s| (s.name, s.size)));
-        }
-        let sstables = self.copy_sstables(&backup_store, &folder, &sizes).await?;
-        let mut parts = Vec::new();
-        for part in &snapshot.parts {
-            let from = ObjectRef { store: &self.node.store, path: names::snapshot(name, part.tablet) };
-            let path = Path::from(Backup::manifest_path(&folder, part.tablet));
-            let size = manifests[&part.tablet].encode()?.len() as u64;
-            let manifest = backup::copy(from, ObjectRef { store: &backup_store, path }, size).await?;
-            parts.push(Part { tablet: part.tablet, range: part.range.clone(), seq: part.seq, manifest });
+        for (tablet, manifest) in &captured.manifests {
+            let bytes = manifest.encode()?;
+            let object = BackupObject::of(Backup::manifest_path(&folder, *tablet), &bytes);
+            let path = Path::from(object.path.as_str());
+            backup_store.put(&path, bytes.into()).await.map_err(|e| failed("create", &path, &e))?;
+            manifests.insert(*tablet, object);
         }
         self.check_active()?;
-        let document = Backup {
-            backup: folder,
-            begun_at: snapshot.begun_at,
-            taken_at: snapshot.taken_at.unwrap_or(snapshot.begun_at),
-            table: snapshot.table.as_ref().clone(),
-            watermark: snapshot.watermark,
-            parts,
-            sstables,
-        };
+        let document = Backup { definition: definition.cloned().map(Box::new), ..captured.describe(&folder, &manifests, &sstables)? };
         backup::finish(&backup_store, &document).await
     }
 
-    async fn copy_sstables(&self, backup_store: &SharedStore, folder: &str, sizes: &BTreeMap<SstableName, u64>) -> Result<Vec<Sstable>> {
-        let (done, all) = (AtomicU64::new(0), sizes.len());
-        let bytes = AtomicU64::new(0);
-        let copy = |(name, size): (&SstableName, &u64)| {
-            let (name, size) = (*name, *size);
-            let (done, bytes) = (&done, &bytes);
-            async move {
-                self.check_active()?;
-                let from = ObjectRef { store: &self.node.store, path: names::sstable(&name) };
-                let to = ObjectRef { store: backup_store, path: Path::from(Backup::sstable_path(folder, &name)) };
-                let object = backup::copy(from, to, size).await?;
-                self.record_progress(done, bytes, size, all);
-                Ok::<_, Error>(Sstable { name, object })
-            }
-        };
-        let copies: Vec<_> = sizes.iter().map(copy).collect();
-        futures::stream::iter(copies).buffered(MAX_CONCURRENT_COPIES).try_collect().await
+    /// The store of a backup, its document, and the manifest of each of its parts.
+    async fn read_backup(&self, location: &str, selection: Option<&TableSelection>) -> Result<(SharedStore, Backup, Vec<Manifest>)> {
+        if let Some(selection) = selection {
+            let found = SelectedTable::read(Repository::open(location, self.node.backup_key_file()).await?, selection).await?;
+            return Ok((found.store, found.backup, found.manifests));
+        }
+        let (store, found, mut manifests) = (backup::open(location).await?, backup::read(location).await?, Vec::new());
+        for part in &found.parts {
+            manifests.push(backup::read_manifest(&store, &part.manifest).await.map_err(|e| e.context(format!("backup at '{location}'")))?);
+        }
+        Ok((store, found, manifests))
     }
 
-    fn record_progress(&self, done: &AtomicU64, bytes: &AtomicU64, size: u64, all: usize) {
-        let done = done.fetch_add(1, Ordering::Relaxed) + 1;
-        let bytes = bytes.fetch_add(size, Ordering::Relaxed) + size;
-        self.node.progress.set(self.id, format!("{done} of {all} SSTables, {bytes} bytes"));
-    }
-
-    async fn restore(&self, location: &str, expected: &str, table: TableId, makes: &[PlannedTablet]) -> Result<()> {
-        let of_backup = |e: Error| e.context(format!("backup at '{location}'"));
-        let (backup_store, found) = (backup::open(location).await?, backup::read(location).await?);
+    async fn restore(
+        &self,
+        location: &str,
+        selection: Option<&TableSelection>,
+        expected: &str,
+        table: TableId,
+        makes: &[PlannedTablet],
+    ) -> Result<()> {
+        let (backup_store, found, stored) = self.read_backup(location, selection).await?;
         if found.backup != expected {
             return Err(Error::refused(format!("'{location}' now holds backup {} instead of {expected}", found.backup)));
         }
         let mut manifests = Vec::new();
         for part in makes {
-            let noted = found.parts.iter().find(|p| p.tablet == part.from && p.range == part.range);
-            let noted = noted.ok_or_else(|| Error::corrupt(format!("the backup has no part of tablet {}", part.from)))?;
-            let bytes = backup::read_exactly(&backup_store, &noted.manifest).await.map_err(of_backup)?;
-            let decoded = Manifest::decode(&bytes).map_err(|e| of_backup(e.context(format!("object '{}'", noted.manifest.path))))?;
-            manifests.push((part, decoded));
+            let noted = found.parts.iter().zip(&stored).find(|(noted, _)| noted.tablet == part.from && noted.range == part.range);
+            let (_, manifest) = noted.ok_or_else(|| Error::corrupt(format!("the backup has no part of tablet {}", part.from)))?;
+            // The runs of another cluster may have the ids of this one's.
+            manifests.push((part, Manifest { applied_runs: Vec::new(), ..manifest.clone() }));
         }
-        let brought = self.restore_sstables(&backup_store, &found, &rename(&manifests)).await.map_err(of_backup)?;
+        let (objects, mut copies) = (found.sstable_objects(), Vec::new());
+        for (old, new) in rename(&manifests) {
+            let object =
+                objects.get(&old).ok_or_else(|| Error::corrupt(format!("the backup lacks SSTable {old:?}, which a manifest names")))?;
+            copies.push((BackupObject::clone(object), old, new));
+        }
+        let brought = backup::restore_renamed(&backup_store, &self.node.store, copies, &self.progress()).await;
+        let brought = brought.map_err(|e| e.context(format!("backup at '{location}'")))?;
         for (part, manifest) in &manifests {
             self.check_active()?;
             let new = NewTablet { tablet: part.tablet, table, range: part.range.clone() };
@@ -247,40 +250,13 @@ impl Attempt<'_> {
         Ok(())
     }
 
-    /// Copies SSTables from a backup under new names. Returns the new names and sizes.
-    async fn restore_sstables(
-        &self,
-        backup_store: &SharedStore,
-        found: &Backup,
-        renamed: &Renamed<SstableName>,
-    ) -> Result<Renamed<(SstableName, u64)>> {
-        let noted: BTreeMap<_, _> = found.sstables.iter().map(|s| (s.name, &s.object)).collect();
-        let (done, bytes, all) = (AtomicU64::new(0), AtomicU64::new(0), renamed.len());
-        let bring = |(old, new): (&SstableName, &SstableName)| {
-            let (noted, new, old) = (noted.get(old).copied(), *new, *old);
-            let (done, bytes) = (&done, &bytes);
-            async move {
-                self.check_active()?;
-                let noted = noted.ok_or_else(|| Error::corrupt(format!("it lacks SSTable {old:?}, which a manifest names")))?;
-                let from = ObjectRef { store: backup_store, path: Path::from(noted.path.as_str()) };
-                let to = ObjectRef { store: &self.node.store, path: names::sstable(&new) };
-                let end = RenamedEnd::read(backup_store, &from.path, noted.size, old, new).await?;
-                backup::copy_renamed(from, to, noted, &end).await?;
-                self.record_progress(done, bytes, noted.size, all);
-                Ok::<_, Error>((old, (new, end.size())))
-            }
-        };
-        let copies: Vec<_> = renamed.iter().map(bring).collect();
-        futures::stream::iter(copies).buffer_unordered(MAX_CONCURRENT_COPIES).try_collect().await
-    }
-
     /// Deletes the objects that a failed backup has copied. Tablet garbage collection deletes the leftovers of new tablets. Only
     /// a committed failure counts, because another leader may have finished the procedure.
     async fn clean_up(&self, procedure: &TableProcedure) -> Result<()> {
         self.node.progress.end(self.id);
         let TableOperation::Backup { location, .. } = &procedure.what else { return Ok(()) };
-        let failed = self.node.state().state.copies.get(&self.id).is_some_and(|p| p.error.is_some());
-        if !failed {
+        let has_failed = self.node.state().state.copies.get(&self.id).is_some_and(|p| p.error.is_some());
+        if !has_failed {
             return Ok(());
         }
         let folder = backup::name_of(&self.node.cluster, self.id);
@@ -291,9 +267,6 @@ impl Attempt<'_> {
         Ok(())
     }
 }
-
-/// Something of each SSTable of a backup.
-type Renamed<T> = BTreeMap<SstableName, T>;
 
 /// New names for all SSTables that the parts name: their home is the first tablet that names them, at an epoch that no owner has.
 fn rename(manifests: &[(&PlannedTablet, Manifest)]) -> BTreeMap<SstableName, SstableName> {

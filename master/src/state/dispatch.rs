@@ -7,7 +7,7 @@ use super::tables::{
     alerts, ddl, maintenance, managed_backups, quarantine, retention, snapshots, subjects, system, table_procedures, watermarks,
 };
 use super::tablets::{assignment, fences, procedures, servers, tablet_gc};
-use super::{ClusterState, Fence, WHY_SCHEDULE, lost_wal, records, restored, undo};
+use super::{ClusterState, Fence, WHY_SCHEDULE, backups, lost_wal, records, restored, undo};
 use crate::entry::{Change, Entry, Operation};
 use common::schema::Table;
 use common::time::Micros;
@@ -52,6 +52,7 @@ pub fn apply(state: &mut ClusterState, entry: &Entry) -> Result<Reply> {
         }
     };
     undo::history::follow_tables(state, &mut next, entry.at);
+    backups::follow(state, &mut next, entry.at)?;
     if next != *state {
         next.version += 1;
         *state = next;
@@ -121,7 +122,13 @@ fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Resul
         }
         Command::WriteRecords { writes, with: None, .. } => records::write(state, writes, at).map(|()| done()),
         Command::WriteRecords { .. } => Err(Error::invalid("writes of records cannot be nested")),
-        Command::ReleaseTable { table } => quarantine::release(state, *table, at).map(|()| done()),
+        Command::ReleaseTable { table } if !state.is_quarantined(*table) => Ok(done()),
+        Command::ReleaseTable { table } => {
+            quarantine::release(state, *table, at)?;
+            backups::follow_name(state, *table, at);
+            Ok(done())
+        }
+        Command::Backups { action } => backups::run_command(state, action, at),
         Command::ExpireSamples(step) => retention::expire(state, *step).map(|()| done()),
         Command::EndGracePeriod { table } => {
             undo::end_grace(state, *table);
@@ -245,7 +252,12 @@ fn run_change(state: &mut ClusterState, change: &Change, at: Micros) -> Result<(
         Change::SnapshotPart { procedure, part } => table_procedures::part(state, *procedure, part, at),
         Change::OutlivedSnapshots(outlived) => table_procedures::drop_outlived(state, outlived),
         Change::SnapshotGone(id) => snapshots::gone(state, *id),
-        Change::TableDone { procedure } => quarantine::finish_procedure(state, *procedure, at)?,
+        Change::TableDone { procedure } => {
+            let derived = backups::install_derived(state, *procedure, at);
+            quarantine::finish_procedure(state, *procedure, at)?;
+            derived.into_iter().for_each(|table| backups::follow_name(state, table, at));
+        }
+        Change::Backup(step) => backups::run_step(state, &step.0, at)?,
         Change::TableFailed { procedure, error } => table_procedures::fail(state, *procedure, error, at),
         Change::TabletsMaintained { procedure, tablets } => maintenance::succeeded(state, *procedure, tablets, at),
         Change::MaintenanceFailed { procedure, error } => maintenance::fail(state, *procedure, error, at),

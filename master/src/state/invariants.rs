@@ -1,6 +1,7 @@
 //! What holds in every state: tests call it after each entry.
 
 use super::{ClusterState, Step, Tablet};
+use crate::entry::ClusterOperation;
 use common::ids::{TableId, TabletId};
 use common::key::KeyRange;
 use common::schema::TableKind;
@@ -138,7 +139,9 @@ fn snapshots_are_whole(state: &ClusterState) -> Result<(), String> {
         if !disjoint || s.stage == SnapshotStage::Ready && !s.missing(&KeyRange::ALL).is_empty() {
             return Err(format!("snapshot {id} shows a key twice or not at all"));
         }
-        let taken = state.copies.get(id).is_some_and(|p| p.is_under_way());
+        let mut operations = state.cluster_operations().map(|(_, operation)| operation);
+        let is_cut = operations.any(|operation| matches!(operation, ClusterOperation::Backup { snapshots, .. } if snapshots.contains(id)));
+        let taken = is_cut || state.copies.get(id).is_some_and(|p| p.is_under_way());
         if s.stage == SnapshotStage::Taking && !taken {
             return Err(format!("no procedure is taking snapshot {id}"));
         }

@@ -61,7 +61,7 @@ pub fn repair_state(state: &mut ClusterState) {
         |procedure| procedure.new_table().is_some_and(|table| is_too_deep(&table.spec)),
         |procedure| match &mut Arc::make_mut(procedure).what {
             TableOperation::Clone { table, .. } | TableOperation::Restore { table, .. } => repair_table(Arc::make_mut(table)),
-            TableOperation::Snapshot { .. } | TableOperation::Backup { .. } => {}
+            TableOperation::Snapshot { .. } | TableOperation::Backup { .. } | TableOperation::Cluster(_) => {}
         },
     );
 }

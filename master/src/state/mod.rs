@@ -9,7 +9,8 @@
 //! - `derived` changes definitions, environments, claims and refresh state.
 //! - `records` changes the replicated key-value records.
 //! - `undo` keeps what a rollback needs, dropped tables, and the grace periods of shortened retentions.
-//! - `dispatch` routes each entry to one of those five.
+//! - `backups` changes the procedures and records of cluster backups, and prepares the state of a restored cluster.
+//! - `dispatch` routes each entry to one of those.
 //! - `view` derives what gateways and tablet servers see.
 //! - `upstream_closure` restricts the state to the dependencies of one derived table.
 //! - `restored` brings a checkpoint up to date after a restore.
@@ -17,6 +18,7 @@
 //! - `legacy` repairs specs that are nested too deeply.
 //! - [`invariants`] checks the properties of every valid state.
 
+mod backups;
 mod derived;
 mod dispatch;
 pub mod invariants;
@@ -34,9 +36,11 @@ mod view;
 #[cfg(test)]
 mod tests;
 
+pub use backups::{Ledger, RestoreNotes, RestoredState, TableVersion, Versions, due_backup_operation};
 pub use derived::retirement::overdue as overdue_retired;
 pub use dispatch::apply;
 pub use legacy::{apply_repaired, declared_specs, repair_backup, repair_state};
+pub use model::backup_records::BackupHolds;
 pub use model::by_table::ByTable;
 pub use model::records::{AbortedRun, Claim, Definition, DerivedState, Fence, Server, Tablet, WalRef};
 pub use model::table_procedure::{PlannedTablet, TableOperation, TableProcedure, TableStep};
@@ -145,6 +149,9 @@ pub struct ClusterState {
     /// Replicated records by key.
     #[serde(default, with = "common::delta_sync::as_list", skip_serializing_if = "OrdMap::is_empty")]
     pub records: OrdMap<String, Record>,
+    /// The old versions that tablets keep for cluster backups.
+    #[serde(default, skip_serializing_if = "BackupHolds::is_empty")]
+    pub backup_holds: BackupHolds,
 }
 
 /// Takes out of a map what is not to be kept; a map that keeps everything goes on sharing all of it.

@@ -147,7 +147,7 @@ pub fn desired_tablet(state: &ClusterState, by_table: &ByTable, id: TabletId, ow
         range: tablet.range.clone(),
         epoch: tablet.epoch,
         table: tablet.table,
-        pin: pin(state, by_table, tablet),
+        pin: reader_pin(state, by_table, tablet).into_iter().chain(state.backup_pin(tablet.table, &tablet.range)).min(),
         runs: derived.map(|d| d.runs.clone()).unwrap_or_default(),
         // An aborted run of an unverified table may turn out to be published.
         aborted: derived.filter(|d| !d.unverified).map(|d| d.aborted.iter().map(|a| a.run).collect()).unwrap_or_default(),
@@ -161,7 +161,7 @@ pub fn desired_tablet(state: &ClusterState, by_table: &ByTable, id: TabletId, ow
 }
 
 /// All tablets of which a server may have to hear something else in `to`, which `by_table` is of, than in `from`: in the time of what
-/// differs, but for fences, which take a walk over all tablets.
+/// differs, but for fences and the holds of backups, which take a walk over all tablets.
 #[must_use]
 pub fn touched(from: &ClusterState, to: &ClusterState, by_table: &ByTable) -> BTreeSet<TabletId> {
     let mut touched: BTreeSet<_> = differences(&from.tablets, &to.tablets).map(|(id, _)| *id).collect();
@@ -182,6 +182,9 @@ pub fn touched(from: &ClusterState, to: &ClusterState, by_table: &ByTable) -> BT
     for (id, _) in differences(&from.maintenance, &to.maintenance) {
         let procedure = to.maintenance.get(id).or_else(|| from.maintenance.get(id));
         touched.extend(procedure.into_iter().flat_map(|p| by_table.tablets(p.table)));
+    }
+    if from.backup_holds != to.backup_holds {
+        touched.extend(to.tablets.keys());
     }
     if from.fences != to.fences {
         touched.extend(to.tablets.iter().filter(|(_, t)| !t.logs.is_empty()).map(|(id, _)| *id));
@@ -216,7 +219,7 @@ fn fences(state: &ClusterState, tablet: &Tablet) -> Vec<(ServerId, Incarnation, 
 
 /// The oldest seq of a tablet that somebody still reads changes from: a follower of the table, a feed consumer, its source, or a run
 /// that takes its difference against an older version of the table it writes.
-fn pin(state: &ClusterState, by_table: &ByTable, tablet: &Tablet) -> Option<Seq> {
+pub(super) fn reader_pin(state: &ClusterState, by_table: &ByTable, tablet: &Tablet) -> Option<Seq> {
     let followers = by_table.followers(tablet.table).filter_map(|id| state.derived.get(&id)).flat_map(|d| &d.inputs);
     let cursors = followers.filter(|f| f.input == tablet.table).map(|f| f.cursor.lowest(&tablet.range));
     let bases = state.claims.values().filter(|c| c.table == tablet.table).map(|c| c.base);

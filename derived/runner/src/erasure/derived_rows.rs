@@ -28,7 +28,7 @@ use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 
 /// The reason and the runner in `system.runs`.
-const ERASURE: &str = "erasure";
+const ERASURE: &str = protocol::catalog::erasure::ERASURE_RUNNER;
 /// How long a delete waits for a moment at which the table has no other run.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 

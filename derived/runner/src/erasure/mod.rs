@@ -6,6 +6,7 @@
 //! - `receipt` stores the progress and the result of an erasure.
 //! - `worker` elects the executing gateway, and releases quarantined tables.
 //! - `unchecked` applies the ledger to tables that got their subject after an erasure.
+//! - `restored` applies the ledger to a cluster that was restored from a backup.
 //! - `procedure` runs the steps in order.
 //! - `scope` finds the affected tables.
 //! - `raw_rows` and `derived_rows` delete the rows of erased subjects.
@@ -24,6 +25,7 @@ mod raw_rows;
 mod receipt;
 mod remains;
 mod request;
+mod restored;
 mod scope;
 mod unchecked;
 mod worker;

@@ -14,6 +14,8 @@ use common::{Error, Result};
 use derived::artifact::{Input, Strategy};
 use derived::definition::OnChange;
 use futures::TryStreamExt;
+use protocol::catalog::backups::Backups;
+use protocol::catalog::erasure::LEDGER;
 use protocol::catalog::{CHANGES_TABLE, Catalog, RUNS_TABLE};
 use protocol::environment;
 use protocol::rpc::master::{Command, Reply};
@@ -48,6 +50,7 @@ pub(super) async fn list(cluster: &Arc<Cluster>, scope: &Scope, leftovers: &Left
     let has_copies = |name: &str| is_affected(name) || undeclared.iter().any(|entry| entry.name == name) || was_dropped(name);
     let backups = changes.iter().filter(|change| change.kind == "backup" && has_copies(&change.table));
     let mut all: Vec<_> = backups.map(|backup| entry("backup", &backup.table, &backup.detail, "the backup is deleted")).collect();
+    all.extend(cluster_backups(&catalog));
     all.extend(snapshots(cluster, &has_copies).await?);
     all.extend(scope.derived.iter().filter_map(|derived| not_recomputed(derived, &scope.kinds, &catalog, now, &is_affected)));
     all.extend(scope.derived.iter().filter_map(|derived| computed_again(derived, &catalog, leftovers)));
@@ -131,6 +134,33 @@ async fn relevant_changes(cluster: &Arc<Cluster>) -> Result<BTreeSet<Change>> {
 fn text(table: &Table, row: &Row, column: &str) -> String {
     let cell = table.column(column).and_then(|column| row.cells.iter().find(|cell| cell.qualifier == column.stored()));
     cell.map(|cell| String::from_utf8_lossy(&cell.value).into_owned()).unwrap_or_default()
+}
+
+/// For each repository: its backups, and its ledger if that lacks an erasure.
+fn cluster_backups(catalog: &Catalog) -> Vec<Remainder> {
+    let (backups, mut found) = (Backups::of(catalog), Vec::new());
+    let newest_entry = catalog.records_under(LEDGER).map(|record| record.version).max().unwrap_or(0);
+    for repository in &backups.repositories {
+        let (location, all) = (&repository.location, Vec::from_iter(backups.at(&repository.location)));
+        if let Some((first, last)) = all.first().zip(all.last()) {
+            let expiry = all.iter().map(|backup| backup.expires_at).collect::<Option<Vec<_>>>().and_then(|times| times.into_iter().max());
+            let until = expiry.map_or_else(|| "these backups are deleted".to_owned(), Micros::to_rfc3339);
+            let detail =
+                format!("the files of {} backups, {} to {}; a restore deletes the rows before it serves", all.len(), first.id, last.id);
+            found.push(entry("cluster_backup", location, detail, until));
+        }
+        if repository.ledger_version < newest_entry {
+            let why = repository.ledger_error.as_deref().unwrap_or("it has not been copied yet");
+            let detail = format!("its ledger lacks an erasure, so a restore would bring the subjects back: {why}");
+            found.push(entry("backup_ledger", location, detail, "the masters reach it again"));
+        }
+    }
+    let origin = backups.restored.iter().filter(|origin| backups.repositories.iter().all(|known| known.location != origin.location));
+    let detail = "the backups that this cluster was restored from, whose ledger lacks the erasures since";
+    found.extend(
+        origin.map(|origin| entry("backup_ledger", &origin.location, detail, "`stele admin resume --take-over`, or it is deleted")),
+    );
+    found
 }
 
 async fn snapshots(cluster: &Cluster, is_affected: &(impl Fn(&str) -> bool + Sync)) -> Result<Vec<Remainder>> {

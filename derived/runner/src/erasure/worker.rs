@@ -3,11 +3,13 @@
 //! The lease avoids duplicate work. Correctness does not depend on it, because all steps are idempotent.
 
 use super::procedure::Procedure;
-use super::receipt::{self, ErasureState};
-use super::{metrics, raw_rows, request, unchecked};
+use super::receipt::{self, Erasure, ErasureState};
+use super::scope::Scope;
+use super::{derived_rows, metrics, raw_rows, request, restored, unchecked};
 use cluster_client::Cluster;
 use common::Result;
-use protocol::catalog::erasure::{QUARANTINE, QuarantinedTable};
+use common::schema::TableKind;
+use protocol::catalog::erasure::{QUARANTINE, QuarantinedTable, RESTORE_STEP};
 use protocol::catalog::{Catalog, RecordWrite};
 use protocol::rpc::master::Command;
 use std::sync::Arc;
@@ -37,7 +39,10 @@ pub async fn run(cluster: Arc<Cluster>) {
 }
 
 fn has_work(catalog: &Catalog) -> bool {
-    receipt::any_open(catalog) || catalog.records_under(QUARANTINE).next().is_some() || unchecked::due(catalog).next().is_some()
+    receipt::any_open(catalog)
+        || catalog.record(RESTORE_STEP).is_some()
+        || catalog.records_under(QUARANTINE).next().is_some()
+        || unchecked::due(catalog).next().is_some()
 }
 
 fn lease_version(cluster: &Cluster) -> u64 {
@@ -52,6 +57,7 @@ async fn work_under_lease(cluster: &Arc<Cluster>) -> Result<()> {
     let version = renew(cluster, seen).await?;
     tokio::select! {
         ended = hold(cluster, version) => ended,
+        () = repeat(|| restored::advance(cluster)) => Ok(()),
         () = repeat(|| execute_oldest(cluster)) => Ok(()),
         () = repeat(|| delete_for_queued(cluster)) => Ok(()),
         () = repeat(|| release_quarantined(cluster)) => Ok(()),
@@ -87,7 +93,8 @@ async fn repeat<F: Future<Output = Result<()>>>(step: impl Fn() -> F) {
 }
 
 async fn execute_oldest(cluster: &Arc<Cluster>) -> Result<()> {
-    let Some(erasure) = receipt::open(&cluster.catalog())?.into_iter().next() else { return Ok(()) };
+    let catalog = cluster.catalog();
+    let Some(erasure) = receipt::open(&catalog)?.into_iter().next().filter(|_| !restored::is_deleting(&catalog)) else { return Ok(()) };
     Procedure::new(cluster, erasure.id).execute().await
 }
 
@@ -96,7 +103,7 @@ async fn delete_for_queued(cluster: &Arc<Cluster>) -> Result<()> {
     let open = receipt::open(&cluster.catalog())?;
     let Some(seen) = open.get(1).filter(|erasure| erasure.state == ErasureState::Deleting) else { return Ok(()) };
     Procedure::new(cluster, seen.id).delete_raw_rows().await?;
-    let queue = |now: &mut receipt::Erasure| {
+    let queue = |now: &mut Erasure| {
         if !now.started && now.subjects == seen.subjects && now.copies == seen.copies {
             now.state = ErasureState::Queued;
         }
@@ -122,7 +129,14 @@ async fn release(cluster: &Arc<Cluster>, catalog: &Catalog, record: &Quarantined
     {
         // The purge is recorded first. After a crash, no row may be left to show that it is needed.
         request::purge_copy(cluster, table.id).await?;
-        raw_rows::delete(cluster, table, u64::MAX).await?;
+        if table.kind == TableKind::Derived {
+            let scope = Scope::of(catalog, &Erasure { copies: [table.id.0].into(), ..Erasure::default() })?;
+            let derived = scope.derived.iter().find(|derived| derived.table.id == table.id);
+            let unknown = || common::Error::internal(format!("the restored table '{}' has no definition", table.name));
+            derived_rows::delete(cluster, derived.ok_or_else(unknown)?, u64::MAX).await?;
+        } else {
+            raw_rows::delete(cluster, table, u64::MAX).await?;
+        }
     }
     cluster.submit(Command::ReleaseTable { table: record.table }).await.map(drop)
 }

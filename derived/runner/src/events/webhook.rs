@@ -9,6 +9,7 @@ use common::backoff::exponential_delay;
 use common::version::RangeSet;
 use common::{Error, Result};
 use derived::Artifact;
+use protocol::catalog::backups::{RESTORED, Restored};
 use protocol::catalog::{AlertKind, Notice, table_state};
 use protocol::environment;
 use protocol::rpc::master::Command;
@@ -80,7 +81,8 @@ pub async fn deliver(cluster: Arc<Cluster>, webhook: Webhook) {
     let (mut retries, mut mine) = (0_u32, None);
     loop {
         let catalog = cluster.catalog();
-        let Some(notice) = catalog.notices.values().next() else {
+        let is_paused = Restored::is_paused(catalog.record(RESTORED).map(|record| &**record));
+        let Some(notice) = catalog.notices.values().next().filter(|_| !is_paused) else {
             cluster.catalog_after(catalog.version).await;
             continue;
         };

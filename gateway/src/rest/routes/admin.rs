@@ -1,5 +1,6 @@
 //! Admin routes: masters, tablet servers and procedures. Each request becomes a command to the master leader.
 
+pub mod backups;
 pub mod lost_wal;
 mod started;
 
@@ -155,7 +156,7 @@ pub enum ProcedureRequest {
     },
     /// Copy a table to a location outside the cluster.
     Backup {
-        /// The source, a raw table. With `snapshot` or `at`, it may be a dropped table.
+        /// The source: a raw, derived or system table. With `snapshot` or `at`, it may be a dropped table.
         table: String,
         /// The name of the snapshot to back up. Default: the table's current state.
         #[serde(default)]
@@ -168,10 +169,19 @@ pub enum ProcedureRequest {
     },
     /// Create a table from a backup of this or another cluster.
     Restore {
-        /// The URL of the backup's folder. The masters must be able to reach it.
+        /// The URL of the backup's folder, or of a repository of cluster backups. The masters must be able to reach it.
         location: String,
-        /// The name of the new table, as `dataset.name`.
+        /// The name of the new table, as `dataset.name`. A derived table keeps its name, in production or in an environment.
         name: String,
+        /// The table to take from a repository of cluster backups.
+        #[serde(default)]
+        table: Option<String>,
+        /// With `table`: the id of the backup. Default: the newest one.
+        #[serde(default)]
+        backup: Option<String>,
+        /// With `table`: an RFC 3339 time that the repository can restore.
+        #[serde(default)]
+        at: Option<String>,
     },
 }
 
@@ -363,7 +373,7 @@ pub async fn begin(State(app): State<Arc<App>>, Json(wanted): Json<ProcedureRequ
         ProcedureRequest::Backup { table, snapshot, at, location } => {
             Command::BackupTable { source: source(table, snapshot, at)?, location }
         }
-        ProcedureRequest::Restore { location, name } => Command::RestoreTable { location, name, contents: None },
+        ProcedureRequest::Restore { location, name, table, backup, at } => backups::restore(location, name, table, backup, at)?,
     };
     start_procedure(&app, command).await
 }

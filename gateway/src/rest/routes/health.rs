@@ -55,6 +55,7 @@ pub async fn health() -> Response {
 #[utoipa::path(get, path = "/readyz", tag = "cluster", responses((status = 200), (status = 503, body = Problem)))]
 pub async fn ready(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
     app.cluster.check_ready().await?;
+    protocol::catalog::erasure::check_restored(&app.cluster.catalog())?;
     Ok("ready\n".into_response())
 }
 

@@ -10,8 +10,8 @@ use common::row::{Mutation, Row};
 use common::schema::Table;
 use common::value::Value;
 use common::{Error, Result};
-use protocol::catalog::erasure::{LEDGER_ENTRIES, LEDGER_KEY};
-use protocol::catalog::{Catalog, RecordWrite};
+use protocol::catalog::erasure::{FOREIGN_KEYS, LEDGER_ENTRIES, LEDGER_KEY};
+use protocol::catalog::{Catalog, Record, RecordWrite};
 use protocol::rpc::tablet::Conditional;
 use ring::hmac;
 use std::sync::Arc;
@@ -27,7 +27,11 @@ impl LedgerKey {
     /// The cluster's key, or `None` before its first erasure.
     #[must_use]
     pub fn of(catalog: &Catalog) -> Option<Self> {
-        catalog.record(LEDGER_KEY).map(|record| Self(hmac::Key::new(hmac::HMAC_SHA256, record.value.0.as_bytes())))
+        catalog.record(LEDGER_KEY).map(|record| Self::from_record(record))
+    }
+
+    fn from_record(record: &Record) -> Self {
+        Self(hmac::Key::new(hmac::HMAC_SHA256, record.value.0.as_bytes()))
     }
 
     /// The write that gives a cluster a random key, unless it has one.
@@ -51,7 +55,8 @@ impl LedgerKey {
 pub struct ErasedRows {
     catalog: Arc<Catalog>,
     table: Arc<Table>,
-    key: LedgerKey,
+    /// The cluster's own key, and those that came with tables from the backups of other clusters.
+    keys: Vec<LedgerKey>,
     kind: String,
     place: SubjectPlace,
     /// Subjects of later erasures do not count.
@@ -70,7 +75,8 @@ impl ErasedRows {
         let subject = table.spec.subject.as_ref()?;
         let (key, place) = (LedgerKey::of(catalog)?, SubjectPlace::of(table, &subject.column)?);
         let (table, kind) = (table.clone(), subject.kind.clone());
-        Some(Self { catalog: catalog.clone(), table, key, kind, place, last_erasure: u64::MAX, last: None })
+        let keys = std::iter::once(key).chain(catalog.records_under(FOREIGN_KEYS).map(|record| LedgerKey::from_record(record))).collect();
+        Some(Self { catalog: catalog.clone(), table, keys, kind, place, last_erasure: u64::MAX, last: None })
     }
 
     /// Leaves out the subjects of erasures after this one.
@@ -173,8 +179,11 @@ impl ErasedRows {
         if let Some((_, erased)) = self.last.as_ref().filter(|(last, _)| *last == subject) {
             return *erased;
         }
-        let entry = self.catalog.record(&self.key.entry(&self.kind, &subject.to_text()));
-        let erased = entry.is_some_and(|entry| entry.parse().unwrap_or(0_u64) <= self.last_erasure);
+        let text = subject.to_text();
+        let is_entered = |key: &LedgerKey| {
+            self.catalog.record(&key.entry(&self.kind, &text)).is_some_and(|entry| entry.parse().unwrap_or(0_u64) <= self.last_erasure)
+        };
+        let erased = self.keys.iter().any(is_entered);
         self.last = Some((subject, erased));
         erased
     }

@@ -5,6 +5,10 @@ use common::ids::{ProcedureId, TableId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
+/// The prefix of the ledger's keys and entries.
+pub const LEDGER: &str = "ledger/";
+/// The prefix of the keys of other clusters, whose entries came with a table from their backups.
+pub const FOREIGN_KEYS: &str = "ledger/keys/";
 /// The record with the secret key of the ledger's hashes. It exists from the first erasure on.
 pub const LEDGER_KEY: &str = "ledger/key";
 /// The prefix of the ledger's entries. A keyed hash of the subject follows, and the value is the id of its erasure.
@@ -18,6 +22,32 @@ pub const UNCHECKED: &str = "erasure/unchecked/";
 pub const OPEN: &str = "erasure/open/";
 /// The prefix of finished erasures.
 pub const DONE: &str = "erasure/done/";
+
+/// The record of the [`RestoreStep`]. Clients read no rows while it exists.
+pub const RESTORE_STEP: &str = "erasure/restored";
+/// The runner's name in the claims of an erasure.
+pub const ERASURE_RUNNER: &str = "erasure";
+
+/// How far a restored cluster is in applying its ledger.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RestoreStep {
+    /// The rows of erased subjects are being deleted. Only that work may write derived tables.
+    Deleting,
+    /// Derived tables are being recomputed.
+    Recomputing,
+}
+
+/// Checks that a restored cluster has applied its ledger.
+///
+/// # Errors
+/// `Unavailable`.
+pub fn check_restored(catalog: &Catalog) -> common::Result<()> {
+    match catalog.record(RESTORE_STEP) {
+        None => Ok(()),
+        Some(_) => Err(common::Error::unavailable("the cluster was restored, and is deleting the rows of erased subjects: retry later")),
+    }
+}
 
 /// A number that changes with each step of an erasure. A cache of rows is valid only while it stays the same.
 #[must_use]

@@ -6,16 +6,17 @@
 //! Specs with a type or a salted raw key that release 0.1.0 lacks are rejected while a master or tablet server runs that release.
 
 use crate::backup;
+use crate::server::backups::requests;
 use crate::server::node::Node;
 use crate::server::procedures::recovery::RECOVERY_FORMAT;
 use crate::server::{members, submit};
 use crate::state::declared_specs;
-use common::schema::TableSpec;
+use common::schema::{TableKind, TableSpec};
 use common::{Error, Result};
 use protocol::catalog::{Author, RecordWrite};
 use protocol::connectors::DEFINITIONS;
 use protocol::environment::undo;
-use protocol::rpc::master::{Command, Maintenance, Reply, TableAdminCommand};
+use protocol::rpc::master::{BackupCommand, Command, Maintenance, Reply, TableAdminCommand, TableSource};
 use std::sync::Arc;
 
 /// The first RPC version whose tablet servers read every [`TableSpec::newer_feature`].
@@ -35,6 +36,10 @@ const UNDO_FORMAT: u32 = 6;
 /// # Errors
 /// Those of the command; `FailedPrecondition` for a flush, a compaction or a spec that an older server cannot handle.
 pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Reply> {
+    if let Command::Backups { action } = command.without_author() {
+        let author = if let Command::By { author, .. } = &command { author.clone() } else { Author::default() };
+        return cluster_backups(node, action.clone(), author).await;
+    }
     if matches!(command.plain(), Command::Maintain { .. }) && !all_upgraded(node).await {
         return Err(Error::refused(
             "cannot flush or compact: a master runs an older release, or has not answered since the leader started; upgrade, start or \
@@ -88,7 +93,7 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
             if contents.table.spec.uses_bigtable_settings() || contents.table.last_dropped_family.is_some() {
                 check_format(node, BIGTABLE_FORMAT, "restore a table with settings of the Bigtable API").await?;
             }
-            if contents.table.spec.history.is_some() {
+            if contents.table.spec.history.is_some() || contents.definition.is_some() || contents.table.kind == TableKind::System {
                 check_history(node).await?;
             }
             if contents.table.is_metrics() {
@@ -103,6 +108,16 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
     submit::submit(node, Command::By { author, what: Box::new(what), audited }).await
 }
 
+async fn cluster_backups(node: &Arc<Node>, action: BackupCommand, author: Author) -> Result<Reply> {
+    check_format(node, requests::FORMAT, "use cluster backups").await?;
+    if matches!(action, BackupCommand::RestoreTable { .. }) {
+        // The restored manifests may have seq caps.
+        check_history(node).await?;
+    }
+    let what = Box::new(Box::pin(requests::prepare(node, action)).await?);
+    submit::submit(node, Command::By { author, what, audited: true }).await
+}
+
 /// Turns on undo records and grace periods before the first change that may need them, if all masters can keep them.
 async fn enable_undo(node: &Arc<Node>, command: &Command) -> Result<()> {
     let alters = matches!(
@@ -114,6 +129,8 @@ async fn enable_undo(node: &Arc<Node>, command: &Command) -> Result<()> {
             | Command::RestoreTable { .. }
             | Command::TableAdmin { .. }
     );
+    let is_raw = |name: &str| node.state().state.table_named(name).is_none_or(|table| table.kind == TableKind::Raw);
+    let alters = alters || matches!(command.plain(), Command::BackupTable { source: TableSource::Table { table }, .. } if !is_raw(table));
     if !alters || node.state().state.records.contains_key(undo::ENABLED) {
         return Ok(());
     }

@@ -10,6 +10,7 @@ use common::time::Micros;
 use common::version::RangeSet;
 use common::{Error, Result};
 use protocol::catalog::RunRecord;
+use protocol::catalog::erasure::{ERASURE_RUNNER, RESTORE_STEP, RestoreStep};
 use protocol::rpc::master::Reply;
 
 /// Run records queued for `system.runs`. Beyond this the oldest are dropped, so that an unwritable table blocks no run.
@@ -35,7 +36,12 @@ pub(crate) fn claim(state: &mut ClusterState, request: &ClaimRequest<'_>, at: Mi
     if !request.whole && request.windows.is_empty() {
         return Err(Error::invalid(format!("the claim on table {} has no windows", request.table)));
     }
-    if let Some((name, _)) = definition_of(state, request.table).filter(|(_, d)| d.paused) {
+    let is_deleting = state.records.get(RESTORE_STEP).is_some_and(|step| step.parse::<RestoreStep>().ok() == Some(RestoreStep::Deleting));
+    let applies_ledger = request.runner == ERASURE_RUNNER && (is_deleting || state.is_quarantined(request.table));
+    if is_deleting && !applies_ledger {
+        return Err(Error::refused(format!("table {} waits until the restored cluster has deleted erased subjects", request.table)));
+    }
+    if let Some((name, _)) = definition_of(state, request.table).filter(|(_, d)| d.paused && !applies_ledger) {
         return Err(Error::refused(format!("table '{name}' is paused")));
     }
     if state.derived.get(&request.table).is_some_and(|d| d.unverified) {

@@ -1,5 +1,6 @@
 //! Data model of the cluster state. Serialized field and variant names, and their order, are a stored format.
 //!
+//! - `backup_records` reads the records of cluster backups, and defines their holds.
 //! - `captured` reads the owners and checkpoints of the tables that sources write.
 //! - `records` defines tablets, servers, definitions, refresh state and claims.
 //! - `table_procedure` defines snapshot, clone, backup and restore procedures.
@@ -10,6 +11,7 @@
 //! - `graph` detects cycles among definitions.
 //! - `names` protects the `system` dataset.
 
+pub(super) mod backup_records;
 pub(super) mod by_table;
 mod captured;
 pub(super) mod graph;

@@ -1,11 +1,12 @@
 //! Records of table procedures: the stored form of a running or finished snapshot, clone, backup or restore.
 
 use super::records::DerivedState;
+use crate::entry::ClusterOperation;
 use common::ids::{ProcedureId, TableId, TabletId};
 use common::key::KeyRange;
 use common::schema::Table;
 use common::time::Micros;
-use protocol::rpc::master::TableSource;
+use protocol::rpc::master::{BackedUpDefinition, TableSelection, TableSource};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -72,6 +73,9 @@ pub enum TableOperation {
         snapshot: ProcedureId,
         /// URL of the folder.
         location: String,
+        /// Of a derived table other than a roll-up, as of the start.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        definition: Option<Box<BackedUpDefinition>>,
     },
     /// Makes a table of a backup.
     Restore {
@@ -88,7 +92,15 @@ pub enum TableOperation {
         table: Arc<Table>,
         /// Its tablets in key order.
         makes: Vec<PlannedTablet>,
+        /// Of a derived table other than a roll-up.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        definition: Option<Box<BackedUpDefinition>>,
+        /// Where the table is in a repository of cluster backups.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        selection: Option<TableSelection>,
     },
+    /// Works on the backups of the whole cluster.
+    Cluster(ClusterOperation),
 }
 
 /// The production table that a derived table is cloned from, as of the start of the clone.
@@ -140,6 +152,7 @@ impl TableProcedure {
             TableOperation::Clone { source, table, .. } => format!("clone {source} as '{}'", table.name),
             TableOperation::Backup { source, location, .. } => format!("back up {source} to '{location}'"),
             TableOperation::Restore { location, table, .. } => format!("restore '{}' from '{location}'", table.name),
+            TableOperation::Cluster(operation) => operation.describe(),
         };
         self.warning.as_ref().map(|warning| format!("{action}; warning: {warning}")).unwrap_or(action)
     }
@@ -149,7 +162,7 @@ impl TableProcedure {
     pub fn makes(&self) -> &[PlannedTablet] {
         match &self.what {
             TableOperation::Clone { makes, .. } | TableOperation::Restore { makes, .. } => makes,
-            TableOperation::Snapshot { .. } | TableOperation::Backup { .. } => &[],
+            TableOperation::Snapshot { .. } | TableOperation::Backup { .. } | TableOperation::Cluster(_) => &[],
         }
     }
 
@@ -158,7 +171,7 @@ impl TableProcedure {
     pub fn new_table(&self) -> Option<&Arc<Table>> {
         match &self.what {
             TableOperation::Clone { table, .. } | TableOperation::Restore { table, .. } => Some(table),
-            TableOperation::Snapshot { .. } | TableOperation::Backup { .. } => None,
+            TableOperation::Snapshot { .. } | TableOperation::Backup { .. } | TableOperation::Cluster(_) => None,
         }
     }
 
@@ -167,7 +180,10 @@ impl TableProcedure {
     pub fn begins(&self) -> Option<&CloneOrigin> {
         match &self.what {
             TableOperation::Clone { begins, .. } => begins.as_deref(),
-            TableOperation::Snapshot { .. } | TableOperation::Backup { .. } | TableOperation::Restore { .. } => None,
+            TableOperation::Snapshot { .. }
+            | TableOperation::Backup { .. }
+            | TableOperation::Restore { .. }
+            | TableOperation::Cluster(_) => None,
         }
     }
 
@@ -177,7 +193,7 @@ impl TableProcedure {
         match &self.what {
             TableOperation::Snapshot { .. } => Some(id),
             TableOperation::Clone { snapshot, .. } | TableOperation::Backup { snapshot, .. } => Some(*snapshot),
-            TableOperation::Restore { .. } => None,
+            TableOperation::Restore { .. } | TableOperation::Cluster(_) => None,
         }
     }
 }

@@ -3,7 +3,8 @@
 //! Such a table appears under a temporary name. A gateway applies the erasure ledger to it, and then releases it.
 
 use super::{ddl, rollup_copies, subjects, table_procedures};
-use crate::state::{ClusterState, records};
+use crate::entry::ClusterOperation;
+use crate::state::{ClusterState, TableOperation, TableProcedure, records};
 use common::Result;
 use common::ids::{ProcedureId, TableId};
 use common::schema::TableKind;
@@ -14,14 +15,15 @@ use protocol::environment::{LOADING, name_in};
 use protocol::rpc::master::SnapshotStage;
 use std::sync::Arc;
 
-/// Ends a table procedure, and quarantines its new raw table if that has a subject and the cluster has erased any.
+/// Ends a table procedure, and quarantines its new table if that has a subject and the cluster has erased any.
 pub(crate) fn finish_procedure(state: &mut ClusterState, procedure: ProcedureId, at: Micros) -> Result<()> {
     let running = state.copies.get(&procedure).filter(|p| p.is_under_way() && p.begins().is_none());
     let restored = running.is_some_and(|p| p.snapshot(procedure) != Some(procedure));
-    let planned = running.and_then(|p| p.new_table()).cloned();
+    let has_definition = running.is_some_and(|p| matches!(p.what, TableOperation::Restore { definition: Some(_), .. }));
+    let planned = running.and_then(|p| p.new_table()).filter(|table| table.kind == TableKind::Raw || has_definition).cloned();
     rollup_copies::finish(state, procedure, at);
     table_procedures::done(state, procedure, at);
-    let Some(table) = planned.filter(|table| table.kind == TableKind::Raw && state.tables.contains_key(&table.id)) else { return Ok(()) };
+    let Some(table) = planned.filter(|table| state.tables.contains_key(&table.id)) else { return Ok(()) };
     let Some(subject) = subjects::of_origin(state, &table, restored).or_else(|| table.spec.subject.clone()) else { return Ok(()) };
     if let Some(stored) = state.tables.get_mut(&table.id) {
         Arc::make_mut(stored).spec.subject = Some(subject);
@@ -67,7 +69,10 @@ impl ClusterState {
     /// The number of running clones, backups and restores, and of the snapshots and unpinned tablets that await deletion.
     #[must_use]
     pub fn pending_leftovers(&self) -> usize {
-        let copies = self.copies.values().filter(|p| p.is_under_way()).count();
+        let holds_data = |p: &TableProcedure| {
+            !matches!(p.what, TableOperation::Cluster(ClusterOperation::Verify { .. } | ClusterOperation::Delete { .. }))
+        };
+        let copies = self.copies.values().filter(|p| p.is_under_way() && holds_data(p)).count();
         let snapshots = self.snapshots.values().filter(|s| s.stage == SnapshotStage::Dropping).count();
         copies + snapshots + self.ended.keys().filter(|tablet| !self.pins.hold(**tablet)).count()
     }

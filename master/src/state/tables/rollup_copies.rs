@@ -5,7 +5,7 @@
 
 use super::{ddl, rollups, table_procedures};
 use crate::state::tablets::tablet_gc;
-use crate::state::{ClusterState, Definition, DerivedState, PlannedTablet, TableOperation, TableStep, Tablet};
+use crate::state::{ClusterState, Definition, DerivedState, PlannedTablet, TableOperation, TableProcedure, TableStep, Tablet};
 use common::ids::{ProcedureId, Seq};
 use common::schema::{Table, TableKind, TableSpec, hour_start};
 use common::time::Micros;
@@ -17,7 +17,8 @@ use std::sync::Arc;
 /// Installs the roll-up that a procedure has copied, or fails the procedure. Other procedures are unchanged.
 pub(super) fn finish(state: &mut ClusterState, id: ProcedureId, at: Micros) {
     let running = state.copies.get(&id).filter(|p| p.is_under_way() && p.step == TableStep::Copying && p.begins().is_none());
-    let Some(procedure) = running.cloned() else { return };
+    let is_rollup = |p: &&Arc<TableProcedure>| !matches!(p.what, TableOperation::Restore { definition: Some(_), .. });
+    let Some(procedure) = running.filter(is_rollup).cloned() else { return };
     let Some(copy) = procedure.new_table().filter(|table| table.kind == TableKind::Derived) else { return };
     let version = copied_version(state, &procedure.what);
     if let Err(e) = install(state, copy, procedure.makes(), version, at) {
@@ -30,7 +31,7 @@ fn copied_version(state: &ClusterState, operation: &TableOperation) -> Option<Se
     match operation {
         TableOperation::Clone { snapshot, .. } => rollups::copy_version(state.snapshots.get(snapshot)?.parts.iter().map(|part| part.seq)),
         TableOperation::Restore { version, .. } => *version,
-        TableOperation::Snapshot { .. } | TableOperation::Backup { .. } => None,
+        TableOperation::Snapshot { .. } | TableOperation::Backup { .. } | TableOperation::Cluster(_) => None,
     }
 }
 

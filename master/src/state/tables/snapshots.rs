@@ -11,7 +11,7 @@ use common::objects::Referrer;
 use common::schema::{Table, TableKind};
 use common::time::Micros;
 use common::{Error, Result};
-use protocol::rpc::master::{ManagedBackup, Schedule, SnapshotPartView, SnapshotStage, SnapshotView};
+use protocol::rpc::master::{BackedUpDefinition, ManagedBackup, Schedule, SnapshotPartView, SnapshotStage, SnapshotView};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -98,11 +98,9 @@ pub(crate) fn snapshotted(state: &ClusterState, name: &str) -> Result<Arc<Table>
     match table.kind {
         TableKind::Raw => Ok(table.clone()),
         TableKind::Derived => Err(Error::refused(format!(
-            "table '{name}' is made by a definition, which can recompute it: only raw tables support snapshots, clones and backups"
+            "table '{name}' is made by a definition: only raw tables support snapshots and clones; back it up, or clone it in an environment"
         ))),
-        TableKind::System => {
-            Err(Error::refused(format!("table '{name}' belongs to Stele: only raw tables support snapshots, clones and backups")))
-        }
+        TableKind::System => Err(Error::refused(format!("table '{name}' belongs to Stele: only raw tables support snapshots and clones"))),
     }
 }
 
@@ -226,6 +224,32 @@ pub(crate) fn table_dropped(state: &mut ClusterState, table: TableId, at: Micros
 }
 
 impl ClusterState {
+    /// A table as a backup has it, with its definition if it is a derived table other than a roll-up.
+    ///
+    /// # Errors
+    /// `NotFound`; `FailedPrecondition` for a view.
+    pub fn backed_up_table(&self, name: &str) -> Result<(Arc<Table>, Option<Box<BackedUpDefinition>>)> {
+        let table = self.existing(name)?;
+        if table.spec.is_view() {
+            return Err(Error::refused(format!("'{name}' is a view, which stores no rows: apply its definition instead")));
+        }
+        if let Ok(shape) = snapshotted(self, name) {
+            return Ok((shape, None));
+        }
+        let definition = self.definitions.get(name).or_else(|| self.retired.get(name)).zip(self.derived.get(&table.id));
+        let backed_up = definition.map(|(definition, derived)| BackedUpDefinition {
+            document: definition.document.clone(),
+            fingerprint: definition.fingerprint.clone(),
+            inputs: definition.inputs.clone(),
+            version: derived.version,
+            published_at: derived.published_at,
+            windows: derived.windows.clone(),
+            complete: derived.complete.clone(),
+            forced: derived.due_anyway(),
+        });
+        Ok((table.clone(), backed_up.map(Box::new)))
+    }
+
     /// Whether this referrer's holds count: those of snapshots that are not there any more, or never were, do not.
     pub(crate) fn may_hold(&self, referrer: &Referrer) -> bool {
         match referrer {
@@ -246,6 +270,9 @@ impl ClusterState {
     /// Tables whose schedule wants another snapshot now: none is being taken, and the newest is old enough.
     #[must_use]
     pub fn due_snapshots(&self, now: Micros) -> Vec<String> {
+        if self.is_paused_after_restore() {
+            return Vec::new();
+        }
         let due = self.schedules.iter().filter(|(table, schedule)| {
             let mut own = self.snapshots.values().filter(|s| s.table.id == **table && s.why == WHY_SCHEDULE);
             own.all(|s| s.stage != SnapshotStage::Taking && s.begun_at.after(Duration::from_secs(schedule.every)) <= now)

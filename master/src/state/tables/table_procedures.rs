@@ -18,6 +18,7 @@ use common::ids::{ProcedureId, TableId};
 use common::schema::{Table, TableKind, TableSpec};
 use common::time::Micros;
 use common::{Error, Result};
+use protocol::environment;
 use protocol::rpc::master::{BackupContents, SnapshotPartView, SnapshotStage, TableSource};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -104,16 +105,30 @@ pub(crate) fn clone_table(state: &mut ClusterState, source: &TableSource, name: 
 /// Begins a backup. The same one again is the one that is under way.
 ///
 /// # Errors
-/// `NotFound` without such a source, `FailedPrecondition` for other than raw tables, or if another one goes to that place.
+/// `NotFound` without such a source, `FailedPrecondition` for a view, or if another one goes to that place.
 pub(crate) fn backup_table(state: &mut ClusterState, source: &TableSource, location: &str, at: Micros) -> Result<ProcedureId> {
     if let Some(id) = state.backup_under_way(location) {
         let same = state.copies.get(&id).is_some_and(|p| matches!(&p.what, TableOperation::Backup { source: s, .. } if s == source));
         let other = Error::refused(format!("procedure {id} is writing a backup to '{location}': choose another location"));
         return if same { Ok(id) } else { Err(other) };
     }
-    let (id, snapshot, _) = find_source(state, source, at)?;
+    let ((id, snapshot, _), definition) = match source {
+        // Masters of an earlier release refuse derived and system tables, and replicas must not diverge.
+        TableSource::Table { table } if state.records.contains_key(environment::undo::ENABLED) => {
+            let (shape, definition) = state.backed_up_table(table)?;
+            (own_snapshot(state, shape, at), definition)
+        }
+        _ => (find_source(state, source, at)?, None),
+    };
     let step = if snapshot == id { TableStep::Flushing } else { TableStep::Copying };
-    insert(state, id, TableOperation::Backup { source: source.clone(), snapshot, location: location.to_owned() }, OPERATOR, step, at);
+    insert(
+        state,
+        id,
+        TableOperation::Backup { source: source.clone(), snapshot, location: location.to_owned(), definition },
+        OPERATOR,
+        step,
+        at,
+    );
     Ok(id)
 }
 
@@ -137,13 +152,40 @@ pub(crate) fn restore_table(
     let id = state.ids.procedure();
     let table = copy_of(&contents.table, state.ids.table(), name)?;
     let table = Arc::new(dropped_origins::take_over(state, table));
-    check_copy(state, &table)?;
+    match &contents.definition {
+        Some(definition) => check_derived_copy(state, &table, &contents.table, &definition.inputs)?,
+        None => check_copy(state, &table)?,
+    }
     let version = rollups::copy_version(contents.parts.iter().map(|part| part.seq)).filter(|_| table.kind == TableKind::Derived);
     let parts = contents.parts.iter();
     let makes = parts.map(|p| PlannedTablet { tablet: state.ids.tablet(), range: p.range.clone(), from: p.tablet }).collect();
     let (location, backup, watermark) = (location.to_owned(), contents.backup.clone(), contents.watermark);
-    insert(state, id, TableOperation::Restore { location, backup, watermark, version, table, makes }, OPERATOR, TableStep::Copying, at);
+    let (definition, selection) = (contents.definition.clone(), contents.selection.clone());
+    let what = TableOperation::Restore { location, backup, watermark, version, table, makes, definition, selection };
+    insert(state, id, what, OPERATOR, TableStep::Copying, at);
+    if let Some((procedure, warning)) = state.copies.get_mut(&id).map(Arc::make_mut).zip(contents.warning.clone()) {
+        procedure.warning = Some(procedure.warning.take().into_iter().chain([warning]).collect::<Vec<_>>().join("; "));
+    }
     Ok(id)
+}
+
+/// A derived table comes back with its definition, so it keeps its name and needs its inputs.
+fn check_derived_copy(state: &ClusterState, copy: &Table, original: &Table, inputs: &[String]) -> Result<()> {
+    let ((own, plain), (_, wanted)) = (environment::split(&copy.name), environment::split(&original.name));
+    if plain != wanted || !(own.is_empty() || environment::check(own).is_ok()) {
+        let beside = environment::name_in("restored", &wanted);
+        return Err(Error::refused(format!(
+            "a derived table keeps its name: restore it as '{wanted}', or in an environment as '{beside}'"
+        )));
+    }
+    check_new(state, &copy.name)?;
+    let exists = |input: &str| state.table_named(input).or_else(|| state.table_named(&environment::name_in(own, input))).is_some();
+    match inputs.iter().find(|input| **input != wanted && !exists(input)) {
+        Some(input) => {
+            Err(Error::refused(format!("table '{}' reads '{input}', which does not exist: restore that table first", copy.name)))
+        }
+        None => Ok(()),
+    }
 }
 
 fn under_way(state: &ClusterState, is: impl Fn(&TableProcedure) -> bool) -> Option<ProcedureId> {
@@ -243,7 +285,8 @@ fn copy_of(table: &Table, id: TableId, name: &str) -> Result<Table> {
     spec.check_consistency()?;
     let earlier = table.origins.iter().filter(|origin| **origin != table.name);
     let origins = std::iter::once(&table.name).chain(earlier).cloned().collect();
-    Ok(Table { id, name: name.to_owned(), spec, origins, restored_from: None, ..table.clone() })
+    let kind = if table.kind == TableKind::System { TableKind::Raw } else { table.kind };
+    Ok(Table { id, name: name.to_owned(), kind, spec, origins, restored_from: None, ..table.clone() })
 }
 
 /// Notes a procedure that begins.
@@ -258,6 +301,10 @@ pub(crate) fn insert(state: &mut ClusterState, id: ProcedureId, what: TableOpera
 pub(crate) fn part(state: &mut ClusterState, id: ProcedureId, part: &SnapshotPartView, at: Micros) {
     if !snapshots::part(state, id, part, at) {
         return;
+    }
+    // A cluster backup has a snapshot of each table, and caps derived tables itself.
+    if !state.copies.contains_key(&id) {
+        return snapshots::set_stage(state, id, SnapshotStage::Ready);
     }
     let of_rollup = state.snapshots.get(&id).filter(|snapshot| rollups::source_of(state, &snapshot.table).is_some());
     if of_rollup.is_some_and(|snapshot| rollups::copy_version(snapshot.parts.iter().map(|part| part.seq)).is_none()) {
@@ -291,18 +338,18 @@ pub(crate) fn done(state: &mut ClusterState, id: ProcedureId, at: Micros) {
             };
             environment_clones::done(state, table.id, makes, version, begins, at);
         }
-        // `rollup_copies` has installed it.
+        // It is installed already.
         TableOperation::Clone { table, .. } | TableOperation::Restore { table, .. } if table.kind == TableKind::Derived => {}
         TableOperation::Clone { snapshot, table, makes, begins: None, .. } => {
             let watermark = state.snapshots.get(snapshot).and_then(|s| s.watermark);
             add_table(state, table, makes, watermark);
         }
         TableOperation::Restore { watermark, table, makes, .. } => add_table(state, table, makes, *watermark),
-        TableOperation::Backup { .. } => {}
+        TableOperation::Backup { .. } | TableOperation::Cluster(_) => {}
     }
     // Another cluster may have given the same id to the table that a backup was taken from.
     if let TableOperation::Restore { table, .. } = &p.what
-        && state.records.contains_key(protocol::environment::undo::ENABLED)
+        && state.records.contains_key(environment::undo::ENABLED)
     {
         crate::state::model::history::fork_table(state, table.id, at);
     }
@@ -391,7 +438,9 @@ fn end(state: &mut ClusterState, id: ProcedureId, error: Option<String>, at: Mic
         (p.ended_at, p.error) = (Some(at), error);
     }
     let ended: Vec<_> = state.copies.iter().filter(|(_, p)| !p.is_under_way()).map(|(id, _)| *id).collect();
-    for old in ended.iter().take(ended.len().saturating_sub(MAX_FINISHED_PROCEDURES)) {
+    // A long backup may be the oldest of all, and somebody waits for its outcome.
+    let is_awaited = state.copies.get(&id).is_some_and(|p| matches!(p.what, TableOperation::Cluster(_)));
+    for old in ended.iter().filter(|old| !is_awaited || **old != id).take(ended.len().saturating_sub(MAX_FINISHED_PROCEDURES)) {
         state.copies.remove(old);
     }
 }

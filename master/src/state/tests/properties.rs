@@ -319,7 +319,15 @@ fn what(state: &ClusterState, step: &Step) -> Operation {
         Step::Restore(name) => {
             let table = common::schema::Table::create(TableId(77), common::schema::TableKind::Raw, spec("raw.old")).unwrap();
             let parts = vec![BackupPart { tablet: TabletId(1), range: common::key::KeyRange::ALL, seq: Seq(3) }];
-            let contents = Some(Box::new(BackupContents { backup: "c-1".into(), table, watermark: Some(Micros(3)), parts }));
+            let contents = Some(Box::new(BackupContents {
+                backup: "c-1".into(),
+                table,
+                watermark: Some(Micros(3)),
+                parts,
+                definition: None,
+                selection: None,
+                warning: None,
+            }));
             command(Command::RestoreTable { location: "file:///r".into(), name: RAW[name].into(), contents })
         }
         Step::TableDone(p) => Operation::Change(Change::TableDone { procedure: ProcedureId(p) }),

@@ -216,7 +216,15 @@ fn a_restored_table_has_the_backups_shape_and_a_place_takes_one_backup_at_a_time
     let part = |tablet, range| BackupPart { tablet: TabletId(tablet), range, seq: Seq(4) };
     let m = Bytes::from_static(b"m");
     let parts = vec![part(1, KeyRange::new("", Some(m.clone()))), part(2, KeyRange::new(m, None))];
-    let contents = Some(Box::new(BackupContents { backup: "c-4".into(), table, watermark: None, parts }));
+    let contents = Some(Box::new(BackupContents {
+        backup: "c-4".into(),
+        table,
+        watermark: None,
+        parts,
+        definition: None,
+        selection: None,
+        warning: None,
+    }));
     let restore = |name: &str| Command::RestoreTable { location: location.clone(), name: name.into(), contents: contents.clone() };
     let id = begun(&mut c, restore("raw.r")).unwrap();
     assert_eq!(begun(&mut c, restore("raw.r")), Ok(id));

@@ -61,6 +61,7 @@ impl Command {
                 | Self::RemoveMaster { .. }
                 | Self::WriteRecords { .. }
                 | Self::TableAdmin { .. }
+                | Self::Backups { .. }
         )
     }
 

@@ -422,6 +422,11 @@ pub enum Command {
         /// The server.
         server: ServerId,
     },
+    /// Takes, schedules, verifies or deletes backups of the cluster. Needs log format 6.
+    Backups {
+        /// The request.
+        action: super::BackupCommand,
+    },
 }
 
 impl Command {

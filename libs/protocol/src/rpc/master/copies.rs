@@ -1,10 +1,12 @@
 //! Messages about snapshots, clones and backups of whole tables.
 
+use super::backups::TableSelection;
 use super::table_admin::ManagedBackup;
 use common::ids::{ProcedureId, Seq, TabletId};
 use common::key::KeyRange;
 use common::schema::Table;
 use common::time::Micros;
+use common::version::RangeSet;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -114,6 +116,36 @@ pub struct BackupContents {
     pub watermark: Option<Micros>,
     /// Its parts in key order; they cover all keys.
     pub parts: Vec<BackupPart>,
+    /// Of a derived table other than a roll-up. Needs log format 6, as do the following.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub definition: Option<Box<BackedUpDefinition>>,
+    /// Where the table is, if the location is a repository of cluster backups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub selection: Option<TableSelection>,
+    /// What the table lacks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+}
+
+/// The definition and the refresh state in the backup of a derived table.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct BackedUpDefinition {
+    /// As the compiler wrote it.
+    pub document: String,
+    /// Of its resolved plan.
+    pub fingerprint: String,
+    /// The names of the tables that it reads.
+    pub inputs: Vec<String>,
+    /// The published version that the backup has.
+    pub version: Seq,
+    /// When that was published.
+    pub published_at: Micros,
+    /// Output times computed at least once.
+    pub windows: RangeSet,
+    /// Output times computed from complete inputs.
+    pub complete: RangeSet,
+    /// Output times due by force.
+    pub forced: RangeSet,
 }
 
 /// A part of a backup: a tablet at one seq.

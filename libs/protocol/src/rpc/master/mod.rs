@@ -5,6 +5,7 @@
 //! - `heartbeat`: tablet server reports and tablet assignments.
 //! - `admin`: tablet procedures and operator views.
 //! - `copies`: snapshots, clones and backups.
+//! - `backups`: backups of the whole cluster.
 //! - `table_admin`: the commands behind the Bigtable admin API.
 //! - `retention`: the expiry of samples.
 //! - `runs`: runs of derived tables.
@@ -14,6 +15,7 @@
 mod admin;
 mod arguments;
 mod attribution;
+mod backups;
 mod command;
 mod copies;
 mod heartbeat;
@@ -26,8 +28,9 @@ pub mod telemetry;
 
 pub use admin::{LostWrites, Procedure, ProcedureView, TabletView};
 pub use arguments::{PutDefinition, WatchRequest};
+pub use backups::{BackupCommand, RestoreTarget, TableSelection};
 pub use command::{CLAIM_TTL, Command, INGEST_TTL, SHORT_CLAIM_TTL, UNDO_TTL};
-pub use copies::{BackupContents, BackupPart, Schedule, SnapshotPartView, SnapshotStage, SnapshotView, TableSource};
+pub use copies::{BackedUpDefinition, BackupContents, BackupPart, Schedule, SnapshotPartView, SnapshotStage, SnapshotView, TableSource};
 pub use heartbeat::{Assignments, DesiredTablet, Maintained, Maintenance, Report, SplitBy, SplitPoint, TabletReport, TabletState};
 pub use reply::{MasterNode, Reply};
 pub use reports::{FailureReport, PodReport, PodState, TableReport, report_message};

@@ -3,7 +3,7 @@
 use crate::state::tables::maintenance;
 use crate::state::{ClusterState, TableOperation, TableProcedure};
 use common::ids::ProcedureId;
-use protocol::rpc::master::{Command, Procedure, RunCommand, TableAdminCommand, TableAlteration, TableSource, UndoCommand};
+use protocol::rpc::master::{BackupCommand, Command, Procedure, RunCommand, TableAdminCommand, TableAlteration, TableSource, UndoCommand};
 
 /// An administrative action.
 pub(super) struct Action {
@@ -50,8 +50,38 @@ pub(super) fn action(before: &ClusterState, command: &Command) -> Option<Action>
         Command::BackupTable { source, location } => backup(source, location),
         Command::RestoreTable { location, name, .. } => restore(location, name),
         Command::TableAdmin { action } => table_admin(before, action),
+        Command::Backups { action } => cluster_backup(backup_request(action)),
         _ => return None,
     })
+}
+
+fn backup_request(request: &BackupCommand) -> String {
+    match request {
+        BackupCommand::Start { location, .. } => {
+            format!("back up the cluster to '{}'", without_credentials(location.as_deref().unwrap_or_default()))
+        }
+        BackupCommand::Verify { backup } => {
+            backup.as_ref().map_or_else(|| "verify all backups".to_owned(), |id| format!("verify backup {id}"))
+        }
+        BackupCommand::Delete { backup } => format!("delete backup {backup}"),
+        BackupCommand::Schedule { schedule: Some(schedule) } => {
+            format!(
+                "back up the cluster to '{}' every {} s and keep {} s",
+                without_credentials(&schedule.location),
+                schedule.every,
+                schedule.keep
+            )
+        }
+        BackupCommand::Schedule { schedule: None } => "remove the backup schedule".to_owned(),
+        BackupCommand::Forget { location } => format!("forget the repository '{}'", without_credentials(location)),
+        BackupCommand::RestoreTable { location, name, .. } => restore(location, name).detail,
+        BackupCommand::Resume { take_over: false } => "resume the restored cluster".to_owned(),
+        BackupCommand::Resume { take_over: true } => "resume the restored cluster, and take its repository over".to_owned(),
+    }
+}
+
+fn cluster_backup(detail: String) -> Action {
+    Action { kind: "cluster_backup", tables: Vec::new(), detail }
 }
 
 fn table_admin(before: &ClusterState, command: &TableAdminCommand) -> Action {
@@ -128,6 +158,7 @@ fn table_action(procedure: &TableProcedure) -> Action {
         TableOperation::Clone { source, table, .. } => clone(source, &table.name),
         TableOperation::Backup { source, location, .. } => backup(source, location),
         TableOperation::Restore { location, table, .. } => restore(location, &table.name),
+        TableOperation::Cluster(operation) => cluster_backup(operation.describe()),
     }
 }
 

@@ -32,6 +32,7 @@ pub enum Subject {
     Procedures,
     Derived,
     Connectors,
+    Backups,
 }
 
 /// A problem that needs attention.
@@ -99,6 +100,7 @@ fn listing(subject: Subject) -> &'static str {
         Subject::Tables => "List the tablets of all tables with `stele admin tablets`.",
         Subject::Procedures => "List all procedures with `stele admin procedures`.",
         Subject::Derived => "List all derived tables with `stele derived status`.",
+        Subject::Backups => "List all backups with `stele admin backup list`.",
         Subject::Connectors => "List all connectors with `stele source list` and `stele export list`.",
     }
 }

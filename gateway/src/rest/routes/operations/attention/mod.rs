@@ -5,8 +5,10 @@
 //! - `storage_rules` checks for damaged objects and full disks.
 //! - `table_rules` checks tablets, procedures and derived tables.
 //! - `connector_rules` checks sources and exports.
+//! - `backup_rules` checks cluster backups.
 //! - `item` defines a problem, and orders and bounds the list.
 
+mod backup_rules;
 mod connector_rules;
 mod facts;
 mod item;
@@ -28,5 +30,6 @@ pub fn evaluate(facts: &Facts) -> Vec<Attention> {
     storage_rules::check(facts, &mut found);
     table_rules::check(facts, &mut found);
     connector_rules::check(facts, &mut found);
+    backup_rules::check(facts, &mut found);
     item::bounded(found)
 }

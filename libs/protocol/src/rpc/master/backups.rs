@@ -1,0 +1,76 @@
+//! Requests about cluster backups.
+
+use crate::catalog::backups::BackupSchedule;
+use common::time::Micros;
+use serde::{Deserialize, Serialize};
+
+/// The argument of [`Command::Backups`](super::Command::Backups).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "action", rename_all = "snake_case")]
+pub enum BackupCommand {
+    /// Begins a backup of the cluster. What is not given comes from the schedule, if that has the same repository.
+    Start {
+        /// The repository's URL.
+        location: Option<String>,
+        /// Seconds after which the backup expires.
+        keep: Option<u64>,
+        /// The limit on the copy rate. 0 is no limit.
+        bytes_per_second: Option<u64>,
+    },
+    /// Begins to read back all objects of one backup, or of all.
+    Verify {
+        /// The backup's id.
+        backup: Option<String>,
+    },
+    /// Begins to delete a backup.
+    Delete {
+        /// The backup's id.
+        backup: String,
+    },
+    /// Sets or removes the schedule.
+    Schedule {
+        /// The schedule.
+        schedule: Option<BackupSchedule>,
+    },
+    /// Stops writing to a repository. Its objects stay.
+    Forget {
+        /// The repository's URL.
+        location: String,
+    },
+    /// Begins the restore of one table. The leader commits it as [`Command::RestoreTable`](super::Command::RestoreTable).
+    RestoreTable {
+        /// The URL of a repository of any cluster.
+        location: String,
+        /// `dataset.name` of the new table.
+        name: String,
+        /// The table in the repository.
+        selection: TableSelection,
+    },
+    /// Resumes the webhooks and schedules of a restored cluster.
+    Resume {
+        /// Whether it becomes the owner of the repository that it was restored from.
+        take_over: bool,
+    },
+}
+
+/// A state of the cluster in a repository.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RestoreTarget {
+    /// The newest backup.
+    #[default]
+    Newest,
+    /// The backup with this id.
+    Backup(String),
+    /// One of the restorable times.
+    Time(Micros),
+}
+
+/// One table of a cluster backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TableSelection {
+    /// Its name at the target.
+    pub table: String,
+    /// The backup or time.
+    pub target: RestoreTarget,
+}

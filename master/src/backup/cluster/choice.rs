@@ -1,0 +1,149 @@
+//! What a restore reads: the backup that has a target, the state at that target, and the manifests of its tables.
+
+use super::points::PointReader;
+use super::repository::{List, MAX_CONCURRENT_REQUESTS, Repository};
+use crate::backup::capture;
+use crate::backup::table::{Backup, Part};
+use crate::backup::transfer;
+use crate::state::{ClusterState, Ledger, Versions};
+use common::schema::{Table, TableKind};
+use common::time::Micros;
+use common::version::VersionMap;
+use common::{Error, Result};
+use futures::{StreamExt, TryStreamExt, stream};
+use protocol::catalog::backups::{BackupSummary, RestorableTimes};
+use protocol::rpc::master::RestoreTarget;
+use storage::format::Manifest;
+
+/// The ranges that an error names on each side of a time.
+const NAMED_RANGES: usize = 3;
+
+/// A state of the cluster in a repository.
+pub(super) struct Choice {
+    pub repository: Repository,
+    pub summary: BackupSummary,
+    pub list: List,
+    /// The newest one of the repository.
+    pub ledger: Ledger,
+    /// The state at the backup's cut.
+    pub cut: ClusterState,
+    /// The state to restore: `cut`, or that of a restore point.
+    pub state: ClusterState,
+    /// The time to restore.
+    pub at: Micros,
+    /// The time of the restore point, and its versions.
+    pub point: Option<(Micros, Versions)>,
+}
+
+/// One table as a restore writes it.
+pub(super) struct ChosenTable<'a> {
+    pub backup: &'a Backup,
+    /// One for each of its parts.
+    pub manifests: Vec<Manifest>,
+    /// Whether it may lack the writes between the restore point and the time to restore.
+    pub is_rounded: bool,
+}
+
+impl Choice {
+    pub(super) async fn of(repository: Repository, target: &RestoreTarget) -> Result<Self> {
+        // It tells a wrong location or key from a repository without backups.
+        repository.ledger().await?;
+        let summaries = repository.summaries(repository.ids().await?).await?;
+        let document = repository.document(&backup_for(&summaries, target).map_err(|e| repository.context(e))?.id).await?;
+        let list = repository.list(&document).await?;
+        let (ledger, cut, summary) = (repository.ledger_for(&list).await?, repository.state(&list).await?, document.summary);
+        let at = if let RestoreTarget::Time(time) = target { *time } else { summary.taken_at };
+        let (point, state) = match list.points.iter().rfind(|point| at != summary.taken_at && point.at <= at) {
+            None => (None, cut.clone()),
+            Some(point) => {
+                let (versions, state) = PointReader::new(&repository).whole(point).await?;
+                (Some((point.at, versions)), state)
+            }
+        };
+        Ok(Self { repository, summary, list, ledger, cut, state, at, point })
+    }
+
+    /// The manifests of a table backup as they are stored, one for each part.
+    pub(super) async fn manifests(&self, backup: &Backup) -> Result<Vec<Manifest>> {
+        let store = &self.repository.store;
+        let read = |part: Part| async move { transfer::read_manifest(store, &part.manifest).await };
+        let all = stream::iter(backup.parts.clone()).map(read).buffered(MAX_CONCURRENT_REQUESTS).try_collect().await;
+        all.map_err(|e| self.repository.context(e))
+    }
+
+    /// A table of the state. `None` if the backup lacks its version, which happens only outside production.
+    pub(super) async fn table(&self, table: &Table) -> Result<Option<ChosenTable<'_>>> {
+        let Some(backup) = self.list.tables.iter().find(|backup| backup.table.id == table.id) else { return Ok(None) };
+        let stored = self.manifests(backup).await?;
+        let at =
+            |version: &VersionMap| stored.iter().map(|manifest| capture::at_version(manifest, version)).collect::<Result<Vec<_>>>().ok();
+        let committed = self.state.committed_version(table);
+        let Some((_, versions)) = self.point.as_ref().filter(|_| table.kind != TableKind::System) else {
+            // A source that finds later rows than its checkpoint rolls them back, or copies the table again.
+            let manifests = committed.and_then(|version| at(&version)).unwrap_or_else(|| stored.clone());
+            return Ok(Some(ChosenTable { backup, manifests, is_rounded: false }));
+        };
+        let Some(recorded) = versions.0.get(&table.id).filter(|recorded| recorded.history == self.cut.history_of(table.id)) else {
+            return Ok(None);
+        };
+        let exact = self.exact_version(backup, &stored).filter(|_| committed.is_none()).and_then(|exact| at(&exact.max(&recorded.version)));
+        let is_rounded = exact.is_none() && committed.is_none();
+        Ok(exact.or_else(|| at(&recorded.version)).map(|manifests| ChosenTable { backup, manifests, is_rounded }))
+    }
+
+    /// The version at the time to restore, if all tablets know it.
+    fn exact_version(&self, backup: &Backup, manifests: &[Manifest]) -> Option<VersionMap> {
+        let mut entries = Vec::new();
+        for (part, manifest) in backup.parts.iter().zip(manifests) {
+            entries.extend_from_slice(manifest.version_at(self.at).ok()?.within(&part.range).entries());
+        }
+        Some(VersionMap::from_ranges(entries))
+    }
+}
+
+/// `summaries` are oldest first.
+fn backup_for<'a>(summaries: &'a [BackupSummary], target: &RestoreTarget) -> Result<&'a BackupSummary> {
+    let newest = summaries.last().ok_or_else(|| Error::not_found("it has no finished backup"))?;
+    match target {
+        // The summary of an unreadable document has no time, but its id begins with one.
+        RestoreTarget::Newest => Ok(summaries.iter().rfind(|other| other.damage.is_some() && other.id > newest.id).unwrap_or(newest)),
+        RestoreTarget::Backup(id) => {
+            let found = summaries.iter().find(|backup| backup.id == *id);
+            found.ok_or_else(|| Error::not_found(format!("it has no backup '{id}'; the newest one is {}", newest.id)))
+        }
+        RestoreTarget::Time(time) => {
+            let whole = summaries.iter().find(|backup| backup.taken_at == *time);
+            let found = whole.or_else(|| summaries.iter().find(|backup| backup.points.iter().any(|times| times.contains(*time))));
+            found.ok_or_else(|| outside(summaries, *time))
+        }
+    }
+}
+
+fn outside(summaries: &[BackupSummary], time: Micros) -> Error {
+    let readable = summaries.iter().filter(|backup| backup.damage.is_none());
+    let ranges = RestorableTimes::merged(readable.flat_map(|backup| backup.restorable()));
+    let first = ranges.partition_point(|range| range.to < time).saturating_sub(NAMED_RANGES);
+    let nearest: Vec<String> = ranges.iter().skip(first).take(2 * NAMED_RANGES).map(ToString::to_string).collect();
+    Error::not_found(format!("no backup can restore {}; the nearest restorable times are {}", time.to_rfc3339(), nearest.join(", ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_is_never_rounded_to_a_backup() {
+        let backup = |id: &str, taken_at, points: &[(i64, i64)]| BackupSummary {
+            id: id.into(),
+            taken_at: Micros(taken_at),
+            points: points.iter().map(|(from, to)| RestorableTimes { from: Micros(*from), to: Micros(*to) }).collect(),
+            ..BackupSummary::default()
+        };
+        let all = [backup("a", 12, &[]), backup("b", 52, &[(10, 19), (30, 49)])];
+        let chosen = |time| backup_for(&all, &RestoreTarget::Time(Micros(time))).ok().map(|backup| backup.id.as_str());
+        assert_eq!([9, 11, 12, 20, 49, 51, 52, 53].map(chosen), [None, Some("b"), Some("a"), None, Some("b"), None, Some("b"), None]);
+        let unreadable = BackupSummary { damage: Some("checksum mismatch".into()), ..backup("c", 0, &[]) };
+        let with_damage = [unreadable, all[0].clone(), all[1].clone()];
+        assert_eq!(backup_for(&with_damage, &RestoreTarget::Newest).unwrap().id, "c", "an older backup is not chosen silently");
+    }
+}

@@ -1,0 +1,30 @@
+//! Cluster backups: a repository with a table backup of every table, and the masters' state. `storage/FORMAT.md` has its layout.
+//!
+//! Order of writes: a backup's objects, its list, and last its document. Order of deletes: the document, and then the objects that no
+//! list names. A backup therefore exists only while it is whole.
+//!
+//! - `seal` compresses and encrypts metadata.
+//! - `repository` reads and writes the documents, lists and ledger of a repository.
+//! - `points` records the restore points between backups, and finds those that a backup covers.
+//! - `write` copies a cut of the cluster into a repository.
+//! - `verify` reads backups back, and `expire` deletes them.
+//! - `choice` finds the state and the manifests of a backup or a time.
+//! - `restore` fills an empty object store from them, and `selection` takes one table.
+
+mod choice;
+mod expire;
+mod points;
+mod repository;
+mod restore;
+mod seal;
+mod selection;
+mod verify;
+mod write;
+
+pub use expire::{delete_backup, delete_unused};
+pub use points::Recorder;
+pub use repository::{Claim, Repository};
+pub use restore::{ClusterRestore, restore_cluster};
+pub use selection::SelectedTable;
+pub use verify::Verifier;
+pub use write::{BackupRequest, Cut, write_backup};

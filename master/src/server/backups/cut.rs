@@ -1,0 +1,109 @@
+//! The consistent cut of a cluster backup.
+//!
+//! 1. Take the state at one Raft index. It has the published versions, and the cursors of their inputs.
+//! 2. Commit holds on those versions, and a snapshot of every table. The snapshots are later, so every input has its readers' cursors.
+//! 3. Cap each derived table at its published version of step 1.
+//!
+//! The state is only in the leader's memory. A new leader makes a new cut, and keeps the SSTables that were copied.
+
+use super::points;
+use crate::backup::Captured;
+use crate::backup::cluster::Cut;
+use crate::entry::{BackupStep, ClusterOperation};
+use crate::server::node::Node;
+use crate::server::pins::NodePins;
+use crate::state::{ClusterState, TableSnapshot, Versions};
+use crate::timing::SNAPSHOT_FLUSH_TIMEOUT;
+use common::ids::{ProcedureId, Seq, TableId};
+use common::{Error, ErrorKind, Result};
+use futures::{StreamExt, TryStreamExt, stream};
+use protocol::rpc::master::SnapshotStage;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use storage::procedures::Procedures;
+use tokio::time::Instant;
+
+/// The cuts of one attempt. A table that is removed or rewound during a cut makes it void.
+const MAX_CUTS: usize = 5;
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Tables whose manifests are read concurrently.
+const MAX_CONCURRENT_TABLES: usize = 4;
+
+type Snapshots = Vec<(ProcedureId, Arc<TableSnapshot>)>;
+
+/// Takes the cut of the backup `id`, with or without the tables that can still be undropped.
+pub(super) async fn take(node: &Arc<Node>, id: ProcedureId, with_dropped: bool) -> Result<Cut> {
+    let mut void = Error::internal("no cut was made");
+    for _ in 0..MAX_CUTS {
+        match attempt(node, id, with_dropped).await {
+            Err(e) if matches!(e.kind, ErrorKind::SnapshotTooOld | ErrorKind::FailedPrecondition) => void = e,
+            outcome => return outcome,
+        }
+    }
+    Err(void.context(format!("the cluster changed during each of {MAX_CUTS} cuts")))
+}
+
+async fn attempt(node: &Arc<Node>, id: ProcedureId, with_dropped: bool) -> Result<Cut> {
+    node.read_index.confirm_leadership().await?;
+    let (applied, begun_at) = points::cut_state(node).await;
+    let state = applied.state.clone();
+    let is_open = |table: TableId| state.tablets_of(table).all(|(_, tablet)| tablet.open);
+    let tables: Vec<TableId> =
+        state.tables.values().filter(|t| t.dropped.is_none() || (with_dropped && is_open(t.id))).map(|t| t.id).collect();
+    let versions = Versions::of(&state, |tablet_id, tablet| Some(points::reported_seq(node, tablet_id, tablet).unwrap_or(Seq::ZERO)));
+    let holds = versions.unwrap_or_default().holds(&state);
+    node.backup_step(BackupStep::Cut { procedure: id, tables: tables.clone(), holds }).await?;
+
+    // The leader deletes no named snapshot from here on.
+    let is_kept = |snapshot: &ProcedureId| node.state().state.snapshots.get(snapshot).is_some_and(|s| s.stage == SnapshotStage::Ready);
+    let named =
+        state.snapshots.iter().filter(|(id, snapshot)| snapshot.name.is_some() && snapshot.stage == SnapshotStage::Ready && is_kept(id));
+    let named: Snapshots = named.map(|(id, snapshot)| (*id, snapshot.clone())).collect();
+    let flushed = wait_for_flushes(node, id, &state, &tables).await?;
+    let procedures = Procedures::new(node.store.clone(), NodePins::new(node));
+    let tables = capture(&procedures, flushed, Some(&state)).await?.into_values().collect();
+    let snapshots = capture(&procedures, named, None).await?;
+    Ok(Cut { state, begun_at, tables, snapshots })
+}
+
+async fn wait_for_flushes(node: &Node, id: ProcedureId, cut: &ClusterState, tables: &[TableId]) -> Result<Snapshots> {
+    let deadline = Instant::now() + SNAPSHOT_FLUSH_TIMEOUT;
+    loop {
+        let snapshots = snapshots_of(&node.state().state, id, cut, tables)?;
+        let Some((_, waiting)) = snapshots.iter().find(|(_, snapshot)| snapshot.stage != SnapshotStage::Ready) else {
+            return Ok(snapshots);
+        };
+        if Instant::now() > deadline {
+            let (table, seconds) = (&waiting.table.name, SNAPSHOT_FLUSH_TIMEOUT.as_secs());
+            return Err(Error::deadline(format!("table '{table}' was not flushed within {seconds} s: see `stele admin status`")));
+        }
+        node.progress.set(id, format!("flushing table '{}'", waiting.table.name));
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The snapshots of the procedure's newest cut, unless that is void.
+fn snapshots_of(state: &ClusterState, id: ProcedureId, cut: &ClusterState, tables: &[TableId]) -> Result<Snapshots> {
+    let running = state.cluster_operations().find(|(running, _)| *running == id);
+    let Some((_, ClusterOperation::Backup { snapshots, .. })) = running else { return Err(Error::unavailable("the backup has ended")) };
+    let taken: Snapshots = snapshots.iter().filter_map(|id| Some((*id, state.snapshots.get(id)?.clone()))).collect();
+    for (index, table) in tables.iter().enumerate() {
+        let is_whole = |snapshot: &TableSnapshot| snapshot.stage == SnapshotStage::Ready && !state.tables.contains_key(table);
+        let is_same = state.tables.contains_key(table) && state.history_of(*table) == cut.history_of(*table);
+        if !taken.get(index).is_some_and(|(_, snapshot)| snapshot.table.id == *table && (is_same || is_whole(snapshot))) {
+            let name = cut.tables.get(table).map(|table| table.name.as_str()).unwrap_or_default();
+            return Err(Error::refused(format!("table '{name}' was removed or rewound")));
+        }
+    }
+    Ok(taken)
+}
+
+/// With `cut`, derived tables are capped at their versions in it.
+async fn capture(procedures: &Procedures, snapshots: Snapshots, cut: Option<&ClusterState>) -> Result<BTreeMap<ProcedureId, Captured>> {
+    let read = |(id, snapshot): (ProcedureId, Arc<TableSnapshot>)| async move {
+        let version = cut.and_then(|cut| cut.derived.get(&snapshot.table.id)).map(|derived| derived.version);
+        Captured::read(procedures, id, &snapshot, version).await.map(|captured| (id, captured))
+    };
+    stream::iter(snapshots).map(read).buffer_unordered(MAX_CONCURRENT_TABLES).try_collect().await
+}
