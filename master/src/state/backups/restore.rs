@@ -23,7 +23,7 @@ use protocol::rpc::master::SnapshotStage;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The prefixes of the records that describe work in progress, or the repositories of the old cluster.
-const RESET_RECORDS: [&str; 5] = [backups::REPOSITORIES, backups::FINISHED, backups::FAILURE, "erasure/lease", "lost_wal/"];
+const RESET_RECORDS: [&str; 4] = [backups::REPOSITORIES, backups::FINISHED, backups::FAILURE, "erasure/lease"];
 const INTERRUPTED: &str = "the cluster was restored from a backup";
 
 /// What an operator must know of a restored state.
