@@ -6,7 +6,7 @@ use protocol::catalog::RecordWrite;
 use protocol::catalog::backups::{BackupSchedule, BackupSummary, Restored};
 use protocol::catalog::erasure::{LEDGER_KEY, RESTORE_STEP};
 use protocol::connectors::{Connector, ConnectorId, Control, OnError};
-use protocol::rpc::master::BackupCommand;
+use protocol::rpc::master::{BackupCommand, SnapshotStage};
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -233,13 +233,14 @@ fn a_finished_backup_releases_its_cut_and_the_last_good_one_is_not_deleted() {
     let mut c = chain();
     let (procedure, tables) = (start(&mut c), c.state.tables.keys().copied().collect::<Vec<_>>());
     assert_eq!(start(&mut c), procedure, "a repeated request begins no second backup");
+    let kept = |c: &Cluster| c.state.snapshots.values().filter(|snapshot| snapshot.stage != SnapshotStage::Dropping).count();
     for _ in 0..2 {
         step(&mut c, BackupStep::Cut { procedure, tables: tables.clone(), holds: Holds::new() });
-        assert_eq!(c.state.snapshots.len(), tables.len());
+        assert_eq!(kept(&c), tables.len());
     }
     let summary = BackupSummary { id: "1".into(), location: LOCATION.into(), ..BackupSummary::default() };
     step(&mut c, BackupStep::Finished { procedure, summary, has_garbage: false });
-    assert!(c.state.backup_holds.running.is_none() && c.state.cluster_operations().next().is_none());
+    assert!(kept(&c) == 0 && c.state.backup_holds.running.is_none() && c.state.cluster_operations().next().is_none());
     assert_eq!(kind(backups(&mut c, BackupCommand::Delete { backup: "1".into() })), ErrorKind::FailedPrecondition);
     step(&mut c, BackupStep::Verified { backup: "1".into(), damage: Some("an object is missing".into()) });
     backups(&mut c, BackupCommand::Delete { backup: "1".into() }).unwrap();
