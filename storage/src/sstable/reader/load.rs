@@ -91,7 +91,7 @@ impl Reader {
         let Ok(read) = asked else { return Err(self.damaged(ranges.first().map_or(0, |r| r.start), "the object is cut short")) };
         let read = match read {
             Ok(read) => read,
-            Err(e) => return Err(Box::pin(self.explain(e)).await),
+            Err(e) => return Err(self.explain(e).boxed().await),
         };
         self.context.metrics.sstable_bytes_read.add(read.iter().map(|bytes| bytes.len() as u64).sum());
         Ok(read)

@@ -1,6 +1,6 @@
 //! The statistics of processes, as the lists of masters, tablet servers and gateways show them.
 
-use common::resources::{DiskSpace, Resources};
+use common::metrics::resources::{DiskSpace, Resources};
 use protocol::catalog::StageWorkerStatus;
 use protocol::rpc::master::telemetry::ServerStats;
 use serde::Serialize;
