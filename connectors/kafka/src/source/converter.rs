@@ -52,6 +52,10 @@ impl Converter {
         }
     }
 
+    pub fn needs_headers(&self) -> bool {
+        self.format.has_optional_columns() || self.decoder.has_registry() || self.format.options.envelope == Envelope::Debezium
+    }
+
     pub fn key<'a>(&mut self, message: &'a impl Message, headers: &Headers<'_>) -> Decoded<Option<Document<'a>>> {
         let Some(bytes) = message.key().filter(|_| self.format.needs_key()) else { return Ok(None) };
         if self.format.key_type == ValueType::Bytes && self.decoder.has_registry() {
@@ -90,8 +94,7 @@ impl Converter {
     /// A bad message gives a dead letter, and never `Undecoded::Message`. Debezium's events come with their order.
     pub fn convert(&mut self, message: &impl Message) -> Decoded<(Action, Option<Order>)> {
         let format = self.format.clone();
-        let needs_headers = format.has_optional_columns() || self.decoder.has_registry() || format.options.envelope == Envelope::Debezium;
-        let headers = if needs_headers { Headers::of(message) } else { Some(Headers::default()) };
+        let headers = if self.needs_headers() { Headers::of(message) } else { Some(Headers::default()) };
         let mut problem = headers.is_none().then(|| "the name of a header is not UTF-8".to_owned());
         let headers = headers.unwrap_or_default();
         let key = salvage(self.key(message, &headers), &mut problem, "key")?;
@@ -104,6 +107,12 @@ impl Converter {
             (Some(reason), ..) => (subject.invalid(reason), None),
             (None, None, _) => (subject.tombstone(), None),
             (None, Some(value), Envelope::Debezium) => self.change_event(subject, value),
+            // Debezium's placeholders remain when a transformation removes its envelope.
+            (None, Some(value), Envelope::Connect)
+                if let Some((unchanged, rest)) = value.text().and_then(|row| self.placeholders.remove(row)) =>
+            {
+                (Action::Change(subject.patch(None, unchanged, &rest)), None)
+            }
             (None, Some(value), _) => (subject.upsert(&value.json), None),
         })
     }
@@ -142,8 +151,7 @@ impl Converter {
                 self.check_decimals(&after, has_schema)?;
                 let old = old().filter(|_| !format.keeps_history);
                 let change = match self.placeholders.remove(&after) {
-                    Some((_, rest)) if format.keeps_history => Change::Update { old, new: row(&rest) },
-                    Some((unchanged, rest)) => Change::Patch { old, new: row(&rest), unchanged },
+                    Some((unchanged, rest)) => subject.patch(old, unchanged, &rest),
                     None => Change::Update { old, new: row(&after) },
                 };
                 match key_change(OLD_KEY_HEADER) {
@@ -218,6 +226,12 @@ impl Subject<'_> {
             old: needs_key.then(|| self.named_row()).flatten(),
             new: self.format.row(&self.parts, Some(value)),
         })
+    }
+
+    /// A row of one message has no earlier values, so it just lacks the unchanged members.
+    fn patch(&self, old: Option<Row>, unchanged: Vec<String>, rest: &str) -> Change {
+        let new = self.format.row(&self.parts, Some(rest.as_bytes()));
+        if self.format.keeps_history { Change::Update { old, new } } else { Change::Patch { old, new, unchanged } }
     }
 
     /// Debezium's tombstone repeats a delete, which compaction may have removed.

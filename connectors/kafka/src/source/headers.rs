@@ -22,6 +22,10 @@ impl<'a> Headers<'a> {
         self.0.iter().rfind(|(own, _)| *own == name)?.1
     }
 
+    pub fn bytes(&self) -> usize {
+        self.0.iter().map(|(name, value)| name.len() + value.map_or(0, <[u8]>::len)).sum()
+    }
+
     /// An object of strings. A value that is not UTF-8 is in Extended JSON, which a `bytes` column reads.
     pub fn to_json(&self) -> String {
         let binary = |bytes: &[u8]| json!({"$binary": {"base64": BASE64.encode(bytes), "subType": "00"}});

@@ -8,6 +8,7 @@
 
 use super::brokers::{Brokers, Offsets, Warning};
 use super::continuity;
+use super::headers::Headers;
 use super::heads::Head;
 use super::position::{Caveat, Cursor, LogPosition};
 use super::rewind::Plan;
@@ -17,7 +18,7 @@ use crate::client::{TIMEOUT, settings};
 use common::time::SystemClock;
 use connector_api::{Event, Result};
 use rdkafka::consumer::Consumer;
-use rdkafka::message::{Headers, OwnedMessage};
+use rdkafka::message::OwnedMessage;
 use rdkafka::{Message, Offset, TopicPartitionList};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -30,8 +31,6 @@ const BATCH_BYTES: usize = 1 << 20;
 const MAX_HEADS: usize = 64;
 /// The size of the held messages at which the reader gives up its cut for the newest one.
 const MAX_HELD_BYTES: usize = 16 << 20;
-/// The client gives the size of a header only together with a check of its name that can panic.
-const HEADER_BYTES: usize = 256;
 /// How often a reader that is far from its cut reports its position.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// How often landmarks are checked and renewed, and how often while a topic has none.
@@ -135,7 +134,7 @@ impl Reader {
         for message in std::mem::take(&mut self.held) {
             let topic = self.topics.get_mut(message.topic()).ok_or_else(unassigned)?;
             if message.offset() < topic.limit(message.partition()) {
-                self.held_bytes -= weight(&message);
+                self.held_bytes -= held_weight(&message);
                 topic.accept(&message, events)?;
             } else {
                 self.held.push(message);
@@ -157,9 +156,9 @@ impl Reader {
             if message.offset() < topic.limit(message.partition()) {
                 topic.accept(&message, events)?;
             } else {
-                let message = message.detach();
-                self.held_bytes += weight(&message);
-                self.held.push(message);
+                let held = if topic.converter.needs_headers() { message.detach() } else { message.detach().replace_headers(None) };
+                self.held_bytes += held_weight(&held);
+                self.held.push(held);
             }
             // A decoded message can be much larger than its bytes.
             bytes += weight(&message).max(events[sent..].iter().map(Event::weight).sum());
@@ -291,6 +290,9 @@ fn now_millis() -> i64 {
 }
 
 fn weight(message: &impl Message) -> usize {
-    let headers = HEADER_BYTES * message.headers().map_or(0, Headers::count);
-    size_of::<OwnedMessage>() + headers + message.key().map_or(0, <[u8]>::len) + message.payload().map_or(0, <[u8]>::len)
+    size_of::<OwnedMessage>() + message.key().map_or(0, <[u8]>::len) + message.payload().map_or(0, <[u8]>::len)
+}
+
+fn held_weight(message: &OwnedMessage) -> usize {
+    weight(message) + Headers::of(message).map_or(0, |headers| headers.bytes())
 }

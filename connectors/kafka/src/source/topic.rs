@@ -19,7 +19,7 @@ pub(super) enum Halt {
 
 pub(super) struct Topic {
     pub table: usize,
-    converter: Converter,
+    pub converter: Converter,
     pub cursors: Vec<Cursor>,
     pub notes: Notes,
     /// The offsets of the next commit.
