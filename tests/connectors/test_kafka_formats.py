@@ -102,7 +102,7 @@ def test_each_message_is_read_with_its_own_schema(stele, kafka, registry):
     assert source.rows("t", "id, v, w, _rest") == expected
 
 
-@pytest.mark.parametrize("table, schema, key", [(BY_VALUE, record("K", id="long"), lambda n: {"id": n}), (BY_KEY, "string", str), (BY_KEY, "long", int)])
+@pytest.mark.parametrize("table, schema, key", [(BY_VALUE, record("K", id="long"), lambda n: {"id": n}), (BY_KEY, {"type": "string"}, str), (BY_KEY, {"type": "long"}, int)])
 def test_avro_keys_name_rows_also_with_ids_in_headers(stele, kafka, registry, table, schema, key):
     topic, headers = kafka.create_topic(1, COMPACTED), []
     topic.send(*[(avro(registry, topic, schema, key(n), MessageField.KEY), avro(registry, topic, record(id="long", v="long"), {"id": n, "v": n})) for n in (1, 2)])
@@ -248,6 +248,17 @@ def test_protobuf_may_import_the_types_that_a_registry_has_built_in(stele, kafka
     topic.send((None, b"\0" + schema.to_bytes(4, "big") + bytes.fromhex("00 0a05 0a0185 1802 1207 08ea0f 1001 181f")))
     source = capture(stele, topic, BY_OFFSET | {"columns": {"price": "decimal(5, 2)", "day": "date"}}, connection(kafka, registry))
     assert source.rows("t", "cast(price as varchar) as price, day") == [{"price": "-1.23", "day": "2026-01-31"}]
+
+
+ENTRY = "repeated TagsEntry tags = 1; message TagsEntry { option map_entry = true; string key = 1; string value = 2; }"
+
+
+@pytest.mark.parametrize("tags, index", [("map<string, string> tags = 1;", 1), (ENTRY, 2)])
+def test_the_entry_type_of_a_map_counts_only_if_the_schema_spells_it_out(stele, kafka, registry, tags, index):
+    text = f'syntax = "proto3"; message Outer {{ {tags} message A {{ int64 a = 1; }} message B {{ int64 v = 1; }} }}'
+    topic, schema = kafka.create_topic(), registry.add("maps", {"schema": text, "schemaType": "PROTOBUF"})
+    topic.send((None, b"\0" + schema.to_bytes(4, "big") + bytes([4, 0, 2 * index, 8, 7])))
+    assert values(capture(stele, topic, BY_OFFSET, connection(kafka, registry))) == [7]
 
 
 def test_headers_become_columns_only_if_the_file_names_them(stele, kafka):

@@ -5,7 +5,7 @@ use super::shape::Columns;
 use super::{avro_schema, connect, protobuf};
 use crate::registry::{Registered, Registry, SchemaId};
 use connector_api::Failure;
-use prost_reflect::{FileDescriptor, MessageDescriptor};
+use prost_reflect::MessageDescriptor;
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -45,7 +45,7 @@ pub(crate) type Decoded<T> = Result<T, Undecoded>;
 #[derive(Clone)]
 enum Compiled {
     Avro(Arc<avro_schema::Schema>),
-    Protobuf(FileDescriptor),
+    Protobuf(protobuf::Schema),
     Json,
 }
 
@@ -123,9 +123,9 @@ impl Decoder {
         match self.schema(&registry, id)? {
             Compiled::Json => Ok(Document::plain(body(rest))),
             Compiled::Avro(schema) => Ok(Document::typed(avro::decode(&schema, body(rest)).map_err(reason)?, Typing::Avro(schema))),
-            Compiled::Protobuf(file) => {
+            Compiled::Protobuf(schema) => {
                 let mut input = Input(rest);
-                let descriptor = protobuf::message_type(&file, &mut input).map_err(reason)?;
+                let descriptor = protobuf::message_type(&schema, &mut input).map_err(reason)?;
                 Ok(Document::typed(protobuf::decode(&descriptor, body(input.0)).map_err(reason)?, Typing::Protobuf(descriptor)))
             }
         }

@@ -63,14 +63,22 @@ impl FileResolver for Files {
     }
 }
 
-pub(super) fn compile(text: &str, references: &[(String, String)]) -> Result<FileDescriptor, String> {
+#[derive(Clone)]
+pub(super) struct Schema {
+    file: FileDescriptor,
+    /// Whether its text has `map` fields, whose entry types serializers do not count. A descriptor has them as nested types.
+    hides_entries: bool,
+}
+
+pub(super) fn compile(text: &str, references: &[(String, String)]) -> Result<Schema, String> {
     let files: HashMap<_, _> = references.iter().cloned().chain([(ROOT_FILE.to_owned(), text.to_owned())]).collect();
     if files.values().any(|text| nesting(text) > MAX_BRACES) {
         return Err(format!("it has more than {MAX_BRACES} levels"));
     }
     let mut compiler = protox::Compiler::with_file_resolver(Files(files));
     compiler.open_file(ROOT_FILE).map_err(|error| error.to_string().escape_debug().to_string())?;
-    compiler.descriptor_pool().get_file_by_name(ROOT_FILE).ok_or_else(|| "it is empty".to_owned())
+    let file = compiler.descriptor_pool().get_file_by_name(ROOT_FILE).ok_or("it is empty")?;
+    Ok(Schema { file, hides_entries: text.contains("map<") || text.contains("map <") })
 }
 
 fn nesting(text: &str) -> usize {
@@ -82,12 +90,14 @@ fn nesting(text: &str) -> usize {
 }
 
 /// Reads the indexes that lead from a file to a message type. No index stands for the first type.
-pub(super) fn message_type(file: &FileDescriptor, input: &mut Input<'_>) -> Result<MessageDescriptor, &'static str> {
+pub(super) fn message_type(schema: &Schema, input: &mut Input<'_>) -> Result<MessageDescriptor, &'static str> {
     const UNKNOWN: &str = "its schema has no such message type";
     let count = input.index()?;
-    let mut found = file.messages().nth(if count == 0 { 0 } else { input.index()? }).ok_or(UNKNOWN)?;
+    let mut found = schema.file.messages().nth(if count == 0 { 0 } else { input.index()? }).ok_or(UNKNOWN)?;
     for _ in 1..count {
-        let child = found.child_messages().nth(input.index()?);
+        let index = input.index()?;
+        let declared = found.child_messages().filter(|child| schema.hides_entries && !child.is_map_entry()).nth(index);
+        let child = declared.or_else(|| found.child_messages().nth(index));
         found = child.filter(|child| !child.is_map_entry()).ok_or(UNKNOWN)?;
     }
     Ok(found)
