@@ -227,7 +227,14 @@ interface TabletStatus {
   writes: number;
   procedure: Int | null;
   waits_for_server: Int | null;
-  storage: { sstables: number; sorted_runs: number; memtable_bytes: number; compaction_debt_bytes: Int; damaged_objects: number; scrubbed_at: string | null } | null;
+  storage: {
+    sstables: number;
+    sorted_runs: number;
+    memtable_bytes: number;
+    compaction_debt_bytes: Int;
+    damaged_objects: number;
+    scrubbed_at: string | null;
+  } | null;
 }
 
 interface HeatRow {

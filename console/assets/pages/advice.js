@@ -41,7 +41,8 @@ export function remedies(page, item) {
     if (kind === "draining_server") return actionButton(page, "Undrain", undrain(server), SMALL);
     if (kind === "dead_server" && severity === "critical") return abandonWalButton(page, server, SMALL);
   }
-  if (kind === "low_disk") return [link("Largest tables", href("tables", null, { order: "bytes" })), link("Dropped tables", href("backups"))];
+  if (kind === "low_disk")
+    return [link("Largest tables", href("tables", null, { order: "bytes" })), link("Dropped tables", href("backups"))];
   if (kind === "damaged_dropped_table") return link("Dropped tables", href("backups"));
   if (kind === "failed_procedure") return link("Failed procedures", href("procedures", null, { state: "failed" }));
   if (kind === "silent_master") return link("Masters", pageOf(item));

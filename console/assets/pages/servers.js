@@ -108,7 +108,10 @@ function serverGrid(page, servers) {
   return grid(
     servers,
     [
-      { title: "Server", cell: (s) => [processLink(String(s.id), s.address), h("small", null, `server ${s.id}`, s.stats && ` · ${s.stats.version}`)] },
+      {
+        title: "Server",
+        cell: (s) => [processLink(String(s.id), s.address), h("small", null, `server ${s.id}`, s.stats && ` · ${s.stats.version}`)],
+      },
       { title: "State", cell: serverState },
       { title: "Tablets", kind: "number", cell: (s) => [format.count(s.tablets), h("small", null, format.bytes(s.bytes))] },
       { title: "Reads / writes per s", kind: "number", cell: load },
@@ -123,7 +126,10 @@ function serverGrid(page, servers) {
       {
         title: "Actions",
         kind: "actions",
-        cell: (s) => s.live ? actionButton(page, s.draining ? "Undrain" : "Drain", toggleDrain(s, servers), { class: "small" }) : s.waiting_tablets > 0 && abandonWalButton(page, s.id, { class: "small" }),
+        cell: (s) =>
+          s.live
+            ? actionButton(page, s.draining ? "Undrain" : "Drain", toggleDrain(s, servers), { class: "small" })
+            : s.waiting_tablets > 0 && abandonWalButton(page, s.id, { class: "small" }),
       },
     ],
     { key: (s) => `${s.id} ${s.incarnation}`, rowClass: (s) => (!s.live || isSilent(s)) && "stale" },
@@ -173,7 +179,11 @@ function gatewayGrid(gateways) {
   return grid(
     gateways,
     [
-      { title: "Gateway", kind: "text", cell: (g) => [processLink(`gateway-${g.id}`, g.name), h("small", null, about(g).filter(Boolean).join(" · "))] },
+      {
+        title: "Gateway",
+        kind: "text",
+        cell: (g) => [processLink(`gateway-${g.id}`, g.name), h("small", null, about(g).filter(Boolean).join(" · "))],
+      },
       { title: "State", cell: gatewayState },
       { title: "Requests", kind: "number", cell: (g) => format.rate(g.requests) },
       { title: "Errors", kind: "number", cell: (g) => format.rate(g.errors) },

@@ -167,6 +167,9 @@ async function perform(action, values) {
 export function toast(...content) {
   const element = toasts.appendChild(document.createElement("div"));
   element.className = "toast";
-  render(element, content.map((part) => (typeof part === "string" ? prose(part) : part)));
+  render(
+    element,
+    content.map((part) => (typeof part === "string" ? prose(part) : part)),
+  );
   setTimeout(() => element.remove(), TOAST_MS);
 }

@@ -102,7 +102,13 @@ export function meter(text, ratio, tone = "info") {
  * @param {string} [command]
  */
 export function empty(title, advice, command) {
-  return h("div.empty", null, h("strong", null, title), h("p.muted", null, typeof advice === "string" ? prose(advice) : advice), command && commandLine(command));
+  return h(
+    "div.empty",
+    null,
+    h("strong", null, title),
+    h("p.muted", null, typeof advice === "string" ? prose(advice) : advice),
+    command && commandLine(command),
+  );
 }
 
 /**
@@ -110,7 +116,11 @@ export function empty(title, advice, command) {
  * @param {...Child} content
  */
 export function notice(tone, ...content) {
-  return h("div.notice", { class: tone, role: tone === "critical" ? "alert" : "status" }, content.map((part) => (typeof part === "string" ? prose(part) : part)));
+  return h(
+    "div.notice",
+    { class: tone, role: tone === "critical" ? "alert" : "status" },
+    content.map((part) => (typeof part === "string" ? prose(part) : part)),
+  );
 }
 
 /**

@@ -171,7 +171,10 @@ export function restoreToTime(table, earliest) {
     title: `Restore ${table} to a time`,
     text: "Creates a new table with the rows as they were at that time. No data is copied, and this table is not changed.",
     confirm: "Restore",
-    fields: [{ name: "at", label: "Time", placeholder: "2026-01-31T12:00:00Z", hint: `From ${time(earliest)} UTC on.`, required: true }, NEW_NAME],
+    fields: [
+      { name: "at", label: "Time", placeholder: "2026-01-31T12:00:00Z", hint: `From ${time(earliest)} UTC on.`, required: true },
+      NEW_NAME,
+    ],
     command: (value) => ["admin", "restore", table, value("name"), ...option("--at", value("at"))],
     request: (value) => procedure({ procedure: "clone", table, at: value("at"), name: value("name") }),
   };

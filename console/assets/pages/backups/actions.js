@@ -48,7 +48,12 @@ export function scheduleBackups(current) {
       location(current?.location),
       { name: "every", label: "Every", value: current ? `${current.every_seconds}s` : "1h", required: true },
       { name: "keep", label: "Keep for", value: current ? `${current.keep_seconds}s` : "30d", required: true },
-      { name: "any_time", label: "Allow a restore to any time between backups", value: current?.point_in_time === false ? "" : "on", checkbox: true },
+      {
+        name: "any_time",
+        label: "Allow a restore to any time between backups",
+        value: current?.point_in_time === false ? "" : "on",
+        checkbox: true,
+      },
     ],
     command: (value) => [
       ...["admin", "backup", "schedule", value("location")],
@@ -60,7 +65,13 @@ export function scheduleBackups(current) {
     request: (value) => ({
       method: "PUT",
       url: "/v1/admin/backups/schedule",
-      body: { location: value("location"), every: value("every"), keep: value("keep"), bytes_per_second: rate, point_in_time: value("any_time") !== "" },
+      body: {
+        location: value("location"),
+        every: value("every"),
+        keep: value("keep"),
+        bytes_per_second: rate,
+        point_in_time: value("any_time") !== "",
+      },
     }),
     done: "The schedule is saved.",
   };
@@ -123,9 +134,22 @@ export function restoreTable(from) {
       { name: "at", label: "Time", placeholder: "The newest backup", hint: "One of the restorable times, such as 2026-01-31T12:00:00Z." },
       { name: "name", label: "New table", placeholder: "dataset.name", required: true },
     ],
-    command: (value) => ["admin", "restore", value("location"), value("name"), ...option("--table", value("table")), ...option("--at", value("at"))],
+    command: (value) => [
+      "admin",
+      "restore",
+      value("location"),
+      value("name"),
+      ...option("--table", value("table")),
+      ...option("--at", value("at")),
+    ],
     request: (value) =>
-      procedure({ procedure: "restore", location: value("location"), table: value("table"), at: value("at") || undefined, name: value("name") }),
+      procedure({
+        procedure: "restore",
+        location: value("location"),
+        table: value("table"),
+        at: value("at") || undefined,
+        name: value("name"),
+      }),
   };
 }
 
@@ -153,7 +177,11 @@ export function undrop({ id, name }) {
     confirm: "Undrop",
     fields: [{ name: "as", label: "New name", placeholder: name, hint: "Needed if another table has taken its name." }],
     command: (value) => ["admin", "undrop", name, ...option("--id", id), ...option("--as", value("as"))],
-    request: (value) => ({ method: "POST", url: path`/v1/admin/dropped-tables/${name}/undrop`, body: { id, as: value("as") || undefined } }),
+    request: (value) => ({
+      method: "POST",
+      url: path`/v1/admin/dropped-tables/${name}/undrop`,
+      body: { id, as: value("as") || undefined },
+    }),
     done: `${name} is back.`,
   };
 }

@@ -107,7 +107,11 @@ function schedule(plan) {
 /** @param {TimeSpan[]} ranges */
 function restorableTimes(ranges) {
   const line = (/** @type {TimeSpan} */ { from, to }) =>
-    h("div", null, [...new Set([from, to].map(format.time))].map((at, n) => [n > 0 && " to ", h("span.nowrap", null, at)]));
+    h(
+      "div",
+      null,
+      [...new Set([from, to].map(format.time))].map((at, n) => [n > 0 && " to ", h("span.nowrap", null, at)]),
+    );
   return [ranges.length > MAX_RANGES && h("small", null, `${ranges.length - MAX_RANGES} earlier`), ranges.slice(-MAX_RANGES).map(line)];
 }
 
@@ -116,7 +120,8 @@ function restorableTimes(ranges) {
  * @param {ClusterBackup[]} all
  */
 function backupGrid(page, all) {
-  if (all.length === 0) return empty("No backups", "Without one, the loss of the object store loses all data. Add a schedule, or back up now.");
+  if (all.length === 0)
+    return empty("No backups", "Without one, the loss of the object store loses all data. Add a schedule, or back up now.");
   const state = (/** @type {ClusterBackup} */ { damage, verified_at: verified }) =>
     damage
       ? [badge("damaged", "critical"), h("small", null, errorText(damage))]
@@ -130,7 +135,10 @@ function backupGrid(page, all) {
       some,
       [
         { title: "Backup", kind: "text", cell: (b) => [h("b", null, b.id), h("small", null, literal(b.location))] },
-        { title: "Age", cell: (b) => [timeAgo(b.taken_at), b.expires_at && h("small.nowrap", null, `expires ${format.time(b.expires_at).slice(0, 10)}`)] },
+        {
+          title: "Age",
+          cell: (b) => [timeAgo(b.taken_at), b.expires_at && h("small.nowrap", null, `expires ${format.time(b.expires_at).slice(0, 10)}`)],
+        },
         { title: "Restorable times", cell: (b) => restorableTimes(b.restorable) },
         { title: "State", kind: "text", cell: state },
         { title: "Size", kind: "number", cell: (b) => [format.bytes(b.bytes), h("small", null, `${format.bytes(b.copied_bytes)} copied`)] },

@@ -6,7 +6,20 @@ import * as format from "../../lib/format.js";
 import { href } from "../../lib/route.js";
 import { paged } from "../../ui/controls.js";
 import { grid } from "../../ui/grid.js";
-import { badge, card, empty, facts, literal, loaded, pageHeader, queryButton, stats, tableLink, timeAgo } from "../../ui/parts.js";
+import {
+  badge,
+  card,
+  empty,
+  errorText,
+  facts,
+  literal,
+  loaded,
+  pageHeader,
+  queryButton,
+  stats,
+  tableLink,
+  timeAgo,
+} from "../../ui/parts.js";
 import { stateBadge } from "../derived/states.js";
 import { actions, messages } from "./parts.js";
 import { verificationCard } from "./verification.js";
@@ -86,7 +99,9 @@ function progress(data) {
  */
 function withStates({ tables, table_states: states = [] }) {
   const byName = new Map(states.map((status) => [status.table, status]));
-  return tables.map((link) => ({ ...link, status: byName.get(link.table) })).sort((a, b) => Number(!a.status?.error) - Number(!b.status?.error));
+  return tables
+    .map((link) => ({ ...link, status: byName.get(link.table) }))
+    .sort((a, b) => Number(!a.status?.error) - Number(!b.status?.error));
 }
 
 /** @param {ReturnType<typeof withStates>} tables */
@@ -98,7 +113,7 @@ function tableGrid(tables) {
     {
       title: "State",
       kind: "text",
-      cell: ({ status }) => status && [badge(status.state, TABLE_TONES[status.state]), h("small", null, format.visible(status.error ?? ""))],
+      cell: ({ status }) => status && [badge(status.state, TABLE_TONES[status.state]), h("small", null, errorText(status.error ?? ""))],
     },
     { title: "Lag", kind: "number", cell: ({ status }) => format.duration(status?.lag_ms ?? null) },
     { title: "Values set to null", kind: "number", cell: ({ status }) => format.count(status?.null_values ?? 0) },

@@ -5,7 +5,7 @@ import * as format from "../../lib/format.js";
 import { href } from "../../lib/route.js";
 import { paged, searchBox } from "../../ui/controls.js";
 import { grid } from "../../ui/grid.js";
-import { badge, card, empty, loaded, pageHeader } from "../../ui/parts.js";
+import { badge, card, empty, errorText, loaded, pageHeader } from "../../ui/parts.js";
 import { stateBadge } from "../derived/states.js";
 
 const idOf = (/** @type {Connector} */ { kind, name }) => `${kind}/${name}`;
@@ -20,7 +20,7 @@ const COLUMNS = [
   {
     title: "State",
     kind: "text",
-    cell: (c) => [stateBadge(c.state), h("small", null, format.visible(c.error ?? c.detail ?? c.warnings[0] ?? ""))],
+    cell: (c) => [stateBadge(c.state), h("small", null, errorText(c.error ?? c.detail ?? c.warnings[0] ?? ""))],
   },
   { title: "Lag", kind: "number", cell: (c) => format.duration(c.lag_ms) },
   { title: "Tables", kind: "number", cell: (c) => format.count(c.tables.length) },

@@ -4,14 +4,17 @@ import { path } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import * as format from "../../lib/format.js";
 import { actionButton } from "../../ui/action.js";
-import { facts, literal, notice } from "../../ui/parts.js";
+import { errorText, facts, literal, notice } from "../../ui/parts.js";
 
 /** @typedef {import("../../lib/page.js").Page} Page */
 
 const ACTIONS = {
   pause: { label: "Pause", text: "Stops delivering changes. The log of undelivered changes grows meanwhile." },
   resume: { label: "Resume", text: "Continues from the last checkpoint, and tries stopped tables again." },
-  resnapshot: { label: "Resnapshot", text: "Copies all rows again, which loads both databases. Readers keep the earlier rows until the copy is complete." },
+  resnapshot: {
+    label: "Resnapshot",
+    text: "Copies all rows again, which loads both databases. Readers keep the earlier rows until the copy is complete.",
+  },
 };
 
 /**
@@ -38,7 +41,7 @@ export function actions(page, { kind, name, state, table_states: tables = [] }) 
 /** @param {Connector} connector */
 export function messages({ error, failing_ms: failingMs, warnings, detail }) {
   return [
-    error && notice("critical", h("strong", null, `No progress for ${format.duration(failingMs)}: `), literal(error)),
+    error && notice("critical", h("strong", null, `No progress for ${format.duration(failingMs)}: `), errorText(error)),
     warnings.map((warning) => notice("warning", format.visible(warning))),
     detail && notice("info", format.visible(detail)),
   ];
