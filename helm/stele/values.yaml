@@ -48,6 +48,29 @@ store:
   # Labels of the pods that use the store, such as azure.workload.identity/use: "true".
   podLabels: {}
 
+# Backups of the whole cluster, as in docs/guides/backups.md. The masters write them with the credentials of `store`.
+backup:
+  # The repository: s3://bucket/folder, gs://bucket/folder or az://container/folder. Use another bucket than `store.url`.
+  # Without it, the chart makes no schedule.
+  location: ""
+  # The loss of the store loses the writes since the last backup.
+  every: 1h
+  # The age at which a backup expires. The newest good one never expires.
+  keep: 30d
+  # The limit on the copy rate, or 0 for none.
+  bytesPerSecond: 134217728
+  # Whether the times between two backups can be restored.
+  pointInTime: true
+  # A Secret with the key `backup-key` (at least 32 characters), which encrypts metadata, tokens and the erasure ledger.
+  # A restore needs it, so keep a copy outside this Kubernetes cluster.
+  keySecret: ""
+  # With `from`, a new release runs a Job that fills its empty store from that repository, and starts no server.
+  # `at` is a time and `id` is a backup. The default is the newest backup.
+  restore:
+    from: ""
+    at: ""
+    id: ""
+
 # The service account of the pods that use the store. Bind the cloud identity to it.
 serviceAccount:
   create: true

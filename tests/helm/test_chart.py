@@ -518,7 +518,7 @@ def schema_settings(role):
 def test_the_schema_has_every_setting_of_a_role(role, heading, set_by_chart):
     section = (ROOT / "docs" / "reference" / "settings.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
     settings = set(re.findall(r"(?m)^\| `(\w+)` \|", section))
-    set_by_chart = set_by_chart | {name for name in settings if re.match(r"auth$|oidc_|tls_|cluster_|\w+_token_file$", name)}
+    set_by_chart = set_by_chart | {name for name in settings if re.match(r"auth$|backup_|oidc_|tls_|cluster_|\w+_token_file$", name)}
     assert schema_settings(role) == settings - set_by_chart
     assert {f"STELE_{name.upper()}" for name in set_by_chart} <= env(pods(render(SECURE))[role]).keys()
 

@@ -1,7 +1,7 @@
 {{/* All environment variables of a pod, as a YAML map of strings. Takes the argument of "stele.pod". */}}
 {{- define "stele.env" -}}
 {{- $all := .root.Values -}}
-{{- $env := merge (deepCopy (.env | default dict)) (include "stele.podSecurity" . | fromYaml).env -}}
+{{- $env := merge (deepCopy (.env | default dict)) (include "stele.podSecurity" . | fromYaml).env ((include "stele.podBackup" . | fromYaml).env | default dict) -}}
 {{- $_ := set $env "STELE_LOG_FORMAT" $all.logging.format -}}
 {{- with $all.logging.filter }}{{ $_ := set $env "STELE_LOG" . }}{{ end -}}
 {{- if .port -}}
@@ -41,13 +41,15 @@
     {{- $_ := set $env (eq $name "log" | ternary "STELE_LOG_KIND" (printf "STELE_%s" (upper $name))) . -}}
   {{- end -}}
 {{- end -}}
-{{- if .store }}{{ $env = mergeOverwrite $env (include "stele.storeEnv" $all.store | fromYaml) }}{{ end -}}
+{{- if .store }}{{ $env = mergeOverwrite $env (include "stele.storeEnv" .root | fromYaml) }}{{ end -}}
 {{- toYaml $env -}}
 {{- end -}}
 
-{{/* The variables of the object store's client. Takes the value `store`. */}}
+{{/* The variables of the object store's client. Takes the root context. */}}
 {{- define "stele.storeEnv" -}}
-{{- $azure := hasPrefix "az://" .url }}
+{{- $url := include "stele.bucketUrl" . }}
+{{- $azure := hasPrefix "az://" $url }}
+{{- with .Values.store }}
 {{- with .url }}
 STELE_STORE: {{ quote . }}
 {{- end }}
@@ -55,13 +57,13 @@ STELE_STORE: {{ quote . }}
 {{ $azure | ternary "AZURE_STORAGE_ENDPOINT" "AWS_ENDPOINT" }}: {{ quote . }}
 {{- end }}
 {{- if .allowHttp }}
-{{ $azure | ternary "AZURE" (hasPrefix "gs://" .url | ternary "GOOGLE" "AWS") }}_ALLOW_HTTP: "true"
+{{ $azure | ternary "AZURE" (hasPrefix "gs://" $url | ternary "GOOGLE" "AWS") }}_ALLOW_HTTP: "true"
 {{- end }}
 {{- with .region }}
 AWS_REGION: {{ quote . }}
 {{- end }}
 {{- with .kmsKey }}
-{{ hasPrefix "gs://" $.url | ternary "GOOGLE_KMS_KEY_NAME" "AWS_SSE_KMS_KEY_ID" }}: {{ quote . }}
+{{ hasPrefix "gs://" $url | ternary "GOOGLE_KMS_KEY_NAME" "AWS_SSE_KMS_KEY_ID" }}: {{ quote . }}
 {{- end }}
 {{- with .azureAccount }}
 AZURE_STORAGE_ACCOUNT_NAME: {{ quote . }}
@@ -71,5 +73,6 @@ GOOGLE_APPLICATION_CREDENTIALS: /etc/stele/gcs/key.json
 {{- end }}
 {{- if .caBundle.configMap }}
 SSL_CERT_FILE: /etc/stele/ca/ca.crt
+{{- end }}
 {{- end }}
 {{- end -}}

@@ -179,7 +179,7 @@ All gateways are unready while the masters elect a leader, so they leave the Ser
 
 {{/* All volumes of the pod, in the form of the argument `volumes`. */}}
 {{- define "stele.volumes" -}}
-{{- $volumes := merge (deepCopy (.volumes | default dict)) (include "stele.podSecurity" . | fromYaml).volumes -}}
+{{- $volumes := merge (deepCopy (.volumes | default dict)) (include "stele.podSecurity" . | fromYaml).volumes ((include "stele.podBackup" . | fromYaml).volumes | default dict) -}}
 {{- $_ := set $volumes "tmp" (dict "path" "/tmp" "source" (dict "emptyDir" (dict "sizeLimit" "1Gi"))) -}}
 {{- with .values.spill -}}
 {{- $_ := set $volumes "spill" (dict "path" "/var/spill/stele" "source" (dict "emptyDir" (dict "sizeLimit" .sizeLimit))) -}}

@@ -21,7 +21,7 @@ metadata:
   {{- include "stele.metadata" $id | nindent 2 }}
 spec:
   serviceName: {{ (include "stele.metadata" $id | fromYaml).name }}
-  replicas: {{ .values.restore | default false | ternary 0 (dig "replicas" 1 .values | int) }}
+  replicas: {{ or .values.restore (include "stele.restoreFrom" .root) | empty | not | ternary 0 (dig "replicas" 1 .values | int) }}
   podManagementPolicy: Parallel
   minReadySeconds: {{ int .values.minReadySeconds }}
   selector:

@@ -16,6 +16,12 @@ nothing and change no value, so that `helm template`, which sees no StatefulSets
   {{- fail (printf "mode cannot change from %s to %s, because the data would not move: keep mode=%s, or install a second release and move the tables with backups" $mode .Values.mode $mode) }}
 {{- end }}
 
+{{- range $component, $spec := $running }}
+  {{- if and $spec.replicas (include "stele.restoreFrom" $) }}
+    {{- fail "backup.restore.from needs a new release, but this one is running: install another one, or uninstall this one and delete its claims" }}
+  {{- end }}
+{{- end }}
+
 {{- /* A restore stops all masters and builds a new Raft group, which may have any size. */}}
 {{- with $running.master }}
   {{- $values := include "stele.role" (list $ "master") | fromYaml }}

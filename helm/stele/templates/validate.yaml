@@ -19,7 +19,7 @@
     {{- fail "standalone.persistence.enabled must be true with store.url, because the volume holds the master's state" }}
   {{- end }}
   {{- if and $roles.standalone.restore (not $store.url) }}
-    {{- fail "standalone.restore needs store.url, because without it the volume holds the only copy of the data: remove it, and restore the tables from backups" }}
+    {{- fail "standalone.restore needs store.url, because without it the volume holds the only copy of the data: remove it, and see backup.restore.from" }}
   {{- end }}
 {{- else }}
   {{- range $key, $_ := $all.standalone }}
@@ -31,14 +31,15 @@
 {{- end }}
 
 {{- /* Object store */}}
-{{- $scheme := regexFind "^[a-z0-9]+" $store.url }}
+{{- $bucketUrl := include "stele.bucketUrl" . }}
+{{- $scheme := regexFind "^[a-z0-9]+" $bucketUrl }}
 {{- $given := mergeOverwrite (omit $store "url" "gcsKey" "caBundle") (dict "gcsKey.secret" $store.gcsKey.secret "caBundle.configMap" $store.caBundle.configMap) }}
 {{- $schemes := dict "endpoint" (list "s3" "az") "region" (list "s3") "kmsKey" (list "s3" "gs") "azureAccount" (list "az") "gcsKey.secret" (list "gs") }}
 {{- range $key, $value := $given }}
   {{- if and $value (not $scheme) }}
     {{- fail (printf "store.%s has no effect without store.url: set the URL of the bucket, or remove it" $key) }}
   {{- else if and $value (hasKey $schemes $key) (not (has $scheme (get $schemes $key | default list))) }}
-    {{- fail (printf "store.%s applies only to %s:// URLs, but store.url is %s: remove it" $key (join ":// and " (get $schemes $key)) $store.url) }}
+    {{- fail (printf "store.%s applies only to %s:// URLs, but the URL is %s: remove it" $key (join ":// and " (get $schemes $key)) $bucketUrl) }}
   {{- end }}
 {{- end }}
 {{- if and (hasPrefix "http://" $store.endpoint) (not $store.allowHttp) }}
@@ -49,6 +50,29 @@
 {{- end }}
 {{- if and $all.serviceAccount.annotations (not $all.serviceAccount.create) }}
   {{- fail "serviceAccount.annotations has no effect with serviceAccount.create=false: annotate your own service account" }}
+{{- end }}
+
+{{- /* Backups */}}
+{{- with $all.backup }}
+  {{- $restore := .restore | default dict }}
+  {{- range $name, $url := dict "backup.location" .location "backup.restore.from" $restore.from }}
+    {{- if and $url $store.url }}
+      {{- $own := printf "%s/" (trimSuffix "/" $store.url) }}
+      {{- $other := printf "%s/" (trimSuffix "/" $url) }}
+      {{- if or (hasPrefix $own $other) (hasPrefix $other $own) }}
+        {{- fail (printf "%s overlaps store.url: name a folder in another bucket" $name) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+  {{- if and (or $restore.at $restore.id) (not $restore.from) }}
+    {{- fail "backup.restore.at and backup.restore.id have no effect without backup.restore.from: set the repository's URL, or remove them" }}
+  {{- end }}
+  {{- if and $restore.at $restore.id }}
+    {{- fail "backup.restore.at and backup.restore.id exclude each other: remove one" }}
+  {{- end }}
+  {{- if and $restore.from (not $roles.standalone.persistence.enabled) }}
+    {{- fail "backup.restore.from writes to the pod's volume: set standalone.persistence.enabled=true" }}
+  {{- end }}
 {{- end }}
 
 {{- /* Connectors */}}
