@@ -3,6 +3,7 @@
 import json
 import os
 import subprocess
+import time
 
 import grpc
 import psycopg
@@ -11,6 +12,7 @@ from adbc_driver_flightsql import dbapi
 from google.cloud.bigtable_v2.types import ReadRowsRequest
 from harness.rest import RestError, wait_for
 from support import servers
+from support.metrics import V1_HEADERS, Metrics, encode_query, snappy
 
 TABLE = "raw.files"
 ROWS = 200
@@ -99,6 +101,19 @@ def test_a_lost_sstable_is_a_server_error_on_every_protocol(server, harm):
     assert admin(server, "scrub", TABLE)[0] == 0
     wait_for("a calm status", lambda: admin(server, "status")[0] == 0)
     assert server.rest.sql(f"select count(body) from {TABLE}") == [[ROWS]]
+
+
+@pytest.mark.long
+def test_a_lost_sstable_is_a_server_error_for_prometheus(server):
+    client, now = Metrics.create(server, "raw.samples"), int(time.time()) * 1000
+    client.write([({"__name__": "load"}, [(now, 1.0)])])
+    server.cli("admin", "compact", client.table)
+    restart(server, only_sstable(server, client.table).unlink)
+    for response in [
+        client.request("GET", "/api/v1/query?query=load"),
+        client.request("POST", "/api/v1/read", snappy(encode_query([("__name__", "=", "load")], 0, now)), V1_HEADERS),
+    ]:
+        assert response.status == 500 and "is missing" in response.text
 
 
 @pytest.mark.long
