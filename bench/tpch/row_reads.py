@@ -13,6 +13,7 @@ from multiprocessing.synchronize import Event
 
 CONNECTIONS = 32
 TIMEOUT_SECONDS = 30
+CUSTOMER = "/v1/tables/tpch.customer/row?c_custkey="
 
 
 @dataclass
@@ -27,9 +28,9 @@ class Latencies:
         return self.milliseconds.count(math.inf)
 
 
-def read_customer(connection: http.client.HTTPConnection, key: int) -> bool:
+def read_row(connection: http.client.HTTPConnection, path: str) -> bool:
     try:
-        connection.request("GET", f"/v1/tables/tpch.customer/row?c_custkey={key}")
+        connection.request("GET", path)
         response = connection.getresponse()
         response.read()
     except (OSError, http.client.HTTPException):
@@ -38,7 +39,7 @@ def read_customer(connection: http.client.HTTPConnection, key: int) -> bool:
     return response.status == 200
 
 
-def generate(address: str, customers: int, rate: float, stop: Event, results: Connection) -> None:
+def generate(address: str, route: str, rows: int, rate: float, stop: Event, results: Connection) -> None:
     start = time.monotonic()
 
     def client(number: int) -> list[float]:
@@ -48,7 +49,7 @@ def generate(address: str, customers: int, rate: float, stop: Event, results: Co
         # Requests that were due before the stop are still sent, so that a backlog counts.
         while (due := start + (number + len(found) * CONNECTIONS) / rate) < stopped_at:
             time.sleep(max(0.0, due - time.monotonic()))
-            is_read = read_customer(connection, keys.randint(1, customers))
+            is_read = read_row(connection, f"{route}{keys.randint(1, rows)}")
             found.append((time.monotonic() - due) * 1000 if is_read else math.inf)
             if stopped_at == math.inf and stop.is_set():
                 stopped_at = time.monotonic()
@@ -58,11 +59,11 @@ def generate(address: str, customers: int, rate: float, stop: Event, results: Co
         results.send(sorted(latency for found in threads.map(client, range(CONNECTIONS)) for latency in found))
 
 
-def measure(address: str, customers: int, rate: float, work: Callable[[], object]) -> Latencies:
-    """Reads random customers at `rate` per second while `work` runs."""
+def measure(address: str, rows: int, rate: float, work: Callable[[], object], route: str = CUSTOMER) -> Latencies:
+    """Reads at `rate` per second while `work` runs. Each path is `route` and a random key from 1 to `rows`."""
     context = multiprocessing.get_context("fork")
     stop, (receiver, sender) = context.Event(), context.Pipe(duplex=False)
-    process = context.Process(target=generate, args=(address, customers, rate, stop, sender), daemon=True)
+    process = context.Process(target=generate, args=(address, route, rows, rate, stop, sender), daemon=True)
     process.start()
     sender.close()
     try:

@@ -1,5 +1,6 @@
 """The cluster of one history: a master, two tablet servers and two gateways, with authentication and mutual TLS."""
 
+import shutil
 import subprocess
 from contextlib import ExitStack
 from pathlib import Path
@@ -55,6 +56,17 @@ class Deployment:
         """Starts a role that is expected to exit, on the data folder `name`."""
         command = [self.binary, role, "--listen=127.0.0.1:0", *self.storage(name), *self._shared]
         return subprocess.run(command, env=environment(), capture_output=True, text=True, timeout=DEADLINE_SECONDS, check=False)
+
+    def restore(self, repository: str) -> None:
+        """Kills all processes, deletes the bucket and all data folders, and starts again from a repository."""
+        for process in self.processes.values():
+            process.kill()
+        for name in DATA_FOLDERS:
+            shutil.rmtree(self.folder / name)
+        run(self.binary, "master", "restore", f"--from={repository}", f"--listen={self.master.address}", *self.storage("master"))
+        for process in self.processes.values():
+            process.start()
+        self.wait_until_serving()
 
     def start_updater(self, table: str) -> None:
         command = [self.binary, "updater", "--watch", f"--table={table}", *self._shared]

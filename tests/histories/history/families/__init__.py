@@ -1,6 +1,7 @@
 """All step families. Their hooks run in this order, so an invariant can rely on those before it."""
 
 from . import (
+    backups,
     conditions,
     copies,
     declarations,
@@ -45,6 +46,7 @@ _MODULES = (
     scrubs,
     processes,
     disasters,
+    backups,
     scd2,
     erasures,
     permissions,

@@ -62,7 +62,7 @@ def _lists_file(remains: list[Any], path: Path, origin: str) -> bool:
         return any(entry["kind"] == kind and text in f"{entry['name']} {entry['detail']}" for entry in remains)
 
     if path.parts[0] == "backups":
-        return lists("backup", "/".join(path.parts[:2]))
+        return any(lists(kind, "/".join(path.parts[:2])) for kind in ("backup", "cluster_backup"))
     if path.parts[0] == "master" or "checkpoint" in str(path):
         return lists("tablet_bounds") or any("master" in str(entry) for entry in remains)
     is_manifest = "manifest" in str(path)

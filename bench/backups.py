@@ -1,0 +1,150 @@
+#!/usr/bin/env python3
+"""Measures the cost of cluster backups, restores and scrubs against their targets. See bench/cluster.md."""
+
+import argparse
+import base64
+import os
+import random
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
+
+from harness import processes
+from harness.rest import Rest, wait_for
+from harness.server import environment
+from tpch import row_reads
+
+TABLE = "raw.events"
+MIB = 1 << 20
+RANDOM_BYTES_PER_ROW, ROWS_PER_REQUEST = 1024, 4096
+READS_PER_SECOND = 500
+# The default of a schedule.
+BACKUP_BYTES_PER_SECOND = 128 * MIB
+# Reads are measured for at least this long. Shorter work is repeated.
+READ_SECONDS = 10
+PROCEDURE_SECONDS = 3600
+
+
+def load(rest: Rest, ids: range) -> None:
+    for first in range(ids.start, ids.stop, ROWS_PER_REQUEST):
+        batch = range(first, min(first + ROWS_PER_REQUEST, ids.stop))
+        rest.ingest(TABLE, ({"id": i, "payload": base64.b64encode(random.randbytes(RANDOM_BYTES_PER_ROW)).decode()} for i in batch))
+
+
+def finish(rest: Rest, path: str, request: object) -> None:
+    """Runs a procedure."""
+    number = rest.post(path, request)["id"]
+    [ended] = wait_for(path, lambda: [p for p in rest.procedures() if p["id"] == number and p["ended_at"]], PROCEDURE_SECONDS)
+    if ended["error"]:
+        sys.exit(f"{request}: {ended['error']}")
+
+
+def back_up(rest: Rest, folder: Path, rate: int = 0) -> Any:
+    finish(rest, "/v1/admin/backups", {"location": folder.as_uri(), "bytes_per_second": rate})
+    return rest.get("/v1/admin/backups")["backups"][-1]
+
+
+def back_up_anew(rest: Rest, folder: Path) -> None:
+    back_up(rest, folder, BACKUP_BYTES_PER_SECOND)
+    rest.post("/v1/admin/backups/forget", {"location": folder.as_uri()})
+    shutil.rmtree(folder)
+
+
+def seconds(work: Callable[[], object]) -> float:
+    """The time until what `work` writes is on the disk."""
+    os.sync()
+    began = time.monotonic()
+    work()
+    os.sync()
+    return time.monotonic() - began
+
+
+def peak_mebibytes(pid: int) -> float:
+    [line] = [line for line in Path(f"/proc/{pid}/status").read_text().splitlines() if line.startswith("VmHWM:")]
+    return int(line.split()[1]) / 1024
+
+
+def restore(binary: str, repository: Path, folder: Path) -> tuple[float, float]:
+    """Returns the seconds and the peak memory."""
+    peaks = []
+
+    def run() -> None:
+        command = [binary, "master", "restore", f"--from={repository.as_uri()}", f"--data-dir={folder}/master", f"--store={folder}/bucket"]
+        with subprocess.Popen(command, env=environment(), stdout=subprocess.DEVNULL) as child:
+            _, status, usage = os.wait4(child.pid, 0)
+        if status:
+            sys.exit("the restore has failed")
+        peaks.append(usage.ru_maxrss / 1024)
+
+    elapsed = seconds(run)
+    shutil.rmtree(folder)
+    return elapsed, peaks[0]
+
+
+def read_p99(rest: Rest, rows: int, work: Callable[[], object]) -> float:
+    def repeat() -> None:
+        end = time.monotonic() + READ_SECONDS
+        while time.monotonic() < end:
+            work()
+
+    return row_reads.measure(rest.address, rows, READS_PER_SECOND, repeat, f"/v1/tables/{TABLE}/row?id=").percentile(0.99)
+
+
+def measure(binary: str, folder: Path, rows: int) -> list[tuple[str, float, float | None]]:
+    """Each measurement with the most that it may be."""
+    repository, copy = folder / "backups", folder / "copy"
+    with processes.cluster(binary, folder, servers=1, master_count=1, server_options=["--stage-worker=false"], workers=0) as cluster:
+        rest, master = cluster.rest, cluster.masters[0].pid
+        rest.post("/v1/tables", {"name": TABLE, "key": [{"id": "int64"}], "columns": {"payload": "string"}})
+        load(rest, range(1, rows + 1))
+        finish(rest, "/v1/admin/procedures", {"procedure": "compact", "table": TABLE})
+
+        backup_seconds, master_peak = seconds(partial(back_up, rest, repository)), peak_mebibytes(master)
+        copy_seconds = seconds(partial(subprocess.run, ["cp", "-r", "--reflink=never", repository / "sst", copy], check=True))
+        shutil.rmtree(copy)
+        idle = back_up(rest, repository)
+        load(rest, range(rows + 1, rows + 1 + rows // 100))
+        more = back_up(rest, repository)
+        restore_seconds, restore_peak = restore(binary, repository, copy)
+
+        scrub = partial(finish, rest, "/v1/admin/procedures", {"procedure": "scrub", "table": TABLE})
+        read_p99(rest, rows, partial(time.sleep, 1))
+        return [
+            ("MiB in the backup", idle["bytes"] / MIB, None),
+            ("SSTables that an idle second backup copies", idle["copied_sstables"], 0),
+            ("% of the bytes copied after 1% more events", 100 * more["copied_bytes"] / more["bytes"], 5),
+            ("seconds of a plain copy", copy_seconds, None),
+            ("seconds of the first backup", backup_seconds, 2 * copy_seconds),
+            ("seconds of the restore", restore_seconds, 2 * copy_seconds),
+            ("peak MiB of the master", master_peak, 256),
+            ("peak MiB of the restore", restore_peak, 256),
+            ("row read p99 in ms, idle", read_p99(rest, rows, partial(time.sleep, 1)), None),
+            ("row read p99 in ms, during a backup", read_p99(rest, rows, partial(back_up_anew, rest, copy)), 20),
+            ("row read p99 in ms, during a scrub", read_p99(rest, rows, scrub), 20),
+        ]
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("binary", help="an optimised `stele`")
+    parser.add_argument("--mebibytes", type=int, default=2048, help="the size of the events (default: %(default)s)")
+    parser.add_argument("--dir", help="where the data is kept (default: the system's temporary folder)")
+    arguments = parser.parse_args()
+    with tempfile.TemporaryDirectory(dir=arguments.dir) as folder:
+        results = measure(arguments.binary, Path(folder).resolve(), arguments.mebibytes * MIB // RANDOM_BYTES_PER_ROW)
+    for name, value, limit in results:
+        verdict = "" if limit is None else f"  at most {limit:.1f}: {'met' if value <= limit else 'MISSED'}"
+        print(f"{name:45}{value:9.1f}{verdict}")
+    sys.exit(any(limit is not None and value > limit for _, value, limit in results))
+
+
+if __name__ == "__main__":
+    main()
