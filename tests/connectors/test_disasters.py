@@ -65,7 +65,7 @@ def write_and_split(stele, chance):
     while (elapsed := time.monotonic() - began) < WRITE_SECONDS:
         ids, plan = chance.sample(range(USER_IDS), 10), f"plan{chance.randrange(20)}"
         backups.put(stele, ids[1:], plan)
-        stele.rest.call("DELETE", f"/v1/tables/{USERS}/row?id={ids[0]}")
+        stele.rest.call("DELETE", f"/v1/tables/{USERS}/rows?id={ids[0]}")
         users |= dict.fromkeys(ids[1:], plan)
         users.pop(ids[0], None)
         marks.append((backups.now(), dict(users)))
@@ -133,7 +133,6 @@ def test_a_source_is_paused_after_a_restore_and_then_gets_what_it_missed(binary,
         source = sources.Connector(new, db.name)
         new.cli("admin", "resume")
         assert source.status()["state"] == "paused" and rows(new, f"select id from {db.name}.t") == [[1]]
-        new.cli("source", "resnapshot", db.name)
         new.cli("source", "resume", db.name)
         source.wait_for_state("streaming")
         assert source.rows("t") == [{"id": 1}, {"id": 2}]

@@ -12,7 +12,18 @@ from harness.processes import wait_until_ready
 from harness.rest import RestError, wait_for
 from recovery_support import create_users, refusal
 from support import backups, servers
-from support.backups import DAYS, EVENTS, HISTORY, USERS, back_up, put, restore_command, restored, rows, status
+from support.backups import (
+    DAYS,
+    EVENTS,
+    HISTORY,
+    USERS,
+    back_up,
+    put,
+    restore_command,
+    restored,
+    rows,
+    status,
+)
 from support.programs import run
 from support.servers import Stele
 
