@@ -195,7 +195,7 @@ pub async fn read_manifest(store: &SharedStore, object: &BackupObject) -> Result
 }
 
 fn missing(object: &BackupObject) -> Error {
-    Error::corrupt(format!("object '{}' is missing", object.path))
+    Error::corrupt(format!("object '{}' does not exist", object.path))
 }
 
 fn compare(object: &BackupObject, found: u32) -> Result<()> {
