@@ -91,12 +91,10 @@ async fn predecessor(config: &TabletServerConfig, net: &SharedNet, known: &Ident
     }
     while began.elapsed() < WAIT_TIMEOUT {
         let waited = began.elapsed();
+        let is_late = |silent_ms: u64| Duration::from_millis(silent_ms) + HEARTBEAT_DELAY < waited;
         match listed(&masters, known.server).await {
-            Some(Some(view)) if view.live => {
-                if view.silent_ms.is_some_and(|silent| Duration::from_millis(silent) + HEARTBEAT_DELAY < waited) {
-                    return Ok(Predecessor::Running(view.address));
-                }
-            }
+            Some(Some(view)) if view.live && view.silent_ms.is_some_and(is_late) => return Ok(Predecessor::Running(view.address)),
+            Some(Some(view)) if view.live => {}
             Some(Some(view)) if view.incarnation > known.incarnation => return Ok(Predecessor::Replaced),
             Some(_) => return Ok(Predecessor::Ended),
             // Without masters, no process has a lease. A proxy at this server's own address accepts connections for nobody.
