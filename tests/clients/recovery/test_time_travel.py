@@ -1,6 +1,6 @@
 """Reads and restores of a table as of a time in its history."""
 
-from datetime import datetime, timedelta
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +12,7 @@ from harness.rest import RestError, wait_for
 from recovery_support import refusal
 from support import servers
 from support.servers import Stele
-from undo_support import as_of, create, now, plans, write
+from undo_support import as_of, create, now, parsed, plans, write
 
 TABLE = "past.users"
 
@@ -30,14 +30,14 @@ def before(stele: Stele) -> str:
 
 def test_each_sql_endpoint_reads_the_past(stele: Stele, before: str) -> None:
     query = f"select count(*), min(plan) from {TABLE} for system_time as of "
-    literal, moment = f"{query}'{before}'", datetime.fromisoformat(before)
+    literal, moment = f"{query}'{before}'", parsed(before)
     assert stele.rest.sql(literal) == [[10, "free"]]
     assert stele.rest.post("/v1/sql", {"query": f"{query}$1", "params": [before]})["rows"] == [[10, "free"]]
     assert stele.rest.sql(f"{query}now()") == [[8, "team"]]
     assert "free" in stele.cli("sql", literal)
     with psycopg.connect(stele.pg.url, autocommit=True) as pg:
         assert pg.execute(literal).fetchall() == [(10, "free")]
-        for time, expected in (moment, (10, "free")), (datetime.fromisoformat(now()), (8, "team")):
+        for time, expected in (moment, (10, "free")), (parsed(now()), (8, "team")):
             assert pg.execute(f"{query}%s", [time], prepare=True).fetchall() == [expected]
         pg.execute("set time zone 'Asia/Tokyo'")
         assert pg.execute(f"{query}'{moment + timedelta(hours=9):%Y-%m-%d %H:%M:%S.%f}'").fetchall() == [(10, "free")]
