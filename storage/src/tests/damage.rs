@@ -1,3 +1,5 @@
+mod integrity;
+
 use super::harness::{World, delete_row, set, values, write};
 use crate::Tablet;
 use common::ErrorKind;

@@ -13,7 +13,6 @@ mod faults;
 mod golden;
 mod harness;
 mod ingest;
-mod integrity;
 mod latency;
 mod model;
 mod mutated;

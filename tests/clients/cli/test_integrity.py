@@ -76,7 +76,7 @@ def test_a_lost_sstable_is_a_server_error_on_every_protocol(server, harm):
     for method, route, body in [
         ("GET", f"/v1/tables/{TABLE}/row?id=5", None),
         ("GET", f"/v1/tables/{TABLE}/rows", None),
-        ("POST", f"/v1/tables/{TABLE}/rows:batchGet", {"keys": [{"id": 5}]}),
+        ("POST", "/v1/rows:batchGet", {"reads": [{"table": TABLE, "keys": [{"id": 5}]}]}),
         ("POST", "/v1/sql", {"sql": f"select max(body) from {TABLE}"}),
         ("POST", "/v1/sql", {"sql": f"select body from {TABLE} where id = 5"}),
     ]:
@@ -85,10 +85,10 @@ def test_a_lost_sstable_is_a_server_error_on_every_protocol(server, harm):
         assert failure.value.status == 500, route
     with pytest.raises(psycopg.errors.DataCorrupted), psycopg.connect(f"postgresql://stele@127.0.0.1:{server.process.pg_port}/stele") as pg:
         pg.execute(f"select max(body) from {TABLE}")
-    with dbapi.connect(f"grpc://{server.address}", autocommit=True) as flight, flight.cursor() as cursor:
-        with pytest.raises(dbapi.Error, match="DataLoss"):
-            cursor.execute(f"select max(body) from {TABLE}")
-            cursor.fetchall()
+    flight = dbapi.connect(f"grpc://{server.address}", autocommit=True)
+    with flight, flight.cursor() as cursor, pytest.raises(dbapi.Error, match="DataLoss"):
+        cursor.execute(f"select max(body) from {TABLE}")
+        cursor.fetchall()
     with grpc.insecure_channel(server.address) as channel, pytest.raises(grpc.RpcError) as failure:
         read = channel.unary_stream("/google.bigtable.v2.Bigtable/ReadRows", ReadRowsRequest.serialize)
         list(read(ReadRowsRequest(table_name="projects/p/instances/raw/tables/files")))

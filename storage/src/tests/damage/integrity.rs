@@ -1,10 +1,10 @@
 //! Orphan collection deletes exactly what nothing uses, and scrubs find damage that caches hide.
 
-use super::harness::{World, delete_row, ingest, set, values, write};
 use crate::Tablet;
 use crate::format::{SstableName, names};
 use crate::inspect::verified_chunks;
 use crate::procedures::{NewTablet, Source};
+use crate::tests::harness::{World, delete_row, ingest, set, values, write};
 use bytes::Bytes;
 use common::ErrorKind;
 use common::ids::{Epoch, Seq, TableId, TabletId};
