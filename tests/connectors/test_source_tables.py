@@ -52,6 +52,7 @@ def test_a_dropped_column_stops_only_its_table(stele, db):
     assert source.status()["failures"] == 0
 
 
+@pytest.mark.long
 def test_a_table_serves_its_old_rows_while_its_copy_waits(stele, db):
     db.sql(CREATE)
     source = deploy(stele, db.name, db.url, TABLES)

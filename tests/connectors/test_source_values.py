@@ -17,16 +17,28 @@ def test_a_column_takes_a_new_type_by_a_new_copy(stele, db):
     source.request("pause")
     source.wait_for_state("paused")
     deploy(stele, db.name, db.url, [TABLE | {"columns": {"v": "string", "n": "int64"}}])
-    assert query(stele.rest, f"select n, v is null as cleared from {db.name}.t") == [{"n": 1, "cleared": True}]
+    assert query(stele.rest, f"select n from {db.name}.t") == [{"n": 1}]
     assert stele.rest.get(f"/v1/tables/{db.name}.t/row?id=1") == {"id": 1, "n": 1}
     stele.cli("admin", "compact", f"{db.name}.t")
     source.request("resume")
-    assert source.rows("t", "id, v")[1] == {"id": 2, "v": "infinity"}
+    assert query(stele.rest, f"select v from {db.name}.t where id = 2") == [{"v": "infinity"}]
 
     db.sql("alter table t alter n type numeric(12, 2); update t set n = 9.99")
     source.wait_for_state("paused", "declare 'n' as decimal(12")
     deploy(stele, db.name, db.url, [TABLE | {"columns": {"v": "string", "n": "decimal(12, 2)"}}])
-    wait_for("the copy", lambda: query(stele.rest, f"select sum(n) as n from {db.name}.t") == [{"n": 19.98}])
+    assert query(stele.rest, f"select sum(n) as n from {db.name}.t") == [{"n": 19.98}]
+
+
+@pytest.mark.long
+def test_a_query_fails_rather_than_read_a_column_that_awaits_its_copy(stele, db):
+    db.sql("create table t (id int primary key, n int); insert into t values (1, 1)")
+    source = deploy(stele, db.name, db.url, [TABLE | {"columns": {"n": "int64"}}])
+    source.catch_up()
+    source.request("pause")
+    source.wait_for_state("paused")
+    deploy(stele, db.name, db.url, [TABLE | {"columns": {"n": "string"}}])
+    with pytest.raises(RestError, match="has not copied the table again yet"):
+        query(stele.rest, f"select n from {db.name}.t where id = 1")
 
 
 @pytest.mark.long

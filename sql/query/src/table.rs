@@ -68,10 +68,14 @@ impl TabletTable {
         PushedFilters::of(&self.table, &filters.map(|filter| if is_clear(filter) { filter } else { &unsupported }).collect::<Vec<_>>())
     }
 
-    fn log_read(&self, output: &SchemaRef, filters: &[Expr]) {
-        let Some(guard) = &self.guard else { return };
+    fn read_columns(&self, output: &SchemaRef, filters: &[Expr]) -> Vec<String> {
         let mut read = self.grouping.as_ref().map_or_else(|| names_of(output), Grouping::columns);
         read.extend(filters.iter().flat_map(Expr::column_refs).map(|column| column.name.clone()));
+        read
+    }
+
+    fn log_read(&self, read: &[String]) {
+        let Some(guard) = &self.guard else { return };
         guard.log.add(&guard.access, |name| read.iter().any(|column| column == name));
     }
 
@@ -135,7 +139,11 @@ impl TabletTable {
     ) -> BoxFuture<'a, Result<Arc<dyn ExecutionPlan>>> {
         Box::pin(async move {
             let schema = project_schema(&self.schema, projection)?;
-            self.log_read(&schema, filters);
+            let read = self.read_columns(&schema, filters);
+            self.log_read(&read);
+            // A row policy can read any column.
+            let is_read = |name: &str| self.restriction().is_some() || read.iter().any(|column| column == name);
+            self.versions.await_columns(&self.table, is_read).await.map_err(into_datafusion)?;
             let pushed = self.pushed(filters.iter());
             let ranges = pushed.ranges(&self.table).map_err(into_datafusion)?;
             let spec =

@@ -10,9 +10,13 @@ use parking_lot::Mutex;
 use protocol::catalog::{Catalog, Tablet};
 use protocol::connectors::captured;
 use protocol::rpc::tablet::StatusResponse;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 use tokio::sync::OnceCell;
+
+/// How long a query waits for the copy of a column with a new type.
+const COPY_WAIT: Duration = Duration::from_secs(15);
 
 /// The tablets of a table in key order, each with its row count and size.
 pub(super) type TabletSizes = Arc<Vec<(Tablet, StatusResponse)>>;
@@ -30,11 +34,21 @@ pub(super) struct Versions {
     taken: Mutex<HashMap<TableId, Arc<OnceCell<VersionMap>>>>,
     /// Locked like `taken`.
     sizes: Mutex<HashMap<TableId, Arc<OnceCell<Option<TabletSizes>>>>>,
+    /// The tables that are read at a later catalog, which has their copy. Locked like `taken`.
+    awaited: Mutex<HashSet<TableId>>,
 }
 
 impl Versions {
     pub(super) fn new(cluster: Arc<Cluster>, pins: HashMap<TableId, VersionMap>) -> Self {
-        Self { cluster, pins, time: None, catalog: OnceLock::new(), taken: Mutex::default(), sizes: Mutex::default() }
+        Self {
+            cluster,
+            pins,
+            time: None,
+            catalog: OnceLock::new(),
+            taken: Mutex::default(),
+            sizes: Mutex::default(),
+            awaited: Mutex::default(),
+        }
     }
 
     /// The versions at an earlier time.
@@ -59,6 +73,27 @@ impl Versions {
     /// The versions that have been taken so far.
     pub(super) fn taken(&self) -> Vec<(TableId, VersionMap)> {
         self.taken.lock().iter().filter_map(|(table, cell)| Some((*table, cell.get()?.clone()))).collect()
+    }
+
+    /// Waits until a captured table has values in the columns that a scan reads. A new column type leaves them null until its copy.
+    pub(super) async fn await_columns(&self, table: &Table, is_read: impl Fn(&str) -> bool) -> Result<(), Error> {
+        if table.retypings() == 0 || self.time.is_some() || self.pins.contains_key(&table.id) || self.awaited.lock().contains(&table.id) {
+            return Ok(());
+        }
+        let mut catalog = self.catalog.get_or_init(|| self.cluster.catalog()).clone();
+        if !captured::uncopied_columns(&catalog, table).iter().any(|column| is_read(&column.name)) {
+            return Ok(());
+        }
+        let deadline = tokio::time::Instant::now() + COPY_WAIT;
+        while !captured::uncopied_columns(&catalog, table).is_empty() {
+            let next = tokio::time::timeout_at(deadline, self.cluster.catalog_after(catalog.version)).await;
+            catalog = next.ok().filter(|next| next.version > catalog.version).ok_or_else(|| captured::not_copied(table))?;
+        }
+        let published = captured::Versions::of(&catalog, &table.name).published.ok_or_else(|| captured::not_copied(table))?;
+        // Another scan of this query may have taken the version before the copy.
+        self.taken.lock().entry(table.id).or_default().set(published).map_err(|_| captured::not_copied(table))?;
+        self.awaited.lock().insert(table.id);
+        Ok(())
     }
 
     pub(super) async fn of(&self, table: &Table) -> Result<VersionMap, Error> {

@@ -121,6 +121,7 @@ impl<'a> Ledger<'a> {
         }
         for table in self.tables.iter_mut().filter(|table| table.is_followed() && table.state.copy.is_none()) {
             table.versions.published.clone_from(&table.versions.checkpoint);
+            table.versions.columns = table.target.table.columns.len() as u32;
             (table.versions.retypings, table.behind) = (table.state.retypings, None);
         }
         self.watermark = self.watermark.max(time);

@@ -5,6 +5,7 @@ use super::source::is_default;
 use crate::catalog::{Catalog, Record, RecordWrite};
 use common::ids::Seq;
 use common::key::KeyRange;
+use common::schema::{Column, Table};
 use common::time::Micros;
 use common::version::VersionMap;
 use serde::{Deserialize, Serialize};
@@ -50,9 +51,12 @@ pub struct Versions {
     pub published: Option<VersionMap>,
     /// The version at the stored position, to which a recovery rolls back. `None` if the table has yet to be copied.
     pub checkpoint: Option<VersionMap>,
-    /// The [`Table::retypings`](common::schema::Table::retypings) that the published rows have.
+    /// The [`Table::retypings`] that the published rows have.
     #[serde(default, skip_serializing_if = "is_default")]
     pub retypings: u32,
+    /// The number of columns that they have. It is 0 if release 0.2 has published them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub columns: u32,
 }
 
 impl Versions {
@@ -123,6 +127,26 @@ pub fn awaits_snapshot(catalog: &Catalog, table: &str) -> bool {
         let Versions { published, retypings, .. } = Versions::of(catalog, table);
         published.is_none() || catalog.table(table).is_some_and(|table| table.retypings() != retypings)
     }
+}
+
+/// The columns that a table's published rows lack, because a new column type has not been copied yet.
+#[must_use]
+pub fn uncopied_columns<'a>(catalog: &Catalog, table: &'a Table) -> Vec<&'a Column> {
+    if table.retypings() == 0 {
+        return Vec::new();
+    }
+    let Versions { published, retypings, columns, .. } = Versions::of(catalog, &table.name);
+    let is_outdated = published.is_some() && retypings < table.retypings();
+    table.columns.iter().filter(|column| is_outdated && column.id.0 > retypings + columns).collect()
+}
+
+/// The error of a read that needs one of the [`uncopied_columns`].
+#[must_use]
+pub fn not_copied(table: &Table) -> common::Error {
+    let name = &table.name;
+    common::Error::unavailable(format!(
+        "a column of '{name}' has a new type, and its source has not copied the table again yet: see `stele source list`, and retry"
+    ))
 }
 
 /// The source's commit time before which a captured table is complete.

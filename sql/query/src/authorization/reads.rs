@@ -9,6 +9,7 @@ use common::version::VersionMap;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
+use protocol::connectors::captured;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::sync::Arc;
@@ -63,6 +64,10 @@ pub fn read_rows(
     at: Option<VersionMap>,
 ) -> BoxStream<'static, Result<Vec<Row>>> {
     let Some(access) = access.filter(|access| access.is_restricted()).cloned() else { return cluster.read(table, spec, at) };
+    // A row policy must not judge rows by the nulls of a column that has a new type.
+    if !captured::uncopied_columns(&cluster.catalog(), table).is_empty() {
+        return stream::once(ready(Err(captured::not_copied(table)))).boxed();
+    }
     let stored = match access.stored_read(&spec) {
         Ok(stored) => cluster.read(table, stored, at),
         Err(refusal) => return stream::once(ready(Err(refusal))).boxed(),

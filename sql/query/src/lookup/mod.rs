@@ -37,6 +37,7 @@ use literal::Values;
 use parking_lot::RwLock;
 use plan::Plan;
 pub use prepared::PreparedLookup;
+use protocol::connectors::captured;
 use sql_dialect::SqlVersion;
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
@@ -145,6 +146,10 @@ impl KeyLookups {
             let log = ReadLog::default();
             log.add(&access, |name| table.key_part(name).is_some() || plan.output.schema().fields().find(name).is_some());
             admit(&log)?;
+        }
+        // Only a scan waits for a column's new type.
+        if table.retypings() > 0 && !captured::uncopied_columns(&cluster.catalog(), table).is_empty() {
+            return Ok(None);
         }
         let Ok(_slot) = self.slots.try_acquire() else { return Ok(None) };
         let Some(found) = cluster.read_small(table, spec, MAX_RESULT_BYTES).await? else { return Ok(None) };

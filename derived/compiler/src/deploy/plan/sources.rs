@@ -110,7 +110,7 @@ fn changed(source: &Source, table: &Table, catalog: &Catalog, options: PlanOptio
     };
     let mut warnings = table.spec.change_warnings(spec);
     warnings.extend(retyped.iter().map(|column| {
-        format!("column '{}' becomes {}: the table is copied again, and the column is null until then", column.name, column.ty)
+        format!("column '{}' becomes {}: the table is copied again, and queries of the column wait for that", column.name, column.ty)
     }));
     Ok(Some(SourceChange { spec: spec.clone(), keys, change, warnings }))
 }
