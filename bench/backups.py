@@ -49,7 +49,7 @@ def finish(rest: Rest, path: str, request: object) -> None:
 
 def back_up(rest: Rest, folder: Path, rate: int = 0) -> Any:
     finish(rest, "/v1/admin/backups", {"location": folder.as_uri(), "bytes_per_second": rate})
-    return rest.get("/v1/admin/backups")["backups"][-1]
+    return rest.get("/v1/admin/backups")["backups"][0]
 
 
 def back_up_anew(rest: Rest, folder: Path) -> None:

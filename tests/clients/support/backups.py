@@ -32,6 +32,7 @@ name: app.plans
 key: {unique: [plan]}
 sql: select coalesce(plan, '') as plan, count(*) as n from raw.users group by 1
 """,
+    "derived/loud.yaml": "{name: app.loud, key: {unique: [id]}, sql: 'select id, upper(plan) as plan from raw.users'}",
     "derived/total.yaml": "{name: app.total, sql: 'select sum(n) as n from app.plans'}",
     "derived/history.yaml": """
 name: app.history
@@ -49,6 +50,7 @@ sql: select at::date as day, sum(n) as n from raw.events group by 1
 # What a derived table has, and its SQL on the raw tables.
 DERIVED = {
     "select plan, n from app.plans order by 1": "select plan, count(*) from raw.users group by 1 order by 1",
+    "select id, plan from app.loud order by 1": "select id, upper(plan) from raw.users order by 1",
     "select n from app.total": "select count(*) from raw.users",
     "select id, plan from app.history where valid_to is null order by 1": "select id, plan from raw.users order by 1",
 }
@@ -104,10 +106,10 @@ def expect_derived_equal_sql(stele: Stele) -> None:
 
 
 def expect_incremental_runs(stele: Stele, since: str) -> None:
-    """Adds a user. No run of `HISTORY` since then may have computed the whole table."""
+    """Adds a user. No run of `app.loud` since then may have computed the whole table."""
     put(stele, [1_000_000], "new")
     expect_derived_equal_sql(stele)
-    runs = f"select path, reason from system.runs where table_name = '{HISTORY}' and status = 'published' and started_at > '{since}'"
+    runs = f"select path, reason from system.runs where table_name = 'app.loud' and status = 'published' and started_at > '{since}'"
     found = wait_for("a run", lambda: stele.rest.sql(runs))
     assert all(path.startswith("by key") for path, _ in found), found
 
@@ -119,7 +121,7 @@ def status(stele: Stele) -> Any:
 def back_up(stele: Stele, *arguments: str) -> Any:
     """Takes a backup of the cluster, and returns its summary."""
     stele.cli("admin", "backup", "create", *arguments)
-    return status(stele)["backups"][-1]
+    return status(stele)["backups"][0]
 
 
 def restore_command(binary: str, folder: Path, repository: str, *options: str) -> list[str | Path]:

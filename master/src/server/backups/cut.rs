@@ -27,6 +27,8 @@ use tokio::time::Instant;
 /// The cuts of one attempt. A table that is removed or rewound during a cut makes it void.
 const MAX_CUTS: usize = 5;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How long a cut waits for a gateway to write the pending rows of `system.changes`.
+const CHANGE_LOG_TIMEOUT: Duration = Duration::from_secs(1);
 /// Tables whose manifests are read concurrently.
 const MAX_CONCURRENT_TABLES: usize = 4;
 
@@ -34,6 +36,7 @@ type Snapshots = Vec<(ProcedureId, Arc<TableSnapshot>)>;
 
 /// Takes the cut of the backup `id`, with or without the tables that can still be undropped.
 pub(super) async fn take(node: &Arc<Node>, id: ProcedureId, with_dropped: bool) -> Result<Cut> {
+    wait_for_change_log(node).await;
     let mut void = Error::internal("no cut was made");
     for _ in 0..MAX_CUTS {
         match attempt(node, id, with_dropped).await {
@@ -42,6 +45,14 @@ pub(super) async fn take(node: &Arc<Node>, id: ProcedureId, with_dropped: bool) 
         }
     }
     Err(void.context(format!("the cluster changed during each of {MAX_CUTS} cuts")))
+}
+
+/// The state has the pending records too. But their rows, such as that of this backup's request, would be left for the next backup to copy.
+async fn wait_for_change_log(node: &Node) {
+    let deadline = Instant::now() + CHANGE_LOG_TIMEOUT;
+    while !node.state().state.changes.is_empty() && Instant::now() < deadline {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
 async fn attempt(node: &Arc<Node>, id: ProcedureId, with_dropped: bool) -> Result<Cut> {

@@ -31,7 +31,7 @@ def back_up(world: World) -> None:
 def verify_and_delete_oldest(world: World) -> None:
     backups = world.get("/v1/admin/backups")["backups"]
     require(len(backups) > 1)
-    world.cli("admin", "backup", "delete", backups[0]["id"])
+    world.cli("admin", "backup", "delete", backups[-1]["id"])
     world.cli("admin", "backup", "verify")
 
 

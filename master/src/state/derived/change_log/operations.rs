@@ -50,9 +50,16 @@ pub(super) fn action(before: &ClusterState, command: &Command) -> Option<Action>
         Command::BackupTable { source, location } => backup(source, location),
         Command::RestoreTable { location, name, .. } => restore(location, name),
         Command::TableAdmin { action } => table_admin(before, action),
+        // The record would be a new row for this backup to copy, so an idle cluster would never have an unchanged one.
+        Command::Backups { action: BackupCommand::Start { location, .. } } if has_repository(before, location.as_deref()) => return None,
         Command::Backups { action } => cluster_backup(backup_request(action)),
         _ => return None,
     })
+}
+
+/// Without a location, a backup goes to the schedule's repository.
+fn has_repository(state: &ClusterState, location: Option<&str>) -> bool {
+    location.is_none_or(|location| state.backups().repositories.iter().any(|known| known.location == location))
 }
 
 fn backup_request(request: &BackupCommand) -> String {
