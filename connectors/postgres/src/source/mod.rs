@@ -5,14 +5,13 @@
 //! - `driver` implements the runtime's traits with `discovery`, `checks`, `snapshot`, `stream` and `fetch`. `copy` reads rows.
 //! - `server` holds the connection, and `slot` and `publication` manage what Stele keeps there.
 //! - `catalog` reads each `table`, with the `visibility` of that reading.
-//! - `replication` is the replication protocol, on a `coalescing` socket. `pgoutput` parses its messages. `receiver` follows their
+//! - `replication` is the replication protocol. `pgoutput` parses its messages. `receiver` follows their
 //!   transactions, and `decoder` makes events.
 //! - `position` is a place in the WAL, and `replay` verifies that the server still has that WAL.
 //! - `origin` records what was copied. `watch` compares it with the catalog, and `evidence` settles doubts.
 
 mod catalog;
 mod checks;
-mod coalescing;
 mod copy;
 mod decoder;
 mod discovery;

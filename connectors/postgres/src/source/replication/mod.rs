@@ -1,11 +1,13 @@
 //! Replication connections. `tokio-postgres` has neither their startup parameter nor their two-way `COPY`.
 
-use super::coalescing::CoalescingSocket;
+mod coalescing;
+
 use super::encoding::Encoding;
 use super::position::WalPosition;
 use super::values::SESSION_SETTINGS;
 use crate::connect::{Channel, Endpoint, Socket};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use coalescing::CoalescingSocket;
 use connector_api::{Failure, Result, Secret};
 use postgres_protocol::authentication::md5_hash;
 use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, SCRAM_SHA_256_PLUS, ScramSha256};
