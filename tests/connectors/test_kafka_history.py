@@ -6,8 +6,18 @@ from datetime import UTC, datetime
 
 import pytest
 from harness.rest import RestError, wait_for
+
 from kit.kafka_server import COMPACTED, KafkaServer
-from kit.kafka_sources import BY_KEY, BY_OFFSET, BY_VALUE, capture, numbered, pause, resume, values
+from kit.kafka_sources import (
+    BY_KEY,
+    BY_OFFSET,
+    BY_VALUE,
+    capture,
+    numbered,
+    pause,
+    resume,
+    values,
+)
 from kit.sources import deploy
 
 pytestmark = pytest.mark.long

@@ -13,9 +13,18 @@ from confluent_kafka.admin import (
     NewPartitions,
 )
 from harness.rest import RestError, wait_for
+
 from kit import kafka_server
 from kit.kafka_server import PASSWORD, USER, finish
-from kit.kafka_sources import BY_KEY, BY_OFFSET, capture, numbered, pause, resume, values
+from kit.kafka_sources import (
+    BY_KEY,
+    BY_OFFSET,
+    capture,
+    numbered,
+    pause,
+    resume,
+    values,
+)
 from kit.sources import Connector, deploy, seconds_of, secret
 from kit.workload import repeating, run_with_kills
 
