@@ -2,14 +2,14 @@
 
 import os
 import re
-from datetime import datetime, timezone
+from datetime import datetime
 
 import pytest
 from harness import processes
 from harness.data import create_table
 from harness.rest import wait_for
 from playwright.sync_api import expect
-from scenario import MARKUP, Dialog, button, link, run_command
+from scenario import Dialog, button, run_command
 
 TABLE = "raw.kept"
 
@@ -40,7 +40,7 @@ def test_each_process_has_a_page_with_its_resources(cluster, console):
 
 
 def test_slow_and_recent_queries_show_without_their_values(console, rest):
-    rest.sql(f"select '{MARKUP}' as quick")
+    rest.sql("select 'private' as quick")
     rows = 1_000_000
     while not rest.get("/v1/admin/query-history")["slow"]:
         rest.sql(f"select max(md5(n::text)) as lengthy from generate_series(1, {rows}) as t(n)")
@@ -82,16 +82,16 @@ def test_a_scrub_shows_damage_on_the_table_and_the_overview(up, visit, tmp_path)
 
 def test_a_table_is_restored_to_a_time_and_undropped(binary, up, visit):
     console, rest = visit(up), up.rest
-    moment = datetime.now(timezone.utc).isoformat()
+    moment = datetime.now().astimezone().isoformat()
     rest.ingest(TABLE, [{"user_id": 1, "n": 0, "v": "second"}])
     console.open(f"tables/{TABLE}")
     expect(console.card("History")).to_contain_text("Readable from")
     assert rest.ended(Dialog(button(console.card("History"), "Restore to a time"), at=moment, name="raw.then").confirm())["step"] == "done"
     assert rest.sql("select v from raw.then") == [["first"]]
 
+    console.open("backups")
     for table in (TABLE, "raw.then"):
         rest.call("DELETE", f"/v1/tables/{table}")
-    console.open("backups")
     dialog = Dialog(button(console.row("Dropped tables", "raw.then"), "Purge"))
     run_command(binary, dialog.command())
     dialog.close()

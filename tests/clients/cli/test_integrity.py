@@ -15,6 +15,7 @@ from support import servers
 from support.metrics import V1_HEADERS, Metrics, encode_query, snappy
 
 TABLE = "raw.files"
+BIGTABLE = "projects/p/instances/raw/tables/files"
 ROWS = 200
 
 
@@ -69,7 +70,7 @@ def checksum(server, table):
 
 @pytest.mark.parametrize("harm", [os.remove, pytest.param(lambda path: os.truncate(path, 100), marks=pytest.mark.long)], ids=["lost", "cut"])
 def test_a_lost_sstable_is_a_server_error_on_every_protocol(server, harm):
-    load(server, bigtable="files")
+    load(server, bigtable=BIGTABLE)
     path = only_sstable(server)
     content = path.read_bytes()
     restart(server, lambda: harm(path))
@@ -91,7 +92,7 @@ def test_a_lost_sstable_is_a_server_error_on_every_protocol(server, harm):
         cursor.fetchall()
     with grpc.insecure_channel(server.address) as channel, pytest.raises(grpc.RpcError) as failure:
         read = channel.unary_stream("/google.bigtable.v2.Bigtable/ReadRows", ReadRowsRequest.serialize)
-        list(read(ReadRowsRequest(table_name="projects/p/instances/raw/tables/files")))
+        list(read(ReadRowsRequest(table_name=BIGTABLE)))
     assert failure.value.code() == grpc.StatusCode.DATA_LOSS
 
     (item,) = wait_for("the damage in the status", lambda: damage(server))
