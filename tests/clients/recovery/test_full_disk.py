@@ -87,6 +87,20 @@ def test_stele_up_drops_a_table_on_a_full_disk(binary: str, tmp_path: Path, disk
         drop_and_write(stele)
 
 
+def test_the_status_reports_a_full_disk_before_any_write_fails(binary: str, tmp_path: Path, disk: Disk) -> None:
+    with Process([*disk.stele, "up", "--dir", disk.path / "data", "--pg-listen=off"], tmp_path / "up.log") as process:
+        wait_until_ready(process)
+
+        def severities() -> set[str]:
+            return {item["severity"] for item in process.rest.get("/v1/admin/overview")["attention"] if item["kind"] == "low_disk"}
+
+        assert not severities()
+        disk.fill()
+        wait_for("the full disk in the status", lambda: severities() == {"critical"})
+        (disk.outside / "filler").unlink()
+        wait_for("a calm status", lambda: not severities())
+
+
 def test_a_master_and_a_server_start_on_a_full_disk(binary: str, tmp_path: Path, disk: Disk) -> None:
     def storage(name: str) -> list[str]:
         return [f"--data-dir={disk.path}/{name}", f"--store={tmp_path}/bucket"]
