@@ -41,7 +41,7 @@ def test_each_process_has_a_page_with_its_resources(cluster, console):
 
 def test_slow_and_recent_queries_show_without_their_values(console, rest):
     rest.sql("select 'private' as quick")
-    rows = 1_000_000
+    rows = 100_000
     while not rest.get("/v1/admin/query-history")["slow"]:
         rest.sql(f"select max(md5(n::text)) as lengthy from generate_series(1, {rows}) as t(n)")
         wait_for("its report", lambda: "lengthy" in rest.get("/v1/admin/query-history")["recent"][0]["sql"])

@@ -15,7 +15,6 @@ from support import servers
 from support.metrics import V1_HEADERS, Metrics, encode_query, snappy
 
 TABLE = "raw.files"
-BIGTABLE = "projects/p/instances/raw/tables/files"
 ROWS = 200
 
 
@@ -70,7 +69,7 @@ def checksum(server, table):
 
 @pytest.mark.parametrize("harm", [os.remove, pytest.param(lambda path: os.truncate(path, 100), marks=pytest.mark.long)], ids=["lost", "cut"])
 def test_a_lost_sstable_is_a_server_error_on_every_protocol(server, harm):
-    load(server, bigtable=BIGTABLE)
+    load(server)
     path = only_sstable(server)
     content = path.read_bytes()
     restart(server, lambda: harm(path))
@@ -92,7 +91,7 @@ def test_a_lost_sstable_is_a_server_error_on_every_protocol(server, harm):
         cursor.fetchall()
     with grpc.insecure_channel(server.address) as channel, pytest.raises(grpc.RpcError) as failure:
         read = channel.unary_stream("/google.bigtable.v2.Bigtable/ReadRows", ReadRowsRequest.serialize)
-        list(read(ReadRowsRequest(table_name=BIGTABLE)))
+        list(read(ReadRowsRequest(table_name=f"projects/p/instances/i/tables/{TABLE}")))
     assert failure.value.code() == grpc.StatusCode.DATA_LOSS
 
     (item,) = wait_for("the damage in the status", lambda: damage(server))
