@@ -49,7 +49,7 @@ impl TableSpec {
     }
 
     pub(super) fn check_metrics(&self) -> Result<(), String> {
-        const FREE_KEYS: [&str; 6] = ["description", "notes", "from", "lateness", "split_at", "subject"];
+        const FREE_KEYS: [&str; 7] = ["description", "notes", "from", "lateness", "split_at", "subject", "history"];
         let Some(metrics) = &self.metrics else { return Ok(()) };
         metrics.check()?;
         if let Some(name) = self.rollup_name() {

@@ -11,6 +11,7 @@ from harness.processes import wait_until_ready
 from harness.rest import RestError, wait_for
 from recovery_support import refusal
 from support import servers
+from support.metrics import Metrics
 from support.servers import Stele
 from undo_support import as_of, create, now, parsed, plans, write
 
@@ -109,6 +110,22 @@ def test_a_table_is_restored_to_a_time(stele: Stele, before: str) -> None:
     assert "choose a time from" in refusal(stele.binary, "admin", "restore", TABLE, "past.x", "--at=2001-01-01T00:00:00Z", variables=stele.env)
 
 
+def test_a_metrics_table_is_read_and_replaced_as_of_a_time(stele: Stele) -> None:
+    name, at = "past.samples", int(parsed(now()).timestamp() - 7200) // 3600 * 3_600_000
+    stele.rest.post("/v1/tables", {"name": name, "metrics": {"retention": {"raw": "30d", "hourly": "1y"}}, "history": "1h"})
+    metrics = Metrics.of(stele, name)
+    metrics.write([({"__name__": "load"}, [(at, 1.0)])])
+    time = now()
+    metrics.write([({"__name__": "load"}, [(at, 5.0), (at + 1000, 7.0)])])
+    stele.cli("admin", "compact", name)
+    assert stele.rest.sql(f"select value from {as_of(name, time)}") == [[1.0]]
+    wait_for("the roll-up", lambda: stele.rest.sql(f"select max from {name}_hourly") == [[7.0]])
+    stele.cli("admin", "restore", name, name, "--at", time, "--replace")
+    assert stele.rest.sql(f"select value from {name}") == [[1.0]]
+    wait_for("the roll-up to follow", lambda: stele.rest.sql(f"select max from {name}_hourly") == [[1.0]])
+
+
+@pytest.mark.long
 def test_a_history_survives_splits_merges_compactions_and_restarts(binary: str, tmp_path: Path) -> None:
     states: dict[str, Any] = {}
 

@@ -85,6 +85,7 @@ def test_a_table_comes_back_with_its_policy_under_any_name(binary: str, tmp_path
             analyst.get("/v1/admin/dropped-tables")
 
 
+@pytest.mark.long
 def test_a_restore_replaces_a_table_under_its_readers(binary: str, tmp_path: Path) -> None:
     source = "{name: raw.users, key: [id: int64], columns: {plan: string}, history: 1h}"
     with servers.up(binary, tmp_path) as stele:

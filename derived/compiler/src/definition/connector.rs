@@ -117,6 +117,8 @@ struct CapturedTable {
     split_at: Vec<Vec<serde_json::Value>>,
     /// Whose data a row is. Rows of erased subjects are not stored again.
     subject: Option<SubjectSpec>,
+    /// How long earlier states stay readable with `FOR SYSTEM_TIME AS OF`, and restorable. From `1s` to `90d`. Default: none.
+    history: Option<String>,
 }
 
 /// One column of a captured table.
@@ -257,10 +259,10 @@ impl CapturedTable {
     }
 
     fn spec_without_columns(&self, dataset: &str) -> TableSpec {
-        let Self { from, name, key, description, time_column, lateness, split_at, subject, .. } = self.clone();
+        let Self { from, name, key, description, time_column, lateness, split_at, subject, history, .. } = self.clone();
         let name = name.unwrap_or_else(|| format!("{dataset}.{}", identifier(from.rsplit('.').next().unwrap_or_default())));
         let (subject, undeclared) = (subject.map(Box::new), Some("none".into()));
-        TableSpec { description, key, time_column, lateness, split_at, subject, undeclared, ..TableSpec::named(name) }
+        TableSpec { description, key, time_column, lateness, split_at, subject, history, undeclared, ..TableSpec::named(name) }
     }
 }
 

@@ -34,8 +34,8 @@ class Dropped(dict[str, DroppedCopy]):
 
 @family.declaration
 def declare(world: World) -> None:
-    for name in TABLES:
-        world.model.tables[name].history = "1d"
+    for table in world.model.tables.values():
+        table.history = "1d"
 
 
 @family.setup
