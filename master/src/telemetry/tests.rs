@@ -62,6 +62,7 @@ impl Node {
             address: String::new(),
             rpc_version: 2,
             keeps_history: true,
+            scrubs: true,
             log: LogKind::Disk,
             sequence: 1,
             order_version: 0,
