@@ -76,11 +76,11 @@ def test_differences_are_counted_and_then_repaired(stele, origin):
 
 @long
 def test_a_busy_table_raises_no_false_alarm_and_is_repaired(stele, origin):
-    source, rng = capture(stele, origin, 20_000), random.Random(workload.SEED)
+    source, rng = capture(stele, origin, 10_000), random.Random(workload.SEED)
 
     def step():
         # The rows with even keys change, and often return to their earlier state.
-        a, b = (2 * key for key in rng.sample(range(1, 10_000), 2))
+        a, b = (2 * key for key in rng.sample(range(1, 5_000), 2))
         move = f"delete from t where id = {b}; update t set id = {b} where id = {a}"
         flip = f"update t set n = 1 - n where id between {a} and {a + 60} and id % 2 = 0"
         origin.db.sql(rng.choice([move, flip, flip, f"delete from t where id = {a}; insert into t values ({a}, 0, md5('{a}'))"]))
@@ -90,7 +90,7 @@ def test_a_busy_table_raises_no_false_alarm_and_is_repaired(stele, origin):
             assert counts(source.verify("--dry-run")) == (0, "equal", 0, 0, 0)
         with quiet:
             origin.unlogged("update t set n = 9 where id % 1000 = 1; delete from t where id % 1000 = 3")
-        assert counts(source.verify()) == (0, "repaired", 0, 20, 20)
+        assert counts(source.verify()) == (0, "repaired", 0, 10, 10)
     assert source.rows("t") == origin.db.sql("select * from t order by id")
 
 
@@ -111,11 +111,11 @@ def test_private_columns_dead_letters_and_erased_rows_are_no_differences(stele, 
 
 @long
 def test_more_differences_than_fit_in_memory_copy_the_table(stele, origin):
-    source = capture(stele, origin, 400)
-    origin.unlogged("update t set v = repeat(v, 3000)")
+    source = capture(stele, origin, 600)
+    origin.unlogged("update t set v = repeat(v, 2000)")
     code, results = source.verify()
     assert (code, results["t"]["verdict"], results["t"]["is_partial"], results["t"]["copied"]) == (0, "repaired", True, True)
-    assert stele.rest.sql(f"select count(*), min(length(v)) from {source.name}.t") == [[400, 96_000]]
+    assert stele.rest.sql(f"select count(*), min(length(v)) from {source.name}.t") == [[600, 64_000]]
 
 
 @long

@@ -1,6 +1,8 @@
 //! The cache of table definitions. All DDL is in the binary log, so an idle source need not poll the catalog.
 
 use crate::catalog::Table;
+use crate::gtid::Gtid;
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -11,6 +13,7 @@ const MAX_AGE: Duration = Duration::from_secs(300);
 const SETTLING_TIME: Duration = Duration::from_secs(5);
 /// The cache is not used if the stream has been silent for this long.
 const MAX_SILENCE: Duration = Duration::from_secs(2);
+const MAX_HARMLESS: usize = 1024;
 
 #[derive(Clone, Default)]
 struct Entry {
@@ -23,6 +26,8 @@ struct Entry {
 struct State {
     entries: Vec<Entry>,
     followed_at: Option<Instant>,
+    /// The last DDL that kept the values of a table. A stream that reads it again no longer knows the definition before it.
+    harmless: VecDeque<(usize, Gtid)>,
 }
 
 /// One entry for each captured table. The lock is never held across an await.
@@ -30,7 +35,7 @@ pub(crate) struct CatalogCache(Mutex<State>);
 
 impl CatalogCache {
     pub fn new(tables: usize) -> Self {
-        Self(Mutex::new(State { entries: vec![Entry::default(); tables], followed_at: None }))
+        Self(Mutex::new(State { entries: vec![Entry::default(); tables], followed_at: None, harmless: VecDeque::new() }))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -51,6 +56,20 @@ impl CatalogCache {
 
     pub fn put(&self, index: usize, read_at: Instant, table: Arc<Table>) {
         self.state().entries[index].table = Some((read_at, table));
+    }
+
+    /// Whether DDL keeps the values of a table. `judge` is asked unless an earlier stream has found that it does.
+    pub fn is_harmless(&self, index: usize, gtid: &Gtid, judge: impl FnOnce() -> bool) -> bool {
+        let (mut state, entry) = (self.state(), (index, gtid.clone()));
+        if state.harmless.contains(&entry) {
+            return true;
+        }
+        let is_harmless = judge();
+        if is_harmless {
+            state.harmless.truncate(MAX_HARMLESS - 1);
+            state.harmless.push_front(entry);
+        }
+        is_harmless
     }
 
     pub fn invalidate(&self, tables: impl IntoIterator<Item = usize>) {

@@ -174,8 +174,10 @@ impl<'a> Output<'a> {
     pub async fn alter(&mut self, gtid: &Gtid, name: TableName, caveats: &[Caveat]) {
         let (mut tables, is_later) = (self.candidates(&[name]), !self.described.contains(gtid));
         self.forget_catalog(tables.clone());
-        tables.retain(|table| {
-            self.tables[*table].as_mut().is_some_and(|followed| !followed.definitions.keep_values(&followed.table, caveats, is_later))
+        let cache = &self.server.cache;
+        tables.retain(|index| {
+            let Some(Followed { table, definitions, .. }) = &mut self.tables[*index] else { return false };
+            !cache.is_harmless(*index, gtid, || definitions.keep_values(table, caveats, is_later))
         });
         self.copy_again(gtid, tables).await;
     }
