@@ -16,7 +16,7 @@ SCHEMA = """
     insert into t values (1, -1, 'a', 'sad', row('Oslo'), '{sad}'), (2, 2, 'b', null, null, null);
     create table p (id int primary key, n int) partition by range (id);
     create table p0 partition of p for values from (0) to (10); create table p1 partition of p for values from (10) to (20);
-    create table p2 partition of p for values from (20) to (30); insert into p values (1, 1), (11, 1), (12, 1)
+    create table p2 partition of p for values from (20) to (30); insert into p values (1, 1), (2, 1), (11, 1), (12, 1)
 """
 HARMLESS = [
     "alter table t alter n set default 5; alter table t alter n set statistics 500; grant select (n) on t to public",
