@@ -142,6 +142,7 @@ def test_masks_apply_and_an_erasure_sends_a_tombstone_and_names_the_topic(stele,
         def files(self):
             files = super().files()
             files["sources/input.yaml"]["columns"]["note"] = {"type": "string", "tags": ["pii"]}
+            files["derived/output.yaml"]["columns"] = {"note": {"tags": ["pii"]}}
             return files
 
     export = Tagged(stele, tmp_path, kafka, "kerase")

@@ -90,7 +90,7 @@ def test_avro_types_are_discovered_and_exact(stele, kafka, registry):
     with pytest.raises(AssertionError, match="--schema-registry"):
         discover(stele, topic)
     source, text = discover(stele, topic, f"--schema-registry={registry.url}")
-    assert all(line in text for line in ['money: "decimal(20, 2)"', "born: date", "nanos: timestamp", "uid: uuid", "raw: bytes"]), text
+    assert all(line in text for line in ['money: "decimal(20,2)"', "born: date", "nanos: timestamp", "uid: uuid", "raw: bytes"]), text
     columns = ", ".join("cast(money as varchar) as money" if name == "money" else f'"{name}"' for name in samples)
     expected = {name: stored for name, (_, _, stored) in samples.items()}
     assert source.rows(topic.name, f"{columns}, place_city, _rest") == [expected | {"place_city": "Oslo", "_rest": {"place": {}}}]
