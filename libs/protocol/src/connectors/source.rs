@@ -71,6 +71,7 @@ pub struct Conversion {
 /// The unit of a time that counts from 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(rename = "SourceEpochUnit")]
 pub enum EpochUnit {
     /// Days.
     Days,
