@@ -85,8 +85,10 @@ def both_paths(source, db, columns="*"):
 
 
 def test_extremes_of_every_type(stele, db, set_global):
+    lacks_vector = db.server.version < (9,)
     set_global(time_zone="+05:30", sql_mode="ansi,pad_char_to_full_length,no_backslash_escapes", sql_select_limit=1)
-    kinds, expressions, expected = zip(*VALUES, *OWN_VALUES[db.server.flavour], strict=True)
+    own = [] if lacks_vector else OWN_VALUES[db.server.flavour]
+    kinds, expressions, expected = zip(*VALUES, *own, strict=True)
     db.sql(f"create table t (id int primary key, {', '.join(f'c{n} {kind}' for n, kind in enumerate(kinds))})")
     db.sql(f"insert into t values (1, {', '.join(map(str, expressions))}); insert into t (id) values (2)")
     for values, nulls in both_paths(deploy(stele, db.name, db.url, [TABLE]), db):
