@@ -6,7 +6,14 @@ from pathlib import Path
 import pytest
 from harness.processes import Process
 from harness.rest import wait_for
-from recovery_support import copy_folder, create_users, put, refusal, rows, small_cluster
+from recovery_support import (
+    copy_folder,
+    create_users,
+    put,
+    refusal,
+    rows,
+    small_cluster,
+)
 from support import servers
 
 COUNT = "select count(*) from raw.users"

@@ -6,7 +6,16 @@ from pathlib import Path
 
 import pytest
 from harness.processes import wait_until_ready
-from recovery_support import USERS, copy_folder, create_users, expect_gone, expect_valid, positions, put, rows
+from recovery_support import (
+    USERS,
+    copy_folder,
+    create_users,
+    expect_gone,
+    expect_valid,
+    positions,
+    put,
+    rows,
+)
 from support import servers
 
 

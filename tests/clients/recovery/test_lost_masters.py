@@ -3,12 +3,22 @@
 import random
 import threading
 from contextlib import suppress
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
 from harness.rest import RestError, wait_for
-from recovery_support import PROJECT, USERS, expect_derived_equal_sql, expect_gone, positions, put, restore_master, rows, small_cluster
+from recovery_support import (
+    PROJECT,
+    USERS,
+    expect_derived_equal_sql,
+    expect_gone,
+    positions,
+    put,
+    restore_master,
+    rows,
+    small_cluster,
+)
 from support.servers import Stele
 
 VERSIONS = "select id, plan, valid_from from app.history order by 1, 3"
@@ -70,7 +80,7 @@ def test_runs_after_the_checkpoint_are_kept_and_corrected(binary: str, tmp_path:
 @pytest.mark.long
 def test_finished_windows_and_results_of_expired_rows_are_not_recomputed(binary: str, tmp_path: Path) -> None:
     def event(number: int, days: int) -> None:
-        at = (datetime.now(timezone.utc) - timedelta(days=days)).isoformat()
+        at = (datetime.now(UTC) - timedelta(days=days)).isoformat()
         wait_for("an acknowledgement", lambda: cluster.rest.ingest("raw.events", [{"id": number, "at": at}]) or True)
 
     with small_cluster(binary, tmp_path, "object") as cluster:

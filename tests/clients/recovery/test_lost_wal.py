@@ -6,7 +6,17 @@ from pathlib import Path
 
 import pytest
 from harness.rest import wait_for
-from recovery_support import PROJECT, USERS, expect_derived_equal_sql, expect_gone, positions, put, refusal, rows, small_cluster
+from recovery_support import (
+    PROJECT,
+    USERS,
+    expect_derived_equal_sql,
+    expect_gone,
+    positions,
+    put,
+    refusal,
+    rows,
+    small_cluster,
+)
 from support import servers
 from support.programs import run
 

@@ -12,7 +12,15 @@ from pathlib import Path
 
 import pytest
 from harness.rest import wait_for
-from recovery_support import PROJECT, USERS, expect_derived_equal_sql, put, refusal, rows, small_cluster
+from recovery_support import (
+    PROJECT,
+    USERS,
+    expect_derived_equal_sql,
+    put,
+    refusal,
+    rows,
+    small_cluster,
+)
 from runbook import PLACEHOLDER, SECTIONS, Entry
 from support import servers
 

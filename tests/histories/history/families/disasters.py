@@ -52,7 +52,7 @@ def lose_wal(world: World, table: str) -> None:
     require(table in world.model.tables)
     name = f"disk{world.serial()}"
     with world.deployment.extra_server(name, "--log=disk") as process:
-        servers = lambda: [s for s in world.get("/v1/admin/servers")["servers"] if s["address"] == process.address]  # noqa: E731
+        servers = lambda: [s for s in world.get("/v1/admin/servers")["servers"] if s["address"] == process.address]
         server = str(wait_for("the new server", lambda: [s for s in servers() if s["live"]])[0]["id"])
         world.cli("admin", "move", str(world.rest().tablets(table)[0]["id"]), "--to", server)
         world.cli("admin", "flush", table)
