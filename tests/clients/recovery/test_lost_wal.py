@@ -21,6 +21,7 @@ from support import servers
 from support.programs import run
 
 
+@pytest.mark.long
 def test_flushed_rows_return_and_derived_tables_follow(binary: str, tmp_path: Path) -> None:
     with small_cluster(binary, tmp_path, "disk") as cluster:
         cluster.apply(PROJECT)
@@ -60,7 +61,7 @@ def test_flushed_rows_return_and_derived_tables_follow(binary: str, tmp_path: Pa
         shutil.move(tmp_path / "lost", put_back)
         cluster.roles.servers[0].start()
         wait_for("the old server", lambda: [s for s in cluster.rest.get("/v1/admin/servers")["servers"] if s["id"] == 1 and s["live"]])
-        assert cluster.rest.tablets(USERS)[0]["waits_for_server"] == 2
+        assert rows(cluster, "select plan, count(*) from raw.users group by 1") == [["team", 10]]
 
 
 @pytest.mark.long
