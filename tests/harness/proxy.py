@@ -40,7 +40,7 @@ class Handler(BaseHTTPRequestHandler):
         with suppress(OSError):
             try:
                 if self.server.assets and path.startswith(CONSOLE):
-                    self.send_file(self.server.assets, path.removeprefix(CONSOLE) or "index.html")
+                    self.send_file(self.server.assets, path.partition("?")[0].removeprefix(CONSOLE) or "index.html")
                 else:
                     self.relay(path)
             except ConnectionRefusedError:
