@@ -62,6 +62,7 @@ def put_noise(stele: Stele, ids: range) -> None:
     stele.rest.ingest(USERS, [{"id": i, "plan": random.randbytes(100).hex()} for i in ids])
 
 
+@pytest.mark.long
 def test_a_restored_cluster_has_everything_and_continues_incrementally(binary: str, tmp_path: Path, repository: str) -> None:
     with original(binary, tmp_path) as old:
         backups.deploy(old)

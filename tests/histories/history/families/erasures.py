@@ -61,8 +61,12 @@ def _lists_file(remains: list[Any], path: Path, origin: str) -> bool:
     def lists(kind: str, text: str = "") -> bool:
         return any(entry["kind"] == kind and text in f"{entry['name']} {entry['detail']}" for entry in remains)
 
+    if path.parts[:2] == ("backups", "cluster"):
+        # A later backup of the cluster copies what the receipt lists in the cluster.
+        is_copy = lists("snapshot", origin) or ("manifests" in path.parts and lists("tablet_bounds"))
+        return is_copy or lists("cluster_backup", "backups/cluster") or lists("backup_ledger", "backups/cluster")
     if path.parts[0] == "backups":
-        return any(lists(kind, "/".join(path.parts[:2])) for kind in ("backup", "cluster_backup"))
+        return lists("backup", "/".join(path.parts[:2]))
     if path.parts[0] == "master" or "checkpoint" in str(path):
         return lists("tablet_bounds") or any("master" in str(entry) for entry in remains)
     is_manifest = "manifest" in str(path)
