@@ -157,7 +157,7 @@ def test_damage_is_found_in_both_stores_and_the_next_backup_repairs_the_reposito
         put_noise(old, range(5_000, 15_000))
         old.cli("admin", "flush", USERS)
         damage(max((tmp_path / "old/data/bucket/tablets").glob("**/sst/*"), key=lambda path: path.stat().st_size))
-        assert "SSTable" in refused(old, "admin", "backup", "create", repository)
+        assert "checksum" in refused(old, "admin", "backup", "create", repository)
         assert len(status(old)["backups"]) == 2 and status(old)["last_failure"]
         wait_for("the metric", lambda: old.rest.metric("stele_backup_failing") == 1)
 
