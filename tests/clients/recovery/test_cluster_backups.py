@@ -173,7 +173,7 @@ def test_a_schedule_expires_backups_and_is_paused_until_the_new_cluster_takes_ov
         wait_for("its expiry", lambda: ids(old) and not ids(old) & first)
         assert old.rest.metric("stele_backup_interval_seconds") == 2 and old.rest.metric("stele_backup_age_seconds") < 30
         old.process.kill()
-        with restored(binary, tmp_path / "new", repository) as new:
+        with restored(binary, tmp_path / "new", repository, settings=[f"--backup-location={repository}"]) as new:
             assert status(new)["schedule"]["paused"] and not ids(new)
             assert "take-over" in refused(new, "admin", "backup", "create", repository)
             new.cli("admin", "resume", "--take-over")

@@ -130,10 +130,10 @@ def restore_command(binary: str, folder: Path, repository: str, *options: str) -
 
 
 @contextmanager
-def restored(binary: str, folder: Path, repository: str, *options: str, auth: bool = False) -> Iterator[Stele]:
-    """`stele up` on a restore of the repository."""
+def restored(binary: str, folder: Path, repository: str, *options: str, auth: bool = False, settings: Iterable[str] = ()) -> Iterator[Stele]:
+    """`stele up` with `settings`, on a restore of the repository with `options`."""
     folder.mkdir()
     run(*restore_command(binary, folder, repository, *options))
-    with servers.up(binary, folder, auth=auth) as stele:
+    with servers.up(binary, folder, *settings, auth=auth) as stele:
         wait_for("the gateway to be ready", lambda: stele.rest.text("GET", "/readyz") is not None, 180)
         yield stele
