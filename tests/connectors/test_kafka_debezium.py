@@ -10,7 +10,6 @@ from confluent_kafka.schema_registry import topic_subject_name_strategy
 from confluent_kafka.schema_registry.avro import AvroSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 from harness.rest import wait_for
-
 from kit.debezium import Debezium
 from kit.kafka_sources import BY_OFFSET, capture, discover, pause, resume
 from kit.sources import DEADLINE_SECONDS, Connector, deploy, query

@@ -11,7 +11,6 @@ from confluent_kafka.schema_registry import topic_subject_name_strategy
 from confluent_kafka.schema_registry.avro import AvroDeserializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 from harness.rest import wait_for
-
 from kit import target_checks as checks
 from kit.exports import Exported, check_lifecycle, numbered
 from kit.kafka_server import COMPACTED, Topic, finish

@@ -23,7 +23,6 @@ from confluent_kafka.schema_registry.protobuf import ProtobufSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from harness.rest import wait_for
-
 from kit.kafka_server import COMPACTED
 from kit.kafka_sources import BY_KEY, BY_OFFSET, BY_VALUE, capture, discover, values
 from kit.schema_registry import SchemaRegistry, refusal

@@ -6,7 +6,6 @@ from datetime import UTC, datetime
 
 import pytest
 from harness.rest import RestError, wait_for
-
 from kit.kafka_server import COMPACTED, KafkaServer
 from kit.kafka_sources import (
     BY_KEY,

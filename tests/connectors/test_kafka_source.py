@@ -13,7 +13,6 @@ from confluent_kafka.admin import (
     NewPartitions,
 )
 from harness.rest import RestError, wait_for
-
 from kit import kafka_server
 from kit.kafka_server import PASSWORD, USER, finish
 from kit.kafka_sources import (

@@ -1,7 +1,7 @@
 """Times, and tables with a history."""
 
 import time
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any
 
 from support.servers import Stele
@@ -10,13 +10,13 @@ from support.servers import Stele
 def now() -> str:
     """A time that lies after every earlier request, and before every later one."""
     time.sleep(0.01)
-    text = datetime.now(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+    text = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
     time.sleep(0.01)
     return text
 
 
 def parsed(time: str) -> datetime:
-    return datetime.fromisoformat(time.replace("Z", "+00:00"))
+    return datetime.fromisoformat(time)
 
 
 def create(stele: Stele, name: str, **keys: object) -> None:

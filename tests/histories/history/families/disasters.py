@@ -52,13 +52,16 @@ def lose_wal(world: World, table: str) -> None:
     require(table in world.model.tables)
     name = f"disk{world.serial()}"
     with world.deployment.extra_server(name, "--log=disk") as process:
-        servers = lambda: [s for s in world.get("/v1/admin/servers")["servers"] if s["address"] == process.address]
-        server = str(wait_for("the new server", lambda: [s for s in servers() if s["live"]])[0]["id"])
+
+        def live() -> list[str]:
+            return [str(s["id"]) for s in world.get("/v1/admin/servers")["servers"] if s["address"] == process.address and s["live"]]
+
+        server = wait_for("the new server", live)[0]
         world.cli("admin", "move", str(world.rest().tablets(table)[0]["id"]), "--to", server)
         world.cli("admin", "flush", table)
         cursor = _cursor(world, table)
     shutil.rmtree(world.folder / name)
-    wait_for("the server to be dead", lambda: not any(s["live"] for s in servers()), world.patience)
+    wait_for("the server to be dead", lambda: not live(), world.patience)
     assert table in world.cli("admin", "abandon-wal", server, "--yes")
     world.deployment.wait_until_serving()
     _expect_refused(world, table, cursor)

@@ -2,7 +2,7 @@
 
 import copy
 from dataclasses import dataclass, replace
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 from ..family import Family, require
 from ..model import COPIES, NOTES, ORDERS, VISITS, Table
@@ -46,7 +46,7 @@ def mark_all(world: World) -> None:
 
 @family.step(1.5, table=TABLES)
 def mark(world: World, table: str) -> None:
-    world.state(Marks)[table] = datetime.now(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%fZ"), copy.deepcopy(world.model.tables[table])
+    world.state(Marks)[table] = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ"), copy.deepcopy(world.model.tables[table])
 
 
 def _marked(world: World, name: str) -> tuple[str, Table]:
