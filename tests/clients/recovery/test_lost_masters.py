@@ -23,7 +23,14 @@ from support.servers import Stele
 
 VERSIONS = "select id, plan, valid_from from app.history order by 1, 3"
 EVENTS = {
-    "sources/events.yaml": "{name: raw.events, key: [id: int64, at: timestamp], time_column: at, append_only: true, max_age_seconds: 864000}",
+    "sources/events.yaml": """
+name: raw.events
+key: [id: int64, at: timestamp]
+columns: {n: int64}
+time_column: at
+append_only: true
+families: {data: {gc: {max_age_seconds: 864000}}, attrs: {gc: {max_age_seconds: 864000}}}
+""",
     "derived/daily.yaml": """
 name: app.daily
 window: {every: day}

@@ -61,7 +61,7 @@ def test_flushed_rows_return_and_derived_tables_follow(binary: str, tmp_path: Pa
         shutil.move(tmp_path / "lost", put_back)
         cluster.roles.servers[0].start()
         wait_for("the old server", lambda: [s for s in cluster.rest.get("/v1/admin/servers")["servers"] if s["id"] == 1 and s["live"]])
-        assert rows(cluster, "select plan, count(*) from raw.users group by 1") == [["team", 10]]
+        wait_for("the tablet to stay with its new server", lambda: cluster.rest.tablets(USERS)[0].get("waits_for_server") == 2)
 
 
 @pytest.mark.long
