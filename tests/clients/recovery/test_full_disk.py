@@ -57,7 +57,8 @@ def load(stele: Stele, batches: int) -> int:
         try:
             stele.rest.ingest(BIG, [{"id": batch * 10 + n, "v": os.urandom(50_000).hex()} for n in range(10)])
         except RestError as error:
-            assert error.status == 429 and "is full" in str(error), error
+            # If a flush finds no room, the memtables fill up before the disk does.
+            assert error.status == 429 and ("is full" in str(error) or "cannot keep up" in str(error)), error
             return batch * 10
     return batches * 10
 

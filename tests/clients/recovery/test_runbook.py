@@ -69,7 +69,9 @@ def test_the_commands_of_an_entry(healthy: servers.Cluster, heading: str) -> Non
     for command in entry.commands:
         tablet = max(healthy.rest.tablets(USERS), key=lambda tablet: tablet["bytes"])
         table = "app.plans" if command.startswith("stele derived") else USERS
-        entry.run(healthy, command, TABLE=table, TABLET=tablet["id"], SERVER=tablet["server"])
+        # This cluster has no source, so such a command must get as far as the server's refusal (1), not end as a usage error (2).
+        expect = int("SOURCE" in PLACEHOLDER.findall(command))
+        entry.run(healthy, command, expect, TABLE=table, TABLET=tablet["id"], SERVER=tablet["server"], SOURCE="shop")
         if "SERVER" in PLACEHOLDER.findall(command):
             healthy.cli("admin", "undrain", str(tablet["server"]))
     assert rows(healthy, COUNT) == [["team", 5000]]
