@@ -190,7 +190,7 @@ def test_the_urls_of_applications_work(binary, db):
 
 
 @long
-@pytest.mark.parametrize("release", ["mysql-8.0", "mysql"])
+@pytest.mark.parametrize("release", ["mysql-8.0", "mysql-8.4", "mysql"])
 def test_tls_modes_with_the_generated_certificate(stele, binary, tmp_path, release):
     with mysql_server.started(release) as server:
         db, own, other = server.create_database(), server.folder / "data/ca.pem", certificates(binary, tmp_path) / "ca.crt"
