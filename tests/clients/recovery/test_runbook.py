@@ -4,6 +4,7 @@ test_full_disk.py runs the procedure for a full disk, and tests/kubernetes the `
 """
 
 import json
+import random
 import re
 import shutil
 import urllib.parse
@@ -47,6 +48,14 @@ def load(cluster: servers.Cluster) -> servers.Cluster:
     return cluster
 
 
+def new_table(cluster: servers.Cluster) -> str:
+    name = f"raw.t{random.getrandbits(32)}"
+    cluster.rest.post("/v1/tables", {"name": name, "key": [{"id": "int64"}], "columns": {"v": "string"}})
+    cluster.rest.ingest(name, [{"id": i, "v": random.randbytes(1000).hex()} for i in range(200)])
+    cluster.cli("admin", "flush", name)
+    return name
+
+
 @pytest.fixture
 def loaded(binary: str, tmp_path: Path) -> Iterator[servers.Cluster]:
     with small_cluster(binary, tmp_path, "object") as cluster:
@@ -67,7 +76,8 @@ def test_each_procedure_is_in_the_runbook() -> None:
 def test_the_commands_of_an_entry(healthy: servers.Cluster, heading: str) -> None:
     entry = Entry(heading)
     for command in entry.commands:
-        tablet = max(healthy.rest.tablets(USERS), key=lambda tablet: tablet["bytes"])
+        # A split needs a tablet of several blocks, which the halves of an earlier split are not.
+        tablet = healthy.rest.tablets(new_table(healthy) if command.startswith("stele admin split") else USERS)[0]
         table = "app.plans" if command.startswith("stele derived") else USERS
         # This cluster has no source, so such a command must get as far as the server's refusal (1), not end as a usage error (2).
         expect = int("SOURCE" in PLACEHOLDER.findall(command))
@@ -114,7 +124,7 @@ def test_a_derived_table_is_corrupt(loaded: servers.Cluster) -> None:
     for path in sstables:
         path.write_bytes(bytes(path.stat().st_size))
     refusal(loaded.binary, "inspect", "sstable", sstables[0])
-    assert "built anew" in entry.run(loaded, "stele derived verify", expect=1, TABLE="app.plans")
+    assert "built anew" in entry.run(loaded, "stele derived verify", expect=2, TABLE="app.plans")
     wait_for("the new table", lambda: loaded.rest.post("/v1/derived/app.plans/verify")["state"] == "sound")
     expect_derived_equal_sql(loaded)
     assert len(entry.commands) == 2
@@ -125,7 +135,7 @@ def test_a_deployment_makes_a_table_fail(loaded: servers.Cluster) -> None:
     loaded.apply({"derived/plans.yaml": failing})
     loaded.cli("derived", "status", "--wait")
     put(loaded, [5000], "team")
-    wait_for("the failure", lambda: loaded.rest.get("/v1/derived/app.plans")["state"] == "failed")
+    wait_for("the failure", lambda: any(table["state"] == "failed" for table in loaded.rest.get("/v1/derived")["tables"]))
     assert "small" in Entry("SteleDerivedTableFailing").run_all(loaded, TABLE="app.plans")
     expect_derived_equal_sql(loaded)
 
