@@ -26,11 +26,11 @@ STEPS.append({"auth": {"enabled": True}})
 
 
 def secret_files(pod):
-    """The Secret and the key behind each variable that names a file."""
+    """The Secret and the key behind each variable that names a file. test_backups.py covers the backup key."""
     mounts = {mount["name"]: mount["mountPath"] for mount in main(pod)["volumeMounts"] if "subPath" not in mount}
     secrets = {volume["name"]: volume["secret"] for volume in pod["spec"]["volumes"] if volume["name"].startswith("stele-")}
     files = {f"{mounts[name]}/{item['path']}": (s["secretName"], item["key"]) for name, s in secrets.items() for item in s["items"]}
-    named = {name: files[path] for name, path in env(pod).items() if name.endswith("_FILE")}
+    named = {name: files[path] for name, path in env(pod).items() if name.endswith("_FILE") and name != "STELE_BACKUP_KEY_FILE"}
     assert set(named.values()) == set(files.values()), "every mounted key is used"
     return named
 
