@@ -50,8 +50,8 @@ def load(cluster: servers.Cluster) -> servers.Cluster:
 
 def new_table(cluster: servers.Cluster) -> str:
     name = f"raw.t{random.getrandbits(32)}"
-    cluster.rest.post("/v1/tables", {"name": name, "key": [{"id": "int64"}], "columns": {"v": "string"}})
-    cluster.rest.ingest(name, [{"id": i, "v": random.randbytes(1000).hex()} for i in range(200)])
+    cluster.rest.post("/v1/tables", {"name": name, "key": [{"id": "int64"}], "columns": {"plan": "string"}})
+    cluster.rest.ingest(name, [{"id": i, "plan": "team"} for i in range(20_000)])
     cluster.cli("admin", "flush", name)
     return name
 
