@@ -124,7 +124,7 @@ def test_ingest_needs_write_and_table_changes_need_deploy(secured: Stele) -> Non
 
 def test_ingest_keeps_privacy_settings_and_erasures(secured: Stele) -> None:
     data = pa.table({"id": ["flight-erased", "flight-kept"]})
-    secured.cli("privacy", "erase", "flight-erased", "--no-wait")
+    secured.cli("privacy", "erase", "--kind", "user", "flight-erased", "--no-wait")
     with connect(secured, secured.admin_token) as admin:
         with pytest.raises(Error, match="privacy tags or a subject"):
             ingest(admin, "flight.people", data, "replace")
