@@ -61,8 +61,10 @@ impl SelectedTable {
     }
 
     /// The writes that add the repository's erased subjects to the ledger of `state`, if the table can hold any.
-    #[must_use]
-    pub fn missing_erasures(&self, state: &ClusterState) -> Vec<RecordWrite> {
+    ///
+    /// # Errors
+    /// `FailedPrecondition` if they are another cluster's, and would also apply to tables of this one.
+    pub fn missing_erasures(&self, state: &ClusterState) -> Result<Vec<RecordWrite>> {
         let own_key = state.records.get(LEDGER_KEY).map(|record| &record.value);
         let write = |record: &Record| {
             let is_foreign = record.key == LEDGER_KEY && own_key.is_some_and(|own| *own != record.value);
@@ -71,6 +73,16 @@ impl SelectedTable {
             let value = if key.starts_with(LEDGER_ENTRIES) { RecordValue("0".into()) } else { record.value.clone() };
             (!state.records.contains_key(&key)).then_some(RecordWrite { key, value: Some(value), expected: Some(0) })
         };
-        self.ledger.erasures().filter(|_| self.backup.table.spec.subject.is_some()).filter_map(write).collect()
+        let writes: Vec<_> = self.ledger.erasures().filter(|_| self.backup.table.spec.subject.is_some()).filter_map(write).collect();
+        let is_own = self.ledger.erasures().any(|record| record.key == LEDGER_KEY && own_key == Some(&record.value));
+        let imports_subjects = !is_own && writes.iter().any(|write| write.key.starts_with(LEDGER_ENTRIES));
+        match state.tables.values().find(|table| imports_subjects && table.spec.subject.is_some()) {
+            Some(table) => Err(Error::refused(format!(
+                "the repository has erasures of another cluster, which would also apply to table '{}' of this one: \
+                 restore into a cluster in which no table has a subject, and copy the rows from there",
+                table.name
+            ))),
+            None => Ok(writes),
+        }
     }
 }

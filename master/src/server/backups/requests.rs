@@ -42,7 +42,7 @@ pub(in crate::server) async fn prepare(node: &Node, request: BackupCommand) -> R
             let repository = Repository::open(&location, node.backup_key_file()).await?;
             let table = SelectedTable::read(repository, &selection).await?;
             let restore = Command::RestoreTable { location, name, contents: Some(Box::new(table.contents())) };
-            return Ok(restore.with_records(table.missing_erasures(&node.state().state)));
+            return Ok(restore.with_records(table.missing_erasures(&node.state().state)?));
         }
         other => other,
     };
