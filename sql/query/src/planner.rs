@@ -6,7 +6,7 @@
 use super::residual::restore_filters;
 use super::table::{Usage, used};
 use crate::day_truncation::DAYS;
-use crate::distributed::{is_exact_sum, is_staged};
+use crate::distributed::is_staged;
 use crate::fast_path::is_fast_path;
 use crate::partial_aggregate::group_at_tablets;
 use crate::{runtime_filter, statistics};
@@ -20,6 +20,7 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Aggregate, Cast, Expr, ExprSchemable, LogicalPlan, TableScan};
 use datafusion::physical_plan::ExecutionPlan;
 use futures::future::BoxFuture;
+use sql_dialect::is_exact_sum;
 use std::sync::Arc;
 
 /// Aggregate functions whose result is bit-identical for any row order, unless they add floats.
@@ -92,8 +93,10 @@ fn annotate_scans(plan: LogicalPlan, usage: Usage) -> Result<LogicalPlan> {
 fn depends_on_order(aggregate: &Aggregate) -> Result<bool> {
     for expr in &aggregate.aggr_expr {
         let Expr::AggregateFunction(call) = expr.clone().unalias() else { return Ok(true) };
+        if is_exact_sum(&call.func) {
+            continue;
+        }
         let adds_floats = matches!(call.func.name(), "sum" | "avg")
-            && !is_exact_sum(&call.func)
             && call.params.args.iter().map(|arg| arg.get_type(aggregate.input.schema())).any(|ty| !ty.is_ok_and(|ty| !ty.is_floating()));
         if adds_floats || !ORDER_INSENSITIVE.contains(&call.func.name()) {
             return Ok(true);

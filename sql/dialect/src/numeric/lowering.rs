@@ -2,6 +2,7 @@
 //!
 //! It runs before constant folding and simplification, so that neither of them sees an unchecked operator.
 
+use super::aggregates::float_extremes;
 use super::function::{Function, type_of};
 use super::plans::{input_schema, rewrite_expressions};
 use super::types::{Kind, greatest_kind, kind};
@@ -30,7 +31,7 @@ impl OptimizerRule for CheckedNumbers {
         rewrite_expressions(plan, |expr| match replacement(&expr, &schema) {
             Some(function) => Ok(Transformed::yes(function.fold(operands(expr)))),
             None if is_condition => guards::guard(expr)?.transform_data(|expr| Ok(zeros::lower(expr, &schema))),
-            None => Ok(zeros::lower(expr, &schema)),
+            None => zeros::lower(expr, &schema).transform_data(|expr| Ok(float_extremes::lower(expr, &schema))),
         })
     }
 }

@@ -30,6 +30,15 @@ async fn overflow_and_division_by_zero_are_errors() {
 }
 
 #[tokio::test]
+async fn extremes_of_floats_do_not_depend_on_row_order() {
+    let rows = "(values (1, 'NaN'), (1, '2'), (2, '2'), (2, 'NaN'), (3, '-inf'), (4, 'inf'), (5, null)) t(g, x)";
+    let grouped = |ty: &str| format!("select min(x::{ty}), max(x::{ty}) from {rows} group by g order by g");
+    let expected = "2.0|NaN;2.0|NaN;-inf|-inf;inf|inf;NULL|NULL";
+    let filtered = format!("select min(x::float8) filter (where g < 3), max(x::float8) from {rows}");
+    check(&[(grouped("float8"), expected), (grouped("real"), expected), (filtered, "2.0|NaN")]).await;
+}
+
+#[tokio::test]
 async fn decimals_are_exact() {
     check(&[
         ("select 0.1 + 0.2, 19.99 * 3, 1e3, 1.5e-3, 9223372036854775808 - 1", "0.3|59.97|1000|0.0015|9223372036854775807"),

@@ -137,17 +137,25 @@ impl Coordinator {
     /// # Errors
     /// Those of the plan's operators, with their kinds. `Unavailable` if a worker is lost, which later coordinators then avoid.
     pub async fn collect(&self, plan: Arc<dyn ExecutionPlan>) -> Result<(Vec<RecordBatch>, Vec<StageStats>)> {
-        let started = self.split(&plan).map_or_else(
+        let (batches, execution) = self.stream(&plan)?;
+        let batches: Vec<RecordBatch> = batches.try_collect().await.map_err(|e| from_datafusion(&e))?;
+        let stats = execution.stats(batches.iter().map(RecordBatch::num_rows).sum());
+        Ok((batches, stats))
+    }
+
+    /// As [`Self::collect`], for a result that may not fit in memory. Dropping the stream cancels all tasks.
+    ///
+    /// # Errors
+    /// The plan cannot be started.
+    pub fn stream(&self, plan: &Arc<dyn ExecutionPlan>) -> Result<(SendableRecordBatchStream, Execution)> {
+        let started = self.split(plan).map_or_else(
             |reason| {
                 tracing::info!(reason = %reason.message(), "a large plan runs in one process");
                 self.start_here(plan.clone())
             },
             |staged| self.start(staged),
         );
-        let (batches, execution) = started.map_err(|e| from_datafusion(&e))?;
-        let batches: Vec<RecordBatch> = batches.try_collect().await.map_err(|e| from_datafusion(&e))?;
-        let stats = execution.stats(batches.iter().map(RecordBatch::num_rows).sum());
-        Ok((batches, stats))
+        started.map_err(|e| from_datafusion(&e))
     }
 
     /// An error tells why the plan must run in one process.
@@ -229,7 +237,7 @@ impl Running {
 }
 
 /// The record of one execution.
-pub(super) struct Execution {
+pub struct Execution {
     cluster: Arc<Cluster>,
     plan: StagedPlan,
     counters: Arc<Counters>,
@@ -237,6 +245,7 @@ pub(super) struct Execution {
 
 impl Execution {
     /// Complete once the output has ended, with so many `rows`.
+    #[must_use]
     pub fn stats(&self, rows: usize) -> Vec<StageStats> {
         let catalog = self.cluster.catalog();
         self.plan.stages.iter().map(|stage| self.counters.stats(stage, &catalog)).chain([own_part(&self.plan.head, rows)]).collect()

@@ -4,8 +4,8 @@
 //! plans and batches between processes. See `docs/design/distributed-execution.md`.
 //!
 //! - Entry points: `statement` runs a query, `explain` describes one, and `attempts` retries it. `coordinator` runs one plan once.
-//! - Planning: `tasks` is the session setting, and `placement` picks the workers. `prepare` plans for them, with the float sums of
-//!   `exact_sum`. `split` cuts a plan into the nodes of `stage`, and `verify` checks that each stage survives `codec`.
+//! - Planning: `tasks` is the session setting, and `placement` picks the workers. `prepare` plans for them, with exact float sums.
+//!   `split` cuts a plan into the nodes of `stage`, and `verify` checks that each stage survives `codec`.
 //! - Execution: `transport` connects the processes, `worker` is the gRPC service, and `task` runs a plan inside it.
 //!   `batch_size` fits their batches to the width of the rows.
 //! - `failure` recognizes the errors that a retry may overcome, and `report` sums up what the tasks did.
@@ -14,7 +14,6 @@ mod attempts;
 mod batch_size;
 mod codec;
 mod coordinator;
-mod exact_sum;
 mod explain;
 mod failure;
 mod placement;
@@ -30,9 +29,8 @@ mod verify;
 mod worker;
 
 pub use codec::CodecFactory;
-pub use coordinator::Coordinator;
+pub use coordinator::{Coordinator, Execution};
 use datafusion::physical_plan::ExecutionPlan;
-pub(crate) use exact_sum::is_exact_sum;
 pub(crate) use prepare::is_staged;
 pub use report::StageStats;
 pub(crate) use statement::execute;

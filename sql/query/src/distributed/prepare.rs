@@ -1,7 +1,6 @@
 //! Planning for stage workers: a logical plan goes in, and a physical plan that is ready to be cut into stages comes out.
 
 use super::Plan;
-use super::exact_sum::make_sums_exact;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::execution::session_state::SessionState;
@@ -9,7 +8,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 use datafusion::prelude::SessionConfig;
-use sql_dialect::SqlVersion;
+use sql_dialect::{SqlVersion, make_sums_exact};
 use std::sync::Arc;
 
 /// The partitions of a task. With one, the optimizer would add no repartition, and so no shuffle.

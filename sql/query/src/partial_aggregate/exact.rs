@@ -37,6 +37,9 @@ pub(super) fn merged_exactly(call: &Expr, schema: &DFSchema) -> Result<Option<Me
             (over(sum_udaf(), partial), vec![sum, count], finish)
         }
         _ if !ty.is_decimal() => return Ok(None),
+        "sum" if let Some(sum) = widened_sum(arg, schema)? => {
+            (over(func.clone(), cast(column_of(&sum), INTEGER)), vec![sum], Finish::Unchanged)
+        }
         "sum" => {
             let Some((sum, partial, others)) = partial_product(arg, schema)? else { return Ok(None) };
             uses.extend(others);
@@ -57,6 +60,13 @@ pub(super) fn merged_exactly(call: &Expr, schema: &DFSchema) -> Result<Option<Me
 
 fn measure(function: Function, arg: &Expr, ty: &DataType) -> Option<Measure> {
     arg.try_as_col().filter(|_| function.takes(ty)).map(|column| Measure { function, column: column.name.clone() })
+}
+
+/// The sum of an integer column that `arg` casts to [`INTEGER`], so that its total may exceed 64 bits.
+fn widened_sum(arg: &Expr, schema: &DFSchema) -> Result<Option<Measure>> {
+    let Expr::Cast(cast) = arg else { return Ok(None) };
+    let is_widened = *cast.field.data_type() == INTEGER && cast.expr.get_type(schema)? == DataType::Int64;
+    Ok(measure(Function::Sum, &cast.expr, &DataType::Int64).filter(|_| is_widened))
 }
 
 fn column_of(measure: &Measure) -> Expr {

@@ -3,8 +3,13 @@
 //! - `words` converts between arrays and one 128-bit representation of all values.
 //! - `states` has the arithmetic of each aggregate.
 //! - `accumulators` adapts a state to plain, grouped, distinct and sliding aggregation.
+//! - `exact_floats` has the `sum` and `avg` of floats that are exact too, on top of `float_sum`.
+//! - `float_extremes` has `min` and `max` of floats.
 
 mod accumulators;
+mod exact_floats;
+pub(super) mod float_extremes;
+mod float_sum;
 mod states;
 mod words;
 
@@ -16,6 +21,8 @@ use datafusion::common::Result;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::{AggregateOrderSensitivity, format_state_name};
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, ReversedUDAF, Signature, Volatility};
+pub use exact_floats::{exact_sum_state, is_exact_sum, make_sums_exact};
+pub use float_sum::ExactFloatSum;
 use states::{Call, ExactSum, FloatSum, IntervalSum, Moments, Statistic};
 use std::sync::Arc;
 
@@ -39,6 +46,11 @@ pub(super) fn functions() -> Vec<AggregateUDF> {
         function("stddev", Statistic::Spread { is_sample: true, is_root: true }, &["stddev_samp"]),
         function("stddev_pop", Statistic::Spread { is_sample: false, is_root: true }, &[]),
     ]
+}
+
+/// The functions that rewrites put into plans.
+pub(crate) fn internal_aggregates() -> Vec<Arc<AggregateUDF>> {
+    [exact_floats::functions(), vec![float_extremes::function(false), float_extremes::function(true)]].concat()
 }
 
 /// Builds the accumulator `$adapter` over the state that suits `$call`.

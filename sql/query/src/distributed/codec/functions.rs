@@ -4,7 +4,6 @@
 //! by another of its name: it cannot be encoded.
 
 use crate::day_truncation::DAYS;
-use crate::distributed::exact_sum;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{Result, internal_datafusion_err, not_impl_datafusion_err};
 use datafusion::config::ConfigOptions;
@@ -19,7 +18,6 @@ static FUNCTIONS: LazyLock<Inventory> = LazyLock::new(|| {
     // A session registers these variants in the place of the originals.
     let configured: Vec<ScalarUDF> = all.scalar.iter().filter_map(|function| function.inner().with_updated_config(&options)).collect();
     all.scalar.extend(configured.into_iter().chain(crate::functions::all()).chain([ScalarUDF::clone(&DAYS)]).map(Arc::new));
-    all.aggregate.extend(exact_sum::functions());
     all
 });
 
