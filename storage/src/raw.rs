@@ -6,8 +6,10 @@ use bytes::Bytes;
 use common::ids::{FamilyId, Seq};
 use common::key::KeyRange;
 use common::row::Columns;
+use common::schema::GcRule;
 use common::time::Micros;
 use std::cmp::Ordering;
+use std::sync::Arc;
 
 /// The bytes that the size of a row counts for each cell, besides its qualifier and value.
 pub(crate) const CELL_OVERHEAD_BYTES: usize = 24;
@@ -86,6 +88,22 @@ impl RawRow {
     }
 }
 
+/// The versions that a read needs. A source may leave out the others, as a compaction would.
+#[derive(Clone, Debug)]
+pub(crate) struct LiveVersions {
+    /// Rows are resolved at no lower seq. It is at most the seq of the scan.
+    pub(crate) from: Seq,
+    /// The GC rules by which they are resolved.
+    pub(crate) rules: Arc<[(FamilyId, GcRule)]>,
+}
+
+impl LiveVersions {
+    /// Whether a cell of this family hides all older ones of its column, whatever their age.
+    pub(crate) fn keeps_one_version(&self, family: FamilyId) -> bool {
+        self.rules.iter().any(|(id, rule)| *id == family && rule.condemns(1, i64::MIN))
+    }
+}
+
 /// What sources are asked for. They may give older cells and lower seqs than asked, but no other columns.
 #[derive(Clone, Debug)]
 pub(crate) struct Scan {
@@ -109,6 +127,8 @@ pub(crate) struct Scan {
     pub(crate) prefix: Option<Bytes>,
     /// Whether blocks that are read stay in the cache.
     pub(crate) fill_cache: bool,
+    /// `None`: all versions are needed.
+    pub(crate) live: Option<LiveVersions>,
 }
 
 impl Scan {
@@ -126,6 +146,7 @@ impl Scan {
             newest: Micros::MAX,
             prefix: None,
             fill_cache: true,
+            live: None,
         }
     }
 

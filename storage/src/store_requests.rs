@@ -1,4 +1,4 @@
-//! Request accounting: attributes object store requests and CPU time to the reader that caused them.
+//! Request accounting: attributes object store requests, examined rows and CPU time to the reader that caused them.
 
 use cpu_time::ThreadTime;
 use futures::future::Either;
@@ -20,6 +20,7 @@ pub struct Requests(Arc<Counters>);
 struct Counters {
     requests: AtomicU64,
     cpu_nanos: AtomicU64,
+    examined: AtomicU64,
 }
 
 impl Requests {
@@ -62,6 +63,17 @@ impl Requests {
     pub(crate) fn add(n: u64) {
         // Most work is nobody's.
         let _ = READER.try_with(|reader| reader.0.requests.fetch_add(n, Ordering::Relaxed));
+    }
+
+    /// The rows that scans and change scans have examined since the last call, whether or not they returned them.
+    #[must_use]
+    pub fn take_examined(&self) -> u64 {
+        self.0.examined.swap(0, Ordering::Relaxed)
+    }
+
+    /// Counts examined rows for the current reader, if there is one.
+    pub(crate) fn add_examined(rows: usize) {
+        let _ = READER.try_with(|reader| reader.0.examined.fetch_add(rows as u64, Ordering::Relaxed));
     }
 
     /// Prepares `work` for another task. It keeps this task's reader and tracing span.

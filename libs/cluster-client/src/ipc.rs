@@ -52,6 +52,7 @@ impl BatchReader {
                 Some(chunk) => {
                     cluster.traffic.add(chunk.ipc.len(), chunk.object_requests);
                     cluster.traffic.add_cpu(chunk.cpu_us);
+                    super::traffic::report_examined(chunk.rows_examined);
                     self.received += chunk.ipc.len();
                     self.complete = chunk.ipc.ends_with(&END_OF_STREAM);
                     self.resume_keys.extend(chunk.resume_after);

@@ -91,7 +91,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 use traffic::Traffic;
-pub use traffic::with_tablet_cpu;
+pub use traffic::{with_rows_examined, with_tablet_cpu};
 use view::View;
 pub use view::near;
 
@@ -318,8 +318,7 @@ impl Cluster {
     /// # Errors
     /// `NotFound` if the table is gone.
     pub fn tablets_in(&self, table: &Table, ranges: &[KeyRange]) -> Result<Vec<Tablet>> {
-        let meets = |t: &&Tablet| ranges.iter().any(|r| r.intersect(&t.range).is_some());
-        Ok(self.view().tablets(table)?.iter().filter(meets).cloned().collect())
+        self.view().tablets_in(table, ranges)
     }
 
     /// A version of those parts of a table that meet `ranges`; elsewhere it may say nothing.

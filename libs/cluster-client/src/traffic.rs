@@ -1,13 +1,17 @@
-//! Read cost counters: the bytes received from tablets, and the CPU time and object store requests that they took.
+//! Read cost counters: the bytes received from tablets, and the examined rows, CPU time and object store requests that they took.
 
+use arrow::record_batch::RecordBatch;
 use futures::{Stream, StreamExt};
 use protocol::catalog::Cost;
 use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::Poll;
 
 tokio::task_local! {
     /// Microseconds of CPU time that tablets have reported during the current poll of [`with_tablet_cpu`].
     static REPORTED_CPU: Cell<u64>;
+    /// Rows that tablets have reported during the current poll of [`with_rows_examined`].
+    static EXAMINED: Cell<u64>;
 }
 
 /// Calls `record` with the microseconds of CPU time that tablets report to `stream`. Of nested streams, only the innermost counts them.
@@ -21,6 +25,32 @@ pub fn with_tablet_cpu<S: Stream + Unpin>(mut stream: S, record: impl Fn(u64)) -
             polled
         })
     })
+}
+
+/// Calls `record` with the rows that tablets examine for a scan or a change scan, including the rows that they do not return.
+///
+/// The sum is never less than the rows returned, which is all that is known of tablets that do not report.
+pub fn with_rows_examined<S>(mut batches: S, record: impl Fn(u64)) -> impl Stream<Item = S::Item>
+where
+    S: Stream<Item = common::Result<RecordBatch>> + Unpin,
+{
+    let (mut reported, mut returned) = (0_u64, 0_u64);
+    futures::stream::poll_fn(move |context| {
+        EXAMINED.sync_scope(Cell::new(0), || {
+            let (before, polled) = (reported.max(returned), batches.poll_next_unpin(context));
+            reported += EXAMINED.with(Cell::get);
+            if let Poll::Ready(Some(Ok(batch))) = &polled {
+                returned += batch.num_rows() as u64;
+            }
+            record(reported.max(returned) - before);
+            polled
+        })
+    })
+}
+
+pub(super) fn report_examined(rows: u64) {
+    // Most calls belong to no measured stream.
+    let _ = EXAMINED.try_with(|sum| sum.set(sum.get().saturating_add(rows)));
 }
 
 /// What tablets have sent, and the requests to the object store that it took them.

@@ -2,6 +2,7 @@
 //! addresses.
 
 use common::ids::{TableId, TabletId};
+use common::key::KeyRange;
 use common::schema::Table;
 use common::{Error, Result};
 use protocol::catalog::{Catalog, CatalogChanges, Tablet};
@@ -48,6 +49,18 @@ impl View {
             tablets if !tablets.is_empty() && self.catalog.tables.stored(table.id).is_some_and(is_there) => Ok(tablets),
             _ => Err(Error::not_found(format!("table '{}' has been dropped", table.name))),
         }
+    }
+
+    /// The tablets that meet any of `ranges`, in key order.
+    pub(super) fn tablets_in(&self, table: &Table, ranges: &[KeyRange]) -> Result<Vec<Tablet>> {
+        let tablets = self.tablets(table)?;
+        let mut is_met = vec![false; tablets.len()];
+        for range in ranges.iter().filter(|range| !range.is_empty()) {
+            let first = tablets.partition_point(|t| t.range.end.as_ref().is_some_and(|end| *end <= range.start));
+            let last = tablets.partition_point(|t| range.end.as_ref().is_none_or(|end| t.range.start < *end));
+            is_met[first..last.max(first)].fill(true);
+        }
+        Ok(tablets.iter().zip(is_met).filter(|(_, is_met)| *is_met).map(|(tablet, _)| tablet.clone()).collect())
     }
 
     /// The tablet that holds `key`.

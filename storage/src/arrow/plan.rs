@@ -8,7 +8,7 @@ use super::projection_cache::ProjectionCache;
 use super::required_columns::RequiredColumns;
 use super::spec::ScanSpec;
 use crate::event_time::{EventTimes, time_part};
-use crate::raw::{RawRow, Scan, normalize};
+use crate::raw::{LiveVersions, RawRow, Scan, normalize};
 use crate::read::{Rules, View};
 use common::Result;
 use common::ids::Seq;
@@ -72,6 +72,7 @@ impl Plan {
             fill_cache: spec.fill_cache,
             prefix: event_times.as_ref().and_then(|times| times.common_prefix(&ranges)),
             event_times,
+            live: Some(LiveVersions { from: at, rules: known.rules.clone() }),
             ..Scan::all(ranges, at)
         };
         let needs = if filter.columns.is_empty() { bound.needs.clone() } else { Arc::new(RequiredColumns::new(&projection, &filter)) };

@@ -11,6 +11,7 @@ use crate::metrics::Metrics;
 use crate::raw::RawRow;
 use crate::read::{FragmentedTombstones, Source, Sources, sources_of};
 use crate::sstable::{CacheAdmission, ColumnPage, ColumnarBlock, Reader, WidePage};
+use crate::store_requests::Requests;
 use common::Result;
 use common::ids::Seq;
 use common::schema::Table;
@@ -179,6 +180,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
     pub(super) fn take_rows(&mut self, run: &Range<usize>, rest: &Range<usize>) {
         let Some(mut head) = self.heads.pop_front() else { return };
         let taken = run.len() - rest.len();
+        Requests::add_examined(taken);
         head.source.skip(taken);
         if let Next::Rows(rows) = &mut head.next {
             if self.all.reverse {
@@ -276,6 +278,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
             }
             self.moved.push_back(head);
         }
+        Requests::add_examined(1);
         row.covers.extend_from_slice(self.covers.of(&row.key));
         Ok(Some(row))
     }

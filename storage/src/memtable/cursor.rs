@@ -52,6 +52,7 @@ pub(crate) struct MemtableCursor {
 
 impl MemtableCursor {
     pub(crate) fn new(table: Arc<Memtable>, scan: Arc<Scan>) -> Self {
+        let table = if scan.above > Seq::ZERO { table.only_between(scan.above, scan.at).unwrap_or(table) } else { table };
         Self { table, scan, range: 0, after: None, ready: VecDeque::new(), chunk: FIRST_ROWS, done: false }
     }
 
@@ -187,8 +188,10 @@ fn is_unchanged(versions: &Versions, seq: Seq) -> bool {
 
 fn assemble(key: Bytes, versions: &Versions, scan: &Scan) -> RawRow {
     let mut row = RawRow { key, ..RawRow::default() };
-    versions.deletes(scan.above, scan.at, &mut row.deletes);
-    versions.cells(scan, None, &mut row.cells);
+    if !versions.read_live(scan, &mut row) {
+        versions.deletes(scan.above, scan.at, &mut row.deletes);
+        versions.cells(scan, None, &mut row.cells);
+    }
     row
 }
 
@@ -235,9 +238,11 @@ mod tests {
         let mut changed = [format!("{:05}", MAX_EXAMINED_ROWS - 1), format!("{MAX_EXAMINED_ROWS:05}"), "new".to_owned()];
         table.insert(Batch::rising(Seq(count + 1), Micros(0), Rows::of(&changed.each_ref().map(|key| row(key)), Micros(0))), 1);
         let scan = Scan { above: Seq(count), ..Scan::all(vec![KeyRange::ALL], Seq::MAX) };
+        assert_eq!(MemtableCursor::new(table.clone(), Arc::new(scan.clone())).table.map().len(), changed.len());
         assert_eq!(keys(&table, scan.clone()), changed);
         changed.reverse();
-        assert_eq!(keys(&table, Scan { reverse: true, ..scan }), changed);
+        assert_eq!(keys(&table, Scan { reverse: true, ..scan.clone() }), changed);
+        assert_eq!(keys(&table, Scan { above: Seq(2 * MAX_EXAMINED_ROWS as u64), ..scan }).len(), MAX_EXAMINED_ROWS + changed.len());
     }
 
     #[test]

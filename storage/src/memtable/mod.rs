@@ -10,6 +10,7 @@
 //! - `entry`: row mutations with their seqs, and batches of them.
 //! - `versions`: the mutations of one row.
 //! - `cursor`: iterates in key order.
+//! - `recent`: the newest mutations in seq order, for change scans.
 //! - `commits`: the mutations in commit order, for a change stream.
 //! - `times`: the event times and seqs that were written.
 //! - `series`: the samples of a metrics table, which go to a head instead of the map.
@@ -18,6 +19,7 @@ mod commits;
 mod cursor;
 mod entry;
 mod key;
+mod recent;
 mod row_map;
 mod series;
 mod times;
@@ -35,6 +37,7 @@ use bytes::Bytes;
 use common::ids::Seq;
 use common::time::Micros;
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
+use recent::RecentEntries;
 use row_map::RowMap;
 use series_store::Head;
 use std::ops::{Bound, RangeInclusive};
@@ -63,6 +66,8 @@ pub(crate) struct Memtable {
     times: Mutex<WrittenTimes>,
     /// Held while a batch is added, or one commit is read.
     commits: Mutex<Commits>,
+    /// Held while a batch is added, or references are copied out.
+    recent: Mutex<RecentEntries>,
     bytes: AtomicUsize,
     count: AtomicUsize,
     first: AtomicU64,
@@ -83,6 +88,7 @@ impl Memtable {
             ranges: AtomicUsize::new(0),
             times: Mutex::default(),
             commits: Mutex::default(),
+            recent: Mutex::default(),
             bytes: AtomicUsize::new(0),
             count: AtomicUsize::new(0),
             first: AtomicU64::new(u64::MAX),
@@ -98,6 +104,7 @@ impl Memtable {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
         self.widen((first.seq, last.seq), bytes, log_from);
         self.latest_cell.fetch_max(entries.iter().map(Entry::latest_cell).max().unwrap_or(Micros::MIN).0, Ordering::AcqRel);
+        self.recent.lock().extend(&entries);
         let mut map = self.rows.write();
         self.move_deferred(&mut map);
         if DEFERRED_ROWS.contains(&entries.len()) {
@@ -107,6 +114,14 @@ impl Memtable {
             map.extend(entries);
             self.count.store(map.len(), Ordering::Release);
         }
+    }
+
+    /// A memtable with only the row mutations numbered in `(above, at]`. `None` if finding them takes a walk over all rows.
+    fn only_between(&self, above: Seq, at: Seq) -> Option<Arc<Self>> {
+        let entries = self.recent.lock().between(above, at)?;
+        let part = Self::new();
+        part.rows.write().extend(entries);
+        Some(part)
     }
 
     /// Indexes the deferred batch, if there is one.

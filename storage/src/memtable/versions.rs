@@ -2,7 +2,7 @@
 
 use super::Entry;
 use crate::format::{CellKind, CellRef, Delete, RowRef};
-use crate::raw::{RawCell, RawDelete, Scan};
+use crate::raw::{LiveVersions, RawCell, RawDelete, RawRow, Scan};
 use bytes::Bytes;
 use common::ids::{FamilyId, Seq};
 use common::row::ColumnRange;
@@ -31,6 +31,10 @@ pub(crate) enum Versions {
 pub(crate) struct CellMap {
     cells: BTreeMap<CellKey, (CellKind, Bytes)>,
     deletes: BTreeSet<(Delete, Reverse<Seq>)>,
+    /// The highest cell timestamp so far.
+    latest: Option<Micros>,
+    /// Some cell is no plain value or is older than one written before it, or some delete covers only a part of a column.
+    is_irregular: bool,
 }
 
 /// Of each column the newest cells that can be seen, instead of all. Sound only if `hides` knows the row's deletes in
@@ -101,6 +105,18 @@ impl Versions {
         }
     }
 
+    /// Appends cells and deletes without the obsolete versions, in time proportional to the rest. Returns false, and appends nothing,
+    /// unless the scan allows that and the row has many mutations that only ever replaced values.
+    pub(super) fn read_live(&self, scan: &Scan, row: &mut RawRow) -> bool {
+        let (Self::Many(many), Some(live)) = (self, &scan.live) else { return false };
+        if many.is_irregular {
+            return false;
+        }
+        many.live_deletes(live.from, scan.at, &mut row.deletes);
+        many.live_cells(scan, live, &mut row.cells);
+        true
+    }
+
     /// Appends what `scan` wants of its cells, in order if there were none before.
     pub(crate) fn cells(&self, scan: &Scan, newest: Option<&Newest<'_>>, out: &mut Vec<RawCell>) {
         let from = out.len();
@@ -136,13 +152,16 @@ impl Entry {
 
 impl CellMap {
     fn push(&mut self, entry: &Entry) {
-        let row = entry.row();
+        let (row, before) = (entry.row(), self.latest);
         for c in row.cells() {
+            self.is_irregular |= c.kind != CellKind::Value || Some(c.timestamp) < before;
+            self.latest = self.latest.max(Some(c.timestamp));
             if let Some(place) = place(&row, &c, entry.seq) {
                 self.cells.insert(place, (c.kind, row.share(c.value)));
             }
         }
         row.deletes(|what| {
+            self.is_irregular |= matches!(&what, Delete::Column { start, end, .. } if (*start, *end) != (Micros::MIN, Micros::MAX));
             self.deletes.insert((what, Reverse(entry.seq)));
         });
     }
@@ -167,6 +186,35 @@ impl CellMap {
                 out.push(RawDelete { what: what.clone(), seq: *seq });
             }
             next = self.deletes.range((Bound::Excluded((what.clone(), Reverse(Seq::ZERO))), Bound::Unbounded)).next();
+        }
+    }
+
+    /// The deletes numbered in `(from, at]`, and of equal earlier ones the highest.
+    fn live_deletes(&self, from: Seq, at: Seq, out: &mut Vec<RawDelete>) {
+        let mut deletes = self.deletes.range(..);
+        while let Some((what, Reverse(seq))) = deletes.next() {
+            if *seq <= at {
+                out.push(RawDelete { what: what.clone(), seq: *seq });
+            }
+            if *seq <= from {
+                deletes = self.deletes.range((Bound::Excluded((what.clone(), Reverse(Seq::ZERO))), Bound::Unbounded));
+            }
+        }
+    }
+
+    /// The versions of a regular row's column are in descending seq order, so a delete that hides one hides all after it too.
+    fn live_cells(&self, scan: &Scan, live: &LiveVersions, out: &mut Vec<RawCell>) {
+        let mut cells = self.cells.range(..);
+        while let Some(((family, qualifier, Reverse(timestamp), Reverse(seq)), (kind, value))) = cells.next() {
+            let wanted = scan.columns.wants(*family, qualifier);
+            if *seq <= scan.at && (wanted || scan.others) {
+                let value = if wanted { value.clone() } else { Bytes::new() };
+                out.push(RawCell { family: *family, qualifier: qualifier.clone(), timestamp: *timestamp, seq: *seq, kind: *kind, value });
+            }
+            if *seq <= live.from && live.keeps_one_version(*family) {
+                let last = (*family, qualifier.clone(), Reverse(Micros::MIN), Reverse(Seq::ZERO));
+                cells = self.cells.range((Bound::Excluded(last), Bound::Unbounded));
+            }
         }
     }
 
@@ -281,6 +329,44 @@ mod tests {
         cells.sort_by(|a, b| (a.family, &a.qualifier, Reverse(a.timestamp)).cmp(&(b.family, &b.qualifier, Reverse(b.timestamp))));
         cells.dedup_by(|a, b| (a.family, &a.qualifier, a.timestamp) == (b.family, &b.qualifier, b.timestamp));
         Batch::at(Seq(seq), &[StoredRow { key: Bytes::from_static(b"k"), deletes, cells }]).entries.remove(0)
+    }
+
+    proptest! {
+        #[test]
+        fn a_hot_row_resolves_alike_without_its_obsolete_versions(
+            writes in prop::collection::vec((1u32..3, 0usize..2, 0i64..3, 0u8..12), 40..80),
+            from in 1u64..80,
+            span in 0u64..4,
+            backwards in prop::option::weighted(0.2, 0usize..40),
+        ) {
+            use common::schema::GcRule;
+            let mut time = 0;
+            let mut entries = writes.iter().enumerate().map(|(n, &(family, column, step, delete))| {
+                time += if backwards == Some(n) { -5 } else { step };
+                let (start, end, name) = (Micros::MIN, Micros::MAX, ["a", "b"][column]);
+                let column = Delete::Column { family: FamilyId(family), qualifier: Bytes::from_static(name.as_bytes()), start, end };
+                let deletes = [Delete::Row, Delete::Family(FamilyId(family)), column].into_iter().nth(delete.into());
+                entry(n as u64 + 1, &[(family, name, time)], deletes.into_iter().collect())
+            });
+            let mut versions = Versions::One(entries.next().unwrap());
+            entries.for_each(|entry| versions.push(entry));
+            let rules: crate::read::Rules = [(FamilyId(1), GcRule::MaxVersions(1)), (FamilyId(2), GcRule::MaxVersions(2))].into();
+            let (from, at) = (Seq(from), Seq(from + span));
+            let scan = Scan { live: Some(LiveVersions { from, rules: rules.clone() }), ..Scan::all(vec![KeyRange::ALL], at) };
+            let (mut live, mut all) = (RawRow::default(), RawRow::default());
+            if !versions.read_live(&scan, &mut live) {
+                prop_assert!(backwards.is_some());
+                return Ok(());
+            }
+            versions.deletes(Seq::ZERO, at, &mut all.deletes);
+            versions.cells(&scan, None, &mut all.cells);
+            let view = crate::read::View::whole(rules, Micros(0));
+            for seq in [from, at] {
+                prop_assert_eq!(view.peek(&live, seq), view.peek(&all, seq));
+            }
+            prop_assert!(live.cells.iter().filter(|cell| cell.family == FamilyId(1)).count() as u64 <= 2 + span);
+            prop_assert!(live.deletes.len() as u64 <= 7 + span);
+        }
     }
 
     fn given(v: &Versions, scan: &Scan, newest: Option<&Newest<'_>>) -> Vec<(u32, String, i64, u64)> {

@@ -10,6 +10,7 @@ use super::range_tombstones::FragmentedTombstones;
 use super::{BATCH_BYTES, BATCH_ROWS};
 use crate::raw::{RawRow, Scan};
 use crate::sstable::Reader;
+use crate::store_requests::Requests;
 use common::Result;
 use common::ids::Seq;
 use common::key::KeyRange;
@@ -92,6 +93,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug, G> State<R, G> {
         let (mut batch, mut bytes) = (Vec::new(), 0);
         while batch.len() < BATCH_ROWS && bytes < BATCH_BYTES {
             let Some(row) = self.image().await? else { break };
+            Requests::add_examined(1);
             bytes += row.bytes();
             batch.extend(self.change(row));
         }
@@ -146,7 +148,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug, G> State<R, G> {
     /// The rows of these keys. An SSTable is asked for those only that its event times allow.
     fn images_of(&self, keys: Vec<KeyRange>) -> Merge<R> {
         let timed: Vec<_> = keys.iter().map(|key| (self.times.of)(&key.start)).collect();
-        let scan = Arc::new(Scan::all(keys, self.between.1));
+        let scan = Arc::new(Scan { live: Some(self.view.live_versions(self.between.0)), ..Scan::all(keys, self.between.1) });
         Merge::pruned(&self.sources, &scan, |table| {
             let Some((first, last)) = (self.times.within)(table) else { return clip(&scan, table.range()) };
             let allowed = scan.ranges.iter().zip(&timed).filter(|(_, at)| at.is_none_or(|at| first <= at && at <= last));
@@ -162,6 +164,8 @@ impl<R: Deref<Target = Reader> + Clone + Debug, G> State<R, G> {
             let Some(row) = touched.next().await? else { break };
             if row.touched(self.between.0, self.between.1) && self.times.is_wanted(&row.key) {
                 keys.push(KeyRange::single(&row.key));
+            } else {
+                Requests::add_examined(1);
             }
         }
         Ok(keys)

@@ -2,7 +2,7 @@
 
 use super::combine::Chain;
 use crate::format::{CellKind, Delete};
-use crate::raw::{RawCell, RawDelete, RawRow};
+use crate::raw::{LiveVersions, RawCell, RawDelete, RawRow};
 use bytes::Bytes;
 use common::ids::{FamilyId, Seq};
 use common::row::{Cell, Columns, ReadSpec, Row};
@@ -105,6 +105,11 @@ impl View {
     /// Everything of the rows.
     pub(crate) fn whole(gc: Rules, now: Micros) -> Self {
         Self::new(gc, &ReadSpec { cells_per_column: 0, ..ReadSpec::default() }, now)
+    }
+
+    /// The versions that it needs to resolve rows at `from` or later.
+    pub(crate) fn live_versions(&self, from: Seq) -> LiveVersions {
+        LiveVersions { from, rules: self.gc.clone() }
     }
 
     /// The cell timestamps that it shows.

@@ -1,7 +1,7 @@
-//! What a change scan costs.
+//! What a change scan and a scan of a few keys cost.
 
 use super::harness::{World, bytes, family_of};
-use crate::{Engine, Tablet, TabletOpen};
+use crate::{Engine, Requests, ScanSpec, Tablet, TabletOpen};
 use common::ids::{Seq, TabletId};
 use common::key::KeyRange;
 use common::row::{Mutation, RowChange, RowMutation};
@@ -84,5 +84,35 @@ async fn a_change_scan_of_late_rows_costs_the_same_however_long_the_history_is()
         assert_eq!(more.changes, one.changes);
         let text = format!("{} and {} bytes, {} and {} blocks", one.bytes, more.bytes, one.blocks, more.blocks);
         assert!(more.bytes <= one.bytes * 11 / 10 && more.blocks <= one.blocks + 2, "{text}");
+    }
+}
+
+#[tokio::test]
+async fn reads_of_few_keys_and_few_changes_examine_only_those_rows() {
+    let mut world = World::new();
+    world.tune = |config| config.block_bytes = 16 << 10;
+    let (table, engine, reader) = (events(), world.engine().await, Requests::default());
+    let t = engine.open_tablet(TabletOpen { table: events(), ..world.opening() }).await.unwrap();
+    t.write((0..3000).map(|user| event(&table, user, 0, "early")).collect(), None).await.unwrap();
+    let from = t.visible();
+    t.set_pin(Some(from));
+    let late = [7, 1500, 2999].map(|user| event(&table, user, 0, "late"));
+    t.write(late.to_vec(), None).await.unwrap();
+    for stage in ["unflushed", "flushed", "compacted"] {
+        match stage {
+            "flushed" => t.flush().await.unwrap(),
+            "compacted" => t.compact().await.unwrap(),
+            _ => {}
+        }
+        let changes: Vec<_> = reader.count(t.changes(from, Seq::MAX, KeyRange::ALL).unwrap().try_concat()).await.unwrap();
+        assert_eq!((changes.len(), reader.take_examined()), (3, 3), "{stage}");
+        let keys = ScanSpec { ranges: late.iter().map(|row| KeyRange::single(&row.key)).collect(), ..ScanSpec::columns(["user"]) };
+        let test = crate::arrow::Test::In(vec![Value::String("user0007".into())]);
+        let filtered =
+            ScanSpec { predicates: vec![crate::arrow::Predicate { column: "user".into(), test }], ..ScanSpec::columns(["user"]) };
+        for (spec, expected) in [(keys, (3, 3)), (filtered, (1, 3000))] {
+            let batches: Vec<_> = reader.count(t.scan(spec, Seq::MAX).unwrap().try_collect()).await.unwrap();
+            assert_eq!((batches.iter().map(|batch| batch.num_rows()).sum::<usize>(), reader.take_examined()), expected, "{stage}");
+        }
     }
 }

@@ -169,6 +169,24 @@ impl ColumnarBlock {
         Ok(slot.decoded.get_or_init(|| versions))
     }
 
+    /// Whether a row may have a cell numbered above `seq`. It decodes no value of a column without exceptions.
+    ///
+    /// # Errors
+    /// `Corrupt`.
+    pub(in crate::sstable) fn may_have_cells_above(&self, row: usize, seq: u64) -> Result<bool> {
+        let own = self.versions()?.of(row);
+        if own.1 > seq || self.overflow()?.is_some_and(|overflow| overflow.of_row(row).iter().any(|cell| cell.version(own).1 > seq)) {
+            return Ok(true);
+        }
+        for slot in self.columns.iter().filter(|slot| slot.info.exceptions) {
+            // The exceptions of a wide column are stored apart, with its values.
+            if self.page(slot)?.is_none_or(|page| page.exception(row).is_some_and(|(_, own)| own > seq)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// The block's columns in the order of family and qualifier; others are absent or in the overflow only.
     pub(crate) fn columns(&self) -> &[ColumnSlot] {
         &self.columns

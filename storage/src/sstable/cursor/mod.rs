@@ -230,6 +230,7 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
         let meta = self.meta()?;
         let reverse = self.scan.reverse;
         let Some(Position::Columnar(at)) = &mut self.position else { return Ok(StepOutcome::Done) };
+        at.skip_unchanged(self.scan.above, reverse)?;
         let Some(row) = at.peek(reverse) else {
             if at.ends {
                 self.next_range()

@@ -8,6 +8,7 @@ use crate::sstable::block::keyed::{Block, Entries, Entry};
 use crate::sstable::block::{WidePages, wide_needed};
 use crate::sstable::properties::Dictionary;
 use crate::sstable::reader::Reader;
+use common::ids::Seq;
 use common::key::KeyRange;
 use std::collections::HashMap;
 use std::ops::Range;
@@ -57,6 +58,17 @@ impl Columnar {
 
     pub(super) fn take(&mut self, reverse: bool) {
         if reverse { self.rows.end -= 1 } else { self.rows.start += 1 }
+    }
+
+    /// Steps over the next rows that have no cell numbered above `seq`, so that a change scan assembles only changed rows.
+    pub(super) fn skip_unchanged(&mut self, seq: Seq, reverse: bool) -> common::Result<()> {
+        while seq > Seq::ZERO
+            && let Some(row) = self.peek(reverse)
+            && !self.block.may_have_cells_above(row, seq.0)?
+        {
+            self.take(reverse);
+        }
+        Ok(())
     }
 
     /// The wide pages that the row needs and that are not at hand; with some for the rows after it.

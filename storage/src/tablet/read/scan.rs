@@ -44,8 +44,8 @@ impl Inner {
         let (at, guard, state) = self.snapshot(at, &ranges)?;
         let scan = of_row(&state.known.table, spec, at);
         let prefix = scan.event_times.as_ref().and_then(|times| times.common_prefix(&ranges));
-        let scan = Scan { reverse: spec.reverse, ranges, prefix, ..scan };
         let view = View::new(state.known.rules.clone(), spec, self.now_for(&state));
+        let scan = Scan { reverse: spec.reverse, ranges, prefix, live: Some(view.live_versions(at)), ..scan };
         if state.known.table.is_metrics() {
             let rows = SampleRows::new(state.sources_of(None), &state.known.table, scan, view);
             return Ok(rows.batches(spec.row_limit, self.shared.metrics.clone(), guard));

@@ -88,7 +88,8 @@ impl Sender {
             let ipc = bytes.split_to(bytes.len().min(CHUNK_BYTES));
             let resume_after = resume_after.take_if(|_| bytes.is_empty());
             let (object_requests, cpu_us) = (self.requests.take(), Some(self.requests.take_cpu_us()));
-            if self.chunks.send(Ok(ArrowChunk { ipc, object_requests, resume_after, cpu_us })).await.is_err() {
+            let rows_examined = self.requests.take_examined();
+            if self.chunks.send(Ok(ArrowChunk { ipc, object_requests, resume_after, cpu_us, rows_examined })).await.is_err() {
                 return false;
             }
         }

@@ -316,6 +316,9 @@ pub struct ArrowChunk {
     /// Microseconds of the server's CPU time that it took. Absent up to release 0.2.0.
     #[prost(fixed64, optional, tag = "4")]
     pub cpu_us: Option<u64>,
+    /// Rows that the tablet has examined for it, including those that failed a condition. Older servers and metrics tables report 0.
+    #[prost(uint64, tag = "5")]
+    pub rows_examined: u64,
 }
 
 /// The rows of one tablet that mutations numbered in `(from, to]` touched, in Arrow: the asked columns of the old
