@@ -15,7 +15,10 @@ use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingF
 const MAX_SETS: usize = 64;
 
 /// A plan with the columns of an aggregate, without its grouping sets. It lacks the grouping id if the aggregate calls `grouping`.
-pub(super) fn expand(node: &Aggregate) -> Result<LogicalPlan> {
+///
+/// # Errors
+/// If it has more than 64 grouping sets.
+pub fn expand(node: &Aggregate) -> Result<LogicalPlan> {
     let union = |plan| match &plan {
         LogicalPlan::Aggregate(node) => as_union(node),
         _ => Ok(plan),

@@ -28,6 +28,7 @@ mod unguarded;
 use crate::parts::Parts;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::Statement;
+pub use grouping_sets::expand as expand_grouping_sets;
 pub use guards::JoinInputExec;
 pub(crate) use guards::mark_grouped;
 pub(crate) use in_lists::UNMERGED;

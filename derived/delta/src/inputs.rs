@@ -1,0 +1,64 @@
+//! What a step reads from its input tables: their changes, and their rows by key at the new version.
+
+use crate::error::Result;
+use crate::weighted::Weighted;
+use async_trait::async_trait;
+use datafusion::arrow::array::{ArrayRef, RecordBatch};
+use datafusion::logical_expr::Expr;
+
+/// How rows are found by the values of some columns. The order is from best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Path {
+    /// By a prefix of the row key.
+    Key,
+    /// By a secondary index.
+    Index,
+    /// By reading the whole table.
+    Scan,
+}
+
+/// The best access path for some columns of a table. It may use any subset of the columns.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Access {
+    /// The kind of path.
+    pub path: Path,
+    /// The estimated number of rows that one key selects.
+    pub rows_per_key: f64,
+    /// The estimated number of rows in the table.
+    pub table_rows: u64,
+}
+
+/// The access paths of the input tables. Tables are named `dataset.name`, as in the query.
+pub trait AccessPaths: Send + Sync {
+    /// The path for keys of these columns, in any order. Without columns, it is a scan. It is called often, and must not do I/O.
+    fn access(&self, table: &str, columns: &[String]) -> Access;
+}
+
+/// A request for the rows of a table that have one of some keys.
+#[derive(Clone, Copy, Debug)]
+pub struct Lookup<'a> {
+    /// The table, as `dataset.name`.
+    pub table: &'a str,
+    /// The distinct columns of a key. None of them is a float, an interval or nested. Without columns, all rows are wanted.
+    pub columns: &'a [String],
+    /// One array for each of `columns`, of that column's type. The keys are distinct, and a null matches a null.
+    pub keys: &'a [ArrayRef],
+    /// The columns to return, in this order. They include `columns`, and can be none.
+    pub output: &'a [String],
+    /// Conditions on unqualified columns of `output`. The reader may omit the rows that fail one.
+    pub filters: &'a [Expr],
+    /// The reader should give up once it has read more rows than this.
+    pub max_rows: u64,
+}
+
+/// The input tables of one step, between an old and a new version.
+#[async_trait]
+pub trait Inputs: AccessPaths {
+    /// These columns of the changed rows: each old image with weight −1, and each new image with weight +1.
+    ///
+    /// It is called once for each table. `columns` can be empty, and an unchanged table may answer with any schema.
+    async fn changes(&self, table: &str, columns: &[String]) -> Result<Weighted>;
+
+    /// The requested rows at the new version, each once. Rows of other keys may be among them. `None` if `max_rows` was exceeded.
+    async fn lookup(&self, lookup: Lookup<'_>) -> Result<Option<Vec<RecordBatch>>>;
+}

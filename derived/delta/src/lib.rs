@@ -1,0 +1,29 @@
+//! Incremental view maintenance: turns the changes of a query's inputs into the changes of its result.
+//!
+//! A [`DeltaPlan`] is an operator tree that is made from an optimized plan. A *step* evaluates it on small relations in memory. It reads
+//! the changes of the inputs, looks up the rows that they join, and reads stored state. The crate knows no cluster.
+//!
+//! - `plan`: the entry points. `inputs`: what a step reads. `budget`: its limits.
+//! - `weighted`: rows with signed weights. `probe`: the keys of a lookup. `rows`: rows as comparable bytes.
+//! - `tree`: the operators. `upstream`: what an operator asks of its inputs.
+//! - `state`: the operators that keep rows between steps.
+
+#![allow(dead_code)]
+
+mod budget;
+mod error;
+mod inputs;
+mod plan;
+mod probe;
+mod rows;
+mod state;
+mod tree;
+mod upstream;
+mod weighted;
+
+pub use budget::Budget;
+pub use error::{Abandoned, Unsupported};
+pub use inputs::{Access, AccessPaths, Inputs, Lookup, Path};
+pub use plan::{DeltaPlan, Step, WantedIndex};
+pub use state::{StateEdits, StateReader};
+pub use weighted::Weighted;

@@ -1,0 +1,195 @@
+//! The operator tree of a delta plan. Columns are identified by position, and equal subplans share one node.
+
+use datafusion::arrow::compute::SortOptions;
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::common::Result;
+use datafusion::common::tree_node::Transformed;
+use datafusion::logical_expr::{self as logical, Expr, LogicalPlan};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
+use datafusion::physical_expr::window::WindowExpr;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+/// The position of a node in [`Tree::nodes`]. Two plans with the same stamp have the same ids.
+pub(crate) type NodeId = usize;
+
+#[derive(Debug)]
+pub(crate) struct Tree {
+    /// Each node comes after its inputs.
+    pub nodes: Vec<Node>,
+    pub root: NodeId,
+    /// The optimized plan that gives the same rows as the root: ties are broken, and float sums are exact.
+    pub logical: LogicalPlan,
+    /// The node of each aggregate, and of each sort with a limit, in `logical`. Both have the same columns.
+    pub origins: HashMap<LogicalPlan, NodeId>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Node {
+    pub operator: Operator,
+    /// All fields are nullable, and are named after their positions.
+    pub schema: SchemaRef,
+}
+
+#[derive(Debug)]
+pub(crate) enum Operator {
+    Scan(Scan),
+    /// A plan that reads no table, such as `VALUES` or `generate_series`.
+    Constant(LogicalPlan),
+    Filter {
+        input: NodeId,
+        predicate: Scalar,
+    },
+    Project {
+        input: NodeId,
+        columns: Vec<Scalar>,
+    },
+    Unnest {
+        input: NodeId,
+        logical: logical::Unnest,
+    },
+    /// `UNION ALL`.
+    Union(Vec<NodeId>),
+    Join(Join),
+    Aggregate(Aggregate),
+    Window(Window),
+    TopK(TopK),
+    /// All rows but the first `skip`, in a total order.
+    Offset {
+        input: NodeId,
+        order: Vec<SortKey>,
+        skip: usize,
+    },
+    /// The value of a scalar subquery: its only row, or a null if it has none.
+    SingleRow(NodeId),
+}
+
+/// An expression on the columns of a node's input.
+#[derive(Clone, Debug)]
+pub(crate) struct Scalar {
+    /// Its columns are named after their positions.
+    pub logical: Expr,
+    pub physical: Arc<dyn PhysicalExpr>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Scan {
+    /// `dataset.name`.
+    pub table: String,
+    pub columns: Vec<String>,
+    /// Conditions that a reader may apply. A filter above the scan applies them again.
+    pub filters: Vec<Expr>,
+}
+
+/// Right joins are mirrored, and a full join is the union of a left join and an anti join.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum JoinKind {
+    Inner,
+    Left,
+    Semi,
+    Anti,
+    /// The left rows, with one more column that tells whether they have a match.
+    Mark,
+}
+
+#[derive(Debug)]
+pub(crate) struct Join {
+    pub kind: JoinKind,
+    pub left: NodeId,
+    pub right: NodeId,
+    /// The columns that must be equal, in pairs of one type.
+    pub left_keys: Vec<usize>,
+    pub right_keys: Vec<usize>,
+    /// For each pair of keys, whether null equals null.
+    pub null_safe: Vec<bool>,
+    /// The rest of the condition, on the columns of `pair_schema`.
+    pub filter: Option<Scalar>,
+    /// The left columns, followed by the right ones.
+    pub pair_schema: SchemaRef,
+}
+
+/// Its columns are the groups, followed by the calls. It has no grouping sets and no subqueries.
+#[derive(Debug)]
+pub(crate) struct Aggregate {
+    /// Has the columns of `logical.input`, followed by the computed group keys.
+    pub input: NodeId,
+    /// The column of `input` for each group key.
+    pub groups: Vec<usize>,
+    pub calls: Vec<Call>,
+    pub logical: logical::Aggregate,
+}
+
+/// An aggregate function call on the columns of the aggregate's input.
+#[derive(Debug)]
+pub(crate) struct Call {
+    pub function: Arc<AggregateFunctionExpr>,
+    pub filter: Option<Arc<dyn PhysicalExpr>>,
+}
+
+/// Its columns are those of its input, followed by the calls. All calls have the same partitions and order.
+#[derive(Debug)]
+pub(crate) struct Window {
+    pub input: NodeId,
+    pub partition: Vec<usize>,
+    pub calls: Vec<Arc<dyn WindowExpr>>,
+}
+
+/// The first `fetch` rows of its input. The order has every column, so only identical rows tie.
+#[derive(Debug)]
+pub(crate) struct TopK {
+    pub input: NodeId,
+    pub order: Vec<SortKey>,
+    pub fetch: usize,
+    /// Its keys are columns, and its input has the columns of `input`.
+    pub logical: logical::Sort,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SortKey {
+    pub column: usize,
+    pub options: SortOptions,
+}
+
+impl Operator {
+    pub fn inputs(&self) -> Vec<NodeId> {
+        match self {
+            Self::Scan(_) | Self::Constant(_) => Vec::new(),
+            Self::Union(inputs) => inputs.clone(),
+            Self::Join(join) => vec![join.left, join.right],
+            Self::Filter { input, .. }
+            | Self::Project { input, .. }
+            | Self::Unnest { input, .. }
+            | Self::Offset { input, .. }
+            | Self::SingleRow(input)
+            | Self::Aggregate(Aggregate { input, .. })
+            | Self::Window(Window { input, .. })
+            | Self::TopK(TopK { input, .. }) => vec![*input],
+        }
+    }
+}
+
+impl Tree {
+    /// The number of a node's columns.
+    pub fn width(&self, node: NodeId) -> usize {
+        self.nodes[node].schema.fields().len()
+    }
+
+    /// Replaces the outermost aggregates and top-k sorts for which `replace` gives a plan. `plan` is a part of [`Self::logical`].
+    ///
+    /// `replace` gets the node and its subplan, and must keep the subplan's schema.
+    pub fn substitute(
+        &self,
+        plan: LogicalPlan,
+        mut replace: impl FnMut(NodeId, &LogicalPlan) -> Result<Option<LogicalPlan>>,
+    ) -> Result<LogicalPlan> {
+        let replaced = plan.transform_down_with_subqueries(|part| {
+            let node = if matches!(part, LogicalPlan::Aggregate(_) | LogicalPlan::Sort(_)) { self.origins.get(&part) } else { None };
+            Ok(match node.map(|&node| replace(node, &part)).transpose()?.flatten() {
+                Some(replacement) => Transformed::yes(replacement),
+                None => Transformed::no(part),
+            })
+        });
+        Ok(replaced?.data)
+    }
+}

@@ -1,0 +1,18 @@
+//! What an operator may ask of the operators below it during a step.
+
+use crate::budget::Meter;
+use crate::error::Result;
+use crate::probe::Probe;
+use crate::tree::NodeId;
+use crate::weighted::Weighted;
+use futures::future::BoxFuture;
+
+pub(crate) trait Upstream: Sync {
+    /// The consolidated changes of a node. Nodes are evaluated in the order of their ids, so only earlier nodes have theirs.
+    fn changes(&self, node: NodeId) -> Weighted;
+
+    /// Exactly the rows of a node at the new version that `probe` selects. Weights are positive, and identical rows can repeat.
+    fn lookup<'a>(&'a self, node: NodeId, probe: &'a Probe) -> BoxFuture<'a, Result<Weighted>>;
+
+    fn meter(&self) -> &Meter;
+}
