@@ -20,6 +20,7 @@ mod encoding;
 mod range;
 
 pub use array::KeyError;
+pub(crate) use encoding::encode_bytes;
 pub use range::{KeyRange, prefix_end};
 
 use crate::time::Micros;

@@ -125,7 +125,7 @@ impl ClusterSummary {
             dead_servers: needed.iter().filter_map(|id| state.servers.get(id)).filter(|server| !server.live).count(),
             open_tablets: open.len(),
             unavailable_tablets: unavailable.len(),
-            tables: state.tables.values().filter(|table| table.kind != TableKind::System && table.dropped.is_none()).count(),
+            tables: state.tables.values().filter(|table| table.kind != TableKind::System && table.is_listed()).count(),
             procedures: state.procedures.len() + state.maintenance.len() + state.copies.values().filter(|copy| copy.is_under_way()).count(),
         }
     }

@@ -45,7 +45,7 @@ fn encode_i64(n: i64, out: &mut Vec<u8>) {
     out.extend((n as u64 ^ 1 << 63).to_be_bytes());
 }
 
-fn encode_bytes(bytes: &[u8], out: &mut Vec<u8>) {
+pub(crate) fn encode_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     for &b in bytes {
         out.push(b);
         if b == ESCAPE {

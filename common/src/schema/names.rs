@@ -2,6 +2,9 @@
 
 use crate::limits;
 
+/// Bytes of an index's name. It is PostgreSQL's limit.
+pub(super) const MAX_INDEX_NAME_BYTES: usize = 63;
+
 fn is_word(text: &str) -> bool {
     let mut bytes = text.bytes();
     bytes.next().is_some_and(|b| b.is_ascii_lowercase() || b == b'_')
@@ -26,6 +29,13 @@ pub fn check_table_name(name: &str) -> Result<(), String> {
 pub(super) fn check_column_name(name: &str) -> Result<(), String> {
     if name.is_empty() || name.len() > limits::MAX_TABLE_NAME_BYTES || name.contains(['\0', '"']) {
         return Err(format!("'{name}' is not a column name: 1 to {} bytes without quotes", limits::MAX_TABLE_NAME_BYTES));
+    }
+    Ok(())
+}
+
+pub(super) fn check_index_name(name: &str) -> Result<(), String> {
+    if !is_word(name) || name.len() > MAX_INDEX_NAME_BYTES {
+        return Err(format!("'{name}' is not an index name: 1 to {MAX_INDEX_NAME_BYTES} lower case letters, digits and _"));
     }
     Ok(())
 }

@@ -30,7 +30,7 @@ impl TableSpec {
                 $(conflicts.extend((!restore_entries(&mut spec.$map, $map, &after.$map)).then_some(stringify!($map)));)*
             };
         }
-        restore!(description, lateness, append_only, compaction, subject, change_stream, metrics, history, undeclared;
+        restore!(description, lateness, append_only, compaction, subject, change_stream, metrics, history, indexes, undeclared;
             notes, families, from;
             name, key, columns, time_column, split_at, bigtable);
         if before.subject.is_some() && before.subject != target.subject {

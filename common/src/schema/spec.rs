@@ -4,6 +4,7 @@ use super::change_stream::ChangeStreamSpec;
 use super::column_note::ColumnNote;
 use super::family_type::FamilyType;
 use super::gc::GcRule;
+use super::index_spec::IndexSpec;
 use super::key_part::KeyPartSpec;
 use super::key_role::{PartRole, Salt};
 use super::metrics::MetricsSpec;
@@ -92,6 +93,9 @@ pub struct TableSpec {
     /// How long earlier states stay readable and restorable, from `1s` to `90d`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<String>,
+    /// Secondary indexes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub indexes: Vec<IndexSpec>,
 }
 
 impl Serialize for TableSpec {
@@ -213,7 +217,8 @@ impl TableSpec {
             let family =
                 |name: String| (name.clone(), FamilySpec { gc: gc(&name), hidden: hidden(&name), value_type: spec.family_type(&name) });
             let families = spec.family_names().into_iter().map(family);
-            Self { description: None, subject: None, history: None, notes: BTreeMap::new(), families: families.collect(), ..spec.clone() }
+            let (notes, indexes) = Default::default();
+            Self { description: None, subject: None, history: None, notes, indexes, families: families.collect(), ..spec.clone() }
         };
         form(self) == form(other)
     }
@@ -306,6 +311,7 @@ impl TableSpec {
             change_stream: None,
             metrics: None,
             history: None,
+            indexes: Vec::new(),
         }
     }
 
@@ -343,6 +349,7 @@ impl TableSpec {
             stream.parse_retention().map_err(named("change_stream"))?;
         }
         self.parse_history().map_err(named("history"))?;
+        self.check_indexes().map_err(named("indexes"))?;
         self.check_aggregates().map_err(at("families"))?;
         self.check_key().map_err(at("key"))?;
         self.check_from(&names).map_err(at("from"))?;
@@ -480,22 +487,4 @@ impl TableSpec {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn spec(text: &str) -> Result<TableSpec> {
-        let spec: TableSpec = serde_json::from_str(text).unwrap();
-        spec.check().map(|()| spec)
-    }
-
-    #[test]
-    fn a_path_leads_to_a_part_or_column() {
-        let s = spec(r#"{"name": "a.b", "key": [{"actor_id": "int64"}], "from": {"actor_id": "actor.id"}}"#).unwrap();
-        assert_eq!(s.input_path("actor_id").unwrap().collect::<Vec<_>>(), ["actor", "id"]);
-        assert!(s.input_path("actor").is_none());
-        let unknown = spec(r#"{"name": "a.b", "from": {"actor_id": "actor.id"}}"#).unwrap_err();
-        assert!(unknown.message.contains("'actor_id'"), "{unknown}");
-        let empty = spec(r#"{"name": "a.b", "columns": {"x": "json"}, "from": {"x": "actor."}}"#).unwrap_err();
-        assert!(empty.message.contains("'actor.'"), "{empty}");
-    }
-}
+mod tests;

@@ -75,6 +75,24 @@ pub struct Table {
     /// Present while the table is dropped and can be brought back. It has a hidden name meanwhile.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dropped: Option<Box<Dropped>>,
+    /// Present if the table stores a secondary index. Such a table is hidden: no name leads to it, and no listing has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub index: Option<Box<IndexOf>>,
+}
+
+/// All that the entries of an index depend on. If any of it changes, the master replaces the index.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IndexOf {
+    /// The indexed table.
+    pub base: TableId,
+    /// The names of its indexed key parts and columns, in order.
+    pub columns: Vec<String>,
+    /// The ids of those that are columns. A column with a new type gets a new id.
+    pub column_ids: Vec<ColumnId>,
+    /// The base table's GC rules that depend on age. A longer age shows cells again, without a change of their rows.
+    pub expiry: Vec<(FamilyId, GcRule)>,
+    /// Grows whenever the base table is rewound.
+    pub history: u64,
 }
 
 /// The drop of a table.
@@ -227,7 +245,14 @@ impl Table {
             grace: None,
             history_from: None,
             dropped: None,
+            index: None,
         })
+    }
+
+    /// Whether users see it: it is neither dropped nor an index.
+    #[must_use]
+    pub fn is_listed(&self) -> bool {
+        self.dropped.is_none() && self.index.is_none()
     }
 
     /// The table under another spec, which it [fits](TableSpec::fits).

@@ -8,23 +8,30 @@ use common::Result;
 use common::ids::Seq;
 use common::schema::Table;
 use common::time::{Micros, TimeRange};
-use common::version::{RangeSet, VersionMap};
+use common::version::{RangeSet, VersionMap, cut};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use protocol::catalog::Tablet;
 use protocol::rpc::tablet::{ChangedTimes, ChangesRequest};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// A tablet and the sequence numbers `(from, to]` of its changes.
 type ChangedTablet = (Tablet, Seq, Seq);
 
-/// The tablets that may have changes of rows which are not hidden.
+/// The parts of tablets that may have changes of rows which are not hidden. A merged tablet has one for each seq in the versions.
 fn moved(cluster: &Cluster, table: &Table, from: &VersionMap, to: &VersionMap) -> Result<Vec<ChangedTablet>> {
-    let one = |tablet: &Tablet| {
-        let (from, to) = (from.lowest(&tablet.range), to.lowest(&tablet.range));
-        let range = table.key_schema().data_range().intersect(&tablet.range).filter(|_| from < to)?;
-        Some((Tablet { range, ..tablet.clone() }, from, to))
-    };
-    Ok(cluster.view().tablets(table)?.iter().filter_map(one).collect())
+    let mut found = Vec::new();
+    for tablet in cluster.view().tablets(table)? {
+        let Some(rows) = table.key_schema().data_range().intersect(&tablet.range) else { continue };
+        let versions = [from.within(&rows), to.within(&rows)];
+        let starts = versions.iter().flat_map(VersionMap::entries).map(|(range, _)| range.start.clone());
+        let cuts: Vec<_> = starts.filter(|start| *start > rows.start).collect::<BTreeSet<_>>().into_iter().collect();
+        for range in cut(&cuts).iter().filter_map(|part| part.intersect(&rows)) {
+            let (from, to) = (from.lowest(&range), to.lowest(&range));
+            found.extend((from < to).then(|| (Tablet { range, ..tablet.clone() }, from, to)));
+        }
+    }
+    Ok(found)
 }
 
 async fn request(cluster: &Cluster, table: &Table, (tablet, from, to): &ChangedTablet) -> Result<ChangesRequest> {

@@ -12,6 +12,7 @@
 //! - [`erasure`]: the records of erasures that several roles read.
 //! - [`feed_holds`]: the records that keep history for change feeds.
 //! - [`history`]: the ids that tie cursors and tokens to one history of a table.
+//! - [`indexes`]: the secondary indexes of a table, and the records about them.
 //! - [`table_state`]: the records with the failures and clocks of tables.
 //! - [`CatalogChanges`]: the delta between two catalog versions.
 
@@ -21,6 +22,7 @@ mod cost;
 pub mod erasure;
 pub mod feed_holds;
 pub mod history;
+pub mod indexes;
 mod notices;
 mod pod;
 mod records;
@@ -125,9 +127,9 @@ impl Catalog {
         self.tables.get(id)
     }
 
-    /// The tablets of all tables that are not dropped.
+    /// The tablets of all [listed](Table::is_listed) tables.
     pub fn live_tablets(&self) -> impl Iterator<Item = &Tablet> {
-        self.tablets.iter().filter(|tablet| self.tables.stored(tablet.table).is_none_or(|table| table.dropped.is_none()))
+        self.tablets.iter().filter(|tablet| self.tables.stored(tablet.table).is_none_or(|table| table.is_listed()))
     }
 
     /// The tablets of a table, in key order.

@@ -4,7 +4,7 @@
 
 use super::derived::{change_log, claims, commands, definitions, environments, publishing, resync, retirement, seeds};
 use super::tables::{
-    alerts, ddl, maintenance, managed_backups, quarantine, retention, snapshots, subjects, system, table_procedures, watermarks,
+    alerts, ddl, indexes, maintenance, managed_backups, quarantine, retention, snapshots, subjects, system, table_procedures, watermarks,
 };
 use super::tablets::{assignment, fences, procedures, servers, tablet_gc};
 use super::{ClusterState, Fence, WHY_SCHEDULE, backups, lost_wal, records, restored, undo};
@@ -53,6 +53,7 @@ pub fn apply(state: &mut ClusterState, entry: &Entry) -> Result<Reply> {
     };
     undo::history::follow_tables(state, &mut next, entry.at);
     backups::follow(state, &mut next, entry.at)?;
+    indexes::follow(state, &mut next, entry.at);
     if next != *state {
         next.version += 1;
         *state = next;
@@ -210,6 +211,10 @@ fn run_table_admin(state: &mut ClusterState, command: &TableAdminCommand, at: Mi
         TableAdminCommand::Alter(alteration) => ddl::alter(state, alteration).map(|table| shown(&table)),
         TableAdminCommand::CreateBackup { table, backup } => managed_backups::create(state, table, backup, at).map(begun),
         TableAdminCommand::Undo(command) => undo::dropped::run(state, command, at).map(|()| done()),
+        TableAdminCommand::RebuildIndexes { indexes, keep_serving } => {
+            indexes::rebuild(state, indexes, *keep_serving, at);
+            Ok(done())
+        }
         TableAdminCommand::CopyBackup(backup) => managed_backups::copy(state, backup, at).map(begun),
         TableAdminCommand::UpdateBackup(backup) => managed_backups::update(state, backup, at).map(|()| done()),
         TableAdminCommand::DeleteBackup(name) => managed_backups::delete(state, name, at).map(|()| done()),

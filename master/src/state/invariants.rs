@@ -19,7 +19,7 @@ pub fn check(state: &ClusterState) -> Result<(), String> {
         tablets_cover(state, *id)?;
         let derived = table.kind == TableKind::Derived;
         let mut definitions = state.definitions.values().chain(state.retired.values());
-        if derived != state.derived.contains_key(id) || derived != definitions.any(|d| d.table == *id) {
+        if derived != state.derived.contains_key(id) || derived != (table.index.is_some() || definitions.any(|d| d.table == *id)) {
             return Err(format!("table {id} of kind {:?}: its refresh state or definition does not match", table.kind));
         }
     }

@@ -174,16 +174,22 @@ pub(crate) fn differences<'a, K: Ord, V: PartialEq>(
 }
 
 impl ClusterState {
-    /// The table of this name, unless it is dropped.
+    /// The table of this name, unless it is dropped or an index.
     #[must_use]
     pub fn table_named(&self, name: &str) -> Option<&Arc<Table>> {
-        self.tables.values().find(|t| t.name == name && t.dropped.is_none())
+        self.tables.values().find(|t| t.name == name && t.is_listed())
     }
 
-    /// The table of this id, unless it is dropped.
+    /// The table of this id, unless it is dropped or an index.
     #[must_use]
     pub fn live_table(&self, id: TableId) -> Option<&Arc<Table>> {
-        self.tables.get(&id).filter(|table| table.dropped.is_none())
+        self.tables.get(&id).filter(|table| table.is_listed())
+    }
+
+    /// Whether the table of this id stores a secondary index.
+    #[must_use]
+    pub fn is_index(&self, id: TableId) -> bool {
+        self.tables.get(&id).is_some_and(|table| table.index.is_some())
     }
 
     fn existing(&self, name: &str) -> Result<&Arc<Table>> {

@@ -80,7 +80,9 @@ pub fn restore(state: &mut ClusterState, found: &StoreInventory, at: Micros) -> 
             derived.unverified = true;
         }
     }
-    RestoreSummary { tables: state.tables.len(), tablets: state.tablets.len(), on_volumes, unknown: unknown(state, found) }
+    super::tables::indexes::reconcile(state, at);
+    let tables = state.tables.values().filter(|table| table.index.is_none()).count();
+    RestoreSummary { tables, tablets: state.tablets.len(), on_volumes, unknown: unknown(state, found) }
 }
 
 /// The highest numbers of tables, tablets and servers that anything in the store has.

@@ -13,7 +13,7 @@ impl ClusterState {
 }
 
 /// The part of the state that is needed to schedule and run one derived table: the table, the tables that its tests
-/// reference, and their transitive inputs. It has no tables if no definition has this name.
+/// reference, their transitive inputs, and the indexes of all these. It has no tables if no definition has this name.
 #[must_use]
 pub fn upstream_state(state: &ClusterState, name: &str) -> ClusterState {
     let mut wanted: BTreeSet<TableId> = BTreeSet::new();
@@ -24,6 +24,9 @@ pub fn upstream_state(state: &ClusterState, name: &str) -> ClusterState {
             next.extend(state.derived.get(&id).into_iter().flat_map(|d| &d.inputs).map(|f| f.input));
         }
     }
+    let indexes = state.tables.values().filter(|table| table.index.as_ref().is_some_and(|of| wanted.contains(&of.base)));
+    let indexes: Vec<TableId> = indexes.map(|table| table.id).collect();
+    wanted.extend(indexes);
     let is_wanted = |id: &TableId| wanted.contains(id);
     let keys = wanted.iter().filter_map(|id| state.captured_keys(*id)).flatten().chain(wanted.iter().map(|id| table_state::key(*id)));
     let keys = keys.chain(wanted.iter().map(|id| format!("{}{}", ClusterState::TEST_RESULTS_PREFIX, id.0)));

@@ -3,30 +3,33 @@
 use common::delta_sync::Part;
 use common::ids::TableId;
 use common::schema::{Dropped, Table, TableKind};
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 use std::sync::Arc;
 
-/// Tables, found by id and by name. Only [`Self::stored`], [`Self::all`] and [`Self::dropped`] return dropped tables.
+/// Tables, found by id and by name. Dropped tables and indexes are hidden, except in [`Self::stored`], [`Self::all`] and the methods
+/// that are named after them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Tables {
     by_id: OrdMap<TableId, Arc<Table>>,
     ids: OrdMap<String, TableId>,
+    /// Pairs of a base table and one of its indexes.
+    indexes: OrdSet<(TableId, TableId)>,
 }
 
 impl Tables {
     /// The table of this id.
     #[must_use]
     pub fn get(&self, id: TableId) -> Option<&Arc<Table>> {
-        self.stored(id).filter(|table| table.dropped.is_none())
+        self.stored(id).filter(|table| table.is_listed())
     }
 
-    /// The table of this id, even if it is dropped.
+    /// The table of this id, even if it is dropped or an index.
     #[must_use]
     pub fn stored(&self, id: TableId) -> Option<&Arc<Table>> {
         self.by_id.get(&id)
     }
 
-    /// All tables by id, with the dropped ones.
+    /// All tables by id, with the dropped ones and the indexes.
     pub fn all(&self) -> impl Iterator<Item = &Arc<Table>> {
         self.by_id.values()
     }
@@ -40,6 +43,16 @@ impl Tables {
         found
     }
 
+    /// The tables that store the indexes of all tables, by base table and then oldest first.
+    pub fn indexes(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.indexes.iter().filter_map(|(_, id)| self.by_id.get(id))
+    }
+
+    /// The tables that store the indexes of `base`, built or not, oldest first.
+    pub fn indexes_of(&self, base: TableId) -> impl Iterator<Item = &Arc<Table>> {
+        self.indexes.range((base, TableId(0))..).take_while(move |(of, _)| *of == base).filter_map(|(_, id)| self.by_id.get(id))
+    }
+
     /// The table of this name.
     #[must_use]
     pub fn named(&self, name: &str) -> Option<&Arc<Table>> {
@@ -48,7 +61,7 @@ impl Tables {
 
     /// All tables by id.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Table>> {
-        self.all().filter(|table| table.dropped.is_none())
+        self.all().filter(|table| table.is_listed())
     }
 
     /// All tables by name.
@@ -65,7 +78,8 @@ impl Tables {
     /// Adds a table, or puts it in the place of the one that has its id.
     pub fn insert(&mut self, table: Arc<Table>) {
         self.remove(table.id);
-        if table.dropped.is_none() {
+        self.indexes.extend(table.index.as_ref().map(|of| (of.base, table.id)));
+        if table.is_listed() {
             self.ids.insert(table.name.clone(), table.id);
         }
         self.by_id.insert(table.id, table);
@@ -73,6 +87,9 @@ impl Tables {
 
     fn remove(&mut self, id: TableId) {
         let Some(old) = self.by_id.remove(&id) else { return };
+        if let Some(of) = &old.index {
+            self.indexes.remove(&(of.base, id));
+        }
         // Another table may have taken the name over already.
         if self.ids.get(&old.name) == Some(&id) {
             self.ids.remove(&old.name);

@@ -107,7 +107,7 @@ pub async fn restore_cluster(
 /// The objects, the rounded tables and the state. The ledger has no influence on the objects.
 async fn make_plan(choice: &Choice, now: Micros) -> Result<(Plan, Vec<String>, ClusterState, RestoreNotes)> {
     let (mut tables, mut missing) = (BTreeMap::<TableId, ChosenTable<'_>>::new(), BTreeSet::new());
-    for table in choice.state.tables.values() {
+    for table in choice.state.tables.values().filter(|table| table.index.is_none()) {
         match choice.table(table).await? {
             Some(chosen) => drop(tables.insert(table.id, chosen)),
             None if protocol::environment::of(&table.name).is_empty() => {

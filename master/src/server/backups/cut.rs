@@ -61,7 +61,7 @@ async fn attempt(node: &Arc<Node>, id: ProcedureId, with_dropped: bool) -> Resul
     let state = applied.state.clone();
     let is_open = |table: TableId| state.tablets_of(table).all(|(_, tablet)| tablet.open);
     let tables: Vec<TableId> =
-        state.tables.values().filter(|t| t.dropped.is_none() || (with_dropped && is_open(t.id))).map(|t| t.id).collect();
+        state.tables.values().filter(|t| t.is_listed() || (with_dropped && t.dropped.is_some() && is_open(t.id))).map(|t| t.id).collect();
     let versions = Versions::of(&state, |tablet_id, tablet| Some(points::reported_seq(node, tablet_id, tablet).unwrap_or(Seq::ZERO)));
     let holds = versions.unwrap_or_default().holds(&state);
     node.backup_step(BackupStep::Cut { procedure: id, tables: tables.clone(), holds }).await?;

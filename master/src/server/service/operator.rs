@@ -13,7 +13,7 @@ use crate::server::{members, submit};
 use crate::state::declared_specs;
 use common::schema::{TableKind, TableSpec};
 use common::{Error, Result};
-use protocol::catalog::{Author, RecordWrite};
+use protocol::catalog::{Author, RecordWrite, indexes};
 use protocol::connectors::DEFINITIONS;
 use protocol::environment::undo;
 use protocol::rpc::master::{BackupCommand, Command, Maintenance, Reply, TableAdminCommand, TableSource};
@@ -55,6 +55,9 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
     if declared_specs(&mut command).iter().any(|spec| spec.history.is_some()) {
         check_history(node).await?;
     }
+    if uses_indexes(&mut command) {
+        check_indexes(node).await?;
+    }
     let has_subject = declared_specs(&mut command).iter().any(|spec| spec.subject.is_some());
     if has_subject || matches!(command.without_author(), Command::WriteRecords { .. }) {
         check_format(node, RECORDS_FORMAT, "change tokens, policies or subjects").await?;
@@ -95,6 +98,9 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
             }
             if contents.table.spec.history.is_some() || contents.definition.is_some() || contents.table.kind == TableKind::System {
                 check_history(node).await?;
+            }
+            if !contents.table.spec.indexes.is_empty() {
+                check_indexes(node).await?;
             }
             if contents.table.is_metrics() {
                 check_format(node, METRICS_FORMAT, "restore a metrics table").await?;
@@ -160,6 +166,24 @@ async fn check_history(node: &Node) -> Result<()> {
     match server_without(node, |report| report.keeps_history) {
         Some(address) => {
             Err(Error::refused(format!("cannot keep a history: the tablet server at {address} runs an older release: upgrade it")))
+        }
+        None => Ok(()),
+    }
+}
+
+fn uses_indexes(command: &mut Command) -> bool {
+    let is_about_indexes = |write: &RecordWrite| write.key.starts_with(indexes::RECORDS);
+    declared_specs(command).iter().any(|spec| !spec.indexes.is_empty())
+        || matches!(command.plain(), Command::TableAdmin { action: TableAdminCommand::RebuildIndexes { .. } })
+        || matches!(command.without_author(), Command::WriteRecords { writes, .. } if writes.iter().any(is_about_indexes))
+}
+
+/// Rejects indexes while a master or a live tablet server runs a release without them. They came with histories.
+async fn check_indexes(node: &Node) -> Result<()> {
+    check_format(node, UNDO_FORMAT, "create an index").await?;
+    match server_without(node, |report| report.keeps_history) {
+        Some(address) => {
+            Err(Error::refused(format!("cannot create an index: the tablet server at {address} runs an older release: upgrade it")))
         }
         None => Ok(()),
     }

@@ -7,7 +7,7 @@ use super::ledger::Ledger;
 use super::stored;
 use crate::state::derived::{claims, environments};
 use crate::state::model::history;
-use crate::state::tables::{ddl, table_procedures};
+use crate::state::tables::{ddl, indexes, table_procedures};
 use crate::state::tablets::tablet_gc;
 use crate::state::{ClusterState, RESTORE_GAP, Tablet, object_name, retain};
 use common::Result;
@@ -65,6 +65,8 @@ impl RestoredState {
         (state.ids, state.version) = (cut.ids.clone(), cut.version);
         state.ids.skip((TableId::default(), TabletId::default(), ServerId::default()), RESTORE_GAP);
         end_work(&mut state, at);
+        // A backup has no entries of indexes. They are built again.
+        indexes::remove_all(&mut state, at);
         let dropped_environments = drop_environments(&mut state, missing, at);
         retain(&mut state.snapshots, |id, snapshot| snapshot.stage == SnapshotStage::Ready && snapshots.contains(id));
         forget_servers(&mut state);

@@ -23,7 +23,7 @@ pub struct TableVersion {
     pub is_required: bool,
 }
 
-/// The raw and derived tables of a state.
+/// The raw and derived tables of a state, without the indexes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Versions(pub BTreeMap<TableId, TableVersion>);
 
@@ -31,7 +31,7 @@ impl Versions {
     /// Those of `state`, in which `visible` gives the seq that a tablet of a raw table has reached. `None` if it gives none for one.
     pub fn of(state: &ClusterState, visible: impl Fn(TabletId, &Tablet) -> Option<Seq>) -> Option<Self> {
         let (by_table, mut all) = (ByTable::of(state), BTreeMap::new());
-        for table in state.tables.values().filter(|table| table.kind != TableKind::System) {
+        for table in state.tables.values().filter(|table| table.kind != TableKind::System && table.index.is_none()) {
             let version = match state.committed_version(table) {
                 Some(version) => version,
                 None => {

@@ -84,6 +84,8 @@ fn definition_of(state: &ClusterState, table: TableId) -> Option<(&str, &Definit
 /// `NotFound` if no definition makes the table (any more), `FailedPrecondition` for another fingerprint.
 pub(crate) fn check_fingerprint(state: &ClusterState, table: TableId, fingerprint: &str) -> Result<()> {
     match definition_of(state, table) {
+        // An index has no definition. It is replaced rather than changed.
+        None if state.is_index(table) => Ok(()),
         None => Err(Error::not_found(format!("no definition makes table {table}: it was replaced or removed"))),
         Some((_, d)) if d.fingerprint == fingerprint => Ok(()),
         Some((name, d)) => Err(Error::refused(format!(

@@ -45,10 +45,10 @@ impl ClusterState {
         Restored::is_paused(self.records.get(RESTORED))
     }
 
-    /// The oldest seq that backups need of a range. System tables are never restored to an earlier version.
+    /// The oldest seq that backups need of a range. System tables and indexes are never restored to an earlier version.
     pub(crate) fn backup_pin(&self, table: TableId, range: &KeyRange) -> Option<Seq> {
         let BackupHolds { running, kept } = &self.backup_holds;
         let lowest = running.iter().chain(kept).map(|holds| holds.get(&table).map_or(Seq::ZERO, |held| held.lowest(range))).min()?;
-        (self.tables.get(&table)?.kind != TableKind::System).then_some(lowest)
+        self.tables.get(&table).filter(|table| table.kind != TableKind::System && table.index.is_none()).map(|_| lowest)
     }
 }

@@ -12,6 +12,7 @@
 //! - `environment_clones` completes the clone of a production table for an environment.
 //! - `retention` expires the samples of metrics tables and guards their roll-ups.
 //! - `rollups` finds roll-ups, and `rollup_copies` installs their clones and restores.
+//! - `indexes` creates and drops the tables of secondary indexes.
 //! - `watermarks` records watermarks and open bulk ingests.
 //! - `alerts` records alerts and queues their notifications.
 
@@ -19,6 +20,7 @@ pub(super) mod alerts;
 pub(super) mod ddl;
 mod dropped_origins;
 pub(super) mod environment_clones;
+pub(super) mod indexes;
 pub(super) mod maintenance;
 pub(super) mod managed_backups;
 pub(super) mod quarantine;

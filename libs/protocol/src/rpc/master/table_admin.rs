@@ -5,7 +5,7 @@ use common::schema::TableSpec;
 use common::time::Micros;
 use serde::{Deserialize, Serialize};
 
-/// A change of a raw table or of a managed backup. None is idempotent.
+/// A change of a raw table or of a managed backup. Only [`Self::RebuildIndexes`] is idempotent.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TableAdminCommand {
@@ -42,6 +42,13 @@ pub enum TableAdminCommand {
     },
     /// Needs log format 6.
     Undo(UndoCommand),
+    /// Replaces indexes by new ones, which are then built. Those that are gone or being replaced are skipped. Needs log format 6.
+    RebuildIndexes {
+        /// The tables that store them.
+        indexes: Vec<TableId>,
+        /// Whether each serves until its successor is built. Otherwise it is dropped at once.
+        keep_serving: bool,
+    },
 }
 
 /// A command that takes a drop or a bad load back, or makes a drop final.

@@ -34,7 +34,8 @@ pub(super) fn action(before: &ClusterState, command: &Command) -> Option<Action>
         }
         Command::AbandonWal { server } => {
             let tablets = before.tablets_on_volume(*server).ok()?;
-            let tables = tablets.iter().filter_map(|(_, tablet)| before.tables.get(&tablet.table)).map(|table| table.name.clone());
+            let tables = tablets.iter().filter_map(|(_, tablet)| before.tables.get(&tablet.table));
+            let tables = tables.filter(|table| table.index.is_none()).map(|table| table.name.clone());
             let ids: Vec<String> = tablets.iter().map(|(id, _)| id.to_string()).collect();
             let detail = format!("give up the WAL of server {server}; unflushed writes may be lost in tablets {}", ids.join(", "));
             Action { kind: "abandon_wal", tables: tables.collect(), detail }
@@ -49,7 +50,7 @@ pub(super) fn action(before: &ClusterState, command: &Command) -> Option<Action>
         Command::CloneTable { source, name } => clone(source, name),
         Command::BackupTable { source, location } => backup(source, location),
         Command::RestoreTable { location, name, .. } => restore(location, name),
-        Command::TableAdmin { action } => table_admin(before, action),
+        Command::TableAdmin { action } => table_admin(before, action)?,
         // The record would be a new row for this backup to copy, so an idle cluster would never have an unchanged one.
         Command::Backups { action: BackupCommand::Start { location, .. } } if has_repository(before, location.as_deref()) => return None,
         Command::Backups { action } => cluster_backup(backup_request(action)),
@@ -91,7 +92,7 @@ fn cluster_backup(detail: String) -> Action {
     Action { kind: "cluster_backup", tables: Vec::new(), detail }
 }
 
-fn table_admin(before: &ClusterState, command: &TableAdminCommand) -> Action {
+fn table_admin(before: &ClusterState, command: &TableAdminCommand) -> Option<Action> {
     let (kind, table, detail) = match command {
         TableAdminCommand::Create { spec, .. } => ("create", Some(&spec.name), format!("create table {}", spec.name)),
         TableAdminCommand::Alter(change) => ("apply", Some(&change.spec.name), alteration(before, change)),
@@ -99,10 +100,11 @@ fn table_admin(before: &ClusterState, command: &TableAdminCommand) -> Action {
         TableAdminCommand::CopyBackup(backup) => ("snapshot", None, format!("copy a backup to '{}'", backup.name)),
         TableAdminCommand::UpdateBackup(backup) => ("snapshot", None, format!("keep backup '{}' until {}", backup.name, backup.expires_at)),
         TableAdminCommand::DeleteBackup(name) => ("drop_snapshot", None, format!("delete backup '{name}'")),
-        TableAdminCommand::Undo(command) => return undo(before, command),
-        TableAdminCommand::Restore { backup, name, .. } => return restore(backup, name),
+        TableAdminCommand::Undo(command) => return Some(undo(before, command)),
+        TableAdminCommand::RebuildIndexes { .. } => return None,
+        TableAdminCommand::Restore { backup, name, .. } => return Some(restore(backup, name)),
     };
-    Action { kind, tables: table.into_iter().cloned().collect(), detail }
+    Some(Action { kind, tables: table.into_iter().cloned().collect(), detail })
 }
 
 fn undo(before: &ClusterState, command: &UndoCommand) -> Action {
