@@ -8,6 +8,7 @@
 //! - [`data_tests`]: the tables that tests read, and the results of tests on stored rows.
 //! - `dev_state`: the state of an artifact in a development environment.
 //! - `key_prefix`: whether a run may recompute only some values of the first key part.
+//! - `refresh`: the refresh mode, and what rules out deltas.
 //! - `strategy`: how rows get into the table.
 //! - `format`: the versions of the document.
 //! - `revision`: artifacts of earlier releases, and their defects.
@@ -18,6 +19,7 @@ mod dev_state;
 pub mod explain;
 mod format;
 mod key_prefix;
+mod refresh;
 pub mod retained_history;
 mod revision;
 mod strategy;
@@ -25,6 +27,7 @@ mod strategy;
 pub use dev_state::DevState;
 pub use format::FORMAT;
 pub(crate) use format::{first_sql_version, format_of};
+pub use refresh::RefreshMode;
 pub use revision::{Defect, REVISION, Review, is_outdated};
 pub use strategy::Strategy;
 pub(crate) use strategy::has_history;
@@ -82,7 +85,10 @@ pub struct Artifact {
     pub views: Vec<String>,
     /// How its rows get into the table.
     pub strategy: Strategy,
-    /// How it is cut in time; `None`: it is computed whole.
+    /// How it follows the changes of its inputs. It does not decide the rows, so it is no part of the fingerprint.
+    #[serde(default, skip_serializing_if = "RefreshMode::is_auto")]
+    pub refresh: RefreshMode,
+    /// How it is cut in time; `None`: it has no windows.
     pub window: Option<OutputWindow>,
     /// Columns of which no two rows hold the same; part of the row key.
     pub unique: Vec<String>,

@@ -203,6 +203,7 @@ impl Draft {
             columns: output::outputs(&columns, lineage.columns, column_tags),
             inputs,
             strategy,
+            refresh: definition.refresh,
             window,
             unique: match &definition.strategy {
                 StrategySpec::Merge(m) => m.key.clone(),

@@ -53,6 +53,7 @@ pub(crate) use export::check_exports;
 pub(crate) use parse::{apply_defaults, memory, schedule};
 pub(crate) use placement::Defaults;
 
+use crate::artifact::RefreshMode;
 use crate::time::window::WindowSpec;
 use common::schema::Salt;
 use common::value::ValueType;
@@ -89,6 +90,9 @@ pub struct Definition {
     /// How computed rows are written to the table. Default: `replace`.
     #[serde(default)]
     pub strategy: StrategySpec,
+    /// How the table follows the changes of its inputs. Changing it changes no row. Default: `auto`.
+    #[serde(default)]
+    pub refresh: RefreshMode,
     /// Divides the table into time windows, which are computed separately. Requires `time_column`.
     pub window: Option<WindowSpec>,
     /// The output column, a timestamp or a date, that assigns each row to a window.

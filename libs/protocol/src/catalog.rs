@@ -3,6 +3,7 @@
 //!
 //! - [`Tables`] and [`Tablets`]: the indexes of tables and tablets.
 //! - [`RefreshState`]: the progress of a derived table.
+//! - [`DeltaState`]: the validity and size of its hidden state.
 //! - [`Alert`] and [`Notice`]: problems of tables, and their pending notifications.
 //! - [`RunRecord`], [`RunStage`] and [`ChangeRecord`]: the rows of the [`system_tables`].
 //! - [`PodResources`]: the pod that a definition asks for.
@@ -19,6 +20,7 @@
 pub mod backups;
 mod changes;
 mod cost;
+mod delta_state;
 pub mod erasure;
 pub mod feed_holds;
 pub mod history;
@@ -37,6 +39,7 @@ mod wire;
 
 pub use changes::{Author, CHANGES_TABLE, ChangeRecord};
 pub use cost::{Cost, RunStage};
+pub use delta_state::{DeltaState, InputLookup, MIN_DELTA_ROWS};
 pub use notices::{Alert, AlertKind, Notice};
 pub use pod::PodResources;
 pub use records::{Record, RecordNote, RecordValue, RecordWrite};

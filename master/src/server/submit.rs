@@ -1,4 +1,5 @@
 mod alerts;
+mod delta_state;
 
 use super::node::Node;
 use super::{admin, backups, members};
@@ -117,6 +118,7 @@ async fn commit(node: &Node, mut command: Command) -> Result<Reply> {
             | Command::RegisterServer
     );
     alerts::gate_source(node, &mut command).await;
+    delta_state::gate(node, &mut command).await;
     let raises = matches!(command.plain(), Command::Raise { .. });
     let gate = if alters || raises { Some(node.alert_gate.lock().await) } else { None };
     let (command, permit) = node.admission.admit(command, &node.applied, node.clock.now()).await?;

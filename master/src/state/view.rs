@@ -127,6 +127,7 @@ fn published(state: &ClusterState, table: TableId, d: &DerivedState) -> RefreshS
         resumed: d.resumed,
         runs: d.runs.clone(),
         resyncing: d.unverified,
+        delta: d.delta.clone(),
     }
 }
 

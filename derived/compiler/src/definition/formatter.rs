@@ -8,7 +8,7 @@ use super::yaml;
 use serde_yaml_ng::Value;
 
 /// The canonical order of a definition's keys.
-const KEY_ORDER: [&str; 33] = [
+const KEY_ORDER: [&str; 34] = [
     "name",
     "kind",
     "renamed_from",
@@ -21,6 +21,7 @@ const KEY_ORDER: [&str; 33] = [
     "purpose",
     "subject",
     "strategy",
+    "refresh",
     "window",
     "time_column",
     "meaning",

@@ -130,6 +130,10 @@ fn row_of(table: &Table, record: &RunRecord) -> Result<RowMutation> {
         ("runner", text(&record.runner)),
         ("error", record.error.as_deref().and_then(text)),
         ("failed_test", record.failed_test.as_deref().and_then(text)),
+        ("estimated_rows", record.estimated_rows.and_then(count)),
+        ("rebuild_rows", record.rebuild_rows.and_then(count)),
+        ("state_rows_changed", count(record.state_rows_changed)),
+        ("state_bytes", record.delta.as_ref().and_then(|delta| count(delta.state_bytes))),
         ("cpu_ms", cpu(record.cost())),
         ("bytes_read", count(record.cost().bytes_read)),
         ("object_requests", count(record.cost().object_requests)),
@@ -160,6 +164,9 @@ mod tests {
             table: "a.b".into(),
             error: Some("x".into()),
             failed_test: Some("t".into()),
+            estimated_rows: Some(1),
+            rebuild_rows: Some(2),
+            delta: Some(protocol::catalog::DeltaState::default()),
             windows,
             ..RunRecord::default()
         };

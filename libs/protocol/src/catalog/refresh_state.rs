@@ -1,5 +1,6 @@
 //! The refresh state of a derived table: its published version, computed and forced windows, input cursors and active runs.
 
+use super::delta_state::DeltaState;
 use common::ids::{RunId, Seq, TableId};
 use common::time::Micros;
 use common::version::{RangeSet, VersionMap};
@@ -51,6 +52,9 @@ pub struct RefreshState {
     /// Whether the tablets may have a later version than this, after a restore of the masters or the loss of a WAL. Readers wait.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub resyncing: bool,
+    /// Its hidden state and the cost of its rebuild; `None` if no run has reported them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delta: Option<DeltaState>,
 }
 
 /// Windows whose rows are those of a table with fewer columns, and right in these.

@@ -1,6 +1,7 @@
 //! Run history: the record of one run of a derived table, as `system.runs` shows it.
 
 use super::cost::{Cost, RunStage};
+use super::delta_state::{DeltaState, is_zero};
 use common::ids::{RunId, Seq};
 use common::time::Micros;
 use common::version::RangeSet;
@@ -17,7 +18,7 @@ pub struct RunRecord {
     pub status: String,
     /// Why it ran: `first build`, `new data`, `late data`, `backfill`, `changed definition`, `added column`.
     pub reason: String,
-    /// For a table without windows: whether it computed only changed keys, and why not; else empty.
+    /// The refresh method, such as `delta: 3`, `by key: 1` or `whole: first build`. Empty for a run of whole windows.
     #[serde(default)]
     pub path: String,
     /// Output times computed; empty for a table without windows.
@@ -30,7 +31,7 @@ pub struct RunRecord {
     pub ended_at: Micros,
     /// Rows its SQL gave.
     pub rows_out: u64,
-    /// Rows read from inputs.
+    /// Rows read from inputs, their changes and indexes, and from the table's state.
     pub rows_in: u64,
     /// Rows of the published difference.
     pub rows_changed: u64,
@@ -53,6 +54,21 @@ pub struct RunRecord {
     /// Its parts, as far as it came, with what each has cost.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stages: Vec<RunStage>,
+    /// The rows that a delta was expected to read, if one was considered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub estimated_rows: Option<u64>,
+    /// The rows that a rebuild was expected to read, if the cost decided the method.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rebuild_rows: Option<u64>,
+    /// Hidden state rows that it wrote or deleted.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub state_rows_changed: u64,
+    /// Its version differs from the previous one only in hidden rows.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_state_only: bool,
+    /// The table's delta state after the run. Its windows are those that this run vouches for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delta: Option<DeltaState>,
 }
 
 impl RunRecord {

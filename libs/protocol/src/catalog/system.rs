@@ -73,6 +73,10 @@ fn runs() -> TableSpec {
         ("bytes_read", Int64),
         ("object_requests", Int64),
         ("failed_test", Text),
+        ("estimated_rows", Int64),
+        ("rebuild_rows", Int64),
+        ("state_rows_changed", Int64),
+        ("state_bytes", Int64),
     ];
     TableSpec {
         description: Some("one row a run of a derived table; kept for 90 days".into()),

@@ -9,7 +9,7 @@ use common::ids::{RunId, Seq, TableId};
 use common::time::Micros;
 use common::version::RangeSet;
 use common::{Error, Result};
-use protocol::catalog::{FollowedInput, RunRecord};
+use protocol::catalog::{DeltaState, FollowedInput, RunRecord};
 use protocol::rpc::master::{InputProgress, Publish};
 
 /// Publishes a run: one new version if it changed anything, and the refresh state of its windows and inputs.
@@ -27,20 +27,25 @@ pub(crate) fn publish(state: &mut ClusterState, publish: &Publish, at: Micros) -
     check_windows(derived, &claim, &publish.windows)?;
     dirty_concurrent_windows(derived, &claim, &publish.inputs);
     let version = if publish.changed { derived.version.next() } else { derived.version };
+    let changes_rows = publish.changed && !publish.record.is_state_only;
+    if changes_rows {
+        derived.published_at = at;
+    }
     if publish.changed {
         derived.version = version;
-        derived.published_at = at;
         derived.runs.push((claim.run, version));
         derived.since_base.push((publish.windows.clone(), version));
     }
     let cleaned = if publish.resumed.is_none_or(|then| then == derived.resumed) { publish.windows.clone() } else { RangeSet::empty() };
     note_windows(derived, publish, &cleaned);
+    derived.delta = DeltaState::after(derived.delta.take(), publish.record.delta.clone(), &publish.windows);
     progress(derived, &publish.inputs, &cleaned);
     if publish.changed {
         environment_clones::published(state, claim.table, &publish.windows);
     }
     end(state, publish.claim);
-    let (status, version_logged) = if publish.changed { ("published", version) } else { ("unchanged", Seq::ZERO) };
+    let status = if changes_rows { "published" } else { "unchanged" };
+    let version_logged = if publish.changed { version } else { Seq::ZERO };
     let ended_at = if publish.record.ended_at == Micros::default() { at } else { publish.record.ended_at };
     let record = RunRecord { run: claim.run, status: status.into(), version: version_logged, ended_at, ..*publish.record.clone() };
     log_run(state, record);

@@ -32,6 +32,7 @@ pub(crate) fn resync(state: &mut ClusterState, table: TableId, found: &TabletRun
     derived.aborted = aborted.into_iter().map(|run| AbortedRun { run, at }).collect();
     if !runs.is_empty() {
         (derived.version, derived.published_at) = (found.version, at);
+        derived.delta = None;
         recheck_rows(state, table, at);
         environment_clones::published(state, table, &RangeSet::all());
     }

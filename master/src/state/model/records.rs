@@ -5,7 +5,7 @@ use common::key::KeyRange;
 use common::schema::TableSpec;
 use common::time::Micros;
 use common::version::RangeSet;
-use protocol::catalog::{Backfill, FollowedInput, MissingColumns};
+use protocol::catalog::{Backfill, DeltaState, FollowedInput, MissingColumns};
 use protocol::config::LogKind;
 use serde::{Deserialize, Serialize};
 
@@ -176,6 +176,9 @@ pub struct DerivedState {
     /// The masters' state was restored or a WAL was given up, so a tablet may have a later version than this state.
     #[serde(default)]
     pub unverified: bool,
+    /// Its hidden state and the cost of its rebuild; `None` if no run has reported them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delta: Option<DeltaState>,
 }
 
 impl DerivedState {

@@ -1,5 +1,6 @@
 use super::*;
 use common::version::VersionMap;
+use protocol::catalog::DeltaState;
 use protocol::rpc::master::{InputProgress, RunCommand};
 
 fn one() -> (Cluster, TableId) {
@@ -285,4 +286,32 @@ fn what_another_runner_has_published_from_other_versions_is_looked_at_again() {
     assert_eq!(c.state.derived[&id].inputs[0].cursor.single(), Some(Seq(9)));
     c.publish(Publish { inputs: progress(&c, 5, &[]), ..publish(slow, &[(0, 10)]) }).unwrap();
     assert_eq!(c.state.derived[&id].inputs[0].dirty, windows(&[(10, 20)]));
+}
+
+#[test]
+fn delta_state_is_valid_only_for_windows_whose_last_publish_reported_it() {
+    let (mut c, id) = one();
+    let mut run = |over: &[(i64, i64)], stamp: Option<u64>| {
+        let (claim, _, _) = c.claim(id, windows(&[(0, 30)])).unwrap();
+        let delta = stamp.map(|stamp| DeltaState { stamp, windows: windows(over), state_bytes: 5, ..DeltaState::default() });
+        c.publish(Publish { record: Box::new(RunRecord { delta, ..RunRecord::default() }), ..publish(claim, over) }).unwrap();
+        let state = c.state.derived[&id].delta.clone().unwrap();
+        assert_eq!(state.state_bytes, 5, "stale state still has to be deleted");
+        state.windows
+    };
+    assert_eq!(run(&[(0, 10)], Some(7)), windows(&[(0, 10)]));
+    assert_eq!(run(&[(10, 20)], Some(7)), windows(&[(0, 20)]));
+    assert_eq!(run(&[(5, 10)], None), windows(&[(0, 5), (10, 20)]), "a runner of an earlier release");
+    assert_eq!(run(&[(20, 30)], Some(8)), windows(&[(20, 30)]), "another plan");
+    assert_eq!(run(&[], None), windows(&[]), "an erasure");
+}
+
+#[test]
+fn a_version_with_only_hidden_changes_is_logged_as_unchanged() {
+    let (mut c, id) = one();
+    let (claim, run, _) = c.claim(id, windows(&[(0, 10)])).unwrap();
+    let record = Box::new(RunRecord { is_state_only: true, ..RunRecord::default() });
+    assert_eq!(c.publish(Publish { record, ..publish(claim, &[(0, 10)]) }).unwrap(), Seq(1));
+    assert_eq!(c.state.derived[&id].published_at, Micros::default());
+    assert_eq!((c.state.outbox[&run].status.as_str(), c.state.outbox[&run].version), ("unchanged", Seq(1)));
 }

@@ -1,0 +1,80 @@
+//! Delta state: what the catalog knows of a derived table's hidden state, and of the cost of a rebuild.
+//!
+//! A run reports it with its publish. Any other publish ends the validity of the state, so no run applies a delta to stale state.
+
+use common::version::RangeSet;
+use serde::{Deserialize, Serialize};
+
+/// A table whose rebuild reads fewer rows is small: with `refresh: auto` it gets no state and no index.
+pub const MIN_DELTA_ROWS: u64 = 20_000;
+
+/// The delta state of one table. Needs log format 6.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DeltaState {
+    /// A hash of the delta plan and the schemas of its inputs; 0 if the table keeps no deltas.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub stamp: u64,
+    /// The windows whose rows and state that plan has computed; everything for a table without windows.
+    #[serde(skip_serializing_if = "RangeSet::is_empty")]
+    pub windows: RangeSet,
+    /// The lookups of the plan, which are the candidates for automatic indexes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub lookups: Vec<InputLookup>,
+    /// The size of the hidden state rows, valid or not. It is 0 only if there are none.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub state_bytes: u64,
+    /// The rows that a rebuild reads. Each rebuild measures them, and other runs scale them with `input_rows`.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub rebuild_rows: u64,
+    /// The estimated rows of all inputs at the last run.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub input_rows: u64,
+    /// The rows that runs by key have read since the last rebuild.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub rows_since_rebuild: u64,
+}
+
+/// A lookup of an input's rows by the values of some columns.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct InputLookup {
+    /// The input's name in the catalog.
+    pub table: String,
+    /// The columns that are compared for equality.
+    pub columns: Vec<String>,
+}
+
+impl DeltaState {
+    /// Whether a delta of the plan with this stamp may be applied to `windows`.
+    #[must_use]
+    pub fn is_valid(&self, stamp: u64, windows: &RangeSet) -> bool {
+        self.stamp == stamp && self.covers(windows)
+    }
+
+    /// Whether these windows are ready for the deltas of some plan.
+    #[must_use]
+    pub fn covers(&self, windows: &RangeSet) -> bool {
+        self.stamp != 0 && windows.subtract(&self.windows).is_empty()
+    }
+
+    /// The same sizes, valid for no window.
+    #[must_use]
+    pub fn invalidated(self) -> Self {
+        Self { windows: RangeSet::empty(), ..self }
+    }
+
+    /// The state after a publish of `windows`. A publish without windows, such as that of an erasure, may have changed any row.
+    #[must_use]
+    pub fn after(before: Option<Self>, reported: Option<Self>, windows: &RangeSet) -> Option<Self> {
+        let others =
+            |old: Self| if windows.is_empty() { old.invalidated() } else { Self { windows: old.windows.subtract(windows), ..old } };
+        let before = before.map(others);
+        let Some(reported) = reported else { return before };
+        let kept = before.filter(|old| old.stamp == reported.stamp).map(|old| old.windows).unwrap_or_default();
+        Some(Self { windows: kept.union(&reported.windows.intersect(windows)), ..reported })
+    }
+}
+
+pub(super) fn is_zero(count: &u64) -> bool {
+    *count == 0
+}
