@@ -10,7 +10,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -25,7 +25,6 @@ from tpch import row_reads
 TABLE = "raw.events"
 MIB = 1 << 20
 RANDOM_BYTES_PER_ROW, ROWS_PER_REQUEST = 1024, 4096
-READS_PER_SECOND = 500
 # The default of a schedule.
 BACKUP_BYTES_PER_SECOND = 128 * MIB
 # Reads are measured for at least this long. Shorter work is repeated.
@@ -89,61 +88,64 @@ def restore(binary: str, repository: Path, folder: Path) -> tuple[float, float]:
     return elapsed, peaks[0]
 
 
-def read_p99(rest: Rest, rows: int, work: Callable[[], object]) -> float:
+def read_p99(rest: Rest, rows: int, rate: int, work: Callable[[], object]) -> float:
     def repeat() -> None:
         end = time.monotonic() + READ_SECONDS
         while time.monotonic() < end:
             work()
 
-    return row_reads.measure(rest.address, rows, READS_PER_SECOND, repeat, f"/v1/tables/{TABLE}/row?id=").percentile(0.99)
+    return row_reads.measure(rest.address, rows, rate, repeat, f"/v1/tables/{TABLE}/row?id=").percentile(0.99)
 
 
-def measure(binary: str, folder: Path, rows: int) -> list[tuple[str, float, float | None]]:
+def measure(binary: str, folder: Path, rows: int, read_rate: int) -> Iterator[tuple[str, float, float | None]]:
     """Each measurement with the most that it may be."""
     repository, copy = folder / "backups", folder / "copy"
     with processes.cluster(binary, folder, servers=1, master_count=1, server_options=["--stage-worker=false"], workers=0) as cluster:
         rest, master = cluster.rest, cluster.masters[0].pid
         rest.post("/v1/tables", {"name": TABLE, "key": [{"id": "int64"}], "columns": {"payload": "string"}})
-        load(rest, range(1, rows + 1))
+        yield "seconds of the load", seconds(partial(load, rest, range(1, rows + 1))), None
         finish(rest, "/v1/admin/procedures", {"procedure": "compact", "table": TABLE})
 
         backup_seconds, master_peak = seconds(partial(back_up, rest, repository)), peak_mebibytes(master)
         copy_seconds = seconds(partial(subprocess.run, ["cp", "-r", "--reflink=never", repository / "sst", copy], check=True))
         shutil.rmtree(copy)
+        yield "seconds of a plain copy", copy_seconds, None
+        yield "seconds of the first backup", backup_seconds, 2 * copy_seconds
+        yield "peak MiB of the master", master_peak, 256
+
         idle = back_up(rest, repository)
+        yield "MiB in the backup", idle["bytes"] / MIB, None
+        yield "SSTables that an idle second backup copies", idle["copied_sstables"], 0
         load(rest, range(rows + 1, rows + 1 + rows // 100))
         more = back_up(rest, repository)
-        restore_seconds, restore_peak = restore(binary, repository, copy)
+        yield "% of the bytes copied after 1% more events", 100 * more["copied_bytes"] / more["bytes"], 5
 
+        restore_seconds, restore_peak = restore(binary, repository, copy)
+        yield "seconds of the restore", restore_seconds, 2 * copy_seconds
+        yield "peak MiB of the restore", restore_peak, 256
+
+        p99_during = partial(read_p99, rest, rows, read_rate)
+        p99_during(partial(time.sleep, 1))
+        yield "row read p99 in ms, idle", p99_during(partial(time.sleep, 1)), None
+        yield "row read p99 in ms, during a backup", p99_during(partial(back_up_anew, rest, copy)), 20
         scrub = partial(finish, rest, "/v1/admin/procedures", {"procedure": "scrub", "table": TABLE})
-        read_p99(rest, rows, partial(time.sleep, 1))
-        return [
-            ("MiB in the backup", idle["bytes"] / MIB, None),
-            ("SSTables that an idle second backup copies", idle["copied_sstables"], 0),
-            ("% of the bytes copied after 1% more events", 100 * more["copied_bytes"] / more["bytes"], 5),
-            ("seconds of a plain copy", copy_seconds, None),
-            ("seconds of the first backup", backup_seconds, 2 * copy_seconds),
-            ("seconds of the restore", restore_seconds, 2 * copy_seconds),
-            ("peak MiB of the master", master_peak, 256),
-            ("peak MiB of the restore", restore_peak, 256),
-            ("row read p99 in ms, idle", read_p99(rest, rows, partial(time.sleep, 1)), None),
-            ("row read p99 in ms, during a backup", read_p99(rest, rows, partial(back_up_anew, rest, copy)), 20),
-            ("row read p99 in ms, during a scrub", read_p99(rest, rows, scrub), 20),
-        ]
+        yield "row read p99 in ms, during a scrub", p99_during(scrub), 20
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary", help="an optimised `stele`")
     parser.add_argument("--mebibytes", type=int, default=2048, help="the size of the events (default: %(default)s)")
+    parser.add_argument("--reads-per-second", type=int, default=500, help="the rate of the row reads (default: %(default)s)")
     parser.add_argument("--dir", help="where the data is kept (default: the system's temporary folder)")
     arguments = parser.parse_args()
+    rows, has_missed = arguments.mebibytes * MIB // RANDOM_BYTES_PER_ROW, False
     with tempfile.TemporaryDirectory(dir=arguments.dir) as folder:
-        results = measure(arguments.binary, Path(folder).resolve(), arguments.mebibytes * MIB // RANDOM_BYTES_PER_ROW)
-    for name, value, limit in results:
-        verdict = "" if limit is None else f"  at most {limit:.1f}: {'met' if value <= limit else 'MISSED'}"
-        print(f"{name:45}{value:9.1f}{verdict}")
-    sys.exit(any(limit is not None and value > limit for _, value, limit in results))
+        for name, value, limit in measure(arguments.binary, Path(folder).resolve(), rows, arguments.reads_per_second):
+            has_missed |= limit is not None and value > limit
+            verdict = "" if limit is None else f"  at most {limit:.1f}: {'met' if value <= limit else 'MISSED'}"
+            print(f"{name:45}{value:9.1f}{verdict}", flush=True)
+    sys.exit(has_missed)
 
 
 if __name__ == "__main__":

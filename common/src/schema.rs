@@ -50,4 +50,4 @@ pub use row_keys::RowKeys;
 pub use spec::{ColumnSpec, CompactionKind, DATA_FAMILY, FamilySpec, TableSpec, UNDECLARED_FAMILY, VIEW_KEY_PART};
 pub use stored::{ROW_MARKER, StoredQualifier};
 pub use subject::SubjectSpec;
-pub use table::{Column, Dropped, Family, IndexOf, RestoreOrigin, Table, TableKind};
+pub use table::{Column, Dropped, Family, ImportedErasures, IndexOf, RestoreOrigin, Table, TableKind};

@@ -152,6 +152,7 @@ pub enum AdminCommand {
     /// Resume the webhooks, snapshot schedules and backup schedule of a cluster that was restored from a backup.
     Resume(backups::ResumeArgs),
     /// Create a table from a backup (a URL) or from a snapshot (dataset.name@snapshot) or from a time (dataset.name --at TIME).
+    #[command(mut_args(tables::describe_restore_source))]
     Restore {
         #[command(flatten)]
         source: SourceArgs,
@@ -260,8 +261,8 @@ pub async fn run(command: AdminCommand) -> Result<ExitCode> {
         AdminCommand::Backup(args) => backups::run(args).await?,
         AdminCommand::Resume(args) => backups::resume(&args).await?,
         AdminCommand::Restore { source, name, wait, selection, replace } => {
-            let restore = async |name: &str| tables::restore(&source, &selection, name, &wait).await;
-            if replace { recovery::restore_over(&name, &wait, restore).await? } else { restore(&name).await? }
+            let request = tables::restore_request(&source, &selection)?;
+            if replace { recovery::restore_over(request, &name, &wait).await? } else { tables::restore(request, &name, &wait).await? }
         }
         AdminCommand::Replace { table, with, url } => recovery::replace(&table, &with, &url).await?,
         AdminCommand::Undrop(args) => recovery::undrop(&args).await?,

@@ -1,7 +1,8 @@
 //! Admin commands that undo mistakes with raw tables: undrop, purge, and the replacement of a table by its restored copy.
 
 use super::address::AuditArgs;
-use super::watch::{ListArgs, WaitArgs, list};
+use super::tables;
+use super::watch::{ListArgs, WaitArgs, list, procedures};
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use common::time::SystemClock;
@@ -68,20 +69,32 @@ pub async fn replace(table: &str, with: &str, url: &AuditArgs) -> Result<()> {
     Ok(())
 }
 
-/// Restores a table under a temporary name, which `restore` gets, and then replaces the table by that copy.
-pub async fn restore_over(table: &str, wait: &WaitArgs, restore: impl AsyncFnOnce(&str) -> Result<()>) -> Result<()> {
-    let found: Value = wait.url.client()?.get(&["tables", table]).await.context("--replace needs an existing table")?;
+/// Restores a table under a temporary name, and then replaces the table by that copy. A refused copy is deleted.
+pub async fn restore_over(mut request: Value, table: &str, wait: &WaitArgs) -> Result<()> {
+    let client = wait.url.client()?;
+    let found: Value = client.get(&["tables", table]).await.context("--replace needs an existing table")?;
     if found["kind"] != "raw" {
-        bail!("table '{table}' is not a raw table, so it cannot be replaced: restore its inputs instead");
-    }
-    if found["protected"] == true {
-        bail!("table '{table}' is protected: run `stele admin unprotect {table}` first");
+        bail!("table '{table}' is not a raw table, so it cannot be replaced: restore its inputs, or restore it under another name");
     }
     let dataset = table.split_once('.').map_or(table, |(dataset, _)| dataset);
     let copy = format!("{dataset}.restored_{}", SystemClock::shared().now().0);
-    let finish = format!("run `stele admin replace {table} {copy}`, or `stele table delete {copy} --purge`");
-    restore(&copy).await.with_context(|| format!("table '{table}' is unchanged; if '{copy}' appears, {finish}"))?;
-    swap(table, &copy, &wait.url).await.with_context(|| format!("the restored rows are in '{copy}': {finish}"))?;
+    request["replaces"] = json!(table);
+    if let Err(e) = tables::restore(request, &copy, wait).await {
+        let goes_on =
+            |procedure: &Value| procedure["error"].is_null() && procedure["what"].as_str().is_some_and(|what| what.contains(&copy));
+        if procedures(&client).await.is_ok_and(|all| !all.iter().any(goes_on)) {
+            return Err(e.context(format!("table '{table}' is unchanged")));
+        }
+        let finish = format!("run `stele admin replace {table} {copy}`, or `stele table delete {copy} --purge`");
+        return Err(e.context(format!("table '{table}' is unchanged; if '{copy}' appears, {finish}")));
+    }
+    if let Err(e) = swap(table, &copy, &wait.url).await {
+        let deleted = client.done(client.request(Method::DELETE, &["tables", &copy]).query(&[("purge", "true")])).await;
+        return Err(e.context(match deleted {
+            Ok(()) => format!("table '{table}' is unchanged, and the restored copy is deleted"),
+            Err(_) => format!("if '{copy}' still exists, table '{table}' is unchanged: run `stele table delete {copy} --purge`"),
+        }));
+    }
     if !wait.json {
         println!("{}", replaced(table));
     }

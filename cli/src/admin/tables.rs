@@ -165,26 +165,35 @@ pub async fn back_up(source: &SourceArgs, location: &str, wait: &WaitArgs) -> Re
     begin(wait, &Value::Object(document)).await
 }
 
-/// Begins a restore of a backup, or of a kept snapshot, and waits for it.
-pub async fn restore(source: &SourceArgs, selection: &SelectionArgs, name: &str, wait: &WaitArgs) -> Result<()> {
+/// Replaces the help of [`SourceArgs::source`] for a restore, which also takes URLs.
+pub fn describe_restore_source(argument: clap::Arg) -> clap::Arg {
+    let help = "The URL of a table backup or of a repository of cluster backups (s3://, gs://, az:// or file:///), a snapshot \
+                (dataset.name@snapshot), or a raw table (dataset.name) with --at";
+    if argument.get_id() == "source" { argument.help(help) } else { argument }
+}
+
+/// The request that restores a backup, a snapshot or an earlier time. It lacks the new table's name.
+pub fn restore_request(source: &SourceArgs, selection: &SelectionArgs) -> Result<Value> {
     let is_place = source.source.contains("://") || source.source.starts_with('/');
     let SelectionArgs { table, backup } = selection;
     match (is_place, &source.at) {
         (true, at) if table.is_some() => {
-            begin(
-                wait,
-                &json!({"procedure": "restore", "location": source.source, "name": name, "table": table, "backup": backup, "at": at}),
-            )
-            .await
+            Ok(json!({"procedure": "restore", "location": source.source, "table": table, "backup": backup, "at": at}))
         }
         (false, _) if table.is_some() => bail!("--table needs the URL of a repository, but '{}' is none", source.source),
-        (true, None) => begin(wait, &json!({"procedure": "restore", "location": source.source, "name": name})).await,
+        (true, None) => Ok(json!({"procedure": "restore", "location": source.source})),
         (true, Some(_)) => bail!("a backup has only one point in time: omit --at, or name the --table of a cluster backup"),
         (false, None) if !source.source.contains('@') => {
             bail!("'{}' is neither a backup location nor a snapshot: write a URL, dataset.name@snapshot, or add --at TIME", source.source)
         }
-        (false, _) => clone(source, name, wait).await,
+        (false, _) => source.document("clone").map(Value::Object),
     }
+}
+
+/// Begins the restore of a [`restore_request`], and waits for it.
+pub async fn restore(mut request: Value, name: &str, wait: &WaitArgs) -> Result<()> {
+    request["name"] = json!(name);
+    begin(wait, &request).await
 }
 
 /// Refuses to drop a table from now on, or allows it again.

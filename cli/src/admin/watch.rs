@@ -127,7 +127,8 @@ pub async fn wait_for(client: &Client, wait: &WaitArgs, StartedProcedure { id, w
     }
 }
 
-async fn procedures(client: &Client) -> Result<Vec<Value>> {
+/// The running and the recently finished procedures.
+pub async fn procedures(client: &Client) -> Result<Vec<Value>> {
     let mut answer: Value = client.get(&["admin", "procedures"]).await?;
     Ok(answer["procedures"].as_array_mut().map(std::mem::take).unwrap_or_default())
 }

@@ -78,6 +78,20 @@ pub struct Table {
     /// Present if the table stores a secondary index. Such a table is hidden: no name leads to it, and no listing has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<Box<IndexOf>>,
+    /// The erasures of the clusters that it was restored from. They apply only to this table and its copies.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub imported_erasures: Vec<ImportedErasures>,
+}
+
+/// The entries of another cluster's erasure ledger that apply to a table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportedErasures {
+    /// Names the records of that ledger.
+    pub ledger: String,
+    /// The table's `subject.kind` in that cluster.
+    pub kind: String,
+    /// The version of that ledger at the restore. Entries that later restores import do not apply.
+    pub version: u64,
 }
 
 /// All that the entries of an index depend on. If any of it changes, the master replaces the index.
@@ -245,6 +259,7 @@ impl Table {
             grace: None,
             history_from: None,
             dropped: None,
+            imported_erasures: Vec::new(),
             index: None,
         })
     }

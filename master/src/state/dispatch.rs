@@ -53,6 +53,7 @@ pub fn apply(state: &mut ClusterState, entry: &Entry) -> Result<Reply> {
     };
     undo::history::follow_tables(state, &mut next, entry.at);
     backups::follow(state, &mut next, entry.at)?;
+    backups::collect_imports(state, &mut next);
     indexes::follow(state, &mut next, entry.at);
     if next != *state {
         next.version += 1;

@@ -36,7 +36,7 @@ mod view;
 #[cfg(test)]
 mod tests;
 
-pub use backups::{Ledger, RestoreNotes, RestoredState, TableVersion, Versions, due_backup_operation};
+pub use backups::{Ledger, RestoreNotes, RestoredState, TableVersion, Versions, due_backup_operation, import_erasures};
 pub use derived::retirement::overdue as overdue_retired;
 pub use dispatch::apply;
 pub use legacy::{apply_repaired, declared_specs, repair_backup, repair_state};
@@ -51,6 +51,7 @@ pub use tables::system::{named_environments, outdated_system_tables};
 pub use tablets::pins::Pins;
 pub use tablets::procedures::{FinishedProcedure, Step, TabletProcedure, new_tablets};
 pub use tablets::tablet_gc::ObsoleteTablet;
+pub use undo::dropped::check_replace;
 pub use upstream_closure::upstream_state;
 pub use view::{catalog, catalog_changes, desired, desired_tablet, touched};
 

@@ -129,22 +129,6 @@ def test_no_restore_brings_back_an_erased_subject_or_a_revoked_token(binary: str
         assert rows(new, "select id from crm.again") == [["bob"]]
 
 
-def test_the_erasures_of_another_cluster_reach_no_existing_table(binary: str, tmp_path: Path, repository: str) -> None:
-    people = {"name": "crm.people", "key": [{"id": "string"}], "subject": {"column": "id"}}
-    with original(binary, tmp_path) as old:
-        old.rest.post("/v1/tables", people)
-        old.rest.ingest("crm.people", [{"id": "ann"}, {"id": "bob"}])
-        back_up(old, repository)
-        old.cli("privacy", "erase", "ann", "--no-wait")
-
-    (tmp_path / "other").mkdir()
-    with original(binary, tmp_path / "other") as other:
-        other.rest.post("/v1/tables", people)
-        assert "erasures of another cluster" in refused(other, "admin", "restore", repository, "crm.copy", "--table", "crm.people")
-        other.rest.ingest("crm.people", [{"id": "ann"}])
-        assert rows(other, "select id from crm.people") == [["ann"]]
-
-
 @pytest.mark.long
 def test_a_receipt_names_the_backups(binary: str, tmp_path: Path, repository: str) -> None:
     with original(binary, tmp_path) as old:

@@ -264,7 +264,7 @@ impl<'a> Procedure<'a> {
             (erasure.state, erasure.finished_at, erasure.waiting_for) = (ErasureState::Done, Some(now.to_rfc3339()), None);
             erasure.remains.clone_from(&remains);
             // A quarantined table has got its name meanwhile.
-            for table in scope.raw.iter().filter_map(|table| catalog.table_by_id(table.id)) {
+            for table in tables.iter().filter_map(|table| catalog.table_by_id(table.id)) {
                 erasure.table(table).table.clone_from(&table.name);
             }
             // A table can lose its subject, or be replaced by one without, after its purge.

@@ -153,6 +153,9 @@ pub enum ProcedureRequest {
         at: Option<String>,
         /// The name of the new table, as `dataset.name`.
         name: String,
+        /// The table that the new one is meant to replace. The request fails at once if that replacement would be refused.
+        #[serde(default)]
+        replaces: Option<String>,
     },
     /// Copy a table to a location outside the cluster.
     Backup {
@@ -182,6 +185,9 @@ pub enum ProcedureRequest {
         /// With `table`: an RFC 3339 time that the repository can restore.
         #[serde(default)]
         at: Option<String>,
+        /// The table that the new one is meant to replace. The request fails at once if that replacement would be refused.
+        #[serde(default)]
+        replaces: Option<String>,
     },
 }
 
@@ -369,11 +375,15 @@ pub async fn begin(State(app): State<Arc<App>>, Json(wanted): Json<ProcedureRequ
         ProcedureRequest::Flush { table, tablet } => maintain(&app, table, tablet.map(TabletId), Maintenance::Flush)?,
         ProcedureRequest::Compact { table, tablet } => maintain(&app, table, tablet.map(TabletId), Maintenance::Compact)?,
         ProcedureRequest::Scrub { table, tablet } => maintain(&app, table, tablet.map(TabletId), Maintenance::Scrub)?,
-        ProcedureRequest::Clone { table, snapshot, at, name } => Command::CloneTable { source: source(table, snapshot, at)?, name },
+        ProcedureRequest::Clone { table, snapshot, at, name, replaces } => {
+            backups::check_replace(&app, Command::CloneTable { source: source(table, snapshot, at)?, name }, replaces).await?
+        }
         ProcedureRequest::Backup { table, snapshot, at, location } => {
             Command::BackupTable { source: source(table, snapshot, at)?, location }
         }
-        ProcedureRequest::Restore { location, name, table, backup, at } => backups::restore(location, name, table, backup, at)?,
+        ProcedureRequest::Restore { location, name, table, backup, at, replaces } => {
+            backups::check_replace(&app, backups::restore(location, name, table, backup, at)?, replaces).await?
+        }
     };
     start_procedure(&app, command).await
 }

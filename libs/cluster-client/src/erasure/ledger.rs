@@ -7,10 +7,10 @@ use bytes::Bytes;
 use common::ids::{FamilyId, TableId};
 use common::row::packed::PackedRows;
 use common::row::{Mutation, Row};
-use common::schema::Table;
+use common::schema::{ImportedErasures, Table};
 use common::value::Value;
 use common::{Error, Result};
-use protocol::catalog::erasure::{FOREIGN_KEYS, LEDGER_ENTRIES, LEDGER_KEY};
+use protocol::catalog::erasure::{IMPORTED_KEYS, LEDGER_ENTRIES, LEDGER_KEY, imported_entries};
 use protocol::catalog::{Catalog, Record, RecordWrite};
 use protocol::rpc::tablet::Conditional;
 use ring::hmac;
@@ -45,8 +45,12 @@ impl LedgerKey {
     /// The record key of a subject, whose identifier is written as [`Value::to_text`] does.
     #[must_use]
     pub fn entry(&self, kind: &str, subject: &str) -> String {
+        format!("{LEDGER_ENTRIES}{}", self.hash(kind, subject))
+    }
+
+    fn hash(&self, kind: &str, subject: &str) -> String {
         let hash = hmac::sign(&self.0, format!("{kind}\0{subject}").as_bytes());
-        format!("{LEDGER_ENTRIES}{}", URL_SAFE_NO_PAD.encode(&hash.as_ref()[..HASH_BYTES]))
+        URL_SAFE_NO_PAD.encode(&hash.as_ref()[..HASH_BYTES])
     }
 }
 
@@ -55,8 +59,10 @@ impl LedgerKey {
 pub struct ErasedRows {
     catalog: Arc<Catalog>,
     table: Arc<Table>,
-    /// The cluster's own key, and those that came with tables from the backups of other clusters.
-    keys: Vec<LedgerKey>,
+    /// The cluster's own key.
+    key: Option<LedgerKey>,
+    /// The erasures that came with the table from other clusters. They precede all of this cluster's.
+    imports: Vec<(LedgerKey, ImportedErasures)>,
     kind: String,
     place: SubjectPlace,
     /// Subjects of later erasures do not count.
@@ -66,17 +72,22 @@ pub struct ErasedRows {
 }
 
 impl ErasedRows {
-    /// `None` if the table has no subject, or the cluster has erased none.
+    /// `None` if the table has no subject, or no erasure applies to it.
     ///
     /// It takes an id, because the declaration must be the catalog's. A long-lived writer's copy of the table can be older.
     #[must_use]
     pub fn of(catalog: &Arc<Catalog>, table: TableId) -> Option<Self> {
         let table = catalog.tables.stored(table)?;
         let subject = table.spec.subject.as_ref()?;
-        let (key, place) = (LedgerKey::of(catalog)?, SubjectPlace::of(table, &subject.column)?);
-        let (table, kind) = (table.clone(), subject.kind.clone());
-        let keys = std::iter::once(key).chain(catalog.records_under(FOREIGN_KEYS).map(|record| LedgerKey::from_record(record))).collect();
-        Some(Self { catalog: catalog.clone(), table, keys, kind, place, last_erasure: u64::MAX, last: None })
+        let with_key = |import: &ImportedErasures| {
+            catalog.record(&format!("{IMPORTED_KEYS}{}", import.ledger)).map(|record| (LedgerKey::from_record(record), import.clone()))
+        };
+        let (key, imports) = (LedgerKey::of(catalog), Vec::from_iter(table.imported_erasures.iter().filter_map(with_key)));
+        if key.is_none() && imports.is_empty() {
+            return None;
+        }
+        let (place, kind) = (SubjectPlace::of(table, &subject.column)?, subject.kind.clone());
+        Some(Self { catalog: catalog.clone(), table: table.clone(), key, imports, kind, place, last_erasure: u64::MAX, last: None })
     }
 
     /// Leaves out the subjects of erasures after this one.
@@ -180,10 +191,12 @@ impl ErasedRows {
             return *erased;
         }
         let text = subject.to_text();
-        let is_entered = |key: &LedgerKey| {
-            self.catalog.record(&key.entry(&self.kind, &text)).is_some_and(|entry| entry.parse().unwrap_or(0_u64) <= self.last_erasure)
+        let is_entered = |entry: String, last: u64| self.catalog.record(&entry).is_some_and(|entry| entry.parse().unwrap_or(0_u64) <= last);
+        let is_imported = |(key, import): &(LedgerKey, ImportedErasures)| {
+            is_entered(imported_entries(&import.ledger) + &key.hash(&import.kind, &text), import.version)
         };
-        let erased = self.keys.iter().any(is_entered);
+        let erased = self.key.as_ref().is_some_and(|key| is_entered(key.entry(&self.kind, &text), self.last_erasure))
+            || self.imports.iter().any(is_imported);
         self.last = Some((subject, erased));
         erased
     }

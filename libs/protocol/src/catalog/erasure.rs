@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 
 /// The prefix of the ledger's keys and entries.
 pub const LEDGER: &str = "ledger/";
-/// The prefix of the keys of other clusters, whose entries came with a table from their backups.
-pub const FOREIGN_KEYS: &str = "ledger/keys/";
 /// The record with the secret key of the ledger's hashes. It exists from the first erasure on.
 pub const LEDGER_KEY: &str = "ledger/key";
 /// The prefix of the ledger's entries. A keyed hash of the subject follows, and the value is the id of its erasure.
 pub const LEDGER_ENTRIES: &str = "ledger/s/";
+/// The prefix of the secret keys of imported ledgers. An [id](common::schema::ImportedErasures::ledger) follows.
+pub const IMPORTED_KEYS: &str = "imported/key/";
 /// The prefix of the [`QuarantinedTable`] records.
 pub const QUARANTINE: &str = "erasure/quarantine/";
 /// The prefix of the tables whose rows are older than their subject, and have yet to be compared with the ledger. The value is the
@@ -27,6 +27,12 @@ pub const DONE: &str = "erasure/done/";
 pub const RESTORE_STEP: &str = "erasure/restored";
 /// The runner's name in the claims of an erasure.
 pub const ERASURE_RUNNER: &str = "erasure";
+
+/// The prefix of the entries of an imported ledger. A keyed hash follows, and the value is the ledger's version that added it.
+#[must_use]
+pub fn imported_entries(ledger: &str) -> String {
+    format!("imported/s/{ledger}/")
+}
 
 /// How far a restored cluster is in applying its ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,9 +3,10 @@
 use super::procedures::{follow_repository, write_ledger};
 use crate::backup::cluster::{Claim, Repository, SelectedTable};
 use crate::server::node::Node;
+use crate::{backup, state};
 use common::{Error, Result};
 use protocol::catalog::backups::BackupSchedule;
-use protocol::rpc::master::{BackupCommand, Command};
+use protocol::rpc::master::{BackupCommand, Command, CopySource, TableSelection};
 
 /// The first log format that has these requests.
 pub(in crate::server) const FORMAT: u32 = super::schedule::BACKUP_FORMAT;
@@ -38,15 +39,32 @@ pub(in crate::server) async fn prepare(node: &Node, request: BackupCommand) -> R
             prepare_resume(node, take_over).await?;
             BackupCommand::Resume { take_over }
         }
-        BackupCommand::RestoreTable { location, name, selection } => {
-            let repository = Repository::open(&location, node.backup_key_file()).await?;
-            let table = SelectedTable::read(repository, &selection).await?;
-            let restore = Command::RestoreTable { location, name, contents: Some(Box::new(table.contents())) };
-            return Ok(restore.with_records(table.missing_erasures(&node.state().state)?));
-        }
+        BackupCommand::RestoreTable { location, name, selection } => return restore(node, location, name, &selection).await,
         other => other,
     };
     Ok(Command::Backups { action })
+}
+
+async fn restore(node: &Node, location: String, name: String, selection: &TableSelection) -> Result<Command> {
+    let repository = Repository::open(&location, node.backup_key_file()).await?;
+    SelectedTable::read(repository, selection).await?.restore(location, name, &node.state().state)
+}
+
+/// Answers [`BackupCommand::CheckReplace`].
+///
+/// # Errors
+/// Those of the restore or clone, and those of the replacement.
+pub(in crate::server) async fn check_replace(node: &Node, table: &str, name: String, source: CopySource) -> Result<()> {
+    node.read_index.confirm_leadership().await?;
+    let copy = match source {
+        CopySource::Table(source) => Command::CloneTable { source, name },
+        CopySource::TableBackup(location) => {
+            let contents = Some(Box::new(backup::read(&location).await?.contents()));
+            Command::RestoreTable { location, name, contents }
+        }
+        CopySource::ClusterBackup(location, selection) => restore(node, location, name, &selection).await?,
+    };
+    state::check_replace(&node.state().state, table, &copy, node.clock.now())
 }
 
 async fn usable(node: &Node, location: &str) -> Result<String> {

@@ -116,6 +116,10 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
 
 async fn cluster_backups(node: &Arc<Node>, action: BackupCommand, author: Author) -> Result<Reply> {
     check_format(node, requests::FORMAT, "use cluster backups").await?;
+    if let BackupCommand::CheckReplace { table, name, source } = action {
+        Box::pin(requests::check_replace(node, &table, name, source)).await?;
+        return Ok(Reply::Done { catalog: node.state().state.version });
+    }
     if matches!(action, BackupCommand::RestoreTable { .. }) {
         // The restored manifests may have seq caps.
         check_history(node).await?;

@@ -44,7 +44,9 @@ pub(crate) fn run_command(state: &mut ClusterState, command: &BackupCommand, at:
             stored::set_schedule(state, schedule.as_ref(), at).map(done)
         }
         BackupCommand::Forget { location } => forget(state, &backups, location).map(done),
-        BackupCommand::RestoreTable { .. } => Err(Error::internal("the leader has not read the table that is to be restored")),
+        BackupCommand::RestoreTable { .. } | BackupCommand::CheckReplace { .. } => {
+            Err(Error::internal("the leader has not read the table that is to be restored"))
+        }
         BackupCommand::Resume { .. } => resume(state, &backups, at).map(done),
     }
 }

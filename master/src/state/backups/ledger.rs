@@ -114,6 +114,7 @@ impl Ledger {
         retain(&mut state.records, |key, _| !is_ledger_record(key) && !key.strip_prefix(OPEN).is_some_and(|id| done.contains(id)));
         state.records.extend(self.records.iter().map(|record| (record.key.clone(), record.clone())));
         state.version = state.version.max(self.version);
-        may_hold && state.records.contains_key(LEDGER_KEY)
+        // Without a key, the unfinished work is that of imported erasures.
+        may_hold && (is_unfinished || state.records.contains_key(LEDGER_KEY))
     }
 }

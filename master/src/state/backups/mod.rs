@@ -5,6 +5,7 @@
 //! - `due` decides when the schedule and the expiry begin a procedure.
 //! - `versions` names the version of every table in one state.
 //! - `ledger` selects the records that a repository always has in their newest form.
+//! - `imports` keeps the ledgers of other clusters for the tables that were restored from them.
 //! - `restore` turns the state in a backup into that of a new cluster.
 //! - `derived_tables` installs one restored derived table.
 //! - `stored` reads and writes the replicated records.
@@ -12,6 +13,7 @@
 mod commands;
 mod derived_tables;
 mod due;
+mod imports;
 mod ledger;
 mod restore;
 mod steps;
@@ -21,6 +23,8 @@ mod versions;
 pub(super) use commands::run_command;
 pub(super) use derived_tables::{follow_name, install as install_derived};
 pub use due::due_backup_operation;
+pub(super) use imports::collect as collect_imports;
+pub use imports::import_erasures;
 pub use ledger::Ledger;
 pub use restore::{RestoreNotes, RestoredState};
 pub(super) use steps::{follow, run_step};

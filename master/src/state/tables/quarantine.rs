@@ -10,12 +10,12 @@ use common::ids::{ProcedureId, TableId};
 use common::schema::TableKind;
 use common::time::Micros;
 use protocol::catalog::RecordWrite;
-use protocol::catalog::erasure::{LEDGER_KEY, QUARANTINE, QuarantinedTable};
-use protocol::environment::{LOADING, name_in};
+use protocol::catalog::erasure::{QUARANTINE, QuarantinedTable};
+use protocol::environment::{LOADING, name_in, split};
 use protocol::rpc::master::SnapshotStage;
 use std::sync::Arc;
 
-/// Ends a table procedure, and quarantines its new table if that has a subject and the cluster has erased any.
+/// Ends a table procedure, and quarantines its new table if that has a subject to which an erasure can apply.
 pub(crate) fn finish_procedure(state: &mut ClusterState, procedure: ProcedureId, at: Micros) -> Result<()> {
     let running = state.copies.get(&procedure).filter(|p| p.is_under_way() && p.begins().is_none());
     let restored = running.is_some_and(|p| p.snapshot(procedure) != Some(procedure));
@@ -28,10 +28,12 @@ pub(crate) fn finish_procedure(state: &mut ClusterState, procedure: ProcedureId,
     if let Some(stored) = state.tables.get_mut(&table.id) {
         Arc::make_mut(stored).spec.subject = Some(subject);
     }
-    if !state.records.contains_key(LEDGER_KEY) {
+    if !state.has_erasures_for(&table) {
         return Ok(());
     }
-    ddl::rename(state, table.id, &name_in(&format!("{LOADING}{procedure}"), &table.name));
+    // A definition under two environments would count as one of a user's environment, which gets system tables.
+    let plain = if has_definition { split(&table.name).1 } else { table.name.clone() };
+    ddl::rename(state, table.id, &name_in(&format!("{LOADING}{procedure}"), &plain));
     let record = QuarantinedTable { table: table.id, name: table.name.clone(), procedure, restored };
     records::write(state, &[RecordWrite::put(key(table.id), &record)?], at)
 }
@@ -47,6 +49,10 @@ pub(crate) fn release(state: &mut ClusterState, table: TableId, at: Micros) -> R
         Some(format!("another table '{name}' was created meanwhile: choose another name"))
     } else {
         ddl::rename(state, table, &name);
+        // From here on, the inputs of a derived table decide whose rows it has.
+        if let Some(derived) = state.tables.get_mut(&table).filter(|table| table.kind == TableKind::Derived) {
+            Arc::make_mut(derived).imported_erasures.clear();
+        }
         None
     };
     if let Some(procedure) = state.copies.get_mut(&procedure).map(Arc::make_mut) {

@@ -5,7 +5,6 @@ use common::ids::Seq;
 use common::schema::{ROLLUP_SUFFIX, Table};
 use common::time::Micros;
 use common::{Error, Result};
-use protocol::catalog::erasure::LEDGER_KEY;
 use std::sync::Arc;
 
 /// The deployed roll-up of a metrics table.
@@ -65,7 +64,7 @@ pub(super) fn copy_target(state: &ClusterState, copy: &Table) -> Result<(Arc<Tab
     if state.derived.get(&rollup.id).is_some_and(|derived| derived.windows.meets(Micros::MIN, source.sealed_before())) {
         return refuse("it has expired hours of its own, which would be lost: copy both tables under a new name");
     }
-    if rollup.spec.subject.is_some() && state.records.contains_key(LEDGER_KEY) {
+    if rollup.spec.subject.is_some() && state.has_erasures_for(copy) {
         return refuse("it may hold erased subjects: copy it in a cluster without erasures");
     }
     Ok((rollup.clone(), source.clone()))

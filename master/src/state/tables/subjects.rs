@@ -10,7 +10,7 @@ use common::ids::TableId;
 use common::schema::{SubjectSpec, Table, TableKind, TableSpec};
 use common::time::Micros;
 use protocol::catalog::RecordWrite;
-use protocol::catalog::erasure::{LEDGER_KEY, UNCHECKED};
+use protocol::catalog::erasure::UNCHECKED;
 use protocol::environment::{self, undo::ENABLED};
 use std::sync::Arc;
 
@@ -71,7 +71,7 @@ fn is_copy(state: &ClusterState, copy: &Table, table: &Table) -> bool {
 
 /// Has a gateway compare the table's rows with the ledger.
 fn request_check(state: &mut ClusterState, table: TableId, at: Micros) -> Result<()> {
-    if !state.records.contains_key(LEDGER_KEY) {
+    if !state.tables.get(&table).is_some_and(|table| state.has_erasures_for(table)) {
         return Ok(());
     }
     let write = RecordWrite::put(format!("{UNCHECKED}{table}"), &(table, state.version))?;

@@ -10,7 +10,7 @@
 //! the entry that ends the procedure.
 
 use super::snapshots::{self, WHY_SCHEDULE};
-use super::{dropped_origins, environment_clones, rollups};
+use super::{dropped_origins, environment_clones, rollups, subjects};
 use crate::state::model::names::check_dataset;
 use crate::state::tablets::tablet_gc;
 use crate::state::{ClusterState, PlannedTablet, TableOperation, TableProcedure, TableStep, Tablet};
@@ -156,6 +156,9 @@ pub(crate) fn restore_table(
         Some(definition) => check_derived_copy(state, &table, &contents.table, &definition.inputs)?,
         None => check_copy(state, &table)?,
     }
+    if contents.selection.is_some() && !table.imported_erasures.is_empty() {
+        check_subject_column(state, &table)?;
+    }
     let version = rollups::copy_version(contents.parts.iter().map(|part| part.seq)).filter(|_| table.kind == TableKind::Derived);
     let parts = contents.parts.iter();
     let makes = parts.map(|p| PlannedTablet { tablet: state.ids.tablet(), range: p.range.clone(), from: p.tablet }).collect();
@@ -167,6 +170,18 @@ pub(crate) fn restore_table(
         procedure.warning = Some(procedure.warning.take().into_iter().chain([warning]).collect::<Vec<_>>().join("; "));
     }
     Ok(id)
+}
+
+/// A restored table takes the subject of its namesake in this cluster. Imported erasures need the column that they had.
+fn check_subject_column(state: &ClusterState, copy: &Table) -> Result<()> {
+    match subjects::of_origin(state, copy, true).zip(copy.spec.subject.as_ref()) {
+        Some((here, there)) if here.column != there.column => Err(Error::refused(format!(
+            "the table's subject is '{}' in the backup, but '{}' in this cluster, so the backup's erasures cannot be applied: \
+             restore it into another cluster, and copy the rows from there",
+            there.column, here.column
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// A derived table comes back with its definition, so it keeps its name and needs its inputs.

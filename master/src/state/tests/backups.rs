@@ -26,7 +26,7 @@ enum Disposition {
 }
 
 /// A record of each namespace, and of each part of a namespace that has its own disposition.
-const RECORDS: [(&str, Disposition); 26] = [
+const RECORDS: [(&str, Disposition); 27] = [
     ("access/policy", Disposition::Restored),
     ("auth/quota/ann", Disposition::Newest),
     ("auth/token/1", Disposition::Newest),
@@ -46,6 +46,7 @@ const RECORDS: [(&str, Disposition); 26] = [
     ("history/cluster", Disposition::Changed),
     ("history/tables/1", Disposition::Restored),
     ("indexes/uses/1", Disposition::Restored),
+    ("imported/s/1/1", Disposition::Restored),
     ("ledger/s/1", Disposition::Newest),
     ("progress/source/shop/position", Disposition::Restored),
     ("progress/source/shop/verified/a", Disposition::Restored),

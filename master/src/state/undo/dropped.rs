@@ -15,13 +15,13 @@ use protocol::catalog::Record;
 use protocol::catalog::table_state::freshness_key;
 use protocol::environment::undo::{ENABLED, dropped_environment};
 use protocol::environment::{self, name_in};
-use protocol::rpc::master::{UNDO_TTL, UndoCommand};
+use protocol::rpc::master::{Command, UNDO_TTL, UndoCommand};
 use std::sync::Arc;
 
 /// The most dropped tables that are kept. Beyond it, the oldest is deleted early.
 const MAX_DROPPED: usize = 1_000;
 
-/// Applies [`Command::DropTable`](protocol::rpc::master::Command::DropTable). A table of an environment is dropped for good.
+/// Applies [`Command::DropTable`]. A table of an environment is dropped for good.
 ///
 /// # Errors
 /// As [`ddl::drop_raw`].
@@ -170,10 +170,29 @@ fn replace(state: &mut ClusterState, name: &str, with: &str, at: Micros) -> Resu
     Ok(())
 }
 
+/// Checks that the table that a restore or a clone would create can replace the table `name`.
+///
+/// # Errors
+/// Those of `copy`, and those of the replacement.
+pub fn check_replace(state: &ClusterState, name: &str, copy: &Command, at: Micros) -> Result<()> {
+    let context = |e: Error| e.context(format!("cannot replace table '{name}'"));
+    let (old, mut trial) = (ddl::droppable(state, name).map_err(context)?, state.clone());
+    let procedure = match copy.plain() {
+        Command::CloneTable { source, name } => table_procedures::clone_table(&mut trial, source, name, at)?,
+        Command::RestoreTable { location, name, contents } => {
+            table_procedures::restore_table(&mut trial, location, name, contents.as_deref(), at)?
+        }
+        _ => return Err(Error::internal("only a restore or a clone can replace a table")),
+    };
+    let planned = trial.copies.get(&procedure).and_then(|procedure| procedure.new_table());
+    successor(&old, planned.ok_or_else(|| Error::internal("the procedure creates no table"))?).map(drop).map_err(context)
+}
+
 /// The copy with the name and the spec of the table that it replaces.
 fn successor(old: &Table, copy: &Table) -> Result<Table> {
     if old.id == copy.id || !copy.origins.contains(&old.name) {
-        return Err(Error::refused("that is no copy of it: restore or clone it first, and name the new table"));
+        let origin = copy.origins.first().unwrap_or(&copy.name);
+        return Err(Error::refused(format!("'{origin}' is no copy of it: use a backup, snapshot or clone of '{}'", old.name)));
     }
     if !environment::of(&old.name).is_empty() || !environment::of(&copy.name).is_empty() {
         return Err(Error::refused("a table of an environment cannot be replaced: use tables of production"));

@@ -3,7 +3,6 @@
 use crate::state::{ClusterState, differences};
 use common::schema::{Table, TableKind};
 use common::time::Micros;
-use protocol::catalog::erasure::LEDGER_KEY;
 use protocol::environment;
 use std::sync::Arc;
 
@@ -17,7 +16,7 @@ pub(crate) fn follow_tables(before: &ClusterState, state: &mut ClusterState, at:
             if old.history() == table.history() { old.history_from } else { old.history_from.max(Some(kept)) }
         });
         // Erasures have passed over the earlier states of a table that had another subject, and of the tables derived from it.
-        if old.is_some_and(|old| subject(old) != subject(&table)) && state.records.contains_key(LEDGER_KEY) {
+        if old.is_some_and(|old| subject(old) != subject(&table)) && state.has_erasures_for(&table) {
             from = None;
             let derived: Vec<_> = state.tables.values().filter(|table| table.kind == TableKind::Derived).cloned().collect();
             derived.iter().for_each(|table| begin(state, table, at, at));

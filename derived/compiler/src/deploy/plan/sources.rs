@@ -46,7 +46,8 @@ pub(super) fn place(compiled: &Compiled, catalog: &Catalog, options: PlanOptions
 /// A new subject deletes rows if the cluster has erased any subjects.
 fn with_ledger_warning(mut change: SourceChange, table: &Table, catalog: &Catalog) -> SourceChange {
     let is_new = |new: &&SubjectSpec| table.spec.subject.as_ref().is_none_or(|old| old.column != new.column || old.kind != new.kind);
-    if let Some(subject) = change.spec.subject.as_deref().filter(is_new).filter(|_| catalog.record(LEDGER_KEY).is_some()) {
+    let has_erasures = catalog.record(LEDGER_KEY).is_some() || !table.imported_erasures.is_empty();
+    if let Some(subject) = change.spec.subject.as_deref().filter(|subject| has_erasures && is_new(subject)) {
         let SubjectSpec { column, kind, .. } = subject;
         change.warnings.push(format!("rows whose {column} is an erased {kind} are erased too, for good: `stele privacy list` shows that"));
     }

@@ -10,7 +10,7 @@ use common::time::{Micros, parse_duration};
 use common::{Error, Result};
 use protocol::catalog::backups::{BackupSchedule, BackupSummary, Backups, DEFAULT_BYTES_PER_SECOND, RestorableTimes};
 use protocol::catalog::erasure::RESTORE_STEP;
-use protocol::rpc::master::{BackupCommand, Command, RestoreTarget, TableSelection};
+use protocol::rpc::master::{BackupCommand, Command, CopySource, RestoreTarget, TableSelection};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use utoipa::ToSchema;
@@ -325,6 +325,21 @@ pub(super) fn restore(
         None if target == RestoreTarget::Newest => Ok(Command::RestoreTable { location, name, contents: None }),
         None => Err(Error::invalid("'backup' and 'at' apply to a cluster backup: name its table with 'table'")),
     }
+}
+
+/// Returns the command of a restore or a clone, unless its table could not replace the table `replaces`.
+pub(super) async fn check_replace(app: &App, copy: Command, replaces: Option<String>) -> Result<Command> {
+    let Some(table) = replaces else { return Ok(copy) };
+    let (name, source) = match copy.clone() {
+        Command::CloneTable { source, name } => (name, CopySource::Table(source)),
+        Command::RestoreTable { location, name, .. } => (name, CopySource::TableBackup(location)),
+        Command::Backups { action: BackupCommand::RestoreTable { location, name, selection } } => {
+            (name, CopySource::ClusterBackup(location, selection))
+        }
+        _ => return Err(Error::internal("only a restore or a clone can replace a table")),
+    };
+    app.cluster.submit(Command::Backups { action: BackupCommand::CheckReplace { table, name, source } }).await?;
+    Ok(copy)
 }
 
 fn seconds(member: &str, text: &str) -> Result<u64> {

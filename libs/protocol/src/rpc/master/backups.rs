@@ -1,5 +1,6 @@
 //! Requests about cluster backups.
 
+use super::TableSource;
 use crate::catalog::backups::BackupSchedule;
 use common::time::Micros;
 use serde::{Deserialize, Serialize};
@@ -46,11 +47,32 @@ pub enum BackupCommand {
         /// The table in the repository.
         selection: TableSelection,
     },
+    /// Fails unless a restore or clone could replace a table. The leader answers it, and changes nothing.
+    CheckReplace {
+        /// `dataset.name` of the table to replace.
+        table: String,
+        /// `dataset.name` of the copy.
+        name: String,
+        /// The rows of the copy.
+        source: CopySource,
+    },
     /// Resumes the webhooks and schedules of a restored cluster.
     Resume {
         /// Whether it becomes the owner of the repository that it was restored from.
         take_over: bool,
     },
+}
+
+/// The source of a clone or a restore.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CopySource {
+    /// A table or snapshot of this cluster.
+    Table(TableSource),
+    /// The URL of a table backup.
+    TableBackup(String),
+    /// The URL of a repository, and one of its tables.
+    ClusterBackup(String, TableSelection),
 }
 
 /// A state of the cluster in a repository.

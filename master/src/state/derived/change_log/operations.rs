@@ -83,6 +83,7 @@ fn backup_request(request: &BackupCommand) -> String {
         BackupCommand::Schedule { schedule: None } => "remove the backup schedule".to_owned(),
         BackupCommand::Forget { location } => format!("forget the repository '{}'", without_credentials(location)),
         BackupCommand::RestoreTable { location, name, .. } => restore(location, name).detail,
+        BackupCommand::CheckReplace { table, .. } => format!("check the replacement of table '{table}'"),
         BackupCommand::Resume { take_over: false } => "resume the restored cluster".to_owned(),
         BackupCommand::Resume { take_over: true } => "resume the restored cluster, and take its repository over".to_owned(),
     }
