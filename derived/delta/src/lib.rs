@@ -6,6 +6,7 @@
 //! - `plan`: the entry points. `inputs`: what a step reads. `budget`: its limits.
 //! - `weighted`: rows with signed weights. `probe`: the keys of a lookup. `rows`: rows as comparable bytes.
 //! - `tree`: the operators. `upstream`: what an operator asks of its inputs.
+//! - [`keys`]: infers the unique key of a query's result.
 //! - `state`: the operators that keep rows between steps.
 
 #![allow(dead_code)]
@@ -13,6 +14,7 @@
 mod budget;
 mod error;
 mod inputs;
+pub mod keys;
 mod plan;
 mod probe;
 mod rows;

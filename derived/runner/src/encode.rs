@@ -2,15 +2,19 @@
 //!
 //! - `column` casts an output column to its stored type.
 //! - `interval` converts intervals and durations.
+//! - `key_hash` groups the rows of a table by an inferred key.
 //! - `output` holds the encoded rows.
 
 mod column;
 mod interval;
+mod key_hash;
 mod output;
 
 pub use column::TypedColumn;
+pub use key_hash::KeyHash;
 pub use output::{Output, OutputCell, OutputRow};
 
+use crate::run_spec::RunSpec;
 use arrow::array::RecordBatch;
 use bytes::Bytes;
 use common::edit::EditCell;
@@ -21,6 +25,7 @@ use common::time::{DAY_MICROS, Micros, TimeRange};
 use common::value::{Value, ValueType};
 use common::{Error, Result};
 use derived::artifact::OutputWindow;
+use key_hash::ROW_HASH_BYTES;
 use output::hash_of;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
@@ -44,6 +49,8 @@ pub struct Encoder<'a> {
     window: Option<&'a OutputWindow>,
     /// The unique key, unless the row key sees to it.
     unique: Vec<&'a str>,
+    /// See [`RunSpec::key_layout`].
+    layout: &'a [String],
     output: Output,
     /// Of the row at hand; all keys begin with the same `prefix` bytes.
     key: Vec<u8>,
@@ -64,7 +71,19 @@ impl<'a> Encoder<'a> {
         let is_row_key = table.key_schema().unsalted().iter().all(|part| unique.contains(&part.name));
         let unique = if is_row_key { Vec::new() } else { unique.iter().map(String::as_str).collect() };
         let (key, output, equals, seen) = (table.key_schema().prefix(), Output::default(), HashMap::new(), HashMap::new());
-        Self { table, window, unique, output, prefix: key.len(), key, cells: Vec::new(), equals, seen, run: None }
+        Self { table, window, unique, layout: &[], output, prefix: key.len(), key, cells: Vec::new(), equals, seen, run: None }
+    }
+
+    /// An encoder of the rows of a run, under the keys that its table stores them by.
+    #[must_use]
+    pub fn for_run(work: &'a RunSpec) -> Self {
+        Self { layout: &work.key_layout, ..Self::new(&work.table, work.artifact.window.as_ref(), &work.artifact.unique) }
+    }
+
+    /// The same encoder, for rows whose unique key is checked elsewhere.
+    #[must_use]
+    pub fn unchecked(self) -> Self {
+        Self { unique: Vec::new(), ..self }
     }
 
     /// Tells its rows apart from equal ones of other runs.
@@ -98,7 +117,7 @@ impl<'a> Encoder<'a> {
 
     fn push_batch(&mut self, batch: &RecordBatch, piece: TimeRange) -> Result<()> {
         let first = self.output.rows().len() + 1;
-        let columns = Columns::of(self.table, self.window, &self.unique, batch, first)?;
+        let columns = Columns::of(self, batch, first)?;
         for row in 0..batch.num_rows() {
             self.push_row(&columns, row, piece).map_err(|e| e.context(format!("row {}", first + row)))?;
         }
@@ -114,7 +133,7 @@ impl<'a> Encoder<'a> {
             let value = match (column, &part.role) {
                 (Some(column), _) => column.value(row),
                 (None, PartRole::Salt(salt)) => Some(columns.bucket(self.table, salt, row)?),
-                (None, _) => Some(self.tie_break()),
+                (None, _) => Some(self.tie_break(&columns.layout, row)),
             };
             part.codec.encode(value.as_ref(), &mut self.key).map_err(|e| e.context(format!("key part '{}'", part.name)))?;
         }
@@ -123,14 +142,21 @@ impl<'a> Encoder<'a> {
         Ok(())
     }
 
-    /// The hidden part that tells equal keys apart: what the row holds, then its number among equal rows.
-    fn tie_break(&mut self) -> Value {
+    /// The hidden part that tells equal keys apart: the [`KeyHash`] if there is a layout, what the row holds, and its number among equal
+    /// rows.
+    fn tie_break(&mut self, layout: &[TypedColumn], row: usize) -> Value {
         let mut identity = Sha256::new().chain_update(&self.key).chain_update(hash_of(EditCell::unpack(&self.cells).flatten()));
         self.run.iter().for_each(|run| identity.update(run.0.to_be_bytes()));
         let mut hash = [0; TIE_HASH_BYTES];
         hash.copy_from_slice(&identity.finalize()[..TIE_HASH_BYTES]);
+        let mut tie = hash.to_vec();
+        if !layout.is_empty() {
+            tie = [&KeyHash::of_row(layout, row).0[..], &hash[..ROW_HASH_BYTES]].concat();
+            // Rows are numbered by what their keys have, so the numbers differ also where the shorter hashes collide.
+            hash[ROW_HASH_BYTES..].copy_from_slice(&tie[..TIE_HASH_BYTES - ROW_HASH_BYTES]);
+        }
         let ordinal = self.equals.entry(hash).or_default();
-        let tie = [&hash[..], &ordinal.to_be_bytes()].concat();
+        tie.extend(ordinal.to_be_bytes());
         *ordinal += 1;
         Value::Bytes(tie.into())
     }
@@ -227,11 +253,13 @@ struct Columns {
     declared: Vec<((FamilyId, Bytes), TypedColumn)>,
     unique: Vec<TypedColumn>,
     unique_types: Vec<ValueType>,
+    layout: Vec<TypedColumn>,
     time: Option<TypedColumn>,
 }
 
 impl Columns {
-    fn of(table: &Table, window: Option<&OutputWindow>, unique: &[&str], batch: &RecordBatch, first: usize) -> Result<Self> {
+    fn of(encoder: &Encoder<'_>, batch: &RecordBatch, first: usize) -> Result<Self> {
+        let (table, window, unique) = (encoder.table, encoder.window, &encoder.unique);
         let typed = |name: &str, ty| TypedColumn::of(batch, name, ty, first);
         let key = (table.key.iter()).map(|p| if p.hidden { Ok(None) } else { typed(&p.name, p.codec.ty).map(Some) });
         let unique_types = unique.iter().map(|name| type_of(table, name)).collect::<Result<Vec<_>>>()?;
@@ -243,6 +271,7 @@ impl Columns {
             declared,
             unique: unique.iter().zip(&unique_types).map(|(name, ty)| typed(name, *ty)).collect::<Result<_>>()?,
             unique_types,
+            layout: encoder.layout.iter().map(|name| typed(name, type_of(table, name)?)).collect::<Result<_>>()?,
             time: window.map(|w| typed(&w.time_column, time_type(w))).transpose()?,
         })
     }

@@ -48,6 +48,9 @@ pub struct RunSpec {
     pub run_time: Option<Micros>,
     /// It surely reads few rows.
     pub small: bool,
+    /// The columns of the inferred key by which the table's rows are stored; empty if there are none. The pipeline fills them in.
+    #[serde(default)]
+    pub key_layout: Vec<String>,
     /// The inputs at fixed versions.
     pub inputs: Vec<PinnedInput>,
 }
@@ -101,6 +104,7 @@ impl RunSpec {
             waited_for: Vec::new(),
             run_time: None,
             small: true,
+            key_layout: Vec::new(),
             inputs: Vec::new(),
         }
     }

@@ -157,7 +157,7 @@ impl<'a> Sink<'a> {
     fn of(work: &'a RunSpec) -> Self {
         match &work.artifact.strategy {
             Strategy::Merge(rules) => Self::Parts(PartsEncoder::new(&work.table, &work.artifact, rules)),
-            _ => Self::Plain(Encoder::new(&work.table, work.artifact.window.as_ref(), &work.artifact.unique)),
+            _ => Self::Plain(Encoder::for_run(work)),
         }
     }
 

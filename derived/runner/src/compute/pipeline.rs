@@ -87,6 +87,8 @@ impl RunPipeline {
         let pins = work.inputs.iter().map(|i| (i.table.id, i.version.clone())).collect();
         let mut session = self.sql.session(work.artifact.sql_version, pins)?;
         plan_for_run(&mut session, MAX_LARGE_RUNS);
+        let work =
+            &*refresh::laid_out(&TargetSnapshot { cluster: &self.cluster, table: &work.table, version: base }, &session, work).await?;
         let refresh = refresh::choose(&self.cluster, &session, work, &lookback).await?;
         let refresh = refresh.as_ref();
         record.path = refresh.label();
@@ -259,7 +261,7 @@ fn record_edits(work: &RunSpec, refresh: &dyn Refresh, old: Vec<WindowRecord>, t
         (true, None) => Coverage::SomeRows,
         (true, Some(_)) => Coverage::SomeRowsOfWindows,
     };
-    let new = WindowRecord::of(record.run, work.windows(), &work.fingerprint, &[]);
+    let new = WindowRecord::of(record.run, work.windows(), &work.fingerprint, &[]).with_key_layout(&work.key_layout);
     window_records::edits(&work.table, window_records::update(old, tallies, new, coverage), record.started_at)
 }
 

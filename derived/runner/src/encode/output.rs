@@ -122,9 +122,9 @@ impl Output {
         self.slots.get(at).map(|slot| slot.row(&self.data))
     }
 
-    /// Keeps the rows of some keys.
-    pub fn retain(&mut self, wanted: impl Fn(&[u8]) -> bool) {
-        self.slots.retain(|slot| wanted(slot.row(&self.data).key));
+    /// Keeps some rows.
+    pub fn retain(&mut self, wanted: impl Fn(OutputRow<'_>) -> bool) {
+        self.slots.retain(|slot| wanted(slot.row(&self.data)));
     }
 
     /// Sorts by key.

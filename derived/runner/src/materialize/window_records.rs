@@ -53,6 +53,9 @@ pub struct WindowRecord {
     /// they are only counted then.
     #[serde(rename = "xxh3")]
     pub checksum: Option<u64>,
+    /// The columns whose [hash](crate::encode::KeyHash) starts the key of each row. A release without layouts rewrites rows and record.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub key_layout: Vec<String>,
 }
 
 impl WindowRecord {
@@ -60,7 +63,14 @@ impl WindowRecord {
     #[must_use]
     pub fn of(run: RunId, windows: RangeSet, fingerprint: &str, items: &[RowDigest]) -> Self {
         let checksum = Some(items.iter().fold(0u64, |sum, i| sum.wrapping_add(i.checksum)));
-        Self { key: key(run, &windows), run, windows, fingerprint: fingerprint.into(), rows: items.len() as u64, checksum }
+        let (key, rows) = (key(run, &windows), items.len() as u64);
+        Self { key, run, windows, fingerprint: fingerprint.into(), rows, checksum, key_layout: Vec::new() }
+    }
+
+    /// The same record for rows that are stored by these columns.
+    #[must_use]
+    pub fn with_key_layout(self, columns: &[String]) -> Self {
+        Self { key_layout: columns.to_vec(), ..self }
     }
 
     fn adjust(&mut self, added: Tally, removed: Tally) {

@@ -103,7 +103,7 @@ impl Refresh for DirtyKeys {
     }
 
     fn trim(&self, output: &mut Output) {
-        output.retain(|key| self.rows.contains(key));
+        output.retain(|row| self.rows.contains(row.key));
     }
 
     fn ranges(&self) -> Option<Vec<KeyRange>> {

@@ -6,15 +6,20 @@
 //! - `windows`: all rows of some windows.
 //! - `appended`: the rows that new input rows give.
 //! - `keys`: the rows whose key a change can reach.
+//! - `inferred_keys`: the same for a table that declares no key. `key_layout` infers one.
 //! - `whole`: all rows of a table without windows.
 
 mod appended;
+#[expect(dead_code)]
+mod inferred_keys;
+mod key_layout;
 mod keys;
 mod method;
 mod prefixes;
 mod whole;
 mod windows;
 
+pub use key_layout::laid_out;
 pub use method::{Refresh, Size};
 pub use prefixes::PATH_LABEL as PREFIX_LABEL;
 pub use windows::Windows;

@@ -3,6 +3,7 @@
 //! The stored rows of the run's windows equal the SQL at the input cursors. The affected-row query returns at least the first key
 //! part of every row that differs at the pinned versions. All other rows therefore equal the SQL at the pinned versions already.
 
+use super::key_layout::is_lossless;
 use super::method::Refresh;
 use crate::encode::{Output, TypedColumn};
 use crate::materialize::snapshot::TargetSnapshot;
@@ -16,7 +17,6 @@ use common::key::KeyRange;
 use common::value::ValueType;
 use common::{Error, Result};
 use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::{Column, ScalarValue};
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::logical_plan::Filter;
@@ -126,17 +126,4 @@ async fn changes(cluster: &Arc<Cluster>, work: &RunSpec) -> Result<Option<Change
         changes.add(&input.table, &input.columns, batches)?;
     }
     Ok(Some(changes))
-}
-
-/// Whether different results of the SQL are different stored values. Otherwise a filter on one result misses rows of its prefix.
-fn is_lossless(from: &DataType, to: ValueType) -> bool {
-    match to {
-        ValueType::String => matches!(from, DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View),
-        ValueType::Int64 => from.is_integer(),
-        ValueType::Bool => *from == DataType::Boolean,
-        ValueType::Date => *from == DataType::Date32,
-        ValueType::Timestamp => matches!(from, DataType::Timestamp(TimeUnit::Microsecond, _)),
-        ValueType::Uuid => *from == DataType::FixedSizeBinary(16),
-        _ => false,
-    }
 }

@@ -79,6 +79,7 @@ impl RunSpecBuilder<'_> {
             mixed_with: taken().flat_map(|run| &run.mixed_with).collect::<BTreeSet<_>>().into_iter().cloned().collect(),
             run_time: planned.run_time,
             small,
+            key_layout: Vec::new(),
         })
     }
 

@@ -33,7 +33,7 @@ pub fn encode(job: &Job, queried: Option<(Micros, Micros)>, batch: RecordBatch) 
         }
     } else {
         // The unique key is checked after the shuffle, over all partitions.
-        let mut encoder = Encoder::new(&work.table, work.artifact.window.as_ref(), &[]);
+        let mut encoder = Encoder::for_run(work).unchecked();
         batches.iter().try_for_each(|batch| encoder.push(batch, piece))?;
         let output = encoder.finish()?;
         for row in output.rows().filter(|row| job.covers(row.key)) {

@@ -140,6 +140,7 @@ mod tests {
             resumed: 0,
             run_time: None,
             small: true,
+            key_layout: Vec::new(),
             inputs: Vec::new(),
         };
         let catalog = Catalog { tables: [old, new, other].into_iter().collect(), ..Catalog::default() };

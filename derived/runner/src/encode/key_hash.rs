@@ -1,0 +1,72 @@
+//! Key hashes: the start of the tie-break of a table that is laid out by an inferred key.
+//!
+//! | Layout | Tie-break |
+//! |---|---|
+//! | None | Row hash (16 bytes), ordinal (4) |
+//! | By an inferred key | Key hash (16), row hash (8), ordinal (4) |
+//!
+//! The rows of one key are therefore a key range. Rows that share a key still have different tie-breaks, so no layout can fail a run.
+
+use super::TypedColumn;
+use bytes::Bytes;
+use common::Result;
+use common::key::KeyRange;
+use common::schema::Table;
+use common::value::Value;
+use sha2::{Digest, Sha256};
+
+/// The length of the row hash that follows a key hash. It only tells the few rows of one key apart.
+pub(super) const ROW_HASH_BYTES: usize = 8;
+
+/// The first 16 bytes of the SHA-256 of a key's values, as cells hold them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct KeyHash(pub(super) [u8; 16]);
+
+impl KeyHash {
+    /// The hash of one row of some columns.
+    #[must_use]
+    pub fn of_row(columns: &[TypedColumn], row: usize) -> Self {
+        let mut hash = Sha256::new();
+        columns.iter().for_each(|column| add(&mut hash, column.cell(row, &mut [0; 8]).as_deref()));
+        Self::finish(hash)
+    }
+
+    /// The hash of stored cell values; `None` stands for null.
+    pub fn of_cells<'a>(values: impl IntoIterator<Item = Option<&'a [u8]>>) -> Self {
+        let mut hash = Sha256::new();
+        values.into_iter().for_each(|value| add(&mut hash, value));
+        Self::finish(hash)
+    }
+
+    /// The row keys that start with it, in a table whose only key part is the tie-break. Ranges sort like their hashes.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a table with another key.
+    pub fn range(self, table: &Table) -> Result<KeyRange> {
+        let key = |rest: &[u8]| table.key_schema().encode(&[Some(Value::Bytes(Bytes::from([&self.0[..], rest].concat())))]);
+        // The end is longer than any tie-break.
+        Ok(KeyRange::new(key(&[])?, Some(key(&[u8::MAX; 2 * ROW_HASH_BYTES])?)))
+    }
+
+    fn finish(hash: Sha256) -> Self {
+        let mut start = [0; 16];
+        start.copy_from_slice(&hash.finalize()[..16]);
+        Self(start)
+    }
+}
+
+fn add(hash: &mut Sha256, value: Option<&[u8]>) {
+    hash.update(value.map_or(0, |value| value.len() as u64 + 1).to_be_bytes());
+    hash.update(value.unwrap_or_default());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hashes_are_those_that_stored_keys_have() {
+        let hash = KeyHash::of_cells([Some(&b"ab"[..]), None, Some(&b""[..])]);
+        assert_eq!(u128::from_be_bytes(hash.0), 0x96B9_8736_AD60_A90D_6733_E1AB_ED5E_5B0E);
+    }
+}

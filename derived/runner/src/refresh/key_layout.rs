@@ -1,0 +1,101 @@
+//! Inferred keys: finds the columns that identify a row of a table that declares no key, and the layout of its stored rows.
+//!
+//! A table gets its layout in its first run, and its window record stores it. The layout never changes afterwards, because new row keys
+//! would reach change feeds and exports as changes of all rows. It only groups rows, so it stays right when its columns stop being unique.
+
+use crate::materialize::snapshot::TargetSnapshot;
+use crate::run_spec::RunSpec;
+use crate::window_query::window_plan::{self, name_of};
+use common::Result;
+use common::ids::Seq;
+use common::key::KeyRange;
+use common::schema::{Table, TableKind};
+use common::value::ValueType;
+use common::version::RangeSet;
+use datafusion::arrow::datatypes::{DataType, TimeUnit};
+use datafusion::execution::session_state::SessionState;
+use datafusion::logical_expr::{LogicalPlan, TableScan};
+use derived::artifact::{Artifact, Strategy};
+use derived::compile::TIE_PART;
+use std::borrow::Cow;
+use std::collections::HashMap;
+
+/// The work with its [`RunSpec::key_layout`]: that of the stored rows, or the inferred key in the table's first run.
+///
+/// # Errors
+/// The errors of cluster reads, and `InvalidArgument` if the SQL does not resolve.
+pub async fn laid_out<'a>(base: &TargetSnapshot<'_>, session: &SessionState, work: &'a RunSpec) -> Result<Cow<'a, RunSpec>> {
+    let key_layout = match base.version {
+        Seq::ZERO if may_infer(&work.artifact) => {
+            infer(base, &window_plan::plan(session, &work.artifact.sql).await?, work).await?.unwrap_or_default()
+        }
+        _ if work.artifact.window.is_none() => stored(base).await?,
+        _ => Vec::new(),
+    };
+    Ok(if key_layout.is_empty() { Cow::Borrowed(work) } else { Cow::Owned(RunSpec { key_layout, ..work.clone() }) })
+}
+
+/// The columns by which the stored rows of a table are laid out; empty if there are none.
+///
+/// # Errors
+/// The errors of cluster reads.
+pub async fn stored(table: &TargetSnapshot<'_>) -> Result<Vec<String>> {
+    if !is_keyless(table.table) {
+        return Ok(Vec::new());
+    }
+    let records = table.records(&RangeSet::all()).await?;
+    Ok(records.into_iter().max_by_key(|record| record.run).map(|record| record.key_layout).unwrap_or_default())
+}
+
+/// Whether a definition is plain SQL that is replaced as a whole.
+pub(super) fn may_infer(artifact: &Artifact) -> bool {
+    let has_no_key = matches!(artifact.spec.key.as_slice(), [part] if part.name == TIE_PART && part.hidden);
+    has_no_key && artifact.strategy == Strategy::Replace && artifact.window.is_none() && !artifact.uses_run_time
+}
+
+/// The columns that identify a row of `plan`, which is the definition's SQL. `None` if none are known, or if it has a single row.
+pub(super) async fn infer(base: &TargetSnapshot<'_>, plan: &LogicalPlan, work: &RunSpec) -> Result<Option<Vec<String>>> {
+    let columns = &work.artifact.columns;
+    let usable = |at: usize| columns.get(at).is_some_and(|column| is_lossless(plan.schema().field(at).data_type(), column.ty));
+    let find = |keys: &HashMap<&str, Vec<String>>| {
+        delta::keys::unique_key(plan, &|scan: &TableScan| keys.get(name_of(&scan.table_name).as_str()).cloned(), &usable)
+    };
+    let mut keys: HashMap<_, _> = work.inputs.iter().filter_map(|i| Some((i.table.name.as_str(), declared_key(&i.table)?))).collect();
+    let mut found = find(&keys);
+    if found.is_none() {
+        for input in work.inputs.iter().filter(|input| is_keyless(&input.table)) {
+            let version = input.version.lowest(&KeyRange::ALL);
+            let layout = stored(&TargetSnapshot { cluster: base.cluster, table: &input.table, version }).await?;
+            keys.extend((!layout.is_empty()).then_some((input.table.name.as_str(), layout)));
+        }
+        found = find(&keys);
+    }
+    Ok(found.filter(|key| !key.is_empty()).map(|key| key.into_iter().map(|at| columns[at].name.clone()).collect()))
+}
+
+/// Whether different results of the SQL are different stored values, and equal results the same one.
+pub(super) fn is_lossless(from: &DataType, to: ValueType) -> bool {
+    match to {
+        ValueType::String => matches!(from, DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View),
+        ValueType::Int64 => from.is_integer(),
+        ValueType::Bool => *from == DataType::Boolean,
+        ValueType::Date => *from == DataType::Date32,
+        ValueType::Timestamp => matches!(from, DataType::Timestamp(TimeUnit::Microsecond, _)),
+        ValueType::Uuid => *from == DataType::FixedSizeBinary(16),
+        ValueType::Bytes => matches!(from, DataType::Binary | DataType::LargeBinary | DataType::BinaryView),
+        ValueType::Decimal { scale, .. } => matches!(from, DataType::Decimal128(_, own) if i16::from(*own) == i16::from(scale)),
+        _ => false,
+    }
+}
+
+fn is_keyless(table: &Table) -> bool {
+    table.kind == TableKind::Derived && matches!(table.key.as_slice(), [part] if part.name == TIE_PART && part.hidden)
+}
+
+/// The columns of a table's row key, unless it has a tie-break.
+fn declared_key(table: &Table) -> Option<Vec<String>> {
+    if table.key.is_empty() {
+        return Some(vec![Table::ROW_KEY.to_owned()]);
+    }
+    table.key_schema().unsalted().iter().map(|part| (!part.hidden).then(|| part.name.clone())).collect()
+}
