@@ -1,7 +1,7 @@
 """`stele` processes on loopback, and a cluster of them."""
 
 import subprocess
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
@@ -16,9 +16,18 @@ FREE_PG_PORT = ("--pg-listen", "127.0.0.1:0")
 class Process(Server):
     """A role on a free port. The first group of `ready` finds its address in its output. A restart keeps the address."""
 
-    def __init__(self, command: Sequence[str | Path], log: Path, ready: str = LISTENING, seconds: float = DEADLINE_SECONDS, **options: Any) -> None:
+    def __init__(
+        self,
+        command: Sequence[str | Path],
+        log: Path,
+        ready: str = LISTENING,
+        seconds: float = DEADLINE_SECONDS,
+        variables: Mapping[str, str] | None = None,
+        **options: Any,
+    ) -> None:
         # With this variable a role exits when its stdin closes, so it does not outlive a killed test run.
-        super().__init__([*command, "--listen", "127.0.0.1:0"], log, ready, seconds, {"STELE_END_WITH_STDIN": "1"}, **options)
+        variables = {"STELE_END_WITH_STDIN": "1", **(variables or {})}
+        super().__init__([*command, "--listen", "127.0.0.1:0"], log, ready, seconds, variables, **options)
         self.address = self._command[-1] = self.announced(ready)
 
     @property
@@ -39,12 +48,19 @@ def wait_until_ready(gateway: Process, token: str | None = None, ca_file: Path |
 
 
 @contextmanager
-def up(binary: str | Path, folder: Path, *options: str, token: str | None = None, ca_file: Path | None = None) -> Iterator[Process]:
+def up(
+    binary: str | Path,
+    folder: Path,
+    *options: str,
+    token: str | None = None,
+    ca_file: Path | None = None,
+    variables: Mapping[str, str] | None = None,
+) -> Iterator[Process]:
     """`stele up` with its data and its log in `folder`. A `token` turns authentication on. `ca_file` is for options that turn TLS on."""
     if token:
         (folder / "token").write_text(token)
         options += (f"--admin-token-file={folder}/token",)
-    with Process([binary, "up", "--dir", folder / "data", *options], folder / "up.log") as process:
+    with Process([binary, "up", "--dir", folder / "data", *options], folder / "up.log", variables=variables) as process:
         wait_until_ready(process, token, ca_file)
         yield process
 

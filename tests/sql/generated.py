@@ -2,7 +2,6 @@
 
 import argparse
 import os
-import subprocess
 import sys
 import tempfile
 import time
@@ -15,7 +14,6 @@ sys.path.append(str(Path(__file__).resolve().parents[1]))
 
 from harness import processes
 from harness.rest import wait_for
-from harness.server import environment
 from relational import derived, schema
 from relational.outcomes import FAILURES, Tally, judge
 from relational.queries import Queries
@@ -26,7 +24,6 @@ PROGRESS_QUERIES = 1000
 
 @dataclass(frozen=True)
 class Databases:
-    binary: Path
     gateway: processes.Process
     postgres: Connection
     stele: Connection
@@ -59,13 +56,7 @@ class Databases:
         return judge(self.postgres.run(sql), self.stele.run(self.hint + sql), ordered)
 
     def derived_tables(self, seed: int, numbers: Iterable[int]) -> Iterator[tuple[str, str, str]]:
-        return derived.compare(seed, numbers, self.postgres, self.stele, self.gateway.rest, self.wait_for_runs)
-
-    def wait_for_runs(self) -> None:
-        variables = environment() | {"STELE_URL": f"http://{self.gateway.address}"}
-        done = subprocess.run([self.binary, "derived", "status", "--wait"], env=variables, capture_output=True, text=True, check=False)
-        if done.returncode:
-            raise RuntimeError(f"a derived table has failed:\n{done.stdout}{done.stderr}")
+        return derived.compare(seed, numbers, self.postgres, self.stele, self.gateway.rest)
 
 
 @contextmanager
@@ -80,7 +71,7 @@ def databases(binary: Path, distributed: bool = False, runs: bool = True) -> Ite
         else:
             gateway = stack.enter_context(processes.up(binary, folder, "--workers=2", *options))
         stele = stack.enter_context(closing(Connection("127.0.0.1", gateway.pg_port)))
-        yield Databases(binary, gateway, stack.enter_context(reference()), stele, "/*+ tasks(3) */ " * distributed)
+        yield Databases(gateway, stack.enter_context(reference()), stele, "/*+ tasks(3) */ " * distributed)
 
 
 def main() -> int:

@@ -10,7 +10,7 @@ AMBIGUITIES = ("42702", "42P09", "42712")
 # A refusal is unclear if it is no fault of the query, or if it describes the planner and not the query.
 UNCLEAR_CLASSES = ("08", "53", "57", "58", "XX")
 UNCLEAR = re.compile(r"(?i)internal error|optimizer|physical|datafusion|schema|arrow|outer_ref|no field named|non-nullable|\b__[a-z]")
-FAILURES = ("different", "ambiguity accepted", "unclear refusal")
+FAILURES = ("different", "ambiguity accepted", "unclear refusal", "no delta")
 
 
 def judge(expected: Result, found: Result, ordered: bool = False) -> tuple[str, str]:
