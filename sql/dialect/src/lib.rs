@@ -51,7 +51,7 @@ pub use deviations::{DEVIATIONS, Deviation, deviations};
 pub use error::{into_datafusion, wrapped_error};
 pub use grammar::{WarehouseDialect, syntax_corrections, take_system_times};
 pub use inventory::Inventory;
-pub use numeric::{ExactFloatSum, exact_sum_state, fixed_type, functions_of_type, is_exact_sum, make_sums_exact};
+pub use numeric::{ExactFloatSum, exact_float_sum, exact_sum_state, fixed_type, functions_of_type, is_exact_sum, make_sums_exact};
 use parts::Parts;
 pub use relational::{JoinInputExec, expand_grouping_sets};
 pub use rollup::merging_rollups;

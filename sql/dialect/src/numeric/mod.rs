@@ -37,7 +37,7 @@ mod zeros;
 
 use crate::parts::Parts;
 pub(crate) use aggregates::internal_aggregates;
-pub use aggregates::{ExactFloatSum, exact_sum_state, is_exact_sum, make_sums_exact};
+pub use aggregates::{ExactFloatSum, exact_float_sum, exact_sum_state, is_exact_sum, make_sums_exact};
 pub(crate) use corrections::corrections;
 pub use float::{parse as parse_float, to_text as float_text};
 pub use integer_type::{IntegerType, integer_type};

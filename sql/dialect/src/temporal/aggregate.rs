@@ -95,7 +95,9 @@ fn intervals(values: &[ArrayRef]) -> impl Iterator<Item = Interval> + '_ {
 impl State {
     fn add(&mut self, value: Interval, count: i64) -> Result<()> {
         let is_min = self.operation == Operation::Min;
-        let beats = |other: &Interval| if is_min { value.length() < other.length() } else { value.length() > other.length() };
+        // Among intervals of one length, such as one month and 30 days, the row order must not decide.
+        let rank = |interval: &Interval| (interval.length(), interval.months, interval.days);
+        let beats = |other: &Interval| if is_min { rank(&value) < rank(other) } else { rank(&value) > rank(other) };
         if matches!(self.operation, Operation::Sum | Operation::Avg) {
             self.value.micros.checked_add(value.micros).ok_or_else(|| into_datafusion(interval::out_of_range()))?;
             self.value = self.value.plus(value);
@@ -104,8 +106,7 @@ impl State {
                 candidates.pop_back();
             }
             candidates.push_back(value);
-        } else if self.count == 0 || beats(&self.value) || value.length() == self.value.length() {
-            // Of equal intervals, PostgreSQL keeps the last.
+        } else if self.count == 0 || beats(&self.value) {
             self.value = value;
         }
         self.count += count;

@@ -48,6 +48,12 @@ pub fn make_sums_exact(plan: LogicalPlan, version: SqlVersion) -> Result<Logical
     Ok(rewritten?.data)
 }
 
+/// The exact `sum` or `avg` of `float64` values under [`SqlVersion::V2`]. It also runs over sliding window frames.
+#[must_use]
+pub fn exact_float_sum(is_mean: bool) -> Arc<AggregateUDF> {
+    function(Kind::Rounded { is_mean, checks_overflow: true })
+}
+
 /// Whether this is one of the exact functions: those of [`make_sums_exact`], or [`exact_sum_state`].
 #[must_use]
 pub fn is_exact_sum(function: &AggregateUDF) -> bool {
@@ -151,6 +157,17 @@ impl Accumulator for Ungrouped {
             self.sum.add(value);
         }
         Ok(())
+    }
+
+    fn retract_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
+        for value in values[0].as_primitive::<Float64Type>().iter().flatten() {
+            self.sum.add_times(value, -1);
+        }
+        Ok(())
+    }
+
+    fn supports_retract_batch(&self) -> bool {
+        true
     }
 
     fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {

@@ -21,7 +21,7 @@ use datafusion::common::Result;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::{AggregateOrderSensitivity, format_state_name};
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, ReversedUDAF, Signature, Volatility};
-pub use exact_floats::{exact_sum_state, is_exact_sum, make_sums_exact};
+pub use exact_floats::{exact_float_sum, exact_sum_state, is_exact_sum, make_sums_exact};
 pub use float_sum::ExactFloatSum;
 use states::{Call, ExactSum, FloatSum, IntervalSum, Moments, Statistic};
 use std::sync::Arc;

@@ -152,6 +152,10 @@ async fn columns_are_ordered_grouped_and_filtered() {
             "3;4;1;2",
         ),
         (
+            "select min(x)::text, max(x)::text from (values (interval '1 month'), (interval '720 hours'), (interval '30 days')) t(x)",
+            "720:00:00|1 mon",
+        ),
+        (
             "select (max(x) over (order by i rows 1 preceding))::text from (values (1, interval '1 day'), (2, interval '25 hours'), (3, interval '2 hours'), (4, interval '3 hours')) t(i, x) order by i",
             "1 day;25:00:00;25:00:00;03:00:00",
         ),
