@@ -14,6 +14,7 @@
 //! - `stage_workers` finds the stage workers that are reachable, and connects to them.
 //! - `version` takes MVCC snapshots.
 //! - `row_stream`, `scan` and `changes` read across tablets, using `remaining_ranges` and `ipc`.
+//! - `index` finds candidate rows through a secondary index.
 //! - `sample_writes` and `select` write and read the series of metrics tables.
 //! - [`cdc`] reads change streams and change feeds.
 //! - `sample` fetches and caches row samples for statistics.
@@ -36,6 +37,7 @@ mod corruption;
 mod delete;
 pub mod erasure;
 mod hedge;
+mod index;
 mod ipc;
 mod master;
 mod readiness;
@@ -71,6 +73,7 @@ use common::{Error, Result};
 pub use corruption::is_corruption;
 use futures::stream::BoxStream;
 use hedge::Hedge;
+pub use index::{IndexProbe, IndexReader, IndexSkipped};
 use master::MasterClient;
 use protocol::catalog::{Catalog, Cost, Tablet};
 use protocol::connectors::captured::Owner;

@@ -1,6 +1,7 @@
 //! Resume state of a read or scan: the key ranges that are still to be covered, and the tablet that serves the next one.
 
 use super::view::View;
+use crate::rows::ranges::merged;
 use bytes::Bytes;
 use common::ids::TabletId;
 use common::key::KeyRange;
@@ -108,25 +109,6 @@ fn before(start: &Bytes) -> Option<KeyRange> {
 
 fn after(end: Option<Bytes>) -> Option<KeyRange> {
     end.map(|end| KeyRange::new(end, None))
-}
-
-/// The same keys as sorted ranges that neither touch nor overlap.
-pub(super) fn merged(mut ranges: Vec<KeyRange>) -> Vec<KeyRange> {
-    ranges.retain(|r| !r.is_empty());
-    ranges.sort_by(|a, b| a.start.cmp(&b.start));
-    let mut out: Vec<KeyRange> = Vec::new();
-    for range in ranges {
-        match out.last_mut() {
-            Some(last) if last.end.as_ref().is_none_or(|end| range.start <= *end) => {
-                last.end = match (last.end.take(), range.end) {
-                    (Some(a), Some(b)) => Some(a.max(b)),
-                    _ => None,
-                };
-            }
-            _ => out.push(range),
-        }
-    }
-    out
 }
 
 #[cfg(test)]

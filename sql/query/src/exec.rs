@@ -11,7 +11,8 @@ pub(crate) use hints::{JoinKeys, Publisher, ScanHints};
 pub(crate) use policy_scan::{PolicyScan, PolicyScanExec};
 
 use super::error::into_datafusion;
-use cluster_client::{Cluster, TabletScan, with_tablet_cpu};
+use crate::keyed::JoinLookup;
+use cluster_client::{Cluster, TabletScan, with_rows_examined, with_tablet_cpu};
 use common::partial_aggregate::Grouping;
 use common::schema::Table;
 use common::time::Micros;
@@ -39,6 +40,9 @@ use std::sync::Arc;
 
 /// The metric of a scan that counts the rows that passed its conditions, whether they came singly or in groups.
 pub const ROWS_SCANNED: &str = "rows_scanned";
+
+/// The metric of a scan that counts the rows which tablets examined for it, including those that failed a condition, and index entries.
+pub const ROWS_EXAMINED: &str = "rows_examined";
 
 /// The metric of an operator that sums the microseconds of CPU time which tablet servers spent on its calls.
 pub(crate) const TABLET_CPU_US: &str = "tablet_cpu_us";
@@ -109,6 +113,11 @@ impl TabletScanExec {
 
     pub(super) fn hints(&self) -> &ScanHints {
         &self.hints
+    }
+
+    /// The lookup that serves a join on this column, if it leads the row key or an index.
+    pub(super) fn join_lookup(&self, column: &str) -> Option<JoinLookup> {
+        JoinLookup::new(self.cluster.clone(), self.table.clone(), self.at.clone(), column)
     }
 
     pub(super) fn wanted(&self) -> &TabletScan {
@@ -187,7 +196,10 @@ impl ExecutionPlan for TabletScanExec {
         let (cluster, table, tablet, at) = (self.cluster.clone(), self.table.clone(), self.tablets[partition].clone(), self.at.clone());
         let batch_rows = u32::try_from(context.session_config().batch_size()).unwrap_or_default();
         let wanted = self.hints.narrow(table.clone(), TabletScan { batch_rows, ..self.wanted.clone() }, &self.metrics, partition);
+        let examined = MetricBuilder::new(&self.metrics).counter(ROWS_EXAMINED, partition);
+        examined.add(if partition == 0 { self.hints.index_rows_read() as usize } else { 0 });
         let batches = futures::stream::once(async move { cluster.scan_tablet(&table, &tablet, wanted.await, Some(at)) }).flatten();
+        let batches = with_rows_examined(batches.boxed(), move |rows| examined.add(rows as usize));
         let (schema, metrics) = (self.schema.clone(), BaselineMetrics::new(&self.metrics, partition));
         let scanned = MetricBuilder::new(&self.metrics).counter(ROWS_SCANNED, partition);
         let batches = count_tablet_cpu(batches.boxed(), &self.metrics, partition).map(move |batch| {

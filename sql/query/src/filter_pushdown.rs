@@ -85,6 +85,21 @@ impl PushedFilters {
         left.filter_map(|(_, conditions)| conditions.clone()).flatten().collect()
     }
 
+    /// All conditions on single rows, including those that the key ranges answer.
+    pub(super) fn all_predicates(&self) -> Vec<Predicate> {
+        self.conditions.iter().flatten().flatten().cloned().collect()
+    }
+
+    /// The leading key parts that the ranges restrict, after the number of those that have listed values.
+    pub(super) fn key_columns(&self) -> (usize, &[String]) {
+        (self.allowed.iter().filter(|part| matches!(part, KeyPartConstraint::OneOf(_))).count(), &self.covered)
+    }
+
+    /// Whether key ranges or event times leave out a part of the table.
+    pub(super) fn narrows_scan(&self) -> bool {
+        !self.allowed.is_empty() || self.event_time.is_some()
+    }
+
     /// The keys that can pass.
     pub(super) fn ranges(&self, table: &Table) -> Result<Vec<KeyRange>> {
         if table.key.is_empty() {

@@ -14,6 +14,7 @@
 //! - `fast_path` and `wide` reduce planning time for small runs and for wide tables.
 //! - [`client`] describes and runs the prepared statements of SQL drivers.
 //! - [`lookup`] answers key lookups without planning.
+//! - [`keyed`] finds rows by the row key or through an index, for delta runs, filters and joins.
 //! - [`series`] reads the series of metrics tables for the Prometheus APIs.
 //! - `result_forms` decides how decimals and intervals of a result are written.
 //! - [`spill`] holds the files of operators that exceed their memory.
@@ -62,6 +63,7 @@ mod filter_pushdown;
 mod filter_pushdown_tests;
 pub mod functions;
 pub mod isolation;
+pub mod keyed;
 pub mod lookup;
 mod memory;
 pub mod metrics;
@@ -88,7 +90,7 @@ mod wide_tests;
 pub use bound_view::BoundView;
 pub use distributed::stage_service;
 pub use error::from_datafusion;
-pub use exec::{ROWS_SCANNED, count_tablet_cpu};
+pub use exec::{ROWS_EXAMINED, ROWS_SCANNED, count_tablet_cpu};
 pub use fast_path::enable_fast_path;
 pub use planner::plan_for_run;
 pub use result_forms::{ResultForms, ValueForm};

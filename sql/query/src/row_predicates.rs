@@ -11,11 +11,18 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 
 /// The longest `IN` list that is pushed down as a row predicate.
-const MAX_IN_LIST_VALUES: usize = 1000;
+pub(crate) const MAX_IN_LIST_VALUES: usize = 1000;
 
 /// Conditions that all hold where a filter does, and nowhere else; `None` if it says what they cannot.
 pub(super) fn conditions(table: &Table, filter: &Expr) -> Option<Vec<Predicate>> {
-    column_conditions(table, filter).or_else(|| label_predicates::conditions(table, filter))
+    // The label index has its own form for alternatives.
+    let is_alternative = matches!(filter, Expr::BinaryExpr(BinaryExpr { op: Operator::Or, .. }));
+    let on_labels = || label_predicates::conditions(table, filter);
+    if is_alternative {
+        on_labels().or_else(|| column_conditions(table, filter))
+    } else {
+        column_conditions(table, filter).or_else(on_labels)
+    }
 }
 
 fn column_conditions(table: &Table, filter: &Expr) -> Option<Vec<Predicate>> {
@@ -29,6 +36,9 @@ fn column_conditions(table: &Table, filter: &Expr) -> Option<Vec<Predicate>> {
             let mut both = conditions(table, left)?;
             both.extend(conditions(table, right)?);
             Some(both)
+        }
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::Or, right }) => {
+            either(column_conditions(table, left)?, column_conditions(table, right)?)
         }
         Expr::BinaryExpr(BinaryExpr { left, op, right }) => match (left.as_ref(), right.as_ref()) {
             (column, Expr::Literal(v, _)) => one(column, &|ty| compared(*op, v, ty)),
@@ -51,6 +61,18 @@ fn column_conditions(table: &Table, filter: &Expr) -> Option<Vec<Predicate>> {
         Expr::Not(column) => one(column, &|ty| is(false, ty)),
         _ => None,
     }
+}
+
+/// `a = 1 OR a = 2` as a list of values. DataFusion rewrites short `IN` lists into that form.
+fn either(left: Vec<Predicate>, right: Vec<Predicate>) -> Option<Vec<Predicate>> {
+    let listed = |predicates: Vec<Predicate>| match <[Predicate; 1]>::try_from(predicates).ok()? {
+        [Predicate { column, test: Test::Compare(Comparison::Eq, value) }] => Some((column, vec![value])),
+        [Predicate { column, test: Test::In(values) }] => Some((column, values)),
+        _ => None,
+    };
+    let ((column, mut values), (other, more)) = (listed(left)?, listed(right)?);
+    values.extend(more);
+    (column == other && values.len() <= MAX_IN_LIST_VALUES).then(|| vec![Predicate { column, test: Test::In(values) }])
 }
 
 fn is(wanted: bool, ty: ValueType) -> Option<Test> {

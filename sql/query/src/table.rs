@@ -5,6 +5,7 @@ use super::exec::{PolicyScan, PolicyScanExec, ScanHints, TabletScanExec};
 use super::versions::{TabletSizes, Versions};
 use crate::authorization::ScanGuard;
 use crate::filter_pushdown::PushedFilters;
+use crate::keyed::IndexFilter;
 use access_policy::TableAccess;
 use cluster_client::{Cluster, TabletScan};
 use common::ids::Seq;
@@ -151,19 +152,51 @@ impl TabletTable {
             let (predicates, grouping) = (pushed.predicates(), self.grouping.clone());
             let any_order = self.usage.any_order;
             let wanted = TabletScan { columns: names_of(&schema), spec, predicates, any_order, grouping, ..TabletScan::default() };
-            if let Some(access) = self.restriction().cloned() {
-                access.check_enforceable().map_err(into_datafusion)?;
-                let (cluster, table, at) = (self.cluster().clone(), self.table.clone(), self.version().await?);
-                let scan = PolicyScan { cluster, table, access, wanted, at, schema };
-                return Ok(Arc::new(PolicyScanExec::new(scan, session.config().target_partitions())?) as Arc<dyn ExecutionPlan>);
+            let index = IndexFilter::choose(&self.versions, &self.table, &pushed);
+            match self.restriction().cloned() {
+                Some(access) => self.policy_scan(access, wanted, index, schema, session.config().target_partitions()).await,
+                None => self.tablet_scan(wanted, index, schema).await,
             }
-            let tablets = self.versions.cluster().tablets_in(&self.table, &wanted.spec.ranges).map_err(into_datafusion)?;
-            let at = if tablets.is_empty() { None } else { self.version().await? };
-            let Some(at) = at else { return Ok(Arc::new(EmptyExec::new(schema))) };
-            let rows = if self.usage.counted { self.count(|tablet| tablets.iter().any(|t| t.id == tablet.id)).await } else { None };
-            let scan = TabletScanExec::new(self.versions.cluster().clone(), self.table.clone(), tablets, wanted, at, schema);
-            Ok(Arc::new(scan.of_rows(rows).with_hints(ScanHints::estimated(self.estimated.clone()))))
         })
+    }
+
+    async fn policy_scan(
+        &self,
+        access: Arc<TableAccess>,
+        wanted: TabletScan,
+        index: Option<IndexFilter>,
+        schema: SchemaRef,
+        partitions: usize,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        access.check_enforceable().map_err(into_datafusion)?;
+        let (cluster, table, at) = (self.cluster().clone(), self.table.clone(), self.version().await?);
+        let index_columns = index.as_ref().and_then(|index| index.declared_columns(&table));
+        let candidates = match index.zip(at.as_ref()) {
+            Some((index, at)) => index.read(&self.versions, &table, at, &wanted.spec).await.0,
+            None => None,
+        };
+        let scan = PolicyScan { cluster, table, access, wanted, at, schema, candidates, index_columns };
+        Ok(Arc::new(PolicyScanExec::new(scan, partitions)?))
+    }
+
+    async fn tablet_scan(&self, mut wanted: TabletScan, index: Option<IndexFilter>, schema: SchemaRef) -> Result<Arc<dyn ExecutionPlan>> {
+        let mut tablets = self.cluster().tablets_in(&self.table, &wanted.spec.ranges).map_err(into_datafusion)?;
+        let at = if tablets.is_empty() { None } else { self.version().await? };
+        let Some(at) = at else { return Ok(Arc::new(EmptyExec::new(schema))) };
+        let mut rows = if self.usage.counted { self.count(|tablet| tablets.iter().any(|t| t.id == tablet.id)).await } else { None };
+        let mut hints = ScanHints::estimated(self.estimated.clone());
+        if let Some(index) = index {
+            let (candidates, outcome) = index.read(&self.versions, &self.table, &at, &wanted.spec).await;
+            hints = hints.with_index(outcome);
+            if let Some(ranges) = candidates {
+                let met = self.cluster().tablets_in(&self.table, &ranges).map_err(into_datafusion)?;
+                // A scan has at least one partition. Without ranges, it asks no tablet.
+                tablets = if met.is_empty() { tablets[..1].to_vec() } else { met };
+                (rows, wanted.spec.ranges) = (Some(ranges.len() as u64), ranges);
+            }
+        }
+        let scan = TabletScanExec::new(self.cluster().clone(), self.table.clone(), tablets, wanted, at, schema);
+        Ok(Arc::new(scan.of_rows(rows).with_hints(hints)))
     }
 }
 

@@ -93,6 +93,38 @@ fn non_null(prefix: &[u8], descending: bool) -> KeyRange {
     KeyRange::prefix(&tagged)
 }
 
+/// The same keys as sorted ranges that neither touch nor overlap.
+#[must_use]
+pub fn merged(mut ranges: Vec<KeyRange>) -> Vec<KeyRange> {
+    ranges.retain(|r| !r.is_empty());
+    ranges.sort_by(|a, b| a.start.cmp(&b.start));
+    let mut out: Vec<KeyRange> = Vec::new();
+    for range in ranges {
+        match out.last_mut() {
+            Some(last) if last.end.as_ref().is_none_or(|end| range.start <= *end) => {
+                last.end = match (last.end.take(), range.end) {
+                    (Some(a), Some(b)) => Some(a.max(b)),
+                    _ => None,
+                };
+            }
+            _ => out.push(range),
+        }
+    }
+    out
+}
+
+/// The keys that both lists hold, as sorted, disjoint ranges.
+#[must_use]
+pub fn intersection(left: Vec<KeyRange>, right: Vec<KeyRange>) -> Vec<KeyRange> {
+    let (left, right, mut both) = (merged(left), merged(right), Vec::new());
+    let (mut i, mut j) = (0, 0);
+    while let (Some(a), Some(b)) = (left.get(i), right.get(j)) {
+        both.extend(a.intersect(b));
+        if a.end.as_ref().is_some_and(|end| b.end.as_ref().is_none_or(|other| end < other)) { i += 1 } else { j += 1 }
+    }
+    both
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -158,6 +190,21 @@ mod tests {
             let encoded = keys.encode(&key.iter().map(typed).collect::<Vec<_>>()).unwrap();
             let found = ranges.iter().any(|r| r.contains(&encoded));
             prop_assert_eq!(found, first.contains(&key[0]) && (!bounded || inside(key[1], &lower, &upper)));
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn an_intersection_holds_the_keys_of_both_lists(
+            lists in proptest::collection::vec(proptest::collection::vec((0u8..12, proptest::option::of(0u8..12)), 0..5), 2),
+        ) {
+            let range = |(start, end): &(u8, Option<u8>)| KeyRange::new(vec![*start], end.map(|end| Bytes::from(vec![end])));
+            let [left, right] = [0, 1].map(|side| lists[side].iter().map(range).collect::<Vec<_>>());
+            let both = intersection(left.clone(), right.clone());
+            for key in 0..13 {
+                let holds = |ranges: &[KeyRange]| ranges.iter().filter(|range| range.contains(&[key])).count();
+                prop_assert_eq!(holds(&both), usize::from(holds(&left) > 0 && holds(&right) > 0));
+            }
         }
     }
 

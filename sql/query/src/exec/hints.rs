@@ -1,17 +1,21 @@
-//! Planner hints of a tablet scan: its estimated statistics, and the runtime filters that it receives from joins.
+//! Planner hints of a tablet scan: its estimated statistics, the index that it uses, and the runtime filters that it receives from joins.
 //!
 //! A runtime filter arrives through a channel once the join has read its build side. The scan turns it into narrower key ranges,
 //! bounds that let tablets skip blocks, and a key set that tablets test on each row. A scan is correct without any of these.
+//! Few keys of a column that leads the row key or an index make the join a lookup join: the scan then reads only their rows.
 
+use super::ROWS_EXAMINED;
+use crate::keyed::{IndexOutcome, JoinLookup};
 use crate::row_predicates::{type_of, value};
 use bytes::Bytes;
 use cluster_client::TabletScan;
-use cluster_client::rows::ranges::{KeyPartConstraint, key_ranges};
+use cluster_client::rows::ranges::{self, KeyPartConstraint, key_ranges};
 use common::key::KeyRange;
 use common::predicate::{Comparison, Predicate, Test};
 use common::schema::Table;
 use common::time::{Micros, TimeRange};
 use common::value::{Value, ValueType};
+use datafusion::arrow::array::ArrayRef;
 use datafusion::common::{ScalarValue, Statistics};
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricBuilder};
 use futures::FutureExt;
@@ -46,6 +50,8 @@ pub(crate) struct JoinKeys {
     pub(crate) bounds: Option<(ScalarValue, ScalarValue)>,
     /// All values, if they are few and null does not match.
     pub(crate) values: Option<Vec<ScalarValue>>,
+    /// The arrays of all values, unless they are too many for a lookup or null matches.
+    pub(crate) arrays: Option<Vec<ArrayRef>>,
 }
 
 #[derive(Debug)]
@@ -70,7 +76,7 @@ impl Publisher {
 
     /// A receiver for the scan column at `index`.
     pub(crate) fn subscribe(&self, index: usize, column: &str) -> Subscription {
-        Subscription { id: self.id, index, column: column.to_owned(), state: self.state.subscribe() }
+        Subscription { id: self.id, index, column: column.to_owned(), state: self.state.subscribe(), lookup: None }
     }
 
     /// Releases the waiting scans, with keys or without a filter.
@@ -86,9 +92,21 @@ pub(crate) struct Subscription {
     index: usize,
     column: String,
     state: watch::Receiver<State>,
+    lookup: Option<Arc<JoinLookup>>,
 }
 
 impl Subscription {
+    /// The same filter, whose keys the scan looks up if they are few.
+    pub(crate) fn with_lookup(self, lookup: Option<JoinLookup>) -> Self {
+        Self { lookup: lookup.map(Arc::new), ..self }
+    }
+
+    /// The ranges of the rows with these keys, unless a scan costs less, or [`restrict`] finds them without a request.
+    async fn look_up(&self, keys: &JoinKeys, record: impl FnOnce(u64) + Send) -> Option<&[KeyRange]> {
+        let lookup = self.lookup.as_ref().filter(|lookup| lookup.index().is_some() || keys.values.is_none())?;
+        lookup.ranges(keys.arrays.as_ref()?, keys.distinct, record).await
+    }
+
     /// The keys, unless the filter is withdrawn or late.
     pub(crate) async fn receive(&mut self, deadline: Instant) -> Option<Arc<JoinKeys>> {
         let state = timeout_at(deadline, self.state.wait_for(|state| !matches!(state, State::Pending))).await.ok()?.ok()?;
@@ -100,23 +118,34 @@ impl Subscription {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ScanHints {
     estimated: Option<Arc<Statistics>>,
+    index: Option<IndexOutcome>,
     filters: Vec<Subscription>,
 }
 
 impl ScanHints {
     /// Hints with the statistics of the scan's output.
     pub(crate) fn estimated(estimated: Option<Arc<Statistics>>) -> Self {
-        Self { estimated, filters: Vec::new() }
+        Self { estimated, ..Self::default() }
+    }
+
+    /// These hints for a scan whose filters were looked up in an index.
+    pub(crate) fn with_index(self, index: IndexOutcome) -> Self {
+        Self { index: Some(index), ..self }
+    }
+
+    /// The rows that planning has read from the index.
+    pub(crate) fn index_rows_read(&self) -> u64 {
+        self.index.as_ref().map_or(0, |index| index.rows_read)
     }
 
     /// These hints and one more runtime filter. `None` if the scan has its maximum.
     pub(crate) fn with_filter(&self, filter: Subscription) -> Option<Self> {
         let filters = self.filters.iter().cloned().chain([filter]).collect();
-        (self.filters.len() < MAX_FILTERS).then(|| Self { estimated: self.estimated.clone(), filters })
+        (self.filters.len() < MAX_FILTERS).then(|| Self { filters, ..self.without_filters() })
     }
 
     pub(crate) fn without_filters(&self) -> Self {
-        Self::estimated(self.estimated.clone())
+        Self { estimated: self.estimated.clone(), index: self.index.clone(), filters: Vec::new() }
     }
 
     /// The estimated statistics of one of so many equal parts of the scan.
@@ -143,6 +172,8 @@ impl ScanHints {
         }
         let applied = MetricBuilder::new(metrics).counter("runtime_filters_applied", partition);
         let waited = MetricBuilder::new(metrics).subset_time("runtime_filter_wait", partition);
+        let looked_up = MetricBuilder::new(metrics).counter("join_lookups", partition);
+        let examined = MetricBuilder::new(metrics).counter(ROWS_EXAMINED, partition);
         let hints = self.clone();
         async move {
             let start = Instant::now();
@@ -151,6 +182,10 @@ impl ScanHints {
                 if let Some(keys) = keys.filter(|keys| hints.is_selective(filter.index, keys)) {
                     restrict(&mut wanted, &table, &filter.column, &keys);
                     applied.add(1);
+                    if let Some(found) = filter.look_up(&keys, |rows| examined.add(rows as usize)).await {
+                        wanted.spec.ranges = ranges::intersection(found.to_vec(), wanted.spec.ranges);
+                        looked_up.add(1);
+                    }
                 }
             }
             waited.add_duration(start.elapsed());
@@ -171,7 +206,12 @@ impl fmt::Display for ScanHints {
         if let Some(rows) = self.estimated.as_ref().and_then(|estimated| estimated.num_rows.get_value()) {
             write!(f, ", estimated rows={rows}")?;
         }
-        self.filters.iter().try_for_each(|filter| write!(f, ", runtime filter #{} on {}", filter.id, filter.column))
+        self.index.iter().try_for_each(|index| write!(f, ", {index}"))?;
+        for filter in &self.filters {
+            write!(f, ", runtime filter #{} on {}", filter.id, filter.column)?;
+            filter.lookup.iter().filter_map(|lookup| lookup.index()).try_for_each(|index| write!(f, " through index {index}"))?;
+        }
+        Ok(())
     }
 }
 
@@ -231,7 +271,13 @@ mod tests {
 
     fn keys(values: Option<&[i64]>) -> JoinKeys {
         let values = values.map(|values| values.iter().map(|n| ScalarValue::from(*n)).collect());
-        JoinKeys { set: Bytes::new(), distinct: 2, bounds: Some((ScalarValue::from(3_i64), ScalarValue::from(6_i64))), values }
+        JoinKeys {
+            set: Bytes::new(),
+            distinct: 2,
+            bounds: Some((ScalarValue::from(3_i64), ScalarValue::from(6_i64))),
+            values,
+            arrays: None,
+        }
     }
 
     /// The scan after its filter has been published, and the keys from 0 to 9 that it reads.

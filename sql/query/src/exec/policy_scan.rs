@@ -8,7 +8,7 @@ use super::hints::intersection;
 use super::ordering;
 use crate::error::into_datafusion;
 use access_policy::TableAccess;
-use cluster_client::rows::ranges::KeyPartConstraint;
+use cluster_client::rows::ranges::{self, KeyPartConstraint};
 use cluster_client::{Cluster, TabletScan};
 use common::key::KeyRange;
 use common::predicate::{Comparison, Test};
@@ -42,6 +42,10 @@ pub(crate) struct PolicyScan {
     /// `None` if the table was never published.
     pub at: Option<VersionMap>,
     pub schema: SchemaRef,
+    /// The key ranges that an index gives for the filters. They depend on hidden rows, so they must not shape the plan.
+    pub candidates: Option<Vec<KeyRange>>,
+    /// The columns by which a declared index is searched, whether or not that gave candidates.
+    pub index_columns: Option<Vec<String>>,
 }
 
 impl PolicyScan {
@@ -104,10 +108,13 @@ pub(crate) struct PolicyScanExec {
 }
 
 impl PolicyScanExec {
-    pub(crate) fn new(scan: PolicyScan, partitions: usize) -> Result<Self> {
+    pub(crate) fn new(mut scan: PolicyScan, partitions: usize) -> Result<Self> {
         let sort = scan.neutral_order();
-        let request = scan.request(sort.is_some());
+        let mut request = scan.request(sort.is_some());
         let tablets = scan.cluster.tablets_in(&scan.table, &request.spec.ranges).map_err(into_datafusion)?;
+        if let Some(candidates) = scan.candidates.take() {
+            request.spec.ranges = ranges::intersection(candidates, request.spec.ranges);
+        }
         let order = if request.any_order || scan.access.hides_order() { Vec::new() } else { ordering(&scan.table, &scan.schema) };
         let equivalence = EquivalenceProperties::new_with_orderings(scan.schema.clone(), (!order.is_empty()).then_some(order));
         let partitioning = Partitioning::UnknownPartitioning(if sort.is_some() { 1 } else { partitions.max(1) });
@@ -127,6 +134,7 @@ impl DisplayAs for PolicyScanExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter) -> fmt::Result {
         let wanted = &self.scan.wanted;
         write!(f, "PolicyScanExec: table={}, columns=[{}]", self.scan.table.name, wanted.columns.join(", "))?;
+        self.scan.index_columns.iter().try_for_each(|columns| write!(f, ", index on ({})", columns.join(", ")))?;
         wanted.predicates.iter().try_for_each(|predicate| write!(f, ", {predicate}"))?;
         wanted.grouping.iter().try_for_each(|grouping| write!(f, ", {grouping}"))
     }

@@ -31,6 +31,8 @@ use std::task::{Poll, ready};
 const MAX_BUILD_ROWS: usize = KeySet::MAX_BYTES;
 /// The distinct keys of a larger build side are not listed.
 const MAX_LISTED_ROWS: usize = 16 * MAX_KEY_RANGES;
+/// The keys of a larger build side are not looked up.
+const MAX_LOOKUP_ROWS: usize = 1 << 18;
 /// Larger keys are neither listed nor used as bounds.
 const MAX_KEY_BYTES: usize = 512;
 
@@ -124,7 +126,8 @@ fn join_keys(arrays: &[ArrayRef], nulls_match: bool) -> Option<JoinKeys> {
     let has_null = nulls_match && arrays.iter().any(|array| array.null_count() > 0);
     let (set, distinct) = KeySet::encode(arrays, has_null)?;
     let (bounds, values) = if has_null { (None, None) } else { (bounds(arrays), listed(arrays)) };
-    Some(JoinKeys { set, distinct, bounds, values })
+    let is_few = arrays.iter().map(|array| array.len()).sum::<usize>() <= MAX_LOOKUP_ROWS;
+    Some(JoinKeys { set, distinct, bounds, values, arrays: (is_few && !has_null).then(|| arrays.to_vec()) })
 }
 
 fn bounds(arrays: &[ArrayRef]) -> Option<(ScalarValue, ScalarValue)> {

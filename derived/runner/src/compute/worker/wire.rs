@@ -46,7 +46,7 @@ impl RunRequest {
     #[must_use]
     pub fn new(work: RunSpec, catalog: &Catalog, memory: u64, base: Seq, record: RunRecord) -> Self {
         let mut part = part_for(&work, catalog);
-        part.tables = part.tables.iter().filter(|table| work.tables().all(|own| own.id != table.id)).cloned().collect();
+        part.tables = part.tables.all().filter(|table| work.tables().all(|own| own.id != table.id)).cloned().collect();
         Self { catalog: part, memory, cgroup: None, work, base, record, is_audit: false }
     }
 
@@ -70,7 +70,7 @@ pub struct RunResponse {
     pub failing: FailingRows,
 }
 
-/// What of a catalog a work needs: its tables, where their tablets are, and the versions that can be read.
+/// What of a catalog a work needs: its tables, the indexes of its inputs, where their tablets are, and the versions that can be read.
 #[must_use]
 pub fn part_for(work: &RunSpec, catalog: &Catalog) -> Catalog {
     let taken_over = work.artifact.earlier.as_ref().and_then(|earlier| catalog.table(&earlier.table)).map(|table| table.id);
@@ -79,6 +79,8 @@ pub fn part_for(work: &RunSpec, catalog: &Catalog) -> Catalog {
     let views = || referenced.iter().filter(|table| table.spec.is_view());
     ids.extend(referenced.iter().map(|table| table.id));
     ids.extend(views().filter_map(|view| catalog.published(view.id)).flat_map(|view| &view.inputs).map(|followed| followed.input));
+    let indexes: Vec<_> = work.inputs.iter().flat_map(|input| catalog.indexes_of(input.table.id)).map(|index| index.table).collect();
+    ids.extend(indexes.iter().map(|index| index.id));
     let tablets: Vec<_> = ids.iter().flat_map(|id| catalog.tablets_of(*id)).cloned().collect();
     let version = |id: &TableId| {
         let mut published = catalog.published(*id)?.clone();
@@ -86,14 +88,15 @@ pub fn part_for(work: &RunSpec, catalog: &Catalog) -> Catalog {
         for windows in [&mut published.windows, &mut published.complete, &mut published.forced, &mut published.claimed] {
             *windows = RangeSet::empty();
         }
-        published.inputs.clear();
+        // Only the cursor of an index does.
+        published.inputs.retain(|_| indexes.iter().any(|index| index.id == *id));
         published.lacking = None;
         Some((*id, Arc::new(published)))
     };
     Catalog {
         cluster: catalog.cluster.clone(),
         version: catalog.version,
-        tables: ids.iter().filter_map(|id| catalog.table_by_id(*id)).cloned().collect(),
+        tables: ids.iter().filter_map(|id| catalog.table_by_id(*id)).chain(&indexes).cloned().collect(),
         tablets: Arc::new(tablets.into()),
         servers: catalog.servers.clone(),
         stage_workers: catalog.stage_workers.clone(),
