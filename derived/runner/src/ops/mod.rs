@@ -4,6 +4,7 @@
 //! - `describe` returns the explanation, SQL and lineage of a definition.
 //! - `audit` runs a definition's tests against the published rows.
 //! - `table_diff` compares a table between two environments.
+//! - `content_match` pairs the rows of a diff whose tables are stored by different inferred keys.
 //! - `comparable` finds versions of two tables that can be compared.
 //! - `verify` checks a table against its checksums and repairs it.
 //! - `scrubber` verifies tables in the background.
@@ -11,6 +12,7 @@
 pub(crate) mod audit;
 pub(crate) mod commands;
 pub(crate) mod comparable;
+mod content_match;
 pub(crate) mod describe;
 pub(crate) mod scrubber;
 pub(crate) mod table_diff;

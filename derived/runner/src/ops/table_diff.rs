@@ -1,10 +1,13 @@
 //! Table diff: compares a table in two environments, row by row and column by column.
 
 use super::comparable::comparable_versions;
+use super::content_match::match_rows;
 use crate::encode::{key_text, type_of};
 use crate::events::outbox::windows_json;
+use crate::materialize::snapshot::TargetSnapshot;
 use crate::materialize::stored_row::StoredRow;
 use crate::materialize::window_records::contains_time;
+use crate::refresh::stored_layout;
 use crate::runner::Runner;
 use crate::states::DiffSide;
 use bytes::Bytes;
@@ -123,6 +126,15 @@ pub async fn diff(
     comparer.found.table = name.to_owned();
     comparer.found.tags = tags(&versions.catalog, [&first, &second])?;
     comparer.found.left_out = windows_json(&versions.moved);
+    let snapshots = [&first, &second].map(|table| TargetSnapshot {
+        cluster,
+        table,
+        version: versions.catalog.published(table.id).map(|p| p.version).unwrap_or_default(),
+    });
+    if stored_layout(&snapshots[0]).await? != stored_layout(&snapshots[1]).await? {
+        match_rows(&snapshots, |first, second| comparer.add(first, second)).await?;
+        return Ok(comparer.finish());
+    }
     let rows = |table: &Arc<Table>| {
         // A seed has no versions of its own: it is read as it is now.
         let version = versions.catalog.published(table.id).map(|p| VersionMap::whole(p.version));

@@ -19,7 +19,7 @@ mod prefixes;
 mod whole;
 mod windows;
 
-pub use key_layout::laid_out;
+pub use key_layout::{laid_out, stored as stored_layout};
 pub use method::{Refresh, Size};
 pub use prefixes::PATH_LABEL as PREFIX_LABEL;
 pub use windows::Windows;
