@@ -3,11 +3,12 @@
 //! The rows of one key in one window fold into a [`Part`], a partial aggregate. The published row is the fold of the key's parts
 //! in window order.
 //!
-//! Nothing accumulates across runs. A recomputed window replaces its parts, and the key is folded again. Every rule is therefore
-//! exact under corrections, deletes and any order of runs.
+//! A run replaces the parts of its windows, and the key is folded again. A delta updates a part only where that gives the fold of its
+//! rows. Every rule is therefore exact under corrections, deletes and any order of runs.
 
 mod part;
 mod rules;
+mod update;
 
 pub use part::{Part, interval_micros};
 pub use rules::{MergeColumn, MergeRules, Overflow, Rule};
