@@ -1,6 +1,7 @@
-//! `stele table`: infers, creates, changes, lists, shows and deletes tables.
+//! `stele table`: infers, creates, changes, lists, shows and deletes tables, and manages their indexes.
 
 mod cardinality;
+mod index;
 
 use crate::client::{ChangeArgs, Client, UrlArgs};
 use crate::confirm;
@@ -53,6 +54,9 @@ pub enum TableCommand {
     },
     /// Show the active series of a metrics table, and the metrics and labels that cause most of them.
     Cardinality(cardinality::CardinalityArgs),
+    /// List, add, drop and rebuild the secondary indexes of a table.
+    #[command(subcommand)]
+    Index(index::IndexCommand),
     /// Drop a table. `stele admin undrop` brings it back for 7 days.
     Delete {
         /// The table, as dataset.name.
@@ -100,6 +104,7 @@ pub async fn run(command: TableCommand) -> Result<ExitCode> {
             println!("{}", serde_json::to_string_pretty(&found)?);
         }
         TableCommand::Cardinality(args) => cardinality::show(&args).await?,
+        TableCommand::Index(command) => index::run(command).await?,
         TableCommand::Delete { table, purge, url } => {
             let client = url.client()?;
             let request = client.request(Method::DELETE, &["tables", &table]);

@@ -22,6 +22,19 @@ interface TableSpec {
   subject?: { column: string; kind: string; opt_out?: string | null };
 }
 
+/** GET /v1/tables/{table}/indexes */
+interface IndexInfo {
+  name: string;
+  columns: string[];
+  automatic: boolean;
+  state: "building" | "ready" | "failed";
+  rebuilding: boolean;
+  used_by: string[];
+  entries: Int | null;
+  bytes: Int | null;
+  error: string | null;
+}
+
 /** GET /v1/tables/{table} */
 interface TableInfo {
   name: string;

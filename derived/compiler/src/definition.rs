@@ -55,7 +55,7 @@ pub(crate) use placement::Defaults;
 
 use crate::artifact::RefreshMode;
 use crate::time::window::WindowSpec;
-use common::schema::Salt;
+use common::schema::{IndexSpec, Salt};
 use common::value::ValueType;
 use fold::Rule;
 use schemars::JsonSchema;
@@ -108,6 +108,9 @@ pub struct Definition {
     pub keep: Option<String>,
     /// How long earlier versions stay readable with `FOR SYSTEM_TIME AS OF`. From `1s` to `90d`. Default: none.
     pub history: Option<String>,
+    /// Secondary indexes, as `[customer_id, [region, day]]`. Each is a column, a list of columns, or `{name, columns}`.
+    #[serde(default)]
+    pub indexes: Vec<IndexSpec>,
     /// When due work may start: `on_data` (as soon as possible, the default), an interval such as `every 1h`, or a cron pattern.
     /// The time zone is that of `window`, or else UTC.
     pub schedule: Option<String>,

@@ -20,6 +20,7 @@
 //! - [`deploy`] plans, applies, previews and tests definitions.
 //! - [`erasure`] removes the data of subjects from all tables and files.
 //! - [`retention`] deploys the roll-ups of metrics tables, and expires their samples.
+//! - `indexes` builds and updates secondary indexes, and chooses the automatic ones.
 //! - `review` finds the tables in which an earlier release has stored wrong rows.
 //! - `ops` holds the operator commands, verification and repair.
 
@@ -32,6 +33,7 @@ pub mod encode;
 pub mod erasure;
 mod events;
 mod execute;
+mod indexes;
 mod materialize;
 mod metrics;
 mod ops;

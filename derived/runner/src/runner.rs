@@ -1,7 +1,7 @@
 //! The [`Runner`] handle: owns the background tasks of one runner and answers status queries.
 //!
-//! The tasks are the scheduler loop, claim renewal, the outbox drain and, where needed, retention, the watch of sources, the report
-//! exchange and alert delivery.
+//! The tasks are the scheduler loop, claim renewal, the outbox drain and, where needed, retention, indexes, the watch of sources, the
+//! report exchange and alert delivery.
 
 use crate::compute::pipeline::RunPipeline;
 use crate::compute::worker::Workers;
@@ -71,6 +71,7 @@ impl Runner {
         let is_gateway = matches!(scope, Scope::All | Scope::WithoutPods);
         let retention = is_gateway.then(|| crate::retention::run(cluster.clone(), sql.clone()));
         let sources = is_gateway.then(|| crate::status::source_freshness::run(cluster.clone(), shared.clone()));
+        let indexes = is_gateway.then(|| crate::indexes::run(cluster.clone(), name.clone()));
         let slots = RunSlots::new(backend.capacity());
         let executor = Arc::new(Executor { cluster: cluster.clone(), backend, slots, claims: claims.clone(), name });
         let scheduler = Scheduler::new(executor, sql, shared.clone(), scope);
@@ -81,6 +82,7 @@ impl Runner {
         ];
         tasks.extend(exchange.map(|task| AbortOnDropHandle::new(tokio::spawn(task))));
         tasks.extend(retention.map(|task| AbortOnDropHandle::new(tokio::spawn(task))));
+        tasks.extend(indexes.map(|task| AbortOnDropHandle::new(tokio::spawn(task))));
         tasks.extend(sources.map(|task| AbortOnDropHandle::new(tokio::spawn(task))));
         Arc::new(Self { cluster, shared, claims, tasks: Mutex::new(tasks), stopped: CancellationToken::new() })
     }
@@ -194,7 +196,7 @@ async fn drain(cluster: Arc<Cluster>) {
 /// Waits until no run is under way in the cluster.
 async fn nothing_runs(cluster: &Cluster) {
     let mut catalog = cluster.catalog();
-    while catalog.published.values().any(|p| !p.under_way.is_empty()) {
+    while catalog.published.values().any(|p| !p.under_way.is_empty() && catalog.table_by_id(p.table).is_some()) {
         catalog = cluster.catalog_after(catalog.version).await;
     }
 }

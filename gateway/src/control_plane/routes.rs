@@ -12,7 +12,7 @@ pub(super) const PROCESS: &str = "/v1/admin/process";
 /// Masters serve all routes below these paths.
 const PREFIXES: [&str; 3] = ["/v1/admin/", "/v1/auth/", "/v1/connectors"];
 /// Masters serve only `GET` and `HEAD` of these routes.
-const READS: [&str; 15] = [
+const READS: [&str; 16] = [
     "/v1/changes",
     "/v1/cluster",
     "/v1/dag",
@@ -28,6 +28,7 @@ const READS: [&str; 15] = [
     "/v1/runs/{run}",
     "/v1/tables",
     "/v1/tables/{table}",
+    "/v1/tables/{table}/indexes",
 ];
 /// Masters serve all methods of these routes.
 const ACTIONS: [&str; 7] = [

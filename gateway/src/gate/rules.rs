@@ -75,6 +75,7 @@ const RULES: &[(Rule, &[&str])] = &[
             "POST /v1/rows:batchGet",
             "GET /v1/tables",
             "GET /v1/tables/{table}",
+            "GET /v1/tables/{table}/indexes",
             "GET /v1/derived",
             "GET /v1/derived/sql-versions",
             "GET /v1/derived/{table}/lineage",
@@ -185,6 +186,9 @@ const RULES: &[(Rule, &[&str])] = &[
         Rule::Table(Right::Deploy),
         &[
             "DELETE /v1/tables/{table}",
+            "POST /v1/tables/{table}/indexes",
+            "DELETE /v1/tables/{table}/indexes/{index}",
+            "POST /v1/tables/{table}/indexes/{index}/rebuild",
             "POST /v1/derived/{table}/backfill",
             "POST /v1/derived/{table}/release",
             "POST /v1/derived/{table}/invalidate",

@@ -68,6 +68,7 @@ use utoipa_swagger_ui::SwaggerUi;
         author is then the token's principal."),
     paths(
         tables::create, tables::change, tables::list, tables::get, tables::delete, tables::set_watermark,
+        tables::indexes::list_indexes, tables::indexes::add_index, tables::indexes::drop_index, tables::indexes::rebuild_index,
         tables::recovery::list_dropped, tables::recovery::undrop, tables::recovery::purge_dropped, tables::recovery::replace,
         feed::get_feed, feed::post_feed, feed::list_consumers, feed::release_consumer,
         rows::one, rows::range, mutate::mutate, delete::range, conditional::check, conditional::modify, ingest::ingest, ingest::open, ingest::close,
@@ -131,6 +132,9 @@ pub(crate) fn api_routes(app: Arc<App>, api: &serde_json::Value) -> Router {
     Router::new()
         .route("/v1/tables", post(tables::create).get(tables::list))
         .route("/v1/tables/{table}", get(tables::get).put(tables::change).delete(tables::delete))
+        .route("/v1/tables/{table}/indexes", get(tables::indexes::list_indexes).post(tables::indexes::add_index))
+        .route("/v1/tables/{table}/indexes/{index}", delete(tables::indexes::drop_index))
+        .route("/v1/tables/{table}/indexes/{index}/rebuild", post(tables::indexes::rebuild_index))
         .route("/v1/tables/{table}/watermark", put(tables::set_watermark))
         .route("/v1/tables/{table}/row", get(rows::one))
         .route("/v1/tables/{table}/row/check", post(conditional::check))

@@ -91,6 +91,7 @@ impl TableAccess {
         spec.from.retain(|name, _| self.is_granted(name));
         spec.time_column.clone_from(&table.time_column);
         spec.subject.take_if(|subject| !self.is_granted(&subject.column));
+        spec.indexes.retain(|index| index.columns.iter().all(|name| self.is_granted(name)));
         spec.split_at.clear();
         table
     }

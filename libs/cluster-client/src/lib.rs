@@ -17,6 +17,7 @@
 //! - `index` finds candidate rows through a secondary index.
 //! - `sample_writes` and `select` write and read the series of metrics tables.
 //! - [`cdc`] reads change streams and change feeds.
+//! - `index_status` describes the secondary indexes of a table.
 //! - `sample` fetches and caches row samples for statistics.
 //! - [`erasure`] rejects rows of erased subjects, and purges deleted data.
 //! - `corruption` verifies objects and records read failures.
@@ -38,6 +39,7 @@ mod delete;
 pub mod erasure;
 mod hedge;
 mod index;
+mod index_status;
 mod ipc;
 mod master;
 mod readiness;
@@ -74,6 +76,7 @@ pub use corruption::is_corruption;
 use futures::stream::BoxStream;
 use hedge::Hedge;
 pub use index::{IndexProbe, IndexReader, IndexSkipped};
+pub use index_status::{IndexState, IndexStatus};
 use master::MasterClient;
 use protocol::catalog::{Catalog, Cost, Tablet};
 use protocol::connectors::captured::Owner;

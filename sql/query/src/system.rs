@@ -6,6 +6,7 @@
 //! - `table_states` computes `system.table_states`.
 //! - `columns` computes `system.columns`.
 //! - `connectors` computes `system.connectors`.
+//! - `indexes` computes `system.indexes`.
 //! - `lineage` computes `system.lineage`.
 //! - `constraints` computes `system.tests`.
 //! - `statistics` computes `system.statistics`.
@@ -14,6 +15,7 @@
 mod columns;
 mod connectors;
 mod constraints;
+mod indexes;
 mod lineage;
 mod statistics;
 mod table_states;
@@ -42,7 +44,7 @@ use std::sync::Arc;
 /// In the system dataset of an environment: its part of production's table of this name.
 pub(super) const CHANGES: &str = "changes";
 /// Their names, in the datasets of those that runs write.
-pub(super) const NAMES: [&str; 7] = ["tables", "table_states", "columns", "connectors", "lineage", "statistics", "tests"];
+pub(super) const NAMES: [&str; 8] = ["tables", "table_states", "columns", "connectors", "indexes", "lineage", "statistics", "tests"];
 
 /// One virtual system table.
 #[derive(Debug)]
@@ -65,6 +67,7 @@ impl VirtualTable {
             "table_states" => table_states::batch(&[]),
             "columns" => columns::batch(&[]),
             "connectors" => connectors::batch(&[]),
+            "indexes" => indexes::batch(&[]),
             "lineage" => lineage::batch(&[]),
             "statistics" => statistics::batch(&[]),
             _ => constraints::batch(&[]),
@@ -95,6 +98,7 @@ impl VirtualTable {
             "table_states" => table_states::batch(&table_states::rows(&catalog, caller)),
             "columns" => columns::batch(&columns::rows(&visibility::visible_catalog(caller, catalog.clone(), |_| true))),
             "connectors" => connectors::batch(&connectors::rows(&catalog, caller, self.cluster.clock().now())),
+            "indexes" => indexes::batch(&indexes::rows(&self.cluster, &catalog, caller).await),
             "lineage" => lineage::batch(&lineage::rows(&catalog, caller)),
             "statistics" => {
                 let mut tables: Vec<_> =

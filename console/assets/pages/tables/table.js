@@ -1,4 +1,4 @@
-// One table: its size, its tablets and its schema.
+// One table: its size, its indexes, its tablets and its schema.
 
 import { path, withQuery } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
@@ -10,6 +10,7 @@ import { tokenPager } from "../../ui/controls.js";
 import { badge, card, empty, facts, loaded, notice, pageHeader, queryButton, stats } from "../../ui/parts.js";
 import { restoreToTime, takeSnapshot, toggleProtection } from "../actions/backups.js";
 import { compact, flush, scrub } from "../actions/tablets.js";
+import { indexesCard } from "./indexes.js";
 import { metricsView } from "./metrics.js";
 import { schema } from "./schema.js";
 import { keyRange, tabletGrid } from "./tablets.js";
@@ -31,6 +32,8 @@ export default function table(page) {
   const tablets = page.poll(() => ifFound(withQuery("/v1/admin/tablets", { table: name, limit: PAGE_SIZE, ...place() })));
   /** @type {import("../../lib/page.js").Resource<{ servers: ServerStatus[] }>} */
   const servers = page.poll(() => "/v1/admin/servers", 10_000);
+  /** @type {import("../../lib/page.js").Resource<{ indexes: IndexInfo[] }>} */
+  const indexes = page.poll(() => ifFound(path`/v1/tables/${name}/indexes`), 5000);
   const metrics = metricsView(page, () => info.data?.spec.metrics);
 
   return () => {
@@ -49,6 +52,7 @@ export default function table(page) {
       summary.data && figures(summary.data),
       metrics(),
       data && history(page, data),
+      indexes.data && indexesCard(indexes.data.indexes),
       card(
         "Tablets",
         { note: "In key order" },

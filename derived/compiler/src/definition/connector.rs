@@ -6,7 +6,7 @@ use super::source::Source;
 use super::{serde_helpers, yaml};
 use bytesize::ByteSize;
 use common::connection::{self, ConnectionSpec, SecretRef};
-use common::schema::{ColumnNote, ColumnSpec, DATA_FAMILY, KeyPartSpec, SubjectSpec, Table, TableSpec};
+use common::schema::{ColumnNote, ColumnSpec, DATA_FAMILY, IndexSpec, KeyPartSpec, SubjectSpec, Table, TableSpec};
 use common::time::parse_duration;
 use common::value::ValueType;
 use protocol::connectors::source::{ColumnRule, Conversion, EpochUnit, NewColumns, SourceSettings, TableRules};
@@ -119,6 +119,9 @@ struct CapturedTable {
     subject: Option<SubjectSpec>,
     /// How long earlier states stay readable with `FOR SYSTEM_TIME AS OF`, and restorable. From `1s` to `90d`. Default: none.
     history: Option<String>,
+    /// Secondary indexes, as `[customer_id, [region, day]]`. Each is a column, a list of columns, or `{name, columns}`.
+    #[serde(default)]
+    indexes: Vec<IndexSpec>,
 }
 
 /// One column of a captured table.
@@ -259,10 +262,10 @@ impl CapturedTable {
     }
 
     fn spec_without_columns(&self, dataset: &str) -> TableSpec {
-        let Self { from, name, key, description, time_column, lateness, split_at, subject, history, .. } = self.clone();
+        let Self { from, name, key, description, time_column, lateness, split_at, subject, history, indexes, .. } = self.clone();
         let name = name.unwrap_or_else(|| format!("{dataset}.{}", identifier(from.rsplit('.').next().unwrap_or_default())));
         let (subject, undeclared) = (subject.map(Box::new), Some("none".into()));
-        TableSpec { description, key, time_column, lateness, split_at, subject, history, undeclared, ..TableSpec::named(name) }
+        TableSpec { description, key, time_column, lateness, split_at, subject, history, indexes, undeclared, ..TableSpec::named(name) }
     }
 }
 

@@ -8,7 +8,7 @@ use super::yaml;
 use serde_yaml_ng::Value;
 
 /// The canonical order of a definition's keys.
-const KEY_ORDER: [&str; 34] = [
+const KEY_ORDER: [&str; 35] = [
     "name",
     "kind",
     "renamed_from",
@@ -34,6 +34,7 @@ const KEY_ORDER: [&str; 34] = [
     "keep",
     "history",
     "key",
+    "indexes",
     "inputs",
     "freshness",
     "retries",

@@ -4,7 +4,7 @@ use super::problem::Problem;
 use super::serde_helpers::{self, ColumnDeclaration};
 use super::yaml;
 use common::schema::{
-    ChangeStreamSpec, ColumnNote, ColumnSpec, CompactionKind, FamilySpec, KeyPartSpec, MetricsSpec, SubjectSpec, TableSpec,
+    ChangeStreamSpec, ColumnNote, ColumnSpec, CompactionKind, FamilySpec, IndexSpec, KeyPartSpec, MetricsSpec, SubjectSpec, TableSpec,
 };
 use common::time::parse_duration;
 use protocol::connectors::Connector;
@@ -68,6 +68,9 @@ pub struct SourceFile {
     change_stream: Option<ChangeStreamSpec>,
     /// How long earlier states stay readable with `FOR SYSTEM_TIME AS OF`, and restorable. From `1s` to `90d`. Default: none.
     history: Option<String>,
+    /// Secondary indexes, as `[customer_id, [region, day]]`. Each is a column, a list of columns, or `{name, columns}`.
+    #[serde(default)]
+    indexes: Vec<IndexSpec>,
     /// Makes this a metrics table, with the fixed columns `name`, `labels`, `time` and `value`. `{}` selects the defaults.
     #[serde(default, deserialize_with = "MetricsSpec::deserialize_key")]
     metrics: Option<MetricsSpec>,
@@ -134,6 +137,7 @@ impl Source {
             bigtable: declaration.bigtable,
             change_stream: declaration.change_stream,
             history: declaration.history,
+            indexes: declaration.indexes,
             ..implied
         }
         .with_metrics_schema();

@@ -76,8 +76,8 @@ pub fn reshaped(catalog: &Catalog, seeds: &[Seed]) -> Result<Vec<String>> {
     let mut names = Vec::new();
     for seed in seeds {
         let Some(table) = catalog.table(&seed.spec.name).filter(|table| !seed.fits(table)) else { continue };
-        let TableSpec { description, key, columns, notes, .. } = seed.spec.clone();
-        if table.kind != TableKind::Raw || (TableSpec { description, key, columns, notes, ..table.spec.clone() }) != seed.spec {
+        let TableSpec { description, key, columns, notes, indexes, .. } = seed.spec.clone();
+        if table.kind != TableKind::Raw || (TableSpec { description, key, columns, notes, indexes, ..table.spec.clone() }) != seed.spec {
             return Err(Error::refused(format!(
                 "{}: table '{}' already exists and is not a seed table: give the seed another name",
                 seed.file, seed.spec.name

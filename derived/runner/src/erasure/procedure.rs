@@ -189,6 +189,9 @@ impl<'a> Procedure<'a> {
         if self.erasure()?.table(table).purged {
             return Ok(());
         }
+        // An index can have entries of rows that have expired, so it is built again. Its tablets are deleted like those of a dropped table.
+        let indexes = self.cluster.catalog().tables.indexes_of(table.id).map(|index| index.id).collect();
+        self.cluster.rebuild_indexes(indexes, false).await?;
         // The purge also removes what a shorter retention hides, so that change can no longer be taken back.
         if self.cluster.catalog().tables.stored(table.id).is_some_and(|table| table.grace.is_some()) {
             self.cluster.submit(Command::EndGracePeriod { table: table.id }).await?;

@@ -18,13 +18,17 @@ const MIN_REPAIR_INTERVAL: Duration = Duration::from_secs(60);
 const MAX_FULL_SCRUB_ROWS: u64 = 5_000_000;
 const DAY: Duration = Duration::from_micros(DAY_MICROS.cast_unsigned());
 
-/// Repairs the tables that reads at this gateway find damaged, until it is dropped.
+/// Repairs the tables and indexes that reads at this gateway find damaged, until it is dropped.
 pub async fn repair_suspects(cluster: Arc<Cluster>) {
     // Monotonic.
     let mut rest_until: HashMap<TableId, Duration> = HashMap::new();
     loop {
         let suspects = cluster.take_suspects().await;
         rest_until.retain(|_, until| *until > cluster.clock().monotonic());
+        let indexes = cluster.catalog().tables.indexes().map(|index| index.id).filter(|id| suspects.contains(id)).collect();
+        if let Err(e) = cluster.rebuild_indexes(indexes, false).await {
+            tracing::warn!(error = %e, "a damaged index could not be replaced");
+        }
         for definition in cluster.catalog().definitions.values().filter(|d| suspects.contains(&d.table)) {
             if !rest_until.contains_key(&definition.table) {
                 log_failure(definition, repair(&cluster, definition, "a read has come upon damage").await);

@@ -1,5 +1,6 @@
 //! Routes for table schemas: create, change, list, get and drop tables, and set the watermark of a raw table.
 
+pub(crate) mod indexes;
 pub(crate) mod recovery;
 
 use crate::gate;
@@ -143,8 +144,8 @@ pub async fn create(State(app): State<Arc<App>>, Json(spec): Json<TableSpec>) ->
 
 /// Change the schema of a raw table.
 ///
-/// The body is the complete new spec. It may add columns and families, and change the GC rules, lateness and description. Rows
-/// are not rewritten, so the key and the existing columns cannot change.
+/// The body is the complete new spec. It may add columns and families, and change the GC rules, indexes, lateness and description.
+/// Rows are not rewritten, so the key and the existing columns cannot change.
 #[utoipa::path(put, path = "/v1/tables/{table}", tag = "tables", params(("table", description = "the table name, as `dataset.name`")),
     request_body(content = serde_json::Value, description = "a table spec"),
     responses((status = 200, body = TableInfo), (status = 400, body = Problem), (status = 404, body = Problem),

@@ -6,6 +6,7 @@
 use super::Catalog;
 use common::ids::{Seq, TableId};
 use common::schema::{IndexOf, IndexSpec, Table};
+use common::time::Micros;
 use common::version::VersionMap;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -73,6 +74,12 @@ impl Catalog {
         let (of, state) = (table.index.as_deref()?, self.published(table.id)?);
         let cursor = state.inputs.first().filter(|_| state.version > Seq::ZERO && !state.resyncing)?.cursor.clone();
         Some(ReadyIndex { table: table.clone(), name: self.index_name(of), columns: of.columns.clone(), version: state.version, cursor })
+    }
+
+    /// When the build of an index began. The build publishes the time before as its window.
+    #[must_use]
+    pub fn index_built_at(&self, index: TableId) -> Option<Micros> {
+        self.published(index)?.windows.ranges().last().map(|(_, end)| *end)
     }
 
     /// The declaration of an index; `None` for an automatic one.

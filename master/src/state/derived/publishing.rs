@@ -44,6 +44,9 @@ pub(crate) fn publish(state: &mut ClusterState, publish: &Publish, at: Micros) -
         environment_clones::published(state, claim.table, &publish.windows);
     }
     end(state, publish.claim);
+    if state.is_index(claim.table) {
+        return Ok(version);
+    }
     let status = if changes_rows { "published" } else { "unchanged" };
     let version_logged = if publish.changed { version } else { Seq::ZERO };
     let ended_at = if publish.record.ended_at == Micros::default() { at } else { publish.record.ended_at };

@@ -25,7 +25,7 @@ pub struct SourceChange {
 }
 
 /// Keys whose change does not break a table's existing readers or writers.
-const COMPATIBLE_KEYS: [&str; 6] = ["columns", "compaction", "description", "from", "notes", "split_at"];
+const COMPATIBLE_KEYS: [&str; 7] = ["columns", "compaction", "description", "from", "indexes", "notes", "split_at"];
 
 /// Puts into the plan which raw tables are created, which change, and which cannot.
 pub(super) fn place(compiled: &Compiled, catalog: &Catalog, options: PlanOptions<'_>, plan: &mut Plan) {
