@@ -12,13 +12,14 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 from functools import partial
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
 
 from harness import processes
-from harness.rest import Rest, wait_for
+from harness.rest import Rest, RestError, wait_for
 from harness.server import environment
 from tpch import row_reads
 
@@ -35,7 +36,20 @@ PROCEDURE_SECONDS = 3600
 def load(rest: Rest, ids: range) -> None:
     for first in range(ids.start, ids.stop, ROWS_PER_REQUEST):
         batch = range(first, min(first + ROWS_PER_REQUEST, ids.stop))
-        rest.ingest(TABLE, ({"id": i, "payload": base64.b64encode(random.randbytes(RANDOM_BYTES_PER_ROW)).decode()} for i in batch))
+        ingest(rest, [{"id": i, "payload": base64.b64encode(random.randbytes(RANDOM_BYTES_PER_ROW)).decode()} for i in batch])
+
+
+def ingest(rest: Rest, rows: list[dict[str, Any]]) -> None:
+    """Repeats a request that a write stall has rejected."""
+    deadline = time.monotonic() + PROCEDURE_SECONDS
+    while True:
+        try:
+            rest.ingest(TABLE, rows)
+            return
+        except RestError as error:
+            if error.status != HTTPStatus.TOO_MANY_REQUESTS or time.monotonic() > deadline:
+                raise
+            time.sleep(1)
 
 
 def finish(rest: Rest, path: str, request: object) -> None:
