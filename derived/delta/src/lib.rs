@@ -7,7 +7,7 @@
 //! - `weighted`: rows with signed weights. `probe`: the keys of a lookup. `rows`: rows as comparable bytes.
 //! - `tree`: the operators. `upstream`: what an operator asks of its inputs.
 //! - [`keys`]: infers the unique key of a query's result.
-//! - `state`: the operators that keep rows between steps.
+//! - `state`: the operators that keep rows between steps. `rebuild`: computes that state from all rows.
 
 #![allow(dead_code)]
 
@@ -17,6 +17,7 @@ mod inputs;
 pub mod keys;
 mod plan;
 mod probe;
+mod rebuild;
 mod rows;
 mod state;
 mod tree;
@@ -27,5 +28,5 @@ pub use budget::Budget;
 pub use error::{Abandoned, Unsupported};
 pub use inputs::{Access, AccessPaths, Inputs, Lookup, Path};
 pub use plan::{DeltaPlan, Step, WantedIndex};
-pub use state::{StateEdits, StateReader};
+pub use state::{MemoryState, Rebuild, StateEdit, StateEdits, StateEntry, StateReader, is_intact};
 pub use weighted::Weighted;

@@ -1,0 +1,55 @@
+//! Rebuilds: computes the state of a delta plan from all rows of its inputs, and chooses which groups it stores.
+
+use crate::error::Result;
+use crate::inputs::AccessPaths;
+use crate::plan::DeltaPlan;
+use crate::state::{self, MemoryState, Rebuild};
+use crate::tree::NodeId;
+use datafusion::execution::session_state::SessionState;
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_plan::collect;
+
+impl DeltaPlan {
+    /// Whether steps keep state. Otherwise a rebuild only has to run [`Self::logical`].
+    #[must_use]
+    pub fn has_state(&self) -> bool {
+        self.tree.nodes.iter().any(state::handles)
+    }
+
+    /// Starts a rebuild, which holds at most `memory_bytes` of intermediate results.
+    ///
+    /// With `paths`, an aggregate whose groups are small and can be read by row key stores only its large groups. Without, all are stored.
+    ///
+    /// # Errors
+    /// The reason why the table can have no state.
+    pub fn rebuild(&self, paths: Option<&dyn AccessPaths>, memory_bytes: usize) -> Result<Rebuild<'_>> {
+        let nodes: Vec<NodeId> = (0..self.tree.nodes.len()).filter(|&node| state::handles(&self.tree.nodes[node])).collect();
+        let has_small_groups = |node: NodeId| paths.is_some_and(|paths| self.has_small_groups(node, paths));
+        Rebuild::new(&self.tree, &nodes, &has_small_groups, memory_bytes)
+    }
+
+    fn has_small_groups(&self, _node: NodeId, _paths: &dyn AccessPaths) -> bool {
+        false
+    }
+
+    /// Runs a whole rebuild in this process. Returns the plan of the result, which must not be optimized again, and the state.
+    ///
+    /// # Errors
+    /// The reason why the table can have no state.
+    pub async fn rebuild_in_memory(
+        &self,
+        session: &SessionState,
+        paths: Option<&dyn AccessPaths>,
+        memory_bytes: usize,
+    ) -> Result<(LogicalPlan, MemoryState)> {
+        let (mut rebuild, mut state) = (self.rebuild(paths, memory_bytes)?, MemoryState::default());
+        while let Some(query) = rebuild.next_query(session)? {
+            let physical = session.query_planner().create_physical_plan(&query, session).await?;
+            for batch in collect(physical, session.task_ctx()).await? {
+                state.0.extend(rebuild.push(&batch)?);
+            }
+            state.0.extend(rebuild.end_query()?);
+        }
+        Ok((rebuild.result_plan()?, state))
+    }
+}
