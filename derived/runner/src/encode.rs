@@ -4,15 +4,18 @@
 //! - `interval` converts intervals and durations.
 //! - `key_hash` groups the rows of a table by an inferred key.
 //! - `output` holds the encoded rows.
+//! - `tie_break` numbers equal rows.
 
 mod column;
 mod interval;
 mod key_hash;
 mod output;
+mod tie_break;
 
 pub use column::TypedColumn;
 pub use key_hash::KeyHash;
 pub use output::{Output, OutputCell, OutputRow};
+pub use tie_break::{has_tie_break, with_ordinal};
 
 use crate::run_spec::RunSpec;
 use arrow::array::RecordBatch;
@@ -103,6 +106,12 @@ impl<'a> Encoder<'a> {
     /// So many more rows will come.
     pub fn expect(&mut self, rows: usize) {
         self.output.reserve(rows);
+    }
+
+    /// All rows, in the order in which they were added. Keys may repeat.
+    #[must_use]
+    pub fn into_unsorted(self) -> Output {
+        self.output
     }
 
     /// All rows, sorted by key.

@@ -12,6 +12,7 @@
 //! - `window_query` builds the query plans for a set of windows or keys.
 //! - [`encode`] turns query output into stored rows.
 //! - `materialize` reads the derived table, computes the delta against it, and checks constraints.
+//! - `state` keeps the state of delta plans in hidden rows of the table.
 //! - `data_tests` evaluates the tests of a definition on the rows that a run writes, and on the stored rows.
 //! - `status` holds the state that the scheduler shares with the API.
 //! - `states` defines the enums that API responses carry as strings.
@@ -43,6 +44,7 @@ mod review;
 mod run_spec;
 mod runner;
 mod schedule;
+mod state;
 mod states;
 mod status;
 #[cfg(test)]

@@ -4,10 +4,11 @@
 //! gateway derives from the same table states.
 
 use crate::execute::executor::Outcome;
+use crate::refresh::{DELTA_LABEL, REPAIR_REASON};
 use crate::states::TableState;
 use crate::status::shared_state::SharedState;
 use cluster_client::Cluster;
-use common::metrics::{Collector, Counter, Histogram, JOB_BUCKETS, Samples, collect, counters, histogram};
+use common::metrics::{Collector, Counter, Histogram, JOB_BUCKETS, Samples, collect, counter, counters, histogram};
 use protocol::catalog::table_state;
 use protocol::environment::{self, NEXT};
 use std::cmp::Reverse;
@@ -19,12 +20,17 @@ use std::time::Duration;
 const MAX_LABELLED_TABLES: usize = 200;
 /// The states that are exported even if no table has them.
 const STATES: [&str; 7] = ["fresh", "due", "waiting", "running", "failed", "paused", "broken"];
+/// The start of a run's path, and its label value. The first match counts.
+const PATHS: [(&str, &str); 4] = [(DELTA_LABEL, "delta"), ("by key", "keys"), ("new rows", "append"), ("", "whole")];
 
 static RUNS: LazyLock<Runs> = LazyLock::new(|| {
     let family = counters::<1>("stele_derived_runs", "Runs of derived tables that this process has finished");
+    let paths = counters::<1>("stele_derived_run_paths", "Published runs of this process, by refresh method");
     Runs {
         ok: family.get_or_create_owned(&[("outcome", "ok")]),
         error: family.get_or_create_owned(&[("outcome", "error")]),
+        by_path: PATHS.map(|(_, path)| paths.get_or_create_owned(&[("path", path)])),
+        repairs: counter("stele_derived_repairs", "Runs that rebuilt a table because its rows or its state contradicted its inputs"),
         seconds: histogram("stele_derived_run_duration_seconds", "Duration of runs of derived tables", JOB_BUCKETS),
     }
 });
@@ -32,17 +38,32 @@ static RUNS: LazyLock<Runs> = LazyLock::new(|| {
 struct Runs {
     ok: Counter,
     error: Counter,
+    /// In the order of [`PATHS`].
+    by_path: [Counter; PATHS.len()],
+    repairs: Counter,
     seconds: Histogram,
 }
 
 /// Counts a run of this process. An outdated run is planned again, so it is neither a success nor a failure.
 pub fn count_run(outcome: &Outcome, duration: Duration) {
     match outcome {
-        Outcome::Published(_) => RUNS.ok.inc(),
+        Outcome::Published(record) => {
+            count_path(&record.path);
+            RUNS.ok.inc()
+        }
         Outcome::Failed(_) => RUNS.error.inc(),
         Outcome::Outdated(_) => return,
     };
     RUNS.seconds.observe(duration.as_secs_f64());
+}
+
+fn count_path(path: &str) {
+    if let Some((_, runs)) = PATHS.iter().zip(&RUNS.by_path).find(|((start, _), _)| path.starts_with(start)) {
+        runs.inc();
+    }
+    if path.split(": ").nth(1) == Some(REPAIR_REASON) {
+        RUNS.repairs.inc();
+    }
 }
 
 /// Exports the health of all derived tables until the result is dropped. A runner of a single table does not see the whole cluster,

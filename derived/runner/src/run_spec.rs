@@ -7,11 +7,14 @@ use common::schema::Table;
 use common::time::Micros;
 use common::version::{RangeSet, VersionMap};
 use derived::artifact::Artifact;
+use protocol::catalog::DeltaState;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// The number of runs that are not [small](RunSpec::small) and start together. They share the CPU cores.
 pub const MAX_LARGE_RUNS: usize = 2;
+/// The maximum number of rows that a small run reads. Such a run costs mostly overhead: planning, and commits that runs can share.
+pub const MAX_SMALL_RUN_ROWS: u64 = 100_000;
 
 /// One run, with everything that it depends on fixed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -51,6 +54,9 @@ pub struct RunSpec {
     /// The columns of the inferred key by which the table's rows are stored; empty if there are none. The pipeline fills them in.
     #[serde(default)]
     pub key_layout: Vec<String>,
+    /// The table's delta state at the cursors in [`PinnedInput::since`].
+    #[serde(default)]
+    pub delta: Option<DeltaState>,
     /// The inputs at fixed versions.
     pub inputs: Vec<PinnedInput>,
 }
@@ -104,6 +110,7 @@ impl RunSpec {
             waited_for: Vec::new(),
             run_time: None,
             small: true,
+            delta: None,
             key_layout: Vec::new(),
             inputs: Vec::new(),
         }
@@ -112,6 +119,18 @@ impl RunSpec {
     /// The tables that it comes with: its own and those that it reads.
     pub fn tables(&self) -> impl Iterator<Item = &Arc<Table>> {
         self.inputs.iter().map(|input| &input.table).chain([&self.table])
+    }
+
+    /// Whether only the changes since the cursors of its inputs make it due.
+    #[must_use]
+    pub fn has_cursors(&self) -> bool {
+        !self.inputs.is_empty() && self.inputs.iter().all(|input| input.since.is_some())
+    }
+
+    /// Whether the table may have hidden state rows at the version `base`.
+    #[must_use]
+    pub fn may_have_state(&self, base: Seq) -> bool {
+        base != Seq::ZERO && self.delta.as_ref().is_none_or(|delta| delta.state_bytes > 0)
     }
 
     /// The windows it computes; everything for a table without windows.

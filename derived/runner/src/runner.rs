@@ -53,7 +53,7 @@ impl Runner {
     /// runs of tables that have `runner: pod`, but still promotes them, shows their status and raises their alerts.
     #[must_use]
     pub fn start_gateway(workers: Option<Workers>, pod_runners: bool, cluster: Arc<Cluster>, sql: Arc<Sql>, name: String) -> Arc<Self> {
-        let in_process = || Backend::InProcess(RunPipeline { cluster: cluster.clone(), sql: sql.clone() });
+        let in_process = || Backend::InProcess(RunPipeline::new(cluster.clone(), sql.clone()));
         let backend = workers.map_or_else(in_process, Backend::Workers);
         Self::start_at(backend, cluster, sql, name, if pod_runners { Scope::WithoutPods } else { Scope::All })
     }

@@ -84,6 +84,9 @@ pub async fn compute(session: &SessionState, work: &RunSpec, run: RunId, refresh
 
 /// Plans one query of a run, restricted to the input times that it needs and to the rows of `refresh`.
 pub(super) async fn plan(session: &SessionState, work: &RunSpec, query: &Query, refresh: &dyn Refresh) -> Result<LogicalPlan> {
+    if let Some(plan) = refresh.plan() {
+        return Ok(plan.clone());
+    }
     let plan = window_plan::plan(session, &query.sql).await?;
     refresh.restrict(window_plan::restrict_inputs(plan, &window_plan::restrictions(work, query.windows))?)
 }

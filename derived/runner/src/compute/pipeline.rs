@@ -1,4 +1,4 @@
-//! The run pipeline: computes the output, compares it with the stored rows, and stages the delta.
+//! The run pipeline: computes the output or its delta, compares it with the stored rows, and stages the edits.
 //!
 //! This is the CPU- and memory-intensive part of a run. It needs no master, so a dedicated worker process can execute it.
 //! A large run hands its rows to the stage workers instead; see [`super::parallel`].
@@ -14,13 +14,15 @@ use crate::materialize::added_columns::{self, AddedColumnsDelta};
 use crate::materialize::delta::{Delta, DeltaBuilder, Scope};
 use crate::materialize::merge_delta::MergeDeltaBuilder;
 use crate::materialize::merge_parts::Fold;
+use crate::materialize::row_checks;
 use crate::materialize::scd2_delta::Scd2DeltaBuilder;
 use crate::materialize::snapshot::{MAX_KEYS, TargetSnapshot};
 use crate::materialize::tally::Tallies;
 use crate::materialize::unique_check;
 use crate::materialize::window_records::{self, Coverage, WindowRecord};
-use crate::refresh::{self, Refresh, Windows};
-use crate::run_spec::{MAX_LARGE_RUNS, RunSpec};
+use crate::refresh::{self, Chooser, DELTA_LABEL, DeltaPlans, Method, Rebuilt, Refresh, Stepped, Whole, Windows};
+use crate::run_spec::{MAX_LARGE_RUNS, MAX_SMALL_RUN_ROWS, RunSpec};
+use crate::state;
 use cluster_client::{Cluster, WriteToken};
 use common::ids::Seq;
 use common::row::Row;
@@ -28,11 +30,12 @@ use common::time::Micros;
 use common::version::RangeSet;
 use common::{Error, Result};
 use datafusion::execution::session_state::SessionState;
+use delta::{AccessPaths, DeltaPlan};
 use derived::artifact::Strategy;
 use derived::artifact::data_tests::digest;
 use futures::TryStreamExt;
 use futures::stream::BoxStream;
-use protocol::catalog::RunRecord;
+use protocol::catalog::{DeltaState, RunRecord};
 use protocol::environment;
 use query::{Sql, enable_fast_path, plan_for_run};
 use std::collections::BTreeMap;
@@ -40,19 +43,35 @@ use std::sync::Arc;
 
 /// The bytes of unchanged rows that a run tests again, while stored rows fail a test. The next audit covers the rest.
 const MAX_RETESTED_BYTES: usize = 64 << 20;
+/// The bytes of rows that a delta may hold. It cannot spill, so a larger one gives way to a rebuild.
+const MAX_DELTA_BYTES: usize = 256 << 20;
+/// A delta holds at most this fraction of its process's memory. Its peak is several times what it holds.
+const DELTA_MEMORY_DIVISOR: u64 = 16;
 
 /// The number of stored rows that fail each test that could run, by its [`digest`].
 pub type FailingRows = BTreeMap<String, u64>;
 
 /// Executes runs in this process.
 pub struct RunPipeline {
-    /// The way to the tablets.
-    pub cluster: Arc<Cluster>,
-    /// Plans and runs queries.
-    pub sql: Arc<Sql>,
+    cluster: Arc<Cluster>,
+    sql: Arc<Sql>,
+    plans: DeltaPlans,
+    max_delta_bytes: usize,
 }
 
 impl RunPipeline {
+    /// A pipeline for a process without a memory limit.
+    #[must_use]
+    pub fn new(cluster: Arc<Cluster>, sql: Arc<Sql>) -> Self {
+        Self { cluster, sql, plans: DeltaPlans::default(), max_delta_bytes: MAX_DELTA_BYTES }
+    }
+
+    /// The same for a process that may use `memory` bytes.
+    #[must_use]
+    pub fn within(self, memory: u64) -> Self {
+        Self { max_delta_bytes: usize::try_from(memory / DELTA_MEMORY_DIVISOR).unwrap_or(usize::MAX).min(MAX_DELTA_BYTES), ..self }
+    }
+
     /// Computes `work` for the run in `record` and stages its delta against the table's version `base`.
     /// Returns whether there is a version to publish. Even on failure, `record` describes what was done.
     ///
@@ -87,56 +106,147 @@ impl RunPipeline {
         let pins = work.inputs.iter().map(|i| (i.table.id, i.version.clone())).collect();
         let mut session = self.sql.session(work.artifact.sql_version, pins)?;
         plan_for_run(&mut session, MAX_LARGE_RUNS);
-        let work =
-            &*refresh::laid_out(&TargetSnapshot { cluster: &self.cluster, table: &work.table, version: base }, &session, work).await?;
-        let refresh = refresh::choose(&self.cluster, &session, work, &lookback).await?;
-        let refresh = refresh.as_ref();
-        record.path = refresh.label();
-        if refresh.is_empty() && base != Seq::ZERO {
-            return Ok(false);
-        }
-        stages.next(0, "compute");
         let base = TargetSnapshot { cluster: &self.cluster, table: &work.table, version: base };
-        if let Some(run) = ParallelRun::plan(&self.sql, &session, work, refresh, &lookback).await? {
-            return in_parallel(run, &base, work, refresh, record, stages).await;
+        let work = &*refresh::laid_out(&base, &session, work).await?;
+        let (plans, max_delta_bytes) = (&self.plans, self.max_delta_bytes);
+        let chooser = Chooser { base: &base, session: &session, work, lookback: &lookback, plans, max_delta_bytes };
+        let method = Box::pin(chooser.choose(record)).await?;
+        let mut run = Run { sql: &self.sql, base: &base, work, lookback: &lookback, record, stages };
+        let has_state_edits = match method {
+            Method::Delta(stepped) => Box::pin(run.apply(&session, *stepped)).await?,
+            Method::Rebuild(why, plan, inputs) => Box::pin(run.rebuild(session, why, (&plan, inputs.as_ref(), max_delta_bytes))).await?,
+            Method::Recompute(refresh) => Box::pin(run.without_state(session, refresh.as_ref())).await?,
+        };
+        let has_row_edits = run.has_row_edits();
+        record.is_state_only = has_state_edits && !has_row_edits;
+        Ok(has_state_edits || has_row_edits)
+    }
+}
+
+/// One run, once its method is chosen. Each method stages its edits, and returns whether the hidden state has any.
+struct Run<'a> {
+    sql: &'a Arc<Sql>,
+    base: &'a TargetSnapshot<'a>,
+    work: &'a RunSpec,
+    lookback: &'a RangeSet,
+    record: &'a mut RunRecord,
+    stages: &'a mut Stages,
+}
+
+impl Run<'_> {
+    /// A first version is given even to an empty table: then it counts as computed.
+    fn has_row_edits(&self) -> bool {
+        self.record.rows_changed > 0 || self.base.version == Seq::ZERO
+    }
+
+    /// Tests and stages the edits of a delta.
+    async fn apply(&mut self, session: &SessionState, Stepped { images, added, rows, state }: Stepped) -> Result<bool> {
+        let (base, work) = (self.base, self.work);
+        self.record.path = format!("{DELTA_LABEL}: {images}");
+        (self.record.rows_out, self.record.rows_changed) = (added.num_rows() as u64, rows.found.changed);
+        self.report_state(state.rows, state.bytes);
+        self.stages.next(self.record.rows_changed, "stage");
+        row_checks::of_given(&work.artifact, &[added])?;
+        let mut edits = state.packed;
+        if self.has_row_edits() {
+            Box::pin(check(session, base, work, &rows.found, Some(&rows.removed))).await?;
+            edits.append(&mut with_records(base, work, true, rows.found, self.record).await?);
         }
-        if work.small {
+        stage(base, work, edits, self.record).await?;
+        Ok(state.rows > 0)
+    }
+
+    /// Builds the state, and recomputes all rows by the delta plan. `plan` comes with its access paths and its bytes of memory.
+    async fn rebuild(&mut self, session: SessionState, why: Whole, plan: (&DeltaPlan, &dyn AccessPaths, usize)) -> Result<bool> {
+        self.record.path = why.label();
+        self.stages.next(0, "compute");
+        let built =
+            match state::rebuild((self.sql, &session), self.base, self.work, plan, (self.record.run, self.record.started_at)).await? {
+                Ok(built) => built,
+                Err(why) => {
+                    self.record.delta =
+                        self.record.delta.take().map(|delta| DeltaState { stamp: 0, lookups: Vec::new(), ..delta.invalidated() });
+                    return self.without_state(session, &Whole(why)).await;
+                }
+            };
+        self.report_state(built.rows, built.bytes);
+        self.record.rows_in += built.rows_read;
+        let rows_read = self.recompute(Rebuilt::session(&session), Some(&session), &Rebuilt { why, plan: built.plan }).await?;
+        refresh::record_cost(self.record, false, built.rows_read + rows_read);
+        Ok(built.rows > 0)
+    }
+
+    /// Recomputes rows from the SQL. Any state would be stale afterwards, and could keep erased values, so it is deleted.
+    async fn without_state(&mut self, session: SessionState, refresh: &dyn Refresh) -> Result<bool> {
+        self.record.path = refresh.label();
+        if !refresh.is_empty() || self.base.version == Seq::ZERO {
+            self.stages.next(0, "compute");
+            let rows_read = self.recompute(session, None, refresh).await?;
+            refresh::record_cost(self.record, refresh.is_partial(), rows_read);
+        }
+        if self.work.may_have_state(self.base.version) {
+            self.record.state_rows_changed = state::clear(self.base, self.work, self.record.run, self.record.started_at).await?;
+        }
+        Ok(self.record.state_rows_changed > 0)
+    }
+
+    fn report_state(&mut self, rows_changed: u64, bytes: u64) {
+        self.record.state_rows_changed = rows_changed;
+        self.record.delta.iter_mut().for_each(|delta| delta.state_bytes = bytes);
+    }
+
+    /// Computes and tests the rows of `refresh`, and stages the difference. Returns the rows read.
+    ///
+    /// The tests run in `for_tests` if `session` cannot plan SQL.
+    async fn recompute(&mut self, mut session: SessionState, for_tests: Option<&SessionState>, refresh: &dyn Refresh) -> Result<u64> {
+        let Self { sql, base, work, lookback, .. } = *self;
+        let (record, stages) = (&mut *self.record, &mut *self.stages);
+        let read_before = record.rows_in;
+        if let Some(run) = ParallelRun::plan(sql, &session, work, refresh, lookback).await? {
+            in_parallel(run, base, work, refresh, record, stages).await?;
+            return Ok(record.rows_in - read_before);
+        }
+        if work.small && (refresh.is_partial() || record.rebuild_rows.is_none_or(|rows| rows <= MAX_SMALL_RUN_ROWS)) {
             enable_fast_path(&mut session);
         }
-        let (found, extended) = match widened(&session, &base, work, record, stages).await? {
+        // A delta plan computes all columns.
+        let widened = if refresh.plan().is_some() { None } else { widened(&session, base, work, record, stages).await? };
+        let (found, extended) = match widened {
             Some(found) => (found, None),
             None => {
-                let computed = counted(compute(&session, work, record.run, refresh, &lookback).await?, record, stages);
+                let computed = counted(compute(&session, work, record.run, refresh, lookback).await?, record, stages);
                 let extended = lookback::extended(work, computed.earliest);
-                (difference(&base, extended.as_ref().unwrap_or(work), computed, refresh, record.started_at).await?, extended)
+                (difference(base, extended.as_ref().unwrap_or(work), computed, refresh, record.started_at).await?, extended)
             }
         };
         let work = extended.as_ref().unwrap_or(work);
         record.windows = work.ranges.clone().unwrap_or_default();
         record.rows_changed = found.changed;
-        Box::pin(check(&session, &base, work, &found)).await?;
-        // A first version is given even to an empty table: then it counts as computed.
-        let changed = found.changed > 0 || base.version == Seq::ZERO;
-        if changed {
+        Box::pin(check(for_tests.unwrap_or(&session), base, work, &found, None)).await?;
+        if found.changed > 0 || base.version == Seq::ZERO {
             stages.next(record.rows_changed, "stage");
-            let old = old_records(&base, work, &work.windows()).await?;
-            let mut tallies = Tallies::default();
-            tallies.add(&window_records::boundaries(&old), &found.before, &found.after);
-            let mut edits = found.edits;
-            // Hidden rows lie before all others.
-            edits.splice(..0, record_edits(work, refresh, old, &tallies, record)?);
-            stage(&base, work, edits, record).await?;
+            stage(base, work, with_records(base, work, refresh.is_partial(), found, record).await?, record).await?;
         }
-        Ok(changed)
+        Ok(record.rows_in - read_before)
     }
 }
 
-/// Evaluates the unique key and the data tests on the table as it would be published.
-async fn check(session: &SessionState, base: &TargetSnapshot<'_>, work: &RunSpec, found: &Delta) -> Result<()> {
+/// The edits of `found`, behind those of the window records. Hidden rows lie before all others.
+async fn with_records(base: &TargetSnapshot<'_>, work: &RunSpec, is_partial: bool, found: Delta, record: &RunRecord) -> Result<Vec<u8>> {
+    let old = old_records(base, work, &work.windows()).await?;
+    let mut tallies = Tallies::default();
+    tallies.add(&window_records::boundaries(&old), &found.before, &found.after);
+    let mut edits = found.edits;
+    edits.splice(..0, record_edits(work, is_partial, old, &tallies, record)?);
+    Ok(edits)
+}
+
+/// Evaluates the unique key and the data tests on the table as it would be published. A delta gives the rows that it has `removed`.
+async fn check(session: &SessionState, base: &TargetSnapshot<'_>, work: &RunSpec, found: &Delta, removed: Option<&Output>) -> Result<()> {
     let (artifact, table, catalog) = (&work.artifact, &work.table, base.cluster.catalog());
     let retests = written_rows::has_failing_rows(&catalog, artifact, table);
     let tests = WrittenRowTests::of(artifact, table, retests);
-    if tests.is_none() && !unique_check::applies(table, artifact) {
+    if tests.is_none() && removed.is_none() && !unique_check::applies(table, artifact) {
         return Ok(());
     }
     let (windows, mut kept, mut touched) = (work.windows(), Output::default(), found.touched()?);
@@ -156,10 +266,10 @@ async fn check(session: &SessionState, base: &TargetSnapshot<'_>, work: &RunSpec
     if let Some(tests) = tests {
         tests.check(session, Targets::Deployed(&catalog), &rows, tests.own_rows(base, &touched).await?).await?;
     }
-    unique_check::check(base, artifact, &rows, &touched).await
+    unique_check::check(base, work, (&rows, &touched), removed).await
 }
 
-/// Has the stage workers compute, compare and stage the rows, and then stages the window records. Returns whether anything changed.
+/// Has the stage workers compute, compare and stage the rows, and then stages the window records.
 async fn in_parallel(
     run: ParallelRun,
     base: &TargetSnapshot<'_>,
@@ -167,25 +277,25 @@ async fn in_parallel(
     refresh: &dyn Refresh,
     record: &mut RunRecord,
     stages: &mut Stages,
-) -> Result<bool> {
+) -> Result<()> {
     let old = old_records(base, work, run.windows()).await?;
     let done = run.execute(base, work, window_records::boundaries(&old), record).await?;
-    (record.rows_in, record.rows_out, record.rows_changed) = (done.rows_read, done.summary.rows_given, done.summary.rows_changed);
+    record.rows_in += done.rows_read;
+    (record.rows_out, record.rows_changed) = (done.summary.rows_given, done.summary.rows_changed);
     let extended = lookback::extended(work, done.summary.earliest);
     let work = extended.as_ref().unwrap_or(work);
     record.windows = work.ranges.clone().unwrap_or_default();
     stages.next_after_remote(record.rows_out, done.stages, "stage");
-    let changed = record.rows_changed > 0 || base.version == Seq::ZERO;
-    if changed {
-        let edits = record_edits(work, refresh, old, &done.summary.tallies, record)?;
+    if record.rows_changed > 0 || base.version == Seq::ZERO {
+        let edits = record_edits(work, refresh.is_partial(), old, &done.summary.tallies, record)?;
         stage(base, work, edits, record).await?;
     }
-    Ok(changed)
+    Ok(())
 }
 
 /// Ends the stage that has computed this.
 fn counted(computed: Computed, record: &mut RunRecord, stages: &mut Stages) -> Computed {
-    (record.rows_in, record.rows_out) = (computed.rows_read, computed.rows_given);
+    (record.rows_in, record.rows_out) = (record.rows_in + computed.rows_read, computed.rows_given);
     stages.next(record.rows_out, "compare");
     computed
 }
@@ -254,8 +364,8 @@ async fn old_records(base: &TargetSnapshot<'_>, work: &RunSpec, windows: &RangeS
 }
 
 /// The packed edits that keep the window records correct after a run.
-fn record_edits(work: &RunSpec, refresh: &dyn Refresh, old: Vec<WindowRecord>, tallies: &Tallies, record: &RunRecord) -> Result<Vec<u8>> {
-    let is_partial = refresh.is_partial() || matches!(work.artifact.strategy, Strategy::Scd2(_));
+fn record_edits(work: &RunSpec, is_partial: bool, old: Vec<WindowRecord>, tallies: &Tallies, record: &RunRecord) -> Result<Vec<u8>> {
+    let is_partial = is_partial || matches!(work.artifact.strategy, Strategy::Scd2(_));
     let coverage = match (is_partial, &work.ranges) {
         (false, _) => Coverage::Windows,
         (true, None) => Coverage::SomeRows,

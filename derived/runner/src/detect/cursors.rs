@@ -4,6 +4,7 @@ use super::input_tracker::InputTracker;
 use common::ids::TableId;
 use common::version::RangeSet;
 use derived::Artifact;
+use derived::artifact::{RefreshMode, Strategy};
 use derived::due::Decision;
 use protocol::catalog::{Catalog, FollowedInput};
 use protocol::rpc::master::{Command, InputProgress};
@@ -55,9 +56,10 @@ impl Cursors {
     }
 }
 
-/// Whether a table without windows is refreshed from the changed rows of its inputs.
+/// Whether a table without windows may be refreshed from the changed rows of its inputs: by delta, by key, or by appending.
 fn needs_changed_rows(artifact: &Artifact) -> bool {
-    artifact.follows_rows() || (artifact.window.is_none() && artifact.refresh_prefix().is_some())
+    let is_recomputed = artifact.uses_run_time || artifact.refresh == RefreshMode::Full || matches!(artifact.strategy, Strategy::Scd2(_));
+    artifact.window.is_none() && (artifact.driver.is_some() || !is_recomputed)
 }
 
 /// The inputs of a table that were followed further than the catalog says.

@@ -3,6 +3,7 @@
 //! - `snapshot` reads the table at one version.
 //! - `stored_row` decodes a stored row and computes its checksum.
 //! - `delta` compares a run's output with the stored rows.
+//! - `weighted_delta` adds and removes the rows that a delta plan returns.
 //! - `merge_parts` and `merge_delta` encode, fold and compare the parts of the `merge` strategy.
 //! - `scd2_delta` closes and adds the versions of the `scd2` strategy.
 //! - `added_columns` computes the delta for newly added columns.
@@ -23,4 +24,5 @@ pub(crate) mod stored_row;
 pub(crate) mod tally;
 pub(crate) mod test_failures;
 pub(crate) mod unique_check;
+pub(crate) mod weighted_delta;
 pub(crate) mod window_records;

@@ -1,13 +1,14 @@
 //! Uniqueness constraints: checks the rows that a run changes against each other and against the rows that it leaves unchanged.
 
-use super::snapshot::TargetSnapshot;
+use super::snapshot::{MAX_KEYS, TargetSnapshot};
 use super::stored_row::value_in;
-use crate::encode::{OutputRow, TypedColumn, describe, key_text, type_of};
+use crate::encode::{KeyHash, Output, OutputRow, TypedColumn, describe, key_text, type_of};
+use crate::run_spec::RunSpec;
 use cluster_client::TabletScan;
 use cluster_client::rows::ranges::{KeyPartConstraint, key_ranges};
 use common::edit::EditCell;
 use common::ids::Seq;
-use common::key::PartCodec;
+use common::key::{KeyRange, PartCodec};
 use common::predicate::{Predicate, Test};
 use common::row::ReadSpec;
 use common::schema::Table;
@@ -19,7 +20,7 @@ use derived::artifact::{Artifact, Strategy};
 use derived::definition::fold::interval_micros;
 use derived::definition::row_test::RowTest;
 use futures::TryStreamExt;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 /// The maximum number of values pushed down to tablets as an `IN` list. With more, the scan returns all rows.
 const MAX_IN_LIST_VALUES: usize = 1_000;
@@ -40,15 +41,34 @@ pub fn applies(table: &Table, artifact: &Artifact) -> bool {
     !rules(table, artifact).is_empty()
 }
 
+/// Whether a table without merges has a unique key that its row key does not enforce.
+#[must_use]
+pub fn is_beside_row_key(table: &Table, artifact: &Artifact) -> bool {
+    let is_row_key = table.key_schema().unsalted().iter().all(|part| artifact.unique.contains(&part.name));
+    matches!(artifact.strategy, Strategy::Replace | Strategy::Append { .. }) && !is_row_key && !artifact.unique.is_empty()
+}
+
 /// Checks the unique key and the `unique` tests for the `written` rows. Stored rows with a `touched` key do not count.
+///
+/// A delta gives the stored rows that it has `removed`. No other stored row has their values, so an update costs no scan.
 ///
 /// # Errors
 /// `InvalidArgument`, naming the rule and the keys of two rows that break it.
-pub async fn check(base: &TargetSnapshot<'_>, artifact: &Artifact, written: &[OutputRow<'_>], touched: &HashSet<&[u8]>) -> Result<()> {
-    for rule in rules(base.table, artifact) {
-        let taken = rule.taken(base.table, written)?;
+pub async fn check(
+    base: &TargetSnapshot<'_>,
+    work: &RunSpec,
+    (written, touched): (&[OutputRow<'_>], &HashSet<&[u8]>),
+    removed: Option<&Output>,
+) -> Result<()> {
+    // Unlike the encoder of other runs, a delta does not see all rows of a unique key.
+    let rules = if removed.is_some() { Constraints::of(base.table, &work.artifact).rules } else { rules(base.table, &work.artifact) };
+    for rule in rules {
+        let mut taken = rule.taken(base.table, written)?;
+        for row in removed.iter().flat_map(|rows| rows.rows()) {
+            taken.remove(&Rule::encode(&rule.values(base.table, row.key, row.cells)?)?);
+        }
         if !taken.is_empty() && base.version > Seq::ZERO {
-            rule.against_others(base, &taken, touched).await?;
+            rule.against_others(base, &work.key_layout, &taken, touched).await?;
         }
     }
     Ok(())
@@ -81,9 +101,7 @@ impl<'a> Constraints<'a> {
         let mut rules = rules(table, artifact);
         let span_table = !rules.is_empty();
         // In one process, the encoder checks this rule. A merge and an `scd2` table enforce their own keys.
-        let is_row_key = table.key_schema().unsalted().iter().all(|part| artifact.unique.contains(&part.name));
-        let is_plain = matches!(artifact.strategy, Strategy::Replace | Strategy::Append { .. });
-        if is_plain && !is_row_key && !artifact.unique.is_empty() && !artifact.rows_move() {
+        if is_beside_row_key(table, artifact) && !artifact.rows_move() {
             rules.push(Rule { columns: artifact.unique.iter().map(String::as_str).collect(), test: None });
         }
         Self { table, rules, span_table }
@@ -157,8 +175,17 @@ impl Rule<'_> {
     }
 
     /// Looks for rows with such values among those that are not `touched`.
-    async fn against_others(&self, base: &TargetSnapshot<'_>, taken: &ChangedValues<'_>, touched: &HashSet<&[u8]>) -> Result<()> {
-        let (table, wanted) = (base.table, self.scan(base.table, taken)?);
+    async fn against_others(
+        &self,
+        base: &TargetSnapshot<'_>,
+        layout: &[String],
+        taken: &ChangedValues<'_>,
+        touched: &HashSet<&[u8]>,
+    ) -> Result<()> {
+        let (table, mut wanted) = (base.table, self.scan(base.table, taken)?);
+        if let Some(ranges) = self.ranges_by_layout(table, layout, taken)? {
+            wanted.spec.ranges = ranges;
+        }
         for tablet in base.cluster.tablets_in(table, &wanted.spec.ranges)? {
             let mut batches = base.cluster.scan_tablet(table, &tablet, wanted.clone(), Some(VersionMap::whole(base.version)));
             while let Some(batch) = batches.try_next().await? {
@@ -166,6 +193,17 @@ impl Rule<'_> {
             }
         }
         Ok(())
+    }
+
+    /// The rows with the taken values, if the table is [laid out](RunSpec::key_layout) by some of the rule's columns.
+    fn ranges_by_layout(&self, table: &Table, layout: &[String], taken: &ChangedValues<'_>) -> Result<Option<Vec<KeyRange>>> {
+        let positions: Option<Vec<_>> = layout.iter().map(|name| self.columns.iter().position(|column| column == name)).collect();
+        let Some(positions) = positions.filter(|positions| !positions.is_empty() && taken.len() <= MAX_KEYS) else { return Ok(None) };
+        let hash = |(_, values): &(&[u8], Vec<Option<Value>>)| {
+            let cells: Vec<_> = positions.iter().map(|at| values[*at].as_ref().map(Value::to_cell)).collect();
+            KeyHash::of_cells(cells.iter().map(|cell| cell.as_deref()))
+        };
+        taken.values().map(hash).collect::<BTreeSet<_>>().into_iter().map(|hash| hash.range(table)).collect::<Result<_>>().map(Some)
     }
 
     fn check_batch(&self, table: &Table, batch: &RecordBatch, taken: &ChangedValues<'_>, touched: &HashSet<&[u8]>) -> Result<()> {

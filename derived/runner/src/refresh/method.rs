@@ -39,6 +39,11 @@ pub trait Refresh: Send + Sync {
         Size::AsEstimated
     }
 
+    /// The plan that the run computes instead of the definition's SQL.
+    fn plan(&self) -> Option<&LogicalPlan> {
+        None
+    }
+
     /// Restricts a plan of the definition's SQL to the rows to compute.
     ///
     /// # Errors

@@ -1,7 +1,7 @@
 //! Builds the [`RunSpec`] of a table's next run, with every input pinned to a version.
 
 use super::next_run;
-use super::size_estimate::{FullRuns, is_small};
+use super::size_estimate::{FullRuns, is_small, is_small_with_deltas};
 use crate::detect::definition_cache::CompiledDefinition;
 use crate::detect::input_tracker::InputTracker;
 use crate::run_spec::{PinnedInput, RunSpec};
@@ -52,13 +52,17 @@ impl RunSpecBuilder<'_> {
         let ranges = window.map(|w| next_run::coalesce(decision, planned, &w.windows, room(w), artifact.rows_move()));
         let ranges = ranges.map(|ranges| self.suspects.narrow(table.id, &ranges));
         let rows = |input: &str| self.tracker.versions().rows(self.catalog.table(input)?.id);
+        let (delta, windows) =
+            (self.catalog.published(table.id).and_then(|p| p.delta.as_ref()), ranges.clone().unwrap_or_else(RangeSet::all));
+        let first_input = artifact.inputs.first().and_then(|input| self.catalog.table(&input.name));
+        let has_cursors = first_input.is_some_and(|input| computed_from(self.catalog, table.id, input.id, ranges.as_ref()).is_some());
+        let with_deltas = is_small_with_deltas(delta, &windows, has_cursors);
         // A small run has no aggregate pushdown, so a wrong estimate would make a roll-up buffer all its samples.
-        let small = !is_rollup && is_small(artifact, ranges.as_ref(), &last, rows);
+        let small = !is_rollup && with_deltas.unwrap_or_else(|| is_small(artifact, ranges.as_ref(), &last, rows));
         if !small && !may_be_large {
             return None;
         }
         let inputs = artifact.inputs.iter().map(|i| self.input(decision, compiled, &table, self.catalog.table(&i.name)?, ranges.as_ref()));
-        let windows = ranges.clone().unwrap_or_else(RangeSet::all);
         let taken = || decision.runs.iter().filter(|run| run.range.is_none_or(|(start, end)| windows.meets(start, end)));
         let inputs: Vec<_> = inputs.collect::<Option<_>>()?;
         Some(RunSpec {
@@ -79,6 +83,7 @@ impl RunSpecBuilder<'_> {
             mixed_with: taken().flat_map(|run| &run.mixed_with).collect::<BTreeSet<_>>().into_iter().cloned().collect(),
             run_time: planned.run_time,
             small,
+            delta: delta.cloned(),
             key_layout: Vec::new(),
         })
     }

@@ -1,13 +1,11 @@
 //! Run size estimate: predicts from earlier runs and input row counts whether a run reads few rows.
 
 use crate::refresh::PREFIX_LABEL;
+use crate::run_spec::MAX_SMALL_RUN_ROWS;
 use common::version::RangeSet;
 use derived::artifact::Artifact;
-use protocol::catalog::RunRecord;
+use protocol::catalog::{DeltaState, RunRecord};
 use std::collections::HashMap;
-
-/// The maximum number of rows that a small run reads. Such a run costs mostly overhead: planning, and commits that runs can share.
-const MAX_SMALL_RUN_ROWS: u128 = 100_000;
 
 /// The last full run of each table whose later runs were restricted to key prefixes. Those say nothing about the size of the next run.
 #[derive(Debug, Default)]
@@ -65,7 +63,16 @@ pub fn is_small(
             artifact.inputs.iter().map(|input| given(&input.name)).sum()
         }
     };
-    rows.is_some_and(|rows| rows <= MAX_SMALL_RUN_ROWS)
+    rows.is_some_and(|rows| rows <= u128::from(MAX_SMALL_RUN_ROWS))
+}
+
+/// Whether a run of a table with deltas is small; `None` for any other table. Its last run says nothing of the next one's method.
+///
+/// `has_cursors` says that only input changes make the run due.
+#[must_use]
+pub fn is_small_with_deltas(state: Option<&DeltaState>, windows: &RangeSet, has_cursors: bool) -> Option<bool> {
+    let state = state.filter(|state| state.stamp != 0)?;
+    Some((has_cursors && state.covers(windows)) || state.rebuild_rows <= MAX_SMALL_RUN_ROWS)
 }
 
 /// Rows of `windows` if they are like those of an earlier run; `None` if that says nothing.

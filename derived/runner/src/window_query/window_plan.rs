@@ -10,10 +10,11 @@ use datafusion::error::DataFusionError;
 use datafusion::execution::TaskContext;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, TableScan, lit};
+use datafusion::physical_plan::metrics::MetricsSet;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use datafusion::scalar::ScalarValue;
 use futures::TryStreamExt;
-use query::{ROWS_SCANNED, from_datafusion};
+use query::{ROWS_EXAMINED, ROWS_SCANNED, from_datafusion};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -52,7 +53,7 @@ impl Restriction {
 pub struct Output {
     /// What it gave.
     pub batches: Vec<RecordBatch>,
-    /// Rows that its scans gave.
+    /// Rows that its scans read.
     pub rows_read: u64,
 }
 
@@ -128,11 +129,14 @@ fn task(session: &SessionState) -> TaskContext {
     TaskContext::new(None, id, config, HashMap::new(), HashMap::new(), HashMap::new(), HashMap::new(), runtime)
 }
 
-/// Rows that the leaves of a plan gave.
+/// Rows that the leaves of a plan read, including those that their filters dropped.
 fn rows_read(plan: &Arc<dyn ExecutionPlan>) -> u64 {
+    let of_leaf = |metrics: MetricsSet| {
+        let counts = [ROWS_EXAMINED, ROWS_SCANNED].map(|name| metrics.sum_by_name(name).map(|rows| rows.as_usize()));
+        counts.into_iter().flatten().max().or(metrics.output_rows())
+    };
     match plan.children().as_slice() {
-        [] => plan.metrics().and_then(|m| m.sum_by_name(ROWS_SCANNED).map(|rows| rows.as_usize()).or(m.output_rows())).unwrap_or_default()
-            as u64,
+        [] => plan.metrics().and_then(of_leaf).unwrap_or_default() as u64,
         children => children.iter().map(|c| rows_read(c)).sum(),
     }
 }

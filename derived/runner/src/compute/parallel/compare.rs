@@ -4,10 +4,9 @@
 
 use super::entry::{Entry, EntryBuilder, Kind};
 use super::job::Job;
-use super::route::{has_tie_break, with_ordinal};
 use super::stored_rows::row_of;
 use crate::data_tests::written_rows;
-use crate::encode::{Output, OutputCell, OutputRow, key_text};
+use crate::encode::{Output, OutputCell, OutputRow, has_tie_break, key_text, with_ordinal};
 use crate::materialize::delta::{Delta, DeltaBuilder, Scope};
 use crate::materialize::merge_delta::MergeDeltaBuilder;
 use crate::materialize::merge_parts::{Fold, PartsEncoder};

@@ -80,7 +80,7 @@ pub async fn serve() -> Result<()> {
 /// Sorts, joins and groups spill to disk at half of the memory: the rest is for the rows that come and go.
 fn within(memory: u64, cluster: &Arc<Cluster>) -> Result<RunPipeline> {
     let sql = Sql::within(cluster.clone(), usize::try_from(memory / 2).unwrap_or(usize::MAX))?;
-    Ok(RunPipeline { cluster: cluster.clone(), sql })
+    Ok(RunPipeline::new(cluster.clone(), sql).within(memory))
 }
 
 /// Takes what the gateway says, on a thread of its own: whatever the others do, the process ends when the gateway does.

@@ -143,6 +143,7 @@ mod tests {
             resumed: 0,
             run_time: None,
             small: true,
+            delta: None,
             key_layout: Vec::new(),
             inputs: Vec::new(),
         };

@@ -1,0 +1,97 @@
+//! The input tables of a step: their changes in memory, and keyed reads at the run's pins.
+
+use super::changes::InputDeltas;
+use crate::run_spec::RunSpec;
+use async_trait::async_trait;
+use cluster_client::Cluster;
+use common::{Error, ErrorKind, Result};
+use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::datatypes::Schema;
+use delta::{Abandoned, Access, AccessPaths, Inputs, Lookup, Path, Weighted};
+use futures::future::{join_all, try_join_all};
+use parking_lot::Mutex;
+use query::keyed::{self, KeyedReader};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The inputs of one run.
+pub struct RunInputs {
+    readers: BTreeMap<String, KeyedReader>,
+    pub(super) deltas: InputDeltas,
+    /// The error of a lookup that may succeed later. Never locked across an await.
+    outage: Mutex<Option<Error>>,
+}
+
+impl RunInputs {
+    /// Asks the tablets of all inputs for their sizes.
+    ///
+    /// # Errors
+    /// `Unavailable` and the like.
+    pub async fn open(cluster: &Arc<Cluster>, work: &RunSpec) -> Result<Self> {
+        let requests: Vec<_> = work.inputs.iter().map(|input| cluster.status(&input.table)).collect();
+        let mut readers = BTreeMap::new();
+        for (input, tablets) in work.inputs.iter().zip(try_join_all(requests).await?) {
+            readers
+                .insert(input.table.name.clone(), KeyedReader::new(cluster.clone(), input.table.clone(), input.version.clone(), tablets));
+        }
+        Ok(Self { readers, deltas: InputDeltas::default(), outage: Mutex::default() })
+    }
+
+    /// The estimated rows of all inputs.
+    #[must_use]
+    pub fn table_rows(&self) -> u64 {
+        self.readers.values().map(KeyedReader::table_rows).sum()
+    }
+
+    /// The changes and the looked-up rows that were read so far.
+    #[must_use]
+    pub fn rows_read(&self) -> u64 {
+        self.deltas.images + self.readers.values().map(KeyedReader::rows_read).sum::<u64>()
+    }
+
+    /// Bases the estimates on samples of the tables.
+    pub async fn sample(&mut self) {
+        let (names, readers): (Vec<_>, Vec<_>) = std::mem::take(&mut self.readers).into_iter().unzip();
+        self.readers =
+            names.into_iter().zip(join_all(readers.into_iter().map(KeyedReader::with_sample).collect::<Vec<_>>()).await).collect();
+    }
+
+    /// Fails if a lookup has met an outage. The run is then retried, because a rebuild would read the same tablets.
+    pub(super) fn check_available(&self) -> Result<()> {
+        self.outage.lock().take().map_or(Ok(()), Err)
+    }
+
+    fn reader(&self, table: &str) -> Result<&KeyedReader, Abandoned> {
+        self.readers.get(table).ok_or_else(|| Abandoned::Failed(format!("{table} is no input of the run")))
+    }
+}
+
+impl AccessPaths for RunInputs {
+    fn access(&self, table: &str, columns: &[String]) -> Access {
+        let Some(reader) = self.readers.get(table) else { return Access { path: Path::Scan, rows_per_key: 1.0, table_rows: 0 } };
+        let keyed::Access { path, rows_per_key, table_rows } = reader.access(columns);
+        let path = match path {
+            keyed::Path::Key => Path::Key,
+            keyed::Path::Index => Path::Index,
+            keyed::Path::Scan => Path::Scan,
+        };
+        Access { path, rows_per_key, table_rows }
+    }
+}
+
+#[async_trait]
+impl Inputs for RunInputs {
+    async fn changes(&self, table: &str, _: &[String]) -> Result<Weighted, Abandoned> {
+        self.reader(table)?;
+        Ok(self.deltas.by_table.get(table).cloned().unwrap_or_else(|| Weighted::empty(Arc::new(Schema::empty()))))
+    }
+
+    async fn lookup(&self, lookup: Lookup<'_>) -> Result<Option<Vec<RecordBatch>>, Abandoned> {
+        let Lookup { table, columns, keys, output, filters, max_rows } = lookup;
+        let found = self.reader(table)?.lookup(columns, keys, output, filters, max_rows).await;
+        if let Some(error) = found.as_ref().err().filter(|e| matches!(e.kind, ErrorKind::Unavailable | ErrorKind::DeadlineExceeded)) {
+            *self.outage.lock() = Some(error.clone());
+        }
+        Ok(found?)
+    }
+}

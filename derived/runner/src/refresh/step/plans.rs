@@ -1,0 +1,80 @@
+//! Delta plans of definitions, and a cache of them. Planning costs more than a small delta.
+
+use crate::run_spec::RunSpec;
+use crate::window_query::window_plan;
+use common::Result;
+use common::ids::{SchemaVersion, TableId};
+use datafusion::execution::session_state::SessionState;
+use delta::{DeltaPlan, Unsupported};
+use parking_lot::Mutex;
+use query::from_datafusion;
+use sql_dialect::SqlVersion;
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+/// The number of plans that one process keeps.
+const MAX_CACHED_PLANS: usize = 128;
+
+/// A delta plan, or the reason why there is none.
+pub type Planned = std::result::Result<Arc<DeltaPlan>, Unsupported>;
+
+/// All that a plan depends on.
+#[derive(PartialEq)]
+struct PlanKey {
+    sql: String,
+    version: SqlVersion,
+    inputs: Vec<(TableId, SchemaVersion)>,
+}
+
+/// The plans that this process used last.
+#[derive(Default)]
+pub struct DeltaPlans {
+    /// The newest is last. Never locked across an await.
+    cached: Mutex<VecDeque<(TableId, PlanKey, Planned)>>,
+}
+
+impl DeltaPlans {
+    /// The plan for a step. Its scans may be those of an earlier run, so it must not be executed.
+    ///
+    /// # Errors
+    /// As [`Self::fresh`].
+    pub async fn cached(&self, session: &SessionState, work: &RunSpec) -> Result<Planned> {
+        let key = key_of(work);
+        let found =
+            self.cached.lock().iter().find(|(table, known, _)| *table == work.table.id && *known == key).map(|entry| entry.2.clone());
+        match found {
+            Some(planned) => Ok(self.keep(work, key, planned)),
+            None => self.fresh(session, work).await,
+        }
+    }
+
+    /// A plan whose scans read the versions of `session`.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if the SQL cannot be planned.
+    pub async fn fresh(&self, session: &SessionState, work: &RunSpec) -> Result<Planned> {
+        let optimized = session.optimize(&window_plan::plan(session, &work.artifact.sql).await?).map_err(|e| from_datafusion(&e))?;
+        Ok(self.keep(work, key_of(work), DeltaPlan::of(&optimized, session).map(Arc::new)))
+    }
+
+    fn keep(&self, work: &RunSpec, key: PlanKey, planned: Planned) -> Planned {
+        let mut cached = self.cached.lock();
+        cached.retain(|(table, ..)| *table != work.table.id);
+        if cached.len() == MAX_CACHED_PLANS {
+            cached.pop_front();
+        }
+        cached.push_back((work.table.id, key, planned.clone()));
+        planned
+    }
+}
+
+fn key_of(work: &RunSpec) -> PlanKey {
+    let inputs = work.inputs.iter().map(|input| (input.table.id, input.table.schema_version)).collect();
+    PlanKey { sql: work.artifact.sql.clone(), version: work.artifact.sql_version, inputs }
+}
+
+/// The stamp of a plan in the catalog, where 0 stands for none.
+#[must_use]
+pub fn stamp_of(plan: &DeltaPlan) -> u64 {
+    plan.stamp().max(1)
+}
