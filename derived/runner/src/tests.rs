@@ -13,6 +13,7 @@ mod equivalence;
 pub(super) mod gates;
 mod grammar;
 mod harness;
+mod indexes;
 mod keys;
 mod lifecycle;
 mod merges;

@@ -259,6 +259,14 @@ groups:
           summary: "The derived table {{ $labels.table }} of {{ $labels.job }} is failing."
           runbook_url: docs/guides/runbook.md#stelederivedtablefailing
 
+      - alert: SteleIndexFailing
+        expr: max by (namespace, job) (stele_indexes{job!="", state="failed"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A secondary index of {{ $labels.job }} cannot be built or updated."
+          runbook_url: docs/guides/runbook.md#steleindexfailing
+
       - alert: SteleDerivedTableStale
         expr: max by (namespace, job, table) (stele_derived_stale{job!=""}) > 0
         for: 10m

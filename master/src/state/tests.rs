@@ -6,6 +6,7 @@ mod backups;
 mod clones;
 mod definitions;
 mod environments;
+mod indexes;
 mod maintenance;
 mod procedures;
 mod properties;

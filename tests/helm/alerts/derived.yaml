@@ -18,6 +18,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="SteleDerivedTableFailing", namespace="a"}', value: 1}
 
+  - name: an index keeps failing
+    interval: 1m
+    input_series:
+      - {series: 'stele_indexes{namespace="a", job="stele", instance="p1", state="failed"}', values: 1+0x60}
+      - {series: 'stele_indexes{namespace="b", job="stele", instance="p1", state="failed"}', values: 0+0x60}
+      - {series: 'stele_indexes{namespace="b", job="stele", instance="p1", state="ready"}', values: 3+0x60}
+    promql_expr_test:
+      - eval_time: 16m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="SteleIndexFailing", namespace="a"}', value: 1}
+
   - name: two gateways report one stale table
     interval: 1m
     input_series:

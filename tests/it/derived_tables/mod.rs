@@ -4,6 +4,7 @@ mod changes;
 mod damage;
 mod distributed;
 mod faults;
+mod indexes;
 mod models;
 mod pods;
 mod project_commands;

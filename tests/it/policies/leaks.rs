@@ -1,6 +1,6 @@
 //! Known side channels of masks and row policies: errors, pushdown, plans, statistics and caches.
 
-use super::shop::{Files, MARKER, ROLES, ROWS, Shop, assert_fails, assert_no_marker, load, query, rows};
+use super::shop::{Files, MARKER, ORDERS, ROLES, ROWS, Shop, assert_fails, assert_no_marker, load, query, rows};
 use crate::support::wait_for;
 use serde_json::json;
 
@@ -23,6 +23,25 @@ fn expressions_never_run_on_hidden_rows() {
             assert_eq!(query(&shop.admin, sql).0, 400, "{sql}");
             assert_eq!(rows(&shop.analyst, sql), json!([[3]]), "{sql}");
         }
+    }
+}
+
+#[test]
+fn an_index_shows_nothing_to_a_restricted_principal() {
+    let shop = Shop::of(&raw_only().with(ORDERS, "indexes: [email, note]"));
+    let ready = || shop.admin.number("select count(*) from system.indexes where state = 'ready'");
+    wait_for("the indexes", || (ready() == 2).then_some(()));
+    let seller = shop.user("sam", &["seller"]);
+    assert_eq!(seller.get("/v1/tables/shop.orders")["spec"]["indexes"], json!([{ "name": "by_email", "columns": ["email"] }]));
+    for user in [&shop.analyst, &seller] {
+        assert_eq!(rows(user, "select * from system.indexes"), json!([]));
+        assert_eq!(user.try_get("/v1/tables/shop.orders/indexes").unwrap().0, 403);
+        assert_eq!(user.post("/v1/tables/shop.orders/indexes", &json!({ "columns": ["amount"] })).unwrap().0, 403);
+        assert_eq!(user.post("/v1/tables/shop.orders/indexes/by_email/rebuild", &json!({})).unwrap().0, 403);
+        assert_eq!(user.delete("/v1/tables/shop.orders/indexes/by_email"), 403);
+    }
+    for id in 1..20 {
+        assert_eq!(shop.admin.try_get(&format!("/v1/tables/system.index_{id}/rows")).unwrap().0, 404);
     }
 }
 

@@ -18,11 +18,11 @@ columns: {note: string}
 time_column: at
 append_only: true
 subject: {column: user_id}
+indexes: [note]
 ";
 const ORDERS: &str = "name: raw.orders\nkey: [id: int64]\ncolumns: {user_id: string, note: string}\n";
-const CLICKS: &str =
-    "name: raw.clicks\nkey: [user_id: string, at: timestamp]\ncolumns: {note: string}\ntime_column: at\nsubject: {column: user_id}\n";
-const NOTES: &str = "name: app.notes\nsql: select user_id, max(note) as note from raw.events group by 1\n";
+const CLICKS: &str = "name: raw.clicks\nkey: [user_id: string, at: timestamp]\ncolumns: {note: string}\ntime_column: at\nsubject: {column: user_id}\nindexes: [note]\n";
+const NOTES: &str = "name: app.notes\nindexes: [note]\nsql: select user_id, max(note) as note from raw.events group by 1\n";
 const FROZEN: &str = "name: app.frozen
 strategy: {merge: {key: [user_id], columns: {day: max, note: max}}}
 window: {every: day}
