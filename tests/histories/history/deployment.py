@@ -14,6 +14,8 @@ from support.servers import ADMIN_TOKEN, Stele
 # The usual one, under which a file is readable by all unless its creator prevents that.
 UMASK = 0o022
 DATA_FOLDERS = ("master", "server0", "server1", "bucket")
+# Tables this small would keep no state. With this, each run of a table with `refresh: auto` takes a random path.
+RANDOM_PATHS = {"STELE_TEST_REFRESH_PATH": "random"}
 
 
 class Deployment:
@@ -40,7 +42,7 @@ class Deployment:
         self.wait_until_serving()
 
     def _start(self, name: str, *arguments: str) -> Process:
-        process = Process([self.binary, *arguments, *self._shared], self.folder / f"{name}.log", umask=UMASK)
+        process = Process([self.binary, *arguments, *self._shared], self.folder / f"{name}.log", variables=RANDOM_PATHS, umask=UMASK)
         self.processes[name] = self._stack.enter_context(process)
         return process
 
@@ -70,7 +72,7 @@ class Deployment:
 
     def start_updater(self, table: str) -> None:
         command = [self.binary, "updater", "--watch", f"--table={table}", *self._shared]
-        updater = Server(command, self.folder / "updater.log", variables={"STELE_END_WITH_STDIN": "1"})
+        updater = Server(command, self.folder / "updater.log", variables={"STELE_END_WITH_STDIN": "1", **RANDOM_PATHS})
         self.processes["updater"] = self._stack.enter_context(updater)
 
     def wait_until_serving(self) -> None:

@@ -20,6 +20,8 @@ def table_spec(table: Table) -> dict[str, Any]:
     }
     if table.history:
         spec["history"] = table.history
+    if table.indexes:
+        spec["indexes"] = table.indexes
     return spec | ({"subject": {"column": "user_id"}} if table.has_subject else {})
 
 

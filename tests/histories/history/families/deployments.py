@@ -14,7 +14,13 @@ from .tables import REPORT, expect_no_leak, listed_tables, settled_states
 family = Family("deployments")
 
 NAMES = (REPORT.name, "app.summary")
-FILTERS = ("", "where amount >= 20", "where amount < 70")
+# The last one gives the report hidden state.
+FILTERS = (
+    "",
+    "where amount >= 20",
+    "where amount < 70",
+    f"join (select region as area, max(user_id) as latest from {ORDERS} group by region) t on region = area where user_id < latest",
+)
 WIDE = (False, True)
 # Takes a change back in the model, and returns the function that makes it again.
 Undo = Callable[[], "Undo"]
