@@ -3,6 +3,7 @@
 //! - `pipeline` runs the stages of one run: compute, compare, stage.
 //! - `evaluate` runs the queries and encodes their output.
 //! - [`parallel`] executes a large run on the stage workers.
+//! - `rebuild` computes and stages the state that deltas need.
 //! - `lookback` finds result rows that are dated before a table's first window.
 //! - `opt_out` fails the runs of a definition that lacks the opt-out of a source.
 //! - `stage_stats` measures the cost of each stage.
@@ -15,5 +16,6 @@ pub(crate) mod lookback;
 mod opt_out;
 pub mod parallel;
 pub(crate) mod pipeline;
+pub(crate) mod rebuild;
 pub(crate) mod stage_stats;
 pub mod worker;

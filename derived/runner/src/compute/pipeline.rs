@@ -6,6 +6,7 @@
 use super::evaluate::{Computed, Rows, compute};
 use super::lookback;
 use super::parallel::ParallelRun;
+use super::rebuild::{Built, Cost, StateRebuild};
 use super::stage_stats::Stages;
 use crate::data_tests::stored_rows;
 use crate::data_tests::written_rows::{self, Targets, WrittenRowTests};
@@ -22,9 +23,10 @@ use crate::materialize::unique_check;
 use crate::materialize::window_records::{self, Coverage, WindowRecord};
 use crate::refresh::{self, Chooser, DELTA_LABEL, DeltaPlans, Method, Rebuilt, Refresh, Stepped, Whole, Windows};
 use crate::run_spec::{MAX_LARGE_RUNS, MAX_SMALL_RUN_ROWS, RunSpec};
-use crate::state;
+use crate::state::StateWriter;
 use cluster_client::{Cluster, WriteToken};
 use common::ids::Seq;
+use common::key::KeyRange;
 use common::row::Row;
 use common::time::Micros;
 use common::version::RangeSet;
@@ -144,7 +146,8 @@ impl Run<'_> {
         let (base, work) = (self.base, self.work);
         self.record.path = format!("{DELTA_LABEL}: {images}");
         (self.record.rows_out, self.record.rows_changed) = (added.num_rows() as u64, rows.found.changed);
-        self.report_state(state.rows, state.bytes);
+        let old_bytes = work.delta.as_ref().map_or(0, |delta| delta.state_bytes);
+        self.report_state(state.rows, old_bytes.saturating_add_signed(state.bytes_added));
         self.stages.next(self.record.rows_changed, "stage");
         row_checks::of_given(&work.artifact, &[added])?;
         let mut edits = state.packed;
@@ -159,21 +162,30 @@ impl Run<'_> {
     /// Builds the state, and recomputes all rows by the delta plan. `plan` comes with its access paths and its bytes of memory.
     async fn rebuild(&mut self, session: SessionState, why: Whole, plan: (&DeltaPlan, &dyn AccessPaths, usize)) -> Result<bool> {
         self.record.path = why.label();
-        self.stages.next(0, "compute");
-        let built =
-            match state::rebuild((self.sql, &session), self.base, self.work, plan, (self.record.run, self.record.started_at)).await? {
-                Ok(built) => built,
-                Err(why) => {
-                    self.record.delta =
-                        self.record.delta.take().map(|delta| DeltaState { stamp: 0, lookups: Vec::new(), ..delta.invalidated() });
-                    return self.without_state(session, &Whole(why)).await;
-                }
-            };
-        self.report_state(built.rows, built.bytes);
-        self.record.rows_in += built.rows_read;
-        let rows_read = self.recompute(Rebuilt::session(&session), Some(&session), &Rebuilt { why, plan: built.plan }).await?;
-        refresh::record_cost(self.record, false, built.rows_read + rows_read);
-        Ok(built.rows > 0)
+        self.stages.next(0, if plan.0.has_state() { "state" } else { "compute" });
+        let (as_planned, mut cost) = (Rebuilt::session(&session), Cost::default());
+        let rebuild = StateRebuild {
+            base: self.base,
+            session: &as_planned,
+            plan: plan.0,
+            paths: Some(plan.1),
+            memory_bytes: plan.2,
+            ranges: &[KeyRange::ALL],
+            restrict: &Ok,
+        };
+        let built = rebuild.run(self.record, &mut cost).await?;
+        self.record.rows_in += cost.rows_read;
+        if plan.0.has_state() {
+            self.stages.next_after_remote(cost.rows_given, cost.remote, "compute");
+        }
+        let Some(Built { plan, replaced }) = built else {
+            self.record.delta = self.record.delta.take().map(|delta| DeltaState { stamp: 0, lookups: Vec::new(), ..delta.invalidated() });
+            return self.without_state(session, &Whole("its state cannot be built".into())).await;
+        };
+        self.report_state(replaced.rows_changed, replaced.new_bytes);
+        let rows_read = self.recompute(as_planned, Some(&session), &Rebuilt { why, plan }).await?;
+        refresh::record_cost(self.record, false, cost.rows_read + rows_read);
+        Ok(replaced.rows_changed > 0)
     }
 
     /// Recomputes rows from the SQL. Any state would be stale afterwards, and could keep erased values, so it is deleted.
@@ -185,7 +197,7 @@ impl Run<'_> {
             refresh::record_cost(self.record, refresh.is_partial(), rows_read);
         }
         if self.work.may_have_state(self.base.version) {
-            self.record.state_rows_changed = state::clear(self.base, self.work, self.record.run, self.record.started_at).await?;
+            self.record.state_rows_changed = StateWriter::clear(self.base, self.record.run, self.record.started_at).await?.rows_changed;
         }
         Ok(self.record.state_rows_changed > 0)
     }

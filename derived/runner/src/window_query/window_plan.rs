@@ -11,7 +11,7 @@ use datafusion::execution::TaskContext;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, TableScan, lit};
 use datafusion::physical_plan::metrics::MetricsSet;
-use datafusion::physical_plan::{ExecutionPlan, execute_stream};
+use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream, execute_stream};
 use datafusion::scalar::ScalarValue;
 use futures::TryStreamExt;
 use query::{ROWS_EXAMINED, ROWS_SCANNED, from_datafusion};
@@ -117,20 +117,31 @@ pub fn name_of(table: &TableReference) -> String {
 /// # Errors
 /// `InvalidArgument` for what the query itself does wrong, else as the cluster's reads.
 pub async fn run(session: &SessionState, plan: LogicalPlan) -> Result<Output> {
-    let plan = session.create_physical_plan(&plan).await.map_err(refused)?;
-    let stream = execute_stream(Arc::clone(&plan), Arc::new(task(session))).map_err(refused)?;
+    let (plan, stream) = start(session, &plan).await?;
     let batches = stream.try_collect().await.map_err(refused)?;
     Ok(Output { batches, rows_read: rows_read(&plan) })
 }
 
+/// Starts a plan. The physical plan has the metrics.
+///
+/// # Errors
+/// As [`run`].
+pub async fn start(session: &SessionState, plan: &LogicalPlan) -> Result<(Arc<dyn ExecutionPlan>, SendableRecordBatchStream)> {
+    let plan = session.create_physical_plan(plan).await.map_err(refused)?;
+    let stream = execute_stream(Arc::clone(&plan), Arc::new(task(session))).map_err(refused)?;
+    Ok((plan, stream))
+}
+
 /// What operators ask for while they run. Each has its functions with it: those of the session, which are hundreds, stay there.
-fn task(session: &SessionState) -> TaskContext {
+#[must_use]
+pub fn task(session: &SessionState) -> TaskContext {
     let (id, config, runtime) = (session.session_id().to_owned(), session.config().clone(), session.runtime_env().clone());
     TaskContext::new(None, id, config, HashMap::new(), HashMap::new(), HashMap::new(), HashMap::new(), runtime)
 }
 
 /// Rows that the leaves of a plan read, including those that their filters dropped.
-fn rows_read(plan: &Arc<dyn ExecutionPlan>) -> u64 {
+#[must_use]
+pub fn rows_read(plan: &Arc<dyn ExecutionPlan>) -> u64 {
     let of_leaf = |metrics: MetricsSet| {
         let counts = [ROWS_EXAMINED, ROWS_SCANNED].map(|name| metrics.sum_by_name(name).map(|rows| rows.as_usize()));
         counts.into_iter().flatten().max().or(metrics.output_rows())

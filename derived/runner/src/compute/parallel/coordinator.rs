@@ -193,7 +193,8 @@ fn total(batches: &[RecordBatch]) -> Result<Summary> {
     Ok(total)
 }
 
-fn run_stage(mut stats: StageStats) -> RunStage {
+/// A stage of a query, for the run log.
+pub fn run_stage(mut stats: StageStats) -> RunStage {
     stats.servers.truncate(MAX_LISTED_SERVERS);
     RunStage {
         name: format!("query stage {}", stats.number),

@@ -31,5 +31,7 @@ mod sorted;
 mod stored_rows;
 mod unique;
 
-pub(super) use coordinator::ParallelRun;
+pub(super) use coordinator::{ParallelRun, run_stage};
+pub(super) use entry::{Entry, EntryBuilder, Kind};
 pub use operator::codec;
+pub(super) use sorted::SortedEntries;

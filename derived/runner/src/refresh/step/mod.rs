@@ -90,10 +90,7 @@ impl Attempt<'_> {
     }
 
     async fn step(&self, session: &SessionState, inputs: &RunInputs, record: &mut RunRecord) -> Result<Result<Stepped, String>> {
-        let state = match StoredState::open(self.base, self.work, self.plan).await? {
-            Ok(state) => state,
-            Err(why) => return Ok(Err(self.explain(&Abandoned::Inconsistent(why)))),
-        };
+        let state = StoredState::new(self.base);
         let mut stored = StoredRows::of(self.base);
         let stepped = self.edits(session, inputs, &state, &mut stored, record).await;
         record.rows_in += state.rows_read() + stored.rows_read();
@@ -120,7 +117,7 @@ impl Attempt<'_> {
             images: inputs.deltas.images,
             added: filter_record_batch(step.rows.batch(), &is_added)?,
             rows: stored.apply(self.work, &step.rows, record.started_at).await?,
-            state: state.edits(step.state, record.started_at)?,
+            state: state.edits(&step.state, record.started_at),
         })
     }
 

@@ -1,0 +1,112 @@
+//! Replacement of the state: the new entries go in, in key order, and their differences from the stored rows are staged.
+
+use super::rows::{self, Edits, Entries, Packer};
+use crate::materialize::snapshot::TargetSnapshot;
+use cluster_client::WriteToken;
+use common::Result;
+use common::ids::RunId;
+use common::key::KeyRange;
+use common::time::Micros;
+use delta::StateEntry;
+use futures::TryStreamExt;
+use protocol::environment;
+use std::collections::VecDeque;
+use std::ops::Range;
+
+/// Bytes of edits that are staged at a time. A tablet writes that many as SSTables, and keeps them out of its memory.
+const STAGE_BYTES: usize = 12 << 20;
+/// The part numbers of the state. A run's own rows count from 0, and those of stage workers begin above 100,000.
+const PARTS: Range<u32> = 20_000..100_000;
+
+/// The outcome of a replacement. Sizes are the bytes of keys and values in the replaced ranges.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Replaced {
+    /// The rows that were written or deleted. If there are any, the run must publish a version.
+    pub rows_changed: u64,
+    /// The size before.
+    pub old_bytes: u64,
+    /// The size after.
+    pub new_bytes: u64,
+}
+
+/// Replaces the state in some key ranges. A run can have one writer.
+pub struct StateWriter<'a> {
+    base: &'a TargetSnapshot<'a>,
+    run: RunId,
+    stored: Option<Entries>,
+    /// The stored entries that were read, and not compared yet.
+    pending: VecDeque<StateEntry>,
+    packer: Packer<'a>,
+    edits: Edits,
+    parts: Range<u32>,
+    replaced: Replaced,
+}
+
+impl<'a> StateWriter<'a> {
+    /// `ranges` are sorted ranges of entry keys.
+    #[must_use]
+    pub fn new(base: &'a TargetSnapshot<'a>, ranges: &[KeyRange], run: RunId, timestamp: Micros) -> Self {
+        let (stored, packer) = (Some(rows::read(base, ranges.to_vec())), Packer::new(base.table, timestamp));
+        Self { base, run, stored, pending: VecDeque::new(), packer, edits: Edits::default(), parts: PARTS, replaced: Replaced::default() }
+    }
+
+    /// Stages the deletion of all state.
+    ///
+    /// # Errors
+    /// The errors of reads and of staging.
+    pub async fn clear(base: &'a TargetSnapshot<'a>, run: RunId, timestamp: Micros) -> Result<Replaced> {
+        Self::new(base, &[KeyRange::ALL], run, timestamp).finish().await
+    }
+
+    /// Takes the next new entry, which must be in the writer's ranges.
+    ///
+    /// # Errors
+    /// The errors of reads and of staging.
+    pub async fn push(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
+        self.delete_before(Some(key)).await?;
+        let old = self.pending.pop_front_if(|(stored, _)| stored == key).map(|(_, value)| value);
+        self.replaced.old_bytes += old.as_ref().map_or(0, |old| key.len() + old.len()) as u64;
+        self.replaced.new_bytes += (key.len() + value.len()) as u64;
+        if old.as_deref() != Some(value) {
+            self.packer.pack(key, Some(value), old.is_some(), &mut self.edits);
+        }
+        self.stage(STAGE_BYTES).await
+    }
+
+    /// Deletes the stored entries that have no new one, and stages the last edits.
+    ///
+    /// # Errors
+    /// The errors of reads and of staging.
+    pub async fn finish(mut self) -> Result<Replaced> {
+        self.delete_before(None).await?;
+        self.stage(1).await?;
+        Ok(self.replaced)
+    }
+
+    /// Deletes the stored entries before `end`, or all. Afterwards the next stored entry is pending, if there is one.
+    async fn delete_before(&mut self, end: Option<&[u8]>) -> Result<()> {
+        loop {
+            while let Some((key, value)) = self.pending.pop_front_if(|(key, _)| end.is_none_or(|end| &key[..] < end)) {
+                self.replaced.old_bytes += (key.len() + value.len()) as u64;
+                self.packer.pack(&key, None, true, &mut self.edits);
+            }
+            let Some(stored) = self.stored.as_mut().filter(|_| self.pending.is_empty()) else { return Ok(()) };
+            match stored.try_next().await? {
+                Some(entries) => self.pending.extend(entries),
+                None => self.stored = None,
+            }
+            self.stage(STAGE_BYTES).await?;
+        }
+    }
+
+    /// Stages the edits so far, if they have at least `bytes`.
+    async fn stage(&mut self, bytes: usize) -> Result<()> {
+        if self.edits.packed.len() < bytes {
+            return Ok(());
+        }
+        let (edits, table) = (std::mem::take(&mut self.edits), self.base.table);
+        self.replaced.rows_changed += edits.rows;
+        let token = WriteToken { run: self.run, environment: environment::of(&table.name) };
+        self.base.cluster.stage_parts(table, token, edits.packed.into(), &mut self.parts).await
+    }
+}
