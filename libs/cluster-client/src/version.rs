@@ -20,7 +20,14 @@ use protocol::rpc::tablet::{ReadAt, RunVersion, StatusRequest, StatusResponse, r
 pub(super) const MAX_CONCURRENT_CALLS: usize = 16;
 
 pub(super) async fn status(cluster: &Cluster, table: &Table) -> Result<Vec<(Tablet, StatusResponse)>> {
-    status_of(cluster, table, &[KeyRange::ALL], None).await
+    let mut tablets = status_of(cluster, table, &[KeyRange::ALL], None).await?;
+    // Hidden state rows come first in key order. They are no rows of the table, and can outnumber those by far.
+    let mut hidden = cluster.catalog().published(table.id).and_then(|state| state.delta.as_ref()).map_or(0, |delta| delta.state_rows);
+    for (_, status) in tablets.iter_mut().take_while(|(tablet, _)| tablet.range.start < table.key_schema().data_range().start) {
+        let own = hidden.min(status.row_estimate);
+        (status.row_estimate, hidden) = (status.row_estimate - own, hidden - own);
+    }
+    Ok(tablets)
 }
 
 /// The state of those tablets that meet any of `ranges`.

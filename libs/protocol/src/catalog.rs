@@ -39,7 +39,7 @@ mod wire;
 
 pub use changes::{Author, CHANGES_TABLE, ChangeRecord};
 pub use cost::{Cost, RunStage};
-pub use delta_state::{DeltaState, InputLookup, MIN_DELTA_ROWS};
+pub use delta_state::{DeltaState, InputLookup, MIN_DELTA_ROWS, STATE_PREFIX, shown_key};
 pub use notices::{Alert, AlertKind, Notice};
 pub use pod::PodResources;
 pub use records::{Record, RecordNote, RecordValue, RecordWrite};

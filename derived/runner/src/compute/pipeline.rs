@@ -23,7 +23,7 @@ use crate::materialize::unique_check;
 use crate::materialize::window_records::{self, Coverage, WindowRecord};
 use crate::refresh::{self, Chooser, DELTA_LABEL, DeltaPlans, Method, Rebuilt, Refresh, Stepped, Whole, Windows};
 use crate::run_spec::{MAX_LARGE_RUNS, MAX_SMALL_RUN_ROWS, RunSpec};
-use crate::state::StateWriter;
+use crate::state::{Size, StateWriter};
 use cluster_client::{Cluster, WriteToken};
 use common::ids::Seq;
 use common::key::KeyRange;
@@ -146,8 +146,7 @@ impl Run<'_> {
         let (base, work) = (self.base, self.work);
         self.record.path = format!("{DELTA_LABEL}: {images}");
         (self.record.rows_out, self.record.rows_changed) = (added.num_rows() as u64, rows.found.changed);
-        let old_bytes = work.delta.as_ref().map_or(0, |delta| delta.state_bytes);
-        self.report_state(state.rows, old_bytes.saturating_add_signed(state.bytes_added));
+        self.report_state(state.rows, Size::of(work.delta.as_ref()).plus(state.growth));
         self.stages.next(self.record.rows_changed, "stage");
         row_checks::of_given(&work.artifact, &[added])?;
         let mut edits = state.packed;
@@ -182,7 +181,7 @@ impl Run<'_> {
             self.record.delta = self.record.delta.take().map(|delta| DeltaState { stamp: 0, lookups: Vec::new(), ..delta.invalidated() });
             return self.without_state(session, &Whole("its state cannot be built".into())).await;
         };
-        self.report_state(replaced.rows_changed, replaced.new_bytes);
+        self.report_state(replaced.rows_changed, replaced.new);
         let rows_read = self.recompute(as_planned, Some(&session), &Rebuilt { why, plan }).await?;
         refresh::record_cost(self.record, false, cost.rows_read + rows_read);
         Ok(replaced.rows_changed > 0)
@@ -202,9 +201,9 @@ impl Run<'_> {
         Ok(self.record.state_rows_changed > 0)
     }
 
-    fn report_state(&mut self, rows_changed: u64, bytes: u64) {
+    fn report_state(&mut self, rows_changed: u64, size: Size) {
         self.record.state_rows_changed = rows_changed;
-        self.record.delta.iter_mut().for_each(|delta| delta.state_bytes = bytes);
+        self.record.delta.iter_mut().for_each(|delta| size.report(delta));
     }
 
     /// Computes and tests the rows of `refresh`, and stages the difference. Returns the rows read.

@@ -1,7 +1,9 @@
 //! Deletes the rows of erased subjects that no recomputation removes, such as those of frozen windows and of `scd2` histories.
 //!
 //! The deletes are an ordinary run: they are claimed, staged and published, and they correct the window records.
+//! Such a run also deletes the hidden state of deltas, which no longer matches the rows and can hold values of the subjects.
 
+use super::propagation::closed_windows;
 use super::scope::DerivedTable;
 use super::{metrics, raw_rows};
 use crate::execute::claims::{Claim, Claims};
@@ -9,6 +11,7 @@ use crate::materialize::row_digests::row_digests;
 use crate::materialize::snapshot::{MAX_KEYS, TargetSnapshot};
 use crate::materialize::tally::Tallies;
 use crate::materialize::window_records::{self, Coverage, WindowRecord};
+use crate::state::{Size, StateWriter};
 use bytes::Bytes;
 use cluster_client::erasure::ErasedRows;
 use cluster_client::{Cluster, WriteToken};
@@ -19,7 +22,7 @@ use common::version::RangeSet;
 use derived::artifact::Strategy;
 use derived::definition::fold::Part;
 use futures::TryStreamExt;
-use protocol::catalog::RunRecord;
+use protocol::catalog::{DeltaState, RunRecord};
 use protocol::environment;
 use protocol::rpc::master::{Command, Publish};
 use std::collections::BTreeSet;
@@ -47,6 +50,18 @@ pub(super) async fn delete(cluster: &Arc<Cluster>, derived: &DerivedTable, erasu
     Ok(deleted)
 }
 
+/// Deletes a state that the deletes in the inputs may not have reached: one that is stale, or has windows that no run computes.
+pub(super) async fn delete_stale_state(cluster: &Arc<Cluster>, derived: &DerivedTable) -> Result<()> {
+    let catalog = cluster.catalog();
+    let Some(published) = catalog.published(derived.table.id) else { return Ok(()) };
+    let closed = closed_windows(&derived.artifact, &catalog, cluster.clock().now()).intersect(&published.windows);
+    let is_stale = |delta: &DeltaState| delta.state_bytes > 0 && !(delta.covers(&published.windows) && closed.is_empty());
+    if published.delta.as_ref().is_some_and(is_stale) {
+        run(cluster, derived, &BTreeSet::new()).await?;
+    }
+    Ok(())
+}
+
 async fn run(cluster: &Arc<Cluster>, derived: &DerivedTable, keys: &BTreeSet<Bytes>) -> Result<u64> {
     let (table, fingerprint) = (&derived.table, &derived.fingerprint);
     // After the timeout, the claim fails and names the other run.
@@ -63,6 +78,11 @@ async fn run(cluster: &Arc<Cluster>, derived: &DerivedTable, keys: &BTreeSet<Byt
     };
     let claim = claims.claim(table.id, whole).await?;
     let rows_changed = stage(cluster, derived, &claim, keys).await?;
+    let base = TargetSnapshot { cluster, table, version: claim.base };
+    let state_rows_changed = StateWriter::clear(&base, claim.run, started_at).await?.rows_changed;
+    // The lookups stay, so that their indexes serve the deltas after the next rebuild.
+    let mut delta = cluster.catalog().published(table.id).and_then(|published| published.delta.clone()).map(DeltaState::invalidated);
+    delta.iter_mut().for_each(|delta| Size::default().report(delta));
     let record = RunRecord {
         table: table.name.clone(),
         reason: ERASURE.into(),
@@ -72,6 +92,9 @@ async fn run(cluster: &Arc<Cluster>, derived: &DerivedTable, keys: &BTreeSet<Byt
         fingerprint: fingerprint.clone(),
         started_at,
         rows_changed,
+        state_rows_changed,
+        is_state_only: keys.is_empty(),
+        delta,
         ..RunRecord::default()
     };
     let publish = Publish {

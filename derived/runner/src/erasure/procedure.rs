@@ -144,6 +144,7 @@ impl<'a> Procedure<'a> {
                 let deleted = derived_rows::delete(self.cluster, derived, self.id).await?;
                 self.update(|erasure| erasure.table(table).rows_deleted += deleted).await?;
             }
+            derived_rows::delete_stale_state(self.cluster, derived).await?;
             // In a table that reads itself, each run can make the next window due.
             loop {
                 let version = self.cluster.snapshot(table).await?;

@@ -9,6 +9,7 @@ use crate::events::outbox::windows_json;
 use crate::materialize::row_digests::row_digests;
 use crate::materialize::snapshot::TargetSnapshot;
 use crate::materialize::window_records::WindowRecord;
+use crate::state::{self, Size};
 use crate::states::VerifyState;
 use cluster_client::{Cluster, is_corruption};
 use common::ids::FamilyId;
@@ -22,7 +23,7 @@ use derived::artifact::{Artifact, Input, OutputWindow, Strategy};
 use derived::definition::fold::Part;
 use derived::due::{frozen, frozen_until};
 use futures::TryStreamExt;
-use protocol::catalog::{Catalog, Definition};
+use protocol::catalog::{Catalog, Definition, DeltaState};
 use protocol::environment::{NEXT, name_in};
 use protocol::rpc::master::{Command, PutDefinition};
 use serde::{Deserialize, Serialize};
@@ -78,8 +79,9 @@ pub async fn verify(cluster: &Arc<Cluster>, definition: &Definition, repair: Rep
     let published = catalog.published(definition.table).cloned().unwrap_or_default();
     let frozen = irreplaceable(&artifact, &catalog, now).intersect(&published.windows);
     let mut found = Verified::sound(&definition.name, published.version.0);
-    match add_up(&TargetSnapshot { cluster, table: &table, version: published.version }, &artifact).await {
-        Ok(sums) => {
+    let base = TargetSnapshot { cluster, table: &table, version: published.version };
+    match futures::future::try_join(add_up(&base, &artifact), damaged_state(&base, published.delta.as_ref())).await {
+        Ok((sums, damaged_state)) => {
             found.rows = sums.rows;
             // Not all that was published is there of what has begun to go by its age, nor of parts that were folded.
             let kept = artifact.window.as_ref().and_then(|w| w.kept_from(now));
@@ -88,7 +90,10 @@ pub async fn verify(cluster: &Arc<Cluster>, definition: &Definition, repair: Rep
             let is_scd2 = matches!(artifact.strategy, Strategy::Scd2(_));
             let frozen = if repair == Repair::DropFrozen && artifact.window.is_none() && !is_scd2 { RangeSet::empty() } else { frozen };
             let altered = sums.altered(kept.max(folded).unwrap_or(Micros::MIN));
-            found.altered(cluster, &altered, &frozen, repair).await?;
+            found.altered(cluster, &altered.union(&damaged_state.subtract(&frozen)), &frozen, repair).await?;
+            if altered.is_empty() && found.error.is_some() {
+                found.error = Some("the hidden state does not match the size and checksums that runs published".into());
+            }
             // A run keeps the stored versions, so only a new table repairs them.
             if is_scd2 && repair == Repair::DropFrozen && !altered.is_empty() {
                 found.repair = Some(rebuild(cluster, definition, repair).await?.into());
@@ -138,6 +143,14 @@ impl Verified {
         }
         Ok(())
     }
+}
+
+/// The windows for which deltas would use a state that is damaged or incomplete.
+async fn damaged_state(base: &TargetSnapshot<'_>, delta: Option<&DeltaState>) -> Result<RangeSet> {
+    let Some(delta) = delta.filter(|delta| delta.stamp != 0 && !delta.windows.is_empty()) else { return Ok(RangeSet::empty()) };
+    // State rows expire with the rows of their table.
+    let size = base.table.max_age().is_none().then(|| Size::of(Some(delta)));
+    Ok(if state::is_sound(base, size).await? { RangeSet::empty() } else { delta.windows.clone() })
 }
 
 async fn add_up(base: &TargetSnapshot<'_>, artifact: &Artifact) -> Result<Sums> {

@@ -1,6 +1,6 @@
 //! Delta state as hidden rows of the result table, so that it is staged, published, cloned and backed up with the result.
 //!
-//! A state row's key is `HIDDEN_PREFIX 's'` and the key of a [`delta::StateEntry`]. Its one cell holds the entry's value.
+//! A state row's key is [`protocol::catalog::STATE_PREFIX`] and the key of a [`delta::StateEntry`]. Its one cell holds the entry's value.
 //! The rows sort before the window records. The catalog has their size, and tells for which plan they are valid.
 //!
 //! - `rows` converts between entries, rows and edits.
@@ -12,5 +12,5 @@ mod rows;
 mod writer;
 
 pub use reader::{StoredState, is_sound};
-pub use rows::Edits;
+pub use rows::{Edits, Size};
 pub use writer::{Replaced, StateWriter};

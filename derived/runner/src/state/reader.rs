@@ -1,6 +1,6 @@
 //! Reads of the state at the base version of a run.
 
-use super::rows::{self, Edits};
+use super::rows::{self, Edits, Size};
 use crate::materialize::snapshot::TargetSnapshot;
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -52,19 +52,19 @@ impl StateReader for StoredState<'_> {
     }
 }
 
-/// Reads all state rows. Returns whether their checksums are right, and whether they add up to `bytes`, if that is known.
+/// Reads all state rows. Returns whether their checksums are right, and whether they add up to `size`, if that is known.
 ///
 /// # Errors
 /// `Unavailable` and the like.
-pub async fn is_sound(base: &TargetSnapshot<'_>, bytes: Option<u64>) -> Result<bool> {
-    let (mut stored, mut total) = (rows::read(base, [KeyRange::ALL]), 0);
+pub async fn is_sound(base: &TargetSnapshot<'_>, size: Option<Size>) -> Result<bool> {
+    let (mut stored, mut total) = (rows::read(base, [KeyRange::ALL]), Size::default());
     while let Some(entries) = stored.try_next().await? {
         for (key, value) in entries {
             if !delta::is_intact(&key, &value) {
                 return Ok(false);
             }
-            total += (key.len() + value.len()) as u64;
+            total.add_entry(&key, &value);
         }
     }
-    Ok(bytes.is_none_or(|bytes| bytes == total))
+    Ok(size.is_none_or(|size| size == total))
 }

@@ -6,27 +6,65 @@ use common::Result;
 use common::edit::{EditCell, RowEdit};
 use common::key::{KeyRange, prefix_end};
 use common::row::Row;
-use common::schema::{HIDDEN_PREFIX, StoredQualifier, Table};
+use common::schema::{StoredQualifier, Table};
 use common::time::Micros;
 use delta::{StateEdits, StateEntry};
 use futures::stream::{BoxStream, StreamExt, TryStreamExt};
+use protocol::catalog::{DeltaState, STATE_PREFIX};
 
-const PREFIX: [u8; 2] = [HIDDEN_PREFIX, b's'];
 const QUALIFIER: &[u8] = b"state";
 
 /// Entries in key order.
 pub type Entries = BoxStream<'static, Result<Vec<StateEntry>>>;
 
 fn row_key(key: &[u8]) -> Vec<u8> {
-    [&PREFIX[..], key].concat()
+    [&STATE_PREFIX[..], key].concat()
 }
 
 /// The stored entries in these sorted ranges of entry keys.
 pub fn read(base: &TargetSnapshot<'_>, ranges: impl IntoIterator<Item = KeyRange>) -> Entries {
-    let end = |end: Option<Bytes>| end.map_or_else(|| prefix_end(&PREFIX), |end| Some(row_key(&end).into()));
+    let end = |end: Option<Bytes>| end.map_or_else(|| prefix_end(&STATE_PREFIX), |end| Some(row_key(&end).into()));
     let ranges = ranges.into_iter().map(|range| KeyRange::new(row_key(&range.start), end(range.end))).collect();
-    let entry = |mut row: Row| (row.key.slice(PREFIX.len()..), row.cells.pop().map(|cell| cell.value).unwrap_or_default());
+    let entry = |mut row: Row| (row.key.slice(STATE_PREFIX.len()..), row.cells.pop().map(|cell| cell.value).unwrap_or_default());
     base.rows_in(ranges, None).map_ok(move |rows| rows.into_iter().map(entry).collect()).boxed()
+}
+
+/// The size of some state, or a change in it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Size {
+    /// The number of entries.
+    pub rows: i64,
+    /// The bytes of their keys and values.
+    pub bytes: i64,
+}
+
+impl Size {
+    /// The size that the catalog has. No state has none.
+    #[must_use]
+    pub fn of(state: Option<&DeltaState>) -> Self {
+        state.map_or_else(Self::default, |state| Self { rows: state.state_rows.cast_signed(), bytes: state.state_bytes.cast_signed() })
+    }
+
+    /// Writes it into the state that a run reports.
+    pub fn report(self, state: &mut DeltaState) {
+        (state.state_rows, state.state_bytes) = (self.rows.max(0).cast_unsigned(), self.bytes.max(0).cast_unsigned());
+    }
+
+    /// The sum of two sizes.
+    #[must_use]
+    pub fn plus(self, other: Self) -> Self {
+        Self { rows: self.rows + other.rows, bytes: self.bytes + other.bytes }
+    }
+
+    /// The difference of two sizes.
+    #[must_use]
+    pub fn minus(self, other: Self) -> Self {
+        Self { rows: self.rows - other.rows, bytes: self.bytes - other.bytes }
+    }
+
+    pub(super) fn add_entry(&mut self, key: &[u8], value: &[u8]) {
+        *self = self.plus(Self { rows: 1, bytes: (key.len() + value.len()) as i64 });
+    }
 }
 
 /// Edits of state rows.
@@ -37,16 +75,18 @@ pub struct Edits {
     /// The number of rows that they write or delete.
     pub rows: u64,
     /// The change in the size of the state.
-    pub bytes_added: i64,
+    pub growth: Size,
 }
 
 impl Edits {
     /// The edits of a step.
     #[must_use]
     pub fn of(table: &Table, step: &StateEdits, timestamp: Micros) -> Self {
-        let (mut edits, mut packer) = (Self { bytes_added: step.bytes_added, ..Self::default() }, Packer::new(table, timestamp));
+        let (mut edits, mut packer) = (Self::default(), Packer::new(table, timestamp));
+        edits.growth.bytes = step.bytes_added;
         for (key, edit) in &step.entries {
             packer.pack(key, edit.value.as_deref(), edit.replaces, &mut edits);
+            edits.growth.rows += i64::from(edit.value.is_some()) - i64::from(edit.replaces);
         }
         edits
     }

@@ -1,6 +1,6 @@
 //! Replacement of the state: the new entries go in, in key order, and their differences from the stored rows are staged.
 
-use super::rows::{self, Edits, Entries, Packer};
+use super::rows::{self, Edits, Entries, Packer, Size};
 use crate::materialize::snapshot::TargetSnapshot;
 use cluster_client::WriteToken;
 use common::Result;
@@ -18,15 +18,15 @@ const STAGE_BYTES: usize = 12 << 20;
 /// The part numbers of the state. A run's own rows count from 0, and those of stage workers begin above 100,000.
 const PARTS: Range<u32> = 20_000..100_000;
 
-/// The outcome of a replacement. Sizes are the bytes of keys and values in the replaced ranges.
+/// The outcome of a replacement. Sizes are those of the replaced ranges.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Replaced {
     /// The rows that were written or deleted. If there are any, the run must publish a version.
     pub rows_changed: u64,
     /// The size before.
-    pub old_bytes: u64,
+    pub old: Size,
     /// The size after.
-    pub new_bytes: u64,
+    pub new: Size,
 }
 
 /// Replaces the state in some key ranges. A run can have one writer.
@@ -65,8 +65,8 @@ impl<'a> StateWriter<'a> {
     pub async fn push(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
         self.delete_before(Some(key)).await?;
         let old = self.pending.pop_front_if(|(stored, _)| stored == key).map(|(_, value)| value);
-        self.replaced.old_bytes += old.as_ref().map_or(0, |old| key.len() + old.len()) as u64;
-        self.replaced.new_bytes += (key.len() + value.len()) as u64;
+        old.iter().for_each(|old| self.replaced.old.add_entry(key, old));
+        self.replaced.new.add_entry(key, value);
         if old.as_deref() != Some(value) {
             self.packer.pack(key, Some(value), old.is_some(), &mut self.edits);
         }
@@ -87,7 +87,7 @@ impl<'a> StateWriter<'a> {
     async fn delete_before(&mut self, end: Option<&[u8]>) -> Result<()> {
         loop {
             while let Some((key, value)) = self.pending.pop_front_if(|(key, _)| end.is_none_or(|end| &key[..] < end)) {
-                self.replaced.old_bytes += (key.len() + value.len()) as u64;
+                self.replaced.old.add_entry(&key, &value);
                 self.packer.pack(&key, None, true, &mut self.edits);
             }
             let Some(stored) = self.stored.as_mut().filter(|_| self.pending.is_empty()) else { return Ok(()) };

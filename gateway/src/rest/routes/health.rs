@@ -66,7 +66,7 @@ pub async fn cluster(State(app): State<Arc<App>>) -> axum::Json<ClusterInfo> {
     let open_at = |id| catalog.live_tablets().filter(|t| t.open && t.server == Some(id)).count();
     let servers = catalog.servers.values().map(|s| ServerInfo { id: s.id.0, address: s.address.clone(), tablets: open_at(s.id) });
     let name = |id| catalog.table_by_id(id).map_or("", |t| t.name.as_str());
-    let place = |t: &Tablet| TabletLocation::new((t.id.0, t.epoch.0), name(t.table), &t.range, t.server);
+    let place = |t: &Tablet| TabletLocation::new((t.id.0, t.epoch.0), (name(t.table), catalog.table_by_id(t.table)), &t.range, t.server);
     let tablets = catalog.live_tablets().map(|t| TabletInfo { place: place(t), open: t.open });
     axum::Json(ClusterInfo { catalog_version: catalog.version, servers: servers.collect(), tablets: tablets.collect() })
 }

@@ -8,10 +8,11 @@ use crate::rest::problem::{ApiError, Problem};
 use axum::extract::State;
 use axum::response::Response;
 use bytes::Bytes;
-use common::ids::{ServerId, TableId};
+use common::ids::{ServerId, TableId, TabletId};
 use common::key::KeyRange;
+use common::schema::Table;
 use common::{Error, Result};
-use protocol::catalog::Catalog;
+use protocol::catalog::{Catalog, shown_key};
 use protocol::rpc::master::{Command, Reply, TabletView};
 use serde::Serialize;
 use std::sync::Arc;
@@ -97,8 +98,9 @@ pub struct Tablets {
 
 impl TabletLocation {
     /// Of a tablet of this id and epoch.
-    pub fn new((id, epoch): (u64, u64), table: &str, range: &KeyRange, server: Option<ServerId>) -> Self {
-        let (start, end) = (hex::encode(&range.start), range.end.as_ref().map(hex::encode));
+    pub fn new((id, epoch): (u64, u64), (table, schema): (&str, Option<&Arc<Table>>), range: &KeyRange, server: Option<ServerId>) -> Self {
+        let shown = |key: &Bytes| hex::encode(schema.map_or(&key[..], |schema| shown_key(schema, key)));
+        let (start, end) = (shown(&range.start), range.end.as_ref().map(shown));
         Self { id, table: table.to_owned(), start, end, epoch, server: server.map(|s| s.0) }
     }
 }
@@ -109,7 +111,7 @@ impl TabletStatus {
         let table = catalog.table_by_id(v.table);
         let decoded = |key: &Bytes| table.map_or_else(|| DecodedKey::undecoded(key), |table| DecodedKey::new(table, key));
         Self {
-            place: TabletLocation::new((v.id.0, v.epoch.0), &v.name, &v.range, v.server),
+            place: TabletLocation::new((v.id.0, v.epoch.0), (&v.name, table), &v.range, v.server),
             state: v.state,
             bytes: v.bytes,
             reads: v.load.reads,
@@ -141,14 +143,14 @@ pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<Respons
     let table = params.get("table").map(|name| app.cluster.table(name)).transpose()?.map(|table| table.id);
     let limit = params.get("limit").map_or(Ok(DEFAULT_PAGE), page_limit)?;
     let after = match (params.get("after"), params.get("containing"), table) {
-        (after, None, _) => after.map(page_place).transpose()?,
+        (after, None, _) => after.map(|after| page_place(&app.cluster.catalog(), after)).transpose()?,
         (None, Some(tablet), Some(table)) => page_containing(&app.cluster.catalog(), table, tablet, limit as usize)?,
         _ => return Err(Error::invalid("'containing' needs 'table', and cannot be combined with 'after'").into()),
     };
     match app.cluster.submit(Command::ListTablets { table, after, limit }).await? {
         Reply::Tablets { tablets, more } => {
-            let next = tablets.last().filter(|_| more).map(|last| format!("{}/{}", last.name, hex::encode(&last.range.start)));
             let catalog = app.cluster.catalog();
+            let next = tablets.last().filter(|_| more).map(|last| page_token(&catalog, last));
             let follows =
                 |last: &TabletView| catalog.tablets_of(last.table).iter().find(|t| Some(&t.range.start) == last.range.end.as_ref());
             let next_tablet = tablets.last().and_then(follows).map(|tablet| tablet.id.0);
@@ -176,8 +178,21 @@ fn page_limit(text: &str) -> Result<u32> {
     limit.ok_or_else(|| Error::invalid(format!("limit '{text}' is not a number from 1 to {MAX_PAGE}")))
 }
 
-/// Where a page begins: behind a table's tablet that begins at a key.
-fn page_place(text: &str) -> Result<(String, Bytes)> {
-    let place = text.rsplit_once('/').and_then(|(table, start)| Some((table.to_owned(), hex::decode(start).ok()?.into())));
+/// The table and the start key of a page's last tablet. A key that is not shown whole is followed by the tablet's id.
+fn page_token(catalog: &Catalog, last: &TabletView) -> String {
+    let start = &last.range.start[..];
+    let shown = catalog.table_by_id(last.table).map_or(start, |table| shown_key(table, start));
+    let id = if shown == start { String::new() } else { format!(".{}", last.id.0) };
+    format!("{}/{}{id}", last.name, hex::encode(shown))
+}
+
+/// Where the page after a [`page_token`] begins: behind a table's tablet that begins at a key.
+fn page_place(catalog: &Catalog, text: &str) -> Result<(String, Bytes)> {
+    let start = |token: &str| {
+        let (shown, id) = token.split_once('.').unwrap_or((token, ""));
+        let tablet = id.parse().ok().and_then(|id| catalog.tablets.get(TabletId(id)));
+        tablet.map(|tablet| tablet.range.start.clone()).or_else(|| hex::decode(shown).ok().map(Bytes::from))
+    };
+    let place = text.rsplit_once('/').and_then(|(table, token)| Some((table.to_owned(), start(token)?)));
     place.ok_or_else(|| Error::invalid(format!("after '{text}' is invalid: pass `next` of the previous page")))
 }

@@ -2,11 +2,22 @@
 //!
 //! A run reports it with its publish. Any other publish ends the validity of the state, so no run applies a delta to stale state.
 
+use common::schema::{HIDDEN_PREFIX, Table, TableKind};
 use common::version::RangeSet;
 use serde::{Deserialize, Serialize};
 
 /// A table whose rebuild reads fewer rows is small: with `refresh: auto` it gets no state and no index.
 pub const MIN_DELTA_ROWS: u64 = 20_000;
+/// The start of the keys of a derived table's state rows.
+pub const STATE_PREFIX: [u8; 2] = [HIDDEN_PREFIX, b's'];
+/// The bytes of a state row's key that hold no values: the prefix, the operator and the kind of row.
+const SHOWN_STATE_BYTES: usize = STATE_PREFIX.len() + 5;
+
+/// The part of a key that listings may show. The rest of a state row's key has values that the table's SQL may filter out.
+#[must_use]
+pub fn shown_key<'k>(table: &Table, key: &'k [u8]) -> &'k [u8] {
+    if table.kind == TableKind::Derived && key.starts_with(&STATE_PREFIX) { &key[..key.len().min(SHOWN_STATE_BYTES)] } else { key }
+}
 
 /// The delta state of one table. Needs log format 6.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +35,9 @@ pub struct DeltaState {
     /// The size of the hidden state rows, valid or not. It is 0 only if there are none.
     #[serde(skip_serializing_if = "is_zero")]
     pub state_bytes: u64,
+    /// The number of those rows.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub state_rows: u64,
     /// The rows that a rebuild reads. Each rebuild measures them, and other runs scale them with `input_rows`.
     #[serde(skip_serializing_if = "is_zero")]
     pub rebuild_rows: u64,

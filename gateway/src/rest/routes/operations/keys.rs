@@ -6,6 +6,7 @@ use base64::Engine;
 use cluster_client::rows::values::{BASE64, day, from_text};
 use common::schema::{DATA_PREFIX, HIDDEN_PREFIX, KeyPart, PartRole, Table, TableKind};
 use common::value::{Value, ValueType};
+use protocol::catalog::shown_key;
 use serde::Serialize;
 use serde_json::Value as Json;
 use utoipa::ToSchema;
@@ -16,7 +17,7 @@ const MAX_FIXED_PART_BYTES: usize = 25;
 /// A row key or key prefix, decoded with its table's schema.
 #[derive(Debug, PartialEq, Serialize, ToSchema)]
 pub struct DecodedKey {
-    /// The encoded key, in hexadecimal.
+    /// The encoded key, in hexadecimal. The key of a derived table's state row is cut before its values.
     pub hex: String,
     /// The key for display, such as `user_id=42, ts=2026-01-01T00:00:00Z`. `after user_id=42` is the first key that follows all
     /// keys with that prefix. A truncated string ends with `…`. Other bytes that are not a whole part follow in hexadecimal.
@@ -47,6 +48,7 @@ impl DecodedKey {
             return Self::raw(table, key);
         }
         let Some(body) = key.strip_prefix(table.key_schema().prefix().as_slice()) else {
+            let key = shown_key(table, key);
             return match key {
                 [HIDDEN_PREFIX, ..] => Self::with_text(key, format!("internal row 0x{}", hex::encode(key))),
                 [end] if *end == DATA_PREFIX + 1 => Self::with_text(key, "end of the rows".to_owned()),

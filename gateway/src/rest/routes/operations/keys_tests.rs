@@ -62,6 +62,8 @@ fn hidden_parts_are_split_values_but_not_parameters() {
     assert_eq!(json!(key.values), json!([3, "ann", 7]));
     let text = |bytes: &[u8]| DecodedKey::new(&table, bytes).text;
     assert_eq!([text(&[0, 7]), text(&[1]), text(&[2])], ["internal row 0x0007", "start of the rows", "end of the rows"]);
+    let state = DecodedKey::new(&table, b"\0s\0\0\0\x02\x01a group that HAVING hides");
+    assert_eq!((state.hex.as_str(), state.text.as_str()), ("00730000000201", "internal row 0x00730000000201"));
 }
 
 #[test]
