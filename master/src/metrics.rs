@@ -116,7 +116,7 @@ struct ClusterSummary {
 
 impl ClusterSummary {
     fn of(state: &ClusterState) -> Self {
-        let live = state.tablets.values().filter(|tablet| state.tables.get(&tablet.table).is_none_or(|table| table.dropped.is_none()));
+        let live = state.tablets.values().filter(|tablet| state.tables.get(&tablet.table).is_none_or(|table| table.is_listed()));
         let (open, unavailable): (Vec<&Tablet>, Vec<&Tablet>) = live.partition(|tablet| is_open(state, tablet));
         let needed: BTreeSet<ServerId> = unavailable.iter().flat_map(|tablet| &tablet.logs).map(|wal| wal.server).collect();
         Self {
