@@ -20,6 +20,7 @@ PROJECT = {
     "derived/cities.yaml": "{name: app.cities, key: {unique: [id]}, history: 1h, sql: 'select id, upper(city) as city from crm.people'}",
     "derived/last.yaml": "{name: app.last, history: 1h, sql: 'select min(id) as id from app.cities'}",
 }
+HISTORIES = ["app.moved", "app.last", "app.cities", "crm.people"]
 
 
 def up(binary: str, folder: Path, auth: bool = False) -> Any:
@@ -141,33 +142,56 @@ def test_the_help_of_a_restore_names_its_urls(binary: str) -> None:
     assert "s3://" in run(binary, "admin", "restore", "--help") and "s3://" not in run(binary, "admin", "clone", "--help")
 
 
+def deploy_histories(stele: Stele) -> str:
+    """Returns a time at which all of `HISTORIES` have `ann`. Only an earlier definition of `app.moved` reads her table."""
+    moved = "{name: app.moved, key: {unique: [id]}, history: 1h, sql: 'select lower(id) as id from %s where id is not null'}"
+    stele.apply(PROJECT | {"sources/teams.yaml": "{name: crm.teams, key: [id: string]}", "derived/moved.yaml": moved % "crm.people"})
+    put(stele, "crm.people", "ann", "bob")
+    settle(stele)
+    before = now()
+    stele.apply({"derived/moved.yaml": moved % "crm.teams"})
+    settle(stele)
+    assert all("ann" in ids(stele, as_of(table, before)) for table in HISTORIES)
+    return before
+
+
+def shows_ann(stele: Stele, table: str, at: str) -> bool:
+    answers = []
+    for read in partial(stele.rest.sql, f"select * from {as_of(table, at)}"), partial(stele.rest.get, f"/v1/tables/{table}/rows?as_of={at}"):
+        try:
+            answers.append(read())
+        except RestError as refused:
+            assert "history" in str(refused)
+    return "ann" in str(answers)
+
+
+def test_an_unfinished_erasure_hides_the_past_of_former_readers(binary: str, tmp_path: Path) -> None:
+    with up(binary, tmp_path / "old") as stele:
+        before = deploy_histories(stele)
+        stele.cli("derived", "pause", "app.cities")
+        stele.cli("privacy", "erase", "ann", "--no-wait")
+        wait_for("the raw deletes", lambda: stele.rest.get("/v1/privacy/erasures")["erasures"][0]["state"] == "recomputing")
+        assert not [table for table in HISTORIES if shows_ann(stele, table, before)]
+
+
 @pytest.mark.parametrize("is_point_in_time", [False, pytest.param(True, marks=pytest.mark.long)])
 def test_the_past_of_a_restored_cluster_never_shows_an_erased_subject(binary: str, tmp_path: Path, is_point_in_time: bool) -> None:
     repository = (tmp_path / "backups").as_uri()
     with up(binary, tmp_path / "old") as old:
-        old.apply(PROJECT)
-        put(old, "crm.people", "ann", "bob")
-        settle(old)
-        before = now()
+        before = deploy_histories(old)
         back_up(old, repository)
         point = now()
         back_up(old, repository)
-        assert all("ann" in ids(old, as_of(table, before)) for table in ("crm.people", "app.cities", "app.last"))
         old.cli("privacy", "erase", "ann", "--no-wait")
 
-    times = [before, point, now()]
+    lost = now()
     with restored(binary, tmp_path / "new", repository, *(["--at", point] if is_point_in_time else [])) as new:
-        times.append(now())
+        reads = list(itertools.product([before, point, lost, now()], HISTORIES))
 
         def is_purged() -> bool:
-            [erasure] = [e for e in new.rest.get("/v1/privacy/erasures")["erasures"] if e["copies"]]
-            for table, at in itertools.product(["crm.people", "app.cities", "app.last"], times):
-                for read in partial(new.rest.sql, f"select * from {as_of(table, at)}"), partial(new.rest.get, f"/v1/tables/{table}/rows?as_of={at}"):
-                    try:
-                        assert "ann" not in str(read()), (table, at, erasure)
-                    except RestError as refused:
-                        assert "history" in str(refused)
-            return len(erasure["tables"]) == len(PROJECT) and all(table["purged"] for table in erasure["tables"])
+            [erasure] = [erasure for erasure in new.rest.get("/v1/privacy/erasures")["erasures"] if erasure["copies"]]
+            assert not [(at, table) for at, table in reads if shows_ann(new, table, at)]
+            return {table["table"] for table in erasure["tables"] if table["purged"]} == set(HISTORIES)
 
         wait_for("the purge", is_purged)
         assert ids(new, as_of("crm.people", now())) == ["bob"]

@@ -115,6 +115,7 @@ impl<'a> Procedure<'a> {
     /// The first step. Returns the scope that it has worked on.
     pub(super) async fn delete_raw_rows(&self) -> Result<Scope> {
         let scope = Scope::of(&self.cluster.catalog(), &self.erasure()?)?;
+        self.update(|erasure| scope.hold_histories(erasure)).await?;
         for table in &scope.raw {
             if self.has_rows(table).await? {
                 let deleted = raw_rows::delete(self.cluster, table, self.id).await?;

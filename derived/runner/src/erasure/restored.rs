@@ -62,7 +62,10 @@ async fn delete_rows(cluster: &Arc<Cluster>) -> Result<()> {
         derived_rows::delete(cluster, derived, u64::MAX).await?;
     }
     let build = |catalog: &Catalog| {
-        let (_, mut writes) = request::join(catalog, cluster.clock().now(), |erasure| erasure.copies.extend(&copies))?;
+        let (_, mut writes) = request::join(catalog, cluster.clock().now(), |erasure| {
+            erasure.copies.extend(&copies);
+            scope.hold_histories(erasure);
+        })?;
         writes.push(RecordWrite::put(RESTORE_STEP, &RestoreStep::Recomputing)?);
         Ok((Some(Command::write_records(writes)), ()))
     };

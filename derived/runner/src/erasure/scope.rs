@@ -77,6 +77,13 @@ impl Scope {
         Ok(())
     }
 
+    /// Lists the derived tables that have a history in the erasure, which refuses reads of their past until they are purged.
+    pub(super) fn hold_histories(&self, erasure: &mut Erasure) {
+        for derived in self.derived.iter().filter(|derived| derived.table.history().is_some()) {
+            erasure.table(&derived.table);
+        }
+    }
+
     /// The raw and the derived tables.
     pub(super) fn tables(&self) -> Vec<Arc<Table>> {
         self.raw.iter().chain(self.derived.iter().map(|derived| &derived.table)).cloned().collect()

@@ -82,8 +82,9 @@ struct Progress {
 pub fn unpurged(catalog: &Catalog, table: TableId) -> Option<u64> {
     catalog.records_under(OPEN).find_map(|record| {
         let Ok(erasure) = record.parse::<Pending>() else { return Some(0) };
-        let is_purged = erasure.tables.iter().any(|progress| progress.id == table.0 && progress.purged);
-        (!is_purged && erasure.reaches(catalog, table)).then_some(erasure.id)
+        // The erasure also lists the tables that read the subjects only under an earlier definition.
+        let listed = erasure.tables.iter().find(|progress| progress.id == table.0);
+        listed.map_or_else(|| erasure.reaches(catalog, table), |progress| !progress.purged).then_some(erasure.id)
     })
 }
 
