@@ -5,20 +5,27 @@
 //!
 //! - `plan`: the entry points. `inputs`: what a step reads. `budget`: its limits.
 //! - `weighted`: rows with signed weights. `probe`: the keys of a lookup. `rows`: rows as comparable bytes.
-//! - `tree`: the operators. `upstream`: what an operator asks of its inputs.
+//! - `prepare`: makes a plan's result repeatable. `lower`: turns it into a `tree` of operators.
+//! - `eval`: the delta rules and lookups. `upstream`: what an operator asks of its inputs. `recompute`: operators on whole groups.
+//! - `cost`: chooses the way of a lookup. `provenance`: passes its keys through projections. `stack`: recursion over deep plans.
 //! - [`keys`]: infers the unique key of a query's result.
 //! - `state`: the operators that keep rows between steps. `rebuild`: computes that state from all rows.
 
-#![allow(dead_code)]
-
 mod budget;
+mod cost;
 mod error;
+mod eval;
 mod inputs;
 pub mod keys;
+mod lower;
 mod plan;
+mod prepare;
 mod probe;
+mod provenance;
 mod rebuild;
+mod recompute;
 mod rows;
+mod stack;
 mod state;
 mod tree;
 mod upstream;

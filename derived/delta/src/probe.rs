@@ -4,7 +4,7 @@ use crate::error::Result;
 use crate::rows::{Encoded, pick, take_columns};
 use crate::weighted::Weighted;
 use datafusion::arrow::array::ArrayRef;
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 /// Selects the rows whose values in some columns equal one of some keys. Null equals null, and `-0` equals `0`.
 ///
@@ -69,13 +69,30 @@ impl Probe {
         Ok(Self { columns: self.columns.clone(), keys: take_columns(&self.keys, &kept)?, count: kept.len() })
     }
 
+    /// The probe on those of its columns for which `keep` holds, each once and in ascending order.
+    pub fn in_column_order(&self, keep: impl Fn(usize) -> bool) -> Result<Self> {
+        let kept: BTreeMap<usize, ArrayRef> =
+            self.columns.iter().copied().zip(self.keys.clone()).filter(|(column, _)| keep(*column)).collect();
+        let (columns, keys): (Vec<_>, Vec<_>) = kept.into_iter().unzip();
+        if columns == self.columns { Ok(self.clone()) } else { Self::new(columns, &keys, self.count) }
+    }
+
     /// The selected rows among `rows`.
     pub fn select(&self, rows: &Weighted) -> Result<Weighted> {
-        if self.columns.is_empty() || rows.is_empty() {
-            return rows.retain(|_, _| !self.is_empty());
+        self.partition(rows, true)
+    }
+
+    /// The other rows among `rows`.
+    pub fn reject(&self, rows: &Weighted) -> Result<Weighted> {
+        self.partition(rows, false)
+    }
+
+    fn partition(&self, rows: &Weighted, is_selected: bool) -> Result<Weighted> {
+        if self.columns.is_empty() || self.is_empty() || rows.is_empty() {
+            return rows.retain(|_, _| self.is_empty() != is_selected);
         }
         let (keys, found) = (Encoded::keys(&self.keys, self.count)?, Encoded::keys(&pick(rows.batch(), &self.columns), rows.len())?);
         let keys: HashSet<&[u8]> = keys.iter().collect();
-        rows.retain(|row, _| keys.contains(found.get(row)))
+        rows.retain(|row, _| keys.contains(found.get(row)) == is_selected)
     }
 }

@@ -1,10 +1,11 @@
 //! Rebuilds: computes the state of a delta plan from all rows of its inputs, and chooses which groups it stores.
 
+use crate::cost::Costs;
 use crate::error::Result;
 use crate::inputs::AccessPaths;
 use crate::plan::DeltaPlan;
-use crate::state::{self, MemoryState, Rebuild};
-use crate::tree::NodeId;
+use crate::state::{MemoryState, Rebuild};
+use crate::tree::{NodeId, Operator};
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::collect;
@@ -13,7 +14,7 @@ impl DeltaPlan {
     /// Whether steps keep state. Otherwise a rebuild only has to run [`Self::logical`].
     #[must_use]
     pub fn has_state(&self) -> bool {
-        self.tree.nodes.iter().any(state::handles)
+        self.tree.nodes.iter().any(|node| node.is_stateful)
     }
 
     /// Starts a rebuild, which holds at most `memory_bytes` of intermediate results.
@@ -23,13 +24,13 @@ impl DeltaPlan {
     /// # Errors
     /// The reason why the table can have no state.
     pub fn rebuild(&self, paths: Option<&dyn AccessPaths>, memory_bytes: usize) -> Result<Rebuild<'_>> {
-        let nodes: Vec<NodeId> = (0..self.tree.nodes.len()).filter(|&node| state::handles(&self.tree.nodes[node])).collect();
-        let has_small_groups = |node: NodeId| paths.is_some_and(|paths| self.has_small_groups(node, paths));
+        let nodes: Vec<NodeId> = (0..self.tree.nodes.len()).filter(|&node| self.tree.nodes[node].is_stateful).collect();
+        let costs = paths.map(|paths| Costs::new(&self.tree, paths));
+        let has_small_groups = |node: NodeId| match (&costs, &self.tree.nodes[node].operator) {
+            (Some(costs), Operator::Aggregate(aggregate)) => costs.has_small_groups(aggregate),
+            _ => false,
+        };
         Rebuild::new(&self.tree, &nodes, &has_small_groups, memory_bytes)
-    }
-
-    fn has_small_groups(&self, _node: NodeId, _paths: &dyn AccessPaths) -> bool {
-        false
     }
 
     /// Runs a whole rebuild in this process. Returns the plan of the result, which must not be optimized again, and the state.

@@ -1,14 +1,14 @@
 //! The operator tree of a delta plan. Columns are identified by position, and equal subplans share one node.
 
 use datafusion::arrow::compute::SortOptions;
-use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
-use datafusion::logical_expr::{self as logical, Expr, LogicalPlan};
+use datafusion::logical_expr::{self as logical, Expr, LogicalPlan, ident};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::window::WindowExpr;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 /// The position of a node in [`Tree::nodes`]. Two plans with the same stamp have the same ids.
@@ -30,13 +30,17 @@ pub(crate) struct Node {
     pub operator: Operator,
     /// All fields are nullable, and are named after their positions.
     pub schema: SchemaRef,
+    /// The operator and its expressions, without any name that the optimizer has generated.
+    pub description: String,
+    /// Whether `state` evaluates the node. Other aggregates and top-k nodes are recomputed from their inputs.
+    pub is_stateful: bool,
 }
 
 #[derive(Debug)]
 pub(crate) enum Operator {
     Scan(Scan),
     /// A plan that reads no table, such as `VALUES` or `generate_series`.
-    Constant(LogicalPlan),
+    Constant(Box<LogicalPlan>),
     Filter {
         input: NodeId,
         predicate: Scalar,
@@ -47,7 +51,7 @@ pub(crate) enum Operator {
     },
     Unnest {
         input: NodeId,
-        logical: logical::Unnest,
+        logical: Box<logical::Unnest>,
     },
     /// `UNION ALL`.
     Union(Vec<NodeId>),
@@ -101,8 +105,8 @@ pub(crate) struct Join {
     /// The columns that must be equal, in pairs of one type.
     pub left_keys: Vec<usize>,
     pub right_keys: Vec<usize>,
-    /// For each pair of keys, whether null equals null.
-    pub null_safe: Vec<bool>,
+    /// Whether null keys are equal.
+    pub null_safe: bool,
     /// The rest of the condition, on the columns of `pair_schema`.
     pub filter: Option<Scalar>,
     /// The left columns, followed by the right ones.
@@ -151,6 +155,34 @@ pub(crate) struct SortKey {
     pub options: SortOptions,
 }
 
+pub(crate) fn column_name(position: usize) -> String {
+    format!("c{position}")
+}
+
+/// A reference to the column at a position.
+pub(crate) fn column(position: usize) -> Expr {
+    ident(column_name(position))
+}
+
+/// The position that an expression refers to, if it is a [`column`].
+pub(crate) fn position_of(expr: &Expr) -> Option<usize> {
+    expr.try_as_col()?.name.strip_prefix('c')?.parse().ok()
+}
+
+impl Join {
+    /// The left column that equals a column of the result in each matched row. The left input has `width` columns.
+    pub fn left_column(&self, column: usize, width: usize) -> Option<usize> {
+        let Some(right) = column.checked_sub(width) else { return Some(column) };
+        let key = self.right_keys.iter().position(|&key| key == right).filter(|_| self.kind != JoinKind::Mark)?;
+        Some(self.left_keys[key])
+    }
+
+    /// As [`Self::left_column`], for the right input of an inner or left join.
+    pub fn right_column(&self, column: usize, width: usize) -> Option<usize> {
+        column.checked_sub(width).or_else(|| Some(self.right_keys[self.left_keys.iter().position(|&key| key == column)?]))
+    }
+}
+
 impl Operator {
     pub fn inputs(&self) -> Vec<NodeId> {
         match self {
@@ -173,6 +205,31 @@ impl Tree {
     /// The number of a node's columns.
     pub fn width(&self, node: NodeId) -> usize {
         self.nodes[node].schema.fields().len()
+    }
+
+    /// The columns that the scans read, by table.
+    pub fn tables(&self) -> BTreeMap<String, Vec<String>> {
+        let mut tables = BTreeMap::<String, Vec<String>>::new();
+        for node in &self.nodes {
+            let Operator::Scan(scan) = &node.operator else { continue };
+            let columns = tables.entry(scan.table.clone()).or_default();
+            columns.extend(scan.columns.iter().filter(|column| !columns.contains(column)).cloned().collect::<Vec<_>>());
+        }
+        tables
+    }
+
+    /// Whether a table can be searched by a column of a scan. Values of the other types can be equal although their bytes differ.
+    pub fn is_searchable(&self, scan: NodeId, column: usize) -> bool {
+        let ty = self.nodes[scan].schema.field(column).data_type();
+        !(ty.is_floating() || ty.is_nested() || matches!(ty, DataType::Interval(_) | DataType::Null))
+    }
+
+    /// The input column that a column of an `unnest` repeats unchanged.
+    pub fn copied_column(&self, unnest: NodeId, column: usize) -> Option<usize> {
+        let Operator::Unnest { logical, .. } = &self.nodes[unnest].operator else { return None };
+        let source = *logical.dependency_indices.get(column)?;
+        let is_list = logical.list_type_columns.iter().any(|(list, _)| *list == source);
+        (!is_list && !logical.struct_type_columns.contains(&source)).then_some(source)
     }
 
     /// Replaces the outermost aggregates and top-k sorts for which `replace` gives a plan. `plan` is a part of [`Self::logical`].

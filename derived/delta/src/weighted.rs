@@ -88,6 +88,12 @@ impl Weighted {
         self.batch.columns().iter().map(size).sum::<usize>() + size_of_val(self.weights())
     }
 
+    /// The bytes that the rows would need if each were repeated as often as its weight says.
+    pub(crate) fn expanded_bytes(&self) -> usize {
+        let copies = self.weights.iter().fold(0_usize, |sum, weight| sum.saturating_add(weight.unsigned_abs() as usize));
+        (self.bytes() / self.len().max(1)).saturating_mul(copies)
+    }
+
     /// Adds the weights of identical rows, and drops the rows whose sum is zero.
     ///
     /// # Errors

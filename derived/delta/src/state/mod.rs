@@ -16,7 +16,6 @@ mod top_k;
 mod values;
 
 pub use build::Rebuild;
-#[allow(unused_imports)]
 pub(crate) use format::FORMAT_VERSION;
 pub use format::is_intact;
 pub use store::{MemoryState, StateEdit, StateEdits, StateEntry, StateReader};

@@ -1,0 +1,189 @@
+//! The evaluator of one step: computes the changes of each node from those of its inputs, and serves lookups at the new version.
+//!
+//! Tables are read at the new version only. The old rows of a node are its new rows minus its changes.
+//!
+//! - `tables` reads the input tables, and keeps the rows that it has read.
+//! - `linear` has the operators that apply to changes as they do to rows.
+//! - `matching` pairs the rows of a join, and `joins` has its delta rule and its lookups.
+
+mod joins;
+mod linear;
+mod matching;
+mod tables;
+
+use crate::budget::{Budget, Meter};
+use crate::cost::Costs;
+use crate::error::{Abandoned, Result};
+use crate::inputs::Inputs;
+use crate::probe::Probe;
+use crate::recompute;
+use crate::state::{StateEdits, StateReader, Store};
+use crate::tree::{NodeId, Operator, Tree, Window};
+use crate::upstream::Upstream;
+use crate::weighted::Weighted;
+use datafusion::execution::session_state::SessionState;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use joins::Joiner;
+use tables::Tables;
+
+pub(crate) struct Evaluator<'a> {
+    tree: &'a Tree,
+    session: &'a SessionState,
+    tables: Tables<'a>,
+    store: Store<'a>,
+    costs: Costs<'a>,
+    meter: Meter,
+    /// The consolidated changes of the nodes that have been evaluated, by id.
+    changes: Vec<Weighted>,
+}
+
+impl<'a> Evaluator<'a> {
+    pub fn new(tree: &'a Tree, session: &'a SessionState, inputs: &'a dyn Inputs, state: &'a dyn StateReader, budget: Budget) -> Self {
+        let (tables, store, costs) = (Tables::new(tree, session, inputs), Store::new(tree, state), Costs::new(tree, inputs));
+        Self { tree, session, tables, store, costs, meter: Meter::new(budget), changes: Vec::new() }
+    }
+
+    /// Evaluates all nodes, and returns the changes of the root. Lookups are valid from then on.
+    pub async fn run(&mut self) -> Result<Weighted> {
+        self.tables.read_changes(&self.meter).await?;
+        for node in 0..self.tree.nodes.len() {
+            let changes = self.evaluate(node).await?.with_schema(&self.tree.nodes[node].schema)?;
+            if !changes.is_empty() {
+                self.meter.hold(changes.bytes())?;
+            }
+            self.changes.push(changes);
+        }
+        Ok(self.changes[self.tree.root].clone())
+    }
+
+    /// The changes of the state.
+    pub fn finish(self) -> Result<StateEdits> {
+        self.store.finish()
+    }
+
+    /// The consolidated changes of a node.
+    async fn evaluate(&self, id: NodeId) -> Result<Weighted> {
+        let node = &self.tree.nodes[id];
+        match &node.operator {
+            Operator::Scan(scan) => self.tables.changes(scan, &node.schema),
+            operator if operator.inputs().iter().all(|&input| self.changes[input].is_empty()) => Ok(Weighted::empty(node.schema.clone())),
+            _ if node.is_stateful => self.store.changes(id, self).await?.consolidate(),
+            Operator::Constant(_) => Ok(Weighted::empty(node.schema.clone())),
+            Operator::Filter { input, predicate } => linear::filter(predicate, &self.changes[*input]),
+            Operator::Project { input, columns } => linear::project(columns, &node.schema, &self.changes[*input])?.consolidate(),
+            Operator::Unnest { input, logical } => {
+                linear::unnest(logical, &node.schema, &self.changes[*input], self.session, &self.meter).await?.consolidate()
+            }
+            Operator::Union(inputs) => {
+                Weighted::concat(&node.schema, inputs.iter().map(|&input| self.changes[input].clone()))?.consolidate()
+            }
+            Operator::Join(join) => Joiner::new(self.tree, id, join, self).changes().await?.consolidate(),
+            Operator::Aggregate(aggregate) => self.difference(id, aggregate.input, &aggregate.groups).await,
+            Operator::Window(window) => self.difference(id, window.input, &window.partition).await,
+            Operator::TopK(top) => self.difference(id, top.input, &[]).await,
+            Operator::Offset { input, .. } | Operator::SingleRow(input) => self.difference(id, *input, &[]).await,
+        }
+    }
+
+    /// Recomputes the groups that the changes of `input` touch, at both versions, and subtracts.
+    async fn difference(&self, node: NodeId, input: NodeId, group: &[usize]) -> Result<Weighted> {
+        let changes = &self.changes[input];
+        let new = self.lookup(input, &Probe::of(changes, group)?).await?;
+        let old = new.minus(changes)?.into_relation()?;
+        self.recompute(node, &new)?.minus(&self.recompute(node, &old)?)
+    }
+
+    /// The rows of a node, given whole groups of its input.
+    fn recompute(&self, id: NodeId, rows: &Weighted) -> Result<Weighted> {
+        let node = &self.tree.nodes[id];
+        match &node.operator {
+            Operator::Aggregate(aggregate) => {
+                self.meter.fits(rows.expanded_bytes())?;
+                recompute::aggregate(aggregate, &node.schema, rows)
+            }
+            Operator::Window(window) => {
+                self.meter.fits(rows.expanded_bytes())?;
+                recompute::window(window, &node.schema, rows)
+            }
+            Operator::TopK(top) => recompute::first_rows(rows, &top.order, 0, top.fetch),
+            Operator::Offset { order, skip, .. } => recompute::first_rows(rows, order, *skip, usize::MAX),
+            Operator::SingleRow(_) => recompute::single_row(&node.schema, rows),
+            _ => Err(Abandoned::Failed(format!("'{}' has no groups", node.description))),
+        }
+    }
+
+    /// At least the rows that `probe` selects, each with its whole weight.
+    async fn candidates(&self, id: NodeId, probe: &Probe) -> Result<Weighted> {
+        let node = &self.tree.nodes[id];
+        match &node.operator {
+            _ if node.is_stateful => self.store.lookup(id, probe, self).await,
+            Operator::Scan(scan) => self.tables.lookup(id, scan, probe, &self.meter).await,
+            Operator::Constant(plan) => self.tables.constant(id, plan, &self.meter).await,
+            Operator::Filter { input, predicate } => linear::filter(predicate, &self.lookup(*input, probe).await?),
+            Operator::Project { input, columns } => {
+                let (schema, mut parts) = (&self.tree.nodes[*input].schema, Vec::new());
+                let probes = linear::input_probes(columns, schema, probe)?;
+                for (at, probe) in probes.iter().enumerate() {
+                    let found = self.lookup(*input, probe).await?;
+                    parts.push(probes[..at].iter().try_fold(found, |found, earlier| earlier.reject(&found))?);
+                }
+                linear::project(columns, &node.schema, &Weighted::concat(schema, parts)?)
+            }
+            Operator::Unnest { input, logical } => {
+                let rows = self.lookup(*input, &probe.renamed(|column| self.tree.copied_column(id, column))?).await?;
+                linear::unnest(logical, &node.schema, &rows, self.session, &self.meter).await
+            }
+            Operator::Union(inputs) => {
+                let mut parts = Vec::new();
+                for input in inputs {
+                    parts.push(self.lookup(*input, probe).await?);
+                }
+                Weighted::concat(&node.schema, parts)
+            }
+            Operator::Join(join) => Joiner::new(self.tree, id, join, self).lookup(probe, &self.costs).await,
+            Operator::Aggregate(aggregate) => {
+                let groups = probe.renamed(|column| aggregate.groups.get(column).copied())?;
+                self.recompute(id, &self.lookup(aggregate.input, &groups).await?)
+            }
+            Operator::Window(window) => self.recompute(id, &self.partitions(window, probe).await?),
+            Operator::TopK(top) => self.recompute(id, &self.lookup(top.input, &Probe::all()).await?),
+            Operator::Offset { input, .. } | Operator::SingleRow(input) => self.recompute(id, &self.lookup(*input, &Probe::all()).await?),
+        }
+    }
+
+    /// The input rows of the partitions that can have a row of `probe`.
+    async fn partitions(&self, window: &Window, probe: &Probe) -> Result<Weighted> {
+        let partitions = if self.costs.finds_partitions(window, probe.columns()) {
+            let rows = probe.renamed(|column| (column < self.tree.width(window.input)).then_some(column))?;
+            Probe::of(&self.lookup(window.input, &rows).await?, &window.partition)?
+        } else {
+            probe.renamed(|column| window.partition.contains(&column).then_some(column))?
+        };
+        self.lookup(window.input, &partitions).await
+    }
+}
+
+impl Upstream for Evaluator<'_> {
+    fn changes(&self, node: NodeId) -> Weighted {
+        self.changes[node].clone()
+    }
+
+    fn lookup<'a>(&'a self, node: NodeId, probe: &'a Probe) -> BoxFuture<'a, Result<Weighted>> {
+        let lookup = async move {
+            let schema = &self.tree.nodes[node].schema;
+            if probe.is_empty() {
+                return Ok(Weighted::empty(schema.clone()));
+            }
+            let rows = self.candidates(node, probe).await?.with_schema(schema)?;
+            // These return exactly the selected rows already.
+            let is_exact = matches!(self.tree.nodes[node].operator, Operator::Filter { .. } | Operator::Union(_));
+            if is_exact { Ok(rows) } else { probe.select(&rows) }
+        };
+        crate::stack::grow_polls(lookup.boxed())
+    }
+
+    fn meter(&self) -> &Meter {
+        &self.meter
+    }
+}
