@@ -9,8 +9,8 @@ use std::path::PathBuf;
 /// The erased subject, and a value that only its rows have.
 const SUBJECT: &str = "Zq7xK2mWv9Lp4RtY";
 const SECRET: &str = "Hs8dNb3JcF6gUe1A";
-/// Key compression can omit the first bytes of a marker.
-const MARKERS: [&str; 2] = [SUBJECT.split_at(3).1, SECRET.split_at(3).1];
+/// Key compression can omit the first bytes of a marker, and hidden state stores text in blocks of 8 bytes.
+const MARKERS: [&str; 2] = [SUBJECT.split_at(8).1, SECRET.split_at(8).1];
 
 const EVENTS: &str = "name: raw.events
 key: [user_id: string, at: timestamp]
@@ -35,7 +35,12 @@ time_column: day
 key: {partition: [day], unique: [day]}
 sql: select at::date as day, count(*) as events, min(note) as note from raw.events group by 1
 ";
-const FILES: [(&str, &str); 9] = [
+/// It shows no row, but its state has groups, distinct values and extremes of the subject.
+const BUSY: &str = "name: app.busy
+refresh: incremental
+sql: select user_id, count(*) as n, count(distinct note) as notes, max(note) as note from raw.events group by 1 having count(*) > 9
+";
+const FILES: [(&str, &str); 10] = [
     ("sources/events.yaml", EVENTS),
     ("sources/orders.yaml", ORDERS),
     ("sources/clicks.yaml", CLICKS),
@@ -51,6 +56,7 @@ const FILES: [(&str, &str); 9] = [
         "derived/history.yaml",
         "name: app.history\nstrategy: {scd2: {key: [user_id], check: all}}\nsql: select user_id, note from raw.users\n",
     ),
+    ("derived/busy.yaml", BUSY),
 ];
 const TABLES: [&str; 8] = ["raw.events", "raw.orders", "raw.users", "raw.copy", "app.notes", "app.frozen", "app.log", "app.history"];
 
@@ -137,6 +143,31 @@ fn an_erasure_deletes_one_subject_and_applies_to_late_rows_and_restores() {
     project.write("late.csv", &format!("id,user_id,note\n100,{SUBJECT},a\n101,new,b\n"));
     project.run("ingest raw.orders late.csv").fails_with(&["was erased"]);
     assert_eq!(project.rows("select user_id from raw.orders where id >= 100"), [json!({ "user_id": "new" }).to_string()]);
+}
+
+#[test]
+fn an_erasure_retracts_the_subject_from_hidden_state_or_deletes_that_state() {
+    let buyers = "name: app.buyers\nrefresh: incremental\nsubject: {column: who}\nsql: select user_id as who, count(*) as n from raw.orders group by 1\n";
+    let project = Project::deploy(&[], &[FILES[0], FILES[1], FILES[9], ("derived/buyers.yaml", buyers)]);
+    let last_run = |table: &str| {
+        let query = format!("select reason, path, state_bytes from system.runs where table_name = 'app.{table}' order by run desc limit 1");
+        project.http.sql(&query).pop().unwrap_or_default()
+    };
+    let run_when = |table: &str, test: &dyn Fn(&Value) -> bool| wait_for("the run log", || Some(last_run(table)).filter(test));
+    project.ingest("raw.events", events(&["ann"], "2026-01-01"));
+    project.ingest("raw.orders", [json!({ "id": 1, "user_id": SUBJECT }), json!({ "id": 2, "user_id": "ann" })]);
+    let without = run_when("busy", &|run| run["state_bytes"].as_u64() > Some(0))["state_bytes"].clone();
+    project.ingest("raw.events", events(&[SUBJECT], "2026-01-01"));
+    run_when("busy", &|run| run["state_bytes"].as_u64() > without.as_u64());
+    project.fresh();
+
+    project.run(&format!("privacy erase {SUBJECT} --no-wait")).ok();
+    project.erasure_when(1, |erasure| erasure["state"] == "purging" || erasure["state"] == "done");
+    let retracted = run_when("busy", &|run| run["state_bytes"] == without);
+    assert!(retracted["path"].as_str().unwrap().starts_with("delta"), "{retracted}");
+    assert_eq!(run_when("buyers", &|run| run["reason"] == "erasure")["state_bytes"], 0);
+    assert_eq!(project.rows("select who from app.buyers"), [json!({ "who": "ann" }).to_string()]);
+    project.run("derived verify app.buyers").ok();
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Lifecycle: failure isolation, changed definitions, and runners that stop, start and run concurrently.
 
+mod hidden_state;
+
 use super::super::Runner;
 use super::gates;
 use super::harness::{COUNTS, DEADLINE, World, days};
