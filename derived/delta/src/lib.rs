@@ -10,6 +10,7 @@
 //! - `cost`: chooses the way of a lookup. `provenance`: passes its keys through projections. `stack`: recursion over deep plans.
 //! - [`keys`]: infers the unique key of a query's result.
 //! - `state`: the operators that keep rows between steps. `rebuild`: computes that state from all rows.
+//! - `windows`: the plans of tables with windows. `window_scope`: the windows of a run, and the keys of their state.
 
 mod budget;
 mod cost;
@@ -30,10 +31,13 @@ mod state;
 mod tree;
 mod upstream;
 mod weighted;
+mod window_scope;
+mod windows;
 
 pub use budget::Budget;
 pub use error::{Abandoned, Unsupported};
 pub use inputs::{Access, AccessPaths, Inputs, Lookup, Path};
-pub use plan::{DeltaPlan, Step, WantedIndex};
+pub use plan::{DeltaPlan, OpenStep, Step, WantedIndex};
 pub use state::{MemoryState, Rebuild, StateEdit, StateEdits, StateEntry, StateReader, is_intact};
 pub use weighted::Weighted;
+pub use window_scope::{WindowScope, WindowTime, state_of};

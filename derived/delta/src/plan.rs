@@ -7,10 +7,13 @@ use crate::eval::Evaluator;
 use crate::inputs::{Access, AccessPaths, Inputs, Path};
 use crate::lower::lower;
 use crate::prepare::prepare;
+use crate::probe::Probe;
+use crate::rows::pick;
 use crate::state::{self, StateEdits, StateReader};
-use crate::tree::Tree;
+use crate::tree::{NodeId, Tree};
 use crate::upstream::Upstream;
 use crate::weighted::Weighted;
+use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
@@ -20,7 +23,7 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Part of every stamp. Increase it when a rewrite changes the rows of a plan whose operators stay the same.
-const RULES_VERSION: u32 = 1;
+pub(crate) const RULES_VERSION: u32 = 1;
 /// The rows that a key of an index is assumed to select, whether or not the index exists.
 const ASSUMED_ROWS_PER_KEY: f64 = 10.0;
 
@@ -28,7 +31,9 @@ const ASSUMED_ROWS_PER_KEY: f64 = 10.0;
 #[derive(Debug)]
 pub struct DeltaPlan {
     pub(crate) tree: Tree,
-    stamp: u64,
+    pub(crate) stamp: u64,
+    /// The result columns by which the caller routinely [looks up](OpenStep::lookup) rows.
+    result_lookup: Option<Vec<usize>>,
 }
 
 /// The outcome of one step.
@@ -40,6 +45,33 @@ pub struct Step {
     pub state: StateEdits,
     /// The changes, looked-up rows and rows of state that the step has received.
     pub rows_read: u64,
+}
+
+/// A step whose changes are computed, and whose result can still be looked up.
+pub struct OpenStep<'a> {
+    /// See [`Step::rows`].
+    pub rows: Weighted,
+    evaluator: Evaluator<'a>,
+    root: NodeId,
+}
+
+impl OpenStep<'_> {
+    /// The rows of the new result that agree in `columns` with one of `samples`, which have the result's columns.
+    ///
+    /// # Errors
+    /// As [`DeltaPlan::step`].
+    pub async fn lookup(&self, samples: &RecordBatch, columns: &[usize]) -> Result<Weighted> {
+        let probe = Probe::new(columns.to_vec(), &pick(samples, columns), samples.num_rows())?;
+        self.evaluator.lookup(self.root, &probe).await?.with_schema(self.rows.batch().schema_ref())
+    }
+
+    /// Ends the step.
+    ///
+    /// # Errors
+    /// As [`DeltaPlan::step`].
+    pub fn finish(self) -> Result<Step> {
+        Ok(Step { rows: self.rows, rows_read: self.evaluator.meter().rows_read(), state: self.evaluator.finish()? })
+    }
 }
 
 /// Columns by which steps look up a table's rows, and for which its row key is of no use: a candidate for an index.
@@ -63,9 +95,15 @@ impl DeltaPlan {
         for node in &mut tree.nodes {
             node.is_stateful = state::handles(node);
         }
-        let mut plan = Self { tree, stamp: 0 };
+        let mut plan = Self { tree, stamp: 0, result_lookup: None };
         plan.stamp = xxh3_64(format!("{RULES_VERSION} {} {plan:#}", state::FORMAT_VERSION).as_bytes());
         Ok(plan)
+    }
+
+    /// The same plan for a caller that routinely [looks up](OpenStep::lookup) the result by these columns, which may need indexes.
+    #[must_use]
+    pub fn with_result_lookup(self, result_lookup: Option<Vec<usize>>) -> Self {
+        Self { result_lookup, ..self }
     }
 
     /// A hash of the operators and their ids. A step needs a result and a state that were made by a plan with the same stamp.
@@ -92,7 +130,8 @@ impl DeltaPlan {
         let indexed = EveryIndex(paths);
         let (costs, mut wanted) = (Costs::new(&self.tree, &indexed), BTreeMap::<_, BTreeSet<String>>::new());
         for changed in self.tables().into_keys() {
-            for (table, columns) in costs.step(&BTreeMap::from([(changed.clone(), 1)])).lookups {
+            let of_result = self.result_lookup.iter().flat_map(|columns| costs.of(self.tree.root, columns).lookups);
+            for (table, columns) in costs.step(&BTreeMap::from([(changed.clone(), 1)])).lookups.into_iter().chain(of_result) {
                 if indexed.access(&table, &columns).path == Path::Index {
                     wanted.entry((table, columns)).or_default().insert(changed.clone());
                 }
@@ -112,9 +151,23 @@ impl DeltaPlan {
     /// # Errors
     /// The reason why the table must be rebuilt instead.
     pub async fn step(&self, session: &SessionState, inputs: &dyn Inputs, state: &dyn StateReader, budget: Budget) -> Result<Step> {
+        self.open_step(session, inputs, state, budget).await?.finish()
+    }
+
+    /// As [`Self::step`], for a caller that also needs unchanged rows of the result.
+    ///
+    /// # Errors
+    /// As [`Self::step`].
+    pub async fn open_step<'a>(
+        &'a self,
+        session: &'a SessionState,
+        inputs: &'a dyn Inputs,
+        state: &'a dyn StateReader,
+        budget: Budget,
+    ) -> Result<OpenStep<'a>> {
         let mut evaluator = Evaluator::new(&self.tree, session, inputs, state, budget);
         let rows = evaluator.run().await?.with_schema(&self.schema())?;
-        Ok(Step { rows, rows_read: evaluator.meter().rows_read(), state: evaluator.finish()? })
+        Ok(OpenStep { rows, evaluator, root: self.tree.root })
     }
 
     /// The query's columns, all nullable.

@@ -25,7 +25,8 @@ impl DeltaPlan {
     /// The reason why the table can have no state.
     pub fn rebuild(&self, paths: Option<&dyn AccessPaths>, memory_bytes: usize) -> Result<Rebuild<'_>> {
         let nodes: Vec<NodeId> = (0..self.tree.nodes.len()).filter(|&node| self.tree.nodes[node].is_stateful).collect();
-        let costs = paths.map(|paths| Costs::new(&self.tree, paths));
+        // Windows are built separately, so they cannot share that choice.
+        let costs = paths.filter(|_| self.tree.windowed.is_empty()).map(|paths| Costs::new(&self.tree, paths));
         let has_small_groups = |node: NodeId| match (&costs, &self.tree.nodes[node].operator) {
             (Some(costs), Operator::Aggregate(aggregate)) => costs.has_small_groups(aggregate),
             _ => false,

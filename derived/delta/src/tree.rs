@@ -1,5 +1,6 @@
 //! The operator tree of a delta plan. Columns are identified by position, and equal subplans share one node.
 
+use crate::window_scope::WindowedGroups;
 use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::common::Result;
@@ -23,6 +24,8 @@ pub(crate) struct Tree {
     pub logical: LogicalPlan,
     /// The node of each aggregate, and of each sort with a limit, in `logical`. Both have the same columns.
     pub origins: HashMap<LogicalPlan, NodeId>,
+    /// The aggregates that keep their state by window.
+    pub windowed: HashMap<NodeId, WindowedGroups>,
 }
 
 #[derive(Debug)]

@@ -31,7 +31,7 @@ pub(crate) fn lower(plan: LogicalPlan, session: &SessionState) -> Result<Tree> {
     let root = lowering.plan(&plan)?;
     let Lowering { builder: Builder { nodes, .. }, shared: mut origins } = lowering;
     origins.retain(|_, node| matches!(nodes[*node].operator, Operator::Aggregate(_) | Operator::TopK(_)));
-    Ok(Tree { nodes, root, logical: plan, origins })
+    Ok(Tree { nodes, root, logical: plan, origins, windowed: HashMap::new() })
 }
 
 struct Lowering<'a> {

@@ -16,7 +16,9 @@ use crate::rows::{batch_of, pick, take_columns};
 use crate::tree::{Aggregate, Node, NodeId, Tree};
 use crate::upstream::Upstream;
 use crate::weighted::Weighted;
+use crate::window_scope::{self, WindowedGroups};
 use bytes::Bytes;
+use common::time::Micros;
 use datafusion::arrow::array::{ArrayRef, RecordBatch};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::utils::normalize_float_zero;
@@ -24,6 +26,9 @@ use std::collections::BTreeMap;
 
 /// The rows from which a sparse aggregate stores a group. A smaller group costs about as much to read as its entry.
 pub(super) const MIN_SPARSE_ROWS: i64 = 32;
+
+/// The most key ranges that a lookup without a time reads: one for each key and window.
+const MAX_WINDOW_PROBES: usize = 100_000;
 
 /// Something of each group, by the group's encoded key columns.
 type ByGroup<T> = BTreeMap<Vec<u8>, T>;
@@ -37,6 +42,7 @@ pub(super) struct StoredAggregate<'t> {
     /// The group columns in the order in which keys have them.
     order: Vec<usize>,
     codec: Codec,
+    windowed: Option<&'t WindowedGroups>,
 }
 
 /// A group that a step changes.
@@ -66,7 +72,7 @@ impl<'t> StoredAggregate<'t> {
         let measures = Measures::of(&aggregate.logical).ok_or_else(|| Abandoned::Failed(format!("node {id} has no state")))?;
         let (schema, order) = (&tree.nodes[id].schema, probes::key_order(tree, id, aggregate.groups.len()));
         let codec = Codec::ascending(order.iter().map(|&column| schema.field(column).data_type().clone()))?;
-        Ok(Self { id, aggregate, measures, schema, order, codec })
+        Ok(Self { id, aggregate, measures, schema, order, codec, windowed: tree.windowed.get(&id) })
     }
 
     /// Encodes the group columns of some rows, which come in the order of the result.
@@ -75,16 +81,22 @@ impl<'t> StoredAggregate<'t> {
     }
 
     /// The key of an entry of one group, or with the leading columns of a group, a prefix of it. All keys of groups are made here.
-    fn key(&self, kind: Kind, values: &[u8], is_prefix: bool) -> Bytes {
-        if is_prefix { format::prefix(self.id, kind, values) } else { format::key(self.id, kind, values) }
+    fn key(&self, window: Option<Micros>, kind: Kind, values: &[u8], is_prefix: bool) -> Bytes {
+        let id = self.windowed.map_or(self.id, |windowed| windowed.number);
+        let key = if is_prefix { format::prefix(id, kind, values) } else { format::key(id, kind, values) };
+        if self.windowed.is_some() { [&window_scope::prefix(window)[..], &key].concat().into() } else { key }
+    }
+
+    fn window_of(&self, group: &[u8]) -> Option<Micros> {
+        self.windowed?.window_of(group)
     }
 
     pub fn group_key(&self, group: &[u8]) -> Bytes {
-        self.key(Kind::Group, group, false)
+        self.key(self.window_of(group), Kind::Group, group, false)
     }
 
     pub fn value_key(&self, set: u8, group: &[u8], value: &[u8]) -> Bytes {
-        self.key(Kind::Value(set), &[group, value].concat(), false)
+        self.key(self.window_of(group), Kind::Value(set), &[group, value].concat(), false)
     }
 
     pub fn sparse_marker(&self) -> Bytes {
@@ -109,7 +121,7 @@ impl<'t> StoredAggregate<'t> {
     }
 
     fn parse(&self, key: &[u8], payload: &[u8]) -> Result<(Vec<u8>, Group)> {
-        let mut payload = Reader(payload);
+        let (mut payload, key) = (Reader(payload), &key[self.windowed.map_or(0, |_| window_scope::PREFIX_BYTES)..]);
         let values = Some(payload.bytes()?).filter(|values| !values.is_empty()).unwrap_or(format::values_of(key));
         Ok((values.to_vec(), Group::read(&self.measures, payload)?))
     }
@@ -157,7 +169,7 @@ impl<'t> StoredAggregate<'t> {
     }
 
     pub async fn changes(&self, entries: &Entries<'_>, upstream: &dyn Upstream) -> Result<Weighted> {
-        let (changes, meter) = (upstream.changes(self.aggregate.input), upstream.meter());
+        let (changes, meter) = (self.maintained(upstream.changes(self.aggregate.input))?, upstream.meter());
         let (columns, partition) = (self.arguments(&changes)?, self.partition(&changes)?);
         let values = self.value_changes(&partition, &columns)?;
         let keys = partition.keys().map(|group| self.group_key(group)).chain(values.values().flat_map(|changes| changes.keys().cloned()));
@@ -186,6 +198,29 @@ impl<'t> StoredAggregate<'t> {
         }
         let old = self.rows(touched.iter().map(|(group, touched)| (group, &touched.old)))?;
         self.rows(touched.iter().map(|(group, touched)| (group, &touched.new)))?.minus(&old)
+    }
+
+    /// The changed input rows without those of other windows.
+    fn maintained(&self, changes: Weighted) -> Result<Weighted> {
+        let Some(windowed) = self.windowed else { return Ok(changes) };
+        let groups = self.encode_groups(&pick(changes.batch(), &self.aggregate.groups))?;
+        let is_kept = (0..changes.len()).map(|row| windowed.is_maintained(groups.get(row))).collect::<Result<Vec<_>>>()?;
+        changes.retain(|row, _| is_kept[row])
+    }
+
+    /// The keys or key prefixes of the groups of `probe` in the run's windows. `leading` has the encoded start of each key.
+    fn window_keys(&self, windowed: &WindowedGroups, probe: &Probe, leading: &EncodedRows, is_prefix: bool) -> Result<Vec<Bytes>> {
+        let key = |(row, start): (usize, Micros)| self.key(Some(start), Kind::Group, leading.get(row), is_prefix);
+        if let Some(at) = probe.columns().iter().position(|column| Some(*column) == windowed.column()) {
+            let times = Codec::ascending([windowed.ty.clone()])?.encode(&probe.keys()[at..=at])?;
+            let starts = (0..probe.len()).filter_map(|row| Some((row, windowed.window_of(times.get(row))?)));
+            return Ok(starts.filter(|(_, start)| windowed.scope.maintains(*start) == Some(true)).map(key).collect());
+        }
+        let starts = windowed.scope.starts();
+        if starts.len().saturating_mul(probe.len()) > MAX_WINDOW_PROBES.max(probe.len()) {
+            return Err(Abandoned::OverBudget(format!("it would look up {} keys in {} windows", probe.len(), starts.len())));
+        }
+        Ok(starts.iter().flat_map(|start| (0..probe.len()).map(|row| (row, *start))).map(key).collect())
     }
 
     fn stored_group(&self, group: &[u8], key: &Bytes, stored: &Payloads) -> Result<Group> {
@@ -256,7 +291,10 @@ impl<'t> StoredAggregate<'t> {
         let leading: Vec<ArrayRef> = self.order.iter().map_while(position).map(|at| normalize_float_zero(&probe.keys()[at])).collect();
         let types = self.order[..leading.len()].iter().map(|&column| self.schema.field(column).data_type().clone());
         let (encoded, is_prefix) = (Codec::ascending(types)?.encode(&leading)?, leading.len() < width);
-        let keys: Vec<Bytes> = (0..probe.len()).map(|row| self.key(Kind::Group, encoded.get(row), is_prefix)).collect();
+        let keys: Vec<Bytes> = match self.windowed {
+            Some(windowed) => self.window_keys(windowed, &probe, &encoded, is_prefix)?,
+            None => (0..probe.len()).map(|row| self.key(None, Kind::Group, encoded.get(row), is_prefix)).collect(),
+        };
         let exact = keys.iter().filter(|_| !is_prefix).cloned().chain([self.sparse_marker()]).collect();
         let mut stored = entries.get(exact, meter).await?;
         let mut groups = ByGroup::new();

@@ -5,6 +5,7 @@
 //! | Key | The node id (4, big-endian), the [`Kind`] (1), and the identifying values in Arrow's row format |
 //! | Value | [`FORMAT_VERSION`] (1), the payload, and the low 4 bytes of the payload's XXH3, seeded with that of the key |
 //!
+//! In a table with windows, a key begins with the start of its window (8), and the aggregate's number stands for the node id.
 //! Identifying values of more than [`MAX_PLAIN_BYTES`] are cut there, and followed by the 128-bit XXH3 of all of them.
 //! A payload is a sequence of zigzag varints and of byte strings with a length in front.
 

@@ -11,10 +11,12 @@ type Lineage = BTreeMap<usize, usize>;
 
 /// The group columns of an aggregate with `width` of them, in the order in which its keys have them.
 ///
-/// The columns of the nearest partial lookup come first, so that it reads a key prefix.
+/// The columns of the nearest partial lookup come first, so that it reads a key prefix. The time of a windowed group comes last.
 pub(super) fn key_order(tree: &Tree, node: NodeId, width: usize) -> Vec<usize> {
     let leading = probed(tree, node, width).into_iter().find(|columns| (1..width).contains(&columns.len())).unwrap_or_default();
-    leading.iter().copied().chain((0..width).filter(|column| !leading.contains(column))).collect()
+    let time = tree.windowed.get(&node).and_then(|groups| groups.column());
+    let order = leading.iter().copied().chain((0..width).filter(|column| !leading.contains(column)));
+    order.filter(|column| Some(*column) != time).chain(time).collect()
 }
 
 /// Whether a join or a window above the aggregate has no key, so that a step can need all of its groups.
