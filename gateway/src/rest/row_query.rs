@@ -1,6 +1,7 @@
 //! Row query planning: the parameters of a row request go in, and a read spec with its residual filter and projection comes out.
 
 mod params;
+mod value_filter;
 
 pub use params::{BOUNDS, RowParams};
 
@@ -18,6 +19,7 @@ use common::value::{Value, ValueType};
 use common::{Error, Result};
 use params::{decode_base64, is_option, utf8};
 use std::ops::Bound;
+use value_filter::ValueFilter;
 
 /// A read as its parameters ask for it.
 #[derive(Debug)]
@@ -32,6 +34,8 @@ pub struct RowQuery {
     pub page_token: Option<String>,
     /// The earlier time to read at.
     pub as_of: Option<Micros>,
+    /// The values that rows must have.
+    pub values: ValueFilter,
     /// A condition on the event time that the key cannot answer.
     filter: Option<TimeFilter>,
     /// The requested columns, if `spec` asks for more.
@@ -79,6 +83,9 @@ impl RowQuery {
         if let Some(option) = params.first_of(&["from", "to", "prefix", "limit", "page_token", "order"]) {
             return Err(Error::invalid(format!("'{option}' does not go with the read of one row: use …/rows")));
         }
+        if let Some(name) = params.filters().keys().next() {
+            return Err(Error::invalid(format!("'where.{}' does not go with the read of one row: use …/rows", shown(name))));
+        }
         let mut query = parser.query(rows)?;
         // A single key is looked up, and SSTables without it are left out by their filters; a prefix is scanned in all of them.
         if rows.table().key_schema().unsalted().iter().all(|part| params.part(&part.name).is_some()) {
@@ -104,6 +111,9 @@ impl RowQuery {
     /// # Errors
     /// `Corrupt` if key or cell do not decode.
     pub fn passes(&self, table: &Table, row: &Row) -> Result<bool> {
+        if !self.values.passes(table, row)? {
+            return Ok(false);
+        }
         let Some(filter) = &self.filter else { return Ok(true) };
         let value = match &filter.source {
             TimeSource::Part(at) => table.key_schema().decode(&row.key)?.swap_remove(*at),
@@ -118,13 +128,13 @@ impl RowQuery {
     /// Whether the answer has the values that were read, and nothing else of their cells.
     #[must_use]
     pub fn returns_read_values(&self) -> bool {
-        self.shape == Shape::Values && self.filter.is_none() && self.projection.is_none()
+        self.shape == Shape::Values && self.filter.is_none() && self.values.is_empty() && self.projection.is_none()
     }
 
     /// Whether rows may be left out after they were read.
     #[must_use]
     pub fn filters(&self) -> bool {
-        self.filter.is_some() || (self.projection.is_some() && !self.spec.keep_empty_rows)
+        self.filter.is_some() || !self.values.is_empty() || (self.projection.is_some() && !self.spec.keep_empty_rows)
     }
 }
 
@@ -169,7 +179,8 @@ impl Parser<'_> {
             }
         };
         let cells = self.flag("cells")?;
-        let (columns, projection) = Projection::split(self.columns(rows, filter.as_ref())?);
+        let values = self.value_filter()?;
+        let (columns, projection) = Projection::with_extra(self.columns(rows, filter.as_ref())?, values.columns(self.table));
         let spec = ReadSpec {
             ranges,
             reverse: self.reverse()?,
@@ -187,6 +198,7 @@ impl Parser<'_> {
             shape,
             page_token: self.params.text("page_token")?.map(str::to_owned),
             as_of: self.params.text("as_of")?.map(Micros::parse).transpose().map_err(|e| Error::invalid(format!("as_of: {e}")))?,
+            values,
             filter,
             projection,
         })
@@ -194,6 +206,24 @@ impl Parser<'_> {
 
     fn visible(&self) -> impl Iterator<Item = &KeyPart> {
         self.table.key.iter().filter(|p| !p.hidden)
+    }
+
+    fn value_filter(&self) -> Result<ValueFilter> {
+        let mut values = Vec::new();
+        for (name, value) in self.params.filters() {
+            let parameter = format!("where.{}", shown(name));
+            if let Some(option) = self.params.first_of(&["cells_from", "cells_to"]) {
+                return Err(Error::invalid(format!("'{parameter}' tests the newest value, so it cannot be combined with '{option}'")));
+            }
+            let part = self.visible().find(|part| part.name == *name).map(|part| part.codec.ty);
+            let ty = part.or_else(|| self.table.column(name).map(|column| column.ty));
+            let ty = ty.ok_or_else(|| Error::invalid(format!("{parameter}: there is no such key part or declared column")))?;
+            if !ty.is_comparable() || ty == ValueType::Json {
+                return Err(Error::invalid(format!("{parameter}: values of type {ty} cannot be compared here: use SQL, POST /v1/sql")));
+            }
+            values.push((name.clone(), typed_value(ty, &parameter, value)?));
+        }
+        Ok(ValueFilter(values))
     }
 
     /// The leading key parts that are given, each by its value.
@@ -318,11 +348,15 @@ impl Parser<'_> {
 
 /// The value of a key part, or a bound of it, in the parameter `name`.
 fn part_value(table: &Table, part: &KeyPart, name: &str, value: &[u8]) -> Result<Value> {
-    if part.codec.ty == ValueType::Bytes {
+    stored_key_part(table, typed_value(part.codec.ty, name, value)?)
+}
+
+fn typed_value(ty: ValueType, name: &str, value: &[u8]) -> Result<Value> {
+    if ty == ValueType::Bytes {
         return Ok(Value::Bytes(decode_base64(name, value)?.into()));
     }
     let text = utf8(name, value)?;
-    stored_key_part(table, from_text(part.codec.ty, text).map_err(|e| invalid_value(name, text, &e))?)
+    from_text(ty, text).map_err(|e| invalid_value(name, text, &e))
 }
 
 fn invalid_value(name: &str, text: &str, reason: &str) -> Error {

@@ -139,3 +139,30 @@ fn raw_keys_are_text() {
     assert!(!ranges("from=a&to=b").unwrap()[0].contains(b"b"));
     assert!(ranges("row_key=k&prefix=x").is_err());
 }
+
+#[test]
+fn a_value_filter_reads_its_column_and_does_not_return_it() {
+    let rows = rows(r#"{"name": "raw.u", "key": [{"id": "int64"}], "columns": {"city": "string", "n": "int64", "doc": "json"}}"#);
+    let (table, query) = (rows.table(), parse(&rows, "where.city=Oslo&columns=n").unwrap());
+    let cell = |name: &str, value: Value| {
+        let column = table.column(name).unwrap();
+        assert!(query.spec.columns.wants(column.family, &column.stored()));
+        common::row::Cell { family: column.family, qualifier: column.stored(), timestamp: Micros(0), value: value.to_cell() }
+    };
+    let key = table.key_schema().encode(&[Some(Value::Int64(1))]).unwrap();
+    let row = |city: &str| Row { key: key.clone(), cells: vec![cell("city", Value::String(city.into())), cell("n", Value::Int64(5))] };
+    assert_eq!(query.select(table, row("Oslo")).unwrap().unwrap().cells, [cell("n", Value::Int64(5))]);
+    assert!(query.filters() && query.select(table, row("Rome")).unwrap().is_none());
+    for (text, message) in [
+        ("where.town=x", "no such key part or declared column"),
+        ("where.n=x", "where.n: "),
+        ("where.doc=1", "use SQL"),
+        ("where.n=1&where.n=2", "more than once"),
+        ("where.n=1&cells_to=2026-01-01", "newest value"),
+        ("city=Oslo", "'where.city'"),
+    ] {
+        let error = parse(&rows, text).unwrap_err();
+        assert!(error.message.contains(message), "{text}: {error}");
+    }
+    assert!(one(&rows, "id=1&where.n=1").unwrap_err().message.contains("one row"));
+}

@@ -78,6 +78,9 @@ fn check_selection(params: &RowParams) -> Result<()> {
     if let Some(option) = params.first_of(&READ_ONLY_OPTIONS) {
         return Err(Error::invalid(format!("'{option}' cannot be used with a delete: name rows by key parts, 'prefix', 'from' and 'to'")));
     }
+    if !params.filters().is_empty() {
+        return Err(Error::invalid("'where.' parameters cannot be used with a delete: name rows by key parts, 'prefix', 'from' and 'to'"));
+    }
     if params.part_count() == 0 && params.first_of(&BOUNDS).is_none() {
         return Err(Error::invalid("this would delete all rows: name key parts, 'prefix', 'from' or 'to', or drop the table"));
     }

@@ -99,6 +99,9 @@ fn json_response(text: impl Into<Body>) -> Response {
 /// all key parts before the time are given, and a scan otherwise. The response is a JSON page with `next_page_token`, or all rows
 /// as NDJSON, depending on `Accept`.
 ///
+/// `where.NAME=value` keeps the rows with that value in a declared column or a key part. It uses a secondary index if there is one,
+/// and a scan otherwise.
+///
 /// `null.NAME` selects a null key part. If a key part has the name of an option, the plain name means the key part and
 /// `option.NAME` means the option. Raw keys are percent-encoded bytes, or base64 as in `base64.row_key`. Unknown and repeated
 /// parameters are rejected.
@@ -299,6 +302,11 @@ impl RangeRead {
                 token.version
             }
         };
+        if !query.values.is_empty() {
+            let is_clear = |name: &str| reader.restriction().is_none_or(|access| access.is_clear(name));
+            let ranges = std::mem::take(&mut query.spec.ranges);
+            query.spec.ranges = query.values.narrow(&app.cluster, rows.table(), &version, ranges, is_clear).await;
+        }
         Ok(Self { app, reader, query, version, catalog })
     }
 

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `key.NAME=value` | the key part |
 //! | `null.NAME` | the key part is null |
+//! | `where.NAME=value` | only rows with this value in a declared column or a key part |
 //! | `option.NAME=value` | the option |
 //! | `base64.NAME=value` | `row_key`, `prefix`, `from` or `to` of a table with raw keys, in base64 |
 
@@ -32,6 +33,8 @@ pub struct RowParams {
     /// Key parts (or `row_key`) by name; `None` is null.
     parts: BTreeMap<String, Option<Vec<u8>>>,
     options: BTreeMap<&'static str, Vec<u8>>,
+    /// The values of `where.NAME`, by name.
+    filters: BTreeMap<String, Vec<u8>>,
     /// A nullable string or bytes part that was given as `NAME=`.
     ambiguous_empty: Option<String>,
     /// All parameters as written, except those of paging.
@@ -66,6 +69,7 @@ impl RowParams {
             _ if is_part(name) => self.insert_plain_part(table, name, value).map(|()| None),
             Some(("key", part)) if is_part(part) => self.insert_part(part, Some(value)).map(|()| None),
             Some(("null", part)) if is_part(part) => self.insert_null(table, part, &value).map(|()| None),
+            Some(("where", column)) => self.filters.insert(column.to_owned(), value).map_or(Ok(None), |_| Err(repeated(name))),
             Some(("base64", inner)) if table.key.is_empty() && (is_part(inner) || BOUNDS.contains(&inner)) => {
                 self.insert(table, inner, decode_base64(name, &value)?)
             }
@@ -110,6 +114,11 @@ impl RowParams {
     /// How many key parts are given.
     pub fn part_count(&self) -> usize {
         self.parts.len()
+    }
+
+    /// The names and values of the `where.NAME` parameters.
+    pub fn filters(&self) -> &BTreeMap<String, Vec<u8>> {
+        &self.filters
     }
 
     /// The value of an option.
@@ -202,7 +211,9 @@ fn repeated(name: &str) -> Error {
 fn unknown(table: &Table, name: &str) -> Error {
     let parts = part_names(table).collect::<Vec<_>>().join(", ");
     if table.column(name).is_some() {
-        return Error::invalid(format!("'{name}' is not a key part ({parts}): ask for values of columns in SQL, POST /v1/sql"));
+        return Error::invalid(format!(
+            "'{name}' is not a key part ({parts}): read …/rows with 'where.{name}', or ask for values of columns in SQL, POST /v1/sql"
+        ));
     }
     let near = if name.len() > limits::MAX_TABLE_NAME_BYTES { Vec::new() } else { near(name, part_names(table).chain(OPTIONS)) };
     let hint = if near.is_empty() { format!("rows are read by {parts}") } else { format!("did you mean {}?", near.join(" or ")) };

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use common::ids::FamilyId;
 use common::row::{Cell, Columns, Row};
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 /// The requested families and columns.
 #[derive(Debug)]
@@ -16,6 +16,19 @@ impl Projection {
         match (columns.coarsened(), columns) {
             (Some(superset), Columns::Some(list)) => (superset, Some(Self(list.into_iter().collect()))),
             (_, columns) => (columns, None),
+        }
+    }
+
+    /// As [`Self::split`] for a reader that also needs the `extra` columns, and does not return them.
+    #[must_use]
+    pub fn with_extra(columns: Columns, extra: Vec<(FamilyId, Option<Bytes>)>) -> (Columns, Option<Self>) {
+        match columns {
+            Columns::Some(list) if !extra.is_empty() => {
+                let requested = Self(list.iter().cloned().collect());
+                let all: BTreeSet<_> = list.into_iter().chain(extra).collect();
+                (Self::split(Columns::Some(all.into_iter().collect())).0, Some(requested))
+            }
+            columns => Self::split(columns),
         }
     }
 
