@@ -28,6 +28,8 @@ mod recompute;
 mod rows;
 mod stack;
 mod state;
+#[cfg(test)]
+mod tests;
 mod tree;
 mod upstream;
 mod weighted;

@@ -1,0 +1,14 @@
+//! Differential tests: after every step, the maintained rows equal DataFusion's evaluation of the query.
+//!
+//! - `database` has tables in memory, and `view` maintains a query on them.
+//! - `histories` changes three small tables at random. `shapes` runs written queries on them, and `generated` random ones.
+//! - `reads` and `warehouse` count the rows that steps read. `guards` covers refusals, budgets and stamps.
+
+mod database;
+mod generated;
+mod guards;
+mod histories;
+mod reads;
+mod shapes;
+mod view;
+mod warehouse;
