@@ -6,9 +6,10 @@ use common::ids::Seq;
 use common::schema::Table;
 use common::time::Micros;
 use common::version::{RangeSet, VersionMap};
-use derived::artifact::Artifact;
+use derived::artifact::{Artifact, OutputWindow, Query};
 use protocol::catalog::DeltaState;
 use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// The number of runs that are not [small](RunSpec::small) and start together. They share the CPU cores.
@@ -57,8 +58,25 @@ pub struct RunSpec {
     /// The table's delta state at the cursors in [`PinnedInput::since`].
     #[serde(default)]
     pub delta: Option<DeltaState>,
+    /// The windows that the run covers if it applies a delta; `None` if its table has no windows, or these are not ready for one.
+    #[serde(default)]
+    pub delta_windows: Option<DeltaWindows>,
+    /// About how many windows its table has published.
+    #[serde(default)]
+    pub published_windows: u64,
     /// The inputs at fixed versions.
     pub inputs: Vec<PinnedInput>,
+}
+
+/// The windows of a delta. They include [`RunSpec::ranges`], which are as many as one rebuild can hold.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DeltaWindows {
+    /// All are clean at the cursors, and have valid state.
+    pub windows: RangeSet,
+    /// Their [lookback](crate::compute::lookback) range.
+    pub lookback: RangeSet,
+    /// The rows that recomputing them reads, if they are like the windows of the table's last such run.
+    pub rebuild_rows: Option<u64>,
 }
 
 /// An input at a fixed version.
@@ -111,6 +129,8 @@ impl RunSpec {
             run_time: None,
             small: true,
             delta: None,
+            delta_windows: None,
+            published_windows: 0,
             key_layout: Vec::new(),
             inputs: Vec::new(),
         }
@@ -131,6 +151,26 @@ impl RunSpec {
     #[must_use]
     pub fn may_have_state(&self, base: Seq) -> bool {
         base != Seq::ZERO && self.delta.as_ref().is_none_or(|delta| delta.state_bytes > 0)
+    }
+
+    /// The run with the windows of its delta.
+    #[must_use]
+    pub fn for_delta(&self) -> Cow<'_, Self> {
+        match self.delta_windows.as_ref().filter(|delta| self.ranges.as_ref() != Some(&delta.windows)) {
+            Some(delta) => Cow::Owned(Self { ranges: Some(delta.windows.clone()), ..self.clone() }),
+            None => Cow::Borrowed(self),
+        }
+    }
+
+    /// The one query that covers all its windows and its `lookback` range. `None` if each window needs its own.
+    #[must_use]
+    pub fn single_query(&self, lookback: &RangeSet) -> Option<Query> {
+        let span = self.ranges.as_ref().and_then(|windows| windows.union(lookback).joined(1).ranges().first().copied());
+        let is_per_window = |window: &OutputWindow| window.per_window && span.is_some_and(|(start, end)| window.windows.next(start) < end);
+        if self.artifact.window.as_ref().is_some_and(is_per_window) {
+            return None;
+        }
+        <[Query; 1]>::try_from(self.artifact.queries(span)).ok().map(|[query]| query)
     }
 
     /// The windows it computes; everything for a table without windows.

@@ -2,7 +2,7 @@
 
 use super::explain::retention;
 use super::{Artifact, Strategy};
-use crate::definition::OnChange;
+use crate::definition::{Late, Need, OnChange};
 use common::schema::Table;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -38,8 +38,16 @@ impl Artifact {
         if let Some(input) = self.inputs.iter().find(|input| input.on_change == OnChange::Ignore) {
             return Some(format!("changes of {} are ignored", input.name));
         }
-        // Expiry is no change, so a delta would never retract an expired row.
-        inputs.into_iter().find_map(|table| match retention(table) {
+        if let Some(input) = self.inputs.iter().find(|input| self.window.is_some() && input.need == Need::LastComplete) {
+            return Some(format!("it reads only what is complete of {}", input.name));
+        }
+        // Runs of different windows then read different rows, unless each window has its own query.
+        if let Some((name, _)) = self.declared_reaches().next().filter(|_| self.window.as_ref().is_some_and(|window| !window.per_window)) {
+            return Some(format!("the time range that it reads of {name} is declared"));
+        }
+        // Expiry is no change, so a delta would never retract an expired row. It freezes the windows that read an input by time.
+        let freezes = |table: &Table| self.window.is_some() && self.input(&table.name).is_some_and(|input| input.reach.is_bounded());
+        inputs.into_iter().find_map(|table| match retention(table).filter(|_| !freezes(table)) {
             Some(setting) => Some(format!("rows of {} expire ({setting})", table.name)),
             None => table.is_metrics().then(|| format!("{} is a metrics table", table.name)),
         })
@@ -54,9 +62,9 @@ impl Artifact {
             _ if self.uses_run_time => "its SQL uses the time of the run",
             _ if self.inputs.is_empty() => "it reads no table",
             _ if self.earlier.is_some() => "it keeps rows of an earlier definition",
-            _ if self.window.is_some() => "it has windows",
-            Strategy::Merge(_) => "it merges rows",
-            Strategy::Replace | Strategy::Append { .. } => return None,
+            _ if self.reads_itself() => "it reads itself",
+            Strategy::Append { late: Late::Ignore } => "it ignores late rows",
+            Strategy::Replace | Strategy::Merge(_) | Strategy::Append { .. } => return None,
         })
     }
 }

@@ -98,6 +98,18 @@ impl Windows {
         Self { every: Every::Day, zone: Tz::UTC }
     }
 
+    /// The number of windows in an aligned range, if all are as long as its first. An exact count would take a look at each.
+    #[must_use]
+    pub fn rough_count(&self, (start, end): (Micros, Micros)) -> u64 {
+        end.0.abs_diff(start.0) / self.next(start).0.abs_diff(start.0).max(1)
+    }
+
+    /// The sum of the [`Self::rough_count`] of some ranges.
+    #[must_use]
+    pub fn rough_total(&self, windows: &RangeSet) -> u64 {
+        windows.ranges().iter().map(|range| self.rough_count(*range)).sum()
+    }
+
     /// The start of the window that holds `t`.
     #[must_use]
     pub fn floor(&self, t: Micros) -> Micros {

@@ -60,7 +60,7 @@ pub async fn compute(session: &SessionState, work: &RunSpec, run: RunId, refresh
     }
     let (mut rows_read, mut rows_given, mut earliest) = (0, 0, None);
     let windows = work.windows().union(lookback);
-    for query in queries(work, lookback) {
+    for query in queries(work, refresh, lookback) {
         let output = window_plan::run(session, plan(session, work, &query, refresh).await?).await?;
         rows_read += output.rows_read;
         let batches = rows_in_windows(work, &windows, query.windows, output.batches)?;
@@ -92,10 +92,13 @@ pub(super) async fn plan(session: &SessionState, work: &RunSpec, query: &Query, 
 }
 
 /// The queries of a work.
-pub(super) fn queries(work: &RunSpec, lookback: &RangeSet) -> Vec<Query> {
+pub(super) fn queries(work: &RunSpec, refresh: &dyn Refresh, lookback: &RangeSet) -> Vec<Query> {
     // A view publishes one empty version, so that status and promotion treat it like any table.
     if work.artifact.strategy == Strategy::View {
         return Vec::new();
+    }
+    if refresh.plan().is_some() {
+        return work.single_query(lookback).into_iter().collect();
     }
     let Some(windows) = &work.ranges else {
         let bound = |q: Query| Query { sql: at_run_time(&q.sql, work.run_time.unwrap_or_default()), ..q };

@@ -18,10 +18,17 @@ use protocol::catalog::RefreshState;
 /// The time before its planned windows that a run also queries. Empty unless it computes the first window of an open start.
 #[must_use]
 pub fn range(work: &RunSpec, decision: &Decision, now: Micros) -> RangeSet {
-    let is_first = |start: &Micros| work.artifact.has_open_start() && work.added.is_empty() && first_window(work) == Some(*start);
+    let windows = work.ranges.as_ref().filter(|_| work.added.is_empty());
+    windows.map_or_else(RangeSet::empty, |windows| before(&work.artifact, windows, decision, now))
+}
+
+/// The [`range`] of a run of these windows that computes all columns.
+#[must_use]
+pub fn before(artifact: &Artifact, windows: &RangeSet, decision: &Decision, now: Micros) -> RangeSet {
+    let is_first = |start: &Micros| artifact.has_open_start() && windows.ranges().first().is_some_and(|first| first.0 == *start);
     let Some(start) = decision.start.filter(is_first) else { return RangeSet::empty() };
     let frozen_ends = decision.frozen.ranges().iter().filter(|(from, _)| *from < start).map(|(_, end)| *end);
-    RangeSet::of(frozen_ends.fold(work.artifact.lowest_start(now), Micros::max), start)
+    RangeSet::of(frozen_ends.fold(artifact.lowest_start(now), Micros::max), start)
 }
 
 /// The earliest event time among result rows.

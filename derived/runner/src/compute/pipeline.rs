@@ -23,14 +23,14 @@ use crate::materialize::unique_check;
 use crate::materialize::window_records::{self, Coverage, WindowRecord};
 use crate::refresh::{self, Chooser, DELTA_LABEL, DeltaPlans, Method, Rebuilt, Refresh, Stepped, Whole, Windows};
 use crate::run_spec::{MAX_LARGE_RUNS, MAX_SMALL_RUN_ROWS, RunSpec};
-use crate::state::{Size, StateWriter};
+use crate::state::{Replaced, Size, StateWriter};
 use cluster_client::{Cluster, WriteToken};
 use common::ids::Seq;
 use common::key::KeyRange;
 use common::row::Row;
 use common::time::Micros;
 use common::version::RangeSet;
-use common::{Error, Result};
+use common::{Error, ErrorKind, Reason, Result};
 use datafusion::execution::session_state::SessionState;
 use delta::{AccessPaths, DeltaPlan};
 use derived::artifact::Strategy;
@@ -40,6 +40,7 @@ use futures::stream::BoxStream;
 use protocol::catalog::{DeltaState, RunRecord};
 use protocol::environment;
 use query::{Sql, enable_fast_path, plan_for_run};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -113,7 +114,8 @@ impl RunPipeline {
         let (plans, max_delta_bytes) = (&self.plans, self.max_delta_bytes);
         let chooser = Chooser { base: &base, session: &session, work, lookback: &lookback, plans, max_delta_bytes };
         let method = Box::pin(chooser.choose(record)).await?;
-        let mut run = Run { sql: &self.sql, base: &base, work, lookback: &lookback, record, stages };
+        let work = &*if matches!(method, Method::Delta(_)) { work.for_delta() } else { Cow::Borrowed(work) };
+        let mut run = Run { sql: &self.sql, base: &base, work, lookback: &lookback, record, stages, may_have_staged: false };
         let has_state_edits = match method {
             Method::Delta(stepped) => Box::pin(run.apply(&session, *stepped)).await?,
             Method::Rebuild(why, plan, inputs) => Box::pin(run.rebuild(session, why, (&plan, inputs.as_ref(), max_delta_bytes))).await?,
@@ -133,6 +135,8 @@ struct Run<'a> {
     lookback: &'a RangeSet,
     record: &'a mut RunRecord,
     stages: &'a mut Stages,
+    /// Whether edits of visible rows may have reached a tablet.
+    may_have_staged: bool,
 }
 
 impl Run<'_> {
@@ -144,7 +148,7 @@ impl Run<'_> {
     /// Tests and stages the edits of a delta.
     async fn apply(&mut self, session: &SessionState, Stepped { images, added, rows, state }: Stepped) -> Result<bool> {
         let (base, work) = (self.base, self.work);
-        self.record.path = format!("{DELTA_LABEL}: {images}");
+        (self.record.path, self.record.windows) = (format!("{DELTA_LABEL}: {images}"), work.ranges.clone().unwrap_or_default());
         (self.record.rows_out, self.record.rows_changed) = (added.num_rows() as u64, rows.found.changed);
         self.report_state(state.rows, Size::of(work.delta.as_ref()).plus(state.growth));
         self.stages.next(self.record.rows_changed, "stage");
@@ -163,13 +167,14 @@ impl Run<'_> {
         self.record.path = why.label();
         self.stages.next(0, if plan.0.has_state() { "state" } else { "compute" });
         let (as_planned, mut cost) = (Rebuilt::session(&session), Cost::default());
+        let ranges = self.state_ranges();
         let rebuild = StateRebuild {
             base: self.base,
             session: &as_planned,
             plan: plan.0,
             paths: Some(plan.1),
             memory_bytes: plan.2,
-            ranges: &[KeyRange::ALL],
+            ranges: &ranges,
             restrict: &Ok,
         };
         let built = rebuild.run(self.record, &mut cost).await?;
@@ -181,7 +186,7 @@ impl Run<'_> {
             self.record.delta = self.record.delta.take().map(|delta| DeltaState { stamp: 0, lookups: Vec::new(), ..delta.invalidated() });
             return self.without_state(session, &Whole("its state cannot be built".into())).await;
         };
-        self.report_state(replaced.rows_changed, replaced.new);
+        self.report_replaced(&ranges, replaced);
         let rows_read = self.recompute(as_planned, Some(&session), &Rebuilt { why, plan }).await?;
         refresh::record_cost(self.record, false, cost.rows_read + rows_read);
         Ok(replaced.rows_changed > 0)
@@ -192,13 +197,45 @@ impl Run<'_> {
         self.record.path = refresh.label();
         if !refresh.is_empty() || self.base.version == Seq::ZERO {
             self.stages.next(0, "compute");
-            let rows_read = self.recompute(session, None, refresh).await?;
-            refresh::record_cost(self.record, refresh.is_partial(), rows_read);
+            let (is_partial, rows_read) = match refresh.is_optional() {
+                true => self.recompute_or_rebuild(session, refresh).await?,
+                false => (refresh.is_partial(), self.recompute(session, None, refresh).await?),
+            };
+            refresh::record_cost(self.record, is_partial, rows_read);
         }
         if self.work.may_have_state(self.base.version) {
-            self.record.state_rows_changed = StateWriter::clear(self.base, self.record.run, self.record.started_at).await?.rows_changed;
+            let ranges = self.state_ranges();
+            let replaced = StateWriter::new(self.base, &ranges, self.record.run, self.record.started_at).finish().await?;
+            self.report_replaced(&ranges, replaced);
         }
         Ok(self.record.state_rows_changed > 0)
+    }
+
+    /// Recomputes the rows of an optional method, or all rows if it fails. Returns whether it did not, and the rows read.
+    async fn recompute_or_rebuild(&mut self, session: SessionState, refresh: &dyn Refresh) -> Result<(bool, u64)> {
+        let error = match self.recompute(session.clone(), None, refresh).await {
+            Ok(rows_read) => return Ok((true, rows_read)),
+            Err(error) => error,
+        };
+        // The SQL fails before anything is staged. A later error of the rows themselves fails the rebuild too.
+        let is_of_rows = error.kind == ErrorKind::InvalidArgument && !error.has_reason(Reason::DataTestFailed);
+        if !is_of_rows && (error.kind != ErrorKind::ResourceExhausted || self.may_have_staged) {
+            return Err(error);
+        }
+        let whole = Whole("the query of the changed keys failed".into());
+        self.record.path = whole.label();
+        Ok((false, self.recompute(session, None, &whole).await?))
+    }
+
+    /// The state that the run replaces. That of other windows stays, unless none uses it and no other run can be under way.
+    fn state_ranges(&self) -> Vec<KeyRange> {
+        let is_unused = self.work.whole && self.record.delta.as_ref().is_none_or(|delta| delta.stamp == 0);
+        self.work.ranges.as_ref().filter(|_| !is_unused).map_or_else(|| vec![KeyRange::ALL], delta::state_of)
+    }
+
+    fn report_replaced(&mut self, ranges: &[KeyRange], replaced: Replaced) {
+        let kept = if ranges == [KeyRange::ALL] { Size::default() } else { Size::of(self.work.delta.as_ref()).minus(replaced.old) };
+        self.report_state(replaced.rows_changed, kept.plus(replaced.new));
     }
 
     fn report_state(&mut self, rows_changed: u64, size: Size) {
@@ -214,6 +251,7 @@ impl Run<'_> {
         let (record, stages) = (&mut *self.record, &mut *self.stages);
         let read_before = record.rows_in;
         if let Some(run) = ParallelRun::plan(sql, &session, work, refresh, lookback).await? {
+            self.may_have_staged = true;
             in_parallel(run, base, work, refresh, record, stages).await?;
             return Ok(record.rows_in - read_before);
         }
@@ -235,6 +273,7 @@ impl Run<'_> {
         record.rows_changed = found.changed;
         Box::pin(check(for_tests.unwrap_or(&session), base, work, &found, None)).await?;
         if found.changed > 0 || base.version == Seq::ZERO {
+            self.may_have_staged = true;
             stages.next(record.rows_changed, "stage");
             stage(base, work, with_records(base, work, refresh.is_partial(), found, record).await?, record).await?;
         }

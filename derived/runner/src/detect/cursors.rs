@@ -6,7 +6,7 @@ use common::version::RangeSet;
 use derived::Artifact;
 use derived::artifact::{RefreshMode, Strategy};
 use derived::due::Decision;
-use protocol::catalog::{Catalog, FollowedInput};
+use protocol::catalog::{Catalog, FollowedInput, RefreshState};
 use protocol::rpc::master::{Command, InputProgress};
 use std::collections::HashMap;
 use std::time::Duration;
@@ -44,6 +44,12 @@ impl Cursors {
                 // Which rows are new or touched is known only as long as their changes are ahead of the cursor.
                 inputs.retain(|i| i.newly_dirty.is_empty());
             }
+            // A delta reads all inputs from cursors at which its windows were right, so these move together.
+            let awaits_delta = catalog.published(definition.table).map(ready_for_deltas).unwrap_or_default().intersect(&decision.due);
+            let has_windows = tracker.artifacts().get(&decision.table).is_some_and(|artifact| artifact.window.is_some());
+            if has_windows && inputs.iter().any(|input| !input.newly_dirty.intersect(&awaits_delta).is_empty()) {
+                inputs.clear();
+            }
             // Where nothing lags, the next look is as far away.
             self.moved(definition.table, now);
             if inputs.is_empty() {
@@ -54,6 +60,20 @@ impl Cursors {
         }
         commands
     }
+}
+
+/// The windows that equal the SQL at the table's cursors.
+#[must_use]
+pub fn clean_windows(published: &RefreshState) -> RangeSet {
+    published.inputs.iter().fold(published.windows.subtract(&published.forced), |clean, input| clean.subtract(&input.dirty))
+}
+
+/// The clean windows that also have valid state.
+#[must_use]
+pub fn ready_for_deltas(published: &RefreshState) -> RangeSet {
+    let has_cursors = published.inputs.iter().all(|input| !input.cursor.is_empty());
+    let valid = published.delta.as_ref().filter(|delta| delta.stamp != 0 && has_cursors);
+    valid.map_or_else(RangeSet::empty, |delta| delta.windows.intersect(&clean_windows(published)))
 }
 
 /// Whether a table without windows may be refreshed from the changed rows of its inputs: by delta, by key, or by appending.

@@ -125,7 +125,7 @@ impl Executor {
         let command = Command::Claim {
             table: work.table.id,
             fingerprint: work.fingerprint.clone(),
-            windows: work.windows().union(lookback),
+            windows: work.for_delta().windows().union(lookback),
             whole: work.whole,
             runner: self.name.clone(),
             short_ttl: self.claims.wants_short_ttl(work.table.id),

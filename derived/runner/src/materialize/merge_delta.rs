@@ -84,7 +84,7 @@ impl<'a> MergeDeltaBuilder<'a> {
         while let Some((key, parts)) = self.output.next_if(|(key, _)| *key < stored.key) {
             self.compare(key, &Parts::new(), parts, &[])?;
         }
-        let old = self.parts_of(&stored)?;
+        let old = stored_parts(self.table, &stored)?;
         let computed = self.output.next_if(|(key, _)| *key == stored.key).map(|(_, parts)| parts).unwrap_or_default();
         self.compare(stored.key, &old, computed, &stored.shown)
     }
@@ -157,11 +157,16 @@ impl<'a> MergeDeltaBuilder<'a> {
     fn cell(&self, window: Micros, part: &Bytes) -> OutputCell {
         OutputCell { family: self.family, qualifier: qualifier_of(window), value: part.clone() }
     }
+}
 
-    fn parts_of(&self, stored: &StoredRow) -> Result<Parts> {
-        let parts = stored.hidden.iter().filter(|c| c.family == self.family);
-        parts.map(|c| Ok((window_of(&c.qualifier)?, c.value.clone()))).collect()
-    }
+/// The parts of a stored row.
+///
+/// # Errors
+/// `Corrupt` if their windows do not decode.
+pub fn stored_parts(table: &Table, stored: &StoredRow) -> Result<Parts> {
+    let family = table.family(Part::FAMILY).map(|family| family.id);
+    let parts = stored.hidden.iter().filter(|c| Some(c.family) == family);
+    parts.map(|c| Ok((window_of(&c.qualifier)?, c.value.clone()))).collect()
 }
 
 /// Adds the table and the row key to the error of a fold.

@@ -103,20 +103,31 @@ impl<'a> PartsEncoder<'a> {
         Ok(())
     }
 
-    fn push_batch(&mut self, batch: &RecordBatch, piece: TimeRange) -> Result<()> {
+    /// The row key and the window of each row of a batch.
+    ///
+    /// # Errors
+    /// As [`Self::push`].
+    pub fn places(&self, batch: &RecordBatch, piece: TimeRange) -> Result<Vec<(Bytes, Micros)>> {
         let first = self.count + 1;
         let typed = |name: &str, ty| TypedColumn::of(batch, name, ty, first);
         let key = self.table.key_schema().unsalted().iter().map(|p| typed(&p.name, p.codec.ty)).collect::<Result<Vec<_>>>()?;
-        let order = self.rules.order_by.as_deref().map(|name| typed(name, self.output_type(name)?)).transpose()?;
-        let folded = self.rules.columns.iter().map(|c| typed(&c.name, self.output_type(&c.name)?)).collect::<Result<Vec<_>>>()?;
         let window = self.artifact.window.as_ref();
         let time = window.map(|w| Ok::<_, Error>((w, typed(&w.time_column, time_type(w))?))).transpose()?;
-        for row in 0..batch.num_rows() {
-            let at_row = |e: Error| e.context(format!("row {}", first + row));
+        let place = |row: usize| {
             let parts: Vec<_> = key.iter().map(|c| c.value(row)).collect();
-            let key = self.table.key_schema().encode_unsalted(&parts).map_err(at_row)?;
+            let key = self.table.key_schema().encode_unsalted(&parts)?;
             let at = time.as_ref().map(|(w, column)| time_within(w, Some(column), row, piece).map(|at| w.windows.floor(at)));
-            let window = at.transpose().map_err(at_row)?.unwrap_or(Part::WHOLE);
+            Ok((key, at.transpose()?.unwrap_or(Part::WHOLE)))
+        };
+        (0..batch.num_rows()).map(|row| place(row).map_err(|e: Error| e.context(format!("row {}", first + row)))).collect()
+    }
+
+    fn push_batch(&mut self, batch: &RecordBatch, piece: TimeRange) -> Result<()> {
+        let (first, places) = (self.count + 1, self.places(batch, piece)?);
+        let typed = |name: &str| TypedColumn::of(batch, name, self.output_type(name)?, first);
+        let order = self.rules.order_by.as_deref().map(typed).transpose()?;
+        let folded = self.rules.columns.iter().map(|c| typed(&c.name)).collect::<Result<Vec<_>>>()?;
+        for (row, (key, window)) in places.into_iter().enumerate() {
             let values = folded.iter().map(|c| c.value(row)).collect();
             let order = order.as_ref().and_then(|c| c.value(row));
             self.rows.entry(key).or_default().entry(window).or_default().push((order, values));
@@ -143,7 +154,9 @@ fn pack(order: Option<&Value>, values: &[Option<Value>]) -> Vec<u8> {
     packed
 }
 
-fn overflow(version: SqlVersion) -> Overflow {
+/// What an overflow of a sum does under a SQL version.
+#[must_use]
+pub fn overflow(version: SqlVersion) -> Overflow {
     if version.is_v1() { Overflow::Saturate } else { Overflow::Fail }
 }
 

@@ -5,6 +5,8 @@
 //! | Is small, or cannot have deltas | Some keys if they follow from the changes, else a rebuild. It keeps no state. |
 //! | Has valid state | A delta. If that would cost more, or is abandoned, a rebuild with state. |
 //! | Lacks valid state | Some keys, until those runs have cost as much as a rebuild. Otherwise a rebuild with state. |
+//!
+//! In a table with windows, the state of each window is valid by itself, and a rebuild recomputes only the run's windows.
 
 use super::appended::NewRows;
 use super::inferred_keys::InferredKeys;
@@ -14,6 +16,7 @@ use super::policy::{Costs, Mode};
 use super::prefixes::DirtyPrefixes;
 use super::step::{Attempt, DeltaPlans, RunInputs, Stepped, stamp_of};
 use super::whole::Whole;
+use super::window_policy;
 use super::windows::Windows;
 use crate::materialize::snapshot::TargetSnapshot;
 use crate::materialize::unique_check;
@@ -62,6 +65,10 @@ impl Chooser<'_> {
         if let Some(why) = work.artifact.delta_obstacle(work.inputs.iter().map(|input| input.table.as_ref())) {
             return self.without_state(mode, why, true).await;
         }
+        if window_policy::goes_without_state(work, mode) {
+            record.delta = Some(work.delta.clone().unwrap_or_default().invalidated());
+            return self.without_state(mode, String::new(), false).await;
+        }
         let known = self.rows_of_small_inputs().map(|rows| Costs::new(mode, work.delta.as_ref(), rows)).filter(Costs::is_small);
         let (costs, inputs) = match known {
             Some(costs) => (costs, None),
@@ -73,7 +80,15 @@ impl Chooser<'_> {
         let Costs { rebuild_rows, input_rows, rows_since_rebuild, .. } = costs;
         record.rebuild_rows = Some(rebuild_rows);
         record.delta = Some(DeltaState { rebuild_rows, input_rows, rows_since_rebuild, ..DeltaState::default() });
-        match inputs.filter(|_| !costs.is_small()) {
+        let (inputs, mut costs) = (inputs.filter(|_| !costs.is_small()), costs);
+        if let Some(inputs) = inputs.as_ref().filter(|_| work.ranges.is_some()) {
+            costs = costs.of_windows(window_policy::rebuild_rows(work, inputs));
+            record.rebuild_rows = Some(costs.rebuild_rows);
+            // Unless the run vouches for a plan of its own, the other windows keep theirs.
+            let (stamp, lookups) = work.delta.as_ref().map(|last| (last.stamp, last.lookups.clone())).unwrap_or_default();
+            record.delta = record.delta.take().map(|sizes| DeltaState { stamp, lookups, ..sizes });
+        }
+        match inputs {
             None => self.without_state(mode, "the table is small".into(), false).await,
             Some(_) if matches!(mode, Mode::Keys | Mode::Whole) => self.without_state(mode, "a test forces it".into(), true).await,
             // Computing only those columns is cheaper than building the state.
@@ -96,13 +111,18 @@ impl Chooser<'_> {
 
     async fn with_state(&self, costs: Costs, mut inputs: RunInputs, record: &mut RunRecord) -> Result<Method> {
         let (work, windows) = (self.work, self.work.windows());
-        let mut why = if work.has_cursors() { "it builds the state for deltas".to_owned() } else { work.reason.clone() };
-        if let Some(last) = work.delta.as_ref().filter(|last| last.covers(&windows) && work.has_cursors()) {
-            if let Some(plan) = self.plans.cached(self.session, work).await?.ok().filter(|plan| stamp_of(plan) == last.stamp) {
-                let attempt = Attempt { base: self.base, work, plan: &plan, costs, max_bytes: self.max_delta_bytes };
+        let mut why = if work.has_cursors() { "it builds the state for deltas".to_owned() } else { self.forced_reason() };
+        let is_ready = work.has_cursors() && work.ranges.is_some() == work.delta_windows.is_some();
+        if let Some(last) = work.delta.as_ref().filter(|last| last.covers(&windows) && is_ready) {
+            let (work, lookback) = (&*work.for_delta(), work.delta_windows.as_ref().map_or(self.lookback, |delta| &delta.lookback));
+            let costs = work.delta_windows.as_ref().map_or(costs, |delta| {
+                costs.of_windows(window_policy::rebuild_rows(work, &inputs).max(delta.rebuild_rows.unwrap_or_default()))
+            });
+            if let Some(plan) = self.plans.cached(self.session, work, lookback).await?.ok().filter(|plan| stamp_of(plan) == last.stamp) {
+                let attempt = Attempt { base: self.base, work, lookback, plan: &plan, costs, max_bytes: self.max_delta_bytes };
                 match attempt.run(self.session, &mut inputs, record).await? {
                     Ok(stepped) => {
-                        self.vouch(record, &plan, last.lookups.clone());
+                        vouch(record, work, &plan, last.lookups.clone());
                         return Ok(Method::Delta(Box::new(stepped)));
                     }
                     Err(reason) => why = reason,
@@ -115,26 +135,28 @@ impl Chooser<'_> {
             return Ok(Method::Recompute(narrow));
         }
         // A cached plan tells as well that there is none.
-        let cached = if work.has_cursors() { self.plans.cached(self.session, work).await?.err() } else { None };
+        let cached = if work.has_cursors() { self.plans.cached(self.session, work, self.lookback).await?.err() } else { None };
         let planned = match cached {
             Some(unsupported) => Err(unsupported),
-            None => self.plans.fresh(self.session, work).await?,
+            None => self.plans.fresh(self.session, work, self.lookback).await?,
         };
         match planned {
             Ok(plan) => {
                 inputs.sample().await;
                 let lookups = plan.lookups(&inputs).into_iter().map(|index| InputLookup { table: index.table, columns: index.columns });
-                self.vouch(record, &plan, lookups.collect());
+                vouch(record, work, &plan, lookups.collect());
                 Ok(Method::Rebuild(Whole(why), plan, Box::new(inputs)))
             }
-            Err(unsupported) => self.without_state(costs.mode, unsupported.0, true).await,
+            Err(unsupported) => {
+                record.delta = record.delta.take().map(|sizes| DeltaState { stamp: 0, lookups: Vec::new(), ..sizes });
+                self.without_state(costs.mode, unsupported.0, true).await
+            }
         }
     }
 
-    /// Reports that the run leaves its windows ready for the deltas of `plan`.
-    fn vouch(&self, record: &mut RunRecord, plan: &DeltaPlan, lookups: Vec<InputLookup>) {
-        let sizes = record.delta.take().unwrap_or_default();
-        record.delta = Some(DeltaState { stamp: stamp_of(plan), windows: self.work.windows(), lookups, ..sizes });
+    /// Why a run without cursors computes all its rows. A run of windows gives no reason for that.
+    fn forced_reason(&self) -> String {
+        if self.work.ranges.is_some() { String::new() } else { self.work.reason.clone() }
     }
 
     /// The narrowest method that needs no state. `why` says why it is no delta.
@@ -168,6 +190,12 @@ impl Chooser<'_> {
     }
 }
 
+/// Reports that the run leaves the windows of `work` ready for the deltas of `plan`.
+fn vouch(record: &mut RunRecord, work: &RunSpec, plan: &DeltaPlan, lookups: Vec<InputLookup>) {
+    let sizes = record.delta.take().unwrap_or_default();
+    record.delta = Some(DeltaState { stamp: stamp_of(plan), windows: work.windows(), lookups, ..sizes });
+}
+
 fn boxed(method: impl Refresh + 'static) -> Box<dyn Refresh> {
     Box::new(method)
 }
@@ -177,7 +205,10 @@ pub fn record_cost(record: &mut RunRecord, is_partial: bool, rows_read: u64) {
     let Some(state) = record.delta.as_mut().filter(|_| record.rebuild_rows.is_some()) else { return };
     if is_partial {
         state.rows_since_rebuild = state.rows_since_rebuild.saturating_add(rows_read);
-    } else {
+    } else if record.windows.is_empty() {
         (state.rebuild_rows, state.rows_since_rebuild) = (rows_read, 0);
+    } else if !record.path.is_empty() {
+        // Some windows do not measure the whole table, and new ones have not replaced a run by key.
+        state.rows_since_rebuild = 0;
     }
 }

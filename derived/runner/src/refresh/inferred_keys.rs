@@ -19,7 +19,7 @@ use common::ids::FamilyId;
 use common::key::KeyRange;
 use common::row::Row;
 use common::version::RangeSet;
-use common::{Error, Result};
+use common::{Error, ErrorKind, Result};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::{Column, ScalarValue};
 use datafusion::execution::session_state::SessionState;
@@ -102,9 +102,15 @@ impl InferredKeys {
                 Err(why) => return whole(why),
             }
         }
-        match values(session, &plan, &positions, &changes, MAX_KEYS).await? {
-            AffectedRows::Unknown(why) => whole(why),
+        let found = values(session, &plan, &positions, &changes, MAX_KEYS).await.and_then(|affected| match affected {
+            AffectedRows::Unknown(why) => Ok(Err(Whole(why))),
             AffectedRows::Rows(batches) => Self::of(work, &positions, &batches).map(Ok),
+        });
+        match found {
+            Err(error) if !matches!(error.kind, ErrorKind::Unavailable | ErrorKind::DeadlineExceeded) => {
+                whole("the changed rows give no keys".into())
+            }
+            found => found,
         }
     }
 
@@ -149,6 +155,10 @@ impl Refresh for InferredKeys {
 
     fn is_empty(&self) -> bool {
         self.keys.hashes.is_empty()
+    }
+
+    fn is_optional(&self) -> bool {
+        true
     }
 
     /// A key can stand for any number of input rows. Stage workers select stored rows only by range.

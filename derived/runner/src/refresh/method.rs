@@ -34,6 +34,11 @@ pub trait Refresh: Send + Sync {
         false
     }
 
+    /// Whether the run computes all rows if this method fails. Its restricted plan can meet values that the definition's SQL never does.
+    fn is_optional(&self) -> bool {
+        false
+    }
+
     /// See [`Size`].
     fn size(&self, _work: &RunSpec) -> Size {
         Size::AsEstimated

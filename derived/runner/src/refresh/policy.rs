@@ -89,6 +89,12 @@ impl Costs {
         }
     }
 
+    /// The costs of a run of some windows, whose rebuild reads about `rebuild_rows`. Even the smallest windows can afford a small delta.
+    #[must_use]
+    pub fn of_windows(self, rebuild_rows: u64) -> Self {
+        Self { rebuild_rows: rebuild_rows.max(MIN_DELTA_ROWS), ..self }
+    }
+
     /// Whether a rebuild costs about as little as the overhead of any run. A table near the limit does not switch back and forth.
     #[must_use]
     pub fn is_small(&self) -> bool {

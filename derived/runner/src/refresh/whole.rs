@@ -1,17 +1,18 @@
-//! Full refresh: recomputes all rows of a table without windows.
+//! Full refresh: recomputes all rows of a table, or of the run's windows.
 
 use super::method::{Refresh, Size};
+use super::windows::Windows;
 use crate::encode::Output;
 use crate::materialize::snapshot::TargetSnapshot;
 use crate::run_spec::{MAX_SMALL_RUN_ROWS, RunSpec};
 use cluster_client::rows::merge::Rows;
 
-/// A full refresh, with the reason why no narrower method applies.
+/// A full refresh, with the reason why no narrower method applies. New windows need none.
 pub struct Whole(pub String);
 
 impl Refresh for Whole {
     fn label(&self) -> String {
-        format!("whole: {}", self.0)
+        if self.0.is_empty() { String::new() } else { format!("whole: {}", self.0) }
     }
 
     fn is_partial(&self) -> bool {
@@ -24,7 +25,7 @@ impl Refresh for Whole {
         if work.artifact.follows_rows() || is_large { Size::Unknown } else { Size::AsEstimated }
     }
 
-    fn stored_rows(&self, base: &TargetSnapshot<'_>, _: &RunSpec, _: &Output) -> Rows {
-        base.rows(None)
+    fn stored_rows(&self, base: &TargetSnapshot<'_>, work: &RunSpec, output: &Output) -> Rows {
+        Windows.stored_rows(base, work, output)
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! - `scheduler` is the tick loop. `scheduler::health` keeps the states, lags and alerts of tables.
 //! - `next_run` selects a table's next run and its windows.
+//! - `delta_windows` finds the due windows that one delta can take.
 //! - `size_estimate` classifies a run as small or large.
 //! - `pin_inputs` builds the run spec with pinned input versions.
 //! - `retries` records failed runs, and decides when they are tried again.
@@ -12,7 +13,8 @@
 
 pub(crate) mod cron;
 pub(crate) mod cutover;
-pub(crate) mod next_run;
+pub(crate) mod delta_windows;
+mod next_run;
 pub(crate) mod peer_rounds;
 pub(crate) mod peers;
 pub(crate) mod pin_inputs;

@@ -27,16 +27,11 @@ pub fn next<'a>(decision: &'a Decision, last: Option<&RangeSet>) -> Option<&'a P
 /// How many windows the next run of a table may have: as many as give [`TARGET_RUN_ROWS`] if they are like those of its `last` one.
 #[must_use]
 pub fn room(window: &OutputWindow, last: Option<&RunRecord>) -> u64 {
-    let had: u64 = last.iter().flat_map(|run| run.windows.ranges()).map(|range| count(&window.windows, *range)).sum();
+    let had: u64 = last.map_or(0, |run| window.windows.rough_total(&run.windows));
     let Some(last) = last.filter(|_| had > 0) else { return MAX_PLANNED_WINDOWS as u64 };
     // There each window is a query of its own, whatever it gives.
     let most = if window.per_window { MAX_PLANNED_WINDOWS as u64 } else { TARGET_RUN_ROWS };
     (had.saturating_mul(TARGET_RUN_ROWS) / last.rows_out.max(1)).clamp(1, most)
-}
-
-/// Near enough for months and days of other lengths: to count them would take a look at each.
-fn count(windows: &Windows, (start, end): (Micros, Micros)) -> u64 {
-    end.0.abs_diff(start.0) / windows.next(start).0.abs_diff(start.0).max(1)
 }
 
 /// The newest windows of `planned`, plus those of compatible planned runs, up to `room` windows.
@@ -46,7 +41,7 @@ fn count(windows: &Windows, (start, end): (Micros, Micros)) -> u64 {
 #[must_use]
 pub fn coalesce(decision: &Decision, planned: &PlannedRun, windows: &Windows, room: u64, rows_move: bool) -> RangeSet {
     let Some((start, end)) = planned.range else { return RangeSet::empty() };
-    let Some(mut room) = room.checked_sub(count(windows, (start, end))) else {
+    let Some(mut room) = room.checked_sub(windows.rough_count((start, end))) else {
         let first = (0..room).fold(end, |at, _| windows.floor(Micros(at.0 - 1)));
         return RangeSet::of(first.max(start), end);
     };
@@ -56,7 +51,7 @@ pub fn coalesce(decision: &Decision, planned: &PlannedRun, windows: &Windows, ro
             && a.range != b.range
     };
     let others = decision.runs.iter().filter(is_like).filter_map(|r| r.range).take(MAX_RANGES - 1).filter(|range| {
-        let more = count(windows, *range);
+        let more = windows.rough_count(*range);
         let fits = more <= room;
         room -= if fits { more } else { 0 };
         fits

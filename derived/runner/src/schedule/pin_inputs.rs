@@ -1,10 +1,13 @@
 //! Builds the [`RunSpec`] of a table's next run, with every input pinned to a version.
 
+use super::delta_windows::{self, Selection};
 use super::next_run;
-use super::size_estimate::{FullRuns, is_small, is_small_with_deltas};
+use super::size_estimate::{FullRuns, expected, is_small, is_small_with_deltas};
+use crate::compute::lookback;
 use crate::detect::definition_cache::CompiledDefinition;
 use crate::detect::input_tracker::InputTracker;
-use crate::run_spec::{PinnedInput, RunSpec};
+use crate::refresh::DELTA_LABEL;
+use crate::run_spec::{DeltaWindows, PinnedInput, RunSpec};
 use crate::status::failure_bisect::Suspects;
 use crate::status::wait_reasons::WaitReasons;
 use common::ids::{Seq, TableId};
@@ -39,31 +42,42 @@ impl RunSpecBuilder<'_> {
     /// large one and those may not begin.
     #[must_use]
     pub fn work(&self, decision: &Decision, begun: Option<&RangeSet>, may_be_large: bool) -> Option<RunSpec> {
-        let planned = next_run::next(decision, begun)?;
         let compiled = self.tracker.compiled(&decision.table)?;
         let CompiledDefinition { artifact, fingerprint, .. } = compiled.as_ref();
         let table = self.catalog.table(&decision.table)?.clone();
+        let published = self.catalog.published(table.id);
+        let after_delta = self.last.get(&decision.table).is_some_and(|run| run.path.starts_with(DELTA_LABEL));
+        let (planned, ready) = match published.and_then(|published| delta_windows::select(artifact, decision, published, after_delta)) {
+            Some(Selection::Delta(planned, ready)) => (planned, Some(ready)),
+            Some(Selection::Overdue(planned)) => (planned, None),
+            None => (next_run::next(decision, begun)?, None),
+        };
         let window = planned.range.and(artifact.window.as_ref());
         let last = self.full_runs.around(artifact, self.last);
         let is_rollup = derived::rollup::is_generated(&artifact.file);
         // One hour of a roll-up can have millions of rows, so its first run only measures their number.
         let is_probe = is_rollup && !last.contains_key(&decision.table);
         let room = |window| if is_probe { 1 } else { next_run::room(window, last.get(&decision.table)) };
-        let ranges = window.map(|w| next_run::coalesce(decision, planned, &w.windows, room(w), artifact.rows_move()));
-        let ranges = ranges.map(|ranges| self.suspects.narrow(table.id, &ranges));
+        let all = window.map(|w| match &ready {
+            Some(ready) => delta_windows::last(w, ready, room(w)),
+            None => next_run::coalesce(decision, planned, &w.windows, room(w), artifact.rows_move()),
+        });
+        let ranges = all.as_ref().map(|all| self.suspects.narrow(table.id, all));
+        // The search for a failing window needs narrow runs.
+        let ready = if ranges == all { ready } else { ready.and(ranges.clone()) };
         let rows = |input: &str| self.tracker.versions().rows(self.catalog.table(input)?.id);
-        let (delta, windows) =
-            (self.catalog.published(table.id).and_then(|p| p.delta.as_ref()), ranges.clone().unwrap_or_else(RangeSet::all));
+        let (delta, windows) = (published.and_then(|p| p.delta.as_ref()), ranges.clone().unwrap_or_else(RangeSet::all));
         let first_input = artifact.inputs.first().and_then(|input| self.catalog.table(&input.name));
         let has_cursors = first_input.is_some_and(|input| computed_from(self.catalog, table.id, input.id, ranges.as_ref()).is_some());
-        let with_deltas = is_small_with_deltas(delta, &windows, has_cursors);
+        let with_deltas = if window.is_some() { ready.as_ref().map(|_| true) } else { is_small_with_deltas(delta, &windows, has_cursors) };
         // A small run has no aggregate pushdown, so a wrong estimate would make a roll-up buffer all its samples.
         let small = !is_rollup && with_deltas.unwrap_or_else(|| is_small(artifact, ranges.as_ref(), &last, rows));
         if !small && !may_be_large {
             return None;
         }
         let inputs = artifact.inputs.iter().map(|i| self.input(decision, compiled, &table, self.catalog.table(&i.name)?, ranges.as_ref()));
-        let taken = || decision.runs.iter().filter(|run| run.range.is_none_or(|(start, end)| windows.meets(start, end)));
+        let covered = ready.as_ref().unwrap_or(&windows);
+        let taken = || decision.runs.iter().filter(|run| run.range.is_none_or(|(start, end)| covered.meets(start, end)));
         let inputs: Vec<_> = inputs.collect::<Option<_>>()?;
         Some(RunSpec {
             added: self.added(table.id, &windows, &inputs),
@@ -77,13 +91,20 @@ impl RunSpecBuilder<'_> {
             frozen_until: frozen_until(artifact, self.catalog, self.now),
             table,
             ranges,
-            whole: planned.whole,
+            // State that no window uses any more is deleted as a whole.
+            whole: planned.whole || (window.is_some() && delta.is_some_and(|delta| delta.stamp == 0 && delta.state_bytes > 0)),
             complete: taken().filter(|run| run.complete).map(|run| run.range.unwrap_or((Micros::MIN, Micros::MAX))).collect(),
             reason: planned.reason.into(),
             mixed_with: taken().flat_map(|run| &run.mixed_with).collect::<BTreeSet<_>>().into_iter().cloned().collect(),
             run_time: planned.run_time,
             small,
             delta: delta.cloned(),
+            delta_windows: ready.clone().map(|windows| DeltaWindows {
+                lookback: lookback::before(artifact, &windows, decision, self.now),
+                rebuild_rows: last.get(&decision.table).and_then(|run| expected(run, run.rows_in, &windows)?.try_into().ok()),
+                windows,
+            }),
+            published_windows: window.zip(published).map_or(0, |(window, published)| window.windows.rough_total(&published.windows)),
             key_layout: Vec::new(),
         })
     }
@@ -126,11 +147,13 @@ impl RunSpecBuilder<'_> {
     }
 }
 
-/// See [`PinnedInput::since`]. Windows qualify only if they were computed from complete inputs.
+/// See [`PinnedInput::since`]. Windows qualify only if they were computed from complete inputs, or are kept by deltas.
 fn computed_from(catalog: &Catalog, table: TableId, input: TableId, windows: Option<&RangeSet>) -> Option<VersionMap> {
     let is_clear = |due: &RangeSet| windows.map_or(due.is_empty(), |windows| due.intersect(windows).is_empty());
     let published = catalog.published(table).filter(|p| p.version != Seq::ZERO && is_clear(&p.forced))?;
-    let is_complete = windows.is_none_or(|windows| windows.subtract(&published.complete).is_empty());
+    let is_complete = windows.is_none_or(|windows| {
+        windows.subtract(&published.complete).is_empty() || published.delta.as_ref().is_some_and(|delta| delta.covers(windows))
+    });
     let clean = is_complete && published.inputs.iter().all(|i| is_clear(&i.dirty));
     let followed = published.inputs.iter().find(|i| i.input == input && !i.cursor.is_empty())?;
     clean.then(|| followed.cursor.clone())

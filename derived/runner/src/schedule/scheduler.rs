@@ -350,7 +350,8 @@ impl Scheduler {
         match outcome {
             Outcome::Published(record) => {
                 self.ran(&work, record.ended_at);
-                self.retries.succeeded(&mut self.states, id, &computed.union(&record.windows));
+                let computed = computed.union(&record.windows);
+                self.retries.succeeded(&mut self.states, id, &computed);
                 if let Some((_, running)) = running {
                     self.schedules.done(id, &computed, running.since);
                 }

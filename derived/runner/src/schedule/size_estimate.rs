@@ -1,24 +1,24 @@
 //! Run size estimate: predicts from earlier runs and input row counts whether a run reads few rows.
 
-use crate::refresh::PREFIX_LABEL;
+use crate::refresh::{DELTA_LABEL, PREFIX_LABEL};
 use crate::run_spec::MAX_SMALL_RUN_ROWS;
 use common::version::RangeSet;
 use derived::artifact::Artifact;
 use protocol::catalog::{DeltaState, RunRecord};
 use std::collections::HashMap;
 
-/// The last full run of each table whose later runs were restricted to key prefixes. Those say nothing about the size of the next run.
+/// The last full run of each table whose later runs recomputed only a part of their windows. Those say nothing about the size of the next run.
 #[derive(Debug, Default)]
 pub struct FullRuns(HashMap<String, RunRecord>);
 
 impl FullRuns {
     /// Makes `run` the entry of its table in `last`, and keeps the run that it replaces if that is still needed.
     pub fn record(&mut self, last: &mut HashMap<String, RunRecord>, run: RunRecord) {
-        let (table, is_repair) = (run.table.clone(), is_by_prefix(&run));
+        let (table, is_repair) = (run.table.clone(), is_partial(&run));
         let previous = last.insert(table.clone(), run);
         if !is_repair {
             self.0.remove(&table);
-        } else if let Some(previous) = previous.filter(|previous| !is_by_prefix(previous)) {
+        } else if let Some(previous) = previous.filter(|previous| !is_partial(previous)) {
             self.0.insert(table, previous);
         }
     }
@@ -28,7 +28,7 @@ impl FullRuns {
     pub fn around(&self, artifact: &Artifact, last: &HashMap<String, RunRecord>) -> HashMap<String, RunRecord> {
         let size = |name: &String| {
             let run = last.get(name)?;
-            let run = if is_by_prefix(run) { self.0.get(name)? } else { run };
+            let run = if is_partial(run) { self.0.get(name)? } else { run };
             let (windows, rows_in, rows_out) = (run.windows.clone(), run.rows_in, run.rows_out);
             Some((name.clone(), RunRecord { windows, rows_in, rows_out, ..RunRecord::default() }))
         };
@@ -36,8 +36,8 @@ impl FullRuns {
     }
 }
 
-fn is_by_prefix(run: &RunRecord) -> bool {
-    run.path.starts_with(PREFIX_LABEL)
+fn is_partial(run: &RunRecord) -> bool {
+    run.path.starts_with(PREFIX_LABEL) || (run.path.starts_with(DELTA_LABEL) && !run.windows.is_empty())
 }
 
 /// Whether a run of these windows (`None`: of a table without any) surely reads few rows; `last` has the last run of each table by
@@ -76,7 +76,8 @@ pub fn is_small_with_deltas(state: Option<&DeltaState>, windows: &RangeSet, has_
 }
 
 /// Rows of `windows` if they are like those of an earlier run; `None` if that says nothing.
-fn expected(run: &RunRecord, rows: u64, windows: &RangeSet) -> Option<u128> {
+#[must_use]
+pub fn expected(run: &RunRecord, rows: u64, windows: &RangeSet) -> Option<u128> {
     let had = length(&run.windows);
     (had > 0).then(|| u128::from(rows) * length(windows).div_ceil(had))
 }

@@ -67,7 +67,7 @@ impl ParallelRun {
         if !is_candidate(sql, work, refresh) {
             return Ok(None);
         }
-        let queries = evaluate::queries(work, lookback);
+        let queries = evaluate::queries(work, refresh, lookback);
         if queries.is_empty() || queries.len() > MAX_QUERIES {
             return Ok(None);
         }

@@ -145,6 +145,8 @@ mod tests {
             small: true,
             delta: None,
             key_layout: Vec::new(),
+            delta_windows: None,
+            published_windows: 0,
             inputs: Vec::new(),
         };
         let catalog = Catalog { tables: [old, new, other].into_iter().collect(), ..Catalog::default() };

@@ -64,9 +64,11 @@ impl InputDeltas {
 }
 
 /// The inputs with changes that count, each with its cursor. Change detection has found no window for the others.
+///
+/// In a table with windows, that may be because another input has lost the matching rows, so there all changes count.
 fn changed(work: &RunSpec) -> impl Iterator<Item = (&PinnedInput, &VersionMap)> {
     let with_cursor = work.inputs.iter().filter_map(|input| Some((input, input.since.as_ref()?)));
-    with_cursor.filter(|(input, since)| **since != input.version && !input.pending.is_empty())
+    with_cursor.filter(|(input, since)| **since != input.version && (work.ranges.is_some() || !input.pending.is_empty()))
 }
 
 /// The number of rows that were written to raw inputs since the cursors. Each has a sequence number, except in bulk loads.

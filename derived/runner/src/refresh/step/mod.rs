@@ -6,10 +6,14 @@
 //! - `plans` plans definitions, and caches the plans.
 //! - `changes` reads the changed rows of the inputs.
 //! - `inputs` serves these changes, and lookups, to the plan.
+//! - `windows` restricts a plan and its result to the run's windows.
+//! - `merge` applies the result to the parts of a merge.
 
 mod changes;
 mod inputs;
+mod merge;
 mod plans;
+mod windows;
 
 pub use inputs::RunInputs;
 pub use plans::{DeltaPlans, stamp_of};
@@ -20,12 +24,15 @@ use crate::materialize::weighted_delta::{Applied, StoredRows};
 use crate::run_spec::RunSpec;
 use crate::state::StoredState;
 use common::Result;
+use common::version::RangeSet;
 use datafusion::arrow::array::{BooleanArray, RecordBatch};
 use datafusion::arrow::compute::filter_record_batch;
 use datafusion::execution::session_state::SessionState;
 use delta::{Abandoned, Budget, DeltaPlan};
+use merge::MergeStep;
 use protocol::catalog::RunRecord;
 use query::enable_fast_path;
+use windows::RunWindows;
 
 /// The start of [`RunRecord::path`] for a run by delta.
 pub const PATH_LABEL: &str = "delta";
@@ -50,6 +57,8 @@ pub struct Attempt<'a> {
     pub base: &'a TargetSnapshot<'a>,
     /// The run. Each input has a cursor, at which the table's state is valid for `plan`.
     pub work: &'a RunSpec,
+    /// Its [lookback](crate::compute::lookback) range.
+    pub lookback: &'a RangeSet,
     /// The definition's plan.
     pub plan: &'a DeltaPlan,
     /// Limits the rows that it reads.
@@ -91,9 +100,9 @@ impl Attempt<'_> {
 
     async fn step(&self, session: &SessionState, inputs: &RunInputs, record: &mut RunRecord) -> Result<Result<Stepped, String>> {
         let state = StoredState::new(self.base);
-        let mut stored = StoredRows::of(self.base);
+        let mut stored = (StoredRows::of(self.base), MergeStep::of(self.base, self.work));
         let stepped = self.edits(session, inputs, &state, &mut stored, record).await;
-        record.rows_in += state.rows_read() + stored.rows_read();
+        record.rows_in += state.rows_read() + stored.0.rows_read() + stored.1.as_ref().map_or(0, MergeStep::rows_read);
         Ok(stepped.map_err(|abandoned| self.explain(&abandoned)))
     }
 
@@ -102,22 +111,28 @@ impl Attempt<'_> {
         session: &SessionState,
         inputs: &RunInputs,
         state: &StoredState<'_>,
-        stored: &mut StoredRows<'_>,
+        (stored, merge): &mut (StoredRows<'_>, Option<MergeStep<'_>>),
         record: &RunRecord,
     ) -> Result<Stepped, Abandoned> {
         let mut session = session.clone();
         enable_fast_path(&mut session);
-        let step = self.plan.step(&session, inputs, state, Budget { rows: self.costs.max_rows(), bytes: self.max_bytes }).await?;
-        let weights = step.rows.weights();
+        let step = self.plan.open_step(&session, inputs, state, Budget { rows: self.costs.max_rows(), bytes: self.max_bytes }).await?;
+        let changes =
+            RunWindows::of(self.work, self.lookback).map_or_else(|| Ok(step.rows.clone()), |windows| windows.select(&step.rows))?;
+        let weights = changes.weights();
         if weights.iter().fold(0_u64, |sum, weight| sum.saturating_add(weight.unsigned_abs())) > MAX_DELTA_ROWS {
             return Err(Abandoned::OverBudget(format!("it would change more than {MAX_DELTA_ROWS} rows")));
         }
         let is_added: BooleanArray = weights.iter().map(|weight| Some(*weight > 0)).collect();
+        let rows = match merge {
+            Some(merge) => merge.apply(&step, &changes, record.started_at).await?,
+            None => stored.apply(self.work, &changes, record.started_at).await?,
+        };
         Ok(Stepped {
             images: inputs.deltas.images,
-            added: filter_record_batch(step.rows.batch(), &is_added)?,
-            rows: stored.apply(self.work, &step.rows, record.started_at).await?,
-            state: state.edits(&step.state, record.started_at),
+            added: filter_record_batch(changes.batch(), &is_added)?,
+            rows,
+            state: state.edits(&step.finish()?.state, record.started_at),
         })
     }
 

@@ -1,9 +1,12 @@
 //! Delta plans of definitions, and a cache of them. Planning costs more than a small delta.
 
+use super::merge::routine_lookup;
+use super::windows::RunWindows;
 use crate::run_spec::RunSpec;
 use crate::window_query::window_plan;
 use common::Result;
 use common::ids::{SchemaVersion, TableId};
+use common::version::RangeSet;
 use datafusion::execution::session_state::SessionState;
 use delta::{DeltaPlan, Unsupported};
 use parking_lot::Mutex;
@@ -24,6 +27,9 @@ struct PlanKey {
     sql: String,
     version: SqlVersion,
     inputs: Vec<(TableId, SchemaVersion)>,
+    fingerprint: String,
+    /// The run's windows, and its lookback range.
+    windows: (RangeSet, RangeSet),
 }
 
 /// The plans that this process used last.
@@ -38,13 +44,13 @@ impl DeltaPlans {
     ///
     /// # Errors
     /// As [`Self::fresh`].
-    pub async fn cached(&self, session: &SessionState, work: &RunSpec) -> Result<Planned> {
-        let key = key_of(work);
+    pub async fn cached(&self, session: &SessionState, work: &RunSpec, lookback: &RangeSet) -> Result<Planned> {
+        let key = key_of(work, lookback);
         let found =
             self.cached.lock().iter().find(|(table, known, _)| *table == work.table.id && *known == key).map(|entry| entry.2.clone());
         match found {
             Some(planned) => Ok(self.keep(work, key, planned)),
-            None => self.fresh(session, work).await,
+            None => self.fresh(session, work, lookback).await,
         }
     }
 
@@ -52,9 +58,19 @@ impl DeltaPlans {
     ///
     /// # Errors
     /// `InvalidArgument` if the SQL cannot be planned.
-    pub async fn fresh(&self, session: &SessionState, work: &RunSpec) -> Result<Planned> {
-        let optimized = session.optimize(&window_plan::plan(session, &work.artifact.sql).await?).map_err(|e| from_datafusion(&e))?;
-        Ok(self.keep(work, key_of(work), DeltaPlan::of(&optimized, session).map(Arc::new)))
+    pub async fn fresh(&self, session: &SessionState, work: &RunSpec, lookback: &RangeSet) -> Result<Planned> {
+        let Some(query) = work.single_query(lookback) else { return Ok(Err(Unsupported("each of its windows has its own query".into()))) };
+        let plan = window_plan::plan(session, &query.sql).await?;
+        let plan = window_plan::restrict_inputs(plan, &window_plan::restrictions(work, query.windows))?;
+        let optimized = session.optimize(&plan).map_err(|e| from_datafusion(&e))?;
+        let planned = DeltaPlan::of(&optimized, session).map(|plan| {
+            let plan = plan.with_result_lookup(routine_lookup(&work.artifact, optimized.schema().as_arrow()));
+            Arc::new(match RunWindows::of(work, lookback) {
+                Some(windows) => windows.plan(plan, work),
+                None => plan,
+            })
+        });
+        Ok(self.keep(work, key_of(work, lookback), planned))
     }
 
     fn keep(&self, work: &RunSpec, key: PlanKey, planned: Planned) -> Planned {
@@ -68,9 +84,10 @@ impl DeltaPlans {
     }
 }
 
-fn key_of(work: &RunSpec) -> PlanKey {
+fn key_of(work: &RunSpec, lookback: &RangeSet) -> PlanKey {
     let inputs = work.inputs.iter().map(|input| (input.table.id, input.table.schema_version)).collect();
-    PlanKey { sql: work.artifact.sql.clone(), version: work.artifact.sql_version, inputs }
+    let (fingerprint, windows) = (work.fingerprint.clone(), (work.windows(), lookback.clone()));
+    PlanKey { sql: work.artifact.sql.clone(), version: work.artifact.sql_version, inputs, fingerprint, windows }
 }
 
 /// The stamp of a plan in the catalog, where 0 stands for none.
