@@ -3,6 +3,7 @@
 mod changes;
 mod deployment;
 mod grants;
+mod indexes;
 mod leaks;
 mod lineage;
 mod shop;
