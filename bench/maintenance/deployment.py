@@ -199,7 +199,9 @@ class Deployment:
     def rebuild_in_duckdb(self, table: str) -> float:
         """Returns the CPU time."""
         started = time.process_time()
-        self.duckdb.execute(f"create schema if not exists {table.partition('.')[0]}; create or replace table {table} as {self.queries[table]}")
+        self.duckdb.execute(
+            f"create schema if not exists {table.partition('.')[0]}; create or replace table {table} as {self.queries[table]}"
+        )
         return time.process_time() - started
 
     def check(self, table: str) -> float:

@@ -8,13 +8,23 @@ from typing import Any
 
 from tpch import report
 
-from .deployment import Build, Change, Cost, Deployment, Target, mean, show_indexes, started
+from .deployment import (
+    Build,
+    Change,
+    Cost,
+    Deployment,
+    Target,
+    mean,
+    show_indexes,
+    started,
+)
 
 EVENTS_PER_USER = 20
 JOINED = "raw.events e join raw.users u on e.user_id = u.user_id"
 QUERIES = {
     "app.user_sums": "select user_id, count(*) as events, sum(cents) as cents from raw.events group by 1",
-    "app.day_sums": "select at::date as day, kind, sum(cents) as cents, avg(score) as score, max(cents) as top from raw.events group by 1, 2",
+    "app.day_sums": "select at::date as day, kind, sum(cents) as cents, avg(score) as score, max(cents) as top"
+    " from raw.events group by 1, 2",
     "app.day_users": "select at::date as day, count(distinct user_id) as users from raw.events group by 1",
     "app.enriched": f"select e.id, e.at, e.cents, u.country from {JOINED}",
     "app.country_sums": f"select u.country, count(*) as events, sum(e.cents) as cents from {JOINED} group by 1",
@@ -35,7 +45,8 @@ def load(stele: Deployment, rows: int) -> None:
         "raw.events",
         ["id"],
         f"select n as id, n % {users} as user_id, timestamp '2026-01-01' + to_seconds(n * 2592000 // {rows}) as at,"
-        f" 'k' || n // {users} % 4 as kind, (hash(n) % 10000)::bigint as cents, (hash(n, 1) % 1000)::double / 7 as score from range({rows}) t(n)",
+        f" 'k' || n // {users} % 4 as kind, (hash(n) % 10000)::bigint as cents, (hash(n, 1) % 1000)::double / 7 as score"
+        f" from range({rows}) t(n)",
     )
 
 
@@ -67,7 +78,9 @@ def measure(build: Build, parent: Path | None, rows: int, repeats: int) -> Measu
             report.progress(f"{rows:,} rows, change {n + 1}")
             # A purchase, which every table reads. It moves to another user, who becomes one of the top ten.
             event = f"id = {rows // EVENTS_PER_USER * 17 + 31 * n}"
-            changes["event"].append(stele.change(partial(stele.update, "raw.events", "cents = cents + 200000, user_id = user_id + 1", event)))
+            changes["event"].append(
+                stele.change(partial(stele.update, "raw.events", "cents = cents + 200000, user_id = user_id + 1", event))
+            )
             changes["user"].append(stele.change(partial(stele.update, "raw.users", "country = 'moved'", f"user_id = {7 + n}")))
         return Measured(builds, changes, {table: stele.check(table) for table in QUERIES} if repeats else {}, stele.indexes())
 

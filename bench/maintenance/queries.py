@@ -7,13 +7,23 @@ from pathlib import Path
 from tpch import report
 from tpch.dataset import KEYS, Dataset, literal
 
-from .deployment import Build, Change, Cost, Deployment, Target, mean, show_indexes, started
+from .deployment import (
+    Build,
+    Change,
+    Cost,
+    Deployment,
+    Target,
+    mean,
+    show_indexes,
+    started,
+)
 
 CHANGES = ("ten", "some", "all")
 TITLES = {"ten": "10 orders", "some": "0.1% of the orders", "all": "All orders"}
 # Each query that reads orders or lines reads one of these columns.
 ORDER = "o_custkey = o_custkey % {customers} + 1, o_totalprice = o_totalprice + 1, o_orderdate = o_orderdate + 1"
-LINE = "l_quantity = l_quantity % 50 + 1, l_extendedprice = l_extendedprice + 1, l_shipdate = l_shipdate + 1, l_receiptdate = l_receiptdate + 1"
+LINE = "l_quantity = l_quantity % 50 + 1, l_extendedprice = l_extendedprice + 1"
+LINE += ", l_shipdate = l_shipdate + 1, l_receiptdate = l_receiptdate + 1"
 
 
 @dataclass
@@ -27,7 +37,9 @@ def change(stele: Deployment, dataset: Dataset, kind: str) -> Change:
     """The changed orders are scattered over all keys."""
     rows = {table.name: table.rows for table in dataset.tables}
     count = {"ten": 10, "some": rows["orders"] // 1000, "all": rows["orders"]}[kind]
-    stele.duckdb.execute(f"create or replace table chosen as select o_orderkey from tpch.orders order by hash(o_orderkey, {count}) limit {count}")
+    stele.duckdb.execute(
+        f"create or replace table chosen as select o_orderkey from tpch.orders order by hash(o_orderkey, {count}) limit {count}"
+    )
 
     def write() -> None:
         stele.update("tpch.orders", ORDER.format(customers=rows["customer"]), "o_orderkey in (from chosen)")
@@ -69,13 +81,22 @@ def show(kind: str, found: Measured, baseline: Measured) -> list[Target]:
     return [(f"TPC-H, {TITLES[kind].lower()}: CPU ÷ rebuild, geometric mean", mean(list(cpu.values())), 0.05 if kind == "some" else 1.3)]
 
 
-def run(build: Build, baseline: Build, parent: Path | None, data: Path, numbers: Sequence[int] | None, kinds: Sequence[str]) -> list[Target]:
+def run(
+    build: Build, baseline: Build, parent: Path | None, data: Path, numbers: Sequence[int] | None, kinds: Sequence[str]
+) -> list[Target]:
     dataset = Dataset.open(data)
     # A table needs a name for each column.
-    named = {number: sql.replace("sum(l_quantity)\nFROM", "sum(l_quantity) as quantity\nFROM") for number, sql in dataset.select(numbers).items()}
+    named = {
+        number: sql.replace("sum(l_quantity)\nFROM", "sum(l_quantity) as quantity\nFROM") for number, sql in dataset.select(numbers).items()
+    }
     queries = {f"app.q{number:02}": sql for number, sql in named.items()}
     found, before = measure(build, parent, dataset, queries, kinds, True), measure(baseline, parent, dataset, queries, kinds, False)
     targets = [target for kind in kinds for target in show(kind, found, before)]
-    line = [f"{found.build.cpu_seconds:.1f}", f"{before.build.cpu_seconds:.1f}", len(found.build.runs), f"{found.build.total('state_bytes'):,}"]
+    line = [
+        f"{found.build.cpu_seconds:.1f}",
+        f"{before.build.cpu_seconds:.1f}",
+        len(found.build.runs),
+        f"{found.build.total('state_bytes'):,}",
+    ]
     report.table(f"First build at scale factor {dataset.scale:g}", ["CPU, s", "Baseline, s", "Runs", "State, bytes"], [line])
     return [*targets, ("First build of TPC-H ÷ baseline, CPU", found.build.cpu_seconds / before.build.cpu_seconds, 1.5)]

@@ -42,6 +42,8 @@ def measure(build: Build, parent: Path | None, count: int) -> tuple[Cost, Cost, 
 def run(build: Build, baseline: Build, parent: Path | None, count: int) -> list[Target]:
     (*found, duckdb_seconds), (*before, _) = measure(build, parent, count), measure(baseline, parent, count)
     cases = list(zip(["First build", "One changed row"], found, before, strict=True))
-    lines = [[name, f"{now.cpu_seconds:.1f}", f"{then.cpu_seconds:.1f}", f"{duckdb_seconds:.1f}", len(now.runs)] for name, now, then in cases]
+    lines = [
+        [name, f"{now.cpu_seconds:.1f}", f"{then.cpu_seconds:.1f}", f"{duckdb_seconds:.1f}", len(now.runs)] for name, now, then in cases
+    ]
     report.table(f"{count:,} small tables", ["Work", "CPU, s", "Baseline, s", "DuckDB's rebuild, s", "Runs"], lines)
     return [(f"Small tables, {name.lower()}: CPU ÷ baseline", now.cpu_seconds / then.cpu_seconds, 1.1) for name, now, then in cases]

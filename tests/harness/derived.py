@@ -42,7 +42,8 @@ def settle(rest: Rest, seconds: float = 300) -> dict[str, Any]:
 
 
 def _has_failed(status: Spec) -> bool:
-    return status["state"] != "paused" and bool(status["failures"] or status.get("broken"))
+    """A failure without an attempt has its cause outside the run, which is repeated."""
+    return status["state"] != "paused" and bool(status.get("broken") or any(failure["attempts"] for failure in status["failures"]))
 
 
 @contextmanager

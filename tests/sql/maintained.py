@@ -35,7 +35,11 @@ def main() -> int:
                 problems += 1
                 print(problem, flush=True)
             paths += history.mirror.paths
-    print(f"{problems} problems in {paths.total()} runs:", *(f"{variant}, {path}: {n}" for (variant, path), n in sorted(paths.items())), sep="\n  ")
+    print(
+        f"{problems} problems in {paths.total()} runs:",
+        *(f"{variant}, {path}: {n}" for (variant, path), n in sorted(paths.items())),
+        sep="\n  ",
+    )
     return int(problems > 0)
 
 

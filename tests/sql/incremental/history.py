@@ -71,7 +71,9 @@ class History:
         mirror, rng = self.mirror, self.rng
         self.load()
         refused = self.refusals(definitions)
-        yield from (f"seed {self.seed}: {one.name} is refused: {refused[one.name]}\n    {one.sql}" for one in definitions if one.name in refused)
+        yield from (
+            f"seed {self.seed}: {one.name} is refused: {refused[one.name]}\n    {one.sql}" for one in definitions if one.name in refused
+        )
         problems = mirror.deploy(one for one in definitions if one.name not in refused)
         for step in range(steps + 1):
             yield from (f"seed {self.seed}, step {step}: {problem}" for problem in problems)

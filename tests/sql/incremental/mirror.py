@@ -130,7 +130,9 @@ class Mirror:
     def copy_to_duckdb(self, name: str) -> None:
         table = self.tables[name]
         self._duckdb.execute(f"delete from {self.name}.{name}")
-        rows = [", ".join("null" if row.get(column) is None else f"'{row[column]}'" for column in table.types) for row in table.rows.values()]
+        rows = [
+            ", ".join("null" if row.get(column) is None else f"'{row[column]}'" for column in table.types) for row in table.rows.values()
+        ]
         if rows:
             self._duckdb.execute(f"insert into {self.name}.{name} values ({'), ('.join(rows)})")
 
@@ -215,8 +217,9 @@ class Mirror:
         if has_run:
             request = {"sql": self._sql(one.meaning or one.sql, next(iter(self.modes))), "sql_version": 2}
             found[f"a fresh evaluation of {one.name}"] = bag(self.rest.post("/v1/sql", request)["rows"])
+        paths = {name: self.status[name]["last_run"]["path"] for name in names}
         return [
-            f"compared with DuckDB, {name} {difference(expected, rows)} (path '{self.status.get(name, {}).get('last_run', {}).get('path')}')"
+            f"compared with DuckDB, {name} {difference(expected, rows)} (path '{paths.get(name)}')"
             for name, rows in found.items()
             if rows != expected
         ]

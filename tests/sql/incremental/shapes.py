@@ -67,7 +67,9 @@ class Shapes:
             return Definition(self.name, f"select {columns} from {self.relation(size)} t")
         if self.rng.random() < 0.2:
             key = self.pick(["k", "s"])
-            sql = f"select {key}, avg({self.pick(['x', 'f', 'n'])}) as mean, count(*) as size from {self.relation(size - 1)} t group by {key}"
+            sql = (
+                f"select {key}, avg({self.pick(['x', 'f', 'n'])}) as mean, count(*) as size from {self.relation(size - 1)} t group by {key}"
+            )
             return Definition(self.name, sql, {"key": {"unique": [key]}} if self.rng.random() < 0.5 else {})
         columns = ", ".join(self.rng.sample(list(TYPES), self.rng.randint(2, len(TYPES))))
         return Definition(self.name, f"select {columns} from {self.relation(size)} t")
