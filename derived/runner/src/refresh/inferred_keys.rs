@@ -3,7 +3,7 @@
 //! The result equals that of a rebuild. A table that is [laid out](super::key_layout) by its key reads only the stored rows of the dirty
 //! keys. Any other table finds them with a scan of its own rows.
 
-use super::key_layout::{infer, is_lossless, may_infer};
+use super::key_layout::{infer, is_exact, may_infer};
 use super::method::{Refresh, Size};
 use super::whole::Whole;
 use crate::encode::{KeyHash, Output, TypedColumn};
@@ -139,7 +139,7 @@ impl InferredKeys {
 fn positions(work: &RunSpec, plan: &LogicalPlan, key: &[String]) -> Option<Vec<usize>> {
     let position = |name: &String| {
         let (at, column) = work.artifact.columns.iter().enumerate().find(|(_, column)| column.name == *name)?;
-        is_lossless(plan.schema().fields().get(at)?.data_type(), column.ty).then_some(at)
+        is_exact(plan.schema().fields().get(at)?, column.ty).then_some(at)
     };
     key.iter().map(position).collect()
 }

@@ -3,22 +3,26 @@
 //! A table gets its layout in its first run, and its window record stores it. The layout never changes afterwards, because new row keys
 //! would reach change feeds and exports as changes of all rows. It only groups rows, so it stays right when its columns stop being unique.
 
+use crate::encode::{KeyHash, TypedColumn, type_of};
 use crate::materialize::snapshot::TargetSnapshot;
-use crate::run_spec::RunSpec;
+use crate::run_spec::{PinnedInput, RunSpec};
 use crate::window_query::window_plan::{self, name_of};
+use cluster_client::Cluster;
 use common::Result;
 use common::ids::Seq;
 use common::key::KeyRange;
 use common::schema::{Table, TableKind};
-use common::value::ValueType;
+use common::value::{ValueType, is_uuid};
 use common::version::RangeSet;
-use datafusion::arrow::datatypes::{DataType, TimeUnit};
+use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::datatypes::{DataType, Field, TimeUnit};
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{LogicalPlan, TableScan};
 use derived::artifact::{Artifact, Strategy};
 use derived::compile::TIE_PART;
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 
 /// The work with its [`RunSpec::key_layout`]: that of the stored rows, or the inferred key in the table's first run.
 ///
@@ -47,6 +51,33 @@ pub async fn stored(table: &TargetSnapshot<'_>) -> Result<Vec<String>> {
     Ok(records.into_iter().max_by_key(|record| record.run).map(|record| record.key_layout).unwrap_or_default())
 }
 
+/// The layout of an input at its pin, by which a reader finds its rows without an index.
+pub(super) struct InputLayout {
+    table: Arc<Table>,
+    columns: Vec<String>,
+}
+
+impl InputLayout {
+    /// `None` if the input has none.
+    pub async fn of(cluster: &Arc<Cluster>, input: &PinnedInput) -> Result<Option<Self>> {
+        let columns = stored(&TargetSnapshot { cluster, table: &input.table, version: input.version.lowest(&KeyRange::ALL) }).await?;
+        Ok((!columns.is_empty()).then(|| Self { table: input.table.clone(), columns }))
+    }
+
+    /// Whether keys of these columns tell where their rows are.
+    pub fn serves(&self, columns: &[String]) -> bool {
+        self.columns.iter().all(|column| columns.contains(column))
+    }
+
+    /// The sorted key ranges of some keys, which have one array for each of the `columns` that it [serves](Self::serves).
+    pub fn ranges(&self, columns: &[String], keys: &[ArrayRef]) -> Result<Vec<KeyRange>> {
+        let own = self.columns.iter().filter_map(|name| Some((name, &keys[columns.iter().position(|column| column == name)?])));
+        let typed = own.map(|(name, keys)| TypedColumn::cast(keys, type_of(&self.table, name)?, 1)).collect::<Result<Vec<_>>>()?;
+        let hashes: BTreeSet<_> = (0..keys.first().map_or(0, |keys| keys.len())).map(|row| KeyHash::of_row(&typed, row)).collect();
+        hashes.into_iter().map(|hash| hash.range(&self.table)).collect()
+    }
+}
+
 /// Whether a definition is plain SQL that is replaced as a whole.
 pub(super) fn may_infer(artifact: &Artifact) -> bool {
     let has_no_key = matches!(artifact.spec.key.as_slice(), [part] if part.name == TIE_PART && part.hidden);
@@ -56,17 +87,15 @@ pub(super) fn may_infer(artifact: &Artifact) -> bool {
 /// The columns that identify a row of `plan`, which is the definition's SQL. `None` if none are known, or if it has a single row.
 pub(super) async fn infer(base: &TargetSnapshot<'_>, plan: &LogicalPlan, work: &RunSpec) -> Result<Option<Vec<String>>> {
     let columns = &work.artifact.columns;
-    let usable = |at: usize| columns.get(at).is_some_and(|column| is_lossless(plan.schema().field(at).data_type(), column.ty));
+    let usable = |at: usize| columns.get(at).is_some_and(|column| is_exact(plan.schema().field(at), column.ty));
     let find = |keys: &HashMap<&str, Vec<String>>| {
         delta::keys::unique_key(plan, &|scan: &TableScan| keys.get(name_of(&scan.table_name).as_str()).cloned(), &usable)
     };
     let mut keys: HashMap<_, _> = work.inputs.iter().filter_map(|i| Some((i.table.name.as_str(), declared_key(&i.table)?))).collect();
     let mut found = find(&keys);
     if found.is_none() {
-        for input in work.inputs.iter().filter(|input| is_keyless(&input.table)) {
-            let version = input.version.lowest(&KeyRange::ALL);
-            let layout = stored(&TargetSnapshot { cluster: base.cluster, table: &input.table, version }).await?;
-            keys.extend((!layout.is_empty()).then_some((input.table.name.as_str(), layout)));
+        for input in &work.inputs {
+            keys.extend(InputLayout::of(base.cluster, input).await?.map(|layout| (input.table.name.as_str(), layout.columns)));
         }
         found = find(&keys);
     }
@@ -86,6 +115,11 @@ pub(super) fn is_lossless(from: &DataType, to: ValueType) -> bool {
         ValueType::Decimal { scale, .. } => matches!(from, DataType::Decimal128(_, own) if i16::from(*own) == i16::from(scale)),
         _ => false,
     }
+}
+
+/// As [`is_lossless`], for a result column. SQL holds UUIDs as text of one form.
+pub(super) fn is_exact(from: &Field, to: ValueType) -> bool {
+    is_lossless(from.data_type(), to) || (to == ValueType::Uuid && is_uuid(from))
 }
 
 fn is_keyless(table: &Table) -> bool {

@@ -1,8 +1,7 @@
 //! Refresh methods: a run goes in, and the [`Method`] by which it computes and replaces rows comes out.
 //!
 //! `choice` is the only module that lists the methods, and `policy` has its cost model, to which `window_policy` adds that of windows.
-//! `step` applies a delta. Every other method
-//! recomputes rows from the SQL, behind the interface in `method`:
+//! `step` applies a delta. Every other method recomputes rows from the SQL, behind the interface in `method`:
 //!
 //! - `prefixes`: the rows whose first key part a change can reach.
 //! - `windows`: all rows of some windows.

@@ -1,5 +1,7 @@
 //! Refresh by key for tables without windows, and affected-window queries for lookups. The result always equals a rebuild.
 
+mod inferred;
+
 use super::harness::{Event, World, size};
 use crate::status::report::RunStatus;
 use rand::rngs::StdRng;

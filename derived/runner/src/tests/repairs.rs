@@ -2,6 +2,7 @@
 
 mod prefixes;
 mod upgrades;
+mod window_deltas;
 
 use super::harness::{COUNTS, DEADLINE, World, days, size};
 use crate::materialize::snapshot::TargetSnapshot;

@@ -20,6 +20,7 @@ use cluster_client::rows::ranges::intersection;
 use cluster_client::{Cluster, TableSample, TabletScan, with_rows_examined};
 use common::Result;
 use common::ids::Seq;
+use common::key::KeyRange;
 use common::predicate::{KeySet, Predicate, Test};
 use common::row::ReadSpec;
 use common::schema::{Table, TableKind};
@@ -125,8 +126,7 @@ impl KeyedReader {
         }
         let stop_at = self.rows_read().saturating_add(max_rows);
         let pushed = PushedFilters::of(table, &filters.iter().collect::<Vec<_>>());
-        let spec = ReadSpec { ranges: pushed.ranges(table)?, event_time: pushed.event_time(), ..ReadSpec::default() };
-        let mut scan = TabletScan { columns: output.to_vec(), spec, predicates: pushed.predicates(), ..TabletScan::default() };
+        let mut scan = self.scan(&pushed, output)?;
         let limit = seek_limit(self.table_rows(), ROWS_PER_CANDIDATE).min(max_rows);
         match self.paths.ranges(columns, keys, limit).await? {
             Some(ranges) => scan.spec.ranges = intersection(ranges, scan.spec.ranges),
@@ -135,6 +135,27 @@ impl KeyedReader {
             None => filter_by_keys(&mut scan, table, columns, keys),
         }
         self.read(scan, stop_at).await
+    }
+
+    /// As [`Self::lookup`], for the rows in some sorted key ranges of a table that has a version.
+    ///
+    /// # Errors
+    /// Those of a tablet scan.
+    pub async fn seek(
+        &self,
+        ranges: Vec<KeyRange>,
+        output: &[String],
+        filters: &[Expr],
+        max_rows: u64,
+    ) -> Result<Option<Vec<RecordBatch>>> {
+        let mut scan = self.scan(&PushedFilters::of(&self.paths.table, &filters.iter().collect::<Vec<_>>()), output)?;
+        scan.spec.ranges = intersection(ranges, scan.spec.ranges);
+        self.read(scan, self.rows_read().saturating_add(max_rows)).await
+    }
+
+    fn scan(&self, pushed: &PushedFilters, output: &[String]) -> Result<TabletScan> {
+        let spec = ReadSpec { ranges: pushed.ranges(&self.paths.table)?, event_time: pushed.event_time(), ..ReadSpec::default() };
+        Ok(TabletScan { columns: output.to_vec(), spec, predicates: pushed.predicates(), ..TabletScan::default() })
     }
 
     async fn read(&self, mut scan: TabletScan, stop_at: u64) -> Result<Option<Vec<RecordBatch>>> {

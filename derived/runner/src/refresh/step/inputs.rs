@@ -1,6 +1,7 @@
 //! The input tables of a step: their changes in memory, and keyed reads at the run's pins.
 
 use super::changes::InputDeltas;
+use crate::refresh::key_layout::InputLayout;
 use crate::run_spec::RunSpec;
 use async_trait::async_trait;
 use cluster_client::Cluster;
@@ -8,7 +9,7 @@ use common::{Error, ErrorKind, Result};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::Schema;
 use delta::{Abandoned, Access, AccessPaths, Inputs, Lookup, Path, Weighted};
-use futures::future::{join_all, try_join_all};
+use futures::future::{join_all, try_join, try_join_all};
 use parking_lot::Mutex;
 use query::keyed::{self, KeyedReader};
 use std::collections::BTreeMap;
@@ -17,24 +18,29 @@ use std::sync::Arc;
 /// The inputs of one run.
 pub struct RunInputs {
     readers: BTreeMap<String, KeyedReader>,
+    /// The inputs that are stored by an inferred key.
+    layouts: BTreeMap<String, InputLayout>,
     pub(super) deltas: InputDeltas,
     /// The error of a lookup that may succeed later. Never locked across an await.
     outage: Mutex<Option<Error>>,
 }
 
 impl RunInputs {
-    /// Asks the tablets of all inputs for their sizes.
+    /// Asks the tablets of all inputs for their sizes and layouts.
     ///
     /// # Errors
     /// `Unavailable` and the like.
     pub async fn open(cluster: &Arc<Cluster>, work: &RunSpec) -> Result<Self> {
         let requests: Vec<_> = work.inputs.iter().map(|input| cluster.status(&input.table)).collect();
+        let layouts: Vec<_> = work.inputs.iter().map(|input| InputLayout::of(cluster, input)).collect();
+        let (tablets, layouts) = try_join(try_join_all(requests), try_join_all(layouts)).await?;
+        let layouts = work.inputs.iter().zip(layouts).filter_map(|(input, layout)| Some((input.table.name.clone(), layout?))).collect();
         let mut readers = BTreeMap::new();
-        for (input, tablets) in work.inputs.iter().zip(try_join_all(requests).await?) {
+        for (input, tablets) in work.inputs.iter().zip(tablets) {
             readers
                 .insert(input.table.name.clone(), KeyedReader::new(cluster.clone(), input.table.clone(), input.version.clone(), tablets));
         }
-        Ok(Self { readers, deltas: InputDeltas::default(), outage: Mutex::default() })
+        Ok(Self { readers, layouts, deltas: InputDeltas::default(), outage: Mutex::default() })
     }
 
     /// The estimated rows of all inputs.
@@ -61,6 +67,10 @@ impl RunInputs {
         self.outage.lock().take().map_or(Ok(()), Err)
     }
 
+    fn layout(&self, table: &str, columns: &[String]) -> Option<&InputLayout> {
+        self.layouts.get(table).filter(|layout| layout.serves(columns))
+    }
+
     fn reader(&self, table: &str) -> Result<&KeyedReader, Abandoned> {
         self.readers.get(table).ok_or_else(|| Abandoned::Failed(format!("{table} is no input of the run")))
     }
@@ -69,6 +79,9 @@ impl RunInputs {
 impl AccessPaths for RunInputs {
     fn access(&self, table: &str, columns: &[String]) -> Access {
         let Some(reader) = self.readers.get(table) else { return Access { path: Path::Scan, rows_per_key: 1.0, table_rows: 0 } };
+        if self.layout(table, columns).is_some() {
+            return Access { path: Path::Key, rows_per_key: 1.0, table_rows: reader.table_rows() };
+        }
         let keyed::Access { path, rows_per_key, table_rows } = reader.access(columns);
         let path = match path {
             keyed::Path::Key => Path::Key,
@@ -88,7 +101,10 @@ impl Inputs for RunInputs {
 
     async fn lookup(&self, lookup: Lookup<'_>) -> Result<Option<Vec<RecordBatch>>, Abandoned> {
         let Lookup { table, columns, keys, output, filters, max_rows } = lookup;
-        let found = self.reader(table)?.lookup(columns, keys, output, filters, max_rows).await;
+        let found = match self.layout(table, columns) {
+            Some(layout) => self.reader(table)?.seek(layout.ranges(columns, keys)?, output, filters, max_rows).await,
+            None => self.reader(table)?.lookup(columns, keys, output, filters, max_rows).await,
+        };
         if let Some(error) = found.as_ref().err().filter(|e| matches!(e.kind, ErrorKind::Unavailable | ErrorKind::DeadlineExceeded)) {
             *self.outage.lock() = Some(error.clone());
         }

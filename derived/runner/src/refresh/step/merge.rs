@@ -11,7 +11,7 @@ use crate::materialize::snapshot::{MAX_KEYS, TargetSnapshot};
 use crate::materialize::stored_row::{StoredRow, value_in};
 use crate::materialize::weighted_delta::Applied;
 use crate::materialize::window_records::contains_time;
-use crate::refresh::key_layout::is_lossless;
+use crate::refresh::key_layout::is_exact;
 use crate::refresh::policy::MAX_DELTA_ROWS;
 use crate::run_spec::RunSpec;
 use bytes::Bytes;
@@ -158,15 +158,15 @@ fn lookup_columns(artifact: &Artifact, schema: &Schema) -> Vec<usize> {
     let daily = artifact.window.as_ref().filter(|w| w.date && is_one_day((w.windows.floor(Micros(0)), w.windows.next(Micros(0)))));
     let is_fixed = |name: &str| artifact.spec.unsalted_key().any(|part| part.name == name) || daily.is_some_and(|w| w.time_column == name);
     let columns = artifact.columns.iter().zip(schema.fields()).enumerate();
-    columns.filter(|(_, (column, field))| is_fixed(&column.name) && is_lossless(field.data_type(), column.ty)).map(|(at, _)| at).collect()
+    columns.filter(|(_, (column, field))| is_fixed(&column.name) && is_exact(field, column.ty)).map(|(at, _)| at).collect()
 }
 
 /// The result columns by which the steps of a merge look up rows even if they only add some; `None` if they do not.
 #[must_use]
 pub fn routine_lookup(artifact: &Artifact, schema: &Schema) -> Option<Vec<usize>> {
     let Strategy::Merge(rules) = &artifact.strategy else { return None };
-    let is_exact = |name: &str| matches!(artifact.spec.type_of(name), Some(ValueType::Int64 | ValueType::Decimal { .. }));
-    let is_summed = |name: &str| is_exact(name) && !artifact.sql_version.is_v1();
+    let is_number = |name: &str| matches!(artifact.spec.type_of(name), Some(ValueType::Int64 | ValueType::Decimal { .. }));
+    let is_summed = |name: &str| is_number(name) && !artifact.sql_version.is_v1();
     let needs_rows = rules.columns.iter().any(|c| c.rule.needs_order() || (c.rule == Rule::Sum && !is_summed(&c.name)));
     needs_rows.then(|| lookup_columns(artifact, schema))
 }
