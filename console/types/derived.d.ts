@@ -50,6 +50,7 @@ interface DerivedStatus {
   running: { run: Int | null; runner: string | null; windows: Windows; reason: string | null; since: string } | null;
   backfill: DerivedBackfill | null;
   failures: { windows: Windows; attempts: number; given_up?: boolean; at: string; error: string }[];
+  last_run?: { path: string } | null;
   broken: string | null;
   repair?: string;
   pod?: { state: string; name: string | null; message: string | null; since: string | null };
@@ -94,6 +95,7 @@ interface DerivedDetails {
   views: string[];
   readers: string[];
   reader_count: number;
+  refresh: { mode: string; has_deltas: boolean; rebuild_rows: Int | null; state_bytes: Int; index_bytes: Int };
   settings: {
     window: string | null;
     schedule: string | null;
@@ -150,6 +152,10 @@ interface DerivedRun extends DerivedCost {
   rows_in?: Int | null;
   rows_out?: Int | null;
   rows_changed?: Int | null;
+  estimated_rows?: Int | null;
+  rebuild_rows?: Int | null;
+  state_rows_changed?: Int | null;
+  state_bytes?: Int | null;
   inputs?: string[] | null;
   waited_for?: string[] | null;
   runner?: string | null;

@@ -10,6 +10,7 @@
 //! - `key_prefix`: whether a run may recompute only some values of the first key part.
 //! - `refresh`: the refresh mode, and what rules out deltas.
 //! - `strategy`: how rows get into the table.
+//! - `timing`: when runs start.
 //! - `format`: the versions of the document.
 //! - `revision`: artifacts of earlier releases, and their defects.
 
@@ -23,27 +24,27 @@ mod refresh;
 pub mod retained_history;
 mod revision;
 mod strategy;
+mod timing;
 
 pub use dev_state::DevState;
 pub use format::FORMAT;
 pub(crate) use format::{first_sql_version, format_of};
-pub use refresh::RefreshMode;
+pub use refresh::{DeltaSupport, RefreshMode, RefreshStatus};
 pub use revision::{Defect, REVISION, Review, is_outdated};
 pub use strategy::Strategy;
 pub(crate) use strategy::has_history;
+pub use timing::Timing;
 
 use crate::analysis::bounds::Reach;
 use crate::analysis::lineage::ColumnRef;
 use crate::definition::row_test::RowTest;
 use crate::definition::{Need, OnChange};
-use crate::time::schedule::Schedule;
 use crate::time::window::Windows;
 use common::schema::TableSpec;
 use common::time::{Micros, TimeRange};
 use common::value::ValueType;
 use common::version::RangeSet;
 use common::{Error, Result};
-use protocol::catalog::PodResources;
 use retained_history::RetainedHistory;
 use serde::{Deserialize, Serialize};
 use sql_dialect::SqlVersion;
@@ -200,32 +201,6 @@ pub struct OutputWindow {
     /// Rows older than this are dropped; `None`: all stay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep: Option<Duration>,
-}
-
-/// When a table runs.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Timing {
-    /// Windows run before they are complete.
-    pub eager: bool,
-    /// Least time between two runs.
-    pub min_interval: Option<Duration>,
-    /// Least time between two repairs of complete windows.
-    pub repair_interval: Option<Duration>,
-    /// Attempts after a failed one.
-    pub retries: u32,
-    /// A run that takes longer fails.
-    pub timeout: Option<Duration>,
-    /// Bytes of memory that a run may take; `None`: as the gateway's settings say.
-    #[serde(default)]
-    pub memory: Option<u64>,
-    /// How far behind the table may be before status calls it stale.
-    pub freshness: Option<Duration>,
-    /// Due work starts at these times only; `None`: as soon as it can.
-    #[serde(default)]
-    pub schedule: Option<Schedule>,
-    /// The resources of the table's own pod; `None` if gateways run it. [`protocol::catalog::Definition::pod`] reads this field.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub pod: Option<PodResources>,
 }
 
 /// One query of a run.

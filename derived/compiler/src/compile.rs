@@ -5,6 +5,7 @@
 //! - `output`, `column_type`: the columns and the row key of the target table.
 //! - `inputs`, `columns`, `keys`: the time range and columns read of each input, and whether its changes can be traced.
 //! - `append`, `self_reference`: rules for append tables without windows, and for tables that read themselves.
+//! - `deltas`: whether a definition has a delta plan.
 //! - `view`: rules for views.
 //! - `expectations`, `references`: data tests that need a query. `embedded_tests`: when they are part of the SQL.
 //! - `privacy`: propagation of privacy tags.
@@ -16,6 +17,7 @@ mod append;
 mod check;
 mod column_type;
 mod columns;
+mod deltas;
 mod embedded_tests;
 mod expectations;
 mod fingerprint;
@@ -30,6 +32,7 @@ mod self_reference;
 mod session;
 mod view;
 
+pub use deltas::delta_support;
 pub use output::TIE_PART;
 pub use session::NewSession;
 
@@ -44,7 +47,7 @@ pub(crate) use session::{ParsedSql, Planner};
 
 use crate::analysis::bounds::{BoundsRequest, Reach, reaches};
 use crate::analysis::lineage::{self, ColumnRef, Lineage};
-use crate::artifact::{Artifact, OutputWindow, REVISION, Strategy, Timing, format_of};
+use crate::artifact::{Artifact, DeltaSupport, OutputWindow, REVISION, RefreshMode, Strategy, Timing, format_of};
 use crate::definition::problem::{KeyError, Problem};
 use crate::definition::{Definition, Late, Meaning, StrategySpec};
 use crate::time::window::Windows;
@@ -227,6 +230,12 @@ impl Draft {
             trial: None,
         };
         artifact.fingerprint = fingerprint::of(&artifact, deciding).map_err(in_sql)?;
+        if artifact.refresh == RefreshMode::Incremental {
+            let inputs: Vec<_> = reads.iter().map(|input| &input.table).collect();
+            if let DeltaSupport::Impossible(why) = deltas::analyze(planner, &artifact, &inputs).map_err(in_sql)? {
+                return Err(("refresh", format!("refresh: the table cannot be incremental, as {why}: change that, or write `auto`")));
+            }
+        }
         Ok((artifact, tags))
     }
 

@@ -90,7 +90,7 @@ pub struct Definition {
     /// How computed rows are written to the table. Default: `replace`.
     #[serde(default)]
     pub strategy: StrategySpec,
-    /// How the table follows the changes of its inputs. Changing it changes no row. Default: `auto`.
+    /// How the table follows the changes of its inputs. Changing it keeps the table and its fingerprint. Default: `auto`.
     #[serde(default)]
     pub refresh: RefreshMode,
     /// Divides the table into time windows, which are computed separately. Requires `time_column`.

@@ -7,8 +7,8 @@ use common::Result;
 use common::schema::Table;
 use common::time::Micros;
 use derived::Artifact;
-use derived::artifact::Strategy;
 use derived::artifact::data_tests::{AuditRecord, Verdict};
+use derived::artifact::{RefreshStatus, Strategy};
 use derived::definition::Scd2Spec;
 use derived::definition::row_test::RowTest;
 use derived::time::window::WindowSpec;
@@ -50,8 +50,25 @@ pub struct DerivedDetails {
     reader_count: usize,
     /// When and how it runs.
     settings: DerivedSettings,
+    /// How it follows the changes of its inputs.
+    refresh: DerivedRefresh,
     /// Its windows. Null for a table without windows.
     timeline: Option<Timeline>,
+}
+
+/// The refresh method of a derived table. The path of each run says why it took another one.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct DerivedRefresh {
+    /// `auto`, `incremental` or `full`.
+    mode: String,
+    /// Whether its next run can be a delta.
+    has_deltas: bool,
+    /// The estimated rows that a rebuild reads. Null if the cost decides nothing.
+    rebuild_rows: Option<u64>,
+    /// The size of its hidden state.
+    state_bytes: u64,
+    /// The size of the indexes that its deltas read. Other tables may share them.
+    index_bytes: u64,
 }
 
 /// A column of a derived table.
@@ -154,10 +171,16 @@ pub fn describe(
     let tested = |test: &RowTest| audit.as_ref().is_some_and(|audit| audit.verdict(test) == Some(Verdict::Holds));
     let readers = graph.find(&definition.name).map(|at| graph.tables(&graph.nodes[at].readers)).unwrap_or_default();
     let frozen = derived::due::frozen(&artifact, catalog, now).union(&artifact.kept(&refresh.windows));
+    let RefreshStatus { has_deltas, rebuild_rows, state_bytes, index_bytes } =
+        refresh.delta.as_ref().map(|delta| RefreshStatus::of(catalog, delta)).unwrap_or_default();
     let input = |input: &derived::artifact::Input| DerivedInput {
         table: input.name.clone(),
         derived: catalog.definition(&input.name).is_some(),
-        why: input.why.clone(),
+        why: if has_deltas && artifact.window.is_none() {
+            "its changed rows, and those that other changes join".into()
+        } else {
+            input.why.clone()
+        },
     };
     Ok(DerivedDetails {
         state: state(catalog, definition, status.as_ref().map(|status| status.state.as_str())).to_owned(),
@@ -171,6 +194,7 @@ pub fn describe(
         readers: readers.iter().take(MAX_READERS).map(|reader| (*reader).to_owned()).collect(),
         reader_count: readers.len(),
         settings: settings(&artifact, now),
+        refresh: DerivedRefresh { mode: artifact.refresh.name().into(), has_deltas, rebuild_rows, state_bytes, index_bytes },
         timeline: artifact.window.as_ref().map(|window| timeline(&window.windows, refresh, status.as_ref(), &frozen, before, now)),
         status,
         status_age_ms,

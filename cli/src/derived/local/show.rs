@@ -11,10 +11,12 @@ use clap::{Args, Subcommand, ValueEnum};
 use common::schema::{ColumnNote, TableSpec};
 use common::time::Micros;
 use derived::Artifact;
+use derived::artifact::explain::{Refreshing, explain, explain_json, explain_with};
+use derived::compile::delta_support;
 use derived::definition::{Format, json_schema};
 use derived::project::NodeState;
 use derived::time::window::WindowSpec;
-use protocol::environment::PRODUCTION;
+use protocol::environment::{PRODUCTION, name_in};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -109,9 +111,10 @@ pub async fn run(command: ShowCommand) -> Result<ExitCode> {
         ShowCommand::Explain(args) => {
             let loaded = load(&args.dir, &args.env, &args.url).await?;
             let artifact = loaded.artifact(&args.table)?;
+            let refreshing = refreshing(&loaded, artifact, &args).await;
             match args.json {
-                true => println!("{}", serde_json::to_string_pretty(&derived::artifact::explain::explain_json(artifact))?),
-                false => print!("{}", derived::artifact::explain::explain(artifact)),
+                true => println!("{}", serde_json::to_string_pretty(&explain_json(artifact, &refreshing))?),
+                false => print!("{}", explain_with(artifact, &refreshing)),
             }
         }
         ShowCommand::Render { table, window } => {
@@ -121,6 +124,14 @@ pub async fn run(command: ShowCommand) -> Result<ExitCode> {
         ShowCommand::Schema { kind } => println!("{}", serde_json::to_string_pretty(&schema(kind))?),
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Whether the project's definition has deltas, and the status of the deployed table if a gateway answers.
+async fn refreshing(loaded: &LoadedProject, artifact: &Artifact, args: &TableArgs) -> Refreshing {
+    let inputs: Vec<_> = artifact.inputs.iter().filter_map(|input| loaded.compiled.table(&input.name, &loaded.cluster)).collect();
+    let support = delta_support(&query::session_without_tables, artifact, &inputs).unwrap_or_default();
+    let environment = if args.env == PRODUCTION { "" } else { &args.env };
+    Refreshing { support, status: deployed::refresh_status(&args.url, &name_in(environment, &artifact.name)).await }
 }
 
 async fn list(loaded: &LoadedProject, more: &CommonArgs) -> Result<()> {
@@ -192,7 +203,7 @@ fn describe(a: &Artifact) -> Value {
         "window": a.window.as_ref().map(|w| WindowSpec::from(w.windows.clone()).every), "time_column": a.window.as_ref().map(|w| &w.time_column),
         "unique": a.unique, "inputs": a.inputs.iter().map(|i| &i.name).collect::<Vec<_>>(), "columns": a.columns.iter().map(column).collect::<Vec<_>>(),
         "tests": a.tests.iter().map(ToString::to_string).collect::<Vec<_>>(), "warnings": a.warnings, "fingerprint": a.fingerprint,
-        "sql": a.source, "explain": derived::artifact::explain::explain(a),
+        "sql": a.source, "explain": explain(a),
     })
 }
 

@@ -121,6 +121,10 @@ fn describe(found: &Value) -> String {
     say("waited", texts(&ended["waited_for"]));
     say("path", text(&ended["path"]));
     say("read", format!("{} of {}", rows(&ended["rows_in"]), texts(&ended["inputs"])));
+    let estimates = [("estimated_rows", "a delta"), ("rebuild_rows", "a rebuild")].into_iter().filter(|(key, _)| ended[key].is_u64());
+    say("estimated", estimates.map(|(key, method)| format!("{} for {method}", rows(&ended[key]))).collect::<Vec<_>>().join(", "));
+    let state = ended["state_bytes"].as_u64().filter(|bytes| *bytes > 0);
+    say("state", state.map(|bytes| format!("{bytes} bytes; {} changed", rows(&ended["state_rows_changed"]))).unwrap_or_default());
     say("did not wait for", texts(&ended["mixed_with"]));
     // Among those that differ are rows that are gone.
     say("gave", format!("{}; {} differ from what was there", rows(&ended["rows_out"]), text(&ended["rows_changed"])));

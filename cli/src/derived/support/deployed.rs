@@ -2,9 +2,14 @@
 
 use crate::client::{Client, ErrorResponse, Unreachable, UrlArgs, made_by};
 use anyhow::Result;
+use derived::artifact::RefreshStatus;
+use reqwest::Method;
 use serde_json::{Map, Value};
 use std::path::Path;
+use std::time::Duration;
 
+/// How long a local command waits for the status of a table.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 /// What people ask of it.
 const KEYS: [&str; 6] = ["yaml", "source", "fingerprint", "applied_at", "applied_by", "paused"];
 
@@ -21,6 +26,13 @@ pub async fn deployed(url: &UrlArgs, table: &str, dir: &Path) -> Result<Option<V
         Err(e) if e.is::<Unreachable>() || e.downcast_ref::<ErrorResponse>().is_some_and(|r| r.status.as_u16() == 404) => Ok(None),
         Err(e) => Err(e),
     }
+}
+
+/// The state and index sizes of a table; `None` if no gateway tells them in time, which must not fail a local command.
+pub async fn refresh_status(url: &UrlArgs, table: &str) -> Option<RefreshStatus> {
+    let client = Client::new(&url.url).ok()?;
+    let request = client.request(Method::GET, &["derived", table, "explain"]).timeout(STATUS_TIMEOUT);
+    serde_json::from_value(client.json::<Value>(request).await.ok()?["refresh"]["deployed"].clone()).ok()?
 }
 
 /// Since when it is applied, whose change that was, and whether a project of this fingerprint says the same.

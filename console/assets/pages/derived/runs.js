@@ -29,8 +29,9 @@ const COLUMNS = [
   {
     title: "Reason",
     kind: "text",
-    cell: ({ reason, windows, error }) => [
+    cell: ({ reason, path: method, windows, error }) => [
       reason,
+      method && h("small", null, method),
       h("small", null, format.windows(windows?.slice(0, 2) ?? []), (windows?.length ?? 0) > 2 && ", …"),
       error && h("div.dag-error", null, errorText(error.length > MAX_ERROR_CHARS ? `${error.slice(0, MAX_ERROR_CHARS)}…` : error)),
     ],
@@ -40,6 +41,8 @@ const COLUMNS = [
   { title: "Duration", kind: "number", cell: (run) => format.duration(run.duration_ms) },
   ...COST,
 ];
+
+const rowCount = (/** @type {Int | null | undefined} */ rows) => rows !== null && rows !== undefined && `${format.count(rows)} rows`;
 
 /** @param {DerivedRunDetails} details */
 function runDetails({ run, stages }) {
@@ -59,6 +62,9 @@ function runDetails({ run, stages }) {
     ["Started", `${format.time(run.started_at)} UTC`],
     ["Windows", format.windows(run.windows ?? [])],
     ["Method", run.path],
+    ["Estimated delta", rowCount(run.estimated_rows)],
+    ["Estimated rebuild", rowCount(run.rebuild_rows)],
+    ["State", Number(run.state_bytes ?? 0) > 0 && `${format.bytes(run.state_bytes)}, ${rowCount(run.state_rows_changed)} changed`],
     ["Inputs", run.inputs?.join(", ")],
     ["Waited for", run.waited_for?.join("; ")],
     ["Rows", `${format.count(run.rows_in)} read, ${format.count(run.rows_out)} computed, ${format.count(run.rows_changed)} changed`],

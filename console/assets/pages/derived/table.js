@@ -154,11 +154,16 @@ function settingsCard(details, definition) {
  * @param {DerivedDefinition | null} definition
  * @returns {Parameters<typeof facts>[0]}
  */
-function runSettings({ settings, columns }, definition) {
+function runSettings({ settings, columns, refresh, status }, definition) {
   const optional = (/** @type {number | null} */ ms) => ms !== null && format.duration(ms);
   const { scd2 } = settings;
   return [
     ["Strategy", definition?.strategy],
+    ["Refresh", `${refresh.mode}: ${refresh.has_deltas ? "by delta" : "recomputed"}`],
+    ["Last method", status?.last_run?.path],
+    ["Rebuild reads", refresh.rebuild_rows !== null && `about ${format.count(refresh.rebuild_rows)} rows`],
+    ["State", refresh.has_deltas && format.bytes(refresh.state_bytes)],
+    ["Indexes read", refresh.has_deltas && format.bytes(refresh.index_bytes)],
     ["Versions by", scd2?.key.join(", ")],
     ["Version time", scd2 && (scd2.updated_at ?? "the time of the run")],
     ["Compared columns", scd2?.check && [scd2.check].flat().join(", ")],

@@ -1,20 +1,44 @@
 //! `EXPLAIN` for derived tables: renders an artifact as text or JSON.
 //!
-//! The output covers the strategy, the window and the key. For each input, it says which range is read, why, and what a change
+//! The output covers the strategy, the window, the key and the refresh method. For each input, it says which range is read, why, and what a change
 //! costs.
 
-use super::{Artifact, Input, Strategy};
+use super::{Artifact, DeltaSupport, Input, RefreshMode, RefreshStatus, Strategy};
 use crate::analysis::affected_rows::{MAX_CHANGED, MAX_KEYS, MAX_PREFIXES, MAX_TIMES};
 use crate::analysis::bounds::{Edge, Reach, Span, Step, TimeMap};
 use crate::definition::{Late, Need, OnChange};
 use crate::time::window::WindowSpec;
+use bytesize::ByteSize;
 use common::schema::{KeyPartSpec, PartRole, Table, TableKind};
+use protocol::catalog::MIN_DELTA_ROWS;
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 
-/// The explanation, one fact a line.
+/// What is known of a table's refresh beyond its artifact.
+#[derive(Clone, Debug, Default)]
+pub struct Refreshing {
+    /// See [`crate::compile::delta_support`].
+    pub support: DeltaSupport,
+    /// `None` unless the table is deployed and has run.
+    pub status: Option<RefreshStatus>,
+}
+
+impl Refreshing {
+    fn has_deltas(&self) -> bool {
+        matches!(self.support, DeltaSupport::Possible(_))
+    }
+}
+
+/// The explanation, one fact a line, as far as the artifact alone gives it.
 #[must_use]
 pub fn explain(artifact: &Artifact) -> String {
+    let support = artifact.delta_obstacle([]).map_or(DeltaSupport::Unknown, DeltaSupport::Impossible);
+    explain_with(artifact, &Refreshing { support, status: None })
+}
+
+/// The explanation, one fact a line.
+#[must_use]
+pub fn explain_with(artifact: &Artifact, refreshing: &Refreshing) -> String {
     let mut out = format!("{} ({})\n", artifact.name, artifact.file);
     let mut line = |what: &str, text: String| {
         // Writing to a string cannot fail.
@@ -30,6 +54,8 @@ pub fn explain(artifact: &Artifact) -> String {
     if artifact.strategy != Strategy::View {
         line("window", window(artifact));
         line("key", key(artifact));
+        line("refresh", refresh(artifact, &refreshing.support));
+        refreshing.status.iter().for_each(|deployed| line("deployed", status(deployed)));
     }
     if !artifact.views.is_empty() {
         line("inlines", artifact.views.join(", "));
@@ -42,10 +68,17 @@ pub fn explain(artifact: &Artifact) -> String {
         line("schedule", format!("due work starts at {} in {}{due}", schedule.text, schedule.zone));
     }
     for input in &artifact.inputs {
-        line("reads", format!("{}: {}", input.name, reads(input)));
-        line("cost", format!("a change of {}: {}", input.name, cost(artifact, input)));
+        // Without windows, the reason only says why a run by key is impossible.
+        let has_reason = artifact.window.is_some() || !refreshing.has_deltas();
+        line("reads", format!("{}: {}", input.name, reads(input, has_reason)));
+        line("cost", format!("a change of {}: {}", input.name, cost_with(artifact, input, refreshing)));
     }
-    if let Some((part, _)) = artifact.refresh_prefix() {
+    if let DeltaSupport::Possible(lookups) = &refreshing.support {
+        for lookup in lookups {
+            line("lookup", format!("{} by {}, through an automatic index if that table is large", lookup.table, lookup.columns.join(", ")));
+        }
+    }
+    if let Some((part, _)) = artifact.refresh_prefix().filter(|_| artifact.refresh == RefreshMode::Auto) {
         let name = &part.name;
         line("repair", format!("if the changed rows lead to at most {MAX_PREFIXES} values of {name}, only those rows are recomputed"));
     }
@@ -59,15 +92,62 @@ pub fn explain(artifact: &Artifact) -> String {
     out
 }
 
-/// The explanation as JSON. Its `text` field is the output of [`explain`].
+/// The explanation as JSON. Its `text` field is the output of [`explain_with`].
 #[must_use]
-pub fn explain_json(a: &Artifact) -> Value {
-    let input =
-        |i: &Input| json!({ "name": i.name, "reads": i.reach, "why": i.why, "need": i.need, "on_change": i.on_change, "cost": cost(a, i) });
+pub fn explain_json(a: &Artifact, refreshing: &Refreshing) -> Value {
+    let input = |i: &Input| {
+        let cost = cost_with(a, i, refreshing);
+        json!({ "name": i.name, "reads": i.reach, "why": i.why, "need": i.need, "on_change": i.on_change, "cost": cost })
+    };
+    let (incremental, reason, lookups) = match &refreshing.support {
+        DeltaSupport::Unknown => (None, None, None),
+        DeltaSupport::Possible(lookups) => (Some(true), None, Some(lookups)),
+        DeltaSupport::Impossible(why) => (Some(false), Some(why), None),
+    };
+    let refresh = json!({ "mode": a.refresh, "deltas": incremental, "reason": reason, "lookups": lookups, "deployed": refreshing.status });
     json!({
         "name": a.name, "strategy": a.strategy, "window": a.window, "inputs": a.inputs.iter().map(input).collect::<Vec<_>>(),
-        "tests": a.tests, "warnings": a.warnings, "sql_version": a.sql_version, "text": explain(a),
+        "refresh": refresh, "tests": a.tests, "warnings": a.warnings, "sql_version": a.sql_version, "text": explain_with(a, refreshing),
     })
+}
+
+fn refresh(artifact: &Artifact, support: &DeltaSupport) -> String {
+    let otherwise = match () {
+        () if artifact.driver.is_some() => return "rows are appended as they come".into(),
+        () if artifact.window.is_some() => "its due windows are recomputed",
+        () if artifact.refresh == RefreshMode::Full => "it is computed whole at every change",
+        () if artifact.follows_rows() => "it is computed by key, whole only at first and after many changes",
+        () if artifact.refresh_prefix().is_some() => "it is computed whole, or by key prefix where possible",
+        () => "it is computed whole at every change",
+    };
+    let by_cost =
+        format!("by delta while that is cheaper than a rebuild; if a rebuild reads fewer than {MIN_DELTA_ROWS} rows, {otherwise}");
+    match (artifact.refresh, support) {
+        (RefreshMode::Full, _) => format!("full: {otherwise}"),
+        (mode, DeltaSupport::Impossible(why)) => format!("{}: no deltas, as {why}; {otherwise}", mode.name()),
+        (RefreshMode::Incremental, _) => "incremental: by delta, whatever it costs".into(),
+        (RefreshMode::Auto, DeltaSupport::Possible(_)) => format!("auto: {by_cost}"),
+        (RefreshMode::Auto, DeltaSupport::Unknown) => format!("auto: if its SQL has a delta plan, {by_cost}"),
+    }
+}
+
+fn status(status: &RefreshStatus) -> String {
+    let [state, indexes] = [status.state_bytes, status.index_bytes].map(|bytes| ByteSize::b(bytes).display().iec());
+    let method = match status.has_deltas {
+        true => format!("it takes deltas, with {state} of state, {indexes} of indexes"),
+        false => "its next run is no delta".to_owned(),
+    };
+    method + &status.rebuild_rows.map_or_else(String::new, |rows| format!("; a rebuild reads about {rows} rows"))
+}
+
+/// The work that a change of an input makes, with the method that the table takes.
+fn cost_with(artifact: &Artifact, input: &Input, refreshing: &Refreshing) -> String {
+    match artifact.window {
+        None if artifact.refresh == RefreshMode::Full && input.on_change == OnChange::Exact => "the whole table".into(),
+        None if refreshing.has_deltas() => "its changed rows, and the rows and groups that they join".into(),
+        Some(_) if refreshing.has_deltas() => format!("{}; a delta in those that have state", cost(artifact, input)),
+        _ => cost(artifact, input),
+    }
 }
 
 fn strategy(strategy: &Strategy) -> String {
@@ -87,14 +167,7 @@ fn strategy(strategy: &Strategy) -> String {
 }
 
 fn window(artifact: &Artifact) -> String {
-    let Some(w) = &artifact.window else {
-        return match artifact.follows_rows() {
-            _ if artifact.driver.is_some() => "none: rows are appended as they come".into(),
-            true => "none: it is computed by key, whole only at first and after many changes".into(),
-            false if artifact.refresh_prefix().is_some() => "none: it is computed whole, or by key prefix where possible".into(),
-            false => "none: it is computed whole at every change".into(),
-        };
-    };
+    let Some(w) = &artifact.window else { return "none".into() };
     let spec = WindowSpec::from(w.windows.clone());
     let start = w.start.map_or_else(|| "the earliest input row".to_owned(), |s| s.to_string());
     let kept = w.keep.map_or_else(String::new, |keep| format!(", kept for {}", length(keep.as_secs().saturating_mul(1_000_000))));
@@ -114,7 +187,7 @@ fn key(artifact: &Artifact) -> String {
     }
 }
 
-fn reads(input: &Input) -> String {
+fn reads(input: &Input, has_reason: bool) -> String {
     let need = match input.need {
         Need::Complete => "waits until that is complete",
         Need::Latest => "takes its latest version",
@@ -124,7 +197,8 @@ fn reads(input: &Input) -> String {
         OnChange::Exact => "",
         OnChange::Ignore => "; its changes make nothing due",
     };
-    format!("{}, as {}; {need}{changes}", reach(input), input.why)
+    let reason = if has_reason { format!(", as {}", input.why) } else { String::new() };
+    format!("{}{reason}; {need}{changes}", reach(input))
 }
 
 /// The work that a change of an input makes.

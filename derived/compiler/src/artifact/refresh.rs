@@ -1,11 +1,13 @@
-//! Refresh modes, and the settings of a definition that rule out deltas whatever its SQL is.
+//! Refresh modes, the settings of a definition that rule out deltas whatever its SQL is, and the delta status of a deployed table.
 
 use super::explain::retention;
 use super::{Artifact, Strategy};
 use crate::definition::{Late, Need, OnChange};
-use common::schema::Table;
+use common::schema::{IndexOf, Table};
+use protocol::catalog::{Catalog, DeltaState, InputLookup};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// How a table follows the changes of its inputs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -25,6 +27,61 @@ impl RefreshMode {
     #[must_use]
     pub fn is_auto(&self) -> bool {
         *self == Self::Auto
+    }
+
+    /// Its name in a definition.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Auto => "auto",
+            Self::Incremental => "incremental",
+            Self::Full => "full",
+        }
+    }
+}
+
+/// Whether a definition can be refreshed by delta.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum DeltaSupport {
+    /// Its SQL was not planned.
+    #[default]
+    Unknown,
+    /// It can, with these lookups that no row key serves.
+    Possible(Vec<InputLookup>),
+    /// It cannot, for this reason.
+    Impossible(String),
+}
+
+/// What the last run of a deployed table has reported.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RefreshStatus {
+    /// Whether its next run can be a delta.
+    pub has_deltas: bool,
+    /// The estimated rows that a rebuild reads; `None` if the cost decides nothing.
+    pub rebuild_rows: Option<u64>,
+    /// The size of its hidden state.
+    pub state_bytes: u64,
+    /// The size of the indexes that its deltas read. Other tables may share them.
+    pub index_bytes: u64,
+}
+
+impl RefreshStatus {
+    /// The status of a table with this delta state.
+    #[must_use]
+    pub fn of(catalog: &Catalog, delta: &DeltaState) -> Self {
+        let mut indexes = BTreeMap::new();
+        for (lookup, base) in delta.lookups.iter().filter_map(|lookup| Some((lookup, catalog.table(&lookup.table)?))) {
+            let serving = catalog.indexes_of(base.id).find(|index| IndexOf::serves(&index.columns, &lookup.columns));
+            indexes
+                .extend(serving.and_then(|index| Some((index.table.id, catalog.published(index.table.id)?.delta.as_ref()?.state_bytes))));
+        }
+        Self {
+            has_deltas: delta.stamp != 0 && !delta.windows.is_empty(),
+            rebuild_rows: (delta.input_rows > 0).then_some(delta.rebuild_rows),
+            state_bytes: delta.state_bytes,
+            index_bytes: indexes.values().sum(),
+        }
     }
 }
 

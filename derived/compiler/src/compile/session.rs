@@ -98,6 +98,11 @@ impl Planner {
         Ok(())
     }
 
+    /// The session of the selected version.
+    pub fn session(&self) -> &SessionState {
+        &self.state
+    }
+
     fn version(&self) -> SqlVersion {
         SqlVersion::of(self.state.config_options())
     }

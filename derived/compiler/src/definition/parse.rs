@@ -161,6 +161,9 @@ fn check_strategy(d: &Definition) -> Result<(), KeyError> {
         StrategySpec::Append if d.window.is_none() && d.late.is_some() => {
             Err(("late", "late: it has an effect only on tables with a window: without one, rows are appended as they come".into()))
         }
+        StrategySpec::Append if d.window.is_none() && !d.refresh.is_auto() => {
+            Err(("refresh", "refresh: without a window, each new row is appended once and never recomputed: remove refresh".into()))
+        }
         StrategySpec::Append if d.eager => Err(("eager", "eager: an appended window is first written when it is complete".into())),
         StrategySpec::Merge(m) if !fits_merge(&d.key, &m.key) => {
             Err(("key", "key: a merge table's row key is that of strategy.merge: name the same columns, or leave key out".into()))

@@ -2,6 +2,7 @@ mod models;
 mod placement;
 mod plans;
 mod reach;
+mod refresh;
 mod sql_versions;
 
 use super::*;

@@ -3,10 +3,12 @@
 use super::commands::find;
 use crate::deploy::preview::queries;
 use cluster_client::Cluster;
-use common::Result;
 use common::schema::Table;
-use derived::artifact::Artifact;
+use common::{Error, Result};
 use derived::artifact::ancestry::{self, Ancestry, Edges};
+use derived::artifact::explain::{Refreshing, explain_json};
+use derived::artifact::{Artifact, DeltaSupport, RefreshStatus};
+use derived::compile::delta_support;
 use protocol::catalog::Catalog;
 use protocol::connectors::Connector;
 use protocol::environment::split;
@@ -23,12 +25,25 @@ pub struct Rendered {
     pub queries: Vec<String>,
 }
 
-/// What a table reads per window, what it waits for, and how its rows get in.
+/// What a table reads per window, what it waits for, and how its rows get in. With `plans`, its SQL is planned to tell whether it has deltas.
 ///
 /// # Errors
 /// `NotFound`, with the names that come close.
-pub fn explain(cluster: &Cluster, name: &str) -> Result<Value> {
-    Ok(derived::artifact::explain::explain_json(&applied(cluster, name)?))
+pub async fn explain(cluster: &Cluster, name: &str, plans: bool) -> Result<Value> {
+    let (artifact, catalog) = (applied(cluster, name)?, cluster.catalog());
+    let delta = catalog.published(find(cluster, name)?.table).and_then(|published| published.delta.clone());
+    let inputs: Vec<_> = artifact.inputs.iter().filter_map(|input| Some(Table::clone(catalog.table(&input.name)?))).collect();
+    let explain = move || {
+        let support = match (artifact.delta_obstacle(&inputs), &delta) {
+            (Some(why), _) => DeltaSupport::Impossible(why),
+            (None, Some(delta)) if delta.stamp != 0 => DeltaSupport::Possible(delta.lookups.clone()),
+            // SQL that does not resolve any more fails in its runs.
+            (None, _) if plans => delta_support(&query::session_without_tables, &artifact, &inputs).unwrap_or_default(),
+            (None, _) => DeltaSupport::Unknown,
+        };
+        explain_json(&artifact, &Refreshing { support, status: delta.map(|delta| RefreshStatus::of(&catalog, &delta)) })
+    };
+    tokio::task::spawn_blocking(explain).await.map_err(|e| Error::internal(format!("cannot explain '{name}': {e}")))
 }
 
 /// A table's SQL; with `window`, the queries that compute these windows.

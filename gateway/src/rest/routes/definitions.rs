@@ -1,5 +1,6 @@
 //! Read-only routes for definitions: explain, render, lineage, SQL versions, lint, unit tests and bounds checks.
 
+use crate::app::Role;
 use crate::dag::blocking;
 use crate::rest::App;
 use crate::rest::authorized;
@@ -29,12 +30,13 @@ pub struct ProjectFiles {
     variables_of: String,
 }
 
-/// Explain a derived table: the input that each window reads, the conditions that it waits for, and its write strategy.
+/// Explain a derived table: the input that each window reads, the conditions that it waits for, its write strategy and its refresh method.
 #[utoipa::path(get, path = "/v1/derived/{table}/explain", tag = "derived", params(("table", description = "the table name, as `dataset.name`")),
-    responses((status = 200, body = serde_json::Value, description = "the strategy, window, inputs and tests; `text` has the same as readable text"),
+    responses((status = 200, body = serde_json::Value, description = "the strategy, window, refresh, inputs and tests; `text` has the same as readable text"),
         (status = 404, body = Problem)))]
 pub async fn explain(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<Response, ApiError> {
-    Ok(axum::Json(api::explain(&app.cluster, &name)?).into_response())
+    // A master plans no SQL.
+    Ok(axum::Json(api::explain(&app.cluster, &name, matches!(app.role, Role::Gateway)).await?).into_response())
 }
 
 /// Show the rendered SQL of a derived table.

@@ -1,0 +1,32 @@
+//! The settings of an artifact that say when its runs start, and what they may use.
+
+use crate::time::schedule::Schedule;
+use protocol::catalog::PodResources;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// When a table runs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Timing {
+    /// Windows run before they are complete.
+    pub eager: bool,
+    /// Least time between two runs.
+    pub min_interval: Option<Duration>,
+    /// Least time between two repairs of complete windows.
+    pub repair_interval: Option<Duration>,
+    /// Attempts after a failed one.
+    pub retries: u32,
+    /// A run that takes longer fails.
+    pub timeout: Option<Duration>,
+    /// Bytes of memory that a run may take; `None`: as the gateway's settings say.
+    #[serde(default)]
+    pub memory: Option<u64>,
+    /// How far behind the table may be before status calls it stale.
+    pub freshness: Option<Duration>,
+    /// Due work starts at these times only; `None`: as soon as it can.
+    #[serde(default)]
+    pub schedule: Option<Schedule>,
+    /// The resources of the table's own pod; `None` if gateways run it. [`protocol::catalog::Definition::pod`] reads this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod: Option<PodResources>,
+}
