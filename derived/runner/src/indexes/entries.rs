@@ -28,16 +28,22 @@ pub(super) struct EntryWriter<'a> {
     /// The part numbers that are left.
     parts: Range<u32>,
     entries: u64,
+    growth: i64,
 }
 
 impl<'a> EntryWriter<'a> {
     pub(super) fn new(cluster: &'a Cluster, base: &'a Table, index: &'a Table, run: RunId) -> Self {
-        Self { cluster, base, index, run, chunk: Chunk::default(), parts: 0..u32::MAX, entries: 0 }
+        Self { cluster, base, index, run, chunk: Chunk::default(), parts: 0..u32::MAX, entries: 0, growth: 0 }
     }
 
     /// The number of entries so far.
     pub(super) fn entries(&self) -> u64 {
         self.entries
+    }
+
+    /// The bytes of the inserted keys, less those of the deleted ones.
+    pub(super) fn growth(&self) -> i64 {
+        self.growth
     }
 
     /// Deletes the entries of the batch's old images, and inserts those of all other rows. Both images of a row must be in one batch.
@@ -46,8 +52,12 @@ impl<'a> EntryWriter<'a> {
         if has_images && images.is_none() {
             return Err(Error::internal(format!("a change scan of '{}' lacks the column {IMAGE_COLUMN}", self.base.name)));
         }
-        let chunk = &mut self.chunk;
-        let add = |row: usize, key: &[u8]| chunk.push(key, images.is_some_and(|images| images.value(row) == OLD_IMAGE));
+        let (chunk, growth) = (&mut self.chunk, &mut self.growth);
+        let add = |row: usize, key: &[u8]| {
+            let is_delete = images.is_some_and(|images| images.value(row) == OLD_IMAGE);
+            *growth += if is_delete { -(key.len() as i64) } else { key.len() as i64 };
+            chunk.push(key, is_delete);
+        };
         IndexLayout::of(self.index)?.for_each_entry(self.base, batch, add)?;
         self.entries += batch.num_rows() as u64;
         if self.chunk.bytes() >= CHUNK_BYTES { self.flush().await } else { Ok(()) }

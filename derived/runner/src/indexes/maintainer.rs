@@ -15,7 +15,7 @@ use common::version::{RangeSet, VersionMap};
 use common::{Error, ErrorKind, Result};
 use futures::TryStreamExt;
 use protocol::catalog::indexes::{self, ReadyIndex};
-use protocol::catalog::{Catalog, RecordWrite};
+use protocol::catalog::{Catalog, DeltaState, RecordWrite, RunRecord};
 use protocol::rpc::master::{Command, InputProgress, Publish};
 use std::sync::Arc;
 use std::time::Duration;
@@ -215,6 +215,9 @@ impl Maintainer {
     /// `windows` ends at the time of a build; see [`Catalog::index_built_at`].
     async fn publish(&self, claim: Claim, mut writer: EntryWriter<'_>, input: InputProgress, windows: RangeSet) -> Result<()> {
         writer.flush().await?;
+        // Masters show this size, because they do not ask tablets.
+        let before = self.shared.cluster.catalog().published(self.index.id).and_then(|state| Some(state.delta.as_ref()?.state_bytes));
+        let delta = Some(DeltaState { state_bytes: before.unwrap_or(0).saturating_add_signed(writer.growth()), ..DeltaState::default() });
         let publish = Publish {
             claim: claim.id,
             fingerprint: String::new(),
@@ -223,7 +226,7 @@ impl Maintainer {
             complete: RangeSet::empty(),
             inputs: vec![input],
             resumed: None,
-            record: Box::default(),
+            record: Box::new(RunRecord { delta, ..RunRecord::default() }),
         };
         self.shared.cluster.submit(Command::Publish(Box::new(publish))).await.inspect_err(|_| claim.note_lost())?;
         claim.settle();
