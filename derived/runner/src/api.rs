@@ -136,6 +136,15 @@ pub async fn verify(cluster: &Arc<Cluster>, name: &str, repair: Repair) -> Resul
     crate::ops::verify::verify(cluster, &find(cluster, name)?, repair).await
 }
 
+/// As [`verify`], and also compares the table with a recomputation of its SQL at its input cursors.
+///
+/// # Errors
+/// As [`verify`]; `FailedPrecondition` for a table whose rows need not equal its SQL; `Unavailable` without a runner.
+pub async fn verify_by_recomputing(cluster: &Arc<Cluster>, runner: Option<&Arc<Runner>>, name: &str, repair: Repair) -> Result<Verified> {
+    let runner = runner.ok_or_else(|| Error::unavailable("this process runs no derived tables: ask a gateway that does"))?;
+    crate::ops::verify::verify_by_recomputing(cluster, runner, &find(cluster, name)?, repair).await
+}
+
 /// The derived tables that a selection chooses, as `stele derived list --select` does it, by name.
 ///
 /// # Errors

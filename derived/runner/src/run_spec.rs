@@ -64,6 +64,9 @@ pub struct RunSpec {
     /// About how many windows its table has published.
     #[serde(default)]
     pub published_windows: u64,
+    /// It stages nothing, and only reports the rows and windows that it would change.
+    #[serde(default)]
+    pub is_dry_run: bool,
     /// The inputs at fixed versions.
     pub inputs: Vec<PinnedInput>,
 }
@@ -128,6 +131,7 @@ impl RunSpec {
             waited_for: Vec::new(),
             run_time: None,
             small: true,
+            is_dry_run: false,
             delta: None,
             delta_windows: None,
             published_windows: 0,

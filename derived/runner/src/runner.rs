@@ -7,19 +7,23 @@ use crate::compute::pipeline::RunPipeline;
 use crate::compute::worker::Workers;
 use crate::events::outbox;
 use crate::events::webhook::{self, Webhook};
+use crate::execute::admission::BASE_SLICE;
 use crate::execute::backend::Backend;
 use crate::execute::claims::Claims;
 use crate::execute::concurrency::RunSlots;
 use crate::execute::executor::Executor;
+use crate::run_spec::RunSpec;
 use crate::schedule::peers::Scope;
 use crate::schedule::scheduler::Scheduler;
 use crate::status::report::{Status, StatusSnapshot, StatusView, TableStatus};
 use crate::status::shared_state::SharedState;
 use cluster_client::Cluster;
 use common::ids::TableId;
+use common::{Error, Result};
 use parking_lot::Mutex;
+use protocol::catalog::RunRecord;
 use query::Sql;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -37,6 +41,8 @@ pub struct Runner {
     cluster: Arc<Cluster>,
     shared: Arc<SharedState>,
     claims: Arc<Claims>,
+    /// The scheduler owns it.
+    executor: Weak<Executor>,
     /// The background tasks. The lock is held only to add or remove them, never across an await.
     tasks: Mutex<Vec<AbortOnDropHandle<()>>>,
     stopped: CancellationToken,
@@ -74,6 +80,7 @@ impl Runner {
         let indexes = is_gateway.then(|| crate::indexes::run(cluster.clone(), name.clone()));
         let slots = RunSlots::new(backend.capacity());
         let executor = Arc::new(Executor { cluster: cluster.clone(), backend, slots, claims: claims.clone(), name });
+        let executor_handle = Arc::downgrade(&executor);
         let scheduler = Scheduler::new(executor, sql, shared.clone(), scope);
         let mut tasks = vec![
             AbortOnDropHandle::new(tokio::spawn(scheduler.run())),
@@ -84,7 +91,7 @@ impl Runner {
         tasks.extend(retention.map(|task| AbortOnDropHandle::new(tokio::spawn(task))));
         tasks.extend(indexes.map(|task| AbortOnDropHandle::new(tokio::spawn(task))));
         tasks.extend(sources.map(|task| AbortOnDropHandle::new(tokio::spawn(task))));
-        Arc::new(Self { cluster, shared, claims, tasks: Mutex::new(tasks), stopped: CancellationToken::new() })
+        Arc::new(Self { cluster, shared, claims, executor: executor_handle, tasks: Mutex::new(tasks), stopped: CancellationToken::new() })
     }
 
     /// Starts sending alerts to `webhook` when tables fail, become stale or recover. Only the first call has an effect.
@@ -168,6 +175,20 @@ impl Runner {
             }
             // The sender is this runner's own: it cannot have gone.
             let _ = seen.changed().await;
+        }
+    }
+
+    /// Executes a [dry run](RunSpec::is_dry_run) in turn with the other runs. If it is stopped for a shorter one, it starts again.
+    pub(crate) async fn dry_run(&self, work: &RunSpec) -> Result<RunRecord> {
+        let executor = self.executor.upgrade().ok_or_else(|| Error::unavailable("this gateway is stopping: ask another one"))?;
+        let (mut slice, mut record) = (BASE_SLICE, RunRecord { windows: work.ranges.clone().unwrap_or_default(), ..RunRecord::default() });
+        loop {
+            let turn = executor.slots.admit(slice, true);
+            let done = executor.slots.take(&turn, false, executor.backend.execute(work, work.seen, &mut record, &turn)).await;
+            match turn.next_slice() {
+                Some(longer) => slice = longer,
+                None => return done.map(|_| record),
+            }
         }
     }
 

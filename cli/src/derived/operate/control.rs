@@ -53,6 +53,9 @@ pub enum ControlCommand {
         /// Rebuild an unreadable table even if it has frozen windows. Those windows lose their rows.
         #[arg(long, requires = "repair")]
         drop_frozen: bool,
+        /// Also evaluate the SQL again, and compare its result with the stored rows. It costs as much as a rebuild.
+        #[arg(long)]
+        recompute: bool,
         /// Print JSON.
         #[arg(long)]
         json: bool,
@@ -86,9 +89,9 @@ pub async fn run(command: ControlCommand) -> Result<ExitCode> {
     match command {
         ControlCommand::Backfill(args) => return backfill::run(args).await,
         ControlCommand::Cancel { run, again, json, url } => return cancel(&url.client()?, &run, again, json).await,
-        ControlCommand::Verify { tables, repair, drop_frozen, json, url } => {
+        ControlCommand::Verify { tables, repair, drop_frozen, recompute, json, url } => {
             let client = url.client()?;
-            return verify::run(&client, tables.names(&client).await?, (repair, drop_frozen), json).await;
+            return verify::run(&client, tables.names(&client).await?, (repair, drop_frozen), recompute, json).await;
         }
         ControlCommand::Invalidate { tables, times, json, url } => {
             let range = json!({ "from": times.from.map(Micros::to_rfc3339), "to": times.to.map(Micros::to_rfc3339) });

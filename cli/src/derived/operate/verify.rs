@@ -9,11 +9,19 @@ use runner::api::{Verified, VerifyState};
 use std::process::ExitCode;
 
 /// Looks at these tables, one after another.
-pub async fn run(client: &Client, tables: Vec<String>, (repair, drop_frozen): (bool, bool), json: bool) -> Result<ExitCode> {
+pub async fn run(
+    client: &Client,
+    tables: Vec<String>,
+    (repair, drop_frozen): (bool, bool),
+    recompute: bool,
+    json: bool,
+) -> Result<ExitCode> {
     let mut found = Vec::new();
     for table in &tables {
         let request =
             client.request(Method::POST, &["derived", table, "verify"]).query(&[("repair", repair), ("drop_frozen", drop_frozen)]);
+        // An earlier release refuses the parameter.
+        let request = if recompute { request.query(&[("recompute", true)]) } else { request };
         found.push(client.json::<Verified>(request).await?);
     }
     if json {

@@ -111,6 +111,9 @@ impl RunPipeline {
         plan_for_run(&mut session, MAX_LARGE_RUNS);
         let base = TargetSnapshot { cluster: &self.cluster, table: &work.table, version: base };
         let work = &*refresh::laid_out(&base, &session, work).await?;
+        if work.is_dry_run {
+            return Box::pin(self.compare(&session, &base, work, record)).await.map(|()| false);
+        }
         let (plans, max_delta_bytes) = (&self.plans, self.max_delta_bytes);
         let chooser = Chooser { base: &base, session: &session, work, lookback: &lookback, plans, max_delta_bytes };
         let method = Box::pin(chooser.choose(record)).await?;
@@ -124,6 +127,23 @@ impl RunPipeline {
         let has_row_edits = run.has_row_edits();
         record.is_state_only = has_state_edits && !has_row_edits;
         Ok(has_state_edits || has_row_edits)
+    }
+
+    /// Recomputes all rows, by the delta plan if `work` has its stamp. `record` gets the rows and the windows that differ.
+    async fn compare(&self, session: &SessionState, base: &TargetSnapshot<'_>, work: &RunSpec, record: &mut RunRecord) -> Result<()> {
+        let none = RangeSet::empty();
+        let plan = match &work.delta {
+            Some(delta) => self.plans.fresh(session, work, &none).await?.ok().filter(|plan| refresh::stamp_of(plan) == delta.stamp),
+            None => None,
+        };
+        let rebuilt = plan.map(|plan| Rebuilt { why: Whole(String::new()), plan: plan.logical().clone() });
+        let computed = match &rebuilt {
+            Some(rebuilt) => compute(&Rebuilt::session(session), work, record.run, rebuilt, &none).await?,
+            None => compute(session, work, record.run, &Windows, &none).await?,
+        };
+        let found = difference(base, work, computed, &Windows, record.started_at).await?;
+        (record.rows_changed, record.windows) = (found.changed, found.changed_windows(work.artifact.window.as_ref(), work.windows()));
+        Ok(())
     }
 }
 

@@ -122,7 +122,7 @@ impl StateRebuild<'_> {
                 let (batches, execution) = coordinator.stream(&coordinator.plan(query).await?)?;
                 let rows = sink.drain(batches).await?;
                 let stages = execution.stats(rows);
-                cost.rows_read += stages.iter().map(|stage| stage.rows_scanned).sum::<u64>();
+                cost.rows_read += stages.iter().map(|stage| stage.rows_read).sum::<u64>();
                 cost.remote.extend(stages.into_iter().map(parallel::run_stage));
             }
             None => {

@@ -10,7 +10,7 @@ use common::time::Micros;
 use common::version::RangeSet;
 use common::{Error, Result};
 use derived::artifact::OutputWindow;
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 /// Bytes of an edit beside key and cells, about.
 const EDIT_BYTES: usize = 18;
@@ -47,6 +47,23 @@ impl Delta {
         }
         let edits = RowEdit::unpack(&self.edits).filter(|edit| !edit.as_ref().is_ok_and(|edit| edit.sets.is_empty()));
         edits.map(|edit| edit.map(|edit| OutputRow { key: edit.key, cells: edit.sets, time: Micros::default() })).collect()
+    }
+
+    /// The windows whose rows it changes, out of those that were `compared`.
+    #[must_use]
+    pub fn changed_windows(&self, window: Option<&OutputWindow>, compared: RangeSet) -> RangeSet {
+        let Some(OutputWindow { windows, .. }) = window.filter(|_| self.changed > 0) else {
+            return if self.changed > 0 { compared } else { RangeSet::empty() };
+        };
+        let mut sums: BTreeMap<Micros, u64> = BTreeMap::new();
+        let negated = self.before.iter().map(|row| (row.time, row.checksum.wrapping_neg()));
+        for (time, checksum) in negated.chain(self.after.iter().map(|row| (row.time, row.checksum))) {
+            let sum = sums.entry(windows.floor(time)).or_default();
+            *sum = sum.wrapping_add(checksum);
+        }
+        let changed: RangeSet = sums.into_iter().filter(|(_, sum)| *sum != 0).map(|(start, _)| (start, windows.next(start))).collect();
+        // The fold of a merge can differ although no part does.
+        if changed.is_empty() { compared } else { changed }
     }
 
     /// The keys that it writes or deletes.

@@ -76,7 +76,7 @@ pub fn lineage(catalog: &Catalog, table: &Table, related: &[&str], column: Optio
 }
 
 /// A definition with the tables that it finds in its environment.
-fn applied(cluster: &Cluster, name: &str) -> Result<Artifact> {
+pub(super) fn applied(cluster: &Cluster, name: &str) -> Result<Artifact> {
     let (definition, catalog) = (find(cluster, name)?, cluster.catalog());
     let found = |input: &str| catalog.resolve(definition.environment(), input).map_or_else(|| input.to_owned(), |t| t.name.clone());
     Artifact::from_document(&definition.document)?.placed(name, found)

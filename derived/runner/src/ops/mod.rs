@@ -7,6 +7,7 @@
 //! - `content_match` pairs the rows of a diff whose tables are stored by different inferred keys.
 //! - `comparable` finds versions of two tables that can be compared.
 //! - `verify` checks a table against its checksums and repairs it.
+//! - `recompute` compares a table with its SQL, for `verify`.
 //! - `scrubber` verifies tables in the background.
 
 pub(crate) mod audit;
@@ -14,6 +15,7 @@ pub(crate) mod commands;
 pub(crate) mod comparable;
 mod content_match;
 pub(crate) mod describe;
+mod recompute;
 pub(crate) mod scrubber;
 pub(crate) mod table_diff;
 pub(crate) mod verify;

@@ -5,10 +5,12 @@
 //! A table with a lost or corrupt object is unreadable, so no run could compute a delta against it. It is rebuilt as a second table,
 //! which then replaces it.
 
+use super::recompute;
 use crate::events::outbox::windows_json;
 use crate::materialize::row_digests::row_digests;
 use crate::materialize::snapshot::TargetSnapshot;
 use crate::materialize::window_records::WindowRecord;
+use crate::runner::Runner;
 use crate::state::{self, Size};
 use crate::states::VerifyState;
 use cluster_client::{Cluster, is_corruption};
@@ -40,7 +42,7 @@ pub struct Verified {
     pub table: String,
     /// The version that was verified.
     pub version: u64,
-    /// `sound`, `altered` (the rows do not match the published counts and checksums) or `unreadable`.
+    /// `sound`, `altered` (the rows do not match the published checksums, or the recomputed SQL) or `unreadable`.
     #[schema(value_type = String)]
     pub state: VerifyState,
     /// Rows (merge: parts) that were read.
@@ -108,6 +110,20 @@ pub async fn verify(cluster: &Arc<Cluster>, definition: &Definition, repair: Rep
             };
         }
         Err(e) => return Err(e),
+    }
+    Ok(found)
+}
+
+/// As [`verify`]. A table that passes is then compared with a recomputation of its SQL.
+///
+/// # Errors
+/// As [`verify`] and [`recompute::mismatch`].
+pub async fn verify_by_recomputing(cluster: &Arc<Cluster>, runner: &Runner, definition: &Definition, repair: Repair) -> Result<Verified> {
+    let mut found = verify(cluster, definition, repair).await?;
+    if found.state == VerifyState::Sound {
+        let mismatch = recompute::mismatch(cluster, runner, &definition.name).await?;
+        found.altered(cluster, &mismatch.windows, &RangeSet::empty(), repair).await?;
+        found.error = found.error.map(|_| format!("rows differ from a recomputation of the SQL: {}", mismatch.rows));
     }
     Ok(found)
 }

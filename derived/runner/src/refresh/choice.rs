@@ -122,7 +122,7 @@ impl Chooser<'_> {
                 let attempt = Attempt { base: self.base, work, lookback, plan: &plan, costs, max_bytes: self.max_delta_bytes };
                 match attempt.run(self.session, &mut inputs, record).await? {
                     Ok(stepped) => {
-                        vouch(record, work, &plan, last.lookups.clone());
+                        vouch(record, work, &plan, inputs.with_scans(last.lookups.clone()));
                         return Ok(Method::Delta(Box::new(stepped)));
                     }
                     Err(reason) => why = reason,
@@ -144,7 +144,8 @@ impl Chooser<'_> {
             Ok(plan) => {
                 inputs.sample().await;
                 let lookups = plan.lookups(&inputs).into_iter().map(|index| InputLookup { table: index.table, columns: index.columns });
-                vouch(record, work, &plan, lookups.collect());
+                let known = work.delta.iter().filter(|last| last.stamp == stamp_of(&plan)).flat_map(|last| last.lookups.clone());
+                vouch(record, work, &plan, inputs.with_scans(lookups.chain(known)));
                 Ok(Method::Rebuild(Whole(why), plan, Box::new(inputs)))
             }
             Err(unsupported) => {

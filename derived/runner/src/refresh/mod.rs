@@ -29,6 +29,6 @@ pub use key_layout::{laid_out, stored as stored_layout};
 pub use method::{Refresh, Size};
 pub use prefixes::PATH_LABEL as PREFIX_LABEL;
 pub use rebuilt::Rebuilt;
-pub use step::{DeltaPlans, PATH_LABEL as DELTA_LABEL, REPAIR_REASON, Stepped};
+pub use step::{DeltaPlans, PATH_LABEL as DELTA_LABEL, REPAIR_REASON, Stepped, stamp_of};
 pub use whole::Whole;
 pub use windows::Windows;

@@ -126,6 +126,12 @@ impl Costs {
         if self.mode == Mode::Cost { self.rebuild_rows / LOOKUP_COST } else { u64::MAX }
     }
 
+    /// The rows that the tablets may examine for a delta. One scan of all inputs fits, because it costs a fraction of a rebuild.
+    #[must_use]
+    pub fn max_examined(&self) -> u64 {
+        if self.mode == Mode::Cost { self.rebuild_rows.saturating_add(self.max_rows()) } else { u64::MAX }
+    }
+
     /// Whether a delta that is expected to read so many rows is attempted.
     #[must_use]
     pub fn admits(&self, estimated_rows: u64) -> bool {

@@ -98,6 +98,7 @@ impl RunSpecBuilder<'_> {
             mixed_with: taken().flat_map(|run| &run.mixed_with).collect::<BTreeSet<_>>().into_iter().cloned().collect(),
             run_time: planned.run_time,
             small,
+            is_dry_run: false,
             delta: delta.cloned(),
             delta_windows: ready.clone().map(|windows| DeltaWindows {
                 lookback: lookback::before(artifact, &windows, decision, self.now),

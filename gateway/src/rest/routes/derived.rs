@@ -267,13 +267,15 @@ pub async fn apply(State(app): State<Arc<App>>, Json(body): Json<Files>) -> Resu
 /// Verify a derived table: read all its rows and compare them with the results that its runs published.
 ///
 /// With `repair=true`, altered windows are recomputed. An unreadable table is rebuilt next to the existing one.
+/// `repair` and `recompute` need the right `deploy`.
 #[utoipa::path(post, path = "/v1/derived/{table}/verify", tag = "derived",
     params(("table", Path, description = "the table name, as `dataset.name`"), ("repair" = Option<bool>, Query, description = "recompute damaged data"),
-        ("drop_frozen" = Option<bool>, Query, description = "with `repair`: repair even if frozen windows lose their rows")),
+        ("drop_frozen" = Option<bool>, Query, description = "with `repair`: repair even if frozen windows lose their rows"),
+        ("recompute" = Option<bool>, Query, description = "also evaluate the SQL again, and compare its result with the stored rows")),
     responses((status = 200, body = Verified), (status = 404, body = Problem)))]
 pub async fn verify(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params) -> Result<axum::Json<Verified>, ApiError> {
-    params.only(&["repair", "drop_frozen"])?;
-    if params.flag("repair")? {
+    params.only(&["repair", "drop_frozen", "recompute"])?;
+    if params.flag("repair")? || params.flag("recompute")? {
         authorized::caller(&app).require_on(access_policy::Right::Deploy, &name)?;
     }
     let repair = match (params.flag("repair")?, params.flag("drop_frozen")?) {
@@ -281,7 +283,10 @@ pub async fn verify(State(app): State<Arc<App>>, Path(name): Path<String>, param
         (true, false) => api::Repair::Yes,
         (true, true) => api::Repair::DropFrozen,
     };
-    Ok(axum::Json(api::verify(&app.cluster, &name, repair).await?))
+    Ok(axum::Json(match params.flag("recompute")? {
+        true => api::verify_by_recomputing(&app.cluster, app.runner.as_ref(), &name, repair).await?,
+        false => api::verify(&app.cluster, &name, repair).await?,
+    }))
 }
 
 /// Run the data tests of a definition against the current rows of its table.

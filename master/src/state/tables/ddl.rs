@@ -8,6 +8,7 @@ use common::ids::TableId;
 use common::schema::{Table, TableKind, TableSpec};
 use common::time::Micros;
 use common::{Error, Result};
+use protocol::catalog::DeltaState;
 use protocol::environment::undo;
 use protocol::rpc::master::TableAlteration;
 use std::sync::Arc;
@@ -45,11 +46,26 @@ pub(crate) fn change_raw(state: &mut ClusterState, spec: &TableSpec) -> Result<A
         return Ok(table.clone());
     }
     let is_captured = state.owner_of(table.id).is_some() && state.records.contains_key(undo::ENABLED);
+    let never_expired = table.max_age().is_none();
     let table = Arc::new(if is_captured { table.retyped(spec) } else { table.redeclared(spec) }?);
+    let starts_expiring = never_expired && table.max_age().is_some();
     state.tables.insert(table.id, table.clone());
+    if starts_expiring {
+        invalidate_deltas(state, table.id);
+    }
     // Who has planned on the old one has to plan again.
     state.definitions_version += 1;
     Ok(table)
+}
+
+/// No delta retracts an expired row. Readers must therefore rebuild, even if the input stops expiring before their next run.
+fn invalidate_deltas(state: &mut ClusterState, input: TableId) {
+    let readers = state.derived.iter().filter(|(_, reader)| reader.delta.is_some() && reader.inputs.iter().any(|f| f.input == input));
+    for id in readers.map(|(id, _)| *id).collect::<Vec<_>>() {
+        if let Some(reader) = state.derived.get_mut(&id) {
+            reader.delta = reader.delta.take().map(DeltaState::invalidated);
+        }
+    }
 }
 
 /// Creates a raw table whose name must be free.

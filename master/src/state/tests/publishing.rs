@@ -315,3 +315,18 @@ fn a_version_with_only_hidden_changes_is_logged_as_unchanged() {
     assert_eq!(c.state.derived[&id].published_at, Micros::default());
     assert_eq!((c.state.outbox[&run].status.as_str(), c.state.outbox[&run].version), ("unchanged", Seq(1)));
 }
+
+#[test]
+fn an_input_that_starts_to_expire_invalidates_the_delta_state_of_its_readers() {
+    let (mut c, id) = one();
+    let (claim, _, _) = c.claim(id, windows(&[(0, 10)])).unwrap();
+    let delta = Some(DeltaState { stamp: 7, windows: windows(&[(0, 10)]), ..DeltaState::default() });
+    c.publish(Publish { record: Box::new(RunRecord { delta, ..RunRecord::default() }), ..publish(claim, &[(0, 10)]) }).unwrap();
+    let mut is_valid_after = |spec| {
+        c.command(Command::ChangeTable { spec }).unwrap();
+        c.state.derived[&id].delta.as_ref().unwrap().covers(&windows(&[(0, 10)]))
+    };
+    assert!(is_valid_after(TableSpec { description: Some("described".into()), ..spec("raw.a") }));
+    let family = common::schema::FamilySpec { gc: Some(common::schema::GcRule::MaxAgeSeconds(60)), hidden: false, value_type: None };
+    assert!(!is_valid_after(TableSpec { families: [(common::schema::DATA_FAMILY.to_owned(), family)].into(), ..spec("raw.a") }));
+}

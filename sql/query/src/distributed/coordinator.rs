@@ -212,7 +212,16 @@ fn combines_rows(plan: &Plan) -> bool {
 
 fn own_part(head: &Plan, rows: usize) -> StageStats {
     let (rows, rows_scanned) = (rows as u64, report::rows_scanned(head) as u64);
-    StageStats { exchange: "result", tasks: 1, rows, rows_scanned, operators: operators(head).join("\n"), ..StageStats::default() }
+    let rows_read = rows_scanned.max(report::rows_examined(head) as u64);
+    StageStats {
+        exchange: "result",
+        tasks: 1,
+        rows,
+        rows_scanned,
+        rows_read,
+        operators: operators(head).join("\n"),
+        ..StageStats::default()
+    }
 }
 
 /// The output of a plan whose tasks are running.

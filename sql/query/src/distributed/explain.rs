@@ -48,7 +48,7 @@ async fn count_rows(mut batches: SendableRecordBatchStream) -> Result<usize> {
 }
 
 fn row(stage: &StageStats, has_run: bool) -> (String, String) {
-    let StageStats { number, exchange, servers, tasks, rows, bytes, rows_scanned, cpu_us, operators } = stage;
+    let StageStats { number, exchange, servers, tasks, rows, bytes, rows_scanned, cpu_us, operators, .. } = stage;
     if *number == 0 {
         let summary = if has_run { format!("rows={rows}, rows_scanned={rows_scanned}\n") } else { String::new() };
         return ("Coordinator".to_owned(), format!("{summary}{operators}"));

@@ -2,7 +2,7 @@
 
 use super::Plan;
 use super::stage::Stage;
-use crate::exec::{ROWS_SCANNED, TABLET_CPU_US};
+use crate::exec::{ROWS_EXAMINED, ROWS_SCANNED, TABLET_CPU_US};
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricBuilder, MetricsSet};
 use datafusion_distributed::NetworkBoundaryExt;
 use parking_lot::Mutex;
@@ -14,6 +14,7 @@ const PREFIX: &str = "stage_";
 pub(super) const ROWS: &str = "stage_rows";
 pub(super) const BYTES: &str = "stage_bytes";
 const SCANNED: &str = "stage_scanned";
+const EXAMINED: &str = "stage_examined";
 const CPU_NANOS: &str = "stage_cpu";
 
 /// What the tasks of one stage did together.
@@ -33,6 +34,8 @@ pub struct StageStats {
     pub bytes: u64,
     /// Rows that its tablet scans returned, singly or in groups.
     pub rows_scanned: u64,
+    /// The same with the rows that the filters of those scans dropped.
+    pub rows_read: u64,
     /// Microseconds that its operators computed, and that tablet servers computed for them.
     pub cpu_us: u64,
     /// Its plan, one operator a line.
@@ -56,6 +59,11 @@ pub(super) fn rows_scanned(plan: &Plan) -> usize {
     nodes(plan).into_iter().filter_map(|node| node.metrics()?.sum_by_name(ROWS_SCANNED)).map(|rows| rows.as_usize()).sum()
 }
 
+/// Rows that those scans have examined.
+pub(super) fn rows_examined(plan: &Plan) -> usize {
+    nodes(plan).into_iter().filter_map(|node| node.metrics()?.sum_by_name(ROWS_EXAMINED)).map(|rows| rows.as_usize()).sum()
+}
+
 /// The counters of the operators of a task.
 pub(super) fn measure(plan: &Plan) -> MetricsSet {
     let counters = ExecutionPlanMetricsSet::new();
@@ -68,6 +76,7 @@ pub(super) fn measure(plan: &Plan) -> MetricsSet {
         record(format!("{CPU_NANOS}_{position}"), nanos);
     }
     record(SCANNED.to_owned(), rows_scanned(plan));
+    record(EXAMINED.to_owned(), rows_examined(plan));
     counters.clone_inner()
 }
 
@@ -97,7 +106,8 @@ impl Counters {
             cpu_us += micros;
         }
         let (rows, bytes, rows_scanned) = (sum(ROWS), sum(BYTES), sum(SCANNED));
-        StageStats { rows, bytes, rows_scanned, cpu_us, operators: lines.join("\n"), ..planned(stage, catalog) }
+        let rows_read = rows_scanned.max(sum(EXAMINED));
+        StageStats { rows, bytes, rows_scanned, rows_read, cpu_us, operators: lines.join("\n"), ..planned(stage, catalog) }
     }
 }
 

@@ -64,13 +64,19 @@ pub struct KeyedReader {
     tablets: Vec<(Tablet, StatusResponse)>,
     sample: Option<Arc<TableSample>>,
     base_rows_read: AtomicU64,
+    max_bytes: usize,
 }
 
 impl KeyedReader {
     /// A reader with the indexes that are ready now. `tablets` is the table's [`Cluster::status`].
     #[must_use]
     pub fn new(cluster: Arc<Cluster>, table: Arc<Table>, version: VersionMap, tablets: Vec<(Tablet, StatusResponse)>) -> Self {
-        Self { paths: Paths::new(cluster, table, version), tablets, sample: None, base_rows_read: AtomicU64::new(0) }
+        Self { paths: Paths::new(cluster, table, version), tablets, sample: None, base_rows_read: AtomicU64::new(0), max_bytes: usize::MAX }
+    }
+
+    /// Makes a lookup give up, as for too many rows, once its result exceeds this size.
+    pub fn limit_bytes(&mut self, bytes: usize) {
+        self.max_bytes = bytes;
     }
 
     /// Bases the estimates of [`Self::access`] on a sample. A process reads a few thousand rows for it, and caches them for some minutes.
@@ -168,9 +174,14 @@ impl KeyedReader {
             parts.push(with_rows_examined(batches, |rows| self.count(rows)).boxed());
         }
         let (mut batches, mut found) = (stream::iter(parts).flatten_unordered(CONCURRENT_TABLETS).boxed(), Vec::new());
-        while self.rows_read() <= stop_at {
+        let mut bytes = 0;
+        while self.rows_read() <= stop_at && bytes <= self.max_bytes {
             match batches.try_next().await? {
-                Some(batch) => found.extend((batch.num_rows() > 0).then_some(batch)),
+                Some(batch) => {
+                    // The columns of a batch may share one buffer.
+                    bytes += batch.columns().iter().filter_map(|column| column.to_data().get_slice_memory_size().ok()).sum::<usize>();
+                    found.extend((batch.num_rows() > 0).then_some(batch));
+                }
                 None => return Ok((self.rows_read() <= stop_at).then_some(found)),
             }
         }

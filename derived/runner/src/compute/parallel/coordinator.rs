@@ -46,7 +46,7 @@ pub struct ParallelRun {
 pub struct Staged {
     /// The sum over all partitions.
     pub summary: Summary,
-    /// Rows that the scans of its inputs returned.
+    /// Rows that the scans of its inputs read.
     pub rows_read: u64,
     /// The stages of its plan, without times.
     pub stages: Vec<RunStage>,
@@ -115,7 +115,7 @@ impl ParallelRun {
             }
             collected => collected?,
         };
-        let rows_read = stages.iter().map(|stage| stage.rows_scanned).sum();
+        let rows_read = stages.iter().map(|stage| stage.rows_read).sum();
         Ok(Staged { summary: total(&batches)?, rows_read, stages: stages.into_iter().map(run_stage).collect() })
     }
 

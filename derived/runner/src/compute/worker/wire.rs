@@ -143,6 +143,7 @@ mod tests {
             resumed: 0,
             run_time: None,
             small: true,
+            is_dry_run: false,
             delta: None,
             key_layout: Vec::new(),
             delta_windows: None,

@@ -11,8 +11,9 @@ use datafusion::arrow::datatypes::Schema;
 use delta::{Abandoned, Access, AccessPaths, Inputs, Lookup, Path, Weighted};
 use futures::future::{join_all, try_join, try_join_all};
 use parking_lot::Mutex;
+use protocol::catalog::InputLookup;
 use query::keyed::{self, KeyedReader};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The inputs of one run.
@@ -23,6 +24,10 @@ pub struct RunInputs {
     pub(super) deltas: InputDeltas,
     /// The error of a lookup that may succeed later. Never locked across an await.
     outage: Mutex<Option<Error>>,
+    /// The lookups that needed a scan. Never locked across an await.
+    scans: Mutex<BTreeSet<InputLookup>>,
+    /// The rows that all lookups may examine together.
+    max_examined: u64,
 }
 
 impl RunInputs {
@@ -40,7 +45,14 @@ impl RunInputs {
             readers
                 .insert(input.table.name.clone(), KeyedReader::new(cluster.clone(), input.table.clone(), input.version.clone(), tablets));
         }
-        Ok(Self { readers, layouts, deltas: InputDeltas::default(), outage: Mutex::default() })
+        Ok(Self {
+            readers,
+            layouts,
+            deltas: InputDeltas::default(),
+            outage: Mutex::default(),
+            scans: Mutex::default(),
+            max_examined: u64::MAX,
+        })
     }
 
     /// The estimated rows of all inputs.
@@ -60,6 +72,21 @@ impl RunInputs {
         let (names, readers): (Vec<_>, Vec<_>) = std::mem::take(&mut self.readers).into_iter().unzip();
         self.readers =
             names.into_iter().zip(join_all(readers.into_iter().map(KeyedReader::with_sample).collect::<Vec<_>>()).await).collect();
+    }
+
+    /// Limits the rows that all lookups examine, and the bytes that each returns.
+    pub(super) fn limit(&mut self, rows: u64, bytes: usize) {
+        self.max_examined = rows;
+        self.readers.values_mut().for_each(|reader| reader.limit_bytes(bytes));
+    }
+
+    /// Adds the lookups that needed a scan to the `known` ones, so that they get an index. The plan does not list rare ones, such as the
+    /// search for a group's next maximum.
+    #[must_use]
+    pub fn with_scans(&self, known: impl IntoIterator<Item = InputLookup>) -> Vec<InputLookup> {
+        let mut all = self.scans.lock().clone();
+        all.extend(known);
+        all.into_iter().collect()
     }
 
     /// Fails if a lookup has met an outage. The run is then retried, because a rebuild would read the same tablets.
@@ -101,6 +128,13 @@ impl Inputs for RunInputs {
 
     async fn lookup(&self, lookup: Lookup<'_>) -> Result<Option<Vec<RecordBatch>>, Abandoned> {
         let Lookup { table, columns, keys, output, filters, max_rows } = lookup;
+        let is_scan = !columns.is_empty() && self.access(table, columns).path == Path::Scan;
+        if is_scan {
+            self.scans.lock().insert(InputLookup { table: table.to_owned(), columns: columns.to_vec() });
+        }
+        // A scan for some keys drops most rows at the tablets, so only those that it returns count against the plan's budget.
+        let left = self.max_examined.saturating_sub(self.rows_read());
+        let max_rows = if is_scan { left } else { max_rows.min(left) };
         let found = match self.layout(table, columns) {
             Some(layout) => self.reader(table)?.seek(layout.ranges(columns, keys)?, output, filters, max_rows).await,
             None => self.reader(table)?.lookup(columns, keys, output, filters, max_rows).await,

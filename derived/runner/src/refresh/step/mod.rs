@@ -73,6 +73,7 @@ impl Attempt<'_> {
     /// # Errors
     /// `Unavailable` and the like.
     pub async fn run(&self, session: &SessionState, inputs: &mut RunInputs, record: &mut RunRecord) -> Result<Result<Stepped, String>> {
+        inputs.limit(self.costs.max_examined(), self.max_bytes);
         let outcome = match self.obstacle(inputs, record).await? {
             Some(why) => Err(why),
             None => self.step(session, inputs, record).await?,
