@@ -22,6 +22,8 @@ from support.postgres import postgres_program
 from .daemon import install
 
 SETTINGS = ["listen_addresses=127.0.0.1", "wal_level=logical", "max_replication_slots=200", "max_wal_senders=40", "fsync=off", "jit=off"]
+# The default before PostgreSQL 14 is MD5.
+SETTINGS += ["password_encryption=scram-sha-256"]
 # The superuser needs no password. All other users do.
 HBA = "host all postgres 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 scram-sha-256\n"
 NUMBERS = itertools.count(1)
@@ -109,7 +111,9 @@ class Database:
         """Runs statements as one transaction, and returns the rows of the first."""
         with self.connect() as connection:
             cursor = connection.execute(statements)
-            return cursor.fetchall() if cursor.description else []
+            # `select from t` returns rows without columns, so the description cannot tell.
+            has_rows = cursor.pgresult is not None and cursor.pgresult.status == psycopg.pq.ExecStatus.TUPLES_OK
+            return cursor.fetchall() if has_rows else []
 
 
 @contextmanager

@@ -69,7 +69,7 @@ def test_a_table_that_loses_its_identity_leaves_the_publication(stele, db):
 
 
 def test_stele_never_becomes_a_synchronous_standby(stele):
-    with postgres_server.started("synchronous_standby_names=any 1 (first, *)", "synchronous_commit=local") as server:
+    with postgres_server.started("synchronous_standby_names=any 1 (replica, *)", "synchronous_commit=local") as server:
         db = server.create_database()
         db.sql(OTHER)
         reports(deploy(stele, db.name, db.url, TABLES[1:]), "commits would wait for Stele")
