@@ -3,6 +3,7 @@
 //! - `database` has tables in memory, and `view` maintains a query on them.
 //! - `histories` changes three small tables at random. `shapes` runs written queries on them, and `generated` random ones.
 //! - `reads` and `warehouse` count the rows that steps read. `guards` covers refusals, budgets and stamps.
+//! - `state` covers the stored groups and top-k rows.
 
 mod database;
 mod generated;
@@ -10,5 +11,6 @@ mod guards;
 mod histories;
 mod reads;
 mod shapes;
+mod state;
 mod view;
 mod warehouse;

@@ -11,7 +11,7 @@ use crate::materialize::row_digests::row_digests;
 use crate::materialize::snapshot::{MAX_KEYS, TargetSnapshot};
 use crate::materialize::tally::Tallies;
 use crate::materialize::window_records::{self, Coverage, WindowRecord};
-use crate::state::{Size, StateWriter};
+use crate::state::{self, Size, StateWriter};
 use bytes::Bytes;
 use cluster_client::erasure::ErasedRows;
 use cluster_client::{Cluster, WriteToken};
@@ -55,8 +55,8 @@ pub(super) async fn delete_stale_state(cluster: &Arc<Cluster>, derived: &Derived
     let catalog = cluster.catalog();
     let Some(published) = catalog.published(derived.table.id) else { return Ok(()) };
     let closed = closed_windows(&derived.artifact, &catalog, cluster.clock().now()).intersect(&published.windows);
-    let is_stale = |delta: &DeltaState| delta.state_bytes > 0 && !(delta.covers(&published.windows) && closed.is_empty());
-    if published.delta.as_ref().is_some_and(is_stale) {
+    let is_current = closed.is_empty() && published.delta.as_ref().is_some_and(|delta| delta.covers(&published.windows));
+    if !is_current && state::exists(&TargetSnapshot { cluster, table: &derived.table, version: published.version }).await? {
         run(cluster, derived, &BTreeSet::new()).await?;
     }
     Ok(())

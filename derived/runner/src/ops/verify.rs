@@ -82,7 +82,7 @@ pub async fn verify(cluster: &Arc<Cluster>, definition: &Definition, repair: Rep
     let frozen = irreplaceable(&artifact, &catalog, now).intersect(&published.windows);
     let mut found = Verified::sound(&definition.name, published.version.0);
     let base = TargetSnapshot { cluster, table: &table, version: published.version };
-    match futures::future::try_join(add_up(&base, &artifact), damaged_state(&base, published.delta.as_ref())).await {
+    match futures::future::try_join(add_up(&base, &artifact), damaged_state(&base, &artifact, published.delta.as_ref())).await {
         Ok((sums, damaged_state)) => {
             found.rows = sums.rows;
             // Not all that was published is there of what has begun to go by its age, nor of parts that were folded.
@@ -162,10 +162,10 @@ impl Verified {
 }
 
 /// The windows for which deltas would use a state that is damaged or incomplete.
-async fn damaged_state(base: &TargetSnapshot<'_>, delta: Option<&DeltaState>) -> Result<RangeSet> {
+async fn damaged_state(base: &TargetSnapshot<'_>, artifact: &Artifact, delta: Option<&DeltaState>) -> Result<RangeSet> {
     let Some(delta) = delta.filter(|delta| delta.stamp != 0 && !delta.windows.is_empty()) else { return Ok(RangeSet::empty()) };
-    // State rows expire with the rows of their table.
-    let size = base.table.max_age().is_none().then(|| Size::of(Some(delta)));
+    // With windows the size is an estimate, because runs report it concurrently and rows expire.
+    let size = artifact.window.is_none().then(|| Size::of(Some(delta)));
     Ok(if state::is_sound(base, size).await? { RangeSet::empty() } else { delta.windows.clone() })
 }
 

@@ -11,6 +11,6 @@ mod reader;
 mod rows;
 mod writer;
 
-pub use reader::{StoredState, is_sound};
+pub use reader::{StoredState, exists, is_sound};
 pub use rows::{Edits, Size};
 pub use writer::{Replaced, StateWriter};

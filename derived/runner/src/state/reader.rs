@@ -52,6 +52,14 @@ impl StateReader for StoredState<'_> {
     }
 }
 
+/// Whether the table has any state row.
+///
+/// # Errors
+/// `Unavailable` and the like.
+pub async fn exists(base: &TargetSnapshot<'_>) -> Result<bool> {
+    rows::read(base, [KeyRange::ALL]).try_any(|entries| std::future::ready(!entries.is_empty())).await
+}
+
 /// Reads all state rows. Returns whether their checksums are right, and whether they add up to `size`, if that is known.
 ///
 /// # Errors
