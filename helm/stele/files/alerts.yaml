@@ -259,6 +259,13 @@ groups:
           summary: "The derived table {{ $labels.table }} of {{ $labels.job }} is failing."
           runbook_url: docs/guides/runbook.md#stelederivedtablefailing
 
+      - alert: SteleDerivedTableRepaired
+        expr: sum by (namespace, job) (increase(stele_derived_repairs_total{job!=""}[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A derived table of {{ $labels.job }} contradicted its inputs, and was rebuilt."
+          runbook_url: docs/guides/runbook.md#stelederivedtablerepaired
+
       - alert: SteleIndexFailing
         expr: max by (namespace, job) (stele_indexes{job!="", state="failed"}) > 0
         for: 15m

@@ -18,6 +18,20 @@ tests:
         exp_samples:
           - {labels: '{alertname="SteleDerivedTableFailing", namespace="a"}', value: 1}
 
+  - name: only a new repair alerts
+    interval: 1m
+    input_series:
+      - {series: 'stele_derived_repairs_total{namespace="a", job="stele", instance="p1"}', values: 0+0x20 1+0x20}
+      - {series: 'stele_derived_repairs_total{namespace="b", job="stele", instance="p1"}', values: 3+0x60}
+    promql_expr_test:
+      - eval_time: 19m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 23m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="SteleDerivedTableRepaired", namespace="a"}', value: 1}
+
   - name: an index keeps failing
     interval: 1m
     input_series:

@@ -13,7 +13,8 @@ use common::time::Micros;
 use common::value::Value;
 use common::version::RangeSet;
 use common::{Error, Result};
-use protocol::catalog::{CHANGES_TABLE, ChangeRecord, Cost, RUNS_TABLE, RunRecord, STAGES_TABLE};
+use derived::artifact::RefreshStatus;
+use protocol::catalog::{CHANGES_TABLE, Catalog, ChangeRecord, Cost, RUNS_TABLE, RunRecord, STAGES_TABLE};
 use protocol::environment::{self, name_in, system_for};
 use protocol::rpc::master::Command;
 use std::collections::BTreeMap;
@@ -41,7 +42,7 @@ pub async fn drain(cluster: &Arc<Cluster>) -> Result<()> {
             // Who finds a run finds its stages.
             let stages: Vec<_> = runs.iter().flat_map(|run| stages::of(run)).collect();
             write(cluster, &name_in(environment, STAGES_TABLE), &stages, stages::row_of).await?;
-            write(cluster, &log, &runs, |table, run| row_of(table, run)).await?;
+            write(cluster, &log, &runs, |table, run| row_of(table, run, &catalog)).await?;
         } else if environment.is_empty() || catalog.definitions.values().any(|d| d.environment() == environment) {
             // The leader is about to create it. That of an environment which is no more has gone with all records.
             continue;
@@ -75,7 +76,7 @@ async fn write_changes(cluster: &Arc<Cluster>, pending: &[ChangeRecord]) -> Resu
     Ok(())
 }
 
-async fn write<T>(cluster: &Arc<Cluster>, table: &str, records: &[T], row_of: fn(&Table, &T) -> Result<RowMutation>) -> Result<()> {
+async fn write<T>(cluster: &Arc<Cluster>, table: &str, records: &[T], row_of: impl Fn(&Table, &T) -> Result<RowMutation>) -> Result<()> {
     let table = cluster.table(table)?;
     let rows = records.iter().map(|r| row_of(&table, r)).collect::<Result<Vec<_>>>()?;
     cluster.write_internal(&table, rows).await?.into_iter().try_for_each(|result| result.map(drop))
@@ -109,7 +110,7 @@ fn row<const N: usize>(table: &Table, key: &[Option<Value>], at: Micros, values:
 }
 
 /// A record as a row of `system.runs`.
-fn row_of(table: &Table, record: &RunRecord) -> Result<RowMutation> {
+fn row_of(table: &Table, record: &RunRecord, catalog: &Catalog) -> Result<RowMutation> {
     let run = i64::try_from(record.run.0).map_err(|_| Error::internal("the run number exceeds 2^63"))?;
     let key = [text(&record.table), Some(Value::Timestamp(record.started_at)), Some(Value::Int64(run))];
     let values = [
@@ -134,6 +135,7 @@ fn row_of(table: &Table, record: &RunRecord) -> Result<RowMutation> {
         ("rebuild_rows", record.rebuild_rows.and_then(count)),
         ("state_rows_changed", count(record.state_rows_changed)),
         ("state_bytes", record.delta.as_ref().and_then(|delta| count(delta.state_bytes))),
+        ("index_bytes", record.delta.as_ref().and_then(|delta| count(RefreshStatus::of(catalog, delta).index_bytes))),
         ("cpu_ms", cpu(record.cost())),
         ("bytes_read", count(record.cost().bytes_read)),
         ("object_requests", count(record.cost().object_requests)),
@@ -170,9 +172,9 @@ mod tests {
             windows,
             ..RunRecord::default()
         };
-        let row = row_of(&table, &record).unwrap();
+        let row = row_of(&table, &record, &Catalog::default()).unwrap();
         assert_eq!(row.mutations.len(), table.columns.len());
-        assert_eq!(row, row_of(&table, &record).unwrap());
+        assert_eq!(row, row_of(&table, &record, &Catalog::default()).unwrap());
         assert_eq!(windows_json(&record.windows).to_string(), r#"[["1970-01-01T00:00:00Z",null]]"#);
     }
 }

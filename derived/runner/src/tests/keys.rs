@@ -1,5 +1,6 @@
 //! Refresh by key for tables without windows, and affected-window queries for lookups. The result always equals a rebuild.
 
+mod deltas;
 mod inferred;
 
 use super::harness::{Event, World, size};

@@ -77,6 +77,7 @@ fn runs() -> TableSpec {
         ("rebuild_rows", Int64),
         ("state_rows_changed", Int64),
         ("state_bytes", Int64),
+        ("index_bytes", Int64),
     ];
     TableSpec {
         description: Some("one row a run of a derived table; kept for 90 days".into()),
