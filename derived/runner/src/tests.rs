@@ -13,7 +13,6 @@ mod equivalence;
 pub(super) mod gates;
 mod grammar;
 mod harness;
-mod index_reads;
 mod indexes;
 mod keys;
 mod lifecycle;

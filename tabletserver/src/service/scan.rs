@@ -11,7 +11,7 @@ use arrow::array::RecordBatch;
 use common::Result;
 use common::ids::Seq;
 use common::key::KeyRange;
-use common::metrics::Counter;
+use common::metrics::{Counter, counter};
 use common::partial_aggregate::Grouping;
 use common::predicate::KeySet;
 use common::row::RowChange;
@@ -21,7 +21,7 @@ use protocol::rpc::tablet::{
     ArrowChunk, ChangesRequest, Done, IMAGE_COLUMN, KeyFilter, NEW_IMAGE, OLD_IMAGE, ScanRequest, StatusRequest, required,
 };
 use sender::{BeforeSend, Output, send_all};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use storage::arrow::{BatchBuilder, Projection, RuntimeFilter, ScanPosition};
 use storage::{ChangeBatches, ScanSpec, Tablet};
 use tokio::sync::mpsc;
@@ -35,6 +35,8 @@ const BATCH_BYTES: usize = 4 << 20;
 /// Messages that are produced ahead of a slow reader.
 const MAX_BUFFERED_MESSAGES: usize = 2;
 
+static INDEX_SCANS: LazyLock<Counter> = LazyLock::new(|| counter("stele_index_scans", "Searches in the tablets of secondary indexes"));
+
 /// The answer's stream.
 pub type Chunks = BoxStream<'static, Result<ArrowChunk, Status>>;
 
@@ -45,6 +47,9 @@ pub async fn scan(host: &Arc<Host>, pool: &ScanPool, request: ScanRequest) -> Re
     let at = version(host, &tablet, request.at).await?;
     let clipped = clip(&tablet, required(request.spec, "spec")?);
     let target = ScanTarget::of(&tablet.table(), &clipped.ranges);
+    if tablet.table().index.is_some() {
+        INDEX_SCANS.inc();
+    }
     let rows = ScanSpec::rows_of(clipped, request.columns);
     let position = (ordered && grouping.is_none()).then(ScanPosition::default);
     let runtime_filters = runtime_filters(&request.key_filters, grouping.as_ref())?;

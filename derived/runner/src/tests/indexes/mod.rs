@@ -1,5 +1,7 @@
 //! An index has exactly the entries of its table, whatever was written, and however the tablets were cut meanwhile.
 
+mod reads;
+
 use super::harness::{DEADLINE, Event, World};
 use crate::Runner;
 use bytes::Bytes;

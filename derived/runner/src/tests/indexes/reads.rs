@@ -1,7 +1,7 @@
 //! Reads through an index return what the same reads of a twin table without indexes return, in every state of the index.
 
-use super::harness::{DEADLINE, World, size};
 use crate::Runner;
+use crate::tests::harness::{DEADLINE, World, size};
 use arrow::array::{ArrayRef, AsArray, Int64Array, RecordBatch};
 use arrow::datatypes::Int64Type;
 use arrow::util::display::array_value_to_string;
