@@ -171,7 +171,7 @@ pub fn describe(
     let tested = |test: &RowTest| audit.as_ref().is_some_and(|audit| audit.verdict(test) == Some(Verdict::Holds));
     let readers = graph.find(&definition.name).map(|at| graph.tables(&graph.nodes[at].readers)).unwrap_or_default();
     let frozen = derived::due::frozen(&artifact, catalog, now).union(&artifact.kept(&refresh.windows));
-    let RefreshStatus { has_deltas, rebuild_rows, state_bytes, index_bytes } =
+    let RefreshStatus { has_deltas, rebuild_rows, state_bytes, index_bytes, .. } =
         refresh.delta.as_ref().map(|delta| RefreshStatus::of(catalog, delta)).unwrap_or_default();
     let input = |input: &derived::artifact::Input| DerivedInput {
         table: input.name.clone(),

@@ -54,6 +54,9 @@ pub fn explain_with(artifact: &Artifact, refreshing: &Refreshing) -> String {
     if artifact.strategy != Strategy::View {
         line("window", window(artifact));
         line("key", key(artifact));
+        if let Some(deployed) = refreshing.status.as_ref().filter(|deployed| !deployed.inferred_key.is_empty()) {
+            line("inferred", format!("its rows are stored by {}, so runs find them without an index", deployed.inferred_key.join(", ")));
+        }
         line("refresh", refresh(artifact, &refreshing.support));
         refreshing.status.iter().for_each(|deployed| line("deployed", status(deployed)));
     }
@@ -75,7 +78,14 @@ pub fn explain_with(artifact: &Artifact, refreshing: &Refreshing) -> String {
     }
     if let DeltaSupport::Possible(lookups) = &refreshing.support {
         for lookup in lookups {
-            line("lookup", format!("{} by {}, through an automatic index if that table is large", lookup.table, lookup.columns.join(", ")));
+            line(
+                "lookup",
+                format!(
+                    "{} by {}, through its inferred key, or an automatic index if it is large",
+                    lookup.table,
+                    lookup.columns.join(", ")
+                ),
+            );
         }
     }
     if let Some((part, _)) = artifact.refresh_prefix().filter(|_| artifact.refresh == RefreshMode::Auto) {

@@ -64,6 +64,9 @@ pub struct RefreshStatus {
     pub state_bytes: u64,
     /// The size of the indexes that its deltas read. Other tables may share them.
     pub index_bytes: u64,
+    /// The columns of the inferred key by which its rows are stored. Only the table has them, so [`Self::of`] gives none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub inferred_key: Vec<String>,
 }
 
 impl RefreshStatus {
@@ -81,6 +84,7 @@ impl RefreshStatus {
             rebuild_rows: (delta.input_rows > 0).then_some(delta.rebuild_rows),
             state_bytes: delta.state_bytes,
             index_bytes: indexes.values().sum(),
+            inferred_key: Vec::new(),
         }
     }
 }

@@ -2,6 +2,8 @@
 
 use super::commands::find;
 use crate::deploy::preview::queries;
+use crate::materialize::snapshot::TargetSnapshot;
+use crate::refresh::stored_layout;
 use cluster_client::Cluster;
 use common::schema::Table;
 use common::{Error, Result};
@@ -14,7 +16,12 @@ use protocol::connectors::Connector;
 use protocol::environment::split;
 use serde::Serialize;
 use serde_json::Value;
+use std::sync::Arc;
+use std::time::Duration;
 use utoipa::ToSchema;
+
+/// How long an explanation waits for the one part that the catalog lacks.
+const LAYOUT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The SQL of a definition as it runs.
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -29,10 +36,11 @@ pub struct Rendered {
 ///
 /// # Errors
 /// `NotFound`, with the names that come close.
-pub async fn explain(cluster: &Cluster, name: &str, plans: bool) -> Result<Value> {
+pub async fn explain(cluster: &Arc<Cluster>, name: &str, plans: bool) -> Result<Value> {
     let (artifact, catalog) = (applied(cluster, name)?, cluster.catalog());
     let delta = catalog.published(find(cluster, name)?.table).and_then(|published| published.delta.clone());
     let inputs: Vec<_> = artifact.inputs.iter().filter_map(|input| Some(Table::clone(catalog.table(&input.name)?))).collect();
+    let inferred_key = if plans { inferred_key(cluster, name).await.unwrap_or_default() } else { Vec::new() };
     let explain = move || {
         let support = match (artifact.delta_obstacle(&inputs), &delta) {
             (Some(why), _) => DeltaSupport::Impossible(why),
@@ -41,9 +49,19 @@ pub async fn explain(cluster: &Cluster, name: &str, plans: bool) -> Result<Value
             (None, _) if plans => delta_support(&query::session_without_tables, &artifact, &inputs).unwrap_or_default(),
             (None, _) => DeltaSupport::Unknown,
         };
-        explain_json(&artifact, &Refreshing { support, status: delta.map(|delta| RefreshStatus::of(&catalog, &delta)) })
+        explain_json(
+            &artifact,
+            &Refreshing { support, status: delta.map(|delta| RefreshStatus { inferred_key, ..RefreshStatus::of(&catalog, &delta) }) },
+        )
     };
     tokio::task::spawn_blocking(explain).await.map_err(|e| Error::internal(format!("cannot explain '{name}': {e}")))
+}
+
+/// `None` if its tablet does not answer in time.
+async fn inferred_key(cluster: &Arc<Cluster>, name: &str) -> Option<Vec<String>> {
+    let table = &cluster.table(name).ok()?;
+    let base = TargetSnapshot { cluster, table, version: cluster.catalog().published(table.id)?.version };
+    tokio::time::timeout(LAYOUT_TIMEOUT, stored_layout(&base)).await.ok()?.ok()
 }
 
 /// A table's SQL; with `window`, the queries that compute these windows.

@@ -107,6 +107,8 @@ async fn a_reader_looks_rows_up_by_the_inferred_key_and_wants_no_index() {
     world.put_users(&[("u2".into(), Some("be".into()))]).await;
     let (path, rows_read) = world.refreshed("test.joined", joined).await;
     assert!(path == "delta: 1" && rows_read < 10, "{path} has read {rows_read} rows");
+    let explained = api::explain(&world.cluster, "test.totals", true).await.unwrap();
+    assert!(explained["text"].as_str().unwrap().contains("its rows are stored by user"), "{explained}");
     let catalog = world.cluster.catalog();
     assert_eq!(catalog.published(catalog.table("test.joined").unwrap().id).unwrap().delta.as_ref().unwrap().lookups, []);
 }
