@@ -185,7 +185,7 @@ impl Executor {
             return Err(Error::internal("unexpected reply to a publish"));
         };
         self.pass(Step::Published).await;
-        record.status = if changed { "published" } else { "unchanged" }.into();
+        record.status = if changed && !record.is_state_only { "published" } else { "unchanged" }.into();
         record.version = version;
         if changed {
             self.apply(&work.table, version).await;

@@ -160,7 +160,7 @@ pub struct RunStatus {
     pub status: String,
     /// Why it ran.
     pub reason: String,
-    /// For a table without windows: whether it computed only changed keys, and why not; else empty.
+    /// Its refresh method, such as `delta: 3` or `whole: first build`. Empty for a run of whole windows.
     pub path: String,
     /// Its windows.
     #[schema(value_type = Vec<Vec<Option<String>>>)]
