@@ -8,9 +8,6 @@ use crate::refresh::stored_layout;
 use common::ids::Seq;
 use protocol::catalog::MIN_DELTA_ROWS;
 
-/// A recursive query has no delta plan. This one gives a single row.
-const ONCE: &str = "(with recursive r(i) as (select 1 union all select i + 1 from r where i < 1) select max(i) as one from r)";
-
 fn file(name: &str, settings: &str, sql: &str) -> (String, String) {
     (format!("{name}.yaml"), format!("name: test.{name}\n{settings}\nsql: |\n  {sql}\n"))
 }
@@ -45,9 +42,10 @@ impl World {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_table_without_deltas_is_refreshed_by_its_inferred_key_whatever_its_layout() {
     let world = World::new().await;
-    world.put(&(0..MIN_DELTA_ROWS as i64 + 500).map(|id| event(id % 200, id, 1)).collect::<Vec<_>>()).await;
+    world.put(&(0..MIN_DELTA_ROWS as i64 + 5_000).map(|id| event(id % 200, id, 1)).collect::<Vec<_>>()).await;
+    // A standard deviation depends on the order of its rows, so it has no delta plan.
     let grouped = |by: &str| {
-        format!(r#"select count(*) + max(one) as events, nullif("user", 'u0') as who, max(n) as n from raw.events, {ONCE} o group by {by}"#)
+        format!(r#"select count(*) as events, nullif("user", 'u0') as who, stddev(n) > 0.5 as wide from raw.events group by {by}"#)
     };
     let (sql, unkeyed) = (grouped("2"), grouped("2, id % 2"));
     world.deploy(&[file("laid_out", "", &sql), file("plain", "", &unkeyed)]).await;
@@ -72,8 +70,8 @@ async fn a_table_without_deltas_is_refreshed_by_its_inferred_key_whatever_its_la
 async fn long_nested_and_repeated_values_fail_no_run() {
     let world = World::new().await;
     world.put(&[event(1, 1, 1), event(2, 2, 1)]).await;
-    let tables = [
-        ("long", r#"select count(*) as events, repeat("user", 5000) as name from raw.events group by 2"#, &["name"][..]),
+    let tables: [(&str, &str, &[&str]); 5] = [
+        ("long", r#"select count(*) as events, repeat("user", 5000) as name from raw.events group by 2"#, &["name"]),
         ("list", "select count(*) as events, array[n, id] as pair from raw.events group by 2", &[]),
         ("float", "select count(*) as events, n::float8 as share from raw.events group by 2", &[]),
         ("row", r#"select n, id, at, "user" from raw.events"#, &["id", "at", "user"]),

@@ -110,7 +110,7 @@ async fn deltas_of_windows_and_merges_equal_a_recomputation() {
     let (world, mut random) = (World::new().await, StdRng::seed_from_u64(seed));
     let now = world.hour();
     let event = |random: &mut StdRng| -> Event {
-        let hours_ago = 12 * random.random_range(0..7);
+        let hours_ago = 12 * random.random_range(0..7_i64);
         (format!("u{}", random.random_range(0..5)), now - hours_ago, random.random_range(0..2), random.random_range(-2..6))
     };
     let user = |random: &mut StdRng| {
@@ -125,7 +125,7 @@ async fn deltas_of_windows_and_merges_equal_a_recomputation() {
     world.assert_twins(TABLES, "at first").await;
     let built = world.last_run_id().await;
     for step in 0..size(6, 60) {
-        let written: Vec<_> = (0..random.random_range(1..4)).map(|_| event(&mut random)).collect();
+        let written: Vec<_> = (0..random.random_range(1..4_usize)).map(|_| event(&mut random)).collect();
         for event in &written {
             events.insert((event.0.clone(), event.1, event.2), event.clone());
             world.put(std::slice::from_ref(event)).await;
@@ -147,7 +147,7 @@ async fn deltas_of_windows_and_merges_equal_a_recomputation() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_eager_day_reads_its_new_rows_and_a_dimension_row_its_own_events() {
     let (world, tables) = (World::new().await, [TABLES[0], TABLES[4], TABLES[5]]);
-    let (now, rows) = (world.hour(), MIN_DELTA_ROWS as i64 + 1_000);
+    let (now, rows) = (world.hour(), MIN_DELTA_ROWS as i64 + 4_000);
     world.put(&(0..rows).map(|id| (format!("u{}", id % 1_000), now - 24 * (id % 3), id, 1 + id % 7)).collect::<Vec<_>>()).await;
     world.put_users(&(0..1_000).map(|u| (format!("u{u}"), Some(format!("c{}", u % 2)))).collect::<Vec<_>>()).await;
     world.deploy_twins(&tables, "auto").await;
