@@ -147,7 +147,8 @@ fn an_erasure_deletes_one_subject_and_applies_to_late_rows_and_restores() {
 
 #[test]
 fn an_erasure_retracts_the_subject_from_hidden_state_or_deletes_that_state() {
-    let buyers = "name: app.buyers\nrefresh: incremental\nsubject: {column: who}\nsql: select user_id as who, count(*) as n from raw.orders group by 1\n";
+    let buyers = "name: app.buyers\nrefresh: incremental\nsubject: {column: who}\n\
+                  sql: select user_id as who, count(*) as n from raw.orders group by 1\n";
     let project = Project::deploy(&[], &[FILES[0], FILES[1], FILES[9], ("derived/buyers.yaml", buyers)]);
     let last_run = |table: &str| {
         let query = format!("select reason, path, state_bytes from system.runs where table_name = 'app.{table}' order by run desc limit 1");

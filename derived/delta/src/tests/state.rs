@@ -199,7 +199,8 @@ async fn damaged_or_missing_state_is_an_inconsistency() {
 #[tokio::test]
 async fn the_bytes_of_the_state_are_those_of_its_format_version() {
     let mut database = Database::new();
-    let rows = "(1, 'a long group name', -5, 1.50, '0.1', true, '2026-01-02'), (2, 'a long group name', 7, null, '1e20', false, '1969-12-31'), \
+    let rows = "(1, 'a long group name', -5, 1.50, '0.1', true, '2026-01-02'), \
+                (2, 'a long group name', 7, null, '1e20', false, '1969-12-31'), \
                 (3, null, 7, -2.25, 'NaN', null, null)";
     let columns = "id::bigint as id, s, n::bigint as n, price::numeric(9, 2) as price, f::float8 as f, b, day::date as day, \
                    day::timestamp as at, make_array(id, n) as list";

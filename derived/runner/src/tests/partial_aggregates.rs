@@ -12,7 +12,7 @@ use rand::{Rng, SeedableRng};
 use std::collections::HashMap;
 
 /// Each query with what tablets group its rows by.
-const GROUPED: [(&str, &str); 42] = [
+const GROUPED: [(&str, &str); 44] = [
     ("", "select count(*), count(s), sum(n), min(at), max(d), min(rare), sum(rare) from raw.all"),
     ("", "select count(*), count(n), sum(n), max(at) from raw.all where s = 'none'"),
     ("at to 86400 s, s", "select at::date, s, count(*), sum(n), max(at) from raw.all group by 1, 2"),
@@ -60,6 +60,8 @@ const GROUPED: [(&str, &str); 42] = [
     ("", "select sum(price), avg(price), min(price), max(tax), count(price), avg(rare) from raw.all"),
     ("", "select sum(price), avg(price), min(price), count(price), avg(n) from raw.all where s = 'none'"),
     ("n", "select sum(n * price), sum(2 * tax * 0.5) from raw.all"),
+    ("tax", "select sum(price * (1 - tax)), count(price * (1 - tax)) from raw.all"),
+    ("s", "select s, sum(n::numeric(19, 0)), count(n) from raw.all group by 1"),
     ("price", "select price, count(*), sum(price * price) from raw.all group by 1"),
     ("b, s", "select b, avg(price) filter (where s = 'u1'), sum(tax) filter (where s = 'none') from raw.all group by 1"),
     ("id", "select k, sum(net), avg(p) from (select id % 3 as k, price * 2 as net, price as p from raw.all) x where k > 0 group by 1"),

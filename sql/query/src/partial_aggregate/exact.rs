@@ -10,7 +10,7 @@ use datafusion::arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType};
 use datafusion::common::{DFSchema, Result, internal_datafusion_err};
 use datafusion::functions_aggregate::sum::sum_udaf;
 use datafusion::logical_expr::expr::{AggregateFunction, AggregateFunctionParams};
-use datafusion::logical_expr::{AggregateUDF, Expr, ExprSchemable, ScalarUDF, cast, ident};
+use datafusion::logical_expr::{AggregateUDF, Expr, ExprSchemable, ScalarUDF, cast, ident, when};
 use std::sync::Arc;
 
 const MULTIPLY: &str = "checked_multiply";
@@ -46,8 +46,15 @@ pub(super) fn merged_exactly(call: &Expr, schema: &DFSchema) -> Result<Option<Me
             (over(func.clone(), partial), vec![sum], Finish::Unchanged)
         }
         "count" => {
-            let Some(count) = measure(Function::Count, arg, &ty) else { return Ok(None) };
-            (over(sum_udaf(), column_of(&count)), vec![count], Finish::NullAsZero)
+            let Some((sum, _, others)) = partial_product(arg, schema)? else { return Ok(None) };
+            let count = Measure { function: Function::Count, ..sum };
+            // A product is null if one of its factors is.
+            let partial = match others.iter().cloned().map(Expr::is_not_null).reduce(Expr::and) {
+                Some(has_factors) => when(has_factors, column_of(&count)).end()?,
+                None => column_of(&count),
+            };
+            uses.extend(others);
+            (over(sum_udaf(), partial), vec![count], Finish::NullAsZero)
         }
         name @ ("min" | "max") => {
             let Some(extreme) = measure(if name == "min" { Function::Min } else { Function::Max }, arg, &ty) else { return Ok(None) };

@@ -84,7 +84,8 @@ fn in_two_stages(aggregate: &Aggregate, path: &PushdownPath<'_>, input: &TabletT
 
 fn has_decimals_or_avg(aggregate: &Aggregate, scan: &TableScan) -> bool {
     let is_avg = |call: &Expr| matches!(call.clone().unalias(), Expr::AggregateFunction(call) if call.func.name() == "avg");
-    scan.projected_schema.fields().iter().any(|field| field.data_type().is_decimal()) || aggregate.aggr_expr.iter().any(is_avg)
+    scan.projected_schema.fields().iter().chain(aggregate.schema.fields()).any(|field| field.data_type().is_decimal())
+        || aggregate.aggr_expr.iter().any(is_avg)
 }
 
 /// With `exact`, decimals and `avg` qualify too. The aggregate must then be [flattened](PushdownPath::flatten).
