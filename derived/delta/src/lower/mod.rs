@@ -209,8 +209,9 @@ impl Lowering<'_> {
         self.builder.add(Operator::TopK(TopK { input, order, fetch, logical: sort.clone() }), fields_of(sort.input.schema()), description)
     }
 
+    /// The top-k below an offset has applied its count already.
     fn offset(&mut self, limit: &logical::Limit) -> Result<NodeId> {
-        let (LogicalPlan::Sort(sort), SkipType::Literal(skip), None) = (limit.input.as_ref(), limit.get_skip_type()?, &limit.fetch) else {
+        let (LogicalPlan::Sort(sort), SkipType::Literal(skip)) = (limit.input.as_ref(), limit.get_skip_type()?) else {
             return Err(Unsupported::new("it has a LIMIT without ORDER BY").into());
         };
         let (input, order) = (self.plan(&limit.input)?, sort_keys(sort)?);

@@ -66,8 +66,10 @@ fn with_offset(sorted: LogicalPlan, skip: usize) -> Result<LogicalPlan> {
         return Ok(sorted.map_children(|input| with_offset(input, skip).map(Transformed::yes))?.data);
     };
     let again = LogicalPlan::Sort(Sort { expr: sort.expr.clone(), fetch: None, input: Arc::new(sorted.clone()) });
-    let skip = lit(i64::try_from(skip).unwrap_or(i64::MAX));
-    Ok(LogicalPlan::Limit(Limit { skip: Some(Box::new(skip)), fetch: None, input: Arc::new(again) }))
+    let count = |rows: usize| Box::new(lit(i64::try_from(rows).unwrap_or(i64::MAX)));
+    // The top-k has no more rows than that. But DataFusion can lose an offset that has no count.
+    let fetch = sort.fetch.map(|end| count(end.saturating_sub(skip)));
+    Ok(LogicalPlan::Limit(Limit { skip: Some(count(skip)), fetch, input: Arc::new(again) }))
 }
 
 /// Rewrites `count(*)` of any n rows to the smaller of n and the whole count. An uncorrelated `EXISTS` is planned in this way.
