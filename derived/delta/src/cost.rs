@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// The share of its rows that a filter is assumed to pass.
 const SELECTIVITY: f64 = 0.5;
-/// The number of keys for which two ways to look up are compared.
+/// The number of keys for which two ways to look up are compared, where the real number is not known.
 const TYPICAL_KEYS: f64 = 4.0;
 /// The most rows that are read in place of one stored group.
 const MAX_SMALL_GROUP_ROWS: f64 = 64.0;
@@ -70,10 +70,6 @@ impl Cost {
         let (read, rows) = (self.rows.times(next.read.per_key).plus(Linear::fixed(next.read.fixed)), self.rows.times(next.rows.at(1.0)));
         Self { rows, ..self.and(Self { read, ..next }) }
     }
-
-    fn typical(&self) -> f64 {
-        self.read.at(TYPICAL_KEYS)
-    }
 }
 
 /// The costs of one tree on some access paths.
@@ -115,9 +111,9 @@ impl<'a> Costs<'a> {
             Operator::Project { input, columns: values } => self.project(*input, values, columns),
             Operator::Unnest { input, .. } => self.of(*input, &renamed(columns, |column| self.tree.copied_column(node, column))),
             Operator::Union(inputs) => inputs.iter().fold(Cost::free(Linear::default()), |sum, input| sum.and(self.of(*input, columns))),
-            Operator::Join(join) => self.join(join, columns, self.starts_right(join, columns)),
+            Operator::Join(join) => self.join(join, columns, self.starts_right(join, columns, TYPICAL_KEYS)),
             Operator::Aggregate(aggregate) => self.aggregate(node, aggregate, columns),
-            Operator::Window(window) => self.window(window, columns, self.finds_partitions(window, columns)),
+            Operator::Window(window) => self.window(window, columns, self.finds_partitions(window, columns, TYPICAL_KEYS)),
             Operator::TopK(top) => {
                 let rows = Linear::fixed(top.fetch as f64);
                 if self.tree.nodes[node].is_stateful {
@@ -140,7 +136,8 @@ impl<'a> Costs<'a> {
         let (read, rows) = match path {
             Path::Key => (found, found),
             Path::Index => (found.times(2.0), found),
-            Path::Scan => (all, all),
+            Path::Scan if names.is_empty() => (all, all),
+            Path::Scan => (all, found),
         };
         Cost { read, rows, path, lookups: BTreeSet::from([(scan.table.clone(), names)]) }
     }
@@ -163,10 +160,10 @@ impl<'a> Costs<'a> {
     }
 
     /// Whether a lookup of a join is cheaper from its right input. For a left join, that finds only the rows that have a match.
-    pub fn starts_right(&self, join: &Join, columns: &[usize]) -> bool {
+    pub fn starts_right(&self, join: &Join, columns: &[usize], keys: f64) -> bool {
         let has_right_column = columns.iter().any(|&column| column >= self.tree.width(join.left));
         let is_possible = join.kind == JoinKind::Inner || (join.kind == JoinKind::Left && has_right_column);
-        is_possible && self.join(join, columns, true).typical() < self.join(join, columns, false).typical()
+        is_possible && self.join(join, columns, true).read.at(keys) < self.join(join, columns, false).read.at(keys)
     }
 
     fn join(&self, join: &Join, columns: &[usize], starts_right: bool) -> Cost {
@@ -215,8 +212,8 @@ impl<'a> Costs<'a> {
     }
 
     /// Whether a lookup of a window should first find the partitions of its rows by other columns.
-    pub fn finds_partitions(&self, window: &Window, columns: &[usize]) -> bool {
-        self.window(window, columns, true).typical() < self.window(window, columns, false).typical()
+    pub fn finds_partitions(&self, window: &Window, columns: &[usize], keys: f64) -> bool {
+        self.window(window, columns, true).read.at(keys) < self.window(window, columns, false).read.at(keys)
     }
 
     fn window(&self, window: &Window, columns: &[usize], finds_partitions: bool) -> Cost {
@@ -236,9 +233,11 @@ impl<'a> Costs<'a> {
             if keys == 0.0 {
                 return 0.0;
             }
-            let cost = self.of(node, columns);
+            let (cost, all) = (self.of(node, columns), self.of(node, &[]));
             let rows = if columns.is_empty() { cost.rows.fixed * keys } else { cost.rows.at(keys) };
-            total = total.clone().and(Cost { read: Linear::fixed(cost.read.at(keys)), ..cost });
+            // Many changed rows share their keys, and a step reads no key twice. An index entry doubles the cost of a row.
+            let read = cost.read.at(keys).min(2.0 * all.read.fixed.max(cost.read.at(1.0)));
+            total = total.clone().and(Cost { read: Linear::fixed(read), ..cost });
             rows
         };
         for (id, node) in self.tree.nodes.iter().enumerate() {

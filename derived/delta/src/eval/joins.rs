@@ -150,7 +150,7 @@ impl<'a> Joiner<'a> {
         }
         let (to_left, to_right) = (probe.renamed(|at| join.left_column(at, width))?, probe.renamed(|at| join.right_column(at, width))?);
         let mut sides = [(join.left, &join.left_keys, to_left), (join.right, &join.right_keys, to_right)];
-        let starts_right = costs.starts_right(join, probe.columns());
+        let starts_right = costs.starts_right(join, probe.columns(), probe.len() as f64);
         if starts_right {
             sides.reverse();
         }

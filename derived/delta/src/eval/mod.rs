@@ -154,7 +154,7 @@ impl<'a> Evaluator<'a> {
 
     /// The input rows of the partitions that can have a row of `probe`.
     async fn partitions(&self, window: &Window, probe: &Probe) -> Result<Weighted> {
-        let partitions = if self.costs.finds_partitions(window, probe.columns()) {
+        let partitions = if self.costs.finds_partitions(window, probe.columns(), probe.len() as f64) {
             let rows = probe.renamed(|column| (column < self.tree.width(window.input)).then_some(column))?;
             Probe::of(&self.lookup(window.input, &rows).await?, &window.partition)?
         } else {

@@ -190,6 +190,7 @@ fn positions(rows: &RecordBatch, columns: &[String]) -> Vec<usize> {
 impl AccessPaths for Database {
     fn access(&self, table: &str, columns: &[String]) -> Access {
         let (rows, (path, used)) = (self.tables[table].new.lock().clone(), self.path(table, columns));
+        let used = if path == Path::Scan { columns.to_vec() } else { used };
         let count = || Encoded::new(&pick(&rows, &positions(&rows, &used)), rows.num_rows()).unwrap().groups().len();
         let distinct =
             if used.is_empty() { 1 } else { *self.statistics.lock().entry((table.to_owned(), used.clone())).or_insert_with(count) };

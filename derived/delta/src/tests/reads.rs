@@ -93,6 +93,17 @@ async fn no_expression_sees_a_pair_of_rows_that_never_existed() {
 }
 
 #[tokio::test]
+async fn joins_to_a_small_table_without_an_index_do_not_inflate_the_estimate() {
+    let mut database = shop().await;
+    database.create("labels", &["id"], "select i as id, i as code from generate_series(0, 99) g(i)").await;
+    let sql =
+        "select country from d.events e join d.labels x on x.code = e.cents join d.labels y on y.code = x.id join d.users u on u.id = y.id";
+    let view = View::build(&database, sql, true).await;
+    let estimate = |images: u64| view.plan.estimate(&BTreeMap::from([("d.events".to_owned(), images)]), &database);
+    assert!(estimate(2) <= 210 && estimate(100_000) <= 101_000, "{} and {}", estimate(2), estimate(100_000));
+}
+
+#[tokio::test]
 async fn indexes_are_wanted_for_the_lookups_that_row_keys_do_not_serve() {
     let mut database = shop().await;
     let view = View::build(&database, "select e.id, country from d.events e join d.users u on u.id = e.who", true).await;
