@@ -13,14 +13,22 @@ use datafusion::arrow::datatypes::{DataType, Field, Int64Type, Schema, SchemaRef
 use datafusion::datasource::memory::MemorySourceConfig;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::Unnest;
+use datafusion::physical_expr::split_conjunction;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::unnest::{ListUnnest, UnnestExec};
 use futures::TryStreamExt;
 use std::sync::Arc;
 
+/// Each condition sees only the rows that passed the earlier ones. In a rebuild, tablets apply a guard such as `x <> 0` first too.
 pub(super) fn filter(predicate: &Scalar, rows: &Weighted) -> Result<Weighted> {
-    let passed = passing(&predicate.physical, rows.batch())?;
-    if passed.len() == rows.len() { Ok(rows.clone()) } else { rows.take(&passed) }
+    let mut rows = rows.clone();
+    for condition in split_conjunction(&predicate.physical) {
+        let passed = passing(condition, rows.batch())?;
+        if passed.len() < rows.len() {
+            rows = rows.take(&passed)?;
+        }
+    }
+    Ok(rows)
 }
 
 pub(super) fn project(columns: &[Scalar], schema: &SchemaRef, rows: &Weighted) -> Result<Weighted> {

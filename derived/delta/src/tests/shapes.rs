@@ -13,6 +13,7 @@ async fn linear_operators_follow_their_inputs() {
     check(&[
         "select k, v from d.a",
         "select f, s || '!' as t, v / nullif(k, 0) as q from d.a where v > 0 or s = 'x' order by f",
+        "select id from d.a where v <> 0 and 10 / v > 2",
         "select 1 as one from d.a where k in (1, 2)",
         "select k, 'a' as origin from d.a union all select n, 'b' from d.b union all select 7, 'c'",
         "select id, unnest(array[k, v]) as e from d.a",
