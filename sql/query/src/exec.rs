@@ -115,6 +115,11 @@ impl TabletScanExec {
         &self.hints
     }
 
+    /// About how many rows it reads, before its predicates and its grouping. `None` if the plan has no join.
+    pub(super) fn stored_rows(&self) -> Option<u64> {
+        self.rows
+    }
+
     /// The lookup that serves a join on this column, if it leads the row key or an index.
     pub(super) fn join_lookup(&self, column: &str) -> Option<JoinLookup> {
         JoinLookup::new(self.cluster.clone(), self.table.clone(), self.at.clone(), column)

@@ -22,7 +22,7 @@ use datafusion::physical_plan::union::{InterleaveExec, UnionExec};
 use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
 use std::sync::Arc;
 
-/// A scan that is estimated to return fewer rows gets no filter.
+/// A scan that is estimated to return fewer rows gets no filter, unless an index can spare it from reading more than these.
 const MIN_SCAN_ROWS: usize = 4096;
 
 /// The plan with its scans of `column` subscribed to the filter. `None` if no scan can use it.
@@ -46,14 +46,16 @@ fn subscribe_scan(scan: &TabletScanExec, column: usize, publisher: &Publisher) -
     let schema = scan.schema();
     let name = schema.field(column).name();
     let statistics = StatisticsContext::new().compute(scan, &StatisticsArgs::new())?;
-    let is_small = statistics.num_rows.get_value().is_some_and(|rows| *rows < MIN_SCAN_ROWS);
+    let lookup = scan.join_lookup(name);
+    let avoids_scan = lookup.as_ref().is_some_and(|lookup| lookup.index().is_some()) && scan.stored_rows() >= Some(MIN_SCAN_ROWS as u64);
+    let is_small = !avoids_scan && statistics.num_rows.get_value().is_some_and(|rows| *rows < MIN_SCAN_ROWS);
     // Measures and truncated times are not values of the table's column.
     let grouping = scan.wanted().grouping.as_ref();
     let is_stored = grouping.is_none_or(|grouping| grouping.keys.iter().any(|key| key.column == *name && key.grain == 1));
     if is_small || !is_stored {
         return Ok(None);
     }
-    let hints = scan.hints().with_filter(publisher.subscribe(column, name).with_lookup(scan.join_lookup(name)));
+    let hints = scan.hints().with_filter(publisher.subscribe(column, name).with_lookup(lookup));
     Ok(hints.map(|hints| Arc::new(scan.clone().with_hints(hints)) as Plan))
 }
 
