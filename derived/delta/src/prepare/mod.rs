@@ -5,7 +5,7 @@
 //!
 //! - `limits` gives each `LIMIT` a total order.
 //! - `aggregates` and `windows` make each call independent of the order in which rows arrive.
-//! - `subqueries` rewrites `NOT IN`, and moves scalar subqueries out of aggregates.
+//! - `subqueries` rewrites `NOT IN` and uncorrelated `EXISTS`, and moves scalar subqueries out of aggregates.
 //! - `build` has the constructors that they share.
 
 mod aggregates;

@@ -6,10 +6,12 @@ use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{JoinType, Result};
 use datafusion::functions_aggregate::count::count_udaf;
 use datafusion::logical_expr::{Aggregate, Expr, ExprSchemable, Join, LogicalPlan, LogicalPlanBuilder, ident, lit};
+use std::sync::Arc;
 
 pub(super) fn rewrite(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     match node {
         LogicalPlan::Join(join) if join.null_aware => not_in(join).map(Transformed::yes),
+        LogicalPlan::Join(join) if join.on.is_empty() && join.filter.is_none() => count_existence(join),
         LogicalPlan::Aggregate(aggregate) => move_below(aggregate),
         other => Ok(Transformed::no(other)),
     }
@@ -35,6 +37,19 @@ fn not_in(join: Join) -> Result<LogicalPlan> {
     let schema = join.schema.clone();
     let anti = LogicalPlan::Join(Join { null_aware: false, ..join });
     Ok(narrow(LogicalPlanBuilder::from(anti).cross_join(flags)?.filter(passes)?.build()?, &schema))
+}
+
+/// An uncorrelated `EXISTS` is a join without a condition. Its subquery becomes a stored count, so that no step reads its rows.
+fn count_existence(mut join: Join) -> Result<Transformed<LogicalPlan>> {
+    let subquery = match join.join_type {
+        JoinType::LeftSemi | JoinType::LeftAnti | JoinType::LeftMark => &mut join.right,
+        JoinType::RightSemi | JoinType::RightAnti | JoinType::RightMark => &mut join.left,
+        JoinType::Inner | JoinType::Left | JoinType::Right | JoinType::Full => return Ok(Transformed::no(LogicalPlan::Join(join))),
+    };
+    let count = Aggregate::try_new(subquery.clone(), Vec::new(), vec![count_udaf().call(vec![lit(1_i64)]).alias("__rows")])?;
+    let some = LogicalPlanBuilder::from(LogicalPlan::Aggregate(count)).filter(ident("__rows").gt(lit(0_i64)))?;
+    *subquery = Arc::new(some.project(vec![lit(true).alias("__exists")])?.build()?);
+    Ok(Transformed::yes(LogicalPlan::Join(join)))
 }
 
 /// Computes the scalar subqueries of an aggregate in a projection below it.

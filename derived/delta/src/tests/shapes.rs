@@ -79,6 +79,8 @@ async fn subqueries_follow_their_inputs() {
         "select id, k in (select v from d.b where n = 1) as found from d.a",
         "select id from d.a where k not in (select v from d.b where b.s = a.s)",
         "select id, exists (select 1 from d.b where v = 5) as any_five from d.a",
+        "select id from d.a where exists (select 1 from d.b where v = 5) and not exists (select 1 from d.c where k = 0)",
+        "select id from d.a where k = 1 or exists (select 1 from d.b where v = 5)",
         "select id from d.a where v > all (select v from d.b where b.k = a.k)",
         "select id from d.a where v = (select max(v) from d.a)",
         "select id from d.a where v >= (select avg(v) from d.b) and k <> 1",
