@@ -1,7 +1,9 @@
 """Restores and erasures: whom the ledger of a repository reaches, and what a restore leaves behind."""
 
 import itertools
+import threading
 from functools import partial
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import Any
 
@@ -72,7 +74,7 @@ def test_the_erasures_of_another_cluster_reach_only_the_restored_table_and_its_c
 def test_imported_erasures_are_purged_and_follow_their_table_into_a_third_cluster(binary: str, tmp_path: Path) -> None:
     first, second, marker = (tmp_path / "first").as_uri(), (tmp_path / "second").as_uri(), "f3a9c07d51e2b864"
     with up(binary, tmp_path / "a") as a:
-        a.rest.post("/v1/tables", PEOPLE)
+        a.rest.post("/v1/tables", PEOPLE | {"columns": {"owner": "string"}})
         put(a, "crm.people", marker, "bob")
         back_up(a, first)
         a.cli("privacy", "erase", marker, "--no-wait")
@@ -138,6 +140,38 @@ def test_a_replacement_is_refused_before_anything_is_copied(binary: str, tmp_pat
         assert plans(stele, "raw.users") == {"raw.users": 3} and tables(stele) == before
 
 
+def test_the_copy_is_deleted_if_the_swap_fails(stele: Stele) -> None:
+    name = "swap.users"
+
+    class Relay(BaseHTTPRequestHandler):
+        """Protects the table between the restore and the swap."""
+
+        def relay(self) -> None:
+            if self.path.endswith("/replace"):
+                stele.cli("admin", "protect", name)
+            body = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
+            try:
+                status, text = 200, stele.rest.text(self.command, self.path, body or None)
+            except RestError as refused:
+                status, text = refused.status, str(refused)
+            self.send_response(status)
+            self.end_headers()
+            self.wfile.write(text.encode())
+
+        do_GET = do_POST = do_DELETE = relay  # noqa: N815
+
+    create(stele, name)
+    with HTTPServer(("127.0.0.1", 0), Relay) as relay:
+        threading.Thread(target=relay.serve_forever, daemon=True).start()
+        variables = stele.env | {"STELE_URL": f"http://127.0.0.1:{relay.server_port}"}
+        try:
+            output = refusal(stele.binary, "admin", "restore", name, name, "--at", now(), "--replace", variables=variables)
+        finally:
+            relay.shutdown()
+    assert "copy is deleted" in output, output
+    assert "swap.restored_" not in str(tables(stele)) + stele.rest.text("GET", "/v1/admin/dropped-tables")
+
+
 def test_the_help_of_a_restore_names_its_urls(binary: str) -> None:
     assert "s3://" in run(binary, "admin", "restore", "--help") and "s3://" not in run(binary, "admin", "clone", "--help")
 
@@ -165,6 +199,7 @@ def shows_ann(stele: Stele, table: str, at: str) -> bool:
     return "ann" in str(answers)
 
 
+@pytest.mark.long
 def test_an_unfinished_erasure_hides_the_past_of_former_readers(binary: str, tmp_path: Path) -> None:
     with up(binary, tmp_path / "old") as stele:
         before = deploy_histories(stele)
