@@ -91,8 +91,8 @@ struct Twins(World);
 
 impl Twins {
     /// The first table declares indexes, which nothing builds yet.
-    async fn paused() -> Self {
-        let mut twins = Self(World::with_memtable(64 << 10).await);
+    async fn paused(memtable_bytes: usize) -> Self {
+        let mut twins = Self(World::with_memtable(memtable_bytes).await);
         twins.pause().await;
         for (name, indexes) in TWINS.into_iter().zip([json!(["n", ["s", "n"], "price", "f"]), json!([])]) {
             twins.0.cluster.submit(Command::CreateTable { spec: spec(name, &indexes) }).await.unwrap();
@@ -124,7 +124,7 @@ impl Twins {
                 mutations: [Mutation::DeleteRow].into_iter().chain(values.iter().map(set)).collect(),
             };
             let results = self.0.cluster.write(&table, changes.iter().map(row).collect()).await.unwrap();
-            assert!(results.iter().all(Result::is_ok));
+            assert_eq!(results.into_iter().find_map(Result::err).map(|error| error.message), None);
         }
     }
 
@@ -185,7 +185,7 @@ impl Twins {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reads_agree_while_an_index_is_being_built_lags_is_paused_or_is_ahead() {
-    let (mut twins, random) = (Twins::paused().await, &mut StdRng::seed_from_u64(49));
+    let (mut twins, random) = (Twins::paused(64 << 10).await, &mut StdRng::seed_from_u64(49));
     twins.write(&changes(random, 120)).await;
     twins.compare(random, &twins.pins().await, Some(false), "not built").await;
     twins.resume();
@@ -225,7 +225,7 @@ async fn reads_agree_while_an_index_is_being_built_lags_is_paused_or_is_ahead() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn filters_joins_and_lookups_examine_few_rows_until_a_scan_is_cheaper() {
     const ROWS: i64 = 5000;
-    let mut twins = Twins::paused().await;
+    let mut twins = Twins::paused(16 << 20).await;
     let rows = |count: i64, shift: i64| (0..count).map(|id| (id, vec![("n", ((id + shift) % 1000).to_string())])).collect::<Vec<_>>();
     twins.write(&rows(ROWS, 0)).await;
     twins.0.put(&[("a".into(), 0, 1, 7), ("b".into(), 0, 2, 8)]).await;
