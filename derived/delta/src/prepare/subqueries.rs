@@ -41,6 +41,9 @@ fn not_in(join: Join) -> Result<LogicalPlan> {
 
 /// An uncorrelated `EXISTS` is a join without a condition. Its subquery becomes a stored count, so that no step reads its rows.
 fn count_existence(mut join: Join) -> Result<Transformed<LogicalPlan>> {
+    // A mark takes its qualifier from the subquery whenever the join's schema is derived again.
+    let is_mark = matches!(join.join_type, JoinType::LeftMark | JoinType::RightMark);
+    let qualifier = join.schema.columns().pop().filter(|_| is_mark).and_then(|mark| mark.relation);
     let subquery = match join.join_type {
         JoinType::LeftSemi | JoinType::LeftAnti | JoinType::LeftMark => &mut join.right,
         JoinType::RightSemi | JoinType::RightAnti | JoinType::RightMark => &mut join.left,
@@ -48,7 +51,7 @@ fn count_existence(mut join: Join) -> Result<Transformed<LogicalPlan>> {
     };
     let count = Aggregate::try_new(subquery.clone(), Vec::new(), vec![count_udaf().call(vec![lit(1_i64)]).alias("__rows")])?;
     let some = LogicalPlanBuilder::from(LogicalPlan::Aggregate(count)).filter(ident("__rows").gt(lit(0_i64)))?;
-    *subquery = Arc::new(some.project(vec![lit(true).alias("__exists")])?.build()?);
+    *subquery = Arc::new(some.project(vec![lit(true).alias_qualified(qualifier, "__exists")])?.build()?);
     Ok(Transformed::yes(LogicalPlan::Join(join)))
 }
 
