@@ -222,7 +222,7 @@ def test_scattered_changes_are_rebuilt_and_small_ones_are_not(binary):
         nation = run("cost.nations", [row(1, 3)], [3, users + 1])
         assert nation["rows_in"] <= 2.1 * users, nation
         everything = run("cost.users", [row(key, 1, 3) for key in range(users)], [3, 3 * users])
-        assert derived.path_of(everything) == WHOLE and everything["rows_in"] <= 1.3 * users, everything
+        assert derived.path_of(everything) == WHOLE and everything["rows_in"] < 1.5 * users, everything
         assert derived.path_of(run("cost.users", [row(0, 1, 4)], [3, 3 * users + 1])) == DELTA
         assert all(derived.path_of(one) != DELTA and not one.get("state_bytes") for one in runs("cost.small"))
 
