@@ -8,7 +8,8 @@
 //! - [`data_tests`]: the tables that tests read, and the results of tests on stored rows.
 //! - `dev_state`: the state of an artifact in a development environment.
 //! - `key_prefix`: whether a run may recompute only some values of the first key part.
-//! - `refresh`: the refresh mode, and what rules out deltas.
+//! - `durations`: lengths of time and retentions as text.
+//! - `refresh`: what rules out deltas, and the delta status of a deployed table.
 //! - `strategy`: how rows get into the table.
 //! - `timing`: when runs start.
 //! - `format`: the versions of the document.
@@ -17,6 +18,7 @@
 pub mod ancestry;
 pub mod data_tests;
 mod dev_state;
+pub(crate) mod durations;
 pub mod explain;
 mod format;
 mod key_prefix;
@@ -26,10 +28,11 @@ mod revision;
 mod strategy;
 mod timing;
 
+pub use crate::definition::RefreshMode;
 pub use dev_state::DevState;
 pub use format::FORMAT;
 pub(crate) use format::{first_sql_version, format_of};
-pub use refresh::{DeltaSupport, RefreshMode, RefreshStatus};
+pub use refresh::{DeltaSupport, RefreshStatus};
 pub use revision::{Defect, REVISION, Review, is_outdated};
 pub use strategy::Strategy;
 pub(crate) use strategy::has_history;

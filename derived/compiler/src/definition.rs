@@ -7,6 +7,7 @@
 //! - `placement`: the keys `runner` and `resources`, and their defaults.
 //! - `source`, `connector`, `seed`, [`unit_test`]: the other kinds of project file.
 //! - [`yaml`], `positions`, [`problem`]: strict YAML reading, with errors at a line and column.
+//! - `refresh_mode`: the key `refresh`.
 //! - `export`: the key `exports`.
 //! - `template`: Jinja rendering of SQL.
 //! - [`fold`]: the merge strategy.
@@ -29,6 +30,7 @@ mod parse;
 mod placement;
 mod positions;
 pub mod problem;
+mod refresh_mode;
 pub mod row_test;
 mod scd2;
 mod seed;
@@ -44,6 +46,7 @@ pub use export::Export;
 pub use json_schema::{Format, json_schema};
 pub use parse::parse;
 pub use placement::{Resources, RunnerKind};
+pub use refresh_mode::RefreshMode;
 pub use scd2::{CheckedColumns, Scd2Spec};
 pub use seed::{Seed, SeedFile};
 pub use source::{Source, SourceFile};
@@ -53,7 +56,6 @@ pub(crate) use export::check_exports;
 pub(crate) use parse::{apply_defaults, memory, schedule};
 pub(crate) use placement::Defaults;
 
-use crate::artifact::RefreshMode;
 use crate::time::window::WindowSpec;
 use common::schema::{IndexSpec, Salt};
 use common::value::ValueType;

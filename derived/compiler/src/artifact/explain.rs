@@ -3,13 +3,14 @@
 //! The output covers the strategy, the window, the key and the refresh method. For each input, it says which range is read, why, and what a change
 //! costs.
 
+use super::durations::length;
 use super::{Artifact, DeltaSupport, Input, RefreshMode, RefreshStatus, Strategy};
 use crate::analysis::affected_rows::{MAX_CHANGED, MAX_KEYS, MAX_PREFIXES, MAX_TIMES};
 use crate::analysis::bounds::{Edge, Reach, Span, Step, TimeMap};
 use crate::definition::{Late, Need, OnChange};
 use crate::time::window::WindowSpec;
 use bytesize::ByteSize;
-use common::schema::{KeyPartSpec, PartRole, Table, TableKind};
+use common::schema::{KeyPartSpec, PartRole};
 use protocol::catalog::MIN_DELTA_ROWS;
 use serde_json::{Value, json};
 use std::fmt::Write as _;
@@ -81,7 +82,7 @@ pub fn explain_with(artifact: &Artifact, refreshing: &Refreshing) -> String {
             line(
                 "lookup",
                 format!(
-                    "{} by {}, through its inferred key, or an automatic index if it is large",
+                    "{} by {}, through an automatic index, if it is large and not stored by these columns",
                     lookup.table,
                     lookup.columns.join(", ")
                 ),
@@ -253,30 +254,4 @@ fn step(of: String, step: &Step) -> String {
         Step::Shift(by) if *by < 0 => format!("{of} - {}", length(by.unsigned_abs())),
         Step::Shift(by) => format!("{of} + {}", length(by.unsigned_abs())),
     }
-}
-
-/// The setting by which a table drops rows of some age, as people write it; `None`: it has none.
-pub(crate) fn retention(table: &Table) -> Option<String> {
-    let seconds = table.max_age()?.as_secs();
-    Some(match table.kind {
-        TableKind::Derived => format!("`keep: {}`", length(seconds.saturating_mul(1_000_000))),
-        TableKind::Raw if table.is_metrics() => "`metrics.retention.raw`".to_owned(),
-        TableKind::Raw | TableKind::System => format!("`max_age_seconds: {seconds}`"),
-    })
-}
-
-/// µs as people write them: `6d`, `1h 30m`.
-pub(crate) fn length(us: u64) -> String {
-    let mut rest = us;
-    let mut parts = Vec::new();
-    for (unit, name) in [(86_400_000_000, "d"), (3_600_000_000, "h"), (60_000_000, "m")] {
-        if rest >= unit {
-            parts.push(format!("{}{name}", rest / unit));
-            rest %= unit;
-        }
-    }
-    if rest > 0 || parts.is_empty() {
-        parts.push(format!("{}s", rest as f64 / 1e6));
-    }
-    parts.join(" ")
 }

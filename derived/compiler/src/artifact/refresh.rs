@@ -1,44 +1,12 @@
-//! Refresh modes, the settings of a definition that rule out deltas whatever its SQL is, and the delta status of a deployed table.
+//! Delta support: the settings of a definition that rule out deltas whatever its SQL is, and the delta status of a deployed table.
 
-use super::explain::retention;
+use super::durations::retention;
 use super::{Artifact, Strategy};
-use crate::definition::{Late, Need, OnChange};
+use crate::definition::{Late, Need, OnChange, RefreshMode};
 use common::schema::{IndexOf, Table};
 use protocol::catalog::{Catalog, DeltaState, InputLookup};
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-/// How a table follows the changes of its inputs.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum RefreshMode {
-    /// Each run takes the cheapest of a delta, a recomputation of some keys, and a rebuild. A small table keeps no state.
-    #[default]
-    Auto,
-    /// Runs apply deltas whatever they cost. A definition that cannot have deltas fails validation.
-    Incremental,
-    /// Each run recomputes the whole table, or its whole windows. The table keeps no state.
-    Full,
-}
-
-impl RefreshMode {
-    /// Whether it is the default.
-    #[must_use]
-    pub fn is_auto(&self) -> bool {
-        *self == Self::Auto
-    }
-
-    /// Its name in a definition.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Auto => "auto",
-            Self::Incremental => "incremental",
-            Self::Full => "full",
-        }
-    }
-}
 
 /// Whether a definition can be refreshed by delta.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

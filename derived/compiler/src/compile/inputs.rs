@@ -2,7 +2,7 @@
 
 use super::InputTable;
 use crate::analysis::bounds::{Bound, Edge, Reach, Span, Step, TimeMap};
-use crate::artifact::explain::{length, retention};
+use crate::artifact::durations::{length, retention};
 use crate::artifact::{Input, InputTime, OutputWindow};
 use crate::definition::problem::KeyError;
 use crate::definition::{Definition, InputRule, Need, OnChange};

@@ -1,6 +1,6 @@
 //! Windows that no run computes, as an input has dropped rows that they read.
 
-use crate::artifact::explain::retention;
+use crate::artifact::durations::retention;
 use crate::artifact::{Artifact, Input};
 use crate::definition::OnChange;
 use common::schema::Table;

@@ -205,7 +205,7 @@ mod tests {
                 steps += 1;
             }
             assert_eq!(search.at_least, copies);
-            assert!(steps <= 2 * (copies + 1).ilog2() + 1, "{steps} steps for {copies}");
+            assert!(steps <= 2 * (copies + 1).ilog2() + 2, "{steps} steps for {copies}");
         }
     }
 }

@@ -59,12 +59,6 @@ pub struct InputLookup {
 }
 
 impl DeltaState {
-    /// Whether a delta of the plan with this stamp may be applied to `windows`.
-    #[must_use]
-    pub fn is_valid(&self, stamp: u64, windows: &RangeSet) -> bool {
-        self.stamp == stamp && self.covers(windows)
-    }
-
     /// Whether these windows are ready for the deltas of some plan.
     #[must_use]
     pub fn covers(&self, windows: &RangeSet) -> bool {
