@@ -18,6 +18,33 @@ use std::sync::Arc;
 /// A tablet and the sequence numbers `(from, to]` of its changes.
 type ChangedTablet = (Tablet, Seq, Seq);
 
+impl Cluster {
+    /// The rows that changed between two versions, as Arrow: the asked columns and [`protocol::rpc::tablet::IMAGE_COLUMN`].
+    pub fn changes(self: &Arc<Self>, table: &Arc<Table>, columns: Vec<String>, from: &VersionMap, to: &VersionMap) -> Batches {
+        self.changes_at(table, columns, None, from, to)
+    }
+
+    /// As [`Self::changes`], without the rows whose key has an event time outside `times`.
+    pub fn changes_at(
+        self: &Arc<Self>,
+        table: &Arc<Table>,
+        columns: Vec<String>,
+        times: Option<TimeRange>,
+        from: &VersionMap,
+        to: &VersionMap,
+    ) -> Batches {
+        rows(self.clone(), table.clone(), (columns, times), from, to)
+    }
+
+    /// Event times among which are those in the keys of all these rows; `None`: some tablet cannot tell without reading them.
+    ///
+    /// # Errors
+    /// `Unavailable` and the like.
+    pub async fn changed_times(&self, table: &Table, from: &VersionMap, to: &VersionMap) -> Result<Option<RangeSet>> {
+        times(self, table, from, to).await
+    }
+}
+
 /// The parts of tablets that may have changes of rows which are not hidden. A merged tablet has one for each seq in the versions.
 fn moved(cluster: &Cluster, table: &Table, from: &VersionMap, to: &VersionMap) -> Result<Vec<ChangedTablet>> {
     let mut found = Vec::new();
@@ -39,7 +66,7 @@ async fn request(cluster: &Cluster, table: &Table, (tablet, from, to): &ChangedT
     Ok(ChangesRequest { from: from.0, to: Some(to), range: Some(tablet.range.clone().into()), ..ChangesRequest::default() })
 }
 
-pub(super) fn rows(
+fn rows(
     cluster: Arc<Cluster>,
     table: Arc<Table>,
     (columns, times): (Vec<String>, Option<TimeRange>),
@@ -71,7 +98,7 @@ async fn rows_of(
     Ok(stream::try_unfold((BatchReader::new(route, chunks), cluster, table), next).boxed())
 }
 
-pub(super) async fn times(cluster: &Cluster, table: &Table, from: &VersionMap, to: &VersionMap) -> Result<Option<RangeSet>> {
+async fn times(cluster: &Cluster, table: &Table, from: &VersionMap, to: &VersionMap) -> Result<Option<RangeSet>> {
     let asked: Vec<_> = moved(cluster, table, from, to)?.into_iter().map(|moved| times_of(cluster, table, moved)).collect();
     let answers: Vec<_> = stream::iter(asked).buffer_unordered(version::MAX_CONCURRENT_CALLS).try_collect().await?;
     let all = answers.iter().flat_map(|answer| &answer.times).map(|times| (Micros(times.start), Micros(times.end)));

@@ -14,10 +14,9 @@
 //! - `stage_workers` finds the stage workers that are reachable, and connects to them.
 //! - `version` takes MVCC snapshots.
 //! - `row_stream`, `scan` and `changes` read across tablets, using `remaining_ranges` and `ipc`.
-//! - `index` finds candidate rows through a secondary index.
+//! - `index` finds candidate rows through a secondary index, and reports the status of indexes.
 //! - `sample_writes` and `select` write and read the series of metrics tables.
 //! - [`cdc`] reads change streams and change feeds.
-//! - `index_status` describes the secondary indexes of a table.
 //! - `sample` fetches and caches row samples for statistics.
 //! - [`erasure`] rejects rows of erased subjects, and purges deleted data.
 //! - `corruption` verifies objects and records read failures.
@@ -39,7 +38,6 @@ mod delete;
 pub mod erasure;
 mod hedge;
 mod index;
-mod index_status;
 mod ipc;
 mod master;
 mod readiness;
@@ -69,14 +67,12 @@ use common::key::KeyRange;
 use common::row::{Committed, ReadSpec, Row, RowMutation};
 use common::schema::{Table, TableKind};
 use common::time::SharedClock;
-use common::time::TimeRange;
-use common::version::{RangeSet, VersionMap};
+use common::version::VersionMap;
 use common::{Error, Result};
 pub use corruption::is_corruption;
 use futures::stream::BoxStream;
 use hedge::Hedge;
-pub use index::{IndexProbe, IndexReader, IndexSkipped};
-pub use index_status::{IndexState, IndexStatus};
+pub use index::{IndexProbe, IndexReader, IndexSkipped, IndexState, IndexStatus};
 use master::MasterClient;
 use protocol::catalog::{Catalog, Cost, Tablet};
 use protocol::connectors::captured::Owner;
@@ -435,37 +431,6 @@ impl Cluster {
         at: Option<VersionMap>,
     ) -> BoxStream<'static, Result<RecordBatch>> {
         scan::scan(self.clone(), table.clone(), &tablet.range, wanted, at)
-    }
-
-    /// The rows that changed between two versions, as Arrow: the asked columns and [`protocol::rpc::tablet::IMAGE_COLUMN`].
-    pub fn changes(
-        self: &Arc<Self>,
-        table: &Arc<Table>,
-        columns: Vec<String>,
-        from: &VersionMap,
-        to: &VersionMap,
-    ) -> BoxStream<'static, Result<RecordBatch>> {
-        self.changes_at(table, columns, None, from, to)
-    }
-
-    /// As [`Self::changes`], without the rows whose key has an event time outside `times`.
-    pub fn changes_at(
-        self: &Arc<Self>,
-        table: &Arc<Table>,
-        columns: Vec<String>,
-        times: Option<TimeRange>,
-        from: &VersionMap,
-        to: &VersionMap,
-    ) -> BoxStream<'static, Result<RecordBatch>> {
-        changes::rows(self.clone(), table.clone(), (columns, times), from, to)
-    }
-
-    /// Event times among which are those in the keys of all these rows; `None`: some tablet cannot tell without reading them.
-    ///
-    /// # Errors
-    /// `Unavailable` and the like.
-    pub async fn changed_times(&self, table: &Table, from: &VersionMap, to: &VersionMap) -> Result<Option<RangeSet>> {
-        changes::times(self, table, from, to).await
     }
 
     /// Stages all edits of a run, [packed](common::edit::RowEdit::pack) in key order, at their tablets: durable, invisible.

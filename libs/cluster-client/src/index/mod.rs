@@ -5,10 +5,13 @@
 //! version. The caller reads them from the base table and tests them again, so masks, row policies and expiry apply as in a scan.
 //!
 //! - `probe` chooses an index for the predicates of a read.
+//! - `status` reports the state, size and lag of indexes.
 
 mod probe;
+mod status;
 
 pub use probe::IndexProbe;
+pub use status::{IndexState, IndexStatus};
 
 use crate::rows::ranges::merged;
 use crate::{Cluster, with_rows_examined};

@@ -1,6 +1,6 @@
 //! The status of secondary indexes: their state from the catalog, and their size and lag from the tablets.
 
-use super::Cluster;
+use crate::Cluster;
 use common::Result;
 use common::ids::TableId;
 use common::schema::Table;
