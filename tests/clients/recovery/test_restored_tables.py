@@ -158,7 +158,7 @@ def test_the_copy_is_deleted_if_the_swap_fails(stele: Stele) -> None:
             self.end_headers()
             self.wfile.write(text.encode())
 
-        do_GET = do_POST = do_DELETE = relay  # noqa: N815
+        do_GET = do_POST = do_DELETE = relay
 
     create(stele, name)
     with HTTPServer(("127.0.0.1", 0), Relay) as relay:
@@ -190,8 +190,8 @@ def deploy_histories(stele: Stele) -> str:
 
 
 def shows_ann(stele: Stele, table: str, at: str) -> bool:
-    answers = []
-    for read in partial(stele.rest.sql, f"select * from {as_of(table, at)}"), partial(stele.rest.get, f"/v1/tables/{table}/rows?as_of={at}"):
+    answers, query, path = [], f"select * from {as_of(table, at)}", f"/v1/tables/{table}/rows?as_of={at}"
+    for read in partial(stele.rest.sql, query), partial(stele.rest.get, path):
         try:
             answers.append(read())
         except RestError as refused:
