@@ -14,7 +14,6 @@ mod gc;
 mod grace;
 mod history;
 mod index_layout;
-mod index_spec;
 mod key_part;
 mod key_role;
 mod keyspec;
@@ -38,7 +37,6 @@ pub use family_type::FamilyType;
 pub use gc::GcRule;
 pub use grace::{GRACE_PERIOD, Grace};
 pub use index_layout::IndexLayout;
-pub use index_spec::{IndexSpec, MAX_INDEX_COLUMNS, MAX_INDEXES};
 pub use key_part::KeyPartSpec;
 pub use key_role::{PartRole, Salt};
 pub use keyspec::{DATA_PREFIX, HIDDEN_PREFIX, KeyPart, KeySchema};
@@ -47,7 +45,10 @@ pub use metrics::{MAX_RETENTION, MetricsSpec, ROLLUP_MICROS, ROLLUP_SUFFIX, Rete
 pub use names::{check_family_name, check_table_name};
 pub use revert::Reverted;
 pub use row_keys::RowKeys;
-pub use spec::{ColumnSpec, CompactionKind, DATA_FAMILY, FamilySpec, TableSpec, UNDECLARED_FAMILY, VIEW_KEY_PART};
+pub use spec::{
+    ColumnSpec, CompactionKind, DATA_FAMILY, FamilySpec, IndexSpec, MAX_INDEX_COLUMNS, MAX_INDEXES, TableSpec, UNDECLARED_FAMILY,
+    VIEW_KEY_PART,
+};
 pub use stored::{ROW_MARKER, StoredQualifier};
 pub use subject::SubjectSpec;
 pub use table::{Column, Dropped, Family, ImportedErasures, IndexOf, RestoreOrigin, Table, TableKind};

@@ -9,12 +9,11 @@
 //!
 //! Entries only name candidates. A reader must test the base row, because values are cut and an index lags behind its table.
 
-use super::index_spec::MAX_INDEX_COLUMNS;
 use super::key_part::KeyPartSpec;
 use super::key_role::PartRole;
 use super::keyspec::{DATA_PREFIX, KeyPart};
 use super::row_keys::RowKeys;
-use super::spec::TableSpec;
+use super::spec::{MAX_INDEX_COLUMNS, TableSpec};
 use super::table::{IndexOf, Table, TableKind};
 use crate::ids::TableId;
 use crate::key::{KeyRange, encode_bytes, prefix_end};

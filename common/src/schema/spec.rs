@@ -1,10 +1,13 @@
 //! What a user declares of a table, as YAML or JSON has it.
 
+mod indexes;
+
+pub use indexes::{IndexSpec, MAX_INDEX_COLUMNS, MAX_INDEXES};
+
 use super::change_stream::ChangeStreamSpec;
 use super::column_note::ColumnNote;
 use super::family_type::FamilyType;
 use super::gc::GcRule;
-use super::index_spec::IndexSpec;
 use super::key_part::KeyPartSpec;
 use super::key_role::{PartRole, Salt};
 use super::metrics::MetricsSpec;

@@ -1,5 +1,6 @@
 //! Table DDL: creates, alters, renames, protects and drops tables. Creating or dropping a table includes its tablets.
 
+use super::readers::check_unread;
 use super::{alerts, dropped_origins, maintenance, rollups, snapshots, table_procedures};
 use crate::state::ClusterState;
 use crate::state::model::names;
@@ -245,17 +246,6 @@ pub(crate) fn drop_rollup(state: &mut ClusterState, rollup: &Table, at: Micros) 
     state.definitions.remove(&rollup.name);
     remove(state, rollup.id, at);
     state.definitions_version += 1;
-    Ok(())
-}
-
-/// Refuses a table that a definition reads.
-pub(crate) fn check_unread(state: &ClusterState, table: &Table) -> Result<()> {
-    let name = &table.name;
-    let follows = |reader: TableId| state.derived.get(&reader).is_some_and(|d| d.inputs.iter().any(|f| f.input == table.id));
-    let readers: Vec<_> = state.definitions.iter().filter(|(_, d)| follows(d.table)).map(|(n, _)| n.as_str()).collect();
-    if !readers.is_empty() {
-        return Err(Error::refused(format!("table '{name}' is read by {}: remove those definitions first", readers.join(", "))));
-    }
     Ok(())
 }
 

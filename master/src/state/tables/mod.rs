@@ -1,6 +1,7 @@
 //! State transitions of tables.
 //!
 //! - `ddl` creates, alters, renames, protects and drops tables.
+//! - `readers` refuses changes of a table that a definition reads.
 //! - `system` maintains the system tables.
 //! - `snapshots` records table snapshots and their schedules.
 //! - `table_procedures` runs snapshots, clones, backups and restores.
@@ -24,6 +25,7 @@ pub(super) mod indexes;
 pub(super) mod maintenance;
 pub(super) mod managed_backups;
 pub(super) mod quarantine;
+pub(super) mod readers;
 pub(super) mod retention;
 mod rollup_copies;
 pub(super) mod rollups;

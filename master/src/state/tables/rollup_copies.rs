@@ -3,7 +3,7 @@
 //! The copy of a metrics table gets a new roll-up, which lacks the expired hours. A copy of the original's roll-up replaces that one.
 //! The hours that still have samples are then recomputed.
 
-use super::{ddl, rollups, table_procedures};
+use super::{ddl, readers, rollups, table_procedures};
 use crate::state::tablets::tablet_gc;
 use crate::state::{ClusterState, Definition, DerivedState, PlannedTablet, TableOperation, TableProcedure, TableStep, Tablet};
 use common::ids::{ProcedureId, Seq};
@@ -39,7 +39,7 @@ fn copied_version(state: &ClusterState, operation: &TableOperation) -> Option<Se
 fn install(state: &mut ClusterState, copy: &Table, parts: &[PlannedTablet], version: Option<Seq>, at: Micros) -> Result<()> {
     let (rollup, source) = rollups::copy_target(state, copy)?;
     ddl::check_unprotected(state, rollup.id)?;
-    ddl::check_unread(state, &rollup)?;
+    readers::check_unread(state, &rollup)?;
     let version = version.ok_or_else(|| Error::refused("a run was published while the roll-up's snapshot was taken: take another one"))?;
     let known = (source.sample_expiry, state.definitions.get(&rollup.name).cloned(), state.derived.get(&rollup.id));
     let (Some(expiry), Some(definition), Some(old)) = known else {

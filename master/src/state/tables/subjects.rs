@@ -3,7 +3,7 @@
 //! The step compares the states before and after a command, so it covers every command that can declare a subject. It runs only
 //! once the record [`ENABLED`] exists, so that masters of all releases compute the same state.
 
-use super::{ddl, dropped_origins};
+use super::{dropped_origins, readers};
 use crate::state::{ClusterState, differences, records};
 use common::Result;
 use common::ids::TableId;
@@ -47,7 +47,7 @@ fn declared(state: &mut ClusterState, old: Option<&Arc<Table>>, table: &Table, a
     let copies: Vec<_> = state.tables.values().filter(|copy| is_copy(state, copy, table) && follows(copy) && fits(copy)).cloned().collect();
     for copy in copies {
         // The SQL of a copy's readers was compiled without an opt-out.
-        let takes_opt_out = ddl::check_unread(state, &copy).is_ok();
+        let takes_opt_out = readers::check_unread(state, &copy).is_ok();
         let rest = copy.spec.subject.as_deref().or(takes_opt_out.then_some(subject));
         let (opt_out, exempt) = rest.map(|rest| (rest.opt_out.clone(), rest.exempt.clone())).unwrap_or_default();
         let subject = Some(Box::new(SubjectSpec { opt_out, exempt, ..subject.clone() }));

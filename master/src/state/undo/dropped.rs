@@ -4,7 +4,7 @@
 //! and lookups skip it. Its roll-up is retired under the same hidden environment.
 
 use crate::state::derived::{claims, definitions};
-use crate::state::tables::{ddl, rollups, table_procedures};
+use crate::state::tables::{ddl, readers, rollups, table_procedures};
 use crate::state::{ClusterState, Definition};
 use common::ids::TableId;
 use common::schema::{Dropped, Table, TableKind, TableSpec};
@@ -33,7 +33,7 @@ pub(crate) fn drop_table(state: &mut ClusterState, name: &str, at: Micros) -> Re
     if let Some(rollup) = rollups::rollup_of(state, &table).cloned() {
         retire_rollup(state, &table, &rollup, at)?;
     }
-    ddl::check_unread(state, &table)?;
+    readers::check_unread(state, &table)?;
     hide(state, &table, table.id, at);
     Ok(())
 }
@@ -93,7 +93,7 @@ fn show(state: &mut ClusterState, id: TableId, name: &str) {
 
 fn retire_rollup(state: &mut ClusterState, source: &Table, rollup: &Table, at: Micros) -> Result<()> {
     ddl::check_unprotected(state, rollup.id)?;
-    ddl::check_unread(state, rollup)?;
+    readers::check_unread(state, rollup)?;
     claims::abort_all(state, rollup.id, at);
     hide(state, rollup, source.id, at);
     if let Some(derived) = state.derived.get_mut(&rollup.id) {
@@ -153,7 +153,7 @@ fn replace(state: &mut ClusterState, name: &str, with: &str, at: Micros) -> Resu
     if let Some(rollup) = rollups::rollup_of(state, &copy).cloned() {
         ddl::drop_rollup(state, &rollup, at).map_err(context)?;
     }
-    ddl::check_unread(state, &copy).map_err(context)?;
+    readers::check_unread(state, &copy).map_err(context)?;
     hide(state, &old, old.id, at);
     state.tables.insert(table.id, Arc::new(table.clone()));
     if let Some(schedule) = state.schedules.get(&old.id).copied() {

@@ -1,8 +1,7 @@
 //! Requests about cluster backups.
 
-use super::TableSource;
+use super::copies::{TableSelection, TableSource};
 use crate::catalog::backups::BackupSchedule;
-use common::time::Micros;
 use serde::{Deserialize, Serialize};
 
 /// The argument of [`Command::Backups`](super::Command::Backups).
@@ -73,26 +72,4 @@ pub enum CopySource {
     TableBackup(String),
     /// The URL of a repository, and one of its tables.
     ClusterBackup(String, TableSelection),
-}
-
-/// A state of the cluster in a repository.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum RestoreTarget {
-    /// The newest backup.
-    #[default]
-    Newest,
-    /// The backup with this id.
-    Backup(String),
-    /// One of the restorable times.
-    Time(Micros),
-}
-
-/// One table of a cluster backup.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TableSelection {
-    /// Its name at the target.
-    pub table: String,
-    /// The backup or time.
-    pub target: RestoreTarget,
 }

@@ -1,6 +1,5 @@
 //! Messages about snapshots, clones and backups of whole tables.
 
-use super::backups::TableSelection;
 use super::table_admin::ManagedBackup;
 use common::ids::{ProcedureId, Seq, TabletId};
 use common::key::KeyRange;
@@ -9,6 +8,28 @@ use common::time::Micros;
 use common::version::RangeSet;
 use serde::{Deserialize, Serialize};
 use std::fmt;
+
+/// A state of the cluster in a repository.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RestoreTarget {
+    /// The newest backup.
+    #[default]
+    Newest,
+    /// The backup with this id.
+    Backup(String),
+    /// One of the restorable times.
+    Time(Micros),
+}
+
+/// One table of a cluster backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TableSelection {
+    /// Its name at the target.
+    pub table: String,
+    /// The backup or time.
+    pub target: RestoreTarget,
+}
 
 /// What a clone or a backup is made of.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -28,9 +28,12 @@ pub mod telemetry;
 
 pub use admin::{LostWrites, Procedure, ProcedureView, TabletView};
 pub use arguments::{PutDefinition, WatchRequest};
-pub use backups::{BackupCommand, CopySource, RestoreTarget, TableSelection};
+pub use backups::{BackupCommand, CopySource};
 pub use command::{CLAIM_TTL, Command, INGEST_TTL, SHORT_CLAIM_TTL, UNDO_TTL};
-pub use copies::{BackedUpDefinition, BackupContents, BackupPart, Schedule, SnapshotPartView, SnapshotStage, SnapshotView, TableSource};
+pub use copies::{
+    BackedUpDefinition, BackupContents, BackupPart, RestoreTarget, Schedule, SnapshotPartView, SnapshotStage, SnapshotView, TableSelection,
+    TableSource,
+};
 pub use heartbeat::{Assignments, DesiredTablet, Maintained, Maintenance, Report, SplitBy, SplitPoint, TabletReport, TabletState};
 pub use reply::{MasterNode, Reply};
 pub use reports::{FailureReport, PodReport, PodState, TableReport, report_message};

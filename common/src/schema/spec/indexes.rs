@@ -1,7 +1,7 @@
 //! The declaration of a secondary index in a [`TableSpec`], and its validation.
 
-use super::names::{MAX_INDEX_NAME_BYTES, check_index_name};
-use super::spec::TableSpec;
+use super::TableSpec;
+use crate::schema::names::{MAX_INDEX_NAME_BYTES, check_index_name};
 use crate::value::ValueType;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
