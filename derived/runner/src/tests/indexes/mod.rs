@@ -26,7 +26,8 @@ impl World {
     }
 
     async fn stored_rows(&self, table: &Arc<Table>) -> Vec<Row> {
-        self.cluster.read(table, ReadSpec::default(), None).try_concat().await.unwrap()
+        let visible = ReadSpec { ranges: vec![table.key_schema().data_range()], ..ReadSpec::default() };
+        self.cluster.read(table, visible, None).try_concat().await.unwrap()
     }
 
     async fn until<T>(&self, condition: impl AsyncFn() -> Option<T>) -> T {
