@@ -17,6 +17,8 @@ LONG = os.environ.get("STELE_TEST_LONG") == "1"
 SEED = int(os.environ.get("STELE_SQL_SEED", "1"))
 STEPS = 25 if LONG else 3
 DAYS = 6
+# The tables of the short form.
+SHORT = {"w_hidden", "w_shares", "w_rejoined", "weekly", "m_grouped", "m_extremes", "unwindowed"}
 EVENTS, JOINED = "<raw>.events e", "<raw>.events e join <raw>.users u on u.id = e.who"
 DAILY = {"window": {"every": "day"}, "time_column": "day", "eager": True}
 PER_USER = f"(select day, who, count(*) as n, sum(x) as x from {EVENTS} group by 1, 2)"
@@ -86,7 +88,7 @@ def test_windows_and_merges_equal_duckdb_after_any_changes(binary, auto):
         mirror.create("events", {"day": "date", "who": "int64", "x": "int64"}, time_column="day")
         mirror.write("users", [user(key) for key in range(1, 5)])
         mirror.write("events", [event(100, DAYS + 7), *(event(key) for key in range(30))])
-        check(mirror.deploy(definitions()))
+        check(mirror.deploy(one for one in definitions() if LONG or one.name in SHORT))
         for _ in range(STEPS):
             events, users = rng.sample(range(40), 5), rng.sample(range(1, 6), 2)
             with mirror.one_run():
@@ -95,7 +97,7 @@ def test_windows_and_merges_equal_duckdb_after_any_changes(binary, auto):
             # Without state, complete and open windows take separate runs.
             check([problem for problem in mirror.compare() if auto == "delta" or "was not compared" not in problem])
         check(mirror.verify(mirror.refresh))
-    assert mirror.paths["auto", DELTA] >= STEPS * len(WINDOWED) / (2 if auto == "delta" else 8), mirror.paths
+    assert mirror.paths["auto", DELTA] >= STEPS * len(mirror.definitions) / (2 if auto == "delta" else 8), mirror.paths
 
 
 def test_a_run_by_inferred_key_that_meets_an_unreadable_value_computes_the_whole(binary):

@@ -108,7 +108,8 @@ impl World {
 async fn deltas_of_windows_and_merges_equal_a_recomputation() {
     let seed = std::env::var("STELE_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(3);
     let (world, mut random) = (World::new().await, StdRng::seed_from_u64(seed));
-    let now = world.hour();
+    let with_timestamps = [TABLES[1], TABLES[2], TABLES[6]];
+    let (now, tables) = (world.hour(), size(&with_timestamps[..], TABLES));
     let event = |random: &mut StdRng| -> Event {
         let hours_ago = 12 * random.random_range(0..7_i64);
         (format!("u{}", random.random_range(0..5)), now - hours_ago, random.random_range(0..2), random.random_range(-2..6))
@@ -121,10 +122,10 @@ async fn deltas_of_windows_and_merges_equal_a_recomputation() {
     world.put(&[("u9".into(), now - 120, 0, 1)]).await;
     world.put(&events.values().cloned().collect::<Vec<_>>()).await;
     world.put_users(&(0..4).map(|u| (format!("u{u}"), Some(format!("c{}", u % 2)))).collect::<Vec<_>>()).await;
-    world.deploy_twins(TABLES, "incremental").await;
-    world.assert_twins(TABLES, "at first").await;
+    world.deploy_twins(tables, "incremental").await;
+    world.assert_twins(tables, "at first").await;
     let built = world.last_run_id().await;
-    for step in 0..size(6, 60) {
+    for step in 0..size(2, 60) {
         let written: Vec<_> = (0..random.random_range(1..4_usize)).map(|_| event(&mut random)).collect();
         for event in &written {
             events.insert((event.0.clone(), event.1, event.2), event.clone());
@@ -133,10 +134,10 @@ async fn deltas_of_windows_and_merges_equal_a_recomputation() {
         let gone = events.keys().nth(random.random_range(0..events.len())).cloned().and_then(|key| events.remove(&key));
         world.delete(&Vec::from_iter(gone)).await;
         world.put_users(&[user(&mut random)]).await;
-        world.assert_twins(TABLES, &format!("after step {step} of seed {seed}")).await;
+        world.assert_twins(tables, &format!("after step {step} of seed {seed}")).await;
     }
     let runs = world.runs_after(built).await;
-    for (name, ..) in TABLES {
+    for (name, ..) in tables {
         let paths: Vec<_> = runs.iter().filter(|run| run.0 == format!("test.{name}")).map(|run| run.1.as_str()).collect();
         // A new day may begin meanwhile.
         let others: Vec<_> = paths.iter().filter(|path| !path.starts_with("delta")).collect();
