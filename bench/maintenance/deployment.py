@@ -180,6 +180,7 @@ class Deployment:
     def deploy(self, queries: Mapping[str, str]) -> Cost:
         """Applies plain SQL, and returns the cost of the first builds with their state and indexes."""
         self.wait_until_idle()
+        report.progress(f"building {', '.join(list(queries)[:3])}{' and more' * (len(queries) > 3)}")
         self.queries |= queries
         options = {"refresh": self.build.refresh} if self.build.refresh else {}
         specs = [{"name": name, "sql": sql, **options} for name, sql in self.queries.items()]
