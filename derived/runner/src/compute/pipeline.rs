@@ -24,6 +24,7 @@ use crate::materialize::window_records::{self, Coverage, WindowRecord};
 use crate::refresh::{self, Chooser, DELTA_LABEL, DeltaPlans, Method, Rebuilt, Refresh, Stepped, Whole, Windows};
 use crate::run_spec::{MAX_LARGE_RUNS, MAX_SMALL_RUN_ROWS, RunSpec};
 use crate::state::{Replaced, Size, StateWriter};
+use crate::window_query::window_plan::reuse_plans;
 use cluster_client::{Cluster, WriteToken};
 use common::ids::Seq;
 use common::key::KeyRange;
@@ -109,6 +110,7 @@ impl RunPipeline {
         let pins = work.inputs.iter().map(|i| (i.table.id, i.version.clone())).collect();
         let mut session = self.sql.session(work.artifact.sql_version, pins)?;
         plan_for_run(&mut session, MAX_LARGE_RUNS);
+        reuse_plans(&mut session);
         let base = TargetSnapshot { cluster: &self.cluster, table: &work.table, version: base };
         let work = &*refresh::laid_out(&base, &session, work).await?;
         if work.is_dry_run {

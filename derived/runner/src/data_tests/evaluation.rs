@@ -1,7 +1,6 @@
 //! Test evaluation: turns data tests into queries over a relation, and collects the rows that fail them.
 
 use crate::materialize::test_failures::TestFailures;
-use crate::window_query::window_plan;
 use common::schema::Table;
 use common::time::Micros;
 use common::{Error, Result};
@@ -103,7 +102,7 @@ impl Evaluation<'_> {
     }
 
     async fn stream(&self, sql: &str) -> Result<SendableRecordBatchStream> {
-        let plan = window_plan::plan(self.session, sql).await?;
+        let plan = query::plan(self.session, sql).await?;
         DataFrame::new(self.session.clone(), plan).execute_stream().await.map_err(|e| from_datafusion(&e))
     }
 

@@ -14,6 +14,7 @@ use datafusion::physical_plan::metrics::MetricsSet;
 use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream, execute_stream};
 use datafusion::scalar::ScalarValue;
 use futures::TryStreamExt;
+use parking_lot::Mutex;
 use query::{ROWS_EXAMINED, ROWS_SCANNED, from_datafusion};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -57,12 +58,30 @@ pub struct Output {
     pub rows_read: u64,
 }
 
+/// The SQL that a run's session has planned last, with its plan. The lock is never held across an await.
+#[derive(Default)]
+struct LastPlan(Mutex<Option<(String, LogicalPlan)>>);
+
+/// Makes a session and its copies resolve the same SQL only once in a row. A run often analyzes its SQL before it computes it.
+///
+/// A copy that has other tables must not use [`plan`].
+pub fn reuse_plans(session: &mut SessionState) {
+    session.config_mut().set_extension(Arc::new(LastPlan::default()));
+}
+
 /// Plans `sql` as it stands.
 ///
 /// # Errors
 /// `InvalidArgument` if it does not resolve.
 pub async fn plan(session: &SessionState, sql: &str) -> Result<LogicalPlan> {
-    query::plan(session, sql).await
+    let Some(last) = session.config().get_extension::<LastPlan>() else { return query::plan(session, sql).await };
+    let known = last.0.lock().as_ref().filter(|(text, _)| text == sql).map(|(_, plan)| plan.clone());
+    if let Some(plan) = known {
+        return Ok(plan);
+    }
+    let plan = query::plan(session, sql).await?;
+    *last.0.lock() = Some((sql.to_owned(), plan.clone()));
+    Ok(plan)
 }
 
 /// What some windows read of each input, where that is not everything.
