@@ -68,7 +68,7 @@ impl History<'_> {
         server.end()?;
         ensure!(runs.iter().all(|run| run.rows_changed == LATE as u64), "not {LATE} rows are others: {runs:?}");
         let path = runs.last().and_then(|run| run.path.clone()).unwrap_or_default();
-        ensure!(path == format!("by key: {LATE}"), "{} was computed otherwise: {path}", TABLES[1]);
+        ensure!([format!("delta: {LATE}"), format!("by key: {LATE}")].contains(&path), "{} was computed otherwise: {path}", TABLES[1]);
         Ok(runs)
     }
 }

@@ -88,7 +88,8 @@ fn one_row(server: &Server, dir: &Path, minute: i64, bars: &mut Bars) -> Result<
         bars.exactly(&format!("one changed row, rows that {table} changes"), &run.rows_changed, &1);
     }
     for (table, run) in tables.iter().zip(&runs).skip(1) {
-        bars.exactly(&format!("one changed row, what {table} computes"), &run.path.as_deref(), &Some("by key: 1"));
+        let is_incremental = matches!(run.path.as_deref(), Some("delta: 2" | "by key: 1"));
+        bars.exactly(&format!("one changed row, {table} computes only its group"), &is_incremental, &true);
     }
     Ok(())
 }

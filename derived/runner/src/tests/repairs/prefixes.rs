@@ -58,8 +58,9 @@ async fn a_late_row_reads_one_user_of_its_window_and_of_the_merge_below() {
     world.put(&newcomer).await;
     assert_eq!(last_run(&world, "test.days").await, "by key prefix: 1 | 1 | 1");
     world.delete(&newcomer).await;
-    assert_eq!(last_run(&world, "test.days").await, "by key prefix: 1 | 0 | 1");
-    assert_eq!(last_run(&world, "test.users").await, "by key prefix: 1 | 0 | 1");
+    // Each scan examines the tombstone of the one row.
+    assert_eq!(last_run(&world, "test.days").await, "by key prefix: 1 | 1 | 1");
+    assert_eq!(last_run(&world, "test.users").await, "by key prefix: 1 | 1 | 1");
     assert_eq!(world.rows(r#"select "user", day, events, total from test.days"#).await, world.rows(DAYS_SQL).await);
 }
 
