@@ -48,10 +48,15 @@ def set_refresh(world: World, table: str, mode: str) -> None:
         draft.definitions[old.name] = replace(old, options={**old.options, "refresh": mode})
 
 
+def _is_erasing(world: World) -> bool:
+    """An erasure deletes state, starts runs of its own, and purges old versions."""
+    return any(receipt["state"] != "done" for receipt in world.get("/v1/privacy/erasures")["erasures"])
+
+
 def _last_path(world: World, name: str) -> str:
     """Each gateway reports its own last run."""
     statuses = [world.retried(partial(gateway.rest.get, f"/v1/derived/{name}"))["status"] for gateway in world.deployment.gateways]
-    last = max((status["last_run"] for status in statuses if status and status.get("last_run")), key=lambda run: run["run"])
+    last = max((status["last_run"] for status in statuses if status and status.get("last_run")), key=lambda run: run["ended_at"])
     return path_of(last)
 
 
@@ -59,11 +64,11 @@ def _last_path(world: World, name: str) -> str:
 def write_twice(world: World, key: int, region: int) -> None:
     """The first write may rebuild the state, as after a restore. The second one must take the declared path."""
     require(user(VISITS, key) not in world.model.erased)
+    was_erasing = _is_erasing(world)
     for amount in 101, 102:
         store(world, VISITS, world.new_rows(VISITS, [(key, region, amount)]))
         world.eventually(partial(settled_states, world))
-    # An erasure may start runs of its own.
-    if all(receipt["state"] == "done" for receipt in world.get("/v1/privacy/erasures")["erasures"]):
+    if not (was_erasing or _is_erasing(world)):
         for name in TABLES:
             mode, path = world.model.definitions[name].options["refresh"], _last_path(world, name)
             assert path == PATHS.get(mode, path), f"{name} has `refresh: {mode}`, but took the path '{path}'"
@@ -71,8 +76,9 @@ def write_twice(world: World, key: int, region: int) -> None:
 
 @family.step(1)
 def verify(world: World) -> None:
+    is_erasing = _is_erasing(world)
     for name in world.model.definitions:
-        if name == production_name(name) and not world.model.is_held(name):
+        if name == production_name(name) and not (is_erasing or world.model.is_held(name)):
             result = world.retried(partial(world.rest().post, f"/v1/derived/{name}/verify?recompute=true"))
             assert result["state"] == "sound", result
 
