@@ -155,7 +155,7 @@ pub(super) fn rows_in_windows(
 }
 
 enum Sink<'a> {
-    Plain(Encoder<'a>),
+    Plain(Box<Encoder<'a>>),
     Parts(PartsEncoder<'a>),
 }
 
@@ -163,7 +163,7 @@ impl<'a> Sink<'a> {
     fn of(work: &'a RunSpec) -> Self {
         match &work.artifact.strategy {
             Strategy::Merge(rules) => Self::Parts(PartsEncoder::new(&work.table, &work.artifact, rules)),
-            _ => Self::Plain(Encoder::for_run(work)),
+            _ => Self::Plain(Box::new(Encoder::for_run(work))),
         }
     }
 

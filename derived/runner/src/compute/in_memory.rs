@@ -112,7 +112,7 @@ pub(crate) fn restrictions(artifact: &Artifact, windows: Option<(Micros, Micros)
 }
 
 enum Sink<'a> {
-    Plain(Encoder<'a>),
+    Plain(Box<Encoder<'a>>),
     Parts(PartsEncoder<'a>),
 }
 
@@ -120,7 +120,7 @@ impl<'a> Sink<'a> {
     fn of(artifact: &'a Artifact, table: &'a Table) -> Self {
         match &artifact.strategy {
             Strategy::Merge(rules) => Self::Parts(PartsEncoder::new(table, artifact, rules)),
-            _ => Self::Plain(Encoder::new(table, artifact.window.as_ref(), &artifact.unique)),
+            _ => Self::Plain(Box::new(Encoder::new(table, artifact.window.as_ref(), &artifact.unique))),
         }
     }
 
