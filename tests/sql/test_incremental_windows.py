@@ -26,20 +26,24 @@ PER_USER = f"(select day, who, count(*) as n, sum(x) as x from {EVENTS} group by
 WINDOWED = {
     "rows": f"select day, x, region from {JOINED}",
     "padded": f"select day, region, count(*) as n, min(x) as low from {EVENTS} left join <raw>.users u on u.id = e.who group by 1, 2",
-    "hidden": f"select day, region, count(distinct who) as users, avg(x * 0.25::float8) as mean from {JOINED} group by 1, 2 having sum(x) > 2",
+    "hidden": f"select day, region, count(distinct who) as users, avg(x * 0.25::float8) as mean from {JOINED} "
+    "group by 1, 2 having sum(x) > 2",
     "stacked": f"select day, n, count(*) as users from {PER_USER} p group by 1, 2",
     "ranked": f"select day, who, rank() over (partition by day order by n) as place from {PER_USER} p",
     "enriched": f"select day, region, n from {PER_USER} p join <raw>.users u on u.id = p.who",
-    "shares": f"select p.day, who, n, total from {PER_USER} p join (select day, count(*) as total from {EVENTS} group by 1) t on t.day = p.day",
+    "shares": f"select p.day, who, n, total from {PER_USER} p "
+    f"join (select day, count(*) as total from {EVENTS} group by 1) t on t.day = p.day",
     "growth": f"select a.day, a.who, a.n - b.n as more from {PER_USER} a left join {PER_USER} b on b.who = a.who and b.day = a.day - 1",
     "running": f"select day, who, sum(n) over (partition by who order by day) as so_far from {PER_USER} p",
     "unknown": f"select day, count(*) as n from {EVENTS} where not exists (select 1 from <raw>.users u where u.id = e.who) group by 1",
-    "rejoined": f"select day, r.id, n from (select day, region, count(*) as n from {JOINED} group by 1, 2) g join <raw>.users r on r.id = g.region",
-    "both": f"select day, 'all' as kind, count(*) as n from {EVENTS} group by 1 union all select day, 'known', count(*) from {JOINED} group by 1",
+    "rejoined": f"select day, r.id, n from (select day, region, count(*) as n from {JOINED} group by 1, 2) g "
+    "join <raw>.users r on r.id = g.region",
+    "both": f"select day, 'all' as kind, count(*) as n from {EVENTS} group by 1 "
+    f"union all select day, 'known', count(*) from {JOINED} group by 1",
 }
 # The key, the rules, the rows, and the aggregates that the rules stand for.
 MERGES = {
-    "grouped": ("region", {"day": "max", "x": "sum"}, f"select region, day, sum(x) as x from {JOINED} group by 1, 2", "max(day) as day, sum(x) as x"),
+    "grouped": ("region", {"day": "max", "x": "sum"}, f"select region, day, sum(x) as x from {JOINED} group by 1, 2", "max(day) as day, sum(x) as x",),
     "summed": ("region", {"x": "sum", "y": "count"}, f"select region, day, x, x as y from {JOINED}", "sum(x) as x, count(y) as y"),
     "extremes": ("region", {"x": "min", "y": "max"}, f"select region, day, x, x as y from {JOINED}", "min(x) as x, max(y) as y"),
     "floats": ("who", {"x": "sum"}, f"select who, day, x * 0.25::float8 as x from {EVENTS}", "sum(x) as x"),
@@ -49,7 +53,8 @@ MERGES = {
 
 def definitions():
     yield from (Definition(f"w_{name}", sql, DAILY) for name, sql in WINDOWED.items())
-    yield Definition("weekly", WINDOWED["padded"], DAILY | {"window": {"every": "week", "zone": "Asia/Tokyo"}, "key": {"unique": ["day", "region"]}})
+    weeks = {"every": "week", "zone": "Asia/Tokyo"}
+    yield Definition("weekly", WINDOWED["padded"], DAILY | {"window": weeks, "key": {"unique": ["day", "region"]}})
     yield Definition("moving", f"select id, day, x from {EVENTS}", DAILY | {"key": {"unique": ["id"]}})
     for name, (key, rules, sql, aggregates) in MERGES.items():
         strategy = {"strategy": {"merge": {"key": [key], "columns": rules} | ({"order_by": "id"} if "id" in rules else {})}}
