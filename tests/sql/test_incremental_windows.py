@@ -22,6 +22,7 @@ SHORT = {"w_hidden", "w_shares", "w_rejoined", "weekly", "m_grouped", "m_extreme
 EVENTS, JOINED = "<raw>.events e", "<raw>.events e join <raw>.users u on u.id = e.who"
 DAILY = {"window": {"every": "day"}, "time_column": "day", "eager": True}
 PER_USER = f"(select day, who, count(*) as n, sum(x) as x from {EVENTS} group by 1, 2)"
+PER_REGION = f"select region, day, sum(x) as x from {JOINED} group by 1, 2"
 
 WINDOWED = {
     "rows": f"select day, x, region from {JOINED}",
@@ -43,7 +44,7 @@ WINDOWED = {
 }
 # The key, the rules, the rows, and the aggregates that the rules stand for.
 MERGES = {
-    "grouped": ("region", {"day": "max", "x": "sum"}, f"select region, day, sum(x) as x from {JOINED} group by 1, 2", "max(day) as day, sum(x) as x",),
+    "grouped": ("region", {"day": "max", "x": "sum"}, PER_REGION, "max(day) as day, sum(x) as x"),
     "summed": ("region", {"x": "sum", "y": "count"}, f"select region, day, x, x as y from {JOINED}", "sum(x) as x, count(y) as y"),
     "extremes": ("region", {"x": "min", "y": "max"}, f"select region, day, x, x as y from {JOINED}", "min(x) as x, max(y) as y"),
     "floats": ("who", {"x": "sum"}, f"select who, day, x * 0.25::float8 as x from {EVENTS}", "sum(x) as x"),
