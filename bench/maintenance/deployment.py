@@ -190,7 +190,12 @@ class Deployment:
         """Writes while all tables are paused, and then runs them one at a time."""
         for name in self.queries:
             self.rest.post(f"/v1/derived/{name}/pause")
-        shared = self.measure(lambda: (write(), self.wait_for_indexes()), with_background)
+
+        def write_and_index() -> None:
+            write()
+            self.wait_for_indexes()
+
+        shared = self.measure(write_and_index, with_background)
 
         def resume(name: str) -> Cost:
             return self.measure(lambda: self.rest.post(f"/v1/derived/{name}/resume"), with_background)
