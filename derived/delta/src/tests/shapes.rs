@@ -43,7 +43,8 @@ async fn inner_joins_follow_changes_of_both_sides() {
         "select a.id, b.v from d.a join d.b on a.k + 1 = b.k % 2",
         "select a.v, b.v as w from d.a join d.b on a.k between b.k and b.v",
         "select a.s, b.s as t, c.v from d.a cross join d.b join d.c on c.k = a.k and c.v = b.v",
-        "select u.origin, c.s from (select k, 1 as origin from d.a union all select k, 2 from d.b) u join d.c on c.k = u.k and c.v = u.origin",
+        "select u.origin, c.s from (select k, 1 as origin from d.a union all select k, 2 from d.b) u \
+         join d.c on c.k = u.k and c.v = u.origin",
         "select count(*) as pairs from d.a, d.b",
     ])
     .await;
@@ -122,7 +123,8 @@ async fn aggregates_follow_their_groups() {
         "select k, array_agg(v order by id) as vs, string_agg(s, ',' order by id desc) as ss from d.a group by k",
         "/* ambiguous */ select k, array_agg(v) as vs, string_agg(s, ',' order by n) as ss, any_value(f) as f from d.a group by k",
         "/* ambiguous */ select k, array_agg(distinct v) as vs, string_agg(distinct s, ',') as ss, json_agg(s) as js from d.a group by k",
-        "/* ambiguous */ select case when k = 1 then interval '1 month' else interval '30 days' end as span, count(*) as c from d.a group by 1",
+        "/* ambiguous */ select case when k = 1 then interval '1 month' else interval '30 days' end as span, count(*) as c \
+         from d.a group by 1",
         "select s, max(case when k = 1 then interval '1 month' else interval '30 days' end) as span from d.a group by 1",
         "select distinct on (k) k, v, s from d.a order by k, id desc",
         "/* ambiguous */ select distinct on (k) k, v, s, f from d.a order by k, n",
