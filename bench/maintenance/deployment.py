@@ -177,14 +177,22 @@ class Deployment:
         self._seen_runs |= {run["run"] for run in runs}
         return runs
 
-    def deploy(self, queries: Mapping[str, str]) -> Cost:
-        """Applies plain SQL, and returns the cost of the first builds with their state and indexes."""
-        self.wait_until_idle()
-        report.progress(f"building {', '.join(list(queries)[:3])}{' and more' * (len(queries) > 3)}")
-        self.queries |= queries
+    def deploy(self, *projects: Mapping[str, str]) -> Cost:
+        """Applies plain SQL, and returns the cost of the first builds with their state and indexes.
+
+        The projects are built one after another. Long runs that compete for workers are stopped and repeated, which would blur the cost.
+        """
         options = {"refresh": self.build.refresh} if self.build.refresh else {}
-        specs = [{"name": name, "sql": sql, **options} for name, sql in self.queries.items()]
-        return self.measure(lambda: derived.apply(self.rest, specs), with_background=True)
+
+        def apply() -> None:
+            for queries in projects:
+                report.progress(f"building {next(iter(queries))}{' and more' * (len(queries) > 1)}")
+                self.queries |= queries
+                derived.apply(self.rest, [{"name": name, "sql": sql, **options} for name, sql in queries.items()])
+                derived.settle(self.rest, TIMEOUT_SECONDS)
+
+        self.wait_until_idle()
+        return self.measure(apply, with_background=True)
 
     def change(self, write: Callable[[], object], with_background: bool = False) -> Change:
         """Writes while all tables are paused, and then runs them one at a time."""

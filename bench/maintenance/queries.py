@@ -52,7 +52,7 @@ def measure(build: Build, parent: Path | None, dataset: Dataset, queries: dict[s
     with started(build, parent) as stele:
         for table in dataset.tables:
             stele.load(f"tpch.{table.name}", KEYS[table.name], f"from {literal(dataset.file(table, 'parquet'))}")
-        found = Measured(stele.deploy(queries), {}, {})
+        found = Measured(stele.deploy(*({table: sql} for table, sql in queries.items())), {}, {})
         if check:
             show_indexes(stele.indexes())
         for kind in kinds:
@@ -92,11 +92,9 @@ def run(
     queries = {f"app.q{number:02}": sql for number, sql in named.items()}
     found, before = measure(build, parent, dataset, queries, kinds, True), measure(baseline, parent, dataset, queries, kinds, False)
     targets = [target for kind in kinds for target in show(kind, found, before)]
-    line = [
-        f"{found.build.cpu_seconds:.1f}",
-        f"{before.build.cpu_seconds:.1f}",
-        len(found.build.runs),
-        f"{found.build.total('state_bytes'):,}",
-    ]
-    report.table(f"First build at scale factor {dataset.scale:g}", ["CPU, s", "Baseline, s", "Runs", "State, bytes"], [line])
+    own, plain = ({run["table_name"]: run for run in measured.build.runs} for measured in (found, before))
+    lines = [[table, own[table]["cpu_ms"], plain[table]["cpu_ms"], own[table].get("state_bytes") or 0] for table in queries]
+    seconds = [round(1000 * measured.build.cpu_seconds) for measured in (found, before)]
+    lines.append(["All, with indexes and background work", *seconds, found.build.total("state_bytes")])
+    report.table(f"First builds at scale factor {dataset.scale:g}", ["Query", "CPU, ms", "Baseline, ms", "State, bytes"], lines)
     return [*targets, ("First build of TPC-H ÷ baseline, CPU", found.build.cpu_seconds / before.build.cpu_seconds, 1.5)]
