@@ -54,6 +54,7 @@ mod window_query;
 pub use events::outbox::{drain_changes, windows_json};
 pub use events::webhook::Webhook;
 pub use ops::scrubber::{repair_suspects, verify_daily};
+pub use refresh::inferred_key;
 pub use runner::Runner;
 pub use status::feed::StatusFeed;
 pub use status::report::StatusView;

@@ -4,10 +4,10 @@ use crate::app::App;
 use crate::gate;
 use access_policy::{Right, TableAccess};
 use cluster_client::rows::json::JsonRows;
-use common::Result;
 use common::row::{Columns, ReadSpec, Row};
 use common::schema::Table;
 use common::version::VersionMap;
+use common::{Error, Result};
 use futures::stream::BoxStream;
 use protocol::catalog::Catalog;
 use query::Sql;
@@ -79,6 +79,11 @@ impl TableReader {
         table.spec.check_stores_rows()?;
         let access = caller.read(&table)?;
         access.as_ref().map_or(Ok(()), |access| access.check_row_reads())?;
+        if let Some(access) = access.as_ref().filter(|access| access.hides_order())
+            && runner::inferred_key(&app.cluster, &table).await?.iter().any(|column| !access.is_clear(column))
+        {
+            return Err(Error::denied(format!("an access policy restricts the inferred key of '{name}': read the table with SQL")));
+        }
         let rows = match access.as_ref().filter(|access| access.hides_columns()) {
             Some(access) => Arc::new(JsonRows::new(access.table().clone())),
             None => app.codecs.of(table),

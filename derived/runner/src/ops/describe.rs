@@ -2,8 +2,7 @@
 
 use super::commands::find;
 use crate::deploy::preview::queries;
-use crate::materialize::snapshot::TargetSnapshot;
-use crate::refresh::stored_layout;
+use crate::refresh;
 use cluster_client::Cluster;
 use common::schema::Table;
 use common::{Error, Result};
@@ -59,9 +58,9 @@ pub async fn explain(cluster: &Arc<Cluster>, name: &str, plans: bool) -> Result<
 
 /// `None` if its tablet does not answer in time.
 async fn inferred_key(cluster: &Arc<Cluster>, name: &str) -> Option<Vec<String>> {
-    let table = &cluster.table(name).ok()?;
-    let base = TargetSnapshot { cluster, table, version: cluster.catalog().published(table.id)?.version };
-    tokio::time::timeout(LAYOUT_TIMEOUT, stored_layout(&base)).await.ok()?.ok()
+    let table = cluster.table(name).ok()?;
+    cluster.catalog().published(table.id)?;
+    tokio::time::timeout(LAYOUT_TIMEOUT, refresh::inferred_key(cluster, &table)).await.ok()?.ok()
 }
 
 /// A table's SQL; with `window`, the queries that compute these windows.

@@ -51,6 +51,15 @@ pub async fn stored(table: &TargetSnapshot<'_>) -> Result<Vec<String>> {
     Ok(records.into_iter().max_by_key(|record| record.run).map(|record| record.key_layout).unwrap_or_default())
 }
 
+/// The inferred key of a table's published rows; empty if it has none.
+///
+/// # Errors
+/// The errors of cluster reads.
+pub async fn inferred_key(cluster: &Arc<Cluster>, table: &Arc<Table>) -> Result<Vec<String>> {
+    let Some(version) = cluster.catalog().published(table.id).map(|state| state.version) else { return Ok(Vec::new()) };
+    stored(&TargetSnapshot { cluster, table, version }).await
+}
+
 /// The layout of an input at its pin, by which a reader finds its rows without an index.
 pub(super) struct InputLayout {
     table: Arc<Table>,
@@ -87,7 +96,8 @@ pub(super) fn may_infer(artifact: &Artifact) -> bool {
 /// The columns that identify a row of `plan`, which is the definition's SQL. `None` if none are known, or if it has a single row.
 pub(super) async fn infer(base: &TargetSnapshot<'_>, plan: &LogicalPlan, work: &RunSpec) -> Result<Option<Vec<String>>> {
     let columns = &work.artifact.columns;
-    let usable = |at: usize| columns.get(at).is_some_and(|column| is_exact(plan.schema().field(at), column.ty));
+    // The order of the stored rows would reveal a column that is masked.
+    let usable = |at: usize| columns.get(at).is_some_and(|column| column.tags.is_empty() && is_exact(plan.schema().field(at), column.ty));
     let find = |keys: &HashMap<&str, Vec<String>>| {
         delta::keys::unique_key(plan, &|scan: &TableScan| keys.get(name_of(&scan.table_name).as_str()).cloned(), &usable)
     };

@@ -25,7 +25,7 @@ mod window_policy;
 mod windows;
 
 pub use choice::{Chooser, Method, record_cost};
-pub use key_layout::{laid_out, stored as stored_layout};
+pub use key_layout::{inferred_key, laid_out, stored as stored_layout};
 pub use method::{Refresh, Size};
 pub use prefixes::PATH_LABEL as PREFIX_LABEL;
 pub use rebuilt::Rebuilt;
