@@ -50,6 +50,7 @@ def measure(rest: Rest, project: Path, models: list[str]) -> bool:
         if not (refresh := rest.get(f"/v1/derived/{name}/explain")["refresh"])["deltas"]:
             reasons[name] = refresh["reason"]
     planned = [name for name in models if name not in reasons]
+    print(f"{len(planned)} of {len(models)} stored models have a delta plan", flush=True)
     with_deltas, wrong = set(), []
     for changed in {path: without_last_row(text) if path.endswith(".csv") else text for path, text in files.items()}, files:
         before, runs = runs, deploy(rest, changed)
@@ -59,14 +60,14 @@ def measure(rest: Rest, project: Path, models: list[str]) -> bool:
             else:
                 reasons[name] = f"a run took the path '{runs[name]['path']}'"
             if (result := rest.post(f"/v1/derived/{name}/verify?recompute=true"))["state"] != "sound":
-                wrong.append(result)
+                wrong.append(name)
+                print(f"wrong: {result}", flush=True)
     by_reason = collections.defaultdict(list)
     for name, reason in sorted(reasons.items()):
         by_reason[reason].append(name)
     for reason, names in by_reason.items():
         print(f"{len(names)} x {reason}", *names, sep="\n    ")
     count = len(models) - len(reasons)
-    print(*(f"wrong: {result}" for result in wrong), sep="\n")
     print(f"{count} of {len(models)} stored models are incremental ({count / len(models):.0%}); {len(with_deltas)} have run a delta")
     return not wrong and count >= REQUIRED_SHARE * len(models)
 
