@@ -83,13 +83,17 @@ fn indexes_change_no_answer_under_masks_and_row_policies() {
 #[test]
 fn rows_are_not_listed_in_the_order_of_a_masked_inferred_key() {
     let by = |column: &str| format!("select {column}, count(*) as n from shop.orders group by 1");
-    let files = Files::example().with_table("by_email", "", &by("email")).with_table("by_amount", "", &by("amount"));
+    let files = Files::example().with_table("by_email", "columns: {email: {tags: [personal]}}", &by("email")).with_table(
+        "by_amount",
+        "",
+        &by("amount"),
+    );
     let files = files.with(ROWS, "  shop.by_email: {eu_analyst: true}\n  shop.by_amount: {eu_analyst: true}");
     let shop = Shop::of(&files);
     let read = |table: &str| shop.analyst.try_get(&format!("/v1/tables/shop.{table}/rows")).unwrap();
     assert_eq!([read("by_email").0, read("by_amount").0], [200, 200]);
 
-    files.edited(ORDERS, "amount: int64", "amount: {type: int64, tags: [personal]}").apply(&shop.admin);
+    files.with("derived/by_amount.yaml", "columns: {amount: {tags: [personal]}}").apply(&shop.admin);
     shop.wait_fresh();
     assert_fails(read("by_amount"), 403, "inferred key");
 }
