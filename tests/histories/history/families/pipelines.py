@@ -93,7 +93,10 @@ def admin_status(world: World) -> None:
 
     def check() -> None:
         outcome = world.try_cli("admin", "status")
-        assert outcome.code == (2 if has_failed else 0), f"`admin status` exited with {outcome.code}:\n{outcome.output}"
+        # The server of a lost WAL never returns, and is reported for an hour.
+        problems = [line for line in outcome.output.splitlines() if line.startswith(("warning", "critical"))]
+        only_lost_servers = bool(problems) and all("is dead. No tablet depends on it" in line for line in problems)
+        assert outcome.code == (2 if has_failed or only_lost_servers else 0), f"`admin status` exited with {outcome.code}:\n{outcome.output}"
 
     require(has_failed or not world.model.is_held(BELOW.name))
     world.eventually(check)
