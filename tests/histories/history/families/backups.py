@@ -43,6 +43,11 @@ def restore_table(world: World, table: str, name: str) -> None:
     world.model.apply_ledger()
 
 
+def _expect_paused_connectors(world: World) -> None:
+    states = {one["name"]: one["state"] for one in world.get("/v1/connectors")["connectors"]}
+    assert set(states.values()) <= {"paused"}, f"a connector runs after the restore: {states}"
+
+
 @family.step(1, table=TABLES, rows=values)
 def lose_everything(world: World, table: str, rows: list[list[int]]) -> None:
     """The backup is cut while derived tables catch up with a write. The write after the backup is lost."""
@@ -53,7 +58,8 @@ def lose_everything(world: World, table: str, rows: list[list[int]]) -> None:
         world.retried(lambda: world.rest().ingest(table, lost))
     was_running = [one for one in world.get("/v1/connectors")["connectors"] if one["state"] not in ("paused", "removing")]
     world.deployment.restore(_repository(world))
-    assert all(one["state"] == "paused" for one in world.get("/v1/connectors")["connectors"]), "a connector runs after the restore"
+    # A connector reports that it is paused once a gateway has claimed it.
+    world.eventually(lambda: _expect_paused_connectors(world))
     world.cli("admin", "resume", "--take-over")
     for connector in was_running:
         world.cli(connector["kind"], "resume", connector["name"])
