@@ -1,11 +1,14 @@
 //! Fast-path planning for queries over few rows, where optimization costs more than it saves.
 //!
 //! Full planning can take half of a small run's time. A session on the fast path uses one partition and one logical optimizer
-//! pass, and skips the physical optimizer rules that a plan does not need in order to run.
+//! pass, and skips the physical optimizer rules that a plan does not need in order to run. A join without keys gets more passes.
 
+use datafusion::catalog::Session;
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::config::{ConfigEntry, ConfigExtension, ConfigOptions, ExtensionOptions};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
+use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_optimizer::ensure_requirements::EnsureRequirements;
 use datafusion::physical_optimizer::join_selection::JoinSelection;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
@@ -19,6 +22,8 @@ type Plan = Arc<dyn ExecutionPlan>;
 
 /// Passes of the logical optimizer on the fast path.
 const OPTIMIZER_PASSES: usize = 1;
+/// The further passes for a plan with a nested loop join. With these, it has as many as off the fast path.
+const JOIN_PASSES: usize = 2;
 
 /// Marks a session as being on the fast path. It extends `ConfigOptions`, which physical optimizer rules receive.
 #[derive(Clone, Copy, Debug)]
@@ -70,6 +75,25 @@ pub(super) fn is_fast_path(options: &ConfigOptions) -> bool {
     options.extensions.get::<FastPath>().is_some()
 }
 
+/// Optimizes a plan further while it has a join without keys. One pass does not find those of `FROM a, b` below an `IN` or `EXISTS`.
+pub(super) fn find_join_keys(mut plan: LogicalPlan, session: &dyn Session) -> Result<LogicalPlan> {
+    let Some(state) = session.as_any().downcast_ref::<SessionState>() else { return Ok(plan) };
+    for _ in 0..JOIN_PASSES {
+        if has_nested_loop(&plan)? {
+            plan = state.optimizer().optimize(plan, state, |_, _| {})?;
+        }
+    }
+    Ok(plan)
+}
+
+fn has_nested_loop(plan: &LogicalPlan) -> Result<bool> {
+    let search = plan.apply_with_subqueries(|node| {
+        let is_found = matches!(node, LogicalPlan::Join(join) if join.on.is_empty());
+        Ok(if is_found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+    });
+    Ok(search? == TreeNodeRecursion::Stop)
+}
+
 /// Installs DataFusion's physical optimizer rules, wrapped so that the fast path can skip them.
 pub(super) fn with_rules(session: SessionStateBuilder) -> SessionStateBuilder {
     let rules = PhysicalOptimizer::new().rules.into_iter().map(|rule| Arc::new(SkippableRule(rule)) as _);
@@ -111,6 +135,9 @@ impl PhysicalOptimizerRule for SkippableRule {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use datafusion::arrow::datatypes::{DataType, Field, Schema};
+    use datafusion::datasource::MemTable;
+    use datafusion::physical_plan::displayable;
 
     #[test]
     fn only_the_extension_selects_the_fast_path() {
@@ -119,5 +146,17 @@ mod tests {
         assert!(!is_fast_path(session.config().options()));
         enable_fast_path(&mut session);
         assert!(is_fast_path(session.config().options()));
+    }
+
+    #[tokio::test]
+    async fn a_join_below_a_subquery_gets_its_keys() {
+        let schema = Arc::new(Schema::new(vec![Field::new("k", DataType::Int64, false)]));
+        let table = Arc::new(MemTable::try_new(schema, vec![vec![]]).unwrap());
+        let mut session = crate::versioned_session_with(crate::SqlVersion::V2, vec![("d.t".to_owned(), table as _)]).unwrap().state();
+        enable_fast_path(&mut session);
+        let sql = "select a.k from d.t a, d.t b, d.t c where a.k in (select k from d.t where k > 0) and a.k = b.k and b.k = c.k";
+        let physical = session.create_physical_plan(&crate::plan(&session, sql).await.unwrap()).await.unwrap();
+        let shown = displayable(physical.as_ref()).indent(false).to_string();
+        assert_eq!(shown.matches("HashJoinExec").count(), 3, "{shown}");
     }
 }

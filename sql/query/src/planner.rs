@@ -7,7 +7,7 @@ use super::residual::restore_filters;
 use super::table::{Usage, used};
 use crate::day_truncation::DAYS;
 use crate::distributed::is_staged;
-use crate::fast_path::is_fast_path;
+use crate::fast_path::{find_join_keys, is_fast_path};
 use crate::partial_aggregate::group_at_tablets;
 use crate::{runtime_filter, statistics};
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
@@ -50,7 +50,8 @@ impl Planner {
             let fast_path = is_fast_path(session.config_options());
             let counted = !fast_path && plan.exists(|node| Ok(matches!(node, LogicalPlan::Join(_))))?;
             let any_order = session.config().get_extension::<Unsorted>().is_some();
-            let mut plan = annotate_scans(restore_filters(plan.clone())?, Usage { any_order, counted })?;
+            let plan = if fast_path { find_join_keys(plan.clone(), session)? } else { plan.clone() };
+            let mut plan = annotate_scans(restore_filters(plan)?, Usage { any_order, counted })?;
             // Few rows are not worth the look.
             if !fast_path {
                 plan = group_at_tablets(plan, sql_dialect::SqlVersion::of(session.config_options())).await?.transform_up(count_days)?.data;

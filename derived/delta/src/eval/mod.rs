@@ -2,10 +2,11 @@
 //!
 //! Tables are read at the new version only. The old rows of a node are its new rows minus its changes.
 //!
-//! - `tables` reads the input tables, and keeps the rows that it has read.
+//! - `tables` reads the input tables. `cache` keeps the rows that lookups have found.
 //! - `linear` has the operators that apply to changes as they do to rows.
 //! - `matching` pairs the rows of a join, and `joins` has its delta rule and its lookups.
 
+mod cache;
 mod joins;
 mod linear;
 mod matching;
@@ -21,6 +22,7 @@ use crate::state::{StateEdits, StateReader, Store};
 use crate::tree::{NodeId, Operator, Tree, Window};
 use crate::upstream::Upstream;
 use crate::weighted::Weighted;
+use cache::LookupCache;
 use datafusion::execution::session_state::SessionState;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -34,6 +36,8 @@ pub(crate) struct Evaluator<'a> {
     store: Store<'a>,
     costs: Costs<'a>,
     meter: Meter,
+    /// The rows of windows and unions. Both can look up one node twice, so a stack of them would otherwise take exponential time.
+    computed: LookupCache<'a>,
     /// The consolidated changes of the nodes that have been evaluated, by id.
     changes: Vec<Weighted>,
 }
@@ -41,7 +45,7 @@ pub(crate) struct Evaluator<'a> {
 impl<'a> Evaluator<'a> {
     pub fn new(tree: &'a Tree, session: &'a SessionState, inputs: &'a dyn Inputs, state: &'a dyn StateReader, budget: Budget) -> Self {
         let (tables, store, costs) = (Tables::new(tree, session, inputs), Store::new(tree, state), Costs::new(tree, inputs));
-        Self { tree, session, tables, store, costs, meter: Meter::new(budget), changes: Vec::new() }
+        Self { tree, session, tables, store, costs, meter: Meter::new(budget), computed: LookupCache::new(tree), changes: Vec::new() }
     }
 
     /// Evaluates all nodes, and returns the changes of the root. Lookups are valid from then on.
@@ -135,32 +139,38 @@ impl<'a> Evaluator<'a> {
                 linear::unnest(logical, &node.schema, &rows, self.session, &self.meter).await
             }
             Operator::Union(inputs) => {
-                let mut parts = Vec::new();
+                let probe = probe.in_column_order(|_| true)?;
+                let (missing, mut parts) = (self.computed.missing(id, &probe)?, Vec::new());
                 for input in inputs {
-                    parts.push(self.lookup(*input, probe).await?);
+                    parts.push(self.lookup(*input, &missing).await?);
                 }
-                Weighted::concat(&node.schema, parts)
+                self.computed.add(id, &missing, &Weighted::concat(&node.schema, parts)?, &self.meter)?;
+                Ok(self.computed.rows(id, &probe))
             }
             Operator::Join(join) => Joiner::new(self.tree, id, join, self).lookup(probe, &self.costs).await,
             Operator::Aggregate(aggregate) => {
                 let groups = probe.renamed(|column| aggregate.groups.get(column).copied())?;
                 self.recompute(id, &self.lookup(aggregate.input, &groups).await?)
             }
-            Operator::Window(window) => self.recompute(id, &self.partitions(window, probe).await?),
+            Operator::Window(window) => {
+                let partitions = self.partitions(window, probe).await?.in_column_order(|_| true)?;
+                let missing = self.computed.missing(id, &partitions)?;
+                let rows = self.recompute(id, &self.lookup(window.input, &missing).await?)?;
+                self.computed.add(id, &missing, &rows, &self.meter)?;
+                Ok(self.computed.rows(id, &partitions))
+            }
             Operator::TopK(top) => self.recompute(id, &self.lookup(top.input, &Probe::all()).await?),
             Operator::Offset { input, .. } | Operator::SingleRow(input) => self.recompute(id, &self.lookup(*input, &Probe::all()).await?),
         }
     }
 
-    /// The input rows of the partitions that can have a row of `probe`.
-    async fn partitions(&self, window: &Window, probe: &Probe) -> Result<Weighted> {
-        let partitions = if self.costs.finds_partitions(window, probe.columns(), probe.len() as f64) {
-            let rows = probe.renamed(|column| (column < self.tree.width(window.input)).then_some(column))?;
-            Probe::of(&self.lookup(window.input, &rows).await?, &window.partition)?
-        } else {
-            probe.renamed(|column| window.partition.contains(&column).then_some(column))?
-        };
-        self.lookup(window.input, &partitions).await
+    /// Selects the partitions that can have a row of `probe`.
+    async fn partitions(&self, window: &Window, probe: &Probe) -> Result<Probe> {
+        if !self.costs.finds_partitions(window, probe.columns(), probe.len() as f64) {
+            return probe.renamed(|column| window.partition.contains(&column).then_some(column));
+        }
+        let rows = probe.renamed(|column| (column < self.tree.width(window.input)).then_some(column))?;
+        Probe::of(&self.lookup(window.input, &rows).await?, &window.partition)
     }
 }
 
@@ -176,8 +186,8 @@ impl Upstream for Evaluator<'_> {
                 return Ok(Weighted::empty(schema.clone()));
             }
             let rows = self.candidates(node, probe).await?.with_schema(schema)?;
-            // These return exactly the selected rows already.
-            let is_exact = matches!(self.tree.nodes[node].operator, Operator::Filter { .. } | Operator::Union(_));
+            // A filter returns exactly the selected rows already.
+            let is_exact = matches!(self.tree.nodes[node].operator, Operator::Filter { .. });
             if is_exact { Ok(rows) } else { probe.select(&rows) }
         };
         crate::stack::grow_polls(lookup.boxed())

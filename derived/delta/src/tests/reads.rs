@@ -1,8 +1,13 @@
 //! The rows that steps read, and the indexes that they ask for.
 
 use super::database::Database;
-use super::view::{View, lines};
+use super::view::{NO_LIMIT, View, lines};
+use datafusion::arrow::datatypes::DataType::Int64;
+use datafusion::execution::FunctionRegistry;
+use datafusion::logical_expr::{ColumnarValue, ScalarFunctionImplementation, Volatility, create_udf};
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// 200 users in 4 countries, with 5 events each.
 async fn shop() -> Database {
@@ -117,4 +122,23 @@ async fn indexes_are_wanted_for_the_lookups_that_row_keys_do_not_serve() {
     assert!((12..40).contains(&view.plan.estimate(&changed, &database)));
     let stored = View::build(&database, "select who, sum(cents) as cents from d.events group by 1", true).await;
     assert_eq!(stored.plan.lookups(&database), []);
+}
+
+#[tokio::test]
+async fn each_window_of_a_stack_is_evaluated_at_most_three_times() {
+    let (mut database, calls) = (Database::new(), Arc::new(AtomicUsize::new(0)));
+    let counter = calls.clone();
+    let counted: ScalarFunctionImplementation = Arc::new(move |args: &[ColumnarValue]| {
+        counter.fetch_add(1, Relaxed);
+        Ok(args[0].clone())
+    });
+    database.session.register_udf(Arc::new(create_udf("counted", vec![Int64], Int64, Volatility::Immutable, counted))).unwrap();
+    database.create("days", &["id"], "select i as id, i as n from generate_series(0, 5) g(i)").await;
+    let windows: Vec<_> = (1..=12).map(|at| format!("sum(counted(n + {at})) over (order by (id + {at}) % 6) as s{at}")).collect();
+    let mut view = View::build(&database, &format!("select id, {} from d.days", windows.join(", ")), true).await;
+    database.update("days", &[("n", "n + 1")], "id = 1").await;
+    calls.store(0, Relaxed);
+    view.plan.step(&database.session, &database, &view.state, NO_LIMIT).await.unwrap();
+    assert!((24..=36).contains(&calls.load(Relaxed)), "{calls:?}");
+    assert!(!view.step(&database).await.0.is_empty());
 }

@@ -11,6 +11,7 @@ use crate::run_spec::RunSpec;
 use crate::window_query::window_plan;
 use bytes::Bytes;
 use common::ids::RunId;
+use common::schema::Table;
 use common::time::{Micros, TimeRange};
 use common::version::RangeSet;
 use common::{Error, Result};
@@ -19,7 +20,7 @@ use datafusion::arrow::compute::filter_record_batch;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
-use derived::artifact::{Query, Strategy};
+use derived::artifact::{Artifact, Query, Strategy};
 use sql_dialect::parse::at_run_time;
 use std::collections::BTreeMap;
 
@@ -54,7 +55,7 @@ pub enum Rows {
 /// # Errors
 /// `InvalidArgument` for a query that fails, a test that does not hold and rows that do not fit the table.
 pub async fn compute(session: &SessionState, work: &RunSpec, run: RunId, refresh: &dyn Refresh, lookback: &RangeSet) -> Result<Computed> {
-    let mut sink = Sink::of(work);
+    let mut sink = Sink::of(&work.table, &work.artifact, Encoder::for_run(work));
     if let Sink::Plain(encoder) = &mut sink {
         refresh.prepare(encoder, run);
     }
@@ -75,7 +76,11 @@ pub async fn compute(session: &SessionState, work: &RunSpec, run: RunId, refresh
         let piece = query.windows.map_or(TimeRange::ALL, |(start, end)| TimeRange { start, end });
         sink.push(batches, piece)?;
     }
-    let mut rows = sink.finish(work)?;
+    let mut rows = match sink {
+        // Without windows a key has one part, which is its row.
+        Sink::Parts(parts, _) if work.artifact.window.is_some() => Rows::Parts(parts.finish()?),
+        sink => Rows::Plain(sink.finish()?),
+    };
     if let Rows::Plain(rows) = &mut rows {
         refresh.trim(rows);
     }
@@ -154,21 +159,21 @@ pub(super) fn rows_in_windows(
     batches.into_iter().map(keep).collect()
 }
 
-enum Sink<'a> {
+/// Encodes the output of queries as rows, or as the parts of a merge.
+pub(super) enum Sink<'a> {
     Plain(Box<Encoder<'a>>),
-    Parts(PartsEncoder<'a>),
+    Parts(PartsEncoder<'a>, Fold<'a>),
 }
 
 impl<'a> Sink<'a> {
-    fn of(work: &'a RunSpec) -> Self {
-        match &work.artifact.strategy {
-            Strategy::Merge(rules) => Self::Parts(PartsEncoder::new(&work.table, &work.artifact, rules)),
-            _ => Self::Plain(Box::new(Encoder::for_run(work))),
-        }
+    /// `plain` is used unless the table is a merge.
+    pub(super) fn of(table: &'a Table, artifact: &'a Artifact, plain: Encoder<'a>) -> Self {
+        let Strategy::Merge(rules) = &artifact.strategy else { return Self::Plain(Box::new(plain)) };
+        Self::Parts(PartsEncoder::new(table, artifact, rules), Fold { table, rules, version: artifact.sql_version })
     }
 
     /// Each batch is given up as soon as it is taken.
-    fn push(&mut self, batches: Vec<RecordBatch>, piece: TimeRange) -> Result<()> {
+    pub(super) fn push(&mut self, batches: Vec<RecordBatch>, piece: TimeRange) -> Result<()> {
         let mut left: usize = batches.iter().map(RecordBatch::num_rows).sum();
         batches.into_iter().try_for_each(|batch| match self {
             Self::Plain(rows) => {
@@ -176,18 +181,15 @@ impl<'a> Sink<'a> {
                 left -= batch.num_rows();
                 rows.push(&batch, piece)
             }
-            Self::Parts(parts) => parts.push(&batch, piece),
+            Self::Parts(parts, _) => parts.push(&batch, piece),
         })
     }
 
-    fn finish(self, work: &RunSpec) -> Result<Rows> {
-        Ok(match (self, &work.artifact.strategy) {
-            (Self::Plain(rows), _) => Rows::Plain(rows.finish()?),
-            // Without windows a key has one part, which is its row.
-            (Self::Parts(parts), Strategy::Merge(rules)) if work.artifact.window.is_none() => {
-                Rows::Plain(Fold { table: &work.table, rules, version: work.artifact.sql_version }.rows(&parts.finish()?)?)
-            }
-            (Self::Parts(parts), _) => Rows::Parts(parts.finish()?),
-        })
+    /// The rows as readers see them.
+    pub(super) fn finish(self) -> Result<Output> {
+        match self {
+            Self::Plain(rows) => rows.finish(),
+            Self::Parts(parts, fold) => fold.rows(&parts.finish()?),
+        }
     }
 }

@@ -6,9 +6,9 @@ mod fixture;
 
 pub use fixture::{ShownRow, expected};
 
+use super::evaluate::Sink;
 use crate::data_tests::written_rows::{OwnRows, Targets, WrittenRowTests};
-use crate::encode::{Encoder, Output, OutputCell, OutputRow};
-use crate::materialize::merge_parts::{Fold, PartsEncoder};
+use crate::encode::{Encoder, OutputCell, OutputRow};
 use crate::materialize::row_checks;
 use crate::window_query::window_plan::{self, Restriction};
 use bytes::Bytes;
@@ -18,11 +18,10 @@ use common::row::{Cell, Row};
 use common::schema::{ROW_MARKER, Table, TableKind, TableSpec};
 use common::time::{Micros, TimeRange};
 use common::{Error, Result};
-use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::catalog::TableProvider;
 use datafusion::datasource::MemTable;
 use datafusion::execution::session_state::SessionState;
-use derived::artifact::{Artifact, Query, Strategy};
+use derived::artifact::{Artifact, Query};
 use derived::definition::row_test::RowTest;
 use derived::definition::unit_test::FixtureRow;
 use fixture::{batch, shown_value};
@@ -66,16 +65,16 @@ impl InMemoryRun {
         range: Option<(Micros, Micros)>,
         narrowed: bool,
     ) -> Result<Vec<ShownRow>> {
-        let mut sink = Sink::of(artifact, table);
+        let mut sink = Sink::of(table, artifact, Encoder::new(table, artifact.window.as_ref(), &artifact.unique));
         for query in queries(artifact, range)? {
             let plan = window_plan::plan(&self.session, &query.sql).await?;
             let restricted = if narrowed { restrictions(artifact, query.windows) } else { HashMap::new() };
             let output = window_plan::run(&self.session, window_plan::restrict_inputs(plan, &restricted)?).await?;
             row_checks::of_given(artifact, &output.batches)?;
             let piece = query.windows.map_or(TimeRange::ALL, |(start, end)| TimeRange { start, end });
-            output.batches.iter().try_for_each(|batch| sink.push(batch, piece))?;
+            sink.push(output.batches, piece)?;
         }
-        let (json, output) = (JsonRows::new(table.clone()), sink.finish(artifact, table)?);
+        let (json, output) = (JsonRows::new(table.clone()), sink.finish()?);
         let written: Vec<_> = output.rows().collect();
         if let Some(tests) = WrittenRowTests::of(artifact, table, false) {
             tests.check(&self.session, Targets::Fixtures(&self.names), &written, OwnRows::default()).await?;
@@ -109,40 +108,6 @@ pub(crate) fn restrictions(artifact: &Artifact, windows: Option<(Micros, Micros)
         Some((input.name.clone(), Restriction { column: time.column.clone(), date: time.date, nullable: true, times }))
     };
     artifact.inputs.iter().filter_map(one).collect()
-}
-
-enum Sink<'a> {
-    Plain(Box<Encoder<'a>>),
-    Parts(PartsEncoder<'a>),
-}
-
-impl<'a> Sink<'a> {
-    fn of(artifact: &'a Artifact, table: &'a Table) -> Self {
-        match &artifact.strategy {
-            Strategy::Merge(rules) => Self::Parts(PartsEncoder::new(table, artifact, rules)),
-            _ => Self::Plain(Box::new(Encoder::new(table, artifact.window.as_ref(), &artifact.unique))),
-        }
-    }
-
-    fn push(&mut self, batch: &RecordBatch, piece: TimeRange) -> Result<()> {
-        match self {
-            Self::Plain(rows) => rows.push(batch, piece),
-            Self::Parts(parts) => parts.push(batch, piece),
-        }
-    }
-
-    /// Keys and cells as readers see them.
-    fn finish(self, artifact: &Artifact, table: &Table) -> Result<Output> {
-        match self {
-            Self::Plain(rows) => rows.finish(),
-            Self::Parts(parts) => {
-                let Strategy::Merge(rules) = &artifact.strategy else {
-                    return Err(Error::internal("merge parts were produced for a table without the merge strategy"));
-                };
-                Fold { table, rules, version: artifact.sql_version }.rows(&parts.finish()?)
-            }
-        }
-    }
 }
 
 fn unique(artifact: &Artifact, rows: &[ShownRow]) -> Result<()> {
