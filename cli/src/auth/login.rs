@@ -49,10 +49,16 @@ pub async fn login(args: LoginArgs) -> Result<ExitCode> {
             (read_token()?, None)
         }
     };
-    let (token, has_renewal) = (token.trim().to_owned(), renewal.is_some());
-    let caller: CallerInfo = client.json(client.request(Method::POST, &["auth", "login"]).header(AUTHORIZATION, bearer(&token)?)).await?;
+    let (has_renewal, login) = (renewal.is_some(), Login { token: token.trim().to_owned(), renewal });
+    let caller = match check(&client, &login.token).await {
+        Ok(caller) => caller,
+        Err(e) => {
+            revoke(&login, "refused").await;
+            return Err(e);
+        }
+    };
     let mut file = LoginFile::lock().await?;
-    let replaced = file.logins.insert(client.base().to_owned(), Login { token, renewal });
+    let replaced = file.logins.insert(client.base().to_owned(), login);
     file.save()?;
     println!("logged in to {} as {}; the token is in {}", client.base(), caller.principal.unwrap_or_default(), file.path.display());
     drop(file);
@@ -64,7 +70,7 @@ pub async fn login(args: LoginArgs) -> Result<ExitCode> {
     }
     // A provider may revoke all refresh tokens of a session together, which would include a new one.
     if let Some(replaced) = replaced.filter(|_| !has_renewal) {
-        revoke(&replaced).await;
+        revoke(&replaced, "old").await;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -84,11 +90,17 @@ async fn single_sign_on(provider: &Provider<'_>, flow: &FlowArgs) -> Result<(Str
     }
 }
 
-async fn revoke(login: &Login) {
+/// Asks the server whether it accepts a token.
+async fn check(client: &Client, token: &str) -> Result<CallerInfo> {
+    client.json(client.request(Method::POST, &["auth", "login"]).header(AUTHORIZATION, bearer(token)?)).await
+}
+
+/// `which` describes the login in a warning.
+async fn revoke(login: &Login, which: &str) {
     if let Some(renewal) = &login.renewal
         && let Err(e) = renewal.revoke(&login.token).await
     {
-        eprintln!("warning: the old login's refresh token is deleted but not revoked, so end its session at the provider: {e:#}");
+        eprintln!("warning: the {which} login's refresh token is deleted but not revoked, so end its session at the provider: {e:#}");
     }
 }
 
@@ -98,7 +110,7 @@ pub async fn logout(args: UrlArgs) -> Result<ExitCode> {
     if let Some(login) = file.logins.remove(client.base()) {
         file.save()?;
         drop(file);
-        revoke(&login).await;
+        revoke(&login, "old").await;
         println!("logged out of {}", client.base());
     } else {
         println!("no login is saved for {}", client.base());

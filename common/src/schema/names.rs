@@ -37,6 +37,9 @@ pub(super) fn check_index_name(name: &str) -> Result<(), String> {
     if !is_word(name) || name.len() > MAX_INDEX_NAME_BYTES {
         return Err(format!("'{name}' is not an index name: 1 to {MAX_INDEX_NAME_BYTES} lower case letters, digits and _"));
     }
+    if name.starts_with("auto_") {
+        return Err(format!("index '{name}': the prefix auto_ is reserved for automatic indexes: choose another name"));
+    }
     Ok(())
 }
 

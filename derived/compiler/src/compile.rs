@@ -233,6 +233,9 @@ impl Draft {
         if artifact.refresh == RefreshMode::Incremental {
             let inputs: Vec<_> = reads.iter().map(|input| &input.table).collect();
             if let DeltaSupport::Impossible(why) = deltas::analyze(planner, &artifact, &inputs).map_err(in_sql)? {
+                if why == deltas::MAP_CAST {
+                    return Err(("sql", format!("sql: {why}")));
+                }
                 return Err(("refresh", format!("refresh: the table cannot be incremental, as {why}: change that, or write `auto`")));
             }
         }

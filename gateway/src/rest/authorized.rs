@@ -79,6 +79,8 @@ impl TableReader {
         table.spec.check_stores_rows()?;
         let access = caller.read(&table)?;
         access.as_ref().map_or(Ok(()), |access| access.check_row_reads())?;
+        // Only tablets know the inferred key, so `check_row_reads` cannot test it. The Bigtable API and change feeds refuse every table
+        // whose order is hidden, and SQL sorts it.
         if let Some(access) = access.as_ref().filter(|access| access.hides_order())
             && runner::inferred_key(&app.cluster, &table).await?.iter().any(|column| !access.is_clear(column))
         {

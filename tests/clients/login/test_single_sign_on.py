@@ -1,5 +1,6 @@
 """Single sign-on against a stand-in provider: grants, scopes, the client secret, renewal, logout, and the tokens of services."""
 
+from functools import partial
 from urllib.error import HTTPError
 from urllib.parse import parse_qs, urlsplit
 from urllib.request import ProxyHandler, build_opener
@@ -91,6 +92,13 @@ def test_logout_revokes_the_refresh_token_or_warns(provider, user):
     provider.is_down = True
     assert "not revoked" in user.run("logout").stderr
     assert "no token" in user.run("auth", "whoami").stderr
+
+
+def test_a_refused_login_revokes_its_refresh_token(provider, user, monkeypatch):
+    monkeypatch.setattr(provider, "sign", partial(provider.sign, xms_edov=False))
+    done = user.run("login")
+    assert done.returncode == 1 and "not revoked" not in done.stderr
+    assert "offline_access" in provider.scopes and not provider.refresh_tokens and not user.file.exists()
 
 
 def test_a_piped_token_needs_no_provider_and_ends_the_login_that_it_replaces(provider, server, user):

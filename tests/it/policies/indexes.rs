@@ -96,4 +96,5 @@ fn rows_are_not_listed_in_the_order_of_a_masked_inferred_key() {
     files.with("derived/by_amount.yaml", "columns: {amount: {tags: [personal]}}").apply(&shop.admin);
     shop.wait_fresh();
     assert_fails(read("by_amount"), 403, "inferred key");
+    assert_eq!(shop.analyst.try_get("/v1/tables/shop.by_amount/feed").unwrap().0, 403);
 }

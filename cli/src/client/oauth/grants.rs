@@ -65,9 +65,16 @@ pub async fn login(provider: &Provider<'_>, flow: &FlowArgs) -> Result<(String, 
     let (client, scopes) = (oauth_client(provider.client_id, &token_endpoint)?, Scopes::new(provider.scope, &discovery.scopes_supported));
     let mut session = Session { issuer, transport, discovery, client, device_endpoint, redirect_port: flow.redirect_port, loopback: None };
     let tokens = session.tokens(scopes).await?;
-    let token = tokens.extra_fields().id_token.clone().context("the OIDC provider sent no ID token: allow its client the scope openid")?;
+    let token = tokens.extra_fields().id_token.clone().unwrap_or_default();
     let renewal = |refresh: &oauth2::RefreshToken| Renewal::new(token_endpoint, revocation_endpoint, provider.client_id, refresh, &token);
     let renewal = tokens.refresh_token().map(renewal);
+    if token.is_empty() {
+        if let Some(renewal) = &renewal {
+            // The missing ID token is the error to report.
+            let _ = renewal.revoke(&token).await;
+        }
+        anyhow::bail!("the OIDC provider sent no ID token: allow its client the scope openid");
+    }
     Ok((token, renewal))
 }
 

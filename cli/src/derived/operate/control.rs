@@ -90,8 +90,7 @@ pub async fn run(command: ControlCommand) -> Result<ExitCode> {
         ControlCommand::Backfill(args) => return backfill::run(args).await,
         ControlCommand::Cancel { run, again, json, url } => return cancel(&url.client()?, &run, again, json).await,
         ControlCommand::Verify { tables, repair, drop_frozen, recompute, json, url } => {
-            let client = url.client()?;
-            return verify::run(&client, tables.names(&client).await?, (repair, drop_frozen), recompute, json).await;
+            return verify::run(&url.client()?, &tables, (repair, drop_frozen), recompute, json).await;
         }
         ControlCommand::Invalidate { tables, times, json, url } => {
             let range = json!({ "from": times.from.map(Micros::to_rfc3339), "to": times.to.map(Micros::to_rfc3339) });

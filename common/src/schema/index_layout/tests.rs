@@ -83,6 +83,7 @@ fn declarations_have_three_forms_and_clear_errors() {
         (json!(["text", {"name": "again", "columns": ["text"]}]), "same columns"),
         (json!(["text", {"name": "by_text", "columns": ["price"]}]), "two indexes are named"),
         (json!([{"name": "A b", "columns": ["text"]}]), "not an index name"),
+        (json!([{"name": "auto_by_text", "columns": ["text"]}]), "reserved for automatic indexes"),
     ] {
         let error = spec(indexes).unwrap().check().unwrap_err();
         assert!(error.message.contains(says) && error.subject.as_deref() == Some("indexes"), "{error}");

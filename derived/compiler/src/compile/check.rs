@@ -38,8 +38,12 @@ pub(super) fn determinism(plan: &LogicalPlan) -> Result<()> {
 
 /// Warns of results that depend on the order of equal rows. `keys`: the names of the key parts of each input.
 pub(super) fn warnings(plan: &LogicalPlan, keys: &[Vec<String>]) -> Vec<String> {
-    let mut out = BTreeSet::new();
+    let (mut out, mut is_generated) = (BTreeSet::new(), false);
     each_expression(plan, &mut |expr| {
+        // A call is visited directly after its alias.
+        if std::mem::replace(&mut is_generated, matches!(expr, Expr::Alias(alias) if sql_dialect::is_copy_number(&alias.name))) {
+            return;
+        }
         let (name, by): (String, Vec<&Expr>) = match expr {
             Expr::WindowFunction(w) => {
                 (w.fun.name().to_owned(), w.params.partition_by.iter().chain(w.params.order_by.iter().map(|s| &s.expr)).collect())

@@ -15,6 +15,10 @@ const ASSUMED_ROWS: u64 = 1_000_000;
 /// The rows that one value of a column is assumed to select.
 const ASSUMED_FAN_OUT: f64 = 10.0;
 
+/// The reason for a cast that fails in a rebuild too.
+pub(super) const MAP_CAST: &str =
+    "a map cannot be cast to that type: select single attributes, as in attrs->>'price', or write to_json(attrs)";
+
 /// Analyzes a compiled definition. `inputs` have the names that its SQL uses.
 ///
 /// # Errors
@@ -39,6 +43,7 @@ pub(super) fn analyze(planner: &Planner, artifact: &Artifact, inputs: &[&Table])
             let lookups = plan.lookups(&RowKeys(inputs)).into_iter();
             DeltaSupport::Possible(lookups.map(|index| InputLookup { table: index.table, columns: index.columns }).collect())
         }
+        Err(why) if why.0.contains("Unsupported CAST from Map") => DeltaSupport::Impossible(MAP_CAST.to_owned()),
         Err(why) => DeltaSupport::Impossible(why.0),
     })
 }

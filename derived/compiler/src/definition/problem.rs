@@ -4,6 +4,11 @@ use super::positions::Places;
 use common::{Error, ErrorKind};
 use std::fmt;
 
+/// A longer message quotes a huge value. Its start names the key, and its end says what to write.
+const MAX_MESSAGE_BYTES: usize = 2_000;
+/// What a longer message keeps of its start, and of its end.
+const KEPT_BYTES: usize = 500;
+
 /// An error in a definition that has no position yet: the top-level YAML key that it concerns, and the message.
 pub(crate) type KeyError = (&'static str, String);
 
@@ -23,7 +28,18 @@ pub struct Problem {
 impl Problem {
     /// A problem with a whole file.
     pub fn in_file(file: impl Into<String>, message: impl Into<String>) -> Self {
-        Self { file: file.into(), line: 0, column: 0, message: message.into() }
+        Self::at(file, (0, 0), message)
+    }
+
+    /// A problem at a line and a column. The middle of a very long message is left out.
+    pub(crate) fn at(file: impl Into<String>, (line, column): (usize, usize), message: impl Into<String>) -> Self {
+        let mut message: String = message.into();
+        if message.len() > MAX_MESSAGE_BYTES {
+            let middle = message.floor_char_boundary(KEPT_BYTES)..message.ceil_char_boundary(message.len() - KEPT_BYTES);
+            let gap = format!("… ({} bytes left out) …", middle.len());
+            message.replace_range(middle, &gap);
+        }
+        Self { file: file.into(), line, column, message }
     }
 
     /// A problem with the value of a top-level key of a YAML file.
@@ -34,8 +50,7 @@ impl Problem {
     /// A problem with what lies at a path of keys and item numbers in a YAML file, or else with the deepest part of it that is there.
     pub fn at_path(file: impl Into<String>, text: &str, path: &[&str], message: impl Into<String>) -> Self {
         let path: Vec<String> = path.iter().map(|p| (*p).to_owned()).collect();
-        let (line, column) = Places::of(text).nearest(&path).unwrap_or((0, 0));
-        Self { file: file.into(), line, column, message: message.into() }
+        Self::at(file, Places::of(text).nearest(&path).unwrap_or((0, 0)), message)
     }
 
     /// The same problem as an error that crosses the crate's edge.

@@ -29,8 +29,26 @@ pub fn read<T: DeserializeOwned>(file: &str, text: &str) -> Result<T, Problem> {
     let tracked = serde_path_to_error::Deserializer::new(value, &mut track);
     singleton_map_recursive::deserialize(tracked).map_err(|e| {
         let path: Vec<String> = track.path().iter().map_while(segment).collect();
-        fault(file, text, path, &e.to_string())
+        let message = e.to_string();
+        let message = with_choices::<T>(text, &path, &message).unwrap_or(message);
+        fault(file, text, path, &message)
     })
+}
+
+/// Replaces the Rust type in "invalid type: boolean `true`, expected enum Mode" by its choices.
+///
+/// Serde lists them only for an unknown name, so the file is read again with an empty name at `path`.
+fn with_choices<T: DeserializeOwned>(text: &str, path: &[String], message: &str) -> Option<String> {
+    let (found, _) = message.rsplit_once(", expected enum ")?;
+    let mut document: Value = serde_yaml_ng::from_str(text).ok()?;
+    *path.iter().try_fold(&mut document, |value, step| child(value, step))? = Value::String(String::new());
+    let outcome: Result<T, serde_yaml_ng::Error> = singleton_map_recursive::deserialize(document);
+    let unknown = UnknownName::of(&outcome.err()?.to_string()).filter(|unknown| unknown.name.is_empty())?;
+    Some(format!("{found}, expected one of {}", unknown.known.join(", ")))
+}
+
+fn child<'a>(value: &'a mut Value, step: &str) -> Option<&'a mut Value> {
+    if value.is_sequence() { value.get_mut(step.parse::<usize>().ok()?) } else { value.get_mut(step) }
 }
 
 /// Reads a file as it is.
@@ -54,7 +72,7 @@ fn segment(segment: &Segment) -> Option<String> {
 /// A YAML error with its place.
 pub(crate) fn of_syntax(file: &str, text: &str, error: &serde_yaml_ng::Error) -> Problem {
     let (line, column) = error.location().map_or((0, 0), |l| (l.line(), l.column()));
-    let at = |(line, column), message: String| Problem { file: file.into(), line, column, message };
+    let at = |place: (usize, usize), message: String| Problem::at(file, place, message);
     let said = error.to_string();
     if said.contains("duplicate entry")
         && let Some(DuplicateKey { key, first, again }) = Places::of(text).duplicate
@@ -85,7 +103,7 @@ fn fault(file: &str, text: &str, mut path: Vec<String>, message: &str) -> Proble
         None if path.is_empty() => message.to_owned(),
         None => format!("{}: {message}", path.join(".")),
     };
-    Problem { file: file.into(), line, column, message }
+    Problem::at(file, (line, column), message)
 }
 
 /// An unknown map key or enum variant, with the valid names.

@@ -444,7 +444,11 @@ impl Plan {
             if !old.zip(compiled.artifacts().find(|new| new.name == entry.name)).is_some_and(|(old, new)| keeps_rows(&old, new)) {
                 entry.change = Change::Breaking;
                 self.put.iter_mut().filter(|put| put.artifact.name == entry.name).for_each(|put| put.widens = false);
-                entry.warnings.push("its rows may change, in addition to the new columns".into());
+                let warning = match entry.columns_added.is_empty() {
+                    true => "it is rebuilt, and its rows may change",
+                    false => "its rows may change, in addition to the new columns",
+                };
+                entry.warnings.push(warning.into());
             }
         }
     }

@@ -149,7 +149,9 @@ impl Inputs<'_> {
         for input in self.artifact.inputs.iter().filter(counts) {
             let broken = BTreeMap::from_iter(input.derived.then(|| (input.name.clone(), RangeSet::all())));
             for (ancestor, windows) in self.state(&input.name).map_or(&broken, |state| &state.outdated) {
-                let reached = self.reached(input, windows);
+                // No change makes a view due, but it shows what its inputs lack.
+                let reached =
+                    if self.artifact.spec.is_view() { self.artifact.reading(input, windows) } else { self.reached(input, windows) };
                 if !reached.is_empty() {
                     let all = out.entry(ancestor.clone()).or_default();
                     *all = all.union(&reached);

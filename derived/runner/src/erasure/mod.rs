@@ -13,11 +13,13 @@
 //! - `propagation` waits until a derived table has been recomputed.
 //! - `exports` waits until other databases have the deletes.
 //! - `remains` lists the data that an erasure cannot remove, and `dead_letters` finds the letters among it.
+//! - `former_readers` lists the derived tables whose old versions may come from an affected table.
 //! - `metrics` exports the state of erasures.
 
 mod dead_letters;
 mod derived_rows;
 mod exports;
+mod former_readers;
 mod metrics;
 mod procedure;
 mod propagation;

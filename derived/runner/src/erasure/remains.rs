@@ -47,13 +47,17 @@ pub(super) async fn list(cluster: &Arc<Cluster>, scope: &Scope, leftovers: &Left
     let is_affected = |name: &str| tables.iter().any(|table| table.name == name);
     // Nothing is known of a dropped table, even if another one has its name now.
     let was_dropped = |name: &str| catalog.table(name).is_none() || changes.iter().any(|c| c.kind == "drop" && c.table == name);
-    let has_copies = |name: &str| is_affected(name) || undeclared.iter().any(|entry| entry.name == name) || was_dropped(name);
+    // Any derived table may have read an affected one when it was copied.
+    let is_derived = |name: &str| catalog.table(name).is_some_and(|table| table.kind == TableKind::Derived);
+    let has_copies =
+        |name: &str| is_affected(name) || is_derived(name) || undeclared.iter().any(|entry| entry.name == name) || was_dropped(name);
     let backups = changes.iter().filter(|change| change.kind == "backup" && has_copies(&change.table));
     let mut all: Vec<_> = backups.map(|backup| entry("backup", &backup.table, &backup.detail, "the backup is deleted")).collect();
     all.extend(cluster_backups(&catalog));
     all.extend(snapshots(cluster, &has_copies).await?);
     all.extend(scope.derived.iter().filter_map(|derived| not_recomputed(derived, &scope.kinds, &catalog, now, &is_affected)));
     all.extend(scope.derived.iter().filter_map(|derived| computed_again(derived, &catalog, leftovers)));
+    all.extend(super::former_readers::list(&catalog, scope, now));
     let letters = |name| entry("dead_letters", name, "payloads from before their table had a subject", "they are deleted");
     all.extend(super::dead_letters::unlabelled(cluster, scope, &has_copies).await?.into_iter().map(letters));
     if changes.iter().any(|change| change.has_split_key() && has_copies(&change.table)) {

@@ -15,6 +15,9 @@ use derived::due::{frozen, frozen_until};
 use protocol::catalog::{Catalog, RefreshState};
 use std::sync::Arc;
 
+/// The end of the error for a table that cannot be compared with its SQL. Clients recognize the error by it.
+pub const RECOMPUTE_HINT: &str = ": verify it without `recompute`";
+
 /// The stored rows that differ from the SQL.
 #[derive(Default)]
 pub(super) struct Mismatch {
@@ -30,8 +33,7 @@ pub(super) struct Mismatch {
 /// `FailedPrecondition` for a table whose rows need not equal its SQL, and the errors of a run.
 pub(super) async fn mismatch(cluster: &Cluster, runner: &Runner, name: &str) -> Result<Mismatch> {
     let (artifact, catalog, now) = (applied(cluster, name)?, cluster.catalog(), cluster.clock().now());
-    let refused =
-        |why: &str| Error::refused(format!("table '{name}' cannot be compared with its SQL, as {why}: verify it without `recompute`"));
+    let refused = |why: &str| Error::refused(format!("table '{name}' cannot be compared with its SQL, as {why}{RECOMPUTE_HINT}"));
     let tables = artifact.inputs.iter().filter_map(|input| catalog.table(&input.name)).map(Arc::as_ref);
     if let Some(why) = (Artifact { refresh: RefreshMode::Auto, ..artifact.clone() }).delta_obstacle(tables) {
         return Err(refused(&why));

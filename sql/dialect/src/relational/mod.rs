@@ -32,6 +32,7 @@ pub use grouping_sets::expand as expand_grouping_sets;
 pub use guards::JoinInputExec;
 pub(crate) use guards::mark_grouped;
 pub(crate) use in_lists::UNMERGED;
+pub use multisets::is_copy_number;
 pub(crate) use row_order::{loses_order, order_correction};
 use std::sync::Arc;
 pub(crate) use subqueries::single_row_function;

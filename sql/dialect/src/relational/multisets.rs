@@ -17,6 +17,12 @@ pub(super) const RIGHT: &str = "__multiset_right";
 const LEFT_NUMBER: &str = "__left_copy";
 const RIGHT_NUMBER: &str = "__right_copy";
 
+/// Whether this is the alias of a `row_number` that numbers the equal rows of an operand. Their order cannot change the result.
+#[must_use]
+pub fn is_copy_number(alias: &str) -> bool {
+    alias.starts_with(LEFT_NUMBER) || alias.starts_with(RIGHT_NUMBER)
+}
+
 /// Analyzer rule that turns a marked set operation into a multiset operation.
 #[derive(Debug)]
 pub(super) struct NumberDuplicates;

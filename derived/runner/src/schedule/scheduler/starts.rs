@@ -9,6 +9,7 @@ use crate::metrics;
 use crate::run_spec::RunSpec;
 use crate::schedule::pin_inputs::RunSpecBuilder;
 use crate::status::report::Running;
+use common::time::Micros;
 use common::version::RangeSet;
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
@@ -29,7 +30,7 @@ impl Scheduler {
         let is_full = !is_contended && load.obstacle(BASE_SLICE).is_some();
         let waiting = self.ready.iter().filter(|name| !(is_full && self.last.contains_key(*name)) && self.may_start(name));
         let rank = |name: &String| (is_contended.then(|| self.slice(name)), arrivals.rank(name, &load));
-        let place = |name: &String| (rank(name), self.last.get(name).map(|run| run.ended_at), name.clone());
+        let place = |name: &String| (rank(name), self.last_turn(tick, name), name.clone());
         // Mostly one begins where hundreds wait, so they are not sorted.
         let mut waiting: BinaryHeap<_> = waiting.map(|name| Reverse(place(name))).collect();
         while let Some(Reverse((_, ran, name))) = waiting.pop() {
@@ -72,6 +73,12 @@ impl Scheduler {
         self.slices.retain(|name, _| tick.catalog.definitions.contains_key(name));
         let changed = before.keys().chain(self.queued.keys()).filter(|name| before.get(*name) != self.queued.get(*name));
         changed.filter(|name| tick.catalog.definitions.contains_key(*name)).cloned().collect()
+    }
+
+    /// When a table's last run ended. A failed run counts too, or failing tables would always go first.
+    fn last_turn(&self, tick: &Tick, name: &str) -> Option<Micros> {
+        let attempt = tick.catalog.definition(name).and_then(|definition| self.last_run.get(&definition.table));
+        self.last.get(name).map(|run| run.ended_at).max(attempt.map(|last| last.repair.max(last.other)))
     }
 
     fn may_start(&self, name: &String) -> bool {
