@@ -147,8 +147,9 @@ class Deployment:
         """Waits for flushes, compactions and the builds of indexes."""
 
         def is_idle() -> bool:
-            before = self.cpu_seconds()
+            # The status of many tables takes more CPU than an idle server may use.
             derived.settle(self.rest, TIMEOUT_SECONDS)
+            before = self.cpu_seconds()
             time.sleep(1)
             return self.cpu_seconds() - before < IDLE_CPU
 
@@ -225,7 +226,9 @@ class Deployment:
         columns = {name: kind for name, kind, *_ in self.duckdb.execute(f"describe {table}").fetchall()}
         values = ", ".join(f"printf('%.9g', #{at})" if kind == "DOUBLE" else f"#{at}" for at, kind in enumerate(columns.values(), 1))
         expected = f"select {values} from {table}"
-        found = f"select {values} from read_csv({literal(file)}, header = true, auto_detect = false, columns = {columns})"
+        stored = f"read_csv({literal(file)}, header = true, auto_detect = false, columns = {columns})"
+        self.duckdb.execute(f"create or replace temp table stored_rows as from {stored}")
+        found = f"select {values} from stored_rows"
         missing, extra = (self.duckdb.execute(f"{a} except all {b} limit 5").fetchall() for a, b in [(expected, found), (found, expected)])
         if missing or extra:
             sys.exit(f"{table} is wrong: only DuckDB has {missing}, and only Stele has {extra}")
@@ -233,10 +236,11 @@ class Deployment:
 
 
 @contextmanager
-def started(build: Build, parent: Path | None) -> Iterator[Deployment]:
+def started(build: Build, parent: Path | None, *options: str) -> Iterator[Deployment]:
+    """`options` are those of `stele up`."""
     with (
         tempfile.TemporaryDirectory(dir=parent) as folder,
-        processes.up(build.binary, Path(folder), *processes.FREE_PG_PORT) as server,
+        processes.up(build.binary, Path(folder), *processes.FREE_PG_PORT, *options) as server,
     ):
         deployment = Deployment(build, server, Path(folder))
         with deployment.duckdb:

@@ -20,6 +20,8 @@ from .deployment import (
 )
 
 EVENTS_PER_USER = 20
+# Without stage workers, a build holds its whole result in memory. Two tables have a row for each event.
+DEFAULT_RUN_BYTES, RUN_BYTES_PER_EVENT = 2 << 30, 800
 JOINED = "raw.events e join raw.users u on e.user_id = u.user_id"
 QUERIES = {
     "app.user_sums": "select user_id, count(*) as events, sum(cents) as cents from raw.events group by 1",
@@ -70,7 +72,7 @@ class Measured:
 
 
 def measure(build: Build, parent: Path | None, rows: int, repeats: int) -> Measured:
-    with started(build, parent) as stele:
+    with started(build, parent, f"--run-memory-bytes={max(DEFAULT_RUN_BYTES, RUN_BYTES_PER_EVENT * rows)}") as stele:
         load(stele, rows)
         builds = {table: stele.deploy({table: sql}) for table, sql in QUERIES.items()}
         changes: dict[str, list[Change]] = {"event": [], "user": []}

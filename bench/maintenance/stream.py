@@ -16,6 +16,8 @@ from .deployment import Build, Deployment, Target, resident_bytes, started
 TABLE = "app.country_sums"
 BATCHES_PER_SECOND = 20
 POLL_SECONDS = 0.02
+# The default block cache of a small machine. With 16 GiB or more, the default alone would exceed the target.
+CACHE_BYTES = 256 << 20
 # An event that is not visible this long after the end of the stream fails the benchmark.
 DRAIN_SECONDS = 600
 
@@ -53,7 +55,7 @@ def watch(stele: Deployment, rows: int, size: int, batches: int) -> tuple[list[f
 
 
 def run(build: Build, parent: Path | None, rows: int, rate: int, seconds: int) -> list[Target]:
-    with started(build, parent) as stele:
+    with started(build, parent, f"--cache-bytes={CACHE_BYTES}") as stele:
         ordinary.load(stele, rows)
         stele.deploy({TABLE: ordinary.QUERIES[TABLE]})
         watched: list[tuple[list[float], int]] = []

@@ -36,8 +36,12 @@ const MAX_UPDATES: usize = 4;
 const CHANGE_COST: u64 = 4;
 /// Fewer changed rows are always applied.
 const MIN_CHANGES_FOR_REBUILD: u64 = 50_000;
-/// How long a rebuild waits for the end of a bulk ingest.
+/// How long an update waits for the end of a bulk ingest.
 const MAX_INGEST_WAIT: Duration = Duration::from_secs(60);
+/// The number of updates in that time.
+const UPDATES_PER_INGEST_WAIT: u64 = (MAX_INGEST_WAIT.as_millis() / UPDATE_INTERVAL.as_millis()) as u64;
+/// An update with fewer changed rows never waits.
+const MIN_CHANGES_FOR_WAIT: u64 = 10_000;
 /// The entries of expired rows are removed by a rebuild after a quarter of the table's maximum age, within these bounds.
 const MIN_SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 const MAX_SWEEP_INTERVAL: Duration = Duration::from_secs(7 * 86_400);
@@ -63,7 +67,7 @@ pub(super) struct Maintainer {
     index: Arc<Table>,
     /// The cursor after the last step. If it has moved since, another gateway is updating the index.
     cursor: Option<VersionMap>,
-    /// Since when a rebuild has waited for a bulk ingest, by the monotonic clock.
+    /// Since when an update has waited for a bulk ingest, by the monotonic clock.
     waiting_since: Option<Duration>,
 }
 
@@ -152,8 +156,15 @@ impl Maintainer {
             return Ok(());
         }
         // The seqs of a derived table are versions, and say nothing about rows.
-        if base.kind == TableKind::Raw && self.is_build_cheaper(base, writes_between(&ready.cursor, &target)).await? {
-            return self.replace_after_ingest(base).await;
+        if base.kind == TableKind::Raw {
+            let writes = writes_between(&ready.cursor, &target);
+            if self.waits_for_ingest(base, writes).await? {
+                return Ok(());
+            }
+            self.waiting_since = None;
+            if self.is_build_cheaper(base, writes).await? {
+                return self.replace(false).await;
+            }
         }
         let _permit = shared.updates.acquire().await;
         let mut batches = cluster.changes(base, IndexLayout::of(&self.index)?.base_columns(base), &ready.cursor, &target);
@@ -185,14 +196,14 @@ impl Maintainer {
         Ok(changes.saturating_mul(CHANGE_COST) > rows)
     }
 
-    /// A build during a bulk ingest would be far behind as soon as it ends.
-    async fn replace_after_ingest(&mut self, base: &Table) -> Result<()> {
+    /// Whether a bulk ingest writes so fast that one build at its end will cost less than following it.
+    async fn waits_for_ingest(&mut self, base: &Table, writes: u64) -> Result<bool> {
+        if writes < MIN_CHANGES_FOR_WAIT || !self.shared.cluster.catalog().ingesting.contains(&base.id) {
+            return Ok(false);
+        }
         let now = self.shared.cluster.clock().monotonic();
         let waited = now.saturating_sub(*self.waiting_since.get_or_insert(now));
-        if self.shared.cluster.catalog().ingesting.contains(&base.id) && waited < MAX_INGEST_WAIT {
-            return Ok(());
-        }
-        self.replace(false).await
+        Ok(waited < MAX_INGEST_WAIT && self.is_build_cheaper(base, writes.saturating_mul(UPDATES_PER_INGEST_WAIT)).await?)
     }
 
     async fn replace(&self, keep_serving: bool) -> Result<()> {

@@ -143,7 +143,8 @@ impl Chooser<'_> {
         match planned {
             Ok(plan) => {
                 inputs.sample().await;
-                let lookups = plan.lookups(&inputs).into_iter().map(|index| InputLookup { table: index.table, columns: index.columns });
+                let needed = plan.lookups(&inputs).into_iter().filter(|index| inputs.needs_index(index));
+                let lookups = needed.map(|index| InputLookup { table: index.table, columns: index.columns });
                 let known = work.delta.iter().filter(|last| last.stamp == stamp_of(&plan)).flat_map(|last| last.lookups.clone());
                 vouch(record, work, &plan, inputs.with_scans(lookups.chain(known)));
                 Ok(Method::Rebuild(Whole(why), plan, Box::new(inputs)))

@@ -20,6 +20,10 @@ const PROBE_DIVISOR: u64 = 25;
 const MIN_CHANGES: u64 = 1_000;
 /// The maximum number of changed row images, and of changed result rows, that one delta holds in memory.
 pub const MAX_DELTA_ROWS: u64 = 1_000_000;
+/// The rows of a table from which an index costs enough to be [deferred](defers_index).
+const MIN_DEFERRED_INDEX_ROWS: u64 = 1_000_000;
+/// A table that is this many times smaller than another is assumed to change rarely.
+const RARE_CHANGE_RATIO: u64 = 100;
 
 /// The variable with which tests replace the choice by cost: `delta`, `keys`, `whole` or `random`.
 const TEST_VARIABLE: &str = "STELE_TEST_REFRESH_PATH";
@@ -139,6 +143,14 @@ impl Costs {
     }
 }
 
+/// Whether an index on a table of `rows` waits for the first change of the table that needs it, which has `cause_rows`.
+///
+/// That change then costs one scan or rebuild, which is less than building the index.
+#[must_use]
+pub fn defers_index(rows: u64, cause_rows: u64) -> bool {
+    rows >= MIN_DEFERRED_INDEX_ROWS && cause_rows < rows / RARE_CHANGE_RATIO
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -165,6 +177,12 @@ mod tests {
         assert_eq!(costs(Mode::Cost, 8_000_000).max_changes(8_000_000), 40_000);
         assert_eq!(costs(Mode::Cost, 16_000_000).max_changes(1), 40_000, "a bulk load has one sequence number");
         assert_eq!(costs(Mode::Delta, 8_000_000).max_changes(8_000_000), MAX_DELTA_ROWS);
+    }
+
+    #[test]
+    fn only_a_large_index_for_a_much_smaller_table_is_deferred() {
+        assert!(defers_index(6_000_000, 10_000));
+        assert!(!defers_index(6_000_000, 200_000) && !defers_index(6_000_000, 6_000_000) && !defers_index(900_000, 5));
     }
 
     #[test]

@@ -82,10 +82,11 @@ impl Workers {
         let memory = limit.bytes;
         loop {
             let mut worker = self.idle(memory, work.small).map_or_else(|| Worker::start(work.small, memory), Ok)?;
-            let mut request = RunRequest::new(work.clone(), &self.cluster.catalog(), memory, base, record.clone());
+            let catalog = self.cluster.catalog();
+            let mut request = RunRequest::new(work.clone(), &catalog, memory, base, record.clone());
             (request.cgroup, request.is_audit) = (self.cgroup.clone(), is_audit);
             // One that has ended in peace just now has done nothing.
-            let Some(made) = worker.execute(&self.cluster, request, limit).await? else { continue };
+            let Some(made) = worker.execute(&self.cluster, request, catalog, limit).await? else { continue };
             self.with(|idle| idle.push(Idle { memory, small: work.small, worker }));
             return Ok(made);
         }

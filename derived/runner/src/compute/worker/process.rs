@@ -5,6 +5,7 @@ use super::wire::{Message, RunRequest, RunResponse, part_for};
 use cluster_client::Cluster;
 use common::{Error, Result};
 use futures::{SinkExt, StreamExt};
+use protocol::catalog::Catalog;
 use query::process::pipe::{decode, encode};
 use query::process::{Child, Exit, ExitCause, threads_for};
 use std::sync::Arc;
@@ -38,12 +39,20 @@ impl Worker {
 
     /// Sends a request and waits for the response. Returns `None` if the process had exited normally before it took the request.
     ///
+    /// `sent` is the catalog from which the request was made. A tablet can open while a new process is still reading the request.
+    ///
     /// # Errors
     /// `ResourceExhausted` if the process ran out of memory, `Internal` for any other abnormal exit.
-    pub async fn execute(&mut self, cluster: &Arc<Cluster>, request: RunRequest, limit: RunLimit) -> Result<Option<RunResponse>> {
+    pub async fn execute(
+        &mut self,
+        cluster: &Arc<Cluster>,
+        request: RunRequest,
+        sent: Arc<Catalog>,
+        limit: RunLimit,
+    ) -> Result<Option<RunResponse>> {
         let work = request.work.clone();
         let answer = match self.send(&Message::Make(Box::new(request))).await {
-            Ok(()) => self.answer(cluster, &work).await?,
+            Ok(()) => self.answer(cluster, &work, sent).await?,
             Err(_) => None,
         };
         match answer {
@@ -56,8 +65,12 @@ impl Worker {
     }
 
     /// Waits for the answer, and tells the worker meanwhile where tablets are; `None` if there is none.
-    async fn answer(&mut self, cluster: &Arc<Cluster>, work: &crate::run_spec::RunSpec) -> Result<Option<RunResponse>> {
-        let mut sent = cluster.catalog();
+    async fn answer(
+        &mut self,
+        cluster: &Arc<Cluster>,
+        work: &crate::run_spec::RunSpec,
+        mut sent: Arc<Catalog>,
+    ) -> Result<Option<RunResponse>> {
         loop {
             tokio::select! {
                 answer = self.child.output.next() => return answer.and_then(std::result::Result::ok).map(|made| decode(&made)).transpose(),

@@ -2,13 +2,14 @@
 
 use super::changes::InputDeltas;
 use crate::refresh::key_layout::InputLayout;
+use crate::refresh::policy::defers_index;
 use crate::run_spec::RunSpec;
 use async_trait::async_trait;
 use cluster_client::Cluster;
 use common::{Error, ErrorKind, Result};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::Schema;
-use delta::{Abandoned, Access, AccessPaths, Inputs, Lookup, Path, Weighted};
+use delta::{Abandoned, Access, AccessPaths, Inputs, Lookup, Path, WantedIndex, Weighted};
 use futures::future::{join_all, try_join, try_join_all};
 use parking_lot::Mutex;
 use protocol::catalog::InputLookup;
@@ -78,6 +79,14 @@ impl RunInputs {
     pub(super) fn limit(&mut self, rows: u64, bytes: usize) {
         self.max_examined = rows;
         self.readers.values_mut().for_each(|reader| reader.limit_bytes(bytes));
+    }
+
+    /// Whether an index is worth building already: it is not [deferred](defers_index), or a table that needs it has changed.
+    #[must_use]
+    pub fn needs_index(&self, index: &WantedIndex) -> bool {
+        let rows = |table: &str| self.readers.get(table).map_or(0, KeyedReader::table_rows);
+        let has_changed = |table: &str| self.deltas.by_table.get(table).is_some_and(|changes| !changes.is_empty());
+        index.causes.iter().any(|cause| has_changed(cause) || !defers_index(rows(&index.table), rows(cause)))
     }
 
     /// Adds the lookups that needed a scan to the `known` ones, so that they get an index. The plan does not list rare ones, such as the
