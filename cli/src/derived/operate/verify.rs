@@ -5,8 +5,9 @@ use crate::derived::support::applied::TablesArgs;
 use crate::exit::CHANGES;
 use crate::print::{self, Grid};
 use anyhow::Result;
+use common::Reason;
 use reqwest::Method;
-use runner::api::{RECOMPUTE_HINT, Verified, VerifyState};
+use runner::api::{Verified, VerifyState};
 use std::process::ExitCode;
 
 /// Verifies tables one after another. Unless they are named, those that cannot be recomputed are verified by their checksums alone.
@@ -24,12 +25,11 @@ pub async fn run(
         // An earlier release refuses the parameter.
         let first = if recompute { request().query(&[("recompute", true)]) } else { request() };
         found.push(match client.json::<Verified>(first).await {
-            Ok(verified) => verified,
-            Err(e) => {
-                let Some(why) = why_not_recomputed(&e).filter(|_| tables.tables.is_empty()) else { return Err(e) };
-                eprintln!("warning: {why}: only its checksums are verified");
+            Err(e) if tables.tables.is_empty() && cannot_be_recomputed(&e) => {
+                eprintln!("warning: only the checksums of {table} are verified: {e}");
                 client.json::<Verified>(request()).await?
             }
+            outcome => outcome?,
         });
     }
     if json {
@@ -46,7 +46,6 @@ pub async fn run(
     Ok(if found.iter().all(|v| v.state == VerifyState::Sound) { ExitCode::SUCCESS } else { ExitCode::from(CHANGES) })
 }
 
-/// The reason, if the error is that a table cannot be compared with its SQL.
-fn why_not_recomputed(error: &anyhow::Error) -> Option<String> {
-    Some(error.downcast_ref::<ErrorResponse>()?.message.split_once(RECOMPUTE_HINT)?.0.to_owned())
+fn cannot_be_recomputed(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<ErrorResponse>().is_some_and(|response| response.reason == Some(Reason::FeatureNotSupported))
 }

@@ -15,7 +15,7 @@ pub(crate) mod commands;
 pub(crate) mod comparable;
 mod content_match;
 pub(crate) mod describe;
-pub(crate) mod recompute;
+mod recompute;
 pub(crate) mod scrubber;
 pub(crate) mod table_diff;
 pub(crate) mod verify;

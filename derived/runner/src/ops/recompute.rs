@@ -9,14 +9,11 @@ use crate::runner::Runner;
 use cluster_client::Cluster;
 use common::time::Micros;
 use common::version::RangeSet;
-use common::{Error, Result};
+use common::{Error, Reason, Result};
 use derived::artifact::{Artifact, Input, RefreshMode};
 use derived::due::{frozen, frozen_until};
 use protocol::catalog::{Catalog, RefreshState};
 use std::sync::Arc;
-
-/// The end of the error for a table that cannot be compared with its SQL. Clients recognize the error by it.
-pub const RECOMPUTE_HINT: &str = ": verify it without `recompute`";
 
 /// The stored rows that differ from the SQL.
 #[derive(Default)]
@@ -33,7 +30,10 @@ pub(super) struct Mismatch {
 /// `FailedPrecondition` for a table whose rows need not equal its SQL, and the errors of a run.
 pub(super) async fn mismatch(cluster: &Cluster, runner: &Runner, name: &str) -> Result<Mismatch> {
     let (artifact, catalog, now) = (applied(cluster, name)?, cluster.catalog(), cluster.clock().now());
-    let refused = |why: &str| Error::refused(format!("table '{name}' cannot be compared with its SQL, as {why}{RECOMPUTE_HINT}"));
+    let refused = |why: &str| {
+        let message = format!("table '{name}' cannot be compared with its SQL, as {why}: verify it without `recompute`");
+        Error::refused(message).with_reason(Reason::FeatureNotSupported)
+    };
     let tables = artifact.inputs.iter().filter_map(|input| catalog.table(&input.name)).map(Arc::as_ref);
     if let Some(why) = (Artifact { refresh: RefreshMode::Auto, ..artifact.clone() }).delta_obstacle(tables) {
         return Err(refused(&why));
