@@ -49,6 +49,11 @@ select (select id from a where id < 0) is null, coalesce((select 1 from a where 
 select v from (select (select id from a where id < 0) as v union all select 1) q where v is null
 select id from a where id not in ((select k from b where id < 0))
 
+-- Sorts above unions whose inputs have constant or equal columns
+select 2 as part, id from a union all select 1, id + 1000 from b order by part, id limit 1
+select 1 as part, id + 1000 as id from a union all select 2, id from b order by part, id limit 2
+(select x as id, x from c) union all select k, 10 as k from b order by x, 1 desc offset 2
+
 -- Unions with an empty input
 select id, k from a where false union all (select k, id from b order by id limit 3)
 

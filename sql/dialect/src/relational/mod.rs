@@ -29,7 +29,7 @@ use crate::parts::Parts;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::Statement;
 pub use grouping_sets::expand as expand_grouping_sets;
-pub use guards::JoinInputExec;
+pub use guards::HidePropertiesExec;
 pub(crate) use guards::mark_grouped;
 pub(crate) use in_lists::UNMERGED;
 pub use multisets::is_copy_number;

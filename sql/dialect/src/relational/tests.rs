@@ -33,6 +33,20 @@ async fn in_subqueries_follow_three_valued_logic() {
 }
 
 #[tokio::test]
+async fn a_sort_above_a_union_keeps_all_its_keys() {
+    check_on_tables(&[
+        ("select 2 as part, x from a union all select 1, y + 10 from b order by part, x limit 1", "1|11"),
+        ("select 1 as part, x + 10 as x from a union all select 2, y from b order by part, x limit 2", "1|11;1|12"),
+        (
+            "select 3 as part, bool_or(x > 9) over (order by x) as p from a union all select 2, y > 0 from b order by part, p limit 1",
+            "2|true",
+        ),
+        ("select x as id, x from a union all select k, 10 from b order by x, 1 desc offset 7", "2|10;1|10;1|10;NULL|NULL"),
+    ])
+    .await;
+}
+
+#[tokio::test]
 async fn correlated_subqueries_of_any_shape_are_joined() {
     check_on_tables(&[
         ("select (select count(*) from b where b.k = a.k) from a order by x", "2;2;1;0;1"),

@@ -11,7 +11,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
 
 type Test = fn(&LogicalPlan) -> bool;
 
-const CONSTRUCTS: [(Test, &str); 13] = [
+const CONSTRUCTS: [(Test, &str); 14] = [
     (has_constant_condition, "a condition on an aggregate that uses none of its results"),
     (has_mirrored_comparison, "a comparison with a constant that is written in both directions"),
     (relies_on_false_key, "a key of grouped rows that repeats after unnest or another grouping"),
@@ -22,6 +22,7 @@ const CONSTRUCTS: [(Test, &str); 13] = [
     (limits_windows, "LIMIT over a window of groups or of another window"),
     (skips_sorted_rows, "OFFSET without LIMIT"),
     (swaps_union_columns, "a union whose inputs have the same names in another order"),
+    (limits_union_by_constant, "ORDER BY a constant of a union's inputs, with LIMIT"),
     (filters_namesake, "a condition on the nullable side of an outer join whose other side has that column name too"),
     (hides_null, "a null in a subquery, or from one without rows"),
     (is_misjoined_lateral, "DISTINCT or a constant in a LATERAL subquery"),
@@ -130,10 +131,21 @@ fn order_columns(node: &LogicalPlan) -> Vec<Column> {
     keys.iter().filter_map(Expr::try_as_col).cloned().collect()
 }
 
+/// Whether a node gives one value to the column `name`.
+fn fixes_column(node: &LogicalPlan, name: &str) -> bool {
+    let pins = |column: &Expr, value: &Expr| column.try_as_col().is_some_and(|column| column.name == name) && is_constant(value);
+    selects_constant(node, name) || equalities(node).any(|(a, b)| pins(&a, &b) || pins(&b, &a))
+}
+
+fn limits_union_by_constant(node: &LogicalPlan) -> bool {
+    let columns = if matches!(node, LogicalPlan::Limit(_)) { order_columns(node) } else { Vec::new() };
+    let fixes_key = |part: &LogicalPlan| columns.iter().any(|column| fixes_column(part, &column.name));
+    columns.len() > 1 && contains(node, |below| matches!(below, LogicalPlan::Union(_)) && contains(below, fixes_key))
+}
+
 fn orders_by_padded_constant(node: &LogicalPlan) -> bool {
     order_columns(node).iter().any(|Column { name, .. }| {
-        let pins = |column: &Expr, value: &Expr| column.try_as_col().is_some_and(|column| column.name == *name) && is_constant(value);
-        let fixes = |node: &LogicalPlan| selects_constant(node, name) || equalities(node).any(|(a, b)| pins(&a, &b) || pins(&b, &a));
+        let fixes = |node: &LogicalPlan| fixes_column(node, name);
         contains(node, |below| {
             let LogicalPlan::Join(join) = below else { return false };
             let mut sides = [(&join.left, JoinType::Right), (&join.right, JoinType::Left)].into_iter();
@@ -214,6 +226,7 @@ mod tests {
             "select x, count(*) over () from g order by x limit 2",
             "select sum(x) from (select x from a order by k offset 1) q",
             "select k, y from b where false union all select distinct y, k from b",
+            "select 2 as part, k from a union all select 1, y from b order by part, k limit 1",
             "select a.k from a left join b on a.k = b.k where b.k is null and x > 1",
             "select (select 1 from a where k < 0)",
             "select y from a, lateral (select distinct y from b where b.k < a.k) q",

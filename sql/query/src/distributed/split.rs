@@ -42,7 +42,7 @@ const PARTITION_WISE: [&str; 21] = [
     "GlobalLimitExec",
     "HashJoinExec",
     "InterleaveExec",
-    "JoinInputExec",
+    "HidePropertiesExec",
     "LocalLimitExec",
     "PartialSortExec",
     "PartitionedTopKExec",

@@ -77,7 +77,7 @@ fn origins(plan: &Plan, column: usize) -> Vec<(usize, usize)> {
         return join_origins(join, join.projection.as_ref().map_or(column, |projection| projection[column]));
     }
     let keeps_columns = plan.is::<CooperativeExec>()
-        || plan.is::<sql_dialect::JoinInputExec>()
+        || plan.is::<sql_dialect::HidePropertiesExec>()
         || plan.is::<RepartitionExec>()
         || plan.is::<CoalescePartitionsExec>()
         || plan.is::<SortExec>()

@@ -1,12 +1,12 @@
 //! Guards around those of DataFusion's optimizations that can change a result.
 //!
 //! - `dependencies` removes the functional dependencies that do not hold.
-//! - `join_inputs` hides the orders and constants that a join does not keep. `join_keys` keeps keys while joins are reordered.
+//! - `properties` hides the orders and constants that a join or a union does not keep. `join_keys` keeps keys while joins are reordered.
 //! - `pushdown` limits predicate pushdown, and `unions` keeps the columns of a union in place.
 
 mod dependencies;
-mod join_inputs;
 mod join_keys;
+mod properties;
 mod pushdown;
 mod unions;
 
@@ -14,8 +14,8 @@ use crate::parts::Parts;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::filter_pushdown::FilterPushdown;
 pub(crate) use dependencies::mark_grouped;
-pub use join_inputs::JoinInputExec;
 pub(super) use join_keys::spans_tables;
+pub use properties::HidePropertiesExec;
 use std::sync::Arc;
 
 pub(super) fn install(parts: &mut Parts) {
@@ -28,7 +28,7 @@ pub(super) fn install(parts: &mut Parts) {
     parts
         .removed_physical_rules
         .extend([FilterPushdown::new(), FilterPushdown::new_post_optimization()].map(|rule| rule.name().to_owned()));
-    parts.physical_rules.push(Arc::new(join_inputs::HideJoinInputs));
+    parts.physical_rules.push(Arc::new(properties::HideProperties));
     // The first moves a limit below windows and computed sort keys. The second reads too few rows for one window over another.
     parts.options.push(|options| (options.optimizer.enable_topk_aggregation, options.optimizer.enable_window_limits) = (false, false));
     // It moves the field of a struct below an alias, where two columns can then have one name. Tablets scan whole columns anyway.

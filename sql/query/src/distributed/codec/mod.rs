@@ -17,7 +17,7 @@ use datafusion::logical_expr::{AggregateUDF, ScalarUDF, WindowUDF};
 use datafusion_distributed::{DistributedCodec, NetworkBoundaryExt};
 use datafusion_proto::bytes::{physical_plan_from_bytes_with_proto_converter, physical_plan_to_bytes_with_proto_converter};
 use datafusion_proto::physical_plan::{PhysicalExtensionCodec, PhysicalProtoConverterExtension};
-use sql_dialect::JoinInputExec;
+use sql_dialect::HidePropertiesExec;
 use std::sync::Arc;
 
 /// Makes the codec for the plan nodes of another crate. It is called on the coordinator and on each worker, with that process's cluster.
@@ -30,7 +30,7 @@ pub type CodecFactory = fn(Arc<Cluster>) -> Arc<dyn PhysicalExtensionCodec>;
 const SCAN: u8 = 0;
 const BOUNDARY: u8 = 1;
 const EXTENSION: u8 = 2;
-const JOIN_INPUT: u8 = 3;
+const HIDE_PROPERTIES: u8 = 3;
 
 #[derive(Clone, Debug)]
 pub(super) struct Codec {
@@ -63,8 +63,8 @@ impl PhysicalExtensionCodec for Codec {
         let tag = if let Some(scan) = node.downcast_ref::<TabletScanExec>() {
             body = scan.encode().map_err(into_datafusion)?;
             SCAN
-        } else if node.is::<JoinInputExec>() {
-            JOIN_INPUT
+        } else if node.is::<HidePropertiesExec>() {
+            HIDE_PROPERTIES
         } else if node.is_network_boundary() {
             DistributedCodec.try_encode(node.clone(), &mut body, converter)?;
             BOUNDARY
@@ -88,7 +88,7 @@ impl PhysicalExtensionCodec for Codec {
     ) -> Result<Plan> {
         match (buf, &self.extension) {
             ([SCAN, body @ ..], _) => Ok(Arc::new(TabletScanExec::decode(self.cluster.clone(), body).map_err(into_datafusion)?)),
-            ([JOIN_INPUT], _) if inputs.len() == 1 => Ok(Arc::new(JoinInputExec::new(inputs[0].clone()))),
+            ([HIDE_PROPERTIES], _) if inputs.len() == 1 => Ok(Arc::new(HidePropertiesExec::new(inputs[0].clone()))),
             ([BOUNDARY, body @ ..], _) => DistributedCodec.try_decode(body, inputs, context, converter),
             ([EXTENSION, body @ ..], Some(extension)) => extension.try_decode(body, inputs, context, converter),
             _ => internal_err!("a stage has a node of the unknown kind {:?}", buf.first()),

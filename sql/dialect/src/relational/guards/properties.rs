@@ -1,7 +1,10 @@
-//! Physical properties that do not survive a join.
+//! Physical properties that do not survive a join or a union.
 //!
 //! DataFusion takes a constant column as still constant after an outer join has padded it with nulls. It also takes a join's result as
 //! sorted by the probe side and then by the build side, although probe rows can tie. It then omits a sort, or ends a group too early.
+//!
+//! A column that is constant within each input of a union is dropped from a sort above it. The partitions of a top-N share one threshold,
+//! which then discards rows of other inputs. A sort that is pushed into an input with equal columns loses keys that its merge needs.
 
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
@@ -13,6 +16,7 @@ use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, SortMergeJoinExec};
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::statistics::{ChildStats, StatisticsArgs};
+use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties, SendableRecordBatchStream,
     replace_children_if_necessary,
@@ -21,17 +25,17 @@ use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// Physical optimizer rule that puts a [`JoinInputExec`] over each such input. It runs after the build sides are chosen.
+/// Physical optimizer rule that puts a [`HidePropertiesExec`] over each such input. It runs after the build sides are chosen.
 #[derive(Debug)]
-pub(super) struct HideJoinInputs;
+pub(super) struct HideProperties;
 
-impl PhysicalOptimizerRule for HideJoinInputs {
+impl PhysicalOptimizerRule for HideProperties {
     fn name(&self) -> &str {
-        "hide_join_inputs"
+        "hide_properties"
     }
 
     fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        hide(plan, false)
+        hide(plan, Above::default())
     }
 
     fn schema_check(&self) -> bool {
@@ -53,10 +57,21 @@ fn join_type(node: &Plan) -> Option<JoinType> {
     hash.or(nested).or_else(|| node.downcast_ref::<SortMergeJoinExec>().map(SortMergeJoinExec::join_type))
 }
 
-/// `uses_order` says that an operator above would take advantage of sorted rows.
-fn hide(node: Plan, uses_order: bool) -> Result<Plan> {
+fn is_union_with_equalities(node: &Plan) -> bool {
+    node.is::<UnionExec>() && node.children().iter().any(|input| !input.equivalence_properties().eq_group().is_empty())
+}
+
+/// What the operators above a node do with its rows.
+#[derive(Clone, Copy, Default)]
+struct Above {
+    sorts: bool,
+    groups: bool,
+}
+
+fn hide(node: Plan, above: Above) -> Result<Plan> {
     use JoinType::{Full, Inner, Left, Right};
-    let (kind, passed_down) = (join_type(&node), uses_order || sorts(&node) || node.is::<AggregateExec>());
+    let (kind, uses_order) = (join_type(&node), above.sorts || above.groups);
+    let passed_down = Above { sorts: above.sorts || sorts(&node), groups: above.groups || node.is::<AggregateExec>() };
     let mut inputs = Vec::new();
     for (side, input) in node.children().into_iter().enumerate() {
         let input = hide(Arc::clone(input), passed_down)?;
@@ -67,20 +82,21 @@ fn hide(node: Plan, uses_order: bool) -> Result<Plan> {
                 (Some(Right), 0, _) | (Some(Inner), 0, false) | (Some(Inner | Left), 1, true)
             );
         let misleads = (is_padded && has_constants(&input))
+            || (passed_down.sorts && is_union_with_equalities(&input) && !node.is::<HidePropertiesExec>())
             || (extends_order && (input.output_ordering().is_some() || input.exists(|below| Ok(sorts(below)))?));
-        inputs.push(if misleads { Arc::new(JoinInputExec::new(input)) } else { input });
+        inputs.push(if misleads { Arc::new(HidePropertiesExec::new(input)) } else { input });
     }
     replace_children_if_necessary(node, inputs)
 }
 
 /// Passes rows on unchanged, and declares neither an order nor a constant.
 #[derive(Debug)]
-pub struct JoinInputExec {
+pub struct HidePropertiesExec {
     input: Plan,
     properties: Arc<PlanProperties>,
 }
 
-impl JoinInputExec {
+impl HidePropertiesExec {
     /// The operator over `input`.
     #[must_use]
     pub fn new(input: Plan) -> Self {
@@ -91,15 +107,15 @@ impl JoinInputExec {
     }
 }
 
-impl DisplayAs for JoinInputExec {
+impl DisplayAs for HidePropertiesExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(self.name())
     }
 }
 
-impl ExecutionPlan for JoinInputExec {
+impl ExecutionPlan for HidePropertiesExec {
     fn name(&self) -> &str {
-        "JoinInputExec"
+        "HidePropertiesExec"
     }
 
     fn properties(&self) -> &Arc<PlanProperties> {
