@@ -103,6 +103,10 @@ with_closure! {
     visit_expressions_mut(&mut impl VisitMut), VisitorMut::post_visit_expr(&mut Expr)
 }
 with_closure! {
+    /// Visits each item of `FROM`.
+    visit_table_factors(&impl Visit), Visitor::pre_visit_table_factor(&TableFactor)
+}
+with_closure! {
     /// Visits the name of each table.
     visit_relations(&impl Visit), Visitor::pre_visit_relation(&ObjectName)
 }

@@ -76,6 +76,11 @@ select a.id, b.id from a full join b on a.k = b.k and a.id > (select min(id) fro
 select count(*) from a group by rollup (abs((select max(y) from b where b.k = a.k)), p)
 select a.id, v from a full join unnest(array[1, 99]) v on v = a.id
 
+-- A lateral item in a subquery whose table has the name of one beside that subquery
+select count(*) from a c cross join (select k from plain.c where exists (select 1 from generate_series(1, c.id % 4) g where g >= 3)) w
+select c.id, z from a c cross join (select z from plain.c cross join lateral (select c.id + 1 as z) l) w
+select c.id, z from a c, (select z from plain.c cross join unnest(array[id]) z) w
+
 -- Subqueries in LIMIT and VALUES, and rows without columns
 select id from a order by id desc limit (select count(*) / 2 from b) offset (select 1)
 select * from (values (3 not in (select id from a)), ((select bool_or(p) from a))) v

@@ -13,6 +13,7 @@ pub(super) enum Repair {
     ColumnOrder,
     InheritedWindow,
     UnionInRecursiveWith,
+    LateralScope,
 }
 
 impl Repair {
@@ -29,6 +30,7 @@ impl Repair {
             Self::ColumnOrder => "the position of a merged column in *",
             Self::WindowOrder => "the order of a list that a window aggregates",
             Self::UnionInRecursiveWith => "LIMIT on a union in WITH RECURSIVE",
+            Self::LateralScope => "LATERAL or a function in a subquery that repeats the name of a table before it",
         }
     }
 }

@@ -129,6 +129,9 @@ pub(super) struct Level {
     pub namespaces: Vec<Namespace>,
     /// How many leading namespaces are out of sight: all in a subquery without `LATERAL`, and all but two in `ON`.
     pub hidden: usize,
+    /// Whether the subquery that is being bound contains a lateral item. The planner lets such an item see the hidden relations of
+    /// enclosing levels, and prefers them to nearer ones.
+    pub exposes_hidden: bool,
     pub clause: Clause,
     /// The select list, once it is bound.
     pub items: Vec<Item>,
@@ -146,7 +149,7 @@ impl Level {
 
     /// The relations whose planned names a subquery must avoid.
     pub(super) fn relations_in_reach(&self) -> &[Relation] {
-        if self.hidden < self.namespaces.len() { &self.relations } else { &[] }
+        if self.exposes_hidden || self.hidden < self.namespaces.len() { &self.relations } else { &[] }
     }
 }
 

@@ -70,6 +70,15 @@ async fn inner_scopes_hide_outer_ones() {
 }
 
 #[tokio::test]
+async fn a_lateral_item_does_not_see_the_tables_beside_its_subquery() {
+    check_on_tables(&[
+        ("select m from (select 1 as x) t, (select m from (select 2.5 as x) t cross join lateral (select t.x * 2 > 4 as m) l) w", "true"),
+        ("select m from (select 'p' as x) t, (select m from (select 2 as x) t cross join lateral (select x + 1 as m) l) w", "3"),
+    ])
+    .await;
+}
+
+#[tokio::test]
 async fn the_row_of_an_unmatched_table_is_null() {
     check_on_tables(&[
         ("select count(c.*), count(c), count(a), count(distinct c) from a left join c using (k)", "3|3|5|2"),
@@ -252,6 +261,7 @@ async fn only_the_constructs_that_were_wrong_need_a_repair() {
         ("select case when x = 1 then k else '10' end from a", "select coalesce(k, '10') from a where x = '1'"),
         ("select * from a natural join b order by 2 limit 1", "select * from a natural join b"),
         ("select lag(k, 1, 0.5) over (order by k) from c", "select lag(k, 1, 0) over (order by k) from c"),
+        ("select e from a, (select e from b a, unnest(array[1]) e) w", "select e from a, (select e from b, unnest(array[1]) e) w"),
         ("select json_build_array((select json_agg(k) from c))", "select json_build_array((select max(k) from c))"),
         ("select array_agg(k) over (order by k) from c", "select sum(k) over (order by k) from c"),
     ] {

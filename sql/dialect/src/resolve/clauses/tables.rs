@@ -3,13 +3,16 @@
 use crate::parse::refusal;
 use crate::resolve::binder::Binder;
 use crate::resolve::nodes::{self, alias_of, ident, normalized, reference, table_alias, unique, wildcard};
+use crate::resolve::repair::Repair;
 use crate::resolve::scope::{Column, Namespace, Output, PRESENCE, Relation};
 use crate::resolve::value_type::Type;
+use crate::traversal::visit_table_factors;
 use common::{Reason, Result};
 use datafusion::logical_expr::planner::ContextProvider;
 use datafusion::sql::planner::object_name_to_table_reference;
-use datafusion::sql::sqlparser::ast::{ObjectName, TableAlias, TableFactor, TableWithJoins};
+use datafusion::sql::sqlparser::ast::{ObjectName, Query, TableAlias, TableFactor, TableWithJoins};
 use std::collections::HashSet;
+use std::ops::ControlFlow;
 use std::rc::Rc;
 
 /// The planned name of a subquery without an alias.
@@ -22,9 +25,11 @@ impl Binder<'_> {
             TableFactor::Table { .. } | TableFactor::Function { .. } | TableFactor::UNNEST { .. } => self.table_function(table),
             TableFactor::Derived { lateral, subquery, alias, .. } => {
                 let start = self.references.len();
-                let columns = self.seeing(if *lateral { usize::MAX } else { 0 }, |binder| binder.subquery(subquery))?;
+                self.level_mut().exposes_hidden = !*lateral && !self.level().relations.is_empty() && contains_lateral(subquery);
+                let columns = self.seeing(if *lateral { usize::MAX } else { 0 }, |binder| binder.subquery(subquery));
+                self.level_mut().exposes_hidden = false;
                 *lateral = self.references[start..].iter().any(|origin| origin.level == self.depth());
-                self.add_relation(Relation::default(), alias, columns)
+                self.add_relation(Relation::default(), alias, columns?)
             }
             TableFactor::NestedJoin { table_with_joins, alias: None } => self.joins(table_with_joins),
             // An alias hides the tables inside, just as that of a subquery does.
@@ -75,6 +80,7 @@ impl Binder<'_> {
         }
         columns.iter_mut().filter(|_| relation.name.is_some()).for_each(|column| column.result_name = None);
         self.check_name(&relation)?;
+        self.repair_if(self.has_exposed_namesake(&relation), Repair::LateralScope);
         relation.planned = self.relation_name(relation.name.as_deref().unwrap_or(ANONYMOUS));
         if relation.name.as_ref() != Some(&relation.planned) {
             alias.get_or_insert_with(|| table_alias("", &[])).name = ident(&relation.planned);
@@ -86,6 +92,12 @@ impl Binder<'_> {
         level.namespaces.push(Namespace { relations: vec![level.relations.len()], columns: relation.columns.clone() });
         level.relations.push(relation);
         Ok(())
+    }
+
+    /// Whether the planner could take a hidden relation for this one. That is harmless if both are the same stored table.
+    fn has_exposed_namesake(&self, new: &Relation) -> bool {
+        let mut exposed = self.levels.iter().filter(|level| level.exposes_hidden).flat_map(|level| &level.relations);
+        new.name.is_some() && exposed.any(|old| old.name == new.name && (old.dataset.is_none() || old.dataset != new.dataset))
     }
 
     /// Two relations of a level may share a name if they are tables of different datasets.
@@ -160,6 +172,10 @@ fn is_lateral(table: &TableFactor) -> bool {
 
 fn has_lateral(from: &TableWithJoins) -> bool {
     is_lateral(&from.relation) || from.joins.iter().any(|join| is_lateral(&join.relation))
+}
+
+fn contains_lateral(query: &Query) -> bool {
+    visit_table_factors(query, |table| if is_lateral(table) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }).is_break()
 }
 
 /// Moves a bound function into a subquery. The planner takes every function for lateral, and so rejects it in a right or full join.
