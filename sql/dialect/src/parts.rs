@@ -44,6 +44,8 @@ pub(crate) struct Parts {
     pub lowering_rules: Vec<Arc<dyn OptimizerRule + Send + Sync>>,
     /// Optimizer rules to insert before DataFusion's rule of the given name.
     pub rules_before: Vec<(&'static str, Arc<dyn OptimizerRule + Send + Sync>)>,
+    /// Optimizer rules that end each pass, and so see the expressions that the other rules have inlined.
+    pub final_rules: Vec<Arc<dyn OptimizerRule + Send + Sync>>,
     /// Optimizer rules that replace DataFusion's rule of the same name.
     pub replaced_rules: Vec<Arc<dyn OptimizerRule + Send + Sync>>,
     /// Physical optimizer rules that run just before sorts and repartitions are placed.
@@ -105,7 +107,7 @@ impl Parts {
     /// Places the optimizer rules among `rules`. Returns the names that were to be replaced or preceded and are not there.
     fn place_rules(&self, rules: &mut Vec<Rule>) -> Vec<String> {
         let mut missing = Vec::new();
-        *rules = [self.lowering_rules.clone(), std::mem::take(rules)].concat();
+        *rules = [self.lowering_rules.clone(), std::mem::take(rules), self.final_rules.clone()].concat();
         for rule in &self.replaced_rules {
             match rules.iter().position(|old| old.name() == rule.name()) {
                 Some(at) => rules[at] = rule.clone(),

@@ -44,6 +44,11 @@ select k, count(*) over () from a group by k order by k limit 2
 select -k as k from (select distinct k from a) q order by 1 limit 1
 select id, sum(s) over (order by id rows between current row and 1 following) from (select id, sum(id) over (order by id rows between current row and 1 following) s from (select id + 0 as id from a) r) q order by id limit 2
 
+-- CASE as an element of an IN list
+select id, x + 0 in (7, case when k > 2 then k when k > -9 then x end) from a
+select id from a where id not in (7, 8, 9, case id % 2 when 0 then id when 1 then -1 end)
+select id from (select id, case when id > 2 then id when id > 0 then 1 end as v from a) q where id in (7, 8, 9, v)
+
 -- Empty scalar subqueries
 select (select id from a where id < 0) is null, coalesce((select 1 from a where id < 0), 5)
 select v from (select (select id from a where id < 0) as v union all select 1) q where v is null

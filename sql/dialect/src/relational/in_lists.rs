@@ -1,14 +1,18 @@
-//! Guards against the simplifier's set algebra on `IN` lists.
+//! Guards against the simplifier's set algebra on `IN` lists, and against elements that are mistaken for constants.
 //!
 //! DataFusion turns `x IN (1, 2) AND x IN (3, 4)` into `false`, although it is null for a null `x`. It also treats nulls and columns in
 //! the lists as distinct constants. The second list of such a pair is wrapped in an identity function, which the simplifier leaves alone.
+//!
+//! DataFusion takes an element for a constant if it evaluates to a scalar on an empty batch, as `CASE` can. Computed elements are
+//! therefore compared one by one, as in PostgreSQL: `x IN (1, 2, f(y))` becomes `x IN (1, 2) OR x = f(y)`.
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{split_binary, split_conjunction};
-use datafusion::logical_expr::{BinaryExpr, ColumnarValue, Expr, LogicalPlan, Operator, ScalarUDF, Volatility, create_udf};
+use datafusion::logical_expr::{BinaryExpr, ColumnarValue, Expr, LogicalPlan, Operator, ScalarUDF, Volatility, binary_expr, create_udf};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use std::sync::{Arc, LazyLock};
 
@@ -48,6 +52,63 @@ impl OptimizerRule for SeparateInLists {
             Ok(separated.update_data(|e| name.restore(e)))
         })
     }
+}
+
+/// Optimizer rule that replaces each computed element of an `IN` list by a comparison.
+#[derive(Debug)]
+pub(super) struct CompareComputedElements;
+
+impl OptimizerRule for CompareComputedElements {
+    fn name(&self) -> &str {
+        "compare_computed_elements"
+    }
+
+    fn apply_order(&self) -> Option<ApplyOrder> {
+        Some(ApplyOrder::BottomUp)
+    }
+
+    fn rewrite(&self, plan: LogicalPlan, _: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+        if !has_list(&plan, |list| list.list.iter().any(is_computed)) {
+            return Ok(Transformed::no(plan));
+        }
+        let names = NamePreserver::new(&plan);
+        plan.map_expressions(|expr| {
+            let name = names.save(&expr);
+            let compared = expr.transform_up(|e| match e {
+                Expr::InList(list) if list.list.iter().any(is_computed) => Ok(Transformed::yes(comparisons(list))),
+                other => Ok(Transformed::no(other)),
+            })?;
+            Ok(compared.update_data(|e| name.restore(e)))
+        })
+    }
+}
+
+/// Whether the expressions of one plan node have an `IN` list that passes `test`.
+pub(super) fn has_list(node: &LogicalPlan, test: impl Fn(&InList) -> bool) -> bool {
+    let contains = |expr: &Expr| expr.exists(|e| Ok(matches!(e, Expr::InList(list) if test(list)))).unwrap_or(true);
+    let search = node.apply_expressions(|e| Ok(if contains(e) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue }));
+    matches!(search, Ok(TreeNodeRecursion::Stop))
+}
+
+fn is_computed(element: &Expr) -> bool {
+    element.try_as_col().is_none() && element.exists(|e| Ok(matches!(e, Expr::Column(_) | Expr::Case(_)))).unwrap_or(true)
+}
+
+fn comparisons(InList { expr: subject, list, negated }: InList) -> Expr {
+    let (compare, combine) = if negated { (Operator::NotEq, Operator::And) } else { (Operator::Eq, Operator::Or) };
+    let (computed, others): (Vec<Expr>, Vec<Expr>) = list.into_iter().partition(is_computed);
+    let rest = (!others.is_empty()).then(|| Expr::InList(InList::new(subject.clone(), others, negated)));
+    let compared = computed.into_iter().map(|element| binary_expr(Expr::clone(&subject), compare, element));
+    balanced(rest.into_iter().chain(compared).collect(), combine)
+}
+
+/// Combines one or more terms. The depth is logarithmic, so that a long list cannot overflow the stack.
+fn balanced(mut terms: Vec<Expr>, op: Operator) -> Expr {
+    if terms.len() == 1 {
+        return terms.swap_remove(0);
+    }
+    let right = terms.split_off(terms.len() / 2);
+    binary_expr(balanced(terms, op), op, balanced(right, op))
 }
 
 /// Whether the expressions of one plan node have lists that must not be merged.

@@ -4,7 +4,7 @@
 //! - `subqueries` decorrelates the subqueries that DataFusion cannot run, or runs with wrong results.
 //! - `guards` keeps the optimizer from changing results. `grouping_sets` expands grouping sets to unions.
 //! - `multisets` computes `EXCEPT ALL` and `INTERSECT ALL`.
-//! - `in_lists` keeps the simplifier from merging `IN` lists where that loses nulls.
+//! - `in_lists` keeps the simplifier from merging `IN` lists where that loses nulls, and takes computed elements out of them.
 //! - `null_safe_joins` keeps `=` and `IS NOT DISTINCT FROM` apart when joins are reordered.
 //! - `exact_names` tells apart the expressions to which DataFusion gives the same name.
 //! - `row_order` passes the order of a subquery on to the outer query.
@@ -50,6 +50,7 @@ pub(crate) fn install(parts: &mut Parts) {
     parts.rules_before.push(("eliminate_cross_join", Arc::new(null_safe_joins::KeysToFilter)));
     parts.rules_before.push(("eliminate_group_by_constant", Arc::new(null_safe_joins::FilterToKeys)));
     parts.rules_before.push(("optimize_projections", Arc::new(exact_names::NameJoinKeys)));
+    parts.final_rules.push(Arc::new(in_lists::CompareComputedElements));
     guards::install(parts);
     parts.scalar_functions.push(exact_names::function());
 }

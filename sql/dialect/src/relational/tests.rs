@@ -123,6 +123,19 @@ async fn in_lists_keep_their_nulls() {
 }
 
 #[tokio::test]
+async fn a_case_in_a_list_is_evaluated_for_each_row() {
+    check_on_tables(&[
+        ("select x + 0 in (7, case when k > 2 then k when k > 0 then 1 end) from a order by x", "true;false;true;NULL;NULL"),
+        ("select x from a where x in (7, 8, 9, case k when 3 then k when 1 then 1 end) order by x", "1;3"),
+        ("select x from a where x not in (7, 8, 9, abs(case when k > 2 then k when k > 0 then 1 end))", "2"),
+        ("select x from (select x, case when k > 2 then k when k > 0 then 1 end as v from a) q where x in (7, 8, 9, v) order by x", "1;3"),
+        ("select x from a where x in (7, 8, 9, coalesce(k, x, 5)) order by x", "1;3;4"),
+        ("select x from a where x in (7, 8, 9, case when random() > 2 then 1 when random() < 2 then 3 end)", "3"),
+    ])
+    .await;
+}
+
+#[tokio::test]
 async fn joins_merge_using_columns_and_keep_null_keys_apart() {
     check_on_tables(&[
         ("select k from a join b using (k) join a c using (k) join b d using (k) where k > 1 order by k", "2;3"),

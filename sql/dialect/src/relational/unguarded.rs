@@ -3,6 +3,7 @@
 //! An analyzed plan goes in, and short phrases come out. Whether the rows were wrong also depends on the data.
 
 use super::guards::spans_tables;
+use super::in_lists::has_list;
 use super::subqueries::{hides_null, is_misjoined_lateral, only_skips};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, JoinType};
@@ -11,7 +12,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
 
 type Test = fn(&LogicalPlan) -> bool;
 
-const CONSTRUCTS: [(Test, &str); 14] = [
+const CONSTRUCTS: [(Test, &str); 15] = [
     (has_constant_condition, "a condition on an aggregate that uses none of its results"),
     (has_mirrored_comparison, "a comparison with a constant that is written in both directions"),
     (relies_on_false_key, "a key of grouped rows that repeats after unnest or another grouping"),
@@ -24,6 +25,7 @@ const CONSTRUCTS: [(Test, &str); 14] = [
     (swaps_union_columns, "a union whose inputs have the same names in another order"),
     (limits_union_by_constant, "ORDER BY a constant of a union's inputs, with LIMIT"),
     (filters_namesake, "a condition on the nullable side of an outer join whose other side has that column name too"),
+    (lists_case, "CASE or coalesce as an element of an IN list"),
     (hides_null, "a null in a subquery, or from one without rows"),
     (is_misjoined_lateral, "DISTINCT or a constant in a LATERAL subquery"),
 ];
@@ -191,6 +193,23 @@ fn filters_namesake(node: &LogicalPlan) -> bool {
     })
 }
 
+/// A `CASE` with an operand or with several branches counted as a constant, also if it was a column of a subquery.
+fn lists_case(node: &LogicalPlan) -> bool {
+    let is_case = |expr: &Expr| match expr {
+        Expr::Case(case) => case.expr.is_some() || case.when_then_expr.len() > 1,
+        // The simplifier turns it into `CASE`.
+        Expr::ScalarFunction(call) => call.name() == "coalesce" && call.args.len() > 2,
+        _ => false,
+    };
+    let has_case = |expr: &Expr| expr.exists(|part| Ok(is_case(part))).unwrap_or(true);
+    let selects_case = |below: &LogicalPlan, name: &str| {
+        let LogicalPlan::Projection(list) = below else { return false };
+        list.expr.iter().zip(list.schema.fields()).any(|(value, field)| field.name() == name && has_case(value))
+    };
+    let reads_case = |expr: &Expr| expr.column_refs().iter().any(|column| contains(node, |below| selects_case(below, &column.name)));
+    has_list(node, |list| list.list.iter().any(|element| has_case(element) || reads_case(element)))
+}
+
 fn limits_windows(node: &LogicalPlan) -> bool {
     let is_cut = |node: &LogicalPlan| match node {
         LogicalPlan::Aggregate(aggregate) => {
@@ -228,6 +247,7 @@ mod tests {
             "select k, y from b where false union all select distinct y, k from b",
             "select 2 as part, k from a union all select 1, y from b order by part, k limit 1",
             "select a.k from a left join b on a.k = b.k where b.k is null and x > 1",
+            "select k in (7, 8, 9, case when x > 2 then k when x > 1 then 1 end) from a",
             "select (select 1 from a where k < 0)",
             "select y from a, lateral (select distinct y from b where b.k < a.k) q",
         ];
