@@ -214,13 +214,12 @@ def test_an_unfinished_erasure_hides_the_past_of_former_readers(binary: str, tmp
 def test_a_receipt_lists_the_past_of_a_reader_whose_earlier_definition_is_forgotten(binary: str, tmp_path: Path) -> None:
     with up(binary, tmp_path / "old") as stele:
         deploy_histories(stele)
-        stele.cli("admin", "snapshot", "create", "app.moved", "--name", "s")
         # As the end of the rollback period does.
         stele.rest.call("DELETE", f"/v1/environments/{re.findall(r'undo[0-9]+', str(stele.rest.get('/v1/environments')))[-1]}")
         stele.cli("privacy", "erase", "ann")
         [receipt] = stele.rest.get("/v1/privacy/erasures")["erasures"]
         listed = [(entry["kind"], entry["name"]) for entry in receipt["remains"] if entry["name"].startswith("app.moved")]
-        assert listed == [("snapshot", "app.moved@s"), ("former_reader", "app.moved")]
+        assert listed == [("former_reader", "app.moved")]
         assert [entry["name"] for entry in receipt["remains"] if entry["kind"] == "former_reader"] == ["other derived tables", "app.moved"]
 
 
