@@ -100,3 +100,8 @@ select id, id in (select (select count(*) from a having count(*) < 0) from b) fr
 select id from a where id not in (select n from (select (select count(*) from a where a.id = b.id having count(*) < 0) as n from b) s)
 select id, n in (select id from a) from (select id, (select count(*) from a where a.id = b.id having count(*) < 0) as n from b) s
 select id, (select count(*) from a having count(*) < 0) in (select id from b) from a
+
+-- IN below OR, over a computed column with DISTINCT or OFFSET
+select id from a where k in (select distinct k + 1 from c) or k = 1
+select k from a group by k having count(x) in (select distinct max(k) over () as id from c order by id limit 1) or k = 1
+select id from a where '' in (select min('a'::text) as s having 3 = max(0) order by s nulls first offset 2) or x = 1

@@ -224,6 +224,16 @@ async fn sort_keys_may_have_correlated_subqueries() {
 }
 
 #[tokio::test]
+async fn in_below_or_may_list_a_computed_column_with_distinct_or_offset() {
+    check_on_tables(&[
+        ("select x from a where x in (select distinct k + 1 from b) or k = 2 order by x", "2;3;4;NULL"),
+        ("select x from a where x in (select distinct k + 1 as n from b order by n limit 1) or k = 3 order by x", "2;3"),
+        ("select x from a where x in (select k + 1 as n from b order by n offset 3) or k = 3 order by x", "3;4"),
+    ])
+    .await;
+}
+
+#[tokio::test]
 async fn long_chains_of_set_operations_run_or_are_rejected() {
     let chain = |operator: &str, length: usize| format!("select count(*) from ({}) t", vec!["select 1"; length].join(operator));
     check(&[(chain(" union all ", 500), "500"), (chain(" intersect all ", 4), "1"), (chain(" except all ", 60), "error: more than 50")])

@@ -1,5 +1,6 @@
 //! The subquery shapes that DataFusion decorrelates correctly.
 
+use super::limits::only_skips;
 use super::scope::{free_columns, has_subquery, subquery_exprs, subquery_of};
 use datafusion::common::Column;
 use datafusion::common::tree_node::TreeNode;
@@ -102,7 +103,18 @@ fn is_native_where_null_is_false(expr: &Expr) -> bool {
 /// DataFusion cannot build a mark join with an unqualified column, such as that of a union.
 fn lists_bare_column(expr: &Expr) -> bool {
     let Expr::InSubquery(within) = expr else { return false };
-    matches!(within.subquery.subquery.head_output_expr(), Ok(Some(Expr::Column(Column { relation: None, .. }))))
+    selects_bare_column(&within.subquery.subquery)
+}
+
+fn selects_bare_column(list: &LogicalPlan) -> bool {
+    let is_bare = |column: &Column| column.relation.is_none();
+    match list {
+        LogicalPlan::Sort(sort) => selects_bare_column(&sort.input),
+        LogicalPlan::Limit(limit) if !only_skips(limit) => selects_bare_column(&limit.input),
+        // Before the join is built, these become operators that refer to the select list by its output names.
+        LogicalPlan::Limit(_) | LogicalPlan::Distinct(Distinct::All(_)) => list.schema().columns().first().is_some_and(is_bare),
+        _ => matches!(list.head_output_expr(), Ok(Some(Expr::Column(column))) if is_bare(&column)),
+    }
 }
 
 /// Whether a plan always has exactly one row.
