@@ -105,3 +105,7 @@ select id, (select count(*) from a having count(*) < 0) in (select id from b) fr
 select id from a where k in (select distinct k + 1 from c) or k = 1
 select k from a group by k having count(x) in (select distinct max(k) over () as id from c order by id limit 1) or k = 1
 select id from a where '' in (select min('a'::text) as s having 3 = max(0) order by s nulls first offset 2) or x = 1
+
+-- IN below OR, over a computed group key or a set operation
+select id from a where x in (select k + 1 from b group by k + 1) or x = 1
+select id from a where x in (select k + 1 from b intersect select k + 2 from b) or x = 1

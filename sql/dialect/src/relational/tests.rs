@@ -224,9 +224,11 @@ async fn sort_keys_may_have_correlated_subqueries() {
 }
 
 #[tokio::test]
-async fn in_below_or_may_list_a_computed_column_with_distinct_or_offset() {
+async fn in_below_or_may_list_a_computed_column() {
     check_on_tables(&[
         ("select x from a where x in (select distinct k + 1 from b) or k = 2 order by x", "2;3;4;NULL"),
+        ("select x from a where x in (select k + 1 from b group by k + 1) or k = 2 order by x", "2;3;4;NULL"),
+        ("select x from a where x in (select k + 1 from b intersect select k + 2 from b) or k = 2 order by x", "3;4;NULL"),
         ("select x from a where x in (select distinct k + 1 as n from b order by n limit 1) or k = 3 order by x", "2;3"),
         ("select x from a where x in (select k + 1 as n from b order by n offset 3) or k = 3 order by x", "3;4"),
     ])

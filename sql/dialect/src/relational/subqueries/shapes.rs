@@ -107,13 +107,14 @@ fn lists_bare_column(expr: &Expr) -> bool {
 }
 
 fn selects_bare_column(list: &LogicalPlan) -> bool {
-    let is_bare = |column: &Column| column.relation.is_none();
+    let Some((table, field)) = list.schema().iter().next() else { return false };
+    let is_bare = |column: &Column| column.relation.is_none() && column.name == *field.name();
     match list {
         LogicalPlan::Sort(sort) => selects_bare_column(&sort.input),
         LogicalPlan::Limit(limit) if !only_skips(limit) => selects_bare_column(&limit.input),
-        // Before the join is built, these become operators that refer to the select list by its output names.
-        LogicalPlan::Limit(_) | LogicalPlan::Distinct(Distinct::All(_)) => list.schema().columns().first().is_some_and(is_bare),
-        _ => matches!(list.head_output_expr(), Ok(Some(Expr::Column(column))) if is_bare(&column)),
+        LogicalPlan::Projection(projection) => projection.expr.iter().take(1).flat_map(Expr::column_refs).any(is_bare),
+        // By the time the join is built, any other operator may refer to the column by its output name.
+        _ => table.is_none(),
     }
 }
 
