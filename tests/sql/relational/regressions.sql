@@ -109,3 +109,9 @@ select id from a where '' in (select min('a'::text) as s having 3 = max(0) order
 -- IN below OR, over a computed group key or a set operation
 select id from a where x in (select k + 1 from b group by k + 1) or x = 1
 select id from a where x in (select k + 1 from b intersect select k + 2 from b) or x = 1
+
+-- Windows and aggregates that sort by nested expressions
+select id, count(*) over (order by abs(x) > 0) from a
+select id, count(*) over (partition by 3 in (select b.id from c)) from b
+select id, dense_rank() over (partition by id order by coalesce(y, abs(abs(id))) nulls first) from b
+select array_agg(id order by (select b.id from c limit 1) > 0, id) from b

@@ -236,6 +236,18 @@ async fn in_below_or_may_list_a_computed_column() {
 }
 
 #[tokio::test]
+async fn windows_and_aggregates_may_sort_by_nested_expressions() {
+    check_on_tables(&[
+        ("select count(*) over (order by abs(x) > 2) from a order by x", "2;2;4;4;5"),
+        ("select count(*) over (partition by coalesce(k, x) > 1) from a order by x", "2;2;3;3;3"),
+        ("select rank() over (partition by k order by coalesce(x, abs(abs(k))) desc) from a order by x", "2;1;1;1;1"),
+        ("select count(*) over (order by (select max(y) from b where b.k = a.k) > 2) from a order by x", "2;2;5;5;3"),
+        ("select array_agg(x order by abs(x) > 2 desc, x) from a", "[NULL, 3, 4, 1, 2]"),
+    ])
+    .await;
+}
+
+#[tokio::test]
 async fn long_chains_of_set_operations_run_or_are_rejected() {
     let chain = |operator: &str, length: usize| format!("select count(*) from ({}) t", vec!["select 1"; length].join(operator));
     check(&[(chain(" union all ", 500), "500"), (chain(" intersect all ", 4), "1"), (chain(" except all ", 60), "error: more than 50")])

@@ -1,9 +1,11 @@
 //! Guards around those of DataFusion's optimizations that can change a result.
 //!
+//! - `computed_keys` turns the sort keys whose order DataFusion cannot track into columns.
 //! - `dependencies` removes the functional dependencies that do not hold.
 //! - `properties` hides the orders and constants that a join or a union does not keep. `join_keys` keeps keys while joins are reordered.
 //! - `pushdown` limits predicate pushdown, and `unions` keeps the columns of a union in place.
 
+mod computed_keys;
 mod dependencies;
 mod join_keys;
 mod properties;
@@ -20,6 +22,7 @@ use std::sync::Arc;
 
 pub(super) fn install(parts: &mut Parts) {
     parts.relation_planners.push(Arc::new(dependencies::GroupedInputPlanner));
+    parts.rules_before.push(("optimize_projections", Arc::new(computed_keys::ProjectComputedKeys)));
     for reader in ["replace_distinct_aggregate", "eliminate_join", "eliminate_duplicated_expr", "optimize_projections"] {
         parts.rules_before.push((reader, Arc::new(dependencies::CorrectDependencies)));
     }
