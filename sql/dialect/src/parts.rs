@@ -10,6 +10,7 @@ use datafusion::logical_expr::{AggregateUDF, Expr, ScalarUDF, WindowUDF};
 use datafusion::optimizer::{AnalyzerRule, OptimizerRule};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::ensure_requirements::EnsureRequirements;
+use datafusion::physical_optimizer::sanity_checker::SanityCheckPlan;
 use datafusion::sql::sqlparser::ast::DataType as SqlType;
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
@@ -50,6 +51,8 @@ pub(crate) struct Parts {
     pub replaced_rules: Vec<Arc<dyn OptimizerRule + Send + Sync>>,
     /// Physical optimizer rules that run just before sorts and repartitions are placed.
     pub physical_rules: Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>>,
+    /// Physical optimizer rules that run just before the finished plan is validated.
+    pub final_physical_rules: Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>>,
     /// The names of the physical optimizer rules that must not run.
     pub removed_physical_rules: Vec<String>,
     /// Changes to the configuration.
@@ -86,6 +89,8 @@ impl Parts {
         physical.retain(|rule| self.removed_physical_rules.iter().all(|name| name != rule.name()));
         let at = physical.iter().position(|rule| rule.name() == EnsureRequirements::new().name()).unwrap_or_default();
         physical.splice(at..at, self.physical_rules);
+        let at = physical.iter().position(|rule| rule.name() == SanityCheckPlan::new().name()).unwrap_or(physical.len());
+        physical.splice(at..at, self.final_physical_rules);
         let analyzer = session.analyzer().get_or_insert_default();
         analyzer.rules = [self.analyzer_rules, std::mem::take(&mut analyzer.rules)].concat();
         session.relation_planners().get_or_insert_default().extend(self.relation_planners);

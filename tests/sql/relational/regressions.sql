@@ -115,3 +115,6 @@ select id, count(*) over (order by abs(x) > 0) from a
 select id, count(*) over (partition by 3 in (select b.id from c)) from b
 select id, dense_rank() over (partition by id order by coalesce(y, abs(abs(id))) nulls first) from b
 select array_agg(id order by (select b.id from c limit 1) > 0, id) from b
+
+-- A window whose partition keys a filter makes equal
+select id from a where (k, x) in (select coalesce(count(k), 2), count(x) from c where c.x = a.x except all select x, a.k from c where a.x >= k)

@@ -248,6 +248,16 @@ async fn windows_and_aggregates_may_sort_by_nested_expressions() {
 }
 
 #[tokio::test]
+async fn a_window_may_partition_by_columns_that_a_filter_makes_equal() {
+    let list = "select coalesce(count(k), 2), count(y) from b where b.k = a.x except all select y, a.k from b where a.x >= k";
+    check_on_tables(&[
+        (&format!("select x from a where (k, x) not in ({list}) order by x"), "1;2;3;4;NULL"),
+        (&format!("select x from a where (k, x - 1) in ({list}) order by x"), "2"),
+    ])
+    .await;
+}
+
+#[tokio::test]
 async fn long_chains_of_set_operations_run_or_are_rejected() {
     let chain = |operator: &str, length: usize| format!("select count(*) from ({}) t", vec!["select 1"; length].join(operator));
     check(&[(chain(" union all ", 500), "500"), (chain(" intersect all ", 4), "1"), (chain(" except all ", 60), "error: more than 50")])

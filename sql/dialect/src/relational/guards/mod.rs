@@ -4,12 +4,14 @@
 //! - `dependencies` removes the functional dependencies that do not hold.
 //! - `properties` hides the orders and constants that a join or a union does not keep. `join_keys` keeps keys while joins are reordered.
 //! - `pushdown` limits predicate pushdown, and `unions` keeps the columns of a union in place.
+//! - `sort_keys` restores the keys that a sort has omitted and a later operator needs.
 
 mod computed_keys;
 mod dependencies;
 mod join_keys;
 mod properties;
 mod pushdown;
+mod sort_keys;
 mod unions;
 
 use crate::parts::Parts;
@@ -32,6 +34,7 @@ pub(super) fn install(parts: &mut Parts) {
         .removed_physical_rules
         .extend([FilterPushdown::new(), FilterPushdown::new_post_optimization()].map(|rule| rule.name().to_owned()));
     parts.physical_rules.push(Arc::new(properties::HideProperties));
+    parts.final_physical_rules.push(Arc::new(sort_keys::RestoreSortKeys));
     // The first moves a limit below windows and computed sort keys. The second reads too few rows for one window over another.
     parts.options.push(|options| (options.optimizer.enable_topk_aggregation, options.optimizer.enable_window_limits) = (false, false));
     // It moves the field of a struct below an alias, where two columns can then have one name. Tablets scan whole columns anyway.
