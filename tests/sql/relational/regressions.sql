@@ -118,3 +118,7 @@ select array_agg(id order by (select b.id from c limit 1) > 0, id) from b
 
 -- A window whose partition keys a filter makes equal
 select id from a where (k, x) in (select coalesce(count(k), 2), count(x) from c where c.x = a.x except all select x, a.k from c where a.x >= k)
+
+-- A sort by a constant, or by equal columns, that the optimizer loses track of
+select y from (values (-1), (3)) z(x), lateral (select t, 2 as y from (select greatest(t, t) as t, - c.k as y from c) r where x >= y and t = r.t) l order by 1
+(select a.id as y, id from a where a.p >= a.p) union all select count(*), 3 from a where a.k is distinct from 1 group by cube (k) having '2' <= k order by y, id nulls first
