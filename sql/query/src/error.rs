@@ -5,7 +5,7 @@ use common::Error;
 use datafusion::arrow::error::ArrowError;
 use datafusion::error::DataFusionError;
 pub(super) use sql_dialect::into_datafusion;
-use sql_dialect::parse::refusal;
+use sql_dialect::parse::{is_planner_fault, refusal};
 use sql_dialect::wrapped_error;
 use std::time::Duration;
 
@@ -22,6 +22,12 @@ pub fn from_datafusion(error: &DataFusionError) -> Error {
     }
     let root = error.find_root();
     match root {
+        _ if is_planner_fault(error) => {
+            // The details can hold the query's constants, which do not belong in a log by default.
+            tracing::warn!("the query planner found no valid plan for a query");
+            tracing::debug!(%error, "the planner's failure");
+            refusal(error)
+        }
         DataFusionError::IoError(_) | DataFusionError::ExecutionJoin(_) => Error::internal(root.strip_backtrace()),
         DataFusionError::ArrowError(cause, _) if matches!(**cause, ArrowError::IoError(..)) => Error::internal(cause.to_string()),
         DataFusionError::ResourcesExhausted(cause) => out_of_memory(cause),

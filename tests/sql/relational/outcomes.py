@@ -9,7 +9,10 @@ from wire import Rejection, Result, difference, message_kind
 AMBIGUITIES = ("42702", "42P09", "42712")
 # A refusal is unclear if it is no fault of the query, or if it describes the planner and not the query.
 UNCLEAR_CLASSES = ("08", "53", "57", "58", "XX")
-UNCLEAR = re.compile(r"(?i)internal error|optimizer|physical|datafusion|schema|arrow|outer_ref|no field named|non-nullable|\b__[a-z]")
+UNCLEAR = re.compile(
+    r"(?i)internal error|engine cannot run|optimizer|physical|datafusion|schema|arrow|outer_ref|no field named|non-nullable|\b__[a-z]"
+    r"|plan: \[|\b(?-i:[A-Z]\w+Exec)\b|unique expression names"
+)
 FAILURES = ("different", "ambiguity accepted", "unclear refusal", "no delta")
 
 

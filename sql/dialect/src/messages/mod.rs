@@ -4,16 +4,19 @@
 //!
 //! - `reasons` classifies an error.
 //! - `dumps` and `ungrouped` reword messages.
+//! - `faults` recognizes the optimizer's own failures.
 
 mod dumps;
+mod faults;
 mod reasons;
 mod ungrouped;
 
 use crate::error::wrapped_error;
-use common::Error;
+use common::{Error, Reason};
 use datafusion::error::DataFusionError;
 use datafusion::sql::sqlparser::parser::ParserError;
 use dumps::{argument_error, without_dump};
+pub use faults::is_planner_fault;
 pub(crate) use reasons::{MissingSyntax, missing_syntax};
 pub use reasons::{is_unterminated, line_and_column, reason_of};
 use ungrouped::ungrouped_column;
@@ -51,6 +54,9 @@ const MIN_BYTES_FOR_OMISSION: usize = 5;
 pub fn refusal(error: &DataFusionError) -> Error {
     if let Some(own) = wrapped_error(error) {
         return own.clone();
+    }
+    if is_planner_fault(error) {
+        return Reason::FeatureNotSupported.error(faults::MESSAGE);
     }
     let root = error.find_root();
     let text = match root {

@@ -25,7 +25,7 @@ mod unsupported;
 mod views;
 
 use crate::SqlVersion;
-pub use crate::messages::{is_unterminated, line_and_column, reason_of, refusal};
+pub use crate::messages::{is_planner_fault, is_unterminated, line_and_column, reason_of, refusal};
 use datafusion::execution::session_state::SessionStateBuilder;
 use datafusion::optimizer::Optimizer;
 use datafusion::prelude::SessionContext;
