@@ -122,3 +122,8 @@ select id from a where (k, x) in (select coalesce(count(k), 2), count(x) from c 
 -- A sort by a constant, or by equal columns, that the optimizer loses track of
 select y from (values (-1), (3)) z(x), lateral (select t, 2 as y from (select greatest(t, t) as t, - c.k as y from c) r where x >= y and t = r.t) l order by 1
 (select a.id as y, id from a where a.p >= a.p) union all select count(*), 3 from a where a.k is distinct from 1 group by cube (k) having '2' <= k order by y, id nulls first
+
+-- A computed group key in a row before IN
+select (k, k) in (select r.id, 1 from a r) from b full join b q using (k) group by k
+select k + 1 from b group by k + 1 having (k + 1, 1) in (select r.id, 1 from a r)
+select k + 1 from b group by k + 1 order by (k + 1, 1) in (select r.id, 1 from a r), 1

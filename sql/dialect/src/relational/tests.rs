@@ -258,6 +258,16 @@ async fn a_window_may_partition_by_columns_that_a_filter_makes_equal() {
 }
 
 #[tokio::test]
+async fn a_row_before_in_may_hold_a_computed_group_key() {
+    check_on_tables(&[
+        ("select k + 1 from a group by k + 1 having (k + 1, 5) in (select k, y from b)", "2"),
+        ("select k + 1, (k + 1, 5) in (select k, y from b) from a group by 1 order by 1", "2|true;3|NULL;4|false;NULL|NULL"),
+        ("select k from a full join b using (k) group by k having (k, k) in (select k, y from b)", "7"),
+    ])
+    .await;
+}
+
+#[tokio::test]
 async fn long_chains_of_set_operations_run_or_are_rejected() {
     let chain = |operator: &str, length: usize| format!("select count(*) from ({}) t", vec!["select 1"; length].join(operator));
     check(&[(chain(" union all ", 500), "500"), (chain(" intersect all ", 4), "1"), (chain(" except all ", 60), "error: more than 50")])

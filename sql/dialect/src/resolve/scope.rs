@@ -140,6 +140,8 @@ pub(super) struct Level {
     pub window_calls: usize,
     /// The columns that subqueries read after grouping and outside aggregates. Each must be a group key.
     pub correlated: Vec<Rc<Column>>,
+    /// The rows on the left of `IN (query)` after grouping, in canonical form. Lowering moves their fields into the subquery.
+    pub searched_rows: Vec<Expr>,
 }
 
 impl Level {

@@ -79,7 +79,10 @@ impl Binder<'_> {
             return Err(ungrouped(&column.output.label));
         }
         let has_no_columns = keys.is_empty() && level.aggregates.is_empty();
-        Ok(has_no_columns || !merged.is_empty() || level.aggregates.iter().any(|aggregate| aggregate.is_in_subquery))
+        // Nor would it recognise a computed key in a row that moves into a subquery.
+        let is_computed = |key: &Expr| !self.is_local_column(key) && contains(key, |part| self.is_local_column(part));
+        let moves_key = level.searched_rows.iter().any(|row| contains(row, |part| keys.contains(part) && is_computed(part)));
+        Ok(has_no_columns || moves_key || !merged.is_empty() || level.aggregates.iter().any(|aggregate| aggregate.is_in_subquery))
     }
 
     pub(super) fn group_apart(&self, select: &mut Select, keys: &[Expr]) -> Result<()> {

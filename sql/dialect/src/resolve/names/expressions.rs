@@ -45,7 +45,12 @@ impl Binder<'_> {
                     self.has_renamed = true;
                 }
             }
-            Expr::InSubquery { expr: value, subquery, .. } => self.search(value, subquery)?,
+            Expr::InSubquery { expr: value, subquery, .. } => {
+                self.search(value, subquery)?;
+                if is_row(value) && self.level().clause.follows_grouping() {
+                    self.level_mut().searched_rows.push(nodes::canonical(value));
+                }
+            }
             Expr::AnyOp { left, right, .. } | Expr::AllOp { left, right, .. } if matches!(**right, Expr::Subquery(_)) => {
                 if let Expr::Subquery(query) = right.as_mut() {
                     self.search(left, query)?;
