@@ -127,3 +127,7 @@ select y from (values (-1), (3)) z(x), lateral (select t, 2 as y from (select gr
 select (k, k) in (select r.id, 1 from a r) from b full join b q using (k) group by k
 select k + 1 from b group by k + 1 having (k + 1, 1) in (select r.id, 1 from a r)
 select k + 1 from b group by k + 1 order by (k + 1, 1) in (select r.id, 1 from a r), 1
+
+-- An aggregate with FILTER over an aggregate that statistics can answer
+select count(distinct id), count(id), sum(distinct id) filter (where id = 1) from (select count(*) as id from (values (1), (2)) r(y) where y is null) w
+select count(*) filter (where n > 9) from (select count(*) as n from (values (1), (2)) r(y)) w

@@ -268,6 +268,15 @@ async fn a_row_before_in_may_hold_a_computed_group_key() {
 }
 
 #[tokio::test]
+async fn a_filtered_aggregate_does_not_take_the_result_of_an_inner_one() {
+    check_on_tables(&[
+        ("select count(*) filter (where n > 9) from (select count(*) as n from a) t", "0"),
+        ("select count(distinct n), count(n), sum(n) filter (where n = 1) from (select count(*) as n from a where false) t", "1|1|NULL"),
+    ])
+    .await;
+}
+
+#[tokio::test]
 async fn long_chains_of_set_operations_run_or_are_rejected() {
     let chain = |operator: &str, length: usize| format!("select count(*) from ({}) t", vec!["select 1"; length].join(operator));
     check(&[(chain(" union all ", 500), "500"), (chain(" intersect all ", 4), "1"), (chain(" except all ", 60), "error: more than 50")])

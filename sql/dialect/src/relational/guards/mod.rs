@@ -16,6 +16,7 @@ mod unions;
 
 use crate::parts::Parts;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_optimizer::aggregate_statistics::AggregateStatistics;
 use datafusion::physical_optimizer::filter_pushdown::FilterPushdown;
 pub(crate) use dependencies::mark_grouped;
 pub(super) use join_keys::spans_tables;
@@ -33,6 +34,8 @@ pub(super) fn install(parts: &mut Parts) {
     parts
         .removed_physical_rules
         .extend([FilterPushdown::new(), FilterPushdown::new_post_optimization()].map(|rule| rule.name().to_owned()));
+    // It replaces an aggregate that has a `FILTER` by the result of another aggregate below it. Tablets have no exact statistics anyway.
+    parts.removed_physical_rules.push(AggregateStatistics::new().name().to_owned());
     parts.physical_rules.push(Arc::new(properties::HideProperties));
     parts.final_physical_rules.push(Arc::new(sort_keys::RestoreSortKeys));
     // The first moves a limit below windows and computed sort keys. The second reads too few rows for one window over another.
