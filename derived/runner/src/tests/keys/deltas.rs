@@ -2,6 +2,7 @@
 
 use super::super::harness::{BEGIN, Event, World};
 use crate::api::{self, Repair, Verified, VerifyState};
+use crate::runner::Runner;
 use common::version::RangeSet;
 use protocol::catalog::MIN_DELTA_ROWS;
 use protocol::rpc::master::{Command, InputProgress};
@@ -77,32 +78,30 @@ async fn a_change_of_state_alone_gives_a_version_and_runs_no_reader() {
 }
 
 /// Writes events that no run of these tables sees, as a faulty delta would lose them.
-async fn put_unseen(world: &World, tables: &[&str], events: &[Event]) {
-    let names: Vec<_> = tables.iter().map(|table| format!("test.{table}")).collect();
-    for name in &names {
-        api::pause(&world.cluster, None, name, true).await.unwrap();
-    }
+async fn put_unseen(world: &mut World, tables: &[&str], events: &[Event]) {
+    // A pause is not enough: a runner could still act on the old cursors.
+    world.runner.take().unwrap().stop().await;
     world.put(events).await;
     let cursor = world.cluster.snapshot(&world.events).await.unwrap();
-    for name in &names {
-        let definition = world.cluster.catalog().definition(name).unwrap().clone();
+    for table in tables {
+        let definition = world.cluster.catalog().definition(&format!("test.{table}")).unwrap().clone();
         let inputs = vec![InputProgress { input: world.events.id, cursor: cursor.clone(), newly_dirty: RangeSet::empty(), late_rows: 0 }];
         let moved = Command::MoveCursors { table: definition.table, fingerprint: definition.fingerprint, inputs, version: None };
         world.cluster.submit(moved).await.unwrap();
-        api::pause(&world.cluster, None, name, false).await.unwrap();
     }
+    world.runner = Some(Runner::start(world.cluster.clone(), world.sql.clone(), "next".into()));
     world.fresh().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_table_that_contradicts_its_inputs_repairs_itself() {
-    let world = World::new().await;
+    let mut world = World::new().await;
     world.put(&events(0..4, |_| 0)).await;
     let (rows, distinct) = ("select id, n from raw.events", "select count(distinct n) as kinds from raw.events");
     let keyed = "refresh: incremental\nkey: {partition: [id], unique: [id]}";
     let tables = [("rows", "refresh: incremental", rows), ("keyed", keyed, rows), ("state", "refresh: incremental", distinct)];
     define(&world, &tables).await;
-    put_unseen(&world, &["rows", "keyed", "state"], &[event(1, 7)]).await;
+    put_unseen(&mut world, &["rows", "keyed", "state"], &[event(1, 7)]).await;
     world.delete(&[event(1, 7)]).await;
     for (table, _, sql) in tables {
         assert_right(&world, table, sql, "whole: repair: ").await;
@@ -115,11 +114,11 @@ async fn a_table_that_contradicts_its_inputs_repairs_itself() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_recomputation_finds_wrong_rows_that_match_their_checksums() {
-    let world = World::new().await;
+    let mut world = World::new().await;
     world.put(&events(0..9, |id| id % 3)).await;
     let ignoring = "inputs: {raw.events: {on_change: ignore}}";
     define(&world, &[("sums", "refresh: incremental", SUMS), ("ignoring", ignoring, SUMS)]).await;
-    put_unseen(&world, &["sums"], &[event(20, 5)]).await;
+    put_unseen(&mut world, &["sums"], &[event(20, 5)]).await;
     assert_eq!(api::verify(&world.cluster, "test.sums", Repair::No).await.unwrap().state, VerifyState::Sound);
     let found = recomputed(&world, "sums", Repair::Yes).await.unwrap();
     assert_eq!((found.state, found.error.as_deref()), (VerifyState::Altered, Some("rows differ from a recomputation of the SQL: 1")));
