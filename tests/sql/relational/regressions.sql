@@ -131,3 +131,18 @@ select k + 1 from b group by k + 1 order by (k + 1, 1) in (select r.id, 1 from a
 -- An aggregate with FILTER over an aggregate that statistics can answer
 select count(distinct id), count(id), sum(distinct id) filter (where id = 1) from (select count(*) as id from (values (1), (2)) r(y) where y is null) w
 select count(*) filter (where n > 9) from (select count(*) as n from (values (1), (2)) r(y)) w
+
+-- A RANGE frame beside its row, over null keys in several batches
+select id, count(*) over (order by null::bigint range between 2 preceding and 1 preceding) from (select id from a union all select id from b) u
+select id, sum(x) over (order by k desc range between 1 following and unbounded following) from a
+
+-- A window over a key that a filter makes constant
+select count(*) over (order by q.id desc nulls last) from (select coalesce(c.x, id) as id from c where c.t = c.t) q where 2 = q.id and id = q.id
+
+-- A key that ROLLUP or CUBE repeats
+select max(z.k) from a z join b using (id) group by cube (z.id, id)
+select k, x, grouping(k, x), count(*) from a group by rollup (k, x, a.k)
+
+-- A subquery that selects a cast of its correlated column
+select id from a where s in (select b.k::text from b where a.id = b.k)
+select id from c where n in (select b.k from b where c.id = b.k) or k > 3

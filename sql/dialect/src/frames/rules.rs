@@ -1,4 +1,4 @@
-//! The plan rules: one marks the frames that DataFusion would reject or round, and one hands marked calls to `function`.
+//! The plan rules: one marks the frames that DataFusion would reject, round or end early, and one hands marked calls to `function`.
 
 use super::frame::{Bound, Frame, Units};
 use super::{function, marker};
@@ -47,27 +47,28 @@ impl OptimizerRule for LowerFrames {
 }
 
 /// Rewrites the calls of a window operator, and keeps their names. `rewrite` returns whether it has changed one.
-fn rewrite_calls(plan: LogicalPlan, rewrite: fn(&mut WindowFunction, &DFSchema) -> Result<bool>) -> Result<Transformed<LogicalPlan>> {
+fn rewrite_calls(plan: LogicalPlan, rewrite: fn(&mut WindowFunction, &LogicalPlan) -> Result<bool>) -> Result<Transformed<LogicalPlan>> {
     let LogicalPlan::Window(window) = &plan else { return Ok(Transformed::no(plan)) };
-    let (schema, names) = (window.input.schema().clone(), NamePreserver::new(&plan));
+    let (input, names) = (window.input.clone(), NamePreserver::new(&plan));
     plan.map_expressions(|expr| {
         let name = names.save(&expr);
         let rewritten = expr.transform_up(|mut part| {
-            let changed = if let Expr::WindowFunction(call) = &mut part { rewrite(call, &schema)? } else { false };
+            let changed = if let Expr::WindowFunction(call) = &mut part { rewrite(call, input.as_ref())? } else { false };
             Ok(Transformed::new_transformed(part, changed))
         })?;
         Ok(rewritten.update_data(|expr| name.restore(expr)))
     })
 }
 
-fn mark(call: &mut WindowFunction, schema: &DFSchema) -> Result<bool> {
+fn mark(call: &mut WindowFunction, input: &LogicalPlan) -> Result<bool> {
+    let schema: &DFSchema = input.schema();
     let marked = marker::take(call)?;
     let is_shift = matches!(call.fun.name(), "lag" | "lead") && call.params.null_treatment != Some(NullTreatment::IgnoreNulls);
     let varies = |position: &Expr| {
         position.exists(|part| Ok(matches!(part, Expr::Column(_) | Expr::OuterReferenceColumn(..) | Expr::ScalarSubquery(_))))
     };
     let has_computed_position = (is_shift || call.fun.name() == "nth_value") && call.params.args.get(1).map_or(Ok(false), varies)?;
-    let mut is_needed = marked.is_some() || has_computed_position;
+    let mut is_needed = marked.is_some() || has_computed_position || can_miss_peers(call, input)?;
     let key = call.params.order_by.first().filter(|_| call.params.window_frame.units == WindowFrameUnits::Range);
     let key = key.map(|key| key.expr.get_type(schema)).transpose()?;
     let (frame, mut offsets) = marked.unwrap_or_else(|| described(call, key.as_ref()));
@@ -89,6 +90,27 @@ fn mark(call: &mut WindowFunction, schema: &DFSchema) -> Result<bool> {
         marker::put(call, frame, offsets);
     }
     Ok(is_needed || typed.is_none())
+}
+
+/// Whether DataFusion can end a frame before the peers in later batches have arrived.
+///
+/// It assumes that a `RANGE` frame that ends with `PRECEDING` holds no peers, but an offset does not move a null, an infinity or NaN.
+/// A frame that starts with `FOLLOWING` becomes such a frame if the window is reversed.
+pub(crate) fn can_miss_peers(call: &WindowFunction, input: &LogicalPlan) -> Result<bool> {
+    let frame = &call.params.window_frame;
+    let is_one_sided =
+        matches!(frame.end_bound, WindowFrameBound::Preceding(_)) || matches!(frame.start_bound, WindowFrameBound::Following(_));
+    let Some(key) = call.params.order_by.first().filter(|_| is_one_sided && frame.units == WindowFrameUnits::Range) else {
+        return Ok(false);
+    };
+    // Until subqueries are decorrelated, these can be null although their fields deny it.
+    let hides_null =
+        |expr: &Expr| expr.exists(|part| Ok(matches!(part, Expr::ScalarSubquery(_) | Expr::OuterReferenceColumn(..)))).unwrap_or(true);
+    let schema: &DFSchema = input.schema();
+    Ok(key.expr.nullable(schema)?
+        || key.expr.get_type(schema)?.is_floating()
+        || hides_null(&key.expr)
+        || input.exists(|node| Ok(node.expressions().iter().any(hides_null)))?)
 }
 
 /// The frame and the offsets of a call without a marker.

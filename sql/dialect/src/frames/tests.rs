@@ -32,6 +32,15 @@ async fn frames_exclude_rows_and_take_any_offset() {
 }
 
 #[tokio::test]
+async fn a_range_holds_the_null_and_infinite_peers_of_later_batches() {
+    let cases = ["null::bigint", "nullif(n, n)", "'Infinity'::float8 + n"].map(|key| {
+        let rows = format!("(select {key} as k from generate_series(1, 9000) g(n)) t");
+        (format!("select distinct count(*) over (order by k range between 2 preceding and 1 preceding) from {rows}"), "9000")
+    });
+    check(&cases).await;
+}
+
+#[tokio::test]
 async fn invalid_frames_are_errors() {
     check_sums([
         ("order by v rows -1 preceding", "error: negative"),

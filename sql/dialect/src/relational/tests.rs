@@ -277,6 +277,34 @@ async fn a_filtered_aggregate_does_not_take_the_result_of_an_inner_one() {
 }
 
 #[tokio::test]
+async fn rollup_and_cube_may_repeat_a_key() {
+    check_on_tables(&[
+        ("select k, count(*) from a where k < 3 group by rollup (k, a.k) order by 1, 2", "1|2;1|2;2|1;2|1;NULL|3"),
+        ("select count(*) from a where k = 1 group by cube (k, k)", "2;2;2;2"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn a_subquery_may_select_a_cast_of_its_correlated_column() {
+    check_on_tables(&[
+        ("select x from a where x::text in (select b.k::text from b where b.k = a.k) order by x", "1;3"),
+        ("select x from a where exists (select b.y::text from b where b.y = a.x) order by x", "1;2"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn unsupported_comparisons_of_a_row_with_a_subquery_name_an_alternative() {
+    check_on_tables(&[
+        ("select (k, 1) < all (select k, y from b) from a", "error: write EXISTS"),
+        ("select (k, 1) <> any (select k, y from b) from a", "error: write EXISTS"),
+        ("select (row_number() over (order by x), 1) in (select k, y from b) from a", "error: compute it in a subquery in FROM"),
+    ])
+    .await;
+}
+
+#[tokio::test]
 async fn long_chains_of_set_operations_run_or_are_rejected() {
     let chain = |operator: &str, length: usize| format!("select count(*) from ({}) t", vec!["select 1"; length].join(operator));
     check(&[(chain(" union all ", 500), "500"), (chain(" intersect all ", 4), "1"), (chain(" except all ", 60), "error: more than 50")])

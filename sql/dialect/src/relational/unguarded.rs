@@ -5,6 +5,7 @@
 use super::guards::spans_tables;
 use super::in_lists::has_list;
 use super::subqueries::{hides_null, is_misjoined_lateral, only_skips};
+use crate::frames::can_miss_peers;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, JoinType};
 use datafusion::logical_expr::utils::{find_aggregate_exprs, find_window_exprs, split_conjunction_owned};
@@ -12,7 +13,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
 
 type Test = fn(&LogicalPlan) -> bool;
 
-const CONSTRUCTS: [(Test, &str); 15] = [
+const CONSTRUCTS: [(Test, &str); 16] = [
     (has_constant_condition, "a condition on an aggregate that uses none of its results"),
     (has_mirrored_comparison, "a comparison with a constant that is written in both directions"),
     (relies_on_false_key, "a key of grouped rows that repeats after unnest or another grouping"),
@@ -21,6 +22,7 @@ const CONSTRUCTS: [(Test, &str); 15] = [
     (orders_by_padded_constant, "grouping or sorting by a constant from the nullable side of an outer join"),
     (orders_by_two_keys, "an order by the keys of two joined tables"),
     (limits_windows, "LIMIT over a window of groups or of another window"),
+    (misses_peers, "a RANGE frame that lies before or after its row, over nulls or floats"),
     (skips_sorted_rows, "OFFSET without LIMIT"),
     (swaps_union_columns, "a union whose inputs have the same names in another order"),
     (limits_union_by_constant, "ORDER BY a constant of a union's inputs, with LIMIT"),
@@ -166,6 +168,12 @@ fn orders_by_two_keys(node: &LogicalPlan) -> bool {
         .is_some_and(|first| is_leading(first) && columns.iter().any(|other| other.relation != first.relation && is_leading(other)))
 }
 
+fn misses_peers(node: &LogicalPlan) -> bool {
+    let LogicalPlan::Window(window) = node else { return false };
+    let is_affected = |call: &Expr| matches!(call, Expr::WindowFunction(call) if can_miss_peers(call, &window.input).unwrap_or(true));
+    find_window_exprs(&window.window_expr).iter().any(is_affected)
+}
+
 fn skips_sorted_rows(node: &LogicalPlan) -> bool {
     matches!(node, LogicalPlan::Limit(limit) if only_skips(limit))
 }
@@ -243,6 +251,7 @@ mod tests {
             "select count(*) over (partition by one) from a left join (select k, 1 as one from b) q on q.k = a.k",
             "select rank() over (order by q.value, r.value) from generate_series(1, 2) q(value), generate_series(1, 2) r(value)",
             "select x, count(*) over () from g order by x limit 2",
+            "select count(*) over (order by nullif(k, 1) range between 2 preceding and 1 preceding) from a",
             "select sum(x) from (select x from a order by k offset 1) q",
             "select k, y from b where false union all select distinct y, k from b",
             "select 2 as part, k from a union all select 1, y from b order by part, k limit 1",

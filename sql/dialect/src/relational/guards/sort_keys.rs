@@ -54,12 +54,18 @@ fn with_missing_keys(node: &Plan, input: &Plan, required: LexRequirement) -> Res
     }
     let present = match input.output_ordering() {
         Some(keys) => keys.to_vec(),
-        // A merge passes on no order but its own.
-        None if node.is::<SortPreservingMergeExec>() => Vec::new(),
+        // A merge passes on no order but its own, and unsorted rows have none to lose.
+        None if node.is::<SortPreservingMergeExec>() || !may_be_sorted(input) => Vec::new(),
         None => return Ok(None),
     };
     let Some(keys) = LexOrdering::new(present.into_iter().chain(required.into_iter().map(PhysicalSortExpr::from))) else { return Ok(None) };
     Ok(Some(Arc::new(SortExec::new(keys, Arc::clone(input)).with_preserve_partitioning(true))))
+}
+
+/// Whether the rows can have an order, even one that the plan no longer declares.
+fn may_be_sorted(node: &Plan) -> bool {
+    node.output_ordering().is_some()
+        || node.children().into_iter().zip(node.maintains_input_order()).any(|(input, keeps_order)| keeps_order && may_be_sorted(input))
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ pub(super) fn needs_join(expr: &Expr) -> bool {
 /// Whether a subquery is uncorrelated, or is correlated only in filters below projections and `DISTINCT`.
 pub(super) fn is_plain_filter(plan: &LogicalPlan) -> bool {
     let mut pulled_up: BTreeSet<Column> = BTreeSet::new();
+    let mut computed: HashSet<String> = HashSet::new();
     let mut node = plan;
     while !free_columns(node).is_empty() {
         if !subquery_exprs(node).is_empty() {
@@ -28,11 +29,17 @@ pub(super) fn is_plain_filter(plan: &LogicalPlan) -> bool {
         node = match node {
             LogicalPlan::Filter(filter) => {
                 let correlated = split_conjunction(&filter.predicate).into_iter().filter(|e| e.contains_outer());
-                pulled_up.extend(correlated.flat_map(|e| e.column_refs()).cloned());
+                let needed: Vec<Column> = correlated.flat_map(|e| e.column_refs()).cloned().collect();
+                // DataFusion adds these to each projection above, where a cast of a column has that column's name already.
+                if needed.iter().any(|column| computed.contains(&column.flat_name())) {
+                    return false;
+                }
+                pulled_up.extend(needed);
                 filter.input.as_ref()
             }
             LogicalPlan::Projection(projection) if !node.contains_outer_reference() => {
                 pulled_up.extend(projection.schema.columns());
+                computed.extend(projection.expr.iter().filter(|e| e.try_as_col().is_none()).map(|e| e.schema_name().to_string()));
                 projection.input.as_ref()
             }
             LogicalPlan::Distinct(Distinct::All(input)) => input.as_ref(),

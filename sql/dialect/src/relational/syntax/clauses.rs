@@ -5,6 +5,7 @@ use crate::grammar::sets_of;
 use crate::relational::multisets::{LEFT, RIGHT};
 use common::{Reason, Result};
 use datafusion::sql::sqlparser::ast::{Expr, GroupByExpr, LimitClause, Query, Select, SetExpr, SetOperator, SetQuantifier, Value};
+use std::collections::HashSet;
 
 pub(super) fn fetch_to_limit(query: &mut Query) -> Result<()> {
     let Some(fetch) = query.fetch.take() else { return Ok(()) };
@@ -23,17 +24,21 @@ pub(super) fn fetch_to_limit(query: &mut Query) -> Result<()> {
     Ok(())
 }
 
-/// Expands column lists in `GROUP BY`, `ROLLUP` and `CUBE`.
+/// Expands column lists in `GROUP BY`, `ROLLUP` and `CUBE`, and a `ROLLUP` or `CUBE` that repeats a key.
 pub(super) fn grouping_sets(select: &mut Select) -> Result<()> {
     let GroupByExpr::Expressions(keys, _) = &mut select.group_by else { return Ok(()) };
     if keys.is_empty() {
         return Ok(());
     }
-    let has_lists = |elements: &[Vec<Expr>]| elements.iter().any(|element| element.len() != 1);
+    // The planner takes only single expressions there, and none twice.
+    let needs_sets = |elements: &[Vec<Expr>]| {
+        let mut seen = HashSet::new();
+        elements.iter().any(|element| element.len() != 1 || !seen.insert(element))
+    };
     for key in std::mem::take(keys) {
         match key {
             Expr::Tuple(columns) => keys.extend(columns),
-            Expr::Rollup(ref lists) | Expr::Cube(ref lists) if has_lists(lists) => keys.push(Expr::GroupingSets(sets_of(&key)?)),
+            Expr::Rollup(ref lists) | Expr::Cube(ref lists) if needs_sets(lists) => keys.push(Expr::GroupingSets(sets_of(&key)?)),
             other => keys.push(other),
         }
     }

@@ -46,7 +46,12 @@ impl Binder<'_> {
                 }
             }
             Expr::InSubquery { expr: value, subquery, .. } => {
+                let windows = self.level().window_calls;
                 self.search(value, subquery)?;
+                if is_row(value) && self.level().window_calls > windows {
+                    return Err(Reason::FeatureNotSupported
+                        .error("a window function in a row before IN (SELECT …) is not supported: compute it in a subquery in FROM"));
+                }
                 if is_row(value) && self.level().clause.follows_grouping() {
                     self.level_mut().searched_rows.push(nodes::canonical(value));
                 }
@@ -54,6 +59,11 @@ impl Binder<'_> {
             Expr::AnyOp { left, right, .. } | Expr::AllOp { left, right, .. } if matches!(**right, Expr::Subquery(_)) => {
                 if let Expr::Subquery(query) = right.as_mut() {
                     self.search(left, query)?;
+                }
+                if is_row(left) {
+                    return Err(Reason::FeatureNotSupported.error(
+                        "a row is compared with a subquery only by = ANY and <> ALL: write EXISTS, and compare the rows in its WHERE",
+                    ));
                 }
             }
             Expr::BinaryOp { left, op, right } if is_row(left) && matches!(unnested(right), Expr::Subquery(_)) => {
