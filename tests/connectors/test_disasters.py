@@ -9,6 +9,7 @@ from datetime import datetime
 
 import pytest
 from harness.processes import Process, wait_until_ready
+from harness.rest import wait_for
 from kit import sources
 from kit.daemon import certificates
 from kit.parquet_stores import ACCESS_KEY, BUCKET, SECRET_KEY, Minio
@@ -129,10 +130,20 @@ def test_a_source_is_paused_after_a_restore_and_then_gets_what_it_missed(binary,
         # The replication slot moves past the backup.
         db.sql("insert into t values (2)")
         source.catch_up()
+    slots = "select slot_name from pg_replication_slots where database = current_database()"
+    [old_slot] = [row["slot_name"] for row in db.sql(slots)]
     with backups.restored(binary, tmp_path / "new", repository) as new:
         source = sources.Connector(new, db.name)
         new.cli("admin", "resume")
         assert source.status()["state"] == "paused" and rows(new, f"select id from {db.name}.t") == [[1]]
+        source.wait_until("the old slot's name", lambda status: old_slot in (status["detail"] or ""))
         new.cli("source", "resume", db.name)
         source.wait_for_state("streaming")
         assert source.rows("t") == [{"id": 1}, {"id": 2}]
+        # The old cluster may return, so its slot stays until an operator runs the warning's statements.
+        [warning] = source.status()["warnings"]
+        assert old_slot in warning and len(db.sql(slots)) == 2
+        db.sql(warning.partition(", run ")[2])
+        source.wait_until("no warning", lambda status: not status["warnings"])
+        new.cli("source", "remove", db.name)
+        wait_for("the cleanup", lambda: not db.sql(slots) and not db.sql("select from pg_publication"))

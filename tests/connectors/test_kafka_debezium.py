@@ -11,6 +11,7 @@ from confluent_kafka.schema_registry.avro import AvroSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 from harness.rest import wait_for
 from kit.debezium import Debezium
+from kit.kafka_server import Topic
 from kit.kafka_sources import BY_OFFSET, capture, discover, pause, resume
 from kit.sources import DEADLINE_SECONDS, Connector, deploy, query
 from kit.workload import SEED
@@ -155,6 +156,10 @@ def test_a_real_connector_gives_the_same_table_as_the_database(stele, kafka, ups
         large = {"producer.override.max.request.size": 8 << 20, "topic.creation.default.max.message.bytes": 8 << 20}
         with Debezium(tmp_path, kafka, db, {"typed": large, "plain": plain | large}):
             wait_for("the topics", lambda: {"typed.public.items", "plain.public.items"} <= set(kafka.admin.list_topics().topics), DEADLINE_SECONDS)
+            # A topic exists before its first message, from which discovery takes the key.
+            first = Topic(kafka, "typed.public.items")
+            first.wait_for_partitions(1)
+            wait_for("the first message", first.read, DEADLINE_SECONDS)
             stele.cli("source", "discover", f"{kafka.url}?envelope=debezium", "--name=typed", "--tables=typed.*", cwd=tmp_path)
             stele.cli("derived", "apply", cwd=tmp_path)
             types = {"n": "int64", "price": "decimal(12, 2)", "amount": "decimal(38, 9)", "at": "timestamp", "zoned": "timestamp", "day": "date"}

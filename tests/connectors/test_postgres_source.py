@@ -178,7 +178,8 @@ def test_setup_checks_name_what_is_missing_and_publish_nothing(stele, db):
         ("REPLICATION", f"alter user {user} replication"),
         ("GRANT SELECT", f"grant select on t to {user}"),
         ("REPLICA IDENTITY FULL", "delete from t; alter table t replica identity full"),
-        ("publication Mine", 'create publication "Mine" for table t'),
+        ("publication Mine does not exist", 'create publication "Mine"'),
+        ("publication Mine does not have all changes", 'alter publication "Mine" add table t'),
     ]:
         source.wait_until(problem, lambda status, problem=problem: problem in (status["error"] or ""))
         db.sql(remedy)

@@ -186,3 +186,47 @@ def test_a_private_column_does_not_escape_by_taking_another_name(stele, db, hash
     assert query(stele.rest, f"select id, w from {db.name}.t") == [{"id": 1, "w": "public"}]
     assert protect("w", "v").rows("t", "id, v") == db.sql("select id, v from t")
     assert "PRIVATE" not in str(source.rows("t"))
+
+
+TAKE, GIVE_BACK = "alter table t rename w to x; alter table t rename v to w", "alter table t rename w to v; alter table t rename x to w"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "rule", [{"exclude": ["v"]}, {"columns": {"v": {"hash": True}}}, {"columns": {"v": {"type": "string", "tags": ["personal"]}}}]
+)
+def test_a_private_column_does_not_escape_by_a_rename_that_is_undone(stele, db, rule):
+    db.sql("create table t (id int primary key, v text, w text); insert into t values (1, 'PRIVATE', 'public')")
+    source = deploy(stele, db.name, db.url, [TABLE | rule], hash_key=secret(stele, "key", "k"))
+    source.catch_up()
+    db.sql(f"{TAKE}; update t set id = 2; {GIVE_BACK}")
+    assert source.rows("t", "id, w") == [{"id": 2, "w": "public"}]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ("alter table t rename v to x", "alter table t rename x to v"),
+        ("alter table t rename w to x", "alter table t rename x to w"),
+        (SWAP, SWAP),
+        ("alter table t add x text; update t set x = 'new'", "alter table t rename x to y"),
+    ],
+)
+def test_rows_that_were_logged_under_other_column_names_keep_their_values(stele, db, before, after):
+    db.sql("create table t (id int primary key, v text, w text); insert into t values (1, 'a', 'b')")
+    source = deploy(stele, db.name, db.url, [TABLE])
+    source.catch_up()
+    db.sql(f"{before}; update t set id = 2; {after}")
+    wait_for("equal rows", lambda: source.rows("t") == db.sql("select * from t"))
+
+
+@pytest.mark.long
+def test_an_erased_row_does_not_return_while_its_subject_has_another_name(stele, db):
+    db.sql("create table t (id int primary key, who text); insert into t values (1, 'ann'), (2, 'bob')")
+    source = deploy(stele, db.name, db.url, [TABLE | {"columns": {"who": "string"}, "subject": {"column": "who", "kind": db.name}}])
+    source.catch_up()
+    stele.rest.post("/v1/privacy/erasures", {"subjects": ["ann"], "kind": db.name})
+    wait_for("the erasure", lambda: len(source.rows("t")) == 1)
+    db.sql("alter table t rename who to x; update t set id = id + 2; alter table t rename x to who")
+    assert source.rows("t") == [{"id": 4, "who": "bob"}]

@@ -185,9 +185,12 @@ def test_the_retained_log_is_shown_and_bounded_while_the_source_is_paused(stele,
     wait_for("the overview", lambda: "retained_log" in attention(stele))
     write_log(36)
     wait_for("the slot to go", lambda: not db.sql("select 1 from pg_replication_slots where database = current_database()"))
+    wait_for("the note", lambda: "slot was dropped for max_retained_log" in stele.cli("source", "list"))
+    wait_for("the pending copy", lambda: "keep their old rows" in str(attention(stele)["released_log"]))
     db.sql("update a set n = 2")
     source.request("resume")
     assert source.rows("a") == [{"id": 1, "n": 2}]
+    assert "keep their old rows" not in str(attention(stele).get("released_log"))
     assert source.wait_until("a measurement", lambda status: status.get("retained_log"))["retained_log"]["releases"] == 1
 
 

@@ -74,8 +74,15 @@ pub async fn run(kind: ConnectorKind, command: OperateCommand) -> Result<()> {
         OperateCommand::Remove { connector, force } => (connector, None, Some(("force", force.to_string()))),
     };
     let (client, path): (_, Vec<_>) = (url.client()?, ["connectors", kind.name(), &name].into_iter().chain(action).collect());
+    // The status goes with the connector, and may name what stays in the other database.
+    let last = if action.is_none() { fetch(&client, kind, Some(&name)).await.unwrap_or_default() } else { Vec::new() };
     client.done(client.request(if action.is_some() { Method::POST } else { Method::DELETE }, &path).query(parameter.as_slice())).await?;
     println!("{name}: {} requested", action.unwrap_or("removal"));
+    for status in &last {
+        for remark in status.detail.iter().filter(|_| status.state == ConnectorState::Paused).chain(&status.warnings) {
+            eprintln!("last status of {name}: {}", print::escape(remark));
+        }
+    }
     Ok(())
 }
 

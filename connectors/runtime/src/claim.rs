@@ -6,7 +6,7 @@ use cluster_client::Cluster;
 use common::{Error, ErrorKind, Result};
 use parking_lot::Mutex;
 use protocol::catalog::{Catalog, RecordWrite};
-use protocol::connectors::{CLAIM_TTL, ClaimRecord, ConnectorId, Report};
+use protocol::connectors::{CLAIM_TTL, ClaimRecord, ConnectorId, ConnectorState, Control, Report};
 use protocol::rpc::master::Command;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -35,7 +35,7 @@ impl Claim {
     pub(crate) async fn acquire(cluster: &Arc<Cluster>, id: &ConnectorId, worker: &str) -> Self {
         let (mut seen, mut since) = (0, Instant::now());
         loop {
-            let (version, old) = stored(&cluster.catalog(), id);
+            let (version, old) = inherited(&cluster.catalog(), id);
             if version != seen {
                 (seen, since) = (version, Instant::now());
             }
@@ -134,6 +134,16 @@ impl Claim {
 
 fn stored(catalog: &Catalog, id: &ConnectorId) -> (u64, ClaimRecord) {
     catalog.record(&id.claim_key()).map(|record| (record.version, record.parse().unwrap_or_default())).unwrap_or_default()
+}
+
+/// The claim that a new holder continues. A connector that was paused without a holder, as by a restore, must not show as starting.
+fn inherited(catalog: &Catalog, id: &ConnectorId) -> (u64, ClaimRecord) {
+    let (version, mut record) = stored(catalog, id);
+    if Control::of(catalog, id).paused {
+        record.report.enter(ConnectorState::Paused);
+        record.report.revision = id.revision(catalog);
+    }
+    (version, record)
 }
 
 /// An epoch above `last`. It follows the clock, so that it also exceeds the epochs of deleted or restored records.

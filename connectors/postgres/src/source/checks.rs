@@ -2,9 +2,11 @@
 
 use super::catalog::Reading;
 use super::server::Server;
+use super::slot;
 use super::table::{Generated, Node, Table};
 use crate::connect::failure;
 use connector_api::{Failure, Finding, Result};
+use postgres_protocol::escape::escape_identifier;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +41,7 @@ pub(super) async fn run(server: &Server) -> Result<Vec<Finding>> {
     for (index, table) in suitable(server, &readings).into_iter().enumerate() {
         findings.extend(table.err().map(|failure| Finding::Table(index, failure.message)));
     }
-    findings.extend(warnings(&readings).into_iter().map(Finding::Warning));
+    findings.extend(warnings(server, &readings).await?.into_iter().map(Finding::Warning));
     Ok(findings)
 }
 
@@ -83,7 +85,7 @@ pub(super) fn suitable_one(server: &Server, index: usize, reading: &Reading) -> 
         let name = &server.config.tables[index].name;
         return Err(Failure::incompatible(format!("table '{name}' does not exist: `stele source discover` lists the tables")));
     };
-    match obstacle(table).or_else(|| publication_obstacle(server, table)) {
+    match obstacle(table).or_else(|| publication_obstacle(server, table, reading.publication.is_some())) {
         Some(obstacle) => Err(Failure::transient(obstacle)),
         None => Ok(table.clone()),
     }
@@ -129,10 +131,16 @@ pub(super) fn identity_obstacle(table: &Table) -> Option<String> {
     ))
 }
 
-fn publication_obstacle(server: &Server, table: &Table) -> Option<String> {
+fn publication_obstacle(server: &Server, table: &Table, exists: bool) -> Option<String> {
     let (name, publication) = (&table.quoted, &server.catalog.publication);
     if table.member.is_some() {
         None
+    } else if !server.catalog.owns_publication && !exists {
+        Some(format!(
+            "the publication {publication} does not exist in this database: correct the option `publication`, \
+             or run CREATE PUBLICATION {} FOR TABLE {name} WITH (publish_via_partition_root)",
+            escape_identifier(publication)
+        ))
     } else if !server.catalog.owns_publication {
         Some(format!(
             "the publication {publication} does not have all changes of {name}: add the table without a row filter or a column list, \
@@ -146,8 +154,8 @@ fn publication_obstacle(server: &Server, table: &Table) -> Option<String> {
     }
 }
 
-pub(super) fn warnings(readings: &[Reading]) -> Vec<String> {
-    let mut warnings = Vec::new();
+pub(super) async fn warnings(server: &Server, readings: &[Reading]) -> Result<Vec<String>> {
+    let mut warnings = slot::leftovers(server).await?;
     for table in readings.iter().filter_map(|reading| reading.table.as_ref()) {
         let name = &table.quoted;
         for column in table.columns.iter().filter(|column| !column.is_captured) {
@@ -159,5 +167,5 @@ pub(super) fn warnings(readings: &[Reading]) -> Vec<String> {
             warnings.push(format!("tables inherit from {name}, and their rows are not captured with it: list them too"));
         }
     }
-    warnings
+    Ok(warnings)
 }

@@ -1,5 +1,6 @@
 //! Turns the `pgoutput` messages of one table into events.
 
+use super::alignment::MISALIGNED;
 use super::encoding::Encoding;
 use super::pgoutput::{Column, Field, RowChange};
 use super::server::Server;
@@ -17,6 +18,10 @@ pub(super) struct TableDecoder {
     layout: Layout,
     /// Generated columns, which the stream may have although they are not captured.
     hidden: Vec<String>,
+    /// All columns of the table when the stream began.
+    order: Vec<String>,
+    /// Whether the stream has them in that order. Only this shows a swap with a hidden column.
+    is_in_order: bool,
     /// For each field of a row, its type if it is in the layout.
     fields: Vec<Option<BaseType>>,
     /// A new layout is sent with its first change, so that the runtime sees none from before the snapshot.
@@ -29,7 +34,19 @@ impl TableDecoder {
     pub fn new(index: usize, table: &Table, layout: Layout, copied_at: Option<PgLsn>, encoding: Encoding) -> Self {
         let hidden = table.columns.iter().filter(|column| !column.is_captured).map(|column| column.name.clone());
         let hidden = hidden.filter(|name| layout.columns.iter().all(|column| column.name != *name)).collect();
-        Self { index, copied_at, encoding, layout, hidden, fields: Vec::new(), is_layout_sent: true, logs_key: true }
+        let order = table.columns.iter().map(|column| column.name.clone()).collect();
+        Self {
+            index,
+            copied_at,
+            encoding,
+            layout,
+            hidden,
+            order,
+            is_in_order: true,
+            fields: Vec::new(),
+            is_layout_sent: true,
+            logs_key: true,
+        }
     }
 
     /// Whether the table's snapshot lacks the transaction with this commit record.
@@ -41,6 +58,9 @@ impl TableDecoder {
         let declared: Vec<_> = columns.iter().map(|column| column.declared).collect();
         let bases = server.catalog.base_types(&server.client, &declared).await?;
         self.logs_key = self.has_key(&identity(columns, self.encoding));
+        let place = |column: &Column<'_>| self.order.iter().position(|name| *name == self.encoding.lossy(column.name));
+        let is_in_order = columns.iter().filter_map(place).is_sorted();
+        self.is_in_order = is_in_order;
         (self.fields, self.layout.columns) = (Vec::new(), Vec::new());
         for (column, base) in columns.iter().zip(bases) {
             let name = self.encoding.lossy(column.name).into_owned();
@@ -51,6 +71,11 @@ impl TableDecoder {
         // Even the same names and types can be those of other columns.
         self.is_layout_sent = false;
         Ok(())
+    }
+
+    /// The announced column names, until the first change that has them is sent.
+    pub fn new_names(&self) -> Option<Vec<String>> {
+        (!self.is_layout_sent).then(|| self.layout.columns.iter().map(|column| column.name.clone()).collect())
     }
 
     /// Whether a replica identity with these columns has the key.
@@ -66,6 +91,9 @@ impl TableDecoder {
         observed: &mut Observed,
         events: &mut EventSender,
     ) -> Result<(), &'static str> {
+        if !self.is_in_order {
+            return Err(MISALIGNED);
+        }
         if !std::mem::replace(&mut self.is_layout_sent, true) {
             events.send(Event::Layout(self.index, Box::new(self.layout.clone()))).await;
         }

@@ -45,7 +45,7 @@ impl Source for Server {
     }
 
     async fn warnings(&self) -> Result<Option<Vec<String>>> {
-        Ok(Some(checks::warnings(&self.read_all(MAX_WARNING_AGE).await?)))
+        Ok(Some(checks::warnings(self, &self.read_all(MAX_WARNING_AGE).await?).await?))
     }
 
     /// It also withdraws a table whose DDL has made Stele's publication forbid its updates.
@@ -85,6 +85,9 @@ impl Source for Server {
 
     async fn teardown(&self) -> Result<()> {
         slot::drop_all(self).await?;
+        for leftover in slot::leftovers(self).await? {
+            tracing::warn!("{leftover}");
+        }
         publication::remove(self, &self.session().await?).await
     }
 }

@@ -9,7 +9,9 @@
 //!   transactions, and `decoder` makes events.
 //! - `position` is a place in the WAL, and `replay` verifies that the server still has that WAL.
 //! - `origin` records what was copied. `watch` compares it with the catalog, and `evidence` settles doubts.
+//! - `alignment` compares the column names of the stream with those of the catalog.
 
+mod alignment;
 mod catalog;
 mod checks;
 mod copy;

@@ -75,6 +75,13 @@ impl Origin {
         serde_json::json!(self).to_string()
     }
 
+    /// The names of the captured columns, in the table's order.
+    pub fn column_names(&self) -> Vec<&str> {
+        let mut columns: Vec<_> = self.columns.iter().map(|(name, column)| (column.0, name.as_str())).collect();
+        columns.sort_unstable();
+        columns.into_iter().map(|(_, name)| name).collect()
+    }
+
     /// Fails with the reason for a new copy. `is_truncated` says whether the stream has truncated the table since the last comparison.
     pub fn compare<'a>(&self, table: &'a Table, excluded: &[String], is_truncated: bool) -> Result<Doubts<'a>, String> {
         if table.oid != self.table {

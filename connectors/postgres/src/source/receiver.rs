@@ -130,6 +130,9 @@ impl<'a> Receiver<'a> {
             }
             return Ok(());
         }
+        if let Some(names) = decoder.new_names() {
+            self.watch.name_columns(decoder.index, names, events).await;
+        }
         let Some(observed) = self.watch.change(decoder.index) else { return Ok(()) };
         let outcome = match partition {
             Some((_, identity)) if !decoder.has_key(&identity) => Err("the replica identity of a partition did not have its key"),

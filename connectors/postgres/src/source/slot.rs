@@ -15,6 +15,13 @@ const RELEASE_POLLS: usize = 100;
 /// The slots of the source `$1`. The name of a temporary one has seven more digits, which makes at most 63 bytes.
 const OWN_SLOTS: &str =
     "pg_replication_slots where (slot_name = $1::text or temporary and slot_name ~ ('^' || $1::text || '_[0-9a-f]{7}$'))";
+/// The idle slots that other clusters have for a source of the same name as `$1`, and whether each has a publication of its own.
+/// The last eight digits of a source's ID stand for its cluster.
+const LEFTOVERS: &str = "
+    select slot_name::text, exists (select from pg_publication where pubname = slot_name) from pg_replication_slots
+    where database = current_database() and not active and slot_name <> $1::text
+        and $1::text ~ '_[0-9a-f]{8}$' and slot_name ~ ('^' || left($1::text, -8) || '[0-9a-f]{8}$')
+    order by 1";
 const STARTED: &str = "(extract(epoch from pg_postmaster_start_time()) * 1000000)::int8";
 /// The lock that the process `$1` waits for, and a process that holds it.
 const BLOCKER: &str = "
@@ -83,6 +90,20 @@ pub(super) async fn drop_all(server: &Server) -> Result<()> {
     release(server).await?;
     let drop_slot = "select pg_drop_replication_slot(slot_name) from pg_replication_slots where slot_name = $1::text";
     server.client.execute(drop_slot, &[&server.config.id]).await.map(drop).map_err(failure)
+}
+
+/// Warnings about the slots that a restore has left behind. They are never dropped, because their cluster may only be paused or down.
+pub(super) async fn leftovers(server: &Server) -> Result<Vec<String>> {
+    let rows = server.client.query(LEFTOVERS, &[&server.config.id]).await.map_err(failure)?;
+    Ok(rows.iter().map(|row| leftover_warning(row.get(0), row.get(1))).collect())
+}
+
+fn leftover_warning(slot: &str, has_publication: bool) -> String {
+    let publication = if has_publication { format!("; DROP PUBLICATION {slot}") } else { String::new() };
+    format!(
+        "the idle replication slot {slot} retains WAL for this source in another cluster, as after a restore: \
+         if that cluster is gone, run SELECT pg_drop_replication_slot('{slot}'){publication}"
+    )
 }
 
 /// Whether the slot's process is decoding. It can do so for long without sending or answering anything.

@@ -4,6 +4,7 @@
 //! stream announces a table again after DDL on it, but not after DDL on a partition or a type. Tables that have those are therefore
 //! compared for every transaction. One reading serves all transactions that it sees. Idle tables are compared every few seconds.
 
+use super::alignment::{self, MISALIGNED};
 use super::catalog::Reading;
 use super::evidence::{self, Verdict};
 use super::origin::Origin;
@@ -35,6 +36,8 @@ pub(super) struct Observed {
     pub partitions: BTreeMap<u32, u64>,
     /// The labels of each enum. One that was added and renamed between two readings shows only here.
     pub labels: BTreeMap<u32, BTreeSet<String>>,
+    /// The column names that changes were logged with. A rename that was undone between two readings shows only here.
+    names: BTreeSet<Vec<String>>,
 }
 
 struct Watched {
@@ -54,8 +57,16 @@ impl Watched {
     }
 
     /// Applies what the stream has shown, which the matched description must be new enough for.
-    fn absorb(&mut self) -> Result<(), String> {
-        let Observed { partitions, labels, .. } = std::mem::take(&mut self.observed);
+    fn absorb(&mut self, excluded: &[String]) -> Result<(), String> {
+        let Observed { partitions, labels, names, .. } = std::mem::take(&mut self.observed);
+        for logged in &names {
+            let columns = self.matched.as_ref().map(|(table, _)| table.columns.as_slice()).unwrap_or_default();
+            let is_hidden = |name: &str| columns.iter().any(|column| !column.is_captured && column.name == name);
+            let logged: Vec<&str> = logged.iter().map(String::as_str).filter(|name| !is_hidden(name)).collect();
+            if !alignment::is_earlier(&logged, &self.origin.column_names(), excluded) {
+                return Err(MISALIGNED.into());
+            }
+        }
         for (partition, commit) in partitions {
             self.is_stored &= self.origin.has_rows(partition);
             self.origin.fill(partition, commit)?;
@@ -95,6 +106,19 @@ impl<'a> Watch<'a> {
     pub fn announce(&mut self, index: usize) {
         if let Some(table) = self.tables.get_mut(&index) {
             table.observed.is_announced = true;
+        }
+    }
+
+    /// Takes the column names of the next changes. The origin can be older or newer than those, so the commit checks them again.
+    ///
+    /// A plain rename gives the table up at once, so that no private value is written under another column's rules.
+    pub async fn name_columns(&mut self, index: usize, names: Vec<String>, events: &mut EventSender) {
+        let Some(table) = self.tables.get_mut(&index) else { return };
+        let (logged, known): (Vec<&str>, _) = (names.iter().map(String::as_str).collect(), table.origin.column_names());
+        if alignment::is_later(&logged, &known) || alignment::is_earlier(&logged, &known, &self.server.config.tables[index].excluded) {
+            table.observed.names.insert(names);
+        } else {
+            self.give_up(index, MISALIGNED, events).await;
         }
     }
 
@@ -141,7 +165,8 @@ impl<'a> Watch<'a> {
             }
         }
         for index in changed {
-            match self.tables.get_mut(&index).map(Watched::absorb) {
+            let excluded = &self.server.config.tables[index].excluded;
+            match self.tables.get_mut(&index).map(|table| table.absorb(excluded)) {
                 Some(Err(reason)) => self.give_up(index, &reason, events).await,
                 _ => self.store(index, events).await,
             }

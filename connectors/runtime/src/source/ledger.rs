@@ -71,6 +71,7 @@ impl<'a> Ledger<'a> {
     /// Makes the next attempt copy all tables.
     pub async fn forget_position(context: &Context) -> Result<()> {
         let claim = &context.claim;
+        claim.report(|report| report.position = None);
         Ok(claim.commit(vec![claim.put(POSITION, &None::<Position>)?]).await?)
     }
 

@@ -127,11 +127,13 @@ impl Worker for SourceWorker {
         if Ledger::has_drifted(context).await? {
             Ledger::recover(context).await?;
         }
+        retention::report_release(context);
         if retention::is_due(context) {
             let source = within(retention::MEASURE_TIMEOUT, self.connect(context, &[])).await?;
             if retention::measure(context, source.as_ref()).await.is_err() {
                 retention::give_up_position(context, source.as_ref()).await?;
             }
+            retention::report_paused(context, source.as_ref()).await?;
         }
         Ok(())
     }

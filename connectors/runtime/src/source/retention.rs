@@ -4,6 +4,7 @@ use super::ledger::Ledger;
 use super::session::CALL_TIMEOUT;
 use crate::worker::{Context, within};
 use connector_api::{Failure, Health, Result, Source};
+use protocol::connectors::Report;
 use protocol::connectors::source::SourceSettings;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use std::time::Duration;
 const PAUSED_INTERVAL: Duration = Duration::from_secs(10);
 /// A measurement must not delay an attempt, or the erasures of a paused source.
 pub(super) const MEASURE_TIMEOUT: Duration = Duration::from_secs(5);
+const RELEASED: &str = "its replication slot was dropped for max_retained_log: all tables are copied again when it resumes";
 
 /// Whether a paused source should connect and measure. A database that has reported no retained log is left alone.
 pub(super) fn is_due(context: &Context) -> bool {
@@ -43,6 +45,29 @@ pub(super) async fn give_up_position(context: &Context, source: &dyn Source) -> 
         context.claim.report(|report| (report.retained_log, report.log_releases) = (Some(0), report.log_releases + 1));
     }
     Ok(())
+}
+
+/// Shows that a paused source has lost its log, even if the database cannot be reached.
+pub(super) fn report_release(context: &Context) {
+    context.claim.report(|report| report.detail = report.detail.take().or_else(|| release_note(report)));
+}
+
+/// Shows what became of a paused source's log, and the new warnings of a database that keeps one, such as a slot from before a restore.
+pub(super) async fn report_paused(context: &Context, source: &dyn Source) -> Result<()> {
+    if context.claim.report(|report| report.retained_log.is_none()) {
+        return Ok(());
+    }
+    let warnings = within(MEASURE_TIMEOUT, source.warnings()).await?.unwrap_or_default();
+    context.claim.report(|report| {
+        let new = warnings.into_iter().filter(|warning| !report.warnings.contains(warning));
+        let detail = release_note(report).into_iter().chain(new).reduce(|a, b| format!("{a}; {b}"));
+        report.detail = detail;
+    });
+    Ok(())
+}
+
+fn release_note(report: &Report) -> Option<String> {
+    (report.log_releases > 0 && report.position.is_none() && report.retained_log == Some(0)).then(|| RELEASED.to_owned())
 }
 
 fn excess(context: &Context) -> Option<u64> {

@@ -63,7 +63,9 @@ fn retained_log(status: &ConnectorStatus) -> Option<Attention> {
         return Some(Attention::new(Warning, Connectors, "retained_log", &format!("The source {name}: {warning}."), &advice));
     }
     (log.releases > 0).then(|| {
-        let message = format!("The source {name} has exceeded max_retained_log, and copied its tables again: {} in total.", log.releases);
+        let pending = if status.position.is_none() { " Its tables keep their old rows until it runs and copies them." } else { "" };
+        let message =
+            format!("The source {name} has exceeded max_retained_log, and lost its replication slot: {} in total.{pending}", log.releases);
         Attention::new(Info, Connectors, "released_log", &message, "If this repeats, raise the limit above the log of one copy.")
     })
 }
