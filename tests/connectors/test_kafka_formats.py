@@ -278,3 +278,49 @@ def test_headers_become_columns_only_if_the_file_names_them(stele, kafka):
     source = capture(stele, topic, BY_KEY | {"columns": named | {"_headers": "json"}, "exclude": ["_headers.auth"]})
     assert source.rows("t", '"try", trace', "id") == expected
     assert [sorted(row["_headers"]) for row in source.rows("t", "_headers", "id")] == [["none", "trace.id", "try"], []]
+
+
+def test_older_messages_follow_a_later_alias(stele, kafka, registry):
+    topic, renamed = kafka.create_topic(), record(mail="string", pan="string")
+    for field, alias in zip(renamed["fields"], ["email", "card"], strict=True):
+        field["aliases"] = [alias]
+    row = {"email": "a", "mail": "b", "card": "PRIVATE", "pan": "PRIVATE"}
+    # The last version has no aliases.
+    versions = [record(email="string", card="string"), renamed, record(mail="string", pan="string")]
+    topic.send(*[(None, avro(registry, topic, schema, row)) for schema in versions])
+    source = capture(stele, topic, BY_OFFSET | {"columns": {"mail": "string"}, "exclude": ["pan"]}, connection(kafka, registry))
+    assert source.rows("t", "mail, _rest") == [{"mail": mail, "_rest": {}} for mail in "abb"]
+    text = stele.cli("source", "discover", kafka.url, f"--tables={topic.name}", f"--schema-registry={registry.url}", "--out=-")
+    assert "pan: string" in text and "card" not in text, text
+
+
+@pytest.mark.parametrize("kind", ["AVRO", "PROTOBUF"])
+def test_strings_and_bytes_are_promoted_to_each_other(stele, kafka, registry, kind):
+    topic = kafka.create_topic()
+    for s, b, text in [("string", "bytes", b"abcd"), ("bytes", "string", b"abcd"), ("bytes", "string", b"abc\xff")]:
+        if kind == "AVRO":
+            schema, body = json.dumps(record(s=s, b=b)), b"\x08" + text + b"\x08abcd"
+        else:
+            schema, body = f'syntax = "proto3"; message R {{ {s} s = 1; {b} b = 2; }}', b"\0\x0a\4" + text + b"\x12\4abcd"
+        topic.send((None, b"\0" + registry.add("promoted", {"schema": schema, "schemaType": kind}).to_bytes(4, "big") + body))
+    source = capture(stele, topic, BY_OFFSET | {"columns": {"s": "string", "b": "bytes"}}, connection(kafka, registry))
+    assert source.rows("t", "s, b") == [{"s": "abcd", "b": "YWJjZA=="}] * 2
+    assert ["not UTF-8" in letter["reason"] for letter in source.dead_letters()] == [True]
+
+
+def test_the_order_of_a_keys_fields_does_not_change_the_key(stele, kafka, registry):
+    topic = kafka.create_topic(1, COMPACTED)
+    for number, schema in enumerate([record("K", b="int", a="int"), record("K", a="int", b="int")]):
+        topic.send((avro(registry, topic, schema, {"a": 1, "b": 2}, MessageField.KEY), avro(registry, topic, record(v="long"), {"v": number})))
+    source = capture(stele, topic, {"key": [{"_key": "string"}], "columns": {"v": "int64"}}, connection(kafka, registry))
+    assert source.rows("t", "_key, v") == [{"_key": '{"a":1,"b":2}', "v": 1}]
+
+
+def test_reasons_name_a_missing_registry_and_no_epoch_unit(stele, kafka, registry):
+    table, topics = BY_OFFSET | {"columns": {"at": "timestamp"}}, [kafka.create_topic(), kafka.create_topic()]
+    for topic in topics:
+        topic.send((None, avro(registry, topic, record(at=logical("timestamp-millis", "long")), {"at": 2**63 - 1})))
+    without, complete = capture(stele, topics[0], table), capture(stele, topics[1], table, connection(kafka, registry))
+    assert "schema_registry" in str(without.catch_up()["warnings"]) and not complete.catch_up()["warnings"]
+    assert ["schema_registry" in letter["reason"] for letter in without.dead_letters()] == [True]
+    assert [letter["reason"] for letter in complete.dead_letters()] == ["the value of 'at' does not fit the type timestamp"]

@@ -24,7 +24,7 @@ from kit.kafka_sources import (
     resume,
     values,
 )
-from kit.sources import Connector, deploy, seconds_of, secret
+from kit.sources import Connector, apply, deploy, seconds_of, secret
 from kit.workload import repeating, run_with_kills
 
 pytestmark = pytest.mark.long
@@ -270,3 +270,60 @@ def test_a_random_workload_arrives_exactly_once_through_kills(cluster, kafka):
     query = "select id, v from bus.state union all select -1, v from bus.log order by 1, 2"
     run_with_kills(cluster, source, work, lambda: cluster.rest.sql(query))
     assert source.status()["snapshots"] == 1
+
+
+def test_keys_and_headers_do_not_repeat_private_values(stele, kafka):
+    topic, value = kafka.create_topic(), {"v": 1, "mail": "PRIVATE"}
+    messages = [('{"id":1,"mail":"PRIVATE"}', value), ("PRIVATE", value), ("PRIVATE", None), ("public", value), ("PRIVATE", value | {"v": "bad"})]
+    topic.send(*messages, headers=[("old", '{"mail":"PRIVATE"}'), ("try", "1")])
+    source = capture(stele, topic, BY_OFFSET | {"columns": {"v": "int64", "_headers": "json"}, "exclude": ["mail"]})
+    expected = [[key, {"try": "1"}] for key in ['{"id":1}', None, None, "public"]]
+    assert [[row["_key"], row["_headers"]] for row in source.rows("t", "_offset, _key, _headers")] == expected
+    [letter] = source.dead_letters()
+    assert letter["payload"]["_offset"] == 4 and "PRIVATE" not in str(letter)
+
+
+def test_a_row_key_with_a_private_member_warns_or_is_refused(stele, kafka):
+    plain, wrapped, table = kafka.create_topic(), kafka.create_topic(), {"key": [{"_key": "string"}], "exclude": ["mail"]}
+    for topic in [plain, wrapped]:
+        topic.send(('{"mail":"PRIVATE"}', {"mail": "PRIVATE"}))
+    source = capture(stele, plain, table)
+    assert len(source.rows("t")) == 1
+    source.wait_until("the warning", lambda status: "row key repeats" in str(status["warnings"]))
+    source = capture(stele, wrapped, table | {"options": {"envelope": "connect"}})
+    assert source.rows("t") == []
+    [letter] = source.dead_letters()
+    assert "hash or tag '_key'" in letter["reason"] and "PRIVATE" not in str(letter)
+
+
+def test_the_row_of_a_tombstone_has_its_subject_or_no_key(stele, kafka):
+    topic = kafka.create_topic()
+    topic.send(("u1", {"uid": "u1"}), ("u1", None), ('{"uid":"u2"}', None))
+    source = capture(stele, topic, BY_OFFSET | {"columns": {"uid": "string"}, "subject": {"column": "uid", "kind": "ktombstone"}})
+    assert [[row["uid"], row["_key"]] for row in source.rows("t", "_offset, uid, _key")] == [["u1", "u1"], [None, None], ["u2", '{"uid":"u2"}']]
+
+
+def test_the_first_apply_reads_the_columns_that_every_topic_has(stele, kafka):
+    topic = kafka.create_topic()
+    topic.send(*numbered(1))
+    file = {"name": topic.name, "connection": kafka.url, "tables": [BY_KEY | {"from": topic.name, "name": f"{topic.name}.t"}]}
+    derived = {"name": f"{topic.name}.mirror", "sql": f"select id, _offset, _timestamp, _rest from {topic.name}.t"}
+    apply(stele, {f"sources/{topic.name}.yaml": file, f"derived/{topic.name}.yaml": derived})
+    assert Connector(stele, topic.name).rows("t", "id, _offset, _rest") == [{"id": 1, "_offset": 0, "_rest": {}}]
+
+
+def test_sources_that_add_columns_at_once_do_not_fail(stele, kafka):
+    topic = kafka.create_topic()
+    names = [f"{topic.name}_{number}" for number in range(8)]
+
+    def file(name, table):
+        return {"name": name, "connection": kafka.url, "tables": [table | {"from": topic.name, "name": f"{name}.t"}]}
+
+    def has_column(name):
+        assert "plan again" not in (Connector(stele, name).status()["error"] or "")
+        return any(column["name"] == "_key" for column in stele.rest.post("/v1/sql", {"query": f"select * from {name}.t"})["columns"])
+
+    # Without the exclusion, each source adds the column itself.
+    for table in [BY_OFFSET | {"exclude": ["_key"]}, BY_OFFSET]:
+        apply(stele, {f"sources/{name}.yaml": file(name, table) for name in names})
+    wait_for("the columns", lambda: sum(map(has_column, names)) == len(names), 60)

@@ -46,6 +46,8 @@ pub(crate) struct Registered {
     #[serde(rename = "schemaType")]
     pub kind: Option<String>,
     references: Option<Vec<Reference>>,
+    /// Only the entry of a subject has one.
+    pub version: Option<i64>,
 }
 
 #[derive(Deserialize)]
@@ -101,6 +103,11 @@ impl Registry {
 
     pub fn has_subject(&self, subject: &str) -> Result<bool> {
         Ok(self.call::<IgnoredAny>(&["subjects", subject, "versions", "latest"], None, None)?.is_some())
+    }
+
+    /// `version` is a number or `latest`.
+    pub fn version(&self, subject: &str, version: &str) -> Result<Option<Registered>> {
+        self.call(&["subjects", subject, "versions", version], None, None)
     }
 
     /// The names and texts of all schemas that one refers to. Each follows those that it refers to itself.

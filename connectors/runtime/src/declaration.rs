@@ -1,5 +1,6 @@
 //! Privacy declarations: the subject and the private columns of a connector's table, and their effect on a stored dead letter.
 
+use crate::redaction::{self, KEY_COLUMN, PrivatePaths, Visible};
 use common::schema::Table;
 use common::value::{Value, ValueType};
 use connector_api::DOCUMENT_COLUMN;
@@ -66,7 +67,25 @@ impl Declaration {
             let is_text = object.find(&path[..1]).is_some_and(|root| root.get().starts_with('"'));
             removed.push(if is_text { path[..1].to_vec() } else { path });
         }
+        removed.extend(self.revealing_columns(&object));
         document::without(payload, &removed.iter().map(|path| Removal { path, is_private: true }).collect::<Vec<_>>()).ok()
+    }
+
+    /// The paths of a message's key and headers in a payload, as far as they may repeat a private member of its value.
+    fn revealing_columns(&self, payload: &Object<'_>) -> Vec<Vec<String>> {
+        let members = self.private.iter().filter(|name| *name != DOCUMENT_COLUMN && !redaction::is_metadata(name));
+        let members = members.map(|name| name.strip_prefix("_rest.").unwrap_or(name).split('.').map(str::to_owned).collect::<Vec<_>>());
+        let private = PrivatePaths::new(members.collect());
+        let value = payload.find(&[DOCUMENT_COLUMN]).and_then(|json| Object::parse(json.get()));
+        let mut columns: Vec<Vec<String>> = Vec::new();
+        for (name, json) in payload.members().iter().filter(|(name, _)| !private.is_empty() && redaction::is_metadata(name)) {
+            let (text, is_key) = (redaction::string(json.get()).unwrap_or_else(|| json.get().to_owned()), name == KEY_COLUMN);
+            let is_unknown = is_key && value.is_none() && Object::parse(&text).is_none();
+            if is_unknown || private.redact(&text, is_key, value.as_ref()) != Visible::Whole {
+                columns.push(name.split('.').map(str::to_owned).collect());
+            }
+        }
+        columns
     }
 }
 
@@ -93,6 +112,9 @@ mod tests {
         for (payload, subject, rest) in [
             (r#"{"mail":"m","user":{"id":"007","name":"n"},"n":1}"#, Some("7"), r#"{"user":{"id":"007"},"n":1}"#),
             (r#"{"_rest":{"mail":"m","user":{"id":8}}}"#, Some("8"), r#"{"_rest":{"user":{"id":8}}}"#),
+            (r#"{"_key":"m","_rest":{"mail":"m"}}"#, None, r#"{"_rest":{}}"#),
+            (r#"{"_key":"k","_rest":{"mail":"m"}}"#, None, r#"{"_key":"k","_rest":{}}"#),
+            (r#"{"_key":"{\"mail\":1}","n":1}"#, None, r#"{"n":1}"#),
             (r#"{"_rest":"{mail: m","n":1}"#, None, r#"{"n":1}"#),
         ] {
             assert_eq!(declaration.subject_in(payload).as_deref(), subject);

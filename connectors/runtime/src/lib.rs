@@ -4,6 +4,7 @@
 //! - `claim` is a connector's exclusive claim, through which it stores its state and its status.
 //! - `dead_letters` stores the rows that cannot be converted.
 //! - `declaration` is what a table declares about personal data, and `stored_letters` applies a new one to earlier letters.
+//! - `redaction` removes private values from the key and the headers of a message. `redeclare` changes a table's spec.
 //! - [`source`] is the worker of sources, and [`export`] that of exports.
 //! - `metrics` exports the status to Prometheus.
 
@@ -12,6 +13,8 @@ mod dead_letters;
 mod declaration;
 pub mod export;
 mod metrics;
+mod redaction;
+mod redeclare;
 pub mod source;
 mod stored_letters;
 mod supervisor;

@@ -4,6 +4,7 @@
 
 use crate::claim::Claim;
 use crate::declaration::Declaration;
+use crate::redeclare::redeclare;
 use cluster_client::Cluster;
 use cluster_client::erasure::ErasedRows;
 use common::row::{Mutation, ReadSpec, Row, RowMutation};
@@ -12,7 +13,6 @@ use common::time::TimeRange;
 use common::value::Value;
 use connector_api::Result;
 use futures::TryStreamExt;
-use protocol::rpc::master::Command;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -53,11 +53,12 @@ pub(crate) async fn follow(cluster: &Arc<Cluster>, claim: &Claim, name: &str, de
             let writes = rows.iter().filter_map(|row| rewrite(cluster, &table, row, declarations, (&old, &new))).collect();
             cluster.write(&table, writes).await?.into_iter().try_for_each(|written| written.map(drop))?;
         }
-        let (base, table) = (cluster.catalog().definitions_version, cluster.table(name)?);
-        let spec = declared(table.spec.clone(), declarations);
-        if spec != table.spec {
-            let (sources, base, seeds) = (vec![spec], Some(base), String::new());
-            cluster.submit(Command::ApplyDefinitions { sources, put: Vec::new(), remove: Vec::new(), base, seeds }).await?;
+        loop {
+            let (base, table) = (cluster.catalog().definitions_version, cluster.table(name)?);
+            let spec = declared(table.spec.clone(), declarations);
+            if spec == table.spec || redeclare(cluster, spec, base).await? {
+                break;
+            }
         }
     }
     Ok(claim.commit(vec![claim.put(FOLLOWED, &new)?]).await?)

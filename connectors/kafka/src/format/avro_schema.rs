@@ -1,5 +1,6 @@
 //! Avro schemas, compiled to the nodes that decoding needs. Defaults and field order play no part, since each message has its own schema.
 
+use super::aliases::Aliases;
 use super::logical::{Logical, Unit};
 use super::shape::{self, Columns, Shape};
 use common::value::ValueType;
@@ -33,9 +34,10 @@ pub(super) struct Schema {
 }
 
 impl Schema {
-    /// `references` define the named types that it uses. A field that is not in `names` takes an alias that is.
-    pub fn compile(text: &str, references: &[(String, String)], names: &BTreeSet<String>) -> Result<Self, String> {
-        let (mut compiler, mut root) = (Compiler { nodes: Vec::new(), named: HashMap::new(), names }, 0);
+    /// `references` define the named types that it uses. A field that is not in `names` takes a later or an earlier name that is.
+    /// Without any `names`, as in discovery, it takes its newest name.
+    pub fn compile(text: &str, references: &[(String, String)], names: &BTreeSet<String>, aliases: &Aliases) -> Result<Self, String> {
+        let (mut compiler, mut root) = (Compiler { nodes: Vec::new(), named: HashMap::new(), names, aliases }, 0);
         for text in references.iter().map(|(_, text)| text.as_str()).chain([text]) {
             // Some serializers register a primitive type without quotes.
             root = compiler.add(&serde_json::from_str(text).unwrap_or_else(|_| Json::from(text)), "")?;
@@ -45,6 +47,10 @@ impl Schema {
 
     pub fn columns(&self, within: Option<&str>) -> Columns {
         shape::columns(self.root, within, &|node| self.shape(node))
+    }
+
+    pub fn type_at(&self, path: &[String]) -> Option<ValueType> {
+        shape::type_at(self.root, path, &|node| self.shape(node))
     }
 
     fn shape(&self, node: usize) -> Shape<usize> {
@@ -73,6 +79,7 @@ struct Compiler<'a> {
     /// By full name.
     named: HashMap<String, usize>,
     names: &'a BTreeSet<String>,
+    aliases: &'a Aliases,
 }
 
 impl Compiler<'_> {
@@ -122,14 +129,24 @@ impl Compiler<'_> {
         Ok(index)
     }
 
+    /// A field never takes the name of another one among `declared`.
+    fn field_name(&self, record: &str, name: &str, declared: &[Json]) -> String {
+        let is_free = |alias: &&str| declared.iter().all(|other| other["name"] != *alias);
+        let later = self.aliases.names(record, name, true);
+        let alias = if self.names.is_empty() {
+            later.into_iter().rfind(is_free)
+        } else {
+            later.into_iter().chain(self.aliases.names(record, name, false)).filter(is_free).find(|alias| self.names.contains(*alias))
+        };
+        alias.filter(|_| !self.names.contains(name)).unwrap_or(name).to_owned()
+    }
+
     fn record(&mut self, schema: &Json, namespace: &str) -> Result<Node, String> {
         let (declared, mut fields) = (schema["fields"].as_array().ok_or("a record has no fields")?, Vec::new());
         for field in declared {
             let name = field["name"].as_str().ok_or("a field has no name")?;
-            let is_wanted = |alias: &&str| self.names.contains(*alias) && declared.iter().all(|other| other["name"] != *alias);
-            let alias = field["aliases"].as_array().into_iter().flatten().filter_map(Json::as_str).find(is_wanted);
-            let name = alias.filter(|_| !self.names.contains(name)).unwrap_or(name);
-            fields.push((name.to_owned(), self.add(&field["type"], namespace)?));
+            let name = self.field_name(schema["name"].as_str().unwrap_or_default(), name, declared);
+            fields.push((name, self.add(&field["type"], namespace)?));
         }
         let parts: Vec<_> = fields.iter().map(|(_, node)| &self.nodes[*node]).collect();
         let is_decimal = logical(schema) == Some(Logical::VariableDecimal) && matches!(parts.as_slice(), [Node::Long(_), Node::Bytes(_)]);

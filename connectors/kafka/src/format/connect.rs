@@ -59,6 +59,10 @@ impl Schema {
     pub(super) fn columns(&self, within: Option<&str>) -> Columns {
         shape::columns(&self.0, within, &Node::shape)
     }
+
+    pub(super) fn type_at(&self, path: &[String]) -> Option<ValueType> {
+        shape::type_at(&self.0, path, &Node::shape)
+    }
 }
 
 impl Node {

@@ -1,13 +1,17 @@
 //! Finds the schema of each key and value, in the Schema Registry or in the message, and decodes it with exactly that schema.
 
+use super::aliases::Aliases;
 use super::avro::{self, Input};
+use super::promotion::{Promotion, promote};
 use super::shape::Columns;
 use super::{avro_schema, connect, protobuf};
 use crate::registry::{Registered, Registry, SchemaId};
+use common::value::ValueType;
+use common::value::text::is_json;
 use connector_api::Failure;
 use prost_reflect::MessageDescriptor;
 use std::borrow::Cow;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -50,10 +54,68 @@ enum Compiled {
 }
 
 /// What has given a document its types.
+#[derive(Clone)]
 enum Typing {
     Avro(Arc<avro_schema::Schema>),
     Protobuf(MessageDescriptor),
     Connect(Arc<connect::Schema>),
+}
+
+impl Typing {
+    fn is(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Avro(a), Self::Avro(b)) => Arc::ptr_eq(a, b),
+            (Self::Protobuf(a), Self::Protobuf(b)) => a == b,
+            (Self::Connect(a), Self::Connect(b)) => Arc::ptr_eq(a, b),
+            _ => false,
+        }
+    }
+
+    fn type_at(&self, path: &[String]) -> Option<ValueType> {
+        match self {
+            Self::Avro(schema) => schema.type_at(path),
+            Self::Protobuf(descriptor) => protobuf::type_at(descriptor, path),
+            Self::Connect(schema) => schema.type_at(path),
+        }
+    }
+}
+
+/// The paths of a key or of a value that are declared as `string` or `bytes`.
+pub(crate) struct DeclaredTypes {
+    paths: Vec<Promotion>,
+    /// For each schema that was seen, the paths at which it has the other type. A full cache is emptied.
+    promotions: Vec<(Typing, Vec<Promotion>)>,
+}
+
+impl DeclaredTypes {
+    /// It takes dotted paths.
+    pub fn new(types: BTreeMap<String, ValueType>) -> Self {
+        let types = types.into_iter().filter(|(_, ty)| matches!(ty, ValueType::String | ValueType::Bytes));
+        Self { paths: types.map(|(path, ty)| (path.split('.').map(str::to_owned).collect(), ty)).collect(), promotions: Vec::new() }
+    }
+
+    /// Gives the fields of a document with a schema their declared types.
+    pub fn apply<'a>(&mut self, mut document: Document<'a>) -> Decoded<Document<'a>> {
+        let Some(typing) = document.typing.as_ref().filter(|_| !self.paths.is_empty()) else { return Ok(document) };
+        let known = self.promotions.iter().rposition(|(known, _)| known.is(typing));
+        let at = known.unwrap_or_else(|| self.remember(typing));
+        for promotion in &self.promotions[at].1 {
+            let json = promote(document.text().unwrap_or_default(), promotion)?;
+            document.json = Cow::Owned(json.into_bytes());
+        }
+        Ok(document)
+    }
+
+    /// Returns the index of the schema's promotions.
+    fn remember(&mut self, typing: &Typing) -> usize {
+        if self.promotions.len() >= MAX_SCHEMAS {
+            self.promotions.clear();
+        }
+        let other = |ty: ValueType| if ty == ValueType::Bytes { ValueType::String } else { ValueType::Bytes };
+        let differing = self.paths.iter().filter(|(path, ty)| typing.type_at(path) == Some(other(*ty))).cloned().collect();
+        self.promotions.push((typing.clone(), differing));
+        self.promotions.len() - 1
+    }
 }
 
 /// A decoded key or value.
@@ -97,6 +159,7 @@ pub(crate) struct Decoder {
     topic: String,
     /// The member names that the source file mentions.
     names: BTreeSet<String>,
+    aliases: Aliases,
     /// Whether an unknown id is always the message's fault.
     trusts_registry: bool,
     schemas: HashMap<SchemaId, Compiled>,
@@ -156,7 +219,14 @@ impl Decoder {
         let found = self.fetch(registry, id)?;
         let references = registry.references(&found)?;
         let compiled = match found.kind.as_deref().unwrap_or("AVRO") {
-            "AVRO" => avro_schema::Schema::compile(&found.schema, &references, &self.names).map(|schema| Compiled::Avro(Arc::new(schema))),
+            "AVRO" => {
+                for part in ["key", "value"] {
+                    self.aliases.load(registry, &format!("{}-{part}", self.topic))?;
+                }
+                references.iter().map(|(_, text)| text).chain([&found.schema]).for_each(|text| self.aliases.add(text));
+                let schema = avro_schema::Schema::compile(&found.schema, &references, &self.names, &self.aliases);
+                schema.map(|schema| Compiled::Avro(Arc::new(schema)))
+            }
             "PROTOBUF" => protobuf::compile(&found.schema, &references).map(Compiled::Protobuf),
             "JSON" => Ok(Compiled::Json),
             _ => Err("it is not Avro, Protobuf or JSON Schema".to_owned()),
@@ -208,6 +278,11 @@ fn split_id(bytes: &[u8], is_header: bool) -> Option<(SchemaId, &[u8])> {
         (1, rest) if is_header => rest.split_first_chunk::<16>().map(|(guid, rest)| (SchemaId::Guid(*guid), rest)),
         _ => None,
     }
+}
+
+/// Whether a value has a schema id, and is not JSON.
+pub(crate) fn needs_registry(bytes: &[u8], header: Option<&[u8]>) -> bool {
+    split_id(header.unwrap_or(bytes), header.is_some()).is_some() && !str::from_utf8(json_of(bytes)).is_ok_and(is_json)
 }
 
 /// Drops the schema id in front of a JSON object, which needs no registry. No JSON text begins with a zero.

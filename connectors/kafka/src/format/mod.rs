@@ -2,15 +2,18 @@
 //!
 //! - `decoder` finds the schema that each message was written with.
 //! - `avro`, `protobuf` and `connect` each decode one format. `avro_schema` compiles Avro's schemas.
+//! - `aliases` and `promotion` resolve renamed fields, and fields that change between text and bytes.
 //! - `logical` writes the logical types that they share, and `shape` proposes columns for a schema.
 
+mod aliases;
 mod avro;
 mod avro_schema;
 pub(crate) mod connect;
 mod decoder;
 mod logical;
+mod promotion;
 mod protobuf;
 mod shape;
 
-pub(crate) use decoder::{Decoded, Decoder, Document, Undecoded};
+pub(crate) use decoder::{DeclaredTypes, Decoded, Decoder, Document, Undecoded, needs_registry};
 pub(crate) use logical::ANY_DECIMAL;

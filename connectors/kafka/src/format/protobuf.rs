@@ -242,6 +242,10 @@ pub(super) fn columns(descriptor: &MessageDescriptor, within: Option<&str>) -> C
     shape::columns(Some(Kind::Message(descriptor.clone())), within, &shape_of)
 }
 
+pub(super) fn type_at(descriptor: &MessageDescriptor, path: &[String]) -> Option<ValueType> {
+    shape::type_at(Some(Kind::Message(descriptor.clone())), path, &shape_of)
+}
+
 /// `None` for a repeated field.
 fn single_kind(field: &FieldDescriptor) -> Option<Kind> {
     (!field.is_list() && !field.is_map()).then(|| field.kind())

@@ -28,6 +28,15 @@ pub(super) fn columns<T>(root: T, within: Option<&str>, shape: &impl Fn(T) -> Sh
     found
 }
 
+/// The type of the scalar at a path.
+pub(super) fn type_at<T>(node: T, path: &[String], shape: &impl Fn(T) -> Shape<T>) -> Option<ValueType> {
+    match (shape(node), path.split_first()) {
+        (Shape::Scalar(ty), None) => Some(ty),
+        (Shape::Record(fields), Some((first, rest))) => type_at(fields.into_iter().find(|(name, _)| name == first)?.1, rest, shape),
+        _ => None,
+    }
+}
+
 fn add<T>(fields: Vec<(String, T)>, prefix: &str, depth: usize, shape: &impl Fn(T) -> Shape<T>, found: &mut Columns) {
     for (name, node) in fields.into_iter().filter(|(name, _)| !name.is_empty() && !name.contains('.')) {
         match shape(node) {

@@ -25,6 +25,7 @@ pub(super) type Offsets = Vec<Vec<i64>>;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Warning {
     Caveat,
+    NoRegistry,
     OpenTransaction,
     UnknownPolicy,
 }

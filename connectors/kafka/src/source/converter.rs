@@ -4,11 +4,11 @@ use super::debezium::{self, ChangeEvent, NEW_KEY_HEADER, OLD_KEY_HEADER, Order, 
 use super::headers::Headers;
 use super::options::{ENCODING, Envelope};
 use super::rows::{Format, KEY, Parts};
-use crate::format::{Decoded, Decoder, Document, Undecoded};
+use crate::format::{DeclaredTypes, Decoded, Decoder, Document, Undecoded};
 use crate::registry::Registry;
 use common::value::ValueType;
-use common::value::text::is_json;
-use connector_api::document::Object;
+use common::value::text::{is_json, write_string};
+use connector_api::document::{MAX_DEPTH, Object};
 use connector_api::{Change, Row};
 use rdkafka::Message;
 use serde_json::value::RawValue;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 /// Newer serializers can put the schema id into a header.
 const KEY_SCHEMA_HEADER: &str = "__key_schema_id";
-const VALUE_SCHEMA_HEADER: &str = "__value_schema_id";
+pub(super) const VALUE_SCHEMA_HEADER: &str = "__value_schema_id";
 
 /// What a message does.
 pub(super) enum Action {
@@ -35,6 +35,8 @@ pub(super) enum Action {
 pub(super) struct Converter {
     pub format: Arc<Format>,
     decoder: Decoder,
+    key_types: DeclaredTypes,
+    value_types: DeclaredTypes,
     placeholders: Placeholders,
     /// The members that are declared as decimals, and have no declared encoding.
     decimals: Vec<String>,
@@ -46,6 +48,8 @@ impl Converter {
         let decimals = table.types.iter().filter(|(name, ty)| matches!(ty, ValueType::Decimal { .. }) && !options.encoded.contains(name));
         Self {
             decoder: Decoder::new(registry, &table.name, format.names(), options.trusts_registry),
+            key_types: DeclaredTypes::new(format.key_types()),
+            value_types: DeclaredTypes::new(format.value_types()),
             placeholders: Placeholders::new(options.unavailable_value.as_deref()),
             decimals: decimals.map(|(name, _)| name.clone()).collect(),
             format,
@@ -62,6 +66,7 @@ impl Converter {
             return Ok(Some(Document::plain(bytes)));
         }
         let document = self.decode(bytes, headers.get(KEY_SCHEMA_HEADER))?;
+        let document = self.key_types.apply(document)?;
         self.with_encodings(document).map(Some)
     }
 
@@ -69,6 +74,7 @@ impl Converter {
     pub fn value<'a>(&mut self, message: &'a impl Message, headers: &Headers<'_>) -> Decoded<Option<Document<'a>>> {
         let Some(bytes) = message.payload() else { return Ok(None) };
         let document = self.decode(bytes, headers.get(VALUE_SCHEMA_HEADER))?;
+        let document = self.value_types.apply(document)?;
         match self.format.options.envelope {
             Envelope::Connect | Envelope::Debezium if *document.json == *b"null" => Ok(None),
             Envelope::Debezium => Ok(Some(document)),
@@ -124,6 +130,11 @@ impl Converter {
             ValueType::String if is_plain => Cow::Borrowed(bytes),
             ValueType::String if key.has_schema() && key.json.starts_with(b"\"") => {
                 Cow::Owned(serde_json::from_slice::<String>(&key.json).unwrap_or_default().into_bytes())
+            }
+            _ if key.has_schema() && key.json.starts_with(b"{") => {
+                let mut sorted = String::with_capacity(key.json.len());
+                write_sorted(key.text().unwrap_or_default(), MAX_DEPTH, &mut sorted);
+                Cow::Owned(sorted.into_bytes())
             }
             _ => Cow::Borrowed(&*key.json),
         }
@@ -193,6 +204,21 @@ impl Converter {
             None => Ok(()),
         }
     }
+}
+
+/// Writes the members of nested objects by name, so that the order of a schema's fields does not change a key.
+fn write_sorted(json: &str, depth: usize, out: &mut String) {
+    let Some(object) = Object::parse(json).filter(|_| depth > 0) else { return out.push_str(json) };
+    let mut members = object.members().to_vec();
+    members.sort_by(|a, b| a.0.cmp(&b.0));
+    out.push('{');
+    for (at, (name, value)) in members.iter().enumerate() {
+        out.push_str(if at > 0 { "," } else { "" });
+        write_string(name, out);
+        out.push(':');
+        write_sorted(value.get(), depth - 1, out);
+    }
+    out.push('}');
 }
 
 /// Turns the fault of a message into its first `problem`.

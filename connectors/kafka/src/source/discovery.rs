@@ -90,12 +90,13 @@ impl Sample {
 
     /// The column holds the values of all versions of a schema.
     fn add_column(&mut self, path: String, ty: ValueType) {
-        use ValueType::{Float64, Int64};
+        use ValueType::{Bytes, Float64, Int64};
         let Some(at) = self.columns.iter().position(|(known, _)| *known == path) else { return self.columns.push((path, ty)) };
         self.columns[at].1 = match (self.columns[at].1, ty) {
             (known, _) if ty.widens_to(known) => known,
             (known, _) if known.widens_to(ty) => ty,
             (Int64, Float64) | (Float64, Int64) => Float64,
+            (ValueType::String, Bytes) | (Bytes, ValueType::String) => Bytes,
             _ => ValueType::Json,
         };
     }

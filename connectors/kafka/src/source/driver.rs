@@ -1,21 +1,28 @@
 //! The source driver's entry points.
 
 use super::brokers::{Brokers, Warning};
+use super::converter::VALUE_SCHEMA_HEADER;
+use super::headers::Headers;
 use super::options::{CONNECTION_OPTIONS, Options};
 use super::position::LogPosition;
 use super::rewind::{self, Rewind};
 use super::{discovery, stream};
 use crate::client::observer::failure;
 use crate::client::{Scanner, blocking};
+use crate::format::needs_registry;
 use async_trait::async_trait;
 use common::connection::Address;
 use connector_api::{
     DiscoveredTable, EventSender, Finding, Layout, Position, Result, Snapshot, Source, SourceConfig, SourceDriver, StreamRequest,
 };
+use rdkafka::{Message, Offset};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const UNKNOWN_POLICY: &str = "deletes that compaction removes before they are read go unnoticed: allow the user to DescribeConfigs";
+const NO_REGISTRY: &str = "its messages seem to be Avro or Protobuf, which become dead letters: set the connection's schema_registry";
+/// The last offsets of each partition, among which a check looks at one value. Some may be transaction markers.
+const CHECKED_TAIL: i64 = 10;
 
 /// Captures Kafka topics.
 #[derive(Clone, Copy, Debug)]
@@ -79,6 +86,17 @@ impl Source for Topics {
     }
 }
 
+/// Whether a recent value needs a registry.
+fn has_schema_ids(brokers: &Brokers, scanner: &Scanner, topic: &str) -> Result<bool> {
+    let mut found = false;
+    scanner.scan(topic, 0..brokers.cluster.partition_count(topic)?, Offset::OffsetTail(CHECKED_TAIL), |message| {
+        let Some(value) = message.payload() else { return Ok(true) };
+        found = needs_registry(value, Headers::of(message).unwrap_or_default().get(VALUE_SCHEMA_HEADER));
+        Ok(false)
+    })?;
+    Ok(found)
+}
+
 fn check(brokers: &Brokers) -> Result<Vec<Finding>> {
     let (scanner, mut findings) = (Scanner::new(&brokers.cluster)?, Vec::new());
     for (table, format) in brokers.formats.iter().enumerate() {
@@ -89,6 +107,8 @@ fn check(brokers: &Brokers) -> Result<Vec<Finding>> {
             None => {
                 let is_blind = !format.keeps_history && brokers.policy(table)?.is_none();
                 brokers.warn(table, Warning::UnknownPolicy, is_blind.then(|| UNKNOWN_POLICY.to_owned()));
+                let lacks_registry = brokers.registry.is_none() && has_schema_ids(brokers, &scanner, name).unwrap_or(false);
+                brokers.warn(table, Warning::NoRegistry, lacks_registry.then(|| NO_REGISTRY.to_owned()));
             }
         }
     }

@@ -103,6 +103,24 @@ impl Format {
         self.table.mentioned.iter().flat_map(|path| path.split('.')).map(str::to_owned).collect()
     }
 
+    /// The declared types by their path in a message's key. A key can stand in for the value's part of the table's key.
+    pub fn key_types(&self) -> BTreeMap<String, ValueType> {
+        let inner = self.table.types.iter().filter_map(|(path, ty)| Some((path.strip_prefix("_key.")?.to_owned(), *ty)));
+        let shared = self.table.key.iter().filter_map(|path| Some((path.clone(), *self.table.types.get(path)?)));
+        inner.chain(shared).collect()
+    }
+
+    /// The declared types by their path in a message's value.
+    pub fn value_types(&self) -> BTreeMap<String, ValueType> {
+        let prefixes: &[&str] = if self.options.envelope == Envelope::Debezium { &["before.", "after."] } else { &[""] };
+        let mut types = BTreeMap::new();
+        for (path, ty) in &self.table.types {
+            let path = path.strip_prefix("_rest.").unwrap_or(path);
+            types.extend(prefixes.iter().map(|prefix| (format!("{prefix}{path}"), *ty)));
+        }
+        types
+    }
+
     pub fn has_optional_columns(&self) -> bool {
         !self.optional.is_empty()
     }

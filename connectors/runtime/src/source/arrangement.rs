@@ -4,11 +4,10 @@ use super::evolution::{Evolution, Schemas, changes_private, check_renames, has_s
 use super::mapper::Mapper;
 use super::session::Session;
 use super::table::{CapturedTable, CopyState};
+use crate::redeclare::redeclare;
 use crate::worker::Context;
-use common::schema::TableSpec;
 use connector_api::{Failure, FailureKind, Layout, Result};
 use protocol::connectors::source::NewColumns;
-use protocol::rpc::master::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -93,21 +92,26 @@ async fn examine(session: &mut Session<'_>, index: usize, described: Result<Layo
         return Ok(Verdict::Stops(failure));
     }
     let Context { cluster, connector, .. } = session.context;
-    let (base, name) = (cluster.catalog().definitions_version, &connector.tables[index].table);
-    let table = cluster.table(name)?;
-    session.ledger.tables[index].target.table = table.clone();
-    let evolution = match compare(session, index) {
-        Err(failure) if session.settings.new_columns == NewColumns::Pause => return Err(failure),
-        Err(failure) => return Ok(Verdict::Stops(failure)),
-        Ok(evolution) => evolution,
-    };
-    if evolution.spec != table.spec {
-        tracing::info!(connector = %connector.id, table = name, "adding the source's new columns");
-        cluster.submit(change_table(evolution.spec.clone(), base)).await?;
-        session.ledger.tables[index].target.table = cluster.table(name)?;
+    let name = &connector.tables[index].table;
+    // Sources that start together all add columns. Each repetition follows the change of another.
+    loop {
+        let (base, table) = (cluster.catalog().definitions_version, cluster.table(name)?);
+        session.ledger.tables[index].target.table = table.clone();
+        let evolution = match compare(session, index) {
+            Err(failure) if session.settings.new_columns == NewColumns::Pause => return Err(failure),
+            Err(failure) => return Ok(Verdict::Stops(failure)),
+            Ok(evolution) => evolution,
+        };
+        if evolution.spec != table.spec {
+            tracing::info!(connector = %connector.id, table = name, "adding the source's new columns");
+            if !redeclare(cluster, evolution.spec.clone(), base).await? {
+                continue;
+            }
+            session.ledger.tables[index].target.table = cluster.table(name)?;
+        }
+        adopt(session, index, evolution);
+        return Ok(Verdict::Runs);
     }
-    adopt(session, index, evolution);
-    Ok(Verdict::Runs)
 }
 
 fn compare(session: &Session<'_>, index: usize) -> Result<Evolution> {
@@ -190,9 +194,4 @@ async fn rewind_log(session: &mut Session<'_>) -> Result<()> {
 /// The last request to copy a table again.
 fn request(context: &Context, index: usize) -> u64 {
     context.control.resnapshots.get(&context.connector.tables[index].table).copied().unwrap_or(0)
-}
-
-/// Unlike `ChangeTable`, it cannot undo a concurrent apply.
-fn change_table(spec: TableSpec, base: u64) -> Command {
-    Command::ApplyDefinitions { sources: vec![spec], put: Vec::new(), remove: Vec::new(), base: Some(base), seeds: String::new() }
 }

@@ -1,9 +1,11 @@
 //! Row mapping: a source row goes in, and a row key with a stored row, or a dead letter, comes out.
 
 use super::binding::{Binding, Removals, bind};
+use super::message::MessageRules;
 use super::numbers;
 use super::target::stored_columns;
 use crate::dead_letters::DeadLetter;
+use crate::redaction::Visible;
 use bytes::Bytes;
 use cluster_client::rows::bounded::check_depth;
 use common::limits::MAX_CELL_BYTES;
@@ -66,6 +68,7 @@ pub(super) struct Mapper {
     key: Vec<Option<Binding>>,
     /// One entry for each stored column.
     cells: Vec<Option<Binding>>,
+    message: Option<MessageRules>,
 }
 
 impl Mapper {
@@ -74,7 +77,13 @@ impl Mapper {
         let named = |name: &str| bindings.iter().find(|binding| binding.name == name).cloned();
         let key = table.spec.unsalted_key().map(|part| named(&part.name)).collect();
         let cells = stored_columns(&table).into_iter().map(|column| named(&column.name)).collect();
-        Self { table, rules, layout, hash_key, key, cells }
+        let message = MessageRules::of(&table, &rules, &layout, &bindings);
+        Self { table, rules, layout, hash_key, key, cells, message }
+    }
+
+    /// Whether a row key has repeated a private value of its message.
+    pub fn has_exposed(&self) -> bool {
+        self.message.as_ref().is_some_and(MessageRules::has_exposed)
     }
 
     /// The same mapping for rows with other columns. Those that it lacks are null.
@@ -96,6 +105,9 @@ impl Mapper {
     pub fn key(&self, fields: &mut Fields<'_>) -> Converted<Bytes> {
         let mut values = Vec::with_capacity(self.key.len());
         for (binding, part) in self.key.iter().zip(self.table.spec.unsalted_key()) {
+            if let Some((message, binding)) = self.message.as_ref().zip(binding.as_ref()) {
+                message.check_key_part(binding, &fields.datums)?;
+            }
             let value = binding.as_ref().map(|binding| self.value(binding, fields)).transpose()?.flatten();
             if value.is_none() && !part.nullable {
                 return Err(format!("key part '{}' has no value", part.name));
@@ -128,10 +140,13 @@ impl Mapper {
     }
 
     fn push_cell(&self, binding: &Binding, fields: &mut Fields<'_>, row: &mut Row) -> Converted<()> {
+        let is_copied = binding.ty == binding.source_type && binding.ty != ValueType::Json && !binding.hash;
         match fields.get(binding.place.column) {
             _ if fields.unchanged.iter().any(|member| self.is_within(binding, member)) => row.push(Datum::Unchanged),
-            datum @ (Datum::Null | Datum::Unchanged) => row.push(datum),
-            Datum::Cell(cell) if binding.ty == binding.source_type && binding.ty != ValueType::Json && !binding.hash => {
+            Datum::Unchanged => row.push(Datum::Unchanged),
+            // The subject of a tombstone can come from its key.
+            Datum::Null if self.message.is_none() => row.push(Datum::Null),
+            Datum::Cell(cell) if is_copied && self.message.as_ref().is_none_or(|message| !message.concern(binding)) => {
                 Value::check_cell(binding.ty, cell).map_err(|_| misfit(binding))?;
                 row.push(Datum::Cell(cell));
             }
@@ -175,6 +190,18 @@ impl Mapper {
     }
 
     fn value(&self, binding: &Binding, fields: &mut Fields<'_>) -> Converted<Option<Value>> {
+        match self.message.as_ref().map_or(Visible::Whole, |message| message.visible(binding, &fields.datums)) {
+            Visible::Whole => self.convert(binding, fields),
+            Visible::Nothing => Ok(None),
+            Visible::Part(json) => {
+                let datums = vec![Datum::Cell(json.as_bytes()); self.layout.columns.len()];
+                self.convert(binding, &mut Fields { datums, parsed: None, null_values: 0, unchanged: &[] })
+            }
+        }
+    }
+
+    /// Reads only the binding's own column.
+    fn convert(&self, binding: &Binding, fields: &mut Fields<'_>) -> Converted<Option<Value>> {
         let value = match (fields.get(binding.place.column), binding.source_type) {
             (Datum::Null | Datum::Unchanged, _) => None,
             (Datum::Text(json), ValueType::Json) => self.json_value(binding, fields, json.as_bytes())?,
@@ -194,6 +221,10 @@ impl Mapper {
 
     fn json_value<'a>(&self, binding: &Binding, fields: &mut Fields<'a>, json: &'a [u8]) -> Converted<Option<Value>> {
         let malformed = || match self.layout.columns[binding.place.column].name.as_str() {
+            // Confluent's wire format begins with a zero, and a schema id of four bytes.
+            DOCUMENT_COLUMN if matches!(json, [0, _, _, _, _, ..]) => {
+                "the document is not valid JSON, and seems to be Avro or Protobuf: set the connection's schema_registry".to_owned()
+            }
             DOCUMENT_COLUMN => "the document is not valid JSON".to_owned(),
             name => format!("the source's column '{name}' is not valid JSON"),
         };
@@ -236,7 +267,13 @@ impl Mapper {
     pub fn dead_letter(&self, row: &Row, reason: String) -> DeadLetter {
         let (fields, mut json) = (self.fields(row), String::from("{"));
         for (at, column) in self.layout.columns.iter().enumerate() {
-            let Some(value) = self.shown(at, fields.get(at)) else { continue };
+            let visible = self.message.as_ref().map_or(Visible::Whole, |message| message.redact(at, &fields.datums, true));
+            let datum = match &visible {
+                Visible::Whole => fields.get(at),
+                Visible::Part(rest) => Datum::Cell(rest.as_bytes()),
+                Visible::Nothing => Datum::Null,
+            };
+            let Some(value) = self.shown(at, datum) else { continue };
             write_string(&column.name, &mut json);
             json.push(':');
             value.write_json(&mut json);
@@ -274,7 +311,7 @@ fn typed(json: &RawValue, binding: &Binding) -> Converted<Option<Value>> {
     let text = (is_inexact && !is_time()).then(|| document::typed(ValueType::String, json).ok().flatten()).flatten();
     match text {
         Some(Value::String(text)) if numbers::is_number(&text) => parse(&text, binding).map(Some),
-        _ => document::typed(binding.ty, json).map_err(|_| misfit(binding)),
+        _ => document::typed(binding.ty, json).map_err(|_| misfit_of(json.get().trim_matches('"'), binding)),
     }
 }
 
@@ -284,7 +321,7 @@ fn parse(text: &str, binding: &Binding) -> Converted<Value> {
         _ if binding.conversion.rounds => numbers::rounded(text, binding.ty),
         _ => Value::parse(binding.ty, text).ok(),
     };
-    value.ok_or_else(|| misfit(binding))
+    value.ok_or_else(|| misfit_of(text, binding))
 }
 
 /// Converts a value to its declared type, through its text.
@@ -299,8 +336,12 @@ fn cast(value: Value, binding: &Binding) -> Converted<Value> {
 }
 
 fn misfit(binding: &Binding) -> String {
+    format!("the value of '{}' does not fit the type {}", binding.name, binding.ty)
+}
+
+/// The reason for a value with this text, which it does not quote.
+fn misfit_of(text: &str, binding: &Binding) -> String {
     let is_time = matches!(binding.ty, ValueType::Timestamp | ValueType::Date);
-    let may_be_number = matches!(binding.source_type, ValueType::Json | ValueType::Int64 | ValueType::Float64 | ValueType::Decimal { .. });
-    let hint = if is_time && may_be_number { " (a number needs the right `epoch_unit`)" } else { "" };
-    format!("the value of '{}' does not fit the type {}{hint}", binding.name, binding.ty)
+    let hint = if is_time && numbers::is_number(text) { " (a number needs the right `epoch_unit`)" } else { "" };
+    misfit(binding) + hint
 }

@@ -2,6 +2,7 @@
 //!
 //! - `ledger` holds the checkpoint, and recovers each `table` to it. `target` reads and writes one table.
 //! - `evolution` compares the source's schema with the file, and `binding` resolves columns and paths. `mapper` and `numbers` convert rows.
+//! - `message` has the privacy rules for the key and the headers of a message.
 //! - `session` is the state of one attempt, and `attempt` its event loop. `monitor` polls the source, and `retention` bounds its log.
 //! - `arrangement` decides what happens to each table. `copy` loads tables, while `stream` follows the log for the others.
 //! - `buffer` folds changes into one write for each row. `refetch` reads the rows that it cannot complete from the source.
@@ -15,6 +16,7 @@ mod copy;
 mod evolution;
 mod ledger;
 mod mapper;
+mod message;
 mod monitor;
 mod numbers;
 mod refetch;

@@ -18,6 +18,8 @@ pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_WARNINGS: usize = 20;
 const KEEPS_PRIVATE: &str = "rows whose messages have expired may keep values that are now private: capture the topic under a new \
     name and drop this table, or run `stele source resnapshot` to keep the rows and clear this warning";
+const EXPOSES_PRIVATE: &str = "the row key repeats an excluded, hashed or tagged value of the message in the clear: capture the topic \
+    under a new name with that key part hashed or tagged, and drop this table";
 
 pub(super) struct Session<'a> {
     pub context: &'a Context,
@@ -90,7 +92,10 @@ impl<'a> Session<'a> {
 
     pub fn report_warnings(&self) {
         let private = self.ledger.tables.iter().filter(|table| table.state.may_keep_private);
-        let warnings = private.map(|table| format!("{}: {KEEPS_PRIVATE}", table.name())).chain(self.warnings.iter().cloned());
+        let exposed = self.ledger.tables.iter().zip(&self.mappers).filter(|(_, mapper)| mapper.has_exposed());
+        let exposed = exposed.map(|(table, _)| format!("{}: {EXPOSES_PRIVATE}", table.name()));
+        let warnings =
+            private.map(|table| format!("{}: {KEEPS_PRIVATE}", table.name())).chain(exposed).chain(self.warnings.iter().cloned());
         self.context.claim.report(|report| report.warnings = warnings.take(MAX_WARNINGS).collect());
     }
 
@@ -100,6 +105,9 @@ impl<'a> Session<'a> {
     }
 
     pub fn count_rows(&self, table: usize, rows: u64, null_values: u64) {
+        if self.mappers[table].has_exposed() {
+            self.report_warnings();
+        }
         self.context.claim.report(|report| {
             report.rows += rows;
             if null_values > 0 {

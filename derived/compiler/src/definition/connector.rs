@@ -192,8 +192,14 @@ pub fn identifier(name: &str) -> String {
 }
 
 /// Adds the columns of a deployed captured table that its file lacks, such as those that the connector has added.
+///
+/// A new table of a Kafka topic gets the columns that its connector would add, so that the same apply can read them.
 pub(crate) fn with_deployed_columns(mut source: Source, cluster: &[Table]) -> Source {
     let deployed = source.connector.as_ref().and_then(|_| cluster.iter().find(|table| table.name == source.spec.name));
+    if deployed.is_none() {
+        let columns = message_columns(&source).unwrap_or_default();
+        source.spec.columns.extend(columns);
+    }
     for (column, table) in deployed.iter().flat_map(|table| table.spec.columns.iter().map(move |column| (column, table))) {
         if source.spec.type_of(&column.name).is_none() {
             source.spec.columns.push(column.clone());
@@ -201,6 +207,31 @@ pub(crate) fn with_deployed_columns(mut source: Source, cluster: &[Table]) -> So
         }
     }
     source
+}
+
+/// The columns that every Kafka topic has, and that the file neither declares nor excludes. They follow the driver's layout.
+fn message_columns(source: &Source) -> Option<Vec<ColumnSpec>> {
+    let connector = source.connector.as_ref()?;
+    let address = connector.connection.address().ok().filter(|address| address.scheme == "kafka")?;
+    let settings = connector.settings::<SourceSettings>().ok().filter(|settings| settings.new_columns == NewColumns::Add)?;
+    let rules = settings.tables.get(connector.tables.iter().position(|link| link.table == source.spec.name)?)?;
+    let mentioned: Vec<&str> = rules.columns.values().map(|rule| &rule.from).chain(&rules.exclude).map(String::as_str).collect();
+    let key_type = match rules.options.get("key_format").or_else(|| address.options.get("key_format")).map(String::as_str) {
+        Some("bytes") => ValueType::Bytes,
+        Some("json") => ValueType::Json,
+        // The driver refuses a path in a key that is not JSON.
+        _ if mentioned.iter().any(|path| path.starts_with("_key.")) => ValueType::Json,
+        _ => ValueType::String,
+    };
+    let fixed = [
+        ("_partition", ValueType::Int64),
+        ("_offset", ValueType::Int64),
+        ("_timestamp", ValueType::Timestamp),
+        ("_key", key_type),
+        ("_rest", ValueType::Json),
+    ];
+    let missing = fixed.into_iter().filter(|(name, _)| !mentioned.contains(name) && source.spec.type_of(name).is_none());
+    Some(missing.map(|(name, ty)| ColumnSpec { name: name.into(), ty, family: DATA_FAMILY.into(), qualifier: None }).collect())
 }
 
 impl ConnectorFile {
