@@ -146,3 +146,9 @@ select k, x, grouping(k, x), count(*) from a group by rollup (k, x, a.k)
 -- A subquery that selects a cast of its correlated column
 select id from a where s in (select b.k::text from b where a.id = b.k)
 select id from c where n in (select b.k from b where c.id = b.k) or k > 3
+
+-- JSON in a search is compared by value, and a JSON number is rounded to an integer
+select id from a where to_jsonb(k) = any(array['1.0'::jsonb, '2.00'::jsonb])
+select id, case to_jsonb(k) when '1.0' then 1 when '2.0'::jsonb then 2 end from a where k is not null
+select id from a where to_jsonb(k) in ('1.0', '3.0')
+select id, to_jsonb(k + 0.5)::int from a where k is not null

@@ -36,7 +36,7 @@ pub(super) fn rule(expr: &Expr, scope: &Scope<'_>) -> Option<&'static str> {
 /// The operands that an expression compares by their text.
 fn compared(expr: &Expr) -> Vec<&Expr> {
     match expr {
-        Expr::InList(list) => vec![&*list.expr],
+        Expr::SetComparison(search) => vec![&*search.expr],
         Expr::InSubquery(search) => vec![&*search.expr],
         Expr::AggregateFunction(call) => {
             call.params.args.iter().filter(|_| call.params.distinct).chain(call.params.order_by.iter().map(|key| &key.expr)).collect()

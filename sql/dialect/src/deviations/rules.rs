@@ -73,7 +73,7 @@ pub const DEVIATIONS: [Deviation; 22] = [
     },
     Deviation {
         rule: "json-comparison",
-        message: "grouping, DISTINCT, ORDER BY and IN compare JSON by its text: extract a value with ->>, and cast it",
+        message: "grouping, DISTINCT, set operations, ORDER BY and IN (SELECT …) compare JSON by its text: extract a value with ->>",
     },
     Deviation {
         rule: "lost-type",

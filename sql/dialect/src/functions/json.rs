@@ -6,6 +6,7 @@ use super::row_function::Param::{Any, Document, Key, Text, Texts};
 use super::row_function::{Out, Returns, Row, RowFunction, function};
 use super::values::{json_of, jsons_of, list_at, text_list, text_of};
 use crate::error::{sql_err, sql_error};
+use bigdecimal::RoundingMode;
 use common::value::is_json;
 use datafusion::arrow::array::{Array, AsArray};
 use datafusion::common::Result;
@@ -31,6 +32,8 @@ fn casts() -> Vec<RowFunction> {
         function("jsonb_list_in", &[Texts, Any], Returns::Texts, |row| cast_elements(row, |text| Ok(Jsonb::parse(text)?.to_string())))
             .requiring(1),
         function("as_json", &[Text], Returns::Json, |row| Ok(Out::text(row.text(0)))),
+        function("json_number_text", &[Document], Returns::Text, |row| number_text(row, false)),
+        function("json_integer_text", &[Document], Returns::Text, |row| number_text(row, true)),
         function("json_valid", &[Document], Returns::Bool, |row| Ok(Out::Bool(validate(&document(row, 0)?).is_ok()))),
     ]
 }
@@ -115,6 +118,25 @@ fn constructors() -> Vec<RowFunction> {
 /// An error, or null if the call has the second argument that `TRY_CAST` adds.
 pub(super) fn cast_result<'a>(row: &Row<'_>, result: Result<Out<'a>>) -> Result<Out<'a>> {
     if row.count() > 1 { Ok(result.unwrap_or(Out::Null)) } else { result }
+}
+
+/// The text of a JSON number, for a cast. A cast to an integer rounds it as a `numeric`.
+fn number_text<'a>(row: &Row<'a>, rounds: bool) -> Result<Out<'a>> {
+    let text = document(row, 0)?;
+    let kind = type_name(text.trim_ascii_start());
+    if kind != "number" {
+        return sql_err!(
+            InvalidParameterValue,
+            "cannot cast a JSON {kind} to a number: extract text with ->>, or check jsonb_typeof first"
+        );
+    }
+    if rounds
+        && text.contains(['.', 'e', 'E'])
+        && let Jsonb::Number(number) = &Jsonb::parse(&text)?
+    {
+        return Ok(Out::text(number.with_scale_round(0, RoundingMode::HalfUp).to_plain_string()));
+    }
+    Ok(Out::Text(text))
 }
 
 /// Casts each element of a list or of an array literal.
@@ -311,7 +333,7 @@ fn strip_nulls(value: &mut Jsonb) {
     }
 }
 
-fn strip_zeros(value: &mut Jsonb) {
+pub(super) fn strip_zeros(value: &mut Jsonb) {
     if let Jsonb::Number(number) = value {
         *number = number.normalized();
     }

@@ -2,6 +2,7 @@
 //!
 //! - `syntax` and `calls` rewrite the syntax tree, and `planning` makes the rewrites that depend on types.
 //! - `json`, `editing`, `lists`, `padding`, `patterns` and `text` define scalar functions with the scaffold in `row_function`.
+//! - `json_search` makes `IN` lists, `CASE` and `ANY` compare JSON by value.
 //! - `marks` tells JSON and UUIDs from text, and `propagation` keeps those types through functions and lists.
 //! - `hypothetical` rewrites `rank(x) WITHIN GROUP` and its relatives.
 //! - `document` reads JSON, and `values` writes values as text and as JSON.
@@ -16,6 +17,7 @@ mod document;
 mod editing;
 mod hypothetical;
 mod json;
+mod json_search;
 mod lists;
 mod marks;
 mod ordered_set;
@@ -46,19 +48,27 @@ use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator, Scala
 use datafusion::sql::sqlparser::ast::Statement;
 pub(crate) use distinct_order::self_sorting_variants;
 pub use document::jsonb_text;
+pub(crate) use json_search::json_search_repair;
 pub(crate) use records::json_arguments;
 use row_function::{RowFunction, is_binary, is_list, is_text};
 pub(crate) use set_returning::returns_sets;
 use std::sync::Arc;
 
 pub(crate) fn install(parts: &mut Parts) {
-    let functions: Vec<ScalarUDF> =
-        [json::functions, editing::functions, lists::functions, padding::functions, patterns::functions, text::functions]
-            .iter()
-            .flat_map(|of| of())
-            .map(RowFunction::udf)
-            .chain(marks::functions())
-            .collect();
+    let functions: Vec<ScalarUDF> = [
+        json::functions,
+        json_search::functions,
+        editing::functions,
+        lists::functions,
+        padding::functions,
+        patterns::functions,
+        text::functions,
+    ]
+    .iter()
+    .flat_map(|of| of())
+    .map(RowFunction::udf)
+    .chain(marks::functions())
+    .collect();
     parts.scalar_functions.extend(functions.iter().cloned());
     parts.scalar_functions.extend(overrides::functions());
     parts.lowering_rules.push(Arc::new(distinct_order::DistinctOrder));
@@ -104,6 +114,8 @@ fn correction(expr: &Expr, schema: &DFSchema) -> Option<&'static str> {
     };
     match expr {
         Expr::SimilarTo(_) => Some("SIMILAR TO"),
+        Expr::InList(search) if is_document(&search.expr) => Some("comparison and concatenation of JSON"),
+        Expr::Case(case) if case.expr.as_deref().is_some_and(is_document) => Some("comparison and concatenation of JSON"),
         Expr::Cast(cast) => {
             let (from, to) = (type_of(&cast.expr), cast.field.data_type());
             if is_text(&from) && is_binary(to) {
@@ -137,6 +149,7 @@ fn correction(expr: &Expr, schema: &DFSchema) -> Option<&'static str> {
                 let is_plain = |ty: &DataType| is_text(ty) || ty.is_integer();
                 matches!(type_of(list), DataType::List(element) if !is_plain(element.data_type())).then_some("the text of list elements")
             }
+            ("array_has", [_, value]) if is_document(value) => Some("comparison and concatenation of JSON"),
             ("array_has_all", _) => Some("containment of lists with nulls"),
             ("encode", [_, Expr::Literal(format, _)]) if format.try_as_str() == Some(Some("base64")) => Some("base64 padding"),
             ("concat" | "concat_ws", args) if args.iter().any(|arg| cast_from(arg) == DataType::Boolean) => Some("booleans in concat"),

@@ -1,6 +1,7 @@
 //! Rewrites that depend on types: the planner of operators and subscripts, and the analyzer rule for casts, JSON and UUIDs.
 
 use super::document::validate;
+use super::json_search;
 use super::marks::Mark;
 use super::propagation;
 use super::row_function::{is_binary, is_list, is_text};
@@ -171,8 +172,10 @@ impl AnalyzerRule for TypedRewrites {
             let node = node.map_expressions(|expr| {
                 let name = names.save(&expr);
                 let expr = expr.transform_up(|part| {
+                    let Transformed { data: part, transformed, .. } =
+                        json_search::by_value(part, &schema, &|name: &str, operand: Expr| self.call(name, vec![operand]))?;
                     let new = self.rewritten(&part, &schema).transpose().or_else(|| self.with_lost_mark(&part, &inputs, &schema));
-                    Ok(new.transpose()?.map_or(Transformed::no(part), Transformed::yes))
+                    Ok(new.transpose()?.map_or(Transformed::new_transformed(part, transformed), Transformed::yes))
                 })?;
                 Ok(expr.update_data(|expr| name.restore(expr)))
             })?;
@@ -273,6 +276,8 @@ impl TypedRewrites {
             "array_in"
         } else if has_elements(&from, |ty| ty.is_floating() || ty.is_decimal()) && has_elements(to, DataType::is_integer) {
             "rounded_elements"
+        } else if to.is_numeric() && is_document(value, schema) {
+            if to.is_integer() { "json_integer_text" } else { "json_number_text" }
         } else if is_document(value, schema) || is_id(value, schema) || (is_text(to) && (is_composite(&from) || is_binary(&from))) {
             // A plain cast would keep the metadata that marks JSON and UUIDs.
             "text_out"

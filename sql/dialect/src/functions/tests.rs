@@ -373,3 +373,25 @@ async fn list_casts_cast_functions_and_prefix_operators() {
     ])
     .await;
 }
+
+#[tokio::test]
+async fn searches_compare_json_by_value() {
+    let query = |list: &str| format!(r#"select {list} from (select '{{"l":[1,2],"n":1.0}}'::json as j) t"#);
+    check(&[
+        (query("j -> 'l' = any(array['[1,2]'::jsonb]), j -> 'l' <> all(array['[1,2]'::jsonb, null])"), "true|false"),
+        (query("j -> 'l' = any(array['[1]'::jsonb, null])"), "NULL"),
+        (query("case j -> 'l' when '[1,2]'::jsonb then 1 end, case j -> 'n' when '2' then 2 when '1' then 1 end"), "1|1"),
+        (query("j -> 'n' in ('1', '2'), j -> 'l' not in ('[1,2]'::jsonb, '3'::jsonb), j -> 'n' in ('x', 'y')"), "true|false|false"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn only_json_numbers_are_cast_to_numbers() {
+    check(&[
+        ("select '1.5'::jsonb::int, '-2.5'::jsonb::bigint, '1e2'::json::int, '7'::jsonb::int, '1.5'::jsonb::float8", "2|-3|100|7|1.5"),
+        ("select 'null'::jsonb::int", "error: cannot cast a JSON null"),
+        ("select '[1]'::jsonb::float8", "error: cannot cast a JSON array"),
+    ])
+    .await;
+}

@@ -10,6 +10,8 @@ use std::ops::ControlFlow;
 
 /// PostgreSQL's limit.
 const MAX_SETS: usize = 4096;
+/// PostgreSQL's limit.
+const MAX_CUBE_ELEMENTS: usize = 12;
 /// The most keys in all sets together.
 const MAX_KEYS: usize = 64 * MAX_SETS;
 /// Stands for `DISTINCT` between the two passes. The dialect does not parse this modifier.
@@ -43,7 +45,7 @@ fn flatten(keys: &mut Vec<Expr>, modifiers: &mut Vec<GroupByWithModifier>) -> Re
         keys.remove(0);
         modifiers.push(DISTINCT);
     }
-    for key in keys {
+    for key in keys.iter_mut() {
         match key {
             Expr::Tuple(list) => *list = list.iter().flat_map(columns).collect(),
             Expr::Rollup(lists) | Expr::Cube(lists) => lists.iter_mut().for_each(|list| *list = list.iter().flat_map(columns).collect()),
@@ -58,7 +60,25 @@ fn flatten(keys: &mut Vec<Expr>, modifiers: &mut Vec<GroupByWithModifier>) -> Re
             _ => {}
         }
     }
-    Ok(())
+    let mut sets = 1_usize;
+    for key in keys.iter() {
+        sets = sets.saturating_mul(count_sets(key)?);
+    }
+    check_size(sets, 0)
+}
+
+/// The number of sets that one flat item of `GROUP BY` stands for.
+fn count_sets(key: &Expr) -> Result<usize> {
+    match key {
+        Expr::GroupingSets(sets) => Ok(sets.len()),
+        Expr::Rollup(lists) => Ok(lists.len() + 1),
+        Expr::Cube(lists) if lists.len() > MAX_CUBE_ELEMENTS => {
+            let message = format!("CUBE is limited to {MAX_CUBE_ELEMENTS} elements: list the needed grouping sets in GROUPING SETS");
+            Err(Reason::TooManyColumns.error(message))
+        }
+        Expr::Cube(lists) => Ok(1 << lists.len()),
+        _ => Ok(1),
+    }
 }
 
 /// The expressions of a list such as `(a, (b, c))`.
@@ -82,6 +102,7 @@ fn nested_sets(item: &[Expr]) -> Result<Sets> {
 
 /// The sets that one item of `GROUP BY` stands for.
 pub(crate) fn sets_of(key: &Expr) -> Result<Sets> {
+    check_size(count_sets(key)?, 0)?;
     match key {
         Expr::GroupingSets(sets) => Ok(sets.clone()),
         Expr::Rollup(lists) => bounded((0..=lists.len()).rev().map(|count| union(&lists[..count]))),

@@ -59,6 +59,9 @@ pub fn refusal(error: &DataFusionError) -> Error {
         return Reason::FeatureNotSupported.error(faults::MESSAGE);
     }
     let root = error.find_root();
+    if let Some((value, limit)) = reasons::decimal_overflow(root) {
+        return Reason::NumericValueOutOfRange.error(format!("numeric out of range: {value} is beyond {limit}; use a wider type"));
+    }
     let text = match root {
         DataFusionError::SQL(cause, _) => match cause.as_ref() {
             ParserError::ParserError(text) | ParserError::TokenizerError(text) => format!("syntax error: {text}"),

@@ -110,6 +110,7 @@ fn of_variant(root: &DataFusionError) -> Reason {
         DataFusionError::ArrowError(cause, _) => match cause.as_ref() {
             ArrowError::DivideByZero => Reason::DivisionByZero,
             ArrowError::ArithmeticOverflow(_) => Reason::NumericValueOutOfRange,
+            ArrowError::InvalidArgumentError(_) if decimal_overflow(root).is_some() => Reason::NumericValueOutOfRange,
             ArrowError::ParseError(_) => Reason::InvalidTextRepresentation,
             ArrowError::NotYetImplemented(_) => Reason::FeatureNotSupported,
             _ => Reason::DataException,
@@ -122,6 +123,15 @@ fn of_variant(root: &DataFusionError) -> Reason {
         DataFusionError::Execution(_) => Reason::InvalidParameterValue,
         _ => Reason::DataException,
     }
+}
+
+/// The value that does not fit a decimal type, and the limit that it exceeds. This message starts with the value.
+pub(super) fn decimal_overflow(root: &DataFusionError) -> Option<(&str, &str)> {
+    let DataFusionError::ArrowError(cause, _) = root else { return None };
+    let ArrowError::InvalidArgumentError(text) = cause.as_ref() else { return None };
+    let (value, rest) = text.split_once(' ')?;
+    let limit = rest.strip_prefix("is too large to store in a Decimal").or_else(|| rest.strip_prefix("is too small to store in a Decimal"));
+    Some((value, limit?.rsplit_once(' ')?.1))
 }
 
 /// The message for wrong arguments has no fixed start. It ends with the signatures of the function, one on each line.
@@ -190,6 +200,8 @@ mod tests {
             ("select abs(1, 2)", Reason::UndefinedFunction),
             ("select a ~ '(' from (values ('a'), ('b')) t(a)", Reason::InvalidRegularExpression),
             ("select 1 / 0", Reason::DivisionByZero),
+            ("select 100::numeric(2, 0)", Reason::NumericValueOutOfRange),
+            ("select (-100)::numeric(2, 0)", Reason::NumericValueOutOfRange),
         ] {
             assert_eq!(reason_of(&failure(&session, sql).await), reason, "{sql}");
         }

@@ -91,7 +91,8 @@ pub async fn repairs(state: &SessionState, sql: &str) -> common::Result<BTreeSet
     binder.repair_if(binder.builds_json && binder.passes_json, repair::Repair::JsonType);
     let analyze = |plan| state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {});
     let analyzed = SqlToRel::new(&provider).statement_to_plan(statement).and_then(analyze).map_err(|e| refusal(&e))?;
-    Ok(binder.repairs.into_iter().map(repair::Repair::phrase).chain(crate::relational::unguarded(&analyzed)).collect())
+    let bound = binder.repairs.into_iter().map(repair::Repair::phrase);
+    Ok(bound.chain(crate::relational::unguarded(&analyzed)).chain(crate::functions::json_search_repair(&analyzed)).collect())
 }
 
 fn bind(binder: &mut Binder<'_>, statement: &mut Statement) -> common::Result<Vec<Output>> {

@@ -263,9 +263,40 @@ async fn only_the_constructs_that_were_wrong_need_a_repair() {
         ("select lag(k, 1, 0.5) over (order by k) from c", "select lag(k, 1, 0) over (order by k) from c"),
         ("select e from a, (select e from b a, unnest(array[1]) e) w", "select e from a, (select e from b, unnest(array[1]) e) w"),
         ("select json_build_array((select json_agg(k) from c))", "select json_build_array((select max(k) from c))"),
+        ("select to_jsonb(k) in ('1', '2') from c", "select to_jsonb(k) = '1' from c"),
         ("select array_agg(k) over (order by k) from c", "select sum(k) over (order by k) from c"),
     ] {
         assert_eq!(super::repairs(&state, &format!("{TABLES} {wrong}")).await.unwrap().len(), 1, "{wrong}");
         assert!(super::repairs(&state, &format!("{TABLES} {right}")).await.unwrap().is_empty(), "{right}");
     }
+}
+
+#[tokio::test]
+async fn a_parameter_in_temporal_arithmetic_keeps_its_own_type() {
+    use datafusion::common::ScalarValue;
+    let state = session(SqlVersion::V2);
+    for (condition, value) in [
+        ("date '2024-01-31' + $1 = date '2024-02-01'", ScalarValue::from(1_i64)),
+        ("$1 + date '2024-01-31' = date '2024-02-01'", ScalarValue::from(1_i64)),
+        ("date '2024-01-31' - $1 = date '2024-01-30'", ScalarValue::from(1_i64)),
+        ("interval '2 days' * $1 = interval '3 days'", ScalarValue::from(1.5_f64)),
+        ("timestamp '2024-01-31 00:00:00' + $1 = timestamp '2024-02-01 00:00:00'", ScalarValue::from("1 day")),
+    ] {
+        let statement = crate::parse::parse(&state, &format!("select 1 as n where {condition}")).unwrap();
+        let plan = super::plan(&state, statement, std::slice::from_ref(&value)).await.unwrap().plan;
+        let frame = datafusion::prelude::DataFrame::new(state.clone(), plan.with_param_values(vec![value]).unwrap());
+        assert_eq!(frame.collect().await.unwrap().iter().map(|batch| batch.num_rows()).sum::<usize>(), 1, "{condition}");
+    }
+}
+
+#[tokio::test]
+async fn grouping_sets_are_limited() {
+    let keys = |count: usize| (0..count).map(|n| format!("k + {n}")).collect::<Vec<_>>().join(", ");
+    let query = |sets: String| format!("{TABLES} select count(*) from a group by {sets}");
+    check(&[
+        (query(format!("cube ({})", keys(13))), "error: CUBE is limited to 12 elements"),
+        (query(format!("grouping sets (cube ({}))", keys(20))), "error: CUBE is limited to 12 elements"),
+        (query(format!("cube ({}), rollup (x)", keys(12))), "error: more than 4096 grouping sets"),
+    ])
+    .await;
 }

@@ -2,11 +2,11 @@
 
 use super::literals::Context;
 use crate::resolve::binder::Binder;
-use crate::resolve::nodes::{call, row_fields, take, unnested};
+use crate::resolve::nodes::{call, expand, literal, row_fields, take, unnested};
 use crate::resolve::repair::Repair;
 use crate::resolve::value_type::{BIGINT, INTEGER, Type};
 use common::Result;
-use datafusion::sql::sqlparser::ast::{BinaryOperator as Op, DataType, Expr, UnaryOperator};
+use datafusion::sql::sqlparser::ast::{BinaryOperator as Op, DataType, Expr, UnaryOperator, Value};
 
 impl Binder<'_> {
     /// Converts the bound operands of an expression other than a call.
@@ -89,8 +89,26 @@ impl Binder<'_> {
         Ok(())
     }
 
+    /// The type of a parameter with a value in temporal arithmetic. The planner would give it the type of the other operand.
+    fn temporal_parameter(&self, value: &Expr, op: &Op, other: &Expr) -> Option<Type> {
+        let Some(Value::Placeholder(name)) = literal(value) else { return None };
+        let given = self.parameter(name).flatten().filter(|_| matches!(op, Op::Plus | Op::Minus | Op::Multiply | Op::Divide))?.data_type();
+        let is_untyped = given.is_null() || self.is_unknown(value);
+        match (op, self.type_of(other)) {
+            (Op::Plus | Op::Minus, Type::Date) if given.is_integer() => Some(BIGINT),
+            (Op::Plus, Type::Date) if is_untyped => Some(BIGINT),
+            (Op::Plus, Type::Timestamp | Type::Time) if is_untyped => Some(Type::Interval),
+            (Op::Multiply | Op::Divide, Type::Interval) if given.is_numeric() || given.is_null() => Some(Type::Double),
+            _ => None,
+        }
+    }
+
     /// Converts one operand of an operator that computes a value.
     fn operand(&mut self, value: &mut Expr, op: &Op, other: &Expr) -> Result<()> {
+        if let Some(name) = self.temporal_parameter(value, op, other).and_then(|ty| ty.sql()) {
+            *value = expand(&format!("cast($1 as {name})"), &[unnested(value)])?;
+            return Ok(());
+        }
         let Some(text) = self.unknown(value) else { return Ok(()) };
         // Typing the left side at each link of a long chain of `||` would take quadratic time. A literal that stayed text shows the type.
         let follows_text = matches!(unnested(other), Expr::BinaryOp { op: Op::StringConcat, right, .. } if self.is_unknown(right));
