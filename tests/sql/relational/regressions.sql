@@ -152,3 +152,18 @@ select id from a where to_jsonb(k) = any(array['1.0'::jsonb, '2.00'::jsonb])
 select id, case to_jsonb(k) when '1.0' then 1 when '2.0'::jsonb then 2 end from a where k is not null
 select id from a where to_jsonb(k) in ('1.0', '3.0')
 select id, to_jsonb(k + 0.5)::int from a where k is not null
+
+-- Rows and repeated keys in the ORDER BY of an aggregate
+select array_agg(id order by (x, id)), array_agg(k order by (k, id) desc) from a
+select array_agg(id order by (-id, id)), array_agg(k order by k, k, id) from a
+
+-- Lists with nulls, and numbers beside a list of decimals
+select id, array[k, x] > array[k, id], cardinality(array[k] || null) from a
+select id, array_position(array[n, 10.25], k) from c
+select id from c where k = any (array[n, 1.0])
+
+-- DISTINCT with LIMIT over rows that a window has sorted
+select distinct s, count(*) over (partition by s) from a limit 100
+
+-- Bracket expressions
+select id, s ~ '[[:<:]]a', s ~ '[[.b.]]', s ~ '[--1]' from a

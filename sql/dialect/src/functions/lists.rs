@@ -1,5 +1,7 @@
 //! Functions over the elements of a list, for the casts, operators and aggregates that DataFusion lacks or defines differently.
 
+pub(super) mod comparisons;
+
 use super::document::quote;
 use super::row_function::Param::{Any, Int, Texts};
 use super::row_function::{Out, Returns, Row, RowFunction, function};
@@ -26,6 +28,9 @@ pub(super) fn functions() -> Vec<RowFunction> {
             let length = usize::try_from(row.int(1).unwrap_or_default()).unwrap_or_default();
             Ok(Out::Texts(text_list(row, 0)?.into_iter().map(|text| Some(text?.chars().take(length).collect())).collect()))
         }),
+        comparisons::compare_lists(),
+        comparisons::interval_key(),
+        comparisons::interval_keys(),
         function("rounded_elements", &[Any], Returns::Texts, rounded),
         function("joined_pairs", &[Any], Returns::Text, joined),
         function("json_object", &[Texts, Texts], Returns::Json, object).requiring(1),

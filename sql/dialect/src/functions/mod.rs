@@ -49,6 +49,8 @@ use datafusion::sql::sqlparser::ast::Statement;
 pub(crate) use distinct_order::self_sorting_variants;
 pub use document::jsonb_text;
 pub(crate) use json_search::json_search_repair;
+pub(crate) use lists::comparisons::list_correction;
+pub(crate) use patterns::has_special_brackets;
 pub(crate) use records::json_arguments;
 use row_function::{RowFunction, is_binary, is_list, is_text};
 pub(crate) use set_returning::returns_sets;
@@ -73,6 +75,7 @@ pub(crate) fn install(parts: &mut Parts) {
     parts.scalar_functions.extend(overrides::functions());
     parts.lowering_rules.push(Arc::new(distinct_order::DistinctOrder));
     parts.lowering_rules.push(Arc::new(sketch_size::SketchSize));
+    parts.lowering_rules.push(Arc::new(lists::comparisons::CompareLists));
     parts.aggregate_functions.extend(ordered_set::functions());
     parts.aggregate_functions.extend(booleans::functions());
     let rewrites = Arc::new(planning::TypedRewrites(functions));
@@ -87,7 +90,7 @@ pub(crate) fn rewrite(statement: &mut Statement) -> common::Result<()> {
 }
 
 pub(crate) fn corrections(plan: &LogicalPlan) -> Vec<&'static str> {
-    let mut found = Vec::new();
+    let mut found = Vec::from_iter(list_correction(plan));
     // The closures return no errors.
     let _ = plan.apply_with_subqueries(|node| {
         let schema = merge_schema(&node.inputs());

@@ -12,6 +12,9 @@ use std::rc::Rc;
 
 /// The number of compiled expressions that a thread keeps.
 const CACHED: usize = 32;
+/// The names in `[[:name:]]`.
+const CLASSES: [&str; 14] =
+    ["alnum", "alpha", "ascii", "blank", "cntrl", "digit", "graph", "lower", "print", "punct", "space", "upper", "word", "xdigit"];
 
 struct Compiled {
     pattern: String,
@@ -159,9 +162,16 @@ pub(super) fn operator_pattern(pattern: &str) -> Result<String> {
     Ok(if body.replace("\\\\", "").replace("\\.", "").contains('.') { format!("(?s){body}") } else { body })
 }
 
+/// Whether a text has one of the bracket expressions that release 0.2.0 misread as a pattern.
+pub(crate) fn has_special_brackets(text: &str) -> bool {
+    ["[[:<:]]", "[[:>:]]", "[[.", "[[=", ".]]", "=]]", "[--", "[^--", "--]"].iter().any(|part| text.contains(*part))
+}
+
 fn translate(pattern: &str, by_line: bool) -> Result<String> {
     let (mut out, mut chars) = (String::new(), pattern.chars().peekable());
     let mut in_class = false;
+    // The length of `out` before the first member of the class, and after the last `-` that can form a range.
+    let (mut class_start, mut hyphen_end) = (0, 0);
     while let Some(c) = chars.next() {
         match c {
             '\\' => match chars.next() {
@@ -182,6 +192,12 @@ fn translate(pattern: &str, by_line: bool) -> Result<String> {
                 None => out.push('\\'),
             },
             '[' if !in_class => {
+                let ahead: String = chars.clone().take(6).collect();
+                if ahead == "[:<:]]" || ahead == "[:>:]]" {
+                    out.push_str(if ahead.contains('<') { r"\b{start}" } else { r"\b{end}" });
+                    chars.nth(5);
+                    continue;
+                }
                 in_class = true;
                 out.push('[');
                 let negated = chars.next_if_eq(&'^').is_some();
@@ -192,12 +208,31 @@ fn translate(pattern: &str, by_line: bool) -> Result<String> {
                 } else {
                     "^"
                 });
+                class_start = out.len();
                 out.push_str(chars.next_if_eq(&']').map_or("", |_| r"\]"));
             }
             '[' if chars.peek() == Some(&':') => {
-                out.push('[');
-                out.extend(chars.by_ref().take_while(|c| *c != ']'));
-                out.push(']');
+                let name: String = chars.by_ref().take_while(|c| *c != ']').collect();
+                if !CLASSES.contains(&name.trim_matches([':', '^'])) {
+                    return sql_err!(InvalidRegularExpression, "unknown class [{name}] in '{pattern}': write one such as [:alpha:]");
+                }
+                out.extend(["[", name.as_str(), "]"]);
+            }
+            // A collating element or an equivalence class. In the C locale, both stand for their one character.
+            '[' if matches!(chars.peek(), Some('.' | '=')) => match (chars.next(), chars.next(), chars.next(), chars.next()) {
+                (open, Some(member), close, Some(']')) if open == close => out.push_str(&regex::escape(&member.to_string())),
+                _ => {
+                    return sql_err!(InvalidRegularExpression, "[. .] and [= =] take one character in '{pattern}': write the character");
+                }
+            },
+            // As the end point of a range, a hyphen needs an escape: `--` subtracts classes in the `regex` crate.
+            '-' if in_class => {
+                if out.len() == hyphen_end || (out.len() == class_start && (by_line || chars.peek() == Some(&'-'))) {
+                    out.push_str(r"\-");
+                } else {
+                    out.push('-');
+                    hyphen_end = out.len();
+                }
             }
             // These nest classes and combine them in the `regex` crate.
             '[' | '&' | '~' if in_class => out.extend(['\\', c]),
@@ -346,4 +381,22 @@ fn split<'a>(row: &Row<'a>) -> Result<Out<'a>> {
     }
     parts.push(Some(text[from..].to_owned()));
     Ok(Out::Texts(parts))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::check;
+
+    #[tokio::test]
+    async fn bracket_expressions_are_those_of_posix() {
+        check(&[
+            ("select 'c d' ~ '[[:<:]]d', 'cd' ~ '[[:<:]]d', 'c d' ~ 'c[[:>:]]'", "true|false|true"),
+            ("select 'a' ~ '[[.a.]]', 'a' ~ '[[=a=]]', '.' ~ '[[.a.]]', '-' ~ '[a[.-.]c]'", "true|true|false|true"),
+            ("select ',' ~ '[+--]', '.' ~ '[--/]', '-' ~ '[a-]', '-' ~ '[--]', '-' ~ '[^--/]'", "true|true|true|true|false"),
+            ("select regexp_like('B', '[^-a]', 'n')", "true"),
+            ("select 'a' ~ '[[:foo:]]'", "error: unknown class"),
+            ("select ' ' ~ '[[.space.]]'", "error: take one character"),
+        ])
+        .await;
+    }
 }

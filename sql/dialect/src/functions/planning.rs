@@ -124,6 +124,16 @@ impl ExprPlanner for TypedRewrites {
                 let (left, right) = (concat_operand(left, schema), concat_operand(right, schema));
                 return Ok(PlannerResult::Original(RawBinaryExpr { op, left, right }));
             }
+            // Beside a list, an untyped null is a list and not an element.
+            BinaryOperator::StringConcat => {
+                let typed = |value: Expr, list: &Expr| match value {
+                    Expr::Literal(ScalarValue::Null, _) => cast(value, type_of(list, schema)),
+                    other => other,
+                };
+                let left = typed(left, &right);
+                let right = typed(right, &left);
+                return Ok(PlannerResult::Original(RawBinaryExpr { op, left, right }));
+            }
             _ => return Ok(PlannerResult::Original(RawBinaryExpr { op, left, right })),
         };
         Ok(PlannerResult::Planned(self.call(name, vec![left.unalias(), right.unalias()])?))

@@ -91,7 +91,7 @@ pub async fn repairs(state: &SessionState, sql: &str) -> common::Result<BTreeSet
     binder.repair_if(binder.builds_json && binder.passes_json, repair::Repair::JsonType);
     let analyze = |plan| state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {});
     let analyzed = SqlToRel::new(&provider).statement_to_plan(statement).and_then(analyze).map_err(|e| refusal(&e))?;
-    let bound = binder.repairs.into_iter().map(repair::Repair::phrase);
+    let bound = binder.repairs.into_iter().map(repair::Repair::phrase).chain(crate::functions::list_correction(&analyzed));
     Ok(bound.chain(crate::relational::unguarded(&analyzed)).chain(crate::functions::json_search_repair(&analyzed)).collect())
 }
 

@@ -14,6 +14,9 @@ pub(super) enum Repair {
     InheritedWindow,
     UnionInRecursiveWith,
     LateralScope,
+    RowSortKey,
+    NullList,
+    BracketExpression,
 }
 
 impl Repair {
@@ -30,6 +33,9 @@ impl Repair {
             Self::ColumnOrder => "the position of a merged column in *",
             Self::WindowOrder => "the order of a list that a window aggregates",
             Self::UnionInRecursiveWith => "LIMIT on a union in WITH RECURSIVE",
+            Self::RowSortKey => "a row in the ORDER BY of an aggregate",
+            Self::NullList => "the concatenation of a list and NULL",
+            Self::BracketExpression => "a word boundary, a collating element or a range with a hyphen in the brackets of a pattern",
             Self::LateralScope => "LATERAL or a function in a subquery that repeats the name of a table before it",
         }
     }

@@ -2,12 +2,14 @@
 //!
 //! - `computed_keys` turns the sort keys whose order DataFusion cannot track into columns.
 //! - `dependencies` removes the functional dependencies that do not hold.
+//! - `distinct_limits` removes the limit that a sorted `DISTINCT` cannot run with.
 //! - `properties` hides the orders and constants that a join or a union does not keep. `join_keys` keeps keys while joins are reordered.
 //! - `pushdown` limits predicate pushdown, and `unions` keeps the columns of a union in place.
 //! - `sort_keys` restores the keys that a sort has omitted and a later operator needs.
 
 mod computed_keys;
 mod dependencies;
+mod distinct_limits;
 mod join_keys;
 mod properties;
 mod pushdown;
@@ -38,6 +40,7 @@ pub(super) fn install(parts: &mut Parts) {
     parts.removed_physical_rules.push(AggregateStatistics::new().name().to_owned());
     parts.physical_rules.push(Arc::new(properties::HideProperties));
     parts.final_physical_rules.push(Arc::new(sort_keys::RestoreSortKeys));
+    parts.final_physical_rules.push(Arc::new(distinct_limits::RemoveDistinctLimits));
     // The first moves a limit below windows and computed sort keys. The second reads too few rows for one window over another.
     parts.options.push(|options| (options.optimizer.enable_topk_aggregation, options.optimizer.enable_window_limits) = (false, false));
     // It moves the field of a struct below an alias, where two columns can then have one name. Tablets scan whole columns anyway.

@@ -91,6 +91,7 @@ impl Binder<'_> {
     fn call_clauses(&mut self, name: &str, function: &mut Function) -> Result<()> {
         if let FunctionArguments::List(list) = &mut function.args {
             each_expr(&mut list.clauses, &mut |key| self.expr(key))?;
+            self.flatten_sort_keys(list);
         }
         each_expr(&mut function.within_group, &mut |key| self.expr(key))?;
         function.filter.iter_mut().try_for_each(|condition| self.expr_of_type(condition, &Type::Bool))?;

@@ -2,10 +2,11 @@
 //!
 //! - `expressions` walks an expression, and `calls` a function call.
 //! - `references` finds the column that a name means, and `whole_rows` handles the names of tables.
-//! - `windows` writes out named windows.
+//! - `windows` writes out named windows, and `sort_keys` the rows by which an aggregate sorts.
 
 mod calls;
 mod expressions;
 mod references;
+mod sort_keys;
 mod whole_rows;
 mod windows;

@@ -71,6 +71,7 @@ impl Binder<'_> {
         if matches!(signature(name, args.len()), [Parameter::Common | Parameter::Element]) {
             self.check_rows(&args)?;
         }
+        self.convert_list_arguments(name, &mut args)?;
         if !args.iter().any(|arg| self.is_unknown(arg)) {
             return Ok(());
         }

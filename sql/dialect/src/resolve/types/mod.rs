@@ -2,9 +2,11 @@
 //!
 //! - `inference` finds the type of a bound expression.
 //! - `operators` and `functions` decide which type each operand needs, and `literals` converts to it.
+//! - `lists` converts the nulls and the numbers beside a list.
 
 mod functions;
 mod inference;
+mod lists;
 mod literals;
 mod operators;
 

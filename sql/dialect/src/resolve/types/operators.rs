@@ -16,10 +16,20 @@ impl Binder<'_> {
             Expr::BinaryOp { left, op: Op::Eq | Op::NotEq | Op::Lt | Op::LtEq | Op::Gt | Op::GtEq, right }
             | Expr::IsDistinctFrom(left, right)
             | Expr::IsNotDistinctFrom(left, right) => self.compare(vec![left, right]),
-            Expr::BinaryOp { left, op, right } => self.operand(left, op, right).and_then(|()| self.operand(right, op, left)),
+            Expr::BinaryOp { left, op, right } => {
+                if *op == Op::StringConcat {
+                    self.convert_list_concatenation(left, right)?;
+                }
+                self.operand(left, op, right).and_then(|()| self.operand(right, op, left))
+            }
             Expr::Between { expr, low, high, .. } => self.compare(vec![expr, low, high]),
             Expr::InList { expr, list, .. } => self.search_in(expr, list.iter_mut().collect()),
-            Expr::AnyOp { left, right, .. } | Expr::AllOp { left, right, .. } => self.convert_polymorphic(vec![right], vec![left]),
+            Expr::AnyOp { left, compare_op, right, .. } | Expr::AllOp { left, compare_op, right } => {
+                if matches!(compare_op, Op::Eq | Op::NotEq) {
+                    self.widen_elements(right, &mut [left.as_mut()])?;
+                }
+                self.convert_polymorphic(vec![right], vec![left])
+            }
             Expr::UnaryOp { op: UnaryOperator::Not, expr }
             | Expr::IsTrue(expr)
             | Expr::IsNotTrue(expr)
