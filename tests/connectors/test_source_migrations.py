@@ -5,6 +5,7 @@ STELE_TEST_SEED chooses the first seed, STELE_TEST_SEEDS their number, and STELE
 
 import os
 import random
+import re
 import time
 
 import pytest
@@ -20,6 +21,8 @@ ROUNDS = int(os.environ.get("STELE_TEST_ROUNDS", "6"))
 MAX_REMEDIES = 20
 # The time in which the source notices DDL that has no trace in the log.
 NOTICE_SECONDS = 20
+# MySQL commits each step of a migration, so a table can be missing or locked for a moment. Such a stop must end without a remedy.
+MOMENTARY = re.compile("does not exist, or the user cannot see it|the user cannot read|has no key|has locked the table")
 
 
 @pytest.fixture(scope="module", params=mysql_server.RELEASES)
@@ -87,9 +90,10 @@ def settle(operator):
             errors = wait_until_settled(operator)
             assert JOURNAL not in errors
             differences = [text for name in operator.entries if name not in errors and (text := operator.difference(name))]
-            if not differences:
+            outdated = [error for error in errors.values() if not operator.application.is_postgres and MOMENTARY.search(error)]
+            if not differences and not outdated:
                 break
-            assert time.monotonic() < deadline, (differences, operator.source.status())
+            assert time.monotonic() < deadline, (differences, outdated, operator.source.status())
             time.sleep(0.5)
         if not errors:
             return

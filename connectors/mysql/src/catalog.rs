@@ -1,8 +1,10 @@
 //! Table definitions, from `information_schema`.
 
-use crate::connect::{Session, identifier, literal};
+use crate::connect::{NO_SUCH_TABLE, Session, identifier, if_allowed, literal, texts};
 use crate::values::Kind;
 use connector_api::{Failure, Layout, Result, SourceColumn};
+use mysql_async::Error;
+use mysql_async::prelude::Queryable;
 use std::fmt;
 
 const TRANSACTIONAL_ENGINES: [&str; 2] = ["InnoDB", "ROCKSDB"];
@@ -45,10 +47,15 @@ impl TableName {
         format!("{}.{}", identifier(&self.database), identifier(&self.table))
     }
 
-    /// The CREATE TABLE statement, or nothing without a table privilege. MariaDB's catalog views hide constraints from read-only users.
-    async fn definition(&self, session: &mut Session) -> Result<String> {
-        let rows = session.rows_if_allowed(&format!("show create table {}", self.quoted())).await?;
-        Ok(rows.into_iter().flatten().map(|[_, definition]| definition).collect())
+    /// The CREATE TABLE statement, which is empty without a table privilege. `None` if the table is gone.
+    ///
+    /// MariaDB's catalog views hide constraints from read-only users.
+    async fn definition(&self, session: &mut Session) -> Result<Option<String>> {
+        let sql = format!("show create table {}", self.quoted());
+        match session.conn.query_map(sql.as_str(), texts::<2>).await {
+            Err(Error::Server(error)) if error.code == NO_SUCH_TABLE => Ok(None),
+            outcome => Ok(Some(if_allowed(outcome)?.into_iter().flatten().map(|[_, definition]| definition).collect())),
+        }
     }
 
     pub fn query(&self, columns: &str, view: &str) -> String {
@@ -102,8 +109,12 @@ impl Table {
         let query = name.query("table_schema, table_name, table_type, engine, table_collation", "tables");
         let Some([database, table, table_type, engine, collation]) = session.catalog_rows(&query).await?.pop() else { return Ok(None) };
         let name = TableName { database, table };
-        let definition = name.definition(session).await?;
+        let Some(definition) = name.definition(session).await? else { return Ok(None) };
         let (columns, key) = (columns(session, &name, &definition, excluded).await?, key(session, &name).await?);
+        // A table that was dropped between these queries seems to have no key.
+        if key.is_empty() && session.catalog_rows::<1>(&query).await?.is_empty() {
+            return Ok(None);
+        }
         let foreign_keys = definition.lines().filter_map(|line| line.split_once(" FOREIGN KEY "));
         let cascading = foreign_keys.filter(|(_, rule)| rule.contains(" CASCADE") || rule.contains(" SET NULL"));
         let cascades = cascading.map(|(constraint, _)| constraint.trim().trim_start_matches("CONSTRAINT ").to_owned()).collect();

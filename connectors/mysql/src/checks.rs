@@ -1,7 +1,7 @@
 //! Setup checks: server settings, grants, and tables whose changes the binary log would miss.
 
 use crate::catalog::Table;
-use crate::connect::{LOCK_WAIT_TIMEOUT, Session, if_allowed};
+use crate::connect::{LOCK_WAIT_TIMEOUT, NO_SUCH_TABLE, Session, if_allowed};
 use crate::server::Server;
 use connector_api::{FailureKind, Finding, Result};
 use mysql_async::prelude::Queryable;
@@ -12,6 +12,8 @@ const REQUIRED_SETTINGS: [(&str, &str); 3] = [("binlog_format", "ROW"), ("binlog
 /// Each takes a second, and a dump can lock all tables.
 const MAX_LOCK_WAITS: usize = 3;
 const MIN_RETENTION_SECONDS: u64 = 86_400;
+/// DDL has run since the catalog was read: an unknown column or table, a deadlock on the metadata lock, or a changed definition.
+const CONCURRENT_DDL_ERRORS: [u16; 4] = [1054, NO_SUCH_TABLE, 1213, 1412];
 
 pub(crate) async fn run(server: &Server) -> Result<Vec<Finding>> {
     if server.variable("binlog_row_metadata").is_empty() {
@@ -99,16 +101,21 @@ pub(crate) struct Probe {
 }
 
 impl Probe {
-    /// Why a table cannot be captured. A locked table counts as readable: if it is not, its copy says so.
+    /// Why a table cannot be captured. One that is locked or being altered counts as readable: if it is not, its copy says so.
     pub async fn obstacle(&mut self, session: &mut Session, table: &Table) -> Result<Option<String>> {
         if !table.columns.is_empty() && self.locked < MAX_LOCK_WAITS {
             match session.conn.query_drop(format!("{} limit 0", table.select())).await {
                 Err(Error::Server(error)) if error.code == LOCK_WAIT_TIMEOUT => self.locked += 1,
+                Err(Error::Server(error)) if CONCURRENT_DDL_ERRORS.contains(&error.code) => {}
                 outcome => match if_allowed(outcome) {
                     Ok(Some(())) => {}
                     Ok(None) => return Ok(Some(table.unreadable())),
                     // A damaged table, or one without its tablespace.
-                    Err(failure) => return session.run("do 0").await.map(|()| Some(failure.context(&table.name).message)),
+                    Err(failure) => {
+                        session.run("do 0").await?;
+                        let (cause, name) = (failure.context(&table.name).message, table.name.quoted());
+                        return Ok(Some(format!("{cause} (run CHECK TABLE {name}, and repair or restore the table)")));
+                    }
                 },
             }
         }

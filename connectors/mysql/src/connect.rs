@@ -6,6 +6,7 @@ use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, DriverError, Error, Row, Value};
 
 pub(crate) const LOCK_WAIT_TIMEOUT: u16 = 1205;
+pub(crate) const NO_SUCH_TABLE: u16 = 1146;
 const SKIPPED_FOR_DDL: u16 = 1684;
 const LOCKED: &str = "another session has locked the table, as LOCK TABLES and DDL do: SHOW PROCESSLIST lists the sessions";
 /// Access is denied to a database, a user, a table, a column or an operation.
@@ -84,7 +85,7 @@ impl Session {
     }
 }
 
-fn texts<const N: usize>(row: Row) -> [String; N] {
+pub(crate) fn texts<const N: usize>(row: Row) -> [String; N] {
     std::array::from_fn(|at| match row.as_ref(at) {
         Some(Value::Bytes(bytes)) => String::from_utf8_lossy(bytes).into_owned(),
         _ => String::new(),

@@ -3,6 +3,7 @@
 The statements depend only on the seed. They do not wait for Stele, so each run also tries other interleavings.
 """
 
+import hashlib
 import random
 import re
 from collections.abc import Callable
@@ -22,7 +23,7 @@ TYPES: dict[str, Callable[[int], str]] = {
     "bigint": str,
     "decimal(12,2)": lambda n: f"{n}.25",
     "varchar(40)": lambda n: f"'é{n}'",
-    "text": lambda n: f"repeat(md5('{n}'), {n % 3 * 150})",
+    "text": lambda n: f"repeat('{hashlib.sha256(str(n).encode()).hexdigest()[:32]}', {n % 3 * 150})",
 }
 # No migration touches it, so nothing may stop or copy it.
 JOURNAL = "journal"
@@ -136,7 +137,9 @@ class Application:
 
     def _harmless(self, table: Table) -> list[str]:
         name, (column, ty) = table.name, self.rng.choice(list(table.columns.items()))
-        statements = [f"alter table {name} alter {column} set default null", f"create index {self._fresh('i')} on {name} (id)"]
+        # MySQL refuses SET DEFAULT for a text column.
+        default = "id set default 0" if ty == "text" and not self.is_postgres else f"{column} set default null"
+        statements = [f"alter table {name} alter {default}", f"create index {self._fresh('i')} on {name} (id)"]
         if self.is_postgres:
             statements += [f"alter table {name} alter {column} set statistics 50", f"comment on column {name}.{column} is 'x'", f"analyze {name}"]
         else:
@@ -156,7 +159,9 @@ class Application:
             choices += [[f"truncate {name}_low"], [like, fill, f"drop table {name}_low", f"alter table {new} rename to {name}_low", attach]]
         else:
             exchange = f"alter table {name} exchange partition low with table {new}"
-            choices += [[f"alter table {name} truncate partition low"], [like, f"alter table {new} remove partitioning", fill, exchange]]
+            # MySQL exchanges no partition of a table whose columns were added or dropped instantly, until the table is rebuilt.
+            prepare = [f"alter table {name} force", like, f"alter table {new} remove partitioning"]
+            choices += [[f"alter table {name} truncate partition low"], [*prepare, fill, exchange]]
         return self.rng.choice(choices)
 
 
