@@ -159,6 +159,18 @@ def test_a_registry_outage_stalls_the_source_and_loses_nothing(stele, kafka, reg
     assert source.dead_letters() == [] and source.status()["snapshots"] == 1
 
 
+def test_a_registry_that_is_restored_between_two_requests_loses_no_message(stele, kafka, registry, monkeypatch):
+    topic = kafka.create_topic()
+    registry.add("other", {"schema": json.dumps(record("Other", v="long"))})
+    message = avro(registry, topic, record(v="long"), {"v": 1})
+    source = capture(stele, topic, BY_OFFSET, connection(kafka, registry))
+    source.catch_up()
+    route, misses = registry._route, [refusal(40403)] * 2
+    monkeypatch.setattr(registry, "_route", lambda path, body: misses.pop() if misses and path[-2:] == ["ids", "2"] else route(path, body))
+    topic.send((None, message))
+    assert (values(source), source.dead_letters(), misses) == ([1], [], [])
+
+
 def test_a_schema_that_cannot_be_used_stops_its_table(stele, kafka, registry):
     topic = kafka.create_topic()
     topic.send((None, b"\0" + registry.add("broken", {"schema": json.dumps(record(v="Missing"))}).to_bytes(4, "big")), (None, {"v": 1}))

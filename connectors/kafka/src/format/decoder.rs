@@ -263,6 +263,12 @@ impl Decoder {
             let advice = "restore its schemas or correct its url, or skip such messages with the option unknown_schema=dead_letter";
             return Err(registry.failure(format!("it has no schema {id}, and no other of the topic {}: {advice}", self.topic)).into());
         }
+        // The registry may have been restored since it was asked for the id.
+        if !self.trusts_registry
+            && let Some(found) = registry.schema(id)?
+        {
+            return Ok(found);
+        }
         self.last_unknown = Some((id, Instant::now()));
         Err(unknown())
     }

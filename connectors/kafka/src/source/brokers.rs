@@ -110,6 +110,18 @@ impl Brokers {
         };
     }
 
+    /// Clears the warnings about settings that can be read by now: those of a new topic, or after a grant.
+    pub fn recheck_policies(&self) {
+        let blind: Vec<_> = self.warnings.lock().keys().filter(|(kind, _)| *kind == Warning::UnknownPolicy).map(|key| key.1).collect();
+        for table in blind {
+            match self.policy(table) {
+                Ok(Some(_)) => self.warn(table, Warning::UnknownPolicy, None),
+                Ok(None) => {}
+                Err(_) => return,
+            }
+        }
+    }
+
     pub fn warnings(&self) -> Vec<String> {
         self.warnings.lock().values().cloned().collect()
     }

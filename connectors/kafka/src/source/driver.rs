@@ -58,7 +58,12 @@ impl Source for Topics {
     }
 
     async fn warnings(&self) -> Result<Option<Vec<String>>> {
-        Ok(Some(self.0.warnings()))
+        let brokers = self.0.clone();
+        blocking(move || {
+            brokers.recheck_policies();
+            Ok(Some(brokers.warnings()))
+        })
+        .await
     }
 
     async fn describe_each(&self) -> Result<Vec<Result<Layout>>> {
