@@ -1,6 +1,6 @@
 //! Compiler for one definition: the definition and the schemas of its inputs in, an [`Artifact`] out.
 //!
-//! - `session`: parses and plans SQL with DataFusion.
+//! - `session`: parses and plans SQL with DataFusion. `pruning`: removes the columns that nothing reads.
 //! - `check`: rejects non-deterministic functions, and warns about order-dependent results.
 //! - `output`, `column_type`: the columns and the row key of the target table.
 //! - `inputs`, `columns`, `keys`: the time range and columns read of each input, and whether its changes can be traced.
@@ -26,6 +26,7 @@ mod inputs;
 mod keys;
 mod output;
 mod privacy;
+mod pruning;
 mod references;
 mod review;
 mod self_reference;

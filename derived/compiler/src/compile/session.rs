@@ -1,5 +1,6 @@
 //! DataFusion as a compiler: one session that knows schemas only, statements, and resolved plans.
 
+use super::pruning::PruneColumns;
 use crate::analysis::bounds::{END_FUNCTION, START_FUNCTION};
 use common::schema::Table;
 use common::{Error, Result};
@@ -10,7 +11,6 @@ use datafusion::datasource::empty::EmptyTable;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{ColumnarValue, Expr, LogicalPlan, Volatility, create_udf};
 use datafusion::optimizer::Optimizer;
-use datafusion::optimizer::optimize_projections::OptimizeProjections;
 use datafusion::prelude::SessionContext;
 use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast::{SetExpr, Statement as SqlStatement};
@@ -74,7 +74,7 @@ impl Planner {
     /// A planner with the dialect, the functions and the SQL version of a session.
     pub fn new(session: &SessionContext) -> Self {
         let catalog = Arc::new(MemoryCatalogProvider::new());
-        let pruning = Optimizer::with_rules(vec![Arc::new(OptimizeProjections::new())]);
+        let pruning = Optimizer::with_rules(vec![Arc::new(PruneColumns)]);
         Self { state: compiler_state(session, &catalog), other: None, catalog, schemas: HashMap::new(), pruning }
     }
 
@@ -319,6 +319,22 @@ mod tests {
             assert_eq!(planner.read(sql, true).unwrap().sql, "select ';' as s");
         }
         assert!(planner.read("select 1; select 2; -- the end", true).is_err());
+    }
+
+    #[test]
+    fn distinct_on_may_have_more_columns_than_its_input() {
+        let planner = Planner::new(&crate::testing::session().unwrap());
+        let rows = "(select 1 as k, 2 as x, 3 as y, 4 as z) t";
+        for sql in [
+            format!("select distinct on (k) k, x, y, z, x + 1 as w from {rows} order by k, x"),
+            // The inherited order adds a hidden column.
+            format!("select x from (select distinct on (k) * from {rows} order by k, x) d where y = z"),
+            // The input is too narrow only after the first pass.
+            format!("select c from (select distinct on (k) k, k + 1 as a, k + 2 as b, k + 3 as c from {rows}) d"),
+        ] {
+            let plans = planner.plan(&planner.read(&sql, false).unwrap()).unwrap();
+            assert_eq!(plans.pruned.schema().columns(), plans.analyzed.schema().columns(), "{sql}");
+        }
     }
 
     #[test]
