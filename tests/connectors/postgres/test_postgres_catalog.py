@@ -109,6 +109,23 @@ def test_ddl_that_changes_rows_is_found_after_a_pause(source, db, statements):
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("is_paused", [False, True])
+@pytest.mark.parametrize("writes", ["insert into p3 values (31)", "insert into p3 values (31); truncate p3"], ids=["filled", "emptied"])
+def test_a_partition_that_was_written_before_it_was_attached_is_followed(source, db, writes, is_paused):
+    """Before version 15, the replication session that has decoded those writes omits all later changes of the partition."""
+    with paused(source) if is_paused else nullcontext():
+        db.sql("create table p3 (like p including all)")
+        db.sql(writes)
+        db.sql("alter table p attach partition p3 for values from (30) to (40); update p set n = 2 where id = 1")
+    source.catch_up()
+    wait_for("equal tables", lambda: is_equal(source, db, "p"))
+    snapshots = source.status()["snapshots"]
+    db.sql("insert into p values (32, 1); update p set n = 3")
+    assert is_equal(source, db, "p")
+    assert source.status()["snapshots"] == snapshots
+
+
+@pytest.mark.long
 def test_a_grant_on_the_root_tells_a_vacuum_from_a_truncate(stele, db):
     user = f"{db.name}_reader"
     db.sql(f"{SCHEMA}; create user {user} replication password 'secret'; grant select on t, p to {user}")

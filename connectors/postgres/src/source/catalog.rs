@@ -17,6 +17,8 @@ pub(super) const PLANNER_SETTINGS: &str =
     "set jit = off; set plan_cache_mode = force_generic_plan; set enable_seqscan = off; set enable_bitmapscan = off";
 /// Publications have row filters, column lists and schemas from this version on.
 const FILTERS_VERSION: i32 = 150_000;
+/// From this version on, a replication session notices that a table has become a partition of a published one.
+const ATTACH_VERSION: i32 = 150_000;
 /// Publications can have stored generated columns from this version on.
 const GENERATED_VERSION: i32 = 180_000;
 const SCHEMA_ENTRY: &str = "(select s.oid::int8 from pg_publication_namespace s
@@ -99,6 +101,10 @@ impl Catalog {
 
     pub fn can_publish_generated(&self) -> bool {
         self.version >= GENERATED_VERSION
+    }
+
+    pub fn notices_attached_partitions(&self) -> bool {
+        self.version >= ATTACH_VERSION
     }
 
     /// The statement of [`Self::read`]. The connection needs [`PLANNER_SETTINGS`].

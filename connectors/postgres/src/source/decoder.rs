@@ -13,7 +13,7 @@ use tokio_postgres::types::PgLsn;
 
 pub(super) struct TableDecoder {
     pub index: usize,
-    copied_at: Option<PgLsn>,
+    pub copied_at: Option<PgLsn>,
     encoding: Encoding,
     layout: Layout,
     /// Generated columns, which the stream may have although they are not captured.

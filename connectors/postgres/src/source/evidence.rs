@@ -25,12 +25,8 @@ pub(super) enum Verdict {
 /// `client` is a new session. `horizons` are those of the origin and of the present.
 pub(super) async fn examine(client: &Client, table: &Table, doubts: &Doubts<'_>, horizons: (u64, u64)) -> Result<Verdict> {
     client.run(LIMITS).await?;
-    match find_change(client, table, doubts, horizons).await {
-        Ok(Some(reason)) => Ok(Verdict::Changed(reason)),
-        Ok(None) => {
-            let now = client.query_one("select pg_current_wal_insert_lsn()", &[]).await.map_err(failure)?;
-            Ok(Verdict::Unchanged(now.get::<_, PgLsn>(0).into()))
-        }
+    match settle(client, table, doubts, horizons).await {
+        Ok(verdict) => Ok(verdict),
         Err(error) if error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE) => Ok(Verdict::Locked),
         Err(error) if error.code().is_some() && !client.is_closed() => {
             Ok(Verdict::Changed(format!("it has a new file, whose rows cannot be read: {}", failure(error))))
@@ -39,16 +35,32 @@ pub(super) async fn examine(client: &Client, table: &Table, doubts: &Doubts<'_>,
     }
 }
 
+async fn settle(client: &Client, table: &Table, doubts: &Doubts<'_>, horizons: (u64, u64)) -> Result<Verdict, tokio_postgres::Error> {
+    if let Some(reason) = find_change(client, table, doubts, horizons).await? {
+        return Ok(Verdict::Changed(reason));
+    }
+    let now: PgLsn = client.query_one("select pg_current_wal_insert_lsn()", &[]).await?.get(0);
+    // Before version 15, the stream may omit a row that was written between the first look and this LSN.
+    Ok(find_unlogged(client, doubts).await?.map_or(Verdict::Unchanged(now.into()), Verdict::Changed))
+}
+
+async fn find_unlogged(client: &Client, doubts: &Doubts<'_>) -> Result<Option<String>, tokio_postgres::Error> {
+    for leaf in &doubts.unlogged {
+        if client.execute("select where pg_relation_size($1::oid) = 0", &[&leaf.oid]).await? == 0 {
+            return Ok(Some(format!("the partition {} has rows that were not logged", leaf.quoted)));
+        }
+    }
+    Ok(None)
+}
+
 async fn find_change(
     client: &Client,
     table: &Table,
     doubts: &Doubts<'_>,
     (horizon, now): (u64, u64),
 ) -> Result<Option<String>, tokio_postgres::Error> {
-    for leaf in &doubts.unlogged {
-        if client.execute("select where pg_relation_size($1::oid) = 0", &[&leaf.oid]).await? == 0 {
-            return Ok(Some(format!("the partition {} has rows that were not logged", leaf.quoted)));
-        }
+    if let Some(reason) = find_unlogged(client, doubts).await? {
+        return Ok(Some(reason));
     }
     let new_values: String = doubts.new_columns.iter().map(|name| format!(", {}", escape_identifier(name))).collect();
     for leaf in &doubts.moved {

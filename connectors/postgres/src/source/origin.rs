@@ -151,6 +151,11 @@ impl Origin {
         next
     }
 
+    /// The LSNs at which partitions were found empty.
+    pub fn empty_since(&self) -> impl Iterator<Item = u64> {
+        self.nodes.values().filter_map(|known| known.empty)
+    }
+
     /// Whether the partition is known to have rows already.
     pub fn has_rows(&self, partition: u32) -> bool {
         self.nodes.get(&partition).is_some_and(|known| known.empty.is_none())

@@ -69,7 +69,8 @@ impl<'a> Receiver<'a> {
         Self { server, progress, decoders, watch, replay, position, transaction: None, announced: None, alive }
     }
 
-    pub async fn run(mut self, mut reader: Reader, events: &mut EventSender) -> Result<()> {
+    /// Returns at a barrier (see `watch`), with the LSN at which a new session must go on.
+    pub async fn run(&mut self, mut reader: Reader, events: &mut EventSender) -> Result<PgLsn> {
         loop {
             let bytes = match reader.buffered() {
                 Some(bytes) => bytes,
@@ -77,6 +78,9 @@ impl<'a> Receiver<'a> {
             };
             match pgoutput::parse(&bytes).ok_or_else(unreadable)? {
                 Message::Begin(commit, id) => {
+                    if commit >= self.position.lsn && self.watch.pass_barriers(commit.into()) {
+                        return Ok(commit);
+                    }
                     self.transaction = Some(Transaction { commit, id, has_changes: false });
                     self.server.record_streamed(id);
                 }

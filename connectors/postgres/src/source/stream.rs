@@ -25,7 +25,7 @@ const PROBE: &str = "select pg_current_wal_flush_lsn(), (extract(epoch from stat
     current_setting('synchronous_standby_names')";
 
 pub(super) async fn run(server: &Server, request: StreamRequest, events: &mut EventSender) -> Result<()> {
-    let replication = Replication::connect(&server.client.endpoint, server.catalog.encoding).await?;
+    let mut replication = Replication::connect(&server.client.endpoint, server.catalog.encoding).await?;
     let from = replication.locate(&request.from)?;
     slot::release(server).await?;
     let (slot, readings) = (slot::verify(server, from.lsn).await?, server.read_all(Duration::ZERO).await?);
@@ -36,7 +36,7 @@ pub(super) async fn run(server: &Server, request: StreamRequest, events: &mut Ev
     if !start.expect(&from) {
         return Err(replay::restored());
     }
-    let first = if start.replay.is_done() { from.lsn } else { slot.confirmed };
+    let mut first = if start.replay.is_done() { from.lsn } else { slot.confirmed };
     let (mut watch, mut decoders) = (Watch::new(server, history.clone()), BTreeMap::new());
     for (index, (table, reading)) in request.tables.into_iter().zip(&readings).enumerate() {
         if table.is_skipped {
@@ -45,24 +45,35 @@ pub(super) async fn run(server: &Server, request: StreamRequest, events: &mut Ev
         let is_stored = table.origin.is_some();
         match start.follow(index, table, reading) {
             Ok((origin, decoder)) => {
+                if reading.table.as_ref().is_some_and(|table| table.is_partitioned) {
+                    let positions = decoder.copied_at.into_iter().chain([from.lsn]).map(u64::from);
+                    watch.add_barriers(positions.chain(origin.empty_since()));
+                }
                 decoders.insert(origin.table, decoder);
                 watch.add(index, origin, is_stored);
             }
             Err(reason) => watch.give_up(index, &reason, events).await,
         }
     }
+    watch.pass_barriers(first.into());
     watch.when_idle(events).await?;
 
     let (name, publication) = (escape_identifier(&server.config.id), escape_identifier(&server.catalog.publication).replace('\'', "''"));
-    let command = format!("START_REPLICATION SLOT {name} LOGICAL {first} (proto_version '1', publication_names '{publication}')");
-    let (reader, writer) = replication.start(&command).await?;
     let anchor = from.anchor.or(Some(Anchor { end: from.lsn, transaction: None, time: 0 }));
     let progress = Progress::default();
-    let receiver = Receiver::new(server, &progress, decoders, watch, start.replay, WalPosition { lsn: from.lsn, history, anchor });
-    tokio::select! {
-        failed = receiver.run(reader, events) => failed,
-        failed = send_feedback(writer, &request.confirmed, &progress) => failed,
-        failed = probe(server, &progress) => failed,
+    let mut receiver = Receiver::new(server, &progress, decoders, watch, start.replay, WalPosition { lsn: from.lsn, history, anchor });
+    loop {
+        let command = format!("START_REPLICATION SLOT {name} LOGICAL {first} (proto_version '1', publication_names '{publication}')");
+        let (reader, writer) = replication.start(&command).await?;
+        first = tokio::select! {
+            next = receiver.run(reader, events) => next?,
+            failed = send_feedback(writer, &request.confirmed, &progress) => return failed,
+            failed = probe(server, &progress) => return failed,
+        };
+        replication = Replication::connect(&server.client.endpoint, server.catalog.encoding).await?;
+        replication.locate(&request.from)?;
+        slot::release(server).await?;
+        slot::verify(server, first).await?;
     }
 }
 

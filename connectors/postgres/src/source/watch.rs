@@ -3,6 +3,10 @@
 //! Before a commit is sent, each table that it may have changed after DDL is compared with a reading that sees the transaction. The
 //! stream announces a table again after DDL on it, but not after DDL on a partition or a type. Tables that have those are therefore
 //! compared for every transaction. One reading serves all transactions that it sees. Idle tables are compared every few seconds.
+//!
+//! Before version 15, a replication session that has decoded a change of an unpublished table omits that table for good, even after
+//! it is attached to a published one. A barrier is an LSN after a possible `ATTACH PARTITION`, from which on the partition's changes
+//! are needed. They must come from a session that began at the barrier or later.
 
 use super::alignment::{self, MISALIGNED};
 use super::catalog::Reading;
@@ -88,6 +92,7 @@ pub(super) struct Watch<'a> {
     tables: BTreeMap<usize, Watched>,
     /// Those with changes in the open transaction.
     changed: BTreeSet<usize>,
+    barriers: BTreeSet<u64>,
     is_pruned: bool,
     next_reading: Instant,
     next_idle: Instant,
@@ -96,11 +101,33 @@ pub(super) struct Watch<'a> {
 impl<'a> Watch<'a> {
     pub fn new(server: &'a Server, history: History) -> Self {
         let now = Instant::now();
-        Self { server, history, tables: BTreeMap::new(), changed: BTreeSet::new(), is_pruned: false, next_reading: now, next_idle: now }
+        Self {
+            server,
+            history,
+            tables: BTreeMap::new(),
+            changed: BTreeSet::new(),
+            barriers: BTreeSet::new(),
+            is_pruned: false,
+            next_reading: now,
+            next_idle: now,
+        }
     }
 
     pub fn add(&mut self, index: usize, origin: Origin, is_stored: bool) {
         self.tables.insert(index, Watched { origin, is_stored, matched: None, observed: Observed::default() });
+    }
+
+    pub fn add_barriers(&mut self, lsns: impl IntoIterator<Item = u64>) {
+        if !self.server.catalog.notices_attached_partitions() {
+            self.barriers.extend(lsns);
+        }
+    }
+
+    /// Removes the barriers up to this LSN, and returns whether there were any.
+    pub fn pass_barriers(&mut self, lsn: u64) -> bool {
+        let count = self.barriers.len();
+        self.barriers.retain(|barrier| *barrier > lsn);
+        self.barriers.len() < count
     }
 
     pub fn announce(&mut self, index: usize) {
@@ -217,6 +244,9 @@ impl<'a> Watch<'a> {
         match judge(self.server, index, watched, reading).await? {
             Verdict::Changed(reason) => self.give_up(index, &reason, events).await,
             Verdict::Locked if is_urgent => self.give_up(index, "it has a new file, whose rows are locked", events).await,
+            Verdict::Unchanged(lsn) if lsn > 0 && reading.table.as_ref().is_some_and(|table| table.is_partitioned) => {
+                self.add_barriers([lsn]);
+            }
             Verdict::Locked | Verdict::Unchanged(_) => {}
         }
         Ok(())
