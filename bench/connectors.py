@@ -4,7 +4,7 @@
 - Snapshot: against a binary COPY that is piped into a table with the same primary key.
 - Streaming: against a subscription. Each drains the same backlog of one-row transactions, while the other is stopped.
 - Sustained load: pgbench changes rows at a fixed rate, while the source's lag is sampled. Then the table is verified.
-- Memory: the peak resident size of `stele up`, which also holds the tablets, in each phase.
+- Memory: the peak resident size of `stele up`, which also holds the tablets and their block cache, in each phase.
 - Latency: pgbench inserts orders, and Stele exports their totals by customer. Each order counts from its commit to the commit of the
   first exported total that includes it, by PostgreSQL's commit timestamps.
 
@@ -204,12 +204,13 @@ def main() -> None:
     parser.add_argument("--orders", type=int, default=100_000, help="orders before the latency is measured")
     parser.add_argument("--rate", type=int, default=1_000, help="transactions a second while it is measured")
     parser.add_argument("--seconds", type=int, default=20, help="the duration of each load")
+    parser.add_argument("--cache-bytes", type=int, default=64 << 20, help="Stele's block cache, whose default follows the machine's memory")
     options = parser.parse_args()
     with (
         tempfile.TemporaryDirectory() as folder,
         postgres_server.started(*SETTINGS) as origin,
         postgres_server.started(*SETTINGS) as second,
-        servers.up(str(Path(options.binary).resolve()), Path(folder)) as stele,
+        servers.up(str(Path(options.binary).resolve()), Path(folder), f"--cache-bytes={options.cache_bytes}") as stele,
     ):
         bench = Bench(stele, origin.create_database(), second.create_database())
         print("| Benchmark | Stele | PostgreSQL | Result | Target |\n|---|---|---|---|---|")
