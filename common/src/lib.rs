@@ -1,7 +1,8 @@
 //! Types and utilities that all Stele crates share. The catalog, the RPC messages and the settings are in the `protocol` crate.
 //!
 //! - Data model: [`ids`], [`time`], [`key`], [`value`], [`row`], [`schema`], [`version`] and [`limits`].
-//! - Operations on rows: [`conditional`] writes, the [`edit`]s of a run, and [`predicate`] and [`partial_aggregate`] pushdown.
+//! - Operations on rows: [`conditional`] writes, bulk [`load`]s, the [`edit`]s of a run, and [`predicate`] and [`partial_aggregate`]
+//!   pushdown.
 //! - The row filters of the Bigtable API: [`cell_filter`].
 //! - Errors: [`error`], its conversion to a [`grpc_status`], retry [`backoff`], and [`suggest`] for "did you mean" hints.
 //! - Object store: [`store`] access, names of [`objects`], the versioned [`register`], the record [`envelope`] and the cluster
@@ -24,6 +25,7 @@ pub mod identity;
 pub mod ids;
 pub mod key;
 pub mod limits;
+pub mod load;
 pub mod metrics;
 pub mod objects;
 pub mod open_files;

@@ -2,11 +2,14 @@
 
 mod key_set;
 mod text;
+mod top_n;
 
 pub use key_set::KeySet;
 pub use text::{Pattern, TextRule, TextTest};
+pub use top_n::TopN;
 
 use crate::value::Value;
+use arrow::buffer::{BooleanBuffer, Buffer};
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::fmt;
@@ -67,6 +70,25 @@ impl Comparison {
             Self::GtEq => order != Ordering::Less,
         }
     }
+}
+
+/// One bit for each value: whether it passes `test`.
+///
+/// The results of 64 values are first stored as bytes, which the compiler vectorizes. A multiplication then packs eight of those.
+#[must_use]
+pub fn test_each<T: Copy>(values: &[T], test: impl Fn(T) -> bool) -> BooleanBuffer {
+    const PACK: u64 = 0x0102_0408_1020_4080;
+    let word = |values: &[T]| {
+        let mut results = [0_u8; 64];
+        results.iter_mut().zip(values).for_each(|(result, value)| *result = u8::from(test(*value)));
+        let byte = |eight: &[u8; 8]| u64::from_le_bytes(*eight).wrapping_mul(PACK) >> 56;
+        results.as_chunks::<8>().0.iter().enumerate().fold(0_u64, |word, (at, eight)| word | (byte(eight) << (8 * at))).to_le()
+    };
+    let (whole, rest) = values.as_chunks::<64>();
+    let mut words: Vec<u64> = Vec::with_capacity(whole.len() + 1);
+    words.extend(whole.iter().map(|values| word(values.as_slice())));
+    words.push(word(rest));
+    BooleanBuffer::new(Buffer::from_vec(words), 0, values.len())
 }
 
 impl fmt::Display for Predicate {

@@ -1,8 +1,12 @@
 //! Cells, rows, mutations and read requests, as the engine and the wire see them: ids and bytes.
 //!
+//! - [`columnar`] encodes the batches of a bulk load column by column.
+//! - [`compact`] is the wire form of a scan's Arrow batches.
 //! - [`packed`] encodes a batch of rows in one buffer.
 //! - [`sink`] is the interface through which a file reader passes rows to an encoder.
 
+pub mod columnar;
+pub mod compact;
 pub mod packed;
 pub mod sink;
 

@@ -10,6 +10,8 @@ use tokio::task::JoinHandle;
 
 /// From 0 to 99, where 50 is normal. On Linux this is a nice value of 9.
 const LOW_PRIORITY: u8 = 25;
+/// A nice value of about 3, which gets four times the share of [`LOW_PRIORITY`].
+const REDUCED_PRIORITY: u8 = 41;
 
 /// Whose threads are used.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,6 +29,15 @@ impl Threads {
     pub fn half(self, at_least: usize) -> usize {
         match self {
             Self::Own => std::thread::available_parallelism().map_or(at_least, |n| (n.get() / 2).max(at_least)),
+            Self::Callers => at_least,
+        }
+    }
+
+    /// As [`Self::half`], for all processors but one.
+    #[must_use]
+    pub fn all_but_one(self, at_least: usize) -> usize {
+        match self {
+            Self::Own => std::thread::available_parallelism().map_or(at_least, |n| (n.get() - 1).max(at_least)),
             Self::Callers => at_least,
         }
     }
@@ -59,12 +70,24 @@ impl Pool {
     /// # Errors
     /// `Unavailable` if the system gives no more threads.
     pub fn low_priority(threads: Threads, name: &str, count: usize) -> Result<Self> {
+        Self::with_priority(threads, name, count, LOW_PRIORITY)
+    }
+
+    /// As [`Self::low_priority`], for long work that a client waits for. Its threads go before those of a low priority.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn reduced_priority(threads: Threads, name: &str, count: usize) -> Result<Self> {
+        Self::with_priority(threads, name, count, REDUCED_PRIORITY)
+    }
+
+    fn with_priority(threads: Threads, name: &str, count: usize, priority: u8) -> Result<Self> {
         if threads == Threads::Callers {
             return Self::new(threads, name, count);
         }
         // Threads inherit the priority of the thread that starts them, and a lowered priority cannot be raised again.
         let start = || {
-            let _ = ThreadPriorityValue::try_from(LOW_PRIORITY).map(ThreadPriority::Crossplatform).map(set_current_thread_priority);
+            let _ = ThreadPriorityValue::try_from(priority).map(ThreadPriority::Crossplatform).map(set_current_thread_priority);
             Self::new(threads, name, count)
         };
         std::thread::scope(|scope| {

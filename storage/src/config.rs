@@ -1,5 +1,6 @@
 //! Settings of the engine.
 
+use crate::format::{SstableVersion, WriteVersion};
 use crate::pins::{NothingPinned, ObjectPins};
 use common::ids::{Incarnation, ServerId};
 use common::store::SharedStore;
@@ -38,7 +39,7 @@ pub struct EngineConfig {
     /// Bytes of a run's edits for each slice that they lie in, from which on they are staged as SSTables, past log and memory. Less: more
     /// and smaller objects.
     pub staged_sstable_bytes: usize,
-    /// Bytes of decoded blocks kept in memory.
+    /// Bytes of decoded blocks kept in memory, together with the masks and patches of scans.
     pub cache_bytes: u64,
     /// Where stored bytes are kept that memory has no room for. Default: nowhere.
     pub disk_cache: Option<DiskCacheConfig>,
@@ -52,6 +53,8 @@ pub struct EngineConfig {
     /// A tablet with less than this unflushed is copied to the log's end instead of being flushed. More: fewer tiny
     /// SSTables, more log written twice.
     pub log_copy_bytes: usize,
+    /// The format of new SSTables. Default: the newest. In a cluster, every process must be able to read it.
+    pub sstable_version: WriteVersion,
     /// Uncompressed bytes of an SSTable block, wide columns apart. More: better compression and faster scans, dearer
     /// point reads that miss the cache.
     pub block_bytes: usize,
@@ -69,6 +72,9 @@ pub struct EngineConfig {
     pub cell_block_cells: usize,
     /// Bytes above which a row is stored cell by cell.
     pub cell_block_bytes: usize,
+    /// Rows and runs that a columnar scan merges by key before it masks its sources instead. More: fewer scans convert a memtable or
+    /// compare whole blocks, and a long scan of a key range starts more slowly.
+    pub scan_merge_steps: usize,
     /// How long a snapshot (a seq that was visible) stays readable without a pin.
     pub snapshot_retention: Duration,
     /// How long a change reader that does not advance is waited for. More: a reader may be away longer before it has to
@@ -218,6 +224,7 @@ impl EngineConfig {
             log_bytes: 256 << 20,
             log_segments: 600,
             log_copy_bytes: 64 << 10,
+            sstable_version: WriteVersion::new(SstableVersion::NEWEST),
             block_bytes: 128 << 10,
             block_rows: 4096,
             wide_block_bytes: 24 << 10,
@@ -225,6 +232,7 @@ impl EngineConfig {
             wide_value_bytes: 64,
             cell_block_cells: 1024,
             cell_block_bytes: 256 << 10,
+            scan_merge_steps: 1024,
             snapshot_retention: Duration::from_secs(300),
             change_retention: Duration::from_secs(7 * 86_400),
             write_stall_timeout: Duration::from_secs(1),

@@ -1,7 +1,7 @@
 //! Looking into stored objects: what they hold, with everything verified that can be without their neighbours.
 
 pub use crate::sstable::{
-    BlockKind, Bounds, ColumnBounds, ColumnSpan, ColumnStats, IndexEntry, Kind as ValueKind, Properties, Sstable, ValueBounds,
+    BlockKind, Bounds, ColumnBounds, ColumnSpan, ColumnStats, IndexEntry, Kind as ValueKind, Properties, Sstable, StoredBytes, ValueBounds,
 };
 pub use crate::wal::{LogGroup, LogSegment, LogSegmentKind};
 

@@ -11,12 +11,16 @@
 //! - `wal`, `memtable`, `sstable`, `manifest`: the components of the LSM tree.
 //! - `read`: merging iterators and MVCC visibility.
 //! - [`mod@arrow`]: scans that return Arrow record batches.
+//! - `overlap`: the masks, patches and columnar memtable copies that let those scans read each source on its own.
 //! - `series`: reads the memtables and SSTables of metrics tables.
 //! - `compaction`: picks and runs compactions.
 //! - `change_log`: mutations in commit order, for change streams.
 //! - [`procedures`]: snapshots, clones, splits and merges.
 //! - [`mod@format`]: object names and codecs of durable data.
 //! - [`inspect`]: verifies and describes stored objects.
+
+// The futures of a scan nest deeply, and the proof that they are `Send` follows all their levels.
+#![recursion_limit = "256"]
 
 pub mod arrow;
 mod change_log;
@@ -34,6 +38,7 @@ pub mod inspect;
 mod manifest;
 mod memtable;
 mod metrics;
+mod overlap;
 mod pins;
 pub mod procedures;
 mod range_delete;

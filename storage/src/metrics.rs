@@ -46,6 +46,12 @@ counters! {
     rows_read,
     /// Rows of scans that went from pages to arrays without a look at single cells.
     rows_scanned_by_column,
+    /// Rows that scans resolved under MVCC one by one, also to build a patch.
+    rows_merged,
+    /// Rows of blocks that scans masked, because another source has their visible state.
+    rows_masked,
+    /// Rows that scans converted to the columnar copies of memtables.
+    memtable_rows_converted,
     /// Bytes appended to the log.
     log_bytes,
     /// Group commits: one write and one fdatasync, or one object each.
@@ -84,6 +90,16 @@ counters! {
     cache_bytes,
     /// Of these, bytes of partitions of index and filters, which blocks and pages never displace.
     cache_partition_bytes,
+    /// Of these, bytes in the pool of row reads.
+    cache_reserved_bytes,
+    /// Bytes of the cached masks and patches of scans, about.
+    overlap_cache_bytes,
+    /// Bytes of the columnar copies of memtables.
+    memtable_copy_bytes,
+    /// Times that a row read decoded only its own rows of a block.
+    block_excerpts,
+    /// Times that row reads had a whole block decoded, because it was hot or they wanted much of it.
+    blocks_promoted,
     /// Blocks, pages and partitions found in the disk cache.
     disk_cache_hits,
     /// Blocks, pages and partitions that were neither in memory nor in the disk cache, if there is one.
@@ -96,7 +112,7 @@ counters! {
     disk_cache_bytes_kept,
     /// Times that the disk cache did not answer, or with damaged bytes.
     disk_cache_failures,
-    /// Blocks that scans left out for what is known of their values.
+    /// Blocks that scans skipped by their index entries.
     blocks_skipped,
     /// Memtables flushed.
     flushes,
@@ -193,6 +209,9 @@ fn export_counters(stats: &MetricsSnapshot, samples: &mut Samples) {
         ("stele_rows_written", "Row mutations acknowledged", stats.rows_written),
         ("stele_samples_written", "Samples acknowledged in sample batches", stats.samples_written),
         ("stele_rows_read", "Rows returned by reads and scans", stats.rows_read),
+        ("stele_scan_rows_merged", "Rows that scans resolved one by one", stats.rows_merged),
+        ("stele_scan_rows_masked", "Rows that scans masked because another source has them", stats.rows_masked),
+        ("stele_scan_rows_converted", "Memtable rows that scans converted to columns", stats.memtable_rows_converted),
         ("stele_wal_commits", "WAL group commits", stats.log_groups),
         ("stele_wal_bytes", "Bytes appended to the WAL", stats.log_bytes),
         ("stele_write_stalls", "Times that backpressure delayed or rejected a write", stats.writes_delayed + stats.writes_refused),
@@ -229,14 +248,27 @@ fn export_caches(stats: &MetricsSnapshot, sizes: &Sizes, samples: &mut Samples) 
     let block_misses = stats.cache_misses + stats.cache_index_misses + stats.cache_filter_misses;
     // foyer does not report its usage. The disk cache evicts only when it is full.
     let disk_bytes = (stats.disk_cache_bytes_kept + stats.disk_cache_bytes_written).min(sizes.disk_cache_capacity);
-    for (cache, hits, misses, bytes) in
-        [("block", block_hits, block_misses, stats.cache_bytes), ("disk", stats.disk_cache_hits, stats.disk_cache_misses, disk_bytes)]
-    {
+    for (cache, hits, misses) in [("block", block_hits, block_misses), ("disk", stats.disk_cache_hits, stats.disk_cache_misses)] {
         for (outcome, count) in [("hit", hits), ("miss", misses)] {
             samples.counter("stele_cache_requests", "Cache lookups", &[("cache", cache), ("outcome", outcome)], count as f64);
         }
+    }
+    for (cache, bytes) in [
+        ("block", stats.cache_bytes),
+        ("disk", disk_bytes),
+        ("overlap", stats.overlap_cache_bytes),
+        ("memtable_copy", stats.memtable_copy_bytes),
+    ] {
         samples.gauge("stele_cache_bytes", "Approximate bytes in a cache", &[("cache", cache)], bytes as f64);
     }
+    samples.gauge(
+        "stele_cache_row_read_bytes",
+        "Bytes of the block cache in the pool of row reads",
+        &[],
+        stats.cache_reserved_bytes as f64,
+    );
+    samples.counter("stele_block_excerpts", "Times that a row read decoded only its own rows of a block", &[], stats.block_excerpts as f64);
+    samples.counter("stele_block_promotions", "Times that row reads had a whole block decoded", &[], stats.blocks_promoted as f64);
 }
 
 /// Bytes stored for each byte that is still wanted: 1 at best, and where nothing is stored. Where nothing is wanted any

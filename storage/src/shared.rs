@@ -4,6 +4,7 @@ use crate::EngineConfig;
 use crate::compaction::{Pool, RateLimiter};
 use crate::format::SstableName;
 use crate::metrics::Metrics;
+use crate::overlap::OverlapCache;
 use crate::sstable::ReaderContext;
 use crate::wal::Log;
 use common::ids::{Epoch, TabletId};
@@ -21,12 +22,15 @@ pub(crate) struct Shared {
     pub(crate) log: Arc<dyn Log>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) reader: ReaderContext,
+    pub(crate) overlap: Arc<OverlapCache>,
     /// Bytes of memtables and of writes on their way there.
     pub(crate) memory: Budget,
     /// The same for metrics tables.
     pub(crate) series_memory: Budget,
     /// Bytes of staged rows.
     pub(crate) staged: Budget,
+    /// Bytes of the bulk loads that wait or are being sorted.
+    pub(crate) loads: Budget,
     /// Wakes the maintenance.
     pub(crate) wake: Notify,
     /// The master's time as it was last heard, in µs; `i64::MAX` before.
@@ -39,6 +43,8 @@ pub(crate) struct Shared {
     pub(crate) scrub_limiter: RateLimiter,
     /// Where flushes, compactions and scrubs run.
     pub(crate) pool: Pool,
+    /// Where bulk loads are sorted and encoded.
+    pub(crate) load_pool: Pool,
     /// Sends obsolete SSTables of local tablets to garbage collection.
     pub(crate) gc_queue: mpsc::UnboundedSender<Retired>,
 }

@@ -104,6 +104,19 @@ impl Slicer {
         (self.is_by_key() || max_age == 0).then(|| SliceKey { max_age, slice: time.map(|t| self.slice(t)) })
     }
 
+    /// The maximum age of these families, if they all have the same.
+    pub(crate) fn shared_age(&self, families: impl Iterator<Item = FamilyId>) -> Option<u64> {
+        let mut ages = families.map(|family| self.age(family));
+        let first = ages.next()?;
+        ages.all(|age| age == first).then_some(first)
+    }
+
+    /// The slice of cells with this maximum age and timestamp, in a row with the event time `time`.
+    pub(crate) fn of_cells(&self, max_age: u64, time: Option<Micros>, timestamp: Micros) -> SliceKey {
+        let time = if !self.is_by_key() && max_age > 0 { Some(timestamp) } else { time };
+        SliceKey { max_age, slice: time.map(|t| self.slice(t)) }
+    }
+
     /// The age of all families, if it is one.
     fn common_age(&self) -> Option<u64> {
         let [(_, first), rest @ ..] = self.ages.as_slice() else { return None };

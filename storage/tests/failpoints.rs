@@ -6,6 +6,7 @@ use bytes::Bytes;
 use common::ErrorKind;
 use common::ids::{Epoch, FamilyId, Incarnation, Seq, ServerId, TableId, TabletId};
 use common::key::KeyRange;
+use common::row::columnar::ColumnarRows;
 use common::row::{Mutation, ReadSpec, Row, RowMutation};
 use common::schema::{Table, TableKind, TableSpec};
 use common::store::DurableLocal;
@@ -121,5 +122,29 @@ async fn an_ingest_whose_log_record_has_an_unknown_outcome_keeps_its_objects() {
         tokio::task::yield_now().await;
     }
     assert_eq!((keys(&tablet).await.len(), objects(folder.path(), 1).await), (0, 1));
+    scenario.teardown();
+}
+
+#[tokio::test]
+async fn a_load_that_fails_around_its_attach_is_stored_whole_or_not_at_all() {
+    let scenario = fail::FailScenario::setup();
+    let folder = tempfile::tempdir().unwrap();
+    let (_engine, tablet) = open(folder.path()).await;
+    let rows = vec![ColumnarRows::of_mutations(&tablet.table(), &[set("c"), set("b")]).unwrap()];
+    for point in ["sstable-put", "ingest-built"] {
+        fail::cfg(point, "return").unwrap();
+        assert_eq!(tablet.load(rows.clone(), 1, Some([1; 16])).await.unwrap_err().kind, ErrorKind::Unavailable, "{point}");
+        fail::remove(point);
+        assert_eq!((keys(&tablet).await.len(), objects(folder.path(), 0).await), (0, 0), "{point}");
+    }
+    // The record is durable, but the sender gets no response.
+    fail::cfg("ingest-landed", "panic").unwrap();
+    let lost = std::panic::AssertUnwindSafe(tablet.load(rows.clone(), 1, Some([1; 16])));
+    assert!(futures::FutureExt::catch_unwind(lost).await.is_err());
+    fail::remove("ingest-landed");
+    assert_eq!(keys(&tablet).await, ["b", "c"]);
+    let seq = tablet.visible();
+    assert_eq!(tablet.load(rows, 1, Some([1; 16])).await.unwrap().unwrap().seq, seq);
+    assert_eq!((tablet.visible(), objects(folder.path(), 1).await), (seq, 1));
     scenario.teardown();
 }

@@ -28,6 +28,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use storage::format::SstableVersion;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_stream::wrappers::ReceiverStream;
@@ -234,6 +235,7 @@ impl Heartbeat {
             rpc_version: protocol::rpc::version::RPC_VERSION,
             keeps_history: true,
             scrubs: true,
+            sstable_version: SstableVersion::NEWEST.number(),
             stage_worker: self.reporter.stage_worker.borrow().clone(),
         })?);
         Ok(())
@@ -272,6 +274,8 @@ impl Heartbeat {
         self.last_error = None;
         self.acknowledge_telemetry(assignments.answers);
         self.host.others.store(assignments.others, Ordering::Release);
+        // Before the reconciler gets the tablets, because opening one may flush it.
+        self.host.engine.set_sstable_version(SstableVersion::up_to(assignments.sstable_version));
         let assigning = assignments.assigning;
         if let Some(until) = self.mailbox.take(assignments) {
             self.host.assigning.store(assigning, Ordering::Release);

@@ -8,7 +8,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tracing::Instrument;
 
 /// The most parts of one scan. Each has its own readahead and its own groups in memory.
-const MAX_PARTS: usize = 8;
+const MAX_PARTS: usize = 16;
 
 /// Threads and the permits to make a batch on them.
 ///
@@ -35,12 +35,12 @@ impl Permits {
 }
 
 impl ScanPool {
-    /// Half of the machine's threads, at least two; twice as many batches at once, for some of them wait for the store.
+    /// A thread for each core but one, at least two; twice as many batches at once, for some of them wait for the store.
     ///
     /// # Errors
     /// `Unavailable` if the threads cannot be made.
     pub fn new(threads: Threads) -> Result<Self> {
-        let count = threads.half(2);
+        let count = threads.all_but_one(2);
         Ok(Self { pool: Pool::new(threads, "scan", count)?, permits: Arc::new(Semaphore::new(count * 2)) })
     }
 

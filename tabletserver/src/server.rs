@@ -34,6 +34,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use storage::format::{SstableVersion, WriteVersion};
 use storage::{CompactionConfig, DiskCacheConfig, Engine, EngineConfig, ScrubConfig};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
@@ -254,6 +255,8 @@ fn engine_settings(
     let pins = Arc::new(ClusterPins::new(env.net.clone(), config.masters.clone()));
     EngineConfig {
         remote_store: config.has_remote_store(),
+        // Until the leader says that all processes read a newer one.
+        sstable_version: WriteVersion::new(SstableVersion::V4),
         memtable_bytes,
         series_memtable_bytes: config.series_memtable_bytes,
         cache_bytes,
@@ -290,7 +293,7 @@ impl Parts {
             .net
             .local_services()
             .map(|offers| offers.register(reporter.address.clone(), LocalService::new(service.clone()), ingress.readiness.clone()))
-            .map(|offer| offer.with_reader(host.clone()));
+            .map(|offer| offer.with_rows(host.clone(), host.clone()));
         let rpc = tokio::spawn(async move {
             let mut server = Server::builder()
                 .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))

@@ -147,6 +147,6 @@ impl Tablets for TabletsService {
     }
 
     async fn status(&self, request: Request<StatusRequest>) -> Answer<StatusResponse> {
-        Ok(Response::new(read::status(&self.host, request.into_inner())?))
+        Ok(Response::new(read::status(&self.host, request.into_inner()).await?))
     }
 }

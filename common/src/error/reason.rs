@@ -115,8 +115,8 @@ reasons! {
     DataTestFailed = "23000",
     /// A principal has reached one of its quotas.
     QuotaReached = "53000",
-    /// The build side of a hash join does not fit into memory.
-    JoinOutOfMemory = "53000",
+    /// A query or a run needs more memory than it may use.
+    OutOfMemory = "53000",
     /// The store belongs to a cluster whose state the master's data folder lacks.
     RestoreNeeded = "55000",
     /// The client sent a request body too slowly.

@@ -24,9 +24,8 @@ impl KeyRange {
     /// Exactly one key.
     #[must_use]
     pub fn single(key: &[u8]) -> Self {
-        let mut end = key.to_vec();
-        end.push(0);
-        Self { start: Bytes::copy_from_slice(key), end: Some(end.into()) }
+        let end = Bytes::from([key, &[0]].concat());
+        Self { start: end.slice(..key.len()), end: Some(end) }
     }
 
     /// All keys that begin with `prefix`.

@@ -4,14 +4,17 @@
 //!
 //! | Bytes | Content |
 //! |---|---|
-//! | 1 | Kind: 1 for a bitmap, 2 for a Bloom filter. A reader ignores a set of another kind. |
+//! | 1 | Kind. A reader ignores a set of an unknown kind. |
 //! | 1 | 1 if null is a member. |
-//! | rest | Bitmap: the smallest key (little-endian `i64`), then one bit for each integer. Bloom filter: the format of `bloomfilter` 3. |
+//! | rest | Kind 1, a bitmap: the smallest key (little-endian `i64`), then one bit for each integer. |
+//! | | Kind 2, a Bloom filter in the format of `bloomfilter` 3. Only earlier releases send it. |
+//! | | Kind 3, a register-blocked Bloom filter: little-endian `u64` words. All bits of a key are in one word. |
 
+use super::test_each;
 use crate::{Error, Result};
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray};
-use arrow::buffer::BooleanBuffer;
-use arrow::datatypes::{DataType, Date32Type, Decimal128Type, Int64Type, TimeUnit, TimestampMicrosecondType};
+use arrow::buffer::{BooleanBuffer, NullBuffer};
+use arrow::datatypes::{DataType, Date32Type, Decimal64Type, Decimal128Type, Int64Type, TimeUnit, TimestampMicrosecondType, UInt32Type};
 use bloomfilter::Bloom;
 use bytes::Bytes;
 use std::borrow::Cow;
@@ -20,17 +23,16 @@ use xxhash_rust::xxh3::xxh3_64;
 
 const BITMAP: u8 = 1;
 const BLOOM: u8 = 2;
+const BLOCKED_BLOOM: u8 = 3;
 const HEADER_BYTES: usize = 2;
-/// Fixed, so that equal keys give equal bytes.
-const SEED: &[u8; 32] = b"stele runtime filter, format one";
-/// A bitmap is many times faster to test than a Bloom filter, so it may be this much larger for each key.
+/// A bitmap is exact and faster to test than a Bloom filter, so it may be this much larger for each key.
 const BITMAP_BYTES_PER_KEY: usize = 32;
 /// A bitmap of this size is always acceptable.
 const SMALL_BITMAP_BYTES: usize = 64 << 10;
 const BLOOM_BYTES_PER_KEY: usize = 2;
 const MIN_BLOOM_BYTES: usize = 64;
-/// The ratio of bits to items for which `bloomfilter` uses four hash functions.
-const BLOOM_BITS_PER_ITEM: usize = 6;
+/// Bits that a key sets in its word. About 1 in 200 other keys then passes.
+const BITS_PER_KEY: u32 = 5;
 /// Bounds the work for each row that a received filter can cause.
 const MAX_HASH_FUNCTIONS: u32 = 16;
 
@@ -56,6 +58,7 @@ pub struct KeySet {
 enum Members {
     Bitmap { first: i64, bits: Bytes },
     Bloom(Box<Bloom<Digest>>),
+    BlockedBloom(Vec<u64>),
 }
 
 impl KeySet {
@@ -79,8 +82,11 @@ impl KeySet {
         let first = keys.iter().copied().min().unwrap_or_default();
         let bitmap_bytes = keys.iter().max().map_or(0, |last| last.abs_diff(first) / 8 + 1);
         let limit = keys.len().saturating_mul(BITMAP_BYTES_PER_KEY).clamp(SMALL_BITMAP_BYTES, Self::MAX_BYTES);
-        let (kind, (body, distinct)) =
-            if bitmap_bytes <= limit as u64 { (BITMAP, bitmap(&keys, first, bitmap_bytes as usize)) } else { (BLOOM, bloom(&keys)?) };
+        let (kind, (body, distinct)) = if bitmap_bytes <= limit as u64 {
+            (BITMAP, bitmap(&keys, first, bitmap_bytes as usize))
+        } else {
+            (BLOCKED_BLOOM, blocked_bloom(&keys))
+        };
         let mut encoded = vec![kind, u8::from(has_null)];
         encoded.extend(body);
         Some((encoded.into(), distinct))
@@ -105,31 +111,58 @@ impl KeySet {
                 }
                 Members::Bloom(Box::new(bloom))
             }
+            BLOCKED_BLOOM => match body.as_chunks::<8>() {
+                (words, []) if !words.is_empty() => Members::BlockedBloom(words.iter().map(|word| u64::from_le_bytes(*word)).collect()),
+                _ => return Err(malformed("its Bloom filter is not a positive number of words")),
+            },
             _ => return Ok(None),
         };
         Ok(Some(Self { members, has_null: *has_null != 0 }))
     }
 
     /// For each row, whether its value may be in the set. The mask has no nulls. `None` for an unsupported type.
+    ///
+    /// It also takes the arrays of [compact batches](crate::row::compact). The entries of a dictionary are tested once.
     #[must_use]
     pub fn mask(&self, array: &dyn Array) -> Option<BooleanArray> {
-        let keys = digests(array)?;
-        let found = match &self.members {
-            Members::Bitmap { first, bits } => {
-                let bits: &[u8] = bits;
-                BooleanBuffer::collect_bool(keys.len(), |row| {
-                    let offset = keys[row].wrapping_sub(*first).cast_unsigned();
-                    usize::try_from(offset / 8).ok().and_then(|at| bits.get(at)).is_some_and(|byte| (*byte >> (offset % 8)) & 1 == 1)
-                })
+        let found = match array.as_dictionary_opt::<UInt32Type>() {
+            Some(dictionary) => {
+                let entries: Vec<bool> = self.mask(dictionary.values().as_ref())?.values().iter().collect();
+                test_each(dictionary.keys().values(), |code| entries.get(code as usize) == Some(&true))
             }
-            Members::Bloom(bloom) => BooleanBuffer::collect_bool(keys.len(), |row| bloom.check(&Digest(keys[row]))),
+            None => self.members.contain(&digests(array)?),
         };
-        let found = match array.nulls() {
+        Some(BooleanArray::new(self.with_nulls(found, array.nulls()), None))
+    }
+
+    fn with_nulls(&self, found: BooleanBuffer, nulls: Option<&NullBuffer>) -> BooleanBuffer {
+        match nulls {
             Some(valid) if self.has_null => &found | &!valid.inner(),
             Some(valid) => &found & valid.inner(),
             None => found,
-        };
-        Some(BooleanArray::new(found, None))
+        }
+    }
+}
+
+impl Members {
+    fn contain(&self, keys: &[i64]) -> BooleanBuffer {
+        match self {
+            Self::Bitmap { first, bits } => {
+                let (first, bits) = (*first, &bits[..]);
+                let Some(last) = bits.len().checked_sub(1) else { return BooleanBuffer::new_unset(keys.len()) };
+                // No branch: whether a key lies within the bitmap is often unpredictable.
+                test_each(keys, |key| {
+                    let offset = key.wrapping_sub(first).cast_unsigned();
+                    let byte = bits[(offset / 8).min(last as u64) as usize];
+                    (offset / 8 <= last as u64) & ((byte >> (offset % 8)) & 1 == 1)
+                })
+            }
+            Self::Bloom(bloom) => test_each(keys, |key| bloom.check(&Digest(key))),
+            Self::BlockedBloom(words) => test_each(keys, |key| {
+                let (word, bits) = bloom_bits(key, words.len());
+                words[word] & bits == bits
+            }),
+        }
     }
 }
 
@@ -141,6 +174,9 @@ fn digests(array: &dyn Array) -> Option<Cow<'_, [i64]>> {
         DataType::Timestamp(TimeUnit::Microsecond, _) => Cow::Borrowed(&array.as_primitive::<TimestampMicrosecondType>().values()[..]),
         DataType::Date32 => array.as_primitive::<Date32Type>().values().iter().map(|day| i64::from(*day)).collect(),
         DataType::Decimal128(..) => array.as_primitive::<Decimal128Type>().values().iter().map(|n| hash(&n.to_le_bytes())).collect(),
+        DataType::Decimal64(..) => {
+            array.as_primitive::<Decimal64Type>().values().iter().map(|n| hash(&i128::from(*n).to_le_bytes())).collect()
+        }
         DataType::Utf8 => array.as_string::<i32>().iter().map(|text| hash(text.unwrap_or_default().as_bytes())).collect(),
         DataType::Binary => array.as_binary::<i32>().iter().map(|bytes| hash(bytes.unwrap_or_default())).collect(),
         _ => return None,
@@ -159,20 +195,31 @@ fn bitmap(keys: &[i64], first: i64, bytes: usize) -> (Vec<u8>, usize) {
 }
 
 /// The body of a Bloom filter, and about how many distinct keys it has.
-fn bloom(keys: &[i64]) -> Option<(Vec<u8>, usize)> {
-    let bytes = keys.len().saturating_mul(BLOOM_BYTES_PER_KEY).clamp(MIN_BLOOM_BYTES, KeySet::MAX_BYTES);
-    let mut bloom = Bloom::<Digest>::new_with_seed(bytes, bytes * 8 / BLOOM_BITS_PER_ITEM, SEED).ok()?;
+fn blocked_bloom(keys: &[i64]) -> (Vec<u8>, usize) {
+    let mut words = vec![0_u64; keys.len().saturating_mul(BLOOM_BYTES_PER_KEY).clamp(MIN_BLOOM_BYTES, KeySet::MAX_BYTES) / 8];
     let mut distinct = 0;
     for key in keys {
-        distinct += usize::from(!bloom.check_and_set(&Digest(*key)));
+        let (word, bits) = bloom_bits(*key, words.len());
+        distinct += usize::from(words[word] & bits != bits);
+        words[word] |= bits;
     }
-    Some((bloom.into_bytes(), distinct))
+    (words.iter().flat_map(|word| word.to_le_bytes()).collect(), distinct)
+}
+
+/// The position of a key's word among `words` words, and its bits there. The hash is the finalizer of SplitMix64.
+fn bloom_bits(key: i64, words: usize) -> (usize, u64) {
+    let mut hash = key.cast_unsigned();
+    hash = (hash ^ (hash >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
+    hash = (hash ^ (hash >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
+    hash ^= hash >> 31;
+    let bits = (0..BITS_PER_KEY).fold(0_u64, |bits, at| bits | (1 << ((hash >> (6 * at)) % 64)));
+    ((((hash >> 32) * words as u64) >> 32) as usize, bits)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use arrow::array::{Float64Array, Int64Array, StringArray};
+    use arrow::array::{Decimal64Array, Decimal128Array, DictionaryArray, Float64Array, Int64Array, StringArray, UInt32Array};
     use std::sync::Arc;
 
     fn set_of(keys: ArrayRef, has_null: bool) -> (KeySet, u8) {
@@ -198,17 +245,34 @@ mod tests {
     fn a_bloom_filter_keeps_all_its_keys_and_few_others() {
         let texts = |rows: std::ops::Range<i32>| StringArray::from_iter_values(rows.map(|n| format!("user {n}")));
         let (set, kind) = set_of(Arc::new(texts(0..1000)), false);
-        assert_eq!((kind, passed(&set, &texts(0..1000)).len()), (BLOOM, 1000));
+        assert_eq!((kind, passed(&set, &texts(0..1000)).len()), (BLOCKED_BLOOM, 1000));
         assert!(passed(&set, &texts(1000..11_000)).len() < 100);
         let far = Int64Array::from(vec![i64::MIN, 0, i64::MAX]);
         assert_eq!(passed(&set_of(Arc::new(far.clone()), false).0, &far), [0, 1, 2]);
     }
 
     #[test]
+    fn compact_arrays_pass_as_their_values_do() {
+        let (texts, _) = set_of(Arc::new(StringArray::from(vec!["b"])), true);
+        let codes = UInt32Array::from(vec![Some(0), Some(1), None, Some(1)]);
+        assert_eq!(passed(&texts, &DictionaryArray::new(codes, Arc::new(StringArray::from(vec!["a", "b"])))), [1, 2, 3]);
+        let (decimals, _) = set_of(Arc::new(Decimal128Array::from(vec![-5])), false);
+        assert_eq!(passed(&decimals, &Decimal64Array::from(vec![5, -5])), [1]);
+    }
+
+    #[test]
+    fn the_bloom_filter_of_earlier_releases_is_read() {
+        let mut bloom = Bloom::<Digest>::new_with_seed(64, 80, b"stele runtime filter, format one").unwrap();
+        bloom.set(&Digest(7));
+        let set = KeySet::decode(&[vec![BLOOM, 0], bloom.into_bytes()].concat().into()).unwrap().unwrap();
+        assert_eq!(passed(&set, &Int64Array::from(vec![6, 7])), [1]);
+    }
+
+    #[test]
     fn malformed_sets_are_errors_and_unknown_kinds_are_ignored() {
         // The header of a Bloom filter with one hash function and no bits.
         let no_bits = [&[BLOOM, 0, 1][..], &[0; 8], &[1, 0, 0, 0], &[0; 32]].concat();
-        for bytes in [vec![], vec![BITMAP, 0, 1], vec![BLOOM, 0, 1], no_bits] {
+        for bytes in [vec![], vec![BITMAP, 0, 1], vec![BLOOM, 0, 1], no_bits, vec![BLOCKED_BLOOM, 0], vec![BLOCKED_BLOOM, 0, 1]] {
             assert!(KeySet::decode(&bytes.into()).unwrap_err().message.contains("malformed"));
         }
         assert!(KeySet::decode(&Bytes::from_static(&[9, 0])).unwrap().is_none());

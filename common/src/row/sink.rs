@@ -1,5 +1,6 @@
 //! The interface between a file reader and a row encoder.
 
+use super::columnar::CellColumn;
 use crate::value::ValueType;
 
 /// Receives the rows of one table, field by field or as JSON objects.
@@ -27,4 +28,22 @@ pub trait RowSink {
     /// # Errors
     /// The reason why the row is rejected.
     fn push_object(&mut self, json: &str) -> Result<(), String>;
+}
+
+/// A sink that also takes many rows at once, column by column. Like passing fields, this is an optimisation that reports no errors.
+pub trait ColumnSink: RowSink {
+    /// The number of rows that it can take as columns now. If that is 0, the other methods must not be called.
+    fn room(&self) -> usize;
+
+    /// Starts rows, and drops the values of abandoned ones.
+    fn begin_columns(&mut self);
+
+    /// The column of a [field](RowSink::field). The caller appends a valid cell or a null for each row.
+    fn column(&mut self, field: usize) -> &mut CellColumn;
+
+    /// Appends a JSON value, which may be `null`, to the column of a field.
+    fn push_json(&mut self, field: usize, json: &str) -> bool;
+
+    /// Adds the first `count` rows, up to the first one without a valid key. Returns their number, and drops all further values.
+    fn end_rows(&mut self, count: usize) -> usize;
 }

@@ -12,7 +12,7 @@ use object_store::{ObjectStoreExt, PutPayload, WriteMultipart};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use storage::format::{Manifest, names};
+use storage::format::{Manifest, SstableVersion, names};
 use storage::inspect::verified_chunks;
 use storage::procedures::RenamedEnd;
 use tokio::time::Instant;
@@ -148,17 +148,25 @@ pub(super) async fn restore_sstables(
 /// Copies SSTables of a backup, each from its old name to a new one. Returns the new name and size for each old name.
 ///
 /// # Errors
-/// `Corrupt`, naming a missing or damaged object; `Unavailable`: it can be repeated.
+/// `Corrupt`, naming a missing or damaged object; `FailedPrecondition` for a format above `newest`; `Unavailable`: it can be repeated.
 pub async fn restore_renamed(
     from: &SharedStore,
     to: &SharedStore,
     copies: Vec<(BackupObject, SstableName, SstableName)>,
+    newest: SstableVersion,
     progress: &Progress,
 ) -> Result<BTreeMap<SstableName, (SstableName, u64)>> {
     progress.expect(copies.len());
     let copy = |(object, old, new): (BackupObject, SstableName, SstableName)| async move {
         check_size(from, &object).await?;
         let end = RenamedEnd::read(from, &Path::from(object.path.as_str()), object.size, old, new).await?;
+        if end.version > newest {
+            return Err(Error::refused(format!(
+                "object '{}' is an SSTable of version {}, which this cluster does not use yet: finish its upgrade, and restore again",
+                object.path,
+                end.version.number()
+            )));
+        }
         let size = end.size();
         restore(from, &object, Target { store: to, path: names::sstable(&new), size, end: Some(end) }, progress).await?;
         Ok::<_, Error>((old, (new, size)))
@@ -373,6 +381,25 @@ mod tests {
             restore_sstables(&from, &to, vec![(object, Path::from("b"))], &progress).await.unwrap();
             assert!(content(&to, "b").await.unwrap() == bytes);
         }
+    }
+
+    #[tokio::test]
+    async fn an_sstable_of_a_format_that_the_cluster_does_not_use_is_not_restored() {
+        let (from, to, progress) = stores();
+        let old = storage::inspect::Sstable::read(Bytes::from_static(GOLDEN)).await.unwrap().properties.name;
+        let new = SstableName { number: old.number + 1, ..old };
+        // A restore decodes only the end of a file, so a footer with another version is enough.
+        let (mut bytes, footer) = (GOLDEN.to_vec(), GOLDEN.len() - 100);
+        bytes[footer + 84] = 5;
+        let checksum = crc32c::crc32c(&bytes[footer..footer + 88]);
+        bytes[footer + 88..footer + 92].copy_from_slice(&checksum.to_le_bytes());
+        let copies = vec![(BackupObject::of("a".into(), &bytes), old, new)];
+        from.put(&Path::from("a"), bytes.into()).await.unwrap();
+        let e = restore_renamed(&from, &to, copies.clone(), SstableVersion::V4, &progress).await.unwrap_err();
+        assert!(e.kind == ErrorKind::FailedPrecondition && e.message.contains("version 5"), "{e}");
+        assert_eq!(content(&to, names::sstable(&new).as_ref()).await, None);
+        restore_renamed(&from, &to, copies, SstableVersion::V5, &progress).await.unwrap();
+        assert!(content(&to, names::sstable(&new).as_ref()).await.is_some());
     }
 
     #[tokio::test(start_paused = true)]

@@ -7,6 +7,7 @@
 //! - `soft_state` holds reports and keep-alives, which are never replicated.
 //! - `index` indexes the committed state.
 //! - `liveness` detects started and dead tablet servers, and forgets old dead ones.
+//! - `sstable_version` decides when tablet servers begin to write the newest SSTable format.
 //! - `handover` tells a departing server whether to wait for its tablets to move.
 //! - `placement` assigns tablets to servers.
 //! - `balancer` drains servers and evens out load, using the estimates of `carried_load`.
@@ -30,6 +31,7 @@ mod progress;
 mod snapshots;
 mod soft_state;
 mod split_policy;
+mod sstable_version;
 
 #[cfg(test)]
 mod tests;
@@ -37,6 +39,7 @@ mod tests;
 pub use handover::{can_hand_over, handover_pending};
 pub use index::Index;
 pub use soft_state::{LatestReport, SoftState, StorageTotal};
+pub use sstable_version::{SSTABLE_V5, is_sstable_v5_due, sstable_version};
 
 use crate::entry::Change;
 use crate::state::{ClusterState, outdated_system_tables};

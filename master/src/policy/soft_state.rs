@@ -206,6 +206,11 @@ impl SoftState {
         self.servers.values()
     }
 
+    /// The newest report of any incarnation of a server.
+    pub(super) fn latest_report(&self, server: ServerId) -> Option<&LatestReport> {
+        self.servers.get(&server)
+    }
+
     /// The newest report of this incarnation of a server.
     #[must_use]
     pub fn report_of(&self, server: ServerId, incarnation: Incarnation) -> Option<&LatestReport> {

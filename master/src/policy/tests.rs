@@ -2,6 +2,7 @@
 
 mod departures;
 mod maintenance;
+mod sstable_version;
 
 use super::{Now, SoftState, decide};
 use crate::entry::{Change, Entry, Operation};
@@ -115,6 +116,7 @@ impl Leader {
             rpc_version: protocol::rpc::version::RPC_VERSION,
             keeps_history: true,
             scrubs: true,
+            sstable_version: 5,
             stage_worker: None,
         };
         self.soft_state.record_report(report, self.now());
@@ -543,6 +545,7 @@ fn changed(leader: &Leader, (server, incarnation): (ServerId, u64), sequence: u6
         rpc_version: protocol::rpc::version::RPC_VERSION,
         keeps_history: true,
         scrubs: true,
+        sstable_version: 5,
         stage_worker: None,
     }
 }

@@ -109,6 +109,7 @@ impl AssignmentStream {
             fenced,
             others: false,
             assigning: self.assigning,
+            sstable_version: crate::policy::sstable_version(&applied.state).number(),
         }
     }
 

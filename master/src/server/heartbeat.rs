@@ -1,12 +1,13 @@
 use super::assignment_stream::AssignmentStream;
 use super::node::{Node, stopped};
 use crate::entry::Change;
-use crate::policy::{can_hand_over, handover_pending};
+use crate::policy::{can_hand_over, handover_pending, sstable_version};
 use crate::raft::Applied;
 use common::{Error, Result};
 use protocol::rpc::Json;
 use protocol::rpc::master::{Assignments, Report};
 use std::sync::Arc;
+use storage::format::SstableVersion;
 use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 
@@ -87,6 +88,14 @@ fn record_report(node: &Node, mut report: Report) -> Result<Option<u64>> {
         return Err(Error::refused(format!(
             "tablet server {} is not registered in this cluster: its data folder belongs to another one",
             report.server
+        )));
+    }
+    let needed = sstable_version(&applied.state);
+    if SstableVersion::up_to(report.sstable_version) < needed {
+        return Err(Error::refused(format!(
+            "tablet server {} runs a release that cannot read this cluster's SSTables of version {}: start it with release 0.3.0 or later",
+            report.server,
+            needed.number()
         )));
     }
     let Some(term) = node.leads_in() else { return Ok(None) };

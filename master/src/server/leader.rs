@@ -3,9 +3,13 @@ pub(super) mod wal_gc;
 
 use super::node::{Node, stopped};
 use super::{fencing, procedures};
-use crate::entry::Change;
-use crate::policy::decide;
+use crate::entry::{Change, Operation};
+use crate::policy::{SSTABLE_V5, decide, is_sstable_v5_due};
 use crate::timing::TICK_INTERVAL;
+use common::Result;
+use common::envelope::AsJson;
+use protocol::catalog::RecordWrite;
+use protocol::rpc::master::Command;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -18,6 +22,8 @@ const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Before a leadership transfer, the time for commands in flight to finish. Leases are still renewed meanwhile.
 const COMMANDS_TIMEOUT: Duration = Duration::from_secs(3);
+/// The first log format whose masters read SSTable version 5, which they must for backups.
+const SSTABLE_V5_FORMAT: u32 = 6;
 
 /// Carries out what is decided: at each tick, report and change of state, while this node leads.
 pub(super) async fn run(node: Arc<Node>) {
@@ -61,10 +67,35 @@ pub(super) async fn hand_over(node: &Node) {
 pub(super) async fn reconcile(node: &Node) {
     for _ in 0..MAX_ROUNDS {
         let changes = decisions(node);
+        // This comes first, because a cluster counts as new only until the changes have created its system tables.
+        if sstable_v5_is_due(node) {
+            if let Err(e) = enable_sstable_v5(node).await {
+                tracing::warn!(error = %e, "cannot turn on SSTable version 5 yet");
+                return;
+            }
+            continue;
+        }
         if changes.is_empty() || !commit_all(node, changes).await {
             return;
         }
     }
+}
+
+fn sstable_v5_is_due(node: &Node) -> bool {
+    let (applied, now) = (node.state(), node.now());
+    let is_due = is_sstable_v5_due(&applied.state, &node.soft_state(), now);
+    is_due && node.leads_in().is_some() && node.control.all_read(SSTABLE_V5_FORMAT)
+}
+
+/// A leader that has not applied its whole log may take an upgraded cluster for a new one, so it checks again once it has.
+async fn enable_sstable_v5(node: &Node) -> Result<()> {
+    node.read_index.confirm_leadership().await?;
+    if sstable_v5_is_due(node) {
+        let command = Command::write_records(vec![RecordWrite::put(SSTABLE_V5, &true)?]);
+        node.propose(Operation::Command(AsJson(command))).await?;
+        tracing::info!("tablet servers write SSTable version 5; those of releases before 0.3.0 are refused");
+    }
+    Ok(())
 }
 
 fn decisions(node: &Node) -> Vec<Change> {

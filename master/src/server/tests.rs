@@ -57,6 +57,7 @@ struct Fake {
     tables: Replica<Arc<common::schema::Table>>,
     held: Vec<TabletReport>,
     rpc_version: u32,
+    sstable_version: u16,
     up: mpsc::Sender<Json>,
     down: Streaming<Json>,
 }
@@ -67,7 +68,7 @@ impl Fake {
         let down = client.heartbeat(ReceiverStream::new(reports)).await.unwrap().into_inner();
         let incarnation = Incarnation(incarnation);
         let (list, tables, rpc_version) = (Replica::default(), Replica::default(), protocol::rpc::version::RPC_VERSION);
-        let mut fake = Self { server, incarnation, sequence: 0, list, tables, held: Vec::new(), rpc_version, up, down };
+        let mut fake = Self { server, incarnation, sequence: 0, list, tables, held: Vec::new(), rpc_version, sstable_version: 5, up, down };
         fake.report().await;
         fake
     }
@@ -89,6 +90,7 @@ impl Fake {
             rpc_version: self.rpc_version,
             keeps_history: true,
             scrubs: true,
+            sstable_version: self.sstable_version,
             stage_worker: None,
         };
         self.up.send(Json::of(&report).unwrap()).await.unwrap();
@@ -287,5 +289,24 @@ async fn a_new_type_is_refused_until_the_tablet_servers_are_upgraded() {
             Err(e) => assert!(version == 0 && e.message.contains("the type decimal, but the tablet server at 127.0.0.1:9"), "{e}"),
         }
     }
+    master.shutdown().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_cluster_writes_sstable_version_5_and_refuses_a_server_that_cannot_read_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let (master, mut client) = start(folder.path()).await;
+    let server = register(&mut client).await;
+    let mut fake = Fake::join(&mut client, server, 1).await;
+    assert_eq!(fake.hold(system_tables().len()).await.sstable_version, 5);
+    fake.sstable_version = 0;
+    fake.report().await;
+    let e = loop {
+        match fake.next().await {
+            Ok(orders) => assert!(orders.answers < fake.sequence, "the report renewed a lease"),
+            Err(e) => break e,
+        }
+    };
+    assert!(e.kind == ErrorKind::FailedPrecondition && e.message.contains("SSTables of version 5"), "{e}");
     master.shutdown().await.unwrap();
 }

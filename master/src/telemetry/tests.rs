@@ -63,6 +63,7 @@ impl Node {
             rpc_version: 2,
             keeps_history: true,
             scrubs: true,
+            sstable_version: 5,
             log: LogKind::Disk,
             sequence: 1,
             order_version: 0,

@@ -1,12 +1,12 @@
 //! Batches out of pieces: runs of blocks' rows, and rows that were judged cell by cell.
 
-use super::block::{BlockState, ReadWide};
+use super::block::{BlockState, ReadWide, Shape};
 use super::builder::BatchBuilder;
-use super::gather::{Piece, gather};
+use super::gather::{Piece, gather, gather_compact};
 use super::page::{Column, Rows, internal};
-use super::projection::Projection;
-use arrow_array::{ArrayRef, RecordBatch, RecordBatchOptions, UInt32Array};
-use arrow_buffer::bit_iterator::BitSliceIterator;
+use arrow_array::{Array, ArrayRef, RecordBatch, RecordBatchOptions, UInt32Array};
+use arrow_buffer::BooleanBuffer;
+use arrow_schema::{FieldRef, Schema, SchemaRef};
 use arrow_select::take::take;
 use common::row::Row;
 use common::{Error, Result};
@@ -27,9 +27,12 @@ const ZERO_COPY_RUN_DIVISOR: usize = 8;
 const MIN_SCATTERED_RUNS: usize = 4;
 const SHORT_RUN_ROWS: usize = 16;
 
+/// A shorter run of a block, which other sources interleave with, is taken without a look at the top-N threshold. That would cost more.
+const MIN_RANKED_RUN_ROWS: usize = 8;
+
 /// The rows of a batch in order, by where they come from.
 pub(super) struct Assembly<W> {
-    projection: Arc<Projection>,
+    shape: Arc<Shape>,
     batch_rows: usize,
     ordered: bool,
     reverse: bool,
@@ -37,6 +40,7 @@ pub(super) struct Assembly<W> {
     /// The rows that were judged cell by cell; `None`: there were none yet.
     built: Option<BatchBuilder>,
     /// Where the next rows come from, in the output's order: rows of a part's block, or rows built.
+    /// For a scattered part, only the lengths of the ranges have a meaning.
     order: Vec<(Origin, Range<usize>)>,
     rows: usize,
 }
@@ -51,29 +55,40 @@ enum Origin {
 struct Part<W> {
     state: Arc<BlockState>,
     wide: W,
-    /// In the order of the output.
+    /// In the order of the output. Empty if there are `picked` rows.
     runs: Vec<Range<usize>>,
+    /// Its rows, rising, if some of them came scattered.
+    picked: Vec<u32>,
 }
 
 impl<W: ReadWide> Part<W> {
     fn is_scattered(&self) -> bool {
-        self.runs.len() >= MIN_SCATTERED_RUNS && self.runs.iter().map(Range::len).sum::<usize>() <= self.runs.len() * SHORT_RUN_ROWS
+        !self.picked.is_empty() || are_scattered(self.runs.iter().map(Range::len).sum(), self.runs.len())
     }
 
     /// The output columns that hold only its rows, with their positions. Those are all columns if it is `scattered`.
     async fn pack(&self, scattered: bool) -> Result<Vec<(usize, Column)>> {
-        let rows = chosen(&self.runs);
+        let rows = if self.picked.is_empty() { chosen(&self.runs) } else { Rows::List(self.picked.clone().into()) };
         if scattered {
-            return Ok(self.state.forms(&rows, None, &self.wide).await?.into_iter().map(Column::sound).enumerate().collect());
+            return Ok(self.state.forms(&rows, &[], &self.wide).await?.into_iter().map(Column::sound).enumerate().collect());
         }
         self.state.prepare(&self.runs, &self.wide).await?;
-        self.state.packed(&rows, None, &self.wide).await
+        self.state.packed(&rows, &[], &self.wide).await
     }
 }
 
+fn are_scattered(rows: usize, runs: usize) -> bool {
+    runs >= MIN_SCATTERED_RUNS && rows <= runs * SHORT_RUN_ROWS
+}
+
+/// About how many runs of set bits there are. A run that crosses the end of a word counts twice.
+fn count_runs(bits: &BooleanBuffer) -> usize {
+    bits.bit_chunks().iter_padded().map(|word| (word & !(word << 1)).count_ones() as usize).sum()
+}
+
 impl<W: ReadWide + Clone> Assembly<W> {
-    pub(super) fn new(projection: Arc<Projection>, batch_rows: usize, ordered: bool, reverse: bool) -> Self {
-        Self { projection, batch_rows, ordered, reverse, parts: Vec::new(), built: None, order: Vec::new(), rows: 0 }
+    pub(super) fn new(shape: Arc<Shape>, batch_rows: usize, ordered: bool, reverse: bool) -> Self {
+        Self { shape, batch_rows, ordered, reverse, parts: Vec::new(), built: None, order: Vec::new(), rows: 0 }
     }
 
     pub(super) fn rows(&self) -> usize {
@@ -83,20 +98,28 @@ impl<W: ReadWide + Clone> Assembly<W> {
     /// Rows that it still takes.
     pub(super) fn room(&self) -> usize {
         let is_full = self.parts.len() >= MAX_BATCH_BLOCKS || self.built.as_ref().is_some_and(|built| built.bytes() >= BATCH_BYTES);
-        if is_full { 0 } else { self.batch_rows - self.rows }
+        // A run is cut to the room before the threshold drops most of it, so little room would make for tiny runs.
+        let is_half_full = self.shape.threshold.is_some() && self.rows * 2 > self.batch_rows;
+        if is_full || is_half_full { 0 } else { self.batch_rows - self.rows }
     }
 
     /// Whether what it holds should go out as it is, before more is added: one block's rows that need not be copied.
     pub(super) fn is_large_piece(&self) -> bool {
         let uncopied = self.order.len() == 1 && self.parts.first().is_some_and(|p| p.runs.len() == 1) && !self.reverse;
-        uncopied && self.rows >= self.batch_rows.div_ceil(ZERO_COPY_RUN_DIVISOR)
+        uncopied && self.is_worth_a_batch(self.rows)
+    }
+
+    /// Whether a run of so many rows is returned on its own. A compact batch is sent to another process, where a message costs more
+    /// than a copy of its rows. Of a run under a threshold, no row may be left.
+    fn is_worth_a_batch(&self, rows: usize) -> bool {
+        !self.shape.compact && self.shape.threshold.is_none() && rows >= self.batch_rows.div_ceil(ZERO_COPY_RUN_DIVISOR)
     }
 
     /// Where a run of a block's rows goes if it is to go out uncopied before what is here, which can wait where the order does not matter.
     pub(super) fn beside(&self, state: &BlockState, run: &Range<usize>) -> Option<Self> {
         let waits = self.rows > 0 && !self.ordered && !self.reverse;
-        let alone = waits && state.passing.is_none() && run.len() >= self.batch_rows.div_ceil(ZERO_COPY_RUN_DIVISOR);
-        alone.then(|| Self::new(self.projection.clone(), self.batch_rows, self.ordered, self.reverse))
+        let alone = waits && state.passing.is_none() && self.is_worth_a_batch(run.len());
+        alone.then(|| Self::new(self.shape.clone(), self.batch_rows, self.ordered, self.reverse))
     }
 
     /// Adds a row.
@@ -104,7 +127,7 @@ impl<W: ReadWide + Clone> Assembly<W> {
     /// # Errors
     /// As [`BatchBuilder::push`].
     pub(super) fn push_row(&mut self, row: &Row) -> Result<()> {
-        let built = self.built.get_or_insert_with(|| BatchBuilder::new(self.projection.clone()));
+        let built = self.built.get_or_insert_with(|| BatchBuilder::new(self.shape.projection.clone()));
         let at = built.rows();
         built.push(row)?;
         self.note(Origin::Built, at..at + 1);
@@ -115,26 +138,42 @@ impl<W: ReadWide + Clone> Assembly<W> {
     /// the run that it has not come to.
     pub(super) fn push_run(&mut self, state: &Arc<BlockState>, wide: &W, run: Range<usize>, limit: usize) -> Range<usize> {
         let room = self.room().min(limit);
+        let is_ranked = self.shape.threshold.is_some() && run.len() >= MIN_RANKED_RUN_ROWS.min(state.block.rows());
+        let best = |rows: Rows| if is_ranked { state.top_rows(rows) } else { Some(rows) };
         let Some(passing) = &state.passing else {
             let taken = run.len().min(room);
             let (now, later) = self.split(run, taken);
-            self.take(state, wide, now);
+            self.take_rows(state, wide, best(Rows::Range(now)));
             return later;
         };
         if self.reverse {
             return self.push_backward(state, wide, run, room);
         }
-        let mut room = room;
-        for (from, to) in BitSliceIterator::new(passing.values(), passing.offset() + run.start, run.len()) {
-            let (from, to) = (run.start + from, run.start + to);
-            let taken = (to - from).min(room);
-            self.take(state, wide, from..from + taken);
-            room -= taken;
-            if room == 0 {
-                return from + taken..run.end;
-            }
+        let mut selected = passing.slice(run.start, run.len());
+        let count = selected.count_set_bits();
+        if count >= room {
+            selected = selected.slice(0, selected.find_nth_set_bit_position(0, room));
         }
-        run.end..run.end
+        if !is_ranked && !are_scattered(count.min(room), count_runs(&selected)) {
+            selected.set_slices().for_each(|(from, to)| self.take(state, wide, run.start + from..run.start + to));
+        } else if let Some(rows) = Rows::marked(&selected) {
+            self.take_rows(state, wide, best(rows.shifted(run.start)));
+        }
+        run.start + selected.len()..run.end
+    }
+
+    fn take_rows(&mut self, state: &Arc<BlockState>, wide: &W, rows: Option<Rows>) {
+        match rows {
+            Some(Rows::Range(range)) => self.take(state, wide, range),
+            Some(Rows::List(list)) => {
+                let at = self.part(state, wide);
+                let Part { runs, picked, .. } = &mut self.parts[at];
+                picked.extend(runs.drain(..).flatten().map(|row| row as u32));
+                picked.extend_from_slice(list.values());
+                self.note(Origin::Part(at), 0..list.len());
+            }
+            None => {}
+        }
     }
 
     fn push_backward(&mut self, state: &Arc<BlockState>, wide: &W, run: Range<usize>, mut room: usize) -> Range<usize> {
@@ -165,14 +204,17 @@ impl<W: ReadWide + Clone> Assembly<W> {
             return;
         }
         let part = self.part(state, wide);
-        extend(&mut self.parts[part].runs, rows.clone(), self.reverse);
+        match &mut self.parts[part] {
+            Part { runs, picked, .. } if picked.is_empty() => extend(runs, rows.clone(), self.reverse),
+            Part { picked, .. } => picked.extend(rows.start as u32..rows.end as u32),
+        }
         self.note(Origin::Part(part), rows);
     }
 
     /// The block's place among the parts: likely the last.
     fn part(&mut self, state: &Arc<BlockState>, wide: &W) -> usize {
         self.parts.iter().rposition(|p| Arc::ptr_eq(&p.state, state)).unwrap_or_else(|| {
-            self.parts.push(Part { state: state.clone(), wide: wide.clone(), runs: Vec::new() });
+            self.parts.push(Part { state: state.clone(), wide: wide.clone(), runs: Vec::new(), picked: Vec::new() });
             self.parts.len() - 1
         })
     }
@@ -215,16 +257,26 @@ impl<W: ReadWide + Clone> Assembly<W> {
         if let Some(built) = built {
             pieces.built = built.columns().iter().cloned().map(Column::plain).collect();
         }
-        let mut columns = pieces.columns(&self.projection, &parts, &order, rows)?;
+        let mut columns = pieces.columns(&self.shape, &parts, &order, rows)?;
         if self.reverse {
             let backward: UInt32Array = (0..rows as u32).rev().collect::<Vec<_>>().into();
             columns = columns.iter().map(|column| take(column, &backward, None)).collect::<Result<_, _>>().map_err(|e| internal(&e))?;
         }
         let options = RecordBatchOptions::new().with_row_count(Some(rows));
-        RecordBatch::try_new_with_options(self.projection.schema().clone(), columns, &options)
+        RecordBatch::try_new_with_options(schema_of(self.shape.projection.schema(), &columns), columns, &options)
             .map(Some)
-            .map_err(|e| Error::internal(format!("batch of table '{}': {e}", self.projection.table().name)))
+            .map_err(|e| Error::internal(format!("batch of table '{}': {e}", self.shape.projection.table().name)))
     }
+}
+
+/// The schema with the types of these columns, which differ in a compact batch.
+fn schema_of(schema: &SchemaRef, columns: &[ArrayRef]) -> SchemaRef {
+    let fields = || schema.fields().iter().zip(columns);
+    if fields().all(|(field, column)| field.data_type() == column.data_type()) {
+        return schema.clone();
+    }
+    let retyped = |(field, column): (&FieldRef, &ArrayRef)| field.as_ref().clone().with_data_type(column.data_type().clone());
+    Arc::new(Schema::new(fields().map(retyped).collect::<Vec<_>>()))
 }
 
 /// Makes `rows` a part of the run before, if they lie next to it.
@@ -271,9 +323,11 @@ fn forward(order: Vec<(Origin, Range<usize>)>) -> Vec<(Origin, Range<usize>)> {
 
 /// The rows as they lie in their blocks.
 fn by_part<W>(parts: &[Part<W>], built: usize) -> Vec<(Origin, Range<usize>)> {
-    let of_part =
-        |(at, part): (usize, &Part<W>)| part.runs.clone().into_iter().map(move |rows| (Origin::Part(at), rows)).collect::<Vec<_>>();
-    let mut out: Vec<_> = parts.iter().enumerate().flat_map(of_part).collect();
+    let mut out = Vec::new();
+    for (at, part) in parts.iter().enumerate() {
+        let picked = (!part.picked.is_empty()).then_some(0..part.picked.len());
+        out.extend(part.runs.iter().cloned().chain(picked).map(|rows| (Origin::Part(at), rows)));
+    }
     if built > 0 {
         out.push((Origin::Built, 0..built));
     }
@@ -284,7 +338,11 @@ fn by_part<W>(parts: &[Part<W>], built: usize) -> Vec<(Origin, Range<usize>)> {
 fn chosen(runs: &[Range<usize>]) -> Rows {
     match runs {
         [one] => Rows::Range(one.clone()),
-        _ => Rows::List(runs.iter().flat_map(Clone::clone).map(|row| row as u32).collect::<Vec<_>>().into()),
+        _ => {
+            let mut list = Vec::with_capacity(runs.iter().map(Range::len).sum());
+            runs.iter().for_each(|run| list.extend(run.start as u32..run.end as u32));
+            Rows::List(list.into())
+        }
     }
 }
 
@@ -297,15 +355,10 @@ struct Pieces {
 }
 
 impl Pieces {
-    fn columns<W>(
-        &self,
-        projection: &Projection,
-        parts: &[Part<W>],
-        order: &[(Origin, Range<usize>)],
-        rows: usize,
-    ) -> Result<Vec<ArrayRef>> {
-        let (mut out, mut pieces) = (Vec::with_capacity(projection.schema().fields().len()), Vec::new());
-        for (at, field) in projection.schema().fields().iter().enumerate() {
+    fn columns<W>(&self, shape: &Shape, parts: &[Part<W>], order: &[(Origin, Range<usize>)], rows: usize) -> Result<Vec<ArrayRef>> {
+        let fields = shape.projection.schema().fields();
+        let (mut out, mut pieces) = (Vec::with_capacity(fields.len()), Vec::new());
+        for (at, field) in fields.iter().enumerate() {
             pieces.clear();
             // Of each part's packed rows, how many came before.
             let mut taken = vec![0; parts.len()];
@@ -322,7 +375,8 @@ impl Pieces {
                     },
                 }
             }
-            out.push(gather(field.data_type(), &pieces, rows)?);
+            let ty = field.data_type();
+            out.push(if shape.compact { gather_compact(ty, &pieces, rows) } else { gather(ty, &pieces, rows) }?);
         }
         Ok(out)
     }

@@ -1,8 +1,12 @@
 //! A block as a scan works on it: which rows pass, and their columns as arrays, each made once and only if it is asked for.
 
 mod runtime_filters;
+mod statistics;
+mod top_n;
 
 pub(super) use runtime_filters::BoundFilter;
+pub(super) use statistics::Summary;
+pub(super) use top_n::Threshold;
 
 use super::block_column::BlockColumn;
 use super::column::ColumnBuilder;
@@ -10,17 +14,16 @@ use super::filter::Filter;
 use super::gather::{Piece, gather};
 use super::key_parts::{key_parts, within};
 use super::mask::mask_column;
-use super::merge_free::{Window, needs_mvcc};
+use super::merge_free::{Visibility, Window};
 use super::page::{Column, Form, Rows, page_rows, with_value};
 use super::projection::Projection;
 use super::required_columns::{Binding, Output, RequiredColumns};
 use super::value::wrong;
-use crate::read::FragmentedTombstones;
-use crate::sstable::{Bounds, ColumnPage, ColumnarBlock, OverflowCell, OverflowColumn, WidePage};
+use crate::sstable::{ColumnPage, ColumnarBlock, OverflowCell, OverflowColumn, WidePage};
 use arrow_array::ArrayRef;
 use arrow_array::builder::BinaryBuilder;
 use arrow_buffer::{BooleanBuffer, BooleanBufferBuilder};
-use common::key::{KeyRange, PartRef};
+use common::key::PartRef;
 use common::time::Micros;
 use common::value::ValueType;
 use common::{Error, Result};
@@ -33,11 +36,35 @@ pub(super) struct Shape {
     pub(super) projection: Arc<Projection>,
     pub(super) filter: Filter,
     pub(super) runtime_filters: Vec<BoundFilter>,
+    pub(super) threshold: Option<Threshold>,
     pub(super) needs: Arc<RequiredColumns>,
     pub(super) window: Window,
+    /// See [`super::ScanSpec::attributes`].
+    pub(super) attributes: Vec<String>,
+    /// See [`super::ScanSpec::compact`].
+    pub(super) compact: bool,
+    /// The output columns that block statistics mostly answer for.
+    pub(super) rarely_read: Vec<usize>,
 }
 
 impl Shape {
+    /// Whether [`super::bounds::may_pass`] can be false for a block.
+    pub(super) fn skips_blocks(&self) -> bool {
+        !self.filter.columns.is_empty() || self.threshold.is_some()
+    }
+
+    /// The required columns that decide which rows are wanted or, if there are none, those of the output.
+    pub(super) fn columns_read_first(&self) -> Vec<usize> {
+        if self.skips_blocks() {
+            return self.needs.conditions.iter().copied().chain(self.threshold.as_ref().and_then(Threshold::column)).collect();
+        }
+        let shown = self.needs.outputs.iter().enumerate().filter_map(|(place, output)| match output {
+            Output::Column(at) if !self.rarely_read.contains(&place) => Some(*at),
+            _ => None,
+        });
+        shown.collect()
+    }
+
     /// Whether keys are shown, or have conditions.
     pub(super) fn needs_keys(&self) -> bool {
         let filter = &self.filter;
@@ -63,7 +90,7 @@ pub(super) struct BlockState {
     binding: Arc<Binding>,
     /// The rows that have to be judged cell by cell; `None`: no row has.
     pub(super) needs_mvcc: Option<BooleanBuffer>,
-    /// Which rows pass the filter, as far as they are clean; `None`: all.
+    /// The rows that are not hidden and pass the filter, as far as they are merge-free. `None`: all.
     pub(super) passing: Option<BooleanBuffer>,
     /// The needed columns.
     columns: Vec<OnceLock<BlockColumn>>,
@@ -78,14 +105,11 @@ impl BlockState {
         shape: Arc<Shape>,
         block: Arc<ColumnarBlock>,
         binding: Arc<Binding>,
-        (bounds, covers): (&Bounds, &FragmentedTombstones),
+        Visibility { hidden, needs_mvcc }: Visibility,
         wide: &impl ReadWide,
     ) -> Result<Self> {
-        let covered = is_covered(&block, bounds, covers);
-        let needs_mvcc =
-            if covered { Some(BooleanBuffer::new_set(block.rows())) } else { needs_mvcc(&block, &binding, &shape.window, bounds)? };
         let columns = shape.needs.columns.iter().map(|_| OnceLock::new()).collect();
-        let mut out = Self { shape, block, binding, needs_mvcc, passing: None, columns };
+        let mut out = Self { shape, block, binding, needs_mvcc, passing: hidden.map(|hidden| !&hidden), columns };
         (out.passing, out.needs_mvcc) = out.evaluate_filter(wide).await?;
         if !out.shape.runtime_filters.is_empty() {
             out.passing = out.after_runtime_filters(wide).await;
@@ -98,12 +122,22 @@ impl BlockState {
     async fn evaluate_filter(&self, wide: &impl ReadWide) -> Result<(Option<BooleanBuffer>, Option<BooleanBuffer>)> {
         let (filter, mut needs_mvcc) = (&self.shape.filter, self.needs_mvcc.clone());
         let mut passing = self.keys_passing()?;
+        if let Some(visible) = &self.passing {
+            join(&mut passing, visible.clone());
+        }
         for (condition, need) in filter.columns.iter().zip(&self.shape.needs.conditions) {
             if passing.as_ref().is_some_and(|mask| mask.count_set_bits() == 0) {
                 break;
             }
-            self.read([*need], std::slice::from_ref(&(0..self.block.rows())), wide).await?;
-            let (mask, bad) = self.column(*need)?.evaluate_filter(&condition.check, &self.block)?;
+            if self.is_proven(&condition.check, *need) {
+                continue;
+            }
+            if self.column(*need)?.is_wide() {
+                let among = passing.clone().unwrap_or_else(|| BooleanBuffer::new_set(self.block.rows()));
+                let runs: Vec<_> = among.set_slices().map(|(from, to)| from..to).collect();
+                self.read([*need], &runs, wide).await?;
+            }
+            let (mask, bad) = self.column(*need)?.evaluate_filter(&condition.check, &self.block, passing.as_ref())?;
             if !bad.is_empty() {
                 let flags = BooleanBuffer::collect_bool(self.block.rows(), |row| bad.binary_search(&row).is_ok());
                 needs_mvcc = Some(needs_mvcc.map_or_else(|| flags.clone(), |needs_mvcc| &needs_mvcc | &flags));
@@ -203,11 +237,12 @@ impl BlockState {
     ///
     /// # Errors
     /// As [`Self::pieces`].
-    pub(super) async fn packed(&self, rows: &Rows, except: Option<usize>, wide: &impl ReadWide) -> Result<Vec<(usize, Column)>> {
-        let shown: Vec<_> = self.shape.projection.parts.iter().map(|(_, output)| output.is_some() && *output != except).collect();
+    pub(super) async fn packed(&self, rows: &Rows, except: &[usize], wide: &impl ReadWide) -> Result<Vec<(usize, Column)>> {
+        let shown: Vec<_> =
+            self.shape.projection.parts.iter().map(|(_, output)| output.is_some_and(|place| !except.contains(&place))).collect();
         let parts = key_parts(&self.shape.projection, &self.block, rows, &shown)?;
         let mut out = Vec::new();
-        for (place, output) in self.shape.needs.outputs.iter().enumerate().filter(|(place, _)| Some(*place) != except) {
+        for (place, output) in self.shape.needs.outputs.iter().enumerate().filter(|(place, _)| !except.contains(place)) {
             let form = match *output {
                 Output::RowKey => Form::Plain(self.row_keys(rows)),
                 Output::Part(at) => parts.get(at).cloned().flatten().ok_or_else(|| Error::internal("a key part was not decoded"))?,
@@ -225,15 +260,15 @@ impl BlockState {
         Arc::new(builder.finish())
     }
 
-    /// These rows of all output columns, as far as can be in the form that the block has them in; a key part at `except` is absent.
+    /// These rows of all output columns, as far as can be in the form that the block has them in; those at `except` are absent.
     ///
     /// # Errors
     /// As [`Self::prepare`] and [`Self::pieces`].
-    pub(super) async fn forms(&self, rows: &Rows, except: Option<usize>, wide: &impl ReadWide) -> Result<Vec<Form>> {
+    pub(super) async fn forms(&self, rows: &Rows, except: &[usize], wide: &impl ReadWide) -> Result<Vec<Form>> {
         let mut forms = Vec::new();
         for (place, output) in self.shape.needs.outputs.iter().enumerate() {
             forms.push(match output {
-                Output::Column(at) => self.form(place, *at, rows, wide).await?,
+                Output::Column(at) if !except.contains(&place) => self.form(place, *at, rows, wide).await?,
                 _ => Form::Absent,
             });
         }
@@ -249,6 +284,18 @@ impl BlockState {
         self.read([at], &runs, wide).await?;
         runs.into_iter().try_for_each(|run| self.pieces(output, run, &mut pieces))?;
         gather(self.shape.projection.schema().field(output).data_type(), &pieces, rows.len()).map(Form::Plain)
+    }
+
+    /// These rows of a key part, or of a column in one page. `None` after an error: the scan reports it if it returns the row.
+    fn loaded_form(&self, output: usize, rows: &Rows) -> Option<Form> {
+        match self.shape.needs.outputs[output] {
+            Output::Column(at) => self.column(at).ok()?.sound(&self.block)?.form.pick(rows).ok(),
+            Output::Part(at) => {
+                let wanted: Vec<bool> = (0..=at).map(|part| part == at).collect();
+                key_parts(&self.shape.projection, &self.block, rows, &wanted).ok()?.pop().flatten()
+            }
+            Output::RowKey | Output::Map(_) => None,
+        }
     }
 
     fn column(&self, at: usize) -> Result<&BlockColumn> {
@@ -277,10 +324,13 @@ impl BlockState {
 
     /// The map of a family's undeclared columns, for these rows.
     async fn map(&self, at: usize, rows: &Rows, wide: &impl ReadWide) -> Result<ArrayRef> {
-        let (need, places) = (&self.shape.needs.maps[at], &self.binding.maps[at]);
+        let (need, names) = (&self.shape.needs.maps[at], &self.shape.attributes);
+        let takes_all = names.is_empty() || self.shape.projection.table().undeclared != Some(need.family);
+        let mut places: Vec<_> = self.binding.maps[at].iter().collect();
+        places.retain(|(_, name)| takes_all || names.iter().any(|wanted| wanted.as_bytes() == &name[..]));
         let field = self.shape.projection.schema().field(need.output);
         let mut pages = Vec::new();
-        for (place, name) in places {
+        for &(place, name) in &places {
             let apart = self.block.wide(*place);
             if !apart.is_empty() {
                 let firsts = apart.iter().map(|page| page.first_row);
@@ -336,11 +386,4 @@ fn join(all_of: &mut Option<BooleanBuffer>, more: BooleanBuffer) {
         Some(mask) => &mask & &more,
         None => more,
     });
-}
-/// Whether a row-range delete may hide some of a block's rows.
-fn is_covered(block: &ColumnarBlock, bounds: &Bounds, covers: &FragmentedTombstones) -> bool {
-    let Some(last) = block.rows().checked_sub(1) else { return false };
-    let meets =
-        |range: &KeyRange| range.start.as_ref() <= block.key(last) && range.end.as_ref().is_none_or(|end| end.as_ref() > block.key(0));
-    covers.fragments().iter().any(|(range, seqs)| seqs.last().is_some_and(|seq| *seq > bounds.seqs.0) && meets(range))
 }

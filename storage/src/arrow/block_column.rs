@@ -2,7 +2,7 @@
 
 use super::check::Check;
 use super::gather::Piece;
-use super::mask::mask_column;
+use super::mask::mask_among;
 use super::page::{Column, page_rows};
 use crate::sstable::{ColumnPage, ColumnarBlock, WidePage};
 use arrow_buffer::{BooleanBuffer, BooleanBufferBuilder};
@@ -67,13 +67,19 @@ impl BlockColumn {
         Ok(Self { ty, place: Column::keep(page, ty).map_or(ColumnLocation::Slot(slot), |own| ColumnLocation::Own(Box::new(own))) })
     }
 
-    /// The pages, by number, that have some of these rows and are not there.
+    /// Whether its pages lie apart from the block.
+    pub(super) fn is_wide(&self) -> bool {
+        matches!(self.place, ColumnLocation::Pages(_))
+    }
+
+    /// The pages, by number, that have some of these rows, in rising runs, and are not there.
     pub(super) fn missing(&self, runs: &[Range<usize>]) -> impl Iterator<Item = usize> {
         let pages = match &self.place {
             ColumnLocation::Slot(_) | ColumnLocation::Own(_) => &[],
             ColumnLocation::Pages(pages) => pages.as_slice(),
         };
-        let meets = |rows: &Range<usize>| runs.iter().any(|run| run.start < rows.end && rows.start < run.end);
+        let meets =
+            |rows: &Range<usize>| runs.get(runs.partition_point(|run| run.end <= rows.start)).is_some_and(|run| run.start < rows.end);
         pages.iter().enumerate().filter(move |(_, page)| page.read.get().is_none() && meets(&page.rows)).map(|(at, _)| at)
     }
 
@@ -90,17 +96,28 @@ impl BlockColumn {
         Ok(())
     }
 
-    /// Returns the rows that pass `check`, and the rows whose values have the wrong type. All pages must be loaded.
-    pub(super) fn evaluate_filter(&self, check: &Check, block: &ColumnarBlock) -> Result<(BooleanBuffer, Vec<usize>)> {
+    /// Returns the rows that pass `check`, and the rows whose values have the wrong type.
+    /// The results for rows outside `among` are arbitrary. The pages with the other rows must be loaded.
+    pub(super) fn evaluate_filter(
+        &self,
+        check: &Check,
+        block: &ColumnarBlock,
+        among: Option<&BooleanBuffer>,
+    ) -> Result<(BooleanBuffer, Vec<usize>)> {
         let bad = |column: &Column, first: usize| column.bad.iter().map(|(row, _)| first + row).collect::<Vec<_>>();
         let ColumnLocation::Pages(pages) = &self.place else {
             let column = self.whole(block)?;
-            return Ok((mask_column(check, column, block.rows())?, bad(column, 0)));
+            return Ok((mask_among(check, column, block.rows(), among)?, bad(column, 0)));
         };
         let (mut passing, mut all_bad) = (BooleanBufferBuilder::new(block.rows()), Vec::new());
         for page in pages {
+            let among = among.map(|among| among.slice(page.rows.start, page.rows.len()));
+            if among.as_ref().is_some_and(|among| among.count_set_bits() == 0) {
+                passing.append_n(page.rows.len(), false);
+                continue;
+            }
             let column = page.column(self.ty)?;
-            passing.append_buffer(&mask_column(check, column, page.rows.len())?);
+            passing.append_buffer(&mask_among(check, column, page.rows.len(), among.as_ref())?);
             all_bad.extend(bad(column, page.rows.start));
         }
         Ok((passing.finish(), all_bad))

@@ -1,4 +1,4 @@
-//! Leaving blocks out by what the index says of their values.
+//! Min/max statistics: finds the blocks in which no row passes the conditions of a scan.
 
 use super::block::Shape;
 use super::check::{Check, total_order, wide};
@@ -6,9 +6,12 @@ use super::required_columns::Binding;
 use crate::sstable::{IndexEntry, PREFIX_BYTES, ValueBounds};
 use std::cmp::Ordering;
 
-/// Whether some row of a block may pass the conditions on columns. What is known is of all versions in the block, so it
-/// holds for whichever of them a scan shows.
+/// Whether some row of a block may pass the conditions on columns and the top-N threshold.
+/// The statistics cover all versions in the block, so they hold for whichever of them a scan shows.
 pub(super) fn may_pass(shape: &Shape, binding: &Binding, entry: &IndexEntry) -> bool {
+    if shape.threshold.as_ref().is_some_and(|threshold| threshold.excludes(binding, entry)) {
+        return false;
+    }
     let mut conditions = shape.filter.columns.iter().zip(&shape.needs.conditions);
     conditions.all(|(condition, need)| {
         let absent = condition.check.passes(None);

@@ -2,7 +2,7 @@
 
 use arrow_buffer::BooleanBuffer;
 use common::key::PartRef;
-use common::predicate::{Comparison, Test, TextTest};
+use common::predicate::{Comparison, Test, TextTest, test_each};
 use common::value::{Value, ValueType};
 use common::{Error, Result};
 use std::cmp::Ordering;
@@ -81,17 +81,38 @@ impl<T: Ord> Condition<T> {
 }
 
 impl<T: Ord + Copy> Condition<T> {
-    /// Which of `len` values pass.
-    pub(super) fn mask(&self, len: usize, value: impl Fn(usize) -> T) -> BooleanBuffer {
+    /// Whether every value of `[lowest, highest]` passes.
+    pub(super) fn all_pass(&self, lowest: &T, highest: &T) -> bool {
+        let passes = |value: &T| self.accepts_by(|v| value.cmp(v));
         match self {
-            Self::Compare(Comparison::Eq, v) => BooleanBuffer::collect_bool(len, |i| value(i) == *v),
-            Self::Compare(Comparison::NotEq, v) => BooleanBuffer::collect_bool(len, |i| value(i) != *v),
-            Self::Compare(Comparison::Lt, v) => BooleanBuffer::collect_bool(len, |i| value(i) < *v),
-            Self::Compare(Comparison::LtEq, v) => BooleanBuffer::collect_bool(len, |i| value(i) <= *v),
-            Self::Compare(Comparison::Gt, v) => BooleanBuffer::collect_bool(len, |i| value(i) > *v),
-            Self::Compare(Comparison::GtEq, v) => BooleanBuffer::collect_bool(len, |i| value(i) >= *v),
-            Self::In(list) => BooleanBuffer::collect_bool(len, |i| list.binary_search(&value(i)).is_ok()),
+            Self::In(_) => lowest == highest && passes(lowest),
+            Self::Compare(Comparison::NotEq, v) => v < lowest || highest < v,
+            Self::Compare(..) => passes(lowest) && passes(highest),
         }
+    }
+
+    /// Which values pass, by their keys.
+    pub(super) fn mask<V: Copy>(&self, values: &[V], key: impl Fn(V) -> T) -> BooleanBuffer {
+        match *self {
+            Self::Compare(Comparison::Eq, v) => test_each(values, |value| key(value) == v),
+            Self::Compare(Comparison::NotEq, v) => test_each(values, |value| key(value) != v),
+            Self::Compare(Comparison::Lt, v) => test_each(values, |value| key(value) < v),
+            Self::Compare(Comparison::LtEq, v) => test_each(values, |value| key(value) <= v),
+            Self::Compare(Comparison::Gt, v) => test_each(values, |value| key(value) > v),
+            Self::Compare(Comparison::GtEq, v) => test_each(values, |value| key(value) >= v),
+            Self::In(ref list) => test_each(values, |value| list.binary_search(&key(value)).is_ok()),
+        }
+    }
+}
+
+impl Condition<u128> {
+    /// The same condition on the units of decimals, if its constants fit 64 bits.
+    pub(super) fn on_units(&self) -> Option<Condition<i64>> {
+        let units = |cell: &u128| i64::try_from(Value::decimal_units(cell.to_be_bytes())).ok();
+        Some(match self {
+            Self::Compare(comparison, cell) => Condition::Compare(*comparison, units(cell)?),
+            Self::In(list) => Condition::In(list.iter().map(units).collect::<Option<_>>()?),
+        })
     }
 }
 
@@ -120,6 +141,11 @@ impl Check {
             }
         };
         check.ok_or_else(|| Error::invalid(format!("its type is {ty}, but {test:?} compares it with a value of another type")))
+    }
+
+    /// Whether testing a value costs much more than copying it.
+    pub(super) fn is_costly(&self) -> bool {
+        matches!(self, Self::Text(_))
     }
 
     /// Whether a value passes.
@@ -184,13 +210,19 @@ mod tests {
         prop_oneof![compare, list]
     }
 
+    /// Few values have narrow bounds, and many fill several words of a mask.
+    fn values() -> impl Strategy<Value = Vec<i64>> {
+        prop_oneof![prop::collection::vec(0i64..6, 1..4), prop::collection::vec(0i64..6, 1..140)]
+    }
+
     proptest! {
         #[test]
-        fn masks_statistics_and_single_values_agree(condition in condition(), values in prop::collection::vec(0i64..6, 1..70)) {
+        fn masks_statistics_and_single_values_agree(condition in condition(), values in values()) {
             let single: Vec<_> = values.iter().map(|n| condition.accepts_by(|v| n.cmp(v))).collect();
-            let mask = condition.mask(values.len(), |i| values[i]);
+            let mask = condition.mask(&values, |value| value);
             prop_assert_eq!(mask.iter().collect::<Vec<_>>(), single.clone());
             let (lowest, highest) = (values.iter().min().unwrap(), values.iter().max().unwrap());
+            prop_assert!(!condition.all_pass(lowest, highest) || !single.contains(&false));
             if single.contains(&true) {
                 prop_assert!(condition.may_pass(|v| lowest.cmp(v), |v| highest.cmp(v)));
             }

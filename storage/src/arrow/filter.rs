@@ -23,6 +23,7 @@ pub(super) struct Filter {
     pub(super) parts: Vec<(PartCodec, Vec<Check>)>,
     /// Conditions on the raw key.
     pub(super) raw_key: Vec<Check>,
+    /// In the order of evaluation: the costly ones come last.
     pub(super) columns: Vec<ColumnFilter>,
 }
 
@@ -46,6 +47,7 @@ impl Filter {
             let name = &predicate.column;
             out.add(table, predicate).map_err(|e| e.context(format!("table '{}', condition on '{name}'", table.name)))?;
         }
+        out.columns.sort_by_key(|column| column.check.is_costly());
         out.parts.truncate(out.parts.iter().rposition(|(_, checks)| !checks.is_empty()).map_or(0, |last| last + 1));
         Ok(out)
     }

@@ -1,5 +1,9 @@
 //! A column of a batch out of pieces of blocks' columns: as a slice where it is one piece, else by whole-piece copies.
 
+mod compact;
+
+pub(super) use compact::gather_compact;
+
 use super::page::{Column, Form, internal};
 use arrow_array::builder::GenericByteBuilder;
 use arrow_array::cast::AsArray;
@@ -95,14 +99,11 @@ pub(super) fn gather(ty: &DataType, pieces: &[Piece<'_>], rows: usize) -> Result
         return Ok(array);
     }
     match ty {
-        DataType::Int64 => numbers::<Int64Type>(pieces, rows),
-        DataType::Float64 => numbers::<Float64Type>(pieces, rows),
-        DataType::Timestamp(TimeUnit::Microsecond, None) => numbers::<TimestampMicrosecondType>(pieces, rows),
-        DataType::Date32 => numbers::<Date32Type>(pieces, rows),
-        DataType::Decimal128(..) => {
-            let units = numbers::<Decimal128Type>(pieces, rows)?;
-            Ok(Arc::new(units.as_primitive::<Decimal128Type>().clone().with_data_type(ty.clone())))
-        }
+        DataType::Int64 => Ok(Arc::new(numbers::<Int64Type>(pieces, rows, |number| number)?)),
+        DataType::Float64 => Ok(Arc::new(numbers::<Float64Type>(pieces, rows, |bits| f64::from_bits(bits.cast_unsigned()))?)),
+        DataType::Timestamp(TimeUnit::Microsecond, None) => Ok(Arc::new(numbers::<TimestampMicrosecondType>(pieces, rows, |time| time)?)),
+        DataType::Date32 => Ok(Arc::new(numbers::<Date32Type>(pieces, rows, |days| days as i32)?)),
+        DataType::Decimal128(..) => Ok(Arc::new(numbers::<Decimal128Type>(pieces, rows, i128::from)?.with_data_type(ty.clone()))),
         DataType::Boolean => bools(pieces, rows),
         DataType::Utf8 => texts::<Utf8Type>(pieces, rows),
         DataType::Binary => texts::<BinaryType>(pieces, rows),
@@ -117,16 +118,13 @@ fn other_type() -> Error {
     Error::internal("a column of another type than its output's")
 }
 
-fn numbers<T: ArrowPrimitiveType>(pieces: &[Piece<'_>], rows: usize) -> Result<ArrayRef> {
+/// `convert` makes a value of one of [`Form::Eights`].
+fn numbers<T: ArrowPrimitiveType>(pieces: &[Piece<'_>], rows: usize, convert: impl Fn(i64) -> T::Native) -> Result<PrimitiveArray<T>> {
     let mut values: Vec<T::Native> = Vec::with_capacity(rows);
     for piece in pieces {
         match &piece.column.form {
-            Form::Eights { values: eights, .. } if size_of::<T::Native>() == size_of::<i64>() => {
-                match &eights.typed_data()[piece.rows.clone()] {
-                    // What a filter leaves is mostly single rows, for which a call costs more than the copy.
-                    [one] => values.push(*one),
-                    more => values.extend_from_slice(more),
-                }
+            Form::Eights { values: eights, .. } => {
+                values.extend(eights.typed_data::<i64>()[piece.rows.clone()].iter().map(|eight| convert(*eight)));
             }
             Form::Plain(array) => {
                 let array = array.as_primitive_opt::<T>().ok_or_else(other_type)?;
@@ -137,10 +135,10 @@ fn numbers<T: ArrowPrimitiveType>(pieces: &[Piece<'_>], rows: usize) -> Result<A
                 values.extend(codes.values()[piece.rows.clone()].iter().map(|code| entries[*code as usize]));
             }
             Form::Absent => values.resize(values.len() + piece.rows.len(), T::Native::default()),
-            Form::Eights { .. } | Form::Text(_) => return Err(other_type()),
+            Form::Text(_) => return Err(other_type()),
         }
     }
-    Ok(Arc::new(PrimitiveArray::<T>::new(values.into(), nulls(pieces, rows))))
+    Ok(PrimitiveArray::<T>::new(values.into(), nulls(pieces, rows)))
 }
 
 fn bools(pieces: &[Piece<'_>], rows: usize) -> Result<ArrayRef> {

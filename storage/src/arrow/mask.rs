@@ -1,14 +1,24 @@
 //! Which rows of a block pass a test: on whole arrays.
 
 use super::check::{Check, Condition, total_order};
-use super::page::{Column, Form};
+use super::page::{Column, Form, Rows};
 use arrow_array::Array;
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Date32Type, Decimal128Type, Float64Type, Int64Type, TimestampMicrosecondType};
 use arrow_buffer::{BooleanBuffer, Buffer, NullBuffer};
 use arrow_schema::DataType;
+use common::predicate::{Comparison, test_each};
 use common::value::Value;
 use common::{Error, Result};
+
+/// As [`mask_column`], but the results for rows outside `among` are arbitrary.
+pub(super) fn mask_among(check: &Check, column: &Column, rows: usize, among: Option<&BooleanBuffer>) -> Result<BooleanBuffer> {
+    let is_costly = check.is_costly() && !matches!(column.form, Form::Dict { .. });
+    let Some(few) = among.filter(|among| is_costly && among.count_set_bits() * 2 < rows).and_then(Rows::marked) else {
+        return mask_column(check, column, rows);
+    };
+    Ok(few.spread(&mask_column(check, &Column::sound(column.form.pick(&few)?), few.len())?, rows))
+}
 
 /// Which of a column's `rows` rows pass.
 pub(super) fn mask_column(check: &Check, column: &Column, rows: usize) -> Result<BooleanBuffer> {
@@ -33,22 +43,12 @@ fn by_code(passing: &BooleanBuffer, codes: &[u32]) -> BooleanBuffer {
     let mut first = passing.set_indices_u32();
     match (first.next(), first.next()) {
         (None, _) => all(false, codes.len()),
-        (Some(one), None) => bits(codes, |code| code == one),
+        (Some(one), None) => test_each(codes, |code| code == one),
         _ => {
             let passing: Vec<bool> = passing.iter().collect();
-            bits(codes, |code| passing[code as usize])
+            test_each(codes, |code| passing[code as usize])
         }
     }
-}
-
-/// A bit for each value. They are tested into bytes first, which is done several at a time; a multiplication gathers eight of those.
-fn bits(values: &[u32], test: impl Fn(u32) -> bool) -> BooleanBuffer {
-    const GATHER: u64 = 0x0102_0408_1020_4080;
-    let mut bytes: Vec<u8> = Vec::with_capacity(values.len().next_multiple_of(8));
-    bytes.extend(values.iter().map(|value| u8::from(test(*value))));
-    bytes.resize(values.len().next_multiple_of(8), 0);
-    let packed: Vec<u8> = bytes.as_chunks().0.iter().map(|eight| (u64::from_le_bytes(*eight).wrapping_mul(GATHER) >> 56) as u8).collect();
-    BooleanBuffer::new(packed.into(), 0, values.len())
 }
 
 /// Which values of an array pass.
@@ -59,37 +59,48 @@ fn mask(check: &Check, array: &dyn Array) -> Result<BooleanBuffer> {
         (Check::Text(test), DataType::Utf8) => return Ok(test.passes_each(array.as_string::<i32>().iter()).collect()),
         (Check::Int(c), DataType::Int64) => numbers(c, array.as_primitive::<Int64Type>().values()),
         (Check::Int(c), DataType::Timestamp(..)) => numbers(c, array.as_primitive::<TimestampMicrosecondType>().values()),
-        (Check::Int(c), DataType::Date32) => {
-            let days = array.as_primitive::<Date32Type>().values();
-            c.mask(len, |i| i64::from(days[i]))
-        }
-        (Check::Float(c), DataType::Float64) => {
-            let floats = array.as_primitive::<Float64Type>().values();
-            c.mask(len, |i| total_order(floats[i]))
-        }
+        (Check::Int(c), DataType::Date32) => c.mask(array.as_primitive::<Date32Type>().values(), i64::from),
+        (Check::Float(c), DataType::Float64) => c.mask(array.as_primitive::<Float64Type>().values(), total_order),
         (Check::Bool(c), DataType::Boolean) => {
-            let bools = array.as_boolean().values();
-            c.mask(len, |i| bools.value(i))
+            let values = array.as_boolean().values();
+            match [false, true].map(|value| c.accepts_by(|v| value.cmp(v))) {
+                [false, true] => values.clone(),
+                [true, false] => !values,
+                [both, _] => all(both, len),
+            }
         }
         (Check::Bytes(c), DataType::Utf8) => {
             let texts = array.as_string::<i32>();
-            BooleanBuffer::collect_bool(len, |i| c.accepts_by(|v| texts.value(i).as_bytes().cmp(v)))
+            byte_strings(c, len, |i| texts.value(i).as_bytes())
         }
         (Check::Bytes(c), DataType::Binary) => {
             let values = array.as_binary::<i32>();
-            BooleanBuffer::collect_bool(len, |i| c.accepts_by(|v| values.value(i).cmp(v.as_slice())))
+            byte_strings(c, len, |i| values.value(i))
         }
-        (Check::Wide(c), DataType::Decimal128(..)) => {
-            let units = array.as_primitive::<Decimal128Type>().values();
-            c.mask(len, |i| u128::from_be_bytes(Value::decimal_cell(units[i])))
-        }
+        (Check::Wide(c), DataType::Decimal128(..)) => c.mask(array.as_primitive::<Decimal128Type>().values(), decimal_number),
         (Check::Wide(c), DataType::Utf8) => {
             let texts = array.as_string::<i32>();
-            c.mask(len, |i| uuid_number(texts.value(i)))
+            BooleanBuffer::collect_bool(len, |i| {
+                let number = uuid_number(texts.value(i));
+                c.accepts_by(|v| number.cmp(v))
+            })
         }
         (check, ty) => return Err(Error::internal(format!("a test {check:?} on an array of {ty}"))),
     };
     Ok(present(passing, array.nulls()))
+}
+
+fn byte_strings<'a>(condition: &Condition<Vec<u8>>, len: usize, value: impl Fn(usize) -> &'a [u8]) -> BooleanBuffer {
+    match condition {
+        // Equality compares the lengths first.
+        Condition::Compare(Comparison::Eq, v) => BooleanBuffer::collect_bool(len, |i| value(i) == v.as_slice()),
+        Condition::Compare(Comparison::NotEq, v) => BooleanBuffer::collect_bool(len, |i| value(i) != v.as_slice()),
+        _ => BooleanBuffer::collect_bool(len, |i| condition.accepts_by(|v| value(i).cmp(v.as_slice()))),
+    }
+}
+
+fn decimal_number(units: i128) -> u128 {
+    u128::from_be_bytes(Value::decimal_cell(units))
 }
 
 /// The hexadecimal digits of a UUID as one number. In ASCII, bit 6 marks a letter, whose low bits are its value minus 9.
@@ -102,17 +113,18 @@ fn eights(check: &Check, values: &Buffer, nulls: Option<&NullBuffer>) -> Result<
     let passing = match check {
         Check::Null(wanted) => return Ok(self::nulls(*wanted, nulls, values.typed_data::<i64>().len())),
         Check::Int(c) => numbers(c, values.typed_data()),
-        Check::Float(c) => {
-            let floats = values.typed_data::<f64>();
-            c.mask(floats.len(), |i| total_order(floats[i]))
-        }
+        Check::Float(c) => c.mask(values.typed_data::<f64>(), total_order),
+        Check::Wide(c) => match c.on_units() {
+            Some(c) => numbers(&c, values.typed_data()),
+            None => c.mask(values.typed_data::<i64>(), |units| decimal_number(i128::from(units))),
+        },
         check => return Err(Error::internal(format!("a test {check:?} on values of 8 bytes"))),
     };
     Ok(present(passing, nulls))
 }
 
 fn numbers(condition: &Condition<i64>, values: &[i64]) -> BooleanBuffer {
-    condition.mask(values.len(), |i| values[i])
+    condition.mask(values, |value| value)
 }
 
 /// Null passes no test but the one for it.

@@ -1,9 +1,11 @@
-//! Eligibility for the merge-free fast path: finds the rows of a block whose visible values may differ from the values in its pages.
+//! Row visibility in a block: finds the rows that a scan does not return, and those whose visible values may differ from their pages.
 //!
-//! Those rows need MVCC resolution, cell by cell. All other rows are read directly from the pages.
+//! The second kind needs MVCC resolution, cell by cell. All other rows take the merge-free fast path: they are read from the pages.
 
 use super::required_columns::Binding;
 use crate::format::CellKind;
+use crate::overlap::bitmap::{difference, non_empty, union, unset};
+use crate::read::FragmentedTombstones;
 use crate::sstable::{Bounds, ColumnPage, ColumnarBlock, Overflow, OverflowCell, OverflowColumn};
 use arrow_buffer::{BooleanBuffer, BooleanBufferBuilder};
 use common::Result;
@@ -34,18 +36,100 @@ impl Window {
     fn shows(&self, timestamp: i64, seq: u64, binding: &Binding) -> bool {
         seq <= self.at.min(binding.cap).0 && timestamp >= binding.fresh_from.0 && self.timestamps.contains(Micros(timestamp))
     }
+
+    /// Whether a cell of this version is invisible in every family.
+    fn hides(&self, timestamp: i64, seq: u64, binding: &Binding) -> bool {
+        seq > self.at.min(binding.cap).0 || timestamp < binding.expired_before.0 || !self.timestamps.contains(Micros(timestamp))
+    }
 }
 
-/// The rows that need MVCC resolution, cell by cell; `None` if there are none.
+/// How a scan treats the rows of a block. The two sets are disjoint, and `None` is the empty set.
+#[derive(Debug)]
+pub(super) struct Visibility {
+    /// Rows that another source returns, or that have no visible cell in the block.
+    pub(super) hidden: Option<BooleanBuffer>,
+    pub(super) needs_mvcc: Option<BooleanBuffer>,
+}
+
+/// `covers` are the range tombstones up to the scan's seq. The `masked` rows are hidden in any case.
 ///
 /// # Errors
 /// `Corrupt`.
-pub(super) fn needs_mvcc(block: &ColumnarBlock, binding: &Binding, window: &Window, bounds: &Bounds) -> Result<Option<BooleanBuffer>> {
+pub(super) fn visibility(
+    block: &ColumnarBlock,
+    binding: &Binding,
+    (window, covers): (&Window, &FragmentedTombstones),
+    bounds: &Bounds,
+    masked: Option<BooleanBuffer>,
+) -> Result<Visibility> {
+    let mut doubtful = needs_mvcc(block, binding, window, bounds)?;
+    let mut hidden = masked;
+    if let Some(rows) = doubtful.as_ref().filter(|_| !window.shows_all(bounds, binding)) {
+        hidden = union(hidden, invisible(block, rows, |timestamp, seq| window.hides(timestamp, seq, binding))?.as_ref());
+    }
+    for (rows, tombstone) in covered(block, bounds, covers) {
+        let deleted = if tombstone > bounds.seqs.1 { Some(rows.clone()) } else { invisible(block, &rows, |_, seq| seq < tombstone.0)? };
+        hidden = union(hidden, deleted.as_ref());
+        doubtful = union(doubtful, difference(Some(rows), single_version(block)?.as_ref()).as_ref());
+    }
+    Ok(Visibility { needs_mvcc: difference(doubtful, hidden.as_ref()), hidden })
+}
+
+/// The rows under each range tombstone that is newer than some cell of the block, with the seq of that tombstone.
+fn covered(block: &ColumnarBlock, bounds: &Bounds, covers: &FragmentedTombstones) -> Vec<(BooleanBuffer, Seq)> {
+    let Some(last_row) = block.rows().checked_sub(1).filter(|_| !covers.fragments().is_empty()) else { return Vec::new() };
+    let (mut first, mut last, mut out) = (Vec::new(), Vec::new(), Vec::new());
+    block.copy_key(0, &mut first);
+    block.copy_key(last_row, &mut last);
+    for (range, seqs) in covers.between(&first, &last) {
+        let Some(tombstone) = seqs.last().filter(|seq| **seq > bounds.seqs.0) else { continue };
+        let rows = block.row_at_or_above(&range.start)..range.end.as_ref().map_or(block.rows(), |end| block.row_at_or_above(end));
+        let mut bits = unset(rows.start);
+        bits.append_n(rows.len(), true);
+        bits.append_n(block.rows() - rows.end, false);
+        out.push((bits.finish(), *tombstone));
+    }
+    out
+}
+
+/// The rows all of whose cells have the row's own timestamp and seq.
+fn single_version(block: &ColumnarBlock) -> Result<Option<BooleanBuffer>> {
+    if block.columns().iter().any(|slot| slot.info.exceptions) {
+        return Ok(None);
+    }
+    let mut bits = BooleanBufferBuilder::new(block.rows());
+    bits.append_n(block.rows(), true);
+    if let Some(overflow) = block.overflow()? {
+        for (i, row) in overflow.rows.iter().enumerate().filter(|(_, row)| (**row as usize) < block.rows()) {
+            if overflow.at(i).iter().any(|cell| cell.version((0, 0)) != (0, 0)) {
+                bits.set_bit(*row as usize, false);
+            }
+        }
+    }
+    Ok(Some(bits.finish()))
+}
+
+/// Those of `rows` that have a single version, which `hides` accepts by its timestamp and seq.
+fn invisible(block: &ColumnarBlock, rows: &BooleanBuffer, hides: impl Fn(i64, u64) -> bool) -> Result<Option<BooleanBuffer>> {
+    let Some(single) = single_version(block)? else { return Ok(None) };
+    let versions = block.versions()?;
+    let by_version = BooleanBuffer::collect_bool(block.rows(), |row| {
+        let (timestamp, seq) = versions.of(row);
+        hides(timestamp, seq)
+    });
+    Ok(non_empty(&(&by_version & &single) & rows))
+}
+
+/// The rows that need MVCC resolution, unless they are hidden. Tombstones are not considered.
+fn needs_mvcc(block: &ColumnarBlock, binding: &Binding, window: &Window, bounds: &Bounds) -> Result<Option<BooleanBuffer>> {
     let rows = block.rows();
     if !binding.known {
         return Ok(Some(BooleanBuffer::new_set(rows)));
     }
     let plain = window.shows_all(bounds, binding);
+    if plain && block.overflow_is_sparse() {
+        return Ok(None);
+    }
     let mut out = if plain { None } else { Some(by_version(block, binding, window)?) };
     if let Some(overflow) = block.overflow()? {
         let mut checker = OverflowChecker { block, overflow, window, binding, standings: Vec::new() };
@@ -56,12 +140,6 @@ pub(super) fn needs_mvcc(block: &ColumnarBlock, binding: &Binding, window: &Wind
         }
     }
     Ok(out.map(|mut flags| flags.finish()))
-}
-
-fn unset(rows: usize) -> BooleanBufferBuilder {
-    let mut out = BooleanBufferBuilder::new(rows);
-    out.append_n(rows, false);
-    out
 }
 
 /// The rows with cells that are not shown, though they are the newest here.

@@ -5,12 +5,12 @@ mod sixteens;
 use super::column::ColumnBuilder;
 use crate::sstable::{ColumnPage, Values, all_below};
 use arrow_array::cast::AsArray;
-use arrow_array::types::Int64Type;
-use arrow_array::{Array, ArrayRef, BinaryArray, BooleanArray, Date32Array, Int64Array, StringArray, UInt32Array};
-use arrow_buffer::{BooleanBuffer, BooleanBufferBuilder, Buffer, NullBuffer, OffsetBuffer, ScalarBuffer};
+use arrow_array::{Array, ArrayRef, BinaryArray, BooleanArray, StringArray, UInt32Array};
+use arrow_buffer::{ArrowNativeType, BooleanBuffer, BooleanBufferBuilder, Buffer, NullBuffer, OffsetBuffer, ScalarBuffer};
 use arrow_schema::ArrowError;
 use arrow_select::take::take;
 use bytes::Bytes;
+use common::predicate::test_each;
 use common::value::{ValueType, array_of_cells};
 use common::{Error, Result};
 use std::ops::Range;
@@ -31,7 +31,7 @@ pub(super) struct Column {
 /// caches.
 #[derive(Clone, Debug)]
 pub(super) enum Form {
-    /// Values of 8 bytes, as Arrow has them: 0 where there is none.
+    /// Values of 8 bytes: integers, times, days, the bits of floats, or the units of decimals. They are 0 where there is none.
     Eights {
         values: Buffer,
         nulls: Option<NullBuffer>,
@@ -50,16 +50,16 @@ pub(super) enum Form {
 impl Form {
     /// These rows alone; a dictionary stays one.
     pub(super) fn pick(&self, rows: &Rows) -> Result<Self> {
-        let of = |array: ArrayRef| rows.of(&array);
         Ok(match self {
             Self::Eights { values, nulls } => {
-                let picked = of(Arc::new(Int64Array::new(values.clone().into(), nulls.clone())))?;
-                Self::Eights { values: picked.as_primitive::<Int64Type>().values().inner().clone(), nulls: picked.nulls().cloned() }
+                let (values, nulls) = rows.of_values(&ScalarBuffer::<i64>::from(values.clone()), nulls.as_ref());
+                Self::Eights { values: values.into_inner(), nulls }
             }
-            Self::Text(texts) => Self::Plain(of(Arc::new(texts.clone()))?),
+            Self::Text(texts) => Self::Plain(rows.of(&(Arc::new(texts.clone()) as ArrayRef))?),
             Self::Plain(array) => Self::Plain(rows.of(array)?),
             Self::Dict { entries, codes } => {
-                Self::Dict { entries: entries.clone(), codes: of(Arc::new(codes.clone()))?.as_primitive().clone() }
+                let (codes, nulls) = rows.of_values(codes.values(), codes.nulls());
+                Self::Dict { entries: entries.clone(), codes: UInt32Array::new(codes, nulls) }
             }
             Self::Absent => Self::Absent,
         })
@@ -85,6 +85,40 @@ impl Rows {
         let mut list = Vec::with_capacity(count);
         list.extend(bits.set_indices_u32());
         Some(Self::List(list.into()))
+    }
+
+    /// The same rows, so many further on in the block.
+    pub(super) fn shifted(self, by: usize) -> Self {
+        match self {
+            Self::Range(range) => Self::Range(range.start + by..range.end + by),
+            Self::List(list) if by == 0 => Self::List(list),
+            Self::List(list) => Self::List(list.unary(|row| row + by as u32)),
+        }
+    }
+
+    /// One bit for each of `all` rows: the next of `bits` for these rows, and unset for the others.
+    pub(super) fn spread(&self, bits: &BooleanBuffer, all: usize) -> BooleanBuffer {
+        if self.len() == all {
+            return bits.clone();
+        }
+        let mut out = BooleanBufferBuilder::new(all);
+        out.append_n(all, false);
+        bits.set_indices().for_each(|at| out.set_bit(self.at(at), true));
+        out.finish()
+    }
+
+    /// These rows of the values of a block, and their validity.
+    fn of_values<T: ArrowNativeType>(&self, values: &ScalarBuffer<T>, nulls: Option<&NullBuffer>) -> (ScalarBuffer<T>, Option<NullBuffer>) {
+        match self {
+            Self::Range(range) if range.len() == values.len() => (values.clone(), nulls.cloned()),
+            Self::Range(range) => (values.slice(range.start, range.len()), nulls.map(|nulls| nulls.slice(range.start, range.len()))),
+            Self::List(list) => {
+                let (values, list): (&[T], &[u32]) = (&values[..], &list.values()[..]);
+                let picked: Vec<T> = list.iter().map(|row| values[*row as usize]).collect();
+                let nulls = nulls.map(|nulls| NullBuffer::new(test_each(list, |row| nulls.is_valid(row as usize))));
+                (picked.into(), nulls.filter(|nulls| nulls.null_count() > 0))
+            }
+        }
     }
 
     /// As runs of neighbours.
@@ -172,7 +206,7 @@ impl Column {
             (_, ty) if !ty.is_basic() => decoded(page, ty),
             (Values::Fixed8(values), ty) => fixed(values, nulls, ty),
             (Values::Bool(values), ValueType::Bool) => Some(Form::Plain(Arc::new(BooleanArray::new(values.clone(), nulls)))),
-            (Values::Bool(_), _) => None,
+            (Values::Bool(_) | Values::Decimal(_), _) => None,
             (Values::Var { offsets, data }, ValueType::String | ValueType::Json) => text(offsets, data, nulls).map(Form::Text),
             (Values::Var { offsets, data }, ValueType::Bytes) => binary(offsets, data, nulls).map(Form::Plain),
             (Values::Var { .. }, _) => None,
@@ -237,7 +271,8 @@ impl Column {
 /// Whether the array of a page with valid values takes next to no memory beside the page.
 fn shares_memory(page: &ColumnPage, ty: ValueType) -> bool {
     let same_form = match &page.values {
-        Values::Fixed8(_) => !matches!(ty, ValueType::Date),
+        Values::Fixed8(_) => true,
+        Values::Decimal(_) => return matches!(ty, ValueType::Decimal { .. }),
         Values::Bool(_) => ty == ValueType::Bool,
         Values::Var { .. } | Values::Dict { .. } => matches!(ty, ValueType::String | ValueType::Json | ValueType::Bytes),
     };
@@ -255,10 +290,9 @@ fn fixed(values: &ScalarBuffer<i64>, nulls: Option<NullBuffer>, ty: ValueType) -
     match ty {
         ValueType::Int64 | ValueType::Timestamp | ValueType::Float64 => Some(Form::Eights { values: values.inner().clone(), nulls }),
         ValueType::Date => {
-            // Neither loop exits early, so both are vectorized.
+            // The loop does not exit early, so it is vectorized.
             let lost_bits = values.iter().fold(0_i64, |lost, days| lost | (days ^ i64::from(*days as i32)));
-            let days: Vec<i32> = values.iter().map(|days| *days as i32).collect();
-            (lost_bits == 0).then(|| Form::Plain(Arc::new(Date32Array::new(days.into(), nulls))))
+            (lost_bits == 0).then(|| Form::Eights { values: values.inner().clone(), nulls })
         }
         _ => None,
     }
@@ -277,6 +311,9 @@ fn decoded(page: &ColumnPage, ty: ValueType) -> Option<Form> {
                 ValueType::Decimal { .. } | ValueType::Uuid => Some(Form::Dict { entries, codes }),
                 _ => take(&entries, &codes, None).ok().map(Form::Plain),
             }
+        }
+        Values::Decimal(units) => {
+            sixteens::are_units_of(ty, units).then(|| Form::Eights { values: units.inner().clone(), nulls: page.present.clone() })
         }
         Values::Fixed8(_) | Values::Bool(_) => None,
     }
@@ -377,7 +414,7 @@ impl Cells {
 /// Rows that a page is about.
 pub(super) fn page_rows(page: &ColumnPage) -> usize {
     match &page.values {
-        Values::Fixed8(values) => values.len(),
+        Values::Fixed8(values) | Values::Decimal(values) => values.len(),
         Values::Bool(values) => values.len(),
         Values::Var { offsets, .. } => offsets.len() - 1,
         Values::Dict { codes, .. } => codes.len(),
@@ -389,6 +426,7 @@ pub(super) fn with_value<T>(page: &ColumnPage, row: usize, read: impl FnOnce(&[u
     let of = |offsets: &OffsetBuffer<i32>, at: usize| Some(*offsets.get(at)? as usize..*offsets.get(at + 1)? as usize);
     match &page.values {
         Values::Fixed8(values) => read(&values[row].to_be_bytes()),
+        Values::Decimal(units) => read(&Values::decimal_cell(units[row])),
         Values::Bool(values) => read(&[u8::from(values.value(row))]),
         Values::Var { offsets, data } => read(of(offsets, row).and_then(|place| data.get(place)).ok_or_else(outside)?),
         Values::Dict { codes, offsets, data } => {

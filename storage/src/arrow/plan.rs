@@ -1,6 +1,6 @@
 //! A scan bound to a table and a moment.
 
-use super::block::{BoundFilter, Shape};
+use super::block::{BoundFilter, Shape, Threshold};
 use super::filter::Filter;
 use super::merge_free::Window;
 use super::position::ScanPosition;
@@ -8,6 +8,7 @@ use super::projection_cache::ProjectionCache;
 use super::required_columns::RequiredColumns;
 use super::spec::ScanSpec;
 use crate::event_time::{EventTimes, time_part};
+use crate::overlap::OverlapCache;
 use crate::raw::{LiveVersions, RawRow, Scan, normalize};
 use crate::read::{Rules, View};
 use common::Result;
@@ -33,6 +34,10 @@ pub(crate) struct Plan {
     pub(super) batch_rows: usize,
     /// Rows that may be given.
     pub(super) row_limit: usize,
+    /// Whether it reads every key of the range that it is bound to.
+    pub(super) reads_all_keys: bool,
+    pub(super) rules: Rules,
+    pub(super) overlap: Arc<OverlapCache>,
 }
 
 /// The schema information of the scanned table.
@@ -43,6 +48,8 @@ pub(crate) struct ScanTable<'a> {
     pub(crate) rules: &'a Rules,
     /// Of this table.
     pub(crate) projections: &'a ProjectionCache,
+    /// Of the engine.
+    pub(crate) overlap: &'a Arc<OverlapCache>,
 }
 
 impl Plan {
@@ -57,7 +64,8 @@ impl Plan {
         let mut filter = Filter::new(&table, &rest(&table, &spec.predicates))?;
         let columns = filter.with_columns(projection.columns());
         let data = range.intersect(&table.key_schema().data_range());
-        let ranges = data.map_or_else(Vec::new, |data| normalize(&spec.ranges, &data));
+        let ranges = data.as_ref().map_or_else(Vec::new, |data| normalize(&spec.ranges, data));
+        let reads_all_keys = ranges.as_slice() == data.as_slice();
         let event_times = EventTimes::of(&table, &ranges, hint(&table, spec));
         filter.times = event_times.clone().filter(EventTimes::is_partial);
         let shown = ReadSpec { columns: columns.clone(), keep_empty_rows: true, timestamps: spec.timestamps, ..ReadSpec::default() };
@@ -77,15 +85,20 @@ impl Plan {
         };
         let needs = if filter.columns.is_empty() { bound.needs.clone() } else { Arc::new(RequiredColumns::new(&projection, &filter)) };
         let runtime_filters = BoundFilter::all(spec, &projection);
+        let (threshold, attributes, compact) = (Threshold::of(spec, &projection, &needs), spec.attributes.clone(), spec.compact);
+        let shape = Shape { projection, filter, runtime_filters, threshold, needs, window, attributes, compact, rarely_read: Vec::new() };
         Ok(Self {
             view: View::new(known.rules.clone(), &shown, now),
             scan: Arc::new(scan),
             now,
+            reads_all_keys,
+            rules: known.rules.clone(),
+            overlap: known.overlap.clone(),
             ordered: spec.ordered,
             position: spec.position.clone(),
             batch_rows: spec.batch_rows.max(1),
             row_limit: if spec.row_limit == 0 { usize::MAX } else { usize::try_from(spec.row_limit).unwrap_or(usize::MAX) },
-            shape: Arc::new(Shape { projection, filter, runtime_filters, needs, window }),
+            shape: Arc::new(shape),
             table,
         })
     }

@@ -2,7 +2,7 @@
 
 use super::block::Shape;
 use super::page::Column;
-use super::required_columns::{Binding, Output, RequiredColumns};
+use super::required_columns::Binding;
 use crate::sstable::{CacheAdmission, Partitions, Prefetch, Reader, ScanStart};
 use crate::store_requests::Requests;
 use common::{Error, Result};
@@ -27,8 +27,7 @@ where
     }
 }
 
-/// What reads blocks ahead of a scan: with the columns that its conditions need or, if it has none, those that it shows; and with
-/// `keys`, if it needs them in full.
+/// The readahead of a scan: blocks with the columns that it [reads first](Shape::columns_read_first), and their full `keys`.
 pub(super) fn read_ahead<R>(
     reader: R,
     shape: &Arc<Shape>,
@@ -41,7 +40,7 @@ where
 {
     let (shape, binding) = (shape.clone(), binding.clone());
     let start = Arc::new(move |entries: Vec<_>, room: CacheAdmission| {
-        let (reader, wanted) = (reader.clone(), wanted(&shape.needs));
+        let (reader, wanted) = (reader.clone(), shape.columns_read_first());
         let places: Vec<_> = wanted.iter().map(|at| binding.columns[*at]).collect();
         let types: Vec<_> = wanted.iter().map(|at| shape.needs.columns[*at].ty).collect();
         tokio::spawn(Requests::carry(async move {
@@ -50,15 +49,4 @@ where
         }))
     });
     Prefetch { start, room }
-}
-
-fn wanted(needs: &RequiredColumns) -> Vec<usize> {
-    if !needs.conditions.is_empty() {
-        return needs.conditions.clone();
-    }
-    let shown = needs.outputs.iter().filter_map(|output| match output {
-        Output::Column(at) => Some(*at),
-        _ => None,
-    });
-    shown.collect()
 }

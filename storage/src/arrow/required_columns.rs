@@ -100,6 +100,8 @@ pub(super) struct Binding {
     pub(super) wanted: Vec<bool>,
     /// The newest version of a column is not condemned if its timestamp is this or newer.
     pub(super) fresh_from: Micros,
+    /// Every cell of the SSTable with an older timestamp is condemned.
+    pub(super) expired_before: Micros,
     /// Every column is of a family that the table has: whoever has a cell is a row.
     pub(super) known: bool,
     /// No row is unwanted for its event time.
@@ -116,6 +118,8 @@ impl Binding {
         let listed = &dictionary.columns;
         let place = |n: &RequiredColumn| dictionary.place(n.family, &n.qualifier);
         let families: Vec<_> = meta.properties.families.iter().map(|family| table.family_by_id(*family)).collect();
+        // The families of columns outside the dictionary are not known.
+        let expired_before = families.iter().flatten().map(|f| fresh_from(&f.gc, now)).min().filter(|_| dictionary.complete);
         Self {
             columns: needs.columns.iter().map(place).collect(),
             bounded: listed.iter().map(|c| c.kind.is_some()).collect(),
@@ -123,6 +127,7 @@ impl Binding {
             maps: needs.maps.iter().map(|map| map.places(dictionary)).collect(),
             wanted: listed.iter().map(|c| wanted.wants(c.family, &c.qualifier)).collect(),
             fresh_from: families.iter().flatten().map(|f| fresh_from(&f.gc, now)).max().unwrap_or(Micros::MIN),
+            expired_before: expired_before.unwrap_or(Micros::MIN),
             known: families.iter().all(Option::is_some),
             in_time: false,
             event_times: None,

@@ -51,7 +51,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> RowSc
     pub(super) fn new(sources: &Sources<R>, mut plan: Plan, metrics: Arc<Metrics>, guard: G) -> Self {
         let (first, later) = segments(sources, &plan.scan, plan.row_limit);
         let (merge, to_prefetch) = Self::begin(first, &mut plan, &metrics);
-        let assembly = Assembly::new(plan.shape.projection.clone(), plan.batch_rows, plan.ordered, plan.scan.reverse);
+        let assembly = Assembly::new(plan.shape.clone(), plan.batch_rows, plan.ordered, plan.scan.reverse);
         Self { merge, to_prefetch, later, assembly, left: plan.row_limit, last_key: Vec::new(), plan, metrics, _guard: guard }
     }
 
@@ -69,8 +69,9 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> RowSc
 
     /// The next batch; `None` at the end.
     pub(super) async fn batch(&mut self) -> Result<Option<RecordBatch>> {
-        // Runtime filters may drop all rows. An empty batch then shows the client that the scan makes progress.
-        let most_runs = if self.plan.shape.runtime_filters.is_empty() { usize::MAX } else { YIELD_RUNS };
+        // Hints may drop all rows. An empty batch then shows the client that the scan makes progress.
+        let has_hints = !self.plan.shape.runtime_filters.is_empty() || self.plan.shape.threshold.is_some();
+        let most_runs = if has_hints { YIELD_RUNS } else { usize::MAX };
         let mut looked_at = 0;
         while looked_at < most_runs && self.left > 0 && self.assembly.room() > 0 && !self.assembly.is_large_piece() {
             if let Some(segment) = self.to_prefetch.take() {

@@ -3,7 +3,7 @@
 use super::position::ScanPosition;
 use common::key::KeyRange;
 use common::metrics::Counter;
-use common::predicate::{KeySet, Predicate};
+use common::predicate::{KeySet, Predicate, TopN};
 use common::row::ReadSpec;
 use common::time::TimeRange;
 use std::sync::Arc;
@@ -50,6 +50,13 @@ pub struct ScanSpec {
     pub predicates: Vec<Predicate>,
     /// Hints: rows that fail them may still be returned. With any of them, a batch may be empty. Ignored with a `row_limit`.
     pub runtime_filters: Vec<RuntimeFilter>,
+    /// Hint: only the first rows in this order are needed. With it, a batch may be empty.
+    /// Ignored with a `row_limit`, `reverse` or `runtime_filters`.
+    pub top_n: Option<TopN>,
+    /// Hint: the map of undeclared attributes needs only the entries with these names. Empty: all.
+    pub attributes: Vec<String>,
+    /// Whether batches may hold the arrays that [`common::row::compact`] accepts in place of those of the schema.
+    pub compact: bool,
     /// Rows come in key order. Without it batches come as they lie in the SSTables, which costs less.
     pub ordered: bool,
     /// Rows of a batch at most. More: less work a row, more memory. Whole blocks, and rows of many blocks, may come as smaller batches.
@@ -71,6 +78,9 @@ impl Default for ScanSpec {
             columns: Vec::new(),
             predicates: Vec::new(),
             runtime_filters: Vec::new(),
+            top_n: None,
+            attributes: Vec::new(),
+            compact: false,
             ordered: true,
             batch_rows: BATCH_ROWS,
             fill_cache: true,

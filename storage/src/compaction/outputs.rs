@@ -5,7 +5,7 @@ use crate::memtable::{Batch, Entry};
 use crate::range_delete::RangeDelete;
 use crate::raw::RawRow;
 use crate::slice::{Parts, Slicer};
-use crate::sstable::{Finished, Layout, Warm, Writer};
+use crate::sstable::{ColumnRun, Finished, Layout, Warm, Writer};
 use common::Result;
 use common::ids::FamilyId;
 use common::store::SharedStore;
@@ -68,6 +68,23 @@ pub(crate) struct Outputs {
 impl Outputs {
     pub(crate) fn new(target: Target) -> Self {
         Self { target, open: BTreeMap::new(), done: Vec::new() }
+    }
+
+    pub(crate) fn target(&self) -> &Target {
+        &self.target
+    }
+
+    /// Adds rows of one slice, whose keys must rise within it. A cell's timestamp must be the event time of its row, if that has one.
+    ///
+    /// All calls together may name at most [`MAX_OPEN`] slices.
+    pub(crate) async fn add_columns(&mut self, slice: SliceKey, run: &ColumnRun<'_>) -> Result<()> {
+        // Rows without an event time have a slice of their own.
+        let is_timed = self.target.slicer.is_by_key() && slice.slice.is_some();
+        let open = self.open(slice).await?;
+        run.timestamps.iter().for_each(|time| open.see_time(is_timed.then_some(Micros(*time))));
+        let filled = run.columns.iter().filter(|(_, cells)| cells.present().contains(&true));
+        filled.for_each(|((family, _), _)| open.see_family(*family));
+        open.writer.add_columns(run).await
     }
 
     /// Adds a row; keys must rise.

@@ -22,6 +22,14 @@ impl Pool {
         Ok(Self { pool: threads::Pool::low_priority(threads, "stele-merge", count)? })
     }
 
+    /// A pool for bulk loads. Their threads go before those of compactions, which catch up afterwards and then merge more at once.
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub(crate) fn for_loads(threads: Threads, count: usize) -> Result<Self> {
+        Ok(Self { pool: threads::Pool::reduced_priority(threads, "stele-load", count)? })
+    }
+
     /// Runs `work` on the pool, whoever waits for it.
     pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         drop(self.pool.spawn(work.in_current_span()));

@@ -19,6 +19,7 @@ pub use dead_wals::remove_dead_wals;
 use crate::compaction::{Pool, RateLimiter};
 use crate::format::LogName;
 use crate::metrics::{Metrics, Sizes};
+use crate::overlap::OverlapCache;
 use crate::procedures::Procedures;
 use crate::shared::{Budget, Shared};
 use crate::sstable::{BlockCache, DiskCache, ReaderContext, RemoteLimits};
@@ -63,6 +64,12 @@ pub struct EngineUsage {
     pub cache_hits: u64,
     /// Block cache misses, including those of indexes and filters.
     pub cache_misses: u64,
+    /// Bytes of the block cache in the pool of row reads.
+    pub cache_row_read_bytes: u64,
+    /// Times that a row read decoded only its own rows of a block.
+    pub block_excerpts: u64,
+    /// Times that row reads had a whole block decoded.
+    pub block_promotions: u64,
     /// Bytes of WAL that have not been trimmed.
     pub wal_bytes: u64,
     /// Bytes appended to the WAL.
@@ -100,13 +107,17 @@ impl Engine {
         let cache = Arc::new(BlockCache::new(config.cache_bytes, config.block_bytes).with_disk(disk));
         let remote = config.remote_store.then(|| Arc::new(RemoteLimits::default()));
         let (gc_queue, dead) = mpsc::unbounded_channel();
+        let reader = ReaderContext { store: config.store.clone(), cache, metrics: metrics.clone(), remote };
         let shared = Arc::new(Shared {
             log,
-            reader: ReaderContext { store: config.store.clone(), cache, metrics: metrics.clone(), remote },
+            overlap: Arc::new(OverlapCache::new(&config, &reader)),
+            reader,
             metrics,
             memory: Budget::new("memtables", config.memtable_bytes),
             series_memory: Budget::new("memtables of metrics tables", config.series_memtable_bytes),
             staged: Budget::new("staged rows of unpublished runs", config.staged_bytes),
+            loads: Budget::new("bulk loads", config.memtable_bytes),
+            load_pool: Pool::for_loads(config.threads, config.threads.all_but_one(1))?,
             wake: Notify::new(),
             master_time: AtomicI64::new(i64::MAX),
             compactions: Semaphore::new(config.compaction.concurrent.max(1)),
@@ -241,6 +252,11 @@ impl Engine {
         Procedures::new(self.shared.config.store.clone(), self.shared.config.pins.clone())
     }
 
+    /// Sets the format of the SSTables that are written from now on.
+    pub fn set_sstable_version(&self, version: crate::format::SstableVersion) {
+        self.shared.config.sstable_version.set(version);
+    }
+
     /// Takes the master's time, as the last message from it said. Removal by age goes by the lower of it and the own time.
     pub fn set_master_time(&self, now: Micros) {
         self.shared.master_time.store(now.0, Ordering::Release);
@@ -290,8 +306,10 @@ impl Engine {
         let space = open_tablets(&self.tablets).iter().map(|inner| inner.space()).fold((0, 0), |a, b| (a.0 + b.0, a.1 + b.1));
         metrics.stored_bytes.set(space.0);
         metrics.kept_bytes.set(space.1);
+        metrics.memtable_copy_bytes.set(open_tablets(&self.tablets).iter().map(|inner| inner.memtable_copy_bytes()).sum());
         metrics.cache_bytes.set(cache.bytes());
         metrics.cache_partition_bytes.set(cache.partition_bytes());
+        metrics.cache_reserved_bytes.set(cache.reserved_bytes());
         metrics.snapshot()
     }
 
@@ -306,6 +324,9 @@ impl Engine {
             cache_limit_bytes: shared.config.cache_bytes,
             cache_hits: counts.cache_hits + counts.cache_index_hits + counts.cache_filter_hits,
             cache_misses: counts.cache_misses + counts.cache_index_misses + counts.cache_filter_misses,
+            cache_row_read_bytes: shared.reader.cache.reserved_bytes(),
+            block_excerpts: counts.block_excerpts,
+            block_promotions: counts.blocks_promoted,
             wal_bytes: shared.log.bytes(),
             wal_written_bytes: counts.log_bytes,
             write_stalls: counts.writes_delayed + counts.writes_refused,

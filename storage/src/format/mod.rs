@@ -9,6 +9,7 @@
 //! - `rows`: the encoded write batch of a WAL record.
 //! - `scrub_record`: the result of a tablet's last scrub.
 //! - `slice`: the time slices that partition SSTables.
+//! - `sstable_version`: the SSTable format that an engine writes.
 
 mod cap;
 mod history;
@@ -19,6 +20,7 @@ mod row;
 mod rows;
 mod scrub_record;
 mod slice;
+mod sstable_version;
 
 pub use common::objects::SstableName;
 pub use history::History;
@@ -30,3 +32,4 @@ pub use rows::{CellRef, RowLocation, RowRef, Rows, RowsBuilder};
 pub(crate) use rows::{Columns, RowBuffer, Shapes};
 pub(crate) use scrub_record::ScrubRecord;
 pub use slice::{Slice, SliceKey};
+pub use sstable_version::{SstableVersion, WriteVersion};

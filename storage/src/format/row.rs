@@ -39,6 +39,11 @@ impl Delete {
             }
         }
     }
+
+    /// Whether it covers only some timestamps of a column, and so may reveal an older version.
+    pub(crate) fn has_time_range(&self) -> bool {
+        matches!(self, Self::Column { start, end, .. } if (*start, *end) != (Micros::MIN, Micros::MAX))
+    }
 }
 
 /// What a cell's value is.

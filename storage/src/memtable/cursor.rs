@@ -48,12 +48,13 @@ pub(crate) struct MemtableCursor {
     ready: VecDeque<Ready>,
     chunk: usize,
     done: bool,
+    may_have_trimmed: bool,
 }
 
 impl MemtableCursor {
     pub(crate) fn new(table: Arc<Memtable>, scan: Arc<Scan>) -> Self {
         let table = if scan.above > Seq::ZERO { table.only_between(scan.above, scan.at).unwrap_or(table) } else { table };
-        Self { table, scan, range: 0, after: None, ready: VecDeque::new(), chunk: FIRST_ROWS, done: false }
+        Self { table, scan, range: 0, after: None, ready: VecDeque::new(), chunk: FIRST_ROWS, done: false, may_have_trimmed: false }
     }
 
     /// All that a memtable holds, which is changed no more.
@@ -76,12 +77,13 @@ impl MemtableCursor {
         }
     }
 
-    /// The next row of a cursor that is [flushing](Self::flushing).
+    /// The next row of a cursor that reads all columns and event times, as one that is [flushing](Self::flushing).
     pub(crate) fn next_flushed(&mut self) -> Option<Flushed> {
         loop {
             match self.next_ready()? {
-                Ready::One(entry) if entry.row().is_plain() => return Some(Flushed::Plain(entry)),
+                Ready::One(entry) if entry.seq <= self.scan.at && entry.row().is_plain() => return Some(Flushed::Plain(entry)),
                 ready => {
+                    self.may_have_trimmed |= matches!(ready, Ready::Whole(_));
                     let row = ready.assemble(&self.scan);
                     if !row.is_empty() {
                         return Some(Flushed::Raw(row));
@@ -89,6 +91,11 @@ impl MemtableCursor {
                 }
             }
         }
+    }
+
+    /// Whether [`Self::next_flushed`] may have left out versions, as [`Scan::live`] allows for rows with many mutations.
+    pub(crate) fn may_have_trimmed(&self) -> bool {
+        self.may_have_trimmed
     }
 
     fn next_ready(&mut self) -> Option<Ready> {
@@ -255,7 +262,7 @@ mod tests {
         };
         assert_eq!(deferred().seqs(), Some((Seq(1), Seq(100))));
         assert_eq!((deferred().rows(), deferred().row(b"007", |_| ())), (100, Some(())));
-        assert!(deferred().meets(b"099", b"1") && !deferred().is_empty());
+        assert!(deferred().meets(&KeyRange::new("099", None)) && !deferred().is_empty());
         assert_eq!(deferred().samples(10).len(), 10);
         assert_eq!(keys(&deferred(), Scan::all(vec![KeyRange::ALL], Seq::MAX)).len(), 100);
     }

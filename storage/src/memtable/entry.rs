@@ -82,6 +82,12 @@ impl Entry {
         if row.is_plain() { row.timestamp() } else { row.cells().map(|cell| cell.timestamp).max().unwrap_or(Micros::MIN) }
     }
 
+    pub(super) fn has_time_range_delete(&self) -> bool {
+        let mut found = false;
+        self.row().deletes(|what| found |= what.has_time_range());
+        found
+    }
+
     pub(super) fn key(&self) -> Key {
         Key::new(self.buffer.clone(), self.place)
     }

@@ -13,8 +13,10 @@
 //! - `recent`: the newest mutations in seq order, for change scans.
 //! - `commits`: the mutations in commit order, for a change stream.
 //! - `times`: the event times and seqs that were written.
+//! - `columnar_copy`: holds the copy that long scans read.
 //! - `series`: the samples of a metrics table, which go to a head instead of the map.
 
+mod columnar_copy;
 mod commits;
 mod cursor;
 mod entry;
@@ -34,7 +36,9 @@ pub(crate) use versions::{Newest, Versions};
 
 use crate::range_delete::RangeDelete;
 use bytes::Bytes;
+use columnar_copy::ColumnarCopy;
 use common::ids::Seq;
+use common::key::KeyRange;
 use common::time::Micros;
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 use recent::RecentEntries;
@@ -68,6 +72,7 @@ pub(crate) struct Memtable {
     commits: Mutex<Commits>,
     /// Held while a batch is added, or references are copied out.
     recent: Mutex<RecentEntries>,
+    columnar_copy: ColumnarCopy,
     bytes: AtomicUsize,
     count: AtomicUsize,
     first: AtomicU64,
@@ -75,6 +80,8 @@ pub(crate) struct Memtable {
     log_from: AtomicU64,
     /// The highest cell timestamp. It is raised before the cell can be read.
     latest_cell: AtomicI64,
+    /// Set before such a delete can be read.
+    has_time_range_deletes: AtomicBool,
 }
 
 impl Memtable {
@@ -89,12 +96,14 @@ impl Memtable {
             times: Mutex::default(),
             commits: Mutex::default(),
             recent: Mutex::default(),
+            columnar_copy: ColumnarCopy::default(),
             bytes: AtomicUsize::new(0),
             count: AtomicUsize::new(0),
             first: AtomicU64::new(u64::MAX),
             last: AtomicU64::new(0),
             log_from: AtomicU64::new(u64::MAX),
             latest_cell: AtomicI64::new(i64::MIN),
+            has_time_range_deletes: AtomicBool::new(false),
         })
     }
 
@@ -104,6 +113,9 @@ impl Memtable {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
         self.widen((first.seq, last.seq), bytes, log_from);
         self.latest_cell.fetch_max(entries.iter().map(Entry::latest_cell).max().unwrap_or(Micros::MIN).0, Ordering::AcqRel);
+        if entries.iter().any(Entry::has_time_range_delete) {
+            self.has_time_range_deletes.store(true, Ordering::Release);
+        }
         self.recent.lock().extend(&entries);
         let mut map = self.rows.write();
         self.move_deferred(&mut map);
@@ -225,10 +237,19 @@ impl Memtable {
         }
     }
 
-    /// Whether it has a row from `first` to `last`, both included.
-    pub(crate) fn meets(&self, first: &[u8], last: &[u8]) -> bool {
-        let map = self.map();
-        first <= last && map.range((Bound::Included(first), Bound::Included(last)), false).next().is_some()
+    /// Whether it has a row in `range`.
+    pub(crate) fn meets(&self, range: &KeyRange) -> bool {
+        let (map, end) = (self.map(), range.end.as_deref().map_or(Bound::Unbounded, Bound::Excluded));
+        !range.is_empty() && map.range((Bound::Included(&range.start[..]), end), false).next().is_some()
+    }
+
+    pub(crate) fn columnar_copy(&self) -> &ColumnarCopy {
+        &self.columnar_copy
+    }
+
+    /// The row mutations that were inserted.
+    pub(crate) fn mutations(&self) -> usize {
+        self.recent.lock().added()
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -243,6 +264,11 @@ impl Memtable {
     /// Whether some cell has a timestamp above `time`.
     pub(crate) fn has_cells_after(&self, time: Micros) -> bool {
         self.latest_cell.load(Ordering::Acquire) > time.0
+    }
+
+    /// Whether a delete covers only some timestamps of a column.
+    pub(crate) fn has_time_range_deletes(&self) -> bool {
+        self.has_time_range_deletes.load(Ordering::Acquire)
     }
 
     pub(crate) fn is_empty(&self) -> bool {

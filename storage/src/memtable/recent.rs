@@ -31,6 +31,10 @@ impl RecentEntries {
         self.entries.extend(kept.iter().cloned());
     }
 
+    pub(super) fn added(&self) -> usize {
+        self.added
+    }
+
     /// The mutations numbered in `(above, at]`. `None` if some of them may have been evicted.
     pub(super) fn between(&self, above: Seq, at: Seq) -> Option<Vec<Entry>> {
         let end = |seq: Seq| self.entries.partition_point(|entry| entry.seq <= seq);

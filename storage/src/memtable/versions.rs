@@ -161,7 +161,7 @@ impl CellMap {
             }
         }
         row.deletes(|what| {
-            self.is_irregular |= matches!(&what, Delete::Column { start, end, .. } if (*start, *end) != (Micros::MIN, Micros::MAX));
+            self.is_irregular |= what.has_time_range();
             self.deletes.insert((what, Reverse(entry.seq)));
         });
     }

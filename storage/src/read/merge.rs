@@ -31,6 +31,13 @@ impl<R: Deref<Target = Reader>> Sources<R> {
         self.memtables.iter().any(|m| m.has_range_deletes()) || self.sstables.iter().any(|s| s.has_range_deletes())
     }
 
+    /// Whether a newer source may delete a time range, which can reveal a version that is obsolete within `memtable`.
+    pub(crate) fn may_reveal_versions_of(&self, memtable: &Memtable) -> bool {
+        let Some((_, last)) = memtable.seqs() else { return false };
+        self.memtables.iter().any(|m| m.has_time_range_deletes() && m.seqs().is_some_and(|(first, _)| first > last))
+            || self.sstables.iter().any(|s| s.entry().delete_seqs.is_some_and(|(_, highest)| highest > last))
+    }
+
     /// All row-range deletes up to `at`, clipped to the ranges that the SSTables are restricted to.
     pub(crate) async fn range_deletes(&self, at: Seq) -> Result<Vec<RangeDelete>> {
         let mut all: Vec<_> = self.memtables.iter().flat_map(|m| m.range_deletes(at)).collect();
@@ -146,7 +153,9 @@ pub(crate) fn sources_of<R: Deref<Target = Reader> + Clone>(sources: &Sources<R>
 fn parts_of<R: Deref<Target = Reader> + Clone>(sources: &Sources<R>, scan: &Arc<Scan>, part: impl Fn(&R) -> Arc<Scan>) -> Vec<Source<R>> {
     let mut out = Vec::new();
     for table in sources.memtables.iter().filter(|m| overlaps(m.seqs(), scan)) {
-        out.push(Source::Memtable(MemtableCursor::new(table.clone(), scan.clone())));
+        let needs_all_versions = scan.live.is_some() && sources.may_reveal_versions_of(table);
+        let scan = if needs_all_versions { Arc::new(Scan { live: None, ..Scan::clone(scan) }) } else { scan.clone() };
+        out.push(Source::Memtable(MemtableCursor::new(table.clone(), scan)));
     }
     for table in sources.sstables.iter().filter(|s| overlaps(Some(s.entry().seqs), scan)) {
         let (entry, scan) = (table.entry(), part(table));
@@ -378,7 +387,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug> Merge<R> {
 }
 
 /// The scan within an SSTable's restricted range.
-pub(super) fn clip(scan: &Arc<Scan>, range: &KeyRange) -> Arc<Scan> {
+pub(crate) fn clip(scan: &Arc<Scan>, range: &KeyRange) -> Arc<Scan> {
     if scan.ranges.iter().all(|r| range.covers(r)) {
         return scan.clone();
     }
@@ -389,7 +398,8 @@ pub(super) fn overlaps(seqs: Option<(Seq, Seq)>, scan: &Scan) -> bool {
     seqs.is_some_and(|(lowest, highest)| lowest <= scan.at && highest > scan.above)
 }
 
-fn meets(scan: &Scan, first: &[u8], last: &[u8]) -> bool {
+/// Whether the scan has a key from `first` to `last`, inclusive.
+pub(crate) fn meets(scan: &Scan, first: &[u8], last: &[u8]) -> bool {
     // Sorted and disjoint: the first range that does not end before `first` decides.
     let at = scan.ranges.partition_point(|r| r.end.as_ref().is_some_and(|end| end.as_ref() <= first));
     scan.ranges.get(at).is_some_and(|r| r.start.as_ref() <= last)

@@ -19,8 +19,8 @@ mod segments;
 mod stream;
 
 pub(crate) use changes::{KeyTimes, Segment as ChangeSegment, changes, segments as change_segments};
-pub(crate) use merge::{Merge, Source, Sources, sources_of};
-pub(crate) use mvcc::{Deletes, Rules, View, rules};
+pub(crate) use merge::{Merge, Source, Sources, clip, meets, sources_of};
+pub(crate) use mvcc::{Deletes, Rules, View, newest_cells, rules};
 pub(crate) use point::{NonBlockingRead, row_now, stored, with_memory};
 pub(crate) use range_tombstones::FragmentedTombstones;
 pub(crate) use segments::{Segment, segments};

@@ -73,6 +73,28 @@ impl<'a> Deletes<'a> {
     }
 }
 
+/// The newest cell of each column that no tombstone hides at `at`, with aggregates combined. GC rules do not apply yet. A scan of all
+/// cell timestamps shows the same of these cells as of the row, because a rule that condemns a version condemns all older ones.
+pub(crate) fn newest_cells(row: &RawRow, at: Seq) -> Vec<RawCell> {
+    let deletes = Deletes::of(&row.deletes, &row.covers, at);
+    let mut live = row.cells.iter().filter(|cell| cell.seq <= at && !deletes.hide(cell)).peekable();
+    let mut newest = Vec::new();
+    while let Some(first) = live.next() {
+        let mut chain = (first.kind != CellKind::Value).then(|| Chain::new(first.kind, first.value.clone()));
+        while let Some(older) = live.next_if(|cell| cell.same_column(first)) {
+            if let Some(chain) = chain.as_mut().filter(|_| older.timestamp == first.timestamp && older.seq < first.seq) {
+                chain.push(older.seq, older.kind, older.value.clone());
+            }
+        }
+        let mut cell = first.clone();
+        if let Some(chain) = chain {
+            (cell.kind, cell.value) = (CellKind::Value, chain.value());
+        }
+        newest.push(cell);
+    }
+    newest
+}
+
 /// How rows are judged: fixed once for a whole read.
 #[derive(Clone, Debug)]
 pub(crate) struct View {

@@ -49,6 +49,22 @@ impl FragmentedTombstones {
         }
     }
 
+    /// The fragments with a key from `first` to `last`, inclusive.
+    pub(crate) fn between(&self, first: &[u8], last: &[u8]) -> &[(KeyRange, Vec<Seq>)] {
+        let from = self.fragments.partition_point(|(range, _)| range.end.as_ref().is_some_and(|end| end[..] <= *first));
+        let rest = &self.fragments[from..];
+        &rest[..rest.partition_point(|(range, _)| range.start[..] <= *last)]
+    }
+
+    /// Whether every key from `first` to `last`, inclusive, has a tombstone above `seq`.
+    pub(crate) fn hides_all(&self, first: &[u8], last: &[u8], seq: Seq) -> bool {
+        let fragments = self.between(first, last);
+        fragments.first().is_some_and(|(range, _)| range.contains(first))
+            && fragments.last().is_some_and(|(range, _)| range.contains(last))
+            && fragments.windows(2).all(|pair| pair[0].0.end.as_ref() == Some(&pair[1].0.start))
+            && fragments.iter().all(|(_, seqs)| seqs.last().is_some_and(|highest| *highest > seq))
+    }
+
     /// Where one of a wanted seq lies, in key order, disjoint.
     pub(crate) fn ranges(&self, wanted: impl Fn(Seq) -> bool) -> Vec<KeyRange> {
         let inside = self.fragments.iter().filter(|(_, seqs)| seqs.iter().any(|seq| wanted(*seq)));
@@ -78,6 +94,12 @@ mod tests {
             for key in (0..21u8).map(|k| [k, 7]) {
                 let inside: BTreeSet<_> = deletes.iter().filter(|d| d.range.contains(&key)).map(|d| d.seq).collect();
                 prop_assert_eq!(covers.of(&key), inside.into_iter().collect::<Vec<_>>());
+            }
+            for (first, last) in (0..21u8).flat_map(|first| (first..21).map(move |last| (first, last))) {
+                let is_hidden = |key: u8| covers.of(&[key]).last().is_some_and(|seq| *seq > Seq(4));
+                prop_assert_eq!(covers.hides_all(&[first], &[last], Seq(4)), (first..=last).all(is_hidden));
+                let is_uncovered = (first..=last).all(|key| covers.of(&[key]).is_empty());
+                prop_assert_eq!(covers.between(&[first], &[last]).is_empty(), is_uncovered);
             }
             prop_assert!(covers.fragments().windows(2).all(|w| w[0].0.end.as_ref().is_some_and(|end| *end <= w[1].0.start)));
         }

@@ -2,7 +2,11 @@
 //!
 //! A scan that does not fit in the cache would evict the blocks of other readers, and then its own first blocks.
 //! It may still fit in encoded form, because blocks of small rows then take about a tenth of the memory.
+//! The room that is left then takes the pages that the scan decodes, so the few columns that queries use stay decoded.
 
+use super::block::column::ColumnPage;
+use super::block::columnar::PageCache;
+use super::cache::{BlockCache, Rows};
 use crate::format::SstableRef;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,20 +20,59 @@ const ROW_BYTES: u64 = 56;
 const CELL_BYTES: u64 = 8;
 
 /// The form in which a block is cached.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(crate) enum CacheMode {
     /// With all that anybody decodes of it.
     Decoded,
-    /// [Bare](super::ColumnarBlock::bare): each scan decodes what it needs.
-    Bare,
+    /// [Bare](super::ColumnarBlock::bare): each scan decodes what it needs, and caches those pages within its budget.
+    Bare(ByteBudget),
     Not,
+}
+
+/// Bytes that a scan may still add to the cache. Clones share them.
+#[derive(Clone, Debug)]
+pub(crate) struct ByteBudget(Arc<AtomicU64>);
+
+impl ByteBudget {
+    fn new(bytes: u64) -> Self {
+        Self(Arc::new(AtomicU64::new(bytes)))
+    }
+
+    /// Takes `bytes`, unless nothing is left.
+    fn take(&self, bytes: u64) -> bool {
+        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| (left > 0).then(|| left.saturating_sub(bytes))).is_ok()
+    }
+}
+
+/// The cached pages of one SSTable's bare blocks, as one scan uses them.
+#[derive(Debug)]
+pub(super) struct ScanPages {
+    pub(super) cache: Arc<BlockCache>,
+    /// The number of the SSTable's reader.
+    pub(super) reader: u64,
+    pub(super) budget: ByteBudget,
+}
+
+impl PageCache for ScanPages {
+    fn get(&self, offset: u64) -> Option<Arc<ColumnPage>> {
+        let Some(Rows::Page(page)) = self.cache.general((self.reader, offset)) else { return None };
+        // A hit counts too. Otherwise each repetition of a scan would add as much again.
+        self.budget.take(page.weight());
+        Some(page)
+    }
+
+    fn put(&self, offset: u64, page: &Arc<ColumnPage>) {
+        if self.budget.take(page.weight()) {
+            self.cache.keep_rows((self.reader, offset), Rows::Page(page.clone()));
+        }
+    }
 }
 
 /// The cache admission state of one scan. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct CacheAdmission {
     /// Stored bytes of blocks that may still stay decoded.
-    first: Arc<AtomicU64>,
+    first: ByteBudget,
     /// What becomes of those behind them.
     rest: CacheMode,
 }
@@ -37,15 +80,19 @@ pub(crate) struct CacheAdmission {
 impl CacheAdmission {
     /// For a scan of these, with a cache of so many bytes.
     pub(crate) fn of<'a>(sstables: impl Iterator<Item = &'a SstableRef>, cache: u64) -> Self {
-        let (stored, spread) = sstables.fold((0, 0), |sum, s| (sum.0 + s.size, sum.1 + s.rows * ROW_BYTES + s.puts * CELL_BYTES));
-        let sizes = [(CacheMode::Decoded, 2 * stored + spread), (CacheMode::Bare, stored)];
-        let rest = sizes.into_iter().find(|(_, bytes)| *bytes <= cache / 4 * MAX_SCAN_QUARTERS).map_or(CacheMode::Not, |(keep, _)| keep);
-        Self { first: Arc::new(AtomicU64::new(cache / SHORT_SCAN_DIVISOR)), rest }
+        let (stored, spread) = sstables.fold((0_u64, 0_u64), |sum, s| (sum.0 + s.size, sum.1 + s.rows * ROW_BYTES + s.puts * CELL_BYTES));
+        let room = cache / 4 * MAX_SCAN_QUARTERS;
+        let rest = match room.checked_sub(stored) {
+            _ if 2 * stored + spread <= room => CacheMode::Decoded,
+            // A bare block takes more than its stored bytes.
+            Some(spare) => CacheMode::Bare(ByteBudget::new(spare.saturating_sub(stored / 2))),
+            None => CacheMode::Not,
+        };
+        Self { first: ByteBudget::new(cache / SHORT_SCAN_DIVISOR), rest }
     }
 
     /// How the scan's next block stays, which has so many stored bytes.
     pub(super) fn take(&self, bytes: u32) -> CacheMode {
-        let take = |left: u64| (left > 0).then(|| left.saturating_sub(bytes.into()));
-        self.first.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).map_or(self.rest, |_| CacheMode::Decoded)
+        if self.first.take(bytes.into()) { CacheMode::Decoded } else { self.rest.clone() }
     }
 }

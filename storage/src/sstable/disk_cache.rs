@@ -160,7 +160,7 @@ impl DiskCache {
 
     /// The entry at `offset`, whatever its length.
     pub(crate) async fn find(&self, name: SstableName, offset: u64) -> Option<Bytes> {
-        let cache = self.cache.load_full().filter(|_| !self.is_off())?;
+        let cache = self.cache.load_full().filter(|_| !self.is_off() && name != super::IN_MEMORY)?;
         let found = match tokio::time::timeout(READ_TIMEOUT, cache.get(&DiskCacheKey { name, offset })).await {
             Ok(Ok(found)) => found,
             Ok(Err(e)) => {
@@ -179,6 +179,7 @@ impl DiskCache {
     /// Keeps verified bytes of an SSTable. Never waits: what the disk cannot take in time is not kept.
     pub(crate) fn insert(&self, name: SstableName, offset: u64, stored: Bytes) {
         if stored.len() <= MAX_ENTRY
+            && name != super::IN_MEMORY
             && !self.is_off()
             && let Some(cache) = &*self.cache.load()
         {

@@ -3,16 +3,18 @@
 //! ```text
 //! sections    7 × (offset u64 LE, length u32 LE): range deletes, index partitions, filter partitions, filter index, top index,
 //!             dictionary, properties
-//! version     u16 LE   4
+//! version     u16 LE   4 or 5
 //! reserved    u16 LE   0
 //! crc32c      u32 LE   of the 88 bytes above
 //! magic       8 bytes  b"STELESST"
 //! ```
 
+use crate::format::SstableVersion;
+
 pub(super) const FOOTER_BYTES: usize = 100;
 const MAGIC: &[u8; 8] = b"STELESST";
-const VERSION: u16 = 4;
-/// Its blocks are those of this one whose keys are front-coded.
+const VERSION: u16 = SstableVersion::NEWEST.number();
+/// Its blocks are those of version 4 whose keys are front-coded.
 const OLDEST: u16 = 3;
 const SECTIONS: usize = 7;
 const VERSION_AT: usize = 12 * SECTIONS;
@@ -28,8 +30,10 @@ pub(super) struct SectionHandle {
     pub(super) length: u32,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Footer {
+    /// Version 3 counts as version 4.
+    pub(super) version: SstableVersion,
     pub(super) range_deletes: SectionHandle,
     pub(super) partitions: SectionHandle,
     pub(super) filters: SectionHandle,
@@ -57,7 +61,7 @@ impl Footer {
             out[at..at + 8].copy_from_slice(&place.offset.to_le_bytes());
             out[at + 8..at + 12].copy_from_slice(&place.length.to_le_bytes());
         }
-        out[VERSION_AT..VERSION_AT + 2].copy_from_slice(&VERSION.to_le_bytes());
+        out[VERSION_AT..VERSION_AT + 2].copy_from_slice(&self.version.number().to_le_bytes());
         let crc = crc32c::crc32c(&out[..CRC_AT]);
         out[CRC_AT..MAGIC_AT].copy_from_slice(&crc.to_le_bytes());
         out[MAGIC_AT..].copy_from_slice(MAGIC);
@@ -86,6 +90,7 @@ impl Footer {
             SectionHandle { offset: u64::from(u32_at(at)) | u64::from(u32_at(at + 4)) << 32, length: u32_at(at + 8) }
         };
         let footer = Self {
+            version: SstableVersion::up_to(u32_at(VERSION_AT) as u16),
             range_deletes: place(0),
             partitions: place(1),
             filters: place(2),

@@ -1,12 +1,19 @@
 //! The block index: partitions of entries, and a top index over the partitions.
 
+pub(super) mod wide_pages;
+
+use super::properties::META_FORMAT;
+use crate::format::SstableVersion;
 use bytes::Bytes;
-use common::envelope::Magic;
+use common::envelope::{self, Magic};
 use common::ids::{FamilyId, Seq};
 use common::time::Micros;
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
-pub(super) const PARTITION_MAGIC: Magic = *b"STLI";
+const PARTITION_MAGIC: Magic = *b"STLI";
+/// The envelope version of the partitions in an SSTable of version 5.
+const PARTITION_FORMAT_V5: u16 = 3;
 pub(super) const TOP_MAGIC: Magic = *b"STLT";
 /// Entries of each partition but the last of its section.
 pub(super) const PARTITION_ENTRIES: usize = 64;
@@ -44,7 +51,31 @@ pub struct IndexEntry {
     /// First and last column of a block of cells.
     pub columns: Option<ColumnSpan>,
     /// Of the declared columns that have cells in a columnar block; others have none there.
-    pub values: Vec<ColumnBounds>,
+    pub values: Arc<[ColumnBounds]>,
+    /// The keys and locations of its wide pages, encoded. Empty if they are not indexed. A partition stores them after its entries.
+    #[serde(skip)]
+    pub wide_pages: Bytes,
+}
+
+/// The envelope of an index partition.
+pub(super) fn encode_partition(version: SstableVersion, entries: &[IndexEntry]) -> common::Result<Vec<u8>> {
+    if version < SstableVersion::V5 {
+        return envelope::encode(PARTITION_MAGIC, META_FORMAT, &entries);
+    }
+    let wide_pages: Vec<&Bytes> = entries.iter().map(|entry| &entry.wide_pages).collect();
+    envelope::encode(PARTITION_MAGIC, PARTITION_FORMAT_V5, &(entries, wide_pages))
+}
+
+/// The entries of an index partition.
+pub(super) fn decode_partition(version: SstableVersion, stored: &[u8]) -> common::Result<Vec<IndexEntry>> {
+    if version < SstableVersion::V5 {
+        return envelope::decode(PARTITION_MAGIC, META_FORMAT, stored);
+    }
+    let (entries, wide_pages): (Vec<IndexEntry>, Vec<Bytes>) = envelope::decode(PARTITION_MAGIC, PARTITION_FORMAT_V5, stored)?;
+    if entries.len() != wide_pages.len() {
+        return Err(common::Error::corrupt("an index partition does not have a wide page index for each entry"));
+    }
+    Ok(entries.into_iter().zip(wide_pages).map(|(entry, wide_pages)| IndexEntry { wide_pages, ..entry }).collect())
 }
 
 /// From one column to another, both included.

@@ -3,6 +3,7 @@
 use super::encode::MAX_PARTS;
 use crate::EngineConfig;
 use crate::event_time::time_part;
+use crate::format::SstableVersion;
 use bytes::Bytes;
 use common::ids::FamilyId;
 use common::schema::{KeyPart, KeySchema, Table, TableKind};
@@ -42,6 +43,7 @@ impl Kind {
 /// The sizes and column information that a writer uses. The fields of the same names in [`EngineConfig`] say what they trade.
 #[derive(Clone, Debug)]
 pub(crate) struct Layout {
+    pub(crate) version: SstableVersion,
     pub(crate) block_bytes: usize,
     pub(crate) block_rows: usize,
     pub(crate) wide_block_bytes: usize,
@@ -77,6 +79,7 @@ impl Layout {
     pub(crate) fn new(config: &EngineConfig, table: &Table) -> Self {
         let kinds = table.columns.iter().map(|c| ((c.family, c.stored()), Kind::of(c.ty))).collect();
         Self {
+            version: config.sstable_version.get(),
             block_bytes: config.block_bytes,
             block_rows: config.block_rows.clamp(1, MAX_BLOCK_ROWS),
             wide_block_bytes: config.wide_block_bytes,
@@ -98,6 +101,7 @@ impl Layout {
     #[cfg(test)]
     pub(crate) fn small(block_bytes: usize) -> Self {
         Self {
+            version: SstableVersion::NEWEST,
             block_bytes,
             block_rows: 64,
             wide_block_bytes: block_bytes / 2,
@@ -123,6 +127,12 @@ impl Layout {
     /// What is declared of a column.
     pub(super) fn kind(&self, family: FamilyId, qualifier: &Bytes) -> Option<Kind> {
         if self.kinds.is_empty() { None } else { self.kinds.get(&(family, qualifier.clone())).copied() }
+    }
+
+    /// Whether the numbers of a block count with their packed size, which gives scans longer blocks. A table that is keyed by an entity
+    /// and then a time keeps short ones, because a read of one entity fetches a block of each time slice.
+    pub(super) fn counts_packed_bytes(&self) -> bool {
+        self.version >= SstableVersion::V5 && self.keys.time.is_none_or(|part| part == 0)
     }
 
     /// Bytes of a key before its event time, if it has one.

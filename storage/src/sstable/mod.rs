@@ -14,7 +14,8 @@
 //! - `verify`, `verify_stats`: check a whole SSTable.
 //! - `rename`: rewrites the tail of an SSTable that is copied to another name.
 
-use common::ids::Seq;
+use crate::format::SstableName;
+use common::ids::{Epoch, Seq, TabletId};
 
 pub(crate) mod block;
 mod cache;
@@ -47,6 +48,7 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
+pub use block::StoredBytes;
 pub(crate) use block::column::{ColumnPage, Values};
 pub(crate) use block::columnar::{ColumnarBlock, WidePage};
 pub(crate) use block::overflow::{Overflow, OverflowCell, OverflowColumn};
@@ -69,8 +71,11 @@ pub(crate) use meta::Meta;
 pub(crate) use object::missing_object;
 pub(crate) use properties::Dictionary;
 pub use properties::{ColumnStats, Properties};
-pub(crate) use reader::{Found, MergeFreeRead, PrefetchLimits, Reader, ReaderContext, RemoteLimits, RowLookup, VerifiedChunks};
+pub(crate) use reader::{
+    Found, KeysOfBlock, MergeFreeRead, PrefetchLimits, Reader, ReaderContext, RemoteLimits, RowLookup, VerifiedChunks,
+};
 pub use rename::RenamedEnd;
+pub(crate) use stripe::ColumnRun;
 pub use verify::Sstable;
 pub(crate) use warm::{Fresh, Warm};
 pub(crate) use writer::{Finished, Writer};
@@ -79,8 +84,11 @@ pub(crate) use writer::{Finished, Writer};
 /// one that counts, and whoever decodes something of it puts that in place: nothing behind knows of it.
 pub(crate) const UNNUMBERED: Seq = Seq(1);
 
+/// The name of every SSTable that exists only in memory. Each has a store of its own, and the disk cache ignores them.
+pub(crate) const IN_MEMORY: SstableName = SstableName { home: TabletId(u64::MAX), epoch: Epoch(0), number: 0 };
+
 /// Which of an SSTable's two sorted sequences.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Section {
     /// Cells. Pruning may skip them.
     Cells,

@@ -21,6 +21,8 @@ const MAX_EXPANSION: usize = 255;
 const MIN_SAVING_DIVISOR: usize = 16;
 /// The same threshold for a page that every read of its block decodes.
 const HOT_MIN_SAVING_DIVISOR: usize = 3;
+/// A smaller page decompresses in about a microsecond.
+const LARGE_PAGE_BYTES: usize = 4 << 10;
 /// Shorter data is not worth compressing.
 const MIN_COMPRESSED_BYTES: usize = 64;
 
@@ -41,9 +43,14 @@ pub(super) struct PageHead {
     /// Bytes when decoded.
     pub(super) length: u32,
     crc: u32,
+    /// The bytes that it is kept with have passed their checksum.
+    verified: bool,
 }
 
 impl PageHead {
+    /// Of a page that exists only in decoded form.
+    pub(super) const NONE: Self = Self { codec: PLAIN, stored: 0, length: 0, crc: 0, verified: false };
+
     /// Appends `data` as it is to be stored.
     pub(super) fn pack(data: &[u8], out: &mut Vec<u8>) -> Self {
         Self::pack_if(MIN_SAVING_DIVISOR, data, out)
@@ -52,6 +59,11 @@ impl PageHead {
     /// The same for data that is decoded whenever something of its block is read.
     pub(super) fn pack_for_all(data: &[u8], out: &mut Vec<u8>) -> Self {
         Self::pack_if(HOT_MIN_SAVING_DIVISOR, data, out)
+    }
+
+    /// The same for a page of which single rows are read in place. Compression ends that, so a large page must gain much from it.
+    pub(super) fn pack_for_rows(data: &[u8], out: &mut Vec<u8>) -> Self {
+        if data.len() < LARGE_PAGE_BYTES { Self::pack(data, out) } else { Self::pack_for_all(data, out) }
     }
 
     /// Compresses what gets smaller by at least one part in `worth`.
@@ -64,12 +76,12 @@ impl PageHead {
         let codec = if smaller { LZ4 } else { PLAIN };
         // Cells are at most 100 MiB and a page ends with the cell that fills it.
         let (stored, length) = ((out.len() - from) as u32, data.len() as u32);
-        Self { codec, stored, length, crc: checksum(codec, length, &out[from..]) }
+        Self { codec, stored, length, crc: checksum(codec, length, &out[from..]), verified: false }
     }
 
     /// Whether the page in `stored` is as it was written.
     pub(super) fn verify(&self, stored: &Bytes) -> Result<()> {
-        let sound = stored.len() == self.stored as usize && checksum(self.codec, self.length, stored) == self.crc;
+        let sound = stored.len() == self.stored as usize && (self.verified || checksum(self.codec, self.length, stored) == self.crc);
         if sound { Ok(()) } else { Err(Damaged("a page's checksum does not match")) }
     }
 
@@ -128,7 +140,7 @@ impl PageHead {
     pub(super) fn read(input: &mut Input<'_>) -> Result<Self> {
         let (codec, stored, length) = (input.u8()?, input.u32()?, input.u32()?);
         let crc = input.take(4)?;
-        Ok(Self { codec, stored, length, crc: u32::from_le_bytes([crc[0], crc[1], crc[2], crc[3]]) })
+        Ok(Self { codec, stored, length, crc: u32::from_le_bytes([crc[0], crc[1], crc[2], crc[3]]), verified: false })
     }
 }
 
@@ -157,6 +169,18 @@ pub(super) struct RawPage {
 }
 
 impl RawPage {
+    /// A page that exists only in decoded form.
+    pub(super) const fn none() -> Self {
+        Self { head: PageHead::NONE, stored: Bytes::new() }
+    }
+
+    /// Verifies the checksum, so that no later read has to.
+    pub(super) fn verify_once(&mut self) -> Result<()> {
+        self.head.verify(&self.stored)?;
+        self.head.verified = true;
+        Ok(())
+    }
+
     pub(super) fn open(&self) -> Result<Bytes> {
         self.head.unpack(&self.stored)
     }
@@ -184,7 +208,7 @@ pub(super) fn decode(page: &Bytes) -> Result<Bytes> {
     }
     let u32_at = |at: usize| u32::from_le_bytes([page[at], page[at + 1], page[at + 2], page[at + 3]]);
     let stored = page.slice(HEADER_BYTES..);
-    let head = PageHead { codec: page[0], stored: stored.len() as u32, length: u32_at(1), crc: u32_at(5) };
+    let head = PageHead { codec: page[0], stored: stored.len() as u32, length: u32_at(1), crc: u32_at(5), verified: false };
     head.unpack(&stored)
 }
 
@@ -208,7 +232,8 @@ mod tests {
 
     /// A page whose checksum is that of `stored`, whatever that is.
     fn page_of(codec: u8, length: usize, stored: &[u8]) -> RawPage {
-        let head = PageHead { codec, stored: stored.len() as u32, length: length as u32, crc: checksum(codec, length as u32, stored) };
+        let crc = checksum(codec, length as u32, stored);
+        let head = PageHead { codec, stored: stored.len() as u32, length: length as u32, crc, verified: false };
         RawPage { head, stored: Bytes::copy_from_slice(stored) }
     }
 

@@ -113,7 +113,19 @@ impl SectionWriter {
         let page = page::encode(&self.builder.finish());
         let length = page.len() as u32;
         let kind = self.kind;
-        let entry = IndexEntry { first_key, kind, continues, offset: 0, length, rows, first_ordinal, bounds, columns, values: Vec::new() };
+        let entry = IndexEntry {
+            first_key,
+            kind,
+            continues,
+            offset: 0,
+            length,
+            rows,
+            first_ordinal,
+            bounds,
+            columns,
+            values: Default::default(),
+            wide_pages: Bytes::new(),
+        };
         Some(FullBlock { entry, page })
     }
 }

@@ -34,10 +34,10 @@ impl BlockBounds {
                     .zip(list.iter().copied().reduce(|a, b| a | b))
                     .map(|(a, b)| ValueBounds::Bool(a, b))
             }
-            (CellValues::Var(..), _) => {
+            (CellValues::Var(..), _) => sixteens(values, entries.clone()).or_else(|| {
                 let lowest = entries.clone().map(|i| values.var(i)).min();
                 lowest.zip(entries.map(|i| values.var(i)).max()).map(|(a, b)| prefixes(a, b))
-            }
+            }),
         };
         self.add(place, rows, found);
     }
@@ -82,6 +82,16 @@ fn floats(values: &[i64]) -> Option<ValueBounds> {
     let float = |key: i64| f64::from_bits(ordered(key) as u64);
     let lowest = values.iter().map(|bits| ordered(*bits)).min()?;
     Some(ValueBounds::Float(float(lowest), float(values.iter().map(|bits| ordered(*bits)).max()?)))
+}
+
+/// The bounds of values that all have 16 bytes, as decimals and UUIDs do. They compare faster as numbers than as strings.
+fn sixteens(values: &CellValues, entries: Range<usize>) -> Option<ValueBounds> {
+    let (mut lowest, mut highest) = (u128::MAX, 0_u128);
+    for entry in entries {
+        let number = u128::from_be_bytes(values.var(entry).try_into().ok()?);
+        (lowest, highest) = (lowest.min(number), highest.max(number));
+    }
+    (lowest <= highest).then(|| prefixes(&lowest.to_be_bytes(), &highest.to_be_bytes()))
 }
 
 fn prefixes(lowest: &[u8], highest: &[u8]) -> ValueBounds {

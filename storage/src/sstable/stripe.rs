@@ -1,10 +1,15 @@
 //! Rows on their way into blocks: gathered column by column, so that they are laid out without a look at single cells.
 
-use super::block::column::{CellValues, ColumnCells, Exceptions};
+mod append;
+
+pub(crate) use append::ColumnRun;
+
+use super::block::column::{CellValues, ColumnCells, Exceptions, Values};
 use super::block::overflow::OverflowColumn;
+use super::encode::Symbols;
 use super::layout::{Kind, Layout};
 use super::names::{ColumnIndexes, Names};
-use crate::format::{CellKind, RowRef};
+use crate::format::{CellKind, RowRef, SstableVersion};
 use crate::raw::{RawCell, RawRow};
 use bytes::Bytes;
 use common::ids::{FamilyId, Seq};
@@ -12,6 +17,8 @@ use std::ops::Range;
 
 /// Bytes that a cell takes beside its value, about.
 const CELL_BYTES: usize = 2;
+/// Bytes that a decimal takes when it is packed, about.
+const PACKED_DECIMAL_BYTES: usize = 3;
 const NO_COLUMN: u32 = u32::MAX;
 
 /// Rows buffered column by column until they are written as blocks.
@@ -60,6 +67,9 @@ pub(super) struct Plan {
     pub(super) order: Vec<usize>,
     /// Whether each column is kept apart.
     pub(super) wide: Vec<bool>,
+    /// Those of each column.
+    pub(super) symbols: Vec<Symbols>,
+    pub(super) version: SstableVersion,
 }
 
 impl Stripe {
@@ -229,7 +239,8 @@ impl Stripe {
             matches!(c.cells.values, CellValues::Var(..)) && c.bytes > layout.wide_value_bytes.saturating_mul(c.cells.rows.len())
         };
         let wide: Vec<bool> = self.columns.iter().map(is_wide).collect();
-        Plan { blocks: self.cut(&wide, layout), order, wide }
+        let symbols = self.columns.iter().map(|_| Symbols::default()).collect();
+        Plan { blocks: self.cut(&wide, layout), order, wide, symbols, version: layout.version }
     }
 
     fn cut(&self, wide: &[bool], layout: &Layout) -> Vec<Range<usize>> {
@@ -237,6 +248,12 @@ impl Stripe {
         for (column, _) in self.columns.iter().zip(wide).filter(|(_, wide)| **wide) {
             for (i, row) in column.cells.rows.iter().enumerate() {
                 narrow[*row as usize] -= column.cells.values.len_of(i) as u32;
+            }
+        }
+        for (column, _) in self.columns.iter().zip(wide).filter(|(_, wide)| !**wide && layout.counts_packed_bytes()) {
+            let Some(saved) = column.bytes_saved_by_packing() else { continue };
+            for row in &column.cells.rows {
+                narrow[*row as usize] = narrow[*row as usize].saturating_sub(saved as u32);
             }
         }
         let (mut blocks, mut from, mut bytes) = (Vec::new(), 0, 0);
@@ -255,6 +272,24 @@ impl Stripe {
 }
 
 impl StripeColumn {
+    /// How much less than it was counted with each cell takes in a page, about. `None` unless the cells are numbers.
+    fn bytes_saved_by_packing(&self) -> Option<usize> {
+        let values = &self.cells.values;
+        self.cells.rows.first()?;
+        let packed = match values {
+            CellValues::Fixed8(list) => {
+                let (least, greatest) = list.iter().fold((i64::MAX, i64::MIN), |(least, greatest), n| (least.min(*n), greatest.max(*n)));
+                (greatest.abs_diff(least).max(1).ilog2() / 8 + 1) as usize
+            }
+            CellValues::Bool(_) => 1,
+            CellValues::Var(..) => {
+                Values::decimal_units(values.var(0)).filter(|_| self.bytes == 16 * self.cells.rows.len())?;
+                PACKED_DECIMAL_BYTES
+            }
+        };
+        Some(values.len_of(0) + CELL_BYTES - packed)
+    }
+
     fn clear(&mut self) {
         self.bytes = 0;
         self.cells.clear();

@@ -1,5 +1,7 @@
 //! What was written is read back by every kind of scan, in both directions; damage is an error.
 
+mod version_5;
+
 use super::*;
 use crate::format::{CellKind, Delete, SliceKey, SstableName, SstableRef};
 use crate::raw::{RawCell, RawDelete, RawRow, Scan};
@@ -330,7 +332,7 @@ async fn blocks_say_what_values_they_hold() {
     let seen = Arc::new(parking_lot::Mutex::new(Vec::new()));
     let into = seen.clone();
     let skip: Skip = Arc::new(move |entry, _| {
-        into.lock().extend(entry.values.clone());
+        into.lock().extend(entry.values.iter().cloned());
         false
     });
     let mut cursor = BlockCursor::new(reader.clone(), Section::Cells, Arc::new(Scan::all(vec![KeyRange::ALL], Seq::MAX)));

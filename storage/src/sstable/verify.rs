@@ -4,12 +4,12 @@
 
 use super::block::Block;
 use super::footer::{FOOTER_BYTES, Footer, SectionHandle};
-use super::index::{Bounds, IndexEntry, PARTITION_ENTRIES, PartitionEntry};
+use super::index::{Bounds, IndexEntry, PARTITION_ENTRIES, PartitionEntry, wide_pages};
 use super::properties::{ColumnStats, META_FORMAT, PROPERTIES_MAGIC, Properties};
 use super::reader::{Need, PinnedReads};
 use super::verify_stats::ObservedStats;
-use super::{BlockCache, BlockCursor, Meta, Reader, ReaderContext, Section};
-use crate::format::{SstableName, names};
+use super::{BlockCache, BlockCursor, ColumnarBlock, Meta, Reader, ReaderContext, Section, StoredBytes, WidePage};
+use crate::format::{SstableName, SstableVersion, names};
 use crate::range_delete::RangeDelete;
 use crate::raw::Scan;
 use ::bytes::Bytes;
@@ -32,8 +32,12 @@ const CACHE: (u64, usize) = (1 << 20, 64);
 pub struct Sstable {
     /// Bytes of the object.
     pub size: u64,
+    /// The format version. Version 3 counts as version 4.
+    pub version: SstableVersion,
     /// The sections that follow the blocks: name, offset, length in bytes.
     pub sections: Vec<(&'static str, u64, u32)>,
+    /// The bytes before those sections, by their content.
+    pub stored: StoredBytes,
     /// What it says of itself.
     pub properties: Properties,
     /// Its columns in the order of their first cells.
@@ -97,7 +101,7 @@ impl Sstable {
         let meta = reader.meta().await?.clone();
         let blocks = index(&reader, &meta, Section::Cells).await?;
         let delete_blocks = index(&reader, &meta, Section::Deletes).await?;
-        check_places(&reader, &footer, &meta, &blocks, &delete_blocks).await?;
+        let stored = check_places(&reader, &footer, &meta, &blocks, &delete_blocks).await?;
         let range_deletes = reader.range_deletes().await?;
         let observed = count(&reader, &meta, &blocks, &range_deletes).await?;
         observed.check(&properties).map_err(|why| reader.damaged(footer.properties.offset, &why))?;
@@ -105,7 +109,9 @@ impl Sstable {
         Ok(Self {
             samples: samples(&reader, &properties).await?,
             size,
+            version: footer.version,
             sections: footer.named().map(|(name, place)| (name, place.offset, place.length)).into(),
+            stored,
             properties,
             columns: meta.dictionary.columns.clone(),
             all_columns: meta.dictionary.complete,
@@ -169,12 +175,17 @@ async fn index(reader: &Reader, meta: &Meta, section: Section) -> Result<Vec<Ind
 }
 
 /// Every byte belongs to one thing: blocks and wide pages join up to the range deletes, partitions fill their sections.
-async fn check_places(reader: &Reader, footer: &Footer, meta: &Meta, blocks: &[IndexEntry], deletes: &[IndexEntry]) -> Result<()> {
+async fn check_places(reader: &Reader, footer: &Footer, meta: &Meta, blocks: &[IndexEntry], deletes: &[IndexEntry]) -> Result<StoredBytes> {
+    let mut stored = StoredBytes::default();
     let of = |offset: u64, length: u32| offset..offset.saturating_add(u64::from(length));
     let mut places: Vec<Range<u64>> = blocks.iter().chain(deletes).map(|e| of(e.offset, e.length)).collect();
     for entry in blocks.iter().chain(deletes) {
         for block in reader.load_blocks(&[entry], false).await? {
+            stored.add(&block, entry.length);
             let Block::Columnar(block) = block else { continue };
+            if !entry.wide_pages.is_empty() && !indexes_wide_pages(entry, &block) {
+                return Err(reader.damaged(entry.offset, "the wide page index does not match the block"));
+            }
             places.extend(block.columns().iter().flat_map(|slot| slot.wide()).map(|page| of(page.offset, page.head.stored)));
         }
     }
@@ -182,7 +193,22 @@ async fn check_places(reader: &Reader, footer: &Footer, meta: &Meta, blocks: &[I
     let parts = [Section::Cells, Section::Deletes].into_iter().flat_map(|section| meta.top(section));
     joined(reader, parts.map(|p| of(p.offset, p.length)).collect(), of(footer.partitions.offset, footer.partitions.length))?;
     let filters = meta.filter.partitions.iter().map(|p| of(p.offset, p.length)).collect();
-    joined(reader, filters, of(footer.filters.offset, footer.filters.length))
+    joined(reader, filters, of(footer.filters.offset, footer.filters.length))?;
+    Ok(stored)
+}
+
+/// Whether the first and the last key of each wide page lead to exactly that page.
+fn indexes_wide_pages(entry: &IndexEntry, block: &ColumnarBlock) -> bool {
+    let leads_to = |place: u32, row: usize, page: &WidePage| {
+        let index = (&entry.wide_pages, &entry.first_key[..], entry.offset);
+        let found = wide_pages::locate(index, &KeyRange::single(block.key(row)), |other, _| other == place).unwrap_or_default();
+        matches!(found.as_slice(), [only] if only.start == page.offset && only.end - only.start == u64::from(page.head.stored))
+    };
+    block.columns().iter().all(|slot| {
+        let is_indexed =
+            |page: &WidePage| [page.first_row, page.first_row + page.rows - 1].iter().all(|row| leads_to(slot.info.place, *row, page));
+        slot.wide().iter().all(is_indexed)
+    })
 }
 
 fn joined(reader: &Reader, mut places: Vec<Range<u64>>, whole: Range<u64>) -> Result<()> {

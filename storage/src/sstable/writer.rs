@@ -3,6 +3,7 @@
 //! What only one row of thousands has to wait for is boxed: else the future of each row has room for it, and is copied whole.
 
 mod columnar;
+mod columns;
 mod end;
 mod wide;
 

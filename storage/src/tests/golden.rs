@@ -3,7 +3,7 @@
 
 use crate::format::{
     CellKind, DedupEntry, LogBody, LogName, LogPart, LogRecord, Manifest, Outcome, Rows, Slice, SliceKey, SstableName, SstableRef,
-    StagedRef, StoredRow,
+    SstableVersion, StagedRef, StoredRow,
 };
 use crate::raw::{RawCell, RawDelete, RawRow};
 use crate::sstable::{BlockCache, KeyParts, Kind, Layout, Reader, ReaderContext, Writer};
@@ -200,7 +200,7 @@ async fn sstable_bytes_are_as_released() {
     let name = SstableName { home: TabletId(9), epoch: Epoch(3), number: 12 };
     let column = |q: &'static [u8]| (FamilyId(1), Bytes::from_static(q));
     let kinds = [(column(b"int"), Kind::Int), (column(b"flag"), Kind::Bool), (column(b"name"), Kind::Bytes)];
-    let layout = Layout { cell_block_cells: 40, ..Layout::small(300) }.with_kinds(kinds);
+    let layout = Layout { version: SstableVersion::V4, cell_block_cells: 40, ..Layout::small(300) }.with_kinds(kinds);
     let mut writer = Writer::new(store.clone(), name, Arc::new(layout));
     for row in (0..20u64).map(sstable_row) {
         writer.add(&row).await.unwrap();
@@ -218,7 +218,8 @@ async fn bytes_of_keys_by_parts_are_as_released() {
     let store: SharedStore = Arc::new(InMemory::new());
     let name = SstableName { home: TabletId(9), epoch: Epoch(3), number: 12 };
     let keys = KeyParts::of(&super::scans::arrow::table());
-    let mut writer = Writer::new(store.clone(), name, Arc::new(Layout { block_rows: 20, keys, ..Layout::small(4096) }));
+    let mut writer =
+        Writer::new(store.clone(), name, Arc::new(Layout { version: SstableVersion::V4, block_rows: 20, keys, ..Layout::small(4096) }));
     for i in 0..60 {
         let user = ["ann", "bob", "carol", "dan", "eve-of-the-long-name", "eve-of-the-long-nose"][i as usize / 10];
         let key = super::scans::arrow::key_of(user, 1_000_000 - 7000 * i, (i != 30).then_some(i * i));

@@ -6,6 +6,8 @@ use proptest::prelude::*;
 const LOG: &[u8] = include_bytes!("../../testdata/log-segment-v2");
 const SSTABLE: &[u8] = include_bytes!("../../testdata/sstable-v3");
 const PARTED: &[u8] = include_bytes!("../../testdata/sstable-v4-parts");
+/// Read at run time, so that the test that writes this golden file builds without it.
+const NEWEST_PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/sstable-v5");
 const MANIFEST: &[u8] = include_bytes!("../../testdata/manifest-v4");
 
 /// Bytes set, cut out and put in, each at a place of a file.
@@ -35,10 +37,11 @@ proptest! {
         fuzzing::manifest(&changed(MANIFEST, &changes));
         fuzzing::sstable(&changed(SSTABLE, &changes));
         fuzzing::sstable(&changed(PARTED, &changes));
+        fuzzing::sstable(&changed(&std::fs::read(NEWEST_PATH).unwrap(), &changes));
     }
 
     #[test]
-    fn any_bytes_as_an_encoding_are_an_error_or_a_value(bytes in prop::collection::vec(any::<u8>(), 3..60), tag in 0u8..7) {
+    fn any_bytes_as_an_encoding_are_an_error_or_a_value(bytes in prop::collection::vec(any::<u8>(), 3..60), tag in 0u8..9) {
         fuzzing::encoding(&bytes);
         let mut tagged = bytes;
         tagged.insert(3, tag);

@@ -4,7 +4,7 @@ use common::ids::{Epoch, Seq};
 use common::store::DurableLocal;
 use futures::TryStreamExt;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The files of the first life's log, oldest first.
@@ -12,6 +12,16 @@ fn segments(world: &World) -> Vec<PathBuf> {
     let mut files: Vec<_> = fs::read_dir(world.log_dir().join("log/1/1")).unwrap().map(|e| e.unwrap().path()).collect();
     files.sort();
     files
+}
+
+/// An open segment without its preallocated zeros.
+fn groups_of(file: &Path) -> Vec<u8> {
+    let mut bytes = fs::read(file).unwrap();
+    let segment = crate::wal::LogSegment::read(&bytes).unwrap();
+    let end = segment.groups.last().map(|group| (group.offset + group.length) as usize).unwrap();
+    assert!(segment.torn.is_none() && end < bytes.len());
+    bytes.truncate(end);
+    bytes
 }
 
 #[tokio::test]
@@ -37,9 +47,9 @@ async fn a_torn_tail_was_never_acknowledged_and_is_cut() {
     let (_, tablet) = world.start().await;
     write(&tablet, set("a", "1")).await;
     let file = segments(&world).pop().unwrap();
-    let acknowledged = fs::read(&file).unwrap().len();
+    let acknowledged = groups_of(&file).len();
     write(&tablet, set("b", "2")).await;
-    let whole = fs::read(&file).unwrap();
+    let whole = groups_of(&file);
     let epoch_one = world.store.clone();
     drop(tablet);
     for cut in [acknowledged, acknowledged + 1, acknowledged + 31, acknowledged + 40, whole.len() - 1] {
@@ -47,6 +57,14 @@ async fn a_torn_tail_was_never_acknowledged_and_is_cut() {
         torn.resize(torn.len() + cut % 3, 0);
         fs::write(&file, torn).unwrap();
         assert_eq!(first_log(&world).await.unwrap().len(), 1, "cut at {cut}");
+    }
+    // In preallocated space, any part of the last group may have stayed zero.
+    for lost in [acknowledged..acknowledged + 32, acknowledged + 32..acknowledged + 40, acknowledged + 40..whole.len()] {
+        let mut torn = whole.clone();
+        torn[lost.clone()].fill(0);
+        torn.resize(whole.len() + 10_000, 0);
+        fs::write(&file, torn).unwrap();
+        assert_eq!(first_log(&world).await.unwrap().len(), 1, "without {lost:?}");
     }
     drop(epoch_one);
     let (_, tablet) = world.start().await;
@@ -70,7 +88,7 @@ async fn damage_in_the_log_is_an_error_that_names_file_and_offset() {
         write(&tablet, set(key, "1")).await;
     }
     let file = segments(&world).pop().unwrap();
-    let groups = fs::read(&file).unwrap();
+    let groups = groups_of(&file);
     let records = first_log(&world).await.unwrap();
     engine.shutdown().await.unwrap();
     let whole = fs::read(&file).unwrap();

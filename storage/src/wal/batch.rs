@@ -67,6 +67,11 @@ impl Batch {
         self.pieces.iter().map(|p| p.count).sum()
     }
 
+    /// Number of appends.
+    pub(super) fn appends(&self) -> usize {
+        self.waiting.len()
+    }
+
     /// Whether nobody waits for it.
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty()

@@ -1,9 +1,11 @@
 //! WAL on a local disk. One writer thread commits many appends with one write and one fdatasync.
 
 use super::batch::{Batch, Done, EncodedRecords};
+use super::commit_delay::{CommitDelay, Wait};
 use super::group::{GroupHeader, HEADER_BYTES, segment_end, segment_header};
 use super::index::Index;
 use super::live::LiveSegments;
+use super::segment_file::SegmentFile;
 use super::segments::{create_folder, sync_folder};
 use super::{Durable, Log, LogReader, MIN_SEGMENT_RETENTION};
 use crate::format::{LogName, names};
@@ -11,8 +13,6 @@ use crate::metrics::{Metrics, WAL_COMMIT_SECONDS};
 use common::store::{DurableLocal, SharedStore};
 use common::time::SharedClock;
 use common::{Error, Result};
-use std::fs::{File, OpenOptions};
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, mpsc};
@@ -21,6 +21,8 @@ use tokio::sync::oneshot;
 
 /// Bytes of records that one group commit takes at most, unless its first append alone is larger.
 const MAX_GROUP_BYTES: usize = 16 << 20;
+/// A group of this size waits for no further append. Its commit is bound by throughput, and not by the latency of a sync.
+const MAX_DELAYED_BYTES: usize = 256 << 10;
 
 /// Settings of a [`DiskLog`].
 #[derive(Clone, Debug)]
@@ -153,10 +155,8 @@ struct Writer {
     clock: SharedClock,
     shared: Arc<Shared>,
     metrics: Arc<Metrics>,
-    file: File,
+    file: SegmentFile,
     segment: u64,
-    /// Bytes of the open segment.
-    written: u64,
     /// Number of the next group in it.
     group: u64,
     /// Reused from group to group.
@@ -165,17 +165,21 @@ struct Writer {
 
 impl Writer {
     fn begin(config: &DiskLogConfig, folder: PathBuf, shared: Arc<Shared>, metrics: Arc<Metrics>) -> Result<Self> {
-        let (file, written) = create_segment(&folder, config.name, 1)?;
+        let file = create_segment(&folder, config.name, 1, config.segment_bytes)?;
         let (name, segment_bytes, clock) = (config.name, config.segment_bytes, config.clock.clone());
         let buffer = Vec::new();
-        let writer = Self { name, folder, segment_bytes, clock, shared, metrics, file, segment: 1, written, group: 1, buffer };
+        let writer = Self { name, folder, segment_bytes, clock, shared, metrics, file, segment: 1, group: 1, buffer };
         writer.publish(|_| {});
         Ok(writer)
     }
 
     fn run(mut self, queue: &mpsc::Receiver<Job>) {
-        while let Ok(first) = queue.recv() {
-            let (mut batch, close) = gather(first, queue);
+        let (mut next, mut delay, mut wait) = (NextGroup::default(), CommitDelay::default(), None);
+        while next.begin(queue) {
+            if let Some(is_complete) = wait.and_then(|wait| next.wait_for(wait, queue)) {
+                delay.record_wait(is_complete);
+            }
+            let (NextGroup { mut batch, close }, began) = (std::mem::take(&mut next), Instant::now());
             let result = match self.shared.failure.get() {
                 Some(e) => Err(Error::clone(e)),
                 None => self.commit(&mut batch),
@@ -183,6 +187,11 @@ impl Writer {
             if let Err(e) = &result {
                 tracing::error!(error = %e, "the log has failed; this server takes no more writes");
                 self.shared.failure.get_or_init(|| e.clone());
+            }
+            if close.is_none() {
+                // Before the acknowledgements, so that no writer is counted twice.
+                next.take_queued(queue);
+                wait = delay.after_commit((began, Instant::now()), batch.appends() + next.batch.appends());
             }
             batch.finish(&result);
             if let Some(done) = close {
@@ -201,13 +210,13 @@ impl Writer {
         }
         let started = Instant::now();
         let _span = tracing::debug_span!(target: "stele_trace", parent: None, "wal.commit", bytes = batch.bytes()).entered();
-        if self.shared.roll.swap(false, Ordering::AcqRel) || self.written >= self.segment_bytes {
+        if self.shared.roll.swap(false, Ordering::AcqRel) || self.file.written() >= self.segment_bytes {
             self.roll()?;
         }
         let mut index = Index::default();
         self.buffer.clear();
         self.buffer.resize(HEADER_BYTES, 0);
-        batch.write(self.written + HEADER_BYTES as u64, &mut self.buffer, &mut index);
+        batch.write(self.file.written() + HEADER_BYTES as u64, &mut self.buffer, &mut index);
         let header = GroupHeader::of(self.group, records, &self.buffer[HEADER_BYTES..])?.encode();
         self.buffer[..HEADER_BYTES].copy_from_slice(&header);
         self.write_synced()?;
@@ -222,32 +231,32 @@ impl Writer {
     fn write_synced(&mut self) -> Result<()> {
         let failed = |e: std::io::Error| append_failed(&self.folder, &e);
         fail::fail_point!("log-append", |_| Err(Error::unavailable("failpoint: log-append")));
-        self.file.write_all(&self.buffer).map_err(failed)?;
+        self.file.append(&self.buffer).map_err(failed)?;
         fail::fail_point!("log-sync", |_| Err(Error::unavailable("failpoint: log-sync")));
-        self.file.sync_data().map_err(failed)?;
+        self.file.sync().map_err(failed)?;
         fail::fail_point!("log-sync-done", |_| Err(Error::unavailable("failpoint: log-sync-done")));
         self.group += 1;
-        self.written += self.buffer.len() as u64;
         self.buffer.shrink_to(MAX_GROUP_BYTES);
         Ok(())
     }
 
     fn end(&mut self) -> Result<()> {
         let index = self.shared.segments.indexes(self.segment).pop().map(|(_, index)| index).unwrap_or_default();
-        self.buffer = segment_end(self.name, self.segment, &index, self.group, self.written)?;
+        self.buffer = segment_end(self.name, self.segment, &index, self.group, self.file.written())?;
+        self.file.truncate().map_err(|e| append_failed(&self.folder, &e))?;
         self.write_synced()
     }
 
     fn roll(&mut self) -> Result<()> {
         self.end()?;
         fail::fail_point!("log-roll", |_| Err(Error::unavailable("failpoint: log-roll")));
-        let (file, written) = create_segment(&self.folder, self.name, self.segment + 1)?;
-        (self.file, self.written, self.segment, self.group) = (file, written, self.segment + 1, 1);
+        let file = create_segment(&self.folder, self.name, self.segment + 1, self.segment_bytes)?;
+        (self.file, self.segment, self.group) = (file, self.segment + 1, 1);
         Ok(())
     }
 
     fn publish(&self, note: impl FnOnce(&mut Index)) {
-        let (bytes, touched) = (self.written, self.clock.monotonic());
+        let (bytes, touched) = (self.file.written(), self.clock.monotonic());
         self.shared.segments.change(self.segment, |s| {
             (s.bytes, s.touched) = (bytes, touched);
             note(Arc::make_mut(&mut s.index));
@@ -265,34 +274,90 @@ fn append_failed(folder: &Path, e: &std::io::Error) -> Error {
     ))
 }
 
-/// Joins what waits into one group.
-fn gather(first: Job, queue: &mpsc::Receiver<Job>) -> (Batch, Option<Done>) {
-    let mut batch = Batch::default();
-    let mut next = Some(first);
-    while let Some(job) = next {
-        match job {
-            Job::Append(records, done) => batch.push(records, done),
-            Job::Close(done) => return (batch, Some(done)),
-        }
-        next = if batch.bytes() < MAX_GROUP_BYTES { queue.try_recv().ok() } else { None };
-    }
-    (batch, None)
+/// The jobs that have been taken from the queue for the next commit.
+#[derive(Default)]
+struct NextGroup {
+    batch: Batch,
+    /// The last job, if the log closes after this group.
+    close: Option<Done>,
 }
 
-fn create_segment(folder: &Path, log: LogName, number: u64) -> Result<(File, u64)> {
+impl NextGroup {
+    fn add(&mut self, job: Job) {
+        match job {
+            Job::Append(records, done) => self.batch.push(records, done),
+            Job::Close(done) => self.close = Some(done),
+        }
+    }
+
+    fn takes_more(&self, max_bytes: usize) -> bool {
+        self.close.is_none() && self.batch.bytes() < max_bytes
+    }
+
+    fn take_queued(&mut self, queue: &mpsc::Receiver<Job>) {
+        while self.takes_more(MAX_GROUP_BYTES)
+            && let Ok(job) = queue.try_recv()
+        {
+            self.add(job);
+        }
+    }
+
+    /// Blocks until there is a job, and takes all that are queued. Returns false if the log has been dropped.
+    fn begin(&mut self, queue: &mpsc::Receiver<Job>) -> bool {
+        if self.batch.is_empty() && self.close.is_none() {
+            let Ok(job) = queue.recv() else { return false };
+            self.add(job);
+        }
+        self.take_queued(queue);
+        true
+    }
+
+    /// Returns whether the expected appends have arrived in time, or `None` if the group has not waited.
+    fn wait_for(&mut self, wait: Wait, queue: &mpsc::Receiver<Job>) -> Option<bool> {
+        let mut outcome = None;
+        while self.batch.appends() < wait.appends && self.takes_more(MAX_DELAYED_BYTES) {
+            let Some(left) = wait.until.checked_duration_since(Instant::now()) else { return outcome.map(|_| false) };
+            let Ok(job) = queue.recv_timeout(left) else { return Some(false) };
+            self.add(job);
+            self.take_queued(queue);
+            outcome = Some(true);
+        }
+        outcome
+    }
+}
+
+fn create_segment(folder: &Path, log: LogName, number: u64, max_bytes: u64) -> Result<SegmentFile> {
     let path = folder.join(names::segment(number));
     let failed = |e: std::io::Error| Error::unavailable(format!("cannot create '{}': {e}", path.display()));
-    let mut file = OpenOptions::new().write(true).create_new(true).open(&path).map_err(failed)?;
-    let header = segment_header(log, number)?;
-    file.write_all(&header).and_then(|()| file.sync_all()).map_err(failed)?;
+    let file = SegmentFile::create(&path, &segment_header(log, number)?, max_bytes).map_err(failed)?;
     sync_folder(folder)?;
-    Ok((file, header.len() as u64))
+    Ok(file)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use std::io::ErrorKind;
+    use std::time::Duration;
+
+    #[test]
+    fn a_wait_ends_with_the_last_append_the_close_or_its_deadline() {
+        let (jobs, queue) = mpsc::channel();
+        let append = || jobs.send(Job::Append(EncodedRecords::default(), oneshot::channel().0)).unwrap();
+        let within = |appends, millis| Wait { appends, until: Instant::now() + Duration::from_millis(millis) };
+        let mut next = NextGroup::default();
+        append();
+        assert!(next.begin(&queue));
+        assert_eq!(next.wait_for(within(1, 600_000), &queue), None);
+        append();
+        append();
+        assert_eq!((next.wait_for(within(2, 600_000), &queue), next.batch.appends()), (Some(true), 3));
+        assert_ne!(next.wait_for(within(4, 1), &queue), Some(true));
+        jobs.send(Job::Close(oneshot::channel().0)).unwrap();
+        append();
+        next.wait_for(within(9, 600_000), &queue);
+        assert!(next.close.is_some() && next.batch.appends() == 3);
+    }
 
     #[test]
     fn a_full_disk_is_named_with_what_to_do() {

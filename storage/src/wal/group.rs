@@ -14,6 +14,7 @@
 //!
 //! Each group takes one write and one fdatasync, and the next group is written only afterwards.
 //! A damaged group that is followed by a later group is therefore corruption. Damage at the end of the file is a torn tail.
+//! A segment without a footer may end with preallocated zeros.
 
 use super::index::{Index, footer};
 use crate::format::LogName;

@@ -73,7 +73,8 @@ impl LogSegment {
         let (log, number, mut at) = read_segment_header(bytes).map_err(|e| e.context("at offset 0"))?;
         let mut segment = Self { log, number, kind: LogSegmentKind::File, groups: Vec::new(), ended: false, torn: None };
         let mut index = Index::default();
-        while at < bytes.len() && !segment.ended && segment.torn.is_none() {
+        // An open segment may end with preallocated zeros.
+        while bytes[at..].iter().any(|byte| *byte != 0) && !segment.ended && segment.torn.is_none() {
             match next(bytes, at, &segment, &mut index)? {
                 Next::Group(group) => {
                     at += group.length as usize;

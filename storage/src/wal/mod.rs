@@ -5,6 +5,7 @@
 //! Each segment ends with an index by tablet, so that recovery reads only the records of its own tablets.
 //!
 //! - `disk`, `group`: the WAL on a local disk, and its framing.
+//! - `segment_file`, `commit_delay`: its preallocated file, and the wait for larger groups.
 //! - `object`, `object_format`: the WAL in the object store, and its format.
 //! - `batch`: the appends of one group commit.
 //! - `index`: the index of a segment.
@@ -14,6 +15,7 @@
 //! - `inspect`: verifies and describes one segment.
 
 mod batch;
+mod commit_delay;
 mod disk;
 mod group;
 mod index;
@@ -24,6 +26,7 @@ mod object_format;
 mod reader;
 pub(crate) mod saved_requests;
 mod scan;
+mod segment_file;
 mod segments;
 
 pub(crate) use batch::EncodedRecords;

@@ -178,7 +178,19 @@ mod tests {
 
     fn assignments(applied: u64, desired: Changes<DesiredTablet>, tables: Changes<Arc<Table>>) -> Assignments {
         let (heard, fenced, others) = (Some(1), false, false);
-        Assignments { answers: 1, lease_ms: 2500, term: 1, applied, heard, desired, tables, fenced, others, assigning: false }
+        Assignments {
+            answers: 1,
+            lease_ms: 2500,
+            term: 1,
+            applied,
+            heard,
+            desired,
+            tables,
+            fenced,
+            others,
+            assigning: false,
+            sstable_version: 5,
+        }
     }
 
     type Seen = watch::Receiver<Option<Arc<AssignedTablets>>>;

@@ -227,8 +227,14 @@ fn record_miss(host: &Host, tablet: &Tablet, meter: &Meter, key: &[u8]) {
 }
 
 /// A tablet's state; its visible seq is the snapshot that readers go on with.
-pub fn status(host: &Host, request: StatusRequest) -> Result<StatusResponse> {
+pub async fn status(host: &Host, request: StatusRequest) -> Result<StatusResponse> {
+    /// The most parts into which one request cuts a tablet.
+    const MAX_SPLIT_PARTS: u32 = 4096;
     let tablet = host.tablet(request.target)?;
+    let split_points = match request.split_parts.min(MAX_SPLIT_PARTS) {
+        0 | 1 => Vec::new(),
+        parts => tablet.split_points(parts as usize).await.map_err(|e| host.refuse(&tablet, e))?,
+    };
     let stats = tablet.stats();
     let earlier =
         request.as_of.map(|time| tablet.version_at(common::time::Micros(time))).transpose().map_err(|e| host.refuse(&tablet, e))?;
@@ -244,6 +250,7 @@ pub fn status(host: &Host, request: StatusRequest) -> Result<StatusResponse> {
         row_estimate: stats.row_estimate,
         earliest: stats.earliest.map(|t| t.0),
         schema_version: Some(tablet.table().schema_version.0),
+        split_keys: split_points.into_iter().map(|point| point.key).collect(),
     };
     host.lease.check()?;
     Ok(status)

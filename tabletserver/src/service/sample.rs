@@ -1,4 +1,6 @@
 //! Cluster sampling for statistics: returns short runs of consecutive rows from evenly spaced keys of a tablet, one batch a run.
+//!
+//! A run starts at a block. A small table has too few blocks to show, say, one year of a calendar, so it is read whole and thinned.
 
 use arrow::array::{Array, RecordBatch};
 use arrow::compute::concat_batches;
@@ -6,8 +8,10 @@ use bytes::Bytes;
 use common::ids::Seq;
 use common::key::KeyRange;
 use common::{Error, Result};
+use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
 use std::future::ready;
+use std::ops::Range;
 use storage::{ArrowBatches, KeySample, ScanSpec, Tablet};
 
 /// The most rows of one sample.
@@ -20,11 +24,23 @@ const BYTES_PER_ROW: usize = 256;
 const MAX_SEEKS: usize = 1024;
 const MIN_RUNS: usize = 4;
 const CONCURRENT_RUNS: usize = 8;
+/// A tablet within these limits is thinned, if the whole sample comes from it.
+const MAX_THINNED_ROWS: u64 = 1 << 17;
+const MAX_THINNED_BYTES: u64 = 16 << 20;
+const MAX_THINNED_ROW_BYTES: u64 = 1024;
+/// Rows of a run of a thinned tablet.
+const THIN_RUN_ROWS: usize = 8;
 
 /// Samples `spec.row_limit` rows. A tablet with no more rows than that is read whole.
 pub(super) fn batches(tablet: Tablet, spec: ScanSpec, at: Seq) -> ArrowBatches {
     let runs = async move {
         let (stats, rows) = (tablet.stats(), spec.row_limit.clamp(1, MAX_ROWS));
+        let is_narrow = stats.stored_bytes + stats.memtable_bytes <= stats.row_estimate.saturating_mul(MAX_THINNED_ROW_BYTES);
+        let is_small = (rows + 1..=MAX_THINNED_ROWS).contains(&stats.row_estimate) && stats.stored_bytes <= MAX_THINNED_BYTES;
+        if rows == MAX_ROWS && is_small && is_narrow {
+            let whole = tablet.scan(ScanSpec { row_limit: 0, fill_cache: false, position: None, ..spec }, at)?;
+            return Ok(thinned(whole, (stats.row_estimate as usize * THIN_RUN_ROWS).div_ceil(MAX_ROWS as usize)));
+        }
         let ranges = if stats.row_estimate <= rows {
             vec![KeyRange::ALL]
         } else {
@@ -41,6 +57,26 @@ pub(super) fn batches(tablet: Tablet, spec: ScanSpec, at: Seq) -> ArrowBatches {
         Ok::<_, Error>(runs.buffered(CONCURRENT_RUNS).boxed())
     };
     stream::once(runs).try_flatten().filter_map(|run| ready(run.transpose())).boxed()
+}
+
+/// One run from every `stride` rows.
+fn thinned(batches: ArrowBatches, stride: usize) -> BoxStream<'static, Result<Option<RecordBatch>>> {
+    let mut first = 0;
+    let runs = batches.map_ok(move |batch| {
+        let rows = first..first + batch.num_rows();
+        first = rows.end;
+        let runs = thin_runs(rows, stride).map(|run| cut(&batch.slice(run.start, run.len()), THIN_RUN_ROWS * BYTES_PER_ROW));
+        stream::iter(runs.map(Ok::<_, Error>).collect::<Vec<_>>())
+    });
+    runs.try_flatten().boxed()
+}
+
+/// The runs that start among these rows, relative to the first of them. Their places vary, so that they follow no period of the data.
+fn thin_runs(rows: Range<usize>, stride: usize) -> impl Iterator<Item = Range<usize>> {
+    let (first, end, places) = (rows.start, rows.end, stride.saturating_sub(THIN_RUN_ROWS) + 1);
+    let start = move |run: usize| run * stride + ((run as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 40) as usize % places;
+    let starts = (first / stride..end.div_ceil(stride)).map(start).filter(move |start| rows.contains(start));
+    starts.map(move |start| start - first..(start + THIN_RUN_ROWS).min(end) - first)
 }
 
 /// One to `count` disjoint ranges that start at evenly spaced offsets. Each ends soon after `run_bytes`, which bounds readahead.
@@ -63,18 +99,36 @@ async fn read_run(tablet: Tablet, spec: ScanSpec, at: Seq) -> Result<Option<Reco
     let (mut batches, mut parts, mut bytes) = (tablet.scan(spec, at)?, Vec::<RecordBatch>::new(), 0_usize);
     while bytes < max_bytes {
         let Some(batch) = batches.try_next().await? else { break };
-        bytes += batch.columns().iter().map(|column| column.to_data().get_slice_memory_size().unwrap_or_default()).sum::<usize>();
+        bytes += bytes_of(&batch);
         parts.push(batch);
     }
     let Some(first) = parts.first() else { return Ok(None) };
     let run = concat_batches(&first.schema(), &parts).map_err(|e| Error::internal(format!("cannot build a sample: {e}")))?;
-    let rows = run.num_rows() * max_bytes / bytes.max(max_bytes);
-    Ok((rows > 0).then(|| run.slice(0, rows)))
+    Ok(cut(&run, max_bytes))
+}
+
+/// The first rows of a run that have about `max_bytes`. `None` if not even one has.
+fn cut(run: &RecordBatch, max_bytes: usize) -> Option<RecordBatch> {
+    let rows = run.num_rows() * max_bytes / bytes_of(run).max(max_bytes);
+    (rows > 0).then(|| run.slice(0, rows))
+}
+
+fn bytes_of(batch: &RecordBatch) -> usize {
+    batch.columns().iter().map(|column| column.to_data().get_slice_memory_size().unwrap_or_default()).sum()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_thinned_tablet_has_one_run_in_every_stride() {
+        let of_batch = |first: usize| thin_runs(first..first + 1000, 143).map(move |run| run.start + first..run.end + first);
+        let runs: Vec<_> = (0..143).flat_map(|batch| of_batch(batch * 1000)).collect();
+        assert_eq!(runs.len(), 1000);
+        assert!(runs.iter().enumerate().all(|(at, run)| run.start / 143 == at && (1..=THIN_RUN_ROWS).contains(&run.len())));
+        assert!((0..11).all(|remainder| runs.iter().any(|run| run.start % 11 == remainder)));
+    }
 
     #[test]
     fn runs_are_spread_over_the_tablet_and_do_not_overlap() {

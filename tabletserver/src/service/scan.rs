@@ -53,7 +53,10 @@ pub async fn scan(host: &Arc<Host>, pool: &ScanPool, request: ScanRequest) -> Re
     let rows = ScanSpec::rows_of(clipped, request.columns);
     let position = (ordered && grouping.is_none()).then(ScanPosition::default);
     let runtime_filters = runtime_filters(&request.key_filters, grouping.as_ref())?;
-    let mut spec = ScanSpec { predicates, runtime_filters, ordered, position: position.clone(), ..rows };
+    // A key filter may drop rows that the threshold of a top N has counted.
+    let top_n = request.top_n.filter(|_| request.key_filters.is_empty() && !request.sample).map(Into::into);
+    let (attributes, compact) = (request.attributes, request.accepts_compact && !request.sample);
+    let mut spec = ScanSpec { predicates, runtime_filters, top_n, attributes, compact, ordered, position: position.clone(), ..rows };
     if request.batch_rows > 0 {
         spec.batch_rows = request.batch_rows as usize;
     }
@@ -69,7 +72,7 @@ pub async fn scan(host: &Arc<Host>, pool: &ScanPool, request: ScanRequest) -> Re
     };
     // Storage applies the filters only to blocks. Rows of memtables, and rows that need MVCC resolution, are tested here.
     let parts = parts.into_iter().map(|part| key_filters::apply(part, &request.key_filters)).collect::<Result<Vec<_>>>()?;
-    Ok(send(host, pool, tablet, Output { schema, parts, position }, target))
+    Ok(send(host, pool, tablet, Output { schema, parts, position, compact }, target))
 }
 
 /// The filters that storage can apply. It tests stored values, so a filter on a measure or a truncated time is left out.
@@ -112,7 +115,7 @@ pub async fn changes(host: &Arc<Host>, pool: &ScanPool, request: ChangesRequest)
     };
     let schema = images.builder.schema().clone();
     let batches = try_unfold(images, |mut images| async move { Ok(images.next().await?.map(|batch| (batch, images))) });
-    Ok(send(host, pool, tablet, Output { schema, parts: vec![batches.boxed()], position: None }, target))
+    Ok(send(host, pool, tablet, Output { schema, parts: vec![batches.boxed()], position: None, compact: false }, target))
 }
 
 /// Verifies the stored objects of a tablet: one message for each, so that the asker sees that it goes on.

@@ -1,5 +1,7 @@
 //! Writes: who may write what; the engine validates each row against limits, range and schema.
 
+mod load;
+
 use crate::heat::Access;
 use crate::host::Host;
 use bytes::Bytes;
@@ -9,9 +11,22 @@ use common::row::packed::PackedRows;
 use common::row::{Committed, Mutation, RowMutation};
 use common::schema::{Table, TableKind};
 use common::{Error, Result, limits};
+use futures::future::BoxFuture;
+use protocol::rpc::local_write::LocalWriter;
 use protocol::rpc::tablet::{DeleteRangeRequest, DeleteRangeResponse, RowResult, WriteRequest, WriteResponse, required};
 use std::sync::Arc;
 use storage::Tablet;
+use tracing::Instrument;
+
+impl LocalWriter for Host {
+    fn write_rows(self: Arc<Self>, request: WriteRequest) -> BoxFuture<'static, Result<WriteResponse>> {
+        Box::pin(async move {
+            let span = tracing::debug_span!(target: "stele_trace", "tablet.write", tablet = request.target.map(|target| target.tablet));
+            let written = write(&self, request).instrument(span).await?;
+            self.acknowledge(written)
+        })
+    }
+}
 
 /// Writes rows; the results are in the order of the request.
 pub async fn write(host: &Arc<Host>, request: WriteRequest) -> Result<WriteResponse> {
@@ -29,6 +44,16 @@ async fn write_admitted(host: &Host, request: WriteRequest) -> Result<WriteRespo
     check_writer(&table, request.internal)?;
     let request_id = request_id(&request.request_id)?;
     let hidden = if request.internal { Vec::new() } else { hidden_families(&table) };
+    if request.load_fence > 0 {
+        Box::pin(tablet.fence_loads(request.load_fence)).await.map_err(|e| host.refuse(&tablet, e))?;
+    }
+    if !request.columnar.is_empty() {
+        if !request.rows.is_empty() || !request.packed.is_empty() {
+            return Err(Error::invalid("a write request has both columnar and other rows: send one of them"));
+        }
+        let stored = Box::pin(load::load(host, &tablet, &request, &hidden, request_id)).await?;
+        return Ok(WriteResponse { results: stored.into_iter().map(|committed| result(Ok(committed))).collect() });
+    }
     if request.packed.is_empty() {
         check_size(request.rows.iter().map(|row| row.mutations.len()).sum())?;
         let rows = request.rows.into_iter().map(|row| RowMutation::try_from(row).and_then(|row| check_families(row, &table, &hidden)));

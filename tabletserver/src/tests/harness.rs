@@ -75,7 +75,19 @@ impl FakeMaster {
         let MasterState { version, desired, tables, fenced, .. } = self.said.borrow().clone();
         let desired = Changes::whole(version, desired);
         let tables = Changes::whole(version, tables.into_iter().map(Arc::new).collect());
-        Assignments { answers, lease_ms: 2500, term: 1, applied: version, heard, desired, tables, fenced, others: false, assigning: false }
+        Assignments {
+            answers,
+            lease_ms: 2500,
+            term: 1,
+            applied: version,
+            heard,
+            desired,
+            tables,
+            fenced,
+            others: false,
+            assigning: false,
+            sstable_version: 5,
+        }
     }
 
     async fn answer(self, mut reports: Streaming<Json>, down: tokio::sync::mpsc::Sender<Result<Json, Status>>) {

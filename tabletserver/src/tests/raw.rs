@@ -2,6 +2,7 @@ use super::harness::{World, changes, collect, key, mark, read, scan, set, table,
 use common::ErrorKind;
 use common::ids::{FamilyId, Seq};
 use common::predicate::{Predicate, Test};
+use common::row::columnar::ColumnarRows;
 use common::row::packed::PackedBuilder;
 use common::row::{Columns, Mutation, ReadSpec, RowMutation};
 use common::schema::TableKind;
@@ -16,7 +17,7 @@ async fn rows_are_written_read_scanned_and_followed() {
     let (server, mut c) = world.serve(&[&t], 1).await;
     let results = write(&mut c, &t, vec![set(&t, "b", 2), set(&t, "a", 1), mark(&t, "c")]).await.unwrap();
     assert!(results.iter().all(|r| r.error().is_none() && r.seq > 0));
-    let before = c.status(StatusRequest { target: target(&t), as_of: None }).await.unwrap().into_inner().visible_seq;
+    let before = c.status(StatusRequest { target: target(&t), ..StatusRequest::default() }).await.unwrap().into_inner().visible_seq;
 
     let rows = read(&mut c, &t, ReadSpec::row(&key(&t, "a")), ReadAt::newest()).await.unwrap();
     assert_eq!((rows.len(), rows[0].cells.len()), (1, 1));
@@ -50,6 +51,26 @@ async fn packed_rows_are_written_and_damaged_ones_are_refused() {
     let results = c.write(WriteRequest { packed, ..write_request(&t, Vec::new()) }).await.unwrap().into_inner().results;
     assert_eq!(results.iter().filter(|r| r.error().is_none()).count(), 3);
     assert_eq!(scan(&mut c, &t, &["k", "n"], ReadAt::newest()).await.unwrap(), ["a 1", "b 2", "c "]);
+    server.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_load_is_attached_unless_it_is_damaged_or_was_checked_before_the_fence() {
+    let world = World::new().await;
+    let t = table(7, "raw.t", TableKind::Raw);
+    let (server, mut c) = world.serve(&[&t], 1).await;
+    let batch = ColumnarRows::of_mutations(&t, &[mark(&t, "b"), mark(&t, "a")]).unwrap().encoded().clone();
+    let load = |checked_version: u64| WriteRequest { columnar: vec![batch.clone()], checked_version, ..write_request(&t, Vec::new()) };
+    let damaged = WriteRequest { columnar: vec![batch.slice(..batch.len() - 1)], ..load(9) };
+    let both = WriteRequest { rows: vec![set(&t, "d", 4).into()], ..load(9) };
+    for request in [damaged, both] {
+        assert_eq!(common::Error::from(c.write(request).await.unwrap_err()).kind, ErrorKind::InvalidArgument);
+    }
+    c.write(WriteRequest { load_fence: 9, internal: true, ..write_request(&t, Vec::new()) }).await.unwrap();
+    assert!(c.write(load(8)).await.unwrap().into_inner().results.is_empty());
+    assert!(read(&mut c, &t, ReadSpec::default(), ReadAt::newest()).await.unwrap().is_empty());
+    assert_eq!(c.write(load(9)).await.unwrap().into_inner().results.len(), 1);
+    assert_eq!(scan(&mut c, &t, &["k"], ReadAt::newest()).await.unwrap(), ["a", "b"]);
     server.shutdown().await.unwrap();
 }
 

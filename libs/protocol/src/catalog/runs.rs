@@ -21,6 +21,9 @@ pub struct RunRecord {
     /// The refresh method, such as `delta: 3`, `by key: 1` or `whole: first build`. Empty for a run of whole windows.
     #[serde(default)]
     pub path: String,
+    /// `distributed: ` and its number of tasks, or `one process: ` and the reason. Releases up to 0.2.0 do not record it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub execution: String,
     /// Output times computed; empty for a table without windows.
     pub windows: RangeSet,
     /// Version it published; 0 if none.
@@ -71,7 +74,28 @@ pub struct RunRecord {
     pub delta: Option<DeltaState>,
 }
 
+/// Starts the [`RunRecord::execution`] of a run that has used stage workers.
+const DISTRIBUTED: &str = "distributed: ";
+/// The most characters of the reason why a run stays in one process.
+const MAX_REASON_CHARS: usize = 200;
+
 impl RunRecord {
+    /// Whether any of its queries has run on stage workers.
+    #[must_use]
+    pub fn is_distributed(&self) -> bool {
+        self.execution.starts_with(DISTRIBUTED)
+    }
+
+    /// Records the tasks of a query, or the reason why it runs in one process. One distributed query makes the run distributed.
+    pub fn note_execution(&mut self, tasks: Result<usize, &str>) {
+        match tasks {
+            Ok(1) => self.execution = format!("{DISTRIBUTED}1 task"),
+            Ok(tasks) => self.execution = format!("{DISTRIBUTED}{tasks} tasks"),
+            Err(_) if self.is_distributed() => {}
+            Err(reason) => self.execution = format!("one process: {}", reason.chars().take(MAX_REASON_CHARS).collect::<String>()),
+        }
+    }
+
     /// What all of it has cost.
     #[must_use]
     pub fn cost(&self) -> Cost {

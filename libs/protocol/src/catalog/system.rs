@@ -78,6 +78,7 @@ fn runs() -> TableSpec {
         ("state_rows_changed", Int64),
         ("state_bytes", Int64),
         ("index_bytes", Int64),
+        ("execution", Text),
     ];
     TableSpec {
         description: Some("one row a run of a derived table; kept for 90 days".into()),

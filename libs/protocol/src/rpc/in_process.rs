@@ -4,6 +4,7 @@
 //! or a channel.
 
 use super::local_read::SharedReader;
+use super::local_write::SharedWriter;
 use super::metrics::Call;
 use super::readiness::SharedReadiness;
 use super::trace_context;
@@ -28,8 +29,9 @@ type ByAddress = BTreeMap<String, Offer>;
 struct Offer {
     service: LocalService,
     readiness: SharedReadiness,
-    /// Only a tablet server has one.
+    /// Only a tablet server has these.
     reader: Option<SharedReader>,
+    writer: Option<SharedWriter>,
 }
 
 /// The services that roles of one process offer each other.
@@ -52,7 +54,7 @@ impl ServiceRegistry {
     /// Registers the service of the role at `address` (`host:port`) for callers in this process.
     #[must_use]
     pub fn register(&self, address: String, service: LocalService, readiness: SharedReadiness) -> Registration {
-        self.all().insert(address.clone(), Offer { service, readiness, reader: None });
+        self.all().insert(address.clone(), Offer { service, readiness, reader: None, writer: None });
         Registration { all: self.clone(), address }
     }
 
@@ -68,6 +70,12 @@ impl ServiceRegistry {
         self.all().get(address)?.reader.clone()
     }
 
+    /// As [`Self::reader`], for writes.
+    #[must_use]
+    pub fn writer(&self, address: &str) -> Option<SharedWriter> {
+        self.all().get(address)?.writer.clone()
+    }
+
     /// The readiness checks of the roles in this process.
     #[must_use]
     pub fn readiness(&self) -> Vec<SharedReadiness> {
@@ -76,11 +84,11 @@ impl ServiceRegistry {
 }
 
 impl Registration {
-    /// Also offers small reads that bypass gRPC.
+    /// Also offers small reads and writes that bypass gRPC.
     #[must_use]
-    pub fn with_reader(self, reader: SharedReader) -> Self {
+    pub fn with_rows(self, reader: SharedReader, writer: SharedWriter) -> Self {
         if let Some(offer) = self.all.all().get_mut(&self.address) {
-            offer.reader = Some(reader);
+            (offer.reader, offer.writer) = (Some(reader), Some(writer));
         }
         self
     }

@@ -67,8 +67,9 @@ const METHODS: [(&str, Shape, Traced); 27] = [
     ("/other", Shape::Session, Traced::Never),
 ];
 
-/// The position of `Read` in [`METHODS`].
+/// The positions of `Read` and `Write` in [`METHODS`].
 const READ: usize = 0;
+const WRITE: usize = 3;
 
 /// The names of the gRPC codes, by number.
 const CODES: [&str; 17] = [
@@ -138,8 +139,17 @@ impl Call {
 
     /// A `Read` within this process. Its span is a child of the current one.
     pub(super) fn local_read() -> Self {
+        Self::local(READ)
+    }
+
+    /// The same for a `Write`.
+    pub(super) fn local_write() -> Self {
+        Self::local(WRITE)
+    }
+
+    fn local(position: usize) -> Self {
         let methods: &'static [Method; METHODS.len()] = &SERIES;
-        let method = &methods[READ];
+        let method = &methods[position];
         Self { method, began: Instant::now(), span: span(method, &HeaderMap::new()), code: Code::Cancelled }
     }
 
@@ -269,6 +279,11 @@ impl HttpBody for ObservedBody {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn local_calls_count_as_their_rpcs() {
+        assert_eq!([READ, WRITE].map(|position| METHODS[position].0), ["/stele.v1.Tablets/Read", "/stele.v1.Tablets/Write"]);
+    }
     use std::convert::Infallible;
 
     #[test]

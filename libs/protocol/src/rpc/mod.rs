@@ -3,7 +3,7 @@
 //! - [`tablet`]: the data plane, with protobuf messages.
 //! - [`master`]: the control plane, with JSON documents. An older peer can still read a document that has a new optional field.
 //! - [`net`], [`channel`] and [`in_process`]: the injected network, client channels, and calls within one process.
-//! - [`local_read`]: small row reads within one process, without gRPC.
+//! - [`local_read`] and [`local_write`]: small row reads and row writes within one process, without gRPC.
 //! - [`ingress`]: the middleware of an RPC port. It applies [`peer_check`] and [`version`], the checks of cluster and RPC version.
 //! - [`caller_check`]: refuses callers without a cluster certificate.
 //! - [`stage_server`] and [`stage_access`]: the port of a stage worker, and its access control.
@@ -17,6 +17,7 @@ pub mod http_api;
 pub mod in_process;
 pub mod ingress;
 pub mod local_read;
+pub mod local_write;
 pub mod master;
 mod metrics;
 pub mod net;

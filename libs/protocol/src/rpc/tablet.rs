@@ -26,7 +26,7 @@ pub use filtered::{MAX_PAGE_MESSAGE_BYTES, Page, PageRead, WirePage, WirePageRea
 pub use purge::{PurgeRequest, PurgeResponse};
 pub use read::{
     ArrowChunk, ChangedTimes, ChangesRequest, IMAGE_COLUMN, KeyFilter, NEW_IMAGE, OLD_IMAGE, ReadRequest, ReadResponse, ScanRequest,
-    WireCell, WireColumn, WireReadSpec, WireRow,
+    WireCell, WireColumn, WireReadSpec, WireRow, WireTopN,
 };
 pub use runs::{ApplyRequest, DropStagedRequest, StageRequest};
 pub use samples::*;
@@ -184,6 +184,9 @@ pub struct StatusRequest {
     /// Also asks for its version at this time, in µs. Release 0.2.0 ignores it.
     #[prost(sint64, optional, tag = "2")]
     pub as_of: Option<i64>,
+    /// Also asks for keys that cut it into this many parts of about equal size. Releases up to 0.2.0 ignore it.
+    #[prost(uint32, tag = "3")]
+    pub split_parts: u32,
 }
 
 /// The seq of a key range.
@@ -230,4 +233,7 @@ pub struct StatusResponse {
     /// The later time at which its history begins, in µs.
     #[prost(sint64, optional, tag = "31")]
     pub history_from: Option<i64>,
+    /// The ascending keys for [`StatusRequest::split_parts`]. A small tablet has fewer.
+    #[prost(bytes = "bytes", repeated, tag = "40")]
+    pub split_keys: Vec<Bytes>,
 }

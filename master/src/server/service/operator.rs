@@ -6,6 +6,7 @@
 //! Specs with a type or a salted raw key that release 0.1.0 lacks are rejected while a master or tablet server runs that release.
 
 use crate::backup;
+use crate::policy::sstable_version;
 use crate::server::backups::requests;
 use crate::server::node::Node;
 use crate::server::procedures::recovery::RECOVERY_FORMAT;
@@ -18,6 +19,7 @@ use protocol::connectors::DEFINITIONS;
 use protocol::environment::undo;
 use protocol::rpc::master::{BackupCommand, Command, Maintenance, Reply, TableAdminCommand, TableSource};
 use std::sync::Arc;
+use storage::format::SstableVersion;
 
 /// The first RPC version whose tablet servers read every [`TableSpec::newer_feature`].
 const NEWER_SPECS_VERSION: u32 = 2;
@@ -123,6 +125,10 @@ async fn cluster_backups(node: &Arc<Node>, action: BackupCommand, author: Author
     if matches!(action, BackupCommand::RestoreTable { .. }) {
         // The restored manifests may have seq caps.
         check_history(node).await?;
+        // The SSTables may have version 5, which an upgraded cluster turns on together with undo records.
+        if sstable_version(&node.state().state) < SstableVersion::V5 {
+            turn_on_undo(node).await?;
+        }
     }
     let what = Box::new(Box::pin(requests::prepare(node, action)).await?);
     submit::submit(node, Command::By { author, what, audited: true }).await
@@ -141,7 +147,11 @@ async fn enable_undo(node: &Arc<Node>, command: &Command) -> Result<()> {
     );
     let is_raw = |name: &str| node.state().state.table_named(name).is_none_or(|table| table.kind == TableKind::Raw);
     let alters = alters || matches!(command.plain(), Command::BackupTable { source: TableSource::Table { table }, .. } if !is_raw(table));
-    if !alters || node.state().state.records.contains_key(undo::ENABLED) {
+    if alters { turn_on_undo(node).await } else { Ok(()) }
+}
+
+async fn turn_on_undo(node: &Arc<Node>) -> Result<()> {
+    if node.state().state.records.contains_key(undo::ENABLED) {
         return Ok(());
     }
     if check_format(node, UNDO_FORMAT, "keep undo records").await.is_err() {

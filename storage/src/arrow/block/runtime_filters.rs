@@ -1,14 +1,13 @@
 //! Runtime filters on blocks: tests the join keys of a block's rows before the other output columns are built.
 
 use super::{BlockState, ReadWide};
-use crate::arrow::gather::{Piece, gather};
-use crate::arrow::key_parts::key_parts;
+use crate::arrow::gather::{Piece, gather_compact};
 use crate::arrow::page::{Column, Rows};
 use crate::arrow::projection::Projection;
 use crate::arrow::required_columns::Output;
 use crate::arrow::spec::{RuntimeFilter, ScanSpec};
 use arrow_array::ArrayRef;
-use arrow_buffer::{BooleanBuffer, BooleanBufferBuilder};
+use arrow_buffer::BooleanBuffer;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// A filter that keeps more than this percentage of the tested rows does not pay for its test.
@@ -42,16 +41,14 @@ impl BoundFilter {
         paused > 0
     }
 
-    /// The positions of the values that pass. `None` if the filter drops too few.
-    fn test(&self, values: &ArrayRef) -> Option<BooleanBuffer> {
-        let (mask, _) = self.filter.keys.mask(values.as_ref())?.into_parts();
-        let (rows, kept) = (mask.len(), mask.count_set_bits());
+    /// Whether it pays to drop all but `kept` of so many rows. If so, they are counted as dropped.
+    fn drops(&self, rows: usize, kept: usize) -> bool {
         if kept * 100 > rows * MAX_KEPT_PERCENT {
             self.paused.store(if rows >= MIN_ROWS_TO_PAUSE { PAUSED_BLOCKS } else { 0 }, Ordering::Relaxed);
-            return None;
+            return false;
         }
         self.filter.dropped.inc_by((rows - kept) as u64);
-        Some(mask)
+        true
     }
 }
 
@@ -60,32 +57,32 @@ impl BlockState {
     pub(super) async fn after_runtime_filters(&self, wide: &impl ReadWide) -> Option<BooleanBuffer> {
         let (mut passing, all) = (self.passing.clone(), self.block.rows());
         for filter in &self.shape.runtime_filters {
-            let Some(rows) = passing.as_ref().map_or(Some(Rows::Range(0..all)), Rows::marked) else { break };
-            if filter.skips_block() {
+            let count = passing.as_ref().map_or(all, BooleanBuffer::count_set_bits);
+            if count == 0 || filter.skips_block() {
                 continue;
             }
+            // Where most rows pass, testing all costs less than picking those.
+            let rows = passing.as_ref().filter(|_| count * 2 < all).and_then(Rows::marked).unwrap_or(Rows::Range(0..all));
             let Some(values) = self.output(filter.output, &rows, wide).await else { continue };
-            let Some(kept) = filter.test(&values) else { continue };
-            let mut bits = BooleanBufferBuilder::new(all);
-            bits.append_n(all, false);
-            kept.set_indices().for_each(|at| bits.set_bit(rows.at(at), true));
-            passing = Some(bits.finish());
+            let Some(found) = filter.filter.keys.mask(values.as_ref()) else { continue };
+            let mut kept = rows.spread(found.values(), all);
+            if let Some(before) = &passing {
+                kept = &kept & before;
+            }
+            if filter.drops(count, kept.count_set_bits()) {
+                passing = Some(kept);
+            }
         }
         passing
     }
 
     /// These rows of a key part or a declared column. `None` after an error: the scan reports it if it returns the row.
     async fn output(&self, place: usize, rows: &Rows, wide: &impl ReadWide) -> Option<ArrayRef> {
-        let projection = &self.shape.projection;
         let form = match self.shape.needs.outputs[place] {
             Output::Column(at) => self.form(place, at, rows, wide).await.ok()?,
-            Output::Part(at) => {
-                let wanted: Vec<bool> = (0..=at).map(|part| part == at).collect();
-                key_parts(projection, &self.block, rows, &wanted).ok()?.pop().flatten()?
-            }
-            Output::RowKey | Output::Map(_) => return None,
+            _ => self.loaded_form(place, rows)?,
         };
-        let column = Column::sound(form);
-        gather(projection.schema().field(place).data_type(), &[Piece { column: &column, rows: 0..rows.len() }], rows.len()).ok()
+        let (column, ty) = (Column::sound(form), self.shape.projection.schema().field(place).data_type());
+        gather_compact(ty, &[Piece { column: &column, rows: 0..rows.len() }], rows.len()).ok()
     }
 }

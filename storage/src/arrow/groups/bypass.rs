@@ -16,6 +16,15 @@ const MAX_GROUPS_PERCENT: usize = 75;
 /// Grouping is then tried again after this many times as many rows.
 const BYPASS_FACTOR: usize = 32;
 
+/// Groups are returned early if, after this many rows, they are more than [`FUTILE_GROUPS_PERCENT`] of the rows.
+const TRIAL_ROWS: usize = 64 << 10;
+const FUTILE_GROUPS_PERCENT: usize = 90;
+
+/// Whether grouping should stop before its memory is full, after `rows` rows have become about `groups` groups.
+pub(super) fn is_futile(groups: usize, rows: usize) -> bool {
+    rows >= TRIAL_ROWS && groups * 100 > rows * FUTILE_GROUPS_PERCENT
+}
+
 /// How many of the next rows bypass grouping, after `rows` rows have become `groups` groups.
 pub(super) fn rows_to_bypass(groups: usize, rows: usize) -> usize {
     if rows >= MIN_SAMPLE_ROWS && groups * 100 > rows * MAX_GROUPS_PERCENT { rows * BYPASS_FACTOR } else { 0 }

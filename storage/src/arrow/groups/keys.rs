@@ -35,6 +35,8 @@ impl Key {
         let grain = self.grain;
         let mut ids: Vec<u32> = match values {
             Values::Same(value) => return vec![value.map_or(NULL, |n| self.numbers.of(&[n], |n| n.div_euclid(grain))[0]); rows],
+            // Only the columns of measures are summarized.
+            Values::Summary(_) => return vec![NULL; rows],
             Values::Numbers(numbers) if grain == 1 => self.numbers.of(numbers.values(), |n| n),
             Values::Numbers(numbers) => self.numbers.of(numbers.values(), floor_by(grain)),
             Values::Texts { entries, codes: None } => return self.text_ids(entries),
@@ -98,6 +100,11 @@ impl Keys {
         let (mut keys, fixed): (Vec<_>, _) = (grains.map(|grain| Key { grain, ..Key::default() }).collect(), usize::from(first.is_some()));
         keys[..fixed].iter_mut().for_each(|key| drop(key.ids(&Values::Same(first), 0)));
         Self { pairs: keys.iter().skip(fixed + 1).map(|_| Pairs::default()).collect(), fixed, keys }
+    }
+
+    /// Whether all rows of these columns, of which the first are the keys, are known to be of one group.
+    pub(super) fn are_constant(&self, columns: &[Values]) -> bool {
+        columns.iter().take(self.keys.len()).skip(self.fixed).all(|values| matches!(values, Values::Same(_)))
     }
 
     /// The group of each of so many rows, whose first columns are the keys.

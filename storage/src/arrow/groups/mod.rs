@@ -1,15 +1,16 @@
 //! Aggregate pushdown: a scan that returns partial aggregates instead of rows.
 //!
 //! Rows are grouped in their block representation, and strings by their dictionary codes. Event times are not decoded if the whole
-//! SSTable falls into one time bucket.
+//! SSTable falls into one time bucket. Without keys, `count`, `min` and `max` of a whole block come from its statistics.
 //!
 //! - `values`: a row range of one input column.
 //! - `ids`: assigns dense ids to integers and to pairs of ids.
 //! - `keys`: maps each row to its group.
-//! - `table`: the groups and their accumulators.
+//! - `table`, `accumulator`: the groups, and the state of their measures.
 //! - `samples`, `rollups`: group the samples of a metrics table.
 //! - `bypass`: returns single rows as groups, where grouping would merge few of them.
 
+mod accumulator;
 mod bypass;
 mod ids;
 mod keys;
@@ -18,7 +19,7 @@ mod samples;
 mod table;
 mod values;
 
-use super::block::BlockState;
+use super::block::{BlockState, ReadWide};
 use super::builder::BatchBuilder;
 use super::page::{Form, Rows};
 use super::plan::Plan;
@@ -29,10 +30,10 @@ use crate::raw::RawRow;
 use crate::read::Sources;
 use crate::sstable::Reader;
 use arrow_array::RecordBatch;
-use arrow_buffer::BooleanBufferBuilder;
+use arrow_buffer::{BooleanBuffer, BooleanBufferBuilder};
 use arrow_schema::SchemaRef;
-use bypass::{rows_to_bypass, single_row_groups};
-use common::partial_aggregate::Grouping;
+use bypass::{is_futile, rows_to_bypass, single_row_groups};
+use common::partial_aggregate::{Function, Grouping};
 use common::{Error, Result};
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt, try_unfold};
 use std::fmt::Debug;
@@ -53,6 +54,9 @@ const YIELD_WORK: usize = 1 << 16;
 const MAX_YIELDS_PER_BATCH: usize = 256;
 /// Maximum blocks whose rows wait to be grouped.
 const MAX_PENDING_BLOCKS: usize = 16;
+/// If at most one in so many rows between the first and the last selected one is left out, all are grouped and those are discarded.
+/// That costs less than a copy of the selected rows.
+const DENSE_GAP_DIVISOR: usize = 4;
 /// Maximum rows and bytes that wait to be grouped after row-by-row MVCC resolution.
 const MAX_RESOLVED: (usize, usize) = (4096, 4 << 20);
 
@@ -69,13 +73,21 @@ struct State<R, G> {
     built: BatchBuilder,
     /// How many of the next rows are returned as groups of one.
     bypassed_rows: usize,
+    /// See [`summarized()`].
+    summarized: Vec<usize>,
 }
 
 /// The groups of a scan in any order whose columns are [those of the grouping](Grouping::columns).
 ///
 /// # Errors
 /// As [`Grouping::schema`].
-pub(crate) fn scan_groups<R, G>(sources: &Sources<R>, plan: Plan, grouping: Grouping, metrics: Arc<Metrics>, guard: G) -> Result<Batches>
+pub(crate) fn scan_groups<R, G>(
+    sources: &Sources<R>,
+    mut plan: Plan,
+    grouping: Grouping,
+    metrics: Arc<Metrics>,
+    guard: G,
+) -> Result<Batches>
 where
     R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static,
     G: Send + 'static,
@@ -84,15 +96,41 @@ where
         return Err(Error::invalid(format!("'{}' is not a metrics table, so its tablets compute no roll-ups", plan.table.name)));
     }
     let schema = grouping.schema(plan.shape.projection.schema())?;
+    let summarized = summarized(&grouping);
+    if let Some(shape) = Arc::get_mut(&mut plan.shape) {
+        shape.rarely_read.clone_from(&summarized);
+    }
     let (groups, built) = (no_groups(&plan, &grouping), BatchBuilder::new(plan.shape.projection.clone()));
     let scan = RowScan::new(sources, plan, metrics, guard);
-    let state = State { scan, grouping, schema, groups, taken: Vec::new(), built, bypassed_rows: 0 };
+    let state = State { scan, grouping, schema, groups, taken: Vec::new(), built, bypassed_rows: 0, summarized };
     let groups = try_unfold(Some(state), |state| async move {
         let Some(mut state) = state else { return Ok::<_, Error>(None) };
         let (batches, goes_on) = state.next().await?;
         Ok(Some((batches, goes_on.then_some(state))))
     });
     Ok(groups.try_flatten().boxed())
+}
+
+/// The positions of the columns whose measures can come from block statistics.
+fn summarized(grouping: &Grouping) -> Vec<usize> {
+    let is_summed = |column: &String| grouping.measures.iter().any(|m| m.column == *column && m.function == Function::Sum);
+    let columns = if grouping.keys.is_empty() { grouping.columns() } else { Vec::new() };
+    (0..columns.len()).filter(|at| !is_summed(&columns[*at])).collect()
+}
+
+/// These rows of the grouping's columns. The `known` ones, by their positions, are not read.
+async fn values_of(block: &BlockState, rows: &Rows, known: Vec<(usize, Values)>, wide: &impl ReadWide) -> Result<Vec<Values>> {
+    let except: Vec<usize> = known.iter().map(|(at, _)| *at).collect();
+    let mut columns = block.forms(rows, &except, wide).await?.into_iter().map(Values::of).collect::<Result<Vec<_>>>()?;
+    known.into_iter().for_each(|(at, values)| columns[at] = values);
+    Ok(columns)
+}
+
+/// The rows from the first to the last selected one, if most of them are among the `count` selected ones, but not all.
+fn dense_span(selected: &BooleanBuffer, count: usize) -> Option<Range<usize>> {
+    let start = selected.set_indices().next()?;
+    let end = (start..selected.len()).rfind(|row| selected.value(*row))? + 1;
+    (1..=(end - start) / DENSE_GAP_DIVISOR).contains(&(end - start - count)).then_some(start..end)
 }
 
 /// What a scan begins with. Mostly its first key is the event time, of which it wants a single grain: the window of a run.
@@ -148,7 +186,9 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State
     fn is_full(&self) -> bool {
         let first_part = self.scan.plan.table.key.first();
         let leading = first_part.and_then(|part| self.grouping.keys.iter().position(|key| key.column == part.name));
-        self.groups.bytes() >= GROUP_BYTES || leading.is_some_and(|key| self.groups.keys.values(key) >= LEADING_VALUES)
+        self.groups.bytes() >= GROUP_BYTES
+            || is_futile(self.groups.keys.len(), self.groups.added)
+            || leading.is_some_and(|key| self.groups.keys.values(key) >= LEADING_VALUES)
     }
 
     /// Gives up the groups of all that was read.
@@ -187,7 +227,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State
         let batch = self.built.finish()?;
         let columns = batch.columns().iter().map(|array| Values::of(Form::Plain(array.clone()))).collect::<Result<Vec<_>>>()?;
         self.scan.metrics.rows_read.add(batch.num_rows() as u64);
-        self.groups.add(&columns, batch.num_rows());
+        self.groups.add(&columns, batch.num_rows(), None);
         Ok(())
     }
 
@@ -196,17 +236,32 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State
         let (CurrentBlock { state, wide }, mut taken) = self.taken.remove(place);
         let taken = taken.finish();
         let passing = state.passing.as_ref().map(|passing| &passing.slice(0, taken.len()) & &taken);
-        let Some(rows) = Rows::marked(&passing.unwrap_or(taken)) else { return Ok(()) };
-        let time = self.one_time(&state);
-        let forms = state.forms(&rows, time.map(|(key, _)| key), &wide).await?;
-        let mut columns = forms.into_iter().map(Values::of).collect::<Result<Vec<_>>>()?;
-        if let Some((key, time)) = time {
-            columns[key] = Values::Same(Some(time));
+        self.group_rows(&state, &passing.unwrap_or(taken), &wide).await
+    }
+
+    async fn group_rows(&mut self, block: &BlockState, selected: &BooleanBuffer, wide: &impl ReadWide) -> Result<()> {
+        let count = selected.count_set_bits();
+        self.scan.metrics.rows_read.add(count as u64);
+        self.scan.metrics.rows_scanned_by_column.add(count as u64);
+        if let Some(span) = dense_span(selected, count) {
+            let (rows, known) = (Rows::Range(span.clone()), self.known_values(block, count));
+            // A value of the wrong type is an error only in a selected row, which the general path finds out.
+            if let Ok(columns) = values_of(block, &rows, known, wide).await {
+                self.groups.add(&columns, span.len(), Some(&selected.slice(span.start, span.len())));
+                return Ok(());
+            }
         }
-        self.scan.metrics.rows_read.add(rows.len() as u64);
-        self.scan.metrics.rows_scanned_by_column.add(rows.len() as u64);
-        self.groups.add(&columns, rows.len());
+        let (Some(rows), known) = (Rows::marked(selected), self.known_values(block, count)) else { return Ok(()) };
+        let columns = values_of(block, &rows, known, wide).await?;
+        self.groups.add(&columns, count, None);
         Ok(())
+    }
+
+    /// The columns that metadata gives for so many rows of a block, with their positions.
+    fn known_values(&self, block: &BlockState, rows: usize) -> Vec<(usize, Values)> {
+        let summarized = self.summarized.iter().filter(|_| rows == block.block.rows());
+        let summaries = summarized.filter_map(|at| Some((*at, Values::Summary(block.summary(*at)?))));
+        summaries.chain(self.one_time(block).map(|(key, time)| (key, Values::Same(Some(time))))).collect()
     }
 
     /// The key that is the event time, with an instant that stands for all rows of a block; `None` if their own ones are needed.

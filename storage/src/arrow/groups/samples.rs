@@ -37,7 +37,7 @@ impl<R: File> SampleScan<R> {
             let Some(columns) = self.next().await? else { break };
             let (groups, rows) = (all.get_or_insert_with(|| Groups::new(grouping, None)), columns.rows());
             let forms = columns.into_forms(self.plan.shape.projection.schema());
-            groups.add(&forms.into_iter().map(Values::of).collect::<Result<Vec<_>>>()?, rows);
+            groups.add(&forms.into_iter().map(Values::of).collect::<Result<Vec<_>>>()?, rows, None);
             if rows == 0 || groups.bytes() >= GROUP_BYTES {
                 break;
             }

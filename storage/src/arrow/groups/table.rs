@@ -1,9 +1,11 @@
 //! The groups that a scan has come upon, with their measures.
 
+use super::accumulator::{Accumulator, RowGroups};
 use super::keys::Keys;
 use super::values::{Values, typed};
 use crate::arrow::page::internal;
-use arrow_array::{Array, Int64Array, RecordBatch};
+use arrow_array::{Int64Array, RecordBatch};
+use arrow_buffer::BooleanBuffer;
 use arrow_schema::SchemaRef;
 use common::Result;
 use common::partial_aggregate::{Function, Grouping, Measure};
@@ -19,18 +21,8 @@ pub(super) struct Groups {
     measures: Vec<Accumulator>,
     /// By group.
     rows: Vec<i64>,
-}
-
-/// The state of one aggregate for all groups.
-#[derive(Debug)]
-struct Accumulator {
-    function: Function,
-    /// Among [`Grouping::columns`].
-    column: usize,
-    /// By group: what it has come to, and whether that is of any value.
-    numbers: Vec<(i64, bool)>,
-    /// Sums that were set aside because the next value would have overflowed them, with their groups.
-    carries: Vec<(u32, i64)>,
+    /// The rows of all groups.
+    pub(super) added: usize,
 }
 
 impl Groups {
@@ -39,23 +31,39 @@ impl Groups {
         let columns = grouping.columns();
         let measured = |Measure { function, column }: &Measure| {
             let column = columns.iter().position(|name| name == column).expect("a grouping reads what it measures");
-            Accumulator { function: *function, column, numbers: Vec::new(), carries: Vec::new() }
+            Accumulator::new(*function, column)
         };
         Self {
             keys: Keys::new(grouping.keys.iter().map(|key| key.grain), first),
             measures: grouping.measures.iter().map(measured).collect(),
             rows: Vec::new(),
+            added: 0,
         }
     }
 
-    /// Adds so many rows, of the [columns](Grouping::columns) of its grouping.
-    pub(super) fn add(&mut self, columns: &[Values], rows: usize) {
-        let groups = self.keys.groups(columns, rows);
-        self.rows.resize(self.keys.len(), 0);
+    /// Adds so many rows, of the [columns](Grouping::columns) of its grouping. With `selected`, only its rows count.
+    /// The others cost as much as these, so they should be few.
+    pub(super) fn add(&mut self, columns: &[Values], rows: usize, selected: Option<&BooleanBuffer>) {
+        let is_one_group = self.keys.are_constant(columns);
+        let mut ids = self.keys.groups(columns, if is_one_group { 1 } else { rows });
+        let (all, count) = (self.keys.len(), selected.map_or(rows, BooleanBuffer::count_set_bits));
+        self.added += count;
+        // The last slot takes the rows that are not selected.
+        self.rows.resize(all + 1, 0);
         let counts = self.rows.as_mut_slice();
-        groups.iter().for_each(|group| counts[*group as usize] += 1);
+        let groups = if is_one_group {
+            counts[ids[0] as usize] += count as i64;
+            RowGroups::One { group: ids[0], rows, selected }
+        } else {
+            if let Some(selected) = selected {
+                (!selected).set_indices().for_each(|row| ids[row] = all as u32);
+            }
+            ids.iter().for_each(|group| counts[*group as usize] += 1);
+            RowGroups::Each(&ids)
+        };
+        self.rows.truncate(all);
         for measure in &mut self.measures {
-            measure.add(&columns[measure.column], &groups, counts.len());
+            measure.add(&columns[measure.column], groups, all);
         }
     }
 
@@ -67,7 +75,7 @@ impl Groups {
 
     /// The number of groups, and the number of rows in them.
     pub(super) fn counts(&self) -> (usize, usize) {
-        (self.rows.iter().filter(|rows| **rows > 0).count(), self.rows.iter().sum::<i64>() as usize)
+        (self.rows.iter().filter(|rows| **rows > 0).count(), self.added)
     }
 
     /// All groups, at most `batch_rows` at a time.
@@ -93,8 +101,7 @@ impl Groups {
         let mut columns = self.keys.arrays(groups, schema)?;
         for (at, measure) in self.measures.iter().enumerate() {
             let numbers = groups.iter().zip(values).map(|(group, value)| {
-                let (number, any) = measure.numbers[*group as usize];
-                any.then_some(match measure.function {
+                measure.result(*group, 0).map(|number| match measure.function {
                     _ if at == sum => *value,
                     Function::Count | Function::Sum | Function::Rollup => 0,
                     Function::Min | Function::Max => number,
@@ -109,52 +116,10 @@ impl Groups {
     fn batch(&self, groups: &[u32], schema: &SchemaRef) -> Result<RecordBatch> {
         let mut columns = self.keys.arrays(groups, schema)?;
         for measure in &self.measures {
-            let numbers = groups.iter().map(|group| measure.numbers[*group as usize]).map(|(number, any)| any.then_some(number));
+            let numbers = groups.iter().map(|group| measure.result(*group, self.rows[*group as usize]));
             columns.push(typed(numbers.collect(), schema.field(columns.len()).data_type()));
         }
         columns.push(Arc::new(Int64Array::from_iter_values(groups.iter().map(|group| self.rows[*group as usize]))));
         RecordBatch::try_new(schema.clone(), columns).map_err(|e| internal(&e))
-    }
-}
-
-impl Accumulator {
-    /// Adds the values of rows of these groups, of which there are `all`.
-    fn add(&mut self, values: &Values, groups: &[u32], all: usize) {
-        let start = match self.function {
-            Function::Count => (0, true),
-            Function::Sum | Function::Rollup => (0, false),
-            Function::Min => (i64::MAX, false),
-            Function::Max => (i64::MIN, false),
-        };
-        self.numbers.resize(all, start);
-        let nulls = values.nulls(groups.len());
-        let numbers = match (values, self.function) {
-            (_, Function::Count) | (Values::Texts { .. }, _) => &Int64Array::new(vec![1; groups.len()].into(), nulls),
-            (Values::Same(value), _) => &Int64Array::new(vec![value.unwrap_or_default(); groups.len()].into(), nulls),
-            (Values::Numbers(numbers), _) => numbers,
-        };
-        match self.function {
-            Function::Count | Function::Sum => self.fold(numbers, groups, i64::checked_add),
-            Function::Min => self.fold(numbers, groups, |a, b| Some(a.min(b))),
-            Function::Max => self.fold(numbers, groups, |a, b| Some(a.max(b))),
-            // Groupings with a roll-up never use a hash table.
-            Function::Rollup => {}
-        }
-    }
-
-    fn fold(&mut self, numbers: &Int64Array, groups: &[u32], with: impl Fn(i64, i64) -> Option<i64>) {
-        let (so_far, carries) = (self.numbers.as_mut_slice(), &mut self.carries);
-        let mut add = |group: u32, number: i64| {
-            let before = so_far[group as usize].0;
-            let after = with(before, number).unwrap_or_else(|| {
-                carries.push((group, before));
-                number
-            });
-            so_far[group as usize] = (after, true);
-        };
-        match numbers.nulls() {
-            None => groups.iter().zip(numbers.values()).for_each(|(group, number)| add(*group, *number)),
-            Some(nulls) => nulls.valid_indices().for_each(|row| add(groups[row], numbers.value(row))),
-        }
     }
 }

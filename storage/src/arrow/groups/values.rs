@@ -1,5 +1,6 @@
 //! Columns as grouping sees them: numbers of 64 bits, or byte strings. A decimal of up to 18 digits is such a number.
 
+use crate::arrow::block::Summary;
 use crate::arrow::page::Form;
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Date32Type, Decimal128Type, Float64Type, Int64Type, TimestampMicrosecondType};
@@ -18,6 +19,8 @@ pub(super) enum Values {
     Texts { entries: BinaryArray, codes: Option<UInt32Array> },
     /// The same number in all rows, or null in all.
     Same(Option<i64>),
+    /// The statistics of all rows of a block, for a grouping without keys that does not sum this column.
+    Summary(Summary),
 }
 
 impl Values {
@@ -37,12 +40,13 @@ impl Values {
         })
     }
 
-    /// Which of so many rows have a value; `None`: all.
+    /// Which of so many rows have a value; `None`: all, or it is a summary.
     pub(super) fn nulls(&self, rows: usize) -> Option<NullBuffer> {
         match self {
             Self::Numbers(numbers) => numbers.nulls().cloned(),
             Self::Texts { entries, codes } => codes.as_ref().map_or(entries.nulls(), Array::nulls).cloned(),
             Self::Same(value) => value.is_none().then(|| NullBuffer::new_null(rows)),
+            Self::Summary(_) => None,
         }
     }
 }

@@ -37,6 +37,14 @@ pub(super) fn decimals(precision: u8, scale: u8, offsets: &[i32], data: &[u8], n
     Some(Arc::new(Decimal128Array::new(units.into(), nulls).with_data_type(arrow_type(ValueType::Decimal { precision, scale }))))
 }
 
+/// Whether `ty` is a decimal type with enough digits for all these units.
+pub(super) fn are_units_of(ty: ValueType, units: &[i64]) -> bool {
+    let ValueType::Decimal { precision, .. } = ty else { return false };
+    let Some(limit) = 10_u64.checked_pow(u32::from(precision)) else { return true };
+    // A bitwise or is vectorized, and is at most twice the largest value.
+    units.iter().fold(0_u64, |bits, value| bits | value.unsigned_abs()) < limit || units.iter().all(|value| value.unsigned_abs() < limit)
+}
+
 /// UUIDs in their canonical, lower-case text form.
 pub(super) fn uuids(offsets: &[i32], data: &[u8], nulls: Option<NullBuffer>) -> Option<ArrayRef> {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";

@@ -46,6 +46,7 @@ fn pages() -> impl Strategy<Value = (ColumnPage, Vec<Range<usize>>)> {
         let present: Vec<_> = items.iter().map(|i| i.0).collect();
         let number = |i: &(bool, i64, String)| if i.0 { i.1 } else { 0 };
         let fixed = Values::Fixed8(items.iter().map(number).collect::<Vec<_>>().into());
+        let units = Values::Decimal(items.iter().map(|i| number(i) * 400).collect::<Vec<_>>().into());
         let bools = Values::Bool(items.iter().map(|i| i.0 && i.1 > 1).collect::<Vec<_>>().into());
         let text = |i: &(bool, i64, String)| if i.0 { i.2.clone() } else { String::new() };
         let texts: Vec<_> = items.iter().map(text).collect();
@@ -58,7 +59,7 @@ fn pages() -> impl Strategy<Value = (ColumnPage, Vec<Range<usize>>)> {
         const LONG: &str = "longer than what is copied at once";
         let (short, first, last) = (dict(["x", "", "éé", "z"]), dict([LONG, "", "éé", "z"]), dict(["x", "éé", "", LONG]));
         let len = items.len();
-        let values = prop::sample::select(vec![fixed, bools, var, short, first, last]);
+        let values = prop::sample::select(vec![fixed, units, bools, var, short, first, last]);
         let range = (0..=len, 0..=len).prop_map(|(a, b)| a.min(b)..a.max(b));
         (values, prop::collection::vec(range, 1..5)).prop_map(move |(values, rows)| (page(values, present.clone()), rows))
     })
@@ -68,7 +69,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(crate::tests::cases(64, 256)))]
     #[test]
     fn whole_pages_become_what_their_cells_become((page, ranges) in pages()) {
-        for ty in ValueType::ALL {
+        for ty in ValueType::ALL.into_iter().chain([ValueType::Decimal { precision: 3, scale: 1 }]) {
             let expected = one_by_one(&page, ty, &ranges);
             let own = Column::keep(&page, ty);
             for column in [&Column::of_page(&page, ty), own.as_ref().or(Column::kept(&page, ty)).unwrap()] {

@@ -1,14 +1,21 @@
 //! Size-tiered: merge SSTables of about one size.
 //!
-//! A sorted load flushes large SSTables with disjoint keys. Merging them saves no read, so it waits until the slice has many SSTables.
+//! A sorted load makes large SSTables with disjoint keys. They form one sorted run, so merging them saves no read. They are left as they
+//! are while the other SSTables of the slice are small, and leave level 0 so that they do not count towards the write stall.
 
-use super::{Choice, MAX_INPUTS, Trigger, into_one, keys_meet};
+use super::{Choice, MAX_INPUTS, Trigger, into_one, names};
 use crate::format::SstableRef;
+use std::collections::HashSet;
 
-/// The size from which disjoint SSTables are left unmerged.
-const MIN_UNMERGED_BYTES: u64 = 8 << 20;
-/// The number of SSTables in a slice at which they are merged anyway. It is below the count at which writes are slowed.
-const MAX_UNMERGED_FILES: usize = 16;
+/// The size from which an SSTable can belong to the sorted run.
+const MIN_RUN_FILE_BYTES: u64 = 4 << 20;
+/// A longer run is shortened by merging this many neighbours, because each read checks the bounds of every SSTable.
+const MAX_RUN_FILES: usize = 512;
+const JOINED_FILES: usize = 16;
+/// The run is merged with the other SSTables once it has no more than this many times their bytes. That bounds space amplification.
+const MIN_RUN_RATIO: u64 = 2;
+/// The number of a run's SSTables that leave level 0 together, with one manifest.
+const MOVED_FILES: usize = 8;
 
 /// Settings of the strategy.
 #[derive(Clone, Copy, Debug)]
@@ -34,10 +41,28 @@ impl SizeTiered {
     pub(crate) fn choose(&self, files: &[&SstableRef]) -> Choice {
         let mut sorted = files.to_vec();
         sorted.sort_by_key(|f| (f.size, f.name));
-        match self.pick(&sorted) {
-            Some(tier) => Choice::Merge(into_one(tier, Trigger::Size)),
-            None => Choice::Nothing,
+        let run = self.sorted_run(files);
+        let in_run: HashSet<_> = run.iter().map(|file| file.name).collect();
+        sorted.retain(|file| !in_run.contains(&file.name));
+        let smallest_neighbours = || run.windows(JOINED_FILES).min_by_key(|files| files.iter().map(|file| file.size).sum::<u64>());
+        if let Some(tier) = self.pick(&sorted).or_else(|| (run.len() > MAX_RUN_FILES).then(smallest_neighbours).flatten()) {
+            return Choice::Merge(into_one(tier, Trigger::Size));
         }
+        let waiting: Vec<&SstableRef> = run.into_iter().filter(|file| file.level == 0).collect();
+        if waiting.len() >= MOVED_FILES { Choice::Move(names(&waiting), 1) } else { Choice::Nothing }
+    }
+
+    /// The large SSTables with disjoint keys that are left unmerged, in key order.
+    fn sorted_run<'e>(&self, files: &[&'e SstableRef]) -> Vec<&'e SstableRef> {
+        let large = files.iter().copied().filter(|file| file.size >= MIN_RUN_FILE_BYTES && file.deletes == 0);
+        let mut spans: Vec<_> = large.filter_map(|file| Some((file.keys.as_ref()?, file))).collect();
+        // Taking the span that ends first gives the longest run.
+        spans.sort_by(|((_, a), _), ((_, b), _)| a.cmp(b));
+        spans.dedup_by(|((first, _), _), ((_, last_kept), _)| *first <= *last_kept);
+        let run_bytes: u64 = spans.iter().map(|(_, file)| file.size).sum();
+        let other_bytes = files.iter().map(|file| file.size).sum::<u64>() - run_bytes;
+        let is_kept = spans.len() >= self.min_files && run_bytes / MIN_RUN_RATIO > other_bytes;
+        if is_kept { spans.into_iter().map(|(_, file)| file).collect() } else { Vec::new() }
     }
 
     /// The cheapest tier of `sorted`, smallest first.
@@ -45,19 +70,12 @@ impl SizeTiered {
         let tier = |from: usize| {
             let most = sorted[from].size.max(self.small_bytes).saturating_mul(self.ratio);
             let length = sorted[from..].iter().take(MAX_INPUTS).take_while(|f| f.size <= most).count();
-            let tier = &sorted[from..from + length];
-            (length >= self.min_files && (sorted.len() >= MAX_UNMERGED_FILES || !is_large_run(tier))).then_some(tier)
+            (length >= self.min_files).then_some(&sorted[from..from + length])
         };
         let found = (0..sorted.len()).find_map(tier);
         let crowded = (sorted.len() > self.max_files).then(|| &sorted[..self.min_files]);
         found.or(crowded)
     }
-}
-
-/// Whether the SSTables are large, have cells, and share no key.
-fn is_large_run(files: &[&SstableRef]) -> bool {
-    let is_apart = |at: usize, file: &SstableRef| files[..at].iter().all(|other| !keys_meet(file, other));
-    files.iter().enumerate().all(|(at, file)| file.size >= MIN_UNMERGED_BYTES && file.keys.is_some() && is_apart(at, file))
 }
 
 #[cfg(test)]
@@ -82,15 +100,28 @@ mod tests {
         assert!(choose(&[M, 64 * M, M, 64 * M, M, 64 * M]).is_empty());
     }
 
+    /// `count` SSTables numbered from `first`. Each also has the keys of the next `width` ones.
+    fn run(first: u64, count: u64, size: u64, width: u64) -> Vec<SstableRef> {
+        (0..count).map(|n| spanning(file(first + n, size), (&format!("{n:03}"), &format!("{:03}z", n + width)))).collect()
+    }
+
     #[test]
-    fn large_disjoint_sstables_are_merged_only_once_they_are_many() {
-        let merged = |count: u64, size: u64, width: u64| {
-            let one = |n: u64| spanning(file(n, size), (&format!("{n:02}"), &format!("{:02}z", n + width)));
-            let files: Vec<_> = (0..count).map(one).collect();
-            numbers(&SizeTiered::default().choose(&files.iter().collect::<Vec<_>>())).len()
-        };
-        assert_eq!([merged(15, 30 * M, 0), merged(16, 30 * M, 0), merged(4, 30 * M, 1), merged(4, M, 0)], [0, 16, 4, 4]);
-        assert!(MAX_UNMERGED_FILES < crate::CompactionConfig::default().level0_slow);
+    fn a_sorted_run_of_large_sstables_is_merged_only_if_it_is_long_or_overwritten() {
+        let merged = |files: &[Vec<SstableRef>]| numbers(&SizeTiered::default().choose(&files.iter().flatten().collect::<Vec<_>>())).len();
+        assert_eq!([merged(&[run(0, 512, 7 * M, 0)]), merged(&[run(0, 513, 7 * M, 0)])], [0, JOINED_FILES]);
+        assert_eq!([merged(&[run(0, 4, 30 * M, 1)]), merged(&[run(0, 4, M, 0)])], [4, 4], "overlapping or small");
+        assert_eq!(merged(&[run(0, 40, 7 * M, 0), run(100, 4, M, 40)]), 4, "later flushes are merged among themselves");
+        assert_eq!(merged(&[run(0, 6, 7 * M, 0), run(100, 3, 7 * M, 0)]), 9, "half of the run is overwritten");
+    }
+
+    #[test]
+    fn a_sorted_run_leaves_level_0_before_writes_are_slowed() {
+        let choose = |files: &[SstableRef]| SizeTiered::default().choose(&files.iter().collect::<Vec<_>>());
+        let mut files = run(0, MOVED_FILES as u64, 7 * M, 0);
+        assert_eq!(choose(&files), Choice::Move(files.iter().map(|file| file.name).collect(), 1));
+        files[0].level = 1;
+        assert_eq!(choose(&files), Choice::Nothing);
+        assert!(2 * MOVED_FILES <= crate::CompactionConfig::default().level0_slow);
     }
 
     #[test]

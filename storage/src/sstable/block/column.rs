@@ -1,18 +1,19 @@
 //! A column page.
 //!
 //! ```text
-//! kind u8: 0 fixed 8, 1 bool, 2 bytes
+//! kind u8: 0 fixed 8, 1 bool, 2 bytes, 3 decimal units
 //! presence
 //! number of exceptions varint; if there are any: rows, timestamps, seqs, as integers
 //! values of the rows present: integers, booleans or byte strings
 //! ```
 
 use super::super::encode::{
-    ByteColumn, decode_bools, decode_bytes, decode_ints, decode_presence, encode_bools, encode_bytes, encode_ints, encode_presence, spread,
-    spread_offsets,
+    ByteColumn, Symbols, decode_bools, decode_byte_range, decode_bytes, decode_int_range, decode_ints, decode_presence, encode_bools,
+    encode_bytes, encode_ints, encode_ints_as, encode_presence, spread, spread_offsets,
 };
 use super::super::page::RawPage;
 use crate::codec::{Damaged, Input, Result, put_u64};
+use crate::format::SstableVersion;
 use arrow_buffer::{BooleanBuffer, BooleanBufferBuilder, NullBuffer, OffsetBuffer, ScalarBuffer};
 use bytes::Bytes;
 use common::ids::Seq;
@@ -23,6 +24,7 @@ use std::sync::{Arc, OnceLock};
 const FIXED8: u8 = 0;
 const BOOL: u8 = 1;
 const VAR: u8 = 2;
+const DECIMAL: u8 = 3;
 
 /// A decoded column, aligned to the rows of its block: an absent value is 0, false or empty.
 #[derive(Clone, Debug)]
@@ -55,12 +57,26 @@ impl Memo {
 pub(crate) enum Values {
     /// Of exactly 8 bytes, read as big-endian integers.
     Fixed8(ScalarBuffer<i64>),
+    /// Of 16 bytes that are the cell of a decimal whose units fit 64 bits. The column may be of any type.
+    Decimal(ScalarBuffer<i64>),
     /// Of one byte, 0 or 1.
     Bool(BooleanBuffer),
     /// Of any bytes.
     Var { offsets: OffsetBuffer<i32>, data: Bytes },
     /// Row *i* has the entry `codes[i]`; an absent value has code 0.
     Dict { codes: ScalarBuffer<u32>, offsets: OffsetBuffer<i32>, data: Bytes },
+}
+
+impl Values {
+    /// The cell that one of [`Self::Decimal`] stands for.
+    pub(crate) fn decimal_cell(units: i64) -> [u8; 16] {
+        (i128::from(units) ^ i128::MIN).to_be_bytes()
+    }
+
+    /// The inverse of [`Self::decimal_cell`]; `None` for any other bytes.
+    pub(in crate::sstable) fn decimal_units(cell: &[u8]) -> Option<i64> {
+        i64::try_from(i128::from_be_bytes(cell.try_into().ok()?) ^ i128::MIN).ok()
+    }
 }
 
 /// The cells of a page whose timestamp or seq is not their row's.
@@ -86,6 +102,42 @@ impl ColumnPage {
         let at = e.rows.binary_search(&(row as u32)).ok()?;
         Some((e.timestamps[at], e.seqs[at]))
     }
+
+    /// Bytes in memory, about.
+    pub(in crate::sstable) fn weight(&self) -> u64 {
+        let values = match &self.values {
+            Values::Fixed8(values) | Values::Decimal(values) => 8 * values.len(),
+            Values::Bool(values) => values.len() / 8,
+            Values::Var { offsets, data } => 4 * offsets.len() + data.len(),
+            Values::Dict { codes, offsets, data } => 4 * (codes.len() + offsets.len()) + data.len(),
+        };
+        (values + 20 * self.exceptions.rows.len() + 256) as u64
+    }
+
+    /// Copies bytes that it shares with its block, so that it does not keep the block in memory.
+    pub(super) fn detach(&mut self) {
+        if let Values::Var { data, .. } | Values::Dict { data, .. } = &mut self.values
+            && !data.is_unique()
+        {
+            *data = Bytes::copy_from_slice(data);
+        }
+    }
+}
+
+/// The encodings that a writer may use for a page.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::sstable) struct PageCoding<'a> {
+    pub(in crate::sstable) version: SstableVersion,
+    /// Those of its column, if it may use FSST.
+    pub(in crate::sstable) symbols: Option<&'a Symbols>,
+}
+
+/// The facts about an encoded page that its block's header records.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::sstable) struct PageFacts {
+    pub(in crate::sstable) exceptions: bool,
+    /// The bytes of its FSST strings when they are decoded.
+    pub(in crate::sstable) expanded: usize,
 }
 
 /// The newest cells of a column that fit its physical kind, of rows that rise.
@@ -160,13 +212,26 @@ impl CellValues {
         }
     }
 
-    fn encode(&self, entries: Range<usize>, out: &mut Vec<u8>) {
+    /// Appends the values. Returns the kind of their page, and [`PageFacts::expanded`].
+    fn encode(&self, entries: Range<usize>, coding: PageCoding<'_>, out: &mut Vec<u8>) -> (u8, usize) {
         match self {
-            Self::Fixed8(list) => encode_ints(&list[entries], out),
-            Self::Bool(list) => encode_bools(&BooleanBuffer::from(&list[entries]), out),
+            Self::Fixed8(list) => {
+                encode_ints_as(coding.version, &list[entries], out);
+                (FIXED8, 0)
+            }
+            Self::Bool(list) => {
+                encode_bools(&BooleanBuffer::from(&list[entries]), out);
+                (BOOL, 0)
+            }
             Self::Var(..) => {
+                if coding.version >= SstableVersion::V5
+                    && let Some(units) = entries.clone().map(|i| Values::decimal_units(self.var(i))).collect::<Option<Vec<i64>>>()
+                {
+                    encode_ints_as(coding.version, &units, out);
+                    return (DECIMAL, 0);
+                }
                 let values: Vec<&[u8]> = entries.map(|i| self.var(i)).collect();
-                encode_bytes(&values, out);
+                (VAR, encode_bytes(&values, coding.symbols, out))
             }
         }
     }
@@ -198,13 +263,17 @@ impl ColumnCells {
         Some((self.exceptions.timestamps[at], self.exceptions.seqs[at]))
     }
 
-    /// Appends the page of these rows; whether there are exceptions.
-    pub(in crate::sstable) fn encode(&self, rows: &Range<usize>, entries: Range<usize>, out: &mut Vec<u8>) -> bool {
-        out.push(match self.values {
-            CellValues::Fixed8(_) => FIXED8,
-            CellValues::Bool(_) => BOOL,
-            CellValues::Var(..) => VAR,
-        });
+    /// Appends the page of these rows.
+    pub(in crate::sstable) fn encode(
+        &self,
+        rows: &Range<usize>,
+        entries: Range<usize>,
+        coding: PageCoding<'_>,
+        out: &mut Vec<u8>,
+    ) -> PageFacts {
+        // The kind is known once the values are encoded.
+        let kind_at = out.len();
+        out.push(0);
         if entries.len() == rows.len() {
             encode_presence(&BooleanBuffer::new_set(rows.len()), out);
         } else {
@@ -214,8 +283,9 @@ impl ColumnCells {
             encode_presence(&present.finish(), out);
         }
         let exceptions = self.encode_exceptions(rows, out);
-        self.values.encode(entries, out);
-        exceptions
+        let (kind, expanded) = self.values.encode(entries, coding, out);
+        out[kind_at] = kind;
+        PageFacts { exceptions, expanded }
     }
 
     fn encode_exceptions(&self, rows: &Range<usize>, out: &mut Vec<u8>) -> bool {
@@ -235,22 +305,59 @@ impl ColumnCells {
     }
 }
 
+impl Exceptions {
+    /// Those of a range of rows, counted from its start.
+    fn of_range(&self, range: &Range<usize>) -> Self {
+        let at = |row: usize| self.rows.partition_point(|r| (*r as usize) < row);
+        let inside = at(range.start)..at(range.end);
+        Self {
+            rows: self.rows[inside.clone()].iter().map(|row| row - range.start as u32).collect(),
+            timestamps: self.timestamps[inside.clone()].to_vec(),
+            seqs: self.seqs[inside].to_vec(),
+        }
+    }
+}
+
 /// Decodes the page of a column of so many rows, all of the seq `given` if that is some.
 pub(in crate::sstable) fn decode(raw: &RawPage, rows: usize, given: Option<Seq>) -> Result<ColumnPage> {
     let data = raw.open()?;
     let mut input = Input::new(&data, 0, data.len());
+    let (kind, present, exceptions) = decode_start(&mut input, rows, given)?;
+    let count = present.as_ref().map_or(rows, |p| rows - p.null_count());
+    let values = decode_values(kind, &mut input, (count, None), present.as_ref())?;
+    Ok(ColumnPage { present, values, exceptions, memo: Memo::default() })
+}
+
+/// [`decode`] of a range of the rows, into memory of their own. `None` if none of them has a cell.
+pub(super) fn decode_range(raw: &RawPage, rows: usize, range: &Range<usize>, given: Option<Seq>) -> Result<Option<ColumnPage>> {
+    raw.look(|data| {
+        let mut input = Input::new(data, 0, data.len());
+        let (kind, all, exceptions) = decode_start(&mut input, rows, given)?;
+        // Only present rows have a stored value.
+        let before = |row: usize| all.as_ref().map_or(row, |all| all.inner().slice(0, row).count_set_bits());
+        let stored = before(range.start)..before(range.end);
+        if stored.is_empty() {
+            return Ok(None);
+        }
+        let present = all.as_ref().filter(|_| stored.len() < range.len()).map(|all| NullBuffer::new(copy_bits(all.inner(), range)));
+        let values = decode_values(kind, &mut input, (before(rows), Some(&stored)), present.as_ref())?;
+        Ok(Some(ColumnPage { present, values, exceptions: exceptions.of_range(range), memo: Memo::default() }))
+    })
+}
+
+fn copy_bits(bits: &BooleanBuffer, range: &Range<usize>) -> BooleanBuffer {
+    BooleanBuffer::collect_bool(range.len(), |at| bits.value(range.start + at))
+}
+
+/// Reads all that precedes the values: kind, presence and exceptions.
+fn decode_start(input: &mut Input<'_>, rows: usize, given: Option<Seq>) -> Result<(u8, Option<NullBuffer>, Exceptions)> {
     let kind = input.u8()?;
-    let present = decode_presence(&mut input, rows)?;
-    let mut exceptions = decode_exceptions(&mut input, rows)?;
+    let present = decode_presence(input, rows)?;
+    let mut exceptions = decode_exceptions(input, rows)?;
     if let Some(seq) = given {
         exceptions.seqs.fill(seq.0);
     }
-    let values = decode_values(kind, &mut input, present.as_ref(), rows)?;
-    if input.is_done() {
-        Ok(ColumnPage { present, values, exceptions, memo: Memo::default() })
-    } else {
-        Err(Damaged("a page has trailing bytes after its values"))
-    }
+    Ok((kind, present, exceptions))
 }
 
 fn decode_exceptions(input: &mut Input<'_>, rows: usize) -> Result<Exceptions> {
@@ -271,30 +378,41 @@ fn decode_exceptions(input: &mut Input<'_>, rows: usize) -> Result<Exceptions> {
     Ok(Exceptions { rows: at, timestamps, seqs })
 }
 
-fn decode_values(kind: u8, input: &mut Input<'_>, present: Option<&NullBuffer>, rows: usize) -> Result<Values> {
-    let count = present.map_or(rows, |p| rows - p.null_count());
-    match kind {
-        FIXED8 => {
-            let values = decode_ints(input, count)?;
-            Ok(Values::Fixed8(match present {
+/// Reads the `count` values that end a page, or a `part` of them, and aligns them with the rows that are `present`.
+fn decode_values(
+    kind: u8,
+    input: &mut Input<'_>,
+    (count, part): (usize, Option<&Range<usize>>),
+    present: Option<&NullBuffer>,
+) -> Result<Values> {
+    let values = match kind {
+        FIXED8 | DECIMAL => {
+            let values = decode_int_range(input, count, part.unwrap_or(&(0..count)))?;
+            let values: ScalarBuffer<i64> = match present {
                 Some(present) => spread(&values, present)?.into(),
                 None => values.into(),
-            }))
+            };
+            if kind == FIXED8 { Values::Fixed8(values) } else { Values::Decimal(values) }
         }
         BOOL => {
-            let values = decode_bools(input, count)?;
-            Ok(Values::Bool(match present {
+            let all = decode_bools(input, count)?;
+            let values = part.map(|part| copy_bits(&all, part)).unwrap_or(all);
+            Values::Bool(match present {
                 Some(present) => spread_bools(&values, present),
                 None => values,
-            }))
+            })
         }
-        VAR => decode_var(input, count, present),
-        _ => Err(Damaged("a column of an unknown kind")),
-    }
+        VAR => match part {
+            Some(part) => spread_strings(decode_byte_range(input, count, part)?, present)?,
+            None => spread_strings(decode_bytes(input, count)?, present)?,
+        },
+        _ => return Err(Damaged("a column of an unknown kind")),
+    };
+    if input.is_done() { Ok(values) } else { Err(Damaged("a page has trailing bytes after its values")) }
 }
 
-fn decode_var(input: &mut Input<'_>, count: usize, present: Option<&NullBuffer>) -> Result<Values> {
-    match decode_bytes(input, count)? {
+fn spread_strings(strings: ByteColumn, present: Option<&NullBuffer>) -> Result<Values> {
+    match strings {
         ByteColumn::Plain { offsets, data } => {
             let offsets = match present {
                 Some(present) => spread_offsets(&offsets, present)?,

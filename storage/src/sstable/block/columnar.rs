@@ -7,10 +7,12 @@ use super::super::page::{PageHead, RawPage};
 use super::column::{self, ColumnPage};
 use super::hash_index::HashIndex;
 use super::keys::{BlockKeys, Coded};
-use super::overflow::{self, Overflow};
+use super::overflow::{self, Overflow, OverflowCoding};
+use super::popularity::Popularity;
 use super::versions::{Versions, VersionsSlot};
 use crate::codec::Damaged;
 use crate::sstable::filter::KeyHash;
+use crate::sstable::index::ColumnBounds;
 use bytes::Bytes;
 use common::Result;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -27,16 +29,29 @@ pub(crate) struct ColumnarBlock {
     /// Made when a single row is first looked for; `None` if there are too many rows.
     pub(super) points: OnceLock<Option<HashIndex>>,
     pub(in crate::sstable) row_reads: RowReads,
+    pub(in crate::sstable) popularity: Popularity,
+    /// Set only in a copy that is not itself cached.
+    pub(super) page_cache: OnceLock<Arc<dyn PageCache>>,
     pub(super) versions: VersionsSlot,
     /// In the order of family and qualifier.
     pub(super) columns: Vec<ColumnSlot>,
     pub(super) overflow: Option<OverflowSlot>,
+    /// See [`Self::overflow_is_sparse`].
+    pub(super) sparse_overflow: bool,
+    /// Those of its index entry. An excerpt has none.
+    pub(super) bounds: Option<Arc<[ColumnBounds]>>,
     /// Bytes in memory once everything is decoded, wide pages apart.
     pub(super) weight: u64,
     /// The same while nothing is.
     pub(super) bare_weight: u64,
     /// Some page of it, or of a [bare](Self::bare) copy, did not decode.
     pub(super) damaged: Arc<AtomicBool>,
+}
+
+/// Keeps the decoded pages of an SSTable's [bare](ColumnarBlock::bare) blocks, each under an offset within its block.
+pub(in crate::sstable) trait PageCache: std::fmt::Debug + Send + Sync {
+    fn get(&self, offset: u64) -> Option<Arc<ColumnPage>>;
+    fn put(&self, offset: u64, page: &Arc<ColumnPage>);
 }
 
 /// How often single rows of a block were read.
@@ -85,7 +100,7 @@ pub(crate) struct ColumnInfo {
 pub(super) enum Pages {
     /// In the block itself.
     Narrow { raw: RawPage, decoded: OnceLock<Arc<ColumnPage>> },
-    /// Apart from it, each for some of its rows, in order and without gaps.
+    /// Apart from it, each for some of its rows, in order and without gaps. None in an excerpt that omits the column.
     Wide(Vec<WidePage>),
 }
 
@@ -103,6 +118,7 @@ pub(crate) struct WidePage {
 #[derive(Debug)]
 pub(super) struct OverflowSlot {
     pub(super) raw: RawPage,
+    pub(super) coding: OverflowCoding,
     pub(super) decoded: OnceLock<Overflow>,
 }
 
@@ -149,6 +165,9 @@ impl ColumnarBlock {
 
     /// The row of exactly this key. The first time it takes as long as hashing all keys: for blocks that stay in memory.
     pub(in crate::sstable) fn row_of(&self, key: &[u8], hash: KeyHash) -> Option<usize> {
+        if self.is_excerpt() {
+            return self.search(key).ok();
+        }
         let keys = self.keys.full();
         match self.points.get_or_init(|| HashIndex::of(keys)) {
             Some(points) => points.find(keys, key, hash),
@@ -165,7 +184,7 @@ impl ColumnarBlock {
         if let Some(versions) = slot.decoded.get() {
             return Ok(versions);
         }
-        let versions = slot.decode(self.rows(), self.object.given).map_err(|d| self.damaged(d))?;
+        let versions = slot.decode(self.rows(), &(0..self.rows()), self.object.given).map_err(|d| self.damaged(d))?;
         Ok(slot.decoded.get_or_init(|| versions))
     }
 
@@ -213,13 +232,54 @@ impl ColumnarBlock {
         if let Some(page) = decoded.get() {
             return Ok(Some(page));
         }
-        let page = column::decode(raw, self.rows(), self.object.given).map_err(|d| self.damaged(d))?;
-        Ok(Some(decoded.get_or_init(|| Arc::new(page))))
+        let page = self.decode_page(slot.info.place, raw)?;
+        Ok(Some(decoded.get_or_init(|| page)))
+    }
+
+    fn decode_page(&self, place: u32, raw: &RawPage) -> Result<Arc<ColumnPage>> {
+        let decode = || column::decode(raw, self.rows(), self.object.given).map_err(|d| self.damaged(d));
+        let Some(cache) = self.page_cache.get() else { return decode().map(Arc::new) };
+        // The header has several bytes for each column, so nothing else begins at this offset.
+        let offset = self.offset + 1 + self.columns.iter().take_while(|slot| slot.info.place != place).count() as u64;
+        if let Some(page) = cache.get(offset) {
+            return Ok(page);
+        }
+        let mut page = decode()?;
+        page.detach();
+        let page = Arc::new(page);
+        cache.put(offset, &page);
+        Ok(page)
+    }
+
+    /// Shares the pages that it decodes with other copies of the block. It must not be cached afterwards, as it then holds the cache.
+    pub(in crate::sstable) fn share_pages(&self, cache: Arc<dyn PageCache>) {
+        self.page_cache.get_or_init(|| cache);
     }
 
     /// Where the pages of a wide column lie; empty if the column is not wide here.
     pub(crate) fn wide(&self, place: u32) -> &[WidePage] {
         self.slot(place).map_or(&[], ColumnSlot::wide)
+    }
+
+    /// Whether it holds only some rows of a stored block. Its offset is then that of the whole block.
+    pub(crate) fn is_excerpt(&self) -> bool {
+        self.bounds.is_none()
+    }
+
+    /// The exact statistics of a declared column. `None` if the column has no cell here or was not declared, and in an excerpt.
+    pub(crate) fn value_bounds(&self, place: u32) -> Option<&ColumnBounds> {
+        let bounds = self.bounds.as_deref()?;
+        bounds.binary_search_by_key(&place, |column| column.place).ok().map(|at| &bounds[at])
+    }
+
+    /// Whether it may have overflow cells. Nothing is decoded.
+    pub(crate) fn has_overflow(&self) -> bool {
+        self.overflow.is_some()
+    }
+
+    /// Whether each overflow cell is known to be a plain value, and the only cell of its row in a dictionary column that has no page.
+    pub(crate) fn overflow_is_sparse(&self) -> bool {
+        self.sparse_overflow
     }
 
     /// Rows with overflow cells; `None` if there are none.
@@ -231,7 +291,7 @@ impl ColumnarBlock {
         if let Some(overflow) = slot.decoded.get() {
             return Ok(Some(overflow));
         }
-        let overflow = overflow::decode(&slot.raw, self.rows()).map_err(|d| self.damaged(d))?;
+        let overflow = overflow::decode(&slot.raw, slot.coding, self.rows()).map_err(|d| self.damaged(d))?;
         Ok(Some(slot.decoded.get_or_init(|| overflow)))
     }
 
@@ -259,6 +319,19 @@ impl ColumnarBlock {
         all.try_for_each(|raw| raw.head.verify(&raw.stored)).map_err(|d| self.damaged(d))
     }
 
+    /// A [bare](Self::bare) copy whose checksums are verified once for all reads. `None` if the block is damaged.
+    pub(in crate::sstable) fn verified(&self) -> Option<Self> {
+        let mut copy = self.bare();
+        let narrow = copy.columns.iter_mut().filter_map(|slot| match &mut slot.pages {
+            Pages::Narrow { raw, .. } => Some(raw),
+            Pages::Wide(_) => None,
+        });
+        let versions = [&mut copy.versions.timestamps, &mut copy.versions.seqs];
+        let overflow = copy.overflow.iter_mut().map(|slot| &mut slot.raw);
+        let is_intact = versions.into_iter().chain(narrow).chain(overflow).all(|raw| raw.verify_once().is_ok());
+        (is_intact && !self.is_damaged()).then_some(copy)
+    }
+
     /// Bytes in memory once everything is decoded.
     pub(crate) fn weight(&self) -> u64 {
         self.weight
@@ -269,7 +342,7 @@ impl ColumnarBlock {
         self.bare_weight
     }
 
-    /// The same block with nothing decoded. It shares the stored bytes.
+    /// The same block with nothing decoded. It shares the stored bytes, so it must not be an excerpt.
     pub(in crate::sstable) fn bare(&self) -> Self {
         let VersionsSlot { timestamps, seqs, .. } = &self.versions;
         Self {
@@ -277,9 +350,16 @@ impl ColumnarBlock {
             keys: self.keys.bare(),
             points: OnceLock::new(),
             row_reads: RowReads::default(),
+            popularity: Popularity::default(),
+            page_cache: OnceLock::new(),
             versions: VersionsSlot { timestamps: timestamps.clone(), seqs: seqs.clone(), decoded: OnceLock::new() },
             columns: self.columns.iter().map(ColumnSlot::bare).collect(),
-            overflow: self.overflow.as_ref().map(|slot| OverflowSlot { raw: slot.raw.clone(), decoded: OnceLock::new() }),
+            overflow: self.overflow.as_ref().map(|slot| OverflowSlot {
+                raw: slot.raw.clone(),
+                coding: slot.coding,
+                decoded: OnceLock::new(),
+            }),
+            bounds: self.bounds.clone(),
             damaged: self.damaged.clone(),
             ..*self
         }

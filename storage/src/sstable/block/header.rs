@@ -4,18 +4,22 @@
 //! length of the header u32 LE, its CRC32C u32 LE
 //! rows varint, first ordinal varint
 //! heads of the pages of keys, timestamps, seqs
-//! columns varint, each: place varint, flags u8 (1 dense, 2 with exceptions, 4 wide), then its page's head, or for a wide one
-//!     pages varint, each: rows varint, bytes from it to the block varint, head
-//! flags u8 (1 the head of the overflow follows, 2 keys lie part by part)
+//! columns varint, each: place varint, flags u8 (1 dense, 2 with exceptions, 4 wide, 8 FSST), with FSST the decoded bytes of its
+//!     strings varint, then its page's head, or for a wide one: pages varint, each: rows varint, bytes from it to the block varint, head
+//! flags u8 (1 the head of the overflow follows, 2 keys lie part by part, 4 the overflow lies field by field, 8 it is sparse)
+//! the head of the overflow · if that lies field by field, its cells varint
 //! pages: keys, timestamps, seqs, each column that is not wide, overflow
 //! ```
 
+use super::super::index::IndexEntry;
 use super::super::layout::MAX_BLOCK_ROWS;
 use super::super::page::{PageHead, RawPage};
 use super::Object;
 use super::columnar::{ColumnInfo, ColumnSlot, ColumnarBlock, OverflowSlot, Pages, RowReads, WidePage};
 use super::hash_index::MAX_BYTES_PER_ROW as POINT_BYTES;
 use super::keys::{BlockKeys, KeyCoding};
+use super::overflow::{OverflowCell, OverflowCoding};
+use super::popularity::Popularity;
 use super::versions::VersionsSlot;
 use crate::codec::{Damaged, Input, Result, put_u64};
 use bytes::Bytes;
@@ -25,9 +29,12 @@ pub(super) const HEADER_BYTES: usize = 8;
 const DENSE: u8 = 1;
 const EXCEPTIONS: u8 = 2;
 const WIDE: u8 = 4;
+const FSST: u8 = 8;
 /// Flags of the block itself.
 const OVERFLOW: u8 = 1;
 const PARTED: u8 = 2;
+const OVERFLOW_BY_FIELD: u8 = 4;
+const SPARSE_OVERFLOW: u8 = 8;
 
 /// A page of a wide column that is written already.
 #[derive(Clone, Copy, Debug)]
@@ -40,7 +47,25 @@ pub(in crate::sstable) struct WideRun {
 /// A column as a header says it.
 pub(in crate::sstable) struct HeaderColumn<'a> {
     pub(in crate::sstable) info: ColumnInfo,
+    /// The bytes of its FSST strings when they are decoded.
+    pub(in crate::sstable) expanded: usize,
     pub(in crate::sstable) pages: HeaderPages<'a>,
+}
+
+/// An overflow page as a header says it.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::sstable) struct HeaderOverflow {
+    pub(in crate::sstable) head: PageHead,
+    pub(in crate::sstable) coding: OverflowCoding,
+    pub(in crate::sstable) cells: usize,
+    /// See [`ColumnarBlock::overflow_is_sparse`].
+    pub(in crate::sstable) sparse: bool,
+}
+
+impl HeaderOverflow {
+    fn flags(self) -> u8 {
+        OVERFLOW | (u8::from(self.coding == OverflowCoding::ByField) * OVERFLOW_BY_FIELD) | (u8::from(self.sparse) * SPARSE_OVERFLOW)
+    }
 }
 
 pub(in crate::sstable) enum HeaderPages<'a> {
@@ -55,7 +80,7 @@ pub(in crate::sstable) struct Header<'a> {
     /// Keys, timestamps, seqs.
     pub(in crate::sstable) rows_pages: [PageHead; 3],
     pub(in crate::sstable) columns: Vec<HeaderColumn<'a>>,
-    pub(in crate::sstable) overflow: Option<PageHead>,
+    pub(in crate::sstable) overflow: Option<HeaderOverflow>,
 }
 
 impl Header<'_> {
@@ -66,17 +91,25 @@ impl Header<'_> {
         put_u64(&mut out, self.first_ordinal);
         self.rows_pages.iter().for_each(|head| head.put(&mut out));
         put_u64(&mut out, self.columns.len() as u64);
-        for HeaderColumn { info, pages } in &self.columns {
+        for HeaderColumn { info, expanded, pages } in &self.columns {
             put_u64(&mut out, u64::from(info.place));
             let wide = if matches!(pages, HeaderPages::Wide(_)) { WIDE } else { 0 };
-            out.push((u8::from(info.dense) * DENSE) | (u8::from(info.exceptions) * EXCEPTIONS) | wide);
+            out.push((u8::from(info.dense) * DENSE) | (u8::from(info.exceptions) * EXCEPTIONS) | wide | (u8::from(*expanded > 0) * FSST));
+            if *expanded > 0 {
+                put_u64(&mut out, *expanded as u64);
+            }
             match pages {
                 HeaderPages::Narrow(head) => head.put(&mut out),
                 HeaderPages::Wide(runs) => put_runs(runs, offset, &mut out),
             }
         }
-        out.push((u8::from(self.overflow.is_some()) * OVERFLOW) | (u8::from(self.key_coding == KeyCoding::Parted) * PARTED));
-        self.overflow.iter().for_each(|head| head.put(&mut out));
+        out.push(self.overflow.map_or(0, HeaderOverflow::flags) | (u8::from(self.key_coding == KeyCoding::Parted) * PARTED));
+        if let Some(overflow) = self.overflow {
+            overflow.head.put(&mut out);
+            if overflow.coding == OverflowCoding::ByField {
+                put_u64(&mut out, overflow.cells as u64);
+            }
+        }
         let length = (out.len() - HEADER_BYTES) as u32;
         out[..4].copy_from_slice(&length.to_le_bytes());
         let crc = checksum(&out);
@@ -99,7 +132,8 @@ fn checksum(header: &[u8]) -> u32 {
 }
 
 /// Reads a block; all but its keys is decoded when asked for.
-pub(in crate::sstable) fn parse(object: &Arc<Object>, offset: u64, bytes: &Bytes) -> Result<ColumnarBlock> {
+pub(in crate::sstable) fn parse(object: &Arc<Object>, entry: &IndexEntry, bytes: &Bytes) -> Result<ColumnarBlock> {
+    let offset = entry.offset;
     let u32_at = |at: usize| bytes.get(at..at + 4).map(|b| u32::from_le_bytes([b[0], b[1], b[2], b[3]]));
     let length = u32_at(0).ok_or(Damaged("a block is cut short"))? as usize;
     let end = HEADER_BYTES.saturating_add(length);
@@ -107,7 +141,7 @@ pub(in crate::sstable) fn parse(object: &Arc<Object>, offset: u64, bytes: &Bytes
         return Err(Damaged("the checksum of a block's header does not match"));
     }
     let mut parser = Parser { input: Input::new(bytes, HEADER_BYTES, end), bytes, page_at: end, offset, weight: bytes.len() as u64 };
-    parser.block(object)
+    parser.block(object, entry)
 }
 
 struct Parser<'a> {
@@ -120,7 +154,7 @@ struct Parser<'a> {
 }
 
 impl Parser<'_> {
-    fn block(&mut self, object: &Arc<Object>) -> Result<ColumnarBlock> {
+    fn block(&mut self, object: &Arc<Object>, entry: &IndexEntry) -> Result<ColumnarBlock> {
         let rows = self.input.u64()? as usize;
         let first_ordinal = self.input.u64()?;
         if rows > MAX_BLOCK_ROWS {
@@ -133,9 +167,10 @@ impl Parser<'_> {
             columns.push(self.column(rows)?);
         }
         let flags = self.input.u8()?;
+        let coding = if flags & OVERFLOW_BY_FIELD == 0 { OverflowCoding::ByCell } else { OverflowCoding::ByField };
         let overflow = match flags & OVERFLOW {
             0 => None,
-            _ => Some(OverflowSlot { raw: self.page()?, decoded: OnceLock::new() }),
+            _ => Some(self.overflow(coding)?),
         };
         if self.page_at != self.bytes.len() || !self.input.is_done() {
             return Err(Damaged("the pages of a block do not add up to its length"));
@@ -152,9 +187,13 @@ impl Parser<'_> {
             keys,
             points: OnceLock::new(),
             row_reads: RowReads::default(),
+            popularity: Popularity::default(),
+            page_cache: OnceLock::new(),
             versions: VersionsSlot { timestamps, seqs, decoded: OnceLock::new() },
             columns,
             overflow,
+            sparse_overflow: flags & SPARSE_OVERFLOW != 0,
+            bounds: Some(entry.values.clone()),
             weight,
             bare_weight: bare_weight as u64,
             damaged: Arc::default(),
@@ -171,10 +210,22 @@ impl Parser<'_> {
         Ok(RawPage { head, stored })
     }
 
+    fn overflow(&mut self, coding: OverflowCoding) -> Result<OverflowSlot> {
+        let raw = self.page()?;
+        if coding == OverflowCoding::ByField {
+            // Its cells may take no stored bytes at all, so the length of the page says nothing about their memory.
+            self.weight += u64::from(self.input.u32()?) * size_of::<OverflowCell>() as u64;
+        }
+        Ok(OverflowSlot { raw, coding, decoded: OnceLock::new() })
+    }
+
     fn column(&mut self, rows: usize) -> Result<ColumnSlot> {
         let place = self.input.u32()?;
         let flags = self.input.u8()?;
         let info = ColumnInfo { place, dense: flags & DENSE != 0, exceptions: flags & EXCEPTIONS != 0 };
+        if flags & FSST != 0 {
+            self.weight += u64::from(self.input.u32()?);
+        }
         if flags & WIDE != 0 {
             return Ok(ColumnSlot { info, pages: Pages::Wide(self.wide(rows)?) });
         }

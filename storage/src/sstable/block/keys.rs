@@ -61,6 +61,12 @@ impl BlockKeys {
         Ok(Self { coded: Arc::new(coded), full: OnceLock::new() })
     }
 
+    /// Sorted keys that are put together already.
+    pub(super) fn of_full(keys: Keys) -> Self {
+        let coded = Coded::Front(FrontCoded::of((0..keys.len()).map(|row| keys.get(row))));
+        Self { coded: Arc::new(coded), full: OnceLock::from(keys) }
+    }
+
     /// The same, not put together.
     pub(super) fn bare(&self) -> Self {
         Self { coded: self.coded.clone(), full: OnceLock::new() }

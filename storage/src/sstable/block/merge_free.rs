@@ -89,6 +89,7 @@ impl ColumnPage {
     pub(super) fn cell_value(&self, row: usize) -> CellValue<'_> {
         let (offsets, data, at) = match &self.values {
             Values::Fixed8(values) => return CellValue::Word(values[row].to_be_bytes()),
+            Values::Decimal(units) => return CellValue::Decimal(Values::decimal_cell(units[row])),
             Values::Bool(values) => return CellValue::Bool(values.value(row)),
             Values::Var { offsets, data } => (offsets, data, row),
             Values::Dict { codes, offsets, data } => (offsets, data, codes[row] as usize),

@@ -4,11 +4,14 @@
 //! - `keys`, `versions`, `column`, `overflow`: its row keys, timestamps and seqs, column pages, and cells that fit no page.
 //! - `search`, `hash_index`: key comparison and lookup.
 //! - `row`, `merge_free`, `row_output`: build rows from a columnar block.
+//! - `excerpt`, `popularity`: decode only some rows of a block, until it is read often enough to decode all of it.
 //! - `rowwise`: a row-major copy of a block for repeated point lookups.
+//! - `sizes`: the stored bytes of blocks by their content.
 //! - `keyed`, `items`: a keyed block, and the cells and tombstones in its entries.
 
 pub(crate) mod column;
 pub(crate) mod columnar;
+mod excerpt;
 mod hash_index;
 mod header;
 pub(in crate::sstable) mod items;
@@ -16,18 +19,21 @@ pub(in crate::sstable) mod keyed;
 mod keys;
 mod merge_free;
 pub(in crate::sstable) mod overflow;
+mod popularity;
 mod row;
 mod row_output;
 pub(in crate::sstable) mod rowwise;
 mod search;
+mod sizes;
 mod versions;
 
 use super::object::Object;
-pub(in crate::sstable) use header::{Header, HeaderColumn, HeaderPages, WideRun, parse};
+pub(in crate::sstable) use header::{Header, HeaderColumn, HeaderOverflow, HeaderPages, WideRun, parse};
 pub(in crate::sstable) use keys::KeyCoding;
 pub(in crate::sstable) use merge_free::{RowVisibility, WideOfRows, merge_free_rows};
 pub(in crate::sstable) use row::{Scratch, WidePages, read_row, wide_needed};
 pub(crate) use row_output::{PageCell, RowOutput};
+pub use sizes::StoredBytes;
 use std::sync::Arc;
 
 use columnar::ColumnarBlock;

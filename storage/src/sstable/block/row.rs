@@ -111,7 +111,7 @@ pub(in crate::sstable) fn wide_needed(
 }
 
 /// Whether the column's page must be decoded.
-fn reads(slot: &ColumnSlot, dictionary: &Dictionary, wanted: &CellSelection<'_>) -> bool {
+pub(super) fn reads(slot: &ColumnSlot, dictionary: &Dictionary, wanted: &CellSelection<'_>) -> bool {
     let regular = slot.info.dense && !slot.info.exceptions;
     wanted.asks_listed(slot.info.place, dictionary) || (wanted.others() && !regular)
 }
@@ -165,6 +165,7 @@ impl ColumnPage {
     fn value(&self, row: usize, scratch: &mut Scratch) -> Bytes {
         match &self.values {
             Values::Fixed8(values) => scratch.copy(&values[row].to_be_bytes()),
+            Values::Decimal(units) => scratch.copy(&Values::decimal_cell(units[row])),
             Values::Bool(values) => Bytes::from_static(if values.value(row) { &[1] } else { &[0] }),
             Values::Var { offsets, data } => scratch.slice(data, offsets[row] as usize, offsets[row + 1] as usize),
             Values::Dict { codes, offsets, data } => {

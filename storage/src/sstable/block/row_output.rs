@@ -15,6 +15,7 @@ const MAX_COPIED_BYTES: usize = 4 << 10;
 #[derive(Clone, Copy)]
 pub(crate) enum CellValue<'a> {
     Word([u8; 8]),
+    Decimal([u8; 16]),
     Bool(bool),
     Slice { page: &'a Bytes, value: &'a [u8] },
 }
@@ -24,6 +25,7 @@ impl AsRef<[u8]> for CellValue<'_> {
     fn as_ref(&self) -> &[u8] {
         match self {
             Self::Word(word) => word,
+            Self::Decimal(cell) => cell,
             Self::Bool(false) => &[0],
             Self::Bool(true) => &[1],
             Self::Slice { value, .. } => value,
@@ -40,7 +42,7 @@ impl CellValue<'_> {
     pub(crate) fn to_bytes(self) -> Bytes {
         match self {
             Self::Slice { page, value } => page.slice_ref(value),
-            Self::Word(_) | Self::Bool(_) => Bytes::copy_from_slice(self.as_ref()),
+            Self::Word(_) | Self::Decimal(_) | Self::Bool(_) => Bytes::copy_from_slice(self.as_ref()),
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Key search in a block: counts the rows that precede a key, or that precede the first key shared with another block.
+//! Key search in a block: finds a key, or counts the rows that precede it.
 
 use super::columnar::ColumnarBlock;
-use super::keys::{BlockKeys, Coded, Keys};
+use super::keys::{BlockKeys, Coded};
 use std::ops::Range;
 
 impl ColumnarBlock {
@@ -24,15 +24,9 @@ impl ColumnarBlock {
         self.keys.search(key)
     }
 
-    /// How many of these rows come, from the first on, before one that `other` has among `others` too, or that lies behind all of
-    /// those: nothing is known of what follows them.
-    pub(crate) fn count_apart(&self, rows: &Range<usize>, other: &Self, others: &Range<usize>) -> usize {
-        self.keys.count_apart(rows, &other.keys, others)
-    }
-
-    /// Whether some row key is in both, which are of one table.
-    pub(in crate::sstable) fn shares_a_key(&self, other: &Self) -> bool {
-        self.keys.meet(&other.keys)
+    /// False if it is cheap to prove that no row key is in both blocks, which are of one table.
+    pub(crate) fn may_share_a_key(&self, other: &Self) -> bool {
+        self.keys.may_meet(&other.keys)
     }
 }
 
@@ -56,33 +50,12 @@ impl BlockKeys {
         if row < self.len() && self.copy(row, &mut Vec::new()) == key { Ok(row) } else { Err(row) }
     }
 
-    fn count_apart(&self, rows: &Range<usize>, other: &Self, others: &Range<usize>) -> usize {
+    fn may_meet(&self, other: &Self) -> bool {
         match (&*self.coded, &*other.coded) {
-            (Coded::Front(mine), Coded::Front(theirs)) => mine.count_apart(rows, theirs, others),
-            _ => first_not_apart((self.full(), rows.clone()), (other.full(), others.clone())) - rows.start,
+            (Coded::Parted(mine), Coded::Parted(theirs)) => mine.may_meet(theirs),
+            _ => true,
         }
     }
-
-    fn meet(&self, other: &Self) -> bool {
-        if matches!((&*self.coded, &*other.coded), (Coded::Parted(mine), Coded::Parted(theirs)) if !mine.may_meet(theirs)) {
-            return false;
-        }
-        let apart = self.count_apart(&(0..self.len()), other, &(0..other.len()));
-        apart < self.len() && other.search(self.copy(apart, &mut Vec::new())).is_ok()
-    }
-}
-
-/// In turns, each side steps over what it has before the other's next key.
-fn first_not_apart((mine, mut rows): (&Keys, Range<usize>), (theirs, mut others): (&Keys, Range<usize>)) -> usize {
-    while !rows.is_empty() {
-        others.start += gallop(others.len(), |i| theirs.get(others.start + i) < mine.get(rows.start));
-        let apart = if others.is_empty() { 0 } else { gallop(rows.len(), |i| mine.get(rows.start + i) < theirs.get(others.start)) };
-        if apart == 0 {
-            break;
-        }
-        rows.start += apart;
-    }
-    rows.start
 }
 
 /// How many of the first of `len` items are inside, where nothing is inside behind what is not. Looks at the last first,
@@ -148,16 +121,13 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(crate::tests::cases(64, 256)))]
         #[test]
-        fn keys_by_parts_compare_as_full_ones([mine, theirs] in two_blocks(), mixed: bool, cuts: [usize; 2]) {
+        fn keys_by_parts_compare_as_full_ones([mine, theirs] in two_blocks(), mixed: bool) {
             let (all, keys) = coded(&mine, KeyCoding::Parted);
             let (others, other) = coded(&theirs, if mixed { KeyCoding::Front } else { KeyCoding::Parted });
             for key in all.iter().chain(&others) {
                 prop_assert_eq!(keys.search(key), all.binary_search(key));
             }
-            prop_assert_eq!(keys.meet(&other), !mine.is_disjoint(&theirs));
-            let (rows, among) = (cuts[0] % all.len()..all.len(), cuts[1] % others.len()..others.len());
-            let is_apart = |key: &&Vec<u8>| Some(*key) < others.last() && !others[among.clone()].contains(key);
-            prop_assert_eq!(keys.count_apart(&rows, &other, &among), all[rows.clone()].iter().take_while(is_apart).count());
+            prop_assert!(keys.may_meet(&other) || mine.is_disjoint(&theirs));
             prop_assert!((0..all.len()).map(|row| keys.full().get(row)).eq(&all));
         }
     }

@@ -23,10 +23,11 @@ use super::block::{Scratch, read_row};
 use super::filter::FilterPartition;
 use super::index::{IndexEntry, PARTITION_ENTRIES};
 use super::meta::Meta;
-use super::reader::{Need, PinnedReads, Reader, Step, Stop};
+use super::reader::{Need, PinnedReads, Reader, Selection, Step, Stop, WantedKeys};
 use crate::raw::{RawRow, Scan};
 use common::Result;
 use common::key::KeyRange;
+use futures::FutureExt;
 pub(crate) use index_prefetch::{Partitions, ScanStart};
 use position::{Columnar, Keyed, Position};
 use readahead::Pending;
@@ -64,6 +65,8 @@ pub(crate) struct BlockCursor<R> {
     filter: Vec<(usize, Arc<FilterPartition>)>,
     /// The block used last: the next range may begin in it.
     last: Option<(usize, Block)>,
+    /// The result of the row read that the last step has asked for.
+    selected: Option<Block>,
     /// Blocks read ahead, in the scan's order: number and block.
     ahead: VecDeque<(usize, Block)>,
     /// Wide pages read ahead, by offset.
@@ -126,6 +129,7 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
             partitions: VecDeque::new(),
             filter: Vec::new(),
             last: None,
+            selected: None,
             ahead: VecDeque::new(),
             pages: HashMap::new(),
             pages_ahead: false,
@@ -323,7 +327,22 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
         if let Need::Wide(block, needed) = need {
             return self.fetch_pages(&block, &needed).await;
         }
+        if let Need::Rows(entry) = need {
+            return self.fetch_rows(&entry).await;
+        }
         self.fetch_index(need).await
+    }
+
+    /// Reads the rows of the current range from one block.
+    async fn fetch_rows(&mut self, entry: &IndexEntry) -> Result<()> {
+        let (Some(meta), Some(range)) = (self.meta.as_deref(), self.scan.range(self.range)) else {
+            return Err(common::Error::internal("rows were asked for outside a range"));
+        };
+        let reader: &Reader = &self.reader;
+        let selection = Selection { meta, scan: &self.scan, entry, keys: WantedKeys::Range(range) };
+        let block = reader.select(selection).boxed().await?;
+        self.selected = Some(block);
+        Ok(())
     }
 
     /// Reads what lies at the SSTable's end, or a partition of its index or filter.

@@ -42,7 +42,7 @@ impl Columnar {
     /// With the pages that the range before has read of the same block: ranges may be single rows that lie side by side.
     pub(super) fn new(number: usize, block: Arc<ColumnarBlock>, range: &KeyRange, reverse: bool, before: Option<Position>) -> Self {
         let wide = match before {
-            Some(Position::Columnar(before)) if before.number == number => before.wide,
+            Some(Position::Columnar(before)) if Arc::ptr_eq(&before.block, &block) => before.wide,
             _ => WidePages::new(&block),
         };
         let from = if range.start.is_empty() { 0 } else { block.row_at_or_above(&range.start) };

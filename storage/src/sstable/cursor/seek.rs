@@ -8,7 +8,7 @@ use crate::sstable::cache_admission::CacheMode;
 use crate::sstable::filter::KeyHash;
 use crate::sstable::index::{BlockKind, Bounds, ColumnSpan, IndexEntry, PARTITION_ENTRIES};
 use crate::sstable::meta::Meta;
-use crate::sstable::reader::{Need, Reader, Step, Stop};
+use crate::sstable::reader::{Need, Reader, Selection, Step, Stop};
 use common::key::KeyRange;
 use common::row::Columns;
 use std::ops::Deref;
@@ -212,7 +212,11 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
         Ok(StepOutcome::On)
     }
 
+    /// A block, or an excerpt of it that has the rows of the current range.
     pub(super) fn block(&mut self, number: usize) -> Step<Block> {
+        if let Some(block) = self.selected.take() {
+            return Ok(block);
+        }
         if let Some((last, block)) = &self.last
             && *last == number
         {
@@ -231,6 +235,9 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
                 if self.pending.iter().any(|pending| pending.reads(number)) {
                     return Err(Stop::Need(Need::Block(number, Box::new(entry.clone()))));
                 }
+                if let Some(selection) = self.selection(&meta, number, &entry) {
+                    return self.reader.select_now(selection).ok_or_else(|| Stop::Need(Need::Rows(Box::new(entry.clone()))));
+                }
                 let keep = || self.prefetch.as_ref().map_or(CacheMode::Decoded, |prefetch| prefetch.room.take(entry.length));
                 self.reader.block_kept(&entry, keep).ok_or_else(|| Stop::Need(Need::Block(number, Box::new(entry.clone()))))?
             }
@@ -240,6 +247,13 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
         }
         self.last = Some((number, block.clone()));
         Ok(block)
+    }
+
+    /// The row read of a block, if the current range is one.
+    fn selection<'a>(&'a self, meta: &'a Meta, number: usize, entry: &'a EntryRef) -> Option<Selection<'a>> {
+        let next_partition = meta.top(self.section).get(number / PARTITION_ENTRIES + 1);
+        let next = entry.next_key().or(next_partition.map(|partition| &partition.first_key[..]));
+        Selection::of_range((meta, &*self.scan, self.current_range()?), entry, next)
     }
 }
 

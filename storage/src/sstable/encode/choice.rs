@@ -67,6 +67,24 @@ impl Shape {
     }
 }
 
+/// The greatest common divisor of the values' distances from `least`, if it is above 1. Times in whole seconds have one, for example.
+pub(super) fn common_factor(values: &[i64], least: i64) -> Option<u64> {
+    let mut factor = 0_u64;
+    for &value in values {
+        let mut rest = span(least, value);
+        // Euclid's algorithm. It takes one division once the factor is found.
+        while factor != 0 && !rest.is_multiple_of(factor) {
+            (rest, factor) = (factor, rest % factor);
+        }
+        match factor {
+            0 => factor = rest,
+            1 => return None,
+            _ => {}
+        }
+    }
+    (factor > 1).then_some(factor)
+}
+
 /// Bits of a code for one of `distinct` values.
 pub(super) fn code_width(distinct: usize) -> u32 {
     width_of(distinct.saturating_sub(1) as u64)

@@ -3,15 +3,18 @@
 //! one exponent a page, no second factor.
 //!
 //! ```text
-//! exponent u8 · the scaled integers, an encoding but decimals
-//! number of exceptions varint · their positions · their bits, both an encoding but decimals
+//! exponent u8 · the scaled integers, a whole encoding
+//! number of exceptions varint · their positions · their bits, both whole encodings
 //! ```
 //!
 //! An integer *n* stands for the float nearest to *n* / 10^exponent, as division gives it.
 
 use super::choice::Shape;
-use super::integers::{decode_whole, encode_whole, take_distinct, whole_bytes};
+use super::integers::{encode_whole, take_whole, whole_bytes};
+use super::take_distinct;
 use crate::codec::{Damaged, Input, Result, put_u64};
+use crate::format::SstableVersion;
+use std::ops::Range;
 
 /// Narrower integers are no floats of use.
 pub(super) const MIN_BITS: u32 = 20;
@@ -76,32 +79,29 @@ impl Decimals {
         whole_bytes(&Shape::of(&self.scaled)) + 11 * self.bits.len()
     }
 
-    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+    pub(super) fn encode(&self, version: SstableVersion, out: &mut Vec<u8>) {
         out.push(self.exponent);
-        encode_whole(&self.scaled, &Shape::of(&self.scaled), out);
+        encode_whole(version, &self.scaled, &Shape::of(&self.scaled), out);
         put_u64(out, self.bits.len() as u64);
-        encode_whole(&self.positions, &Shape::of(&self.positions), out);
-        encode_whole(&self.bits, &Shape::of(&self.bits), out);
+        encode_whole(version, &self.positions, &Shape::of(&self.positions), out);
+        encode_whole(version, &self.bits, &Shape::of(&self.bits), out);
     }
 }
 
-/// Reads the bits of `count` floats.
-pub(super) fn decode(input: &mut Input<'_>, count: usize) -> Result<Vec<i64>> {
+/// Reads the bits of a range of `count` floats.
+pub(super) fn decode(input: &mut Input<'_>, count: usize, range: &Range<usize>) -> Result<Vec<i64>> {
     let &power = POWERS.get(usize::from(input.u8()?)).ok_or(Damaged("an exponent above 15"))?;
-    let mut out = take_whole(input, count)?;
+    let mut out = take_whole(input, count, range)?;
     for slot in &mut out {
         *slot = unscale(*slot, power);
     }
     let exceptions = take_distinct(input, count)?;
-    let positions = take_whole(input, exceptions)?;
-    for (at, bits) in positions.into_iter().zip(take_whole(input, exceptions)?) {
-        let slot = usize::try_from(at).ok().and_then(|at| out.get_mut(at)).ok_or(Damaged("an exception is past the last value"))?;
-        *slot = bits;
+    let positions = take_whole(input, exceptions, &(0..exceptions))?;
+    for (at, bits) in positions.into_iter().zip(take_whole(input, exceptions, &(0..exceptions))?) {
+        let at = usize::try_from(at).ok().filter(|at| *at < count).ok_or(Damaged("an exception is past the last value"))?;
+        if range.contains(&at) {
+            out[at - range.start] = bits;
+        }
     }
     Ok(out)
-}
-
-fn take_whole(input: &mut Input<'_>, count: usize) -> Result<Vec<i64>> {
-    let tag = input.u8()?;
-    decode_whole(tag, input, count)
 }

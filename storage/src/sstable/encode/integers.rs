@@ -9,21 +9,28 @@
 //! | 4 runs | number varint · values · lengths |
 //! | 5 dictionary | number varint · values · width u8 · codes, packed |
 //! | 6 decimals | see [`super::decimals`] |
+//! | 7 patched | see [`super::patched`] |
+//! | 8 scaled | least value svarint · factor varint · each value above the least, divided by the factor |
 //!
-//! Tags 0 to 3 are *flat*; the parts of 4 and 5 are flat, so that damage cannot nest them without end.
+//! Tags 0 to 3 are *flat*, and all but 6 and 8 are *whole*. The parts of 4, 5 and 7 are flat and those of 6 and 8 are whole, so that damage
+//! cannot nest them without end. Tags 7 and 8 need SSTable version 5.
+//!
+//! Every decoder takes a range of the values, which lies within their count. It consumes the entire encoding.
 
-use super::choice::{Distinct, Shape, code_width, distinct, span};
-use super::pack::{check_width, pack, packed_len, unpack, width_of};
-use super::{check_count, decimals};
+use super::choice::{Distinct, Shape, code_width, common_factor, distinct, span};
+use super::flat::{decode_flat, encode_flat, take_flat, take_packed};
+use super::pack::pack;
+use super::patched::{self, Patched};
+use super::{check_count, decimals, take_distinct};
 use crate::codec::{Damaged, Input, Result, put_i64, put_u64};
+use crate::format::SstableVersion;
+use std::ops::Range;
 
-const PLAIN: u8 = 0;
-const CONSTANT: u8 = 1;
-const PACKED: u8 = 2;
-const STEPS: u8 = 3;
 const RUNS: u8 = 4;
 const DICTIONARY: u8 = 5;
 const DECIMALS: u8 = 6;
+const PATCHED: u8 = 7;
+const SCALED: u8 = 8;
 
 /// Dictionaries with fewer values are indexed by a single byte.
 const SMALL_DICTIONARY_SIZE: usize = 1 << u8::BITS;
@@ -34,23 +41,47 @@ const SHORT_RUN: usize = 8;
 /// Up to this width nothing but runs is worth a try.
 const NARROW_BITS: u32 = 4;
 
-/// Appends `values` in the encoding that is smallest by estimate.
+/// Smaller encodings are not worth a second pass over their values.
+const MIN_REFINED_BYTES: usize = 64;
+
+/// Appends `values` in the encoding that is smallest by estimate, of those that every version has.
 pub(in crate::sstable) fn encode_ints(values: &[i64], out: &mut Vec<u8>) {
+    encode_ints_as(SstableVersion::V4, values, out);
+}
+
+/// Appends `values` in the encoding of `version` that is smallest by estimate.
+pub(in crate::sstable) fn encode_ints_as(version: SstableVersion, values: &[i64], out: &mut Vec<u8>) {
     let shape = Shape::of(values);
     if shape.width() > decimals::MIN_BITS
         && let Some(found) = decimals::find(values)
         && found.bytes() < whole_bytes(&shape)
     {
         out.push(DECIMALS);
-        return found.encode(out);
+        return found.encode(version, out);
     }
-    encode_whole(values, &shape, out);
+    if is_worth_refining(version, &shape)
+        && let Some(factor) = common_factor(values, shape.min)
+    {
+        out.push(SCALED);
+        put_i64(out, shape.min);
+        put_u64(out, factor);
+        let scaled: Vec<i64> = values.iter().map(|&value| (span(shape.min, value) / factor) as i64).collect();
+        return encode_whole(version, &scaled, &Shape::of(&scaled), out);
+    }
+    encode_whole(version, values, &shape, out);
 }
 
-/// Any encoding but decimals.
-pub(super) fn encode_whole(values: &[i64], shape: &Shape, out: &mut Vec<u8>) {
-    let flat = flat_bytes(shape);
-    let best = flat.min(shape.runs_bytes());
+/// Whether to try the encodings that version 5 adds.
+fn is_worth_refining(version: SstableVersion, shape: &Shape) -> bool {
+    version >= SstableVersion::V5 && shape.width() > NARROW_BITS && whole_bytes(shape) >= MIN_REFINED_BYTES
+}
+
+/// Any encoding but decimals and scaled.
+pub(super) fn encode_whole(version: SstableVersion, values: &[i64], shape: &Shape, out: &mut Vec<u8>) {
+    let (flat, simple) = (flat_bytes(shape), whole_bytes(shape));
+    // Patching takes a second pass to decode, so it must save an eighth.
+    let patched = is_worth_refining(version, shape).then(|| Patched::plan(values, shape)).filter(|plan| plan.bytes * 8 <= simple * 7);
+    let best = patched.map_or(simple, |plan| plan.bytes);
     if shape.width() > NARROW_BITS
         && best > shape.dictionary_bytes(2)
         && let Some(found) = distinct(values)
@@ -58,7 +89,14 @@ pub(super) fn encode_whole(values: &[i64], shape: &Shape, out: &mut Vec<u8>) {
     {
         return encode_dictionary(&found, out);
     }
-    if best < flat { encode_runs(values, shape, out) } else { encode_flat(values, shape, out) }
+    match patched {
+        Some(plan) => {
+            out.push(PATCHED);
+            plan.encode(values, out);
+        }
+        None if simple < flat => encode_runs(values, shape, out),
+        None => encode_flat(values, shape, out),
+    }
 }
 
 /// What [`encode_whole`] writes at most, about.
@@ -68,37 +106,6 @@ pub(super) fn whole_bytes(shape: &Shape) -> usize {
 
 fn flat_bytes(shape: &Shape) -> usize {
     shape.packed_bytes().min(shape.steps_bytes())
-}
-
-fn encode_flat(values: &[i64], shape: &Shape, out: &mut Vec<u8>) {
-    match values {
-        [] => out.push(PLAIN),
-        [first, ..] if shape.min == shape.max => {
-            out.push(CONSTANT);
-            put_i64(out, *first);
-        }
-        [first, ..] if shape.steps_bytes() < shape.packed_bytes() => encode_steps(*first, values, shape, out),
-        _ if shape.width() == u64::BITS => {
-            out.push(PLAIN);
-            values.iter().for_each(|v| out.extend_from_slice(&v.to_le_bytes()));
-        }
-        _ => {
-            out.push(PACKED);
-            put_i64(out, shape.min);
-            out.push(shape.width() as u8);
-            pack(values.iter().map(|&v| span(shape.min, v)), shape.width(), out);
-        }
-    }
-}
-
-fn encode_steps(first: i64, values: &[i64], shape: &Shape, out: &mut Vec<u8>) {
-    let width = width_of(span(shape.min_step, shape.max_step));
-    out.push(STEPS);
-    put_i64(out, first);
-    put_i64(out, shape.min_step);
-    out.push(width as u8);
-    let above = values.windows(2).map(|pair| span(shape.min_step, pair[1].wrapping_sub(pair[0])));
-    pack(above, width, out);
 }
 
 fn encode_runs(values: &[i64], shape: &Shape, out: &mut Vec<u8>) {
@@ -132,86 +139,80 @@ pub(super) fn encode_codes(codes: &[u32], distinct: usize, out: &mut Vec<u8>) {
 /// # Errors
 /// `Damaged` if the bytes end early or are no encoding, and for more than [`super::MAX_VALUES`].
 pub(in crate::sstable) fn decode_ints(input: &mut Input<'_>, count: usize) -> Result<Vec<i64>> {
+    decode_int_range(input, count, &(0..count))
+}
+
+/// Reads a range of `count` integers. Damage outside the range may go unnoticed.
+///
+/// # Errors
+/// As [`decode_ints`].
+pub(in crate::sstable) fn decode_int_range(input: &mut Input<'_>, count: usize, range: &Range<usize>) -> Result<Vec<i64>> {
     check_count(count)?;
     match input.u8()? {
-        DECIMALS => decimals::decode(input, count),
-        tag => decode_whole(tag, input, count),
-    }
-}
-
-/// Any encoding but decimals.
-pub(super) fn decode_whole(tag: u8, input: &mut Input<'_>, count: usize) -> Result<Vec<i64>> {
-    match tag {
-        RUNS => decode_runs(input, count),
-        DICTIONARY => decode_dictionary(input, count),
-        tag => decode_flat(tag, input, count),
-    }
-}
-
-fn decode_flat(tag: u8, input: &mut Input<'_>, count: usize) -> Result<Vec<i64>> {
-    match tag {
-        PLAIN => {
-            let (words, _) = input.take(count * 8)?.as_chunks();
-            Ok(words.iter().map(|word| i64::from_le_bytes(*word)).collect())
+        DECIMALS => decimals::decode(input, count, range),
+        SCALED => {
+            let (least, factor) = (input.i64()?, input.u64()? as i64);
+            let mut values = take_whole(input, count, range)?;
+            for value in &mut values {
+                *value = least.wrapping_add(value.wrapping_mul(factor));
+            }
+            Ok(values)
         }
-        CONSTANT => Ok(vec![input.i64()?; count]),
-        PACKED => {
-            let least = input.i64()?;
-            let mut out = vec![0; count];
-            take_packed(input, &mut out, |v| least.wrapping_add(v as i64))?;
-            Ok(out)
-        }
-        STEPS => decode_steps(input, count),
-        _ => Err(Damaged("an encoding of integers that this build does not know")),
+        tag => decode_whole(tag, input, count, range),
     }
 }
 
-fn decode_steps(input: &mut Input<'_>, count: usize) -> Result<Vec<i64>> {
-    let (first, least) = (input.i64()?, input.i64()?);
-    let mut out = vec![first; count];
-    let Some((_, steps)) = out.split_first_mut() else { return Ok(out) };
-    take_packed(input, steps, |v| least.wrapping_add(v as i64))?;
-    let mut value = first;
-    for slot in steps {
-        value = value.wrapping_add(*slot);
-        *slot = value;
-    }
-    Ok(out)
+/// Any encoding but decimals and scaled.
+pub(super) fn take_whole(input: &mut Input<'_>, count: usize, range: &Range<usize>) -> Result<Vec<i64>> {
+    let tag = input.u8()?;
+    decode_whole(tag, input, count, range)
 }
 
-fn decode_runs(input: &mut Input<'_>, count: usize) -> Result<Vec<i64>> {
+fn decode_whole(tag: u8, input: &mut Input<'_>, count: usize, range: &Range<usize>) -> Result<Vec<i64>> {
+    match tag {
+        RUNS => decode_runs(input, count, range),
+        DICTIONARY => decode_dictionary(input, count, range),
+        PATCHED => patched::decode(input, count, range),
+        tag => decode_flat(tag, input, count, range),
+    }
+}
+
+fn decode_runs(input: &mut Input<'_>, count: usize, range: &Range<usize>) -> Result<Vec<i64>> {
     let runs = take_distinct(input, count)?;
-    let heads = take_flat(input, runs)?;
-    let lengths = take_flat(input, runs)?;
-    let mut out = Vec::with_capacity(count + SHORT_RUN);
+    let heads = take_flat(input, runs, &(0..runs))?;
+    let lengths = take_flat(input, runs, &(0..runs))?;
+    let (mut out, mut start) = (Vec::with_capacity(range.len() + SHORT_RUN), 0);
     for (head, length) in heads.into_iter().zip(lengths) {
         let length = usize::try_from(length).map_err(|_| Damaged("a run of negative length"))?;
-        if length > count - out.len() {
+        if length > count - start {
             return Err(Damaged("runs of more values than there are"));
         }
-        let end = out.len() + length;
-        if length <= SHORT_RUN {
-            out.extend_from_slice(&[head; SHORT_RUN]);
-            out.truncate(end);
-        } else {
-            out.resize(end, head);
+        let inside = range.end.min(start + length).saturating_sub(range.start.max(start));
+        let end = out.len() + inside;
+        match inside {
+            0 => {}
+            1..=SHORT_RUN => {
+                out.extend_from_slice(&[head; SHORT_RUN]);
+                out.truncate(end);
+            }
+            _ => out.resize(end, head),
         }
+        start += length;
     }
-    if out.len() == count { Ok(out) } else { Err(Damaged("runs of fewer values than there are")) }
+    if start == count { Ok(out) } else { Err(Damaged("runs of fewer values than there are")) }
 }
 
-fn decode_dictionary(input: &mut Input<'_>, count: usize) -> Result<Vec<i64>> {
+fn decode_dictionary(input: &mut Input<'_>, count: usize, range: &Range<usize>) -> Result<Vec<i64>> {
     let distinct = take_distinct(input, count)?;
-    let values = take_flat(input, distinct)?;
-    if distinct >= SMALL_DICTIONARY_SIZE {
-        let codes = decode_codes(input, count, distinct)?;
+    let values = take_flat(input, distinct, &(0..distinct))?;
+    if distinct >= SMALL_DICTIONARY_SIZE || range.len() < count {
+        let codes = decode_codes(input, count, distinct, range)?;
         return Ok(codes.into_iter().map(|code| values[code as usize]).collect());
     }
     // Each byte has its value here: no look has to be checked.
     let mut all = [0; SMALL_DICTIONARY_SIZE];
     all[..distinct].copy_from_slice(&values);
-    let mut codes = vec![0; count];
-    take_packed(input, &mut codes, |code| u8::try_from(code).unwrap_or(u8::MAX))?;
+    let codes = take_packed(input, count, range, |code| u8::try_from(code).unwrap_or(u8::MAX))?;
     let highest = codes.iter().fold(0, |max: u8, code| max.max(*code));
     if usize::from(highest) >= distinct && count > 0 {
         Err(Damaged("a code above the dictionary"))
@@ -220,23 +221,9 @@ fn decode_dictionary(input: &mut Input<'_>, count: usize) -> Result<Vec<i64>> {
     }
 }
 
-fn take_flat(input: &mut Input<'_>, count: usize) -> Result<Vec<i64>> {
-    let tag = input.u8()?;
-    decode_flat(tag, input, count)
-}
-
-/// A number of distinct values or runs: at most one a value.
-pub(super) fn take_distinct(input: &mut Input<'_>, count: usize) -> Result<usize> {
-    match usize::try_from(input.u64()?) {
-        Ok(distinct) if distinct <= count => Ok(distinct),
-        _ => Err(Damaged("more distinct values than there are values")),
-    }
-}
-
-/// Reads `count` codes, all below `distinct`.
-pub(super) fn decode_codes(input: &mut Input<'_>, count: usize, distinct: usize) -> Result<Vec<u32>> {
-    let mut codes = vec![0; count];
-    take_packed(input, &mut codes, |code| u32::try_from(code).unwrap_or(u32::MAX))?;
+/// Reads a range of `count` codes, all below `distinct`.
+pub(super) fn decode_codes(input: &mut Input<'_>, count: usize, distinct: usize, range: &Range<usize>) -> Result<Vec<u32>> {
+    let codes = take_packed(input, count, range, |code| u32::try_from(code).unwrap_or(u32::MAX))?;
     if all_below(&codes, distinct) { Ok(codes) } else { Err(Damaged("a code above the dictionary")) }
 }
 
@@ -245,11 +232,4 @@ pub(crate) fn all_below(codes: &[u32], end: usize) -> bool {
     // By the sign of a difference, and without an early end: every processor does that several at a time, few an unsigned maximum.
     let last = (end as u32).wrapping_sub(1);
     codes.iter().fold(0, |signs, code| signs | code | last.wrapping_sub(*code)).cast_signed() >= 0
-}
-
-fn take_packed<T: Copy>(input: &mut Input<'_>, out: &mut [T], map: impl Fn(u64) -> T + Copy) -> Result<()> {
-    let width = check_width(input.u8()?)?;
-    let packed = input.take(packed_len(out.len(), width))?;
-    unpack(packed, width, out, map);
-    Ok(())
 }

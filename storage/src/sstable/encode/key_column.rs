@@ -6,9 +6,10 @@
 //! what follows that, by a tag u8: 0 words · 1 length varint, the bytes of all · 2 lengths, integers, the bytes of all
 //! ```
 
-use super::integers::{decode_ints, encode_ints, take_distinct};
+use super::integers::{decode_ints, encode_ints};
 use super::keys::common_prefix;
 use super::strings::{decode_plain, encode_plain};
+use super::take_distinct;
 use super::words::Words;
 use crate::codec::{Damaged, Input, Result, put_bytes, put_u64};
 use bytes::Bytes;

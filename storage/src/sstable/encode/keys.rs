@@ -110,6 +110,21 @@ fn places(shared: &[i64], own: &[i64], total: usize) -> Result<(Vec<u16>, Vec<u3
 }
 
 impl FrontCoded {
+    /// Front-codes keys in memory.
+    pub(in crate::sstable) fn of<'k>(keys: impl Iterator<Item = &'k [u8]>) -> Self {
+        let (mut shared, mut starts, mut own, mut total) = (Vec::new(), vec![0], Vec::new(), 0);
+        let mut before: &[u8] = &[];
+        for key in keys {
+            let common = common_prefix(before, key).min(MAX_KEY);
+            shared.push(common as u16);
+            own.extend_from_slice(&key[common..]);
+            starts.push(own.len() as u32);
+            total += key.len();
+            before = key;
+        }
+        Self { shared, starts, own: own.into(), total }
+    }
+
     pub(in crate::sstable) fn len(&self) -> usize {
         self.shared.len()
     }

@@ -41,32 +41,6 @@ impl FrontCoded {
         let before = at.at - keys.start;
         if order == Ordering::Equal { Ok(before) } else { Err(before) }
     }
-
-    /// How many of these sorted keys come, from the first on, before one that `other` has among `others` too, or that lies behind all
-    /// of those: nothing is known of what follows them.
-    pub(in crate::sstable) fn count_apart(&self, keys: &Range<usize>, other: &Self, others: &Range<usize>) -> usize {
-        if keys.is_empty() || others.is_empty() {
-            return 0;
-        }
-        let (mut mine, mut theirs) = (KeyCursor::new(self, keys), KeyCursor::new(other, others));
-        let (mut order, mut shared) = compare(&mine.key, &theirs.key, 0);
-        loop {
-            let (behind, ahead) = match order {
-                Ordering::Less => (&mut mine, &theirs),
-                Ordering::Greater => (&mut theirs, &mine),
-                Ordering::Equal => return mine.at - keys.start,
-            };
-            let Some(kept) = behind.leap(shared) else {
-                return if order == Ordering::Less { keys.len() } else { mine.at - keys.start };
-            };
-            if kept < shared {
-                (order, shared) = (order.reverse(), kept);
-            } else {
-                let (of_behind, now) = compare(&behind.key, &ahead.key, shared);
-                (order, shared) = (if order == Ordering::Less { of_behind } else { of_behind.reverse() }, now);
-            }
-        }
-    }
 }
 
 /// How two keys compare that have their first `known` bytes in common, and how many they have.
@@ -154,19 +128,15 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(crate::tests::cases(64, 256)))]
         #[test]
-        fn coded_keys_compare_as_full_ones(mine in sorted(), theirs in sorted(), cuts in [any::<(usize, usize)>(); 2]) {
+        fn coded_keys_compare_as_full_ones(mine in sorted(), theirs in sorted(), cut in any::<(usize, usize)>()) {
             let (all, others) = (Vec::from_iter(&mine), Vec::from_iter(&theirs));
-            let (keys, among) = (part(all.len(), cuts[0]), part(others.len(), cuts[1]));
-            let (coded, other) = (coded(&mine), coded(&theirs));
+            let (keys, coded) = (part(all.len(), cut), coded(&mine));
             for (at, key) in all.iter().enumerate() {
                 prop_assert_eq!(&coded.key(at), *key);
             }
             for key in &others {
                 prop_assert_eq!(coded.search(&keys, key), all[keys.clone()].binary_search(key));
             }
-            let known = &others[among.clone()];
-            let is_apart = |key: &&&Vec<u8>| known.last().is_some_and(|last| *key < last) && !known.contains(key);
-            prop_assert_eq!(coded.count_apart(&keys, &other, &among), all[keys.clone()].iter().take_while(is_apart).count());
         }
     }
 }

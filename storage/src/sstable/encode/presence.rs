@@ -9,9 +9,9 @@
 //! | 4 absent at | number varint · rows without, integers that rise |
 
 use super::booleans::{bitmap_bytes, put_bitmap, take_bitmap};
-use super::check_count;
-use super::integers::{decode_ints, encode_ints, take_distinct};
+use super::integers::{decode_ints, encode_ints};
 use super::pack::{packed_len, width_of};
+use super::{check_count, take_distinct};
 use crate::codec::{Damaged, Input, Result, put_u64};
 use arrow_buffer::{BooleanBuffer, BooleanBufferBuilder, NullBuffer};
 

@@ -3,6 +3,9 @@
 use crate::codec::{Damaged, Result};
 use arrow_buffer::NullBuffer;
 
+/// If fewer than one in so many rows are null, the runs between them are long enough to be copied whole.
+const FEW_NULLS_DIVISOR: usize = 16;
+
 /// One slot a row, the default where `present` has none.
 ///
 /// # Errors
@@ -10,8 +13,15 @@ use arrow_buffer::NullBuffer;
 pub(in crate::sstable) fn spread<T: Copy + Default>(values: &[T], present: &NullBuffer) -> Result<Vec<T>> {
     check(values.len(), present)?;
     let mut out = vec![T::default(); present.len()];
-    for (&value, row) in values.iter().zip(present.valid_indices()) {
-        out[row] = value;
+    if present.null_count() * FEW_NULLS_DIVISOR < present.len() {
+        let mut rest = values;
+        for (from, to) in present.valid_slices() {
+            let (run, behind) = rest.split_at(to - from);
+            out[from..to].copy_from_slice(run);
+            rest = behind;
+        }
+    } else {
+        values.iter().zip(present.valid_indices()).for_each(|(value, row)| out[row] = *value);
     }
     Ok(out)
 }

@@ -4,16 +4,29 @@
 //! |---|---|
 //! | 0 plain | lengths, as integers · the bytes of all, one after the other |
 //! | 1 dictionary | number varint · the distinct values as in plain · width u8 · codes, packed |
+//! | 2 FSST | [symbols](super::symbols) · bytes of all values when decoded varint · each value's codes, as in plain |
+//! | 3 FSST dictionary | as dictionary, with the distinct values as in FSST |
+//!
+//! Tags 2 and 3 need SSTable version 5.
 
-use super::check_count;
 use super::choice::{code_width, distinct};
-use super::integers::{decode_codes, decode_ints, encode_codes, encode_ints, take_distinct};
+use super::integers::{decode_codes, decode_ints, encode_codes, encode_ints};
 use super::pack::packed_len;
+use super::symbols::{SYMBOL_BYTES, SymbolTable, Symbols};
+use super::{check_count, take_distinct};
 use crate::codec::{Damaged, Input, Result, put_u64};
 use bytes::Bytes;
+use std::ops::Range;
 
 const PLAIN: u8 = 0;
+/// The other tags are sums of these.
 const DICTIONARY: u8 = 1;
+const FSST: u8 = 2;
+
+/// Fewer bytes do not pay for a symbol table.
+const MIN_FSST_BYTES: usize = 4 << 10;
+/// FSST must save 1/n of the bytes.
+const MIN_SAVING_DIVISOR: usize = 8;
 
 /// Byte strings as Arrow lays them out; string *i* is `data[offsets[i]..offsets[i + 1]]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,7 +35,7 @@ pub(in crate::sstable) enum ByteColumn {
     Plain {
         /// One more than there are strings; they rise from 0 to the length of `data`.
         offsets: Vec<i32>,
-        /// A part of the page: nothing is copied.
+        /// A part of the page, unless it had to be decompressed.
         data: Bytes,
     },
     /// Each distinct string once.
@@ -36,21 +49,45 @@ pub(in crate::sstable) enum ByteColumn {
     },
 }
 
-/// Appends `values`, together below 2 GiB, as a dictionary if they come again often enough.
-pub(in crate::sstable) fn encode_bytes(values: &[&[u8]], out: &mut Vec<u8>) {
-    let plain = plain_bytes(values);
-    match distinct(values) {
-        Some(found) if plain_bytes(&found.values) + packed_len(values.len(), code_width(found.values.len())) < plain => {
-            out.push(DICTIONARY);
-            put_u64(out, found.values.len() as u64);
-            encode_plain(&found.values, out);
-            encode_codes(&found.codes, found.values.len(), out);
-        }
-        _ => {
-            out.push(PLAIN);
-            encode_plain(values, out);
-        }
+/// Appends `values`, together below 2 GiB: as a dictionary if they come again often enough, and compressed with `symbols` if that pays.
+/// Returns the decoded size of the strings that were compressed.
+pub(in crate::sstable) fn encode_bytes(values: &[&[u8]], symbols: Option<&Symbols>, out: &mut Vec<u8>) -> usize {
+    let (plain, tag_at) = (plain_bytes(values), out.len());
+    let found =
+        distinct(values).filter(|found| plain_bytes(&found.values) + packed_len(values.len(), code_width(found.values.len())) < plain);
+    out.push(if found.is_some() { DICTIONARY } else { PLAIN });
+    if let Some(found) = &found {
+        put_u64(out, found.values.len() as u64);
     }
+    let entries = found.as_ref().map_or(values, |found| found.values.as_slice());
+    let compressed = symbols.and_then(|symbols| encode_compressed(entries, symbols, out));
+    match compressed {
+        Some(_) => out[tag_at] |= FSST,
+        None => encode_plain(entries, out),
+    }
+    if let Some(found) = &found {
+        encode_codes(&found.codes, found.values.len(), out);
+    }
+    compressed.unwrap_or(0)
+}
+
+/// Appends the values with FSST and returns their size. `None`, and nothing is appended, if that saves too little.
+fn encode_compressed(values: &[&[u8]], symbols: &Symbols, out: &mut Vec<u8>) -> Option<usize> {
+    let (from, total) = (out.len(), values.iter().map(|value| value.len()).sum::<usize>());
+    if total < MIN_FSST_BYTES {
+        return None;
+    }
+    let (codes, ends) = symbols.compress(values, out);
+    put_u64(out, total as u64);
+    let starts = std::iter::once(&0).chain(&ends);
+    let lengths: Vec<i64> = ends.iter().zip(starts).map(|(end, start)| (end - start) as i64).collect();
+    encode_ints(&lengths, out);
+    if out.len() - from + codes.len() > total - total / MIN_SAVING_DIVISOR {
+        out.truncate(from);
+        return None;
+    }
+    out.extend_from_slice(&codes);
+    Some(total)
 }
 
 /// The size of plain, about.
@@ -64,23 +101,84 @@ pub(super) fn encode_plain(values: &[&[u8]], out: &mut Vec<u8>) {
     values.iter().for_each(|v| out.extend_from_slice(v));
 }
 
-/// Reads `count` strings, without a copy of their bytes.
+/// Reads `count` strings. Their bytes are not copied unless they are compressed.
 ///
 /// # Errors
 /// `Damaged` if the bytes end early or are no encoding, and for more than [`super::MAX_VALUES`].
 pub(in crate::sstable) fn decode_bytes(input: &mut Input<'_>, count: usize) -> Result<ByteColumn> {
-    check_count(count)?;
-    match input.u8()? {
-        PLAIN => {
-            let (offsets, data) = decode_plain(input, count)?;
-            Ok(ByteColumn::Plain { offsets, data })
+    let (entries, codes) = Entries::read(input, count, &(0..count))?;
+    let (offsets, data) = entries.all()?;
+    Ok(match codes {
+        Some(codes) => ByteColumn::Dictionary { codes, offsets, data },
+        None => ByteColumn::Plain { offsets, data },
+    })
+}
+
+/// Reads a range of `count` strings into memory of their own.
+///
+/// # Errors
+/// As [`decode_bytes`].
+pub(in crate::sstable) fn decode_byte_range(input: &mut Input<'_>, count: usize, range: &Range<usize>) -> Result<ByteColumn> {
+    let (entries, codes) = Entries::read(input, count, range)?;
+    let Some(codes) = codes else {
+        let (offsets, data) = entries.gather(range.clone(), 0)?;
+        return Ok(ByteColumn::Plain { offsets, data });
+    };
+    // It stays a dictionary, so that it is never larger than the whole page when decoded.
+    let mut used = codes.clone();
+    used.sort_unstable();
+    used.dedup();
+    let (offsets, data) = entries.gather(used.iter().map(|code| *code as usize), 0)?;
+    let codes = codes.iter().map(|code| used.partition_point(|other| other < code) as u32).collect();
+    Ok(ByteColumn::Dictionary { codes, offsets, data })
+}
+
+/// The values of a page, or the distinct values of its dictionary, as they are stored.
+struct Entries {
+    offsets: Vec<i32>,
+    data: Bytes,
+    /// With the size of all entries when decoded.
+    symbols: Option<(Box<SymbolTable>, u64)>,
+}
+
+impl Entries {
+    /// Reads an encoding of `count` strings. If it is a dictionary, the codes in the range are returned too.
+    fn read(input: &mut Input<'_>, count: usize, range: &Range<usize>) -> Result<(Self, Option<Vec<u32>>)> {
+        check_count(count)?;
+        let tag = input.u8()?;
+        if tag > DICTIONARY + FSST {
+            return Err(Damaged("an encoding of byte strings that this build does not know"));
         }
-        DICTIONARY => {
-            let distinct = take_distinct(input, count)?;
-            let (offsets, data) = decode_plain(input, distinct)?;
-            Ok(ByteColumn::Dictionary { codes: decode_codes(input, count, distinct)?, offsets, data })
+        let distinct = if tag & DICTIONARY == 0 { None } else { Some(take_distinct(input, count)?) };
+        let symbols = if tag & FSST == 0 { None } else { Some((SymbolTable::read(input)?, input.u64()?)) };
+        let (offsets, data) = decode_plain(input, distinct.unwrap_or(count))?;
+        let codes = distinct.map(|distinct| decode_codes(input, count, distinct, range)).transpose()?;
+        Ok((Self { offsets, data, symbols }, codes))
+    }
+
+    fn all(self) -> Result<(Vec<i32>, Bytes)> {
+        let Some(total) = self.symbols.as_ref().map(|(_, total)| *total) else { return Ok((self.offsets, self.data)) };
+        let misfit = Damaged("compressed strings do not have their declared length");
+        if total > (self.data.len() * SYMBOL_BYTES) as u64 {
+            return Err(misfit);
         }
-        _ => Err(Damaged("an encoding of byte strings that this build does not know")),
+        let (offsets, data) = self.gather(0..self.offsets.len() - 1, total as usize + SYMBOL_BYTES)?;
+        if data.len() as u64 == total { Ok((offsets, data)) } else { Err(misfit) }
+    }
+
+    /// Copies or decompresses some entries, which take about `bytes`.
+    fn gather(&self, entries: impl ExactSizeIterator<Item = usize>, bytes: usize) -> Result<(Vec<i32>, Bytes)> {
+        let (mut offsets, mut data) = (Vec::with_capacity(entries.len() + 1), Vec::with_capacity(bytes));
+        offsets.push(0);
+        for entry in entries {
+            let stored = &self.data[self.offsets[entry] as usize..self.offsets[entry + 1] as usize];
+            match &self.symbols {
+                Some((table, _)) => table.expand(stored, &mut data)?,
+                None => data.extend_from_slice(stored),
+            }
+            offsets.push(i32::try_from(data.len()).map_err(|_| Damaged("strings of more than 2 GiB"))?);
+        }
+        Ok((offsets, data.into()))
     }
 }
 

@@ -1,5 +1,6 @@
 use super::*;
 use crate::codec::{Input, Result};
+use crate::format::SstableVersion;
 use ::bytes::Bytes;
 use arrow_buffer::{BooleanBuffer, NullBuffer};
 use proptest::prelude::*;
@@ -38,7 +39,7 @@ fn damage() -> impl Strategy<Value = Damage> {
     prop_oneof![
         1 => any::<prop::sample::Index>().prop_map(Damage::Cut),
         4 => (any::<prop::sample::Index>(), any::<u8>()).prop_map(|(at, byte)| Damage::Set(at, byte)),
-        1 => (0u8..8, prop::collection::vec(any::<u8>(), 0..40)).prop_map(|(tag, mut noise)| {
+        1 => (0u8..10, prop::collection::vec(any::<u8>(), 0..40)).prop_map(|(tag, mut noise)| {
             noise.insert(0, tag);
             Damage::Noise(noise)
         }),
@@ -62,7 +63,33 @@ fn ints() -> impl Strategy<Value = Vec<i64>> {
     let floats = prop::collection::vec(any::<f64>().prop_map(|f| f.to_bits() as i64), 0..100);
     let narrow = (any::<i64>(), 0u32..64, prop::collection::vec(any::<u64>(), 0..300))
         .prop_map(|(base, shift, values)| values.into_iter().map(|v| base.wrapping_add((v >> shift) as i64)).collect());
-    prop_oneof![prop::collection::vec(one_int(), 0..40), sorted, runs, few, money, floats, narrow]
+    let outliers = (one_int(), 2u8..40, 0u32..20, prop::collection::vec((any::<u8>(), any::<u32>(), 0u32..32), 0..400)).prop_map(
+        |(base, one_in, bits, values)| {
+            let above = |(pick, value, shift): (u8, u32, u32)| match pick % one_in {
+                0 => i64::from(value) << shift,
+                _ => i64::from(value) & ((1_i64 << bits) - 1),
+            };
+            values.into_iter().map(|value| base.wrapping_add(above(value))).collect()
+        },
+    );
+    let multiples = (one_int(), 2i64..2_000_000, prop::collection::vec(any::<i32>(), 0..300))
+        .prop_map(|(base, factor, values)| values.into_iter().map(|v| base.wrapping_add(i64::from(v) * factor)).collect());
+    prop_oneof![prop::collection::vec(one_int(), 0..40), sorted, runs, few, money, floats, narrow, outliers, multiples]
+}
+
+fn range_of(count: usize, [a, b]: [prop::sample::Index; 2]) -> std::ops::Range<usize> {
+    let (a, b) = (a.index(count + 1), b.index(count + 1));
+    a.min(b)..a.max(b)
+}
+
+/// Strings of common words, with zeros and bytes that FSST must escape. With few `distinct` ones they make a dictionary.
+fn sentences(seed: i64, count: usize, distinct: i64) -> Vec<Vec<u8>> {
+    const WORDS: [&[u8]; 8] = [b"carefully ", b"final ", b"deposits ", b"\0\0", b"sleep ", b"\xFF", b"ironic requests ", b""];
+    let sentence = |n: i64| {
+        let words = (0..noise(n) % 12).flat_map(|at| WORDS[(noise(n * 12 + at) % 8) as usize]);
+        words.copied().chain((noise(n) % 3 == 0).then_some(n as u8)).collect::<Vec<u8>>()
+    };
+    (0..count as i64).map(|i| sentence(seed + noise(seed + i) % distinct)).collect()
 }
 
 fn money_bits((cents, odd): (i32, u8)) -> i64 {
@@ -82,6 +109,10 @@ fn strings() -> impl Strategy<Value = Vec<Vec<u8>>> {
         .prop_map(|(values, picks)| picks.iter().map(|pick| pick.get(&values).clone()).collect());
     let alike = prop::collection::vec(prop::collection::vec(prop_oneof![Just(0u8), Just(1), Just(255)], 0..9), 0..100);
     prop_oneof![prop::collection::vec(any_string(), 0..60), few, alike]
+}
+
+fn texts() -> impl Strategy<Value = Vec<Vec<u8>>> {
+    (0i64..1000, 0usize..700, 1i64..4000).prop_map(|(seed, count, distinct)| sentences(seed, count, distinct))
 }
 
 fn slices(strings: &[Vec<u8>]) -> Vec<&[u8]> {
@@ -122,9 +153,15 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(crate::tests::cases(192, 1500)))]
 
     #[test]
-    fn integers_come_back(values in ints(), damage in damage()) {
+    fn integers_come_back(values in ints(), version in 4u16..6, cuts: [prop::sample::Index; 2], damage in damage()) {
         let mut out = Vec::new();
-        encode_ints(&values, &mut out);
+        encode_ints_as(SstableVersion::up_to(version), &values, &mut out);
+        prop_assert!(version == 5 || out[0] <= 6, "tag {}", out[0]);
+        let range = range_of(values.len(), cuts);
+        prop_assert_eq!(&whole(&out, |input| decode_int_range(input, values.len(), &range))[..], &values[range.clone()]);
+        if let Some(found) = damaged(&out, &damage, |input| decode_int_range(input, values.len(), &range)) {
+            prop_assert_eq!(found.len(), range.len());
+        }
         prop_assert!(out.len() <= 24 + 9 * values.len(), "{} bytes for {} values", out.len(), values.len());
         prop_assert_eq!(&whole(&out, |input| decode_ints(input, values.len())), &values);
         if let Some(found) = damaged(&out, &damage, |input| decode_ints(input, values.len())) {
@@ -133,9 +170,18 @@ proptest! {
     }
 
     #[test]
-    fn byte_strings_come_back(values in strings(), damage in damage()) {
+    fn byte_strings_come_back(
+        values in prop_oneof![6 => strings(), 1 => texts()],
+        cuts: [prop::sample::Index; 2],
+        damage in damage(),
+    ) {
         let mut out = Vec::new();
-        encode_bytes(&slices(&values), &mut out);
+        encode_bytes(&slices(&values), Some(&Symbols::default()), &mut out);
+        let range = range_of(values.len(), cuts);
+        prop_assert_eq!(&column_strings(&whole(&out, |input| decode_byte_range(input, values.len(), &range)))[..], &values[range.clone()]);
+        if let Some(found) = damaged(&out, &damage, |input| decode_byte_range(input, values.len(), &range)) {
+            prop_assert_eq!(column_strings(&found).len(), range.len());
+        }
         prop_assert_eq!(&column_strings(&whole(&out, |input| decode_bytes(input, values.len()))), &values);
         if let Some(found) = damaged(&out, &damage, |input| decode_bytes(input, values.len())) {
             prop_assert_eq!(column_strings(&found).len(), values.len());
@@ -201,7 +247,7 @@ proptest! {
             present.iter().enumerate().map(|(i, is)| is.then(|| seed.wrapping_mul(i as i64).to_le_bytes()[..i % 8].to_vec())).collect();
         let there: Vec<&[u8]> = rows.iter().flatten().map(Vec::as_slice).collect();
         let mut out = Vec::new();
-        encode_bytes(&there, &mut out);
+        encode_bytes(&there, None, &mut out);
         let nulls = NullBuffer::new(present.clone());
         let want: Vec<Vec<u8>> = rows.iter().map(|row| row.clone().unwrap_or_default()).collect();
         match whole(&out, |input| decode_bytes(input, there.len())) {
@@ -243,6 +289,37 @@ fn the_smallest_encoding_is_chosen() {
     assert_eq!(all(&|i| noise(noise(i) % 10)).0, 5, "dictionary");
     let (tag, size) = all(&|i| ((noise(i) % 100_000) as f64 / 100.0).to_bits() as i64);
     assert!(tag == 6 && size < 1000 * 17 / 8 + 30, "decimals: {tag}, {size} bytes");
+}
+
+#[test]
+fn version_5_patches_outliers_and_divides_by_common_factors() {
+    let encoded = |value: &dyn Fn(i64) -> i64| {
+        let (values, mut out): (Vec<i64>, _) = ((0..1000).map(value).collect(), Vec::new());
+        encode_ints_as(SstableVersion::V5, &values, &mut out);
+        assert_eq!(whole(&out, |input| decode_ints(input, values.len())), values);
+        (out[0], out.len())
+    };
+    let (tag, size) = encoded(&|i| if i % 5 == 0 { noise(i) % 1_000_000 } else { 0 });
+    assert!(tag == 7 && size < 700, "mostly zeros: {tag}, {size} bytes");
+    let (tag, size) = encoded(&|i| if i % 100 == 0 { 1 << 40 } else { noise(i) % 4096 });
+    assert!(tag == 7 && size < 1600, "outliers: {tag}, {size} bytes");
+    let (tag, size) = encoded(&|i| 1_700_000_000_000_000 + noise(i) % 86_400 * 1_000_000);
+    assert!(tag == 8 && size < 2200, "whole seconds: {tag}, {size} bytes");
+}
+
+#[test]
+fn text_is_compressed_with_the_symbols_of_its_column() {
+    let symbols = Symbols::default();
+    let repeated: Vec<Vec<u8>> = sentences(5, 300, 1 << 20).iter().flat_map(|text| std::iter::repeat_n(text.clone(), 4)).collect();
+    let random: Vec<Vec<u8>> = (0..1000).map(|i| noise(i).to_le_bytes()[..5].to_vec()).collect();
+    for (values, tag) in [(sentences(1, 400, 1 << 20), None), (repeated, Some(3)), (random, Some(0))] {
+        let mut out = Vec::new();
+        let expanded = encode_bytes(&slices(&values), Some(&symbols), &mut out);
+        assert!(tag.map_or(out[0] >= 2, |tag| out[0] == tag), "{} instead of {tag:?}", out[0]);
+        assert_eq!(expanded > 0, out[0] >= 2);
+        assert!(out[0] == 0 || out.len() < values.concat().len() / 2, "{} bytes", out.len());
+        assert_eq!(column_strings(&whole(&out, |input| decode_bytes(input, values.len()))), values);
+    }
 }
 
 #[test]

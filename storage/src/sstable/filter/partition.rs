@@ -5,6 +5,7 @@
 //! Filters* (2007), with the word-wise bits and multipliers of Apache Parquet's filters, in words twice as wide.
 
 use super::KeyHash;
+use bytes::Bytes;
 use common::envelope::{self, Magic};
 use common::{Error, Result};
 
@@ -63,7 +64,8 @@ impl FilterPartition {
     /// # Errors
     /// `Corrupt` for damaged bytes.
     pub(in crate::sstable) fn decode(bytes: &[u8]) -> Result<Self> {
-        let bytes: Vec<u8> = envelope::decode(MAGIC, FORMAT, bytes)?;
+        // The same bytes as a list of u8, but copied in one piece.
+        let bytes: Bytes = envelope::decode(MAGIC, FORMAT, bytes)?;
         let (lines, rest) = bytes.as_chunks::<LINE_BYTES>();
         if lines.is_empty() || !rest.is_empty() || u32::try_from(lines.len()).is_err() {
             return Err(Error::corrupt(format!(

@@ -8,7 +8,7 @@ use crate::sstable::block::{self, Block, column, keyed};
 use crate::sstable::cache::{Partition, Rows};
 use crate::sstable::disk_cache::DiskCache;
 use crate::sstable::filter::FilterPartition;
-use crate::sstable::index::{BlockKind, IndexEntry, PARTITION_MAGIC, PartitionEntry};
+use crate::sstable::index::{BlockKind, IndexEntry, PartitionEntry, decode_partition};
 use crate::sstable::page::{self, RawPage};
 use bytes::Bytes;
 use common::store::failed;
@@ -85,7 +85,7 @@ impl Reader {
         Ok(read.into_iter().map(own).collect())
     }
 
-    async fn get_ranges(&self, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
+    pub(super) async fn get_ranges(&self, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
         // `object_store` joins ranges and cuts what a store gives without looking at its length: a short answer panics there.
         let asked = AssertUnwindSafe(self.context.store.get_ranges(&self.object.path, ranges)).catch_unwind().await;
         let Ok(read) = asked else { return Err(self.damaged(ranges.first().map_or(0, |r| r.start), "the object is cut short")) };
@@ -146,19 +146,24 @@ impl Reader {
         }
     }
 
-    /// Reads what a step needs. `fill`: blocks stay in the cache.
+    /// Reads what a step needs. `fill`: blocks stay in the cache, and wide pages in its reserved pool.
     pub(in crate::sstable) async fn fetch(&self, need: Need, fill: bool, held: &mut PinnedReads) -> Result<()> {
         match need {
             Need::Meta => drop(self.meta().await?),
             Need::Filter(n) => held.filters.push((n, self.load_filter(n).await?)),
             Need::Partition(section, n) => held.partitions.push((section, n, self.load_partition(section, n).await?)),
-            Need::Block(_, entry) => {
+            Need::Block(_, entry) | Need::Rows(entry) => {
                 let blocks = self.load_blocks(&[&entry], fill).await?;
                 held.blocks.extend(blocks.into_iter().map(|block| (entry.offset, block)));
             }
             Need::Wide(block, pages) => {
                 let places: Vec<&WidePage> = pages.iter().map(|(slot, page)| &block.columns()[*slot].wide()[*page]).collect();
-                held.pages.extend(self.load_pages(&places, fill).await?);
+                for (offset, page) in self.read_pages(&places, fill).await? {
+                    if fill {
+                        self.context.cache.reserve((self.number, offset), Rows::Page(page.clone()));
+                    }
+                    held.pages.push((offset, page));
+                }
             }
         }
         Ok(())
@@ -208,7 +213,7 @@ impl Reader {
     }
 
     pub(super) fn index_partition(&self, meta: &Meta, place: &PartitionEntry, stored: &Bytes) -> Result<Vec<IndexEntry>> {
-        let mut entries: Vec<IndexEntry> = self.decode(place.offset, stored, PARTITION_MAGIC)?;
+        let mut entries = decode_partition(meta.footer.version, stored).map_err(|e| self.damaged(place.offset, &e.message))?;
         entries.iter_mut().for_each(|e| e.bounds.number(self.object.given));
         let ordered = entries.windows(2).all(|w| w[0].first_key <= w[1].first_key);
         let inside = |e: &IndexEntry| e.offset.checked_add(u64::from(e.length)).is_some_and(|end| end <= meta.footer.range_deletes.offset);
@@ -249,7 +254,7 @@ impl Reader {
 
     pub(super) fn parse(&self, entry: &IndexEntry, bytes: &Bytes, check: Check) -> Result<Block> {
         let parsed = match entry.kind {
-            BlockKind::Columnar => block::parse(&self.object, entry.offset, bytes).map(|block| Block::Columnar(Arc::new(block))),
+            BlockKind::Columnar => block::parse(&self.object, entry, bytes).map(|block| Block::Columnar(Arc::new(block))),
             BlockKind::Cells | BlockKind::Deletes => {
                 page::decode(bytes).and_then(|data| keyed::Block::parse(data, self.object.given)).map(Block::Keyed)
             }
@@ -264,22 +269,29 @@ impl Reader {
         }
     }
 
-    /// Caches a wide page from bytes that were read speculatively. Returns false if they are damaged.
-    pub(super) fn adopt_page(&self, page: &WidePage, stored: &[u8]) -> bool {
+    /// Decodes a wide page from bytes that were read speculatively, and puts them in the disk cache. `None` if they are damaged.
+    pub(super) fn adopt_page(&self, page: &WidePage, stored: &[u8]) -> Option<Arc<ColumnPage>> {
         let raw = RawPage { head: page.head, stored: Bytes::copy_from_slice(stored) };
-        if self.stored_page(page.offset, &raw, page.rows).is_none() {
-            return false;
-        }
+        let decoded = column::decode(&raw, page.rows, self.object.given).ok()?;
         self.context.metrics.cache_misses.add(1);
         if let Some(disk) = self.context.cache.disk() {
             self.context.metrics.disk_cache_misses.add(1);
             disk.insert(self.entry.name, page.offset, raw.stored);
         }
-        true
+        Some(Arc::new(decoded))
     }
 
     /// Reads pages of wide columns, with their offsets.
     pub(in crate::sstable) async fn load_pages(&self, pages: &[&WidePage], fill: bool) -> Result<Vec<(u64, Arc<ColumnPage>)>> {
+        let read = self.read_pages(pages, fill).await?;
+        for (offset, page) in read.iter().filter(|_| fill) {
+            self.keep_rows(*offset, Rows::Page(page.clone()));
+        }
+        Ok(read)
+    }
+
+    /// The same without keeping them in memory.
+    pub(super) async fn read_pages(&self, pages: &[&WidePage], fill: bool) -> Result<Vec<(u64, Arc<ColumnPage>)>> {
         let mut pages = pages.to_vec();
         pages.sort_by_key(|p| p.offset);
         let ranges: Vec<_> = pages.iter().map(|p| p.offset..p.offset + u64::from(p.head.stored)).collect();
@@ -289,11 +301,7 @@ impl Reader {
             column::decode(&raw, pages[i].rows, self.object.given).map(Arc::new).map_err(|d| self.damaged(pages[i].offset, d.0))
         };
         let read = self.load(&ranges, fill, decode).await?;
-        let out: Vec<_> = pages.iter().map(|page| page.offset).zip(read).collect();
-        for (offset, page) in out.iter().filter(|_| fill) {
-            self.keep_rows(*offset, Rows::Page(page.clone()));
-        }
-        Ok(out)
+        Ok(pages.iter().map(|page| page.offset).zip(read).collect())
     }
 }
 

@@ -1,7 +1,7 @@
 //! One row: filter, index, block, row. What is in memory is found without a wait.
 
 use super::load::PinnedReads;
-use super::{Need, PrefetchLimits, Reader, Step, Stop};
+use super::{Need, PrefetchLimits, Reader, Selection, Step, Stop, WantedKeys};
 use crate::codec::Damaged;
 use crate::raw::{RawRow, Scan};
 use crate::sstable::block::column::ColumnPage;
@@ -75,6 +75,10 @@ impl Reader {
                     let limits = PrefetchLimits { rows: 1, bytes: self.cache_bytes() / PREFETCH_CACHE_DIVISOR };
                     self.prefetch(scan, &KeyRange::single(key), limits).boxed().await?;
                 }
+                Err(Stop::Need(Need::Rows(entry))) => {
+                    let selection = Selection { meta: self.meta().await?, scan, entry: &entry, keys: WantedKeys::One(key) };
+                    held.blocks.push((entry.offset, self.select(selection).boxed().await?));
+                }
                 Err(Stop::Need(Need::Wide(block, pages))) => {
                     // The block is decoded while the device or the network delivers the pages.
                     let fetch = self.fetch(Need::Wide(block.clone(), pages), scan.fill_cache, &mut held);
@@ -145,8 +149,7 @@ impl Reader {
         if is_outside(&entry.bounds, scan) {
             return Ok(LookupPath::Done);
         }
-        let block = self.held_block(entry, held).ok_or_else(|| found.need())?;
-        let Block::Columnar(block) = block else {
+        let Block::Columnar(block) = self.held_block((meta, scan, key), &found, held)? else {
             return Err(self.damaged(entry.offset, "a block's kind differs from its index entry").into());
         };
         if let Ok(at) = block.search(key) {
@@ -188,25 +191,30 @@ impl Reader {
         if entry.continues && entry.first_key == key {
             return Ok(LookupPath::Cursor(Section::Deletes));
         }
-        let block = self.held_block(entry, held).ok_or_else(|| found.need())?;
-        let Block::Keyed(block) = block else {
+        let Block::Keyed(block) = self.held_block((meta, scan, key), &found, held)? else {
             return Err(self.damaged(entry.offset, "a block's kind differs from its index entry").into());
         };
         read_deletes_of(&block, key, scan, row).map_err(|d| self.damaged(entry.offset, d.0))?;
         Ok(LookupPath::Done)
     }
 
-    fn held_block(&self, entry: &IndexEntry, held: &PinnedReads) -> Option<Block> {
-        match held.blocks.iter().find(|(offset, _)| *offset == entry.offset) {
-            Some((_, block)) => Some(block.clone()),
-            None => self.block_now(entry),
+    /// The block of an entry, or an excerpt of it that has the key.
+    pub(super) fn held_block(&self, (meta, scan, key): (&Meta, &Scan, &[u8]), found: &FoundEntry, held: &PinnedReads) -> Step<Block> {
+        let entry = found.entry();
+        if let Some((_, block)) = held.blocks.iter().find(|(offset, _)| *offset == entry.offset) {
+            return Ok(block.clone());
         }
+        if !scan.fill_cache {
+            return self.block_now(entry).ok_or_else(|| Stop::Need(Need::Block(found.number, Box::new(entry.clone()))));
+        }
+        let selection = Selection { meta, scan, entry, keys: WantedKeys::One(key) };
+        self.select_now(selection).ok_or_else(|| Stop::Need(Need::Rows(Box::new(entry.clone()))))
     }
 
     fn held_page(&self, offset: u64, held: &PinnedReads) -> Option<Arc<ColumnPage>> {
         match held.pages.iter().find(|(held, _)| *held == offset) {
             Some((_, page)) => Some(page.clone()),
-            None => self.page_now(offset),
+            None => self.reserved_page(offset),
         }
     }
 
@@ -241,10 +249,6 @@ pub(super) struct FoundEntry {
 impl FoundEntry {
     pub(super) fn entry(&self) -> &IndexEntry {
         &self.partition[self.at]
-    }
-
-    fn need(&self) -> Stop {
-        Stop::Need(Need::Block(self.number, Box::new(self.entry().clone())))
     }
 }
 

@@ -6,12 +6,15 @@
 //! - `fresh`: opens a new SSTable with the data that its writer left in memory.
 //! - `load`, `wide`, `readahead`: load partitions, blocks and the pages of wide columns.
 //! - `lookup`, `row_location`, `rowwise`: point lookups.
+//! - `selection`: reads a few rows of a block without decoding or caching the others.
+//! - `key_span`: the keys in a key span, which scans intersect with those of other SSTables.
 //! - `scrub`: verifies the stored object, and tracks its damage.
 //! - `series_pages`: the pages in a file of a metrics table.
 //! - `prefetch`, `speculation`, `preload`, `remote`: save round trips to a remote store, within shared limits.
 
 mod end;
 mod fresh;
+mod key_span;
 mod load;
 mod lookup;
 mod prefetch;
@@ -21,6 +24,7 @@ mod remote;
 mod row_location;
 mod rowwise;
 mod scrub;
+mod selection;
 mod series_pages;
 mod speculation;
 mod wide;
@@ -28,8 +32,9 @@ mod wide;
 use super::Section;
 use super::block::Block;
 use super::block::column::ColumnPage;
+use super::block::columnar::ColumnarBlock;
 use super::cache::{BlockCache, Partition, Rows, next_number};
-use super::cache_admission::CacheMode;
+use super::cache_admission::{ByteBudget, CacheMode, ScanPages};
 use super::filter::{FilterPartition, IndexProbe, KeyHash};
 use super::index::IndexEntry;
 use super::meta::Meta;
@@ -40,6 +45,7 @@ use crate::range_delete::RangeDelete;
 use common::Result;
 use common::key::KeyRange;
 use common::store::SharedStore;
+pub(crate) use key_span::KeysOfBlock;
 pub(in crate::sstable) use load::PinnedReads;
 pub(crate) use lookup::Found;
 use parking_lot::Mutex;
@@ -47,6 +53,7 @@ pub(crate) use readahead::PrefetchedBlocks;
 pub(crate) use remote::{PrefetchLimits, RemoteLimits};
 pub(crate) use row_location::{MergeFreeRead, RowLookup};
 pub(crate) use scrub::VerifiedChunks;
+pub(in crate::sstable) use selection::{Selection, WantedKeys};
 use speculation::WideSample;
 use std::sync::Arc;
 use tokio::sync::OnceCell;
@@ -82,6 +89,7 @@ impl std::fmt::Debug for Reader {
 impl Drop for Reader {
     fn drop(&mut self) {
         if let Some(meta) = self.meta.get() {
+            self.context.cache.close_reader(self.number);
             self.context.cache.forget_partitions(meta.partitions().chain([series_pages::DIRECTORY]).map(|offset| (self.number, offset)));
         }
     }
@@ -97,8 +105,10 @@ pub(super) enum Need {
     Partition(Section, usize),
     /// A block, by its number in its section.
     Block(usize, Box<IndexEntry>),
+    /// The rows of a block that a row read [selects](Reader::select).
+    Rows(Box<IndexEntry>),
     /// Wide pages of a block: slots and pages.
-    Wide(Arc<super::block::columnar::ColumnarBlock>, Vec<(usize, usize)>),
+    Wide(Arc<ColumnarBlock>, Vec<(usize, usize)>),
 }
 
 /// Why a step was not taken.
@@ -239,9 +249,12 @@ impl Reader {
     pub(super) fn block_kept(&self, entry: &IndexEntry, keep: impl FnOnce() -> CacheMode) -> Option<Block> {
         let (block, keep) = match (self.context.cache.rows((self.number, entry.offset))?, keep()) {
             (Rows::Block(block), _) => (block, CacheMode::Not),
-            (Rows::Bare(block), keep) => {
-                (Block::Columnar(Arc::new(block.bare())), if keep == CacheMode::Bare { CacheMode::Not } else { keep })
+            (Rows::Bare(block), CacheMode::Bare(budget)) => {
+                let block = block.bare();
+                self.share_pages(&block, budget);
+                (Block::Columnar(Arc::new(block)), CacheMode::Not)
             }
+            (Rows::Bare(block), keep) => (Block::Columnar(Arc::new(block.bare())), keep),
             (Rows::StoredBlock(stored), keep) => (self.stored_block(entry, &stored)?, keep),
             _ => return None,
         };
@@ -257,9 +270,16 @@ impl Reader {
     fn keep_block(&self, entry: &IndexEntry, block: &Block, keep: CacheMode) {
         match (keep, block) {
             (CacheMode::Not, _) => {}
-            (CacheMode::Bare, Block::Columnar(block)) => self.keep_rows(entry.offset, Rows::Bare(Arc::new(block.bare()))),
+            (CacheMode::Bare(budget), Block::Columnar(block)) => {
+                self.keep_rows(entry.offset, Rows::Bare(Arc::new(block.bare())));
+                self.share_pages(block, budget);
+            }
             _ => self.keep_rows(entry.offset, Rows::Block(block.clone())),
         }
+    }
+
+    fn share_pages(&self, block: &ColumnarBlock, budget: ByteBudget) {
+        block.share_pages(Arc::new(ScanPages { cache: self.context.cache.clone(), reader: self.number, budget }));
     }
 
     pub(super) fn page_now(&self, offset: u64) -> Option<Arc<ColumnPage>> {

@@ -9,12 +9,14 @@
 //! Cached data is skipped. The read itself loads whatever is still missing, so prefetch never affects a result.
 
 use super::lookup::is_outside;
+use super::selection::{Cached, Selection};
 use super::speculation::SpeculativeBytes;
 use super::{PinnedReads, PrefetchLimits, Reader, Stop};
 use crate::raw::{Scan, single_key};
 use crate::sstable::block::columnar::{ColumnarBlock, WidePage};
 use crate::sstable::block::items::CellSelection;
 use crate::sstable::block::{Block, wide_needed};
+use crate::sstable::cache::Rows;
 use crate::sstable::filter::{IndexProbe, KeyHash};
 use crate::sstable::index::IndexEntry;
 use crate::sstable::{Meta, Section};
@@ -83,28 +85,65 @@ impl Reader {
         let entries: Vec<&IndexEntry> = partitions.iter().flat_map(|partition| partition.iter()).collect();
         let chosen = request.choose_blocks(section, &entries, self.entry.size);
         let (mut blocks, mut missing) = (Vec::new(), Vec::new());
+        let mut stored: Vec<(Selection<'_>, Arc<ColumnarBlock>)> = Vec::new();
         for at in chosen {
-            match self.block_now(entries[at]) {
-                Some(block) => blocks.push(block),
-                None => missing.push(at),
+            match request.selection(&entries, at) {
+                Some(selection) => match self.find(selection) {
+                    Some(Cached::Ready(block)) => blocks.push(block),
+                    // Without wide columns, the read needs nothing else.
+                    Some(Cached::Stored(block)) => stored.extend(has_wide_columns(&block).then_some((selection, block))),
+                    None => missing.push(at),
+                },
+                None => match self.block_now(entries[at]) {
+                    Some(block) => blocks.push(block),
+                    None => missing.push(at),
+                },
             }
         }
         let mut speculated = SpeculativeBytes::default();
         if !missing.is_empty() {
             missing.sort_unstable();
-            let wanted: Vec<&IndexEntry> = missing.iter().map(|at| entries[*at]).collect();
-            // A block from the disk cache costs no round trip.
-            missing.retain(|at| !self.context.cache.disk().is_some_and(|disk| disk.has(self.entry.name, entries[*at].offset)));
-            let ranges = self.plan_speculation(request.meta, request.scan, &entries, &missing);
-            let (read, bytes) = Box::pin(join(self.load_blocks(&wanted, true), self.read_speculatively(&ranges))).await;
-            blocks.extend(read?);
-            speculated = bytes;
+            speculated = Box::pin(self.prefetch_blocks(request, &entries, &missing, &mut blocks)).await?;
+        }
+        for (selection, block) in stored {
+            blocks.push(Box::pin(self.select_stored(selection, &block, &speculated)).await?);
         }
         let pages = self.missing_pages(request, &blocks, &speculated);
         if !pages.is_empty() {
             Box::pin(self.load_pages(&pages, true)).await?;
         }
         Ok(())
+    }
+
+    /// Loads the `missing` blocks among `entries`, and speculatively their wide pages. Appends the blocks or their excerpts to `out`.
+    async fn prefetch_blocks(
+        &self,
+        request: Request<'_>,
+        entries: &[&IndexEntry],
+        missing: &[usize],
+        out: &mut Vec<Block>,
+    ) -> Result<SpeculativeBytes> {
+        let wanted: Vec<&IndexEntry> = missing.iter().map(|at| entries[*at]).collect();
+        // A block from the disk cache costs no round trip.
+        let mut remote = missing.to_vec();
+        remote.retain(|at| !self.context.cache.disk().is_some_and(|disk| disk.has(self.entry.name, entries[*at].offset)));
+        let ranges = self.plan_speculation((request.meta, request.scan, request.range), entries, &remote);
+        let (read, speculated) = join(self.read_blocks(&wanted, true), self.read_speculatively(&ranges)).await;
+        for (n, block) in read?.into_iter().enumerate() {
+            if let Block::Columnar(block) = &block
+                && has_wide_columns(block)
+            {
+                self.sample_wide_columns(block);
+            }
+            match request.selection(entries, missing[n]) {
+                Some(selection) => out.push(self.select_loaded(selection, block, &speculated).await?),
+                None => {
+                    self.keep_rows(wanted[n].offset, Rows::Block(block.clone()));
+                    out.push(block);
+                }
+            }
+        }
+        Ok(speculated)
     }
 
     /// The index partitions around the start of the range, or none if the filter excludes the range.
@@ -142,7 +181,7 @@ impl Reader {
         let mut columnar: Vec<&ColumnarBlock> = Vec::new();
         for block in blocks {
             if let Block::Columnar(block) = block
-                && block.columns().iter().any(|slot| !slot.wide().is_empty())
+                && has_wide_columns(block)
             {
                 self.sample_wide_columns(block);
                 columnar.push(block);
@@ -160,9 +199,12 @@ impl Reader {
                 if bytes > request.limits.bytes {
                     return missing;
                 }
-                let is_cached = self.context.cache.has_rows((self.number, page.offset));
-                if !is_cached && !speculated.page(page).is_some_and(|stored| self.adopt_page(page, stored)) {
-                    missing.push(page);
+                if self.context.cache.has_rows((self.number, page.offset)) {
+                    continue;
+                }
+                match speculated.page(page).and_then(|stored| self.adopt_page(page, stored)) {
+                    Some(decoded) => self.keep_rows(page.offset, Rows::Page(decoded)),
+                    None => missing.push(page),
                 }
             }
         }
@@ -170,7 +212,12 @@ impl Reader {
     }
 }
 
-impl Request<'_> {
+impl<'a> Request<'a> {
+    /// The row read of one of these consecutive entries, if it is one.
+    fn selection(&self, entries: &[&'a IndexEntry], at: usize) -> Option<Selection<'a>> {
+        Selection::of_range((self.meta, self.scan, self.range), entries[at], entries.get(at + 1).map(|next| &next.first_key[..]))
+    }
+
     fn is_below_end(&self, key: &Bytes) -> bool {
         self.range.end.as_ref().is_none_or(|end| key < end)
     }
@@ -213,6 +260,10 @@ impl Request<'_> {
         let count = block.count_before(&(from..block.rows()), self.range.end.as_deref(), false);
         if self.scan.reverse { from + count - count.min(limit)..from + count } else { from..from + count.min(limit) }
     }
+}
+
+fn has_wide_columns(block: &ColumnarBlock) -> bool {
+    block.columns().iter().any(|slot| !slot.wide().is_empty())
 }
 
 /// Whether a range overlaps the keys from a first to a last one.

@@ -4,7 +4,7 @@ use super::Reader;
 use crate::sstable::Section;
 use crate::sstable::block::Block;
 use crate::sstable::block::column::ColumnPage;
-use crate::sstable::block::columnar::{ColumnarBlock, WidePage};
+use crate::sstable::block::columnar::WidePage;
 use crate::sstable::cache_admission::{CacheAdmission, CacheMode};
 use crate::sstable::index::IndexEntry;
 use bytes::Bytes;
@@ -30,15 +30,28 @@ impl Reader {
         partitions.map(|partition| &partition.first_key).filter(|key| self.range().contains(key))
     }
 
+    /// The first key and the rows of each block that begins in its range, in key order. Nothing is read: an index partition that is not
+    /// cached counts as one block with estimated rows, and there are none until the SSTable [is open](Self::is_open).
+    pub(crate) fn block_boundaries(&self) -> Vec<(Bytes, u32)> {
+        let Some(meta) = self.meta.get() else { return Vec::new() };
+        let mean_rows = meta.properties.rows / meta.blocks(Section::Cells).max(1) as u64;
+        let mut out = Vec::new();
+        for (n, partition) in meta.top(Section::Cells).iter().enumerate() {
+            match self.partition_now(meta, Section::Cells, n) {
+                Ok(entries) => out.extend(entries.iter().filter(|e| !e.continues).map(|e| (e.first_key.clone(), e.rows))),
+                Err(_) => {
+                    let rows = mean_rows.saturating_mul(u64::from(partition.entries));
+                    out.push((partition.first_key.clone(), u32::try_from(rows).unwrap_or(u32::MAX)));
+                }
+            }
+        }
+        out.retain(|(key, _)| self.range().contains(key));
+        out
+    }
+
     /// Bytes that the cache of all readers may hold in memory.
     pub(crate) fn cache_bytes(&self) -> u64 {
         self.context.cache.capacity()
-    }
-
-    /// Whether one of its blocks has a row key in common with one of another SSTable. Events are hardly ever written twice, but
-    /// to be sure takes longer than to scan both, so the answer outlives the blocks in the cache.
-    pub(crate) fn shares_a_key(&self, block: &ColumnarBlock, (other, theirs): (&Self, &ColumnarBlock)) -> bool {
-        self.context.cache.share_a_key([(self.number, block.offset()), (other.number, theirs.offset())], || block.shares_a_key(theirs))
     }
 
     /// Reads blocks at rising offsets and decodes their columns at `places` of the dictionary, the pages of wide ones
@@ -81,7 +94,7 @@ impl Reader {
     }
 
     /// Reads only those that memory lacks: scans of the same rows often go side by side.
-    async fn blocks_of_scan(&self, entries: &[IndexEntry], fill: bool, room: &CacheAdmission) -> Result<Vec<Block>> {
+    pub(super) async fn blocks_of_scan(&self, entries: &[IndexEntry], fill: bool, room: &CacheAdmission) -> Result<Vec<Block>> {
         let keep = |entry: &IndexEntry| if fill { room.take(entry.length) } else { CacheMode::Not };
         let cached: Vec<_> = entries.iter().map(|entry| self.block_kept(entry, || keep(entry))).collect();
         let missing: Vec<_> = entries.iter().zip(&cached).filter_map(|(entry, block)| block.is_none().then_some(entry)).collect();

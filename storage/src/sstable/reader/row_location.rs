@@ -64,7 +64,7 @@ impl Reader {
         if !within(self.entry.keys.as_ref(), key) {
             return Ok(RowLookup::Absent);
         }
-        let meta = self.meta_now()?;
+        let meta: &Meta = self.meta_now()?;
         if !self.ask(meta, meta.filter.row(key), hash, &[])? {
             return Ok(RowLookup::Absent);
         }
@@ -79,7 +79,8 @@ impl Reader {
         let of = match self.rowwise_now(entry.offset) {
             Some(rows) => rows.find(key, hash).map(|record| RowSource::Rowwise(rows, record)),
             None => {
-                let Some(Block::Columnar(block)) = self.block_now(entry) else { return Ok(RowLookup::Unsure) };
+                let block = self.held_block((meta, scan, key), &found, &PinnedReads::default())?;
+                let Block::Columnar(block) = block else { return Ok(RowLookup::Unsure) };
                 block.row_of(key, hash).map(|row| RowSource::Block(block, row))
             }
         };
@@ -141,7 +142,7 @@ impl LocatedRow<'_> {
             if let Some(place) = slot.wide_of(row)
                 && self.meta.dictionary.column(slot.info.place).is_some_and(|column| wants(slot.info.place, column))
             {
-                pages.push((at, self.reader.page_now(place.offset)?, row - place.first_row));
+                pages.push((at, self.reader.reserved_page(place.offset)?, row - place.first_row));
             }
         }
         Some(Pages(pages))

@@ -13,7 +13,7 @@ const ROWWISE: u64 = 1 << 63;
 impl Reader {
     /// The rows of the block at this offset, if they are in memory.
     pub(super) fn rowwise_now(&self, offset: u64) -> Option<Arc<Rowwise>> {
-        match self.context.cache.rows((self.number, offset | ROWWISE)) {
+        match self.context.cache.general((self.number, offset | ROWWISE)) {
             Some(Rows::Rowwise(rows)) => {
                 self.context.metrics.cache_hits.add(1);
                 Some(rows)
@@ -29,7 +29,7 @@ impl Reader {
     /// Counts that a row of a block was read, and lays out its rows once so many were that it pays: that takes about as long as
     /// those reads did. Nothing is read for it.
     pub(super) fn note_row_read(&self, block: &ColumnarBlock) {
-        if !block.row_reads.is_due(block.rows()) {
+        if block.is_excerpt() || !block.row_reads.is_due(block.rows()) {
             return;
         }
         let Some(wide) = self.all_wide_now(block) else { return };

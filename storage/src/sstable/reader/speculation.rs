@@ -1,6 +1,7 @@
 //! Speculative reads of wide pages, issued together with the read of their block.
 //!
-//! Only a block's header says where its wide pages are, so reading them exactly takes a second round trip. The index allows an estimate:
+//! A block's header says where its wide pages are, so waiting for it takes a second round trip. From SSTable version 5 on, the
+//! [wide page index](wide_pages) gives them with the block's index entry. Without one, the index still allows an estimate:
 //!
 //! - The wide pages of a stripe fill the gap in front of the stripe's contiguous blocks, one column after the other.
 //! - Any block that was read earlier gives each column's share of that gap.
@@ -12,8 +13,10 @@ use super::Reader;
 use crate::raw::Scan;
 use crate::sstable::Meta;
 use crate::sstable::block::columnar::{ColumnarBlock, WidePage};
-use crate::sstable::index::{BlockKind, IndexEntry};
+use crate::sstable::block::items::CellSelection;
+use crate::sstable::index::{BlockKind, IndexEntry, wide_pages};
 use bytes::Bytes;
+use common::key::KeyRange;
 use futures::future::join_all;
 use std::ops::Range;
 
@@ -109,7 +112,27 @@ fn coalesce(mut ranges: Vec<Range<u64>>) -> Vec<Range<u64>> {
     out
 }
 
+/// The ranges with the wide pages that a read of some keys of a block needs, by its wide page index. A damaged index gives none.
+pub(super) fn indexed_pages(meta: &Meta, scan: &Scan, entry: &IndexEntry, keys: &KeyRange) -> Vec<Range<u64>> {
+    let wanted = CellSelection::new(scan);
+    let is_read = |place: u32, is_regular: bool| wanted.asks_listed(place, &meta.dictionary) || (wanted.others() && !is_regular);
+    wide_pages::locate((&entry.wide_pages, &entry.first_key[..], entry.offset), keys, is_read).unwrap_or_default()
+}
+
+pub(super) fn total_bytes(ranges: &[Range<u64>]) -> u64 {
+    ranges.iter().map(|range| range.end - range.start).sum()
+}
+
 impl Reader {
+    /// Reads all ranges in one request. If that fails, their pages are read again once the block is there.
+    pub(super) async fn read_local_pages(&self, ranges: &[Range<u64>]) -> SpeculativeBytes {
+        if ranges.is_empty() {
+            return SpeculativeBytes::default();
+        }
+        let read = self.get_ranges(ranges).await.unwrap_or_default();
+        SpeculativeBytes(ranges.iter().map(|range| range.start).zip(read).collect())
+    }
+
     /// Records the sizes of a block's wide columns, unless a larger block was recorded.
     pub(super) fn sample_wide_columns(&self, block: &ColumnarBlock) {
         let mut sample = self.wide_sample.lock();
@@ -121,7 +144,12 @@ impl Reader {
     }
 
     /// The ranges to read speculatively for the `blocks` among `entries`. Empty if the scan wants no wide column, or a limit forbids it.
-    pub(super) fn plan_speculation(&self, meta: &Meta, scan: &Scan, entries: &[&IndexEntry], blocks: &[usize]) -> Vec<Range<u64>> {
+    pub(super) fn plan_speculation(
+        &self,
+        (meta, scan, keys): (&Meta, &Scan, &KeyRange),
+        entries: &[&IndexEntry],
+        blocks: &[usize],
+    ) -> Vec<Range<u64>> {
         let Some(limits) = &self.context.remote else { return Vec::new() };
         let wanted = |place: u32| meta.dictionary.column(place).is_some_and(|c| scan.columns.wants(c.family, &c.qualifier));
         let may_be_wide = |place: u32| meta.dictionary.column(place).is_some_and(|c| c.bytes > c.cells.saturating_mul(NARROW_VALUE_BYTES));
@@ -129,11 +157,15 @@ impl Reader {
             return Vec::new();
         }
         let (sample, mut ranges) = (self.wide_sample.lock(), Vec::new());
-        for position in blocks.iter().filter_map(|at| BlockPosition::of(entries, *at)) {
-            position.estimate(&sample, wanted, &mut ranges);
+        for &at in blocks {
+            if !entries[at].wide_pages.is_empty() {
+                ranges.extend(indexed_pages(meta, scan, entries[at], keys));
+            } else if let Some(position) = BlockPosition::of(entries, at) {
+                position.estimate(&sample, wanted, &mut ranges);
+            }
         }
         let ranges = coalesce(ranges);
-        let bytes: u64 = ranges.iter().map(|range| range.end - range.start).sum();
+        let bytes = total_bytes(&ranges);
         if bytes <= MAX_BYTES && limits.admit_speculation(bytes) { ranges } else { Vec::new() }
     }
 
@@ -166,7 +198,8 @@ mod tests {
             first_ordinal: n * 100,
             bounds: Bounds::NONE,
             columns: None,
-            values: Vec::new(),
+            values: Default::default(),
+            wide_pages: Bytes::new(),
         };
         (0..8).map(entry).collect()
     }

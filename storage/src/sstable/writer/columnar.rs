@@ -1,10 +1,12 @@
 //! A columnar block out of some rows of a stripe.
 
-use crate::format::CellKind;
+use crate::format::{CellKind, SstableVersion};
+use crate::sstable::block::column::PageCoding;
 use crate::sstable::block::columnar::ColumnInfo;
 use crate::sstable::block::overflow::{self, Overflow, OverflowCell, OverflowColumn};
-use crate::sstable::block::{Header, HeaderColumn, HeaderPages, KeyCoding, WideRun};
-use crate::sstable::encode::encode_ints;
+use crate::sstable::block::{Header, HeaderColumn, HeaderOverflow, HeaderPages, KeyCoding, WideRun};
+use crate::sstable::encode::encode_ints_as;
+use crate::sstable::index::wide_pages::{self, IndexedColumn, IndexedPage};
 use crate::sstable::index::{BlockKind, Bounds, ColumnBounds, IndexEntry};
 use crate::sstable::layout::Layout;
 use crate::sstable::names::Names;
@@ -20,6 +22,8 @@ use std::ops::Range;
 const SPARSE_COLUMN_DIVISOR: usize = 8;
 /// The same for a declared column. Every scan examines the overflow, but reads a page only if it needs that column.
 const SPARSE_DECLARED_DIVISOR: usize = 64;
+/// From version 5 on, a declared column always has a page if its stripe has at most so many columns.
+const MAX_PAGED_COLUMNS: usize = 128;
 
 /// The rows of a stripe that become one columnar block.
 #[derive(Debug)]
@@ -54,6 +58,7 @@ pub(super) fn encode_block(input: &BlockInput<'_>) -> Encoded {
     let overflow = writer.overflow(&items);
     let values = writer.values(&items);
     let BlockWriter { pages, columns, .. } = writer;
+    let wide_pages = if input.is_v5() { input.wide_page_index(&columns) } else { Bytes::new() };
     let header = Header { rows: input.rows.len(), first_ordinal: input.first_ordinal, key_coding, rows_pages, columns, overflow };
     let header = header.encode(input.offset);
     let entry = IndexEntry {
@@ -66,7 +71,8 @@ pub(super) fn encode_block(input: &BlockInput<'_>) -> Encoded {
         first_ordinal: input.first_ordinal,
         bounds: input.bounds(),
         columns: None,
-        values,
+        values: values.into(),
+        wide_pages,
     };
     Encoded { header, pages, entry }
 }
@@ -91,6 +97,36 @@ enum Source {
 }
 
 impl BlockInput<'_> {
+    fn is_v5(&self) -> bool {
+        self.layout.version >= SstableVersion::V5
+    }
+
+    /// Whether a column with so many cells in the block goes to the overflow.
+    fn is_sparse(&self, place: u32, cells: usize) -> bool {
+        match self.names.kind(place) {
+            Some(_) if self.is_v5() && self.stripe.columns.len() <= MAX_PAGED_COLUMNS => false,
+            Some(_) => cells * SPARSE_DECLARED_DIVISOR < self.rows.len(),
+            None => cells * SPARSE_COLUMN_DIVISOR < self.rows.len(),
+        }
+    }
+
+    fn wide_page_index(&self, columns: &[HeaderColumn<'_>]) -> Bytes {
+        let mut indexed = Vec::new();
+        for HeaderColumn { info, pages, .. } in columns {
+            let HeaderPages::Wide(runs) = pages else { continue };
+            let Some(first) = runs.first() else { continue };
+            let (mut row, mut pages) = (self.rows.start, Vec::with_capacity(runs.len()));
+            for run in *runs {
+                let keys = (row > self.rows.start).then(|| (self.stripe.key(row - 1), self.stripe.key(row)));
+                pages.push(IndexedPage { stored: run.head.stored, keys });
+                row += run.rows;
+            }
+            let is_regular = info.dense && !info.exceptions;
+            indexed.push(IndexedColumn { place: info.place, is_regular, distance: self.offset - first.offset, pages });
+        }
+        wide_pages::encode(self.stripe.key(self.rows.start), &indexed)
+    }
+
     fn spills(&self) -> &[Spill] {
         let at = |row: usize| self.stripe.spills.partition_point(|s| (s.row as usize) < row);
         &self.stripe.spills[at(self.rows.start)..at(self.rows.end)]
@@ -122,7 +158,8 @@ struct BlockWriter<'a> {
 
 impl<'a> BlockWriter<'a> {
     fn page(&mut self) -> PageHead {
-        let head = PageHead::pack(&self.scratch, &mut self.pages);
+        let pack = if self.input.is_v5() { PageHead::pack_for_rows } else { PageHead::pack };
+        let head = pack(&self.scratch, &mut self.pages);
         self.scratch.clear();
         head
     }
@@ -133,10 +170,10 @@ impl<'a> BlockWriter<'a> {
         let coding = KeyCoding::encode(&keys, self.input.layout.cut(&keys).as_deref(), &mut self.scratch);
         let keys = PageHead::pack_for_all(&self.scratch, &mut self.pages);
         self.scratch.clear();
-        encode_ints(&stripe.timestamps[rows.clone()], &mut self.scratch);
+        encode_ints_as(self.input.layout.version, &stripe.timestamps[rows.clone()], &mut self.scratch);
         let timestamps = self.page();
         let seqs: Vec<i64> = stripe.seqs[rows].iter().map(|seq| *seq as i64).collect();
-        encode_ints(&seqs, &mut self.scratch);
+        encode_ints_as(self.input.layout.version, &seqs, &mut self.scratch);
         (coding, [keys, timestamps, self.page()])
     }
 
@@ -152,15 +189,15 @@ impl<'a> BlockWriter<'a> {
         if input.plan.wide[number] {
             let e = &column.cells.exceptions.rows;
             info.exceptions = e.iter().any(|row| input.rows.contains(&(*row as usize)));
-            self.columns.push(HeaderColumn { info, pages: HeaderPages::Wide(&input.wide[number]) });
-        } else if entries.len() * input.names.kind(column.place).map_or(SPARSE_COLUMN_DIVISOR, |_| SPARSE_DECLARED_DIVISOR)
-            < input.rows.len()
-        {
+            self.columns.push(HeaderColumn { info, expanded: 0, pages: HeaderPages::Wide(&input.wide[number]) });
+        } else if input.is_sparse(column.place, entries.len()) {
             self.rare.push((number, entries));
         } else {
-            info.exceptions = column.cells.encode(&input.rows, entries, &mut self.scratch);
+            let coding = PageCoding { version: input.layout.version, symbols: input.is_v5().then(|| &input.plan.symbols[number]) };
+            let facts = column.cells.encode(&input.rows, entries, coding, &mut self.scratch);
+            info.exceptions = facts.exceptions;
             let head = self.page();
-            self.columns.push(HeaderColumn { info, pages: HeaderPages::Narrow(head) });
+            self.columns.push(HeaderColumn { info, expanded: facts.expanded, pages: HeaderPages::Narrow(head) });
         }
     }
 
@@ -204,7 +241,7 @@ impl<'a> BlockWriter<'a> {
         }
     }
 
-    fn overflow(&mut self, items: &[Item<'_>]) -> Option<PageHead> {
+    fn overflow(&mut self, items: &[Item<'_>]) -> Option<HeaderOverflow> {
         if items.is_empty() {
             return None;
         }
@@ -228,8 +265,9 @@ impl<'a> BlockWriter<'a> {
                 *end = out.cells.len() as u32;
             }
         }
-        overflow::encode(&out, &data, &mut self.scratch);
-        Some(self.page())
+        let coding = overflow::encode(self.input.layout.version, &out, &data, &mut self.scratch);
+        let sparse = self.input.is_v5() && self.input.spills().is_empty();
+        Some(HeaderOverflow { head: self.page(), coding, cells: items.len(), sparse })
     }
 
     fn values(&self, items: &[Item<'_>]) -> Vec<ColumnBounds> {

@@ -5,7 +5,7 @@ use crate::range_delete::RangeDelete;
 use crate::sstable::cache::Partition;
 use crate::sstable::filter::FILTER_INDEX_MAGIC;
 use crate::sstable::footer::{Footer, SectionHandle};
-use crate::sstable::index::{Bounds, IndexEntry, PARTITION_ENTRIES, PARTITION_MAGIC, PartitionEntry, TOP_MAGIC, TopIndex};
+use crate::sstable::index::{Bounds, IndexEntry, PARTITION_ENTRIES, PartitionEntry, TOP_MAGIC, TopIndex, encode_partition};
 use crate::sstable::meta::Meta;
 use crate::sstable::properties::{DICTIONARY_MAGIC, META_FORMAT, PROPERTIES_MAGIC};
 use crate::sstable::range_deletes::{RANGE_DELETES_MAGIC, span};
@@ -74,6 +74,7 @@ impl Writer {
         let filters = SectionHandle { offset: from, length: length_of(self.upload.offset() - from)? };
         let (dictionary, properties) = (self.names.dictionary.clone(), self.properties.clone());
         let footer = Footer {
+            version: self.layout.version,
             range_deletes,
             partitions,
             filters,
@@ -90,7 +91,8 @@ impl Writer {
         for chunk in entries.chunks(PARTITION_ENTRIES) {
             let mut bounds = Bounds::NONE;
             chunk.iter().for_each(|e| bounds.join(&e.bounds));
-            let SectionHandle { offset, length } = self.write_record(PARTITION_MAGIC, &chunk).await?;
+            let stored = encode_partition(self.layout.version, chunk)?;
+            let SectionHandle { offset, length } = self.write_section(&stored).await?;
             if let Some(warming) = &mut self.warming {
                 warming.partition(offset, || Partition::Index(Arc::new(chunk.to_vec())));
             }
@@ -101,9 +103,13 @@ impl Writer {
     }
 
     async fn write_record<T: Serialize>(&mut self, magic: Magic, record: &T) -> Result<SectionHandle> {
-        let offset = self.upload.offset();
         let bytes = envelope::encode(magic, META_FORMAT, record)?;
-        self.upload.write(&bytes).await?;
+        self.write_section(&bytes).await
+    }
+
+    async fn write_section(&mut self, bytes: &[u8]) -> Result<SectionHandle> {
+        let offset = self.upload.offset();
+        self.upload.write(bytes).await?;
         Ok(SectionHandle { offset, length: length_of(bytes.len() as u64)? })
     }
 }

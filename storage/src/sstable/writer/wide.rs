@@ -2,6 +2,7 @@
 //!
 //! Compression is the largest cost of writing wide rows. It needs nothing but the stripe, so it can run beside the writer.
 
+use crate::sstable::block::column::PageCoding;
 use crate::sstable::page::PageHead;
 use crate::sstable::stripe::{Plan, Stripe};
 use common::{Error, Result};
@@ -54,7 +55,9 @@ impl EncodedStripe {
             if bytes >= page_bytes || is_last {
                 let (end_row, start) = (if is_last { rows.end } else { cells.rows[entry] as usize + 1 }, self.stored.len());
                 scratch.clear();
-                cells.encode(&(first_row..end_row), first_entry..entry + 1, scratch);
+                // LZ4 compresses long values better than FSST does.
+                let coding = PageCoding { version: self.plan.version, symbols: None };
+                cells.encode(&(first_row..end_row), first_entry..entry + 1, coding, scratch);
                 let head = PageHead::pack(scratch, &mut self.stored);
                 self.pages.push(EncodedPage { column, block, rows: end_row - first_row, head, bytes: start..self.stored.len() });
                 (first_row, first_entry, bytes) = (end_row, entry + 1, 0);

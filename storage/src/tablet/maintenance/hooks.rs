@@ -8,9 +8,15 @@ use std::sync::atomic::Ordering;
 const IDLE_CHECK_ROUNDS: u64 = 12;
 
 impl Inner {
-    /// Bytes of the memtable that takes writes.
+    /// Bytes of the memtable that takes writes, with its columnar copy.
     pub(crate) fn active_bytes(&self) -> usize {
-        self.state().active.bytes()
+        let state = self.state();
+        state.active.bytes() + state.active.columnar_copy().bytes()
+    }
+
+    /// Bytes of the columnar copies of its memtables.
+    pub(crate) fn memtable_copy_bytes(&self) -> u64 {
+        self.state().memtables().map(|memtable| memtable.columnar_copy().bytes() as u64).sum()
     }
 
     /// Whether a flush was begun that did not end.

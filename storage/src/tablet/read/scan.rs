@@ -4,6 +4,7 @@ use super::point::of_row;
 use super::scan_parts::part_ranges;
 use crate::arrow::{Plan, SampleScan, ScanSpec, ScanTable, scan, scan_groups};
 use crate::event_time::EventTimes;
+use crate::overlap::{Handle, converted_runs};
 use crate::raw::{Scan, normalize, single_key};
 use crate::read::{KeyTimes, RowBatch, View, changes, rows};
 use crate::series::{self, SampleRows, live_times};
@@ -59,12 +60,14 @@ impl Inner {
 
     pub(crate) fn scan_parts(&self, spec: ScanSpec, grouping: Option<&Grouping>, at: Seq, max_parts: usize) -> Result<Vec<ArrowBatches>> {
         let spec = match grouping {
-            Some(grouping) => ScanSpec { columns: grouping.columns(), ordered: false, reverse: false, row_limit: 0, ..spec },
+            Some(grouping) => {
+                ScanSpec { columns: grouping.columns(), ordered: false, reverse: false, row_limit: 0, top_n: None, compact: false, ..spec }
+            }
             None => spec,
         };
         let (at, guard, state) = self.snapshot(at, &spec.ranges)?;
         let known = &state.known;
-        let known = ScanTable { table: &known.table, rules: &known.rules, projections: &known.projections };
+        let known = ScanTable { table: &known.table, rules: &known.rules, projections: &known.projections, overlap: &self.shared.overlap };
         let (guard, now) = (Arc::new(guard), self.shared.config.clock.now());
         let start = |plan: Plan| {
             if known.table.is_metrics() {
@@ -79,7 +82,9 @@ impl Inner {
         };
         let whole = Plan::new(known, &spec, &self.range, at, now)?;
         if max_parts > 1 && !spec.ordered && spec.row_limit == 0 {
-            let sstables = state.sources_of(whole.event_times()).sstables;
+            let stored = state.sources_of(whole.event_times()).sstables.into_iter().map(Handle::Stored);
+            let in_memory = state.memtables().flat_map(|memtable| converted_runs(memtable)).map(Handle::InMemory);
+            let sstables: Vec<_> = stored.chain(in_memory).collect();
             let ranges = part_ranges(known.table, &sstables, &normalize(&spec.ranges, &self.range), &self.range, max_parts);
             if ranges.len() > 1 {
                 return ranges.iter().map(|range| start(Plan::new(known, &spec, range, at, now)?)).collect();

@@ -1,7 +1,7 @@
 //! Shared state of an open tablet, and the locks that guard it.
 //!
 //! The synchronous locks are taken in the order `numbering`, `queue`, `changing`, and are never held across an await.
-//! The async locks are taken before those, in the order `building`, `flushing`, `trimming`, `compacting`, `manifest`.
+//! The async locks are taken before those, in the order `loading`, `building`, `flushing`, `trimming`, `compacting`, `manifest`.
 
 use super::active_series::ActiveSeries;
 use super::commit_queue::CommitQueue;
@@ -62,6 +62,8 @@ pub(crate) struct Inner {
     pub(crate) numbering: Mutex<Sequencer>,
     /// Held by a write of an append-only table from its last look at the rows that are there until it is numbered.
     pub(crate) appending: tokio::sync::Mutex<()>,
+    /// Held by a bulk load from its deduplication until it is applied.
+    pub(crate) loading: tokio::sync::Mutex<()>,
     /// What the log has and the memtable has not; held while durable batches are inserted.
     pub(crate) queue: Mutex<CommitQueue>,
     /// Readers take no lock.

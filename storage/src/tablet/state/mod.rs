@@ -8,6 +8,7 @@
 //! - `snapshots`: the seqs that readers still use.
 //! - `history`: the times at which seqs became visible.
 //! - `commit_queue`: WAL appends that are not yet applied.
+//! - `concurrent_writes`: the rows that are written while a bulk load is being built.
 //! - `request_dedup`: makes retried writes idempotent.
 //! - `staging`: rows of unpublished runs.
 //! - `active_series`: the series that count towards the limit of a metrics table.
@@ -19,6 +20,7 @@
 pub(super) mod active_series;
 pub(super) mod change_files;
 pub(super) mod commit_queue;
+pub(super) mod concurrent_writes;
 mod history;
 pub(super) mod hot_rows;
 pub(super) mod inner;

@@ -10,7 +10,7 @@ use common::{Error, ErrorKind, Result};
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::SetOnce;
 
 /// How long a request id is retained after its response was started.
 pub(crate) const DEDUP_TTL: Duration = Duration::from_secs(60);
@@ -19,59 +19,127 @@ pub(crate) const DEDUP_TTL: Duration = Duration::from_secs(60);
 pub(crate) type Results = Vec<Result<Committed>>;
 
 /// The data from which a response is rebuilt. It takes a few bytes, regardless of the request's row count.
-pub(crate) type DedupResult = Option<Result<Arc<DedupEntry>>>;
+type DedupResult = Result<Arc<DedupEntry>>;
 
 /// A result that may not be available yet.
-pub(crate) type PendingResult = watch::Receiver<DedupResult>;
+#[derive(Clone, Debug)]
+pub(crate) struct PendingResult(Arc<SetOnce<DedupResult>>);
 
-/// Waits for an answer.
-pub(crate) async fn answered(mut answer: PendingResult) -> Result<Arc<DedupEntry>> {
-    let lost = || Error::unavailable("the first attempt of this write ended without a result: its outcome is unknown");
-    let found = answer.wait_for(Option::is_some).await.map_err(|_| lost())?;
-    match &*found {
-        Some(Ok(remembered)) => Ok(remembered.clone()),
-        Some(Err(e)) => Err(e.clone()),
-        None => Err(lost()),
+/// Delivers the result of a request's first attempt. If it is dropped before that, the outcome is unknown.
+#[derive(Debug)]
+pub(crate) struct ResultSender(Arc<SetOnce<DedupResult>>);
+
+impl ResultSender {
+    pub(crate) fn send(self, result: DedupResult) {
+        // Only this sender sets the result.
+        let _ = self.0.set(result);
     }
 }
 
-/// The recent requests of one tablet.
+impl Drop for ResultSender {
+    fn drop(&mut self) {
+        if !self.0.initialized() {
+            let _ = self.0.set(Err(Error::unavailable("the first attempt of this write ended without a result: its outcome is unknown")));
+        }
+    }
+}
+
+/// Waits for an answer.
+pub(crate) async fn answered(answer: PendingResult) -> Result<Arc<DedupEntry>> {
+    answer.0.wait().await.clone()
+}
+
+/// The recent requests of one tablet. A busy tablet has a million, so an ordinary write keeps no allocation once it is answered.
 #[derive(Debug, Default)]
 pub(crate) struct DedupCache {
-    answers: HashMap<RequestId, PendingResult>,
-    /// Oldest first, with the time to forget each.
-    order: VecDeque<(Duration, RequestId)>,
+    /// The number of each request, counted from the first that the cache has had.
+    numbers: foldhash::HashMap<RequestId, usize>,
+    /// Oldest first.
+    records: VecDeque<Record>,
+    /// The number of the first record.
+    expired: usize,
+    /// The records before this position have their final form.
+    settled: usize,
+}
+
+#[derive(Debug)]
+struct Record {
+    request: RequestId,
+    expires_at: Duration,
+    result: StoredResult,
+}
+
+#[derive(Debug)]
+enum StoredResult {
+    Shared(PendingResult),
+    /// A write without rejected rows.
+    Written {
+        first: Seq,
+        rows: u32,
+        timestamp: Micros,
+    },
+}
+
+impl Record {
+    /// The result of a request that has succeeded.
+    fn entry(&self) -> Option<DedupEntry> {
+        match &self.result {
+            StoredResult::Shared(result) => result.0.get()?.as_deref().ok().cloned(),
+            StoredResult::Written { first, rows, timestamp } => {
+                Some(DedupEntry { rows: *rows, ..single(self.request, *first, *timestamp) })
+            }
+        }
+    }
+
+    /// Stores the result inline if possible. Returns false while there is no result.
+    fn settle(&mut self) -> bool {
+        let StoredResult::Shared(shared) = &self.result else { return true };
+        let Some(result) = shared.0.get() else { return false };
+        let plain = result.as_deref().ok().filter(|entry| entry.outcome == Outcome::Written && entry.refused.is_empty());
+        if let Some((first, rows, timestamp)) = plain.map(|entry| (entry.first, entry.rows, entry.timestamp)) {
+            self.result = StoredResult::Written { first, rows, timestamp };
+        }
+        true
+    }
 }
 
 impl DedupCache {
     pub(crate) fn find(&self, request: &RequestId) -> Option<PendingResult> {
-        self.answers.get(request).cloned()
+        let record = self.records.get(self.numbers.get(request)? - self.expired)?;
+        match &record.result {
+            StoredResult::Shared(result) => Some(result.clone()),
+            StoredResult::Written { .. } => Some(PendingResult(Arc::new(SetOnce::from(Ok(Arc::new(record.entry()?)))))),
+        }
     }
 
     /// Remembers a request; the answer goes into what is returned.
-    pub(crate) fn begin(&mut self, request: RequestId, now: Duration) -> watch::Sender<DedupResult> {
-        while let Some((_, old)) = self.order.pop_front_if(|(until, _)| *until < now) {
-            self.answers.remove(&old);
+    pub(crate) fn begin(&mut self, request: RequestId, now: Duration) -> ResultSender {
+        while let Some(old) = self.records.pop_front_if(|record| record.expires_at < now) {
+            self.numbers.remove(&old.request);
+            self.expired += 1;
+            self.settled = self.settled.saturating_sub(1);
         }
-        let (answer, waiting) = watch::channel(None);
-        self.answers.insert(request, waiting);
-        self.order.push_back((now + DEDUP_TTL, request));
-        answer
+        while self.records.get_mut(self.settled).is_some_and(Record::settle) {
+            self.settled += 1;
+        }
+        let result = Arc::new(SetOnce::new());
+        self.numbers.insert(request, self.expired + self.records.len());
+        self.records.push_back(Record {
+            request,
+            expires_at: now + DEDUP_TTL,
+            result: StoredResult::Shared(PendingResult(result.clone())),
+        });
+        ResultSender(result)
     }
 
     /// The answers given to requests that are still remembered, oldest first.
     pub(crate) fn remembered(&self, now: Duration) -> Vec<DedupEntry> {
-        let live = self.order.iter().filter(|(until, _)| *until >= now).filter_map(|(_, id)| self.answers.get(id));
-        let given = live.filter_map(|answer| match &*answer.borrow() {
-            Some(Ok(remembered)) => Some(DedupEntry::clone(remembered)),
-            _ => None,
-        });
-        given.collect()
+        self.records.iter().filter(|record| record.expires_at >= now).filter_map(Record::entry).collect()
     }
 
     /// Remembers what a log remembers.
     pub(crate) fn restore(&mut self, remembered: &DedupEntry, now: Duration) {
-        let _ = self.begin(remembered.request, now).send(Some(Ok(Arc::new(remembered.clone()))));
+        self.begin(remembered.request, now).send(Ok(Arc::new(remembered.clone())));
     }
 }
 
@@ -208,6 +276,27 @@ mod tests {
         assert!(requests.find(&[1; 16]).is_some());
         let _ = requests.begin([3; 16], DEDUP_TTL + Duration::from_millis(1));
         assert!(requests.find(&[1; 16]).is_none() && requests.find(&[2; 16]).is_some());
+    }
+
+    #[tokio::test]
+    async fn a_retry_gets_the_first_result_before_and_after_it_is_stored_inline() {
+        let mut requests = DedupCache::default();
+        requests.restore(&single([9; 16], Seq(1), Micros(1)), Duration::ZERO);
+        let (now, plain) = (DEDUP_TTL * 2, DedupEntry { rows: 3, ..single([1; 16], Seq(5), Micros(2)) });
+        let (in_flight, abandoned) = (requests.begin([1; 16], now), requests.begin([2; 16], now));
+        let early_retry = requests.find(&[1; 16]).unwrap();
+        requests.restore(&half(8, 0), now);
+        assert_eq!(requests.remembered(now), [half(8, 0)]);
+        in_flight.send(Ok(Arc::new(plain.clone())));
+        drop(abandoned);
+        let _later = requests.begin([3; 16], now);
+        assert!(matches!(requests.records[0].result, StoredResult::Written { .. }) && requests.settled == 3);
+        let retry = |id: u8| answered(requests.find(&[id; 16]).unwrap());
+        assert_eq!(*answered(early_retry).await.unwrap(), plain);
+        assert_eq!(*retry(1).await.unwrap(), plain);
+        assert_eq!(retry(2).await.unwrap_err().kind, ErrorKind::Unavailable);
+        assert_eq!(*retry(7).await.unwrap(), half(8, 0));
+        assert_eq!(requests.remembered(now), [plain, half(8, 0)]);
     }
 
     #[test]

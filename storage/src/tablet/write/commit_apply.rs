@@ -4,7 +4,7 @@ use crate::format::DedupEntry;
 use crate::memtable::{Batch, Memtable};
 use crate::tablet::state::commit_queue::{CommitQueue, Effect, Pending, Version};
 use crate::tablet::state::inner::{Inner, Status};
-use crate::tablet::state::request_dedup::{DedupResult, PendingResult};
+use crate::tablet::state::request_dedup::{PendingResult, ResultSender};
 use crate::tablet::state::sequencer::Sequencer;
 use crate::tablet::state::sstable_handle::FreshSstables;
 use crate::tablet::state::staging::Taken;
@@ -13,14 +13,13 @@ use common::ids::{RunId, Seq};
 use common::time::Micros;
 use common::{Error, Result};
 use std::sync::Arc;
-use tokio::sync::watch;
 use tracing::Instrument;
 
 /// A numbered batch that the log has.
 pub(crate) struct Numbered {
     pub(crate) ticket: u64,
     pub(crate) durable: Durable,
-    pub(crate) answer: Option<watch::Sender<DedupResult>>,
+    pub(crate) answer: Option<ResultSender>,
     pub(crate) remembered: DedupEntry,
     /// Bytes of its mutations.
     pub(crate) bytes: usize,
@@ -79,6 +78,9 @@ fn outcome<T, E>(durable: std::result::Result<Result<T>, E>) -> Result<()> {
 impl Inner {
     /// Hands records to the log. Under the numbering lock, so that the log's order is the queue's.
     pub(crate) fn submit(&self, numbering: &mut Sequencer, records: EncodedRecords, effect: Effect, reserved: usize) -> (u64, Durable) {
+        if let Some(recorder) = numbering.recorder.upgrade() {
+            recorder.record(&effect);
+        }
         let log_from = self.shared.log.newest();
         let ticket = self.queue.lock().push(log_from, numbering.highest, effect, reserved);
         (ticket, self.shared.log.append(records))
@@ -93,7 +95,7 @@ impl Inner {
             self.shared.metrics.bytes_written.add(numbered.bytes as u64);
         }
         if let Some(answer) = numbered.answer {
-            let _ = answer.send(Some(applied.clone().map(|()| remembered.clone())));
+            answer.send(applied.clone().map(|()| remembered.clone()));
         }
         applied.map(|()| remembered)
     }

@@ -1,13 +1,13 @@
-//! External SSTables: written concurrently with other writes, before they have a seq. Ingests and large runs use them.
+//! External SSTables: written concurrently with other writes, before they have a seq. Ingests, loads and large runs use them.
 //!
 //! The writer owns the objects until it hands a record that references them to the WAL. If it is dropped earlier, it has them deleted.
 //! Afterwards the record owns them, even if the append fails, because the WAL may hold the record.
 //! The next owner collects the objects that a crashed one left, after it has recovered the WAL.
 
 use crate::compaction::{Names, Outputs, Target};
-use crate::format::{RowsBuilder, SstableName, SstableRef};
+use crate::format::{RowsBuilder, SliceKey, SstableName, SstableRef};
 use crate::memtable::Batch;
-use crate::sstable::{UNNUMBERED, Warm};
+use crate::sstable::{ColumnRun, UNNUMBERED, Warm};
 use crate::tablet::state::inner::Inner;
 use crate::tablet::state::sstable_handle::{FreshSstables, reference};
 use common::Result;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 /// Bytes at which an SSTable is closed and the next begun: an upload holds at most 160 GiB.
 const FILE_BYTES: u64 = 32 << 30;
 
-/// Writes them; its place is the pool for flushes.
+/// Writes them. It must run on a pool, and not on a thread that serves requests.
 pub(crate) struct Builder {
     inner: Arc<Inner>,
     outputs: Outputs,
@@ -70,6 +70,18 @@ impl Builder {
         let _building = self.inner.building.read().await;
         self.inner.check_open()?;
         self.outputs.add_batch(batch, self.inner.shared.config.ingest_bytes).await
+    }
+
+    pub(crate) fn target(&self) -> &Target {
+        self.outputs.target()
+    }
+
+    /// See [`Outputs::add_columns`].
+    pub(crate) async fn add_columns(&mut self, slice: SliceKey, run: &ColumnRun<'_>) -> Result<()> {
+        let _building = self.inner.building.read().await;
+        self.inner.check_open()?;
+        self.outputs.add_columns(slice, run).await?;
+        self.outputs.hold_at_most(self.inner.shared.config.ingest_bytes).await
     }
 
     pub(crate) async fn finish(self) -> Result<ExternalSstables> {

@@ -22,6 +22,7 @@ use crate::tablet::state::commit_queue::Effect;
 use crate::tablet::state::inner::Inner;
 use crate::tablet::state::read_view::{Frozen, Ingested, SstHandle};
 use crate::tablet::state::request_dedup::{PendingResult, answered, result, single};
+use crate::tablet::state::sequencer::Sequencer;
 use crate::tablet::state::sstable_handle::{FreshSstables, Sst};
 use crate::tablet::state::validate::check_rising;
 use crate::wal::EncodedRecords;
@@ -127,10 +128,8 @@ impl Ingest {
         let (answer, made) = oneshot::channel();
         self.work.send(WriterCommand::Finish(answer)).await.map_err(|_| self.failure())?;
         let made = made.await.map_err(|_| self.failure())?;
-        fail::fail_point!("ingest-built", |_| Err(Error::unavailable("failpoint: ingest-built")));
-        let landed = self.inner.land(made, self.timestamp, self.request).await;
-        fail::fail_point!("ingest-landed");
-        landed
+        let landed = self.inner.land_if(made, self.timestamp, self.request, |_| true).await?;
+        landed.ok_or_else(|| Error::internal("an unconditional ingest was declined"))
     }
 }
 
@@ -158,21 +157,41 @@ async fn build(mut builder: Builder, mut todo: mpsc::Receiver<WriterCommand>, fa
 }
 
 impl Inner {
-    async fn land(self: &Arc<Self>, made: ExternalSstables, timestamp: Micros, request: Option<RequestId>) -> Result<Committed> {
+    /// Attaches SSTables with one WAL record, if `is_valid` holds under the lock that gives them their seq. Otherwise they are deleted.
+    pub(super) async fn land_if(
+        self: &Arc<Self>,
+        made: ExternalSstables,
+        timestamp: Micros,
+        request: Option<RequestId>,
+        is_valid: impl FnOnce(&Sequencer) -> bool,
+    ) -> Result<Option<Committed>> {
+        fail::fail_point!("ingest-built", |_| Err(Error::unavailable("failpoint: ingest-built")));
         self.shared.log.ready()?;
-        match self.number_ingest(&made, timestamp, request)? {
+        let Some(step) = self.number_ingest(&made, timestamp, request, is_valid)? else { return Ok(None) };
+        let landed = match step {
             Step::New(numbered) => result(&*Acknowledge::new(self, numbered).done().await?),
             Step::Repeated(answer) => {
                 drop(made);
                 result(&*answered(answer).await?)
             }
-        }
+        };
+        fail::fail_point!("ingest-landed");
+        landed.map(Some)
     }
 
-    fn number_ingest(&self, made: &ExternalSstables, timestamp: Micros, request: Option<RequestId>) -> Result<Step> {
+    fn number_ingest(
+        &self,
+        made: &ExternalSstables,
+        timestamp: Micros,
+        request: Option<RequestId>,
+        is_valid: impl FnOnce(&Sequencer) -> bool,
+    ) -> Result<Option<Step>> {
         let mut numbering = self.begin_numbering()?;
         if let Some(answer) = request.and_then(|id| numbering.requests.find(&id)) {
-            return Ok(Step::Repeated(answer));
+            return Ok(Some(Step::Repeated(answer)));
+        }
+        if !is_valid(&numbering) {
+            return Ok(None);
         }
         let seq = numbering.next;
         let files: Vec<_> = made.files.iter().cloned().map(|f| f.numbered(seq)).collect();
@@ -186,7 +205,7 @@ impl Inner {
         let (ticket, durable) = self.submit(&mut numbering, encoded, Effect::Ingest { seq, files }, 0);
         let answer = request.map(|id| numbering.requests.begin(id, self.shared.config.clock.monotonic()));
         let remembered = single(request.unwrap_or_default(), seq, timestamp);
-        Ok(Step::New(Numbered { ticket, durable, answer, remembered, bytes: 0 }))
+        Ok(Some(Step::New(Numbered { ticket, durable, answer, remembered, bytes: 0 })))
     }
 
     /// Lets reads see what was ingested. Under the queue's lock, so that nothing is inserted meanwhile.

@@ -8,7 +8,8 @@
 //! - `conditional`: conditional writes and read-modify-writes.
 //! - `append_only`: protects existing rows of append-only tables.
 //! - `delete_range`: range tombstones.
-//! - `ingest`, `external_sstables`: bulk loading through SSTables.
+//! - `ingest`, `external_sstables`: write SSTables beside other writes, and attach them atomically.
+//! - `load`: sorts columnar batches into such SSTables.
 //! - `derived`, `stage_edits`: stage and apply the output of runs.
 
 pub(super) mod append_only;
@@ -19,6 +20,7 @@ pub(super) mod delete_range;
 pub(super) mod derived;
 pub(super) mod external_sstables;
 pub(super) mod ingest;
+mod load;
 mod packed;
 mod sample_rows;
 pub(super) mod samples;

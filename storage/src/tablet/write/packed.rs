@@ -23,6 +23,13 @@ impl Tablet {
         self.inner.write_valid(RowsBuilder::of_packed(rows, &self.inner.shapes), rows.weight(), request_id).await
     }
 
+    /// False if [`Self::supersede`] would certainly change no row.
+    fn may_be_shadowed(&self, rows: &PackedRows) -> bool {
+        let now = self.inner.timestamp(&mut self.inner.numbering.lock());
+        // A replacing row deletes whatever could shadow it.
+        self.inner.may_be_shadowed(now, rows.iter().filter(|row| !row.head.replaces).map(|row| (row.head.key, row.head.timestamp)))
+    }
+
     /// Packed rows are always within the size limits of keys, qualifiers and values.
     fn accepts_all(&self, rows: &PackedRows) -> bool {
         let table = self.inner.table();

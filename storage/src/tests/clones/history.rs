@@ -44,7 +44,11 @@ struct Timeline {
 impl Timeline {
     async fn new(kind: TableKind, history: &str) -> Self {
         let mut world = World::of(kind);
-        (world.tune, world.spec.history) = (without_cache_at_times, Some(history.into()));
+        world.spec.history = Some(history.into());
+        world.tune = |config| {
+            without_cache_at_times(config);
+            config.scan_merge_steps = 2;
+        };
         let engine = world.engine().await;
         let mut this = Self { world, engine, tablets: Vec::new(), model: Model::new(), states: Vec::new(), next: 0 };
         let first = this.plan(KeyRange::ALL);

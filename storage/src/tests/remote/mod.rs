@@ -2,6 +2,7 @@
 
 mod disk_cache;
 mod round_trips;
+mod row_cache;
 mod segments;
 
 use super::harness::{World, object_log};

@@ -3,6 +3,7 @@
 use super::super::harness::{World, read};
 use super::{DAY, LATENCY, by_user, configure, key, load, rows_of, stop, times, world};
 use crate::Tablet;
+use crate::format::SstableVersion;
 use common::ids::Seq;
 use common::key::KeyRange;
 use common::row::ReadSpec;
@@ -47,7 +48,20 @@ async fn read_user(store: &FaultyStore, tablet: &Tablet, user: i64, (arrow, reve
 
 #[tokio::test(start_paused = true)]
 async fn a_users_rows_take_two_round_trips_after_a_restart_and_one_with_the_indexes_cached() {
-    let (mut world, store) = prepared(configure).await;
+    round_trips_of_a_user(configure, true).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn files_without_a_wide_page_index_take_no_more_round_trips() {
+    let version_4 = |config: &mut crate::EngineConfig| {
+        configure(config);
+        config.sstable_version.set(SstableVersion::V4);
+    };
+    round_trips_of_a_user(version_4, false).await;
+}
+
+async fn round_trips_of_a_user(tune: fn(&mut crate::EngineConfig), has_page_index: bool) {
+    let (mut world, store) = prepared(tune).await;
     for how in [(false, false), (false, true), (true, false), (true, true)] {
         for (indexed, expected) in [(false, 2), (true, 1)] {
             let (engine, tablet) = world.start().await;
@@ -61,7 +75,9 @@ async fn a_users_rows_take_two_round_trips_after_a_restart_and_one_with_the_inde
             let first = engine.metrics().speculative_bytes_read;
             assert_eq!(read_user(&store, &tablet, 150, how).await, 1, "{how:?}");
             let second = engine.metrics().speculative_bytes_read - first;
-            assert!(second > 0 && second < first * 2 / 3, "a sample narrows the estimate from {first} to {second} bytes");
+            // The index gives a few pages of each day and column. Without it, a sample narrows the estimate.
+            let most = if has_page_index { DAYS as u64 * 2 * (8 << 10) } else { first * 2 / 3 };
+            assert!(second > 0 && second < most, "{first} bytes, then {second}");
             stop(&engine, &tablet).await;
         }
     }

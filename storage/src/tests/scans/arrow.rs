@@ -116,8 +116,10 @@ fn set_attribute(name: &'static str, timestamp: Option<Micros>, value: i64) -> M
 fn mutation() -> impl Strategy<Value = Mutation> {
     let attribute = (prop::sample::select(ATTRIBUTES.to_vec()), timestamp(), 0i64..3).prop_map(|(name, t, v)| set_attribute(name, t, v));
     let column = prop::sample::select(table().columns.clone());
-    let delete =
-        column.clone().prop_map(|c| Mutation::DeleteColumn { family: c.family, qualifier: c.stored(), timestamps: TimeRange::ALL });
+    let delete = (column.clone(), timestamp()).prop_map(|(c, start)| {
+        let timestamps = TimeRange { start: start.unwrap_or(Micros::MIN), end: Micros::MAX };
+        Mutation::DeleteColumn { family: c.family, qualifier: c.stored(), timestamps }
+    });
     let integers: Vec<_> = table().columns.iter().filter(|c| c.ty == ValueType::Int64).cloned().collect();
     let at = (0i64..2).prop_map(|s| Micros((1100 + s) * SECOND));
     let combine = (prop::sample::select(integers), at, 0i64..5).prop_map(|(c, timestamp, value)| Mutation::Combine {
@@ -131,7 +133,7 @@ fn mutation() -> impl Strategy<Value = Mutation> {
         12 => set_column(),
         3 => combine,
         3 => attribute,
-        1 => delete,
+        2 => delete,
         1 => column.prop_map(|c| Mutation::DeleteFamily { family: c.family }),
         1 => Just(Mutation::DeleteRow),
     ]
@@ -235,7 +237,7 @@ pub(crate) fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-fn order(a: &Value, b: &Value) -> std::cmp::Ordering {
+pub(crate) fn order(a: &Value, b: &Value) -> std::cmp::Ordering {
     match (a, b) {
         (Value::Int64(a), Value::Int64(b)) => a.cmp(b),
         (Value::Float64(a), Value::Float64(b)) => (a + 0.0).total_cmp(&(b + 0.0)),
@@ -285,7 +287,7 @@ pub(crate) fn lines(batch: &RecordBatch) -> Vec<String> {
 
 pub(crate) struct Run {
     world: World,
-    engine: Arc<Engine>,
+    pub(crate) engine: Arc<Engine>,
     pub(crate) tablet: Tablet,
 }
 
@@ -293,7 +295,7 @@ impl Run {
     pub(crate) async fn new() -> Self {
         Self::tuned(|config| {
             without_cache_at_times(config);
-            config.block_bytes = 1500;
+            (config.block_bytes, config.scan_merge_steps) = (1500, 3);
         })
         .await
     }
@@ -347,7 +349,7 @@ impl Run {
         builder.finish().unwrap()
     }
 
-    async fn compare(&self, spec: ScanSpec, at: Seq) {
+    pub(crate) async fn compare(&self, spec: ScanSpec, at: Seq) {
         let expected = self.expected(&spec, at).await;
         let batches: Vec<_> = self.tablet.scan(spec.clone(), at).unwrap().try_collect().await.unwrap();
         for batch in &batches {
@@ -425,7 +427,7 @@ async fn clean_blocks_are_scanned_by_column() {
     let before = by_column();
     run.tablet.write(vec![rising(500).pop().unwrap()], None).await.unwrap();
     run.compare(ScanSpec { predicates: vec![at_least(400)], ..ScanSpec::columns(["n", "s"]) }, run.tablet.visible()).await;
-    assert_eq!(by_column() - before, 599, "but for the one that the memtable has too");
+    assert_eq!(by_column() - before, 600, "the overwritten row comes from the columnar copy of the memtable");
 }
 
 #[tokio::test]
@@ -478,31 +480,4 @@ async fn a_batch_does_not_wait_for_rows_of_ever_more_blocks() {
     let batches: Vec<_> = run.tablet.scan(spec, Seq::MAX).unwrap().try_collect().await.unwrap();
     assert_eq!(batches.iter().map(RecordBatch::num_rows).sum::<usize>(), 2857);
     assert!(batches.len() > 1);
-}
-
-#[tokio::test]
-async fn blocks_are_left_out_only_where_no_other_source_has_rows() {
-    let run = Run::new().await;
-    run.tablet.write(rising(1000), None).await.unwrap();
-    run.tablet.flush().await.unwrap();
-    let skipped = || run.engine.metrics().blocks_skipped;
-    let spec = || ScanSpec { predicates: vec![at_least(900)], ..ScanSpec::columns(["at", "n", "s"]) };
-    run.compare(spec(), run.tablet.visible()).await;
-    let alone = skipped();
-    assert!(alone > 3, "{alone} blocks");
-    // Newer values that pass, in rows of blocks that have none: once from the memtable, once from an SSTable.
-    let mut changed = rising(500);
-    changed.truncate(300);
-    for row in &mut changed {
-        row.mutations.truncate(1);
-        let Mutation::Set { value, .. } = &mut row.mutations[0] else { unreachable!() };
-        *value = Value::Int64(5000).to_cell();
-    }
-    run.tablet.write(changed, None).await.unwrap();
-    for _ in 0..2 {
-        let before = skipped();
-        run.compare(spec(), run.tablet.visible()).await;
-        assert!((1..alone).contains(&(skipped() - before)), "{} of {alone} blocks", skipped() - before);
-        run.tablet.flush().await.unwrap();
-    }
 }

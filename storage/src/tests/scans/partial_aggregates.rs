@@ -1,6 +1,6 @@
 //! Compares partial aggregates with the same aggregates computed value by value from the rows of a scan.
 
-use super::arrow::{Run, key_of, op, scan_spec, table};
+use super::arrow::{Op, Run, key_of, op, rising, scan_spec, table};
 use crate::arrow::ScanSpec;
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Date32Type, Decimal128Type, Int64Type, TimestampMicrosecondType};
@@ -127,6 +127,27 @@ async fn rows_bypass_grouping_where_it_has_merged_few() {
     let keys = vec![GroupKey { column: "user".into(), grain: 1 }, GroupKey { column: "at".into(), grain: 1000 }];
     assert_eq!(compare(&run, &ScanSpec::default(), &Grouping { keys, measures: measures.map(measure).to_vec() }).await, 2800);
     assert_eq!(compare(&run, &ScanSpec::default(), &by("at", 1000)).await, 4);
+}
+
+/// Block statistics still hold the lowest and the highest value after those are overwritten, deleted or expired.
+#[tokio::test]
+async fn statistics_and_dense_masks_count_only_visible_values() {
+    let (mut run, column) = (Run::new().await, table().column("y").unwrap().clone());
+    let set =
+        |n: i64| Mutation::Set { family: column.family, qualifier: column.stored(), timestamp: None, value: Value::Int64(n).to_cell() };
+    let mut rows = rising(300);
+    rows.iter_mut().zip(0..).filter(|(_, n)| n % 7 != 3).for_each(|(row, n)| row.mutations.push(set(n)));
+    let change = |at: i64, mutation: Mutation| RowMutation { key: key_of("ann", -at, None), mutations: vec![mutation] };
+    let cleared = Mutation::DeleteFamily { family: column.family };
+    let changes = vec![change(0, set(100)), change(299, Mutation::DeleteRow), change(298, cleared), change(150, Mutation::DeleteRow)];
+    let measure = |(function, column): (Function, &str)| Measure { function, column: column.into() };
+    let measures = [(Function::Count, "y"), (Function::Min, "y"), (Function::Max, "y"), (Function::Count, "s"), (Function::Sum, "n")];
+    let total = Grouping { keys: Vec::new(), measures: measures.map(measure).to_vec() };
+    for op in [Op::Write(rows), Op::Flush, Op::Write(changes), Op::Flush, Op::CompactSome(0, 99), Op::Advance(150)] {
+        run.step(op).await;
+        compare(&run, &ScanSpec::default(), &total).await;
+        compare(&run, &ScanSpec::default(), &Grouping { keys: by("s", 1).keys, ..total.clone() }).await;
+    }
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! Parallel scans: together, the parts of a scan return the rows of the whole scan.
 
-use super::arrow::{Run, lines, op, rising, scan_spec};
+use super::arrow::{Run, key_of, lines, op, rising, scan_spec};
 use crate::arrow::ScanSpec;
 use arrow_array::RecordBatch;
 use arrow_array::cast::AsArray;
@@ -9,6 +9,7 @@ use arrow_select::concat::concat_batches;
 use common::ids::Seq;
 use common::key::KeyRange;
 use common::partial_aggregate::Grouping;
+use common::row::RowMutation;
 use futures::TryStreamExt;
 use proptest::prelude::*;
 
@@ -68,4 +69,27 @@ async fn ordered_limited_and_small_scans_have_one_part() {
     assert_eq!(parts(ScanSpec::default()), 1);
     assert_eq!(parts(ScanSpec { row_limit: 400, ..unordered.clone() }), 1);
     assert_eq!(parts(ScanSpec { ranges: few, ..unordered }), 1);
+}
+
+#[tokio::test]
+async fn a_tablet_with_one_index_partition_is_divided_at_blocks() {
+    let run = Run::tuned(|config| config.block_bytes = 128 << 10).await;
+    let cells = rising(1).remove(0).mutations[..1].to_vec();
+    let row = |at: i64| RowMutation { key: key_of("ann", at, None), mutations: cells.clone() };
+    for from in (0..66_000).step_by(11_000) {
+        run.tablet.write((from..from + 11_000).map(row).collect(), None).await.unwrap();
+    }
+    run.tablet.flush().await.unwrap();
+    let count = async |max_parts: usize| {
+        let mut counts = Vec::new();
+        for part in run.tablet.scan_parts(ScanSpec::default(), Some(&Grouping::default()), Seq::MAX, max_parts).unwrap() {
+            let groups: Vec<RecordBatch> = part.try_collect().await.unwrap();
+            counts.push(groups.iter().flat_map(|batch| batch.column(0).as_primitive::<Int64Type>().values()).sum::<i64>());
+        }
+        counts
+    };
+    // This loads the index.
+    assert_eq!(count(1).await, [66_000]);
+    let counts = count(8).await;
+    assert!(counts.len() == 2 && counts[0] + counts[1] == 66_000 && counts[0].abs_diff(counts[1]) < 10_000, "{counts:?}");
 }

@@ -4,8 +4,10 @@
 
 use crate::ipc::IpcEncoder;
 use crate::pool::Permits;
+use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
+use common::row::compact::{self, compact_schema};
 use common::{Error, Result};
 use futures::StreamExt;
 use protocol::rpc::tablet::ArrowChunk;
@@ -30,11 +32,15 @@ pub(super) struct Output {
     pub(super) parts: Vec<ArrowBatches>,
     /// `None`: the scan cannot be resumed. A scan with a position has one part.
     pub(super) position: Option<ScanPosition>,
+    /// Whether it is sent as [compact batches](common::row::compact).
+    pub(super) compact: bool,
 }
 
 struct Sender {
     /// Held until all chunks of a batch are sent. Its holder has no permit, so a slow reader delays no other scan.
     encoder: Mutex<IpcEncoder>,
+    /// The schema of the stream, if its batches are compact.
+    compact: Option<SchemaRef>,
     permits: Permits,
     position: Option<ScanPosition>,
     requests: Requests,
@@ -44,9 +50,10 @@ struct Sender {
 
 /// Sends all batches and then the end of the stream. After an error the stream has no end. Dropping the future stops all parts.
 pub(super) async fn send_all(output: Output, permits: Permits, before_send: BeforeSend, chunks: ChunkSender) -> Result<()> {
-    let Output { schema, mut parts, position } = output;
-    let encoder = Mutex::new(IpcEncoder::new(&schema)?);
-    let sender = Arc::new(Sender { encoder, permits, position, requests: Requests::default(), before_send, chunks });
+    let Output { schema, mut parts, position, compact } = output;
+    let compact = compact.then(|| compact_schema(&schema));
+    let encoder = Mutex::new(IpcEncoder::new(compact.as_ref().unwrap_or(&schema))?);
+    let sender = Arc::new(Sender { encoder, compact, permits, position, requests: Requests::default(), before_send, chunks });
     if parts.len() == 1 {
         sender.clone().send_part(parts.remove(0)).await?;
     }
@@ -68,11 +75,12 @@ impl Sender {
         loop {
             let next = {
                 let _turn = self.permits.turn().await?;
-                self.requests.count(self.requests.time(batches.next())).await
+                let next = self.requests.count(self.requests.time(batches.next())).await;
+                next.map(|batch| self.wire_form(batch?))
             };
-            let Some(batch) = next.transpose()? else { return Ok(()) };
+            let Some((rows, batch)) = next.transpose()? else { return Ok(()) };
             let mut encoder = self.encoder.lock().await;
-            let (rows, bytes) = (batch.num_rows(), self.requests.time_call(|| encoder.encode(&batch))?);
+            let bytes = self.requests.time_call(|| encoder.encode(&batch))?;
             // A batch may share the memory of whole blocks.
             drop(batch);
             (self.before_send)(rows, bytes.len())?;
@@ -80,6 +88,13 @@ impl Sender {
                 return Ok(());
             }
         }
+    }
+
+    /// The number of rows of a batch, and the batch as it is sent.
+    fn wire_form(&self, batch: RecordBatch) -> Result<(usize, RecordBatch)> {
+        let rows = batch.num_rows();
+        let Some(schema) = &self.compact else { return Ok((rows, batch)) };
+        Ok((rows, self.requests.time_call(|| compact::encode(schema, &batch))?))
     }
 
     /// Sends bytes in messages of bounded size. Returns false if the reader has disconnected.
@@ -101,7 +116,7 @@ impl Sender {
 mod tests {
     use super::*;
     use crate::pool::ScanPool;
-    use arrow::array::{ArrayRef, AsArray, Int64Array, RecordBatch};
+    use arrow::array::{ArrayRef, AsArray, Int64Array};
     use arrow::datatypes::Int64Type;
     use arrow::ipc::reader::StreamReader;
     use common::threads::Threads;
@@ -116,7 +131,7 @@ mod tests {
 
     async fn sent(parts: Vec<ArrowBatches>) -> (Result<()>, Vec<u8>) {
         let (pool, (chunks, out)) = (ScanPool::new(Threads::Callers).unwrap(), mpsc::channel(1));
-        let output = Output { schema: batch(0, 0).schema(), parts, position: None };
+        let output = Output { schema: batch(0, 0).schema(), parts, position: None, compact: false };
         let received = ReceiverStream::new(out).map(|chunk: Result<ArrowChunk, Status>| chunk.unwrap().ipc.to_vec()).concat();
         tokio::join!(send_all(output, pool.permits(), Box::new(|_, _| Ok(())), chunks), received)
     }
@@ -137,7 +152,7 @@ mod tests {
     async fn chunks_report_the_cpu_time_of_their_batches() {
         let (pool, (chunks, out)) = (ScanPool::new(Threads::Callers).unwrap(), mpsc::channel(1));
         let batches = stream::repeat_with(|| Ok(batch(1, 100_000))).take(1000).boxed();
-        let output = Output { schema: batch(0, 0).schema(), parts: vec![batches], position: None };
+        let output = Output { schema: batch(0, 0).schema(), parts: vec![batches], position: None, compact: false };
         let reported =
             ReceiverStream::new(out).any(|chunk: Result<ArrowChunk, Status>| std::future::ready(chunk.unwrap().cpu_us > Some(0)));
         assert!(tokio::join!(send_all(output, pool.permits(), Box::new(|_, _| Ok(())), chunks), reported).1);

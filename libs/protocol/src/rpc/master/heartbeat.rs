@@ -50,6 +50,9 @@ pub struct Report {
     /// Whether the server knows [`Maintenance::Scrub`]. Up to release 0.2.0, it cannot decode assignments with it.
     #[serde(default)]
     pub scrubs: bool,
+    /// The newest SSTable format that the server reads. Up to release 0.2.0 it names none, and reads version 4.
+    #[serde(default)]
+    pub sstable_version: u16,
     /// The server's stage worker, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stage_worker: Option<StageWorkerReport>,
@@ -155,6 +158,9 @@ pub struct Assignments {
     /// still owns a tablet, or may still receive one.
     #[serde(default)]
     pub assigning: bool,
+    /// The SSTable format to write. Masters up to release 0.2.0 name none, which stands for version 4.
+    #[serde(default)]
+    pub sstable_version: u16,
 }
 
 /// A tablet that a server should hold.

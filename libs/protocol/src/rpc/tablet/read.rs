@@ -4,7 +4,7 @@ use super::{ReadAt, Target, WireRange, WireTimes};
 use bytes::Bytes;
 use common::ids::FamilyId;
 use common::partial_aggregate::Grouping;
-use common::predicate::Predicate;
+use common::predicate::{Predicate, TopN};
 use common::row::{Cell, ColumnRange, Columns, ReadSpec, Row};
 use common::time::{Micros, TimeRange};
 use common::{Result, envelope};
@@ -244,6 +244,44 @@ pub struct ScanRequest {
     /// Spreads the row limit over the whole tablet: each batch is one run of consecutive rows. Release 0.1.0 returns the first rows.
     #[prost(bool, tag = "21")]
     pub sample: bool,
+    /// Whether the client decodes [compact batches](common::row::compact). Servers up to release 0.2.0 send plain ones.
+    #[prost(bool, tag = "22")]
+    pub accepts_compact: bool,
+    /// A hint that only the first rows in some order are needed. Servers up to release 0.2.0 ignore it.
+    #[prost(message, optional, tag = "23")]
+    pub top_n: Option<WireTopN>,
+    /// A hint that the map of undeclared attributes needs only these entries; empty: all. Servers up to release 0.2.0 ignore it.
+    #[prost(string, repeated, tag = "24")]
+    pub attributes: Vec<String>,
+}
+
+/// A [`TopN`].
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct WireTopN {
+    /// The first sort key.
+    #[prost(string, tag = "1")]
+    pub column: String,
+    /// Whether the largest value sorts first.
+    #[prost(bool, tag = "2")]
+    pub descending: bool,
+    /// Whether null sorts before all values.
+    #[prost(bool, tag = "3")]
+    pub nulls_first: bool,
+    /// The number of rows that are needed.
+    #[prost(uint32, tag = "4")]
+    pub limit: u32,
+}
+
+impl From<TopN> for WireTopN {
+    fn from(TopN { column, descending, nulls_first, limit }: TopN) -> Self {
+        Self { column, descending, nulls_first, limit }
+    }
+}
+
+impl From<WireTopN> for TopN {
+    fn from(WireTopN { column, descending, nulls_first, limit }: WireTopN) -> Self {
+        Self { column, descending, nulls_first, limit }
+    }
 }
 
 /// The values of one output column that can match the build side of a join.

@@ -131,9 +131,19 @@ pub struct WriteRequest {
     /// The rows as [`common::row::packed::PackedRows`], instead of `rows`. A server of RPC version 1 ignores them, and returns no results.
     #[prost(bytes = "bytes", tag = "5")]
     pub packed: Bytes,
+    /// The batches of a bulk load, as [`common::row::columnar::ColumnarRows`], instead of `rows`. The response has one result if all rows
+    /// are stored, and none if the tablet declines them. A server of an earlier release ignores them, and so declines.
+    #[prost(bytes = "bytes", repeated, tag = "6")]
+    pub columnar: Vec<Bytes>,
     /// The epoch of the source that writes a captured table, or else 0.
     #[prost(uint64, tag = "8")]
     pub writer_epoch: u64,
+    /// A catalog version whose erasure ledger allows all `columnar` rows. With 0, the tablet repeats an earlier result or declines.
+    #[prost(uint64, tag = "9")]
+    pub checked_version: u64,
+    /// Unless 0, the tablet declines all loads with a lower `checked_version` from now on, and waits for those that it has accepted.
+    #[prost(uint64, tag = "10")]
+    pub load_fence: u64,
 }
 
 /// One result a row, in the order of the request.

@@ -13,12 +13,12 @@ use crate::memtable::{Newest, Versions};
 use crate::raw::Scan;
 use crate::read::stored;
 use crate::tablet::Tablet;
+use crate::tablet::state::inner::Inner;
 use crate::tablet::state::read_view::{SstHandle, State};
 use bytes::Bytes;
 use common::Result;
 use common::conditional::CheckAndMutate;
 use common::ids::{FamilyId, Seq};
-use common::row::packed::PackedRows;
 use common::row::{Columns, Mutation, ReadSpec, RowMutation};
 use common::time::{Micros, TimeRange};
 use futures::future::try_join_all;
@@ -66,25 +66,6 @@ impl Tablet {
         self.supersede_in(&mut branches, |_| true).await?;
         [check.then, check.otherwise] = branches.map(|row| row.mutations);
         Ok(())
-    }
-
-    /// False if memtables and SSTable bounds prove that [`Self::supersede`] would change no row.
-    pub(crate) fn may_be_shadowed(&self, rows: &PackedRows) -> bool {
-        let now = self.inner.timestamp(&mut self.inner.numbering.lock());
-        let state = self.inner.state();
-        let sstables: Vec<&SstHandle> = state.sstables.iter().filter(|sst| has_late_cells(&sst.0.entry)).collect();
-        let keys = state.known.table.key_schema();
-        // A replacing row deletes whatever could shadow it.
-        rows.iter().filter(|row| !row.head.replaces).any(|row| {
-            let (key, floor) = (row.head.key, row.head.timestamp.unwrap_or(now));
-            let has_later = |versions: &Versions| match versions {
-                Versions::One(entry) => entry.latest_cell() > floor,
-                Versions::Few(entries) => entries.iter().any(|entry| entry.latest_cell() > floor),
-                Versions::Many(_) => true,
-            };
-            state.memtables().any(|memtable| memtable.has_cells_after(floor) && memtable.row(key, has_later) == Some(true))
-                || sstables.iter().any(|sst| sst.0.entry.timestamps.1 > floor && keys.event_time(key).is_none_or(|time| sst.may_hold(time)))
-        })
     }
 
     async fn supersede_in(&self, rows: &mut [RowMutation], probed: fn(&SstableRef) -> bool) -> Result<()> {
@@ -143,6 +124,26 @@ impl Tablet {
                 _ => {}
             }
         }
+    }
+}
+
+impl Inner {
+    /// False if memtables and SSTable bounds prove that no stored cell is later than these rows. Each is a key and the timestamp of its
+    /// cells, which is `now` if it has none.
+    pub(crate) fn may_be_shadowed<'k>(&self, now: Micros, mut rows: impl Iterator<Item = (&'k [u8], Option<Micros>)>) -> bool {
+        let state = self.state();
+        let sstables: Vec<&SstHandle> = state.sstables.iter().filter(|sst| has_late_cells(&sst.0.entry)).collect();
+        let keys = state.known.table.key_schema();
+        rows.any(|(key, timestamp)| {
+            let floor = timestamp.unwrap_or(now);
+            let has_later = |versions: &Versions| match versions {
+                Versions::One(entry) => entry.latest_cell() > floor,
+                Versions::Few(entries) => entries.iter().any(|entry| entry.latest_cell() > floor),
+                Versions::Many(_) => true,
+            };
+            state.memtables().any(|memtable| memtable.has_cells_after(floor) && memtable.row(key, has_later) == Some(true))
+                || sstables.iter().any(|sst| sst.0.entry.timestamps.1 > floor && keys.event_time(key).is_none_or(|time| sst.may_hold(time)))
+        })
     }
 }
 

@@ -53,6 +53,12 @@ pub struct ServerStats {
     pub cache_hits: u64,
     /// Block cache misses in the interval.
     pub cache_misses: u64,
+    /// Bytes of the block cache in the pool of row reads.
+    pub cache_row_read_bytes: u64,
+    /// Times in the interval that a row read decoded only its own rows of a block.
+    pub block_excerpts: u64,
+    /// Times in the interval that row reads had a whole block decoded.
+    pub block_promotions: u64,
     /// Bytes of WAL that have not been trimmed.
     pub wal_bytes: u64,
     /// Bytes appended to the WAL in the interval.

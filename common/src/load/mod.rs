@@ -1,0 +1,118 @@
+//! Bulk loads into a table: which tables take them, and the conversions between [columnar rows](crate::row::columnar) and the row-wise
+//! forms. The mutations of a batch define its meaning.
+
+#[cfg(test)]
+mod tests;
+
+use crate::row::columnar::{CellColumn, ColumnarRows, Form, MAX_BATCH_COLUMNS, MAX_BATCH_SLOTS, NewColumn};
+use crate::row::packed::{PackedBuilder, PackedColumn, PackedRows, RowHead};
+use crate::row::{Mutation, RowMutation};
+use crate::schema::{KeySchema, Table, TableKind};
+use crate::time::TimeRange;
+use bytes::Bytes;
+use std::collections::HashMap;
+
+/// Whether loads into `table` may skip the WAL. A change stream and an append-only table must see each row.
+#[must_use]
+pub fn may_load(table: &Table) -> bool {
+    table.kind == TableKind::Raw && !table.spec.append_only && table.spec.change_stream.is_none() && !table.is_metrics()
+}
+
+/// A column of some mutations.
+struct Collected {
+    cells: CellColumn,
+    /// The rows that delete it.
+    clears: usize,
+    /// The number of rows up to the last one that names it.
+    named_until: usize,
+}
+
+impl ColumnarRows {
+    /// The mutation of `row` in a table with this key.
+    #[must_use]
+    pub fn mutation(&self, row: usize, keys: &KeySchema<'_>) -> RowMutation {
+        let (key, mut buffer) = (self.key(row), [0; 16]);
+        let timestamp = keys.event_time(key);
+        let mut mutations = Vec::with_capacity(self.columns().len() + 1);
+        mutations.extend(self.replaces().then_some(Mutation::DeleteRow));
+        for column in self.columns().iter().filter(|column| column.clears() && !column.has(row)) {
+            let (family, qualifier) = column.name().clone();
+            mutations.push(Mutation::DeleteColumn { family, qualifier, timestamps: TimeRange::ALL });
+        }
+        for column in self.columns() {
+            if let Some(cell) = column.cell(row, &mut buffer) {
+                let (family, qualifier) = column.name().clone();
+                mutations.push(Mutation::Set { family, qualifier, timestamp, value: Bytes::copy_from_slice(cell) });
+            }
+        }
+        RowMutation { key: Bytes::copy_from_slice(key), mutations }
+    }
+
+    /// The rows as packed rows. These cannot [clear](crate::row::columnar::EncodedColumn::clears) a column, so such deletes are left out.
+    #[must_use]
+    pub fn to_packed(&self, keys: &KeySchema<'_>) -> PackedRows {
+        let mut builder = PackedBuilder::default();
+        let numbers: Vec<usize> = self.columns().iter().map(|column| builder.column(column.name())).collect();
+        let (mut buffer, mut values, mut cells) = ([0; 16], Vec::new(), Vec::new());
+        for (row, key) in self.keys().enumerate() {
+            values.clear();
+            cells.clear();
+            for (column, number) in self.columns().iter().zip(&numbers) {
+                if let Some(cell) = column.cell(row, &mut buffer) {
+                    cells.push((*number, values.len()..values.len() + cell.len()));
+                    values.extend_from_slice(cell);
+                }
+            }
+            let head = RowHead { key, timestamp: keys.event_time(key), replaces: self.replaces() };
+            builder.push_row(head, cells.len(), cells.iter().map(|(number, range)| (*number, &values[range.clone()])));
+        }
+        builder.finish()
+    }
+
+    /// The batch with the effect of `rows`, or `None` if no batch has it.
+    ///
+    /// Each row must set cells with implicit timestamps. If one row deletes a column, every row must either delete or set it.
+    #[must_use]
+    pub fn of_mutations(table: &Table, rows: &[RowMutation]) -> Option<Self> {
+        let (schema, mut keys) = (table.key_schema(), CellColumn::default());
+        let mut columns: HashMap<PackedColumn, Collected> = HashMap::new();
+        for column in &table.columns {
+            let collected = Collected { cells: CellColumn::new(Form::of(column.ty)), clears: 0, named_until: 0 };
+            columns.insert((column.family, column.stored()), collected);
+        }
+        for (at, row) in rows.iter().enumerate() {
+            keys.push(&row.key);
+            let implicit = schema.event_time(&row.key);
+            for mutation in &row.mutations {
+                let (name, value) = match mutation {
+                    Mutation::Set { family, qualifier, timestamp, value } if *timestamp == implicit => {
+                        ((*family, qualifier.clone()), Some(value))
+                    }
+                    Mutation::DeleteColumn { family, qualifier, timestamps } if *timestamps == TimeRange::ALL => {
+                        ((*family, qualifier.clone()), None)
+                    }
+                    _ => return None,
+                };
+                if columns.len() > MAX_BATCH_COLUMNS || columns.len() * rows.len() > MAX_BATCH_SLOTS {
+                    return None;
+                }
+                let column = columns.entry(name).or_insert_with(|| Collected { cells: CellColumn::default(), clears: 0, named_until: 0 });
+                if std::mem::replace(&mut column.named_until, at + 1) > at {
+                    return None;
+                }
+                column.cells.resize(at);
+                match value {
+                    Some(value) => column.cells.push(value),
+                    None => column.clears += 1,
+                }
+            }
+        }
+        columns.values_mut().for_each(|column| column.cells.resize(rows.len()));
+        let nulls = |column: &Collected| column.cells.present().iter().filter(|is_present| !**is_present).count();
+        if columns.values().any(|column| column.clears > 0 && column.clears != nulls(column)) {
+            return None;
+        }
+        let columns = columns.iter().map(|(name, column)| NewColumn { name, cells: &column.cells, clears: column.clears > 0 });
+        Self::encode(&keys, columns.collect(), false).ok()
+    }
+}
