@@ -87,6 +87,7 @@ impl Page {
 fn sstable(page: &mut Page, table: &Sstable, all: bool) {
     let p = &table.properties;
     page.field("SSTable", sstable_name(&p.name));
+    page.field("format", format!("version {}", table.version.number()));
     page.field("size", format!("{} bytes, {} before encoding", table.size, p.bytes));
     page.field("content", format!("{} of {}, {}", count(p.puts, "cell"), count(p.rows, "row"), count(p.deletes, "delete")));
     if let Some((samples, first, last)) = table.samples {
@@ -107,13 +108,26 @@ fn sstable(page: &mut Page, table: &Sstable, all: bool) {
     page.field("families", p.families.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "));
     page.field("filter", format!("{}{}", count(table.filters as u64, "partition"), if table.prefixes { ", with prefixes" } else { "" }));
     page.field("blocks", format!("{} of cells, {} of deletes", table.blocks.len(), table.delete_blocks.len()));
+    let (stored, of_columns) = (&table.stored, table.stored.columns.values().sum::<u64>());
+    let mut parts = Grid::with(&["part of the blocks", ">bytes"]);
+    for (name, bytes) in [
+        ("keys and headers", stored.keys),
+        ("timestamps and seqs", stored.versions),
+        ("columns", of_columns),
+        ("overflow", stored.overflow),
+        ("deletes and large rows", stored.keyed),
+    ] {
+        parts.push(vec![name.into(), bytes.to_string()]);
+    }
+    page.grid(&parts);
     let mut sections = Grid::with(&["section", ">offset", ">bytes"]);
     table.sections.iter().for_each(|(name, offset, length)| sections.push(vec![(*name).into(), offset.to_string(), length.to_string()]));
     page.grid(&sections);
-    let mut columns = Grid::with(&["family", "column", "declared as", ">cells", ">bytes of values"]);
-    for c in &table.columns {
+    let mut columns = Grid::with(&["family", "column", "declared as", ">cells", ">bytes of values", ">stored in pages"]);
+    for (place, c) in (0_u32..).zip(&table.columns) {
         let declared = c.kind.map_or_else(String::new, |kind| format!("{kind:?}").to_lowercase());
-        columns.push(vec![c.family.to_string(), text(&c.qualifier), declared, c.cells.to_string(), c.bytes.to_string()]);
+        let numbers = [c.cells, c.bytes, stored.columns.get(&place).copied().unwrap_or(0)].map(|n| n.to_string());
+        columns.push([c.family.to_string(), text(&c.qualifier), declared].into_iter().chain(numbers).collect());
     }
     page.grid(&columns);
     if !table.all_columns {

@@ -8,38 +8,44 @@
 //! - `activity` tracks the state of one connection.
 //! - `socket` and `bodies` report I/O progress to that state.
 //! - `registry` bounds the number of connections and evicts waiting ones.
+//! - `repoll` keeps a connection that wakes itself on its thread.
 
 mod activity;
 mod bodies;
 #[cfg(test)]
 mod limits_tests;
 mod registry;
+mod repoll;
 mod socket;
 
 use crate::rest::late_error::LateErrors;
-use crate::rest::{ApiError, Routes};
+use crate::rest::{ApiError, Routes, Session};
 use activity::{Activity, Timeouts};
 use axum::body::{Body, HttpBody};
-use axum::extract::{ConnectInfo, Request};
+use axum::extract::Request;
 use axum::http::header::CONNECTION;
 use axum::http::{HeaderValue, Version};
 use axum::response::{IntoResponse, Response};
 use axum::serve::Listener;
 use bodies::{RequestBody, ResponseBody};
+use bytes::Bytes;
 use common::Error;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
 use protocol::rpc::caller_check::{TLS_REQUIRED, is_probe};
 use protocol::rpc::channel::{MAX_FRAME_BYTES, MAX_HEADER_LIST_BYTES};
 use registry::{Registration, Registry};
+use repoll::Repoll;
 use socket::Socket;
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tls::{Accepted, Caller};
+use tls::{Accepted, Caller, CallerSlot};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -79,6 +85,14 @@ struct Shared {
     stop: CancellationToken,
 }
 
+/// What the requests of one connection share. They count references here, so that connections contend for no cache line.
+struct Client {
+    shared: Arc<Shared>,
+    activity: Arc<Activity>,
+    caller: CallerSlot,
+    session: Session,
+}
+
 /// Serves all who connect. Told to stop it takes no more connections and requests, and ends when those under way have.
 pub(crate) async fn serve(listener: TcpListener, routes: impl Into<Routes>, stop: CancellationToken) {
     // The other half of the open files is left to storage and to connections within the cluster.
@@ -105,34 +119,30 @@ async fn serve_within(mut listener: TcpListener, routes: impl Into<Routes>, stop
 async fn connection(stream: TcpStream, registration: Registration, shared: Arc<Shared>) {
     // An answer of several small pieces must not wait for its first one to be confirmed. A socket that refuses is slower.
     let _ = stream.set_nodelay(true);
-    let peer = shared.routes.needs_peer().then(|| stream.peer_addr().ok()).flatten();
+    let session = shared.routes.session(|| stream.peer_addr().ok());
     let stream = Accepted::new(stream);
-    let caller = stream.caller();
-    let (socket, activity) = (Socket::new(stream, registration.activity.clone()), &registration.activity);
+    let client = Arc::new(Client { shared: shared.clone(), activity: registration.activity.clone(), caller: stream.caller(), session });
+    let socket = Socket::new(stream, registration.activity.clone());
     let mut http = Builder::new(TokioExecutor::new());
     http.http2()
         .max_concurrent_streams(MAX_CONCURRENT_STREAMS)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .max_header_list_size(MAX_HEADER_LIST_BYTES)
         .max_frame_size(MAX_FRAME_BYTES);
-    let service = tower::service_fn({
-        let (activity, shared) = (activity.clone(), shared.clone());
-        move |mut request: axum::http::Request<_>| {
-            if let Some(peer) = peer {
-                request.extensions_mut().insert(ConnectInfo(peer));
-            }
-            respond(request.map(Body::new), caller.get(), activity.clone(), shared.clone())
-        }
-    });
+    let service = tower::service_fn(move |request: axum::http::Request<_>| respond(request.map(into_body), client.clone()));
     let mut serving = pin!(http.serve_connection(TokioIo::new(socket.clone()), TowerToHyperService::new(service)));
+    let repoll = Repoll::new();
     // The first alarm begins a graceful shutdown, which tells an HTTP/2 client to reconnect. The second one closes the socket.
     for is_closing in [false, true] {
+        // The set polls the alarms only when one of them is woken. They take locks that all connections share.
+        let mut alarms = FuturesUnordered::new();
+        alarms.push(next_alarm(&socket, &registration, &shared, is_closing));
         tokio::select! {
             biased;
-            ended = serving.as_mut() => return ended.unwrap_or_else(|e| tracing::trace!(error = %e, "a connection broke off")),
-            () = registration.evicted.cancelled() => return,
-            alarm = watchdog(&socket, activity, &shared.timeouts) => if alarm == Alarm::Disconnected { return },
-            () = shared.stop.cancelled(), if !is_closing => {}
+            ended = poll_fn(|cx| repoll.poll(serving.as_mut(), cx)) => {
+                return ended.unwrap_or_else(|e| tracing::trace!(error = %e, "a connection broke off"));
+            }
+            alarm = alarms.next() => if matches!(alarm, Some(Alarm::Disconnected | Alarm::Evicted)) { return },
         }
         serving.as_mut().graceful_shutdown();
     }
@@ -141,7 +151,18 @@ async fn connection(stream: TcpStream, registration: Registration, shared: Arc<S
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Alarm {
     Disconnected,
+    Evicted,
     TimedOut,
+    Stopping,
+}
+
+async fn next_alarm(socket: &Socket, registration: &Registration, shared: &Shared, is_closing: bool) -> Alarm {
+    tokio::select! {
+        biased;
+        () = registration.evicted.cancelled() => Alarm::Evicted,
+        alarm = watchdog(socket, &registration.activity, &shared.timeouts) => alarm,
+        () = shared.stop.cancelled(), if !is_closing => Alarm::Stopping,
+    }
 }
 
 async fn watchdog(socket: &Socket, activity: &Activity, timeouts: &Timeouts) -> Alarm {
@@ -156,28 +177,33 @@ async fn watchdog(socket: &Socket, activity: &Activity, timeouts: &Timeouts) -> 
     }
 }
 
-async fn respond(
-    request: Request,
-    caller: Caller,
-    activity: Arc<Activity>,
-    shared: Arc<Shared>,
-) -> Result<Response<ResponseBody>, Infallible> {
+/// A request without a body allocates nothing for it.
+fn into_body<B>(body: B) -> Body
+where
+    B: HttpBody<Data = Bytes> + Send + 'static,
+    B::Error: Into<axum::BoxError>,
+{
+    if body.is_end_stream() { Body::empty() } else { Body::new(body) }
+}
+
+async fn respond(request: Request, client: Arc<Client>) -> Result<Response<ResponseBody>, Infallible> {
+    let Client { shared, activity, caller, session } = &*client;
     let open = Arc::new(activity.begin_request());
     let slot = (activity.requests() > OWN_REQUESTS).then(|| shared.request_slots.clone().try_acquire_owned()).transpose();
     if slot.is_err() {
         crate::metrics::count_unrouted_rejection();
     }
-    let (version, is_read) = (request.version(), Arc::new(AtomicBool::new(request.body().is_end_stream())));
-    let lacks_tls = caller == Caller::Plaintext && tls::serves_https() && !is_probe(request.uri().path());
+    let (version, request) = (request.version(), request.map(|body| RequestBody::wrap(body, &open)));
+    let lacks_tls = caller.get() == Caller::Plaintext && tls::serves_https() && !is_probe(request.uri().path());
     let late_errors = LateErrors::of_request(request.headers());
     let mut response = match slot {
         Ok(_) if lacks_tls => ApiError(Error::invalid(TLS_REQUIRED)).into_response(),
-        Ok(_) => shared.routes.respond(request.map(|body| Body::new(RequestBody::new(body, &open, is_read.clone())))).await,
+        Ok(_) => shared.routes.respond(request, session).await,
         Err(_) => ApiError(Error::exhausted("this gateway has too many concurrent requests: send fewer at a time", Duration::from_secs(1)))
             .into_response(),
     };
     // Hyper closes an HTTP/1 connection whose request body is left unread. Unless it is told, the client loses its next request.
-    if version < Version::HTTP_2 && !is_read.load(Ordering::Relaxed) {
+    if version < Version::HTTP_2 && !open.is_body_read() {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
     Ok(late_errors.report_in(response).map(|body| ResponseBody::new(body, open, slot.ok().flatten())))
@@ -188,7 +214,6 @@ mod tests {
     use super::*;
     use axum::Router;
     use axum::routing::post;
-    use bytes::Bytes;
     use std::sync::Arc;
     use std::time::Duration;
     use tokio::sync::Notify;

@@ -45,6 +45,9 @@ pub static QUERIES_RUNNING: LazyLock<Gauge> = LazyLock::new(|| gauge("stele_quer
 /// SQL queries that were cancelled by id.
 pub static QUERY_CANCELLATIONS: LazyLock<Counter> =
     LazyLock::new(|| counter("stele_query_cancellations", "SQL queries that an operator has cancelled"));
+/// Rows of bulk loads that tablets have attached as SSTables.
+pub static ATTACHED_ROWS: LazyLock<Counter> =
+    LazyLock::new(|| counter("stele_ingest_attached_rows", "Rows of bulk loads that skipped the WAL and the memtable"));
 static INGEST_ROWS: LazyLock<Counters<2>> =
     LazyLock::new(|| counters("stele_ingest_rows", "Rows of ingest requests, by body format and outcome"));
 
@@ -123,7 +126,7 @@ impl IngestCounters {
         })
     }
 
-    /// The counters of the packed rows that `stele ingest` sends.
+    /// The counters of the packed and columnar rows that `stele ingest` sends.
     pub fn packed() -> Self {
         Self::named("packed")
     }
@@ -159,6 +162,7 @@ pub fn register() {
     LazyLock::force(&IN_FLIGHT);
     LazyLock::force(&QUERIES_RUNNING);
     LazyLock::force(&QUERY_CANCELLATIONS);
+    LazyLock::force(&ATTACHED_ROWS);
     for format in [Format::Ndjson, Format::Json, Format::Csv, Format::Tsv, Format::Copy, Format::Arrow] {
         IngestCounters::of(format);
     }

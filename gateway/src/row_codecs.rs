@@ -1,4 +1,4 @@
-//! A cache of JSON row codecs, so that a read does not index its table's columns again.
+//! A cache of JSON row codecs, so that a request does not index its table's columns again.
 
 use cluster_client::rows::json::JsonRows;
 use common::ids::TableId;
@@ -12,7 +12,7 @@ const MAX_WEIGHT: usize = 100_000;
 /// The weight of a codec is this plus the number of its table's columns.
 const BASE_WEIGHT: usize = 50;
 
-/// The codecs of recently read tables. A full cache is emptied.
+/// The codecs of recently used tables. A full cache is emptied.
 #[derive(Debug, Default)]
 pub struct RowCodecs {
     /// Held for one lookup or insertion.

@@ -1,42 +1,52 @@
-//! Batching: a reader thread groups rows into request bodies, and records the file and line of each row.
+//! Batching: a reader thread groups rows into batches, and records the file and line of each row.
 
 use super::source::{Next, Original, RowSource};
 use anyhow::Result;
 use bytes::Bytes;
-use cluster_client::rows::json::{JsonRows, RowEncoder};
+use cluster_client::rows::json::{EncodedRows, JsonRows, LoadEncoder};
+use common::row::columnar::ColumnarRows;
 use common::row::packed::PackedRows;
+use std::ops::Range;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
 /// Batches that wait to be sent.
 const MAX_QUEUED_BATCHES: usize = 4;
+/// The memory of a kept record or of an error, besides its text.
+const RECORD_BYTES: usize = 64;
 
 /// When a batch is full: more rows a request means fewer round trips, and more to send again.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// Rows.
     pub rows: usize,
-    /// Bytes of NDJSON, or the weight of packed rows; a longer row is a batch by itself.
+    /// Bytes of NDJSON, or the memory of encoded rows; a longer row is a batch by itself.
     pub bytes: usize,
     /// Rows at the beginning that are left out.
     pub skip: u64,
     /// Whether batches keep the records as written, for a rejects file.
     pub keeps_originals: bool,
+    /// Bytes of the columnar batches that share a request.
+    pub load_bytes: usize,
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { rows: 5_000, bytes: 4 << 20, skip: 0, keeps_originals: false }
+        Self { rows: 5_000, bytes: 4 << 20, skip: 0, keeps_originals: false, load_bytes: 0 }
     }
 }
 
-/// Rows for one request.
+/// Rows that are stored and reported together.
 #[derive(Debug, Default)]
 pub struct Batch {
-    /// NDJSON, or packed rows.
+    /// NDJSON, packed rows or columnar rows.
     pub body: Bytes,
-    /// The codec of the table, if `body` has packed rows.
-    pub packed: Option<Arc<JsonRows>>,
+    /// The codec of the table, unless `body` is NDJSON.
+    pub codec: Option<Arc<JsonRows>>,
+    /// The rows of `body`, if they are columnar.
+    pub columnar: Option<ColumnarRows>,
+    /// The memory of `bad` and `originals`.
+    pub extra_bytes: usize,
     /// Where each row of `body` came from: index into `names`, and line.
     pub origins: Vec<(u32, u64)>,
     /// Names of the files.
@@ -56,6 +66,8 @@ pub struct Batch {
 /// The batches of a source, made by a thread of its own.
 pub struct Batches {
     pub(super) receiver: mpsc::Receiver<Result<Batch>>,
+    /// See [`Limits::load_bytes`].
+    pub(super) load_bytes: usize,
 }
 
 impl Batches {
@@ -64,8 +76,8 @@ impl Batches {
         Self::start_with(source, limits, None)
     }
 
-    /// Starts reading. With an encoder, the batches have packed rows.
-    pub fn start_with(mut source: Box<dyn RowSource>, limits: Limits, encoder: Option<RowEncoder>) -> Self {
+    /// Starts reading. With an encoder, the batches have its rows.
+    pub fn start_with(mut source: Box<dyn RowSource>, limits: Limits, encoder: Option<LoadEncoder>) -> Self {
         let (sender, receiver) = mpsc::channel(MAX_QUEUED_BATCHES);
         tokio::task::spawn_blocking(move || {
             let mut reader = Batcher { source: &mut *source, limits, skip: limits.skip, encoder };
@@ -77,7 +89,7 @@ impl Batches {
                 }
             }
         });
-        Self { receiver }
+        Self { receiver, load_bytes: limits.load_bytes }
     }
 }
 
@@ -85,7 +97,7 @@ struct Batcher<'a> {
     source: &'a mut dyn RowSource,
     limits: Limits,
     skip: u64,
-    encoder: Option<RowEncoder>,
+    encoder: Option<LoadEncoder>,
 }
 
 impl Batcher<'_> {
@@ -94,6 +106,13 @@ impl Batcher<'_> {
         let (mut batch, mut body) = (Batch::default(), Vec::new());
         let mut kept_bytes = 0;
         while batch.origins.len().max(batch.bad.len()) < self.limits.rows && self.bytes(&body).max(kept_bytes) < self.limits.bytes {
+            if let Some(encoder) = self.encoder.as_mut().filter(|_| self.skip == 0 && !self.limits.keeps_originals) {
+                let lines = self.source.next_columns(encoder, self.limits.rows - batch.origins.len());
+                if !lines.is_empty() {
+                    batch.add_origins(self.source.name(), lines);
+                    continue;
+                }
+            }
             let next = match &mut self.encoder {
                 Some(encoder) => self.source.next_packed(encoder)?,
                 None => self.source.next(&mut body)?,
@@ -105,7 +124,7 @@ impl Batcher<'_> {
                 self.skip -= 1;
                 body.clear();
                 if let Some(encoder) = &mut self.encoder {
-                    encoder.take();
+                    encoder.take()?;
                 }
                 continue;
             }
@@ -118,15 +137,25 @@ impl Batcher<'_> {
             match next {
                 Next::Row(line) => {
                     body.extend(self.encoder.is_none().then_some(b'\n'));
-                    batch.add_origin(name, line);
+                    batch.add_origins(name, line..line + 1);
                 }
                 Next::Bad(line, why) => batch.bad.push((name.into(), line, why)),
                 Next::End => break,
             }
         }
         batch.position = self.source.position();
-        batch.packed = self.encoder.as_ref().map(|encoder| encoder.codec().clone());
-        batch.body = self.encoder.as_mut().map_or_else(|| body.into(), |encoder| encoder.take().encode());
+        let error_bytes: usize = batch.bad.iter().map(|(name, _, why)| name.len() + why.len()).sum();
+        batch.extra_bytes = kept_bytes + error_bytes + RECORD_BYTES * (batch.originals.len() + batch.bad.len());
+        batch.body = body.into();
+        if let Some(encoder) = &mut self.encoder {
+            let rows = encoder.take()?;
+            self.source.see_batch(&rows, &|row| batch.origin(row as u64 + 1));
+            batch.codec = Some(encoder.codec().clone());
+            (batch.body, batch.columnar) = match rows {
+                EncodedRows::Packed(rows) => (rows.encode(), None),
+                EncodedRows::Columnar(rows) => (rows.encoded().clone(), Some(rows)),
+            };
+        }
         batch.warnings = self.source.take_warnings();
         batch.overwritten = self.source.overwritten();
         Ok((batch.lines() > 0 || !batch.warnings.is_empty()).then_some(batch))
@@ -134,22 +163,27 @@ impl Batcher<'_> {
 
     /// The size of the batch so far.
     fn bytes(&self, body: &[u8]) -> usize {
-        self.encoder.as_ref().map_or(body.len(), |encoder| encoder.batch().weight())
+        self.encoder.as_ref().map_or(body.len(), LoadEncoder::bytes)
     }
 }
 
 impl Batch {
-    fn add_origin(&mut self, name: &str, line: u64) {
+    fn add_origins(&mut self, name: &str, lines: Range<u64>) {
         if self.names.last().is_none_or(|n| &**n != name) {
             self.names.push(name.into());
         }
-        self.origins.push((self.names.len() as u32 - 1, line));
+        let file = self.names.len() as u32 - 1;
+        self.origins.extend(lines.map(|line| (file, line)));
     }
 
     /// The rows as NDJSON.
     pub fn ndjson(&self) -> Result<Bytes> {
-        let Some(codec) = &self.packed else { return Ok(self.body.clone()) };
-        Ok(codec.to_ndjson(&PackedRows::decode(&self.body)?)?.into())
+        let Some(codec) = &self.codec else { return Ok(self.body.clone()) };
+        let rows = match &self.columnar {
+            Some(rows) => rows.to_packed(&codec.table().key_schema()),
+            None => PackedRows::decode(&self.body)?,
+        };
+        Ok(codec.to_ndjson(&rows)?.into())
     }
 
     /// Lines that this batch takes from the source.
@@ -195,7 +229,7 @@ mod tests {
     #[test]
     fn batches_know_where_their_lines_came_from() {
         let mut source = Numbers(0);
-        let limits = Limits { rows: 4, bytes: 100, skip: 1, keeps_originals: false };
+        let limits = Limits { rows: 4, bytes: 100, skip: 1, ..Limits::default() };
         let mut batcher = Batcher { source: &mut source, limits, skip: 1, encoder: None };
         let first = batcher.next().unwrap().unwrap();
         assert_eq!(first.body, "2\n4\n5\n6\n");

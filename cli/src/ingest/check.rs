@@ -5,12 +5,13 @@
 use super::source::{Next, Original, RowSource};
 use crate::print;
 use anyhow::Result;
-use cluster_client::rows::json::{JsonRows, RowEncoder};
-use common::row::packed::PackedBuilder;
+use cluster_client::rows::json::{EncodedRows, JsonRows, LoadEncoder, RowEncoder};
+use common::row::packed::{PackedColumn, PackedRow};
 use common::row::sink::RowSink;
 use foldhash::quality::RandomState;
 use std::collections::HashMap;
-use std::hash::{BuildHasher, Hash, Hasher};
+use std::hash::BuildHasher;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Keys that are remembered. Their hashes take about 140 MB, and briefly twice that if a long sorted input becomes unsorted.
@@ -26,7 +27,7 @@ pub struct Checked<S> {
     /// `None` if keys cannot repeat, and after the report.
     keys: Option<Keys>,
     overwritten: u64,
-    warnings: Vec<String>,
+    has_ended: bool,
 }
 
 #[derive(Default)]
@@ -44,47 +45,84 @@ struct Keys {
 }
 
 impl Keys {
-    /// Records the last row of `batch`. If its key has occurred, returns whether the values differ from the earlier ones.
-    fn record(&mut self, batch: &PackedBuilder) -> Option<bool> {
-        let (row, mut hasher) = (batch.last()?, self.hasher.build_hasher());
-        for (column, value) in row.cells() {
-            (&batch.columns()[column], value).hash(&mut hasher);
-        }
-        let (key, values) = (self.hasher.hash_one(row.head.key), hasher.finish());
+    /// Counts a row if its key has occurred, and returns whether it overwrites other values. `origin` gives its file and line.
+    fn count(&mut self, encoded: &[u8], values: u64, origin: impl FnOnce() -> String) -> bool {
+        let Some(differs) = self.record(encoded, values) else { return false };
+        self.repeated += 1;
+        self.first.get_or_insert_with(origin);
+        differs
+    }
+
+    /// Records a row with the hash of its values. If its key has occurred, returns whether the values differ from the earlier ones.
+    fn record(&mut self, encoded: &[u8], values: u64) -> Option<bool> {
+        let key = self.hasher.hash_one(encoded);
         let has_room = self.seen.len() + self.ascending.len() < MAX_KEYS;
-        if self.seen.is_empty() && self.last_key.as_slice() < row.head.key {
-            row.head.key.clone_into(&mut self.last_key);
+        if self.seen.is_empty() && self.last_key.as_slice() < encoded {
+            encoded.clone_into(&mut self.last_key);
             self.ascending.extend(has_room.then_some((key, values)));
         } else {
-            self.seen.extend(std::mem::take(&mut self.ascending));
+            if !self.ascending.is_empty() {
+                self.seen.extend(std::mem::take(&mut self.ascending));
+            }
             if let Some(earlier) = self.seen.get_mut(&key) {
                 return Some(std::mem::replace(earlier, values) != values);
             }
-            self.seen.extend(has_room.then_some((key, values)));
+            if has_room {
+                self.seen.insert(key, values);
+            }
         }
         self.is_full |= !has_room;
         None
+    }
+
+    /// The hash of a cell in the column with the hash `column`. That of a row's values is the sum over its cells.
+    #[inline]
+    fn cell_hash(&self, column: u64, cell: &[u8]) -> u64 {
+        match (<[u8; 8]>::try_from(cell), <[u8; 16]>::try_from(cell)) {
+            (Ok(word), _) => self.hasher.hash_one((column, u64::from_ne_bytes(word))),
+            (_, Ok(words)) => self.hasher.hash_one((column, u128::from_ne_bytes(words))),
+            _ => self.hasher.hash_one((column, cell)),
+        }
+    }
+
+    fn row_hash(&self, row: &PackedRow<'_>, columns: &[PackedColumn]) -> u64 {
+        row.cells().map(|(column, cell)| self.cell_hash(self.hasher.hash_one(&columns[column]), cell)).fold(0, u64::wrapping_add)
+    }
+
+    /// The hash of the values of each row.
+    fn row_hashes(&self, rows: &EncodedRows) -> Vec<u64> {
+        let rows = match rows {
+            EncodedRows::Packed(rows) => return rows.iter().map(|row| self.row_hash(&row, rows.columns())).collect(),
+            EncodedRows::Columnar(rows) => rows,
+        };
+        let (mut hashes, mut buffer) = (vec![0_u64; rows.rows()], [0; 16]);
+        for column in rows.columns() {
+            let name = self.hasher.hash_one(column.name());
+            for (row, sum) in hashes.iter_mut().enumerate() {
+                *sum = sum.wrapping_add(column.cell(row, &mut buffer).map_or(0, |cell| self.cell_hash(name, cell)));
+            }
+        }
+        hashes
     }
 }
 
 impl<S: RowSource> Checked<S> {
     /// Checks the rows of `source` against the table of `rows`.
     pub fn new(source: S, rows: Arc<JsonRows>, counts_keys: bool) -> Self {
-        Self { source, encoder: RowEncoder::new(rows), keys: counts_keys.then(Keys::default), overwritten: 0, warnings: Vec::new() }
+        Self { source, encoder: RowEncoder::new(rows), keys: counts_keys.then(Keys::default), overwritten: 0, has_ended: false }
     }
 
-    /// Counts the row at `line`, given what [`Keys::record`] has returned for it.
-    fn count(&mut self, differs: Option<bool>, line: u64) {
-        let (Some(keys), Some(differs)) = (&mut self.keys, differs) else { return };
-        self.overwritten += u64::from(differs);
-        keys.repeated += 1;
-        keys.first.get_or_insert_with(|| format!("{}:{line}", self.source.name()));
+    /// Records the row that `encoder` has validated last, which is from `line`.
+    fn record_last(&mut self, line: u64) {
+        let (Some(keys), Some(row)) = (&mut self.keys, self.encoder.batch().last()) else { return };
+        let values = keys.row_hash(&row, self.encoder.batch().columns());
+        self.overwritten += u64::from(keys.count(row.head.key, values, || format!("{}:{line}", self.source.name())));
     }
 
-    fn report(&mut self) {
+    fn report(&mut self, warnings: &mut Vec<String>) {
         let Some(keys) = self.keys.take() else { return };
         if let Some(first) = keys.first {
-            self.warnings.push(format!(
+            warnings.push(format!(
                 "{} had the key of an earlier row ({} with other values), first at {first}. Rows with one key are stored as one row. \
                  To keep all of them, use a longer key or --number.",
                 print::count(keys.repeated, "row"),
@@ -92,7 +130,7 @@ impl<S: RowSource> Checked<S> {
             ));
         }
         if keys.is_full {
-            self.warnings.push(format!("only repeats of the first {} keys were counted", indicatif::HumanCount(MAX_KEYS as u64)));
+            warnings.push(format!("only repeats of the first {} keys were counted", indicatif::HumanCount(MAX_KEYS as u64)));
         }
     }
 }
@@ -108,29 +146,36 @@ impl<S: RowSource> RowSource for Checked<S> {
                     row.truncate(from);
                     return Ok(Next::Bad(line, why));
                 }
-                let differs = self.keys.as_mut().and_then(|keys| keys.record(self.encoder.batch()));
-                self.count(differs, line);
+                self.record_last(line);
                 if self.encoder.batch().weight() >= MAX_VALIDATED_BYTES {
                     self.encoder.take();
                 }
             }
             Next::Bad(..) => {}
-            Next::End => self.report(),
+            Next::End => self.has_ended = true,
         }
         Ok(next)
     }
 
-    fn next_packed(&mut self, encoder: &mut RowEncoder) -> Result<Next> {
+    fn next_packed(&mut self, encoder: &mut LoadEncoder) -> Result<Next> {
         let next = self.source.next_packed(encoder)?;
-        match next {
-            Next::Row(line) => {
-                let differs = self.keys.as_mut().and_then(|keys| keys.record(encoder.batch()));
-                self.count(differs, line);
-            }
-            Next::Bad(..) => {}
-            Next::End => self.report(),
-        }
+        self.has_ended |= next == Next::End;
         Ok(next)
+    }
+
+    fn next_columns(&mut self, encoder: &mut LoadEncoder, max_rows: usize) -> Range<u64> {
+        self.source.next_columns(encoder, max_rows)
+    }
+
+    fn see_batch(&mut self, rows: &EncodedRows, origin: &dyn Fn(usize) -> String) {
+        let Some(keys) = &mut self.keys else { return };
+        for (row, values) in keys.row_hashes(rows).into_iter().enumerate() {
+            let key = match rows {
+                EncodedRows::Packed(rows) => rows.row(row).head.key,
+                EncodedRows::Columnar(rows) => rows.key(row),
+            };
+            self.overwritten += u64::from(keys.count(key, values, || origin(row)));
+        }
     }
 
     fn name(&self) -> &str {
@@ -147,7 +192,9 @@ impl<S: RowSource> RowSource for Checked<S> {
 
     fn take_warnings(&mut self) -> Vec<String> {
         let mut warnings = self.source.take_warnings();
-        warnings.append(&mut self.warnings);
+        if self.has_ended {
+            self.report(&mut warnings);
+        }
         warnings
     }
 

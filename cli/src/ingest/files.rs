@@ -3,9 +3,10 @@
 use super::inputs::{self, InputFile};
 use super::source::{Form, Next, Original, RowSource};
 use anyhow::Result;
-use cluster_client::rows::json::RowEncoder;
+use cluster_client::rows::json::LoadEncoder;
 use common::schema::TableSpec;
 use file_reader::{Numbering, ReadOptions, Reader};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -91,8 +92,12 @@ impl RowSource for FileSource {
         self.read_with(|reader| reader.read(row))
     }
 
-    fn next_packed(&mut self, encoder: &mut RowEncoder) -> Result<Next> {
+    fn next_packed(&mut self, encoder: &mut LoadEncoder) -> Result<Next> {
         self.read_with(|reader| reader.read_into(&mut *encoder))
+    }
+
+    fn next_columns(&mut self, encoder: &mut LoadEncoder, max_rows: usize) -> Range<u64> {
+        self.current.as_mut().map_or(0..0, |reader| reader.read_columns(encoder, max_rows))
     }
 
     fn name(&self) -> &str {

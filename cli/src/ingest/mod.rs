@@ -1,6 +1,6 @@
 //! `stele ingest`: loads files, folders, object-store URLs or stdin into a table.
 //!
-//! A thread reads the input with `file_reader`, and encodes its rows while earlier batches are sent. Batches are sent over REST one
+//! A thread reads the input with `file_reader`, and encodes its rows while earlier batches are sent. Requests are sent over REST one
 //! at a time, so the later of two rows with the same key wins. `--parallel` sends several at once, without that guarantee.
 //!
 //! - `options`: the flags of the reader and of schema inference.
@@ -8,8 +8,9 @@
 //! - `schema`: infers and prints a table spec.
 //! - `source`, `files`: the row source trait, and its implementation for files.
 //! - `check`: validates rows, and counts repeated keys.
-//! - `batch`: groups rows into requests.
-//! - `packed`: chooses between packed rows and NDJSON.
+//! - `batch`: groups rows into batches.
+//! - `load`: joins columnar batches into large requests.
+//! - `packed`: chooses between columnar rows, packed rows and NDJSON.
 //! - `numbers`: keeps numbered rows from overwriting another load.
 //! - `upload`: sends and retries the requests.
 //! - `rejects`: writes rejected records to a file.
@@ -23,6 +24,7 @@ mod files;
 mod identity;
 mod inputs;
 mod lease;
+mod load;
 mod numbers;
 mod options;
 mod packed;
@@ -93,7 +95,7 @@ pub struct IngestArgs {
     /// Set the table's watermark to this time once all rows are stored. It declares that no older rows are expected.
     #[arg(long, value_parser = Micros::parse, value_name = "TIME")]
     complete_until: Option<Micros>,
-    /// The number of rows in each request.
+    /// The number of rows in each batch. Consecutive batches share a request while the input does not pause.
     #[arg(long, default_value_t = 5_000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     batch: u32,
     /// The number of concurrent requests. With more than one, either of two rows with the same key may win.
@@ -161,9 +163,11 @@ pub async fn run(mut args: IngestArgs) -> Result<ExitCode> {
     let keeps_originals = args.rejects.is_some();
     // Only the gateway knows which rows an append-only table rejects.
     let rows = if keeps_originals && spec.append_only { LISTED_ERRORS.min(args.batch as usize) } else { args.batch as usize };
-    let limits = Limits { rows, keeps_originals, ..Limits::default() };
     // The guard reads batches as JSON.
-    let encoder = if job.guard.is_none() { packed::encoder(&client, &args.table, mode).await } else { None };
+    let negotiated = if job.guard.is_none() { packed::encoder(&client, &args.table, mode).await } else { None };
+    let (encoder, load_bytes) = negotiated.unzip();
+    // The gateway has room for two loads.
+    let limits = Limits { rows, keeps_originals, load_bytes: load_bytes.unwrap_or(0) / job.parallel.div_ceil(2), ..Limits::default() };
     let summary = upload(&client, &job, Batches::start_with(source, limits, encoder), |_| Ok(())).await;
     if let Some(advice) = job.rejects.as_ref().and_then(Rejects::advice) {
         eprintln!("{advice}");

@@ -1,21 +1,28 @@
-//! Negotiation of packed rows: asks the gateway for the table's encoding, so that rows are parsed only once, here.
+//! Negotiation of the form of rows: asks the gateway for the table's encoding, so that rows are parsed only once, here.
 
 use crate::client::{Client, ErrorResponse};
-use cluster_client::rows::json::{JsonRows, RowEncoder, WriteMode};
+use cluster_client::rows::json::{JsonRows, LoadEncoder, WriteMode};
+use common::load::may_load;
 use common::row::packed::PACKED_FORMAT;
 use common::schema::Table;
 use gateway::api::PackedLayout;
 use reqwest::StatusCode;
 use std::sync::Arc;
 
-/// An encoder for `table`, or `None` if its rows have to be sent as NDJSON. A gateway of release 0.1.0 takes only that.
-pub async fn encoder(client: &Client, table: &str, mode: WriteMode) -> Option<RowEncoder> {
+/// An encoder for `table`, and the size of the loads that the gateway wants. `None` if the rows have to be sent as NDJSON, which is all
+/// that a gateway of release 0.1.0 takes.
+pub async fn encoder(client: &Client, table: &str, mode: WriteMode) -> Option<(LoadEncoder, usize)> {
     let layout = client.get::<PackedLayout>(&["tables", table, "ingest", "packed"]).await;
     let layout = layout.inspect_err(|e| tracing::debug!("rows are sent as NDJSON: {e:#}")).ok()?;
     if layout.format != PACKED_FORMAT || !survives_json(&layout.table) {
         return None;
     }
-    Some(RowEncoder::new(Arc::new(JsonRows::new(layout.table).with_mode(mode).ok()?)))
+    let is_columnar = layout.load_bytes > 0 && may_load(&layout.table);
+    let mut encoder = LoadEncoder::new(Arc::new(JsonRows::new(layout.table).with_mode(mode).ok()?));
+    if is_columnar {
+        encoder.enable_columns();
+    }
+    Some((encoder, layout.load_bytes))
 }
 
 /// Whether a packed row reads back the same from its JSON form, in which a refused batch is sent again.
@@ -26,7 +33,7 @@ fn survives_json(table: &Table) -> bool {
     !table.key.is_empty() && table.spec.from.iter().all(|(name, path)| name == path || !is_declared(path))
 }
 
-/// Whether a packed batch may have failed because the gateway lacks the route, or because the table has changed.
+/// Whether a packed batch or a load may have failed because the gateway lacks the route, or because the table has changed.
 ///
 /// A gateway without the route may close the connection before the client has read its response.
 pub fn needs_json(error: &anyhow::Error) -> bool {

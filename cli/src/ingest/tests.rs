@@ -1,4 +1,6 @@
-//! Packed rows are exactly the rows that the JSON path stores, with the same rejections and warnings.
+//! Packed and columnar rows are exactly the rows that the JSON path stores, with the same rejections and warnings.
+
+mod arrays;
 
 use super::check::Checked;
 use super::{Batches, FileSource, Limits, Next, Upload, inputs, upload};
@@ -6,8 +8,9 @@ use crate::client::Client;
 use axum::Json;
 use axum::http::StatusCode;
 use axum::routing::{any, post};
-use cluster_client::rows::json::{JsonRows, RowEncoder, WriteMode};
+use cluster_client::rows::json::{EncodedRows, JsonRows, LoadEncoder, RowEncoder, WriteMode};
 use common::ids::TableId;
+use common::row::columnar::ColumnarRows;
 use common::row::packed::{PackedBuilder, PackedRows};
 use common::row::sink::RowSink;
 use common::row::{Mutation, RowMutation};
@@ -156,12 +159,32 @@ fn assert_stored(codec: &JsonRows, rows: &PackedRows, expected: &[RowMutation], 
     assert_eq!(resent, expected, "seed {seed}");
 }
 
+/// The rows that the gateway makes of a batch, after its checks.
+fn received(codec: &JsonRows, rows: EncodedRows) -> PackedRows {
+    match rows {
+        EncodedRows::Packed(rows) => rows,
+        EncodedRows::Columnar(rows) => {
+            let rows = ColumnarRows::decode(rows.encoded()).unwrap();
+            codec.verify_columnar(&rows).unwrap();
+            rows.to_packed(&codec.table().key_schema())
+        }
+    }
+}
+
+fn encoder(codec: &Arc<JsonRows>, is_columnar: bool) -> LoadEncoder {
+    let mut encoder = LoadEncoder::new(codec.clone());
+    if is_columnar {
+        encoder.enable_columns();
+    }
+    encoder
+}
+
 fn seeds() -> std::ops::Range<u64> {
     0..if std::env::var("STELE_TEST_LONG").is_ok_and(|value| value == "1") { 5_000 } else { 120 }
 }
 
 /// An encoder that counts the rows that it takes field by field.
-struct Counting(RowEncoder, usize);
+struct Counting(LoadEncoder, usize);
 
 impl RowSink for Counting {
     fn field(&mut self, name: &str, ty: Option<ValueType>) -> Option<usize> {
@@ -203,7 +226,7 @@ fn files_give_the_rows_rejections_and_warnings_of_the_json_path() {
             let source = Source::open(Input::stream("f", std::io::Cursor::new(text.clone())), &options).unwrap();
             Reader::new(source, &codec.table().spec, is_numbered.then(|| Numbering { column: "id".into(), first: 7 })).unwrap()
         };
-        let (mut slow, mut fast, mut sink) = (open(), open(), Counting(RowEncoder::new(codec.clone()), 0));
+        let (mut slow, mut fast, mut sink) = (open(), open(), Counting(encoder(&codec, seed % 3 > 0), 0));
         let mut expected = Vec::new();
         loop {
             let mut line = Vec::new();
@@ -218,7 +241,7 @@ fn files_give_the_rows_rejections_and_warnings_of_the_json_path() {
             assert_eq!(fast.take_warnings(), slow.take_warnings(), "seed {seed}");
             rejected += usize::from(matches!(next, Next::Bad(..)));
             if next == Next::End || rng.random_bool(0.1) {
-                assert_stored(&codec, &sink.0.take(), &std::mem::take(&mut expected), seed);
+                assert_stored(&codec, &received(&codec, sink.0.take().unwrap()), &std::mem::take(&mut expected), seed);
             }
             if next == Next::End {
                 break;
@@ -245,6 +268,21 @@ fn json_lines_are_encoded_as_the_json_codec_reads_them() {
         assert_stored(&codec, &encoder.take(), &expected, seed);
     }
     assert!(taken > 300, "{taken}");
+}
+
+#[test]
+fn rows_with_too_many_columns_continue_as_packed_rows() {
+    let codec = codec(spec("{name: a.b, key: [id: int64]}"), WriteMode::Merge);
+    // The first count makes the rows sparse, and the second exceeds the columns of a batch.
+    for count in [100, 1_100] {
+        let mut encoder = encoder(&codec, true);
+        for _ in 0..2 {
+            let lines: Vec<String> = (0..count).map(|id| format!("{{\"id\": {id}, \"a{id}\": 1}}")).collect();
+            lines.iter().for_each(|line| encoder.push_object(line).unwrap());
+            let EncodedRows::Packed(rows) = encoder.take().unwrap() else { panic!("{count} sparse rows are columnar") };
+            assert_stored(&codec, &rows, &lines.iter().map(|line| codec.read(line).unwrap()).collect::<Vec<_>>(), 0);
+        }
+    }
 }
 
 #[test]
@@ -275,15 +313,19 @@ fn rows_that_do_not_fit_the_schema_are_refused() {
     ];
     for (row, says) in cases {
         assert!(verify(&row).unwrap_err().contains(says), "{row:?}");
+        // Columnar rows have no timestamps, so they cannot have a wrong one.
+        if let Some(rows) = ColumnarRows::of_mutations(codec.table(), std::slice::from_ref(&row)) {
+            assert!(codec.verify_columnar(&rows).unwrap_err().message.contains(says), "{row:?}");
+        }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_gateway_without_the_packed_route_gets_the_same_rows_as_ndjson() {
     let bodies = Arc::new(Mutex::new(String::new()));
-    let received = bodies.clone();
+    let seen = bodies.clone();
     let ingest = move |body: String| {
-        received.lock().push_str(&body);
+        seen.lock().push_str(&body);
         std::future::ready(Json(json!({"rows": body.lines().count(), "failed": 0})))
     };
     let released = axum::Router::new()
@@ -301,7 +343,7 @@ async fn a_gateway_without_the_packed_route_gets_the_same_rows_as_ndjson() {
     let files = tokio::task::block_in_place(|| inputs::resolve(&[path])).unwrap();
     let (source, codec) = (FileSource::open(files, &table, ReadOptions::default(), None).unwrap(), codec(table, WriteMode::Merge));
     let source = Box::new(Checked::new(source, codec.clone(), true));
-    let batches = Batches::start_with(source, Limits { rows: 2, ..Limits::default() }, Some(RowEncoder::new(codec)));
+    let batches = Batches::start_with(source, Limits { rows: 2, load_bytes: 1 << 20, ..Limits::default() }, Some(encoder(&codec, true)));
     let job = Upload { table: "a.b".into(), parallel: 1, ..Upload::default() };
     let summary = upload(&client, &job, batches, |_| Ok(())).await.unwrap();
     assert_eq!((summary.stored, summary.failed, summary.overwritten), (3, 1, 1));

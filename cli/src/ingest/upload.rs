@@ -3,25 +3,27 @@
 use super::batch::{Batch, Batches};
 use super::identity::check_table_id;
 use super::lease::IngestLease;
+use super::load;
 use super::numbers::NumberGuard;
 use super::packed::needs_json;
 use super::progress::{Progress, Unit};
 use super::rejects::Rejects;
 use crate::client::{Client, NDJSON, retry_after};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
 use common::ids::TableId;
 use common::time::Micros;
 use futures::{StreamExt, TryStreamExt};
 use gateway::api::{Ingested, PackedLayout};
-use reqwest::Method;
+use reqwest::{Method, RequestBuilder};
 use std::time::{Duration, Instant};
 use tokio_stream::wrappers::ReceiverStream;
 
 /// Failed rows that are shown one by one; the rest is counted.
 const MAX_SHOWN_ERRORS: u64 = 100;
-/// How long a batch is retried while the gateway answers 429 or 503.
+/// How long a request is retried while the gateway answers 429 or 503.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
-/// The content type of packed rows.
+/// The content type of packed and columnar rows.
 const BINARY: &str = "application/octet-stream";
 
 /// What to upload and how.
@@ -72,24 +74,28 @@ pub async fn upload(client: &Client, job: &Upload, batches: Batches, stored: imp
     let lease = IngestLease::open(client, &job.table).await?;
     let progress = Progress::start(job.total, job.unit)?;
     let mut summary = Summary::default();
-    let answers = ReceiverStream::new(batches.receiver).map(|batch| async {
-        let batch = batch?;
-        let answer = send(client, job, &batch).await?;
-        anyhow::Ok((batch, answer))
+    let answers = ReceiverStream::new(load::join(batches.receiver, batches.load_bytes)).map(|load| async {
+        let (load, mut answers) = (load?, Vec::new());
+        let outcome = send(client, job, &load, &mut answers).await;
+        anyhow::Ok((load, answers, outcome))
     });
     let mut answers = std::pin::pin!(answers.buffered(job.parallel));
-    let outcome = loop {
-        match answers.try_next().await {
-            Ok(Some((batch, answer))) => {
-                summary.add(&batch, &answer, &progress);
-                progress.update(batch.position, summary.stored, summary.bytes);
-                if let Some(Err(e)) = job.rejects.as_ref().map(|rejects| rejects.add(&batch, &answer)) {
-                    break Err(e);
-                }
-                stored(summary.lines)?;
-            }
+    let outcome = 'loads: loop {
+        let (load, answers, outcome) = match answers.try_next().await {
+            Ok(Some(sent)) => sent,
             Ok(None) => break Ok(()),
             Err(e) => break Err(e),
+        };
+        for (batch, answer) in load.iter().zip(&answers) {
+            summary.add(batch, answer, &progress);
+            progress.update(batch.position, summary.stored, summary.bytes);
+            if let Some(Err(e)) = job.rejects.as_ref().map(|rejects| rejects.add(batch, answer)) {
+                break 'loads Err(e);
+            }
+            stored(summary.lines)?;
+        }
+        if outcome.is_err() {
+            break outcome;
         }
     };
     summary.took = progress.finish();
@@ -114,14 +120,41 @@ async fn set_watermark(client: &Client, table: &str, at: Micros) -> Result<()> {
     client.done(client.request(Method::PUT, &["tables", table, "watermark"]).json(&body)).await
 }
 
-/// Sends one batch until it is taken or refused for good. Sending again is safe: the same rows are the same cells.
-async fn send(client: &Client, job: &Upload, batch: &Batch) -> Result<Ingested> {
-    if batch.origins.is_empty() {
-        return Ok(Ingested::default());
+/// Sends the batches of a load. `answers` receives the answer of each batch that is stored, in order.
+async fn send(client: &Client, job: &Upload, load: &[Batch], answers: &mut Vec<Ingested>) -> Result<()> {
+    match send_columnar(client, job, load).await {
+        Ok(Some(all)) => answers.extend(all),
+        Ok(None) => {}
+        Err(e) if needs_json(&e) => tracing::debug!("a load is sent again as NDJSON: {e:#}"),
+        Err(e) => return Err(e),
     }
+    for batch in &load[answers.len()..] {
+        answers.push(if batch.origins.is_empty() { Ingested::default() } else { with_retries(|| attempt(client, job, batch)).await? });
+    }
+    Ok(())
+}
+
+/// Sends all batches in one request, and returns the answer of each. `None` if they are not columnar.
+async fn send_columnar(client: &Client, job: &Upload, load: &[Batch]) -> Result<Option<Vec<Ingested>>> {
+    let Some(Batch { codec: Some(codec), columnar: Some(_), .. }) = load.first() else { return Ok(None) };
+    let pieces: Vec<&[u8]> = load.iter().filter(|batch| batch.columnar.is_some()).map(|batch| &batch.body[..]).collect();
+    let (schema, body) = (PackedLayout::columnar_schema_of(codec.table()), Bytes::from(pieces.concat()));
+    let answers: Vec<Ingested> = with_retries(|| client.json(binary_request(client, job, &schema, &body))).await?;
+    ensure!(answers.len() == pieces.len(), "the gateway has answered for {} of {} batches", answers.len(), pieces.len());
+    let mut answers = answers.into_iter();
+    Ok(Some(load.iter().map(|batch| batch.columnar.as_ref().and_then(|_| answers.next()).unwrap_or_default()).collect()))
+}
+
+fn binary_request(client: &Client, job: &Upload, schema: &str, body: &Bytes) -> RequestBuilder {
+    let request = client.request(Method::POST, &["tables", &job.table, "ingest", "packed"]);
+    request.query(&[("schema", schema)]).header(reqwest::header::CONTENT_TYPE, BINARY).body(body.clone())
+}
+
+/// Repeats a request until it is taken or refused for good. Sending again is safe: the same rows are the same cells.
+async fn with_retries<T, F: Future<Output = Result<T>>>(attempt: impl Fn() -> F) -> Result<T> {
     let began = Instant::now();
     loop {
-        match attempt(client, job, batch).await {
+        match attempt().await {
             Ok(answer) => return Ok(answer),
             Err(e) => match retry_after(&e) {
                 Some(wait) if began.elapsed() < RETRY_TIMEOUT => tokio::time::sleep(wait).await,
@@ -135,10 +168,8 @@ async fn attempt(client: &Client, job: &Upload, batch: &Batch) -> Result<Ingeste
     if let Some(guard) = &job.guard {
         guard.check(client, batch).await?;
     }
-    if let Some(codec) = &batch.packed {
-        let request = client.request(Method::POST, &["tables", &job.table, "ingest", "packed"]);
-        let request = request.query(&[("schema", PackedLayout::schema_of(codec.table()))]).header(reqwest::header::CONTENT_TYPE, BINARY);
-        match client.json::<Ingested>(request.body(batch.body.clone())).await {
+    if let (Some(codec), None) = (&batch.codec, &batch.columnar) {
+        match client.json::<Ingested>(binary_request(client, job, &PackedLayout::schema_of(codec.table()), &batch.body)).await {
             Err(e) if needs_json(&e) => tracing::debug!("a batch is sent again as NDJSON: {e:#}"),
             answer => return answer,
         }

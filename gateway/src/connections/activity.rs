@@ -3,6 +3,7 @@
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -82,7 +83,7 @@ impl Activity {
         state.next_request += 1;
         state.header_since = None;
         state.requests.insert(id, Phase::Receiving);
-        OpenRequest { activity: self.clone(), id }
+        OpenRequest { activity: self.clone(), id, is_body_read: AtomicBool::new(false) }
     }
 
     /// The number of requests in flight.
@@ -117,6 +118,7 @@ impl Activity {
 pub struct OpenRequest {
     activity: Arc<Activity>,
     id: u64,
+    is_body_read: AtomicBool,
 }
 
 impl OpenRequest {
@@ -125,8 +127,14 @@ impl OpenRequest {
         self.activity.state().requests.insert(self.id, phase);
     }
 
-    /// Records that the body is no longer read, unless the response has begun.
-    pub fn end_upload(&self) {
+    /// Whether the handler has read the whole body.
+    pub fn is_body_read(&self) -> bool {
+        self.is_body_read.load(Ordering::Relaxed)
+    }
+
+    /// Records that the body is no longer read, and whether it was read to its end. The phase of a response that has begun stays.
+    pub fn end_upload(&self, is_complete: bool) {
+        self.is_body_read.store(is_complete, Ordering::Relaxed);
         if let Some(phase @ Phase::Receiving) = self.activity.state().requests.get_mut(&self.id) {
             *phase = Phase::Computing;
         }

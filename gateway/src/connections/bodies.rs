@@ -5,7 +5,6 @@ use axum::body::Body;
 use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 use tokio::sync::OwnedSemaphorePermit;
@@ -20,18 +19,22 @@ type Polled = Poll<Option<Result<Frame<Bytes>, axum::Error>>>;
 pub struct RequestBody {
     body: Body,
     request: Weak<OpenRequest>,
-    is_read: Arc<AtomicBool>,
 }
 
 impl RequestBody {
-    /// Wraps the body of `request`, and sets `is_read` once all of it has been read.
-    pub fn new(body: Body, request: &Arc<OpenRequest>, is_read: Arc<AtomicBool>) -> Self {
-        Self { body, request: Arc::downgrade(request), is_read }
+    /// Wraps the body of `request`. An empty body has ended already, and needs no wrapper.
+    pub fn wrap(body: Body, request: &Arc<OpenRequest>) -> Body {
+        if body.is_end_stream() {
+            request.end_upload(true);
+            return body;
+        }
+        Body::new(Self { body, request: Arc::downgrade(request) })
     }
 
-    fn end(&mut self) {
+    /// Only the first call counts.
+    fn end(&mut self, is_complete: bool) {
         if let Some(request) = std::mem::take(&mut self.request).upgrade() {
-            request.end_upload();
+            request.end_upload(is_complete);
         }
     }
 }
@@ -43,8 +46,7 @@ impl HttpBody for RequestBody {
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
         if frame.is_none() || self.body.is_end_stream() {
-            self.is_read.store(true, Ordering::Relaxed);
-            self.end();
+            self.end(true);
         }
         Poll::Ready(frame)
     }
@@ -60,7 +62,7 @@ impl HttpBody for RequestBody {
 
 impl Drop for RequestBody {
     fn drop(&mut self) {
-        self.end();
+        self.end(false);
     }
 }
 

@@ -10,6 +10,9 @@ use std::task::{Context, Poll};
 use tls::Accepted;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 
+/// The slices of a response up to this size are joined, because `send` takes a shorter path through the kernel than `writev`.
+const MAX_JOINED_BYTES: usize = 1 << 10;
+
 /// A handle of a client's socket.
 #[derive(Clone)]
 pub struct Socket {
@@ -52,7 +55,15 @@ impl AsyncWrite for Socket {
     }
 
     fn poll_write_vectored(self: Pin<&mut Self>, cx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *self.stream()).poll_write_vectored(cx, slices)
+        if slices.iter().map(|slice| slice.len()).sum::<usize>() > MAX_JOINED_BYTES {
+            return Pin::new(&mut *self.stream()).poll_write_vectored(cx, slices);
+        }
+        let (mut joined, mut end) = ([0_u8; MAX_JOINED_BYTES], 0);
+        for slice in slices {
+            joined[end..end + slice.len()].copy_from_slice(slice);
+            end += slice.len();
+        }
+        self.poll_write(cx, &joined[..end])
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -2,10 +2,12 @@
 
 use super::handle::Frontend;
 use crate::admission::write_each;
-use crate::rest::routes::ingest::{Ingested, hold, ingest_body};
+use crate::rest::routes::ingest::{Ingested, hold, ingest_body, load};
 use axum::body::Body;
+use cluster_client::Loaded;
 use cluster_client::rows::json::{JsonRows, WriteMode};
 use common::Result;
+use common::row::columnar::ColumnarRows;
 use common::row::{Committed, RowMutation};
 use common::schema::Table;
 use protocol::rpc::master::Command;
@@ -20,6 +22,14 @@ impl Frontend {
     pub async fn write(&self, table: &Table, rows: Vec<Result<RowMutation>>, bytes: usize) -> Result<Vec<Result<Committed>>> {
         let _permit = self.admission().acquire(bytes, Instant::now()).await?;
         write_each(self.cluster(), table, rows).await
+    }
+
+    /// Stores the batches of a bulk load, whose memory the caller bounds.
+    ///
+    /// # Errors
+    /// `ResourceExhausted` under overload, and as [`Cluster::load`](cluster_client::Cluster::load).
+    pub async fn load(&self, table: &Table, batches: &[ColumnarRows]) -> Result<Loaded> {
+        load::store(self.app(), table, batches, Some(Instant::now())).await
     }
 
     /// Streams `body` into a table as REST's ingest route does. `options` are that route's read options, such as `format`.

@@ -65,6 +65,14 @@ pub async fn find_table(app: &App, name: &str, check: impl Fn(&Caller) -> Result
     }
 }
 
+/// The policy under which `caller` reads a table by key.
+fn row_access(caller: &Caller, table: &Arc<Table>) -> Result<Option<Arc<TableAccess>>> {
+    table.spec.check_stores_rows()?;
+    let access = caller.read(table)?;
+    access.as_ref().map_or(Ok(()), |access| access.check_row_reads())?;
+    Ok(access)
+}
+
 /// A table whose rows the current request may read.
 pub struct TableReader {
     /// The codec of the granted columns.
@@ -76,9 +84,7 @@ impl TableReader {
     /// Finds the table, and checks that the current request may read its rows.
     pub async fn open(app: &App, name: &str) -> Result<Self> {
         let (caller, table) = find_table(app, name, |caller| caller.require_on(Right::Read, name)).await?;
-        table.spec.check_stores_rows()?;
-        let access = caller.read(&table)?;
-        access.as_ref().map_or(Ok(()), |access| access.check_row_reads())?;
+        let access = row_access(&caller, &table)?;
         // Only tablets know the inferred key, so `check_row_reads` cannot test it. The Bigtable API and change feeds refuse every table
         // whose order is hidden, and SQL sorts it.
         if let Some(access) = access.as_ref().filter(|access| access.hides_order())
@@ -91,6 +97,15 @@ impl TableReader {
             None => app.codecs.of(table),
         };
         Ok(Self { rows, access })
+    }
+
+    /// The codec of a table that `caller` may read, if [`Self::open`] would restrict nothing and no read of it is audited.
+    pub(super) fn unguarded_codec(app: &App, caller: &Caller, name: &str) -> Result<Option<Arc<JsonRows>>> {
+        caller.require_on(Right::Read, name)?;
+        let table = catalog(app, caller).table(name).cloned().ok_or_else(|| Error::not_found(format!("there is no table '{name}'")))?;
+        let access = row_access(caller, &table)?;
+        let is_guarded = access.is_some_and(|access| access.is_restricted() || access.tagged_columns().next().is_some());
+        Ok((!is_guarded).then(|| app.codecs.of(table)))
     }
 
     /// The policy, or `None` without authentication.

@@ -1,23 +1,27 @@
-//! Direct dispatch of row reads and short SQL requests. Each layer of the router costs a request several allocations and copies.
+//! Direct dispatch of row reads, row writes and short SQL requests. Each layer of the router costs several allocations and copies.
 //!
 //! A request is dispatched here only if no middleware would reject or change it. Any other request goes through the router, to the
-//! same handlers. Both ways lead through the access gate.
+//! same handlers. Both ways lead through the access gate, unless the connection has the gate's decision on a read by key.
 
 use super::author::{COMMIT_HEADER, MESSAGE_HEADER, USER_HEADER};
 use super::deadline::TIMEOUT_HEADER;
 use super::origin::Policy;
-use super::routes::rows;
+use super::prepared_reads::PreparedReads;
+use super::routes::{mutate, rows};
+use super::row_query::plain_key;
 use super::{App, gated, isolated, json, problem};
 use crate::admission::Admission;
 use crate::gate::Gate;
 use crate::observe::observe_route;
 use axum::Router;
 use axum::body::HttpBody;
-use axum::extract::{Request, State};
+use axum::extract::{ConnectInfo, Request, State};
 use axum::http::header::X_CONTENT_TYPE_OPTIONS;
 use axum::http::{HeaderValue, Method};
 use axum::response::{IntoResponse, Response};
+use cluster_client::rows::json::{JsonRows, WriteMode};
 use common::Result;
+use common::key::KeyRange;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::net::SocketAddr;
@@ -29,12 +33,21 @@ use tower::ServiceExt;
 const MIDDLEWARE_HEADERS: [&str; 5] = [TIMEOUT_HEADER, USER_HEADER, MESSAGE_HEADER, COMMIT_HEADER, "content-encoding"];
 /// The largest SQL request that is dispatched here. The budget of JSON bodies does not count a body of this size.
 const MAX_SQL_BODY_BYTES: u64 = 16 << 10;
+const ROW: &str = "/v1/tables/{table}/row";
+const ROWS: &str = "/v1/tables/{table}/rows";
 const READ_ROWS: &str = "/google.bigtable.v2.Bigtable/ReadRows";
 
 /// Everything that a listener serves.
 pub(crate) struct Routes {
     router: Router,
     hot: Option<HotRoutes>,
+}
+
+/// What the requests of one connection share.
+pub(crate) struct Session {
+    /// The client's address, if the audit log needs it.
+    peer: Option<SocketAddr>,
+    reads: PreparedReads,
 }
 
 struct HotRoutes {
@@ -52,6 +65,7 @@ struct HotRoutes {
 enum HotRoute {
     Row,
     Rows,
+    Write(WriteMode),
     Sql,
     ReadRows,
 }
@@ -82,37 +96,62 @@ impl Routes {
         })
     }
 
-    /// Whether requests must carry their client's address, for the audit log.
-    pub(crate) fn needs_peer(&self) -> bool {
-        self.hot.as_ref().is_some_and(|hot| hot.gate.is_enforced())
+    /// The state of a new connection. `peer` finds its client's address.
+    pub(crate) fn session(&self, peer: impl FnOnce() -> Option<SocketAddr>) -> Session {
+        let is_audited = self.hot.as_ref().is_some_and(|hot| hot.gate.is_enforced());
+        Session { peer: is_audited.then(peer).flatten(), reads: PreparedReads::default() }
     }
 
     /// Serves one request.
-    pub(crate) fn respond(&self, request: Request) -> BoxFuture<'_, Response> {
-        if let Some(hot) = &self.hot
-            && let Some(route) = HotRoute::of(&request)
-            && !hot.is_closing.load(Ordering::Relaxed)
-            && hot.gate.check_serves_rows().is_ok()
-            && hot.policy.check(&request).is_ok()
+    pub(crate) fn respond(&self, mut request: Request, session: &Session) -> BoxFuture<'_, Response> {
+        let direct = self.direct(&request);
+        if let Some((hot, HotRoute::Row)) = direct
+            && let Some((codec, key)) = hot.prepared_read(&request, session)
         {
-            return hot.respond(route, request);
+            let app = &hot.app;
+            return observed(ROW, request, move |_| async move { rows::read_key(app, &codec, key).await.into_response() });
         }
-        self.router.clone().oneshot(request).map(IntoResponse::into_response).boxed()
+        if let Some(peer) = session.peer {
+            request.extensions_mut().insert(ConnectInfo(peer));
+        }
+        match direct {
+            Some((hot, route)) => hot.respond(route, request),
+            None => self.router.clone().oneshot(request).map(IntoResponse::into_response).boxed(),
+        }
+    }
+
+    /// The route of a request that may bypass the router.
+    fn direct(&self, request: &Request) -> Option<(&HotRoutes, HotRoute)> {
+        let (hot, route) = (self.hot.as_ref()?, HotRoute::of(request)?);
+        let is_open = !hot.is_closing.load(Ordering::Relaxed) && hot.gate.check_serves_rows().is_ok();
+        (is_open && hot.policy.check(request).is_ok()).then_some((hot, route))
     }
 }
 
 impl HotRoutes {
+    /// The codec and the key of a read that needs neither the gate nor the general parser.
+    fn prepared_read(&self, request: &Request, session: &Session) -> Option<(Arc<JsonRows>, KeyRange)> {
+        let uri = request.uri();
+        let codec = session.reads.codec(&self.app, &self.gate, request.headers(), table_name(uri.path()))?;
+        let key = plain_key(codec.table(), uri.query()?)?;
+        Some((codec, key))
+    }
+
     fn respond(&self, route: HotRoute, mut request: Request) -> BoxFuture<'_, Response> {
         let app = &self.app;
         match route {
-            HotRoute::Row => self.serve("/v1/tables/{table}/row", request, move |request| async move {
+            HotRoute::Row => self.serve(ROW, request, move |request| async move {
                 let (head, _) = request.into_parts();
                 rows::read_one(app, table_name(head.uri.path()), head.uri.query().unwrap_or_default()).await.into_response()
             }),
-            HotRoute::Rows => self.serve("/v1/tables/{table}/rows", request, move |request| async move {
+            HotRoute::Rows => self.serve(ROWS, request, move |request| async move {
                 let (head, _) = request.into_parts();
                 let (name, query) = (table_name(head.uri.path()), head.uri.query().unwrap_or_default());
                 rows::read_range(app, name, query, &head.headers).await.into_response()
+            }),
+            HotRoute::Write(mode) => self.serve(ROWS, request, move |request| async move {
+                let (head, body) = request.into_parts();
+                mutate::write_rows(app, table_name(head.uri.path()), mode, body).await.into_response()
             }),
             HotRoute::ReadRows => {
                 self.serve(READ_ROWS, request, |request| self.grpc.clone().oneshot(request).map(IntoResponse::into_response))
@@ -165,6 +204,8 @@ impl HotRoute {
             }
         } else if method == Method::POST && uri.path() == READ_ROWS {
             Self::ReadRows
+        } else if method == Method::POST && matches!(split_table_path(uri.path()), Some((_, "rows"))) {
+            Self::Write(uri.query().map_or(Some(WriteMode::Merge), |query| WriteMode::parse(query.strip_prefix("mode=")?).ok())?)
         } else {
             let is_short = request.body().size_hint().exact().is_some_and(|bytes| bytes <= MAX_SQL_BODY_BYTES);
             (method == Method::POST && uri.path() == isolated::SQL_ROUTE && uri.query().is_none() && is_short).then_some(Self::Sql)?
@@ -198,9 +239,13 @@ mod tests {
         assert_eq!(route("GET", "/v1/tables/raw.t_1/row?k=1", "accept", 0), Some(HotRoute::Row));
         assert_eq!(route("GET", "/v1/tables/raw.t/rows", "accept", 0), Some(HotRoute::Rows));
         assert_eq!(route("POST", "/v1/sql", "accept", 100), Some(HotRoute::Sql));
+        assert_eq!(route("POST", "/v1/tables/raw.t/rows", "accept", 1 << 20), Some(HotRoute::Write(WriteMode::Merge)));
+        assert_eq!(route("POST", "/v1/tables/raw.t/rows?mode=replace", "accept", 9), Some(HotRoute::Write(WriteMode::Replace)));
         for (method, target) in [
             ("HEAD", "/v1/tables/raw.t/row"),
-            ("POST", "/v1/tables/raw.t/rows"),
+            ("DELETE", "/v1/tables/raw.t/rows"),
+            ("POST", "/v1/tables/raw.t/rows?mode=other"),
+            ("POST", "/v1/tables/raw.t/rows?mode=merge&x=1"),
             ("GET", "/v1/tables/raw%2Et/row"),
             ("GET", "/v1/tables//row"),
             ("GET", "/v1/tables/raw.t/row/check"),

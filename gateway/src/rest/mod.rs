@@ -3,7 +3,8 @@
 //! Every error is a problem document. The modules are:
 //!
 //! - `routes` has the handlers. `isolated` forwards user SQL to query workers.
-//! - `hot_routes` passes row reads and short SQL requests to their handlers without the router.
+//! - `hot_routes` passes row reads, row writes and short SQL requests to their handlers without the router.
+//! - `prepared_reads` caches a connection's access decisions for reads by key.
 //! - `origin`, `deadline`, `author` and `parameters` are middleware for origin checks, timeouts, attribution and query
 //!   parameters.
 //! - `gated` passes every request through the access gate, if authentication is on. `authorized` has the handlers' checks.
@@ -30,6 +31,7 @@ mod openapi;
 mod origin;
 mod page;
 mod parameters;
+mod prepared_reads;
 mod problem;
 pub(crate) mod routes;
 mod row_query;
@@ -42,7 +44,7 @@ use axum::Router;
 use axum::http::StatusCode;
 use axum::middleware::{from_fn, from_fn_with_state, map_response};
 use axum::routing::{delete, get, post, put};
-pub(crate) use hot_routes::Routes;
+pub(crate) use hot_routes::{Routes, Session};
 pub use origin::check_allowed_host;
 pub(crate) use origin::{guard, guard_unobserved};
 pub(crate) use problem::reject;

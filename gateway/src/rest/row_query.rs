@@ -1,9 +1,11 @@
 //! Row query planning: the parameters of a row request go in, and a read spec with its residual filter and projection comes out.
 
 mod params;
+mod plain_key;
 mod value_filter;
 
 pub use params::{BOUNDS, RowParams};
+pub use plain_key::{key_spec, plain_key};
 
 use bytes::Bytes;
 use cluster_client::rows::json::{JsonRows, Shape};

@@ -29,6 +29,21 @@ pub struct Authenticator {
     _reloads: Vec<AbortOnDropHandle<()>>,
 }
 
+/// A token that has been authenticated, and that can be checked again without hashing it.
+pub struct KnownToken {
+    identity: Arc<Identity>,
+    /// The hash of a token from the admin token file or the OIDC provider. An API token changes only with the catalog.
+    external: Option<TokenHash>,
+}
+
+impl KnownToken {
+    /// The identity that the token proves.
+    #[must_use]
+    pub fn identity(&self) -> &Identity {
+        &self.identity
+    }
+}
+
 impl Authenticator {
     /// Reads the admin token file. The OIDC provider is contacted in the background, so it need not be up. Must be called on a runtime.
     ///
@@ -89,9 +104,26 @@ impl Authenticator {
         }
     }
 
+    /// Finds a token whose identity an earlier request has [used](Identity::mark_used). It does no I/O, and does not check the expiry.
+    pub fn recognize(&self, directory: &Directory, token: &str) -> Option<KnownToken> {
+        let hash = (token.len() <= MAX_TOKEN_BYTES).then(|| secret::hash(token))?;
+        let identity = self.known(directory, &hash).filter(|identity| identity.is_used())?;
+        Some(KnownToken { identity, external: directory.token(&hash).is_none().then_some(hash) })
+    }
+
+    /// Whether [`Self::authenticate`] would return the same identity, given the directory in which the token was recognized.
+    pub fn is_still_valid(&self, token: &KnownToken) -> bool {
+        let is_listed = |hash: &TokenHash| self.known_externally(hash).is_some_and(|identity| Arc::ptr_eq(&identity, &token.identity));
+        token.external.as_ref().is_none_or(is_listed) && token.identity.expires_at.is_none_or(|end| end > self.cluster.clock().now())
+    }
+
     fn known(&self, directory: &Directory, hash: &TokenHash) -> Option<Arc<Identity>> {
-        let from_file = || self.admin_file.as_ref()?.contains(hash).then(|| self.admin.clone());
-        directory.token(hash).cloned().or_else(from_file).or_else(|| self.oidc.as_ref()?.cached(hash))
+        directory.token(hash).cloned().or_else(|| self.known_externally(hash))
+    }
+
+    fn known_externally(&self, hash: &TokenHash) -> Option<Arc<Identity>> {
+        let from_file = self.admin_file.as_ref().filter(|file| file.contains(hash)).map(|_| self.admin.clone());
+        from_file.or_else(|| self.oidc.as_ref()?.cached(hash))
     }
 
     async fn resolve(&self, token: &str, hash: TokenHash) -> Result<Arc<Identity>> {

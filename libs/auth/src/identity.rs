@@ -36,9 +36,13 @@ impl Identity {
         Self { principal, credential: "oidc".into(), expires_at: Some(expires_at), warnings, is_used: false.into() }
     }
 
+    pub(crate) fn is_used(&self) -> bool {
+        self.is_used.load(Ordering::Relaxed)
+    }
+
     /// Marks the identity as used, and returns whether this is its first use.
     pub fn mark_used(&self) -> bool {
-        !self.is_used.load(Ordering::Relaxed) && !self.is_used.swap(true, Ordering::Relaxed)
+        !self.is_used() && !self.is_used.swap(true, Ordering::Relaxed)
     }
 }
 

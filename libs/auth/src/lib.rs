@@ -20,7 +20,7 @@ mod secret;
 mod token_file;
 pub mod tokens;
 
-pub use authenticator::Authenticator;
+pub use authenticator::{Authenticator, KnownToken};
 pub use directory::Directory;
 pub use identity::Identity;
 pub use limiter::{Limiters, Permit};

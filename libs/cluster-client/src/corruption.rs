@@ -22,7 +22,9 @@ impl Cluster {
     /// # Errors
     /// `Corrupt` or `NotFound`, naming the first that is damaged or lost; `Unavailable` and the like.
     pub async fn survey(&self, tablet: &Tablet) -> Result<()> {
-        let send = |mut client: Client, target| async move { client.survey(StatusRequest { target: Some(target), as_of: None }).await };
+        let send = |mut client: Client, target| async move {
+            client.survey(StatusRequest { target: Some(target), ..StatusRequest::default() }).await
+        };
         let (mut objects, route) = self.call_routed(tablet.table, tablet.id, send).await?;
         while self.answered(route, objects.message()).await?.is_some() {}
         Ok(())

@@ -80,7 +80,7 @@ use protocol::rpc::master::{Command, Reply};
 use protocol::rpc::tablet::{Conditional, ConditionalResponse, StatusResponse};
 use protocol::runtime::RuntimeEnv;
 use refresh::LastRefresh;
-pub use router::fit_one_request;
+pub use router::{Loaded, fit_one_request, is_row_rejection};
 pub use row_stream::{FilteredRead, TabletRows};
 pub use sample::{ColumnSummary, TableSample};
 pub use sample_writes::{Refusal, RefusedSamples, SamplesWritten};
@@ -267,6 +267,12 @@ impl Cluster {
     #[must_use]
     pub fn catalog(&self) -> Arc<Catalog> {
         self.view.borrow().catalog().clone()
+    }
+
+    /// The version of [`Self::catalog`].
+    #[must_use]
+    pub fn catalog_version(&self) -> u64 {
+        self.view.borrow().catalog().version
     }
 
     /// Waits until the catalog is of at least this version; if the cluster is going down, the newest one seen.

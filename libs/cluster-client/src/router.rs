@@ -11,12 +11,16 @@
 //! the rows in its own range and rejects the rest. Each row takes its result from the tablet that now owns it.
 //!
 //! Packed rows travel as they are. A server of the previous release ignores them, and then receives the same piece as mutations.
+//! `load` routes the columnar batches of bulk loads.
 
 mod fenced;
+mod load;
 mod sample_rows;
 
+pub use load::{Loaded, is_row_rejection};
+
 use super::Cluster;
-use super::call::{RETRY_TIMEOUT, is_transient};
+use super::call::{RETRY_TIMEOUT, Route, is_transient};
 use super::erasure::ErasedRows;
 use bytes::Bytes;
 use common::backoff::Backoff;
@@ -26,9 +30,9 @@ use common::row::{Committed, RowMutation};
 use common::schema::Table;
 use common::time::Micros;
 use common::{Error, ErrorKind, Result, limits};
-use futures::StreamExt;
-use futures::stream;
+use futures::{FutureExt, StreamExt, stream};
 use protocol::catalog::Tablet;
+use protocol::rpc::local_write::{self, SharedWriter};
 use protocol::rpc::tablet::{RowResult, Target, WriteRequest, WriteResponse};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -131,14 +135,10 @@ async fn route(cluster: &Cluster, table: &Table, rows: Batch<'_>, mut results: R
     reject_erased(cluster, table, rows, &mut results);
     let (mut backoff, mut busy) = (Backoff::with_timeout(RETRY_TIMEOUT), Backoff::with_timeout(OVERLOAD_RETRY_TIMEOUT));
     loop {
-        let pieces = cut(cluster, table, rows, &results, writer)?;
-        let sent = stream::iter(pieces)
-            .map(|p| deliver_in_order(cluster, table, rows, p))
-            .buffer_unordered(MAX_CONCURRENT_WRITES)
-            .collect::<Vec<_>>()
-            .await;
+        let by_tablet = cut(cluster, table, rows, &results, writer)?;
+        let sent = deliver_all(cluster, table, rows, by_tablet).await;
         let mut refused = None;
-        for (piece, outcome) in sent.into_iter().flatten() {
+        for (piece, outcome) in sent {
             record_outcome(&mut results, &piece, outcome, &mut refused);
         }
         let Some(error) = refused else { return finish(results) };
@@ -221,6 +221,20 @@ fn pieces_of<'a>(rows: Batch<'_>, mut indices: &'a [usize]) -> Vec<&'a [usize]> 
     pieces
 }
 
+/// Sends the pieces of several tablets concurrently.
+async fn deliver_all(cluster: &Cluster, table: &Table, rows: Batch<'_>, mut by_tablet: Vec<Vec<Piece>>) -> Vec<PieceOutcome> {
+    // A set of futures would allocate, and reschedule the task once more.
+    if by_tablet.len() == 1 {
+        return deliver_in_order(cluster, table, rows, by_tablet.swap_remove(0)).await;
+    }
+    let sent = stream::iter(by_tablet)
+        .map(|pieces| deliver_in_order(cluster, table, rows, pieces))
+        .buffer_unordered(MAX_CONCURRENT_WRITES)
+        .collect::<Vec<_>>()
+        .await;
+    sent.into_iter().flatten().collect()
+}
+
 /// Sends the pieces of one tablet. Those behind one that was not written wait for another round.
 async fn deliver_in_order(cluster: &Cluster, table: &Table, rows: Batch<'_>, pieces: Vec<Piece>) -> Vec<PieceOutcome> {
     let mut outcomes = Vec::with_capacity(pieces.len());
@@ -299,6 +313,23 @@ fn for_successors(cluster: &Cluster, table: &Table, batch: Batch<'_>, piece: &Pi
 }
 
 async fn send_once(cluster: &Cluster, table: &Table, piece: &Piece) -> Result<Delivered> {
+    let answer = match local_writer(cluster, table, piece.tablet, &piece.request) {
+        Some((writer, route)) => cluster.answered(route, local_write::write(writer, piece.request.clone()).map(Ok)).await??,
+        // Boxed, because a large future costs every write that moves it.
+        None => Box::pin(send_remote(cluster, table, piece)).await?,
+    };
+    Ok(Delivered::Answered(Ok(answer)))
+}
+
+/// The server of a tablet, if it is in this process and takes `request` that way.
+fn local_writer(cluster: &Cluster, table: &Table, tablet: TabletId, request: &WriteRequest) -> Option<(SharedWriter, Route)> {
+    let (services, view) = (cluster.channels.net().local_services()?, cluster.view());
+    let writer = services.writer(view.address(table.id, tablet).ok()?)?;
+    let route = Route::of(view.tablet(table.id, tablet)?);
+    local_write::accepts(request).then_some((writer, route))
+}
+
+async fn send_remote(cluster: &Cluster, table: &Table, piece: &Piece) -> Result<WriteResponse> {
     let (mut client, route) = cluster.client(table.id, piece.tablet)?;
     let mut answer = cluster.answered(route, client.write(piece.request.clone())).await?.into_inner();
     if answer.results.is_empty() && !piece.request.packed.is_empty() {
@@ -307,7 +338,7 @@ async fn send_once(cluster: &Cluster, table: &Table, piece: &Piece) -> Result<De
         let request = WriteRequest { rows, packed: Bytes::new(), ..piece.request.clone() };
         answer = cluster.answered(route, client.write(request)).await?.into_inner();
     }
-    Ok(Delivered::Answered(Ok(answer)))
+    Ok(answer)
 }
 
 pub(super) fn unknown(error: &Error) -> Error {

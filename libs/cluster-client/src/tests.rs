@@ -2,6 +2,7 @@
 
 mod failover;
 mod fake;
+mod loads;
 
 use common::ErrorKind;
 use common::conditional::{CheckAndMutate, Predicate};

@@ -4,6 +4,7 @@
 
 use super::Cluster;
 use super::call::RETRY_TIMEOUT;
+use bytes::Bytes;
 use common::backoff::Backoff;
 use common::ids::Seq;
 use common::key::KeyRange;
@@ -53,9 +54,22 @@ async fn status_of(cluster: &Cluster, table: &Table, ranges: &[KeyRange], as_of:
     }
 }
 
+impl Cluster {
+    /// At most `parts` − 1 ascending keys that cut a tablet into parts of about equal size.
+    ///
+    /// # Errors
+    /// `Unavailable` if the tablet stays unreachable, and `NotMine` if it was split or merged.
+    pub async fn split_keys(&self, tablet: &Tablet, parts: u32) -> Result<Vec<Bytes>> {
+        let send = |mut client: super::call::Client, target| async move {
+            client.status(StatusRequest { target: Some(target), as_of: None, split_parts: parts }).await
+        };
+        Ok(self.call(tablet.table, tablet.id, send).await?.split_keys)
+    }
+}
+
 async fn ask(cluster: &Cluster, tablet: &Tablet, as_of: Option<Micros>) -> Result<(Tablet, StatusResponse)> {
     let send = |mut client: super::call::Client, target| async move {
-        client.status(StatusRequest { target: Some(target), as_of: as_of.map(|time| time.0) }).await
+        client.status(StatusRequest { target: Some(target), as_of: as_of.map(|time| time.0), split_parts: 0 }).await
     };
     let response = cluster.call(tablet.table, tablet.id, send).await?;
     Ok((tablet.clone(), response))

@@ -7,7 +7,7 @@ use crate::formats::{Field, Header, Kind, Record, json};
 use crate::messages::{Warnings, shown};
 use crate::values::{self, Context, Conventions, Fault, Survey, plain};
 use common::limits::MAX_INGEST_LINE_BYTES;
-use common::row::sink::RowSink;
+use common::row::sink::{ColumnSink, RowSink};
 use common::value::ValueType;
 use std::io::Write;
 
@@ -16,12 +16,12 @@ const MAX_CACHED_MEMBERS: usize = 1_024;
 const MAX_CACHED_NAME_BYTES: usize = 256;
 
 /// A record of up to this size, with fields that a sink has numbered, is far below the size limit of a row as JSON.
-const MAX_PASSED_BYTES: usize = 256 << 10;
+pub(crate) const MAX_PASSED_BYTES: usize = 256 << 10;
 
 /// A sink's numbers for the fields of a header, and for the row number. `None` if the sink does not take the field.
 pub(crate) struct SinkFields {
-    header: Vec<Option<usize>>,
-    number: Option<usize>,
+    pub(crate) header: Vec<Option<usize>>,
+    pub(crate) number: Option<usize>,
 }
 
 /// Converts the records of one input.
@@ -118,11 +118,7 @@ impl Converter {
                 continue;
             }
             let Some(to) = fields.header[at] else { return false };
-            let cell = match self.targets[at] {
-                Target::Column(column) => plain::cell(self.columns.list[column].ty, field.kind, text, &self.conventions, &mut buffer),
-                _ => None,
-            };
-            let is_taken = match cell {
+            let is_taken = match self.plain_cell(at, field.kind, text, &mut buffer) {
                 Some(cell) => sink.put_cell(to, cell),
                 None => self.field_json(record, at, json, warnings).is_some_and(|json| sink.put_json(to, json)),
             };
@@ -131,6 +127,45 @@ impl Converter {
             }
         }
         sink.end_row()
+    }
+
+    /// Appends some fields of a positional record to the columns of `sink`. `fields` has the index and the sink's number of each.
+    ///
+    /// If that fails, the record has to be [converted](Self::convert).
+    pub(crate) fn append(
+        &mut self,
+        record: &Record,
+        (sink, fields): (&mut impl ColumnSink, &[(usize, usize)]),
+        json: &mut Vec<u8>,
+        warnings: &mut Warnings,
+    ) -> bool {
+        let mut buffer = [0; 16];
+        for &(at, to) in fields {
+            let (kind, text) = (record.fields[at].kind, record.value(&record.fields[at]));
+            if self.conventions.is_null(kind, text) {
+                sink.column(to).push_null();
+            } else if let Some(cell) = self.plain_cell(at, kind, text, &mut buffer) {
+                sink.column(to).push(cell);
+            } else if !self.field_json(record, at, json, warnings).is_some_and(|json| sink.push_json(to, json)) {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// The type of the key part or declared column that receives the field at index `at` of the header.
+    #[inline]
+    pub(crate) fn column_type(&self, at: usize) -> Option<ValueType> {
+        match self.targets[at] {
+            Target::Column(column) => Some(self.columns.list[column].ty),
+            Target::Family | Target::Attribute => None,
+        }
+    }
+
+    /// The cell of the field at index `at`, if it is in a [plain] form.
+    #[inline]
+    fn plain_cell<'a>(&self, at: usize, kind: Kind, text: &'a str, buffer: &'a mut [u8; 16]) -> Option<&'a [u8]> {
+        plain::cell(self.column_type(at)?, kind, text, &self.conventions, buffer)
     }
 
     /// Replaces `out` by the JSON value of the field at index `at`.

@@ -55,6 +55,11 @@ impl Partition {
         self.parts.is_empty()
     }
 
+    /// Whether the header has a field with the name of a part.
+    pub(crate) fn is_shadowed(&self) -> bool {
+        self.parts.iter().any(|part| part.shadowed_by.is_some())
+    }
+
     /// Drops the parts that the table does not take, and gives the others the names of their columns.
     pub(crate) fn select(&mut self, columns: &Columns) {
         self.parts.retain_mut(|part| {

@@ -1,15 +1,17 @@
 //! The row iterator: records of a source go in, and rows of a table come out, as NDJSON lines or into a sink.
 
 use crate::columns::{Columns, member};
+use crate::columnwise::ColumnReader;
 use crate::convert::{Converter, SinkFields};
 use crate::formats::{Record, json};
 use crate::messages::{Warning, Warnings};
 use crate::options::{Format, ReadOptions};
 use crate::source::{LOOKAHEAD_BYTES, Source};
 use crate::values::{Conventions, Fault, Question, Survey};
-use common::row::sink::RowSink;
+use common::row::sink::{ColumnSink, RowSink};
 use common::schema::TableSpec;
 use common::{Error, Result};
+use std::ops::Range;
 
 /// The outcome of reading one record.
 ///
@@ -43,6 +45,8 @@ pub struct Reader {
     object: Vec<u8>,
     /// Set by the first [`Self::read_into`] of a positional input.
     sink_fields: Option<SinkFields>,
+    /// Set with `sink_fields`, if the input can be read column by column.
+    column_reader: Option<Box<ColumnReader>>,
     /// The JSON of a value or a row on its way to a sink.
     json: Vec<u8>,
 }
@@ -58,7 +62,8 @@ impl Reader {
         let mut converter = Converter::new(columns, source.conventions()?);
         source.bind(&mut converter)?;
         let next_number = numbering.map_or(1, |n| n.first);
-        Ok(Self { source, converter, record: Record::default(), next_number, object: Vec::new(), sink_fields: None, json: Vec::new() })
+        let (record, object, json) = (Record::default(), Vec::new(), Vec::new());
+        Ok(Self { source, converter, record, next_number, object, sink_fields: None, column_reader: None, json })
     }
 
     /// Reads the next record. A row is appended to `out` as a JSON object without a newline. Otherwise `out` is unchanged.
@@ -75,9 +80,7 @@ impl Reader {
     /// # Errors
     /// As for [`Self::read`].
     pub fn read_into(&mut self, sink: &mut impl RowSink) -> Result<Next> {
-        if self.sink_fields.is_none() {
-            self.sink_fields = self.converter.sink_fields(sink);
-        }
+        self.bind_sink(sink);
         self.read_with(|this| {
             let Self { source, converter, record, next_number, sink_fields, json, .. } = this;
             if let Some(fields) = sink_fields.as_ref()
@@ -90,6 +93,26 @@ impl Reader {
             let text = str::from_utf8(json.as_slice()).map_err(|e| Fault::Invalid(format!("not UTF-8 after {} bytes", e.valid_up_to())))?;
             sink.push_object(text).map_err(Fault::Invalid)
         })
+    }
+
+    /// Reads up to `max_rows` rows of a Parquet or Arrow input into `sink`, as that many calls of [`Self::read_into`] would.
+    ///
+    /// Returns their positions. If there are none, the next call must be [`Self::read_into`], which also reports the end and all errors.
+    pub fn read_columns(&mut self, sink: &mut impl ColumnSink, max_rows: usize) -> Range<u64> {
+        self.bind_sink(sink);
+        let Some(reader) = &mut self.column_reader else { return 0..0 };
+        let positions = reader.read((&mut self.source, &mut self.converter), self.next_number, sink, max_rows);
+        self.next_number += positions.end - positions.start;
+        positions
+    }
+
+    fn bind_sink(&mut self, sink: &mut impl RowSink) {
+        if self.sink_fields.is_none()
+            && let Some(fields) = self.converter.sink_fields(sink)
+        {
+            self.column_reader = ColumnReader::new(&mut self.source, &self.converter, &fields).map(Box::new);
+            self.sink_fields = Some(fields);
+        }
     }
 
     /// Reads the next record, and calls `convert` on it.

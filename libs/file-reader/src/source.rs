@@ -179,12 +179,29 @@ impl Source {
     pub(crate) fn read(&mut self, record: &mut Record) -> Result<bool> {
         let read = match &mut self.records {
             Records::Text(text) => text.read(record, self.header.as_ref(), &mut self.warnings),
-            Records::Batches(batches) => batches.read(record),
+            Records::Batches(batches) => batches.read(record, &[]),
         };
         if matches!(read, Ok(true)) && record.problem.is_none() {
             self.partition.extend_record(record, self.header.is_some(), &mut self.warnings);
         }
         read.map_err(|fatal| fatal.of(&self.name))
+    }
+
+    /// The record batches of a Parquet or Arrow input, unless each row has to be compared with its partition folders.
+    pub(crate) fn batches(&mut self) -> Option<&mut Batches> {
+        match &mut self.records {
+            Records::Batches(batches) if !self.partition.is_shadowed() => Some(batches.as_mut()),
+            _ => None,
+        }
+    }
+
+    /// [`Self::read`] of [record batches](Self::batches), with nulls for the `skipped` columns. False also after a failure, which recurs.
+    pub(crate) fn read_except(&mut self, record: &mut Record, skipped: &[bool]) -> bool {
+        let is_read = self.batches().is_some_and(|batches| matches!(batches.read(record, skipped), Ok(true)));
+        if is_read && record.problem.is_none() {
+            self.partition.extend_record(record, true, &mut self.warnings);
+        }
+        is_read
     }
 
     /// Makes the record that was just read the next one.

@@ -3,6 +3,7 @@
 mod audit;
 pub mod harness;
 mod oidc;
+mod prepared_reads;
 mod provider;
 mod quotas;
 mod routes;

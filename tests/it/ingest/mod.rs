@@ -1,5 +1,6 @@
 //! Loading: `stele ingest`, `stele table infer`, and the formats of REST ingest.
 
+mod bulk;
 mod command;
 mod rest;
 

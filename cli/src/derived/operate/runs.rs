@@ -120,6 +120,7 @@ fn describe(found: &Value) -> String {
     say("windows", windows(&ended["windows"]));
     say("waited", texts(&ended["waited_for"]));
     say("path", text(&ended["path"]));
+    say("execution", text(&ended["execution"]));
     say("read", format!("{} of {}", rows(&ended["rows_in"]), texts(&ended["inputs"])));
     let estimates = [("estimated_rows", "a delta"), ("rebuild_rows", "a rebuild")].into_iter().filter(|(key, _)| ended[key].is_u64());
     say("estimated", estimates.map(|(key, method)| format!("{} for {method}", rows(&ended[key]))).collect::<Vec<_>>().join(", "));

@@ -6,6 +6,8 @@ use crate::syntax::TableName;
 use access_policy::Right;
 use bytes::Bytes;
 use common::key::KeyRange;
+use common::load::may_load;
+use common::row::columnar::ColumnarRows;
 use common::row::{Columns, ReadSpec, RowMutation};
 use common::schema::Table;
 use common::{Error, Reason};
@@ -17,6 +19,10 @@ use tokio::time::Instant;
 
 /// The weight of one request to the cluster.
 const BATCH_BYTES: usize = 1 << 20;
+/// The rows of one table become a bulk load from this many mutations on. A full write buffer has more than twice as many.
+const MIN_LOAD_MUTATIONS: usize = 1 << 17;
+/// The rows of each batch of a load.
+const LOAD_BATCH_ROWS: usize = 1_000;
 /// How long one batch is retried.
 const RETRY_TIME: Duration = Duration::from_secs(30);
 const DEFAULT_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -68,6 +74,11 @@ impl Backend {
                 }
             }
             for (table, rows) in tables {
+                if let Some(batches) = columnar(&table, &rows).await {
+                    *sent += rows.len();
+                    self.load(&table, &batches, sent).await?;
+                    continue;
+                }
                 let mut rows = rows.into_iter();
                 while let Some(batch) = next_batch(&mut rows) {
                     self.write_batch(&table, batch, sent).await?;
@@ -77,6 +88,21 @@ impl Backend {
         };
         Box::pin(self.client.guard(Action::Write, work)).await?;
         Ok(())
+    }
+
+    /// Stores a bulk load whose rows `sent` counts already.
+    async fn load(&self, table: &Table, batches: &[ColumnarRows], sent: &mut usize) -> common::Result<()> {
+        let deadline = Instant::now() + RETRY_TIME;
+        loop {
+            match self.frontend.load(table, batches).await {
+                Ok(loaded) => {
+                    *sent -= loaded.rejected.len();
+                    return loaded.rejected.into_iter().next().map_or(Ok(()), |(_, error)| Err(error));
+                }
+                Err(error) if !error.is_retryable() || Instant::now() > deadline => return Err(error),
+                Err(error) => tokio::time::sleep(error.retry_after.unwrap_or(DEFAULT_RETRY_DELAY)).await,
+            }
+        }
     }
 
     async fn write_batch(&self, table: &Table, mut rows: Vec<RowMutation>, sent: &mut usize) -> common::Result<()> {
@@ -95,6 +121,19 @@ impl Backend {
             tokio::time::sleep(error.retry_after.unwrap_or(DEFAULT_RETRY_DELAY)).await;
         }
     }
+}
+
+/// The rows as a bulk load, if they are many and have a columnar form. Those of a large `COPY` or `INSERT` have.
+async fn columnar(table: &Table, rows: &[RowMutation]) -> Option<Vec<ColumnarRows>> {
+    if !may_load(table) || rows.iter().map(|row| row.mutations.len()).sum::<usize>() < MIN_LOAD_MUTATIONS {
+        return None;
+    }
+    let mut batches = Vec::new();
+    for rows in rows.chunks(LOAD_BATCH_ROWS) {
+        batches.push(ColumnarRows::of_mutations(table, rows)?);
+        tokio::task::yield_now().await;
+    }
+    Some(batches)
 }
 
 fn next_batch(rows: &mut impl Iterator<Item = RowMutation>) -> Option<Vec<RowMutation>> {

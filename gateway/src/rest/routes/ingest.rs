@@ -3,11 +3,15 @@
 //! The response counts the stored rows and reports invalid lines. This module also opens and closes bulk ingests.
 //!
 //! Uncompressed NDJSON is parsed line by line on the request's task. `format` recognises other bodies, and `convert` reads them.
-//! `batch` collects the rows of both. `packed` takes rows that `stele ingest` has encoded.
+//! `batch` collects the rows of both. The rest of a large body that `convert` reads is columnar, and `converted` stores it through `load`.
+//! `packed` and `columnar` take rows that `stele ingest` has encoded.
 
 mod batch;
+mod columnar;
 mod convert;
+mod converted;
 mod format;
+pub(crate) mod load;
 pub(crate) mod packed;
 
 use crate::admission::{MinThroughput, Upload, WritePermit, offload, truncate_middle};
@@ -23,14 +27,16 @@ use axum::response::{IntoResponse, Response};
 use batch::{Batch, count_ahead};
 use bytes::Bytes;
 use cluster_client::rows::json::{JsonRows, WriteMode};
+use cluster_client::{Loaded, is_row_rejection};
 use common::row::{Committed, RowMutation};
 use common::time::Micros;
-use common::{Error, ErrorKind, Result, limits};
+use common::{Error, Result, limits};
 use convert::Conversion;
 use format::BodyFormat;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use load::PendingLoad;
 use protocol::rpc::master::{Command, INGEST_TTL};
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
@@ -204,10 +210,10 @@ pub(crate) async fn hold(app: Arc<App>, name: String, ingest: String) -> Result<
     })))
 }
 
-struct Written {
-    lines: Vec<u64>,
-    keys: Vec<Bytes>,
-    results: Result<Vec<Result<Committed>>>,
+/// A write that has ended.
+enum Written {
+    Batch { lines: Vec<u64>, keys: Vec<Bytes>, results: Result<Vec<Result<Committed>>> },
+    Load(PendingLoad, Result<Loaded>),
 }
 
 /// One ingest under way.
@@ -280,42 +286,6 @@ impl<'a> Ingest<'a> {
         self.done.bytes = self.upload.received();
         self.done.errors.sort_by_key(|e| e.line);
         Ok(self.done)
-    }
-
-    /// Batches the reader's rows. Returns the error that ended the body early, if any. `Err` is a failed write.
-    async fn take_converted(&mut self, mut conversion: Conversion) -> Result<Option<Error>> {
-        loop {
-            let due = self.batch.due;
-            let chunk = tokio::select! {
-                biased;
-                Some(written) = self.writing.next() => {
-                    self.settle(written)?;
-                    continue;
-                }
-                chunk = conversion.next(&mut self.upload) => chunk,
-                () = tokio::time::sleep_until(due.unwrap_or(self.arrived_at)), if due.is_some() => {
-                    self.send().await?;
-                    continue;
-                }
-            };
-            let chunk = match chunk {
-                Ok(chunk) => chunk,
-                Err(error) => return Ok(Some(error)),
-            };
-            if let Some(format) = chunk.format {
-                self.counters = IngestCounters::of(format);
-            }
-            self.done.warnings.extend(chunk.warnings.iter().map(|warning| truncate_middle(warning, MAX_ROW_DETAIL_BYTES)));
-            chunk.rejected.iter().for_each(|(line, why)| self.fail(*line, why));
-            self.batch.encoder.append(&chunk.rows);
-            chunk.lines.iter().for_each(|line| self.batch.record(*line));
-            if self.batch.is_full() {
-                self.send().await?;
-            }
-            if let Some(end) = chunk.end {
-                return Ok(end.err());
-            }
-        }
     }
 
     async fn next_line(&mut self) -> Result<Option<Line>> {
@@ -417,7 +387,7 @@ impl<'a> Ingest<'a> {
         self.writing.push(Box::pin(async move {
             let results = cluster.write_packed(table, &rows).await;
             drop((granted, room));
-            Written { lines, keys, results }
+            Written::Batch { lines, keys, results }
         }));
         Ok(())
     }
@@ -446,16 +416,20 @@ impl<'a> Ingest<'a> {
 
     /// Counts what was written. A refusal that is not the row's fault ends the ingest.
     fn settle(&mut self, written: Written) -> Result<()> {
-        for key in &written.keys {
+        let (lines, keys, results) = match written {
+            Written::Batch { lines, keys, results } => (lines, keys, results),
+            Written::Load(load, loaded) => return self.settle_load(&load, loaded),
+        };
+        for key in &keys {
             self.keys.remove(key);
         }
-        for (line, result) in written.lines.into_iter().zip(written.results?) {
+        for (line, result) in lines.into_iter().zip(results?) {
             match result {
                 Ok(_) => {
                     self.done.rows += 1;
                     self.counters.stored.inc();
                 }
-                Err(e) if is_the_rows_fault(e.kind) => self.fail(line, &e.message),
+                Err(e) if is_row_rejection(e.kind) => self.fail(line, &e.message),
                 Err(e) => return Err(e.context(format!("{} rows are stored, line {line} may not be", self.done.rows))),
             }
         }
@@ -467,8 +441,4 @@ impl<'a> Ingest<'a> {
 fn parse(rows: &JsonRows, line: &[u8]) -> Result<Option<RowMutation>> {
     let text = std::str::from_utf8(line).map_err(|e| Error::invalid(format!("not UTF-8 after {} bytes", e.valid_up_to())))?;
     if text.trim().is_empty() { Ok(None) } else { rows.read(text).map(Some) }
-}
-
-fn is_the_rows_fault(kind: ErrorKind) -> bool {
-    matches!(kind, ErrorKind::InvalidArgument | ErrorKind::FailedPrecondition | ErrorKind::AlreadyExists)
 }

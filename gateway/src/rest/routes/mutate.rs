@@ -13,7 +13,6 @@ use cluster_client::rows::bounded::list;
 use cluster_client::rows::json::{Change, JsonRows, WriteMode};
 use common::limits::MAX_MUTATIONS_PER_REQUEST;
 use common::row::{Committed, RowMutation};
-use common::schema::Table;
 use common::{Error, Result};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -74,14 +73,22 @@ pub struct RowOutcome {
         (status = 429, body = Problem), (status = 503, body = Problem)))]
 pub async fn mutate(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params, body: Body) -> Result<Response, ApiError> {
     let mode = params.get("mode").map_or(Ok(WriteMode::Merge), WriteMode::parse)?;
-    let table = app.cluster.find_writable(&name).await?;
+    write_rows(&app, &name, mode, body).await
+}
+
+/// [`mutate`] without extractors.
+pub async fn write_rows(app: &App, name: &str, mode: WriteMode, body: Body) -> Result<Response, ApiError> {
+    let table = app.cluster.find_writable(name).await?;
     let length = body.size_hint().exact().and_then(|bytes| usize::try_from(bytes).ok());
     let (pieces, _held) = take(body, &app.admission, |_| length).await?;
     let parse_slot = app.admission.wait_for_parse_slot().await;
-    let (bytes, schema) = (pieces.iter().map(Bytes::len).sum(), table.clone());
+    let (bytes, codec) = (pieces.iter().map(Bytes::len).sum(), app.codecs.of(table.clone()));
     let convert = move || {
         let _parse_slot = parse_slot;
-        changed(schema, mode, &pieces.concat())
+        match pieces.as_slice() {
+            [whole] => changed(codec, mode, whole),
+            _ => changed(codec, mode, &pieces.concat()),
+        }
     };
     let rows = offload(bytes, convert).await?;
     let results = write_each(&app.cluster, &table, rows).await?;
@@ -92,8 +99,12 @@ pub async fn mutate(State(app): State<Arc<App>>, Path(name): Path<String>, param
 }
 
 /// The rows that a body changes, each by itself right or wrong.
-fn changed(table: Arc<Table>, mode: WriteMode, body: &[u8]) -> Result<Vec<Result<RowMutation>>> {
-    let (changes, rows) = (parsed::<Changes>(body)?, JsonRows::new(table).with_mode(mode)?);
+fn changed(codec: Arc<JsonRows>, mode: WriteMode, body: &[u8]) -> Result<Vec<Result<RowMutation>>> {
+    let changes = parsed::<Changes>(body)?;
+    let rows = match mode {
+        WriteMode::Merge => codec,
+        WriteMode::Replace => Arc::new(JsonRows::new(codec.table().clone()).with_mode(mode)?),
+    };
     let (mut changed, mut count) = (Vec::with_capacity(changes.rows.len()), 0);
     for change in &changes.rows {
         let row = rows.change(change);

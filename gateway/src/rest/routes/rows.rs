@@ -6,7 +6,7 @@ use crate::rest::authorized::TableReader;
 use crate::rest::extract::{JSON, NDJSON, accepted, streamed};
 use crate::rest::page::PageToken;
 use crate::rest::problem::{ApiError, Problem};
-use crate::rest::row_query::{RowParams, RowQuery};
+use crate::rest::row_query::{RowParams, RowQuery, key_spec};
 use access_policy::{PolicyKey, TableAccess};
 use axum::body::Body;
 use axum::extract::{Path, RawQuery, State};
@@ -14,7 +14,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::Response;
 use bytes::Bytes;
-use cluster_client::rows::json::JsonRows;
+use cluster_client::rows::json::{JsonRows, Shape};
 use cluster_client::rows::merge::{Order, merged};
 use cluster_client::rows::values::write_string;
 use common::key::KeyRange;
@@ -74,11 +74,24 @@ pub async fn read_one(app: &App, name: &str, query: &str) -> Result<Response, Ap
         Some(found) => found.rows.into_iter().next(),
         None => reader.read(app, spec(), at).try_next().await?.into_iter().flatten().next(),
     };
-    let Some(row) = first.map(|row| query.select(rows.table(), row)).transpose()?.flatten() else {
-        return Err(Error::not_found(format!("table '{name}' has no row of this key")).into());
+    let row = first.map(|row| query.select(rows.table(), row)).transpose()?.flatten();
+    row_response(rows, row, query.shape)
+}
+
+/// [`one`] for a key without options. The caller has checked that the request may read the whole table.
+pub async fn read_key(app: &App, rows: &JsonRows, key: KeyRange) -> Result<Response, ApiError> {
+    let table = rows.table();
+    let row = match app.cluster.read_small(table, key_spec(table, key.clone()), usize::MAX).await? {
+        Some(found) => found.rows.into_iter().next(),
+        None => app.cluster.read(table, key_spec(table, key), None).try_next().await?.into_iter().flatten().next(),
     };
+    row_response(rows, row, Shape::Values)
+}
+
+fn row_response(rows: &JsonRows, row: Option<Row>, shape: Shape) -> Result<Response, ApiError> {
+    let row = row.ok_or_else(|| Error::not_found(format!("table '{}' has no row of this key", rows.table().name)))?;
     let mut out = String::with_capacity(text_bytes(&row));
-    rows.write(&row, query.shape, &mut out)?;
+    rows.write(&row, shape, &mut out)?;
     Ok(json_response(out))
 }
 

@@ -171,7 +171,7 @@ fn pairs(query: &str) -> impl Iterator<Item = (String, Vec<u8>)> {
 }
 
 /// Decodes as the WHATWG URL standard does: `+` is a space, and a `%` without two hex digits is itself.
-fn form_decode(text: &str) -> Vec<u8> {
+pub fn form_decode(text: &str) -> Vec<u8> {
     let (mut rest, mut out) = (text.as_bytes(), Vec::with_capacity(text.len()));
     while let Some((&byte, tail)) = rest.split_first() {
         let mut escaped = [0];

@@ -39,9 +39,9 @@ pub(super) fn write_field(array: &dyn Array, row: usize, logical: Logical, out: 
         DataType::LargeBinary => binary(array.as_binary::<i64>().value(row), out),
         DataType::BinaryView => binary(array.as_binary_view().value(row), out),
         DataType::FixedSizeBinary(_) => fixed(array.as_fixed_size_binary().value(row), logical, out)?,
-        DataType::Decimal32(_, scale) => decimal(array.as_primitive::<Decimal32Type>().value(row), *scale, out),
-        DataType::Decimal64(_, scale) => decimal(array.as_primitive::<Decimal64Type>().value(row), *scale, out),
-        DataType::Decimal128(_, scale) => decimal(array.as_primitive::<Decimal128Type>().value(row), *scale, out),
+        DataType::Decimal32(_, scale) => scaled(array.as_primitive::<Decimal32Type>().value(row).into(), *scale, out),
+        DataType::Decimal64(_, scale) => scaled(array.as_primitive::<Decimal64Type>().value(row).into(), *scale, out),
+        DataType::Decimal128(_, scale) => scaled(array.as_primitive::<Decimal128Type>().value(row), *scale, out),
         DataType::Decimal256(_, scale) => decimal(array.as_primitive::<Decimal256Type>().value(row), *scale, out),
         DataType::Boolean => put(Kind::Json, format_args!("{}", array.as_boolean().value(row)), out),
         DataType::Float16 => float(array.as_primitive::<Float16Type>().value(row).to_f32(), out),
@@ -84,7 +84,7 @@ pub(super) fn write_field(array: &dyn Array, row: usize, logical: Logical, out: 
         DataType::Struct(_) => structure(array, row, out)?,
         DataType::Map(..) => map(array, row, logical, out)?,
         _ => match integer(array, row) {
-            Some(number) => put(Kind::Json, format_args!("{number}"), out),
+            Some(number) => scaled(number, 0, out),
             None => {
                 let options = FormatOptions::default();
                 let formatter = ArrayFormatter::try_new(array, &options).map_err(|e| e.to_string())?;
@@ -163,6 +163,27 @@ fn fixed(bytes: &[u8], logical: Logical, out: &mut Vec<u8>) -> Result<Kind, Stri
 /// A decimal with all digits of `units`, even if they exceed the declared precision.
 fn decimal(units: impl fmt::Display, scale: i8, out: &mut Vec<u8>) -> Kind {
     out.extend_from_slice(common::value::decimal::to_text(units, scale).as_bytes());
+    Kind::Json
+}
+
+/// [`decimal`] without the formatting machinery, which would dominate the sampling of a file.
+fn scaled(units: i128, scale: i8, out: &mut Vec<u8>) -> Kind {
+    let (Ok(mut rest), Ok(fraction @ 0..=19)) = (u64::try_from(units.unsigned_abs()), usize::try_from(scale)) else {
+        return decimal(units, scale, out);
+    };
+    let (mut digits, mut start) = ([b'0'; 20], 20_usize);
+    while rest > 0 {
+        start -= 1;
+        digits[start] += (rest % 10) as u8;
+        rest /= 10;
+    }
+    let point = digits.len() - fraction;
+    out.extend((units < 0).then_some(b'-'));
+    out.extend_from_slice(&digits[start.min(point - 1)..point]);
+    if fraction > 0 {
+        out.push(b'.');
+        out.extend_from_slice(&digits[point..]);
+    }
     Kind::Json
 }
 
@@ -275,4 +296,20 @@ fn map(array: &dyn Array, row: usize, logical: Logical, out: &mut Vec<u8>) -> Re
     }
     out.push(b'}');
     Ok(Kind::Json)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_numbers_are_written_as_all_others() {
+        for units in [0, 5, -5, 120, -100, i128::from(i64::MIN), i128::from(u64::MAX), i128::from(u64::MAX) + 1] {
+            for scale in [-2, 0, 1, 3, 19, 20] {
+                let (mut fast, mut general) = (Vec::new(), Vec::new());
+                assert_eq!(scaled(units, scale, &mut fast), decimal(units, scale, &mut general));
+                assert_eq!(String::from_utf8(fast), String::from_utf8(general));
+            }
+        }
+    }
 }

@@ -1,17 +1,20 @@
 //! Record reader of Parquet and Arrow IPC: record batches go in, and one record per row comes out.
 
 use super::arrays::{write_field, write_json};
+use super::cells::{Conversion, Readings};
 use super::ipc::CheckedStream;
 use super::json::write_string;
 use super::logical::{Logical, column_type};
-use super::{Field, Header, Record, parquet_file};
+use super::{Field, Header, Kind, Record, parquet_file};
 use crate::input::buffer::Buffer;
 use crate::messages::{Fatal, shown};
 use arrow::array::{RecordBatch, RecordBatchReader};
 use arrow::datatypes::{DataType, SchemaRef};
 use arrow::ipc::reader::{FileReader, StreamReader};
 use bytes::Bytes;
+use common::row::columnar::CellColumn;
 use common::schema::UNDECLARED_FAMILY;
+use common::value::ValueType;
 use parquet::file::reader::ChunkReader;
 use std::collections::VecDeque;
 use std::fmt::Display;
@@ -131,8 +134,31 @@ impl Batches {
         self.total_rows.map(|total| self.cursor.rows_read as f64 / total.max(1) as f64).or(has_ended.then_some(1.0))
     }
 
-    /// Reads the next row. Returns false at the end.
-    pub(crate) fn read(&mut self, record: &mut Record) -> Result<bool, Fatal> {
+    /// How the column at index `at` becomes cells of the type `ty`, if it can without a text form.
+    pub(crate) fn conversion(&self, at: usize, ty: ValueType, readings: Readings) -> Option<Conversion> {
+        Conversion::of(self.schema.fields().get(at)?.data_type(), self.logical[at], ty, readings)
+    }
+
+    /// The position of the next row, and the number of rows from there to the end of its batch. That is 0 at the end, and after a failure.
+    pub(crate) fn next_rows(&mut self) -> (u64, usize) {
+        let has_rows = self.seek_row().is_ok_and(|has_rows| has_rows);
+        (self.cursor.rows_read + 1, if has_rows { self.batches[self.cursor.batch].num_rows() - self.cursor.row } else { 0 })
+    }
+
+    /// Appends the cells of one column for up to `rows` of the [next rows](Self::next_rows). Returns their number.
+    pub(crate) fn convert(&self, at: usize, conversion: Conversion, (rows, max_bytes): (usize, usize), out: &mut CellColumn) -> usize {
+        let array = self.batches[self.cursor.batch].column(at).slice(self.cursor.row, rows);
+        conversion.append(array.as_ref(), max_bytes, out)
+    }
+
+    /// Makes the row at `position` the next one. It must lie in the current batch, or directly after it.
+    pub(crate) fn move_to(&mut self, position: u64) {
+        let batch_start = self.cursor.rows_read - self.cursor.row as u64;
+        (self.cursor.row, self.cursor.rows_read) = ((position - 1 - batch_start) as usize, position - 1);
+    }
+
+    /// Reads the next row. A column for which `skipped` is true is read as null. Returns false at the end.
+    pub(crate) fn read(&mut self, record: &mut Record, skipped: &[bool]) -> Result<bool, Fatal> {
         if !self.seek_row()? {
             return Ok(false);
         }
@@ -140,7 +166,8 @@ impl Batches {
         let mut text = std::mem::take(&mut record.text).into_bytes();
         for (at, column) in self.batches[self.cursor.batch].columns().iter().enumerate() {
             let from = text.len();
-            match write_field(column.as_ref(), self.cursor.row, self.logical[at], &mut text) {
+            let is_skipped = skipped.get(at) == Some(&true);
+            match if is_skipped { Ok(Kind::Null) } else { write_field(column.as_ref(), self.cursor.row, self.logical[at], &mut text) } {
                 Ok(kind) => record.fields.push(Field { name: 0..0, value: from..text.len(), kind }),
                 Err(why) => {
                     record.problem = Some(format!("column '{}': {why}", shown(self.schema.field(at).name())));

@@ -88,6 +88,9 @@ impl Syntax {
 
     #[inline]
     fn field_end(self, bytes: &[u8], at: usize, quoting: Quoting) -> usize {
+        if quoting == Quoting::None {
+            return at + find_any([self.separator, b'\n', b'\r'], &bytes[at..]);
+        }
         let mut scan = Scan { at, is_in_quotes: false };
         scan.field_end(bytes, self.separator, quoting).map_or(bytes.len(), |_| scan.at)
     }
@@ -118,4 +121,21 @@ impl Syntax {
             }
         }
     }
+}
+
+/// The position of the first of `wanted` in `bytes`, or their length. It tests eight bytes at a time, which ends most fields in one step.
+#[inline]
+fn find_any(wanted: [u8; 3], bytes: &[u8]) -> usize {
+    const ONES: u64 = u64::from_ne_bytes([1; 8]);
+    const TOPS: u64 = u64::from_ne_bytes([0x80; 8]);
+    let (chunks, rest) = bytes.as_chunks::<8>();
+    for (at, chunk) in chunks.iter().enumerate() {
+        // The lowest top bit that this sets is that of the first zero byte.
+        let zeros = |word: u64| word.wrapping_sub(ONES) & !word & TOPS;
+        let found = wanted.iter().fold(0_u64, |found, byte| found | zeros(u64::from_le_bytes(*chunk) ^ (ONES * u64::from(*byte))));
+        if found != 0 {
+            return at * 8 + (found.trailing_zeros() / 8) as usize;
+        }
+    }
+    chunks.len() * 8 + rest.iter().position(|byte| wanted.contains(byte)).unwrap_or(rest.len())
 }

@@ -10,10 +10,12 @@
 //! - `logical`: the logical types of Arrow fields.
 //! - `parquet_file`: decodes Parquet without loss.
 //! - `arrays`: writes an Arrow value as JSON.
+//! - `cells`: converts Arrow arrays to cells.
 //! - `batches`: reads the records of Parquet and Arrow inputs.
 
 mod arrays;
 pub(crate) mod batches;
+pub(crate) mod cells;
 pub(crate) mod csv;
 pub(crate) mod dialect;
 mod ipc;

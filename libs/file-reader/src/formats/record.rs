@@ -48,6 +48,7 @@ impl Record {
         self.problem = None;
     }
 
+    #[inline]
     pub(crate) fn value(&self, field: &Field) -> &str {
         &self.text[field.value.clone()]
     }

@@ -111,17 +111,20 @@ impl Conventions {
     }
 
     /// Whether a field is null whatever its type is.
+    #[inline]
     pub(crate) fn is_null(&self, kind: Kind, text: &str) -> bool {
         let text = self.trimmed(kind, text);
         kind == Kind::Null || (kind == Kind::Bare && (text.is_empty() || self.is_marker(text)))
     }
 
     /// Whether a text is one of the given null markers.
+    #[inline]
     pub(crate) fn is_marker(&self, text: &str) -> bool {
         self.nulls.iter().any(|marker| marker == text)
     }
 
     /// The content of a field in a text column.
+    #[inline]
     pub(crate) fn trimmed<'a>(&self, kind: Kind, text: &'a str) -> &'a str {
         if (self.trims_unquoted && kind == Kind::Bare) || (self.trims && kind == Kind::Quoted) { text.trim() } else { text }
     }

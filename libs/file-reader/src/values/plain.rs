@@ -17,6 +17,7 @@ const MAX_EXACT_FLOAT_DIGITS: usize = 15;
 const EPOCH_DAY: i64 = 719_163;
 
 /// The cell of a field that is not null, or `None` if its form is not plain. The cell lies in `text` or in `buffer`.
+#[inline]
 pub(crate) fn cell<'a>(ty: ValueType, kind: Kind, text: &'a str, conventions: &Conventions, buffer: &'a mut [u8; 16]) -> Option<&'a [u8]> {
     let is_text = matches!(kind, Kind::Bare | Kind::Quoted | Kind::Text);
     if ty == ValueType::String {
@@ -31,8 +32,8 @@ pub(crate) fn cell<'a>(ty: ValueType, kind: Kind, text: &'a str, conventions: &C
     let word = match ty {
         ValueType::Int64 => number().filter(|number| number.scale == 0)?.units.to_be_bytes(),
         ValueType::Float64 => {
-            number().filter(|number| number.scale > 0 || text.len() <= MAX_EXACT_FLOAT_DIGITS)?;
-            text.parse::<f64>().ok()?.to_be_bytes()
+            let number = number().filter(|number| number.scale > 0 || text.len() <= MAX_EXACT_FLOAT_DIGITS)?;
+            number.exact_float().or_else(|| text.parse().ok())?.to_be_bytes()
         }
         ValueType::Decimal { precision, scale } => {
             *buffer = Value::decimal_cell(number()?.scaled(precision, scale)?);
@@ -77,6 +78,11 @@ impl Number {
             }
         }
         Some(Self { units: if unsigned.len() < text.len() { -units } else { units }, scale })
+    }
+
+    /// The nearest float, if one division of exact floats gives it. Zero is left out, because it has a sign.
+    fn exact_float(self) -> Option<f64> {
+        (1..1_u64 << f64::MANTISSA_DIGITS).contains(&self.units.unsigned_abs()).then(|| self.units as f64 / 10_u64.pow(self.scale) as f64)
     }
 
     /// The units of a decimal type, if the number fits it without rounding.

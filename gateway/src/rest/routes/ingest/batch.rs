@@ -12,9 +12,9 @@ use tokio::time::Instant;
 const BATCH_ROWS: usize = 1_000;
 const BATCH_BYTES: usize = 2 << 20;
 /// A batch that is not full is written this long after its first row, if the body is slow.
-const LINGER: Duration = Duration::from_secs(1);
+pub const LINGER: Duration = Duration::from_secs(1);
 /// Rows with an event time further in the future are counted in `ahead`. They indicate a wrong clock or time unit.
-const MAX_CLOCK_SKEW: Duration = Duration::from_secs(600);
+pub const MAX_CLOCK_SKEW: Duration = Duration::from_secs(600);
 
 /// The batch that is being filled.
 pub struct Batch {

@@ -6,8 +6,8 @@
 use super::format::{BodyFormat, Compression};
 use crate::admission::{Admission, Upload};
 use bytes::{Buf, Bytes};
-use cluster_client::rows::json::{JsonRows, RowEncoder};
-use common::row::packed::PackedRows;
+use cluster_client::rows::json::{EncodedRows, JsonRows, LoadEncoder};
+use common::load::may_load;
 use common::{Error, Result, limits};
 use file_reader::{Input, Next, Reader, Source};
 use parking_lot::Mutex;
@@ -20,6 +20,8 @@ const NAME: &str = "request body";
 /// Records of one message from the reader, and the weight of its rows.
 const CHUNK_ROWS: usize = 500;
 const CHUNK_BYTES: usize = 512 << 10;
+/// The weight of the rows after which a body counts as a bulk load. Many small bodies would otherwise become many small SSTables.
+const BULK_BYTES: usize = 16 << 20;
 /// Decompressed bytes between two records: the longest record, and the reader's lookahead.
 const MAX_BUFFERED_BYTES: usize = limits::MAX_INGEST_LINE_BYTES + (16 << 20);
 /// Beyond [`MAX_BUFFERED_BYTES`], a body may expand by this factor.
@@ -42,7 +44,7 @@ fn is_packed(start: &[u8]) -> bool {
 /// Consecutive records of a body.
 #[derive(Default)]
 pub struct Chunk {
-    pub rows: PackedRows,
+    pub rows: EncodedRows,
     /// The line of each row.
     pub lines: Vec<u64>,
     /// The line of each rejected record, and the reason.
@@ -70,10 +72,10 @@ impl Conversion {
         let received = Received { receiver, chunk: Bytes::new(), has_ended: false, meter: meter.clone() };
         let budget = admission.clone();
         tokio::task::spawn_blocking(move || {
-            let (mut chunk, mut encoder) = (Chunk::default(), RowEncoder::new(rows.clone()));
+            let (mut chunk, mut encoder) = (Chunk::default(), LoadEncoder::new(rows.clone()));
             let done = open(received, budget, &rows, &format).and_then(|reader| read(reader, &mut encoder, &meter, &mut chunk, &sender));
-            chunk.rows = encoder.take();
-            chunk.end = Some(meter.lock().refusal.take().map_or(done, Err));
+            let taken = encoder.take().map(|rows| chunk.rows = rows);
+            chunk.end = Some(meter.lock().refusal.take().map_or(done.and(taken), Err));
             // The receiver is gone if the request has failed or was cancelled.
             let _ = sender.blocking_send(chunk);
             drop(slot);
@@ -138,19 +140,32 @@ fn open(received: Received, admission: Arc<Admission>, rows: &JsonRows, format: 
 }
 
 /// Sends full chunks. The last records stay in `chunk` and `encoder`.
-fn read(mut reader: Reader, encoder: &mut RowEncoder, meter: &Mutex<Meter>, chunk: &mut Chunk, sender: &mpsc::Sender<Chunk>) -> Result<()> {
+fn read(
+    mut reader: Reader,
+    encoder: &mut LoadEncoder,
+    meter: &Mutex<Meter>,
+    chunk: &mut Chunk,
+    sender: &mpsc::Sender<Chunk>,
+) -> Result<()> {
     chunk.format = Some(reader.format());
+    let mut sent_bytes = 0;
     loop {
-        let next = reader.read_into(encoder);
+        let positions = reader.read_columns(encoder, CHUNK_ROWS - chunk.lines.len());
+        let next = positions.is_empty().then(|| reader.read_into(encoder));
         chunk.warnings.extend(reader.take_warnings().iter().map(ToString::to_string));
-        match next? {
-            Next::Row(position) => chunk.lines.push(position),
-            Next::Bad(position, why) => chunk.rejected.push((position, why)),
-            Next::End => return Ok(()),
+        match next.transpose()? {
+            None => chunk.lines.extend(positions),
+            Some(Next::Row(position)) => chunk.lines.push(position),
+            Some(Next::Bad(position, why)) => chunk.rejected.push((position, why)),
+            Some(Next::End) => return Ok(()),
         }
         meter.lock().buffered = 0;
-        if chunk.lines.len() + chunk.rejected.len() >= CHUNK_ROWS || encoder.batch().weight() >= CHUNK_BYTES {
-            chunk.rows = encoder.take();
+        if chunk.lines.len() + chunk.rejected.len() >= CHUNK_ROWS || encoder.bytes() >= CHUNK_BYTES {
+            sent_bytes += encoder.bytes();
+            chunk.rows = encoder.take()?;
+            if sent_bytes >= BULK_BYTES && may_load(encoder.codec().table()) {
+                encoder.enable_columns();
+            }
             sender.blocking_send(std::mem::take(chunk)).map_err(|_| Error::invalid("the request has ended"))?;
         }
     }

@@ -4,7 +4,7 @@
 //! same rows as NDJSON.
 
 use super::batch::count_ahead;
-use super::{Ingested, LineError, MAX_REPORTED_ERRORS, is_the_rows_fault};
+use super::{Ingested, LineError, MAX_REPORTED_ERRORS, columnar};
 use crate::admission::{offload, receive, truncate_middle};
 use crate::metrics::IngestCounters;
 use crate::rest::App;
@@ -14,7 +14,9 @@ use axum::Json;
 use axum::body::{Body, HttpBody};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use cluster_client::is_row_rejection;
 use cluster_client::rows::json::JsonRows;
 use common::row::packed::{PACKED_FORMAT, PackedRows};
 use common::schema::Table;
@@ -23,6 +25,9 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use tokio::time::Instant;
 
+/// Ends the `schema` parameter of a columnar load. A gateway of an earlier release then answers 409, as for another schema.
+const COLUMNAR_SUFFIX: &str = ".columnar";
+
 /// What a client needs to encode the rows of a table.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct PackedLayout {
@@ -30,6 +35,9 @@ pub struct PackedLayout {
     pub format: u8,
     /// The table, with the ids of its families and columns.
     pub table: Arc<Table>,
+    /// The size of the columnar loads that the gateway wants. 0 if it takes none, as in earlier releases.
+    #[serde(default)]
+    pub load_bytes: usize,
 }
 
 impl PackedLayout {
@@ -37,6 +45,12 @@ impl PackedLayout {
     #[must_use]
     pub fn schema_of(table: &Table) -> String {
         format!("{}.{}", table.id, table.schema_version)
+    }
+
+    /// The same for a request with columnar batches.
+    #[must_use]
+    pub fn columnar_schema_of(table: &Table) -> String {
+        Self::schema_of(table) + COLUMNAR_SUFFIX
     }
 }
 
@@ -46,22 +60,30 @@ pub async fn layout(State(app): State<Arc<App>>, Path(name): Path<String>) -> Re
     // These tell of rows that a writer may not see, and the encoding does not need them.
     table.spec.split_at.clear();
     (table.sample_expiry, table.grace) = (None, None);
-    Ok(Json(PackedLayout { format: PACKED_FORMAT, table: Arc::new(table) }))
+    Ok(Json(PackedLayout { format: PACKED_FORMAT, table: Arc::new(table), load_bytes: columnar::load_bytes(&app.admission) }))
+}
+
+/// Writes packed rows, or a columnar load.
+pub async fn write(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params, body: Body) -> Result<Response, ApiError> {
+    let schema = params.get("schema");
+    if !schema.is_some_and(|schema| schema.ends_with(COLUMNAR_SUFFIX)) {
+        return Ok(write_packed(&app, &name, &params, body).await?.into_response());
+    }
+    params.only(&["schema"])?;
+    let is_encoded_for = |table: &Table| schema == Some(PackedLayout::columnar_schema_of(table).as_str());
+    let results = columnar::write(&app, &name, is_encoded_for, body).await?;
+    let status = if results.iter().all(|done| done.failed == 0) { StatusCode::OK } else { StatusCode::MULTI_STATUS };
+    Ok((status, Json(results)).into_response())
 }
 
 /// Writes one batch. The response is that of an NDJSON ingest, with row numbers as lines.
-pub async fn write(
-    State(app): State<Arc<App>>,
-    Path(name): Path<String>,
-    params: Params,
-    body: Body,
-) -> Result<(StatusCode, Json<Ingested>), ApiError> {
+async fn write_packed(app: &App, name: &str, params: &Params, body: Body) -> Result<(StatusCode, Json<Ingested>), ApiError> {
     let arrived_at = Instant::now();
     // The body is read first, so that the client sees a refusal instead of a closed connection.
     let length = body.size_hint().exact().and_then(|bytes| usize::try_from(bytes).ok());
     let (pieces, room) = receive(body, &app.admission, |_| length).await?;
     params.only(&["schema"])?;
-    let table = app.cluster.find_writable(&name).await?;
+    let table = app.cluster.find_writable(name).await?;
     if params.get("schema") != Some(PackedLayout::schema_of(&table).as_str()) {
         return Err(Error::refused(format!("the rows are not encoded for the current schema of '{name}': send them as NDJSON")).into());
     }
@@ -79,7 +101,7 @@ pub async fn write(
     for (result, line) in app.cluster.write_packed(&table, &rows).await?.into_iter().zip(1_u64..) {
         match result {
             Ok(_) => done.rows += 1,
-            Err(e) if is_the_rows_fault(e.kind) => {
+            Err(e) if is_row_rejection(e.kind) => {
                 done.failed += 1;
                 if done.errors.len() < MAX_REPORTED_ERRORS {
                     done.errors.push(LineError { line, error: truncate_middle(&e.message, MAX_ROW_DETAIL_BYTES) });

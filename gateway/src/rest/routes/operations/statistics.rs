@@ -40,6 +40,12 @@ pub struct ServerStatistics {
     cache_limit_bytes: u64,
     /// The share of block cache lookups that were hits, from 0 to 1. Null without lookups.
     cache_hit_ratio: Option<f64>,
+    /// The part of `cache_bytes` in the pool of row reads.
+    cache_row_read_bytes: u64,
+    /// Times per second that a row read decoded only its own rows of a block.
+    block_excerpt_rate: f64,
+    /// Times per second that row reads had a whole block decoded.
+    block_promotion_rate: f64,
     /// The size of the WAL that has not been trimmed, in bytes.
     wal_bytes: u64,
     /// Bytes appended to the WAL per second.
@@ -69,6 +75,9 @@ impl From<ServerStats> for ServerStatistics {
             cache_bytes: stats.cache_bytes,
             cache_limit_bytes: stats.cache_limit_bytes,
             cache_hit_ratio: (lookups > 0).then_some(stats.cache_hits as f64 / lookups as f64),
+            cache_row_read_bytes: stats.cache_row_read_bytes,
+            block_excerpt_rate: stats.block_excerpts as f64 / seconds,
+            block_promotion_rate: stats.block_promotions as f64 / seconds,
             wal_bytes: stats.wal_bytes,
             wal_write_rate: stats.wal_written_bytes as f64 / seconds,
             write_stall_rate: stats.write_stalls as f64 / seconds,

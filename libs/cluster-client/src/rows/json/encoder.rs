@@ -28,7 +28,7 @@ const MAX_NAME_BYTES: usize = 256;
 
 /// Where the values of a field go.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Target {
+pub(super) enum Target {
     /// A key part, by its position.
     Part(usize),
     Cell(PackedColumn),
@@ -129,6 +129,15 @@ impl RowEncoder {
         is_read && parser.end().is_ok() && self.end_row()
     }
 
+    /// Whether rows can be given field by field.
+    pub(super) fn takes_fields(&self) -> bool {
+        self.takes_fields
+    }
+
+    pub(super) fn target(&self, field: usize) -> &Target {
+        &self.fields[field].target
+    }
+
     fn find(&mut self, name: &str) -> Option<usize> {
         if let Some(field) = self.by_name.get(name) {
             return Some(*field);
@@ -181,29 +190,10 @@ impl RowEncoder {
     }
 
     fn put_raw(&mut self, field: usize, json: &RawValue) -> bool {
-        let text = json.get();
-        if text == "null" {
+        if json.get() == "null" {
             return self.mark(field);
         }
-        let ty = self.fields[field].ty.unwrap_or(ValueType::Json);
-        let unescaped = || text.strip_prefix('"')?.strip_suffix('"').filter(|inner| !inner.contains('\\'));
-        let number = match ty {
-            ValueType::Json => return check_depth(text).is_ok() && self.put_cell(field, text.as_bytes()),
-            ValueType::String => match unescaped() {
-                Some(inner) => return self.put_cell(field, inner.as_bytes()),
-                None => None,
-            },
-            ValueType::Int64 => text.parse::<i64>().ok().map(i64::to_be_bytes),
-            // No JSON value other than a number parses as a float.
-            ValueType::Float64 => text.parse::<f64>().ok().map(f64::to_be_bytes),
-            ValueType::Timestamp => unescaped().and_then(|inner| Micros::parse(inner).ok()).map(|time| time.0.to_be_bytes()),
-            ValueType::Bool => return text.parse::<bool>().is_ok_and(|flag| self.put_cell(field, &[u8::from(flag)])),
-            _ => None,
-        };
-        match number {
-            Some(cell) => self.put_cell(field, &cell),
-            None => from_json(ty, json).ok().flatten().is_some_and(|value| self.put_cell(field, &value.to_cell())),
-        }
+        json_cell(self.fields[field].ty.unwrap_or(ValueType::Json), json, |cell| self.put_cell(field, cell))
     }
 
     /// False if a key part is missing, or the key is too long.
@@ -216,6 +206,30 @@ impl RowEncoder {
         key.extend(keys.prefix());
         let is_complete = keys.parts().iter().zip(&self.parts).all(|(part, value)| part.codec.encode(value.as_ref(), key).is_ok());
         is_complete && check_key(key).is_ok()
+    }
+}
+
+/// Calls `put` with the cell of a JSON value other than null, and returns its result. False if the value is not of the type `ty`.
+#[inline]
+pub(super) fn json_cell(ty: ValueType, json: &RawValue, put: impl FnOnce(&[u8]) -> bool) -> bool {
+    let text = json.get();
+    let unescaped = || text.strip_prefix('"')?.strip_suffix('"').filter(|inner| !inner.contains('\\'));
+    let number = match ty {
+        ValueType::Json => return check_depth(text).is_ok() && put(text.as_bytes()),
+        ValueType::String => match unescaped() {
+            Some(inner) => return put(inner.as_bytes()),
+            None => None,
+        },
+        ValueType::Int64 => text.parse::<i64>().ok().map(i64::to_be_bytes),
+        // No JSON value other than a number parses as a float.
+        ValueType::Float64 => text.parse::<f64>().ok().map(f64::to_be_bytes),
+        ValueType::Timestamp => unescaped().and_then(|inner| Micros::parse(inner).ok()).map(|time| time.0.to_be_bytes()),
+        ValueType::Bool => return text.parse::<bool>().is_ok_and(|flag| put(&[u8::from(flag)])),
+        _ => None,
+    };
+    match number {
+        Some(cell) => put(&cell),
+        None => from_json(ty, json).ok().flatten().is_some_and(|value| put(&value.to_cell())),
     }
 }
 

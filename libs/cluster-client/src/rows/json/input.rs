@@ -19,6 +19,8 @@ use std::fmt;
 
 /// Members of one object. Each may become a mutation; the margin is for key parts and nulls.
 const MAX_FIELDS: usize = 2 * limits::MAX_MUTATIONS_PER_REQUEST;
+/// So many names are compared with each other faster than they are hashed.
+const MAX_UNHASHED_FIELDS: usize = 16;
 
 /// A JSON object as written: its members in order, their values as text.
 #[derive(Debug, Default)]
@@ -29,11 +31,22 @@ pub(super) struct Object<'a> {
 impl<'a> Object<'a> {
     pub(super) fn parse(text: &'a str) -> Result<Self> {
         let object: Self = serde_json::from_str(text).map_err(|e| no_object(&e))?;
-        let mut seen = HashSet::with_capacity(object.members.len());
-        match object.members.iter().find(|(name, _)| !seen.insert(name.as_str())) {
-            Some((twice, _)) => Err(Error::invalid(format!("field '{twice}' is given twice"))),
-            None => Ok(object),
+        if let Some(twice) = object.repeated_name() {
+            return Err(Error::invalid(format!("field '{twice}' is given twice")));
         }
+        Ok(object)
+    }
+
+    fn repeated_name(&self) -> Option<&str> {
+        let mut names = self.members.iter().map(|(name, _)| name.as_str());
+        if self.members.len() <= MAX_UNHASHED_FIELDS {
+            return names
+                .enumerate()
+                .find(|(at, name)| self.members[..*at].iter().any(|(other, _)| other.as_str() == *name))
+                .map(|(_, name)| name);
+        }
+        let mut seen = HashSet::with_capacity(self.members.len());
+        names.find(|name| !seen.insert(*name))
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&'a RawValue> {

@@ -12,13 +12,16 @@
 //! - `change` parses sets and deletes, and `conditional` parses conditional writes.
 //! - `lookup` parses the keys of point lookups.
 //! - `encoder` turns fields and objects into packed rows. `packed` checks such rows, and `packed_output` formats them.
+//! - `load_encoder` makes the columnar rows of bulk loads, and `columnar` checks them.
 //! - `index` finds declared columns.
 
 mod change;
+mod columnar;
 mod conditional;
 mod encoder;
 mod index;
 mod input;
+mod load_encoder;
 mod lookup;
 mod output;
 mod packed;
@@ -29,6 +32,7 @@ mod tests;
 pub use change::Change;
 pub use conditional::{Check, ModifyRow};
 pub use encoder::RowEncoder;
+pub use load_encoder::{EncodedRows, LoadEncoder};
 pub use output::Shape;
 pub use packed_output::PackedWriter;
 

@@ -45,7 +45,7 @@ impl JsonRows {
     }
 
     /// The type of a column's cells, which is `None` for the row marker. The outer `None` means that JSON cannot write the column.
-    fn cell_type(&self, (family, qualifier): &PackedColumn) -> Option<Option<ValueType>> {
+    pub(super) fn cell_type(&self, (family, qualifier): &PackedColumn) -> Option<Option<ValueType>> {
         match StoredQualifier::decode(qualifier).ok()? {
             StoredQualifier::Marker => (*family == self.table.marker_family()).then_some(None),
             StoredQualifier::Declared(id) => {
@@ -60,7 +60,7 @@ impl JsonRows {
     }
 }
 
-fn is_cell(ty: Option<ValueType>, cell: &[u8]) -> bool {
+pub(super) fn is_cell(ty: Option<ValueType>, cell: &[u8]) -> bool {
     match ty {
         None => cell.is_empty(),
         Some(ValueType::Int64 | ValueType::Float64 | ValueType::Timestamp) => cell.len() == 8,
@@ -70,7 +70,7 @@ fn is_cell(ty: Option<ValueType>, cell: &[u8]) -> bool {
 }
 
 /// Whether `key` is the encoding of some values of the table's key parts.
-fn is_key(keys: &KeySchema<'_>, key: &[u8], scratch: &mut Vec<u8>) -> bool {
+pub(super) fn is_key(keys: &KeySchema<'_>, key: &[u8], scratch: &mut Vec<u8>) -> bool {
     // Salts, hidden parts and floats can decode although no values encode to them. Such keys are encoded again.
     if keys.parts().iter().any(|part| part.hidden || part.codec.ty == ValueType::Float64) {
         let Ok(values) = keys.decode(key) else { return false };

@@ -69,6 +69,10 @@ pub struct State {
     pub catalog: Option<watch::Sender<Catalog>>,
     pub faults: Vec<Fault>,
     pub writes: usize,
+    /// Whether it takes bulk loads, which a server of an earlier release ignores.
+    pub takes_loads: bool,
+    /// The load fence of each tablet. It declines a load that was checked at a lower catalog version.
+    pub load_fences: BTreeMap<u64, u64>,
     /// The seq of each scan.
     pub scans: Vec<u64>,
     pub ranges: BTreeMap<u64, KeyRange>,
@@ -129,8 +133,12 @@ impl Tablets for Fake {
     type ChangesStream = BoxStream<'static, Result<ArrowChunk, Status>>;
 
     async fn write(&self, request: Request<WriteRequest>) -> Answer<WriteResponse> {
+        if let WriteRequest { target: Some(target), load_fence: version @ 1.., .. } = request.get_ref() {
+            self.state.lock().load_fences.insert(target.tablet, *version);
+        }
         // As release 0.1.0 does, it ignores packed rows.
-        if request.get_ref().rows.is_empty() {
+        let is_load = !request.get_ref().columnar.is_empty() && self.state.lock().takes_loads;
+        if request.get_ref().rows.is_empty() && !is_load {
             return Ok(Response::new(WriteResponse::default()));
         }
         let (request, fault) = (request.into_inner(), self.fault());
@@ -146,7 +154,13 @@ impl Tablets for Fake {
             state.split(tablet, "c");
             return Err(Status::unavailable("connection lost"));
         }
-        let first = state.seen.insert((tablet, request.request_id.to_vec()));
+        let id = (tablet, request.request_id.to_vec());
+        let loaded = loaded_rows(&request.columnar);
+        let is_fenced = is_load && request.checked_version < state.load_fences.get(&tablet).copied().unwrap_or(1);
+        if !state.seen.contains(&id) && (is_fenced || loaded.iter().any(|row| !range.contains(&row.key))) {
+            return Ok(Response::new(WriteResponse::default()));
+        }
+        let first = state.seen.insert(id);
         state.writes += 1;
         let write = |row: WireRowMutation| {
             if first && !range.contains(&row.key) {
@@ -162,7 +176,8 @@ impl Tablets for Fake {
             }
             RowResult { seq: tablet, timestamp: 5, error: bytes::Bytes::new() }
         };
-        let results = request.rows.into_iter().map(write).collect();
+        let mut results: Vec<_> = request.rows.into_iter().chain(loaded).map(write).collect();
+        results.truncate(if is_load { 1 } else { usize::MAX });
         if fault == Some(Fault::LostAndSplit) {
             state.split(tablet, "c");
         }
@@ -290,6 +305,15 @@ impl Tablets for Fake {
     async fn drop_staged(&self, _: Request<DropStagedRequest>) -> Answer<Done> {
         Ok(Response::new(Done::default()))
     }
+}
+
+fn loaded_rows(batches: &[bytes::Bytes]) -> Vec<WireRowMutation> {
+    let (keys, mut rows) = (common::schema::KeySchema::new(&[], false), Vec::new());
+    for batch in batches {
+        let batch = common::row::columnar::ColumnarRows::decode(batch).unwrap();
+        rows.extend((0..batch.rows()).map(|row| WireRowMutation::from(batch.mutation(row, &keys))));
+    }
+    rows
 }
 
 fn whole(catalog: Catalog) -> CatalogChanges {
