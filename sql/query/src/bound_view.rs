@@ -3,7 +3,7 @@
 //! DataFusion inlines an ordinary view, so the rules of the reading session apply to it. That changes the view's results if the two
 //! sessions have different SQL versions.
 
-use crate::runtime_filter;
+use crate::{bounded_memory, runtime_filter, shared_subplans};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::Result;
@@ -38,8 +38,9 @@ impl BoundView {
         limit: Option<usize>,
     ) -> BoxFuture<'a, Result<Arc<dyn ExecutionPlan>>> {
         Box::pin(async move {
-            // The reading query optimizes this plan again, and then installs its own filters.
-            runtime_filter::remove(self.view.scan(&self.session, projection, filters, limit).await?)
+            // The reading query optimizes this plan again, installs its own filters and operators, and may distribute it.
+            let plan = runtime_filter::remove(self.view.scan(&self.session, projection, filters, limit).await?)?;
+            shared_subplans::remove(bounded_memory::remove(plan)?)
         })
     }
 }

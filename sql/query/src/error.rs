@@ -1,7 +1,7 @@
 //! Error conversion between DataFusion and Stele. Stele's errors pass through a query unchanged, and all others get an error
 //! kind.
 
-use common::Error;
+use common::{Error, Reason};
 use datafusion::arrow::error::ArrowError;
 use datafusion::error::DataFusionError;
 pub(super) use sql_dialect::into_datafusion;
@@ -42,7 +42,7 @@ pub fn from_datafusion(error: &DataFusionError) -> Error {
 }
 
 pub(super) fn out_of_memory(cause: &str) -> Error {
-    Error::exhausted(format!("the query needs more memory than is free: {cause}"), Duration::from_secs(5))
+    Error::exhausted(format!("the query needs more memory than is free: {cause}"), Duration::from_secs(5)).with_reason(Reason::OutOfMemory)
 }
 
 /// The form in which an error leaves a stage worker.

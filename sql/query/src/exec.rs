@@ -11,6 +11,7 @@ pub(crate) use hints::{JoinKeys, Publisher, ScanHints};
 pub(crate) use policy_scan::{PolicyScan, PolicyScanExec};
 
 use super::error::into_datafusion;
+use crate::fast_path::is_fast_path;
 use crate::keyed::JoinLookup;
 use cluster_client::{Cluster, TabletScan, with_rows_examined, with_tablet_cpu};
 use common::partial_aggregate::Grouping;
@@ -55,6 +56,13 @@ pub fn count_tablet_cpu<T: 'static>(
 ) -> BoxStream<'static, T> {
     let counter = MetricBuilder::new(metrics).counter(TABLET_CPU_US, partition);
     with_tablet_cpu(stream, move |cpu_us| counter.add(cpu_us as usize)).boxed()
+}
+
+/// The request with the batch size and the wire form that suit a session. The fast path reads few rows.
+fn for_session(wanted: &TabletScan, context: &TaskContext) -> TabletScan {
+    let config = context.session_config();
+    let batch_rows = u32::try_from(config.batch_size()).unwrap_or_default();
+    TabletScan { batch_rows, compact: !is_fast_path(config.options()), ..wanted.clone() }
 }
 
 /// Scans the tablets of a table, one partition a tablet, each in key order.
@@ -168,6 +176,12 @@ impl DisplayAs for TabletScanExec {
         if let Some(grouping) = &self.wanted.grouping {
             write!(f, ", {grouping}")?;
         }
+        if let Some(top_n) = &self.wanted.top_n {
+            write!(f, ", {top_n}")?;
+        }
+        if !self.wanted.attributes.is_empty() {
+            write!(f, ", attributes=[{}]", self.wanted.attributes.join(", "))?;
+        }
         write!(f, "{}", self.hints)?;
         if self.wanted.any_order {
             write!(f, ", in any order")?;
@@ -199,8 +213,7 @@ impl ExecutionPlan for TabletScanExec {
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let (cluster, table, tablet, at) = (self.cluster.clone(), self.table.clone(), self.tablets[partition].clone(), self.at.clone());
-        let batch_rows = u32::try_from(context.session_config().batch_size()).unwrap_or_default();
-        let wanted = self.hints.narrow(table.clone(), TabletScan { batch_rows, ..self.wanted.clone() }, &self.metrics, partition);
+        let wanted = self.hints.narrow(table.clone(), for_session(&self.wanted, &context), &self.metrics, partition);
         let examined = MetricBuilder::new(&self.metrics).counter(ROWS_EXAMINED, partition);
         examined.add(if partition == 0 { self.hints.index_rows_read() as usize } else { 0 });
         let batches = futures::stream::once(async move { cluster.scan_tablet(&table, &tablet, wanted.await, Some(at)) }).flatten();

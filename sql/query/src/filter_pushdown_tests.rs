@@ -130,7 +130,7 @@ async fn answer(session: &SessionContext, sql: &str) -> String {
 }
 
 /// A condition, and how many rows are read for it at most.
-const CONDITIONS: [(&str, usize); 31] = [
+const CONDITIONS: [(&str, usize); 40] = [
     ("\"user\" = 'ab'", 20),
     ("\"user\" = 'ab' and at >= timestamp '1970-01-01T00:00:02'", 12),
     ("\"user\" = 'ab' and at > timestamp '1970-01-01T00:00:02' and at <= timestamp '1970-01-01T00:00:03'", 4),
@@ -152,7 +152,16 @@ const CONDITIONS: [(&str, usize); 31] = [
     ("\"user\" = 'a' and n = 7", 20),
     ("\"user\" <> 'a'", 60),
     ("\"user\" not in ('a', 'b')", 60),
-    ("\"user\" like 'a%'", 60),
+    ("\"user\" like 'a%'", 40),
+    ("\"user\" like '%b'", 40),
+    ("\"user\" not like '%%a%%'", 20),
+    ("\"user\" like '_%_'", 20),
+    ("\"user\" like 'a\\%'", 0),
+    ("\"user\" ilike 'A_'", 20),
+    ("\"user\" like '%a' or \"user\" = 'b'", 40),
+    ("\"user\" ~ 'a.+'", 20),
+    ("\"user\" not in ('a', 'b', 'c', 'd')", 20),
+    ("n not in (0, 1, 2, 3)", 30),
     ("x = 1 and \"user\" = 'b'", 20),
     ("not (at >= timestamp '1970-01-01T00:00:03') and \"user\" = 'b'", 12),
     ("\"user\" = 'ab' and date_trunc('second', at) = timestamp '1970-01-01T00:00:02'", 4),

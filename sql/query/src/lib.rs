@@ -8,8 +8,10 @@
 //! - [`authorization`] decides which tables, columns and rows a principal may read.
 //! - `stored_view` plans deployed views. `bound_view` lets a query read a view of another SQL version.
 //! - `filter_pushdown`, `row_predicates` and `time_predicates` do predicate pushdown. `residual` restores inexact filters.
+//! - `plan_cache` keeps the optimized plans of repeated and prepared statements.
 //! - `planner` applies the final rewrites, including `partial_aggregate` and `day_truncation`.
 //! - `statistics` estimates row counts and orders joins. `runtime_filter` sends join keys to tablet scans.
+//! - `shared_subplans` evaluates a repeated subquery once.
 //! - [`distributed`] executes statements, and spreads the large ones over the stage workers.
 //! - `fast_path` and `wide` reduce planning time for small runs and for wide tables.
 //! - [`client`] describes and runs the prepared statements of SQL drivers.
@@ -17,8 +19,8 @@
 //! - [`keyed`] finds rows by the row key or through an index, for delta runs, filters and joins.
 //! - [`series`] reads the series of metrics tables for the Prometheus APIs.
 //! - `result_forms` decides how decimals and intervals of a result are written.
-//! - [`spill`] holds the files of operators that exceed their memory.
-//! - [`metrics`] counts queries and busy workers.
+//! - [`spill`] holds the files of operators that exceed their memory. `bounded_memory` replaces the operators that cannot spill.
+//! - [`metrics`] counts queries, plans and busy workers.
 //! - [`functions`] adds JSON and time functions.
 //! - [`isolation`] runs user SQL in worker processes, which [`process`] starts and limits.
 
@@ -47,6 +49,7 @@ macro_rules! delegate_async {
 
 pub mod authorization;
 mod bound_view;
+mod bounded_memory;
 mod catalog;
 pub mod client;
 mod day_truncation;
@@ -68,6 +71,7 @@ pub mod lookup;
 mod memory;
 pub mod metrics;
 mod partial_aggregate;
+mod plan_cache;
 mod planner;
 pub mod process;
 mod residual;
@@ -76,6 +80,7 @@ mod row_predicates;
 mod runtime_filter;
 pub mod series;
 mod session;
+mod shared_subplans;
 pub mod spill;
 mod statistics;
 mod stored_view;
@@ -88,10 +93,12 @@ mod wide;
 mod wide_tests;
 
 pub use bound_view::BoundView;
+pub use bounded_memory::{Footprint, batch_bytes};
 pub use distributed::stage_service;
 pub use error::from_datafusion;
 pub use exec::{ROWS_EXAMINED, ROWS_SCANNED, count_tablet_cpu};
 pub use fast_path::enable_fast_path;
+pub use memory::fit_merge_reservation;
 pub use planner::plan_for_run;
 pub use result_forms::{ResultForms, ValueForm};
 pub use session::{SessionTemplate, Sql, plan, session_with, session_without_tables, versioned_session_with};

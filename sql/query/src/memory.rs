@@ -1,21 +1,27 @@
 //! A DataFusion memory pool whose limit can change while queries run.
 
-use crate::error::{into_datafusion, out_of_memory};
 use bytesize::ByteSize;
-use common::Reason;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::memory_pool::{MemoryPool, MemoryReservation};
+use datafusion::prelude::SessionConfig;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-
-/// The start of the name under which a hash join reserves memory. It cannot spill.
-const HASH_TABLE: &str = "HashJoinInput";
 
 /// With headroom, a large operator that can spill does so when this many quarters of the pool are in use.
 const SPILL_QUARTERS: u64 = 3;
 /// An operator is large if it holds more than 1/n of the pool.
 const LARGE_DIVISOR: u64 = 32;
+/// With headroom, an operator that is not large may fill this many quarters of the pool.
+const OVERDRAFT_QUARTERS: u64 = 5;
+/// Each sort reserves 1/n of its process's memory for its merge, up to DataFusion's default of 10 MiB.
+const MERGE_RESERVATION_DIVISOR: u64 = 128;
+
+/// Sizes the reservation of each sort for a process with this memory limit.
+pub fn fit_merge_reservation(config: &mut SessionConfig, memory_bytes: u64) {
+    let reserved = &mut config.options_mut().execution.sort_spill_reservation_bytes;
+    *reserved = (memory_bytes / MERGE_RESERVATION_DIVISOR).min(*reserved as u64) as usize;
+}
 
 /// Grants memory first come, first served. A fair pool would divide it among all operators, and refuse one of them its
 /// 64 MiB while most of the pool is free.
@@ -31,8 +37,8 @@ impl AdjustablePool {
         Self { limit, used: AtomicUsize::new(0), has_headroom: false }
     }
 
-    /// Makes large operators spill before the pool is full. An operator that holds nothing has nothing to spill, and would fail if
-    /// others had taken all memory.
+    /// Makes large operators spill before the pool is full, and lets small ones exceed it. An operator that holds nothing has nothing
+    /// to spill, and would fail if others had taken all memory. The limit must be about half of the process's memory.
     pub(super) fn with_headroom(self) -> Self {
         Self { has_headroom: true, ..self }
     }
@@ -40,11 +46,15 @@ impl AdjustablePool {
     /// The total up to which this reservation may grow.
     fn limit_for(&self, reservation: &MemoryReservation) -> u64 {
         let limit = self.limit();
-        let spills_early = self.has_headroom && reservation.consumer().can_spill() && reservation.size() as u64 > limit / LARGE_DIVISOR;
-        if spills_early { limit / 4 * SPILL_QUARTERS } else { limit }
+        match () {
+            () if !self.has_headroom => limit,
+            () if reservation.size() as u64 <= limit / LARGE_DIVISOR => limit / 4 * OVERDRAFT_QUARTERS,
+            () if reservation.consumer().can_spill() => limit / 4 * SPILL_QUARTERS,
+            () => limit,
+        }
     }
 
-    fn limit(&self) -> u64 {
+    pub(super) fn limit(&self) -> u64 {
         self.limit.load(Ordering::Relaxed)
     }
 }
@@ -67,12 +77,8 @@ impl MemoryPool for AdjustablePool {
         let grown = |used: usize| used.checked_add(additional).filter(|total| *total as u64 <= limit);
         self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grown).map(drop).map_err(|_| {
             let (wanted, operator) = (ByteSize::b(additional as u64), reservation.consumer().name());
-            let cause = format!("cannot reserve {} for {operator}: {self}", wanted.display().iec());
-            if operator.starts_with(HASH_TABLE) {
-                return into_datafusion(out_of_memory(&cause).with_reason(Reason::JoinOutOfMemory));
-            }
             // An operator that can spill recognizes this variant.
-            DataFusionError::ResourcesExhausted(cause)
+            DataFusionError::ResourcesExhausted(format!("cannot reserve {} for {operator}: {self}", wanted.display().iec()))
         })
     }
 
@@ -111,6 +117,9 @@ mod tests {
         first.try_grow(70).unwrap();
         assert!(first.try_grow(10).is_err());
         second.try_grow(10).unwrap();
-        MemoryConsumer::new("join").register(&pool).try_grow(20).unwrap();
+        let [join, late] = ["join", "late"].map(|name| MemoryConsumer::new(name).register(&pool));
+        join.try_grow(20).unwrap();
+        assert!(join.try_grow(1).is_err());
+        late.try_grow(25).unwrap();
     }
 }

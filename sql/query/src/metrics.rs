@@ -7,6 +7,7 @@ use common::Result;
 use common::metrics::{Counter, Gauge, counters, gauge};
 use futures::{StreamExt, stream};
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 static WORKERS_BUSY: LazyLock<Gauge> = LazyLock::new(|| gauge("stele_query_workers_busy", "Query workers that serve a request"));
 static QUERIES: LazyLock<Outcomes> = LazyLock::new(|| {
@@ -14,6 +15,35 @@ static QUERIES: LazyLock<Outcomes> = LazyLock::new(|| {
     let of = |outcome: &'static str| family.get_or_create_owned(&[("outcome", outcome)]);
     Outcomes { ok: of("ok"), error: of("error"), cancelled: of("cancelled") }
 });
+static PLANS: LazyLock<[Counter; 3]> = LazyLock::new(|| {
+    let family = counters::<1>("stele_query_plans", "Logical plans that query workers have made or have taken from their caches");
+    ["planned", "cached", "generic"].map(|source| family.get_or_create_owned(&[("source", source)]))
+});
+/// The plans of this process that it has not reported, by [`PlanSource`].
+static UNREPORTED_PLANS: [AtomicU64; 3] = [const { AtomicU64::new(0) }; 3];
+
+/// Where the logical plan of a query comes from. The order is that of the labels.
+#[derive(Clone, Copy)]
+pub(crate) enum PlanSource {
+    Planned,
+    Cached,
+    Generic,
+}
+
+pub(crate) fn count_plan(source: PlanSource) {
+    UNREPORTED_PLANS[source as usize].fetch_add(1, Ordering::Relaxed);
+}
+
+/// The counts that a query worker sends to its gateway, which serves the metrics.
+pub(crate) fn take_plan_counts() -> [u64; 3] {
+    UNREPORTED_PLANS.each_ref().map(|count| count.swap(0, Ordering::Relaxed))
+}
+
+pub(crate) fn add_plan_counts(counts: [u64; 3]) {
+    for (counter, count) in PLANS.iter().zip(counts) {
+        counter.inc_by(count);
+    }
+}
 
 #[derive(Default)]
 struct Outcomes {
@@ -26,6 +56,7 @@ struct Outcomes {
 pub(crate) fn register() {
     LazyLock::force(&WORKERS_BUSY);
     LazyLock::force(&QUERIES);
+    LazyLock::force(&PLANS);
 }
 
 /// Counts one worker as busy until it is dropped.

@@ -1,10 +1,11 @@
 //! The query planner: applies final rewrites to an optimized logical plan, then creates the physical plan.
 //!
 //! It restores residual filters and tells each scan whether row order and row counts matter. Except on the fast path, it also
-//! pushes aggregates down to tablets and replaces casts from timestamp to date by a division.
+//! pushes aggregates and hints down to tablets, and replaces casts from timestamp to date by a division.
 
 use super::residual::restore_filters;
-use super::table::{Usage, used};
+use super::table::{LargeTables, Usage, push_attributes, push_top_n, used};
+use crate::bounded_memory::{self, Footprint};
 use crate::day_truncation::DAYS;
 use crate::distributed::is_staged;
 use crate::fast_path::{find_join_keys, is_fast_path};
@@ -20,7 +21,7 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Aggregate, Cast, Expr, ExprSchemable, LogicalPlan, TableScan};
 use datafusion::physical_plan::ExecutionPlan;
 use futures::future::BoxFuture;
-use sql_dialect::is_exact_sum;
+use sql_dialect::{SqlVersion, is_exact_sum, make_sums_exact};
 use std::sync::Arc;
 
 /// Aggregate functions whose result is bit-identical for any row order, unless they add floats.
@@ -49,15 +50,28 @@ impl Planner {
         Box::pin(async move {
             let fast_path = is_fast_path(session.config_options());
             let counted = !fast_path && plan.exists(|node| Ok(matches!(node, LogicalPlan::Join(_))))?;
-            let any_order = session.config().get_extension::<Unsorted>().is_some();
+            let is_run = session.config().get_extension::<Unsorted>().is_some();
             let plan = if fast_path { find_join_keys(plan.clone(), session)? } else { plan.clone() };
-            let mut plan = annotate_scans(restore_filters(plan)?, Usage { any_order, counted })?;
+            let (mut plan, version) = (restore_filters(plan)?, SqlVersion::of(session.config_options()));
+            // Runs and SQL version 1 keep the key order wherever their values depend on it.
+            let may_give_up_order = !fast_path && !is_run && !version.is_v1() && plan.exists(has_ties_or_rounding)?;
+            let large = if may_give_up_order { LargeTables::of(&plan).await? } else { LargeTables::default() };
+            if large.have_interleaved_slices() {
+                plan = make_sums_exact(plan, version)?;
+            }
+            plan = annotate_scans(plan, Usage { any_order: is_run, counted })?;
             // Few rows are not worth the look.
             if !fast_path {
-                plan = group_at_tablets(plan, sql_dialect::SqlVersion::of(session.config_options())).await?.transform_up(count_days)?.data;
+                plan = group_at_tablets(plan, version).await?;
+                plan = push_attributes(push_top_n(plan.transform_up_with_subqueries(count_days)?.data, &large)?)?;
             }
-            let physical = statistics::plan_physical(plan, session).await?;
-            if fast_path || is_staged(session.config()) { Ok(physical) } else { runtime_filter::install(physical) }
+            let footprint = Footprint::of(session.config());
+            let physical = statistics::plan_physical(bounded_memory::rewrite(plan, footprint)?, session).await?;
+            if is_staged(session.config()) {
+                return Ok(physical);
+            }
+            let physical = bounded_memory::install(physical, footprint)?;
+            if fast_path { Ok(physical) } else { runtime_filter::install(physical) }
         })
     }
 }
@@ -68,7 +82,7 @@ impl QueryPlanner for Planner {
     }
 }
 
-/// Tells each table scan how the query uses its rows.
+/// Tells each table scan, also those of subqueries, how the query uses its rows.
 fn annotate_scans(plan: LogicalPlan, usage: Usage) -> Result<LogicalPlan> {
     let any_order = match &plan {
         LogicalPlan::TableScan(scan) => {
@@ -87,7 +101,17 @@ fn annotate_scans(plan: LogicalPlan, usage: Usage) -> Result<LogicalPlan> {
         // Who limits, sorts or numbers rows takes the first of equal ones.
         _ => false,
     };
+    let plan = plan.map_subqueries(|subquery| annotate_scans(subquery, usage).map(Transformed::yes))?.data;
     Ok(plan.map_children(|child| annotate_scans(child, Usage { any_order, ..usage }).map(Transformed::yes))?.data)
+}
+
+/// Whether an operator is a top N, or an aggregate that needs its rows in key order.
+fn has_ties_or_rounding(node: &LogicalPlan) -> Result<bool> {
+    match node {
+        LogicalPlan::Sort(sort) => Ok(sort.fetch.is_some()),
+        LogicalPlan::Aggregate(aggregate) => depends_on_order(aggregate),
+        _ => Ok(false),
+    }
 }
 
 /// Whether the result of any of the aggregate's functions may depend on row order.

@@ -2,6 +2,7 @@
 //! sent.
 
 pub(crate) mod label_predicates;
+mod text_predicates;
 
 use common::predicate::{Comparison, Predicate, Test};
 use common::schema::Table;
@@ -13,16 +14,21 @@ use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 /// The longest `IN` list that is pushed down as a row predicate.
 pub(crate) const MAX_IN_LIST_VALUES: usize = 1000;
 
+/// The longest `NOT IN` list of other values than strings. Each value becomes one predicate.
+const MAX_NOT_IN_VALUES: usize = 8;
+
 /// Conditions that all hold where a filter does, and nowhere else; `None` if it says what they cannot.
 pub(super) fn conditions(table: &Table, filter: &Expr) -> Option<Vec<Predicate>> {
     // The label index has its own form for alternatives.
     let is_alternative = matches!(filter, Expr::BinaryExpr(BinaryExpr { op: Operator::Or, .. }));
     let on_labels = || label_predicates::conditions(table, filter);
-    if is_alternative {
+    let found = if is_alternative {
         on_labels().or_else(|| column_conditions(table, filter))
     } else {
         column_conditions(table, filter).or_else(on_labels)
-    }
+    };
+    // A metrics table tests text only through its label index.
+    found.or_else(|| if table.is_metrics() { None } else { text_predicates::conditions(table, filter) })
 }
 
 fn column_conditions(table: &Table, filter: &Expr) -> Option<Vec<Predicate>> {
@@ -55,6 +61,10 @@ fn column_conditions(table: &Table, filter: &Expr) -> Option<Vec<Predicate>> {
             let values = list.list.iter().map(|e| if let Expr::Literal(v, _) = e { literal(v, ty) } else { None });
             values.collect::<Option<_>>().map(Test::In)
         }),
+        Expr::InList(list) if list.negated && (1..=MAX_NOT_IN_VALUES).contains(&list.list.len()) && !is_text(table, &list.expr) => {
+            let differs = |item: &Expr| one(&list.expr, &|ty| compared(Operator::NotEq, item.as_literal()?, ty));
+            Some(list.list.iter().map(differs).collect::<Option<Vec<_>>>()?.concat())
+        }
         Expr::IsNull(column) => one(column, &|_| Some(Test::IsNull)),
         Expr::IsNotNull(column) => one(column, &|_| Some(Test::IsNotNull)),
         Expr::Column(_) => one(filter, &|ty| is(true, ty)),
@@ -73,6 +83,10 @@ fn either(left: Vec<Predicate>, right: Vec<Predicate>) -> Option<Vec<Predicate>>
     let ((column, mut values), (other, more)) = (listed(left)?, listed(right)?);
     values.extend(more);
     (column == other && values.len() <= MAX_IN_LIST_VALUES).then(|| vec![Predicate { column, test: Test::In(values) }])
+}
+
+fn is_text(table: &Table, expr: &Expr) -> bool {
+    expr.try_as_col().and_then(|column| type_of(table, &column.name)) == Some(ValueType::String)
 }
 
 fn is(wanted: bool, ty: ValueType) -> Option<Test> {

@@ -16,6 +16,7 @@ use crate::distributed::{Tasks, set_tasks};
 use crate::error::from_datafusion;
 use crate::isolation::{Limits, QueryWorkers};
 use crate::memory::AdjustablePool;
+use crate::plan_cache::{Parameter, PlanCache, Resolved, compared_parameters, table_names, with_arguments};
 use crate::process::threads_for;
 use crate::stored_view::ViewPlanner;
 use crate::versions::Versions;
@@ -30,8 +31,8 @@ use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{
     CatalogProvider, CatalogProviderList, MemoryCatalogProvider, MemoryCatalogProviderList, MemorySchemaProvider, TableProvider,
 };
+use datafusion::common::ScalarValue;
 use datafusion::common::config::Dialect;
-use datafusion::common::{ParamValues, ScalarValue};
 use datafusion::execution::memory_pool::TrackConsumersPool;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
@@ -43,7 +44,7 @@ use derived::artifact::Review;
 use derived::project::{Compiled, Compiler, Deployed};
 use derived::{Artifact, Project};
 use parking_lot::Mutex;
-use protocol::catalog::Catalog;
+use protocol::catalog::{Catalog, erasure};
 pub(crate) use restrictions::refuse_row_policies;
 use sql_dialect::parse::SessionFactory;
 use sql_dialect::resolve::{self, Planned};
@@ -87,7 +88,8 @@ impl SessionTemplate {
     /// As [`Self::new`].
     pub fn within(bytes: usize) -> Result<Self> {
         // Operators get about half of the memory of their process.
-        Self::with(Arc::new(AtomicU64::new(bytes as u64)), threads_for((bytes as u64).saturating_mul(2)))
+        let pool = AdjustablePool::new(Arc::new(AtomicU64::new(bytes as u64))).with_headroom();
+        Self::with(pool, threads_for((bytes as u64).saturating_mul(2)))
     }
 
     /// As [`Self::within`], with a limit that its owner may change at any time. Queries get one partition per thread of the runtime.
@@ -95,11 +97,11 @@ impl SessionTemplate {
     /// # Errors
     /// As [`Self::new`].
     pub fn adjustable(bytes: Arc<AtomicU64>) -> Result<Self> {
-        Self::with(bytes, tokio::runtime::Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers()))
+        Self::with(AdjustablePool::new(bytes), tokio::runtime::Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers()))
     }
 
-    fn with(bytes: Arc<AtomicU64>, partitions: usize) -> Result<Self> {
-        let pool = Arc::new(TrackConsumersPool::new(AdjustablePool::new(bytes), REPORTED_CONSUMERS));
+    fn with(pool: AdjustablePool, partitions: usize) -> Result<Self> {
+        let pool = Arc::new(TrackConsumersPool::new(pool, REPORTED_CONSUMERS));
         let runtime = RuntimeEnvBuilder::new().with_memory_pool(pool).with_disk_manager_builder(spill::disk_manager());
         Ok(Self { runtime: runtime.build_arc().map_err(|e| from_datafusion(&e))?, partitions, v1: OnceLock::new(), v2: OnceLock::new() })
     }
@@ -132,6 +134,7 @@ pub struct Sql {
     /// The setting of new sessions. Held only to read or replace it.
     distribution: Mutex<Tasks>,
     authorizer: Arc<Authorizer>,
+    plans: Arc<PlanCache>,
     /// The rights of its sessions.
     caller: Caller,
     log: ReadLog,
@@ -169,8 +172,8 @@ impl Sql {
 
     fn with_workers(cluster: Arc<Cluster>, template: Arc<SessionTemplate>, workers: Option<Arc<QueryWorkers>>) -> Arc<Self> {
         let (distribution, authorizer) = (Mutex::new(Tasks::from_env()), Arc::new(Authorizer::new(session_without_tables)));
-        let (compiler, caller, log) = Default::default();
-        Arc::new(Self { cluster, template, compiler, workers, distribution, authorizer, caller, log })
+        let (compiler, plans, caller, log) = Default::default();
+        Arc::new(Self { cluster, template, compiler, workers, distribution, authorizer, plans, caller, log })
     }
 
     /// The current rights of a principal. `None` stands for a cluster without authentication.
@@ -189,6 +192,7 @@ impl Sql {
             workers: self.workers.clone(),
             distribution: Mutex::new(self.distribution()),
             authorizer: self.authorizer.clone(),
+            plans: self.plans.clone(),
             caller,
             log: ReadLog::default(),
         })
@@ -244,6 +248,11 @@ impl Sql {
     /// `Internal` if it cannot be set up.
     pub fn session(&self, version: SqlVersion, pins: HashMap<TableId, VersionMap>) -> Result<SessionState> {
         self.session_on(version, Arc::new(Versions::new(self.cluster.clone(), pins)), Vec::new())
+    }
+
+    pub(super) fn plans(&self) -> &PlanCache {
+        self.plans.follow_erasures(erasure::progress(&self.cluster.catalog()));
+        &self.plans
     }
 
     /// The values of `current_user` and its relatives.
@@ -312,32 +321,53 @@ impl Sql {
     /// # Errors
     /// `InvalidArgument` for SQL that does not parse or resolve, or that would write.
     pub async fn query(&self, version: SqlVersion, sql: &str, params: Vec<ScalarValue>) -> Result<SendableRecordBatchStream> {
-        run_as(self.session(version, HashMap::new())?, self.session_values(), sql, params).await
+        run_as(self.session(version, HashMap::new())?, self.session_values(), self.plans(), sql, params).await
     }
 }
 
 #[cfg(test)]
 pub(super) async fn run(session: SessionState, sql: &str, params: Vec<ScalarValue>) -> Result<SendableRecordBatchStream> {
-    run_as(session, ANONYMOUS, sql, params).await
+    run_as(session, ANONYMOUS, &PlanCache::default(), sql, params).await
 }
 
 /// See [`Sql::query`].
 async fn run_as(
     mut session: SessionState,
     values: SessionValues<'_>,
+    cache: &PlanCache,
     sql: &str,
     params: Vec<ScalarValue>,
 ) -> Result<SendableRecordBatchStream> {
     if let Some(tasks) = Tasks::from_hint(sql)? {
         set_tasks(&mut session, tasks);
     }
-    let mut statement = sql_dialect::parse::parse_with(&session, sql, |statement| sql_dialect::bind_session(statement, &values))?;
-    let looks_back = time_travel::bind(&session, &mut statement, &params, &Ok).await?;
-    if !looks_back && let Some((frame, schema)) = plan_bundled(&session, &statement, &params).await {
-        return Ok(wide::unbundle(execute(frame, params).await?, schema));
-    }
-    let planned = plan_read(&session, statement, &params).await?.plan;
-    execute(DataFrame::new(session, planned), params).await
+    let cached = cache.statement(&session, sql, &format!("{values:?}"), params.iter().map(Parameter::from).collect(), true);
+    // All placeholders stay in the plan, so a generic plan is resolved like any other.
+    let generic = |_: Vec<bool>| async { resolved(&session, parsed(&session, &values, sql, &params).await?, &params).await };
+    let plans = match cached.find(generic).await {
+        Some(plans) => plans,
+        None => {
+            let (statement, looks_back) = parsed(&session, &values, sql, &params).await?;
+            if !looks_back && let Some((frame, schema)) = plan_bundled(&session, &statement, &params).await {
+                let (narrow, plan) = frame.into_parts();
+                return Ok(wide::unbundle(execute(narrow, with_arguments(plan, params.clone())?, None).await?, schema));
+            }
+            cached.add(resolved(&session, (statement, looks_back), &params).await?).await?
+        }
+    };
+    execute(session, plans.plan, plans.optimized).await
+}
+
+/// The statement with its session values and times, and whether it reads a table as of an earlier time.
+async fn parsed(session: &SessionState, values: &SessionValues<'_>, sql: &str, params: &[ScalarValue]) -> Result<(Statement, bool)> {
+    let mut statement = sql_dialect::parse::parse_with(session, sql, |statement| sql_dialect::bind_session(statement, values))?;
+    let looks_back = time_travel::bind(session, &mut statement, params, &Ok).await?;
+    Ok((statement, looks_back))
+}
+
+async fn resolved(session: &SessionState, (statement, looks_back): (Statement, bool), params: &[ScalarValue]) -> Result<Resolved<()>> {
+    let (tables, compared) = (table_names(&statement, looks_back), compared_parameters(&statement));
+    Ok(Resolved { plan: plan_read(session, statement, params).await?.plan, labels: (), values: params.to_vec(), tables, compared })
 }
 
 /// Plans a statement, and refuses one that would write.
@@ -368,11 +398,8 @@ pub(super) async fn plan_bundled(session: &SessionState, statement: &Statement, 
     Some((DataFrame::new(narrow, planned), schema))
 }
 
-async fn execute(mut frame: DataFrame, params: Vec<ScalarValue>) -> Result<SendableRecordBatchStream> {
-    if !params.is_empty() {
-        frame = frame.with_param_values(ParamValues::from(params)).map_err(|e| from_datafusion(&e))?;
-    }
-    distributed::execute(frame).await.map_err(|e| from_datafusion(&e))
+pub(super) async fn execute(session: SessionState, plan: LogicalPlan, optimized: Option<LogicalPlan>) -> Result<SendableRecordBatchStream> {
+    distributed::execute(session, plan, optimized).await.map_err(|e| from_datafusion(&e))
 }
 
 /// Plans one statement, as definitions are read too.

@@ -28,6 +28,8 @@ const BYTES_VARIABLE: &str = "STELE_SPILL_BYTES";
 const DEFAULT_MAX_BYTES: u64 = 100 << 30;
 /// Bytes of one read from a spill file.
 const READ_BYTES: usize = 128 << 10;
+/// Spill files that a sort merges at once. Without a limit, one merge would take all free memory.
+const MERGE_FAN_IN: usize = 16;
 /// When a query that ran out of disk space may be retried. With more free memory it may spill less.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
@@ -86,7 +88,9 @@ pub(crate) fn variables() -> [(&'static str, OsString); 2] {
 
 /// A disk manager whose files together stay within this process's limit.
 pub(crate) fn disk_manager() -> DiskManagerBuilder {
-    DiskManagerBuilder::default().with_temp_file_factory(Arc::new(Factory::new(Settings::current())))
+    DiskManagerBuilder::default()
+        .with_temp_file_factory(Arc::new(Factory::new(Settings::current())))
+        .with_max_spill_merge_fan_in(MERGE_FAN_IN)
 }
 
 /// The disk space of one disk manager.

@@ -1,15 +1,25 @@
 //! The table provider for stored tables: a projection, filters and a limit go in, and a scan of the matching tablets comes out.
 
+mod attributes;
+mod large_tables;
+mod top_n;
+
+pub(super) use attributes::push_attributes;
+pub(super) use large_tables::LargeTables;
+pub(super) use top_n::push_top_n;
+
 use super::error::into_datafusion;
 use super::exec::{PolicyScan, PolicyScanExec, ScanHints, TabletScanExec};
 use super::versions::{TabletSizes, Versions};
 use crate::authorization::ScanGuard;
+use crate::distributed::{cut_tablets, cuts_tablets};
 use crate::filter_pushdown::PushedFilters;
 use crate::keyed::IndexFilter;
 use access_policy::TableAccess;
-use cluster_client::{Cluster, TabletScan};
+use cluster_client::{Cluster, TableSample, TabletScan};
 use common::ids::Seq;
 use common::partial_aggregate::Grouping;
+use common::predicate::TopN;
 use common::row::ReadSpec;
 use common::schema::{Table, TableKind};
 use common::version::VersionMap;
@@ -21,6 +31,7 @@ use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableSource, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::empty::EmptyExec;
+use datafusion::prelude::SessionConfig;
 use futures::future::BoxFuture;
 use protocol::catalog::Tablet;
 use std::any::Any;
@@ -35,8 +46,16 @@ pub(super) struct TabletTable {
     usage: Usage,
     /// It shows these groups in the place of rows; filters still speak of rows.
     grouping: Option<Grouping>,
+    /// The key parts that it returns only to break the ties of a top N. The query does not read them.
+    tie_breakers: Vec<String>,
+    /// See [`TabletScan::top_n`].
+    top_n: Option<TopN>,
+    /// See [`TabletScan::attributes`].
+    attributes: Vec<String>,
     /// Estimates for the one scan of it in a plan, after that scan's filters and projection.
     estimated: Option<Arc<Statistics>>,
+    /// The sample behind those estimates.
+    sample: Option<Arc<TableSample>>,
     /// `None` without authentication, and in runs.
     guard: Option<ScanGuard>,
 }
@@ -53,7 +72,19 @@ pub(super) struct Usage {
 impl TabletTable {
     pub(super) fn new(table: Arc<Table>, versions: Arc<Versions>, guard: Option<ScanGuard>) -> Self {
         let schema = guard.as_ref().map_or_else(|| table.arrow_schema(), |guard| guard.access.schema().clone());
-        Self { schema, table, versions, usage: Usage::default(), grouping: None, estimated: None, guard }
+        Self {
+            schema,
+            table,
+            versions,
+            usage: Usage::default(),
+            grouping: None,
+            tie_breakers: Vec::new(),
+            top_n: None,
+            attributes: Vec::new(),
+            estimated: None,
+            sample: None,
+            guard,
+        }
     }
 
     /// The access policy, if it hides anything.
@@ -71,6 +102,7 @@ impl TabletTable {
 
     fn read_columns(&self, output: &SchemaRef, filters: &[Expr]) -> Vec<String> {
         let mut read = self.grouping.as_ref().map_or_else(|| names_of(output), Grouping::columns);
+        read.retain(|name| !self.tie_breakers.contains(name));
         read.extend(filters.iter().flat_map(Expr::column_refs).map(|column| column.name.clone()));
         read
     }
@@ -102,8 +134,15 @@ impl TabletTable {
     }
 
     /// The same table for a scan with these estimates.
-    pub(super) fn with_estimates(self, statistics: Statistics) -> Arc<dyn TableSource> {
-        provider_as_source(Arc::new(Self { estimated: Some(Arc::new(statistics)), ..self }))
+    pub(super) fn with_estimates(self, statistics: Statistics, sample: Option<Arc<TableSample>>) -> Arc<dyn TableSource> {
+        provider_as_source(Arc::new(Self { estimated: Some(Arc::new(statistics)), sample, ..self }))
+    }
+
+    /// A text that two tables of one plan have in common only if equal scans of them return the same rows.
+    pub(super) fn identity(&self) -> String {
+        let Self { table, versions, schema: _, usage, grouping, tie_breakers: _, top_n, attributes, estimated: _, sample: _, guard } = self;
+        let read = (table.id, Arc::as_ptr(versions), guard.is_some());
+        format!("{read:?} {usage:?} {grouping:?} {top_n:?} {attributes:?}")
     }
 
     pub(super) fn grouping(&self) -> Option<&Grouping> {
@@ -150,12 +189,13 @@ impl TabletTable {
             let spec =
                 ReadSpec { ranges, row_limit: limit.map_or(0, |n| n as u64), event_time: pushed.event_time(), ..ReadSpec::default() };
             let (predicates, grouping) = (pushed.predicates(), self.grouping.clone());
-            let any_order = self.usage.any_order;
-            let wanted = TabletScan { columns: names_of(&schema), spec, predicates, any_order, grouping, ..TabletScan::default() };
+            let (columns, any_order) = (names_of(&schema), self.usage.any_order);
+            let (top_n, attributes) = (self.top_n.clone(), self.attributes.clone());
+            let wanted = TabletScan { columns, spec, predicates, any_order, grouping, top_n, attributes, ..TabletScan::default() };
             let index = IndexFilter::choose(&self.versions, &self.table, &pushed);
             match self.restriction().cloned() {
                 Some(access) => self.policy_scan(access, wanted, index, schema, session.config().target_partitions()).await,
-                None => self.tablet_scan(wanted, index, schema).await,
+                None => self.tablet_scan(wanted, index, schema, session.config()).await,
             }
         })
     }
@@ -179,12 +219,18 @@ impl TabletTable {
         Ok(Arc::new(PolicyScanExec::new(scan, partitions)?))
     }
 
-    async fn tablet_scan(&self, mut wanted: TabletScan, index: Option<IndexFilter>, schema: SchemaRef) -> Result<Arc<dyn ExecutionPlan>> {
+    async fn tablet_scan(
+        &self,
+        mut wanted: TabletScan,
+        index: Option<IndexFilter>,
+        schema: SchemaRef,
+        config: &SessionConfig,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
         let mut tablets = self.cluster().tablets_in(&self.table, &wanted.spec.ranges).map_err(into_datafusion)?;
         let at = if tablets.is_empty() { None } else { self.version().await? };
         let Some(at) = at else { return Ok(Arc::new(EmptyExec::new(schema))) };
         let mut rows = if self.usage.counted { self.count(|tablet| tablets.iter().any(|t| t.id == tablet.id)).await } else { None };
-        let mut hints = ScanHints::estimated(self.estimated.clone());
+        let mut hints = ScanHints::estimated(self.estimated.clone(), self.sample.clone());
         if let Some(index) = index {
             let (candidates, outcome) = index.read(&self.versions, &self.table, &at, &wanted.spec).await;
             hints = hints.with_index(outcome);
@@ -194,6 +240,12 @@ impl TabletTable {
                 tablets = if met.is_empty() { tablets[..1].to_vec() } else { met };
                 (rows, wanted.spec.ranges) = (Some(ranges.len() as u64), ranges);
             }
+        }
+        if cuts_tablets(config)
+            && wanted.spec.row_limit == 0
+            && let Some(sizes) = self.status().await
+        {
+            tablets = cut_tablets(self.cluster(), config, &tablets, &sizes, &wanted.spec.ranges).await;
         }
         let scan = TabletScanExec::new(self.cluster().clone(), self.table.clone(), tablets, wanted, at, schema);
         Ok(Arc::new(scan.of_rows(rows).with_hints(hints)))

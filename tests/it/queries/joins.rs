@@ -58,6 +58,12 @@ fn runtime_filters_change_no_result_of_any_join_type() {
         (1, "select m.k from (select d, row_number() over (order by k) as n from raw.facts) f join raw.dims m on f.d = m.d and n = 4"),
         (4, "select f.n from (select k, max(name) as n from raw.facts group by k) f join raw.dims m on f.k = m.d"),
         (0, "select f.k from raw.facts f join raw.dims m on f.d = m.d where m.name = 'none'"),
+        (72, "select f.k from raw.facts f join raw.dims m on f.d = m.d + 1"),
+        (
+            3,
+            "select m.k from (select d, count(*) over (partition by d) as n from raw.facts) f join raw.dims m on f.d = m.d and n = 24 \
+             group by m.k",
+        ),
     ] {
         assert_eq!(http.sql(sql).len(), rows, "{sql}");
     }
@@ -87,6 +93,40 @@ fn tablets_send_only_the_rows_that_can_match() {
     assert!(rows == 48 && dropped > 11_000, "{rows} sent, {dropped} dropped");
     // Text keys use a Bloom filter, which may pass a few other values.
     assert!((48..200).contains(&sent("f.name = m.name").0));
+}
+
+#[test]
+fn runtime_filters_pass_windows_and_come_from_computed_keys() {
+    let cluster = Cluster::up();
+    let http = load(&cluster);
+    let over = |call: &str| format!("select m.k, f.n from (select d, {call} as n from raw.facts) f join raw.dims m on f.d = m.d");
+    for (is_filtered, sql) in [
+        (true, "select f.k from raw.facts f join raw.dims m on f.d = m.d + 1".to_owned()),
+        (true, over("row_number() over (partition by d order by k)")),
+        (true, over("count(*) over (partition by d)")),
+        (false, over("count(*) over (partition by name)")),
+    ] {
+        let analyzed = plan(&http, &format!("explain analyze {sql}"));
+        assert_eq!(scan_of(&analyzed, "raw.facts").1.contains("runtime filter #1 on d"), is_filtered, "{analyzed:#?}");
+    }
+}
+
+#[test]
+fn a_repeated_cte_is_evaluated_once_unless_few_of_its_rows_are_wanted() {
+    let cluster = Cluster::up();
+    let http = load(&cluster);
+    let with = |query: &str| format!("with s as (select d, sum(k) as n from raw.facts group by d) {query}");
+    let copies = |sql: &str| plan(&http, &format!("explain {sql}")).iter().filter(|line| line.contains("SharedSubplanExec")).count();
+    let shared = with("select d from s where n = (select max(n) from s where n < 150000)");
+    assert_eq!((copies(&shared), http.sql(&shared)), (2, vec![json!({"d": 498})]));
+    let analyzed = plan(&http, &format!("explain analyze {shared}"));
+    let scans = analyzed.iter().filter(|line| line.contains("table=raw.facts,"));
+    assert_eq!(scans.filter(|line| line.contains("output_rows=")).count(), 1, "{analyzed:#?}");
+
+    assert_eq!(analyzed.iter().filter(|line| line.contains("table=raw.facts,") && line.contains("in any order")).count(), 2);
+
+    let filtered = with("select a.n + b.n from raw.dims m join s a on a.d = m.d join s b on b.d = m.d");
+    assert_eq!((copies(&filtered), http.sql(&filtered).len()), (0, 3));
 }
 
 #[test]

@@ -3,6 +3,8 @@
 mod isolation;
 mod joins;
 mod lookups;
+mod plan_cache;
+mod scan_hints;
 mod sizes;
 mod spill;
 

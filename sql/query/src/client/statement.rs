@@ -6,25 +6,26 @@ use super::inference::Inference;
 use super::options::{Argument, Constant, PINS_KEY, PostgresOptions, StatementOptions};
 use super::types::{PgType, Scalar};
 use super::{binding, driver_syntax, time_zone};
-use crate::distributed::{self, Tasks, set_tasks};
+use crate::distributed::{Tasks, set_tasks};
 use crate::error::from_datafusion;
-use crate::session::{Sql, plan_read, refuse_row_policies, time_travel};
+use crate::plan_cache::{CachedStatement, Kind, Parameter, Plans, Resolved, compared_parameters, table_names};
+use crate::session::{Sql, execute, plan_read, refuse_row_policies, time_travel};
 use crate::versions::Versions;
 use common::{Error, ErrorKind, Result};
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
-use datafusion::common::ScalarValue;
+use datafusion::common::{ScalarValue, TableReference};
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::prelude::DataFrame;
 use datafusion::sql::parser::Statement;
 use futures::StreamExt;
-use sql_dialect::client::with_iso_intervals;
+use sql_dialect::client::{SessionZone, with_iso_intervals};
 use sql_dialect::resolve::Planned;
 use sql_dialect::{SessionValues, SqlVersion};
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The types that are tried, in this order, for parameters without an inferred type that cannot be text.
@@ -41,6 +42,9 @@ pub struct Description {
     pub columns: SchemaRef,
 }
 
+/// A description, and the statement's tables if it can be cached.
+type Described = (Description, Option<Vec<TableReference>>);
+
 impl Sql {
     /// As [`Self::query`]. A PostgreSQL session has its arguments in `options`, and not in `params`.
     ///
@@ -54,8 +58,8 @@ impl Sql {
     ) -> Result<SendableRecordBatchStream> {
         let Some(postgres) = &options.postgres else { return self.query(SqlVersion::V2, sql, params).await };
         let planner = Planner::new(self, sql, options)?;
-        let (plan, labels) = planner.plan(postgres.arguments.iter().cloned().map(Some).collect()).await?;
-        let batches = distributed::execute(DataFrame::new(planner.session, plan.clone())).await.map_err(|e| from_datafusion(&e))?;
+        let Plans { plan, optimized, labels } = planner.plan(self, sql, &postgres.arguments).await?;
+        let batches = execute(planner.session, plan.clone(), optimized).await?;
         let mut schema = columns::present(&labels, &plan, &batches.schema());
         if postgres.pins.is_some() {
             let pins = serde_json::to_string(&planner.versions.taken()).map_err(|e| Error::internal(e.to_string()))?;
@@ -71,19 +75,37 @@ impl Sql {
     /// As [`Self::query`].
     pub async fn describe_statement(&self, sql: &str, options: &StatementOptions) -> Result<Description> {
         let planner = Planner::new(self, sql, options)?;
-        let inference = planner.infer(options.postgres.as_ref().map(|postgres| postgres.declared.clone()).unwrap_or_default()).await?;
-        let types = inference.resolved();
-        let error = match planner.describe(types.iter().copied().map(binding::sample).collect()).await {
-            Err(e) if e.kind == ErrorKind::InvalidArgument && !types.is_empty() => e,
-            outcome => return outcome,
-        };
-        for arguments in alternatives(&inference) {
-            if let Ok(description) = planner.describe(arguments).await {
-                return Ok(description);
-            }
+        let cached = planner.cached(self, sql, Vec::new());
+        if let Some(description) = cached.description().await {
+            return Ok(description);
         }
-        Err(error)
+        let (description, tables) = planner.describe_any().await?;
+        if let Some(tables) = tables {
+            let fields = description.parameters.fields().len() + description.columns.fields().len();
+            cached.add_description(&tables, description.clone(), fields).await;
+        }
+        Ok(description)
     }
+}
+
+/// The arguments of the parameters that are not `open`.
+fn closed(arguments: &[Argument], open: &[bool]) -> Vec<Option<Argument>> {
+    arguments.iter().enumerate().map(|(at, argument)| (open.get(at) != Some(&true)).then(|| argument.clone())).collect()
+}
+
+/// An argument as the plan cache identifies it.
+fn parameter(Argument { ty, value }: &Argument) -> Parameter {
+    let (kind, value) = match (ty.scalar, value) {
+        (scalar, Constant::Text(text)) if !ty.is_array => match (scalar, text.parse::<i64>()) {
+            (Scalar::Int2 | Scalar::Int4 | Scalar::Int8, Ok(number)) => (Some(Kind::Integer), number.into()),
+            (Scalar::Text, _) => (Some(Kind::Text), text.as_str().into()),
+            (Scalar::Date, _) => (Some(Kind::Date), text.as_str().into()),
+            (Scalar::Timestamp | Scalar::Timestamptz, _) => (Some(Kind::Timestamp), text.as_str().into()),
+            _ => (None, text.as_str().into()),
+        },
+        (_, other) => (None, ScalarValue::Binary(Some(format!("{other:?}").into_bytes()))),
+    };
+    Parameter { ty: format!("{ty:?}"), kind, value }
 }
 
 /// Other arguments for a statement that does not plan with the inferred types: first other types, then null in place of sample text.
@@ -159,26 +181,49 @@ impl<'a> Planner<'a> {
         sql_dialect::bind_session(statement, &self.values);
     }
 
-    async fn plan(&self, arguments: Vec<Option<Argument>>) -> Result<(LogicalPlan, Vec<Label>)> {
-        let mut items = Vec::new();
+    /// The cache for the statement as the client has written it.
+    fn cached<'b>(&'b self, engine: &'b Sql, sql: &str, parameters: Vec<Parameter>) -> CachedStatement<'b> {
+        // Only `now()` and physical planning read what is left out.
+        let settings =
+            self.postgres.map(|all| PostgresOptions { transaction_start: None, pins: None, arguments: Vec::new(), ..all.clone() });
+        let is_utc = self.postgres.is_none_or(|all| SessionZone::parse(&all.time_zone).is_ok_and(|zone| zone == SessionZone::UTC));
+        engine.plans().statement(&self.session, sql, &format!("{:?} {settings:?}", engine.session_values()), parameters, is_utc)
+    }
+
+    async fn plan(&self, engine: &Sql, sql: &str, arguments: &[Argument]) -> Result<Plans<Vec<Label>>> {
+        let parameters: Vec<Parameter> = arguments.iter().map(parameter).collect();
+        let values: Vec<ScalarValue> = parameters.iter().map(|parameter| parameter.value.clone()).collect();
+        let cached = self.cached(engine, sql, parameters);
+        let generic = |open: Vec<bool>| self.resolve(closed(arguments, &open), &values);
+        match cached.find(generic).await {
+            Some(plans) => Ok(plans),
+            None => cached.add(self.resolve(closed(arguments, &[]), &[]).await?).await,
+        }
+    }
+
+    /// A parameter without an argument keeps its placeholder, and has the type of its entry in `values`.
+    async fn resolve(&self, arguments: Vec<Option<Argument>>, values: &[ScalarValue]) -> Result<Resolved<Vec<Label>>> {
+        let (mut items, mut compared) = (Vec::new(), BTreeSet::new());
         let mut statement = sql_dialect::parse::parse_with(&self.session, &self.sql, |statement| {
-            items = columns::written_items(statement);
+            (items, compared) = (columns::written_items(statement), compared_parameters(statement));
             self.bind(statement, &arguments);
         })?;
         let zone = |plan: LogicalPlan| match self.postgres {
             Some(postgres) => time_zone::apply(plan, &postgres.time_zone, &self.session),
             None => Ok(plan),
         };
-        time_travel::bind(&self.session, &mut statement, &[], &zone).await?;
-        let Planned { plan, columns } = plan_read(&self.session, statement, &[]).await?;
+        let looks_back = time_travel::bind(&self.session, &mut statement, &[], &zone).await?;
+        let tables = table_names(&statement, looks_back);
+        let Planned { plan, columns } = plan_read(&self.session, statement, values).await?;
         let labels = columns::labels(&items, &columns);
-        let Some(postgres) = self.postgres else { return Ok((plan, labels)) };
+        let resolved = |plan| Resolved { plan, labels, values: Vec::new(), tables, compared };
+        let Some(postgres) = self.postgres else { return Ok(resolved(plan)) };
         let plan = columns::records_as_text(plan, &columns, &self.session).map_err(|e| from_datafusion(&e))?;
         if postgres.refuses_row_policies {
             refuse_row_policies(&plan)?;
         }
         let plan = if postgres.has_iso_intervals { with_iso_intervals(plan).map_err(|e| from_datafusion(&e))? } else { plan };
-        Ok((time_zone::apply(plan, &postgres.time_zone, &self.session).map_err(|e| from_datafusion(&e))?, labels))
+        Ok(resolved(time_zone::apply(plan, &postgres.time_zone, &self.session).map_err(|e| from_datafusion(&e))?))
     }
 
     /// A statement that does not plan with placeholders keeps unknown types. [`Self::describe`] reports its error.
@@ -197,13 +242,29 @@ impl<'a> Planner<'a> {
         Ok(inference)
     }
 
-    async fn describe(&self, arguments: Vec<Argument>) -> Result<Description> {
+    /// Describes the statement with the first types of its parameters for which it plans.
+    async fn describe_any(&self) -> Result<Described> {
+        let inference = self.infer(self.postgres.map(|postgres| postgres.declared.clone()).unwrap_or_default()).await?;
+        let types = inference.resolved();
+        let error = match self.describe(types.iter().copied().map(binding::sample).collect()).await {
+            Err(e) if e.kind == ErrorKind::InvalidArgument && !types.is_empty() => e,
+            outcome => return outcome,
+        };
+        for arguments in alternatives(&inference) {
+            if let Ok(described) = self.describe(arguments).await {
+                return Ok(described);
+            }
+        }
+        Err(error)
+    }
+
+    async fn describe(&self, arguments: Vec<Argument>) -> Result<Described> {
         let parameters: Vec<_> = arguments.iter().enumerate().map(|(at, argument)| argument.ty.field(&format!("${}", at + 1))).collect();
-        let (plan, labels) = self.plan(arguments.into_iter().map(Some).collect()).await?;
+        let Resolved { plan, labels, tables, .. } = self.resolve(closed(&arguments, &[]), &[]).await?;
         let analyzed = self.session.analyzer().execute_and_check(plan.clone(), self.session.config_options(), |_, _| {});
         let result = analyzed.map_err(|e| from_datafusion(&e))?.schema().inner().clone();
         let columns = if self.postgres.is_some() { Arc::new(columns::present(&labels, &plan, &result)) } else { result };
         let columns = if self.is_json_plan { Arc::new(explain::json_schema()) } else { columns };
-        Ok(Description { parameters: Arc::new(Schema::new(parameters)), columns })
+        Ok((Description { parameters: Arc::new(Schema::new(parameters)), columns }, tables))
     }
 }

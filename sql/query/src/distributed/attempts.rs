@@ -6,16 +6,16 @@
 //! |---|---|
 //! | A scan cannot resume after a failover | the same |
 //! | A worker is lost | without that worker; after the third loss in one process |
-//! | A stage runs out of memory | once more, with joins that spill |
+//! | An operator runs out of memory | once more, with a [reduced footprint](Footprint::Reduced) |
 
 use super::Plan;
 use super::coordinator::{Coordinator, Execution};
-use super::failure::is_worker_failure;
+use super::failure::{is_worker_failure, obstacle};
 use super::split::StagedPlan;
+use crate::bounded_memory::Footprint;
 use crate::error::{from_datafusion, into_datafusion};
 use cluster_client::is_interrupted_scan;
-use common::ErrorKind;
-use datafusion::common::tree_node::TreeNode;
+use common::Reason;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
@@ -37,44 +37,39 @@ pub(super) enum Route {
 pub(super) struct Attempts {
     pub session: SessionState,
     plan: LogicalPlan,
+    /// The result of optimizing `plan` in `session`, if the caller has it.
+    optimized: Option<LogicalPlan>,
     restarts: usize,
     lost_workers: usize,
-    /// Whether the last attempt had stages and a hash join.
-    may_spill_joins: bool,
-    spills_joins: bool,
 }
 
 impl Attempts {
-    pub fn new(session: SessionState, plan: LogicalPlan) -> Self {
-        Self { session, plan, restarts: 0, lost_workers: 0, may_spill_joins: false, spills_joins: false }
+    pub fn new(session: SessionState, plan: LogicalPlan, optimized: Option<LogicalPlan>) -> Self {
+        Self { session, plan, optimized, restarts: 0, lost_workers: 0 }
     }
 
     /// Plans the next attempt.
     pub async fn route(&self) -> Result<Route> {
-        let local = self.session.create_physical_plan(&self.plan).await?;
+        let local = match &self.optimized {
+            Some(optimized) => self.session.query_planner().create_physical_plan(optimized, &self.session).await?,
+            None => self.session.create_physical_plan(&self.plan).await?,
+        };
         if self.lost_workers >= MAX_LOST_WORKERS || matches!(self.plan, LogicalPlan::Explain(_) | LogicalPlan::Analyze(_)) {
             return Ok(Route::Local(local, None));
         }
-        let Some(mut coordinator) = Coordinator::for_query(&self.session, &local).await else { return Ok(Route::Local(local, None)) };
-        if self.spills_joins {
-            coordinator.spill_joins();
-        }
+        let Some(coordinator) = Coordinator::for_query(&self.session, &local).await else { return Ok(Route::Local(local, None)) };
         let planned = coordinator.plan(&self.plan).await.map_err(into_datafusion);
         Ok(match planned.and_then(|plan| coordinator.split(&plan)) {
             Ok(staged) => Route::Staged(Box::new(coordinator), staged),
-            Err(reason) => Route::Local(local, Some(reason.message().into_owned())),
+            Err(reason) => Route::Local(local, Some(obstacle(&reason))),
         })
     }
 
     /// Starts an attempt. Only one with stages has an [`Execution`].
-    pub fn start(&mut self, route: Route) -> Result<(SendableRecordBatchStream, Option<Execution>)> {
-        self.may_spill_joins = false;
+    pub fn start(&self, route: Route) -> Result<(SendableRecordBatchStream, Option<Execution>)> {
         match route {
             Route::Local(plan, _) => Ok((execute_stream(plan, self.session.task_ctx())?, None)),
-            Route::Staged(coordinator, plan) => {
-                self.may_spill_joins = plan.head.exists(|node| Ok(node.name() == "HashJoinExec"))?;
-                coordinator.start(plan).map(|(batches, execution)| (batches, Some(execution)))
-            }
+            Route::Staged(coordinator, plan) => coordinator.start(plan).map(|(batches, execution)| (batches, Some(execution))),
         }
     }
 
@@ -86,8 +81,9 @@ impl Attempts {
             self.lost_workers += 1;
             return self.lost_workers <= MAX_LOST_WORKERS;
         }
-        if error.kind == ErrorKind::ResourceExhausted && self.may_spill_joins {
-            return !std::mem::replace(&mut self.spills_joins, true);
+        if error.has_reason(Reason::OutOfMemory) && Footprint::of(self.session.config()) == Footprint::Normal {
+            Footprint::Reduced.apply(&mut self.session);
+            return true;
         }
         self.restarts += 1;
         is_interrupted_scan(&error) && self.restarts <= MAX_RESTARTS

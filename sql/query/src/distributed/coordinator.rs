@@ -1,35 +1,41 @@
 //! The coordinator: decides whether plans are worth distributing, and executes one on the stage workers. It never retries.
 
 use super::codec::{Codec, CodecFactory};
-use super::failure::lost_worker;
+use super::failure::{lost_worker, obstacle};
 use super::placement::Placement;
 use super::report::{self, Counters, StageStats};
-use super::split::{Splitter, StagedPlan};
+use super::split::{Splitter, StagedPlan, over};
 use super::stage::operators;
 use super::tasks::Tasks;
 use super::transport::{self, Observer};
 use super::{Plan, batch_size, prepare};
+use crate::bounded_memory::{self, Footprint};
 use crate::error::{from_datafusion, into_datafusion};
 use crate::exec::TabletScanExec;
 use crate::fast_path::is_fast_path;
 use crate::runtime_filter;
+use bytesize::ByteSize;
 use cluster_client::Cluster;
 use common::{Error, Result};
 use datafusion::arrow::array::RecordBatch;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::{DataFusionError, Result as PlanResult};
 use datafusion::execution::TaskContext;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream, execute_stream};
-use datafusion_distributed::DistributedExec;
-use futures::{StreamExt, TryStreamExt, stream};
+use datafusion_distributed::{DistributedExec, NetworkBoundaryExt};
+use futures::{StreamExt, stream};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
 /// Plans whose scans are estimated to return fewer bytes run in one process.
 const MIN_DISTRIBUTED_BYTES: u64 = 128 << 20;
+/// A run is also distributed if its scans return this many rows, however narrow. It encodes and compares its rows one by one.
+const MIN_DISTRIBUTED_RUN_ROWS: u64 = 1_000_000;
 /// A run whose hash tables are estimated to need more in each task uses sort-merge joins.
 const MAX_RUN_HASH_TABLE_BYTES: usize = 48 << 20;
 /// The least width that is assumed for the rows of a run. Its SQL may widen them, and its scans may have no statistics.
@@ -47,7 +53,7 @@ pub struct Coordinator {
 }
 
 impl Coordinator {
-    /// A coordinator for the unoptimized queries of one run, or `None` if they should run in one process.
+    /// A coordinator for the unoptimized queries of one run, or the reason why they should run in one process.
     ///
     /// Unless the session forces tasks, that is so for a small input, for fewer than two workers, and for aggregates whose result
     /// depends on row order. Float sums and averages do not, because a distributed plan computes them exactly.
@@ -59,26 +65,39 @@ impl Coordinator {
         session: &SessionState,
         plans: &[LogicalPlan],
         extension: CodecFactory,
-    ) -> Result<Option<Self>> {
-        if !is_considered(cluster, session) {
-            return Ok(None);
+    ) -> Result<Result<Self, String>> {
+        if let Some(reason) = Self::ruled_out(cluster, session) {
+            return Ok(Err(reason.to_owned()));
         }
-        let (mut scans, mut hashed_bytes) = (Vec::new(), 0_usize);
+        let (estimating, mut scans, mut hashed_bytes) = (prepare::estimating_session(session), Vec::new(), 0_usize);
         for plan in plans {
             if Tasks::of(session) == Tasks::Auto && prepare::depends_on_arrival(plan).map_err(|e| from_datafusion(&e))? {
-                return Ok(None);
+                return Ok(Err("the result of an aggregate depends on the order of its rows".to_owned()));
             }
-            let local = session.create_physical_plan(plan).await.map_err(|e| from_datafusion(&e))?;
+            let local = estimating.create_physical_plan(plan).await.map_err(|e| from_datafusion(&e))?;
             scans.extend(tablet_scans(&local));
             hashed_bytes = hashed_bytes.saturating_add(prepare::hash_table_bytes(&local));
         }
-        let Some(mut coordinator) = Self::for_scans(cluster, session, &scans, Some(extension)).await else { return Ok(None) };
-        coordinator.row_bytes = coordinator.row_bytes.max(MIN_RUN_ROW_BYTES);
-        // A hash join that overflows would cost the run a second execution.
-        if hashed_bytes / coordinator.placement.tasks().max(1) > MAX_RUN_HASH_TABLE_BYTES {
-            coordinator.spill_joins();
+        Ok(Self::for_scans(cluster, session, &scans, Some(extension)).await.map(|mut coordinator| {
+            coordinator.row_bytes = coordinator.row_bytes.max(MIN_RUN_ROW_BYTES);
+            // A hash join that overflows would cost the run a second execution.
+            if hashed_bytes / coordinator.placement.tasks().max(1) > MAX_RUN_HASH_TABLE_BYTES {
+                coordinator.session.config_mut().options_mut().optimizer.prefer_hash_join = false;
+            }
+            coordinator
+        }))
+    }
+
+    /// Why no plan of this session is distributed, if that is so. It costs nothing.
+    #[must_use]
+    pub fn ruled_out(cluster: &Cluster, session: &SessionState) -> Option<&'static str> {
+        match Tasks::of(session) {
+            Tasks::Local => Some("distribution is turned off"),
+            Tasks::Forced(_) => None,
+            Tasks::Always => cluster.stage_workers().is_empty().then_some("no stage worker is available"),
+            Tasks::Auto if is_fast_path(session.config_options()) => Some("it reads few rows"),
+            Tasks::Auto => (cluster.stage_workers().len() < 2).then_some("fewer than two stage workers are available"),
         }
-        Ok(Some(coordinator))
     }
 
     /// A coordinator for the query whose plan for one process is `local`. Rows that are only passed on gain nothing from workers.
@@ -88,39 +107,43 @@ impl Coordinator {
         }
         let scans = tablet_scans(local);
         let cluster = scans.first()?.downcast_ref::<TabletScanExec>()?.cluster().clone();
-        if is_considered(&cluster, session) { Self::for_scans(&cluster, session, &scans, None).await } else { None }
+        if Self::ruled_out(&cluster, session).is_some() { None } else { Self::for_scans(&cluster, session, &scans, None).await.ok() }
     }
 
-    async fn for_scans(cluster: &Arc<Cluster>, session: &SessionState, scans: &[Plan], extension: Option<CodecFactory>) -> Option<Self> {
-        let (tasks, mut owners, mut bytes, mut row_bytes) = (Tasks::of(session), BTreeSet::new(), 0_u64, 0_usize);
+    /// Only a run has an `extension`.
+    async fn for_scans(
+        cluster: &Arc<Cluster>,
+        session: &SessionState,
+        scans: &[Plan],
+        extension: Option<CodecFactory>,
+    ) -> Result<Self, String> {
+        let (tasks, mut owners, mut row_bytes) = (Tasks::of(session), BTreeSet::new(), 0_usize);
+        let (mut rows, mut bytes, mut is_large) = (0_u64, 0_u64, tasks != Tasks::Auto);
         for scan in scans {
-            let scan = scan.downcast_ref::<TabletScanExec>()?;
+            let Some(scan) = scan.downcast_ref::<TabletScanExec>() else { continue };
             owners.extend(scan.owners().into_iter().flatten());
             row_bytes = row_bytes.saturating_add(scan.row_bytes());
-            if tasks == Tasks::Auto && bytes < MIN_DISTRIBUTED_BYTES {
-                bytes = bytes.saturating_add(scan.estimated_bytes().await);
+            if !is_large {
+                let returned = scan.estimated_rows().await;
+                (rows, bytes) = (rows.saturating_add(returned), bytes.saturating_add(returned.saturating_mul(scan.row_bytes() as u64)));
+                is_large = bytes >= MIN_DISTRIBUTED_BYTES || (extension.is_some() && rows >= MIN_DISTRIBUTED_RUN_ROWS);
             }
         }
-        if tasks == Tasks::Auto && bytes < MIN_DISTRIBUTED_BYTES {
-            return None;
+        if !is_large {
+            return Err(format!("its scans return only about {rows} rows and {}", ByteSize::b(bytes).display().iec()));
         }
         let placement = Arc::new(Placement::new(cluster.reachable_stage_workers().await, &owners, tasks));
         if tasks == Tasks::Auto && placement.tasks() < 2 {
-            return None;
+            return Err("fewer than two stage workers are reachable".to_owned());
         }
         let session = prepare::staged_session(session, placement.tasks());
-        Some(Self { cluster: cluster.clone(), session, placement, codec: Codec::new(cluster, extension), row_bytes })
+        Ok(Self { cluster: cluster.clone(), session, placement, codec: Codec::new(cluster, extension), row_bytes })
     }
 
     /// The number of partitions of one task, which is at least 2.
     #[must_use]
     pub fn partitions(&self) -> usize {
         self.session.config().target_partitions()
-    }
-
-    /// Makes later plans use sort-merge joins, which spill. A hash join is faster, but fails if its build side exceeds memory.
-    pub(super) fn spill_joins(&mut self) {
-        self.session.config_mut().options_mut().optimizer.prefer_hash_join = false;
     }
 
     /// The optimized physical plan of an unoptimized one, without stages yet.
@@ -131,30 +154,16 @@ impl Coordinator {
         prepare::physical_plan(&self.session, plan).await.map_err(|e| from_datafusion(&e))
     }
 
-    /// Cuts a plan into stages and runs it once. A plan that cannot be distributed runs in this process.
-    /// The last of the statistics, with the number 0, are those of this process. Dropping the future cancels all tasks.
+    /// Cuts a plan into stages and runs it once. A plan that cannot be distributed runs in this process. Dropping the stream cancels
+    /// all tasks.
     ///
-    /// # Errors
-    /// Those of the plan's operators, with their kinds. `Unavailable` if a worker is lost, which later coordinators then avoid.
-    pub async fn collect(&self, plan: Arc<dyn ExecutionPlan>) -> Result<(Vec<RecordBatch>, Vec<StageStats>)> {
-        let (batches, execution) = self.stream(&plan)?;
-        let batches: Vec<RecordBatch> = batches.try_collect().await.map_err(|e| from_datafusion(&e))?;
-        let stats = execution.stats(batches.iter().map(RecordBatch::num_rows).sum());
-        Ok((batches, stats))
-    }
-
-    /// As [`Self::collect`], for a result that may not fit in memory. Dropping the stream cancels all tasks.
+    /// The stream has the errors of the plan's operators, with their kinds. It has `Unavailable` if a worker is lost, which later
+    /// coordinators then avoid.
     ///
     /// # Errors
     /// The plan cannot be started.
     pub fn stream(&self, plan: &Arc<dyn ExecutionPlan>) -> Result<(SendableRecordBatchStream, Execution)> {
-        let started = self.split(plan).map_or_else(
-            |reason| {
-                tracing::info!(reason = %reason.message(), "a large plan runs in one process");
-                self.start_here(plan.clone())
-            },
-            |staged| self.start(staged),
-        );
+        let started = self.split(plan).map_or_else(|reason| self.start_here(plan.clone(), obstacle(&reason)), |staged| self.start(staged));
         started.map_err(|e| from_datafusion(&e))
     }
 
@@ -169,35 +178,39 @@ impl Coordinator {
         plan.stages.iter().map(|stage| report::planned(stage, &catalog)).chain([own_part(&plan.head, 0)]).collect()
     }
 
-    fn start_here(&self, plan: Plan) -> PlanResult<(SendableRecordBatchStream, Execution)> {
-        let head = runtime_filter::install(plan)?;
+    fn start_here(&self, plan: Plan, reason: String) -> PlanResult<(SendableRecordBatchStream, Execution)> {
+        tracing::info!(%reason, "a large plan runs in one process");
+        let head = runtime_filter::install(bounded_memory::install(plan, Footprint::of(self.session.config()))?)?;
         let batches = execute_stream(head.clone(), self.session.task_ctx())?;
         let plan = StagedPlan { head, stages: Vec::new() };
-        Ok((batches, Execution { cluster: self.cluster.clone(), plan, counters: Arc::default() }))
+        Ok((batches, Execution { cluster: self.cluster.clone(), plan, counters: Arc::default(), tasks: Err(reason) }))
     }
 
     /// Sends the tasks to their workers. Dropping the stream cancels them.
     pub(super) fn start(&self, plan: StagedPlan) -> PlanResult<(SendableRecordBatchStream, Execution)> {
         let (counters, (sender, failures)) = (Arc::new(Counters::default()), mpsc::channel(1));
         let (mut config, observer) = (self.session.config().clone(), Observer { counters: counters.clone(), failures: sender });
-        let tasks = self.placement.tasks();
-        let batch_rows = batch_size::for_plan(self.row_bytes, tasks * self.partitions());
+        let (tasks, footprint) = (self.placement.tasks(), Footprint::of(&config));
+        let batch_rows = footprint.batch_rows(batch_size::for_plan(self.row_bytes, tasks * self.partitions()));
         transport::for_coordinator(&mut config, &self.cluster, &self.codec, observer, tasks, batch_rows)?;
         let context = Arc::new(TaskContext::from(&self.session).with_session_config(config));
-        let batches = DistributedExec::new(plan.head.clone()).execute(0, context)?;
+        let batches = executable(&plan.head, footprint)?.execute(0, context)?;
         let running = Running { cluster: self.cluster.clone(), batches, failures };
         let batches = RecordBatchStreamAdapter::new(plan.head.schema(), stream::try_unfold(running, Running::next).fuse());
-        Ok((Box::pin(batches), Execution { cluster: self.cluster.clone(), plan, counters }))
+        Ok((Box::pin(batches), Execution { cluster: self.cluster.clone(), plan, counters, tasks: Ok(tasks) }))
     }
 }
 
-/// The checks that cost nothing.
-fn is_considered(cluster: &Cluster, session: &SessionState) -> bool {
-    match Tasks::of(session) {
-        Tasks::Local => false,
-        Tasks::Forced(_) => true,
-        Tasks::Auto => !is_fast_path(session.config_options()) && cluster.stage_workers().len() > 1,
+/// The operator that sends the stages of a head when it starts. A `ScalarSubqueryExec` starts its input after its subqueries.
+fn executable(head: &Plan, footprint: Footprint) -> PlanResult<Plan> {
+    if head.is::<ScalarSubqueryExec>() {
+        return over(head, head.children().into_iter().map(|child| executable(child, footprint)).collect::<PlanResult<_>>()?);
     }
+    let own_part = head.clone().transform_down(|node| match node.is_network_boundary() {
+        true => Ok(Transformed::new(node, false, TreeNodeRecursion::Jump)),
+        false => bounded_memory::replace(node, footprint),
+    })?;
+    Ok(Arc::new(DistributedExec::new(own_part.data)))
 }
 
 fn tablet_scans(plan: &Plan) -> Vec<Plan> {
@@ -250,10 +263,19 @@ pub struct Execution {
     cluster: Arc<Cluster>,
     plan: StagedPlan,
     counters: Arc<Counters>,
+    tasks: Result<usize, String>,
 }
 
 impl Execution {
-    /// Complete once the output has ended, with so many `rows`.
+    /// The number of tasks.
+    ///
+    /// # Errors
+    /// The reason why the plan runs in this process.
+    pub fn tasks(&self) -> Result<usize, &str> {
+        self.tasks.as_ref().copied().map_err(String::as_str)
+    }
+
+    /// Complete once the output has ended, with so many `rows`. The last ones, with the number 0, are those of this process.
     #[must_use]
     pub fn stats(&self, rows: usize) -> Vec<StageStats> {
         let catalog = self.cluster.catalog();

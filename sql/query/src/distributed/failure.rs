@@ -27,6 +27,20 @@ pub(super) fn abandoned(cause: &str) -> Error {
     Error::unavailable(format!("a stage was abandoned: {cause}; run the query again")).with_reason(Reason::StageAbandoned)
 }
 
+pub(super) fn query_ended() -> Error {
+    abandoned("its coordinator has disconnected")
+}
+
+/// Why a plan cannot be distributed, for users. DataFusion words its internal errors as bug reports.
+pub(super) fn obstacle(error: &DataFusionError) -> String {
+    match error.find_root() {
+        DataFusionError::Internal(cause) => {
+            format!("the plan cannot be sent to stage workers: {}", cause.lines().next().unwrap_or_default())
+        }
+        root => root.message().into_owned(),
+    }
+}
+
 /// The address in an error from [`lost`].
 pub(super) fn lost_worker(error: &Error) -> Option<&str> {
     error.subject_of(Reason::WorkerLost)

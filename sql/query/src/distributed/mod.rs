@@ -5,9 +5,9 @@
 //!
 //! - Entry points: `statement` runs a query, `explain` describes one, and `attempts` retries it. `coordinator` runs one plan once.
 //! - Planning: `tasks` is the session setting, and `placement` picks the workers. `prepare` plans for them, with exact float sums.
-//!   `split` cuts a plan into the nodes of `stage`, and `verify` checks that each stage survives `codec`.
+//!   `pieces` cuts large tablets, `split` cuts a plan into the nodes of `stage`, and `verify` checks that each stage survives `codec`.
 //! - Execution: `transport` connects the processes, `worker` is the gRPC service, and `task` runs a plan inside it.
-//!   `batch_size` fits their batches to the width of the rows.
+//!   `batch_size` fits their batches to the width of the rows, and `preemption` makes their operators yield.
 //! - `failure` recognizes the errors that a retry may overcome, and `report` sums up what the tasks did.
 
 mod attempts;
@@ -16,7 +16,9 @@ mod codec;
 mod coordinator;
 mod explain;
 mod failure;
+mod pieces;
 mod placement;
+mod preemption;
 mod prepare;
 mod report;
 mod split;
@@ -31,7 +33,8 @@ mod worker;
 pub use codec::CodecFactory;
 pub use coordinator::{Coordinator, Execution};
 use datafusion::physical_plan::ExecutionPlan;
-pub(crate) use prepare::is_staged;
+pub(crate) use pieces::{cut_tablets, cuts_tablets};
+pub(crate) use prepare::{is_staged, wants_estimates};
 pub use report::StageStats;
 pub(crate) use statement::execute;
 use std::sync::Arc;

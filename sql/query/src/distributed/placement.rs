@@ -22,7 +22,7 @@ impl Placement {
         available.sort_by_key(|worker| !owners.contains(&worker.server));
         let count = match tasks {
             Tasks::Forced(count) => count.get(),
-            Tasks::Auto | Tasks::Local => owners.len().max(MIN_TASKS).min(available.len()),
+            Tasks::Auto | Tasks::Always | Tasks::Local => owners.len().max(MIN_TASKS).min(available.len()),
         };
         Self { workers: available.iter().cycle().take(count.min(MAX_TASKS)).cloned().collect() }
     }
@@ -31,21 +31,26 @@ impl Placement {
         self.workers.len()
     }
 
-    /// The task of each tablet, given their owners. Tablets whose owner has no task are spread over all tasks.
+    /// The task of each tablet or piece, given their owners. It is one beside the owner, unless these have more than their share.
     pub fn assign(&self, owners: &[Option<ServerId>]) -> Vec<usize> {
         let mut beside: BTreeMap<Option<ServerId>, Vec<usize>> = BTreeMap::new();
         for (task, worker) in self.workers.iter().enumerate() {
             beside.entry(Some(worker.server)).or_default().push(task);
         }
-        let mut turns: BTreeMap<Option<ServerId>, usize> = BTreeMap::new();
-        let mut assigned = Vec::with_capacity(owners.len());
+        let mut loads = vec![0_usize; self.tasks().max(1)];
+        let share = owners.len().div_ceil(loads.len());
+        let mut local = Vec::with_capacity(owners.len());
         for owner in owners {
-            let tasks = beside.get(owner);
-            let turn = turns.entry(tasks.and(*owner)).or_default();
-            assigned.push(tasks.map_or(*turn % self.tasks().max(1), |tasks| tasks[*turn % tasks.len()]));
-            *turn += 1;
+            let task = beside.get(owner).into_iter().flatten().copied().min_by_key(|task| loads[*task]).filter(|task| loads[*task] < share);
+            task.iter().for_each(|task| loads[*task] += 1);
+            local.push(task);
         }
-        assigned
+        let mut least_loaded = || {
+            let task = (0..loads.len()).min_by_key(|task| loads[*task]).unwrap_or_default();
+            loads[task] += 1;
+            task
+        };
+        local.into_iter().map(|task| task.unwrap_or_else(&mut least_loaded)).collect()
     }
 }
 
@@ -64,7 +69,12 @@ mod tests {
         let placed = placement(2, &[2], Tasks::Forced(NonZeroUsize::new(3).unwrap()));
         assert_eq!(placed.workers.iter().map(|worker| worker.server).collect::<Vec<_>>(), [2, 1, 2].map(ServerId));
         let owners = [Some(2), Some(1), Some(2), Some(2), Some(9), None, Some(8)].map(|owner| owner.map(ServerId));
-        assert_eq!(placed.assign(&owners), [0, 1, 2, 0, 0, 1, 2]);
+        assert_eq!(placed.assign(&owners), [0, 1, 2, 0, 1, 2, 0]);
+    }
+
+    #[test]
+    fn the_pieces_of_one_tablet_spread_over_all_tasks() {
+        assert_eq!(placement(3, &[2], Tasks::Auto).assign(&[Some(ServerId(2)); 6]), [0, 0, 1, 2, 1, 2]);
     }
 
     #[test]

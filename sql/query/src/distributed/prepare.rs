@@ -24,25 +24,48 @@ const ROUNDING_BY_ORDER: [&str; 7] = ["var", "stddev", "covar", "corr", "regr_",
 /// The aggregates that follow the order of their input, unless they have an `ORDER BY`.
 const FOLLOWING_ORDER: [&str; 6] = ["any_value", "array_agg", "first_value", "last_value", "nth_value", "string_agg"];
 
-/// Marks a session whose plans are cut into stages.
+/// Marks a session whose plans are cut into stages, with its number of tasks.
 #[derive(Debug)]
-struct Staged;
+struct Staged(usize);
+
+/// Marks a session whose plans are made only for their estimates.
+#[derive(Debug)]
+struct Estimating;
 
 /// Whether the plans of this session are cut into stages, so that nothing in them may rely on shared memory.
 pub(crate) fn is_staged(config: &SessionConfig) -> bool {
     config.get_extension::<Staged>().is_some()
 }
 
+/// The tasks that this session plans for. It is 0 for one process.
+pub(super) fn staged_tasks(config: &SessionConfig) -> usize {
+    config.get_extension::<Staged>().map_or(0, |staged| staged.0)
+}
+
+/// Whether even a plan that only passes rows on needs statistics. A run that stages many rows is worth distributing.
+pub(crate) fn wants_estimates(config: &SessionConfig) -> bool {
+    config.get_extension::<Estimating>().is_some()
+}
+
+/// A copy of `session` that [wants estimates](wants_estimates).
+pub(super) fn estimating_session(session: &SessionState) -> SessionState {
+    let mut estimating = session.clone();
+    estimating.config_mut().set_extension(Arc::new(Estimating));
+    estimating
+}
+
 /// A copy of `session` that plans for so many tasks. It reads the same table versions.
 pub(super) fn staged_session(session: &SessionState, tasks: usize) -> SessionState {
     let mut staged = session.clone();
-    staged.config_mut().set_extension(Arc::new(Staged));
+    staged.config_mut().set_extension(Arc::new(Staged(tasks)));
     let options = staged.config_mut().options_mut();
     options.execution.target_partitions = session.config().target_partitions().clamp(*PARTITIONS.start(), *PARTITIONS.end());
     let optimizer = &mut options.optimizer;
     let broadcast_bytes = MAX_BROADCAST_BYTES.min(MAX_BROADCAST_TOTAL_BYTES / tasks.max(1));
     optimizer.hash_join_single_partition_threshold = broadcast_bytes;
     optimizer.hash_join_single_partition_threshold_rows = broadcast_bytes / BROADCAST_ROW_BYTES;
+    // A smaller footprint turns these off, and so would leave the work to one task.
+    (optimizer.repartition_aggregations, optimizer.repartition_windows, optimizer.repartition_sorts) = (true, true, true);
     // These filters share state between operators. Each worker installs the runtime filters of its own stage instead.
     optimizer.enable_join_dynamic_filter_pushdown = false;
     optimizer.enable_topk_dynamic_filter_pushdown = false;
@@ -52,24 +75,8 @@ pub(super) fn staged_session(session: &SessionState, tasks: usize) -> SessionSta
 
 /// As [`SessionState::create_physical_plan`], for a session from [`staged_session`].
 pub(super) async fn physical_plan(session: &SessionState, plan: &LogicalPlan) -> Result<Plan> {
-    let plan = make_sums_exact(optimized(session, plan)?, SqlVersion::of(session.config_options()))?;
+    let plan = make_sums_exact(session.optimize(plan)?, SqlVersion::of(session.config_options()))?;
     session.query_planner().create_physical_plan(&plan, session).await
-}
-
-/// Turns uncorrelated scalar subqueries into joins, because their results would otherwise be shared through memory. A join does not
-/// fail on a second row, so this needs subqueries that cannot have one.
-fn optimized(session: &SessionState, plan: &LogicalPlan) -> Result<LogicalPlan> {
-    let optimized = session.optimize(plan)?;
-    let may_have_rows = |expr: &Expr| matches!(expr, Expr::ScalarSubquery(query) if query.subquery.max_rows().is_none_or(|rows| rows > 1));
-    if !has_expr(&optimized, is_scalar_subquery)? || has_expr(&optimized, may_have_rows)? {
-        return Ok(optimized);
-    }
-    let mut joining = session.clone();
-    joining.config_mut().options_mut().optimizer.enable_physical_uncorrelated_scalar_subquery = false;
-    match joining.optimize(plan) {
-        Ok(joined) if !has_expr(&joined, is_scalar_subquery)? => Ok(joined),
-        _ => Ok(optimized),
-    }
 }
 
 /// The estimated size of the build sides of all hash joins. A side without an estimate counts as empty.
@@ -81,10 +88,6 @@ pub(super) fn hash_table_bytes(plan: &Plan) -> usize {
         estimate.total_byte_size.get_value().map_or(by_rows, |bytes| by_rows.max(*bytes))
     });
     plan.children().into_iter().map(hash_table_bytes).fold(own, usize::saturating_add)
-}
-
-fn is_scalar_subquery(expr: &Expr) -> bool {
-    matches!(expr, Expr::ScalarSubquery(_))
 }
 
 /// Whether a plan has an aggregate whose result could change with the timing of a shuffle.

@@ -1,7 +1,9 @@
 //! Execution reports: the counters that a task sends when it ends, and their sums for each stage.
 
 use super::Plan;
+use super::preemption::YieldExec;
 use super::stage::Stage;
+use crate::bounded_memory::ReplayExec;
 use crate::exec::{ROWS_EXAMINED, ROWS_SCANNED, TABLET_CPU_US};
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricBuilder, MetricsSet};
 use datafusion_distributed::NetworkBoundaryExt;
@@ -42,11 +44,13 @@ pub struct StageStats {
     pub operators: String,
 }
 
-/// The nodes of a plan in pre-order, down to its network boundaries.
+/// The nodes of a plan in pre-order, down to its network boundaries. Those that a worker has added to its stage are left out.
 fn nodes(plan: &Plan) -> Vec<&Plan> {
     let (mut all, mut pending) = (Vec::new(), vec![plan]);
     while let Some(node) = pending.pop() {
-        all.push(node);
+        if !node.is::<YieldExec>() && !node.is::<ReplayExec>() {
+            all.push(node);
+        }
         if !node.is_network_boundary() {
             pending.extend(node.children().into_iter().rev());
         }

@@ -6,6 +6,8 @@
 //! | build side of a join that collects it | broadcast |
 //! | coalesce, sorted merge | gather |
 //!
+//! Each uncorrelated scalar subquery is cut as a plan of its own. The coordinator runs these first, and sends their values with the stages.
+//!
 //! A stage of `T` tasks with `P` partitions each stands for `T × P` partitions of the original plan. That is right only for operators
 //! that treat each partition alone, so those are listed. `datafusion-distributed` has a planner too, but it assumes this of any
 //! operator, and it may spread a plan that was optimized for one partition.
@@ -15,6 +17,7 @@ use super::placement::Placement;
 use super::stage::{Stage, StageExec, operators};
 use super::{Plan, verify};
 use crate::exec::TabletScanExec;
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{JoinType, Result, internal_datafusion_err, not_impl_err};
 use datafusion::execution::TaskContext;
 use datafusion::physical_expr::PhysicalExpr;
@@ -23,9 +26,11 @@ use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec, PartitionMode, SortMergeJoinExec};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
+use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::union::UnionExec;
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{ChildrenPropertiesMode, ExecutionPlanProperties, Partitioning, ReplaceChildrenOptions};
 use datafusion_distributed::{BroadcastExec, NetworkBoundary, NetworkBroadcastExec, NetworkCoalesceExec, NetworkShuffleExec};
 use std::sync::Arc;
@@ -58,7 +63,8 @@ const PARTITION_WISE: [&str; 21] = [
 
 /// A plan with network boundaries.
 pub(super) struct StagedPlan {
-    /// What the coordinator runs. It has one partition, and the stages hang below it.
+    /// What the coordinator runs. It has one partition, and the stages hang below it. Below a `ScalarSubqueryExec` at its root, each child
+    /// is such a plan again.
     pub head: Plan,
     /// By number.
     pub stages: Vec<Arc<Stage>>,
@@ -83,26 +89,43 @@ pub(super) struct Splitter<'a> {
     placement: &'a Arc<Placement>,
     codec: &'a Codec,
     context: &'a TaskContext,
-    /// As a UUID without hyphens.
+    /// That of the current head, as a UUID without hyphens.
     query_id: String,
     stages: Vec<Arc<Stage>>,
 }
 
 impl<'a> Splitter<'a> {
     pub fn new(placement: &'a Arc<Placement>, codec: &'a Codec, context: &'a TaskContext) -> Self {
-        Self { placement, codec, context, query_id: format!("{:032x}", rand::random::<u128>()), stages: Vec::new() }
+        Self { placement, codec, context, query_id: String::new(), stages: Vec::new() }
     }
 
     /// An error tells why the plan must run in one process.
     pub fn split(mut self, plan: &Plan) -> Result<StagedPlan> {
+        let head = self.head(plan)?;
+        Ok(StagedPlan { head, stages: self.stages })
+    }
+
+    /// Cuts a query and its scalar subqueries.
+    fn head(&mut self, plan: &Plan) -> Result<Plan> {
+        let (plan, removed) = without_subqueries(plan)?;
+        let mut subqueries = Vec::with_capacity(removed.len());
+        for operator in &removed {
+            subqueries.push(operator.children().into_iter().skip(1).map(|subquery| self.head(subquery)).collect::<Result<Vec<_>>>()?);
+        }
+        self.query_id = format!("{:032x}", rand::random::<u128>());
+        let earlier_stages = self.stages.len();
         let root = match self.placement.tasks() {
             0 => return not_impl_err!("no stage worker is available"),
-            1 => Fragment { plan: plan.clone(), layout: Layout::Single(None) },
-            _ => self.cut(plan)?,
+            1 => Fragment { plan, layout: Layout::Single(None) },
+            _ => self.cut(&plan)?,
         };
-        let head = coalesced(if root.layout == Layout::Spread || self.stages.is_empty() { self.gather(root, 1)? } else { root.plan });
+        let is_gathered = root.layout == Layout::Spread || self.stages.len() == earlier_stages;
+        let mut head = coalesced(if is_gathered { self.gather(root, 1)? } else { root.plan });
         verify::check_head(&head)?;
-        Ok(StagedPlan { head, stages: self.stages })
+        for (operator, subqueries) in removed.iter().zip(subqueries).rev() {
+            head = over(operator, std::iter::once(head).chain(subqueries).collect())?;
+        }
+        Ok(head)
     }
 
     fn cut(&mut self, node: &Plan) -> Result<Fragment> {
@@ -204,7 +227,7 @@ impl<'a> Splitter<'a> {
                 Layout::Single(_) => return not_impl_err!("the inputs of {} are not partitioned alike", node.name()),
             });
         }
-        if node.is::<SortMergeJoinExec>() {
+        if node.is::<SortMergeJoinExec>() || node.is::<BoundedWindowAggExec>() || node.is::<WindowAggExec>() {
             plans = sorted_for(node, plans)?;
         }
         Ok(Fragment { plan: over(node, plans)?, layout: if is_spread { Layout::Spread } else { Layout::Single(home) } })
@@ -271,7 +294,20 @@ impl<'a> Splitter<'a> {
     }
 }
 
-fn over(node: &Plan, inputs: Vec<Plan>) -> Result<Plan> {
+/// Removes the operators that compute scalar subqueries, and returns them from the outermost to the innermost.
+fn without_subqueries(plan: &Plan) -> Result<(Plan, Vec<Plan>)> {
+    let mut removed = Vec::new();
+    let rest = plan.clone().transform_down(|mut node| {
+        let before = removed.len();
+        while let Some(input) = node.downcast_ref::<ScalarSubqueryExec>().map(|subqueries| subqueries.input().clone()) {
+            removed.push(std::mem::replace(&mut node, input));
+        }
+        Ok(Transformed::new_transformed(node, removed.len() > before))
+    })?;
+    Ok((rest.data, removed))
+}
+
+pub(super) fn over(node: &Plan, inputs: Vec<Plan>) -> Result<Plan> {
     node.clone().replace_children(inputs, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute))
 }
 

@@ -6,7 +6,6 @@
 use super::attempts::{Attempts, Route};
 use super::explain;
 use datafusion::arrow::array::RecordBatch;
-use datafusion::dataframe::DataFrame;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
@@ -15,18 +14,17 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::{StreamExt, TryStreamExt, stream};
 use std::sync::Arc;
 
-/// As [`DataFrame::execute_stream`], but distributes a large query, and survives failovers before the first row.
+/// Runs a plan, and distributes it if it is large. It survives failovers before the first row. A query may come with its `optimized` form.
 ///
 /// # Errors
 /// Those of physical planning.
-pub(crate) async fn execute(frame: DataFrame) -> Result<SendableRecordBatchStream> {
-    let (session, plan) = frame.into_parts();
+pub(crate) async fn execute(session: SessionState, plan: LogicalPlan, optimized: Option<LogicalPlan>) -> Result<SendableRecordBatchStream> {
     let (inner, analyzes) = match &plan {
         LogicalPlan::Explain(explain) => (explain.plan.as_ref().clone(), false),
         LogicalPlan::Analyze(analyze) => (analyze.input.as_ref().clone(), true),
-        _ => return with_retries(session, plan).await,
+        _ => return with_retries(Attempts::new(session, plan, optimized)).await,
     };
-    let (schema, attempts) = (plan.schema().inner().clone(), Attempts::new(session.clone(), inner));
+    let (schema, attempts) = (plan.schema().inner().clone(), Attempts::new(session.clone(), inner, None));
     // A query that cannot be planned is left to DataFusion, which shows or reports the error.
     let route = attempts.route().await.ok();
     let added = match route {
@@ -37,12 +35,11 @@ pub(crate) async fn execute(frame: DataFrame) -> Result<SendableRecordBatchStrea
         Some(route) => explain::describe(&route, Arc::clone(&schema))?,
         None => None,
     };
-    let rows = with_retries(session, plan).await?.chain(stream::iter(added.map(Ok)));
+    let rows = with_retries(Attempts::new(session, plan, None)).await?.chain(stream::iter(added.map(Ok)));
     Ok(Box::pin(RecordBatchStreamAdapter::new(schema, rows)))
 }
 
-async fn with_retries(session: SessionState, plan: LogicalPlan) -> Result<SendableRecordBatchStream> {
-    let mut attempts = Attempts::new(session, plan);
+async fn with_retries(mut attempts: Attempts) -> Result<SendableRecordBatchStream> {
     let route = attempts.route().await?;
     let (mut batches, _) = attempts.start(route)?;
     let schema = batches.schema();

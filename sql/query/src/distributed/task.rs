@@ -7,14 +7,14 @@
 //! - A panic or a cancellation ends the output with an error, and never looks like the end of the rows.
 
 use super::codec::Codec;
-use super::failure::abandoned;
+use super::failure::query_ended;
 use super::stage::opaque_properties;
-use super::{Plan, report};
+use super::{Plan, preemption, report};
+use crate::bounded_memory::{self, Footprint, batch_bytes};
 use crate::error::{carry, from_datafusion};
 use crate::runtime_filter;
 use common::Error;
 use common::metrics::{Counter, Gauge, counter, gauge};
-use datafusion::arrow::array::{Array, RecordBatch};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Result, internal_err};
 use datafusion::execution::TaskContext;
@@ -97,15 +97,6 @@ fn counters_of(state: &Mutex<State>) -> MetricsSet {
     }
 }
 
-fn query_ended() -> Error {
-    abandoned("its coordinator has disconnected")
-}
-
-/// Counts only the visible part of an array that is a slice.
-fn bytes_of(batch: &RecordBatch) -> usize {
-    batch.columns().iter().map(|column| column.to_data().get_slice_memory_size().unwrap_or_default()).sum()
-}
-
 impl DisplayAs for TaskExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter) -> fmt::Result {
         write!(f, "TaskExec")
@@ -143,7 +134,7 @@ impl ExecutionPlan for TaskExec {
             let mut batches = plan.execute(partition, context)?;
             while let Some(batch) = batches.try_next().await? {
                 rows.add(batch.num_rows());
-                bytes.add(bytes_of(&batch));
+                bytes.add(batch_bytes(&batch));
                 if sender.send(Ok(batch)).await.is_err() {
                     break;
                 }
@@ -186,7 +177,9 @@ impl PhysicalExtensionCodec for TaskCodec {
     }
 
     fn try_decode(&self, buf: &[u8], _: &[Plan], context: &TaskContext, _: &dyn PhysicalProtoConverterExtension) -> Result<Plan> {
-        let task = TaskExec::new(runtime_filter::install(self.codec.decode(buf, context)?)?, self.ended.clone());
+        let plan = bounded_memory::install(self.codec.decode(buf, context)?, Footprint::Normal)?;
+        let plan = runtime_filter::install(preemption::watch_filters(plan, &self.ended)?)?;
+        let task = TaskExec::new(preemption::add_yield_points(plan)?, self.ended.clone());
         task.release_at_end();
         Ok(Arc::new(task))
     }

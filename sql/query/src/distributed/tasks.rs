@@ -20,6 +20,8 @@ pub enum Tasks {
     Auto,
     /// Every plan runs in one process.
     Local,
+    /// Every plan that can be distributed is, over the workers that [`Self::Auto`] would choose.
+    Always,
     /// Every plan that can be distributed runs in this many tasks, at most 128. A worker may get several.
     Forced(NonZeroUsize),
 }
@@ -49,7 +51,9 @@ impl Tasks {
         Some(NonZeroUsize::new(count).map_or(Self::Local, Self::Forced))
     }
 
-    pub(super) fn of(session: &SessionState) -> Self {
+    /// The setting of a session.
+    #[must_use]
+    pub fn of(session: &SessionState) -> Self {
         session.config().get_extension::<Self>().map_or(Self::Auto, |tasks| *tasks)
     }
 }

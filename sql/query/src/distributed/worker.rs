@@ -6,7 +6,7 @@ use super::failure::abandoned;
 use super::task::register_metrics;
 use super::transport::{self, CATALOG_VERSION};
 use crate::error::{carry, from_datafusion};
-use crate::memory::AdjustablePool;
+use crate::memory::{AdjustablePool, fit_merge_reservation};
 use crate::spill;
 use async_trait::async_trait;
 use axum::body::Body;
@@ -28,10 +28,6 @@ use tonic::service::Routes;
 
 /// How long a task waits for its coordinator's catalog version. The tasks that read it wait 10 s for it.
 const CATALOG_TIMEOUT: Duration = Duration::from_secs(5);
-/// Spill files that a sort merges at once. Without a limit, one merge would take all free memory.
-const MERGE_FAN_IN: usize = 16;
-/// Each sort reserves 1/n of the worker's memory for its merge, up to DataFusion's default of 10 MiB.
-const MERGE_RESERVATION_DIVISOR: u64 = 128;
 
 tokio::task_local! {
     /// Cancelled when the request stream of the current call has ended or broken.
@@ -48,8 +44,7 @@ tokio::task_local! {
 pub fn stage_service(cluster: Arc<Cluster>, memory_bytes: u64, extension: CodecFactory) -> common::Result<Routes> {
     register_metrics();
     let pool = Arc::new(AdjustablePool::new(Arc::new(AtomicU64::new(memory_bytes / 2))).with_headroom());
-    let disk = spill::disk_manager().with_max_spill_merge_fan_in(MERGE_FAN_IN);
-    let runtime = RuntimeEnvBuilder::new().with_memory_pool(pool).with_disk_manager_builder(disk);
+    let runtime = RuntimeEnvBuilder::new().with_memory_pool(pool).with_disk_manager_builder(spill::disk_manager());
     let runtime = runtime.build_arc().map_err(|e| from_datafusion(&e))?;
     let sessions = Sessions { codec: Codec::new(&cluster, Some(extension)), cluster, memory_bytes };
     let worker = Worker::from_session_builder(sessions).with_runtime_env(runtime);
@@ -78,8 +73,7 @@ impl Sessions {
     /// Sizes batches and reservations for this worker's memory.
     fn fit(&self, config: &mut SessionConfig) {
         *config = config.clone().with_batch_size(batch_size::for_worker(config.batch_size(), self.memory_bytes));
-        let reserved = &mut config.options_mut().execution.sort_spill_reservation_bytes;
-        *reserved = (self.memory_bytes / MERGE_RESERVATION_DIVISOR).min(*reserved as u64) as usize;
+        fit_merge_reservation(config, self.memory_bytes);
     }
 }
 

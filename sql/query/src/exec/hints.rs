@@ -8,10 +8,10 @@ use super::ROWS_EXAMINED;
 use crate::keyed::{IndexOutcome, JoinLookup};
 use crate::row_predicates::{type_of, value};
 use bytes::Bytes;
-use cluster_client::TabletScan;
 use cluster_client::rows::ranges::{self, KeyPartConstraint, key_ranges};
+use cluster_client::{TableSample, TabletScan};
 use common::key::KeyRange;
-use common::predicate::{Comparison, Predicate, Test};
+use common::predicate::{Comparison, KeySet, Predicate, Test};
 use common::schema::Table;
 use common::time::{Micros, TimeRange};
 use common::value::{Value, ValueType};
@@ -32,7 +32,7 @@ use tokio::time::{Instant, timeout_at};
 const MAX_WAIT: Duration = Duration::from_secs(5);
 /// The most runtime filters of one scan.
 const MAX_FILTERS: usize = 8;
-/// A filter is not sent if it has at least this percentage of the column's estimated distinct values.
+/// A filter is not sent if it passes this percentage of the sampled rows, and has as many of the column's estimated distinct values.
 const MAX_KEYS_PERCENT: usize = 90;
 /// Bounds the pairs of ranges that are intersected.
 const MAX_RANGE_PAIRS: usize = 1 << 16;
@@ -118,14 +118,15 @@ impl Subscription {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ScanHints {
     estimated: Option<Arc<Statistics>>,
+    sample: Option<Arc<TableSample>>,
     index: Option<IndexOutcome>,
     filters: Vec<Subscription>,
 }
 
 impl ScanHints {
-    /// Hints with the statistics of the scan's output.
-    pub(crate) fn estimated(estimated: Option<Arc<Statistics>>) -> Self {
-        Self { estimated, ..Self::default() }
+    /// Hints with the statistics of the scan's output, and the sample of its table.
+    pub(crate) fn estimated(estimated: Option<Arc<Statistics>>, sample: Option<Arc<TableSample>>) -> Self {
+        Self { estimated, sample, ..Self::default() }
     }
 
     /// These hints for a scan whose filters were looked up in an index.
@@ -145,7 +146,7 @@ impl ScanHints {
     }
 
     pub(crate) fn without_filters(&self) -> Self {
-        Self { estimated: self.estimated.clone(), index: self.index.clone(), filters: Vec::new() }
+        Self { estimated: self.estimated.clone(), sample: self.sample.clone(), index: self.index.clone(), filters: Vec::new() }
     }
 
     /// The estimated statistics of one of so many equal parts of the scan.
@@ -179,7 +180,7 @@ impl ScanHints {
             let start = Instant::now();
             for mut filter in hints.filters.clone() {
                 let keys = filter.receive(start + MAX_WAIT).await;
-                if let Some(keys) = keys.filter(|keys| hints.is_selective(filter.index, keys)) {
+                if let Some(keys) = keys.filter(|keys| hints.is_selective(&filter, keys)) {
                     restrict(&mut wanted, &table, &filter.column, &keys);
                     applied.add(1);
                     if let Some(found) = filter.look_up(&keys, |rows| examined.add(rows as usize)).await {
@@ -194,9 +195,16 @@ impl ScanHints {
         .boxed()
     }
 
-    fn is_selective(&self, index: usize, keys: &JoinKeys) -> bool {
+    /// A build side can have more keys than the column has values, and still match few rows, as one month of every year does.
+    fn is_selective(&self, filter: &Subscription, keys: &JoinKeys) -> bool {
+        let sampled = self.sample.as_ref().and_then(|sample| sample.rows.column_by_name(&filter.column));
+        if let Some(passing) = sampled.and_then(|values| KeySet::decode(&keys.set).ok()??.mask(values.as_ref()))
+            && passing.true_count() * 100 < passing.len() * MAX_KEYS_PERCENT
+        {
+            return true;
+        }
         let Some(estimated) = &self.estimated else { return true };
-        let distinct = estimated.column_statistics.get(index).and_then(|column| column.distinct_count.get_value());
+        let distinct = estimated.column_statistics.get(filter.index).and_then(|column| column.distinct_count.get_value());
         distinct.or(estimated.num_rows.get_value()).is_none_or(|all| keys.distinct * 100 < all.saturating_mul(MAX_KEYS_PERCENT))
     }
 }
@@ -235,6 +243,8 @@ fn restrict(wanted: &mut TabletScan, table: &Table, column: &str, keys: &JoinKey
             wanted.spec.ranges = ranges;
         }
     } else if let Some((min, max)) = bounds
+        // Blocks have no statistics of key parts, so bounds on those would only add a second test of each row.
+        && table.key_part(column).is_none()
         && matches!(ty, ValueType::Int64 | ValueType::Date | ValueType::Timestamp | ValueType::String)
     {
         let bound = |comparison, value| Predicate { column: column.to_owned(), test: Test::Compare(comparison, value) };
@@ -299,6 +309,22 @@ mod tests {
         assert!(narrowed("v", |p| p.publish(Some(keys(Some(&[]))))).await.1.is_empty());
         let (scan, read) = narrowed("v", |p| p.publish(Some(keys(None)))).await;
         assert_eq!((read.len(), scan.predicates.len(), scan.key_filters.len()), (10, 2, 1));
+    }
+
+    #[test]
+    fn a_filter_with_many_keys_is_sent_if_it_drops_sampled_rows() {
+        use datafusion::arrow::array::{Int64Array, RecordBatch};
+        use datafusion::common::stats::Precision;
+        let rows = RecordBatch::try_from_iter([("v", Arc::new(Int64Array::from_iter_values(0..100)) as ArrayRef)]).unwrap();
+        let sample = TableSample::new(&rows.schema(), std::slice::from_ref(&rows), 100, Micros(0)).unwrap();
+        let statistics = Statistics::new_unknown(&rows.schema()).with_num_rows(Precision::Inexact(100));
+        let hints = ScanHints::estimated(Some(Arc::new(statistics)), Some(Arc::new(sample)));
+        let is_sent = |step: usize| {
+            let (set, distinct) =
+                KeySet::encode(&[Arc::new(Int64Array::from_iter_values((0..5000).step_by(step))) as ArrayRef], false).unwrap();
+            hints.is_selective(&Publisher::new(1).subscribe(0, "v"), &JoinKeys { set, distinct, ..keys(None) })
+        };
+        assert!(is_sent(12) && !is_sent(1));
     }
 
     #[tokio::test(start_paused = true)]

@@ -166,10 +166,9 @@ impl ExecutionPlan for PolicyScanExec {
             let limit = usize::try_from(self.scan.wanted.spec.row_limit).ok().filter(|limit| *limit > 0);
             return SortExec::new(order, Arc::new(Self { sort: None, ..self.clone() })).with_fetch(limit).execute(partition, context);
         }
-        let (scan, batch_rows) = (self.scan.clone(), u32::try_from(context.session_config().batch_size()).unwrap_or_default());
+        let (scan, request) = (self.scan.clone(), super::for_session(&self.request, &context));
         let share = self.tablets.len().div_ceil(self.properties.partitioning.partition_count());
-        let open =
-            |tablet| scan.cluster.scan_tablet(&scan.table, tablet, TabletScan { batch_rows, ..self.request.clone() }, scan.at.clone());
+        let open = |tablet| scan.cluster.scan_tablet(&scan.table, tablet, request.clone(), scan.at.clone());
         let parts = stream::iter(self.tablets.iter().skip(partition * share).take(share).map(open).collect::<Vec<_>>());
         let stored = if self.request.any_order { parts.flatten_unordered(CONCURRENT_TABLETS).boxed() } else { parts.flatten().boxed() };
         let visible = stored.map(move |batch| scan.enforce(batch.map_err(into_datafusion)?));

@@ -9,7 +9,7 @@ use cluster_client::{Cluster, TabletScan};
 use common::ids::ServerId;
 use common::key::KeyRange;
 use common::partial_aggregate::Grouping;
-use common::predicate::Predicate;
+use common::predicate::{Predicate, TopN};
 use common::row::ReadSpec;
 use common::version::VersionMap;
 use common::{Error, Result};
@@ -42,6 +42,8 @@ struct WireScan {
     predicates: Vec<Predicate>,
     any_order: bool,
     grouping: Option<Grouping>,
+    top_n: Option<TopN>,
+    attributes: Vec<String>,
 }
 
 impl TabletScanExec {
@@ -64,17 +66,16 @@ impl TabletScanExec {
         Self::new(self.cluster.clone(), self.table.clone(), tablets, self.wanted.clone(), self.at.clone(), self.schema.clone())
     }
 
-    /// About how many bytes the scan returns. It is 0 where that is unknown.
-    pub(crate) async fn estimated_bytes(&self) -> u64 {
+    /// About how many rows the scan returns. It is 0 where that is unknown.
+    pub(crate) async fn estimated_rows(&self) -> u64 {
         if self.wanted.spec.row_limit > 0 {
             return 0;
         }
         let known = self.statistics_from_inputs(&[], &StatisticsArgs::new()).ok().and_then(|known| known.num_rows.get_value().copied());
-        let rows = match known {
+        match known {
             Some(rows) => rows as u64,
             None => self.rows_of_whole_tablets().await / if self.wanted.grouping.is_some() { ROWS_PER_GROUP } else { 1 },
-        };
-        rows.saturating_mul(self.row_bytes() as u64)
+        }
     }
 
     /// About how many bytes one of its rows has: by the types of the columns, or by the table's sample if that gives more.
@@ -97,7 +98,8 @@ impl TabletScanExec {
 
     /// The wire form, which leaves out statistics and runtime filters.
     pub(crate) fn encode(&self) -> Result<Vec<u8>> {
-        let TabletScan { columns, spec, predicates, any_order, grouping, key_filters: _, batch_rows: _ } = self.wanted.clone();
+        let TabletScan { columns, spec, predicates, any_order, grouping, top_n, attributes, key_filters: _, batch_rows: _, compact: _ } =
+            self.wanted.clone();
         let wire = WireScan {
             table: serde_json::to_string(self.table.as_ref()).map_err(failed)?,
             schema: protobuf::Schema::try_from(self.schema.as_ref()).map_err(failed)?.encode_to_vec(),
@@ -108,16 +110,18 @@ impl TabletScanExec {
             predicates,
             any_order,
             grouping,
+            top_n,
+            attributes,
         };
         bincode::serde::encode_to_vec(&wire, bincode::config::standard()).map_err(failed)
     }
 
     pub(crate) fn decode(cluster: Arc<Cluster>, bytes: &[u8]) -> Result<Self> {
         let (wire, _): (WireScan, usize) = bincode::serde::decode_from_slice(bytes, bincode::config::standard()).map_err(failed)?;
-        let WireScan { table, schema, tablets, at, columns, spec, predicates, any_order, grouping } = wire;
+        let WireScan { table, schema, tablets, at, columns, spec, predicates, any_order, grouping, top_n, attributes } = wire;
         let table = Arc::new(serde_json::from_str(&table).map_err(failed)?);
         let schema = Schema::try_from(&protobuf::Schema::decode(schema.as_slice()).map_err(failed)?).map_err(failed)?;
-        let wanted = TabletScan { columns, spec, predicates, any_order, grouping, ..TabletScan::default() };
+        let wanted = TabletScan { columns, spec, predicates, any_order, grouping, top_n, attributes, ..TabletScan::default() };
         Ok(Self::new(cluster, table, tablets, wanted, at, Arc::new(schema)))
     }
 }

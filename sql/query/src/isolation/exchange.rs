@@ -5,6 +5,7 @@ use super::memory::Account;
 use super::quota::QuotaAccounts;
 use super::wire::FromWorker;
 use super::worker::Worker;
+use crate::metrics::add_plan_counts;
 use crate::process::pipe::decode;
 use crate::process::{Exit, ExitCause};
 use axum::http::{HeaderMap, StatusCode};
@@ -87,7 +88,8 @@ impl Exchange<'_> {
                     Some(Ok(chunk)) => Piece::Chunk(chunk.into()),
                     _ => break,
                 },
-                FromWorker::End { error, damaged } => {
+                FromWorker::End { error, damaged, plans } => {
+                    add_plan_counts(plans);
                     let catalog = self.cluster.catalog();
                     for table in damaged.into_iter().filter_map(|id| catalog.table_by_id(id)) {
                         self.cluster.suspect(table, &Error::corrupt("a query found a damaged object"));

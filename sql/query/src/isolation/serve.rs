@@ -2,7 +2,7 @@
 
 use super::wire::{FromWorker, Headers, ToWorker};
 use crate::process::{introduce, limit, pipe};
-use crate::spill;
+use crate::{metrics, spill};
 use axum::Router;
 use axum::body::Body;
 use axum::http::Request;
@@ -49,7 +49,7 @@ pub async fn serve(routes: impl FnOnce(Arc<Cluster>, Arc<AtomicU64>) -> Result<R
         write(&mut output, &FromWorker::Head { status: head.status.as_u16(), headers: Headers::of(&head.headers) })?;
         let error = write_body(&mut output, body).await?;
         let damaged = cluster.take_suspects().now_or_never().unwrap_or_default().into_iter().collect();
-        write(&mut output, &FromWorker::End { error, damaged })?;
+        write(&mut output, &FromWorker::End { error, damaged, plans: metrics::take_plan_counts() })?;
         pipe::flush(&mut output)?;
     }
     Ok(())

@@ -53,6 +53,8 @@ pub enum FromWorker {
         error: Option<common::Error>,
         /// Derived tables in which a read found damaged objects.
         damaged: Vec<TableId>,
+        /// The plans of the request, by their source.
+        plans: [u64; 3],
     },
 }
 

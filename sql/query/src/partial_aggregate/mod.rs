@@ -19,12 +19,13 @@ mod pushdown_path;
 mod rollup;
 
 use super::table::TabletTable;
+use crate::statistics::{Profiles, profiles_of};
 use calls::{Finish, Merged, is_groupable, merged};
 use common::ids::TableId;
 use common::partial_aggregate::{GroupKey, Grouping};
 use common::schema::Table;
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, Projection, TableScan, ident, lit, when};
 use exact::merged_exactly;
@@ -35,14 +36,17 @@ use std::sync::Arc;
 
 /// Has tablets group the largest input of each aggregate, where that changes no answer.
 pub(super) async fn group_at_tablets(plan: LogicalPlan, version: SqlVersion) -> Result<LogicalPlan> {
-    let mut rows = HashMap::new();
-    for (id, table) in candidate_tables(&plan)? {
+    let (candidates, mut rows) = (candidate_tables(&plan)?, HashMap::new());
+    // This asks all tables for their sizes at once.
+    let profiles = if candidates.is_empty() { None } else { profiles_of(&plan).await? };
+    for (id, table) in candidates {
         rows.insert(id, table.count(|_| true).await);
     }
-    let rewritten = plan.transform_up(|node| {
+    let rewritten = plan.transform_up_with_subqueries(|node| {
         let LogicalPlan::Aggregate(aggregate) = &node else { return Ok(Transformed::no(node)) };
         let largest = inputs(aggregate).into_iter().max_by_key(|(_, input)| rows.get(&input.table.id));
-        let staged = largest.map(|(path, input)| in_two_stages(aggregate, &path, &input, version)).transpose()?.flatten();
+        let staged =
+            largest.map(|(path, input)| in_two_stages(aggregate, &path, &input, version, profiles.as_ref())).transpose()?.flatten();
         Ok(staged.map_or(Transformed::no(node), Transformed::yes))
     });
     Ok(rewritten?.data)
@@ -58,7 +62,7 @@ fn inputs(aggregate: &Aggregate) -> Vec<(PushdownPath<'_>, TabletTable)> {
 /// The tables below aggregates that have more than one input to choose from.
 fn candidate_tables(plan: &LogicalPlan) -> Result<HashMap<TableId, TabletTable>> {
     let mut all = HashMap::new();
-    plan.apply(|node| {
+    plan.apply_with_subqueries(|node| {
         if let LogicalPlan::Aggregate(aggregate) = node {
             let several = Some(inputs(aggregate)).filter(|inputs| inputs.len() > 1);
             all.extend(several.into_iter().flatten().map(|(_, input)| (input.table.id, input)));
@@ -69,17 +73,23 @@ fn candidate_tables(plan: &LogicalPlan) -> Result<HashMap<TableId, TabletTable>>
 }
 
 /// The aggregate over the groups of one of its inputs; `None` if that cannot be, or would save nothing.
-fn in_two_stages(aggregate: &Aggregate, path: &PushdownPath<'_>, input: &TabletTable, version: SqlVersion) -> Result<Option<LogicalPlan>> {
+fn in_two_stages(
+    aggregate: &Aggregate,
+    path: &PushdownPath<'_>,
+    input: &TabletTable,
+    version: SqlVersion,
+    profiles: Option<&Profiles>,
+) -> Result<Option<LogicalPlan>> {
     if aggregate.group_expr.iter().chain(&aggregate.aggr_expr).any(|expr| expr.is_volatile() || matches!(expr, Expr::GroupingSet(_))) {
         return Ok(None);
     }
-    let staged = over_groups(aggregate, path, input, version, false)?;
+    let staged = over_groups(aggregate, path, input, version, false, profiles)?;
     if staged.is_some() || version.is_v1() || !has_decimals_or_avg(aggregate, path.scan) {
         return Ok(staged);
     }
     let Some(flat) = path.flatten(aggregate)? else { return Ok(None) };
     let Some(path) = PushdownPath::all(&flat.input).pop() else { return Ok(None) };
-    over_groups(&flat, &path, input, version, true)
+    over_groups(&flat, &path, input, version, true, profiles)
 }
 
 fn has_decimals_or_avg(aggregate: &Aggregate, scan: &TableScan) -> bool {
@@ -95,6 +105,7 @@ fn over_groups(
     input: &TabletTable,
     version: SqlVersion,
     exact: bool,
+    profiles: Option<&Profiles>,
 ) -> Result<Option<LogicalPlan>> {
     let schema = aggregate.input.schema();
     let calls = aggregate.aggr_expr.iter().map(|call| {
@@ -106,6 +117,10 @@ fn over_groups(
     uses.extend(aggregate.group_expr.iter().map(|key| path.lower(key)).collect::<Result<Vec<_>>>()?);
     uses.extend(calls.iter().flat_map(|call| call.uses.clone()));
     let Some(keys) = keys(&input.table, &uses, exact)? else { return Ok(None) };
+    // The foreign keys of a fact table are often nearly unique together.
+    if path.has_join() && profiles.is_some_and(|profiles| profiles.has_small_groups(input.table.id, &keys)) {
+        return Ok(None);
+    }
     let mut measures: Vec<_> = calls.iter().flat_map(|call| call.measures.clone()).collect();
     measures.sort_by_key(ToString::to_string);
     measures.dedup();

@@ -14,6 +14,7 @@ use datafusion::execution::TaskContext;
 use datafusion::functions_aggregate::min_max::{MaxAccumulator, MinAccumulator};
 use datafusion::logical_expr::Accumulator;
 use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr_common::physical_expr::fmt_sql;
 use datafusion::physical_plan::metrics::MetricsSet;
 use datafusion::physical_plan::statistics::{ChildStats, StatisticsArgs};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -36,10 +37,10 @@ const MAX_LOOKUP_ROWS: usize = 1 << 18;
 /// Larger keys are neither listed nor used as bounds.
 const MAX_KEY_BYTES: usize = 512;
 
-/// One key column of the build side.
+/// One key of the build side.
 #[derive(Debug)]
 pub(super) struct KeySource {
-    pub(super) column: usize,
+    pub(super) key: Arc<dyn PhysicalExpr>,
     /// Whether the join matches null with null.
     pub(super) nulls_match: bool,
     pub(super) publisher: Publisher,
@@ -55,7 +56,7 @@ struct Collector {
 
 #[derive(Debug)]
 struct Gathered {
-    /// The key arrays of each source. The join holds the same buffers, and accounts for their memory.
+    /// The key arrays of each source. Unless a key is computed, the join holds the same buffers and accounts for them.
     keys: Vec<Vec<ArrayRef>>,
     rows: usize,
     /// The partitions that have not ended.
@@ -64,11 +65,14 @@ struct Gathered {
 
 impl Collector {
     fn add(&self, batch: &RecordBatch) {
+        let arrays = self.sources.iter().map(|source| source.key.evaluate(batch)?.into_array(batch.num_rows()));
+        // The join evaluates the same keys, and reports the error.
+        let Ok(arrays) = arrays.collect::<Result<Vec<_>>>() else { return self.withdraw() };
         let mut guard = self.gathered.lock();
         let Some(gathered) = guard.as_mut() else { return };
         gathered.rows += batch.num_rows();
-        for (keys, source) in gathered.keys.iter_mut().zip(&self.sources) {
-            keys.push(batch.column(source.column).clone());
+        for (keys, array) in gathered.keys.iter_mut().zip(arrays) {
+            keys.push(array);
         }
         if gathered.rows > MAX_BUILD_ROWS {
             drop(guard);
@@ -184,9 +188,8 @@ impl KeyCollectorExec {
 impl DisplayAs for KeyCollectorExec {
     fn fmt_as(&self, format: DisplayFormatType, f: &mut fmt::Formatter) -> fmt::Result {
         self.operator.fmt_as(format, f)?;
-        let schema = self.operator.schema();
         for source in self.collector.sources.iter().filter(|_| !matches!(format, DisplayFormatType::TreeRender)) {
-            write!(f, ", builds runtime filter #{} from {}", source.publisher.id, schema.field(source.column).name())?;
+            write!(f, ", builds runtime filter #{} from {}", source.publisher.id, fmt_sql(source.key.as_ref()))?;
         }
         Ok(())
     }
@@ -262,6 +265,7 @@ mod tests {
     use super::*;
     use datafusion::arrow::array::Int64Array;
     use datafusion::datasource::memory::MemorySourceConfig;
+    use datafusion::physical_expr::expressions::Column;
     use std::time::Duration;
     use tokio::time::Instant;
 
@@ -274,7 +278,7 @@ mod tests {
         let input: Plan = MemorySourceConfig::try_new_exec(&partitions, partitions[0][0].schema(), None).unwrap();
         let publisher = Publisher::new(1);
         let mut subscription = publisher.subscribe(0, "k");
-        let collector = KeyCollectorExec::new(input, vec![KeySource { column: 0, nulls_match, publisher }]);
+        let collector = KeyCollectorExec::new(input, vec![KeySource { key: Arc::new(Column::new("k", 0)), nulls_match, publisher }]);
         for partition in 0..2 {
             let batches = collector.execute(partition, Arc::default()).unwrap();
             if partition < read {

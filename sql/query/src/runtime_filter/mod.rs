@@ -15,7 +15,9 @@ use common::predicate::KeySet;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{JoinType, NullEquality, Result};
 use datafusion::config::ConfigOptions;
+use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
@@ -26,7 +28,7 @@ use std::sync::Arc;
 type Plan = Arc<dyn ExecutionPlan>;
 
 /// The most runtime filters of one plan.
-const MAX_FILTERS: usize = 64;
+const MAX_FILTERS: usize = 256;
 /// Joins that lie deeper in a plan get no filter.
 const MAX_DEPTH: usize = 128;
 
@@ -63,7 +65,7 @@ fn install_below(plan: Plan, installed: &mut usize, depth: usize) -> Result<Plan
                 && let Some(filtered) = pushdown::subscribe(&children[1], probe, &publisher, depth)?
             {
                 children[1] = filtered;
-                sources.push(KeySource { column: build, nulls_match: join.null_equality() == NullEquality::NullEqualsNull, publisher });
+                sources.push(KeySource { key: build, nulls_match: join.null_equality() == NullEquality::NullEqualsNull, publisher });
                 *installed += 1;
             }
         }
@@ -75,15 +77,19 @@ fn install_below(plan: Plan, installed: &mut usize, depth: usize) -> Result<Plan
     replace_children_if_necessary(plan, children)
 }
 
-/// The positions of the key columns that can be filtered, on the build side and on the probe side.
-fn filter_keys(join: &HashJoinExec) -> Vec<(usize, usize)> {
+/// The keys that can be filtered: an expression of the build side, and the position of a column of the probe side.
+fn filter_keys(join: &HashJoinExec) -> Vec<(Arc<dyn PhysicalExpr>, usize)> {
     use JoinType::{Inner, Left, LeftAnti, LeftMark, LeftSemi, RightSemi};
     // The other joins return probe rows without a match. `NOT IN` depends on whether the probe side has a null, or any row.
     if join.null_aware || !matches!(join.join_type(), Inner | Left | LeftSemi | LeftAnti | LeftMark | RightSemi) {
         return Vec::new();
     }
-    let schema = join.left().schema();
-    key_columns(join).into_iter().filter(|(build, _)| KeySet::supports(schema.field(*build).data_type())).collect()
+    let (build, probe) = (join.left().schema(), join.right().schema());
+    let keys = join.on().iter().filter_map(|(key, other)| {
+        let (ty, column) = (key.data_type(&build).ok()?, other.downcast_ref::<Column>()?.index());
+        (KeySet::supports(&ty) && ty == *probe.field(column).data_type() && !is_volatile(key)).then(|| (Arc::clone(key), column))
+    });
+    keys.collect()
 }
 
 /// The positions of the join keys that are plain columns of one type, on the build side and on the probe side.

@@ -1,9 +1,10 @@
 //! Runtime filter pushdown: follows one output column of a plan down to the tablet scans that produce it.
 //!
 //! A filter passes an operator only if removing an input row changes nothing but output rows that fail the filter too. It never
-//! passes a limit, a window, the null-padded side of an outer join, or an operator that is not listed here.
+//! passes a limit, a shared subplan, the null-padded side of an outer join, or an operator that is not listed here.
 
 use super::{MAX_DEPTH, Plan, key_columns};
+use crate::bounded_memory::window_of;
 use crate::exec::{Publisher, TabletScanExec};
 use datafusion::common::{JoinType, Result};
 use datafusion::physical_expr::PhysicalExpr;
@@ -12,13 +13,14 @@ use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::filter::FilterExec;
-use datafusion::physical_plan::joins::HashJoinExec;
+use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 use datafusion::physical_plan::union::{InterleaveExec, UnionExec};
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
 use std::sync::Arc;
 
@@ -76,6 +78,19 @@ fn origins(plan: &Plan, column: usize) -> Vec<(usize, usize)> {
     if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
         return join_origins(join, join.projection.as_ref().map_or(column, |projection| projection[column]));
     }
+    if let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>() {
+        let column = join.projection().as_ref().map_or(column, |projection| projection[column]);
+        return preserved_input(plan.as_ref(), *join.join_type(), column).into_iter().collect();
+    }
+    if plan.is::<CrossJoinExec>() {
+        return preserved_input(plan.as_ref(), JoinType::Inner, column).into_iter().collect();
+    }
+    let bounded = plan.downcast_ref::<BoundedWindowAggExec>().map(BoundedWindowAggExec::window_expr);
+    if let Some(calls) = bounded.or_else(|| window_of(plan).map(WindowAggExec::window_expr)) {
+        // A filter on a partition key removes whole partitions.
+        let is_key = !calls.is_empty() && calls.iter().all(|call| call.partition_by().iter().any(|key| plain(key) == Some((0, column))));
+        return is_key.then_some((0, column)).into_iter().collect();
+    }
     let keeps_columns = plan.is::<CooperativeExec>()
         || plan.is::<sql_dialect::HidePropertiesExec>()
         || plan.is::<RepartitionExec>()
@@ -87,16 +102,21 @@ fn origins(plan: &Plan, column: usize) -> Vec<(usize, usize)> {
     if keeps_columns { (0..plan.children().len()).map(|child| (child, column)).collect() } else { Vec::new() }
 }
 
-/// The input that supplies a column of a join. If it is a join key, the filter applies to the other input's key too.
-fn join_origins(join: &HashJoinExec, column: usize) -> Vec<(usize, usize)> {
+/// The input that supplies a column of a join, and the column's position there. `None` if the join can pad it with nulls.
+fn preserved_input(join: &dyn ExecutionPlan, kind: JoinType, column: usize) -> Option<(usize, usize)> {
     use JoinType::{Inner, Left, LeftAnti, LeftMark, LeftSemi, Right, RightAnti, RightMark, RightSemi};
-    let (left, right) = (join.left().schema().fields().len(), join.right().schema().fields().len());
-    let (side, column) = match *join.join_type() {
-        Inner | Left | LeftSemi | LeftAnti | LeftMark if column < left => (0, column),
-        Inner | Right if column >= left => (1, column - left),
-        RightSemi | RightAnti | RightMark if column < right => (1, column),
-        _ => return Vec::new(),
-    };
+    let [left, right] = [0, 1].map(|side| join.children()[side].schema().fields().len());
+    match kind {
+        Inner | Left | LeftSemi | LeftAnti | LeftMark if column < left => Some((0, column)),
+        Inner | Right if column >= left => Some((1, column - left)),
+        RightSemi | RightAnti | RightMark if column < right => Some((1, column)),
+        _ => None,
+    }
+}
+
+/// As [`preserved_input`]. If the column is a join key, the filter applies to the other input's key too.
+fn join_origins(join: &HashJoinExec, column: usize) -> Vec<(usize, usize)> {
+    let Some((side, column)) = preserved_input(join, *join.join_type(), column) else { return Vec::new() };
     let mut keys = key_columns(join).into_iter().map(|(left, right)| [left, right]);
     let equal = keys.find(|key| key[side] == column && !join.null_aware).map(|key| (1 - side, key[1 - side]));
     std::iter::once((side, column)).chain(equal).collect()

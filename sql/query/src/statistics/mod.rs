@@ -1,33 +1,41 @@
 //! Statistics and cost-based planning: an optimized logical plan goes in, and a physical plan with ordered joins comes out.
 //!
 //! This is the last step of planning. Fingerprints and incremental analysis see only the plans before it. Estimates never decide
-//! a result. Plans on the fast path, key lookups and plans over small tables are left as they are.
+//! a result. Plans on the fast path, key lookups and plans over small tables keep their joins as they are.
 //!
 //! - `profile` fetches the row counts and samples of the plan's tables, and estimates their scans.
 //! - `selectivity` estimates the share of rows that pass a filter.
-//! - `cardinality` estimates the output of the other operators.
+//! - `key_overlap` estimates joins whose keys have different ranges, and `cardinality` the output of the other operators.
 //! - `join_order` reorders inner joins, and chooses the build side of every join.
+//! - `sharing_costs` supplies the estimates by which repeated subplans are shared.
 
 mod cardinality;
 mod join_order;
+mod key_overlap;
 mod profile;
 mod selectivity;
+mod sharing_costs;
 #[cfg(test)]
 mod tests;
 
+use crate::distributed::{is_staged, wants_estimates};
 use crate::fast_path::is_fast_path;
 use crate::runtime_filter::InstallRuntimeFilters;
+use crate::shared_subplans;
 use crate::table::TabletTable;
 use common::schema::Table;
 use datafusion::catalog::Session;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::config::ConfigOptions;
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, TableScan};
 use datafusion::physical_plan::ExecutionPlan;
-use datafusion::physical_planner::{DefaultPhysicalPlanner, PhysicalPlanner};
-use profile::Profiles;
+use datafusion::physical_planner::PhysicalPlanner;
+pub(crate) use profile::Profiles;
+use sharing_costs::SharingCosts;
+use sql_dialect::SqlVersion;
 use std::sync::Arc;
 
 /// Joins are planned by cost if one of their tables has this many rows.
@@ -38,29 +46,32 @@ const MIN_ROWS_WITHOUT_JOINS: u64 = 100_000;
 const MAX_OPERATORS: usize = 500;
 /// A build side of up to this size becomes one shared hash table, which saves repartitioning the probe side.
 const SHARED_BUILD_BYTES: usize = 8 << 20;
+/// If no build side is estimated to have more rows, all joins of a plan in one process use a shared hash table.
+const SHARED_BUILD_ROWS: f64 = 500_000.0;
+
+/// The statistics of a plan's tables. `None` if the plan has no use for them.
+pub(crate) async fn profiles_of(plan: &LogicalPlan) -> Result<Option<Profiles>> {
+    let shape = Shape::of(plan)?;
+    Ok(shape.profiles(false).await)
+}
 
 /// Creates the physical plan, with statistics where they matter.
 pub(crate) async fn plan_physical(plan: LogicalPlan, session: &dyn Session) -> Result<Arc<dyn ExecutionPlan>> {
-    let planner = DefaultPhysicalPlanner::default();
+    let planner = shared_subplans::physical_planner();
     let state = session.as_any().downcast_ref::<SessionState>();
     let Some(state) = state.filter(|_| !is_fast_path(session.config_options())) else {
         return planner.create_physical_plan(&plan, session).await;
     };
     let shape = Shape::of(&plan)?;
-    let (plan, is_ordered) = match shape.profiles().await {
-        Some(profiles) => with_estimates(plan, &shape, &profiles, session)?,
-        None => (plan, false),
-    };
+    let profiles = shape.profiles(wants_estimates(session.config())).await;
+    let (plan, largest_build) = by_cost(plan, &shape, profiles.as_ref(), session)?;
     let explains_joins = shape.has_join && matches!(plan, LogicalPlan::Explain(_));
-    if !is_ordered && !explains_joins {
+    if largest_build.is_none() && !explains_joins {
         return planner.create_physical_plan(&plan, session).await;
     }
     let mut state = state.clone();
-    if is_ordered {
-        let options = &mut state.config_mut().options_mut().optimizer;
-        // DataFusion would swap build sides again, by coarser estimates.
-        options.join_reordering = false;
-        options.hash_join_single_partition_threshold = options.hash_join_single_partition_threshold.max(SHARED_BUILD_BYTES);
+    if let Some(rows) = largest_build {
+        configure_joins(state.config_mut().options_mut(), rows, may_share_memory(session));
     }
     if explains_joins {
         state = SessionStateBuilder::new_from_existing(state).with_physical_optimizer_rule(Arc::new(InstallRuntimeFilters)).build();
@@ -68,33 +79,68 @@ pub(crate) async fn plan_physical(plan: LogicalPlan, session: &dyn Session) -> R
     planner.create_physical_plan(&plan, &state).await
 }
 
-/// The plan with statistics in its scans, and whether its joins were ordered.
-fn with_estimates(plan: LogicalPlan, shape: &Shape, profiles: &Profiles, session: &dyn Session) -> Result<(LogicalPlan, bool)> {
+/// Whether operators may share results and hash tables. Stages cannot, and a session without hash joins is short of memory.
+/// Plans of SQL version 1 keep their operators, on which the order of their rows depends.
+fn may_share_memory(session: &dyn Session) -> bool {
+    let options = session.config_options();
+    !is_staged(session.config()) && options.optimizer.prefer_hash_join && !SqlVersion::of(options).is_v1()
+}
+
+/// Sets the options for a plan whose joins are ordered.
+fn configure_joins(options: &mut ConfigOptions, largest_build: f64, may_share_memory: bool) {
+    // DataFusion would swap build sides again, by coarser estimates.
+    options.optimizer.join_reordering = false;
+    options.optimizer.hash_join_single_partition_threshold = options.optimizer.hash_join_single_partition_threshold.max(SHARED_BUILD_BYTES);
+    if may_share_memory {
+        // DataFusion has no estimate for many build sides that are joins themselves, and would then repartition both inputs.
+        options.optimizer.repartition_joins &= largest_build > SHARED_BUILD_ROWS;
+        // The rows of a small input are not spread over threads.
+        options.execution.use_row_number_estimates_to_optimize_partitioning = true;
+    }
+}
+
+/// Applies the cost-based rewrites. If the joins were ordered, it also returns the estimated rows of the largest build side.
+fn by_cost(mut plan: LogicalPlan, shape: &Shape, profiles: Option<&Profiles>, session: &dyn Session) -> Result<(LogicalPlan, Option<f64>)> {
+    let scans = |scan: &TableScan, filter: Option<&Expr>| profiles?.estimate(scan, filter, session);
+    let (is_small, mut largest_build) = (shape.operators <= MAX_OPERATORS, None);
+    if let Some(profiles) = profiles {
+        plan = with_estimates(plan, shape, profiles, session)?;
+    }
+    if profiles.is_some() && shape.has_join && is_small {
+        let is_v1 = SqlVersion::of(session.config_options()).is_v1();
+        let rewritten = if is_v1 { Ok(plan.clone()) } else { join_order::rewrite_semi_joins(plan.clone(), &scans) };
+        match rewritten.and_then(|plan| join_order::order_joins(plan, &scans)) {
+            Ok((ordered, rows)) => (plan, largest_build) = (ordered, Some(rows)),
+            Err(error) => tracing::debug!(%error, "joins keep their written order"),
+        }
+    }
+    if shape.may_repeat() && is_small && may_share_memory(session) {
+        plan = shared_subplans::mark(plan, &SharingCosts(&scans))?;
+    }
+    Ok((plan, largest_build))
+}
+
+/// The plan with statistics in its scans.
+fn with_estimates(plan: LogicalPlan, shape: &Shape, profiles: &Profiles, session: &dyn Session) -> Result<LogicalPlan> {
     let annotated = plan.transform_up_with_subqueries(|node| {
         let LogicalPlan::TableScan(scan) = &node else { return Ok(Transformed::no(node)) };
         // DataFusion's filter operator promotes bounds to exact ones when they narrow to one value, and then treats the column as
         // constant. Sampled bounds would then change results.
         let statistics = profiles.statistics(scan, !shape.has_filter, session);
         let Some((table, statistics)) = TabletTable::behind(&scan.source).zip(statistics) else { return Ok(Transformed::no(node)) };
-        Ok(Transformed::yes(LogicalPlan::TableScan(TableScan { source: table.with_estimates(statistics), ..scan.clone() })))
+        let sample = profiles.sample(table.table.id);
+        Ok(Transformed::yes(LogicalPlan::TableScan(TableScan { source: table.with_estimates(statistics, sample), ..scan.clone() })))
     });
-    let plan = annotated?.data;
-    if !shape.has_join || shape.operators > MAX_OPERATORS {
-        return Ok((plan, false));
-    }
-    Ok(match join_order::order_joins(plan.clone(), &|scan, filter| profiles.estimate(scan, filter, session)) {
-        Ok(ordered) => (ordered, true),
-        Err(error) => {
-            tracing::debug!(%error, "joins keep their written order");
-            (plan, false)
-        }
-    })
+    Ok(annotated?.data)
 }
 
 /// What a plan and its subqueries consist of.
 #[derive(Default)]
 struct Shape {
     operators: usize,
+    /// Those that are worth sharing.
+    costly_operators: usize,
+    scans: usize,
     has_join: bool,
     has_filter: bool,
     /// It groups, sorts or has windows.
@@ -109,6 +155,7 @@ impl Shape {
         let mut shape = Self::default();
         plan.apply_with_subqueries(|node| {
             shape.operators += 1;
+            shape.costly_operators += usize::from(shared_subplans::is_costly(node));
             match node {
                 LogicalPlan::Join(_) => shape.has_join = true,
                 LogicalPlan::Filter(_) => shape.has_filter = true,
@@ -121,7 +168,13 @@ impl Shape {
         Ok(shape)
     }
 
+    /// Whether it has enough operators, and scans a table often enough, to repeat a subplan.
+    fn may_repeat(&self) -> bool {
+        self.costly_operators > 1 && self.scans > self.tables.len()
+    }
+
     fn add_scan(&mut self, scan: &TableScan) {
+        self.scans += 1;
         let Some(table) = TabletTable::behind(&scan.source) else { return };
         self.has_range_scan |= !is_lookup(&table.table, &scan.filters);
         if !self.tables.iter().any(|known| known.table.id == table.table.id) {
@@ -130,12 +183,12 @@ impl Shape {
     }
 
     /// The statistics of the plan's tables. `None` if the plan has no use for them.
-    async fn profiles(&self) -> Option<Profiles> {
+    async fn profiles(&self, is_run: bool) -> Option<Profiles> {
         let cluster = self.tables.first().filter(|_| self.has_range_scan)?.cluster();
         if self.has_join {
             return Profiles::fetch(&self.tables, MIN_ROWS_FOR_JOINS).await;
         }
-        let may_distribute = self.has_merge && !cluster.stage_workers().is_empty();
+        let may_distribute = (self.has_merge || is_run) && !cluster.stage_workers().is_empty();
         if may_distribute { Profiles::fetch(&self.tables, MIN_ROWS_WITHOUT_JOINS).await } else { None }
     }
 }

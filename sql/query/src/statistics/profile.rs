@@ -1,6 +1,7 @@
 //! Table profiles: the current row count and a cached sample of each table of a plan, and the estimates of scans that follow.
 
-use super::cardinality::Estimate;
+use super::cardinality::{Domain, Estimate};
+use super::key_overlap::SampledKeys;
 use super::selectivity::Selectivity;
 use crate::table::TabletTable;
 use cluster_client::{ColumnSummary, TableSample};
@@ -15,6 +16,7 @@ use datafusion::datasource::source_as_provider;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Expr, TableScan};
 use futures::future::join_all;
+use parking_lot::Mutex;
 use std::any::Any;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,24 +26,44 @@ use std::time::Duration;
 const SAMPLE_WAIT: Duration = Duration::from_secs(1);
 /// The assumed size of a variable-length value that was not sampled.
 const VALUE_BYTES: usize = 32;
+/// Tablets group a table below a join only if a group is estimated to have this many rows.
+const MIN_ROWS_PER_GROUP: f64 = 4.0;
+/// A smaller table is grouped whatever its estimates, because a mistake costs little.
+const MIN_ROWS_TO_JUDGE_GROUPS: f64 = 100_000.0;
 
 /// What is known of one table.
 #[derive(Debug)]
 pub(super) struct Profile {
-    pub(super) rows: f64,
+    rows: f64,
     /// Never empty.
-    pub(super) sample: Option<Arc<TableSample>>,
+    sample: Option<Arc<TableSample>>,
+    /// The filters that were evaluated on the sample, because a scan is estimated many times. Never held across an await.
+    evaluated: Mutex<Vec<(Vec<Expr>, Arc<Selectivity>)>>,
 }
 
 impl Profile {
+    pub(super) fn new(rows: f64, sample: Option<Arc<TableSample>>) -> Self {
+        Self { rows, sample, evaluated: Mutex::default() }
+    }
+
     async fn fetch(table: &TabletTable) -> Option<(TableId, Self)> {
         let tablets = table.status().await?;
         let sample = table.cluster().sample(&table.table, &tablets, SAMPLE_WAIT).await.filter(|sample| sample.rows.num_rows() > 0);
-        Some((table.table.id, Self { rows: tablets.iter().map(|(_, status)| status.row_estimate as f64).sum(), sample }))
+        Some((table.table.id, Self::new(tablets.iter().map(|(_, status)| status.row_estimate as f64).sum(), sample)))
     }
 
     fn column(&self, name: &str) -> Option<&ColumnSummary> {
         self.sample.as_ref()?.column(name)
+    }
+
+    fn selectivity(&self, filters: &[&Expr], session: &dyn Session) -> Arc<Selectivity> {
+        let mut evaluated = self.evaluated.lock();
+        if let Some((_, known)) = evaluated.iter().find(|(known, _)| known.iter().eq(filters.iter().copied())) {
+            return Arc::clone(known);
+        }
+        let selectivity = Arc::new(Selectivity::of(filters, self.sample.as_deref(), session));
+        evaluated.push((filters.iter().copied().cloned().collect(), Arc::clone(&selectivity)));
+        selectivity
     }
 
     /// The rows of a scan that pass its own filters and the filter above it. `keys` are those by which tablets group the rows.
@@ -53,13 +75,15 @@ impl Profile {
                 filters.push(filter);
             }
         }
-        let selectivity = Selectivity::of(&filters, self.sample.as_deref(), session);
+        let selectivity = self.selectivity(&filters, session);
         let narrowed = |name: &str, values: f64| (values * selectivity.by_column.get(name).copied().unwrap_or(1.0)).max(1.0);
         let groups: f64 = keys.map_or(f64::INFINITY, |keys| keys.iter().map(|key| narrowed(&key.column, self.groups(key))).product());
         let rows = (self.rows * selectivity.rows).min(groups).min(scan.fetch.map_or(f64::INFINITY, |limit| limit as f64));
-        let names = scan.projected_schema.fields().iter().map(|field| field.name());
-        let distinct = names.map(|name| self.column(name).map(|column| narrowed(name, column.distinct))).collect();
-        Estimate::new(rows, self.rows.min(groups), distinct)
+        let domain = |name: &str| Domain {
+            distinct: self.column(name).map(|column| narrowed(name, column.distinct)),
+            keys: self.sample.as_ref().and_then(|sample| SampledKeys::of(sample, name, self.rows, &selectivity)).map(Arc::new),
+        };
+        Estimate::new(rows, self.rows.min(groups), scan.projected_schema.fields().iter().map(|field| domain(field.name())).collect())
     }
 
     /// The distinct values of a group key.
@@ -90,9 +114,9 @@ impl Profile {
 
     /// An estimate of a scan as DataFusion's statistics. All of them are inexact.
     pub(super) fn statistics(&self, scan: &TableScan, estimate: &Estimate, with_bounds: bool) -> Statistics {
-        let columns = scan.projected_schema.fields().iter().zip(&estimate.distinct);
+        let columns = scan.projected_schema.fields().iter().zip(&estimate.columns);
         let columns: Vec<_> =
-            columns.map(|(field, distinct)| self.column_statistics(field, estimate.rows, *distinct, with_bounds)).collect();
+            columns.map(|(field, domain)| self.column_statistics(field, estimate.rows, domain.distinct, with_bounds)).collect();
         // A scan without columns still has a size, so that its rows count in comparisons by bytes.
         let bytes = columns.iter().filter_map(|column| column.byte_size.get_value()).fold(0_usize, |sum, bytes| sum.saturating_add(*bytes));
         let rows = estimate.rows.ceil() as usize;
@@ -102,7 +126,7 @@ impl Profile {
 
 /// The profiles of a plan's stored tables. A table whose tablets do not answer has none.
 #[derive(Debug)]
-pub(super) struct Profiles(HashMap<TableId, Profile>);
+pub(crate) struct Profiles(HashMap<TableId, Profile>);
 
 impl Profiles {
     /// `None` if all tables have fewer than `min_rows` rows. Nothing is sampled then.
@@ -118,9 +142,19 @@ impl Profiles {
     /// The estimate of a scan, with the filter above it. `None` for a table of unknown size.
     pub(super) fn estimate(&self, scan: &TableScan, above: Option<&Expr>, session: &dyn Session) -> Option<Estimate> {
         let Some(table) = TabletTable::behind(&scan.source) else {
-            return Some(Profile { rows: rows_in_memory(scan)? as f64, sample: None }.estimate(scan, above, None, session));
+            return Some(Profile::new(rows_in_memory(scan)? as f64, None).estimate(scan, above, None, session));
         };
         Some(self.0.get(&table.table.id)?.estimate(scan, above, table.grouping().map(|grouping| grouping.keys.as_slice()), session))
+    }
+
+    pub(super) fn sample(&self, table: TableId) -> Option<Arc<TableSample>> {
+        self.0.get(&table)?.sample.clone()
+    }
+
+    /// Whether the sample shows that grouping a table by these keys would leave most of its rows.
+    pub(crate) fn has_small_groups(&self, table: TableId, keys: &[GroupKey]) -> bool {
+        let profile = self.0.get(&table).filter(|profile| profile.sample.is_some() && profile.rows >= MIN_ROWS_TO_JUDGE_GROUPS);
+        profile.is_some_and(|profile| keys.iter().map(|key| profile.groups(key)).product::<f64>() * MIN_ROWS_PER_GROUP > profile.rows)
     }
 
     /// The statistics of a stored table's scan.

@@ -28,6 +28,10 @@ pub(super) struct Selectivity {
     pub(super) rows: f64,
     /// For each column with filters on it alone, the share of rows that pass those.
     pub(super) by_column: HashMap<String, f64>,
+    /// Which sampled rows pass the filters that could be evaluated on them. `None` without such a filter.
+    pub(super) passing: Option<BooleanArray>,
+    /// The share of rows that pass the other filters.
+    pub(super) guessed: f64,
 }
 
 impl Selectivity {
@@ -49,12 +53,12 @@ impl Selectivity {
                 *by_column.entry(column.name.clone()).or_insert(1.0) *= share;
             }
         }
-        let sampled = match passing.map(|mask| mask.true_count()) {
+        let sampled = match passing.as_ref().map(BooleanArray::true_count) {
             None => 1.0,
             Some(matches) if matches >= MIN_MATCHES => matches as f64 / sampled_rows,
             Some(matches) => independent.min((matches + 1) as f64 / sampled_rows),
         };
-        Self { rows: sampled * guessed, by_column }
+        Self { rows: sampled * guessed, by_column, passing, guessed }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Join ordering keeps results under any estimates, and finds good orders for the join graphs of TPC-H.
 
-use super::cardinality::Estimate;
-use super::join_order::order_joins;
+use super::cardinality::{Domain, Estimate};
+use super::join_order::{estimate, order_joins, rewrite_semi_joins};
 use super::profile::Profile;
 use super::{Shape, is_lookup};
 use crate::session_with;
@@ -86,15 +86,89 @@ async fn any_estimates_give_the_same_rows() {
             let rng = RefCell::new(StdRng::seed_from_u64(seed));
             let random = |scan: &TableScan, _: Option<&Expr>| {
                 let rows = 10_f64.powi(rng.borrow_mut().random_range(0..7));
-                Some(Estimate::new(rows, rows, vec![None; scan.projected_schema.fields().len()]))
+                let values = if seed == 0 { rows } else { rows.sqrt() };
+                Some(Estimate::new(rows, rows, vec![Domain { distinct: Some(values), keys: None }; scan.projected_schema.fields().len()]))
             };
-            let ordered = order_joins(plan.clone(), &random).unwrap();
+            let (ordered, _) = order_joins(rewrite_semi_joins(plan.clone(), &random).unwrap(), &random).unwrap();
             assert_eq!(ordered.schema(), plan.schema(), "{sql}");
             assert_eq!(sorted_rows(&state, &ordered).await, expected, "{sql}\n{ordered}");
             reordered += usize::from(joins(&ordered) != joins(&plan));
         }
     }
     assert!(reordered > 10, "only {reordered} plans have changed");
+}
+
+/// The plan of `sql` after the rewrites of semi joins, which must not change its rows. `t.c` has few rows, and all columns few values.
+async fn rewritten(state: &SessionState, sql: &str) -> LogicalPlan {
+    let scans = |scan: &TableScan, _: Option<&Expr>| {
+        let rows = if scan.table_name.table() == "c" { 10.0 } else { 1e6 };
+        Some(Estimate::new(rows, rows, vec![Domain { distinct: Some(rows.min(1e3)), keys: None }; scan.projected_schema.fields().len()]))
+    };
+    let plan = optimized(state, sql).await;
+    let rewritten = rewrite_semi_joins(plan.clone(), &scans).unwrap();
+    let expected = sorted_rows(state, &plan).await;
+    assert_eq!(sorted_rows(state, &order_joins(rewritten.clone(), &scans).unwrap().0).await, expected, "{sql}\n{rewritten}");
+    rewritten
+}
+
+fn tables_with_nulls() -> SessionState {
+    let table = |seed: i64| batch(&["x", "y", "z"], 14, move |row, at| Some((row * (at + seed) + row / 3 + at) % 5).filter(|n| *n != 4));
+    session(vec![("a", table(1)), ("b", table(2)), ("c", table(3))])
+}
+
+#[tokio::test]
+async fn an_existence_test_with_an_inequality_reads_only_the_extremes() {
+    let state = tables_with_nulls();
+    for (condition, is_grouped) in [
+        ("b.y <> a.y", true),
+        ("b.y < a.y", true),
+        ("b.y <= a.y + 1", true),
+        ("a.y < b.y", true),
+        ("b.y >= a.z", true),
+        ("b.y > a.y and b.z < a.z", false),
+        ("b.y + b.z > a.y", false),
+    ] {
+        for test in ["exists", "not exists"] {
+            let plan =
+                rewritten(&state, &format!("select * from t.a where {test} (select 1 from t.b where b.x = a.x and {condition})")).await;
+            assert_eq!(plan.to_string().contains("Aggregate"), is_grouped, "{test} {condition}\n{plan}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_selective_semi_join_moves_below_inner_joins() {
+    let state = tables_with_nulls();
+    for (condition, below) in [
+        ("a.z in (select z from t.c)", ("a", "c")),
+        ("b.y in (select x from t.c)", ("b", "c")),
+        ("exists (select 1 from t.c where c.x = a.y and c.y = b.y)", ("a", "b")),
+        ("not exists (select 1 from t.c where c.x = a.y)", ("a", "b")),
+    ] {
+        let plan = rewritten(&state, &format!("select a.y, b.z from t.a join t.b on a.x = b.x where {condition}")).await;
+        assert_eq!(joins(&plan).pop(), Some((below.0.to_owned(), below.1.to_owned())), "{condition}\n{plan}");
+    }
+}
+
+#[tokio::test]
+async fn a_filter_on_a_calendar_is_estimated_within_the_days_of_the_facts() {
+    let days = batch(&["day", "year", "month"], 4000, |row, at| Some([row, row / 100, row % 10][at as usize]));
+    let facts = batch(&["sold"], 1000, |row, _| Some(2000 + row % 200));
+    let profile = |rows: &RecordBatch, total: u64| {
+        let sample = TableSample::new(&rows.schema(), std::slice::from_ref(rows), total, Micros(0)).unwrap();
+        Profile::new(total as f64, Some(Arc::new(sample)))
+    };
+    let (of_days, of_facts) = (profile(&days, 4000), profile(&facts, 1_000_000));
+    let state = session(vec![("days", days), ("facts", facts)]);
+    for (filter, share) in [("days.year = 20", 0.5), ("days.month = 3", 0.1)] {
+        let plan = optimized(&state, &format!("select sold from t.facts join t.days on sold = days.day where {filter}")).await;
+        let scans = |scan: &TableScan, above: Option<&Expr>| {
+            let profile = if scan.table_name.table() == "days" { &of_days } else { &of_facts };
+            Some(profile.estimate(scan, above, None, &state))
+        };
+        let rows = estimate(&plan, &scans).unwrap().rows;
+        assert!((rows / 1e6 - share).abs() < 0.01, "{filter}: {rows}");
+    }
 }
 
 /// The tables on the build side and on the probe side of each join, from the top.
@@ -145,10 +219,11 @@ async fn tpch_joins(from: &str, conditions: &str, shares: &[(&str, f64)]) -> Vec
     let estimate = |scan: &TableScan, _: Option<&Expr>| {
         let (name, rows, columns) = *TPCH.iter().find(|table| table.0 == scan.table_name.table())?;
         let share = shares.iter().find(|share| share.0 == name).map_or(1.0, |share| share.1);
-        let distinct = |field: &str| columns.iter().find(|column| column.0 == field).map(|column| column.1);
+        let distinct =
+            |field: &str| Domain { distinct: columns.iter().find(|column| column.0 == field).map(|column| column.1), keys: None };
         Some(Estimate::new(rows * share, rows, scan.projected_schema.fields().iter().map(|field| distinct(field.name())).collect()))
     };
-    joins(&order_joins(plan, &estimate).unwrap())
+    joins(&order_joins(plan, &estimate).unwrap().0)
 }
 
 /// The tables from which the join that probes only `table` builds.
@@ -181,13 +256,13 @@ async fn tpch_reduces_lineitem_by_its_most_selective_partner_first() {
 fn filters_are_estimated_on_the_sample_and_statistics_are_inexact() {
     let rows = batch(&["a", "b"], 1000, |row, _| Some(row % 10));
     let sample = TableSample::new(&rows.schema(), std::slice::from_ref(&rows), 1_000_000, Micros(0)).unwrap();
-    let profile = Profile { rows: 1e6, sample: Some(Arc::new(sample)) };
+    let profile = Profile::new(1e6, Some(Arc::new(sample)));
     let plan = LogicalPlanBuilder::scan("t", provider_as_source(in_memory(rows)), None).unwrap().build().unwrap();
     let (LogicalPlan::TableScan(scan), state) = (&plan, session(Vec::new())) else { panic!("{plan}") };
     let estimate = |filter: Expr| profile.estimate(scan, Some(&filter), None, &state);
     // Independent columns would give a quarter.
     let correlated = estimate(col("a").lt(lit(5_i64)).and(col("b").lt(lit(5_i64))));
-    assert_eq!((correlated.rows, correlated.distinct[0]), (5e5, Some(5.0)));
+    assert_eq!((correlated.rows, correlated.columns[0].distinct), (5e5, Some(5.0)));
     assert!(estimate(col("a").eq(lit(77_i64))).rows < 1000.0);
 
     let statistics = profile.statistics(scan, &correlated, true);

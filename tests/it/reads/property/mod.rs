@@ -6,6 +6,7 @@
 //! The short form stops after the first flush, unless one of the seed variables is set.
 
 mod derived;
+mod hidden;
 mod oracle;
 mod queries;
 mod raw;
@@ -203,6 +204,7 @@ impl World {
         for table in self.relations(&oracle) {
             let mut queries = Queries { random: &mut self.random, table: &table };
             let mut all = vec![queries.full_scan(), queries.key_predicate()];
+            all.extend(queries.shortcuts());
             all.extend((0..setting("STELE_TEST_QUERIES", 3)).map(|_| queries.random()));
             for sql in all {
                 match oracle.compare(&sql) {

@@ -16,6 +16,7 @@ pub struct Oracle {
     runtime: Runtime,
     client: reqwest::Client,
     url: String,
+    token: Option<String>,
     session: SessionContext,
 }
 
@@ -24,11 +25,16 @@ impl Oracle {
     pub fn new(url: &str) -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let session = query::session_with(Vec::new()).unwrap();
-        let oracle = Self { runtime, client: reqwest::Client::new(), url: format!("{url}/v1/sql"), session };
+        let oracle = Self { runtime, client: reqwest::Client::new(), url: format!("{url}/v1/sql"), token: None, session };
         for sql in ["set datafusion.execution.target_partitions = 1", "create schema raw", "create schema app"] {
             oracle.runtime.block_on(oracle.session.sql(sql)).unwrap();
         }
         oracle
+    }
+
+    /// The same for a server with authentication.
+    pub fn with_token(self, token: &str) -> Self {
+        Self { token: Some(token.to_owned()), ..self }
     }
 
     pub fn add(&self, table: &str, rows: RecordBatch) {
@@ -69,7 +75,10 @@ impl Oracle {
 
     fn on_server(&self, sql: &str) -> anyhow::Result<Vec<RecordBatch>> {
         self.runtime.block_on(async {
-            let request = self.client.post(&self.url).header("accept", "application/vnd.apache.arrow.stream");
+            let mut request = self.client.post(&self.url).header("accept", "application/vnd.apache.arrow.stream");
+            if let Some(token) = &self.token {
+                request = request.bearer_auth(token);
+            }
             let response = request.json(&serde_json::json!({ "query": sql })).send().await?;
             let (status, body) = (response.status(), response.bytes().await?);
             anyhow::ensure!(status.is_success(), "{status}: {}", String::from_utf8_lossy(&body));

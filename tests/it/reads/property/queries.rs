@@ -33,6 +33,25 @@ impl Queries<'_> {
         format!("select count(*) from {} where {part} <> {}", self.table.name, self.literal(part))
     }
 
+    /// Queries of a raw table that take the shortcuts of scans: a top-N threshold, block statistics, text tests and attribute hints.
+    /// A top N of a small table gets its threshold only if it has no ties, so it also sorts by the row key.
+    pub fn shortcuts(&self) -> Vec<String> {
+        let queries = [
+            "select id, s from $ order by m desc, KEY limit 7",
+            "select id, who, day from $ order by m desc nulls last, KEY limit 7",
+            "select id from $ where b order by n, KEY limit 3 offset 2",
+            "select id, u from $ order by at desc, KEY limit 5",
+            "select name, id from (select who as name, id from $) t order by name, id limit 9",
+            "select count(*), count(n), min(n), max(n), min(day), max(seen), count(s), max(m) from $",
+            "select sum(m), min(m), count(m) from $ where day >= date '1900-01-01' and id not in (1, 2, 3, 4)",
+            "select id, who, m, day from $ where s like '%text-3' and who not like '_'",
+            "select id from $ where (j->>'k') = 'a'",
+            "select id, attrs->>'extra' as x, attrs->>'none' as y from $",
+        ];
+        let (table, key) = (self.table, self.table.key.join(", "));
+        queries.iter().filter(|_| table.has_attributes).map(|sql| sql.replace('$', &table.name).replace("KEY", &key)).collect()
+    }
+
     pub fn random(&mut self) -> String {
         let from = format!("from {} where {}", self.table.name, self.filter());
         match self.random.pick(&[0, 0, 1, 2, 3, 3, 3, 4, 5]) {

@@ -9,7 +9,7 @@ use serde_json::json;
 use std::collections::BTreeMap;
 
 /// The non-null values of a row.
-type Row = BTreeMap<&'static str, Value>;
+pub type Row = BTreeMap<&'static str, Value>;
 
 /// Never null and never deleted. It is the event time, and it keeps a row alive when its other columns are deleted.
 const REQUIRED: [&str; 2] = ["at", "s"];
@@ -37,7 +37,7 @@ pub fn tables(random: &mut Generator) -> Vec<RawTable> {
 }
 
 impl RawTable {
-    fn new(random: &mut Generator, name: &'static str, key: Vec<&'static str>, mut spec: serde_json::Value) -> Self {
+    pub fn new(random: &mut Generator, name: &'static str, key: Vec<&'static str>, mut spec: serde_json::Value) -> Self {
         spec["name"] = name.into();
         spec["key"] = key.iter().map(|part| json!({*part: format!("{}{}", type_of(part), random.pick(&["", " desc"]))})).collect();
         spec["columns"] = COLUMNS.iter().filter(|(column, _)| !key.contains(column)).map(|(column, ty)| (*column, json!(ty))).collect();
@@ -101,7 +101,13 @@ impl RawTable {
 
     /// The rows that the table must have.
     pub fn expected(&self) -> RecordBatch {
-        let column = |name: &'static str| self.rows.values().map(move |row| row.get(name));
+        self.seen_as(Some)
+    }
+
+    /// Those rows as `view` changes or omits them.
+    pub fn seen_as(&self, view: impl FnMut(Row) -> Option<Row>) -> RecordBatch {
+        let rows: Vec<Row> = self.rows.values().cloned().filter_map(view).collect();
+        let column = |name: &'static str| rows.iter().map(move |row| row.get(name));
         let declared = COLUMNS.iter().map(|(name, ty)| (*name, values::array(*ty, column(name)), true));
         RecordBatch::try_from_iter_with_nullable(declared.chain([("attrs", values::attributes(column(ATTRIBUTE)), true)])).unwrap()
     }

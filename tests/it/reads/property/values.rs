@@ -100,10 +100,16 @@ impl Generator {
         format!("{}{}", "text-".repeat(self.pick(&[4, 30, 30])), self.rng.random_range(0..8))
     }
 
+    /// The start of an hour of the two days.
+    pub fn hour(&self, hour: i64) -> Micros {
+        Micros(i64::from(self.first_day) * DAY_MICROS + hour * HOUR)
+    }
+
     /// At or next to the start of an hour.
     fn time(&mut self) -> Micros {
         let offset = self.pick(&[0, 0, 1, 60_000_000, HOUR - 1]);
-        Micros(i64::from(self.first_day) * DAY_MICROS + self.pick(&[0, 1, 12, 23, 24, 25, 47]) * HOUR + offset)
+        let hour = self.pick(&[0, 1, 12, 23, 24, 25, 47]);
+        Micros(self.hour(hour).0 + offset)
     }
 }
 

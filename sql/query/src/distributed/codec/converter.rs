@@ -1,13 +1,15 @@
 //! Expression conversion that keeps field metadata, which marks text as JSON or as a UUID.
 //!
 //! DataFusion's protobuf drops the metadata of literals, casts and function results. Such an expression is wrapped in an extension
-//! node that holds the metadata as JSON.
+//! node that holds the metadata as JSON. An extension node without an input is the value of a subquery.
 
+use super::subquery_value;
 use crate::distributed::Plan;
 use datafusion::arrow::datatypes::{Field, FieldRef, Schema};
 use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::{Result, internal_datafusion_err, internal_err, not_impl_err};
 use datafusion::physical_expr::expressions::{CastExpr, Literal, TryCastExpr};
+use datafusion::physical_expr::scalar_subquery::ScalarSubqueryExpr;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion_proto::physical_plan::from_proto::parse_physical_expr_with_converter;
 use datafusion_proto::physical_plan::to_proto::serialize_physical_expr_with_converter;
@@ -35,25 +37,31 @@ impl PhysicalProtoConverterExtension for Converter {
     }
 
     fn physical_expr_to_proto(&self, expr: &Expr, codec: &dyn PhysicalExtensionCodec) -> Result<PhysicalExprNode> {
+        if let Some(subquery) = expr.downcast_ref::<ScalarSubqueryExpr>() {
+            return Ok(extension(subquery_value::encode(subquery)?, Vec::new()));
+        }
         let node = serialize_physical_expr_with_converter(expr, codec, self)?;
         let Some(field) = own_field(expr)?.filter(|field| !field.metadata().is_empty()) else { return Ok(node) };
         let annotation: Annotation = (field.name().clone(), field.is_nullable(), field.metadata().clone());
         let json = serde_json::to_vec(&annotation).map_err(|e| internal_datafusion_err!("cannot encode field metadata: {e}"))?;
-        let wrapper = PhysicalExtensionExprNode { expr: json, inputs: vec![node] };
-        Ok(PhysicalExprNode { expr_id: None, expr_type: Some(ExprType::Extension(wrapper)) })
+        Ok(extension(json, vec![node]))
     }
 
     fn proto_to_physical_expr(&self, proto: &PhysicalExprNode, input: &Schema, context: &PhysicalPlanDecodeContext<'_>) -> Result<Expr> {
         let Some(ExprType::Extension(wrapper)) = &proto.expr_type else {
             return parse_physical_expr_with_converter(proto, input, context, self);
         };
-        let [inner] = wrapper.inputs.as_slice() else { return internal_err!("field metadata must wrap one expression") };
+        let [inner] = wrapper.inputs.as_slice() else { return subquery_value::decode(&wrapper.expr) };
         let (name, nullable, metadata): Annotation =
             serde_json::from_slice(&wrapper.expr).map_err(|e| internal_datafusion_err!("invalid field metadata: {e}"))?;
         let expr = parse_physical_expr_with_converter(inner, input, context, self)?;
         let field = Field::new(name, expr.data_type(input)?, nullable).with_metadata(metadata);
         with_field(&expr, Arc::new(field), context)
     }
+}
+
+fn extension(expr: Vec<u8>, inputs: Vec<PhysicalExprNode>) -> PhysicalExprNode {
+    PhysicalExprNode { expr_id: None, expr_type: Some(ExprType::Extension(PhysicalExtensionExprNode { expr, inputs })) }
 }
 
 /// The field that an expression holds itself, and does not derive from its input.

@@ -1,10 +1,12 @@
 //! The plan codec: a stage's physical plan goes in, and protobuf comes out. Only processes of one build exchange it.
 //!
 //! DataFusion encodes its own operators. This module adds tablet scans, network boundaries and the nodes of another crate.
-//! `functions` names functions, and `converter` keeps the field metadata of expressions.
+//! `functions` names functions, and `converter` keeps the field metadata of expressions. `subquery_value` carries the results of
+//! scalar subqueries.
 
 mod converter;
 mod functions;
+mod subquery_value;
 
 use super::Plan;
 use crate::error::into_datafusion;

@@ -4,7 +4,7 @@
 //! between the same two relations: a composite key has no more values than the smaller table has rows.
 
 use super::region::{Region, Relations, Term};
-use crate::statistics::cardinality::Estimate;
+use crate::statistics::cardinality::{Domain, Estimate};
 use crate::statistics::selectivity::guess;
 use std::collections::BTreeMap;
 
@@ -14,8 +14,18 @@ const MAX_ROWS: f64 = 1e100;
 /// One key of an equivalence class.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Member {
-    pub(super) relation: usize,
-    pub(super) distinct: Option<f64>,
+    relation: usize,
+    distinct: Option<f64>,
+}
+
+/// The members of a class, from the relation and the domain of each key.
+pub(super) fn members(keys: &[(usize, Domain)]) -> Vec<Member> {
+    let member = |(relation, domain): &(usize, Domain)| {
+        let partners = keys.iter().filter(|(other, _)| other != relation).filter_map(|(_, other)| other.keys.as_deref());
+        let overlapping = partners.filter_map(|foreign| domain.keys.as_ref()?.distinct_for(foreign)).reduce(f64::max);
+        Member { relation: *relation, distinct: overlapping.or(domain.distinct) }
+    };
+    keys.iter().map(member).collect()
 }
 
 /// Relations, and the conditions between them.
@@ -43,11 +53,11 @@ impl Graph {
 
     /// The graph of a region whose relations have these estimates.
     pub(super) fn of(region: &Region, estimates: &[Estimate]) -> Self {
-        let member = |key: &Term| {
+        let domain = |key: &Term| {
             let relation = key.relations.trailing_zeros() as usize;
-            Member { relation, distinct: estimates[relation].of_expr(region.relations[relation].schema(), &key.expr) }
+            (relation, estimates[relation].of_expr(region.relations[relation].schema(), &key.expr))
         };
-        let classes = region.classes.iter().map(|class| class.iter().map(member).collect()).collect();
+        let classes = region.classes.iter().map(|class| members(&class.iter().map(domain).collect::<Vec<_>>())).collect();
         Self::new(estimates, classes, region.filters.iter().map(|filter| (filter.relations, guess(&filter.expr, &|_| None))).collect())
     }
 
@@ -85,7 +95,8 @@ impl Graph {
         let table_rows = self.unfiltered_rows[relation];
         // The product and the maximum of the distinct values of the keys that it shares with each other relation.
         let mut by_partner: BTreeMap<usize, (f64, f64)> = BTreeMap::new();
-        for class in &self.classes {
+        let classes = self.classes.iter().zip(&self.edges).filter(|(_, edge)| **edge & joined != 0 && **edge & (1 << relation) != 0);
+        for (class, _) in classes {
             let Some(own) = class.iter().find(|key| key.relation == relation) else { continue };
             let others = || class.iter().filter(|key| joined & (1 << key.relation) != 0);
             let Some(partner) = self.by_size.iter().find(|partner| others().any(|key| key.relation == **partner)) else { continue };

@@ -132,7 +132,7 @@ fn is_in_region(plan: &LogicalPlan) -> bool {
 }
 
 /// The column that an expression selects or renames.
-fn selected(expr: &Expr) -> Option<&Column> {
+pub(super) fn selected(expr: &Expr) -> Option<&Column> {
     match expr {
         Expr::Alias(alias) if alias.metadata.is_none() => alias.expr.try_as_col(),
         other => other.try_as_col(),

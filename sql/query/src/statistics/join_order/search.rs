@@ -19,6 +19,21 @@ pub(super) enum Tree {
     Join(Box<Tree>, Box<Tree>),
 }
 
+impl Tree {
+    fn relations(&self) -> Relations {
+        match self {
+            Self::Relation(relation) => 1 << *relation,
+            Self::Join(build, probe) => build.relations() | probe.relations(),
+        }
+    }
+
+    /// The estimated rows of its largest build side.
+    pub(super) fn largest_build(&self, graph: &Graph) -> f64 {
+        let Self::Join(build, probe) = self else { return 0.0 };
+        graph.rows(build.relations()).max(build.largest_build(graph)).max(probe.largest_build(graph))
+    }
+}
+
 /// The cheapest tree that was found. The graph must have a relation.
 pub(super) fn cheapest(graph: &Graph) -> Tree {
     let best = if graph.relations() <= MAX_EXHAUSTIVE { exhaustive(graph) } else { None };
@@ -85,10 +100,11 @@ fn greedy(graph: &Graph) -> Tree {
 /// The positions of the next two trees to join, ascending. `None` if one tree is left.
 fn smallest_pair(graph: &Graph, trees: &[(Relations, Tree)]) -> Option<(usize, usize)> {
     let pairs = (0..trees.len()).flat_map(|second| (0..second).map(move |first| (first, second)));
-    let ranked = pairs.map(|(first, second)| {
+    let rank = |(first, second): (usize, usize)| {
         let (a, b) = (trees[first].0, trees[second].0);
-        let rank = if graph.has_key(a, b) { 0_u8 } else { 2 - u8::from(graph.has_filter(a, b)) };
-        (rank, graph.rows(a | b), (first, second))
-    });
-    ranked.min_by(|x, y| x.0.cmp(&y.0).then(x.1.total_cmp(&y.1))).map(|(_, _, pair)| pair)
+        if graph.has_key(a, b) { 0_u8 } else { 2 - u8::from(graph.has_filter(a, b)) }
+    };
+    let best = pairs.clone().map(rank).min()?;
+    let sized = pairs.filter(|pair| rank(*pair) == best).map(|pair| (graph.rows(trees[pair.0].0 | trees[pair.1].0), pair));
+    sized.min_by(|x, y| x.0.total_cmp(&y.0)).map(|(_, pair)| pair)
 }

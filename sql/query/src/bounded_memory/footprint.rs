@@ -1,0 +1,66 @@
+//! The memory footprint of a session: how much speed its plans give up in order to use less memory.
+
+use datafusion::execution::session_state::SessionState;
+use datafusion::prelude::SessionConfig;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// The rows per batch of [`Footprint::Minimal`].
+const MIN_BATCH_ROWS: usize = 16;
+/// [`Footprint::Reduced`] divides the rows per batch by this.
+const BATCH_DIVISOR: usize = 8;
+/// DataFusion plans a sort-merge join only for two or more partitions.
+const JOIN_PARTITIONS: usize = 2;
+
+/// Each level follows an attempt that ran out of memory at the level before it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Footprint {
+    /// The fastest plan.
+    #[default]
+    Normal,
+    /// Only operators that spill, the least parallelism, and smaller batches.
+    Reduced,
+    /// The same with batches of 16 rows, for very wide rows.
+    Minimal,
+}
+
+impl Footprint {
+    /// The next level, if there is one.
+    #[must_use]
+    pub fn smaller(self) -> Option<Self> {
+        match self {
+            Self::Normal => Some(Self::Reduced),
+            Self::Reduced => Some(Self::Minimal),
+            Self::Minimal => None,
+        }
+    }
+
+    /// Sets the footprint of a session that has the normal one.
+    pub fn apply(self, session: &mut SessionState) {
+        if self == Self::Normal {
+            return;
+        }
+        let config = session.config_mut();
+        *config = config.clone().with_batch_size(self.batch_rows(config.batch_size())).with_extension(Arc::new(self));
+        let options = config.options_mut();
+        options.execution.target_partitions = JOIN_PARTITIONS;
+        let optimizer = &mut options.optimizer;
+        optimizer.prefer_hash_join = false;
+        optimizer.enable_round_robin_repartition = false;
+        (optimizer.repartition_aggregations, optimizer.repartition_windows, optimizer.repartition_sorts) = (false, false, false);
+    }
+
+    pub(crate) fn of(config: &SessionConfig) -> Self {
+        config.get_extension::<Self>().map_or(Self::Normal, |footprint| *footprint)
+    }
+
+    /// The rows per batch of a plan that normally has `rows`.
+    pub(crate) fn batch_rows(self, rows: usize) -> usize {
+        match self {
+            Self::Normal => rows,
+            Self::Reduced => (rows / BATCH_DIVISOR).max(MIN_BATCH_ROWS),
+            Self::Minimal => MIN_BATCH_ROWS,
+        }
+    }
+}

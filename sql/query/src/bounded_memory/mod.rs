@@ -1,0 +1,75 @@
+//! Bounded memory: replaces the operators of DataFusion that hold their whole input by ones that spill.
+//!
+//! DataFusion's sorts, grouped aggregates, repartitions and sort-merge joins spill already. The others are handled here:
+//!
+//! | Operator | Replacement | Module |
+//! |---|---|---|
+//! | Window function that needs its whole partition | One partition at a time, spilled if it is large | `window` |
+//! | Hash join | Sort-merge join | `footprint` |
+//! | Nested loop join, cross join | Block nested loop over a spilled build side | `nested_loop` |
+//! | `DISTINCT` aggregate | Sort, and number the duplicates | `distinct` |
+//! | `NOT IN` | Anti join, and a check for nulls | `not_in` |
+//!
+//! The first applies to every plan. The others cost time, so they apply only to a retry with a smaller [`Footprint`].
+//! `spool` is the buffer that spills, and `frames` evaluates the sliding frames of one partition.
+
+mod distinct;
+mod footprint;
+mod frames;
+mod nested_loop;
+mod not_in;
+mod spool;
+#[cfg(test)]
+mod tests;
+mod window;
+
+use datafusion::common::Result;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_plan::ExecutionPlan;
+pub use footprint::Footprint;
+pub(crate) use nested_loop::ReplayExec;
+pub use spool::batch_bytes;
+use std::sync::Arc;
+pub(crate) use window::window_of;
+
+type Plan = Arc<dyn ExecutionPlan>;
+
+/// Rewrites an optimized logical plan.
+pub(crate) fn rewrite(plan: LogicalPlan, footprint: Footprint) -> Result<LogicalPlan> {
+    if footprint == Footprint::Normal {
+        return Ok(plan);
+    }
+    let rewritten = plan.transform_up_with_subqueries(|node| {
+        let replacement = match &node {
+            LogicalPlan::Aggregate(aggregate) => distinct::by_sorting(aggregate)?,
+            LogicalPlan::Join(join) => not_in::as_anti_join(join)?,
+            _ => None,
+        };
+        Ok(replacement.map_or_else(|| Transformed::no(node), Transformed::yes))
+    });
+    Ok(rewritten?.data)
+}
+
+/// Replaces the operators of a physical plan that this process executes. The result cannot be sent to a stage worker.
+pub(crate) fn install(plan: Plan, footprint: Footprint) -> Result<Plan> {
+    Ok(plan.transform_down(|node| replace(node, footprint))?.data)
+}
+
+/// Undoes [`install`], for a plan that becomes a part of another plan.
+pub(crate) fn remove(plan: Plan) -> Result<Plan> {
+    let removed = plan.transform_up(|node| {
+        let original = node.downcast_ref::<ReplayExec>().map(|replay| replay.input().clone()).or_else(|| window::original(&node));
+        Ok(original.map_or_else(|| Transformed::no(node), Transformed::yes))
+    });
+    Ok(removed?.data)
+}
+
+/// One step of [`install`], for a traversal from the root.
+pub(crate) fn replace(node: Plan, footprint: Footprint) -> Result<Transformed<Plan>> {
+    let replacement = match window::spilling(&node) {
+        Some(window) => Some(window),
+        None => nested_loop::guarded(&node, footprint)?,
+    };
+    Ok(replacement.map_or_else(|| Transformed::no(node), Transformed::yes))
+}

@@ -1,0 +1,54 @@
+//! Finds the large tables that a query reads without key ranges.
+//!
+//! Their scans gain much from giving up key order: they need not interleave their sources, and run in parallel parts. The planner then
+//! makes ties and float sums independent of that order. Other scans keep their plans.
+
+use super::TabletTable;
+use common::schema::Table;
+use datafusion::common::Result;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::logical_expr::{LogicalPlan, TableScan};
+use std::sync::Arc;
+
+/// The fewest rows of a large table.
+const MIN_ROWS: u64 = 100_000;
+
+/// The large tables of one plan.
+#[derive(Debug, Default)]
+pub(crate) struct LargeTables(Vec<Arc<Table>>);
+
+impl LargeTables {
+    /// Asks the tablets for their sizes. A table under an access restriction is never large, because its size must not shape the plan.
+    pub(crate) async fn of(plan: &LogicalPlan) -> Result<Self> {
+        let mut candidates: Vec<TabletTable> = Vec::new();
+        plan.apply(|node| {
+            if let LogicalPlan::TableScan(scan) = node {
+                candidates.extend(without_key_ranges(scan));
+            }
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        let mut large = Vec::new();
+        for source in candidates {
+            if source.count(|_| true).await >= Some(MIN_ROWS) {
+                large.push(source.table);
+            }
+        }
+        Ok(Self(large))
+    }
+
+    /// Whether a scan reads one of them without key ranges.
+    pub(super) fn contains(&self, scan: &TableScan) -> bool {
+        without_key_ranges(scan).is_some_and(|source| self.0.iter().any(|table| table.id == source.table.id))
+    }
+
+    /// Whether one of them has time slices whose keys interleave. A scan in key order would merge those row by row.
+    pub(crate) fn have_interleaved_slices(&self) -> bool {
+        self.0.iter().any(|table| table.time_column.as_ref().zip(table.key.first()).is_some_and(|(time, first)| *time != first.name))
+    }
+}
+
+fn without_key_ranges(scan: &TableScan) -> Option<TabletTable> {
+    let source = TabletTable::behind(&scan.source)?;
+    let has_ranges = !source.pushed(scan.filters.iter()).key_columns().1.is_empty();
+    (!has_ranges && scan.fetch.is_none() && !source.table.is_metrics()).then_some(source)
+}
