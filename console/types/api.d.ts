@@ -135,6 +135,9 @@ interface ServerStatus {
     cache_limit_bytes: number;
     /** From 0 to 1. Null without lookups. */
     cache_hit_ratio: number | null;
+    cache_row_read_bytes: number;
+    block_excerpt_rate: number;
+    block_promotion_rate: number;
     wal_bytes: number;
     wal_write_rate: number;
     write_stall_rate: number;

@@ -148,6 +148,7 @@ interface DerivedRun extends DerivedCost {
   status: string;
   reason?: string | null;
   path?: string | null;
+  execution?: string | null;
   windows?: Windows | null;
   rows_in?: Int | null;
   rows_out?: Int | null;

@@ -66,7 +66,7 @@ def up(
 
 
 class Cluster:
-    """Masters, tablet servers and a gateway. Tablets split and move only on request."""
+    """Masters, tablet servers and a gateway. By default, tablets split and move only on request."""
 
     def __init__(self, masters: list[Process], servers: list[Process], gateway: Process) -> None:
         self.masters, self.servers, self.gateway = masters, servers, gateway
@@ -116,8 +116,10 @@ def cluster(
     master_count: int = 3,
     server_options: Sequence[str] = (),
     workers: int | None = 2,
+    automatic: bool = False,
+    variables: Mapping[str, str] | None = None,
 ) -> Iterator[Cluster]:
-    """`options` go to every role. Without `workers`, the gateway chooses their number."""
+    """`options` and `variables` go to every role. Without `workers`, the gateway chooses their number."""
 
     def storage(name: str) -> list[str]:
         return ["--data-dir", str(folder / name), "--store", str(folder / "bucket")]
@@ -127,11 +129,11 @@ def cluster(
 
         def start(name: str, *arguments: str) -> Process:
             known = ["--masters", ",".join(master.address for master in masters)] if masters else []
-            return stack.enter_context(Process([binary, *arguments, *known, *options], folder / f"{name}.log"))
+            return stack.enter_context(Process([binary, *arguments, *known, *options], folder / f"{name}.log", variables=variables))
 
         subprocess.run([binary, "master", "init", *storage("master0")], env=environment(), check=True, stdout=subprocess.DEVNULL)
         for n in range(master_count):
-            masters.append(start(f"master{n}", "master", "--automatic", "false", *storage(f"master{n}")))
+            masters.append(start(f"master{n}", "master", "--automatic", str(automatic).lower(), *storage(f"master{n}")))
         tablet_servers = [start(f"server{n}", "tabletserver", "--log", log, *storage(f"server{n}"), *server_options) for n in range(servers)]
         sizing = [] if workers is None else [f"--workers={workers}"]
         started = Cluster(masters, tablet_servers, start("gateway", "gateway", *sizing, *gateway_options))

@@ -369,7 +369,7 @@ def test_a_bad_postgres_value_fails_with_its_name(bad):
 def test_a_stage_worker_has_a_fixed_port_and_a_spill_volume():
     manifests = render(CLUSTER | {"listenAddress": "[::]", "tabletserver": {"spill": {"sizeLimit": "8Gi"}}})
     pod = pods(manifests)["tabletserver"]
-    assert env(pod)["STELE_STAGE_LISTEN"] == "[::]:7711" and env(pod)["STELE_SPILL_BYTES"] == str(2 << 30)
+    assert env(pod)["STELE_STAGE_LISTEN"] == "[::]:7711" and env(pod)["STELE_SPILL_BYTES"] == str(6 << 30)
     assert {"name": "spill", "mountPath": env(pod)["STELE_SPILL_DIR"]} in main(pod)["volumeMounts"]
     assert {"name": "spill", "emptyDir": {"sizeLimit": "8Gi"}} in pod["spec"]["volumes"]
     assert {"name": "stages", "port": 7711, "targetPort": "stages"} in find(manifests, "Service", "stele-tabletserver")["spec"]["ports"]

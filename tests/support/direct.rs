@@ -98,7 +98,7 @@ impl Direct {
     /// Bytes in the memtables of a tablet.
     pub fn unflushed(&self, target: Target) -> impl Future<Output = Result<u64>> + Send + use<> {
         let mut client = TabletsClient::new(self.channel.clone());
-        async move { Ok(client.status(StatusRequest { target: Some(target), as_of: None }).await?.into_inner().memtable_bytes) }
+        async move { Ok(client.status(StatusRequest { target: Some(target), ..StatusRequest::default() }).await?.into_inner().memtable_bytes) }
     }
 
     /// Submits a command to a master.

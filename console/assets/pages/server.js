@@ -122,6 +122,8 @@ function describeServer(page, server, all) {
       ["Rows", `${format.rate(server.reads)} read, ${format.rate(server.writes)} written`],
       ["Memtables", s && `${format.bytes(s.memtable_bytes)} of ${format.bytes(s.memtable_limit_bytes)}`],
       ["Block cache", s && [`${format.bytes(s.cache_bytes)} of ${format.bytes(s.cache_limit_bytes)}`, hits]],
+      ["Cached for row reads", s && format.bytes(s.cache_row_read_bytes)],
+      ["Decoded by row reads", s && `${format.rate(s.block_excerpt_rate)} excerpts, ${format.rate(s.block_promotion_rate)} whole blocks`],
       ["WAL", s && `${format.bytes(s.wal_bytes)}, growing by ${format.bytes(s.wal_write_rate)}/s`],
       ["Stage worker", server.stage_worker && h("div.row", null, stageWorker(server))],
     ],

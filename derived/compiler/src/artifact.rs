@@ -28,7 +28,7 @@ mod revision;
 mod strategy;
 mod timing;
 
-pub use crate::definition::RefreshMode;
+pub use crate::definition::{Distribution, RefreshMode};
 pub use dev_state::DevState;
 pub use format::FORMAT;
 pub(crate) use format::{first_sql_version, format_of};

@@ -371,6 +371,7 @@ fn timing(d: &Definition) -> Timing {
         retries: d.retries.unwrap_or(DEFAULT_RETRIES),
         timeout: duration(&d.timeout),
         memory: d.memory.as_deref().and_then(|text| crate::definition::memory(text).ok()),
+        distribute: d.distribute,
         freshness: duration(&d.freshness),
         // Checked when the definition was read.
         schedule: crate::definition::schedule(d).ok().flatten(),

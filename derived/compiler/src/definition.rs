@@ -7,7 +7,7 @@
 //! - `placement`: the keys `runner` and `resources`, and their defaults.
 //! - `source`, `connector`, `seed`, [`unit_test`]: the other kinds of project file.
 //! - [`yaml`], `positions`, [`problem`]: strict YAML reading, with errors at a line and column.
-//! - `refresh_mode`: the key `refresh`.
+//! - `refresh_mode`: the key `refresh`. `distribution`: the key `distribute`.
 //! - `export`: the key `exports`.
 //! - `template`: Jinja rendering of SQL.
 //! - [`fold`]: the merge strategy.
@@ -20,6 +20,7 @@
 //! - `unsupported`: known keys that are rejected.
 
 mod connector;
+mod distribution;
 mod export;
 pub mod file_ending;
 pub mod floats;
@@ -42,6 +43,7 @@ mod unsupported;
 pub mod yaml;
 
 pub use connector::{ConnectorFile, identifier, parse_sources};
+pub use distribution::Distribution;
 pub use export::Export;
 pub use json_schema::{Format, json_schema};
 pub use parse::parse;
@@ -138,9 +140,12 @@ pub struct Definition {
     pub retries: Option<u32>,
     /// The time limit of one run, such as `10m`. A run that takes longer fails. Default: `1h`.
     pub timeout: Option<String>,
-    /// The memory limit of one run, such as `2GiB`, and at least `256MiB`. A run that needs more fails. Default: the gateway's
-    /// setting.
+    /// The memory limit of one run, such as `2GiB`, and at least `256MiB`. A run that needs more spills to disk. Default: the
+    /// gateway's setting.
     pub memory: Option<String>,
+    /// Whether runs execute on the stage workers. Changing it keeps the table and its fingerprint. Default: `auto`.
+    #[serde(default)]
+    pub distribute: Distribution,
     /// Which process computes the table. Default: the `defaults` of `stele.yaml`, or else `gateway`.
     pub runner: Option<RunnerKind>,
     /// The CPU and memory of the table's pod. Requires `runner: pod`.

@@ -9,6 +9,7 @@ use crate::states::TableState;
 use crate::status::shared_state::SharedState;
 use cluster_client::Cluster;
 use common::metrics::{Collector, Counter, Histogram, JOB_BUCKETS, Samples, collect, counter, counters, histogram};
+use common::{Error, Reason};
 use protocol::catalog::table_state;
 use protocol::environment::{self, NEXT};
 use std::cmp::Reverse;
@@ -26,7 +27,11 @@ const PATHS: [(&str, &str); 4] = [(DELTA_LABEL, "delta"), ("by key", "keys"), ("
 static RUNS: LazyLock<Runs> = LazyLock::new(|| {
     let family = counters::<1>("stele_derived_runs", "Runs of derived tables that this process has finished");
     let paths = counters::<1>("stele_derived_run_paths", "Published runs of this process, by refresh method");
+    let retries = counters::<1>("stele_derived_run_retries", "Attempts of runs that were repeated with a smaller memory footprint");
     Runs {
+        distributed: counter("stele_derived_distributed_runs", "Published runs of this process that used stage workers"),
+        out_of_memory: retries.get_or_create_owned(&[("cause", "out_of_memory")]),
+        worker_lost: retries.get_or_create_owned(&[("cause", "worker_lost")]),
         ok: family.get_or_create_owned(&[("outcome", "ok")]),
         error: family.get_or_create_owned(&[("outcome", "error")]),
         by_path: PATHS.map(|(_, path)| paths.get_or_create_owned(&[("path", path)])),
@@ -36,6 +41,9 @@ static RUNS: LazyLock<Runs> = LazyLock::new(|| {
 });
 
 struct Runs {
+    distributed: Counter,
+    out_of_memory: Counter,
+    worker_lost: Counter,
     ok: Counter,
     error: Counter,
     /// In the order of [`PATHS`].
@@ -49,12 +57,19 @@ pub fn count_run(outcome: &Outcome, duration: Duration) {
     match outcome {
         Outcome::Published(record) => {
             count_path(&record.path);
+            RUNS.distributed.inc_by(u64::from(record.is_distributed()));
             RUNS.ok.inc()
         }
         Outcome::Failed(_) => RUNS.error.inc(),
         Outcome::Outdated(_) => return,
     };
     RUNS.seconds.observe(duration.as_secs_f64());
+}
+
+/// Counts an attempt that has failed with `error`, and that another one follows.
+pub fn count_retry(error: &Error) {
+    let retries = if error.has_reason(Reason::WorkerLost) { &RUNS.worker_lost } else { &RUNS.out_of_memory };
+    retries.inc();
 }
 
 fn count_path(path: &str) {

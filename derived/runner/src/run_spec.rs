@@ -8,6 +8,7 @@ use common::time::Micros;
 use common::version::{RangeSet, VersionMap};
 use derived::artifact::{Artifact, OutputWindow, Query};
 use protocol::catalog::DeltaState;
+use query::Footprint;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -67,8 +68,22 @@ pub struct RunSpec {
     /// It stages nothing, and only reports the rows and windows that it would change.
     #[serde(default)]
     pub is_dry_run: bool,
+    /// How it executes. The executor changes it after an attempt that has run out of memory or lost a worker.
+    #[serde(default)]
+    pub attempt: Attempt,
     /// The inputs at fixed versions.
     pub inputs: Vec<PinnedInput>,
+}
+
+/// The settings of one attempt at a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attempt {
+    /// That of its queries.
+    pub footprint: Footprint,
+    /// It stays in one process, because earlier attempts have failed on the stage workers.
+    pub is_local: bool,
+    /// The earlier attempts that have lost a stage worker.
+    pub lost_workers: u8,
 }
 
 /// The windows of a delta. They include [`RunSpec::ranges`], which are as many as one rebuild can hold.
@@ -132,6 +147,7 @@ impl RunSpec {
             run_time: None,
             small: true,
             is_dry_run: false,
+            attempt: Attempt::default(),
             delta: None,
             delta_windows: None,
             published_windows: 0,

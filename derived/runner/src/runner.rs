@@ -55,6 +55,13 @@ impl Runner {
         Self::start_gateway(None, false, cluster, sql, name)
     }
 
+    /// As [`Self::start`], with runs that plan for a process of `memory` bytes.
+    #[cfg(test)]
+    pub(crate) fn start_within(memory: u64, cluster: Arc<Cluster>, sql: Arc<Sql>, name: String) -> Arc<Self> {
+        let backend = Backend::InProcess(RunPipeline::new(cluster.clone(), sql.clone()).within(memory));
+        Self::start_at(backend, cluster, sql, name, Scope::All)
+    }
+
     /// Starts a gateway's runner. It executes each run in one of `workers`, or else in this process. With `pod_runners`, it starts no
     /// runs of tables that have `runner: pod`, but still promotes them, shows their status and raises their alerts.
     #[must_use]
@@ -79,7 +86,8 @@ impl Runner {
         let sources = is_gateway.then(|| crate::status::source_freshness::run(cluster.clone(), shared.clone()));
         let indexes = is_gateway.then(|| crate::indexes::run(cluster.clone(), name.clone()));
         let slots = RunSlots::new(backend.capacity());
-        let executor = Arc::new(Executor { cluster: cluster.clone(), backend, slots, claims: claims.clone(), name });
+        let executor =
+            Arc::new(Executor { cluster: cluster.clone(), backend, slots, claims: claims.clone(), name, attempts: Default::default() });
         let executor_handle = Arc::downgrade(&executor);
         let scheduler = Scheduler::new(executor, sql, shared.clone(), scope);
         let mut tasks = vec![

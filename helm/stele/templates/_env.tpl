@@ -27,7 +27,9 @@
 {{- with .values.spill -}}
   {{- /* The kubelet evicts a pod whose emptyDir is full. A query that reaches `spill_bytes` fails alone. */ -}}
   {{- $_ := set $env "STELE_SPILL_DIR" "/var/spill/stele" -}}
-  {{- $_ := set $env "STELE_SPILL_BYTES" (div (include "stele.bytes" .sizeLimit) 4 | toString) -}}
+  {{- /* A tablet server has one process that spills, and its limit covers all tasks. */ -}}
+  {{- $quarters := eq $.component "tabletserver" | ternary 3 1 -}}
+  {{- $_ := set $env "STELE_SPILL_BYTES" (div (include "stele.bytes" .sizeLimit) 4 | mul $quarters | toString) -}}
 {{- end -}}
 {{- $settings := deepCopy (.values.settings | default dict) -}}
 {{- with get (dict (include "stele.clientComponent" .root) $all.ingress "master" $all.console.ingress) .component -}}

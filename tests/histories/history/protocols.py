@@ -95,14 +95,14 @@ def write_rows(world: World, table: Table, rows: list[Row]) -> None:
     mutate(world, table.name, [{"set": row} for row in rows])
 
 
-def write_command(world: World, table: Table, rows: list[Row]) -> None:
-    """`stele ingest` sends packed rows."""
+def write_command(world: World, table: Table, rows: list[Row], *options: str) -> None:
+    """`stele ingest` sends columnar or packed rows."""
     path = world.folder / "rows.csv"
     with path.open("w", newline="") as file:
         writer = csv.DictWriter(file, table.columns)
         writer.writeheader()
         writer.writerows(rows)
-    outcome = world.try_cli("ingest", table.name, path)
+    outcome = world.try_cli("ingest", table.name, path, *options)
     if outcome.code:
         raise RestError(outcome.output)
 
@@ -207,7 +207,7 @@ def query_flight(world: World, principal: str, sql: str) -> list[Row]:
         return list(cursor.fetch_arrow_table().to_pylist())
 
 
-WRITERS = {
+WRITERS: dict[str, Callable[[World, Table, list[Row]], None]] = {
     "ingest": write_ingest,
     "rows": write_rows,
     "command": write_command,

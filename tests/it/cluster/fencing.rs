@@ -120,6 +120,7 @@ fn report(server: ServerId, sequence: u64) -> Report {
         rpc_version: protocol::rpc::version::RPC_VERSION,
         keeps_history: true,
         scrubs: true,
+        sstable_version: 5,
         stage_worker: None,
     }
 }

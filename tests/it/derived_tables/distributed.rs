@@ -108,6 +108,47 @@ fn a_run_spreads_over_the_workers_and_is_published_whole_after_one_is_lost() {
 }
 
 #[test]
+fn a_definition_forces_or_forbids_distribution_and_each_run_says_where_it_executed() {
+    let (cluster, project) = cluster(2, EVENTS, &[]);
+    ingest(&cluster, "raw.events", &(0..100).map(|n| event(n, 1, "")).collect::<String>());
+    let files = ["always", "auto", "never"].map(|mode| {
+        (format!("derived/{mode}.yaml"), format!("distribute: {mode}\n{}", JOINED.replace("app.joined", &format!("app.{mode}_joined"))))
+    });
+    apply(&cluster, &project, &files.each_ref().map(|(file, text)| (file.as_str(), text.as_str())));
+    let sql = "select min(execution) as execution from system.runs where status = 'published' group by table_name order by table_name";
+    let runs = wait_for("three runs", || Some(cluster.http().sql(sql)).filter(|runs| runs.len() == 3));
+    let found: Vec<_> = runs.iter().map(|run| run["execution"].as_str().unwrap()).collect();
+    assert_eq!([found[0], found[2]], ["distributed: 2 tasks", "one process: its definition has `distribute: never`"]);
+    assert!(found[1].starts_with("one process: it"), "{found:?}");
+}
+
+#[test]
+fn a_large_run_after_a_small_one_is_distributed_and_shares_one_tablet_among_its_tasks() {
+    const ROWS: u64 = 1_100_000;
+    if !is_long() {
+        return skipped("a_large_run_after_a_small_one_is_distributed_and_shares_one_tablet_among_its_tasks", "it needs STELE_TEST_LONG=1");
+    }
+    let (cluster, project) = cluster(2, EVENTS, &[]);
+    let http = cluster.http();
+    let load = |rows: std::ops::Range<u64>| ingest(&cluster, "raw.events", &rows.map(|n| event(n, 1, "")).collect::<String>());
+    load(0..100);
+    apply(&cluster, &project, &[("derived/joined.yaml", &format!("refresh: full\n{JOINED}"))]);
+    let derived = |verb: &[&str]| Finished::of(stele().arg("derived").args(verb).env("STELE_URL", cluster.url())).ok();
+    derived(&["status", "--wait"]);
+    derived(&["pause", "app.joined"]);
+    (0..ROWS).step_by(10_000).for_each(|first| load(first..first + 10_000));
+    derived(&["resume", "app.joined"]);
+    let (began, sql) = (Instant::now(), format!("select execution from system.runs where rows_out = {ROWS}"));
+    while http.sql(&sql).is_empty() {
+        assert!(began.elapsed() < Duration::from_secs(3_600), "the table is not rebuilt");
+        std::thread::sleep(Duration::from_secs(1));
+    }
+    assert_eq!(http.sql(&sql), [json!({"execution": "distributed: 2 tasks"})]);
+    let stages = http.sql("/*+ tasks(2) */ explain select user_id, max(cents) from raw.events where cents + 1 > 0 group by 1");
+    assert!(stages.last().unwrap()["plan"].as_str().unwrap().starts_with("shuffle: tasks=2"), "{stages:?}");
+}
+
+#[test]
 fn a_join_of_four_times_the_memory_of_a_worker_builds_on_four_servers() {
     const WORKER_BYTES: u64 = 384 << 20;
     const NOTE_BYTES: u64 = 512;
@@ -157,6 +198,6 @@ sql: |
     apply(&cluster, &project, &[("derived/joined.yaml", &definition)]);
     assert_eq!(servers_of_first_build(&cluster, Duration::from_secs(1_200)), 2);
     assert_eq!(cluster.http().number("select sum(pairs)::bigint as n from app.joined"), USER_COUNT * ROWS_PER_USER);
-    let log = std::fs::read_to_string(cluster.server_folder(0).with_file_name("gateway.log")).unwrap();
-    assert!(log.contains("the run continues with sort-merge joins"), "{log}");
+    let runs = cluster.http().sql("select execution from system.runs where table_name = 'app.joined'");
+    assert_eq!(runs, [json!({"execution": "distributed: 2 tasks, with a smaller memory footprint after a failed attempt"})]);
 }

@@ -221,11 +221,13 @@ fn a_run_whose_process_is_killed_fails_alone() {
     project.write("derived/slow.yaml", &endless);
     project.derived(&["apply"]).ok();
     wait_running(&project, "app.slow");
-    let workers = wait_for("a worker", || Some(project.cluster.workers(Role::Gateway)).filter(|w| !w.is_empty()));
-    workers.iter().for_each(|worker| signal(*worker, "KILL"));
-    let http = project.cluster.http();
-    let error =
-        wait_for("the failure", || http.get("/v1/derived/app.slow")["status"]["failures"][0]["error"].as_str().map(ToOwned::to_owned));
+    // A kill looks like a lack of memory, so the run fails only with its last attempt.
+    let (http, mut killed) = (project.cluster.http(), std::collections::HashSet::new());
+    let error = wait_for("the failure", || {
+        let workers = project.cluster.workers(Role::Gateway);
+        workers.into_iter().filter(|worker| killed.insert(*worker)).for_each(|worker| signal(worker, "KILL"));
+        http.get("/v1/derived/app.slow")["status"]["failures"][0]["error"].as_str().map(ToOwned::to_owned)
+    });
     assert!(error.contains("killed") && error.contains("2.0 GiB (`memory`"), "{error}");
     let more = json!({ "user_id": "u1", "at": "2026-01-01T23:00:00Z", "cents": 1 });
     http.ingest("raw.events", &(more.to_string() + "\n")).unwrap();

@@ -101,6 +101,22 @@ fn a_client_that_disconnects_cancels_all_tasks() {
 }
 
 #[test]
+fn a_join_without_output_lets_other_queries_run_and_stops_when_it_is_cancelled() {
+    let tables = Fixture::start();
+    let pairs = "(select a.s || b.n || repeat('x', 200) as s from raw.events a, raw.events b where b.n < 30)";
+    let sql = hinted(2, &format!("select count(*) from {pairs} a join {pairs} b on levenshtein(a.s, b.s) > 1000"));
+    let url = tables.cluster.url();
+    let endless = std::thread::spawn(move || Http::new(&url).try_sql(&sql));
+    let workers = [worker(&tables, 0), worker(&tables, 1)];
+    workers.iter().for_each(|worker| wait_for_active_tasks(worker, |active| active > 0));
+    let id = wait_for("the listed query", || tables.http.get("/v1/admin/queries")["queries"][0]["id"].as_str().map(ToOwned::to_owned));
+    assert_eq!(tables.rows(2, GROUPS), tables.rows(0, GROUPS));
+    Finished::of(stele().args(["admin", "cancel-query", &id]).env("STELE_URL", tables.cluster.url())).ok();
+    assert!(endless.join().unwrap().is_err());
+    workers.iter().for_each(|worker| wait_for_active_tasks(worker, |active| active == 0));
+}
+
+#[test]
 fn a_skewed_shuffle_finishes_for_a_slow_reader_under_a_small_memory_limit() {
     let tables = Fixture::with_variables(&[("STELE_STAGE_MEMORY_BYTES", "400000000")]);
     let sql = "select a.n, b.n as m, a.s from raw.events a full join raw.events b on a.u = b.u order by 1, 2, 3";

@@ -95,10 +95,16 @@ fn subqueries_in_other_stages_are_waited_for() {
         "select id, n from raw.users join raw.events e on id = u where v = (select min(v) from raw.events i where i.u = e.u) order by 1, 2 limit 20",
         "select u from raw.events group by u having count(*) > (select count(*) / 20 from raw.users)",
         "select u, n from raw.events where v = (select max(v) from raw.events)",
+        "select u, sum(v) * 1000 / (select sum(v) from raw.events) from raw.events group by u",
+        "select u, sum(v + (select max(team) from raw.users)) from raw.events group by u",
+        "select u, n from raw.events where v >= (select team from raw.users where id = 11)",
+        "select u, (select name from raw.users where id = 0) from raw.events where n < (select max(team) from raw.users where id < (select 12))",
     ] {
         assert!(!tables.assert_same(sql).is_empty(), "{sql}");
     }
     assert_eq!(tables.assert_same("select count(*) from raw.users"), [json!([USERS])]);
+    let two_rows = tables.http.try_sql(&super::hinted(2, "select u, (select team from raw.users) as team from raw.events"));
+    assert!(two_rows.unwrap_err().contains("more than one row"));
 }
 
 #[test]

@@ -62,6 +62,7 @@ function runDetails({ run, stages }) {
     ["Started", `${format.time(run.started_at)} UTC`],
     ["Windows", format.windows(run.windows ?? [])],
     ["Method", run.path],
+    ["Execution", run.execution],
     ["Estimated delta", rowCount(run.estimated_rows)],
     ["Estimated rebuild", rowCount(run.rebuild_rows)],
     ["State", Number(run.state_bytes ?? 0) > 0 && `${format.bytes(run.state_bytes)}, ${rowCount(run.state_rows_changed)} changed`],

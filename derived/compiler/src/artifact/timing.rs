@@ -1,5 +1,6 @@
 //! The settings of an artifact that say when its runs start, and what they may use.
 
+use crate::definition::Distribution;
 use crate::time::schedule::Schedule;
 use protocol::catalog::PodResources;
 use serde::{Deserialize, Serialize};
@@ -21,6 +22,9 @@ pub struct Timing {
     /// Bytes of memory that a run may take; `None`: as the gateway's settings say.
     #[serde(default)]
     pub memory: Option<u64>,
+    /// Whether runs execute on the stage workers.
+    #[serde(default, skip_serializing_if = "Distribution::is_auto")]
+    pub distribute: Distribution,
     /// How far behind the table may be before status calls it stale.
     pub freshness: Option<Duration>,
     /// Due work starts at these times only; `None`: as soon as it can.

@@ -8,7 +8,7 @@ use super::yaml;
 use serde_yaml_ng::Value;
 
 /// The canonical order of a definition's keys.
-const KEY_ORDER: [&str; 35] = [
+const KEY_ORDER: [&str; 36] = [
     "name",
     "kind",
     "renamed_from",
@@ -40,6 +40,7 @@ const KEY_ORDER: [&str; 35] = [
     "retries",
     "timeout",
     "memory",
+    "distribute",
     "runner",
     "resources",
     "exports",

@@ -123,6 +123,32 @@ impl<'t> Rebuild<'t> {
         }
     }
 
+    /// Leaves the rows of the current query to [`Self::entries_of`], in any process. Later queries compute them again.
+    ///
+    /// Returns the id of the query: the number of queries that are left, and whether it stores only large groups. `None`, without an
+    /// effect, if its rows must be pushed.
+    pub fn defer_query(&mut self) -> Option<(usize, bool)> {
+        let is_sparse = match self.queries.front()? {
+            Query::Groups { is_sparse, .. } => *is_sparse,
+            Query::Values { .. } => false,
+            Query::Candidates(..) => return None,
+        };
+        self.rows = None;
+        Some((self.queries.len(), is_sparse))
+    }
+
+    /// The entries for rows of a query that another rebuild of the same plan has [deferred](Self::defer_query).
+    ///
+    /// # Errors
+    /// As [`Self::push`].
+    pub fn entries_of(&self, (left, is_sparse): (usize, bool), batch: &RecordBatch) -> Result<Vec<StateEntry>> {
+        match self.queries.len().checked_sub(left).and_then(|at| self.queries.get(at)) {
+            Some(Query::Groups { stored, .. }) => Ok(groups(stored, is_sparse, batch)?.0),
+            Some(Query::Values { stored, set }) => values(stored, *set, batch),
+            Some(Query::Candidates(..)) | None => Err(no_query()),
+        }
+    }
+
     /// Ends the current query, and returns its last entries.
     ///
     /// # Errors

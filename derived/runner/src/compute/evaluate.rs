@@ -1,4 +1,4 @@
-//! Query evaluation for one run: runs the SQL, checks the row tests, and encodes the output as rows or merge parts.
+//! Query evaluation for one run: plans the SQL, checks the row tests, and encodes the output as rows or merge parts.
 
 use super::lookback;
 use crate::encode::{Encoder, Output, TypedColumn, instant, time_type};
@@ -29,6 +29,9 @@ const MAX_QUERIES: usize = 2;
 /// The same if each reads little beside its own windows.
 const MAX_SHORT_QUERIES: usize = 8;
 
+/// The windows that one query covers. `None` in a table without windows.
+pub type Queried = Option<(Micros, Micros)>;
+
 /// What a run's SQL gave.
 pub struct Computed {
     /// As its table stores it.
@@ -49,31 +52,34 @@ pub enum Rows {
     Parts(BTreeMap<Bytes, Parts>),
 }
 
-/// Runs the queries of a work and checks what they give: all of it, or what `refresh` asks for. The first query also covers the
-/// [`lookback`] range.
+/// Checks and encodes the `outputs` of the queries of a run. The first query also covers the [`lookback`] range.
 ///
 /// # Errors
-/// `InvalidArgument` for a query that fails, a test that does not hold and rows that do not fit the table.
-pub async fn compute(session: &SessionState, work: &RunSpec, run: RunId, refresh: &dyn Refresh, lookback: &RangeSet) -> Result<Computed> {
+/// `InvalidArgument` for a test that does not hold and rows that do not fit the table.
+pub fn compute(
+    work: &RunSpec,
+    run: RunId,
+    refresh: &dyn Refresh,
+    lookback: &RangeSet,
+    outputs: Vec<(Queried, Vec<RecordBatch>)>,
+) -> Result<Computed> {
     let mut sink = Sink::of(&work.table, &work.artifact, Encoder::for_run(work));
     if let Sink::Plain(encoder) = &mut sink {
         refresh.prepare(encoder, run);
     }
-    let (mut rows_read, mut rows_given, mut earliest) = (0, 0, None);
+    let (mut rows_given, mut earliest) = (0, None);
     let windows = work.windows().union(lookback);
-    for query in queries(work, refresh, lookback) {
-        let output = window_plan::run(session, plan(session, work, &query, refresh).await?).await?;
-        rows_read += output.rows_read;
-        let batches = rows_in_windows(work, &windows, query.windows, output.batches)?;
+    for (queried, batches) in outputs {
+        let batches = rows_in_windows(work, &windows, queried, batches)?;
         if let Some(window) = work.artifact.window.as_ref().filter(|_| !lookback.is_empty() && earliest.is_none()) {
             earliest = lookback::earliest_row(window, &batches)?;
         }
         rows_given += batches.iter().map(|b| b.num_rows() as u64).sum::<u64>();
         // What an earlier definition made was held against its tests.
-        if !query.windows.is_some_and(|windows| work.artifact.is_earlier(windows)) {
+        if !queried.is_some_and(|windows| work.artifact.is_earlier(windows)) {
             row_checks::of_given(&work.artifact, &batches)?;
         }
-        let piece = query.windows.map_or(TimeRange::ALL, |(start, end)| TimeRange { start, end });
+        let piece = queried.map_or(TimeRange::ALL, |(start, end)| TimeRange { start, end });
         sink.push(batches, piece)?;
     }
     let mut rows = match sink {
@@ -84,7 +90,7 @@ pub async fn compute(session: &SessionState, work: &RunSpec, run: RunId, refresh
     if let Rows::Plain(rows) = &mut rows {
         refresh.trim(rows);
     }
-    Ok(Computed { rows, rows_read, rows_given, earliest })
+    Ok(Computed { rows, rows_read: 0, rows_given, earliest })
 }
 
 /// Plans one query of a run, restricted to the input times that it needs and to the rows of `refresh`.

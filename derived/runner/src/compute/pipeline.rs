@@ -1,49 +1,48 @@
 //! The run pipeline: computes the output or its delta, compares it with the stored rows, and stages the edits.
 //!
 //! This is the CPU- and memory-intensive part of a run. It needs no master, so a dedicated worker process can execute it.
-//! A large run hands its rows to the stage workers instead; see [`super::parallel`].
+//! A large result is sorted on disk, or by the stage workers; see [`super::parallel`].
 
-use super::evaluate::{Computed, Rows, compute};
+use super::evaluate::{Computed, Rows};
+use super::in_process::{added_cells, difference};
 use super::lookback;
-use super::parallel::ParallelRun;
+use super::parallel::{self, Job, ParallelRun, Staged};
 use super::rebuild::{Built, Cost, StateRebuild};
+use super::results::Results;
 use super::stage_stats::Stages;
+use crate::data_tests::self_references::SelfReferences;
 use crate::data_tests::stored_rows;
 use crate::data_tests::written_rows::{self, Targets, WrittenRowTests};
 use crate::encode::Output;
-use crate::materialize::added_columns::{self, AddedColumnsDelta};
-use crate::materialize::delta::{Delta, DeltaBuilder, Scope};
-use crate::materialize::merge_delta::MergeDeltaBuilder;
-use crate::materialize::merge_parts::Fold;
+use crate::materialize::added_columns;
+use crate::materialize::delta::Delta;
 use crate::materialize::row_checks;
-use crate::materialize::scd2_delta::Scd2DeltaBuilder;
-use crate::materialize::snapshot::{MAX_KEYS, TargetSnapshot};
+use crate::materialize::snapshot::TargetSnapshot;
 use crate::materialize::tally::Tallies;
 use crate::materialize::unique_check;
 use crate::materialize::window_records::{self, Coverage, WindowRecord};
 use crate::refresh::{self, Chooser, DELTA_LABEL, DeltaPlans, Method, Rebuilt, Refresh, Stepped, Whole, Windows};
 use crate::run_spec::{MAX_LARGE_RUNS, MAX_SMALL_RUN_ROWS, RunSpec};
 use crate::state::{Replaced, Size, StateWriter};
-use crate::window_query::window_plan::reuse_plans;
+use crate::window_query::window_plan::{self, reuse_plans};
 use cluster_client::{Cluster, WriteToken};
 use common::ids::Seq;
 use common::key::KeyRange;
-use common::row::Row;
-use common::time::Micros;
 use common::version::RangeSet;
 use common::{Error, ErrorKind, Reason, Result};
 use datafusion::execution::session_state::SessionState;
 use delta::{AccessPaths, DeltaPlan};
-use derived::artifact::Strategy;
 use derived::artifact::data_tests::digest;
+use derived::artifact::{Distribution, Strategy};
 use futures::TryStreamExt;
-use futures::stream::BoxStream;
 use protocol::catalog::{DeltaState, RunRecord};
 use protocol::environment;
-use query::{Sql, enable_fast_path, plan_for_run};
+use query::distributed::{Tasks, set_tasks};
+use query::{Footprint, Sql, enable_fast_path, fit_merge_reservation, plan_for_run};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The bytes of unchanged rows that a run tests again, while stored rows fail a test. The next audit covers the rest.
 const MAX_RETESTED_BYTES: usize = 64 << 20;
@@ -51,6 +50,10 @@ const MAX_RETESTED_BYTES: usize = 64 << 20;
 const MAX_DELTA_BYTES: usize = 256 << 20;
 /// A delta holds at most this fraction of its process's memory. Its peak is several times what it holds.
 const DELTA_MEMORY_DIVISOR: u64 = 16;
+/// A result is compared in memory if it takes less than this fraction of its process's memory. That makes several copies of it.
+const RESULT_MEMORY_DIVISOR: u64 = 10;
+/// The memory that a process without a limit plans for.
+const DEFAULT_MEMORY_BYTES: u64 = 4 << 30;
 
 /// The number of stored rows that fail each test that could run, by its [`digest`].
 pub type FailingRows = BTreeMap<String, u64>;
@@ -60,20 +63,21 @@ pub struct RunPipeline {
     cluster: Arc<Cluster>,
     sql: Arc<Sql>,
     plans: DeltaPlans,
-    max_delta_bytes: usize,
+    /// The bytes that this process may use.
+    memory: u64,
 }
 
 impl RunPipeline {
     /// A pipeline for a process without a memory limit.
     #[must_use]
     pub fn new(cluster: Arc<Cluster>, sql: Arc<Sql>) -> Self {
-        Self { cluster, sql, plans: DeltaPlans::default(), max_delta_bytes: MAX_DELTA_BYTES }
+        Self { cluster, sql, plans: DeltaPlans::default(), memory: DEFAULT_MEMORY_BYTES }
     }
 
     /// The same for a process that may use `memory` bytes.
     #[must_use]
     pub fn within(self, memory: u64) -> Self {
-        Self { max_delta_bytes: usize::try_from(memory / DELTA_MEMORY_DIVISOR).unwrap_or(usize::MAX).min(MAX_DELTA_BYTES), ..self }
+        Self { memory, ..self }
     }
 
     /// Computes `work` for the run in `record` and stages its delta against the table's version `base`.
@@ -87,6 +91,9 @@ impl RunPipeline {
         let mut stages = Stages::begin(&self.cluster, "reach");
         let changed = self.in_stages(work, base, record, &mut stages).await;
         record.stages = stages.end(record.rows_changed);
+        if work.attempt.footprint != Footprint::Normal && !record.execution.is_empty() {
+            record.execution += ", with a smaller memory footprint after a failed attempt";
+        }
         changed
     }
 
@@ -107,20 +114,18 @@ impl RunPipeline {
         super::opt_out::check(work)?;
         let lookback = record.windows.subtract(&work.windows());
         record.windows = record.windows.subtract(&lookback);
-        let pins = work.inputs.iter().map(|i| (i.table.id, i.version.clone())).collect();
-        let mut session = self.sql.session(work.artifact.sql_version, pins)?;
-        plan_for_run(&mut session, MAX_LARGE_RUNS);
-        reuse_plans(&mut session);
+        let session = self.session(work)?;
         let base = TargetSnapshot { cluster: &self.cluster, table: &work.table, version: base };
         let work = &*refresh::laid_out(&base, &session, work).await?;
         if work.is_dry_run {
             return Box::pin(self.compare(&session, &base, work, record)).await.map(|()| false);
         }
-        let (plans, max_delta_bytes) = (&self.plans, self.max_delta_bytes);
+        let (plans, max_delta_bytes) = (&self.plans, self.share(DELTA_MEMORY_DIVISOR).min(MAX_DELTA_BYTES));
         let chooser = Chooser { base: &base, session: &session, work, lookback: &lookback, plans, max_delta_bytes };
         let method = Box::pin(chooser.choose(record)).await?;
         let work = &*if matches!(method, Method::Delta(_)) { work.for_delta() } else { Cow::Borrowed(work) };
-        let mut run = Run { sql: &self.sql, base: &base, work, lookback: &lookback, record, stages, may_have_staged: false };
+        let max_result_bytes = self.share(RESULT_MEMORY_DIVISOR);
+        let mut run = Run { base: &base, work, lookback: &lookback, record, stages, max_result_bytes, may_have_staged: false };
         let has_state_edits = match method {
             Method::Delta(stepped) => Box::pin(run.apply(&session, *stepped)).await?,
             Method::Rebuild(why, plan, inputs) => Box::pin(run.rebuild(session, why, (&plan, inputs.as_ref(), max_delta_bytes))).await?,
@@ -131,6 +136,26 @@ impl RunPipeline {
         Ok(has_state_edits || has_row_edits)
     }
 
+    /// The session of a run. It reads the pinned inputs.
+    fn session(&self, work: &RunSpec) -> Result<SessionState> {
+        let pins = work.inputs.iter().map(|i| (i.table.id, i.version.clone())).collect();
+        let mut session = self.sql.session(work.artifact.sql_version, pins)?;
+        plan_for_run(&mut session, MAX_LARGE_RUNS);
+        reuse_plans(&mut session);
+        fit_merge_reservation(session.config_mut(), self.memory);
+        work.attempt.footprint.apply(&mut session);
+        match (work.attempt.is_local, work.artifact.timing.distribute, Tasks::of(&session)) {
+            (true, ..) | (_, Distribution::Never, _) => set_tasks(&mut session, Tasks::Local),
+            (_, Distribution::Always, Tasks::Auto) => set_tasks(&mut session, Tasks::Always),
+            _ => {}
+        }
+        Ok(session)
+    }
+
+    fn share(&self, divisor: u64) -> usize {
+        usize::try_from(self.memory / divisor).unwrap_or(usize::MAX)
+    }
+
     /// Recomputes all rows, by the delta plan if `work` has its stamp. `record` gets the rows and the windows that differ.
     async fn compare(&self, session: &SessionState, base: &TargetSnapshot<'_>, work: &RunSpec, record: &mut RunRecord) -> Result<()> {
         let none = RangeSet::empty();
@@ -139,9 +164,16 @@ impl RunPipeline {
             None => None,
         };
         let rebuilt = plan.map(|plan| Rebuilt { why: Whole(String::new()), plan: plan.logical().clone() });
-        let computed = match &rebuilt {
-            Some(rebuilt) => compute(&Rebuilt::session(session), work, record.run, rebuilt, &none).await?,
-            None => compute(session, work, record.run, &Windows, &none).await?,
+        let as_planned = Rebuilt::session(session);
+        let mut results = match &rebuilt {
+            Some(rebuilt) => Results::new(&as_planned, work, rebuilt, &none),
+            None => Results::new(session, work, &Windows, &none),
+        };
+        let Some(computed) = results.in_memory(record.run, self.share(RESULT_MEMORY_DIVISOR)).await? else {
+            let job = Job::new(work, &Windows, &none, base.version, record);
+            let found = parallel::stage_here(results, base, job, &window_plan::task(session)).await?.summary;
+            (record.rows_changed, record.windows) = (found.rows_changed, found.changed_windows);
+            return Ok(());
         };
         let found = difference(base, work, computed, &Windows, record.started_at).await?;
         (record.rows_changed, record.windows) = (found.changed, found.changed_windows(work.artifact.window.as_ref(), work.windows()));
@@ -151,12 +183,13 @@ impl RunPipeline {
 
 /// One run, once its method is chosen. Each method stages its edits, and returns whether the hidden state has any.
 struct Run<'a> {
-    sql: &'a Arc<Sql>,
     base: &'a TargetSnapshot<'a>,
     work: &'a RunSpec,
     lookback: &'a RangeSet,
     record: &'a mut RunRecord,
     stages: &'a mut Stages,
+    /// A result of this size is sorted on disk.
+    max_result_bytes: usize,
     /// Whether edits of visible rows may have reached a tablet.
     may_have_staged: bool,
 }
@@ -172,6 +205,7 @@ impl Run<'_> {
         let (base, work) = (self.base, self.work);
         (self.record.path, self.record.windows) = (format!("{DELTA_LABEL}: {images}"), work.ranges.clone().unwrap_or_default());
         (self.record.rows_out, self.record.rows_changed) = (added.num_rows() as u64, rows.found.changed);
+        self.record.note_execution(Err("it applies a delta"));
         self.report_state(state.rows, Size::of(work.delta.as_ref()).plus(state.growth));
         self.stages.next(self.record.rows_changed, "stage");
         row_checks::of_given(&work.artifact, &[added])?;
@@ -197,7 +231,8 @@ impl Run<'_> {
             paths: Some(plan.1),
             memory_bytes: plan.2,
             ranges: &ranges,
-            restrict: &Ok,
+            work: self.work,
+            lookback: self.lookback,
         };
         let built = rebuild.run(self.record, &mut cost).await?;
         self.record.rows_in += cost.rows_read;
@@ -217,6 +252,7 @@ impl Run<'_> {
     /// Recomputes rows from the SQL. Any state would be stale afterwards, and could keep erased values, so it is deleted.
     async fn without_state(&mut self, session: SessionState, refresh: &dyn Refresh) -> Result<bool> {
         self.record.path = refresh.label();
+        self.record.note_execution(Err("it has no rows to compute"));
         if !refresh.is_empty() || self.base.version == Seq::ZERO {
             self.stages.next(0, "compute");
             let (is_partial, rows_read) = match refresh.is_optional() {
@@ -265,27 +301,56 @@ impl Run<'_> {
         self.record.delta.iter_mut().for_each(|delta| size.report(delta));
     }
 
+    /// The size from which on the result of `refresh` is sorted on disk.
+    fn max_bytes_of(&self, refresh: &dyn Refresh) -> usize {
+        match self.work.attempt.footprint {
+            // Such a test needs all rows at once.
+            _ if SelfReferences::of(&self.work.artifact, &self.work.table).is_none() => usize::MAX,
+            Footprint::Normal => self.max_result_bytes,
+            // Even a small result has many edits if it replaces many rows.
+            _ if !refresh.is_partial() => 0,
+            _ => self.max_result_bytes / 8,
+        }
+    }
+
     /// Computes and tests the rows of `refresh`, and stages the difference. Returns the rows read.
     ///
     /// The tests run in `for_tests` if `session` cannot plan SQL.
     async fn recompute(&mut self, mut session: SessionState, for_tests: Option<&SessionState>, refresh: &dyn Refresh) -> Result<u64> {
-        let Self { sql, base, work, lookback, .. } = *self;
+        let (base, work, lookback, max_bytes) = (self.base, self.work, self.lookback, self.max_bytes_of(refresh));
         let (record, stages) = (&mut *self.record, &mut *self.stages);
         let read_before = record.rows_in;
-        if let Some(run) = ParallelRun::plan(sql, &session, work, refresh, lookback).await? {
-            self.may_have_staged = true;
-            in_parallel(run, base, work, refresh, record, stages).await?;
-            return Ok(record.rows_in - read_before);
+        match ParallelRun::plan(base.cluster, &session, work, refresh, lookback).await? {
+            Ok(run) => {
+                self.may_have_staged = true;
+                let (job, old) = job_with_records(base, work, refresh, lookback, record).await?;
+                let done = run.execute(base, job, record).await?;
+                finish_partitioned(done, old, base, work, refresh, record, stages).await?;
+                return Ok(record.rows_in - read_before);
+            }
+            Err(reason) => record.note_execution(Err(&reason)),
         }
-        if work.small && (refresh.is_partial() || record.rebuild_rows.is_none_or(|rows| rows <= MAX_SMALL_RUN_ROWS)) {
+        let is_small = work.small && (refresh.is_partial() || record.rebuild_rows.is_none_or(|rows| rows <= MAX_SMALL_RUN_ROWS));
+        if is_small && work.attempt.footprint == Footprint::Normal {
             enable_fast_path(&mut session);
         }
         // A delta plan computes all columns.
-        let widened = if refresh.plan().is_some() { None } else { widened(&session, base, work, record, stages).await? };
+        let widened = if refresh.plan().is_some() { None } else { widened(&session, base, work, max_bytes, record, stages).await? };
         let (found, extended) = match widened {
             Some(found) => (found, None),
             None => {
-                let computed = counted(compute(&session, work, record.run, refresh, lookback).await?, record, stages);
+                let mut results = Results::new(&session, work, refresh, lookback);
+                let Some(computed) = results.in_memory(record.run, max_bytes).await? else {
+                    if refresh.is_optional() && refresh.ranges().is_none() {
+                        return Err(Error::exhausted("the changed keys have too many rows", Duration::ZERO));
+                    }
+                    self.may_have_staged = true;
+                    let (job, old) = job_with_records(base, work, refresh, lookback, record).await?;
+                    let done = Box::pin(parallel::stage_here(results, base, job, &window_plan::task(&session))).await?;
+                    finish_partitioned(done, old, base, work, refresh, record, stages).await?;
+                    return Ok(record.rows_in - read_before);
+                };
+                let computed = counted(computed, record, stages);
                 let extended = lookback::extended(work, computed.earliest);
                 (difference(base, extended.as_ref().unwrap_or(work), computed, refresh, record.started_at).await?, extended)
             }
@@ -336,22 +401,34 @@ async fn check(session: &SessionState, base: &TargetSnapshot<'_>, work: &RunSpec
     rows.extend(kept.rows());
     touched.extend(kept.rows().map(|row| row.key));
     if let Some(tests) = tests {
-        tests.check(session, Targets::Deployed(&catalog), &rows, tests.own_rows(base, &touched).await?).await?;
+        tests.check(session, Targets::Deployed(&catalog), &rows, tests.own_rows(base, &rows, &touched).await?).await?;
     }
     unique_check::check(base, work, (&rows, &touched), removed).await
 }
 
-/// Has the stage workers compute, compare and stage the rows, and then stages the window records.
-async fn in_parallel(
-    run: ParallelRun,
+/// The job of a run that is compared in partitions, and the window records that it may change.
+async fn job_with_records(
+    base: &TargetSnapshot<'_>,
+    work: &RunSpec,
+    refresh: &dyn Refresh,
+    lookback: &RangeSet,
+    record: &RunRecord,
+) -> Result<(Job, Vec<WindowRecord>)> {
+    let job = Job::new(work, refresh, lookback, base.version, record);
+    let old = old_records(base, work, &job.windows).await?;
+    Ok((Job { boundaries: window_records::boundaries(&old), ..job }, old))
+}
+
+/// Stages the window records of a run whose partitions have staged all rows.
+async fn finish_partitioned(
+    done: Staged,
+    old: Vec<WindowRecord>,
     base: &TargetSnapshot<'_>,
     work: &RunSpec,
     refresh: &dyn Refresh,
     record: &mut RunRecord,
     stages: &mut Stages,
 ) -> Result<()> {
-    let old = old_records(base, work, run.windows()).await?;
-    let done = run.execute(base, work, window_records::boundaries(&old), record).await?;
     record.rows_in += done.rows_read;
     (record.rows_out, record.rows_changed) = (done.summary.rows_given, done.summary.rows_changed);
     let extended = lookback::extended(work, done.summary.earliest);
@@ -372,62 +449,27 @@ fn counted(computed: Computed, record: &mut RunRecord, stages: &mut Stages) -> C
     computed
 }
 
-/// The difference of a work that needs only its added columns computed; `None` if it needs more.
+/// The difference of a work that needs only its added columns computed; `None` if it needs more, or if those take `max_bytes`.
 async fn widened(
     session: &SessionState,
     base: &TargetSnapshot<'_>,
     work: &RunSpec,
+    max_bytes: usize,
     record: &mut RunRecord,
     stages: &mut Stages,
 ) -> Result<Option<Delta>> {
     let Some(alone) = added_columns::alone(work) else { return Ok(None) };
-    let Rows::Plain(rows) = counted(compute(session, &alone, record.run, &Windows, &RangeSet::empty()).await?, record, stages).rows else {
+    let none = RangeSet::empty();
+    let Some(computed) = Results::new(session, &alone, &Windows, &none).in_memory(record.run, max_bytes).await? else { return Ok(None) };
+    let Rows::Plain(rows) = counted(computed, record, stages).rows else {
         return Err(Error::internal(format!("table '{}': cannot add columns to merge parts", work.table.name)));
     };
-    let (windows, mut widening) = (work.windows(), AddedColumnsDelta::new(work, &rows, record.started_at));
-    each(base.rows(work.artifact.window.as_ref().map(|w| (w, &windows))), |row| widening.stored(row)).await?;
-    let found = widening.finish();
+    let found = added_cells(base, work, &rows, record.started_at).await?;
     match found {
         Some(_) => record.path = format!("only {}", work.added.join(", ")),
         None => stages.next(0, "compute"),
     }
     Ok(found)
-}
-
-async fn difference(base: &TargetSnapshot<'_>, work: &RunSpec, computed: Computed, refresh: &dyn Refresh, at: Micros) -> Result<Delta> {
-    let windows = work.windows();
-    let window = work.artifact.window.as_ref();
-    match computed.rows {
-        Rows::Plain(rows) => {
-            if let Strategy::Scd2(spec) = &work.artifact.strategy {
-                let mut versions = Scd2DeltaBuilder::new(work, spec, &rows, at)?;
-                each(base.rows(None), |row| versions.stored(row)).await?;
-                return versions.finish();
-            }
-            let scope = window.map_or(Scope::Whole, |w| Scope::Windows(&windows, w));
-            let mut comparison = DeltaBuilder::new(&work.table, scope, &rows, at);
-            each(refresh.stored_rows(base, work, &rows), |row| comparison.stored(row)).await?;
-            Ok(comparison.finish())
-        }
-        Rows::Parts(parts) => {
-            let Strategy::Merge(rules) = &work.artifact.strategy else {
-                return Err(Error::internal(format!(
-                    "table '{}': merge parts were produced for a table without the merge strategy",
-                    work.table.name
-                )));
-            };
-            let fold = Fold { table: &work.table, rules, version: work.artifact.sql_version };
-            // Of one more than are read by themselves, all are.
-            let keys = parts.keys().take(MAX_KEYS + 1).cloned().collect();
-            let mut comparison = MergeDeltaBuilder::new(&work.table, &windows, parts, &fold, at)?.frozen_until(work.frozen_until);
-            let stored = match refresh.ranges() {
-                Some(ranges) => base.rows_in(ranges, None),
-                None => base.rows_with_parts(&windows, keys).await?,
-            };
-            each(stored, |row| comparison.stored(row)).await?;
-            comparison.finish()
-        }
-    }
 }
 
 /// The window records of earlier runs that a run of these windows may change.
@@ -450,11 +492,4 @@ fn record_edits(work: &RunSpec, is_partial: bool, old: Vec<WindowRecord>, tallie
 async fn stage(base: &TargetSnapshot<'_>, work: &RunSpec, edits: Vec<u8>, record: &RunRecord) -> Result<()> {
     let token = WriteToken { run: record.run, environment: environment::of(&work.artifact.name) };
     base.cluster.stage(&work.table, token, edits.into()).await
-}
-
-async fn each(mut batches: BoxStream<'static, Result<Vec<Row>>>, mut take: impl FnMut(Row) -> Result<()>) -> Result<()> {
-    while let Some(rows) = batches.try_next().await? {
-        rows.into_iter().try_for_each(&mut take)?;
-    }
-    Ok(())
 }

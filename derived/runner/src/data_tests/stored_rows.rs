@@ -2,13 +2,13 @@
 
 use super::evaluation::{Evaluation, TestQuery, referenced_table};
 use crate::materialize::test_failures::TestFailures;
-use common::Result;
 use common::ids::Seq;
 use common::schema::Table;
 use common::version::VersionMap;
+use common::{Reason, Result};
 use derived::Artifact;
 use derived::definition::row_test::RowTest;
-use query::Sql;
+use query::{Footprint, Sql};
 use std::collections::HashMap;
 
 /// The failing rows of each test that can run. A test of an unpublished column cannot, nor one whose referenced table has no version.
@@ -26,7 +26,11 @@ pub async fn failures<'a>(sql: &Sql, artifact: &'a Artifact, table: &Table, vers
         let is_of_current = test.target().is_some();
         queries.extend(referenced.map(|referenced| TestQuery { test, rows: table.name.clone(), is_of_current, referenced }));
     }
-    let session = sql.session(artifact.sql_version, HashMap::from([(table.id, VersionMap::whole(version))]))?;
-    let found = Evaluation { session: &session, artifact, table }.failures(&queries).await?;
-    Ok(queries.iter().map(|query| query.test).zip(found).collect())
+    let mut session = sql.session(artifact.sql_version, HashMap::from([(table.id, VersionMap::whole(version))]))?;
+    let mut found = Evaluation { session: &session, artifact, table }.failures(&queries).await;
+    if found.as_ref().is_err_and(|error| error.has_reason(Reason::OutOfMemory)) {
+        Footprint::Reduced.apply(&mut session);
+        found = Evaluation { session: &session, artifact, table }.failures(&queries).await;
+    }
+    Ok(queries.iter().map(|query| query.test).zip(found?).collect())
 }

@@ -3,13 +3,15 @@
 //! [`row_checks`] has already decided some tests on the output of the query, and `unique_check` decides `unique`.
 
 use super::evaluation::{Evaluation, TestQuery, quoted, referenced_table};
+use super::self_references::{Relevance, SelfReferences};
 use crate::encode::{Output, OutputCell, OutputRow, type_of};
 use crate::materialize::row_checks;
-use crate::materialize::snapshot::TargetSnapshot;
+use crate::materialize::snapshot::{MAX_KEYS, TargetSnapshot};
 use crate::materialize::stored_row::{StoredRow, value_in};
 use crate::materialize::window_records::contains_time;
 use crate::window_query::semi_join::is_one_of;
 use crate::window_query::window_plan;
+use bytes::Bytes;
 use common::row::Row;
 use common::schema::Table;
 use common::time::Micros;
@@ -32,7 +34,7 @@ use derived::definition::row_test::RowTest;
 use futures::TryStreamExt;
 use protocol::catalog::Catalog;
 use query::from_datafusion;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 /// The dataset of the relations that the test queries read.
@@ -53,7 +55,7 @@ pub enum Targets<'a> {
 /// The stored rows of a table that references itself.
 #[derive(Default)]
 pub struct OwnRows {
-    /// Those that the run leaves as they are.
+    /// Those that the run leaves as they are, as far as they decide a test.
     kept: Vec<RecordBatch>,
     /// Those that it overwrites or deletes.
     replaced: Vec<RecordBatch>,
@@ -94,6 +96,12 @@ pub fn keep(artifact: &Artifact, table: &Table, windows: &RangeSet, row: Row, ke
     Ok(())
 }
 
+/// Adds a stored row to `rows`, as readers see it.
+pub fn push_shown(table: &Table, row: Row, rows: &mut Output) {
+    let row = StoredRow::of(table, row);
+    rows.push(OutputRow { key: &row.key, cells: &OutputCell::pack(&row.shown), time: Micros::default() });
+}
+
 impl<'a> WrittenRowTests<'a> {
     /// `None` if no test is left. With `has_kept_rows`, some of the rows are not from the query, so that every test is left.
     #[must_use]
@@ -114,26 +122,57 @@ impl<'a> WrittenRowTests<'a> {
         Some(Self { artifact, table, tests, schema })
     }
 
-    /// Reads what the tests need of the table at `base`. `touched` has the keys that the run writes or deletes.
+    /// The tests that need no other row of the table. `None` if none is left.
+    #[must_use]
+    pub fn without_self_references(mut self) -> Option<Self> {
+        let artifact = self.artifact;
+        self.tests.retain(|test| !artifact.is_self_reference(test));
+        Some(self).filter(|left| !left.tests.is_empty())
+    }
+
+    /// Reads what the tests of `written` need of the table at `base`. `touched` has the keys that the run writes or deletes.
     ///
     /// # Errors
     /// The errors of cluster reads.
-    pub async fn own_rows(&self, base: &TargetSnapshot<'_>, touched: &HashSet<&[u8]>) -> Result<OwnRows> {
-        let mut own = OwnRows::default();
+    pub async fn own_rows(&self, base: &TargetSnapshot<'_>, written: &[OutputRow<'_>], touched: &HashSet<&[u8]>) -> Result<OwnRows> {
         if touched.is_empty() || !self.tests.iter().any(|test| self.artifact.is_self_reference(test)) {
-            return Ok(own);
+            return Ok(OwnRows::default());
         }
-        let mut batches = base.rows(None);
+        let keys: BTreeSet<Bytes> = touched.iter().take(MAX_KEYS + 1).map(|key| Bytes::copy_from_slice(key)).collect();
+        let (mut batches, mut replaced) = (if keys.len() <= MAX_KEYS { base.rows_of(&keys) } else { base.rows(None) }, Output::default());
         while let Some(rows) = batches.try_next().await? {
-            let mut output = Output::default();
-            for row in rows.into_iter().map(|row| StoredRow::of(self.table, row)) {
-                output.push(OutputRow { key: &row.key, cells: &OutputCell::pack(&row.shown), time: Micros::default() });
+            for row in rows.into_iter().filter(|row| touched.contains(&row.key[..])) {
+                push_shown(self.table, row, &mut replaced);
             }
-            let (replaced, kept): (Vec<_>, Vec<_>) = output.rows().partition(|row| touched.contains(row.key));
-            own.replaced.extend(self.batches(&replaced)?);
-            own.kept.extend(self.batches(&kept)?);
         }
-        Ok(own)
+        let (replaced, references): (Vec<_>, _) = (replaced.rows().collect(), SelfReferences::of(self.artifact, self.table));
+        let relevance = references.as_ref().map(|tests| Relevance::new(tests, written, &replaced)).transpose()?;
+        Ok(OwnRows { kept: self.kept_rows(base, touched, relevance).await?, replaced: self.batches(&replaced)? })
+    }
+
+    /// The unchanged rows that are relevant, or else all of them.
+    async fn kept_rows(
+        &self,
+        base: &TargetSnapshot<'_>,
+        touched: &HashSet<&[u8]>,
+        mut relevance: Option<Relevance<'_>>,
+    ) -> Result<Vec<RecordBatch>> {
+        let (mut batches, mut kept) = (base.rows(None), Vec::new());
+        while !relevance.as_ref().is_some_and(Relevance::is_settled)
+            && let Some(rows) = batches.try_next().await?
+        {
+            let (mut unchanged, mut taken) = (Output::default(), Vec::new());
+            for row in rows.into_iter().filter(|row| !touched.contains(&row.key[..])) {
+                push_shown(self.table, row, &mut unchanged);
+            }
+            for row in unchanged.rows() {
+                if relevance.as_mut().map_or(Ok(true), |relevance| relevance.takes(&row))? {
+                    taken.push(row);
+                }
+            }
+            kept.extend(self.batches(&taken)?);
+        }
+        Ok(kept)
     }
 
     /// Evaluates the tests on `rows`. Referenced tables are read through `session`.

@@ -9,7 +9,7 @@ use common::conditional::{CellTest, CheckAndMutate, Predicate, ValueTest};
 use common::ids::FamilyId;
 use common::key::KeyRange;
 use common::row::{Columns, Mutation, ReadSpec, Row, RowMutation};
-use common::schema::Table;
+use common::schema::{Table, TableKind};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use protocol::rpc::tablet::Conditional;
@@ -37,8 +37,11 @@ fn scan_for(cluster: &Arc<Cluster>, table: &Arc<Table>, mut erased: ErasedRows) 
     cluster.read_newest(table, spec).try_filter_map(matching).boxed()
 }
 
-/// Whether [`scan`] finds a row.
+/// Whether [`scan`] finds a row. A bulk load that has passed an earlier ledger is either seen, or never stored.
 pub(super) async fn has_erased(cluster: &Arc<Cluster>, table: &Arc<Table>, erasure: u64) -> Result<bool> {
+    if table.kind == TableKind::Raw && !table.is_metrics() {
+        cluster.fence_loads(table).await?;
+    }
     Ok(scan(cluster, table, erasure).try_next().await?.is_some())
 }
 

@@ -117,6 +117,7 @@ fn row_of(table: &Table, record: &RunRecord, catalog: &Catalog) -> Result<RowMut
         ("status", text(&record.status)),
         ("reason", text(&record.reason)),
         ("path", text(&record.path)),
+        ("execution", text(&record.execution).filter(|_| !record.execution.is_empty())),
         ("windows", json(windows_json(&record.windows))),
         ("version", count(record.version.0)),
         ("ended_at", Some(Value::Timestamp(record.ended_at))),
@@ -164,6 +165,7 @@ mod tests {
         let record = RunRecord {
             run: RunId(7),
             table: "a.b".into(),
+            execution: "distributed: 3 tasks".into(),
             error: Some("x".into()),
             failed_test: Some("t".into()),
             estimated_rows: Some(1),

@@ -7,11 +7,12 @@
 //! 3. All rows are staged before the publish.
 //! 4. A rejected publish leaves nothing behind.
 
+use super::attempts::{self, AttemptHistory};
 use super::backend::Backend;
 use super::claims::{Claim, Claims};
 use super::concurrency::{RunSlots, Turn, is_batched, publish_delay};
 use crate::compute::lookback;
-use crate::run_spec::{PinnedInput, RunSpec};
+use crate::run_spec::{Attempt, PinnedInput, RunSpec};
 use cluster_client::Cluster;
 use common::ids::Seq;
 use common::schema::Table;
@@ -20,10 +21,15 @@ use common::version::RangeSet;
 use common::{Error, ErrorKind, Reason, Result};
 use protocol::catalog::RunRecord;
 use protocol::rpc::master::{Command, InputProgress, Publish, Reply};
+use std::borrow::Cow;
+use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// How the run log calls a run that somebody has ended.
 const CANCELLED: &str = "cancelled";
+/// The pause after an attempt that has lost a stage worker, in which the catalog drops that worker or lists its successor.
+const LOST_WORKER_DELAY: Duration = Duration::from_secs(1);
 
 /// What all runs of one gateway share.
 pub struct Executor {
@@ -37,6 +43,8 @@ pub struct Executor {
     pub claims: Arc<Claims>,
     /// The runner's name in run records.
     pub name: String,
+    /// The tables whose runs have needed several attempts.
+    pub attempts: AttemptHistory,
 }
 
 /// What a run has just done.
@@ -63,12 +71,41 @@ pub enum Outcome {
 
 impl Executor {
     /// Does a run, with this [`lookback`] range. Dropped before its end, it leaves nothing visible.
-    pub async fn run(&self, work: &RunSpec, lookback: &RangeSet, turn: &Turn) -> Outcome {
-        let started_at = self.cluster.clock().now();
+    ///
+    /// `on_retry` gets the error of each attempt that another one follows.
+    pub async fn run(&self, work: &RunSpec, lookback: &RangeSet, turn: &Turn, on_retry: fn(&Error)) -> Outcome {
+        let clock = self.cluster.clock();
+        let (started_at, mut attempt) = (clock.now(), self.attempts.first(work, clock.monotonic()));
+        loop {
+            let work = if attempt == work.attempt { Cow::Borrowed(work) } else { Cow::Owned(RunSpec { attempt, ..work.clone() }) };
+            let (next, error) = match self.attempt(&work, lookback, turn, started_at).await {
+                ControlFlow::Break(outcome) => return outcome,
+                ControlFlow::Continue(retry) => retry,
+            };
+            tracing::warn!(table = %work.table.name, %error, ?next, "a run starts again with a smaller memory footprint");
+            on_retry(&error);
+            self.attempts.note_retry(&work, next, clock.monotonic());
+            attempt = next;
+            if error.has_reason(Reason::WorkerLost) {
+                tokio::time::sleep(LOST_WORKER_DELAY).await;
+            }
+        }
+    }
+
+    /// Each attempt has its own claim and run number, because a tablet keeps the first staged part of each number.
+    async fn attempt(
+        &self,
+        work: &RunSpec,
+        lookback: &RangeSet,
+        turn: &Turn,
+        started_at: Micros,
+    ) -> ControlFlow<Outcome, (Attempt, Error)> {
         let claim = match self.claim(work, lookback).await {
             Ok(claim) => claim,
-            Err(e) if e.kind == ErrorKind::FailedPrecondition || e.kind == ErrorKind::NotFound => return Outcome::Outdated(e),
-            Err(e) => return Outcome::Failed(e),
+            Err(e) if matches!(e.kind, ErrorKind::FailedPrecondition | ErrorKind::NotFound) => {
+                return ControlFlow::Break(Outcome::Outdated(e));
+            }
+            Err(e) => return ControlFlow::Break(Outcome::Failed(e)),
         };
         tracing::debug!(table = %work.table.name, run = %claim.run, "windows are claimed");
         self.pass(Step::Claimed).await;
@@ -85,13 +122,18 @@ impl Executor {
                 false => Err(Error::refused("its definition, or a table that it reads, was replaced")),
             }
         };
-        match done {
-            Ok(()) => {
-                claim.settle();
-                Outcome::Published(Box::new(record))
-            }
-            Err(e) => self.abandon(claim, RunRecord { windows: record.windows.subtract(lookback), ..record }, e).await,
+        let Err(error) = done else {
+            claim.settle();
+            self.attempts.note_success(work);
+            return ControlFlow::Break(Outcome::Published(Box::new(record)));
+        };
+        if let Some(next) = attempts::next(work.attempt, &error, record.is_distributed()) {
+            self.claims.end(vec![claim.id]).await;
+            claim.settle();
+            return ControlFlow::Continue((next, error));
         }
+        let record = RunRecord { windows: record.windows.subtract(lookback), ..record };
+        ControlFlow::Break(self.abandon(claim, record, attempts::explained(error)).await)
     }
 
     /// Where tests end a run.

@@ -124,8 +124,7 @@ impl<'a> Constraints<'a> {
             if rule.test.is_some() && values.contains(&None) {
                 continue;
             }
-            let mut claim = number.to_be_bytes().to_vec();
-            claim.extend(Rule::encode(&values)?);
+            let claim = claim_of(number, &values)?;
             // The error of a test shows no values.
             let shown = rule.columns.iter().filter(|_| rule.test.is_none()).filter_map(|name| self.table.column(name));
             let mut kept = Vec::new();
@@ -148,6 +147,14 @@ impl<'a> Constraints<'a> {
             Err(error) => error,
         }
     }
+}
+
+/// The claim of some values under the constraint or test with this number.
+///
+/// # Errors
+/// A value cannot be encoded as a key part.
+pub fn claim_of(number: u32, values: &[Option<Value>]) -> Result<Vec<u8>> {
+    Ok([number.to_be_bytes().to_vec(), Rule::encode(values)?].concat())
 }
 
 /// Whether tablets can look for this value in an `IN` list.

@@ -12,7 +12,7 @@ use datafusion::logical_expr::LogicalPlan;
 /// What a method knows of the size of its run. It decides whether the run may go to the stage workers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Size {
-    /// Its input rows are already in this process.
+    /// Only this process can select its rows.
     InMemory,
     /// [`RunSpec::small`] holds for this method.
     AsEstimated,
@@ -36,6 +36,11 @@ pub trait Refresh: Send + Sync {
 
     /// Whether the run computes all rows if this method fails. Its restricted plan can meet values that the definition's SQL never does.
     fn is_optional(&self) -> bool {
+        false
+    }
+
+    /// Whether it replaces no row, so that a stored row with the key of a new one fails the run.
+    fn appends(&self) -> bool {
         false
     }
 
@@ -68,6 +73,6 @@ pub trait Refresh: Send + Sync {
         None
     }
 
-    /// The stored rows with which `output` is compared, in key order. Merges and distributed runs read [`Self::ranges`] instead.
+    /// The stored rows with which `output` is compared, in key order. Merges and large results read [`Self::ranges`] instead.
     fn stored_rows(&self, base: &TargetSnapshot<'_>, work: &RunSpec, output: &Output) -> Rows;
 }

@@ -24,6 +24,7 @@ mod whole;
 mod window_policy;
 mod windows;
 
+pub use appended::appended_before;
 pub use choice::{Chooser, Method, record_cost};
 pub use key_layout::{inferred_key, laid_out, stored as stored_layout};
 pub use method::{Refresh, Size};

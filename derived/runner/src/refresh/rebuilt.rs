@@ -21,9 +21,7 @@ impl Rebuilt {
     /// A copy of a session that executes plans as they are. Optimizing again could remove their tie-breaking.
     #[must_use]
     pub fn session(session: &SessionState) -> SessionState {
-        // This rule does nothing until a distributed plan enables it, which cannot share a scalar subquery through memory.
-        let rules = session.optimizers().iter().filter(|rule| rule.name() == "scalar_subquery_to_join").cloned().collect();
-        SessionStateBuilder::new_from_existing(session.clone()).with_analyzer_rules(Vec::new()).with_optimizer_rules(rules).build()
+        SessionStateBuilder::new_from_existing(session.clone()).with_analyzer_rules(Vec::new()).with_optimizer_rules(Vec::new()).build()
     }
 }
 

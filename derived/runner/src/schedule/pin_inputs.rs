@@ -99,6 +99,7 @@ impl RunSpecBuilder<'_> {
             run_time: planned.run_time,
             small,
             is_dry_run: false,
+            attempt: Default::default(),
             delta: delta.cloned(),
             delta_windows: ready.clone().map(|windows| DeltaWindows {
                 lookback: lookback::before(artifact, &windows, decision, self.now),

@@ -12,5 +12,5 @@ mod rows;
 mod writer;
 
 pub use reader::{StoredState, exists, is_sound};
-pub use rows::{Edits, Size};
+pub use rows::{Edits, Size, read};
 pub use writer::{Replaced, StateWriter};

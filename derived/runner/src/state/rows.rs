@@ -11,6 +11,7 @@ use common::time::Micros;
 use delta::{StateEdits, StateEntry};
 use futures::stream::{BoxStream, StreamExt, TryStreamExt};
 use protocol::catalog::{DeltaState, STATE_PREFIX};
+use serde::{Deserialize, Serialize};
 
 const QUALIFIER: &[u8] = b"state";
 
@@ -30,7 +31,7 @@ pub fn read(base: &TargetSnapshot<'_>, ranges: impl IntoIterator<Item = KeyRange
 }
 
 /// The size of some state, or a change in it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Size {
     /// The number of entries.
     pub rows: i64,

@@ -10,16 +10,17 @@ use common::time::Micros;
 use delta::StateEntry;
 use futures::TryStreamExt;
 use protocol::environment;
+use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::ops::Range;
 
 /// Bytes of edits that are staged at a time. A tablet writes that many as SSTables, and keeps them out of its memory.
 const STAGE_BYTES: usize = 12 << 20;
-/// The part numbers of the state. A run's own rows count from 0, and those of stage workers begin above 100,000.
+/// The part numbers of the state. A run's own rows count from 0, and those of partitions begin at 100,000.
 const PARTS: Range<u32> = 20_000..100_000;
 
 /// The outcome of a replacement. Sizes are those of the replaced ranges.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct Replaced {
     /// The rows that were written or deleted. If there are any, the run must publish a version.
     pub rows_changed: u64,
@@ -29,7 +30,15 @@ pub struct Replaced {
     pub new: Size,
 }
 
-/// Replaces the state in some key ranges. A run can have one writer.
+impl Replaced {
+    /// The outcome of two replacements of different entries.
+    #[must_use]
+    pub fn plus(self, other: Self) -> Self {
+        Self { rows_changed: self.rows_changed + other.rows_changed, old: self.old.plus(other.old), new: self.new.plus(other.new) }
+    }
+}
+
+/// Replaces the state in some key ranges. A run can have one writer, or one for each partition.
 pub struct StateWriter<'a> {
     base: &'a TargetSnapshot<'a>,
     run: RunId,
@@ -46,8 +55,24 @@ impl<'a> StateWriter<'a> {
     /// `ranges` are sorted ranges of entry keys.
     #[must_use]
     pub fn new(base: &'a TargetSnapshot<'a>, ranges: &[KeyRange], run: RunId, timestamp: Micros) -> Self {
-        let (stored, packer) = (Some(rows::read(base, ranges.to_vec())), Packer::new(base.table, timestamp));
-        Self { base, run, stored, pending: VecDeque::new(), packer, edits: Edits::default(), parts: PARTS, replaced: Replaced::default() }
+        Self { stored: Some(rows::read(base, ranges.to_vec())), ..Self::of_partition(base, run, timestamp, PARTS) }
+    }
+
+    /// A writer that reads nothing, and gets the stored entries by [`Self::compare_with`]. `parts` are its own part numbers.
+    #[must_use]
+    pub fn of_partition(base: &'a TargetSnapshot<'a>, run: RunId, timestamp: Micros, parts: Range<u32>) -> Self {
+        let packer = Packer::new(base.table, timestamp);
+        Self { base, run, stored: None, pending: VecDeque::new(), packer, edits: Edits::default(), parts, replaced: Replaced::default() }
+    }
+
+    /// Takes the next stored entries of a partition, in key order. Earlier ones that got no new entry are deleted.
+    ///
+    /// # Errors
+    /// The errors of staging.
+    pub async fn compare_with(&mut self, stored: Vec<StateEntry>) -> Result<()> {
+        self.delete_before(None).await?;
+        self.pending.extend(stored);
+        self.stage(STAGE_BYTES).await
     }
 
     /// Stages the deletion of all state.

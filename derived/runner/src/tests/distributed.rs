@@ -2,6 +2,8 @@
 //!
 //! The tasks execute in this process. The tests of the binary cover stage workers on other servers.
 
+mod large_results;
+
 use super::harness::{Event, World};
 use crate::api::{self, Repair, VerifyState};
 use query::distributed::Tasks;

@@ -142,6 +142,12 @@ impl World {
         self.runner.as_ref().unwrap()
     }
 
+    /// Replaces the runner by one whose runs plan for so many bytes. With 0, no result and no distributed state stays in memory.
+    pub(super) async fn run_within(&mut self, memory: u64) {
+        self.runner.take().unwrap().stop().await;
+        self.runner = Some(Runner::start_within(memory, self.cluster.clone(), self.sql.clone(), format!("within {memory}")));
+    }
+
     pub(super) async fn apply(&self, files: &[(&str, &str)]) {
         let files: BTreeMap<String, String> = files.iter().map(|(path, text)| ((*path).to_owned(), (*text).to_owned())).collect();
         api::apply(&self.cluster, &self.sql, &api::ApplyOptions { files, ..api::ApplyOptions::default() }).await.unwrap();

@@ -50,12 +50,10 @@ impl Restriction {
     }
 }
 
-/// A query with how much it read.
+/// The result of a query.
 pub struct Output {
     /// What it gave.
     pub batches: Vec<RecordBatch>,
-    /// Rows that its scans read.
-    pub rows_read: u64,
 }
 
 /// The SQL that a run's session has planned last, with its plan. The lock is never held across an await.
@@ -136,9 +134,8 @@ pub fn name_of(table: &TableReference) -> String {
 /// # Errors
 /// `InvalidArgument` for what the query itself does wrong, else as the cluster's reads.
 pub async fn run(session: &SessionState, plan: LogicalPlan) -> Result<Output> {
-    let (plan, stream) = start(session, &plan).await?;
-    let batches = stream.try_collect().await.map_err(refused)?;
-    Ok(Output { batches, rows_read: rows_read(&plan) })
+    let (_, stream) = start(session, &plan).await?;
+    Ok(Output { batches: stream.try_collect().await.map_err(refused)? })
 }
 
 /// Starts a plan. The physical plan has the metrics.

@@ -1,4 +1,4 @@
-"""Tables that run as deltas, and changes of `refresh`. Their hidden state holds markers, so erasures must reach it."""
+"""Tables that run as deltas, and changes of `refresh` and `distribute`. Their hidden state holds markers, so erasures must reach it."""
 
 from dataclasses import replace
 from functools import partial
@@ -46,6 +46,15 @@ def set_refresh(world: World, table: str, mode: str) -> None:
     with world.applying("--yes") as draft:
         old = draft.definitions[str(name)]
         draft.definitions[old.name] = replace(old, options={**old.options, "refresh": mode})
+
+
+@family.step(1, table=TABLES, mode=["always", "never", "auto"])
+def set_distribute(world: World, table: str, mode: str) -> None:
+    """The cluster has no stage workers, so even `always` must fall back to one process."""
+    require(world.model.definitions[table].options.get("distribute", "auto") != mode)
+    with world.applying("--yes") as draft:
+        old = draft.definitions[table]
+        draft.definitions[table] = replace(old, options={**old.options, "distribute": mode})
 
 
 def _is_erasing(world: World) -> bool:

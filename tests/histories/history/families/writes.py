@@ -4,12 +4,14 @@ from random import Random
 
 from ..family import Family, require
 from ..model import COPIES, IDS, NOTES, ORDERS, REGIONS, USERS, VISITS, Row, user
-from ..protocols import ERRORS, WRITERS, mutate
+from ..protocols import ERRORS, WRITERS, mutate, write_command
 from ..world import World
 
 family = Family("writes")
 
 WRITABLE = (ORDERS, ORDERS, VISITS, NOTES, *COPIES)
+# A load of this many values becomes an SSTable.
+SSTABLE_VALUES = 1 << 16
 
 
 def values(random: Random, most: int = 3) -> list[list[int]]:
@@ -36,6 +38,17 @@ def store(world: World, name: str, rows: list[Row], protocol: str = "ingest") ->
 def write(world: World, table: str, protocol: str, rows: list[list[int]]) -> None:
     require(table in world.model.tables)
     store(world, table, world.new_rows(table, rows), protocol)
+
+
+@family.step(2, table=WRITABLE, rows=lambda random: values(random, 1))
+def load(world: World, table: str, rows: list[list[int]]) -> None:
+    """A bulk load, which skips the WAL. It repeats one row, so that the model stays small."""
+    require(table in world.model.tables)
+    stored, [row] = world.model.tables[table], world.new_rows(table, rows)
+    require(world.model.accepts(table, row))
+    count = SSTABLE_VALUES // (len(stored.columns) - len(stored.key) + 1) + 1
+    write_command(world, stored, [row] * count, "--batch", str(count))
+    world.model.store(table, [row])
 
 
 @family.step(3, table=WRITABLE, key=IDS)

@@ -13,6 +13,7 @@ use crate::materialize::merge_parts::{Fold, PartsEncoder};
 use crate::materialize::scd2_delta::Scd2DeltaBuilder;
 use crate::materialize::stored_row::StoredRow;
 use crate::materialize::unique_check::Constraints;
+use crate::refresh::appended_before;
 use common::edit::RowEdit;
 use common::row::Row;
 use common::time::Micros;
@@ -84,6 +85,18 @@ impl Chunk {
         Ok(())
     }
 
+    /// All stored rows, as readers see them.
+    ///
+    /// # Errors
+    /// `Corrupt` if a row does not decode.
+    pub fn stored_rows(&self, job: &Job) -> Result<Output> {
+        let mut rows = Output::default();
+        for entry in &self.stored {
+            written_rows::push_shown(&job.work.table, row_of(entry)?, &mut rows);
+        }
+        Ok(rows)
+    }
+
     /// The stored rows that `delta` leaves as they are, and that the run answers for.
     ///
     /// # Errors
@@ -116,6 +129,12 @@ impl Chunk {
     }
 
     fn plain_delta(&self, job: &Job, rows: &Output) -> Result<Delta> {
+        let is_stored = |row: &OutputRow<'_>| self.stored.binary_search_by(|stored| stored.key[..].cmp(row.key)).is_ok();
+        if job.appends
+            && let Some(row) = rows.rows().find(is_stored)
+        {
+            return Err(appended_before(&job.work.table, row.key));
+        }
         let scope = job.work.artifact.window.as_ref().map_or(Scope::Whole, |window| Scope::Windows(&job.windows, window));
         let mut comparison = DeltaBuilder::new(&job.work.table, scope, rows, job.started_at);
         self.each_replaced(job, |row| comparison.stored(row))?;
@@ -136,9 +155,9 @@ impl Chunk {
         comparison.finish()
     }
 
-    /// Visits the stored rows in the run's key ranges. The others were read only for their unique values.
+    /// Visits the stored rows in the run's key ranges. The others, and all that an append reads, are there only for their claims.
     fn each_replaced(&self, job: &Job, mut visit: impl FnMut(Row) -> Result<()>) -> Result<()> {
-        self.stored.iter().filter(|entry| job.covers(&entry.key)).try_for_each(|entry| visit(row_of(entry)?))
+        self.stored.iter().filter(|entry| !job.appends && job.covers(&entry.key)).try_for_each(|entry| visit(row_of(entry)?))
     }
 }
 

@@ -4,25 +4,27 @@ use super::entry::{self, Entry};
 use super::job::{Job, Slot, Summary};
 use super::operator::{RunOperatorExec, Step, codec};
 use super::stored_rows::StoredScan;
-use crate::compute::evaluate;
+use crate::compute::evaluate::{self, Queried};
+use crate::data_tests::self_references::SelfReferences;
 use crate::data_tests::written_rows::has_failing_rows;
 use crate::materialize::snapshot::TargetSnapshot;
-use crate::materialize::unique_check::Constraints;
 use crate::refresh::{Refresh, Size};
-use crate::run_spec::RunSpec;
-use common::key::KeyRange;
-use common::time::Micros;
+use crate::run_spec::{MAX_SMALL_RUN_ROWS, RunSpec};
+use cluster_client::Cluster;
 use common::version::RangeSet;
-use common::{Error, Reason, Result};
+use common::{Error, Result};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::{ExecutionPlan, Partitioning};
+use derived::artifact::Distribution;
+use futures::TryStreamExt;
+use futures::future::try_join_all;
 use protocol::catalog::{Cost, RunRecord, RunStage};
 use query::distributed::{Coordinator, StageStats, Tasks};
-use query::{Sql, from_datafusion};
+use query::from_datafusion;
 use std::sync::Arc;
 
 /// The maximum number of queries of a distributed run. They all execute at once, and share the memory of the workers.
@@ -33,13 +35,10 @@ const MAX_LISTED_SERVERS: usize = 128;
 /// A run that is planned for the stage workers.
 pub struct ParallelRun {
     coordinator: Coordinator,
-    session: SessionState,
     /// The plan of each query.
     plans: Vec<LogicalPlan>,
     /// The windows that each query covers.
-    queried: Vec<Option<(Micros, Micros)>>,
-    windows: RangeSet,
-    ranges: Option<Vec<KeyRange>>,
+    queried: Vec<Queried>,
 }
 
 /// The result of a run whose rows are all staged.
@@ -53,129 +52,105 @@ pub struct Staged {
 }
 
 impl ParallelRun {
-    /// Plans a run for the stage workers. `None` if it executes in this process.
+    /// Plans a run for the stage workers, or returns the reason why it executes in this process.
     ///
     /// # Errors
     /// `InvalidArgument` if the SQL cannot be planned, and the errors of cluster reads.
     pub async fn plan(
-        sql: &Sql,
+        cluster: &Arc<Cluster>,
         session: &SessionState,
         work: &RunSpec,
         refresh: &dyn Refresh,
         lookback: &RangeSet,
-    ) -> Result<Option<Self>> {
-        if !is_candidate(sql, work, refresh) {
-            return Ok(None);
+    ) -> Result<Result<Self, String>> {
+        if let Some(reason) = ruled_out(cluster, session, work, refresh) {
+            return Ok(Err(reason.to_owned()));
+        }
+        if Tasks::of(session) == Tasks::Auto && reads_few_rows(cluster, work, refresh).await? {
+            return Ok(Err("it reads few rows".to_owned()));
         }
         let queries = evaluate::queries(work, refresh, lookback);
         if queries.is_empty() || queries.len() > MAX_QUERIES {
-            return Ok(None);
+            return Ok(Err(format!("it has {} queries, and a distributed run has 1 to {MAX_QUERIES}", queries.len())));
         }
         let mut plans = Vec::with_capacity(queries.len());
         for query in &queries {
             plans.push(evaluate::plan(session, work, query, refresh).await?);
         }
-        let Some(coordinator) = Coordinator::for_plans(sql.cluster(), session, &plans, codec).await? else { return Ok(None) };
+        let coordinator = Coordinator::for_plans(cluster, session, &plans, codec).await?;
         let queried = queries.iter().map(|query| query.windows).collect();
-        let (windows, ranges) = (work.windows().union(lookback), refresh.ranges());
-        Ok(Some(Self { coordinator, session: session.clone(), plans, queried, windows, ranges }))
+        Ok(coordinator.map(|coordinator| Self { coordinator, plans, queried }))
     }
 
-    /// The windows that it may replace, including its lookback range.
-    pub fn windows(&self) -> &RangeSet {
-        &self.windows
-    }
-
-    /// Computes and stages all rows. `boundaries` are those of the window records that the run may change.
+    /// Computes and stages all rows. `record` gets where they are computed.
     ///
     /// # Errors
     /// `Unavailable` if a worker is lost, and the errors of a run in one process. Some rows may be staged by then.
-    pub async fn execute(
-        mut self,
-        base: &TargetSnapshot<'_>,
-        work: &RunSpec,
-        boundaries: Vec<Micros>,
-        record: &RunRecord,
-    ) -> Result<Staged> {
-        let job = Arc::new(Job {
-            work: RunSpec { inputs: Vec::new(), ..work.clone() },
-            run: record.run,
-            started_at: record.started_at,
-            base: base.version,
-            windows: self.windows.clone(),
-            ranges: self.ranges.clone(),
-            boundaries,
-        });
-        let (batches, stages) = match self.collect(base, &job).await {
-            Err(error) if is_hash_table_overflow(&error) => {
-                tracing::warn!(%error, table = %work.table.name, "the run continues with sort-merge joins");
-                self.session.config_mut().options_mut().optimizer.prefer_hash_join = false;
-                self.coordinator = Coordinator::for_plans(base.cluster, &self.session, &self.plans, codec).await?.ok_or(error)?;
-                self.collect(base, &job).await?
-            }
-            collected => collected?,
-        };
-        let rows_read = stages.iter().map(|stage| stage.rows_read).sum();
-        Ok(Staged { summary: total(&batches)?, rows_read, stages: stages.into_iter().map(run_stage).collect() })
-    }
-
-    async fn collect(&self, base: &TargetSnapshot<'_>, job: &Arc<Job>) -> Result<(Vec<RecordBatch>, Vec<StageStats>)> {
-        self.coordinator.collect(self.physical_plan(base, job).await?).await
-    }
-
-    async fn physical_plan(&self, base: &TargetSnapshot<'_>, job: &Arc<Job>) -> Result<Arc<dyn ExecutionPlan>> {
-        let partitions = self.coordinator.partitions();
-        let node = |step: Step, inputs: Vec<Arc<dyn ExecutionPlan>>| RunOperatorExec::plan(base.cluster, job, step, inputs);
+    pub async fn execute(self, base: &TargetSnapshot<'_>, job: Job, record: &mut RunRecord) -> Result<Staged> {
+        let (job, partitions) = (Arc::new(job), self.coordinator.partitions());
+        let node = |step: Step, inputs: Vec<Arc<dyn ExecutionPlan>>| RunOperatorExec::plan(base.cluster, &job, step, inputs);
         let mut inputs = Vec::new();
         for (plan, queried) in self.plans.iter().zip(&self.queried) {
             let rows = self.coordinator.plan(plan).await?;
             inputs.push(shuffle(node(Step::Encode(*queried), vec![rows]), partitions)?);
         }
-        if let Some(scan) = StoredScan::plan(base, job)? {
+        if let Some(scan) = StoredScan::plan(base, &job)? {
             inputs.push(shuffle(node(Step::Read { scan, partitions }, Vec::new()), partitions)?);
         }
         let mut plan = node(Step::Delta, inputs);
-        if !Constraints::of(base.table, &job.work.artifact).is_empty() {
+        if job.has_claims() {
             plan = node(Step::Check, vec![shuffle(plan, partitions)?]);
         }
-        Ok(Arc::new(CoalescePartitionsExec::new(plan)))
+        run_to_end(&self.coordinator, plan, record).await
     }
 }
 
-/// Whether the build side of a hash join has exceeded a worker's memory, because its size was underestimated.
-///
-/// The run may then execute again, because nothing is staged yet. A partition stages only after it has sorted all its input, and the
-/// shuffle passes an error of the SQL to every partition.
-fn is_hash_table_overflow(error: &Error) -> bool {
-    error.has_reason(Reason::JoinOutOfMemory)
+/// Executes a plan whose partitions each end with their summary.
+pub(super) async fn run_to_end(coordinator: &Coordinator, plan: Arc<dyn ExecutionPlan>, record: &mut RunRecord) -> Result<Staged> {
+    let plan: Arc<dyn ExecutionPlan> = Arc::new(CoalescePartitionsExec::new(plan));
+    let (batches, execution) = coordinator.stream(&plan)?;
+    record.note_execution(execution.tasks());
+    let batches: Vec<RecordBatch> = batches.try_collect().await.map_err(|e| from_datafusion(&e))?;
+    let stages = execution.stats(batches.iter().map(RecordBatch::num_rows).sum());
+    let rows_read = stages.iter().map(|stage| stage.rows_read).sum();
+    Ok(Staged { summary: total(&batches)?, rows_read, stages: stages.into_iter().map(run_stage).collect() })
 }
 
-/// Whether the planner is asked for the size of a run. It costs a second planning if the run then stays in this process.
-fn is_candidate(sql: &Sql, work: &RunSpec, refresh: &dyn Refresh) -> bool {
-    // Both need stored rows that a partition does not have.
-    let retests_others = refresh.is_partial() && has_failing_rows(&sql.cluster().catalog(), &work.artifact, &work.table);
-    if retests_others || work.artifact.tests.iter().any(|test| work.artifact.is_self_reference(test)) {
-        return false;
-    }
-    let may_be_large = match refresh.size(work) {
-        Size::InMemory => return false,
-        Size::AsEstimated => !work.small,
-        Size::Unknown => true,
-    };
-    match sql.distribution() {
-        Tasks::Local => false,
-        Tasks::Forced(_) => true,
-        Tasks::Auto => may_be_large && !sql.cluster().stage_workers().is_empty(),
-    }
+/// The reasons for one process that need neither a request nor a plan.
+fn ruled_out(cluster: &Cluster, session: &SessionState, work: &RunSpec, refresh: &dyn Refresh) -> Option<&'static str> {
+    let artifact = &work.artifact;
+    Some(match () {
+        () if artifact.timing.distribute == Distribution::Never => "its definition has `distribute: never`",
+        () if work.attempt.is_local => "earlier attempts have failed on the stage workers",
+        () if refresh.size(work) == Size::InMemory => "it computes only the rows of some changes",
+        // Both need stored rows that a partition does not have.
+        () if SelfReferences::of(artifact, &work.table).is_none() => "a test references the table itself, by values that only SQL compares",
+        () if refresh.is_partial() && has_failing_rows(&cluster.catalog(), artifact, &work.table) => "it tests stored rows again",
+        () => return Coordinator::ruled_out(cluster, session),
+    })
 }
 
-fn shuffle(input: Arc<dyn ExecutionPlan>, partitions: usize) -> Result<Arc<dyn ExecutionPlan>> {
+/// Whether the run is too small to be planned twice. The scheduler's estimate follows earlier runs, so it holds for all rows of a
+/// table or window only while the inputs are small.
+async fn reads_few_rows(cluster: &Cluster, work: &RunSpec, refresh: &dyn Refresh) -> Result<bool> {
+    if !work.small || refresh.size(work) == Size::Unknown {
+        return Ok(false);
+    }
+    if refresh.is_partial() {
+        return Ok(true);
+    }
+    let requests: Vec<_> = work.inputs.iter().map(|input| cluster.status(&input.table)).collect();
+    let tablets = try_join_all(requests).await?;
+    Ok(tablets.iter().flatten().map(|(_, status)| status.row_estimate).sum::<u64>() <= MAX_SMALL_RUN_ROWS)
+}
+
+pub(super) fn shuffle(input: Arc<dyn ExecutionPlan>, partitions: usize) -> Result<Arc<dyn ExecutionPlan>> {
     let by_route = RepartitionExec::try_new(input, Partitioning::Hash(vec![entry::route_column()], partitions));
     Ok(Arc::new(by_route.map_err(|e| from_datafusion(&e))?))
 }
 
 /// Sums the summaries. Each partition must have sent exactly one, or some rows may not be staged.
-fn total(batches: &[RecordBatch]) -> Result<Summary> {
+pub(super) fn total(batches: &[RecordBatch]) -> Result<Summary> {
     let (mut total, mut slots) = (Summary::default(), Vec::new());
     for batch in batches {
         for entry in Entry::all(batch)? {
@@ -212,6 +187,7 @@ mod tests {
     use super::*;
     use crate::compute::parallel::entry::{EntryBuilder, Kind};
     use common::ErrorKind;
+    use common::time::Micros;
 
     fn total_of(indexes: &[usize]) -> Result<Summary> {
         let mut entries = EntryBuilder::default();

@@ -44,10 +44,28 @@ pub enum Kind {
     UnchangedClaim,
     /// The body is a partition's summary, as JSON.
     Summary,
+    /// A value that a row offers to the references within its table, after the run. The route is the claim.
+    Target,
+    /// Such a value of a row that the run overwrites or deletes.
+    ReplacedTarget,
+    /// A value that a row which the run writes references.
+    ChangedReference,
+    /// A value that an unchanged row references.
+    UnchangedReference,
 }
 
 /// Indexed by discriminant.
-const KINDS: [Kind; 5] = [Kind::Output, Kind::Stored, Kind::ChangedClaim, Kind::UnchangedClaim, Kind::Summary];
+const KINDS: [Kind; 9] = [
+    Kind::Output,
+    Kind::Stored,
+    Kind::ChangedClaim,
+    Kind::UnchangedClaim,
+    Kind::Summary,
+    Kind::Target,
+    Kind::ReplacedTarget,
+    Kind::ChangedReference,
+    Kind::UnchangedReference,
+];
 
 /// One entry.
 #[derive(Clone, Debug)]

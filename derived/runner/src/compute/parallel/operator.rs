@@ -3,6 +3,7 @@
 use super::entry::{self, Batches};
 use super::job::{Job, Slot};
 use super::sorted::SortedEntries;
+use super::state::{self, StateQuery};
 use super::stored_rows::StoredScan;
 use super::{output_rows, partition, unique};
 use cluster_client::Cluster;
@@ -43,6 +44,15 @@ pub enum Step {
     Delta,
     /// Checks uniqueness. Its input is partitioned by route.
     Check,
+    /// Encodes the result of a state query. It has one input.
+    EncodeState(StateQuery),
+    /// Reads the stored state. It has no input.
+    ReadState {
+        /// The number of partitions of each task.
+        partitions: usize,
+    },
+    /// As [`Self::Delta`], for the state.
+    StateDelta,
 }
 
 /// Executes a [`Step`], partition by partition. It returns shuffle entries.
@@ -59,7 +69,7 @@ impl RunOperatorExec {
     /// A node that executes `step` over `inputs`.
     pub fn plan(cluster: &Arc<Cluster>, job: &Arc<Job>, step: Step, inputs: Vec<Arc<dyn ExecutionPlan>>) -> Arc<dyn ExecutionPlan> {
         let partitions = match &step {
-            Step::Read { partitions, .. } => *partitions,
+            Step::Read { partitions, .. } | Step::ReadState { partitions } => *partitions,
             _ => inputs.first().map_or(0, partitions_of),
         };
         let (equivalence, partitioning) = (EquivalenceProperties::new(entry::schema()), Partitioning::UnknownPartitioning(partitions));
@@ -89,6 +99,9 @@ impl RunOperatorExec {
             Step::Read { scan, .. } => Ok(scan.read(cluster, job, slot)),
             Step::Delta => partition::stage_delta(cluster, job, slot, SortedEntries::of(inputs, context)?),
             Step::Check => Ok(unique::check(job, SortedEntries::of(inputs, context)?)),
+            Step::EncodeState(query) => Ok(state::encode(cluster, job, query.clone(), futures::stream::select_all(inputs).boxed())),
+            Step::ReadState { .. } => Ok(state::read(&cluster, &job, slot)),
+            Step::StateDelta => Ok(state::stage_delta(cluster, job, slot, SortedEntries::of(inputs, context)?)),
         }
     }
 }
@@ -114,6 +127,9 @@ impl DisplayAs for RunOperatorExec {
             Step::Read { .. } => "read stored rows",
             Step::Delta => "compare and stage",
             Step::Check => "check uniqueness",
+            Step::EncodeState(_) => "encode state",
+            Step::ReadState { .. } => "read stored state",
+            Step::StateDelta => "compare and stage state",
         };
         write!(f, "RunOperatorExec: table={}, {step}", self.job.work.table.name)
     }

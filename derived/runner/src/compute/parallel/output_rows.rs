@@ -34,6 +34,9 @@ pub fn encode(job: &Job, queried: Option<(Micros, Micros)>, batch: RecordBatch) 
     } else {
         // The unique key is checked after the shuffle, over all partitions.
         let mut encoder = Encoder::for_run(work).unchecked();
+        if job.appends {
+            encoder.tell_apart(job.run);
+        }
         batches.iter().try_for_each(|batch| encoder.push(batch, piece))?;
         let output = encoder.finish()?;
         for row in output.rows().filter(|row| job.covers(row.key)) {

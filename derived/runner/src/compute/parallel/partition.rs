@@ -1,10 +1,11 @@
 //! The delta step of one partition: sorts its output and stored rows, compares them chunk by chunk, and stages the edits.
 //!
-//! It returns the unique values of its rows, and last its summary. The summary is sent only after all edits are staged.
+//! It returns the claims of its rows, and last its summary. The summary is sent only after all edits are staged.
 
 use super::compare::Chunk;
 use super::entry::{Batches, Entry, EntryBuilder, Kind};
 use super::job::{Job, Slot, Summary};
+use super::references;
 use super::sorted::SortedEntries;
 use crate::data_tests::written_rows::{OwnRows, Targets, WrittenRowTests, has_failing_rows};
 use crate::encode::Output;
@@ -23,6 +24,9 @@ use std::sync::Arc;
 const CHUNK_BYTES: usize = 2 << 20;
 /// Bytes of edits that are staged at a time. A tablet writes that many as SSTables, and keeps them out of its memory.
 const STAGE_BYTES: usize = 12 << 20;
+
+/// The part numbers of all partitions. The lower ones are for the coordinator, and the higher ones for the hidden state.
+pub const ROW_PARTS: Range<u32> = 100_000..1 << 31;
 
 /// The state of one partition.
 struct Partition {
@@ -47,7 +51,7 @@ struct Partition {
 /// # Errors
 /// `Internal` if the slot is not one of its stage.
 pub fn stage_delta(cluster: Arc<Cluster>, job: Arc<Job>, slot: Slot, entries: SortedEntries) -> Result<Batches> {
-    let (parts, summary) = (part_numbers(slot)?, Summary { slot, ..Summary::default() });
+    let (parts, summary) = (part_numbers(slot, &ROW_PARTS)?, Summary { slot, ..Summary::default() });
     let retests = has_failing_rows(&cluster.catalog(), &job.work.artifact, &job.work.table);
     let partition = Partition { cluster, job, entries, edits: Vec::new(), untested: Output::default(), retests, sql: None, parts, summary };
     Ok(stream::try_unfold(Some(partition), advance).boxed())
@@ -75,13 +79,19 @@ async fn advance(state: Option<Partition>) -> Result<Option<(RecordBatch, Option
 }
 
 impl Partition {
-    /// Adds the edits of a chunk, and returns its unique values.
+    /// Adds the edits of a chunk, and returns its claims: its unique values, and its references within the table.
     fn compare(&mut self, entries: Vec<Entry>) -> Result<RecordBatch> {
         let chunk = Chunk::of(entries)?;
         let delta = chunk.delta(&self.job)?;
+        if self.job.work.is_dry_run {
+            let changed = delta.changed_windows(self.job.work.artifact.window.as_ref(), self.job.windows.clone());
+            self.summary.changed_windows = self.summary.changed_windows.union(&changed);
+            self.summary.rows_changed += delta.changed;
+            return EntryBuilder::default().finish();
+        }
         self.edits.extend_from_slice(&delta.edits);
-        if WrittenRowTests::of(&self.job.work.artifact, &self.job.work.table, self.retests).is_some() {
-            let kept = if self.retests { chunk.kept(&self.job, &delta)? } else { Output::default() };
+        let kept = if self.retests { chunk.kept(&self.job, &delta)? } else { Output::default() };
+        if row_tests(&self.job, self.retests).is_some() {
             delta.written()?.into_iter().chain(kept.rows()).for_each(|row| self.untested.push(row));
         }
         let summary = &mut self.summary;
@@ -91,12 +101,15 @@ impl Partition {
         summary.tallies.add(&self.job.boundaries, &delta.before, &delta.after);
         let mut claims = EntryBuilder::default();
         chunk.add_claims(&self.job, &delta, &mut claims)?;
+        if let Some(tests) = self.job.self_references() {
+            references::add_claims(&tests, &chunk.stored_rows(&self.job)?, &delta, &kept, &mut claims)?;
+        }
         claims.finish()
     }
 
     async fn test(&mut self) -> Result<()> {
         let (work, rows) = (&self.job.work, std::mem::take(&mut self.untested));
-        let Some(tests) = WrittenRowTests::of(&work.artifact, &work.table, self.retests).filter(|_| rows.bytes() > 0) else {
+        let Some(tests) = row_tests(&self.job, self.retests).filter(|_| rows.bytes() > 0) else {
             return Ok(());
         };
         let sql = self.sql.take().map_or_else(|| Sql::new(self.cluster.clone()), Ok)?;
@@ -113,20 +126,26 @@ impl Partition {
     }
 }
 
-fn summary_batch(summary: &Summary) -> Result<RecordBatch> {
+/// The tests that a partition decides by itself.
+fn row_tests(job: &Job, retests: bool) -> Option<WrittenRowTests<'_>> {
+    WrittenRowTests::of(&job.work.artifact, &job.work.table, retests)?.without_self_references()
+}
+
+/// The last batch of a partition.
+pub fn summary_batch(summary: &Summary) -> Result<RecordBatch> {
     let body = serde_json::to_vec(summary).map_err(|e| Error::internal(format!("cannot encode the summary of a partition: {e}")))?;
     let (route, mut entries) = (summary.slot.index.to_be_bytes(), EntryBuilder::default());
     entries.push(Kind::Summary, &route, &route, Micros::default(), &body);
     entries.finish()
 }
 
-/// Divides the part numbers evenly. The first share is left for the window records, which the coordinator stages.
-fn part_numbers(slot: Slot) -> Result<Range<u32>> {
+/// A partition's share of the part numbers `all`.
+pub fn part_numbers(slot: Slot, all: &Range<u32>) -> Result<Range<u32>> {
     let numbers = u32::try_from(slot.index).ok().zip(u32::try_from(slot.count).ok()).filter(|(index, count)| index < count);
     let unknown = || Error::internal(format!("a stage of {} partitions has no partition {}", slot.count, slot.index));
     let (index, count) = numbers.ok_or_else(unknown)?;
-    let share = u32::MAX / count.saturating_add(1);
-    Ok((index + 1) * share..(index + 2) * share)
+    let share = (all.end - all.start) / count;
+    Ok(all.start + index * share..all.start + (index + 1) * share)
 }
 
 #[cfg(test)]
@@ -136,10 +155,14 @@ mod tests {
     #[test]
     fn partitions_have_disjoint_part_numbers_above_those_of_the_coordinator() {
         for count in [1, 2, 7, 6_400] {
-            let shares: Vec<_> = (0..count).map(|index| part_numbers(Slot { index, count }).unwrap()).collect();
-            assert!(shares[0].start > 100_000 && shares.iter().all(|share| share.len() > 100_000));
+            let shares: Vec<_> = (0..count).map(|index| part_numbers(Slot { index, count }, &ROW_PARTS).unwrap()).collect();
+            assert!(
+                shares[0].start == ROW_PARTS.start
+                    && shares[count - 1].end <= ROW_PARTS.end
+                    && shares.iter().all(|share| share.len() > 100_000)
+            );
             assert!(shares.array_windows().all(|[a, b]| a.end <= b.start));
-            assert!(part_numbers(Slot { index: count, count }).is_err());
+            assert!(part_numbers(Slot { index: count, count }, &ROW_PARTS).is_err());
         }
     }
 }

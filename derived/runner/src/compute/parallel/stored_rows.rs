@@ -3,6 +3,7 @@
 use super::entry::{Batches, Entry, EntryBuilder, Kind};
 use super::job::{Job, Slot};
 use super::route::route_of;
+use crate::encode::has_tie_break;
 use crate::materialize::snapshot::TargetSnapshot;
 use crate::materialize::unique_check::Constraints;
 use cluster_client::Cluster;
@@ -34,10 +35,12 @@ impl StoredScan {
     /// `NotFound` if the table is gone.
     pub fn plan(base: &TargetSnapshot<'_>, job: &Job) -> Result<Option<Self>> {
         let artifact = &job.work.artifact;
-        let reads_all = Constraints::of(base.table, artifact).span_table;
+        let reads_all = Constraints::of(base.table, artifact).span_table || job.self_references().is_some();
         // The row of a merge has parts of many windows.
         let only_windows = !reads_all && !matches!(artifact.strategy, Strategy::Merge(_));
         let is_new = job.work.first && artifact.window.as_ref().is_some_and(|window| base.has_time_in_key(window));
+        // The tie-break of an appended row has its run, so no stored row has its key.
+        let is_new = is_new || (job.appends && has_tie_break(base.table));
         if base.version == Seq::ZERO || (only_windows && is_new) {
             return Ok(None);
         }

@@ -1,10 +1,12 @@
-//! The check step: finds two rows with the same unique value among the claims of one partition, and passes summaries through.
+//! The check step: finds a duplicate unique value or a dangling reference among the claims of one partition, and passes summaries through.
 
 use super::entry::{Batches, Entry, EntryBuilder, Kind};
 use super::job::Job;
+use super::references;
 use super::sorted::SortedEntries;
+use crate::encode::key_text;
 use crate::materialize::unique_check::Constraints;
-use common::Result;
+use common::{Error, Result};
 use datafusion::arrow::array::RecordBatch;
 use futures::stream::{self, StreamExt};
 use std::sync::Arc;
@@ -31,9 +33,13 @@ async fn check_all(job: Arc<Job>, mut entries: SortedEntries) -> Result<RecordBa
     }
 }
 
-/// Only a row that the run writes can fail it, as in a run in one process.
+/// Only a change of the run can fail it, as in a run in one process.
 fn check_chunk(job: &Job, claims: &[Entry]) -> Result<()> {
     for group in claims.chunk_by(|a, b| a.route == b.route) {
+        if let Some(reference) = references::dangling(group) {
+            let tests = job.self_references().ok_or_else(|| Error::internal("a row has a reference that no test asks for"))?;
+            return Err(tests.violation(&reference.route, key_text(&job.work.table, &reference.key)));
+        }
         let Some(changed) = group.iter().find(|entry| entry.kind == Kind::ChangedClaim) else { continue };
         if let Some(other) = group.iter().find(|entry| entry.key != changed.key) {
             let constraints = Constraints::of(&job.work.table, &job.work.artifact);

@@ -3,7 +3,7 @@
 use super::budget::RunLimit;
 use super::wire::{Message, RunRequest, RunResponse, part_for};
 use cluster_client::Cluster;
-use common::{Error, Result};
+use common::{Error, Reason, Result};
 use futures::{SinkExt, StreamExt};
 use protocol::catalog::Catalog;
 use query::process::pipe::{decode, encode};
@@ -91,14 +91,12 @@ impl Worker {
 }
 
 fn exit_error(exit: &Exit, limit: RunLimit) -> Error {
-    match exit.cause() {
-        ExitCause::OutOfMemory => Error::exhausted(format!("the run needed more memory than allowed: {limit}"), OOM_RETRY_DELAY),
-        ExitCause::Killed => Error::exhausted(
-            format!("the run's process was killed, probably because its cgroup or the machine ran out of memory: {limit}"),
-            OOM_RETRY_DELAY,
-        ),
-        _ => Error::internal(format!("the run's process ended {exit}; {limit}")),
-    }
+    let cause = match exit.cause() {
+        ExitCause::OutOfMemory => "the run needed more memory than allowed",
+        ExitCause::Killed => "the run's process was killed, probably because its cgroup or the machine ran out of memory",
+        _ => return Error::internal(format!("the run's process ended {exit}; {limit}")),
+    };
+    Error::exhausted(format!("{cause}: {limit}"), OOM_RETRY_DELAY).with_reason(Reason::OutOfMemory)
 }
 
 #[cfg(test)]

@@ -144,6 +144,7 @@ mod tests {
             run_time: None,
             small: true,
             is_dry_run: false,
+            attempt: Default::default(),
             delta: None,
             key_layout: Vec::new(),
             delta_windows: None,

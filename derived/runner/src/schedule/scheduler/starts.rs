@@ -109,7 +109,7 @@ impl Scheduler {
         let lookback = decision.map_or_else(RangeSet::empty, |decision| lookback::range(&work, decision, tick.now));
         self.tasks.spawn(async move {
             let started = tokio::time::Instant::now();
-            let outcome = executor.run(&work, &lookback, &turn).await;
+            let outcome = executor.run(&work, &lookback, &turn, metrics::count_retry).await;
             metrics::count_run(&outcome, started.elapsed());
             (Box::new(work), outcome, turn.next_slice())
         });

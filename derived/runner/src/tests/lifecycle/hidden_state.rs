@@ -116,6 +116,28 @@ async fn a_partitioned_rebuild_gives_the_state_of_a_local_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn partitions_stage_a_large_state_and_replace_the_stored_one() {
+    let sql = format!("select * from ({BUSY}) order by mean desc limit 3");
+    let mut world = World::new().await;
+    world.run_within(0).await;
+    world.sql.set_distribution(Tasks::Forced(NonZeroUsize::new(3).unwrap()));
+    world.put(&events(0..100)).await;
+    world.define("incremental", &sql).await;
+    // No delta fits, so this is a rebuild too. It deletes the state of one group.
+    world.delete(&events(0..100).into_iter().filter(|event| event.3 == 2 || event.2 > 95).collect::<Vec<_>>()).await;
+    world.assert_refreshed(&sql, "whole").await;
+    let partitioned = world.state_entries().await;
+    assert!(!partitioned.is_empty());
+
+    world.run_within(1 << 30).await;
+    world.sql.set_distribution(Tasks::Local);
+    world.cluster.submit(Command::MarkDirty { name: TABLE.into(), windows: RangeSet::all() }).await.unwrap();
+    world.assert_refreshed(&sql, "whole").await;
+    assert_eq!(world.state_entries().await, partitioned);
+    assert_eq!(world.rows("select state_rows_changed from system.runs order by run desc limit 1").await, ["0"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn verify_finds_a_missing_or_damaged_state_row_and_repairs_it() {
     let world = World::new().await;
     world.put(&events(0..80)).await;
