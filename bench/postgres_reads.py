@@ -164,9 +164,9 @@ def load_stele(address: Address, rows: list[list[Any]]) -> None:
 
 
 @contextmanager
-def postgres(programs: Path, folder: Path, rows: list[list[Any]]) -> Iterator[Address]:
+def postgres(programs: Path, folder: Path, rows: list[list[Any]], *settings: str) -> Iterator[Address]:
     port = free_port()
-    with postgres_server(programs, folder, "listen_addresses=127.0.0.1", f"port={port}", "shared_buffers=1GB"):
+    with postgres_server(programs, folder, "listen_addresses=127.0.0.1", f"port={port}", "shared_buffers=1GB", *settings):
         script = [
             "create schema raw;",
             "create table raw.events (user_id bigint, n bigint, at timestamp, kind text, amount bigint, note text);",

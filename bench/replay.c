@@ -2,19 +2,19 @@
  *
  * Usage: replay http|postgres REQUEST_FILE MILLISECONDS MIN_RESPONSE_BYTES SOCKET_FD...
  *
- * Both protocols cost the same: one write and usually one read for each request, on one thread. The file holds records of a 32-bit
+ * Both protocols cost the same: one send and usually one recv for each request, on one thread. The file holds records of a 32-bit
  * length in native byte order and a request. The output is the number of responses, the elapsed seconds and the CPU seconds used.
  */
 
 #define _GNU_SOURCE
-#include <poll.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/epoll.h>
+#include <sys/socket.h>
 #include <time.h>
-#include <unistd.h>
 
 enum { MAX_CLIENTS = 64, MAX_RESPONSE_BYTES = 256 << 10, MAX_FILE_BYTES = 64 << 20, TIMEOUT_MS = 60000 };
 
@@ -40,7 +40,7 @@ static void send_next(int socket) {
     memcpy(&length, requests + next_request, sizeof length);
     next_request += sizeof length;
     if (next_request + length > request_bytes) fail("the request file is cut off");
-    if (write(socket, requests + next_request, length) != (ssize_t)length) fail("cannot send a request");
+    if (send(socket, requests + next_request, length, MSG_NOSIGNAL) != (ssize_t)length) fail("cannot send a request");
     next_request = (next_request + length) % request_bytes;
 }
 
@@ -57,11 +57,13 @@ static bool is_whole_http(const char *bytes, size_t length) {
     return header ? length >= head + strtoul(header + 16, NULL, 10) : ends_with(bytes, length, "\r\n0\r\n\r\n", 7);
 }
 
-/* A response ends with ReadyForQuery. That of a successful SELECT has its CommandComplete just before. */
+/* A response ends with ReadyForQuery. That of a successful SELECT or INSERT has its CommandComplete just before. */
 static bool is_whole_postgres(const char *bytes, size_t length) {
     enum { TAIL_BYTES = 22 };
     if (!ends_with(bytes, length, "Z\0\0\0\5I", 6)) return false;
-    if (length < TAIL_BYTES || !memmem(bytes + length - TAIL_BYTES, TAIL_BYTES, "SELECT ", 7)) fail("a query failed");
+    if (length < TAIL_BYTES) fail("a statement failed");
+    const char *tail = bytes + length - TAIL_BYTES;
+    if (!memmem(tail, TAIL_BYTES, "SELECT ", 7) && !memmem(tail, TAIL_BYTES, "INSERT ", 7)) fail("a statement failed");
     return true;
 }
 
@@ -75,19 +77,24 @@ int main(int argc, char **argv) {
     if (request_bytes == 0 || !feof(file)) fail("the request file is empty or above 64 MiB");
     size_t min_bytes = strtoul(argv[4], NULL, 10);
 
-    struct pollfd sockets[MAX_CLIENTS];
+    /* Unlike poll, epoll does not visit every socket at each call. */
+    int sockets[MAX_CLIENTS], epoll = epoll_create1(0);
     double began = seconds(CLOCK_MONOTONIC), cpu = seconds(CLOCK_PROCESS_CPUTIME_ID), end = began + atof(argv[3]) / 1000;
     for (int i = 0; i < clients; i++) {
-        sockets[i] = (struct pollfd){.fd = atoi(argv[5 + i]), .events = POLLIN};
-        send_next(sockets[i].fd);
+        sockets[i] = atoi(argv[5 + i]);
+        struct epoll_event readable = {.events = EPOLLIN, .data.u32 = (uint32_t)i};
+        if (epoll_ctl(epoll, EPOLL_CTL_ADD, sockets[i], &readable) != 0) fail("cannot watch a socket");
+        send_next(sockets[i]);
     }
     long answered = 0;
     for (int active = clients; active > 0;) {
-        if (poll(sockets, (nfds_t)clients, TIMEOUT_MS) <= 0) fail("no response within 60 s");
+        struct epoll_event events[MAX_CLIENTS];
+        int ready = epoll_wait(epoll, events, clients, TIMEOUT_MS);
+        if (ready <= 0) fail("no response within 60 s");
         bool is_over = seconds(CLOCK_MONOTONIC) >= end;
-        for (int i = 0; i < clients; i++) {
-            if (!sockets[i].revents) continue;
-            ssize_t count = read(sockets[i].fd, responses[i] + received[i], MAX_RESPONSE_BYTES - received[i]);
+        for (int event = 0; event < ready; event++) {
+            uint32_t i = events[event].data.u32;
+            ssize_t count = recv(sockets[i], responses[i] + received[i], MAX_RESPONSE_BYTES - received[i], 0);
             if (count <= 0) fail("a connection was closed, or a response is above 256 KiB");
             received[i] += (size_t)count;
             responses[i][received[i]] = '\0';
@@ -96,10 +103,10 @@ int main(int argc, char **argv) {
             received[i] = 0;
             answered++;
             if (is_over) {
-                sockets[i].fd = -1;
+                epoll_ctl(epoll, EPOLL_CTL_DEL, sockets[i], NULL);
                 active--;
             } else {
-                send_next(sockets[i].fd);
+                send_next(sockets[i]);
             }
         }
     }

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Generates a TPC-H data set and its queries for tpch_compare.py and tpch_scaling.py.
+"""Generates a TPC-H data set and its queries for tpch_scaling.py and incremental.py.
 
-Needs `duckdb==1.1.3` from PyPI, which has the generator built in. The benchmarks work with later versions too.
+Needs `duckdb-extension-tpch` from PyPI.
 """
 
 import argparse

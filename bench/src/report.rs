@@ -51,7 +51,7 @@ const fn bar(workload: Workload, rival: &'static str, factor: f64) -> Bar {
 /// At least this much of the rival's rate; at most this much of its bytes.
 const BARS: [Bar; 10] = [
     bar(Workload::Durable, "rocksdb", 1.1),
-    bar(Workload::Uncached, "rocksdb", 0.6),
+    bar(Workload::Uncached, "rocksdb", 0.8),
     bar(Workload::Gets, "rocksdb", 0.8),
     bar(Workload::Gets, "fjall", 0.8),
     bar(Workload::Missing, "rocksdb", 0.8),

@@ -1,4 +1,4 @@
-"""A deployment of Stele on loopback, with a folder as its object store: `stele up`, or a master, tablet servers and a gateway."""
+"""A cluster on loopback, with a folder as its object store: a master, tablet servers and a gateway."""
 
 import http.client
 import json
@@ -93,12 +93,6 @@ class Stele:
     def worker_restarts(self) -> int:
         servers = json.loads(self.request("GET", "/v1/admin/servers"))["servers"]
         return sum(server["stage_worker"]["restarts"] for server in servers if server["stage_worker"])
-
-
-@contextmanager
-def up(binary: Path, folder: Path) -> Iterator[Stele]:
-    with processes.up(binary, folder) as process:
-        yield Stele(binary, process.address, {"up": process.pid}, 1)
 
 
 @contextmanager

@@ -1,0 +1,174 @@
+"""TPC-H and TPC-DS: loads with `stele ingest --create --key`, query times, stored bytes, growth, and row reads meanwhile."""
+
+import os
+import statistics
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from tpch import report, row_reads
+from tpch.dataset import MANIFEST, PRIMARY_KEYS, Dataset, Table, generate, literal
+
+from . import server, timing
+from .peers import DataFusion, DuckDb
+from .run import Run
+from .server import Load, Stele
+from .timing import DATAFUSION, DUCKDB, STELE, Engine
+
+GROWTH = 10
+READ_RATE = 500
+READ_ROWS = 20_000
+# Processes count CPU time in steps of 10 ms, so a short query is repeated for this long.
+CPU_SAMPLE_SECONDS = 2
+
+
+def generate_tpch(run: Run, folder: Path, scale: float, with_csv: bool) -> None:
+    """The generator's package requires an older DuckDB than the peer, so it is installed apart and runs in its own process."""
+    packages = run.data / "tpch-generator"
+    if not packages.is_dir():
+        sys.exit(f"the generator of TPC-H is missing: pip install --target {packages} duckdb-extension-tpch")
+    script = Path(__file__).resolve().parents[1] / "tpch_data.py"
+    command = [sys.executable, str(script), str(folder), f"--scale={scale}", *([] if with_csv else ["--no-csv"])]
+    subprocess.run(command, env={**os.environ, "PYTHONPATH": str(packages)}, check=True)
+
+
+def dataset_of(run: Run, name: str, scale: float) -> Dataset:
+    """Generates the files, and one SQL file for each query, unless an earlier run has."""
+    folder = run.data / f"{name}-{scale:g}"
+    with_csv = name == "tpch" and scale == run.scale
+    if not (folder / MANIFEST).exists() or (with_csv and not (folder / "lineitem.csv").exists()):
+        report.progress(f"generating {folder}")
+        if name == "tpch":
+            generate_tpch(run, folder, scale, with_csv)
+        else:
+            generate(folder, scale, with_csv, name)
+        for number, sql in Dataset.open(folder).queries.items():
+            (folder / f"{number}.sql").write_text(f"{sql};\n")
+    return Dataset.open(folder)
+
+
+def queries_of(run: Run, dataset: Dataset) -> dict[str, str]:
+    return {str(number): sql for number, sql in dataset.select(run.queries).items()}
+
+
+def decimals(table: Table) -> dict[str, str]:
+    return {column: kind for column, kind in table.columns.items() if kind.startswith("DECIMAL")}
+
+
+def load_stele(stele: Stele, dataset: Dataset, extension: str, as_floats: bool = False) -> Load | None:
+    """Returns `None` if a reused server has the tables."""
+
+    def ingest() -> None:
+        for table in dataset.tables:
+            types = decimals(table) if extension == "csv" else {}
+            options = [f"--type={column}={'float64' if as_floats else kind.lower()}" for column, kind in types.items()]
+            key = ",".join(PRIMARY_KEYS[dataset.name][table.name])
+            stele.command("ingest", f"{dataset.name}.{table.name}", dataset.file(table, extension), "--create", "--key", key, *options)
+
+    report.progress(f"loading {dataset.folder}")
+    load = None if stele.has_table(f"{dataset.name}.{dataset.tables[-1].name}") else stele.timed_load(ingest)
+    stele.use(dataset.name)
+    return load
+
+
+def load_duckdb(duckdb: DuckDb, dataset: Dataset, extension: str, as_floats: bool = False) -> Load:
+    start, cpu = time.perf_counter(), duckdb.cpu_seconds()
+    for table in dataset.tables:
+        columns = table.columns | (dict.fromkeys(decimals(table), "DOUBLE") if as_floats else {})
+        duckdb.query(f"create table {table.name} ({', '.join(f'{column} {kind}' for column, kind in columns.items())})")
+        duckdb.query(f"copy {table.name} from {literal(dataset.file(table, extension))} {'(header true)' if extension == 'csv' else ''}")
+    return Load(time.perf_counter() - start, duckdb.cpu_seconds() - cpu)
+
+
+def compare_loads(run: Run, title: str, ours: Load | None, theirs: Load, bound: float) -> None:
+    if ours:
+        rows = [[engine, f"{load.seconds:.2f}", f"{load.cpu_seconds:.2f}"] for engine, load in ((STELE, ours), (DUCKDB, theirs))]
+        report.table(title, ["Engine", "Seconds", "CPU seconds"], rows)
+        run.at_most(f"{title}: time ÷ DuckDB", ours.seconds / theirs.seconds, bound)
+
+
+def parquet_files(dataset: Dataset) -> dict[str, Path]:
+    return {table.name: dataset.file(table, "parquet") for table in dataset.tables}
+
+
+def column_sum(run: Run, stele: Stele, duckdb: DuckDb, dataset: Dataset) -> None:
+    sql = "select sum(ss_quantity) from store_sales"
+    [rows] = [table.rows for table in dataset.tables if table.name == "store_sales"]
+    timing.first_pass(run, "sum of a column", {STELE: stele}, {"sum": sql}, duckdb)
+    stele.query(sql)
+    count, cpu, end = 0, stele.cpu_seconds(), time.monotonic() + CPU_SAMPLE_SECONDS
+    while time.monotonic() < end:
+        stele.query(sql)
+        count += 1
+    run.at_most("sum of a nullable integer column: ns of CPU per value", (stele.cpu_seconds() - cpu) / count / rows * 1e9, 5)
+
+
+def tpcds(run: Run) -> None:
+    title, dataset, duckdb = f"TPC-DS SF{run.scale:g}", dataset_of(run, "tpcds", run.scale), DuckDb("tpcds")
+    theirs, files = load_duckdb(duckdb, dataset, "parquet"), parquet_files(dataset)
+    engines: dict[str, Engine] = {DATAFUSION: DataFusion(dataset.name, files), DUCKDB: duckdb}
+    with server.up(run, title) as stele:
+        compare_loads(run, f"{title}, load from Parquet", load_stele(stele, dataset, "parquet"), theirs, 4)
+        over = timing.compare(run, title, {STELE: stele, **engines}, queries_of(run, dataset), {DATAFUSION: 0.8, DUCKDB: 2.5})
+        if worst := sorted(over, key=over.__getitem__, reverse=True)[:5]:
+            run.at_most(f"{title}: worst query ÷ DuckDB (worst first: {', '.join(worst)})", over[worst[0]], 8)
+        stele.settle()
+        column_sum(run, stele, duckdb, dataset)
+        run.at_most(f"{title}: stored bytes ÷ Parquet", stele.stored_bytes() / sum(file.stat().st_size for file in files.values()), 1)
+
+
+def tpch(run: Run, as_floats: bool) -> None:
+    title = f"TPC-H SF{run.scale:g}, {'float64' if as_floats else 'decimals'}"
+    dataset, duckdb = dataset_of(run, "tpch", run.scale), DuckDb("tpch")
+    theirs, files = load_duckdb(duckdb, dataset, "csv", as_floats), parquet_files(dataset)
+    with run.scratch() as scratch, server.up(run, title) as stele:
+        if as_floats:
+            files = {table: scratch / file.name for table, file in files.items()}
+            for table, file in files.items():
+                duckdb.query(f"copy {table} to {literal(file)}")
+        engines: dict[str, Engine] = {STELE: stele, DATAFUSION: DataFusion(dataset.name, files), DUCKDB: duckdb}
+        compare_loads(run, f"{title}, load from CSV", load_stele(stele, dataset, "csv", as_floats), theirs, 2)
+        timing.compare(run, title, engines, queries_of(run, dataset), {DATAFUSION: 0.7, DUCKDB: 2})
+
+
+def measure_size(run: Run, scale: float) -> tuple[Load | None, dict[str, float]]:
+    title, dataset, duckdb = f"growth, TPC-H SF{scale:g}", dataset_of(run, "tpch", scale), DuckDb("tpch")
+    for table, file in parquet_files(dataset).items():
+        duckdb.query(f"create view {table} as from {literal(file)}")
+    with server.up(run, title, max_gib=4) as stele:
+        load = load_stele(stele, dataset, "parquet")
+        return load, timing.measure(run, title, {STELE: stele}, queries_of(run, dataset), duckdb)[STELE].medians()
+
+
+def growth(run: Run) -> None:
+    (small_load, small), (large_load, large) = (measure_size(run, run.scale * factor) for factor in (1, GROWTH))
+    over = timing.ratios(large, small)
+    rows = [[name, timing.milliseconds(small[name]), timing.milliseconds(large[name]), f"{ratio:.1f}"] for name, ratio in over.items()]
+    report.table(f"TPC-H at {GROWTH} times the data, milliseconds", ["Query", "Small", "Large", "Ratio"], rows)
+    if small_load and large_load:
+        run.at_most(f"{GROWTH} times the data: load time", large_load.seconds / small_load.seconds, 12)
+    if over:
+        run.at_most(f"{GROWTH} times the data: query time, geometric mean", statistics.geometric_mean(over.values()), 12)
+
+
+def latency(run: Run) -> None:
+    """The reader takes CPU time from the loads and queries, so these are not timed here."""
+    for name, extension in (("tpch", "csv"), ("tpcds", "parquet")):
+        read_beside(run, dataset_of(run, name, run.scale), extension)
+
+
+def read_beside(run: Run, dataset: Dataset, extension: str) -> None:
+    with server.up(run, f"row reads beside {dataset.name}") as stele:
+        stele.rest.post("/v1/tables", {"name": "app.users", "key": [{"id": "int64"}], "columns": {"name": "string"}})
+        stele.rest.ingest("app.users", ({"id": key, "name": f"user {key}"} for key in range(1, READ_ROWS + 1)))
+        phases: dict[str, Callable[[], object]] = {
+            "load": lambda: load_stele(stele, dataset, extension),
+            "queries": lambda: [stele.query(sql) for sql in queries_of(run, dataset).values()],
+        }
+        for phase, work in phases.items():
+            reads = row_reads.measure(stele.process.address, READ_ROWS, READ_RATE, work, "/v1/tables/app.users/row?id=")
+            run.at_most(f"row reads at {READ_RATE}/s during the {phase} of {dataset.name}: p99, ms", reads.percentile(0.99), 20)
+            if reads.failures():
+                run.fail(f"{reads.failures()} row reads failed during the {phase} of {dataset.name}")
