@@ -250,7 +250,8 @@ impl Analysis<'_> {
             JoinType::Inner | JoinType::Left => (left, right),
             JoinType::Right => (right, left),
         };
-        let rows = [preserved.rows.clone(), optional.rows].concat();
+        // A left row of an `ASOF JOIN` has at most one match.
+        let rows = if sql_dialect::is_asof_join(join) { preserved.rows.clone() } else { [preserved.rows.clone(), optional.rows].concat() };
         let mut matched = Relation { columns, rows, dependencies: optional.dependencies };
         if let Ok(schema) = join.left.schema().join(join.right.schema()) {
             join.on.iter().for_each(|(left, right)| self.equate(&mut matched, &schema, left, right));

@@ -42,6 +42,7 @@ impl Inventory {
         aggregate.extend(wrapped.into_iter().map(Arc::new));
         let mut window = session.window_functions().take().unwrap_or_default();
         window.extend(frames::functions(&aggregate));
+        window.push(relational::asof_function());
         aggregate.extend(numeric::internal_aggregates());
         Self { scalar, aggregate, window }
     }

@@ -13,6 +13,7 @@
 //! - `rollup`: the time series aggregates `rollup_agg` and `counter_increase`.
 //! - `session_values`: `current_user` and the other session information functions.
 //! - [`client`]: text forms, session time zones and column types for PostgreSQL clients.
+//! - `marker`: calls that carry syntax through DataFusion's planner.
 //! - `error`: raises an error with a reason inside DataFusion.
 //! - `messages`: the reasons and plain messages of DataFusion's own errors.
 //! - [`traversal`]: visits syntax trees.
@@ -27,6 +28,7 @@ mod frames;
 mod functions;
 mod grammar;
 mod inventory;
+mod marker;
 mod messages;
 mod numeric;
 pub mod parse;
@@ -53,7 +55,7 @@ pub use grammar::{WarehouseDialect, syntax_corrections, take_system_times};
 pub use inventory::Inventory;
 pub use numeric::{ExactFloatSum, exact_float_sum, exact_sum_state, fixed_type, functions_of_type, is_exact_sum, make_sums_exact};
 use parts::Parts;
-pub use relational::{HidePropertiesExec, expand_grouping_sets, is_copy_number};
+pub use relational::{ASOF_ROW, HidePropertiesExec, dependency_join_type, expand_grouping_sets, is_asof_join, is_copy_number};
 pub use rollup::merging_rollups;
 pub use session_values::{SessionValues, bind_session};
 use std::collections::BTreeSet;

@@ -74,7 +74,7 @@ fn through_join(join: &Join, left: Option<Positions>, right: Option<Positions>) 
     let of_left = of_side(left.as_ref(), right.as_ref(), pairs.iter().copied())?;
     let of_right = of_side(right.as_ref(), left.as_ref(), pairs.iter().map(|&(left, right)| (right, left)))?;
     let shifted = of_right.iter().map(|at| at + join.left.schema().fields().len());
-    Some(match join.join_type {
+    Some(match sql_dialect::dependency_join_type(join) {
         JoinType::Inner => shifted.chain(of_left).collect(),
         JoinType::Left | JoinType::LeftSemi | JoinType::LeftAnti => of_left,
         JoinType::Right => shifted.collect(),

@@ -4,6 +4,8 @@ use super::{Planner, fingerprint};
 use crate::analysis::lineage;
 use crate::artifact::{Artifact, Strategy};
 use common::schema::Table;
+use datafusion::common::tree_node::TreeNodeRecursion::{Continue, Stop};
+use datafusion::logical_expr::LogicalPlan;
 
 /// Whether `new`, kept to the columns of `old`, has the same plan. False where that cannot be shown.
 ///
@@ -16,7 +18,7 @@ pub(crate) fn keeps_rows(planner: &mut Planner, (old, deployed): (&Artifact, &[T
         let plan = fingerprint::deciding(&plans);
         // A deployed input may have gained columns since the rows were computed.
         let reads_more = lineage::of(plan).sources().any(|source| old.omits(source));
-        fingerprint::text(plan).ok().filter(|_| !reads_more)
+        fingerprint::text(plan).ok().filter(|_| !reads_more && !has_asof_join(plan))
     };
     let same_strategy = match (&old.strategy, &new.strategy) {
         (Strategy::Merge(old), Strategy::Merge(new)) => old.order_by == new.order_by && old.columns.iter().all(|c| new.columns.contains(c)),
@@ -26,6 +28,12 @@ pub(crate) fn keeps_rows(planner: &mut Planner, (old, deployed): (&Artifact, &[T
         && old.window == new.window
         && old.declared_reaches().eq(new.declared_reaches())
         && plan(old, deployed).is_some_and(|old| plan(new, declared) == Some(old))
+}
+
+/// An `ASOF JOIN` breaks ties by the columns that are read, so a new column can change the match.
+fn has_asof_join(plan: &LogicalPlan) -> bool {
+    let is_asof = |node: &LogicalPlan| matches!(node, LogicalPlan::Join(join) if sql_dialect::is_asof_join(join));
+    !matches!(plan.apply_with_subqueries(|node| Ok(if is_asof(node) { Stop } else { Continue })), Ok(Continue))
 }
 
 #[cfg(test)]

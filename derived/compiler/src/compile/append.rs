@@ -73,7 +73,7 @@ fn walk(plan: &LogicalPlan, may: &dyn Fn(&str) -> bool) -> Result<String, String
 
 /// The side whose rows come out, each by itself; the other is looked up in.
 fn lookup(join: &Join, may: &dyn Fn(&str) -> bool) -> Result<String, String> {
-    match join.join_type {
+    match sql_dialect::dependency_join_type(join) {
         JoinType::Left | JoinType::LeftSemi | JoinType::LeftAnti | JoinType::LeftMark => walk(&join.left, may),
         JoinType::Right | JoinType::RightSemi | JoinType::RightAnti | JoinType::RightMark => walk(&join.right, may),
         JoinType::Inner => walk(&join.left, may).or_else(|why| walk(&join.right, may).map_err(|_| why)),

@@ -94,7 +94,7 @@ fn needs_total_order(call: &mut WindowFunction, input: &DFSchema) -> Result<bool
     // The dialect's function for other frames is called on whole partitions. Its frame and its peer keys are arguments.
     let is_whole = frame.start_bound.is_unbounded() && frame.end_bound.is_unbounded();
     let counts_rows = frame.units == WindowFrameUnits::Rows && !is_whole;
-    if RANKS.contains(&name.as_str()) {
+    if RANKS.contains(&name.as_str()) || name == sql_dialect::ASOF_ROW {
         return Ok(false);
     }
     if counts_rows {

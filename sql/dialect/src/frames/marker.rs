@@ -1,41 +1,14 @@
-//! Markers: calls that carry syntax through DataFusion's planner. One that no rule removes fails the query.
-//!
 //! The marker of a frame is the partition key `window_frame(description, start offset, end offset)`.
 
 use super::frame::Frame;
 use crate::error::sql_error;
-use datafusion::arrow::datatypes::DataType;
-use datafusion::common::{Result, plan_err};
+pub(super) use crate::marker::function;
+use datafusion::common::Result;
 use datafusion::logical_expr::expr::WindowFunction;
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawWindowExpr};
-use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, lit};
+use datafusion::logical_expr::{Expr, lit};
 
 pub(super) const FRAME: &str = "window_frame";
-
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct Marker(&'static str, Signature);
-
-impl ScalarUDFImpl for Marker {
-    fn name(&self) -> &str {
-        self.0
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.1
-    }
-
-    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Ok(DataType::Int64)
-    }
-
-    fn invoke_with_args(&self, _: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        plan_err!("the function {} is internal: write a window frame, or FETCH … WITH TIES", self.0)
-    }
-}
-
-pub(super) fn function(name: &'static str) -> ScalarUDF {
-    Marker(name, Signature::variadic_any(Volatility::Immutable)).into()
-}
 
 /// The arguments of `expr`, if it is the marker `name`.
 pub(super) fn arguments<'a, const N: usize>(expr: &'a Expr, name: &str) -> Option<&'a [Expr; N]> {

@@ -28,7 +28,7 @@ use datafusion::sql::sqlparser::tokenizer::{TokenWithSpan, Tokenizer};
 pub use dialect::WarehouseDialect;
 pub(crate) use grouping::{distinct_sets, flatten_sets, sets_of};
 pub use system_time::take_system_times;
-pub(crate) use tokens::{BREADTH_FIRST, CYCLE, DEPTH_FIRST, EXCLUDED_GROUP, EXCLUDED_ROW, EXCLUDED_TIES, JOIN_ALIAS, WITH_TIES};
+pub(crate) use tokens::{ASOF_KIND, BREADTH_FIRST, CYCLE, DEPTH_FIRST, EXCLUDED_GROUP, EXCLUDED_ROW, EXCLUDED_TIES, JOIN_ALIAS, WITH_TIES};
 
 /// The tokens for a parser of this dialect.
 pub(crate) fn tokenize(dialect: &WarehouseDialect, sql: &str) -> Result<Vec<TokenWithSpan>, ParserError> {

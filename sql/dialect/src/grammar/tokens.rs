@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `TABLE t`, `FROM ONLY t` | `SELECT * FROM t`, `FROM t` |
 //! | `a JOIN b JOIN c ON x ON y` | `a JOIN (b JOIN c ON x) ON y` |
+//! | `a ASOF LEFT JOIN b ON x` | `a ASOF JOIN b MATCH_CONDITION (__asof_kind.left) ON x` |
 //! | `(FROM t)` | `(SELECT * FROM t)` |
 //! | `USING (a) AS j` | `USING (a, __join_alias.j)` |
 //! | `USING <`, `USING >` | `ASC`, `DESC` |
@@ -31,6 +32,7 @@ pub(crate) const EXCLUDED_TIES: &str = "exclude_ties";
 pub(crate) const DEPTH_FIRST: &str = "search_depth_first";
 pub(crate) const BREADTH_FIRST: &str = "search_breadth_first";
 pub(crate) const JOIN_ALIAS: &str = "__join_alias";
+pub(crate) const ASOF_KIND: &str = "__asof_kind";
 pub(crate) const CYCLE: &str = "cycle_detection";
 
 /// What can follow a complete `SELECT`.
@@ -149,6 +151,7 @@ impl<'a> Editor<'a> {
                 let alias = Ident { quote_style: alias.quote_style.map(|_| '"'), ..Ident::new(&alias.value) };
                 self.replace(end..end + 3, &format!(", {JOIN_ALIAS}.{alias})"));
             }
+            "asof" if self.follows_operand(at) => self.asof_join(at),
             "search" | "cycle" if self.follows(at, ")") => self.search_and_cycle(at),
             "fetch" if self.sees(next, "first|next") => self.fetch(at),
             "group" if self.sees(next, "by distinct") => self.replace(at + 2..at + 3, &format!("{DISTINCT_SETS}(),")),
@@ -204,6 +207,33 @@ impl<'a> Editor<'a> {
         for (start, end) in nested {
             self.replace(start..start, "(");
             self.replace(end..end, ")");
+        }
+    }
+
+    /// Whether a table or a value ends before `at`, so that the word there cannot be a name.
+    fn follows_operand(&self, at: usize) -> bool {
+        match self.tokens.get(at.wrapping_sub(1)) {
+            Some(Token::Word(_)) => !self.follows(at, "as|from|only|join|on|and|or|not|like|ilike"),
+            Some(Token::RParen | Token::RBracket | Token::Number(..) | Token::SingleQuotedString(_) | Token::Placeholder(_)) => true,
+            _ => false,
+        }
+    }
+
+    /// The library reads only the form with `MATCH_CONDITION`, which is a left join.
+    fn asof_join(&mut self, at: usize) {
+        let has_kind = self.sees(at + 1, "inner|left|right|full|semi|anti");
+        let join = at + 1 + usize::from(has_kind) + usize::from(self.sees(at + 1, "left|right|full outer"));
+        if !self.sees(join, "join") {
+            return;
+        }
+        let ends_table = |at: &usize| self.sees(*at, "on|using|match_condition|join|)") && !self.follows(*at, ".|as");
+        let Some(end) = self.outermost(join + 1..self.tokens.len()).find(ends_table) else { return };
+        let (kind, has_constraint) = (if has_kind { self.text(at + 1) } else { "inner" }, self.sees(end, "on|using"));
+        if has_constraint {
+            self.replace(end..end, &format!("MATCH_CONDITION ({ASOF_KIND}.{kind})"));
+        }
+        if has_constraint || self.sees(at + 1, "left") {
+            self.removed.extend(at + 1..join);
         }
     }
 

@@ -106,7 +106,7 @@ impl VisitorMut for StatementRewriter<'_> {
     }
 
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Error> {
-        refuse(unsupported::in_select(select))
+        refuse(unsupported::in_select(select, SqlVersion::of(self.0.config_options())))
     }
 
     fn pre_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<Error> {

@@ -3,13 +3,14 @@
 //! Each check takes a syntax node and returns an error message with an alternative.
 
 use crate::traversal::visit_expressions;
+use crate::version::SqlVersion;
 use datafusion::sql::sqlparser::ast::{
     Expr, Function, JoinOperator, Query, Select, SetExpr, SetOperator, SetQuantifier, TableFactor, WindowType,
 };
 use std::ops::ControlFlow;
 
-/// What to write in place of an ASOF join.
-pub(super) const ASOF: &str = "ASOF JOIN: join all earlier rows, and keep the last of them, as in QUALIFY row_number() OVER (PARTITION BY a.id ORDER BY b.at DESC) = 1";
+/// The advice for an `ASOF JOIN` of version 1, or without a condition.
+pub(super) const ASOF: &str = "ASOF JOIN needs SQL version 2 and a condition, as in a ASOF JOIN b ON a.id = b.id AND a.at >= b.at";
 /// What to write in place of `EXCLUDE` in a window frame.
 pub(super) const FRAME_EXCLUSION: &str = "EXCLUDE in a window frame needs SQL version 2 and a preceding bound; otherwise subtract the row, as in sum(x) OVER (…) - x, or end the frame at 1 PRECEDING";
 const ROW_FUNCTION: &str =
@@ -60,13 +61,13 @@ fn in_set(body: &SetExpr) -> Option<&'static str> {
     }
 }
 
-pub(super) fn in_select(select: &Select) -> Option<String> {
+pub(super) fn in_select(select: &Select, version: SqlVersion) -> Option<String> {
     let joined = |wrong: fn(&JoinOperator) -> bool| select.from.iter().flat_map(|t| &t.joins).any(|join| wrong(&join.join_operator));
     let found = if !select.lateral_views.is_empty() {
         "LATERAL VIEW: write FROM t, unnest(t.list) AS u(element)"
     } else if select.top.is_some() {
         "TOP: write LIMIT"
-    } else if joined(|join| matches!(join, JoinOperator::AsOf { .. })) {
+    } else if version.is_v1() && joined(|join| matches!(join, JoinOperator::AsOf { .. })) {
         ASOF
     } else if joined(|join| matches!(join, JoinOperator::Semi(_) | JoinOperator::Anti(_))) {
         "SEMI JOIN and ANTI JOIN: write LEFT SEMI JOIN or LEFT ANTI JOIN"

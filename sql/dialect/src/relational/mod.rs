@@ -3,6 +3,7 @@
 //! - `syntax` rewrites the constructs that DataFusion's planner rejects or misreads.
 //! - `subqueries` decorrelates the subqueries that DataFusion cannot run, or runs with wrong results.
 //! - `guards` keeps the optimizer from changing results. `grouping_sets` expands grouping sets to unions.
+//! - `asof` plans `ASOF JOIN`.
 //! - `multisets` computes `EXCEPT ALL` and `INTERSECT ALL`.
 //! - `in_lists` keeps the simplifier from merging `IN` lists where that loses nulls, and takes computed elements out of them.
 //! - `null_safe_joins` keeps `=` and `IS NOT DISTINCT FROM` apart when joins are reordered.
@@ -10,6 +11,7 @@
 //! - `row_order` passes the order of a subquery on to the outer query.
 //! - `corrections` finds the affected constructs in plans of version 1, and `unguarded` those in plans of release 0.2.0.
 
+mod asof;
 mod corrections;
 mod exact_names;
 mod grouping_sets;
@@ -26,6 +28,8 @@ mod tests;
 mod unguarded;
 
 use crate::parts::Parts;
+pub use asof::{ASOF_ROW, dependency_join_type, is_asof_join};
+pub(crate) use asof::{MARKER as ASOF_MARKER, row_function as asof_function};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::Statement;
 pub use grouping_sets::expand as expand_grouping_sets;
@@ -52,6 +56,7 @@ pub(crate) fn install(parts: &mut Parts) {
     parts.rules_before.push(("optimize_projections", Arc::new(exact_names::NameJoinKeys)));
     parts.final_rules.push(Arc::new(in_lists::CompareComputedElements));
     guards::install(parts);
+    asof::install(parts);
     parts.scalar_functions.push(exact_names::function());
 }
 

@@ -34,6 +34,7 @@ use domain::Names;
 pub(super) use joins::is_misjoined_lateral;
 pub(super) use limits::only_skips;
 pub(super) use nullability::hides_null;
+pub(super) use scope::free_columns;
 use scope::{has_subquery, map_named, record_references, subquery_exprs, subquery_of};
 use shapes::{is_native_condition, is_plain_filter, needs_join};
 pub(crate) use single_row::function as single_row_function;

@@ -129,7 +129,7 @@ impl BoundsVisitor<'_> {
     fn join(&mut self, join: &Join) -> Facts {
         let (left, right) = (self.facts(&join.left), self.facts(&join.right));
         let (ls, rs) = (join.left.schema(), join.right.schema());
-        let (keeps_left, keeps_right) = kept(join.join_type);
+        let (keeps_left, keeps_right) = kept(sql_dialect::dependency_join_type(join));
         let mut out = Facts::default();
         if keeps_left {
             out.extend(left.iter().cloned());

@@ -3,6 +3,7 @@
 //! DataFusion moves `HAVING false` below an aggregate that gives a row for an empty input. It takes a cast in `PARTITION BY` for its
 //! column. When it merges comparisons with constants, `1 = x` contradicts `x = 1`, and null is the smallest value.
 
+use crate::relational::asof::push_into_left;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::logical_plan::Filter;
@@ -39,7 +40,8 @@ impl OptimizerRule for PushDownFilters {
             let is_new: Vec<bool> = conditions.iter().map(|condition| seen.insert(condition) || condition.is_volatile()).collect();
             conditions = conditions.into_iter().zip(is_new).filter_map(|(condition, is_new)| is_new.then_some(condition)).collect();
         }
-        let (kept, moved): (Vec<_>, Vec<_>) = conditions.into_iter().partition(|condition| must_stay(condition, &input));
+        let (mut kept, moved): (Vec<_>, Vec<_>) = conditions.into_iter().partition(|condition| must_stay(condition, &input));
+        push_into_left(&mut kept, &mut input)?;
         let pushed = match conjunction(moved) {
             Some(moved) => PushDownFilter::new().rewrite(LogicalPlan::Filter(Filter::new(moved, input)), config)?,
             None => Transformed::no(Arc::unwrap_or_clone(input)),

@@ -128,7 +128,7 @@ pub(super) fn free_in_expr(expr: &Expr) -> BTreeSet<Column> {
 }
 
 /// The columns of enclosing queries to which a plan refers, at any depth.
-pub(super) fn free_columns(plan: &LogicalPlan) -> BTreeSet<Column> {
+pub(in crate::relational) fn free_columns(plan: &LogicalPlan) -> BTreeSet<Column> {
     let mut free = BTreeSet::new();
     // The closure never fails.
     let _ = plan.apply(|node| {

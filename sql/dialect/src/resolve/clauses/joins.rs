@@ -1,5 +1,6 @@
 //! Joins. `USING` and `NATURAL` become `ON`, and each pair of their columns becomes one merged column.
 
+use super::asof::Asof;
 use super::tables::enclose_function;
 use crate::grammar::JOIN_ALIAS;
 use crate::resolve::binder::Binder;
@@ -46,6 +47,7 @@ impl Binder<'_> {
     }
 
     fn join(&mut self, join: &mut Join) -> Result<()> {
+        let mut asof = Asof::take(&mut join.join_operator)?;
         let (kind, constraint) = parts(&mut join.join_operator)?;
         let (start, left_side) = (self.references.len(), Origin { level: self.depth(), namespace: self.level().namespaces.len() - 1 });
         self.table(&mut join.relation)?;
@@ -58,7 +60,8 @@ impl Binder<'_> {
                 enclose_function(&mut join.relation);
             }
         }
-        if let JoinConstraint::On(condition) = constraint {
+        let on = if let JoinConstraint::On(condition) = constraint { Some(condition) } else { None };
+        for condition in on.into_iter().chain(asof.as_mut().and_then(|asof| asof.match_condition.as_mut())) {
             self.seeing(2, |binder| binder.expr_of_type(condition, &Type::Bool))?;
         }
         let namespaces = &mut self.level_mut().namespaces;
@@ -71,9 +74,9 @@ impl Binder<'_> {
         let are_keys_first = keys.iter().zip(&left.columns).all(|([key, _], column)| Rc::ptr_eq(key, column));
         self.moves_columns |= (is_natural && !keys.is_empty()) || (!are_keys_first && self.level().relations.len() > 2);
         if is_natural || !keys.is_empty() {
-            let equalities = keys.iter().map(|[a, b]| binary(a.value.clone(), BinaryOperator::Eq, b.value.clone()));
-            *constraint = JoinConstraint::On(combine(equalities.collect(), &BinaryOperator::And));
+            *constraint = compare_keys(&keys, asof.as_ref().is_some_and(|asof| asof.match_condition.is_none()));
         }
+        asof.map_or(Ok(()), |asof| asof.mark(constraint))?;
         let joined = self.joined(kind, left, right, &keys)?;
         let columns = joined.columns.iter().filter(|column| column.is_merged).take(keys.len()).cloned().collect();
         self.level_mut().namespaces.push(joined);
@@ -120,6 +123,13 @@ impl Binder<'_> {
         };
         Ok(Rc::new(Column { output: Output { ty, ..kept.output.clone() }, value, is_merged: true }))
     }
+}
+
+/// The `ON` that `USING` stands for. In DuckDB's form of `ASOF JOIN`, the last key is the time.
+fn compare_keys(keys: &[Key], ends_with_time: bool) -> JoinConstraint {
+    let operator = |at: usize| if ends_with_time && at + 1 == keys.len() { BinaryOperator::GtEq } else { BinaryOperator::Eq };
+    let comparisons = keys.iter().enumerate().map(|(at, [a, b])| binary(a.value.clone(), operator(at), b.value.clone()));
+    JoinConstraint::On(combine(comparisons.collect(), &BinaryOperator::And))
 }
 
 /// The `j` of `USING (…) AS j`, which the grammar has made the last name of the list.

@@ -1,10 +1,11 @@
 //! Binding of queries, clause by clause.
 //!
 //! - `query`: set operations, `VALUES` and `LIMIT`. `ctes` and `search_cycle`: `WITH`. `select`: the order of the other clauses.
-//! - `tables`, `table_functions` and `joins`: `FROM`.
+//! - `tables`, `table_functions`, `joins` and `asof`: `FROM`.
 //! - `select_list`, with the names from `implicit_names` and `repeated_names`.
 //! - `grouping`: `GROUP BY` and `HAVING`. `ordering`: `ORDER BY` and `DISTINCT ON`.
 
+mod asof;
 mod ctes;
 mod grouping;
 mod implicit_names;
