@@ -9,7 +9,7 @@
 //! - `admin`, `inspect`: manage the cluster, and examine stored objects.
 //! - `auth`, `certs`: log in, and manage tokens, quotas and certificates.
 //! - `privacy`: erases data subjects.
-//! - `import`: converts a dbt project.
+//! - `import`: converts a dbt project, and copies the history of metrics.
 //! - `demo`: runs an example project.
 //! - `client`, `project`: the REST client, and the loader of project files.
 //! - `print`, `terminal`, `logging`, `exit`: output, logs and exit codes.
@@ -128,7 +128,7 @@ enum Command {
     /// Erase data subjects, and show the receipts.
     #[command(subcommand)]
     Privacy(privacy::PrivacyCommand),
-    /// Convert a project of another tool into a Stele project.
+    /// Convert a dbt project, or copy the history of metrics from Prometheus.
     #[command(subcommand)]
     Import(import::ImportCommand),
     /// Print the script with which a shell completes commands and options.
@@ -234,7 +234,7 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Rows(command) => rows::run(command).await,
         Command::Ingest(args) => ingest::run(*args).await,
         Command::Privacy(command) => privacy::run(command).await,
-        Command::Import(command) => import::run(command),
+        Command::Import(command) => import::run(command).await,
         Command::Sql(args) => sql::run(args).await,
         Command::Inspect(command) => inspect::run(command).await,
         Command::Admin(command) => admin::run(command).await,

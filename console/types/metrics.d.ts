@@ -1,8 +1,14 @@
 // The settings of a metrics table, and the responses of the Prometheus query API.
 
 interface MetricsSpec {
-  retention?: { raw?: string; hourly?: string };
+  retention?: Record<string, string>;
   max_series?: Int;
+  deduplicate?: { replica_label?: string };
+}
+
+/** GET /api/v1/status/active_series */
+interface ActiveSeries {
+  activeSeries: Int;
 }
 
 type NamedCounts = { name: string; value: Int }[];

@@ -15,7 +15,7 @@ const MAX_MESSAGE_BYTES: usize = 8 << 10;
 /// The protocol of a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Api {
-    /// Prometheus remote write.
+    /// Prometheus remote write, and OTLP, whose senders retry on the same statuses.
     RemoteWrite,
     /// Prometheus remote read.
     RemoteRead,
@@ -35,7 +35,7 @@ pub(crate) fn unprefixed(template: &str) -> &str {
 impl Api {
     pub(crate) fn of(template: &str) -> Option<Self> {
         match template.strip_prefix(TABLE_PREFIX).unwrap_or(template) {
-            "/api/v1/write" => Some(Self::RemoteWrite),
+            "/api/v1/write" | "/api/v1/otlp/v1/metrics" => Some(Self::RemoteWrite),
             "/api/v1/read" => Some(Self::RemoteRead),
             "/write" | "/api/v2/write" | "/api/v3/write_lp" => Some(Self::InfluxWrite),
             "/ping" | "/health" | "/query" => Some(Self::InfluxSetup),

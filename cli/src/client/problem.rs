@@ -52,7 +52,7 @@ pub async fn refusal(response: Response) -> ErrorResponse {
     }
     let body = response.text().await.unwrap_or_default();
     let message =
-        message(&body).unwrap_or_else(|| format!("{url} answered {status}: {}", body.trim().chars().take(200).collect::<String>()));
+        message(&body).unwrap_or_else(|| format!("{url} answered {status}: {}", body.trim().chars().take(500).collect::<String>()));
     let reason = serde_json::from_str::<Problem>(&body).ok().and_then(|problem| Reason::named(&problem.reason?));
     ErrorResponse { status, message, reason, retry_after: seconds.and_then(|s| Duration::try_from_secs_f64(s).ok()) }
 }

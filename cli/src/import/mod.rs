@@ -1,4 +1,4 @@
-//! `stele import`: converts a compiled dbt project into a Stele project.
+//! `stele import`: converts a compiled dbt project into a Stele project. `metrics` is the import of samples.
 //!
 //! - `manifest`, `warehouse`: dbt's artifacts, and the SQL dialect and types of its adapter.
 //! - `tokens`, `names`, `sql`: rewrite compiled SQL to Stele's table names.
@@ -11,6 +11,7 @@ mod draft;
 mod incremental;
 mod jinja;
 mod manifest;
+mod metrics;
 mod microbatch;
 mod models;
 mod names;
@@ -41,6 +42,8 @@ const PRINTED_NAMES: usize = 20;
 pub enum ImportCommand {
     /// Write a Stele project from a compiled dbt project, and report what differs or is left out.
     Dbt(DbtArgs),
+    /// Copy samples from Prometheus servers or OpenMetrics files. The same command resumes an interrupted import.
+    Metrics(Box<metrics::MetricsArgs>),
 }
 
 /// Options of `stele import dbt`.
@@ -63,8 +66,14 @@ pub struct DbtArgs {
 }
 
 /// Runs a subcommand.
-pub fn run(command: ImportCommand) -> Result<ExitCode> {
-    let ImportCommand::Dbt(args) = command;
+pub async fn run(command: ImportCommand) -> Result<ExitCode> {
+    match command {
+        ImportCommand::Dbt(args) => import_dbt(&args),
+        ImportCommand::Metrics(args) => metrics::run(&args).await.map(|()| ExitCode::SUCCESS),
+    }
+}
+
+fn import_dbt(args: &DbtArgs) -> Result<ExitCode> {
     output::check_unused(&args.out)?;
     let dbt = Dbt::read(&args.manifest)?;
     let project_dir = args.project_dir.clone().unwrap_or_else(|| args.manifest.with_file_name(".."));

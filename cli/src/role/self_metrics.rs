@@ -55,7 +55,7 @@ async fn run(cluster: &Arc<Cluster>, address: SocketAddr, gateway: Option<&Front
 
 async fn store(cluster: &Arc<Cluster>, instance: &str, gateway: Option<&Frontend>) -> Result<usize> {
     if cluster.catalog().table(TABLE).is_none() {
-        let retention = Some(RetentionSpec { raw: Some(RETENTION.into()), hourly: None });
+        let retention = Some(RetentionSpec { raw: Some(RETENTION.into()), ..RetentionSpec::default() });
         let spec = TableSpec::of_metrics(TABLE, MetricsSpec { retention, ..MetricsSpec::default() });
         cluster.submit(Command::CreateTable { spec }).await?;
     }

@@ -137,7 +137,7 @@ impl TableSpec {
             .extend(shorter.next().map(|name| format!("the GC rule of family '{name}' gets stricter: older cells are deleted{TAKE_BACK}")));
         let is_shorter = new.history_length() < self.history_length();
         listed.extend(is_shorter.then(|| format!("the history gets shorter: earlier states are deleted{TAKE_BACK}")));
-        listed.extend(self.metrics.as_ref().zip(new.metrics.as_ref()).and_then(|(old, new)| old.change_warning(new)));
+        listed.extend(self.metrics.as_ref().zip(new.metrics.as_ref()).into_iter().flat_map(|(old, new)| old.change_warnings(new)));
         listed
     }
 }

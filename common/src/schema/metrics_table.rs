@@ -1,14 +1,21 @@
 //! The fixed schema of a metrics table, and the time ranges that it reads and writes.
 
-use super::metrics::{MAX_RETENTION, MetricsSpec, ROLLUP_SUFFIX, hour_start};
+use super::metrics::{MAX_RETENTION, MetricsSpec, Resolution, hour_start};
 use super::names::check_table_name;
-use super::{ColumnSpec, DATA_FAMILY, KeyPartSpec, PartRole, Table, TableSpec};
+use super::{ColumnSpec, DATA_FAMILY, KeyPartSpec, PartRole, Table, TableKind, TableSpec};
+use crate::ids::{ColumnId, FamilyId};
 use crate::time::Micros;
 use crate::value::ValueType;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Lets the last samples of an hour arrive before the hour is rolled up.
 const DEFAULT_LATENESS: &str = "5m";
+const KEY: [(&str, ValueType); 3] = [("name", ValueType::String), ("labels", ValueType::Json), ("time", ValueType::Timestamp)];
+/// Ends the description of a roll-up. Nothing else in its spec tells it from a user's table with the same columns.
+pub const ROLLUP_MARK: &str = "maintained by its retention";
+/// The columns of a roll-up after its key. Their ids count from 1.
+pub const ROLLUP_COLUMNS: [&str; 9] = ["count", "sum", "min", "max", "first", "last", "first_time", "last_time", "increase"];
 
 impl TableSpec {
     /// The spec of a metrics table.
@@ -31,7 +38,7 @@ impl TableSpec {
                 hidden: false,
                 role: PartRole::Declared,
             };
-            self.key = [("name", ValueType::String), ("labels", ValueType::Json), ("time", ValueType::Timestamp)].map(part).into();
+            self.key = KEY.map(part).into();
         }
         if self.columns.is_empty() {
             self.columns.push(ColumnSpec { name: "value".into(), ty: ValueType::Float64, family: DATA_FAMILY.into(), qualifier: None });
@@ -42,17 +49,23 @@ impl TableSpec {
         self
     }
 
-    /// The name of the roll-up, if this is a metrics table with hourly retention.
+    /// See [`MetricsSpec::rollups`].
     #[must_use]
-    pub fn rollup_name(&self) -> Option<String> {
-        self.metrics.as_ref()?.has_rollup().then(|| format!("{}{ROLLUP_SUFFIX}", self.name))
+    pub fn rollups(&self) -> BTreeMap<Resolution, Duration> {
+        self.metrics.as_ref().map(MetricsSpec::rollups).unwrap_or_default()
+    }
+
+    /// The names of the roll-ups of a metrics table, finest first.
+    #[must_use]
+    pub fn rollup_names(&self) -> Vec<String> {
+        self.rollups().into_keys().map(|resolution| resolution.table_name(&self.name)).collect()
     }
 
     pub(super) fn check_metrics(&self) -> Result<(), String> {
         const FREE_KEYS: [&str; 7] = ["description", "notes", "from", "lateness", "split_at", "subject", "history"];
         let Some(metrics) = &self.metrics else { return Ok(()) };
         metrics.check()?;
-        if let Some(name) = self.rollup_name() {
+        for name in self.rollup_names() {
             check_table_name(&name).map_err(|e| format!("the roll-up '{name}' would have {e}"))?;
         }
         match self.differences(&Self::of_metrics(&self.name, metrics.clone())).iter().find(|key| !FREE_KEYS.contains(&key.as_str())) {
@@ -67,6 +80,43 @@ impl Table {
     #[must_use]
     pub fn is_metrics(&self) -> bool {
         self.spec.metrics.is_some()
+    }
+
+    /// Whether the table is a generated roll-up, or a copy of one. Its tablets rely on these key parts and column ids.
+    #[must_use]
+    pub fn is_rollup(&self) -> bool {
+        let type_of = |name| match name {
+            "count" => ValueType::Int64,
+            "first_time" | "last_time" => ValueType::Timestamp,
+            _ => ValueType::Float64,
+        };
+        let columns = ROLLUP_COLUMNS.into_iter().zip(1..).map(|(name, id)| (name, type_of(name), ColumnId(id), FamilyId(1)));
+        self.kind == TableKind::Derived
+            && self.key.iter().map(|part| (part.name.as_str(), part.codec.ty)).eq(KEY)
+            && self.columns.iter().map(|column| (column.name.as_str(), column.ty, column.id, column.family)).eq(columns)
+            && self.key.iter().all(|part| !part.codec.nullable && !part.codec.descending)
+            && self.spec.description.as_ref().is_some_and(|text| text.ends_with(ROLLUP_MARK))
+    }
+
+    /// The major version of Prometheus whose PromQL results a metrics table gives: 2 or 3.
+    #[must_use]
+    pub fn promql_version(&self) -> u8 {
+        self.spec.metrics.as_ref().and_then(|metrics| metrics.promql_version).or(self.default_promql_version).unwrap_or(2)
+    }
+
+    /// For each resolution, the time from which its roll-up is complete at `now`.
+    #[must_use]
+    pub fn rollup_starts(&self, now: Micros) -> BTreeMap<Resolution, Micros> {
+        let added = |resolution: Resolution| self.rollups_from.get(&resolution.to_string()).copied().unwrap_or(Micros::MIN);
+        self.spec.rollups().into_iter().map(|(resolution, age)| (resolution, now.before(age).max(added(resolution)))).collect()
+    }
+
+    /// The finest roll-up that is complete from `start` on, or else the one that reaches back furthest.
+    #[must_use]
+    pub fn resolution_from(&self, start: Micros, now: Micros) -> Option<Resolution> {
+        let starts = self.rollup_starts(now);
+        let covering = starts.iter().find(|(_, from)| **from <= start);
+        covering.or_else(|| starts.iter().min_by_key(|(_, from)| **from)).map(|(resolution, _)| *resolution)
     }
 
     /// See [`super::SampleExpiry::expired_before`]; [`Micros::MIN`] if no sample has expired.
@@ -110,7 +160,7 @@ mod tests {
         let short = json!({"name": "m.s", "metrics": {"retention": {"raw": "2w", "hourly": "5y"}}});
         let spec: TableSpec = serde_json::from_value(short).unwrap();
         spec.check().unwrap();
-        assert_eq!((spec.key.len(), spec.rollup_name().as_deref()), (3, Some("m.s_hourly")));
+        assert_eq!((spec.key.len(), spec.rollup_names()), (3, vec!["m.s_hourly".to_owned()]));
         assert_eq!(serde_json::from_value::<TableSpec>(json!(spec)).unwrap(), spec);
         let metrics = spec.metrics.unwrap();
         let days = [metrics.raw_retention(), metrics.total_retention()].map(|age| age.unwrap().as_secs() / 86_400);

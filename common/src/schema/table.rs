@@ -66,6 +66,12 @@ pub struct Table {
     /// How far the samples of a metrics table have expired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sample_expiry: Option<SampleExpiry>,
+    /// By resolution: the time before which a roll-up is incomplete, because it was added or extended after data had expired.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub rollups_from: BTreeMap<String, Micros>,
+    /// The PromQL version of a metrics table whose spec names none: the last one named, or the default at its creation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_promql_version: Option<u8>,
     /// The data that compaction keeps after a retention was shortened.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grace: Option<Box<Grace>>,
@@ -256,6 +262,8 @@ impl Table {
             last_dropped_family: None,
             restored_from: None,
             sample_expiry: None,
+            rollups_from: BTreeMap::new(),
+            default_promql_version: None,
             grace: None,
             history_from: None,
             dropped: None,

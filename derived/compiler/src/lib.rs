@@ -10,7 +10,7 @@
 //! - [`analysis`]: static analysis of logical plans: time bounds, affected rows and column lineage.
 //! - [`definition`]: the file formats of a project, and the merge rules and data tests that they declare.
 //! - [`artifact`]: the compiled definition that the catalog stores.
-//! - [`rollup`]: generates the definition of a metrics table's hourly roll-up.
+//! - [`rollup`]: generates the definitions of a metrics table's roll-ups.
 //! - [`compile`]: compiles one definition to an artifact.
 //! - [`project`]: loads, compiles, selects from and lints a whole project.
 //! - [`due`]: decides which windows are due and which of them can run.

@@ -1,7 +1,8 @@
-//! Downsampling: the generated definition of a metrics table's hourly roll-up, and the SQL of its view of all resolutions.
+//! Downsampling: the generated definitions of a metrics table's roll-ups, and the SQL of its view of all resolutions.
 
 use crate::artifact::Artifact;
-use common::schema::{MetricsSpec, ROLLUP_SUFFIX, Table, TableSpec};
+use common::schema::{ROLLUP_COLUMNS, ROLLUP_MARK, Resolution, Table, TableSpec};
+use common::time::Micros;
 use protocol::catalog::Definition;
 use protocol::environment;
 use serde_json::json;
@@ -13,22 +14,29 @@ pub const VIEW_SUFFIX: &str = "_all";
 /// Starts the file name of a generated definition. No path in a project does.
 const FILE_PREFIX: &str = "the retention of ";
 const KEY: [&str; 3] = ["name", "labels", "time"];
-/// The fields of `rollup_agg`.
-const AGGREGATES: [&str; 9] = ["count", "sum", "min", "max", "first", "last", "first_time", "last_time", "increase"];
 
-/// The file name and the YAML of a table's roll-up, if it has one.
-///
+/// The file name and the YAML of each roll-up of a table.
+pub(crate) fn definitions(spec: &TableSpec) -> Vec<(String, String)> {
+    let rollups = spec.rollups().into_iter().filter(|_| environment::of(&spec.name).is_empty());
+    rollups.map(|(resolution, keep)| definition(spec, resolution, keep.as_secs())).collect()
+}
+
 /// It always has `keep`, even for `forever`: adding or removing `keep` would rebuild the table, and lose the expired hours.
-pub(crate) fn definition(spec: &TableSpec) -> Option<(String, String)> {
-    let name = spec.rollup_name().filter(|name| environment::of(name).is_empty())?;
-    let keep = spec.metrics.as_ref().and_then(MetricsSpec::total_retention)?.as_secs();
+/// So would any change of its SQL.
+fn definition(spec: &TableSpec, resolution: Resolution, keep: u64) -> (String, String) {
+    let (name, window) = (resolution.table_name(&spec.name), if resolution.window() == Resolution::HOURLY { "hour" } else { "day" });
+    let (title, bucket) = match resolution {
+        Resolution::HOURLY => ("Hourly".to_owned(), "date_trunc('hour', time)".to_owned()),
+        Resolution::DAILY => ("Daily".to_owned(), "date_trunc('day', time)".to_owned()),
+        _ => (resolution.to_string(), format!("date_bin(interval '{} seconds', time)", resolution.micros() / 1_000_000)),
+    };
     let (source, input, tags) = (&spec.name, quoted(&spec.name), tagged_columns(spec));
-    let aggregates = AGGREGATES.map(|field| format!("get_field(r, '{field}') AS \"{field}\"")).join(",\n    ");
+    let aggregates = ROLLUP_COLUMNS.map(|field| format!("get_field(r, '{field}') AS \"{field}\"")).join(",\n    ");
     let yaml = format!(
         "name: {name}
-description: Hourly roll-ups of {source}, maintained by its retention
+description: {title} roll-ups of {source}, {ROLLUP_MARK}
 sql_version: 2
-window: {{every: hour}}
+window: {{every: {window}}}
 time_column: time
 keep: {keep}s
 repair_interval: 10s
@@ -38,20 +46,21 @@ sql: |
   SELECT name, labels, bucket AS time,
     {aggregates}
   FROM (
-    SELECT name, labels, date_trunc('hour', time) AS bucket, rollup_agg(value, time) AS r
+    SELECT name, labels, {bucket} AS bucket, rollup_agg(value, time) AS r
     FROM {input}
     GROUP BY 1, 2, 3
   ) AS hours
   WHERE r IS NOT NULL
 "
     );
-    Some((format!("{FILE_PREFIX}{source}"), yaml))
+    let which = if resolution == Resolution::HOURLY { String::new() } else { format!(" ({resolution})") };
+    (format!("{FILE_PREFIX}{source}{which}"), yaml)
 }
 
 /// The `columns` of the definition, which pass on the privacy tags of the metrics table.
 fn tagged_columns(spec: &TableSpec) -> serde_json::Value {
     let tags = |from: &[&str]| from.iter().filter_map(|name| spec.notes.get(*name)).flat_map(|note| &note.tags).collect::<BTreeSet<_>>();
-    let columns = KEY.map(|part| (part, tags(&[part]))).into_iter().chain(AGGREGATES.map(|field| (field, tags(&["value", "time"]))));
+    let columns = KEY.map(|part| (part, tags(&[part]))).into_iter().chain(ROLLUP_COLUMNS.map(|field| (field, tags(&["value", "time"]))));
     columns.filter(|(_, tags)| !tags.is_empty()).map(|(column, tags)| (column, json!({"tags": tags}))).collect()
 }
 
@@ -64,25 +73,27 @@ pub fn is_generated(file: &str) -> bool {
 /// The artifact of a deployed definition, if that is a generated roll-up.
 #[must_use]
 pub fn deployed(definition: &Definition) -> Option<Artifact> {
-    definition.name.strip_suffix(ROLLUP_SUFFIX)?;
+    Resolution::split_name(&definition.name)?;
     Artifact::from_document(&definition.document).ok().filter(|artifact| is_generated(&artifact.file))
 }
 
-/// The SQL of `<table>_all`: the roll-ups before the table's boundary, and each later sample as a roll-up of itself.
+/// The SQL of `<table>_all`: each sample as a roll-up of itself, and before the table's boundary the roll-up that reaches back furthest.
 #[must_use]
-pub fn view_sql(table: &Table) -> String {
+pub fn view_sql(table: &Table, now: Micros) -> String {
     let samples = format!(
         r#"SELECT name, labels, time, value, 'raw' AS resolution, CAST(1 AS BIGINT) AS "count", value AS "sum", value AS "min",
   value AS "max", value AS "first", value AS "last", time AS first_time, time AS last_time, CAST(0 AS DOUBLE PRECISION) AS increase
 FROM {} WHERE value IS NOT NULL"#,
         quoted(&table.name)
     );
-    let Some((boundary, rollup)) = table.rollup_boundary().zip(table.spec.rollup_name()) else { return samples };
-    let (boundary, rollup, aggregates) = (boundary.to_rfc3339(), quoted(&rollup), AGGREGATES.map(quoted).join(", "));
+    let Some((boundary, resolution)) = table.rollup_boundary().zip(table.resolution_from(Micros::MIN, now)) else { return samples };
+    let (boundary, rollup) = (boundary.to_rfc3339(), quoted(&resolution.table_name(&table.name)));
+    let aggregates = ROLLUP_COLUMNS.map(quoted).join(", ");
     format!(
         r#"{samples} AND time >= '{boundary}'
 UNION ALL
-SELECT name, labels, time, "sum" / "count" AS value, 'hourly' AS resolution, {aggregates} FROM {rollup} WHERE time < '{boundary}'"#
+SELECT name, labels, time, "sum" / "count" AS value, '{resolution}' AS resolution, {aggregates}
+FROM {rollup} WHERE time < '{boundary}' AND "count" > 0"#
     )
 }
 

@@ -1,12 +1,14 @@
 //! The Prometheus and InfluxDB HTTP APIs of metrics tables, served on the gateway's port behind its access gate.
 //!
-//! - `write` stores remote writes, line protocol and scrapes. `influx_setup` answers the other calls of InfluxDB's writers.
+//! - `write` stores remote writes, OTLP, line protocol and scrapes. `influx_setup` answers the other calls of InfluxDB's writers.
 //! - `remote_read` returns samples, and `query` is the HTTP query API.
 //! - `target` selects a request's table, `request` reads its parameters and headers, and `failure` renders errors.
+//! - `metadata` keeps the descriptions of metrics.
 //! - `metrics` counts samples.
 
 mod failure;
 mod influx_setup;
+mod metadata;
 mod metrics;
 mod query;
 mod remote_read;

@@ -5,6 +5,10 @@ use std::sync::LazyLock;
 
 static RECEIVED: LazyLock<Counters<2>> =
     LazyLock::new(|| counters("stele_samples_received", "Samples of writes to metrics tables, by protocol and outcome"));
+pub static DEDUPLICATED_SAMPLES: LazyLock<Counter> =
+    LazyLock::new(|| counter("stele_samples_deduplicated", "Samples that were dropped because another replica is elected"));
+pub static REPLICA_ELECTIONS: LazyLock<Counter> =
+    LazyLock::new(|| counter("stele_replica_elections", "Times that a replica of a Prometheus pair was elected"));
 pub static REMOTE_READ_SAMPLES: LazyLock<Counter> =
     LazyLock::new(|| counter("stele_remote_read_samples", "Samples that remote reads have selected"));
 
@@ -12,6 +16,7 @@ pub static REMOTE_READ_SAMPLES: LazyLock<Counter> =
 pub enum Protocol {
     RemoteWrite1,
     RemoteWrite2,
+    Otlp,
     Influx,
     Exposition,
 }
@@ -21,6 +26,7 @@ impl Protocol {
         let protocol = match self {
             Self::RemoteWrite1 => "remote_write_1",
             Self::RemoteWrite2 => "remote_write_2",
+            Self::Otlp => "otlp",
             Self::Influx => "influx",
             Self::Exposition => "exposition",
         };
@@ -32,8 +38,10 @@ impl Protocol {
 
 /// Creates all series, so that the first rejection shows as an increase.
 pub fn register() {
-    LazyLock::force(&REMOTE_READ_SAMPLES);
-    for protocol in [Protocol::RemoteWrite1, Protocol::RemoteWrite2, Protocol::Influx, Protocol::Exposition] {
+    for counter in [&DEDUPLICATED_SAMPLES, &REPLICA_ELECTIONS, &REMOTE_READ_SAMPLES] {
+        LazyLock::force(counter);
+    }
+    for protocol in [Protocol::RemoteWrite1, Protocol::RemoteWrite2, Protocol::Otlp, Protocol::Influx, Protocol::Exposition] {
         protocol.count(0, 0);
     }
 }

@@ -20,7 +20,7 @@ use gateway::frontend::{Frontend, audit_object, authorized, offload};
 use gateway::timeseries::Api;
 use query::authorization::ReadLog;
 use query::series::{Selector, SeriesReader};
-use series_model::{InclusiveTimeRange, RollupSeries, Series, hour_start};
+use series_model::{InclusiveTimeRange, RollupSeries, Series};
 use series_wire::Compression;
 use series_wire::remote_read::{MAX_REQUEST_BYTES, Query, Request, ResponseType, Results};
 use std::time::Duration;
@@ -87,9 +87,10 @@ fn select(reader: &SeriesReader, query: &Query) -> Result<Pages> {
     let (start, end) = (Micros(times.min), Micros(times.max.saturating_add(1)));
     let raw = if start.max(boundary) < end { reader.select(&selector(start.max(boundary), end)) } else { stream::empty().boxed() };
     if start < end.min(boundary)
-        && let Some(hourly) = reader.hourly()?
+        && let Some(resolution) = reader.resolution_from(start)
+        && let Some(hourly) = reader.rollup(resolution)?
     {
-        let rollups = hourly.rollups(&selector(Micros(hour_start(start.0)), end.min(boundary)));
+        let rollups = hourly.rollups(&selector(resolution.floor(start), end.min(boundary)));
         return Ok(rollups.map_ok(move |page| page.into_iter().map(|series| kept_samples(series, times)).collect()).chain(raw).boxed());
     }
     Ok(raw)
@@ -99,14 +100,14 @@ fn kept_samples(RollupSeries { name, labels, hours }: RollupSeries, range: Inclu
     let samples =
         hours.iter().flat_map(|hour| [(hour.first_time, hour.first), (hour.last_time, hour.last)].into_iter().take(hour.count as usize));
     let (times, values) = samples.filter(|sample| range.contains(sample.0)).unzip();
-    Series { name, labels, times, values }
+    Series { name, labels, times, values, ..Series::default() }
 }
 
 async fn encode(queries: Vec<Pages>, response_type: ResponseType) -> Result<Encoded> {
     let (mut results, mut memory) = (Results::new(response_type, queries.len()), reserve(0)?);
     for (index, mut pages) in queries.into_iter().enumerate() {
         while let Some(page) = pages.try_next().await? {
-            page.iter().for_each(|series| results.add(index, series));
+            page.iter().try_for_each(|series| results.add(index, series)).map_err(|e| Error::internal(e.to_string()))?;
             REMOTE_READ_SAMPLES.inc_by(page.iter().map(|series| series.times.len() as u64).sum());
             if results.memory_bytes() > MAX_RESULT_BYTES {
                 return Err(Error::invalid(format!("the result exceeds {MAX_RESULT_BYTES} bytes: select fewer series or a shorter range")));

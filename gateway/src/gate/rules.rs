@@ -121,6 +121,9 @@ const RULES: &[(Rule, &[&str])] = &[
         &[
             "POST /api/v1/write",
             "POST /api/v1/read",
+            "POST /api/v1/otlp/v1/metrics",
+            "POST,PUT /api/v1/admin/tsdb/delete_series",
+            "GET /api/v1/status/active_series",
             "POST /write",
             "POST /api/v2/write",
             "POST /api/v3/write_lp",

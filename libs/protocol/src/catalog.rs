@@ -14,6 +14,7 @@
 //! - [`feed_holds`]: the records that keep history for change feeds.
 //! - [`history`]: the ids that tie cursors and tokens to one history of a table.
 //! - [`indexes`]: the secondary indexes of a table, and the records about them.
+//! - [`series_records`]: the metadata and the elected replicas of metrics tables.
 //! - [`table_state`]: the records with the failures and clocks of tables.
 //! - [`CatalogChanges`]: the delta between two catalog versions.
 
@@ -30,6 +31,7 @@ mod pod;
 mod records;
 mod refresh_state;
 mod runs;
+pub mod series_records;
 mod stage_workers;
 mod system;
 pub mod table_state;
@@ -42,7 +44,7 @@ pub use cost::{Cost, RunStage};
 pub use delta_state::{DeltaState, InputLookup, MIN_DELTA_ROWS, STATE_PREFIX, shown_key};
 pub use notices::{Alert, AlertKind, Notice};
 pub use pod::PodResources;
-pub use records::{Record, RecordNote, RecordValue, RecordWrite};
+pub use records::{Record, RecordNote, RecordValue, RecordWrite, SSTABLE_V5};
 pub use refresh_state::{ActiveRun, Backfill, FollowedInput, MissingColumns, RefreshState};
 pub use runs::RunRecord;
 pub use stage_workers::{StageWorker, StageWorkerReport, StageWorkerStatus};

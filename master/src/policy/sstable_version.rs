@@ -4,12 +4,11 @@
 
 use super::{Now, SoftState};
 use crate::state::ClusterState;
+pub use protocol::catalog::SSTABLE_V5;
 use protocol::environment::undo;
 use std::time::Duration;
 use storage::format::SstableVersion;
 
-/// The record that turns on version 5.
-pub const SSTABLE_V5: &str = "features/sstable-v5";
 /// A dead server may restart with its old release, so it counts until it has been silent for so long.
 pub(super) const RETURN_PERIOD: Duration = Duration::from_secs(15 * 60);
 

@@ -10,7 +10,7 @@ use common::envelope::AsJson;
 use common::ids::{ClaimId, TableId};
 use common::schema::TableKind;
 use common::{Error, Result};
-use protocol::catalog::{RecordWrite, table_state};
+use protocol::catalog::{RecordWrite, series_records, table_state};
 use protocol::connectors::PROGRESS;
 use protocol::rpc::master::{Command, INGEST_TTL, Reply};
 use std::sync::Arc;
@@ -96,7 +96,9 @@ async fn commit(node: &Node, mut command: Command) -> Result<Reply> {
         check_backup(node, location).await?;
     }
     let is_progress = |write: &RecordWrite| {
-        [PROGRESS, table_state::PREFIX, ClusterState::TEST_RESULTS_PREFIX].iter().any(|prefix| write.key.starts_with(prefix))
+        [PROGRESS, series_records::PREFIX, table_state::PREFIX, ClusterState::TEST_RESULTS_PREFIX]
+            .iter()
+            .any(|prefix| write.key.starts_with(prefix))
     };
     let writes_records = matches!(command.without_author(), Command::WriteRecords { writes, .. } if !writes.iter().all(is_progress));
     let alters = matches!(

@@ -136,7 +136,7 @@ impl Dataset {
                 return self.all.provider(table).await.map(Some).map_err(into_datafusion);
             }
             if let Some(metrics) = self.viewed_metrics(name) {
-                let sql = rollup::view_sql(metrics);
+                let sql = rollup::view_sql(metrics, self.all.versions.cluster().clock().now());
                 let plan = self.all.views.plan_sql(name, &sql, Arc::new(self.all.clone())).await.map_err(into_datafusion)?;
                 return Ok(Some(Arc::new(ViewTable::new(plan, Some(sql)))));
             }

@@ -347,6 +347,10 @@ impl Engine {
             disk_cache_capacity: self.shared.config.disk_cache.as_ref().map_or(0, |disk| disk.bytes),
         };
         crate::metrics::export(&self.metrics(), &sizes, samples);
+        for inner in tablets.iter().filter(|inner| inner.table().is_metrics() && inner.table().is_listed()) {
+            let (table, series) = (inner.table(), inner.active_series_count() as f64);
+            samples.gauge("stele_table_active_series", "Active series of a metrics table", &[("table", table.name.as_str())], series);
+        }
         integrity::export_metrics(&self.shared, &tablets, samples);
     }
 }

@@ -16,8 +16,8 @@ use common::schema::Table;
 use common::{Error, Result};
 use futures::stream::{self, BoxStream, try_unfold};
 use futures::{StreamExt, TryStreamExt};
-use series_model::InclusiveTimeRange;
 use series_model::key::row_key;
+use series_model::{Composite, InclusiveTimeRange};
 use series_store::{Selection, Versions};
 use std::collections::VecDeque;
 
@@ -40,10 +40,11 @@ impl Image {
         self.samples.times.get(self.position).copied()
     }
 
-    fn take_at(&mut self, time: i64) -> Option<f64> {
+    /// The bits of the float, and the composite value.
+    fn take_at(&mut self, time: i64) -> Option<(u64, Option<&Composite>)> {
         let value = (self.time() == Some(time)).then(|| self.samples.values[self.position])?;
         self.position += 1;
-        Some(value)
+        Some((value.to_bits(), self.samples.composite(self.position - 1)))
     }
 }
 
@@ -102,9 +103,9 @@ impl<R: File> Changes<R> {
         loop {
             let time = self.old.time().into_iter().chain(self.new.time()).min()?;
             let (old, new) = (self.old.take_at(time), self.new.take_at(time));
-            if old.map(f64::to_bits) != new.map(f64::to_bits) {
+            if old != new {
                 let key = Bytes::from(row_key(merge.name(), merge.labels(), time));
-                let row = |value| Row { key: key.clone(), cells: vec![self.column.cell(time, value)] };
+                let row = |(bits, _)| Row { key: key.clone(), cells: vec![self.column.cell(time, f64::from_bits(bits))] };
                 return Some(RowChange { old: old.map(row), new: new.map(row), key });
             }
         }

@@ -147,17 +147,17 @@ impl<R: File> SeriesMerge<R> {
         if !self.carry.is_empty() {
             std::mem::swap(out, &mut self.carry);
         }
-        let mut enough = versions.max(2 * out.len());
+        let mut enough = versions.max(2 * out.weight());
         while let Some(&source) = self.current.last() {
-            if out.len() >= enough {
+            if out.weight() >= enough {
                 if self.cut(out, self.sources[source].times()) {
                     return Ok(true);
                 }
-                enough = 2 * out.len();
+                enough = 2 * out.weight();
             }
-            let before = out.len();
+            let before = out.weight();
             self.sources[source].read(out)?;
-            self.work += out.len().saturating_sub(before);
+            self.work += out.weight().saturating_sub(before);
             self.current.pop();
             self.advance(source).await?;
         }

@@ -9,7 +9,7 @@ use common::Result;
 use common::ids::Seq;
 use common::key::{KeyRange, prefix_end};
 use series_model::key::name_prefix;
-use series_model::{InclusiveTimeRange, Matcher};
+use series_model::{Composite, InclusiveTimeRange, Matcher};
 use series_store::{Selection, Versions};
 use std::ops::Range;
 
@@ -19,6 +19,8 @@ pub(crate) struct Samples<'a> {
     pub(crate) labels: &'a str,
     pub(crate) times: &'a [i64],
     pub(crate) values: &'a [f64],
+    /// May end before the other columns.
+    pub(crate) composites: &'a [Option<Composite>],
 }
 
 /// An iterator over visible samples. A series that spans several key ranges comes once for each.
@@ -117,6 +119,11 @@ impl<R: File> SampleCursor<R> {
         Ok(true)
     }
 
+    /// How many of the next decoded samples of a forward scan have composite values of at most `bytes` together.
+    pub(super) fn count_within(&self, bytes: usize) -> usize {
+        self.piece.end_within(self.rest.clone(), bytes) - self.rest.start
+    }
+
     /// Takes the next decoded samples in scan order, at most `limit`.
     pub(crate) fn take(&mut self, limit: usize) -> Samples<'_> {
         let (Range { start, end }, count) = (self.rest.clone(), limit.min(self.rest.len()));
@@ -124,6 +131,12 @@ impl<R: File> SampleCursor<R> {
         (taken, self.rest) =
             if self.options.reverse { (end - count..end, start..end - count) } else { (start..start + count, start + count..end) };
         let (name, labels) = self.series();
-        Samples { name, labels, times: &self.piece.times[taken.clone()], values: &self.piece.values[taken] }
+        Samples {
+            name,
+            labels,
+            times: &self.piece.times[taken.clone()],
+            values: &self.piece.values[taken.clone()],
+            composites: self.piece.composites_in(taken),
+        }
     }
 }

@@ -8,7 +8,7 @@ use common::Result;
 use common::key::KeyRange;
 use futures::StreamExt;
 use futures::stream::{BoxStream, try_unfold};
-use series_model::{NAME_LABEL, Select, SelectOutput, Series, labels};
+use series_model::{NAME_LABEL, STALE_NAN, Select, SelectOutput, Series, labels};
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -57,26 +57,42 @@ pub(crate) fn select(
 impl<R: File, G> Selecting<R, G> {
     async fn batch(&mut self) -> Result<Option<Vec<Series>>> {
         let (mut batch, mut bytes, mut examined) = (Vec::new(), 0, 0);
-        let wants_samples = self.output == SelectOutput::Samples;
+        let wants_samples = matches!(self.output, SelectOutput::Samples | SelectOutput::Histograms);
         while bytes < BATCH_BYTES && examined < BATCH_SERIES {
             let found = if wants_samples && self.cursor.fill().await? {
-                Some(self.take(BATCH_BYTES / SAMPLE_BYTES))
+                self.take_samples()
             } else if self.cursor.next_series().await? {
                 examined += 1;
                 if wants_samples { None } else { self.labels_if_new().await? }
             } else {
                 break;
             };
-            bytes += found.as_ref().map_or(0, |series| series.name.len() + series.labels.len() + series.times.len() * SAMPLE_BYTES);
+            bytes += found.as_ref().map_or(0, Series::memory_bytes);
             batch.extend(found);
         }
         self.metrics.rows_read.add(batch.iter().map(|series| series.times.len() as u64).sum());
         Ok((!batch.is_empty() || examined == BATCH_SERIES).then_some(batch))
     }
 
+    /// The next decoded samples, without the floats if only histograms are wanted.
+    fn take_samples(&mut self) -> Option<Series> {
+        let mut series = self.take(self.cursor.count_within(BATCH_BYTES).min(BATCH_BYTES / SAMPLE_BYTES));
+        if self.output == SelectOutput::Histograms {
+            (series.times, series.values) = series.composites.iter().map(|(time, _)| (*time, STALE_NAN)).unzip();
+        }
+        (!series.times.is_empty()).then_some(series)
+    }
+
     fn take(&mut self, limit: usize) -> Series {
         let samples = self.cursor.take(limit);
-        Series { name: samples.name.into(), labels: samples.labels.into(), times: samples.times.into(), values: samples.values.into() }
+        let composites = samples.times.iter().zip(samples.composites).filter_map(|(time, value)| Some((*time, value.clone()?))).collect();
+        Series {
+            name: samples.name.into(),
+            labels: samples.labels.into(),
+            times: samples.times.into(),
+            values: samples.values.into(),
+            composites,
+        }
     }
 
     /// The current series without samples, if it has a visible sample and adds to the result.
@@ -106,7 +122,7 @@ impl<R: File, G> Selecting<R, G> {
         let (name, labels) = self.cursor.series();
         let if_unseen = |text: &str| (!self.seen.contains(text)).then(|| text.to_owned());
         match &self.output {
-            SelectOutput::Samples | SelectOutput::Series => Vec::new(),
+            SelectOutput::Samples | SelectOutput::Histograms | SelectOutput::Series => Vec::new(),
             SelectOutput::LabelNames => {
                 labels::iter_escaped(labels).map(|(name, _)| name).chain([NAME_LABEL]).filter_map(if_unseen).collect()
             }

@@ -100,14 +100,12 @@ def test_a_bad_sample_gets_400_and_the_rest_is_stored(
 @pytest.mark.parametrize(
     ("version", "number", "status", "reason"),
     [
-        (1, 4, 400, "native histograms"),
-        (2, 3, 400, "native histograms"),
         (2, 4, 400, "exemplars"),
         (1, 3, 204, ""),
         (2, 5, 204, ""),
     ],
 )
-def test_histograms_exemplars_and_metadata(metrics, version, number, status, reason):
+def test_exemplars_and_metadata(metrics, version, number, status, reason):
     response = metrics.send(ONE, version, extra=field(number, b""))
     assert (response.status, response.headers[WRITTEN]) == (status, "1")
     assert reason in response.text

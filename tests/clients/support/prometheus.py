@@ -1,6 +1,7 @@
 """A real Prometheus."""
 
 import json
+import os
 import shutil
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -12,13 +13,22 @@ from harness.server import Server
 
 from .metrics import Metrics
 
+# Debian has only Prometheus 2, so the tests that need version 3 take its path from this variable.
+PROMETHEUS_3 = os.environ.get("STELE_TEST_PROMETHEUS_3")
+needs_prometheus_3 = pytest.mark.skipif(
+    not PROMETHEUS_3, reason="needs STELE_TEST_PROMETHEUS_3"
+)
+
 
 @contextmanager
 def prometheus(
-    folder: Path, config: Mapping[str, object] | None = None, *flags: str
+    folder: Path,
+    config: Mapping[str, object] | None = None,
+    *flags: str,
+    program: str | None = None,
 ) -> Iterator[Metrics]:
     """It accepts remote writes of any age and in any order, and scrapes only what `config` names."""
-    if not shutil.which("prometheus"):
+    if not program and not shutil.which("prometheus"):
         pytest.skip("needs Debian's package prometheus")
     folder.mkdir(parents=True, exist_ok=True)
     settings, log = folder / "prometheus.yml", folder / "prometheus.log"
@@ -31,7 +41,7 @@ def prometheus(
         )
     )
     command = [
-        "prometheus",
+        program or "prometheus",
         f"--config.file={settings}",
         "--web.listen-address=127.0.0.1:0",
         "--web.enable-remote-write-receiver",

@@ -4,7 +4,10 @@
 
 mod batch;
 pub mod binary;
+mod composite;
 mod error;
+mod histogram;
+mod histogram_fields;
 pub mod key;
 pub mod labels;
 mod matcher;
@@ -16,13 +19,16 @@ mod strings;
 mod time;
 
 pub use batch::{BatchBuilder, Sample, SampleBatch, series_hash};
+pub use composite::{Composite, CompositeBuilder};
 pub use error::{Error, Result};
+pub use histogram::{Bucket, CUSTOM_SCHEMA, EXPONENTIAL_SCHEMAS, Histogram, IncompatibleBuckets, ResetHint};
+pub use histogram_fields::{decode_histograms, encode_histograms};
 pub use key::KeyBounds;
 pub use labels::{MAX_SERIES_BYTES, NAME_LABEL};
 pub use matcher::{MatchOp, Matcher, matches_all};
 pub use re2::anchored_regex;
 pub use rollup::{Rollup, RollupSeries, counter_step};
 pub use select::{Select, SelectOutput};
-pub use series::{STALE_NAN, STALE_NAN_BITS, Series, is_stale, read_series, write_series};
+pub use series::{STALE_NAN, STALE_NAN_BITS, Series, is_stale, read_composites, read_series, write_composites, write_series};
 pub use strings::{Interner, Strings};
 pub use time::{HOUR, InclusiveTimeRange, hour_start};

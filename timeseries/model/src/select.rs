@@ -15,7 +15,7 @@ pub struct Select {
     pub output: SelectOutput,
 }
 
-/// The result of a [`Select`]. Only [`Self::Samples`] returns samples.
+/// The result of a [`Select`]. Only [`Self::Samples`] and [`Self::Histograms`] return samples.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SelectOutput {
     /// All series with their samples.
@@ -26,4 +26,6 @@ pub enum SelectOutput {
     LabelNames,
     /// At least one series for each value of this label.
     LabelValues(String),
+    /// Only the samples that are native histograms. Tablet servers of release 0.2.0 refuse it.
+    Histograms,
 }

@@ -1,7 +1,8 @@
 //! The result of a select, and its encoding between servers.
 
-use crate::binary::{Reader, put_bytes, put_varint};
-use crate::error::Result;
+use crate::binary::{Reader, put_bytes, put_signed, put_varint};
+use crate::composite::Composite;
+use crate::error::{Error, Result};
 
 /// The bits of [`STALE_NAN`].
 pub const STALE_NAN_BITS: u64 = 0x7ff0_0000_0000_0002;
@@ -25,6 +26,16 @@ pub struct Series {
     pub times: Vec<i64>,
     /// One value for each time.
     pub values: Vec<f64>,
+    /// The samples that are not floats, by ascending time. Each is also in `times`, with a stale marker as its placeholder in `values`.
+    pub composites: Vec<(i64, Composite)>,
+}
+
+impl Series {
+    /// The size of the name, the labels and the samples.
+    pub fn memory_bytes(&self) -> usize {
+        let composites: usize = self.composites.iter().map(|(_, composite)| composite.memory_bytes()).sum();
+        self.name.len() + self.labels.len() + self.times.len() * size_of::<(i64, f64)>() + composites
+    }
 }
 
 /// Appends one series to a response. The columns are uncompressed, so both sides only copy them.
@@ -45,7 +56,30 @@ pub fn read_series(bytes: &[u8]) -> Result<Vec<Series>> {
         let (name, labels, count) = (reader.text()?.to_owned(), reader.text()?.to_owned(), reader.count()?);
         let times = reader.words(count)?.iter().map(|word| i64::from_le_bytes(*word)).collect();
         let values = reader.words(count)?.iter().map(|word| f64::from_le_bytes(*word)).collect();
-        series.push(Series { name, labels, times, values });
+        series.push(Series { name, labels, times, values, composites: Vec::new() });
     }
     Ok(series)
+}
+
+/// Encodes the composite values of a response. They travel apart from the floats, where release 0.2.0 ignores them.
+pub fn write_composites(series: &[Series]) -> Vec<u8> {
+    let mut out = Vec::new();
+    for (position, series) in series.iter().enumerate() {
+        for (time, composite) in &series.composites {
+            put_varint(&mut out, position as u64);
+            put_signed(&mut out, *time);
+            composite.encode(&mut out);
+        }
+    }
+    out
+}
+
+/// Adds the output of [`write_composites`] to the series of the same response.
+pub fn read_composites(bytes: &[u8], series: &mut [Series]) -> Result<()> {
+    let mut reader = Reader(bytes);
+    while !reader.is_empty() {
+        let series = series.get_mut(reader.varint()? as usize).ok_or_else(|| Error::corrupt("a composite value has no series"))?;
+        series.composites.push((reader.signed()?, Composite::decode(&mut reader)?));
+    }
+    Ok(())
 }

@@ -50,7 +50,7 @@ impl Scan {
     }
 
     pub fn add(&mut self, series: StoredSeries, budget: &mut Budget) -> Result<()> {
-        let StoredSeries { raw: Series { name, labels, mut times, mut values }, hours } = series;
+        let StoredSeries { raw: Series { name, labels, mut times, mut values, .. }, hours } = series;
         if !self.window.call.function.is_instant() && values.iter().any(|value| !is_present(*value)) {
             (times, values) = points(&values).map(|(index, value)| (times[index], value)).unzip();
         }

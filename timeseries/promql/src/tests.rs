@@ -14,7 +14,10 @@ fn stored(host: &str, samples: &[(i64, f64)], boundary: i64) -> StoredSeries {
     let columns = |samples: &[(i64, f64)]| samples.iter().copied().unzip::<_, _, Vec<_>, Vec<_>>();
     let hours = old.chunk_by(|a, b| hour_start(a.0) == hour_start(b.0)).map(columns).filter_map(|hour| Rollup::of(&hour.0, &hour.1));
     let (times, values) = columns(recent);
-    StoredSeries { raw: Series { name: "x".into(), labels: labels::to_json([("host", host)]), times, values }, hours: hours.collect() }
+    StoredSeries {
+        raw: Series { name: "x".into(), labels: labels::to_json([("host", host)]), times, values, ..Series::default() },
+        hours: hours.collect(),
+    }
 }
 
 fn run(plan: Plan, data: &[StoredSeries], budget: Budget) -> Result<Document> {

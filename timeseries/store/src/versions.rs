@@ -1,6 +1,6 @@
 //! The MVCC versions of one series, and their merge.
 
-use series_model::InclusiveTimeRange;
+use series_model::{Composite, InclusiveTimeRange, STALE_NAN};
 use std::cmp::Reverse;
 use std::ops::Range;
 
@@ -11,19 +11,25 @@ use std::ops::Range;
 pub struct Versions {
     /// The sample times.
     pub times: Vec<i64>,
-    /// The values. A tombstone has 0.
+    /// The values. A tombstone has 0, and a composite value has the stale marker.
     pub values: Vec<f64>,
     /// The seq of each write.
     pub seqs: Vec<u64>,
     /// Whether each version is a tombstone.
     pub deleted: Vec<bool>,
+    /// The composite values. This column may end after the last of them, so a series of floats does not pay for it.
+    pub composites: Vec<Option<Composite>>,
 }
 
-/// Runs the same statement on all four columns.
+/// Runs the same statement on all columns. That of composite values is skipped if it is empty, and is padded otherwise.
 macro_rules! each_column {
-    ($versions:expr, |$column:ident| $body:expr) => {
+    ($versions:expr, |$column:ident| $body:expr) => {{
+        if !$versions.composites.is_empty() {
+            $versions.composites.resize($versions.times.len(), None);
+            each_column!($versions, $column, $body, composites);
+        }
         each_column!($versions, $column, $body, times values seqs deleted)
-    };
+    }};
     ($versions:expr, $column:ident, $body:expr, $($field:ident)*) => {{
         $(let $column = &mut $versions.$field; $body;)*
     }};
@@ -61,8 +67,47 @@ impl Versions {
         self.deleted.push(value.is_none());
     }
 
+    /// Appends a sample with a composite value.
+    pub fn push_composite(&mut self, time: i64, composite: Composite, seq: u64) {
+        self.composites.resize(self.len(), None);
+        self.composites.push(Some(composite));
+        self.push(time, Some(STALE_NAN), seq);
+    }
+
+    /// The composite value of a version, if it has one.
+    #[inline]
+    pub fn composite(&self, at: usize) -> Option<&Composite> {
+        self.composites.get(at)?.as_ref()
+    }
+
+    /// The composite values of a part. Like their column, the slice may end early.
+    #[inline]
+    pub fn composites_in(&self, part: Range<usize>) -> &[Option<Composite>] {
+        self.composites.get(part.start..part.end.min(self.composites.len())).unwrap_or_default()
+    }
+
+    /// The end of the longest prefix of `part` whose composite values fit into `bytes`. The first version always fits.
+    pub fn end_within(&self, part: Range<usize>, bytes: usize) -> usize {
+        let mut used = 0;
+        let overflows = |composite: &Option<Composite>| {
+            used += composite.as_ref().map_or(0, Composite::memory_bytes);
+            used > bytes
+        };
+        self.composites_in(part.clone()).iter().position(overflows).map_or(part.end, |count| part.start + count.max(1))
+    }
+
+    /// The number of float versions that would take about as much memory and work as these versions.
+    #[inline]
+    pub fn weight(&self) -> usize {
+        self.len() + self.composites.iter().flatten().map(Composite::memory_bytes).sum::<usize>() / size_of::<(i64, f64)>()
+    }
+
     /// Appends a part of `other`.
     pub fn extend_from(&mut self, other: &Self, part: Range<usize>) {
+        if !other.composites.is_empty() {
+            self.composites.resize(self.len(), None);
+            self.composites.extend_from_slice(other.composites_in(part.clone()));
+        }
         self.times.extend_from_slice(&other.times[part.clone()]);
         self.values.extend_from_slice(&other.values[part.clone()]);
         self.seqs.extend_from_slice(&other.seqs[part.clone()]);
@@ -87,8 +132,8 @@ impl Versions {
         order.sort();
         order.dedup_by_key(|(time, seq, _)| (*time, *seq));
         each_column!(self, |column| {
-            let unsorted = column.split_off(start);
-            column.extend(order.iter().map(|(_, _, Reverse(at))| unsorted[at - start]));
+            let mut unsorted = column.split_off(start);
+            column.extend(order.iter().map(|(_, _, Reverse(at))| std::mem::take(&mut unsorted[at - start])));
         });
     }
 
@@ -122,7 +167,7 @@ impl Versions {
         for at in 0..self.len() {
             if keep(self.times[at], self.seqs[at], self.deleted[at]) {
                 if kept != at {
-                    each_column!(self, |column| column[kept] = column[at]);
+                    each_column!(self, |column| column.swap(kept, at));
                 }
                 kept += 1;
             }

@@ -1,8 +1,9 @@
 //! Collects the valid samples of a request into a batch, and the reasons for rejecting the others.
 
 use crate::error::{Error, Result};
+use crate::metadata::MetadataList;
 use foldhash::HashMap;
-use series_model::{BatchBuilder, SampleBatch};
+use series_model::{BatchBuilder, EXPONENTIAL_SCHEMAS, Histogram, STALE_NAN, SampleBatch};
 use std::collections::hash_map::Entry;
 use std::fmt;
 use std::ops::Range;
@@ -13,6 +14,10 @@ const MAX_BATCH_BYTES: usize = 128 << 20;
 const MAX_EXPANDED_BYTES: usize = 256 << 20;
 /// No valid series has as many labels.
 const MAX_LABELS: usize = 1024;
+/// The limit on the buckets of one histogram. Client libraries keep 160 by default.
+pub const MAX_BUCKETS: usize = 10_000;
+/// Prometheus reserves the schemas up to this one, and reduces them to the finest that it stores.
+const MAX_RESERVED_SCHEMA: i32 = 52;
 const MAX_CACHED_LABEL_SETS: usize = 1 << 16;
 const MAX_REASONS: usize = 5;
 /// The years 1 to 9999, which every output format can show.
@@ -37,6 +42,21 @@ pub fn push_label<T>(labels: &mut Vec<T>, label: T) -> Checked<()> {
     Ok(())
 }
 
+pub fn check_buckets(buckets: usize) -> Checked<()> {
+    if buckets > MAX_BUCKETS {
+        return Err(invalid(format!("the histogram has more than {MAX_BUCKETS} buckets; lower its resolution")));
+    }
+    Ok(())
+}
+
+#[inline]
+pub fn check_time(micros: i64) -> Checked<()> {
+    if !VALID_TIMES.contains(&micros) {
+        return Err(invalid("the timestamp is outside the years 1 to 9999; check its unit"));
+    }
+    Ok(())
+}
+
 /// A decoded write request.
 #[derive(Debug)]
 pub struct Decoded {
@@ -44,6 +64,8 @@ pub struct Decoded {
     pub batch: SampleBatch,
     /// The rest.
     pub rejected: Rejections,
+    /// The descriptions of metrics.
+    pub metadata: MetadataList,
 }
 
 /// A count of rejected samples, with the first few reasons. It displays as these reasons.
@@ -89,6 +111,7 @@ impl fmt::Display for Rejections {
 pub struct Collector<'a> {
     pub builder: BatchBuilder,
     pub rejected: Rejections,
+    pub metadata: MetadataList,
     /// Label sets by their bytes in the request.
     label_sets: HashMap<&'a [u8], u32>,
     previous: Option<(&'a [u8], u32)>,
@@ -101,6 +124,7 @@ impl<'a> Collector<'a> {
         Self {
             builder: BatchBuilder::with_capacity(capacity),
             rejected: Rejections::default(),
+            metadata: MetadataList::default(),
             label_sets: HashMap::with_capacity_and_hasher(capacity, Default::default()),
             previous: None,
             expanded_bytes: 0,
@@ -127,10 +151,22 @@ impl<'a> Collector<'a> {
     /// Adds a sample to the series with these indexes of name and label set.
     #[inline]
     pub fn push(&mut self, (name, label_set): (u32, u32), micros: i64, value: f64) -> Checked<()> {
-        if !VALID_TIMES.contains(&micros) {
-            return Err(invalid("the timestamp is outside the years 1 to 9999; check its unit"));
-        }
+        check_time(micros)?;
         self.builder.push(name, label_set, micros, value)
+    }
+
+    /// Like [`Self::push`], for a native histogram. A stale one becomes an ordinary stale marker.
+    pub fn push_histogram(&mut self, series: (u32, u32), micros: i64, mut histogram: Histogram) -> Checked<()> {
+        if histogram.is_stale() {
+            return self.push(series, micros, STALE_NAN);
+        }
+        check_time(micros)?;
+        check_buckets((histogram.positive.len() + histogram.negative.len()).max(histogram.custom_bounds.len()))?;
+        if histogram.schema <= MAX_RESERVED_SCHEMA {
+            histogram.reduce_to_schema(*EXPONENTIAL_SCHEMAS.end());
+        }
+        histogram.validate()?;
+        self.builder.push_composite(series.0, series.1, micros, histogram.to_composite()?)
     }
 
     #[inline]
@@ -145,6 +181,6 @@ impl<'a> Collector<'a> {
     }
 
     pub fn finish(self) -> Decoded {
-        Decoded { batch: self.builder.finish(), rejected: self.rejected }
+        Decoded { batch: self.builder.finish(), rejected: self.rejected, metadata: self.metadata }
     }
 }

@@ -1,7 +1,7 @@
 //! The protobuf wire format. Generated decoders allocate for each label and series, which would cost more than storing the sample.
 
 use crate::error::Error;
-use series_model::binary::{put_bytes, put_varint};
+use series_model::binary::{put_bytes, put_varint, unzigzag};
 
 const VARINT: u8 = 0;
 const FIXED_64: u8 = 1;
@@ -91,6 +91,61 @@ impl<'a> Message<'a> {
         Ok(Some((tag >> 3, value)))
     }
 
+    /// The occurrences of a field. An error ends them.
+    pub fn all(mut self, number: u64) -> impl Iterator<Item = Parsed<Value<'a>>> {
+        let fields = std::iter::from_fn(move || self.field().inspect_err(|_| self.0 = &[]).transpose());
+        fields.filter_map(move |field| field.map(|(found, value)| (found == number).then_some(value)).transpose())
+    }
+
+    /// The elements of a repeated message field.
+    pub fn messages(self, number: u64) -> impl Iterator<Item = Parsed<Self>> {
+        self.all(number).map(|value| value?.bytes().map(Message))
+    }
+
+    /// The value of a singular field. Each call reads the whole message.
+    pub fn get(self, number: u64) -> Parsed<Option<Value<'a>>> {
+        self.all(number).last().transpose()
+    }
+
+    pub fn bytes_of(self, number: u64) -> Parsed<&'a [u8]> {
+        self.get(number)?.map_or(Ok(&[]), Value::bytes)
+    }
+
+    pub fn text_of(self, number: u64) -> Parsed<&'a str> {
+        str::from_utf8(self.bytes_of(number)?).map_err(|_| Malformed)
+    }
+
+    pub fn integer_of(self, number: u64) -> Parsed<i64> {
+        self.get(number)?.map_or(Ok(0), Value::integer)
+    }
+
+    pub fn sint32_of(self, number: u64) -> Parsed<i32> {
+        i32::try_from(unzigzag(self.integer_of(number)? as u64)).map_err(|_| Malformed)
+    }
+
+    pub fn double_of(self, number: u64) -> Parsed<f64> {
+        self.get(number)?.map_or(Ok(0.0), Value::double)
+    }
+
+    pub fn fixed64_of(self, number: u64) -> Parsed<u64> {
+        self.double_of(number).map(f64::to_bits)
+    }
+
+    /// The elements of a repeated field of 64-bit words, which may or may not be packed.
+    pub fn doubles_of(self, number: u64) -> Parsed<Vec<f64>> {
+        let mut doubles = Vec::new();
+        for value in self.all(number) {
+            match value? {
+                Value::Double(double) => doubles.push(double),
+                Value::Bytes(packed) if packed.len().is_multiple_of(8) => {
+                    doubles.extend(packed.as_chunks().0.iter().copied().map(f64::from_le_bytes));
+                }
+                _ => return Err(Malformed),
+            }
+        }
+        Ok(doubles)
+    }
+
     /// Reads the next field only if it is the length-delimited field `number`, which must be below 16.
     #[inline(always)]
     pub fn bytes_field(&mut self, number: u8) -> Option<&'a [u8]> {
@@ -144,6 +199,15 @@ pub fn put_double_field(out: &mut Vec<u8>, number: u8, value: f64) {
 pub fn put_bytes_field(out: &mut Vec<u8>, number: u8, bytes: &[u8]) {
     out.push(number << 3 | DELIMITED);
     put_bytes(out, bytes);
+}
+
+/// Appends a packed field, unless it has no elements.
+pub fn put_doubles_field(out: &mut Vec<u8>, number: u8, values: impl ExactSizeIterator<Item = f64>) {
+    if values.len() > 0 {
+        put_varint(out, u64::from(number) << 3 | u64::from(DELIMITED));
+        put_varint(out, values.len() as u64 * 8);
+        out.extend(values.flat_map(f64::to_le_bytes));
+    }
 }
 
 /// Appends a field with the nested message that `write` appends.

@@ -8,6 +8,7 @@ import { grid } from "../../ui/grid.js";
 import { card, facts, literal, loaded, meter, notice, tableLink } from "../../ui/parts.js";
 import { promqlBox } from "./promql.js";
 
+const SUFFIXES = new Map(Object.entries({ "60m": "hourly", "1h": "hourly", "24h": "daily", "1d": "daily" }));
 const DEFAULT_MAX_SERIES = 10_000_000;
 const COUNT_TIMEOUT_MS = 120_000;
 const NEARLY_FULL = 0.8;
@@ -23,6 +24,8 @@ export function metricsView(page, settings) {
   /** @type {import("../../lib/page.js").Resource<{ data: Cardinality }>} It visits every active series, so it loads only once. */
   const status = page.poll(() => (isGateway && settings() ? `${base}/api/v1/status/tsdb` : null), Infinity);
   status.timeoutMs = COUNT_TIMEOUT_MS;
+  /** @type {import("../../lib/page.js").Resource<{ data: ActiveSeries }>} */
+  const active = page.poll(() => (isGateway && settings() ? `${base}/api/v1/status/active_series` : null));
   const promql = promqlBox(page, base);
 
   return () => {
@@ -34,9 +37,11 @@ export function metricsView(page, settings) {
       { padded: true, actions: isGateway && button("Recount", () => status.reload()) },
       facts([
         ["Raw retention", retention?.raw ?? "forever"],
-        ["Hourly retention", retention?.hourly ? [`${retention.hourly}, in `, tableLink(`${page.name}_hourly`)] : "no roll-up"],
-        status.data ? ["Series", usage(status.data.data.headStats.numSeries, limit)] : ["Series limit", format.count(limit)],
+        ["Roll-ups", rollups(page.name, retention)],
+        active.data ? ["Active series", usage(active.data.data.activeSeries, limit)] : ["Series limit", format.count(limit)],
+        ["Replica label", spec.deduplicate && literal(spec.deduplicate.replica_label ?? "__replica__")],
         ["Remote write URL", isGateway && literal(`${SERVER_URL}${base}/api/v1/write`)],
+        ["OTLP endpoint", isGateway && literal(`${SERVER_URL}${base}/api/v1/otlp`)],
         ["Grafana URL", isGateway && literal(SERVER_URL + base)],
       ]),
     );
@@ -75,4 +80,15 @@ function countGrid(counts, subject, unit) {
     { title: subject, kind: "text", cell: (entry) => literal(entry.name) },
     { title: unit, kind: "number", cell: (entry) => format.count(entry.value) },
   ]);
+}
+
+/**
+ * The retention and the table of each roll-up.
+ * @param {string} table
+ * @param {Record<string, string>} [retention]
+ */
+function rollups(table, retention = {}) {
+  const kept = Object.entries(retention).filter(([key]) => key !== "raw");
+  if (!kept.length) return "none";
+  return kept.flatMap(([key, age], index) => [`${index ? "; " : ""}${age}, in `, tableLink(`${table}_${SUFFIXES.get(key) ?? key}`)]);
 }

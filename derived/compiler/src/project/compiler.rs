@@ -201,7 +201,7 @@ impl Compiler {
 
     /// Adds the project's definitions to the graph, and the roll-ups of its metrics tables.
     fn add_drafts(&mut self, project: &Project, graph: &mut Graph) {
-        let rollups: BTreeMap<_, _> = graph.known.values().filter_map(|input| rollup::definition(&input.table.spec)).collect();
+        let rollups: BTreeMap<_, _> = graph.known.values().flat_map(|input| rollup::definitions(&input.table.spec)).collect();
         self.drafts.retain(|(path, _), _| project.file(path).is_some() || rollups.contains_key(path));
         self.cyclic.clear();
         for (path, text) in project.definitions() {

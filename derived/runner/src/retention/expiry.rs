@@ -10,7 +10,7 @@ use super::samples::Samples;
 use cluster_client::Cluster;
 use common::Result;
 use common::ids::TableId;
-use common::schema::{MetricsSpec, Table, TableSpec, hour_start};
+use common::schema::{MetricsSpec, Resolution, Table, TableSpec};
 use common::time::Micros;
 use common::version::RangeSet;
 use protocol::catalog::Catalog;
@@ -36,7 +36,7 @@ pub(super) async fn run(cluster: &Arc<Cluster>, id: TableId, spec: &TableSpec) -
     let mut quiet = grace;
     loop {
         if let Some(table) = cluster.catalog().table_by_id(id).filter(|table| table.spec == *spec).cloned() {
-            let cutoff = retention.map_or(Micros::MIN, |age| hour_start(cluster.clock().now().before(age.max(table.lateness()))));
+            let cutoff = retention.map_or(Micros::MIN, |age| window(spec).floor(cluster.clock().now().before(age.max(table.lateness()))));
             let step = Step { cluster, table: &table, samples: Samples { cluster, table: &table }, grace, quiet };
             quiet = retention.map_or(QUIET_PERIOD, |age| age.min(QUIET_PERIOD));
             if let Some((sealed_before, expired_before)) = step.next(cutoff).await? {
@@ -47,6 +47,11 @@ pub(super) async fn run(cluster: &Arc<Cluster>, id: TableId, spec: &TableSpec) -
         }
         sleep(grace).await;
     }
+}
+
+/// The unit in which samples expire. No roll-up may be left with a part of its samples.
+fn window(spec: &TableSpec) -> Resolution {
+    spec.rollups().into_keys().max().map_or(Resolution::HOURLY, Resolution::window)
 }
 
 /// One decision on one version of a table.
@@ -68,8 +73,9 @@ impl Step<'_> {
             }
             return Ok(Some((expired, expired)));
         }
-        if sealed > cutoff.max(expired) {
-            // The retention was extended in time.
+        let window = window(&self.table.spec);
+        if sealed > expired && (sealed > cutoff || window.floor(sealed) != sealed) {
+            // The retention was extended in time, or has got a coarser resolution.
             return Ok(Some((expired, expired)));
         }
         if self.is_held(&self.cluster.catalog()) {
@@ -79,7 +85,8 @@ impl Step<'_> {
             return Ok(self.may_expire(sealed).await?.then_some((sealed, sealed)));
         }
         let Some(end) = self.samples.end_of_last_hour(expired, cutoff).await? else { return Ok(None) };
-        if self.table.spec.rollup_name().is_none() {
+        let end = window.ceil(end);
+        if self.table.spec.rollups().is_empty() {
             return Ok(Some((end, end)));
         }
         Ok(self.may_seal(end, cutoff).await?.then_some((end, expired)))
@@ -87,11 +94,14 @@ impl Step<'_> {
 
     /// Whether a bulk ingest is open, or the table is a recent copy whose roll-up lacks the expired hours.
     fn is_held(&self, catalog: &Catalog) -> bool {
-        let definition = self.table.spec.rollup_name().and_then(|name| catalog.definition(&name));
-        let recent = definition.filter(|definition| self.cluster.clock().now() < definition.applied_at.after(ROLLUP_COPY_WAIT));
-        let expired = self.table.expired_before();
-        let lacks_hours = recent.and_then(|d| catalog.published(d.table)).is_some_and(|state| !state.windows.meets(Micros::MIN, expired));
-        catalog.ingesting.contains(&self.table.id) || (lacks_hours && expired != Micros::MIN && !self.table.origins.is_empty())
+        let (expired, now) = (self.table.expired_before(), self.cluster.clock().now());
+        let lacks_hours = |(resolution, from): (Resolution, Micros)| {
+            let definition = catalog.definition(&resolution.table_name(&self.table.name));
+            let recent = definition.filter(|definition| from < expired && now < definition.applied_at.after(ROLLUP_COPY_WAIT));
+            recent.and_then(|d| catalog.published(d.table)).is_some_and(|state| !state.windows.meets(Micros::MIN, expired))
+        };
+        let is_copy = !self.table.origins.is_empty();
+        catalog.ingesting.contains(&self.table.id) || (is_copy && self.table.rollup_starts(now).into_iter().any(lacks_hours))
     }
 
     /// Waits for the quiet period and for the roll-up. False if hours before `cutoff` are written, or the table changes.
@@ -124,14 +134,23 @@ impl Step<'_> {
         self.is_rolled_up(end).await
     }
 
-    /// Whether the published roll-up has every sample before `end` that its own retention keeps.
     async fn is_rolled_up(&self, end: Micros) -> Result<bool> {
-        let (Some(name), catalog) = (self.table.spec.rollup_name(), self.cluster.catalog()) else { return Ok(true) };
+        for resolution in self.table.spec.rollups().into_keys() {
+            if !self.has_samples(resolution, end).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Whether a published roll-up has every sample before `end` that its own retention keeps.
+    async fn has_samples(&self, resolution: Resolution, end: Micros) -> Result<bool> {
+        let (name, catalog) = (resolution.table_name(&self.table.name), self.cluster.catalog());
         let Some(definition) = catalog.definition(&name) else { return Ok(false) };
         let Some((artifact, state)) = derived::rollup::deployed(definition).zip(catalog.published(definition.table)) else {
             return Ok(false);
         };
-        let start = self.table.expired_before().max(artifact.lowest_start(self.cluster.clock().now()));
+        let start = resolution.window().ceil(self.table.expired_before()).max(artifact.lowest_start(self.cluster.clock().now()));
         let mut pending = RangeSet::of(start, end);
         if let Some(input) = state.inputs.iter().find(|input| input.input == self.table.id && !input.cursor.is_empty()) {
             let stale = state.forced.union(&input.dirty).intersect(&state.windows).union(&state.claimed);

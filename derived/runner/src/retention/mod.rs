@@ -28,8 +28,8 @@ use tokio_util::task::AbortOnDropHandle;
 /// The pause after a failure.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// The spec of a metrics table and the definition of its roll-up. The table's task restarts when they change.
-type Settings = (TableSpec, Option<Arc<Definition>>);
+/// The spec of a metrics table and the definitions of its roll-ups. The table's task restarts when they change.
+type Settings = (TableSpec, Vec<Arc<Definition>>);
 
 /// Keeps one task for each metrics table, until it is dropped.
 pub(crate) async fn run(cluster: Arc<Cluster>, sql: Arc<Sql>) {
@@ -55,8 +55,8 @@ pub(crate) async fn run(cluster: Arc<Cluster>, sql: Arc<Sql>) {
 /// A quarantined table is left out, because it does not have its name yet.
 fn settings(catalog: &Catalog) -> BTreeMap<TableId, Settings> {
     let tables = catalog.tables.iter().filter(|table| table.is_metrics() && environment::of(&table.name).is_empty());
-    let rollup = |spec: &TableSpec| catalog.definitions.get(&spec.rollup_name()?).cloned();
-    tables.map(|table| (table.id, (table.spec.clone(), rollup(&table.spec)))).collect()
+    let rollups = |spec: &TableSpec| spec.rollup_names().iter().filter_map(|name| catalog.definitions.get(name).cloned()).collect();
+    tables.map(|table| (table.id, (table.spec.clone(), rollups(&table.spec)))).collect()
 }
 
 async fn maintain(cluster: Arc<Cluster>, sql: Arc<Sql>, id: TableId, spec: TableSpec) {
@@ -74,7 +74,7 @@ async fn maintain(cluster: Arc<Cluster>, sql: Arc<Sql>, id: TableId, spec: Table
     }
 }
 
-/// Deploys or updates the roll-up of a table, if it has one.
+/// Deploys or updates the roll-ups of a table.
 ///
 /// # Errors
 /// `FailedPrecondition` if other definitions changed meanwhile; `AlreadyExists` if the roll-up's name is taken.

@@ -15,7 +15,7 @@ use std::sync::Arc;
 /// # Errors
 /// `InvalidArgument` if one does not compile; `AlreadyExists` if another definition has its name.
 pub(crate) async fn plan(sql: &Arc<Sql>, catalog: &Catalog, specs: &[TableSpec]) -> Result<Vec<PutDefinition>> {
-    if specs.iter().all(|spec| spec.rollup_name().is_none()) {
+    if specs.iter().all(|spec| spec.rollups().is_empty()) {
         return Ok(Vec::new());
     }
     let opt_outs = specs.iter().filter_map(|spec| catalog.table(spec.subject.as_ref()?.opt_out.as_ref()?)).map(|table| &table.spec);

@@ -2,7 +2,7 @@
 
 use cluster_client::Cluster;
 use common::row::ReadSpec;
-use common::schema::{ROLLUP_MICROS, Table};
+use common::schema::{Resolution, Table};
 use common::time::{Micros, TimeRange};
 use common::version::VersionMap;
 use common::{ErrorKind, Result};
@@ -39,7 +39,7 @@ impl Samples<'_> {
         }
         let mut hours = 1_i64;
         while start < end {
-            let from = Micros(end.0.saturating_sub(hours.saturating_mul(ROLLUP_MICROS))).max(start);
+            let from = Micros(end.0.saturating_sub(hours.saturating_mul(Resolution::HOURLY.micros()))).max(start);
             match self.exist(from, end).await? {
                 true if hours == 1 => return Ok(Some(end)),
                 true => hours /= 2,

@@ -2,10 +2,13 @@
 //!
 //! - `router` authorizes each request, and applies the limits on concurrency, memory and time.
 //! - `expressions` runs PromQL, `listings` returns series and labels, and `status` has the remaining routes.
+//! - `descriptions` lists metric metadata, and `admin` counts and deletes series.
 //! - `source` reads samples and roll-ups with the caller's rights.
 //! - `context` is the input of a handler, `parameters` parses its form, and `response` renders results and errors.
 
+mod admin;
 mod context;
+mod descriptions;
 mod expressions;
 mod listings;
 mod parameters;

@@ -4,7 +4,7 @@ use super::context::Context;
 use super::parameters::{Parameters, invalid};
 use super::response::{QueryError, Result, success};
 use super::source::Source;
-use super::{expressions, listings, status};
+use super::{admin, descriptions, expressions, listings, status};
 use crate::target::Target;
 use axum::Router;
 use axum::extract::{RawPathParams, Request, State};
@@ -40,9 +40,9 @@ const ROUTES: [(&str, MethodFilter, Handler); 11] = [
     ("/api/v1/labels", GET_OR_POST, |context| listings::labels(context).boxed()),
     ("/api/v1/label/{name}/values", GET_OR_POST, |context| listings::labels(context).boxed()),
     ("/api/v1/status/tsdb", MethodFilter::GET, |context| status::cardinality(context).boxed()),
-    // Grafana calls these. Stele stores no exemplars or metadata, and evaluates no rules.
+    ("/api/v1/metadata", MethodFilter::GET, |context| descriptions::list(context).boxed()),
+    // Grafana calls these. Stele stores no exemplars, and evaluates no rules.
     ("/api/v1/query_exemplars", GET_OR_POST, |_| ok(success(json!([]))).boxed()),
-    ("/api/v1/metadata", MethodFilter::GET, |_| ok(success(json!({}))).boxed()),
     ("/api/v1/rules", MethodFilter::GET, |_| ok(success(json!({"groups": []}))).boxed()),
     ("/api/v1/alerts", MethodFilter::GET, |_| ok(success(json!({"alerts": []}))).boxed()),
 ];
@@ -50,7 +50,7 @@ const ROUTES: [(&str, MethodFilter, Handler); 11] = [
 /// Clones of the router share its limits.
 pub fn routes() -> Router<Frontend> {
     let limits = Arc::new(Limits::new());
-    let mut router = Router::new().route("/api/v1/status/buildinfo", get(status::build_info));
+    let mut router = admin::routes().route("/api/v1/status/buildinfo", get(status::build_info));
     for (path, methods, handler) in ROUTES {
         let limits = limits.clone();
         let serve = move |State(frontend): State<Frontend>, target: Target, path: RawPathParams, request: Request| {

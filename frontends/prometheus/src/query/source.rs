@@ -10,7 +10,7 @@ use gateway::frontend::{Frontend, authorized, use_tables};
 use promql::{Selection, StoredSeries};
 use query::authorization::ReadLog;
 use query::series::{Selector, SeriesReader};
-use series_model::{RollupSeries, Series, hour_start};
+use series_model::{RollupSeries, Series};
 use std::cmp::Ordering;
 use std::collections::{BTreeSet, VecDeque};
 
@@ -48,13 +48,14 @@ impl Source {
         if selection.times.min >= boundary || selection.times.is_empty() {
             return Ok(None);
         }
-        let hourly = reader.hourly()?;
+        let Some(resolution) = reader.resolution_from(Micros(selection.times.min)) else { return Ok(None) };
+        let hourly = reader.rollup(resolution)?;
         use_tables(hourly.iter().map(|hourly| hourly.table().name.as_str()))?;
         if hourly.is_none() {
             let table = &reader.table().name;
             self.warnings.insert(format!("the roll-up of {table} is missing, so the result lacks expired hours: restore it"));
         }
-        Ok(hourly.map(|hourly| (hourly, selector(selection, hour_start(selection.times.min), boundary))))
+        Ok(hourly.map(|hourly| (hourly, selector(selection, resolution.floor(Micros(selection.times.min)).0, boundary))))
     }
 
     pub fn select(&mut self, selection: &Selection) -> Result<Pages> {

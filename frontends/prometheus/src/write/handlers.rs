@@ -1,4 +1,4 @@
-//! The routes of Prometheus remote write and InfluxDB line protocol.
+//! The routes of Prometheus remote write, OTLP and InfluxDB line protocol.
 
 use super::pipeline::{Encoding, Format, write};
 use super::store::Outcome;
@@ -15,13 +15,15 @@ use gateway::frontend::Frontend;
 use gateway::timeseries::Api;
 use series_wire::influx::{Options, Precision};
 use series_wire::remote_write::Version;
-use series_wire::{Compression, Error};
+use series_wire::{Compression, Error, otlp};
 
 const INFLUX_3_ROUTE: &str = "/api/v3/write_lp";
+const PLAIN_OR_GZIP: [(&str, Compression); 2] = [("identity", Compression::Identity), ("gzip", Compression::Gzip)];
 
 pub fn routes() -> Router<Frontend> {
     Router::new()
         .route("/api/v1/write", post(remote_write))
+        .route("/api/v1/otlp/v1/metrics", post(otlp_write))
         .route("/write", post(influx_write))
         .route("/api/v2/write", post(influx_write))
         .route(INFLUX_3_ROUTE, post(influx_write))
@@ -31,8 +33,8 @@ async fn remote_write(State(frontend): State<Frontend>, target: Target, request:
     let encoding = remote_write_encoding(request.headers());
     let outcome = write(&frontend, &target.name, encoding, request).await;
     let written = [
-        ("x-prometheus-remote-write-samples-written", outcome.as_ref().map_or(0, |outcome| outcome.stored)),
-        ("x-prometheus-remote-write-histograms-written", 0),
+        ("x-prometheus-remote-write-samples-written", outcome.as_ref().map_or(0, |outcome| outcome.stored - outcome.histograms)),
+        ("x-prometheus-remote-write-histograms-written", outcome.as_ref().map_or(0, |outcome| outcome.histograms)),
         ("x-prometheus-remote-write-exemplars-written", 0),
     ];
     (written.map(|(name, count)| (name, HeaderValue::from(count))), response(Api::RemoteWrite, outcome)).into_response()
@@ -41,6 +43,19 @@ async fn remote_write(State(frontend): State<Frontend>, target: Target, request:
 fn remote_write_encoding(headers: &HeaderMap) -> Result<Encoding, Error> {
     let format = Format::RemoteWrite(Version::of_content_type(header(headers, CONTENT_TYPE))?);
     Ok(Encoding { format, compression: compression(headers, &[("snappy", Compression::Snappy)])? })
+}
+
+/// OTLP reports rejected points in a successful response. Many SDKs do not read that, so a request that stores nothing fails.
+async fn otlp_write(State(frontend): State<Frontend>, target: Target, request: Request) -> Response {
+    let format = otlp::Encoding::of_content_type(header(request.headers(), CONTENT_TYPE));
+    let compression = compression(request.headers(), &PLAIN_OR_GZIP);
+    let encoding = format.clone().and_then(|format| Ok(Encoding { format: Format::Otlp(format), compression: compression? }));
+    match (write(&frontend, &target.name, encoding, request).await, format) {
+        (Ok(outcome), Ok(format)) if outcome.stored > 0 || outcome.rejected.is_empty() => {
+            ([(CONTENT_TYPE, format.content_type())], format.response(&outcome.rejected)).into_response()
+        }
+        (failed, _) => response(Api::RemoteWrite, failed),
+    }
 }
 
 /// A database or bucket with a dot names the table. Any other becomes a label, which keeps the series of two databases apart.
@@ -69,7 +84,7 @@ fn influx_encoding(request: &Request, database: Option<String>, now: i64) -> Res
     if parameter(request.uri(), "accept_partial").is_some_and(|given| given == "false") {
         return Err(Error::Malformed("accept_partial=false is not supported, because a write is not atomic: remove it".to_owned()));
     }
-    let compression = compression(request.headers(), &[("identity", Compression::Identity), ("gzip", Compression::Gzip)])?;
+    let compression = compression(request.headers(), &PLAIN_OR_GZIP)?;
     Ok(Encoding { format: Format::Influx(Options { precision, now, database }), compression })
 }
 

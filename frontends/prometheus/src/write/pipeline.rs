@@ -1,17 +1,19 @@
-//! The steps of a write request: authorization, admission, decoding and storage.
+//! The steps of a write request: authorization, admission, decoding, deduplication and storage.
 
+use super::replicas::Replicas;
 use super::store::{Outcome, store};
 use super::table;
 use crate::failure::Failure;
 use crate::metrics::Protocol;
-use crate::request::{declared_length, joined};
+use crate::request::{declared_length, joined, parameter};
 use axum::body::Body;
 use axum::extract::{ConnectInfo, Request};
 use common::schema::Table;
 use gateway::frontend::{Frontend, Upload, offload, receive};
 use series_wire::remote_write::{self, Version};
-use series_wire::{Compression, Decoded, MAX_BODY_BYTES, influx};
+use series_wire::{Compression, Decoded, MAX_BODY_BYTES, influx, otlp};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use tokio::time::Instant;
 
 /// Remote write 1.0 decodes this many times faster per byte than the text for which [`offload`] is sized.
@@ -19,6 +21,7 @@ const V1_SPEEDUP: usize = 8;
 
 pub enum Format {
     RemoteWrite(Version),
+    Otlp(otlp::Encoding),
     Influx(influx::Options),
 }
 
@@ -33,6 +36,7 @@ impl Encoding {
         match self.format {
             Format::RemoteWrite(Version::V1) => Protocol::RemoteWrite1,
             Format::RemoteWrite(Version::V2) => Protocol::RemoteWrite2,
+            Format::Otlp(_) => Protocol::Otlp,
             Format::Influx(_) => Protocol::Influx,
         }
     }
@@ -41,16 +45,23 @@ impl Encoding {
         self.compression.estimate(body) / if matches!(self.format, Format::RemoteWrite(Version::V1)) { V1_SPEEDUP } else { 1 }
     }
 
-    fn decode(&self, body: &[u8]) -> series_wire::Result<Decoded> {
+    fn decode(&self, body: &[u8], table: &Table) -> series_wire::Result<Decoded> {
         self.compression.decode(body, MAX_BODY_BYTES, |plain| match &self.format {
             Format::RemoteWrite(version) => remote_write::decode(plain, *version),
+            Format::Otlp(encoding) => otlp::decode(plain, *encoding, otlp_options(table)),
             Format::Influx(options) => influx::decode(plain, options),
         })
     }
 }
 
+fn otlp_options(table: &Table) -> otlp::Options<'_> {
+    let spec = table.spec.metrics.as_ref().and_then(|metrics| metrics.otlp.as_ref());
+    spec.map(|spec| otlp::Options { promoted: &spec.promote_resource_attributes, keep_names: spec.keep_names }).unwrap_or_default()
+}
+
 pub async fn write(frontend: &Frontend, name: &str, encoding: series_wire::Result<Encoding>, request: Request) -> Result<Outcome, Failure> {
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|peer| peer.0.ip());
+    let all_replicas = parameter(request.uri(), "replicas").is_some_and(|given| given == "all");
     let body = request.into_body();
     let length = declared_length(&body, MAX_BODY_BYTES);
     let checks = async move {
@@ -58,7 +69,7 @@ pub async fn write(frontend: &Frontend, name: &str, encoding: series_wire::Resul
         Ok::<_, Failure>((table::for_request(frontend.cluster(), name, peer).await?, encoding, length))
     };
     match checks.await {
-        Ok((table, encoding, length)) => admit_and_store(frontend, &table, encoding, body, length).await,
+        Ok((table, encoding, length)) => admit_and_store(frontend, &table, encoding, body, length, all_replicas).await,
         Err(failure) => {
             // A client that is still sending would see a reset instead of the reason.
             Upload::new(body).discard().await;
@@ -70,21 +81,29 @@ pub async fn write(frontend: &Frontend, name: &str, encoding: series_wire::Resul
 /// The write permit comes before decoding, so that an overloaded gateway spends nothing on the requests that it sheds.
 async fn admit_and_store(
     frontend: &Frontend,
-    table: &Table,
+    table: &Arc<Table>,
     encoding: Encoding,
     body: Body,
     length: Option<usize>,
+    all_replicas: bool,
 ) -> Result<Outcome, Failure> {
     let (admission, protocol, arrived_at) = (frontend.admission(), encoding.protocol(), Instant::now());
     let (pieces, mut room) = receive(body, admission, |_| length).await?;
     let body = joined(pieces);
     let _permit = admission.acquire(body.len(), arrived_at).await?;
-    let slot = admission.parse_slot().await?;
+    let (slot, target) = (admission.parse_slot().await?, table.clone());
     let decoded = offload(encoding.cost(&body), move || {
         let _slot = slot;
-        Ok(encoding.decode(&body))
+        Ok(encoding.decode(&body, &target))
     });
-    let decoded = decoded.await??;
+    let mut decoded = decoded.await??;
     admission.hold(&mut room, decoded.batch.memory_bytes())?;
-    Ok(store(frontend.cluster(), table, decoded, protocol).await?)
+    let (cluster, samples, histograms) = (frontend.cluster(), decoded.batch.len(), decoded.batch.composites().len());
+    if let Some(spec) = table.spec.metrics.as_ref().and_then(|metrics| metrics.deduplicate.as_ref()) {
+        Box::pin(Replicas { cluster, table, spec, accepts_all: all_replicas }.deduplicate(&mut decoded.batch)).await?;
+    }
+    // A standby's samples count as stored. It would otherwise report them as lost.
+    let (samples, histograms) = (samples - decoded.batch.len(), histograms - decoded.batch.composites().len());
+    let outcome = store(cluster, table, decoded, protocol).await?;
+    Ok(Outcome { stored: outcome.stored + samples, histograms: outcome.histograms + histograms, ..outcome })
 }

@@ -17,13 +17,15 @@ const PRECISION_HINT: &str = "a time in 1970 suggests the wrong unit, so set the
 pub struct Outcome {
     /// These samples are durable.
     pub stored: usize,
-    rejected: Rejections,
+    /// The native histograms among them.
+    pub histograms: usize,
+    pub rejected: Rejections,
 }
 
 impl Outcome {
     /// Fails if anything was rejected. Telegraf recognizes the words "partial write", and does not retry.
     pub fn check(&self) -> Result<()> {
-        let Self { stored, rejected } = self;
+        let Self { stored, rejected, .. } = self;
         if rejected.is_empty() {
             return Ok(());
         }
@@ -32,19 +34,21 @@ impl Outcome {
 }
 
 pub async fn store(cluster: &Cluster, table: &Table, decoded: Decoded, protocol: Protocol) -> Result<Outcome> {
-    let mut outcome = Outcome { stored: 0, rejected: decoded.rejected };
+    let mut outcome = Outcome { stored: 0, histograms: decoded.batch.composites().len(), rejected: decoded.rejected };
     if !decoded.batch.is_empty() {
         // The table may have been replaced, so only the lookup of a retry can tell that it is gone.
         let retry_if_missing = |e: Error| if e.kind == ErrorKind::NotFound { Error::unavailable(e.message) } else { e };
         let result = cluster.write_samples(table, &decoded.batch).await.map_err(retry_if_missing)?;
         outcome.stored = result.written;
         for refused in result.refused {
+            outcome.histograms -= refused.samples.iter().filter(|at| decoded.batch.composite(**at).is_some()).count();
             let is_in_1970 = refused.samples.first().is_some_and(|first| YEAR_1970.contains(&decoded.batch.times()[*first as usize]));
             let hint =
                 if is_in_1970 && matches!((protocol, refused.reason), (Protocol::Influx, Refusal::TooOld)) { PRECISION_HINT } else { "" };
             outcome.rejected.add(refused.samples.len(), || format!("{hint}{}", refused.message));
         }
     }
+    crate::metadata::store(cluster, table, &decoded.metadata).await;
     protocol.count(outcome.stored, outcome.rejected.samples());
     Ok(outcome)
 }

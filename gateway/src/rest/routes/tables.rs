@@ -37,9 +37,12 @@ pub struct TableInfo {
     open: usize,
     /// The time before which the table's data is complete, if a loader or a run has set it.
     watermark: Option<String>,
-    /// For a metrics table: writes of earlier samples are refused, and queries read earlier times from the roll-up.
+    /// For a metrics table: earlier times have only roll-ups.
     #[serde(skip_serializing_if = "Option::is_none")]
     raw_samples_from: Option<String>,
+    /// For a metrics table: the major version of Prometheus whose PromQL results it gives.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    promql_version: Option<u8>,
     /// After a retention or GC rule was shortened: the time until which the hidden data is kept, and the change can be taken back.
     #[serde(skip_serializing_if = "Option::is_none")]
     grace_until: Option<String>,
@@ -92,6 +95,7 @@ impl TableInfo {
             open: tablets.iter().filter(|t| t.open).count(),
             watermark,
             raw_samples_from: table.sample_expiry.map(|expiry| expiry.sealed_before.to_rfc3339()),
+            promql_version: table.is_metrics().then(|| catalog.table_by_id(table.id).map_or(table, |stored| stored).promql_version()),
             grace_until: table.grace_at(SystemClock::shared().now()).map(|grace| grace.until.to_rfc3339()),
             history_from: catalog
                 .table_by_id(table.id)

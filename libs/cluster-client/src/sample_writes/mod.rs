@@ -21,7 +21,8 @@ use common::backoff::Backoff;
 use common::ids::TabletId;
 use common::schema::Table;
 use common::{Error, ErrorKind, Result};
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
+use protocol::catalog::SSTABLE_V5;
 use protocol::rpc::tablet::{Target, WriteSamplesRequest, WriteSamplesResponse};
 use series_model::SampleBatch;
 use std::time::Duration;
@@ -53,6 +54,9 @@ impl Cluster {
             self.refresh_series_counts(table).await?;
             if let Some(erased) = ErasedRows::of(&self.catalog(), table.id) {
                 refused.extend(refusals::take_erased(erased, batch, &mut pending));
+            }
+            if !batch.composites().is_empty() && self.catalog().record(SSTABLE_V5).is_none() {
+                refused.extend(pending.extract_if(.., |at| batch.composite(*at).is_some()).map(|at| (Refusal::Unsupported, at)));
             }
             let mut error = None;
             for delivery in self.deliver_all(table, batch, std::mem::take(&mut pending), settings.series_limit()).await? {
@@ -107,6 +111,26 @@ impl Cluster {
         let response = self.answered(route, client.write_samples(request)).await?.into_inner();
         self.series_counts.set(table.id, tablet, response.active_series, self.clock.monotonic());
         Ok(response)
+    }
+
+    /// The series of a metrics table that count towards its limit.
+    ///
+    /// # Errors
+    /// `Unavailable` if a tablet does not answer for about ten seconds.
+    pub async fn active_series(&self, table: &Table) -> Result<u64> {
+        let mut backoff = Backoff::with_timeout(RETRY_TIMEOUT);
+        loop {
+            self.refresh_series_counts(table).await?;
+            let tablets: Vec<TabletId> = self.view().tablets(table)?.iter().map(|tablet| tablet.id).collect();
+            let responses = stream::iter(tablets).map(|tablet| self.send_samples(table, tablet, SampleBatch::default().encode()));
+            let error = match responses.buffer_unordered(MAX_CONCURRENT_WRITES).try_collect::<Vec<_>>().await {
+                Ok(responses) => return Ok(responses.iter().map(|response| response.active_series).sum()),
+                Err(error) => error,
+            };
+            if !is_transient(&error) || !self.wait(&mut backoff, &error).await {
+                return Err(error);
+            }
+        }
     }
 
     /// Asks the tablets whose series counts are stale. One that does not answer keeps its last count.

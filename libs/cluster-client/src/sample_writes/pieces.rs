@@ -3,11 +3,11 @@
 use common::ids::TabletId;
 use common::{Error, Result};
 use protocol::catalog::Tablet;
-use series_model::SampleBatch;
+use series_model::{Composite, SampleBatch};
 
 /// A tablet inserts a piece under one lock, so this bounds the wait of its readers.
 const MAX_PIECE_SAMPLES: usize = 1 << 16;
-/// Bytes of names and labels in a piece, before compression.
+/// Bytes of names, labels and histograms in a piece, before compression.
 const MAX_PIECE_TEXT_BYTES: usize = 16 << 20;
 
 /// Groups samples by tablet, and keeps their order. `tablets` are all of a table, in key order.
@@ -34,7 +34,7 @@ pub(super) fn first_length(batch: &SampleBatch, samples: &[u32]) -> usize {
     let mut bytes = 0;
     let fits = |position: &&u32| {
         let sample = batch.get(**position as usize);
-        bytes += sample.name.len() + sample.labels.len();
+        bytes += sample.name.len() + sample.labels.len() + batch.composite(**position).map_or(0, Composite::memory_bytes);
         bytes <= MAX_PIECE_TEXT_BYTES
     };
     samples[..most].iter().take_while(fits).count().max(1)

@@ -14,6 +14,8 @@ pub enum Refusal {
     SeriesLimit,
     /// It belongs to an erased subject.
     Erased,
+    /// It is a native histogram, and the cluster can still have tablet servers of release 0.2.0.
+    Unsupported,
 }
 
 /// The samples of a batch that were refused for one reason.
@@ -44,6 +46,7 @@ impl Refusal {
             Self::TooOld => "too_old",
             Self::SeriesLimit => "series_limit",
             Self::Erased => "erased",
+            Self::Unsupported => "unsupported",
         }
     }
 
@@ -59,6 +62,10 @@ impl Refusal {
             Self::SeriesLimit => format!(
                 "the new series {name}{labels} exceeds the limit of {limit} active series of table '{table}': \
                  drop labels that have many values, or raise `metrics.max_series`"
+            ),
+            Self::Unsupported => format!(
+                "the native histogram {name}{labels} needs SSTable version 5, which this cluster does not write yet: \
+                 upgrade all servers, then change or drop any table to end the rollback period"
             ),
             // Senders log this message, so it must not name the subject.
             Self::Erased => format!("table '{table}': the sample's subject was erased, so the sample is not stored"),

@@ -7,6 +7,7 @@ pub(crate) mod buffer;
 pub(crate) mod encoding;
 
 use crate::messages::Fatal;
+use crate::options::ReadOptions;
 use buffer::Buffer;
 use bytes::Bytes;
 use std::fs::File;
@@ -62,6 +63,15 @@ impl Input {
     #[must_use]
     pub fn with_memory_limit(self, bytes: usize) -> Self {
         Self { memory_limit: bytes, ..self }
+    }
+
+    /// The decompressed text without a byte order mark, for formats that have no rows. UTF-16 becomes UTF-8.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for an archive, or another format that is known not to be text.
+    pub fn into_text(self) -> common::Result<Box<dyn Read + Send>> {
+        let text = decompress(self.stream, Arc::default()).and_then(|(plain, _)| encoding::decode(plain, &ReadOptions::default()));
+        Ok(Box::new(text.map_err(|fatal| fatal.of(&self.name))?))
     }
 }
 

@@ -75,6 +75,9 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
     if declared_specs(&mut command).iter().any(|spec| spec.metrics.is_some()) {
         check_format(node, METRICS_FORMAT, "use a metrics table").await?;
     }
+    if declared_specs(&mut command).iter().any(|spec| has_newer_metrics_settings(spec)) {
+        check_metrics_settings(node).await?;
+    }
     let feature = declared_specs(&mut command).into_iter().find_map(|spec| newer_feature(spec));
     let feature =
         feature.or_else(|| matches!(command.plain(), Command::TableAdmin { .. }).then(|| "this uses the Bigtable admin API".into()));
@@ -106,6 +109,9 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
             }
             if contents.table.is_metrics() {
                 check_format(node, METRICS_FORMAT, "restore a metrics table").await?;
+            }
+            if has_newer_metrics_settings(&contents.table.spec) {
+                check_metrics_settings(node).await?;
             }
             check_releases(node, newer_feature(&contents.table.spec)).await?;
             Command::RestoreTable { location, name, contents: Some(contents) }
@@ -200,6 +206,20 @@ async fn check_indexes(node: &Node) -> Result<()> {
             Err(Error::refused(format!("cannot create an index: the tablet server at {address} runs an older release: upgrade it")))
         }
         None => Ok(()),
+    }
+}
+
+fn has_newer_metrics_settings(spec: &TableSpec) -> bool {
+    spec.metrics.as_ref().is_some_and(|metrics| metrics.has_newer_settings())
+}
+
+/// Rejects such settings while a master or a live tablet server could not decode them. They came with histories.
+async fn check_metrics_settings(node: &Arc<Node>) -> Result<()> {
+    const ACTION: &str = "set promql_version, deduplicate, otlp or a resolution other than hourly";
+    check_format(node, UNDO_FORMAT, ACTION).await?;
+    match server_without(node, |report| report.keeps_history) {
+        Some(address) => Err(Error::refused(format!("cannot {ACTION}: the tablet server at {address} runs an older release: upgrade it"))),
+        None => turn_on_undo(node).await,
     }
 }
 

@@ -116,8 +116,8 @@ fn drop_families(state: &mut ClusterState, mut table: Table, families: &[String]
 /// `NotFound`, `FailedPrecondition`.
 pub(crate) fn check_subject_change(state: &ClusterState, spec: &TableSpec) -> Result<()> {
     let table = state.existing(&spec.name)?;
-    let rollup = rollups::rollup_of(state, table).map(|rollup| rollup.id);
-    if table.spec.subject != spec.subject && state.definitions.values().any(|d| d.inputs.contains(&spec.name) && Some(d.table) != rollup) {
+    let own: Vec<_> = rollups::rollups_of(state, table).iter().map(|rollup| rollup.id).collect();
+    if table.spec.subject != spec.subject && state.definitions.values().any(|d| d.inputs.contains(&spec.name) && !own.contains(&d.table)) {
         return Err(Error::refused(format!(
             "derived tables read '{}': change its subject in the project's sources, and run `stele derived apply`",
             spec.name
@@ -204,7 +204,7 @@ pub(crate) fn check_unprotected(state: &ClusterState, id: TableId) -> Result<()>
 /// As [`droppable`]; `FailedPrecondition` if a definition reads it.
 pub(crate) fn drop_raw(state: &mut ClusterState, name: &str, at: Micros) -> Result<()> {
     let table = droppable(state, name)?;
-    if let Some(rollup) = rollups::rollup_of(state, &table).cloned() {
+    for rollup in rollups::rollups_of(state, &table) {
         drop_rollup(state, &rollup, at)?;
     }
     check_unread(state, &table)?;

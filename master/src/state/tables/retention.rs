@@ -3,15 +3,20 @@
 //! Runners deploy a roll-up's definition, because the master compiles no SQL.
 
 use super::ddl;
-use super::rollups::{check_rollup_name, check_unmanaged, rollup_of, source_of};
+use super::rollups::{check_free, check_unmanaged, deployed, rollups_of, source_of};
 use crate::state::ClusterState;
 use common::ids::TableId;
-use common::schema::{SampleExpiry, Table, TableKind};
+use common::schema::{Resolution, SampleExpiry, Table, TableKind};
 use common::time::Micros;
 use common::version::RangeSet;
 use common::{Error, Result};
+use protocol::catalog::SSTABLE_V5;
+use protocol::environment::undo;
 use protocol::rpc::master::ExpiryStep;
 use std::sync::Arc;
+
+/// The PromQL version of a new table that names none.
+const NEWEST_PROMQL_VERSION: u8 = 3;
 
 /// Applies [`protocol::rpc::master::Command::ExpireSamples`].
 ///
@@ -24,8 +29,8 @@ pub(crate) fn expire(state: &mut ClusterState, step: ExpiryStep) -> Result<()> {
     if !(table.expired_before()..=sealed_before).contains(&expired_before) {
         return Err(Error::invalid(format!("table '{}': expiry only advances, and only over sealed hours", table.name)));
     }
-    let first_window = rollup_of(state, table).and_then(|rollup| state.derived.get(&rollup.id)?.windows.ranges().first());
-    let known = first_window.map(|range| range.0).into_iter().chain(table.sample_expiry.map(|expiry| expiry.first_hour));
+    let first_window = |rollup: Arc<Table>| Some(state.derived.get(&rollup.id)?.windows.ranges().first()?.0);
+    let known = rollups_of(state, table).into_iter().filter_map(first_window).chain(table.sample_expiry.map(|expiry| expiry.first_hour));
     let expiry = SampleExpiry { first_hour: known.fold(sealed_before, Micros::min), sealed_before, expired_before, restoring: false };
     let sample_expiry = (sealed_before != Micros::MIN).then_some(expiry);
     let table = Table { sample_expiry, schema_version: table.schema_version.next(), ..Table::clone(table) };
@@ -58,19 +63,54 @@ pub(crate) fn follow_command(before: &ClusterState, state: &mut ClusterState, at
         if table.dropped.is_some() || is_back {
             continue;
         }
-        let old = before.tables.get(&table.id).filter(|old| old.spec.rollup_name().is_some());
-        let Some(old) = old else {
-            check_rollup_name(before, table)?;
-            continue;
-        };
-        match (rollup_of(before, old), table.spec.rollup_name()) {
-            (Some(rollup), None) => end_rollup(state, table, rollup, at)?,
-            (Some(rollup), Some(_)) if !survives(before, state, rollup) => check_unmanaged(before, rollup)?,
-            (None, Some(name)) if before.table_named(&name).is_none() && is_raw(state, &name) => check_rollup_name(state, table)?,
+        follow_rollups(before, state, table, at)?;
+        // A master of release 0.2.0 would not note these, and none is left once one of the records exists.
+        if was != Some(table) && [undo::ENABLED, SSTABLE_V5].iter().any(|record| state.records.contains_key(*record)) {
+            state.tables.insert(table.id, Arc::new(with_history_of_settings(before, table, at)));
+        }
+    }
+    Ok(())
+}
+
+fn follow_rollups(before: &ClusterState, state: &mut ClusterState, table: &Table, at: Micros) -> Result<()> {
+    let old = before.tables.get(&table.id);
+    let (had, has) = (old.map(|old| old.spec.rollups()).unwrap_or_default(), table.spec.rollups());
+    for added in has.keys().filter(|resolution| !had.contains_key(*resolution)) {
+        check_free(before, table, &added.table_name(&table.name))?;
+    }
+    let Some(old) = old else { return Ok(()) };
+    for resolution in had.into_keys() {
+        let name = resolution.table_name(&table.name);
+        match (deployed(before, old, &resolution.table_name(&old.name)), has.contains_key(&resolution)) {
+            (Some(rollup), false) => check_removal(old, table, resolution, at).and_then(|()| ddl::drop_rollup(state, rollup, at))?,
+            (Some(rollup), true) if !survives(before, state, rollup) => check_unmanaged(before, rollup)?,
+            (None, true) if before.table_named(&name).is_none() && is_raw(state, &name) => check_free(state, table, &name)?,
             _ => {}
         }
     }
     Ok(())
+}
+
+/// Notes what the spec alone does not say: the PromQL version that stays in force, and from when each roll-up is complete.
+fn with_history_of_settings(before: &ClusterState, table: &Table, at: Micros) -> Table {
+    let (old, mut table) = (before.tables.get(&table.id), table.clone());
+    let of_new_table = (old.is_none() && table.origins.is_empty()).then_some(NEWEST_PROMQL_VERSION);
+    let named = table.spec.metrics.as_ref().and_then(|metrics| metrics.promql_version);
+    table.default_promql_version = named.or(table.default_promql_version).or(of_new_table);
+    let Some(old) = old else { return table };
+    let (had, expired) = (old.spec.rollups(), table.expired_before());
+    let start = |(resolution, age): (Resolution, std::time::Duration)| {
+        let known = old.rollups_from.get(&resolution.to_string()).copied().unwrap_or(Micros::MIN);
+        let is_undone = deployed(before, old, &resolution.table_name(&old.name)).is_some_and(|rollup| rollup.grace_at(at).is_some());
+        let from = match had.get(&resolution) {
+            None => Micros::MAX,
+            Some(was) if *was < age && !is_undone => known.max(at.before(*was)),
+            Some(_) => known,
+        };
+        (resolution.to_string(), from.min(resolution.window().ceil(expired)))
+    };
+    table.rollups_from = table.spec.rollups().into_iter().map(start).filter(|(_, from)| *from != Micros::MIN).collect();
+    table
 }
 
 /// Whether a roll-up keeps its table, or gets a new one for the same SQL, as in the repair of an unreadable table.
@@ -83,14 +123,17 @@ fn is_raw(state: &ClusterState, name: &str) -> bool {
     state.table_named(name).is_some_and(|table| table.kind == TableKind::Raw)
 }
 
-fn end_rollup(state: &mut ClusterState, table: &Table, rollup: &Table, at: Micros) -> Result<()> {
-    if table.sample_expiry.is_some_and(|expiry| !expiry.restoring || expiry.expired_before != Micros::MIN) {
-        return Err(Error::refused(format!(
-            "table '{}': retention.hourly cannot be removed, as '{}' is the only copy of the hours before {}: keep it, or shorten it",
-            table.name,
-            rollup.name,
-            table.sealed_before()
-        )));
+/// Refuses to remove a roll-up that has expired hours which no remaining one has.
+fn check_removal(old: &Table, table: &Table, removed: Resolution, at: Micros) -> Result<()> {
+    let (starts, kept) = (old.rollup_starts(at), table.spec.rollups());
+    let is_covered = starts.iter().any(|(other, from)| kept.contains_key(other) && Some(from) <= starts.get(&removed));
+    if is_covered || table.sample_expiry.is_none_or(|expiry| expiry.restoring && expiry.expired_before == Micros::MIN) {
+        return Ok(());
     }
-    ddl::drop_rollup(state, rollup, at)
+    Err(Error::refused(format!(
+        "table '{}': retention.{removed} cannot be removed, as '{}' is the only copy of hours before {}: keep it, or shorten it",
+        table.name,
+        removed.table_name(&table.name),
+        table.sealed_before()
+    )))
 }

@@ -2,21 +2,31 @@
 
 use crate::state::ClusterState;
 use common::ids::Seq;
-use common::schema::{ROLLUP_SUFFIX, Table};
+use common::schema::{Resolution, Table};
 use common::time::Micros;
 use common::{Error, Result};
 use std::sync::Arc;
 
-/// The deployed roll-up of a metrics table.
-pub(crate) fn rollup_of<'a>(state: &'a ClusterState, table: &Table) -> Option<&'a Arc<Table>> {
-    let definition = state.definitions.get(&table.spec.rollup_name()?).filter(|definition| definition.inputs.contains(&table.name))?;
-    state.tables.get(&definition.table)
+/// The deployed roll-ups of a metrics table, finest first.
+pub(crate) fn rollups_of(state: &ClusterState, table: &Table) -> Vec<Arc<Table>> {
+    table.spec.rollup_names().iter().filter_map(|name| deployed(state, table, name)).cloned().collect()
+}
+
+/// The table of this name, if its definition reads `source`.
+pub(super) fn deployed<'a>(state: &'a ClusterState, source: &Table, name: &str) -> Option<&'a Arc<Table>> {
+    state.tables.get(&state.definitions.get(name).filter(|definition| definition.inputs.contains(&source.name))?.table)
+}
+
+/// The metrics table that has a roll-up of this name.
+pub(crate) fn source_named<'a>(state: &'a ClusterState, rollup: &str) -> Option<&'a Arc<Table>> {
+    let (name, resolution) = Resolution::split_name(rollup)?;
+    state.table_named(name).filter(|source| source.spec.rollups().contains_key(&resolution))
 }
 
 /// The metrics table of a roll-up.
 pub(super) fn source_of<'a>(state: &'a ClusterState, rollup: &Table) -> Option<&'a Arc<Table>> {
-    let source = state.table_named(rollup.name.strip_suffix(ROLLUP_SUFFIX)?)?;
-    (rollup_of(state, source)?.id == rollup.id).then_some(source)
+    let source = source_named(state, &rollup.name)?;
+    (deployed(state, source, &rollup.name)?.id == rollup.id).then_some(source)
 }
 
 /// Refuses a direct change of a roll-up.
@@ -27,7 +37,14 @@ pub(super) fn check_unmanaged(state: &ClusterState, table: &Table) -> Result<()>
 
 /// Refuses a metrics table whose roll-up would need the name of another table.
 pub(crate) fn check_rollup_name(state: &ClusterState, table: &Table) -> Result<()> {
-    let Some(name) = table.spec.rollup_name().filter(|name| state.table_named(name).is_some()) else { return Ok(()) };
+    table.spec.rollup_names().iter().try_for_each(|name| check_free(state, table, name))
+}
+
+/// The same for one of its roll-ups.
+pub(super) fn check_free(state: &ClusterState, table: &Table, name: &str) -> Result<()> {
+    if state.table_named(name).is_none() {
+        return Ok(());
+    }
     Err(Error::already_exists(format!("table '{}' needs the name '{name}' for its roll-up: use another name for one of them", table.name)))
 }
 
@@ -39,7 +56,8 @@ pub(super) fn copy_version(mut parts: impl Iterator<Item = Seq>) -> Option<Seq> 
 
 /// What the new table of a clone or restore may lack. An older roll-up is accepted, because it may be the only one left.
 pub(super) fn copy_warning(state: &ClusterState, copy: &Table) -> Option<String> {
-    if let Some((boundary, rollup)) = copy.rollup_boundary().zip(copy.spec.rollup_name()) {
+    if let Some(boundary) = copy.rollup_boundary() {
+        let rollup = copy.spec.rollup_names().join("' and '");
         return Some(format!("the hours before {boundary} are missing until the original's roll-up is copied to '{rollup}'"));
     }
     let needed = copy_target(state, copy).ok()?.1.expired_before();
@@ -55,9 +73,13 @@ pub(super) fn copy_target(state: &ClusterState, copy: &Table) -> Result<(Arc<Tab
     let refuse = |reason: &str| Err(Error::refused(format!("cannot copy a roll-up to '{}': {reason}", copy.name)));
     let found = state.table_named(&copy.name).and_then(|rollup| Some((rollup, source_of(state, rollup)?)));
     let Some((rollup, source)) = found.filter(|(rollup, _)| rollup.spec.fits(&copy.spec)) else {
-        return refuse("copy its metrics table first, wait for that table's `_hourly` table, and name that as the target");
+        return refuse("copy its metrics table first, wait for that table's roll-up, and name that as the target");
     };
-    let original = copy.origins.first().and_then(|name| name.strip_suffix(ROLLUP_SUFFIX)).unwrap_or_default();
+    let resolution = Resolution::split_name(&copy.name).map(|(_, resolution)| resolution);
+    let origin = copy.origins.first().and_then(|name| Resolution::split_name(name));
+    let Some((original, _)) = origin.filter(|(_, copied)| Some(*copied) == resolution) else {
+        return refuse("it has another resolution: name the roll-up with the same suffix as the target");
+    };
     if !source.origins.iter().any(|origin| origin == original) {
         return refuse(&format!("it belongs to '{original}', and '{}' is no copy of that table: copy that one first", source.name));
     }

@@ -30,7 +30,7 @@ pub(crate) fn drop_table(state: &mut ClusterState, name: &str, at: Micros) -> Re
         return ddl::drop_raw(state, name, at);
     }
     let table = ddl::droppable(state, name)?;
-    if let Some(rollup) = rollups::rollup_of(state, &table).cloned() {
+    for rollup in rollups::rollups_of(state, &table) {
         retire_rollup(state, &table, &rollup, at)?;
     }
     readers::check_unread(state, &table)?;
@@ -106,14 +106,15 @@ fn retire_rollup(state: &mut ClusterState, source: &Table, rollup: &Table, at: M
     Ok(())
 }
 
-/// The retired roll-up of a dropped table, by its hidden name.
-fn retired_rollup(state: &ClusterState, source: TableId) -> Option<(String, Definition)> {
+/// The retired roll-ups of a dropped table, by their hidden names.
+fn retired_rollups(state: &ClusterState, source: TableId) -> Vec<(String, Definition)> {
     let hidden = dropped_environment(source);
-    state.retired.iter().find(|(name, _)| environment::of(name) == hidden).map(|(name, definition)| (name.clone(), definition.clone()))
+    let retired = state.retired.iter().filter(|(name, _)| environment::of(name) == hidden);
+    retired.map(|(name, definition)| (name.clone(), definition.clone())).collect()
 }
 
 fn purge(state: &mut ClusterState, id: TableId, at: Micros) {
-    if let Some((_, rollup)) = retired_rollup(state, id) {
+    for (_, rollup) in retired_rollups(state, id) {
         ddl::remove(state, rollup.table, at);
     }
     ddl::remove(state, id, at);
@@ -132,16 +133,22 @@ fn undrop(state: &mut ClusterState, id: TableId, name: &str, at: Micros) -> Resu
     let table = Table { name: name.to_owned(), spec, origins, dropped: None, ..Table::clone(&table) };
     rollups::check_rollup_name(state, &table)?;
     state.tables.insert(id, Arc::new(table.clone()));
-    let Some(((hidden, definition), rollup)) = retired_rollup(state, id).zip(table.spec.rollup_name()) else { return Ok(()) };
+    let retired = retired_rollups(state, id);
+    if retired.is_empty() {
+        return Ok(());
+    }
     if name != former {
         return Err(Error::refused(format!(
             "the roll-up of metrics table '{former}' reads it by name: bring it back as '{former}', after dropping a table of that name"
         )));
     }
-    table_procedures::check_new(state, &rollup)?;
-    state.retired.remove(&hidden);
-    show(state, definition.table, &rollup);
-    state.definitions.insert(rollup, Definition { applied_at: at, ..definition });
+    for (hidden, definition) in retired {
+        let rollup = environment::split(&hidden).1;
+        table_procedures::check_new(state, &rollup)?;
+        state.retired.remove(&hidden);
+        show(state, definition.table, &rollup);
+        state.definitions.insert(rollup, Definition { applied_at: at, ..definition });
+    }
     refresh_readers(state, &table, at);
     Ok(())
 }
@@ -150,7 +157,7 @@ fn replace(state: &mut ClusterState, name: &str, with: &str, at: Micros) -> Resu
     let context = |e: Error| e.context(format!("cannot replace table '{name}' by '{with}'"));
     let (old, copy) = (ddl::droppable(state, name).map_err(context)?, ddl::droppable(state, with).map_err(context)?);
     let table = successor(&old, &copy).map_err(context)?;
-    if let Some(rollup) = rollups::rollup_of(state, &copy).cloned() {
+    for rollup in rollups::rollups_of(state, &copy) {
         ddl::drop_rollup(state, &rollup, at).map_err(context)?;
     }
     readers::check_unread(state, &copy).map_err(context)?;
@@ -202,14 +209,15 @@ fn successor(old: &Table, copy: &Table) -> Result<Table> {
     }
     let spec = TableSpec { name: old.name.clone(), split_at: old.spec.split_at.clone(), ..copy.spec.clone() };
     let origins = copy.origins.iter().chain(old.origins.iter().filter(|origin| !copy.origins.contains(origin))).cloned().collect();
-    Table { name: old.name.clone(), spec, origins, sample_expiry: old.sample_expiry, ..copy.clone() }.redeclared(&old.spec)
+    let Table { name, sample_expiry, rollups_from, default_promql_version, .. } = old.clone();
+    Table { name, spec, origins, sample_expiry, rollups_from, default_promql_version, ..copy.clone() }.redeclared(&old.spec)
 }
 
 /// Has the readers of a name compare all their windows with `table`, which has just got that name.
 fn refresh_readers(state: &mut ClusterState, table: &Table, at: Micros) {
     definitions::follow_inputs(state, at);
-    let rollup = rollups::rollup_of(state, table).map(|rollup| rollup.id);
-    if let Some(derived) = rollup.and_then(|rollup| state.derived.get_mut(&rollup)) {
+    for rollup in rollups::rollups_of(state, table) {
+        let Some(derived) = state.derived.get_mut(&rollup.id) else { continue };
         // The roll-up is the only copy of the expired hours.
         derived.forced = derived.windows.intersect(&RangeSet::of(table.expired_before(), Micros::MAX));
     }

@@ -4,9 +4,10 @@
 
 use crate::state::derived::seeds;
 use crate::state::tables::ddl;
+use crate::state::tables::rollups;
 use crate::state::{ClusterState, Definition, differences, records};
 use common::Result;
-use common::schema::{ROLLUP_SUFFIX, TableKind, TableSpec};
+use common::schema::{TableKind, TableSpec};
 use common::time::Micros;
 use protocol::catalog::RecordWrite;
 use protocol::catalog::table_state::freshness_key;
@@ -88,8 +89,7 @@ fn note_definitions(
     let changed: Vec<_> = changed.filter_map(|(name, new)| Some((name.clone(), new?.clone()))).collect();
     for (name, new) in changed {
         let retired = name_in(kept, &name);
-        let source = name.strip_suffix(ROLLUP_SUFFIX).and_then(|source| state.table_named(source));
-        if source.is_some_and(|source| source.spec.rollup_name().is_some()) {
+        if rollups::source_named(state, &name).is_some() {
             // A roll-up follows the spec of its metrics table, which would at once undo its rollback.
             if state.retired.get(&retired).is_some_and(|old| old.in_place.is_some()) {
                 state.retired.remove(&retired);

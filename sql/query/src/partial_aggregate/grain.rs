@@ -19,11 +19,15 @@ pub(super) fn grains(exprs: &[Expr]) -> Result<BTreeMap<String, i64>> {
     for expr in exprs {
         expr.apply(|part| {
             let (Expr::Column(column), grain) = coarse(part).unwrap_or((part, 1)) else { return Ok(TreeNodeRecursion::Continue) };
-            all.entry(column.name.clone()).and_modify(|known| *known = grain.min(*known)).or_insert(grain);
+            all.entry(column.name.clone()).and_modify(|known| *known = common_divisor(grain, *known)).or_insert(grain);
             Ok(TreeNodeRecursion::Jump)
         })?;
     }
     Ok(all)
+}
+
+fn common_divisor(a: i64, b: i64) -> i64 {
+    if b == 0 { a } else { common_divisor(b, a % b) }
 }
 
 /// The one operand of an expression that sees no more of a time than this grain.
@@ -34,6 +38,12 @@ fn coarse(expr: &Expr) -> Option<(&Expr, i64)> {
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::GtEq | Operator::Lt, right }) => {
             let ScalarValue::TimestampMicrosecond(Some(edge), None) = right.as_literal()? else { return None };
             Some((left, GRAINS.into_iter().find(|grain| edge % grain == 0)?))
+        }
+        Expr::ScalarFunction(call) if call.name() == "date_bin" => {
+            let [stride, time] = call.args.as_slice() else { return None };
+            let ScalarValue::IntervalMonthDayNano(Some(stride)) = stride.as_literal()? else { return None };
+            let micros = stride.nanoseconds / 1000;
+            (stride.months == 0 && stride.days == 0 && micros >= SECOND && DAY_MICROS % micros == 0).then_some((time, micros))
         }
         Expr::ScalarFunction(call) if matches!(call.name(), "date_trunc" | "date_part" | "extract") => {
             let [unit, time] = call.args.as_slice() else { return None };

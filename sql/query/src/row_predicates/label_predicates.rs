@@ -2,7 +2,7 @@
 
 use super::text_predicates::{Subjects, argument};
 use common::predicate::{Predicate, Test, TextRule, TextTest};
-use common::schema::{ROLLUP_SUFFIX, Table, TableKind};
+use common::schema::{Resolution, Table, TableKind};
 use common::value::ValueType;
 use datafusion::logical_expr::Expr;
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ pub(crate) const LABELS: &str = "labels";
 /// Whether the table is a metrics table or a roll-up.
 pub(crate) fn has_labels(table: &Table) -> bool {
     let has = |name, ty| table.key_part(name).is_some_and(|(_, part)| part.codec.ty == ty);
-    let is_rollup = table.kind == TableKind::Derived && table.name.ends_with(ROLLUP_SUFFIX);
+    let is_rollup = table.kind == TableKind::Derived && Resolution::split_name(&table.name).is_some();
     table.is_metrics() || (is_rollup && has(NAME, ValueType::String) && has(LABELS, ValueType::Json))
 }
 

@@ -3,11 +3,12 @@
 //! Samples come from a select, unless a row policy needs more than label matchers. Then, and for roll-ups, they come from a scan.
 //!
 //! - `matchers` converts between matchers, predicates and key ranges.
-//! - `scan` turns the rows of a scan under a policy into series.
+//! - `scan` turns the rows of a scan under a policy into series, and `histograms` adds their native histograms.
 //! - `parts` joins the parts of a series.
 //! - `cardinality` counts series by metric and label.
 
 mod cardinality;
+mod histograms;
 mod matchers;
 mod parts;
 #[cfg(test)]
@@ -22,7 +23,7 @@ use crate::row_predicates::label_predicates::{LABELS, NAME, has_labels};
 use access_policy::{Right, TableAccess};
 use cardinality::CardinalityCounter;
 use cluster_client::Cluster;
-use common::schema::Table;
+use common::schema::{Resolution, Table};
 use common::time::{Micros, TimeRange};
 use common::{Error, Result};
 use futures::TryStreamExt;
@@ -79,18 +80,30 @@ impl SeriesReader {
         Ok(Some(Self { cluster: cluster.clone(), caller: caller.clone(), table, access, log }))
     }
 
+    /// The cluster that it reads from.
+    #[must_use]
+    pub fn cluster(&self) -> &Arc<Cluster> {
+        &self.cluster
+    }
+
     /// The table.
     #[must_use]
     pub fn table(&self) -> &Arc<Table> {
         &self.table
     }
 
-    /// The reader of the table's roll-up, if it has one.
+    /// The finest resolution whose roll-up is complete from `start` on, or else the one that reaches back furthest.
+    #[must_use]
+    pub fn resolution_from(&self, start: Micros) -> Option<Resolution> {
+        self.table.resolution_from(start, self.cluster.clock().now())
+    }
+
+    /// The reader of one of the table's roll-ups, unless that is missing.
     ///
     /// # Errors
     /// `PermissionDenied` without the right to read the roll-up.
-    pub fn hourly(&self) -> Result<Option<Self>> {
-        let Some(name) = self.table.spec.rollup_name() else { return Ok(None) };
+    pub fn rollup(&self, resolution: Resolution) -> Result<Option<Self>> {
+        let name = resolution.table_name(&self.table.name);
         Ok(Self::find(&self.cluster, &self.caller, &name, self.log.clone())?.filter(|reader| has_labels(&reader.table)))
     }
 
@@ -104,7 +117,7 @@ impl SeriesReader {
         parts::joined(self.read(selector, SelectOutput::Series))
     }
 
-    /// The hours that start in the time range, from a reader of [`Self::hourly`].
+    /// The intervals that start in the time range, from a reader of [`Self::rollup`].
     pub fn rollups(&self, selector: &Selector) -> Batches<RollupSeries> {
         parts::joined(self.authorize(ROLLUP_COLUMNS).and_then(|()| self.scan(selector).rollups()))
     }

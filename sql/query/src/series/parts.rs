@@ -25,6 +25,7 @@ impl Part for Series {
     fn append(&mut self, later: Self) -> usize {
         self.times.extend(later.times);
         self.values.extend(later.values);
+        self.composites.extend(later.composites);
         self.times.len()
     }
 }

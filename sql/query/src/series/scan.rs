@@ -35,7 +35,7 @@ impl SeriesScan<'_> {
     }
 
     pub(super) fn samples(&self) -> Result<Batches<Series>> {
-        self.run(SAMPLE_COLUMNS, samples_of)
+        Ok(super::histograms::restored(self.cluster.clone(), self.table.clone(), self.run(SAMPLE_COLUMNS, samples_of)?))
     }
 
     pub(super) fn rollups(&self) -> Result<Batches<RollupSeries>> {
@@ -94,7 +94,13 @@ fn column<'a, T: ArrowPrimitiveType>(batch: &'a RecordBatch, name: &str) -> Opti
 fn samples_of(batch: &RecordBatch) -> Option<Vec<Series>> {
     let times = column::<TimestampMicrosecondType>(batch, TIME)?.values();
     let values: Vec<_> = column::<Float64Type>(batch, "value")?.iter().map(|value| value.unwrap_or(STALE_NAN)).collect();
-    by_series(batch, |name, labels, rows| Series { name, labels, times: times[rows.clone()].to_vec(), values: values[rows].to_vec() })
+    by_series(batch, |name, labels, rows| Series {
+        name,
+        labels,
+        times: times[rows.clone()].to_vec(),
+        values: values[rows].to_vec(),
+        ..Series::default()
+    })
 }
 
 fn rollups_of(batch: &RecordBatch) -> Option<Vec<RollupSeries>> {

@@ -45,7 +45,7 @@ pub(super) async fn flush(table: &Memtable, target: Target) -> Result<Vec<Output
             versions.clear();
             cursor.read(&mut versions);
             outputs.add(cursor.name(), cursor.labels(), &versions).await?;
-            samples += versions.len() + 1;
+            samples += versions.weight() + 1;
             if samples >= YIELD_SAMPLES {
                 samples = 0;
                 tokio::task::yield_now().await;
@@ -74,7 +74,7 @@ pub(crate) async fn merge(
         let (mut versions, mut samples) = (Versions::default(), 0);
         while merge.next_series().await? {
             while merge.read(&mut versions).await? {
-                samples += versions.len();
+                samples += versions.weight();
                 sample_rule.apply(merge.name(), merge.labels(), &mut versions);
                 outputs.add(merge.name(), merge.labels(), &versions).await?;
                 if samples >= YIELD_SAMPLES {

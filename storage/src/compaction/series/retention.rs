@@ -85,7 +85,10 @@ impl SampleRetention {
             let is_spent = |at: &mut usize| versions.deleted[*at] && self.hides_nothing(name, labels, time, Seq(versions.seqs[*at]));
             while visible.pop_if(is_spent).is_some() {}
             for at in visible.drain(..) {
-                self.kept.push(time, (!versions.deleted[at]).then_some(versions.values[at]), versions.seqs[at]);
+                match versions.composite(at) {
+                    None => self.kept.push(time, (!versions.deleted[at]).then_some(versions.values[at]), versions.seqs[at]),
+                    Some(composite) => self.kept.push_composite(time, composite.clone(), versions.seqs[at]),
+                }
             }
             start += run.len();
         }

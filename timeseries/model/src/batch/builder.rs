@@ -1,9 +1,11 @@
 //! Validates series and collects their samples into a batch.
 
 use super::{MAX_DICTIONARY_BYTES, MAX_SAMPLES, SampleBatch};
+use crate::composite::Composite;
 use crate::error::{Error, Result, excerpt};
 use crate::labels;
-use crate::strings::Interner;
+use crate::series::STALE_NAN;
+use crate::strings::{Interner, Strings};
 
 /// A larger batch probably has many samples for each series.
 const MAX_RESERVED_SETS: usize = 10_000;
@@ -47,6 +49,11 @@ impl BatchBuilder {
         self.names.strings().memory_bytes() + self.label_sets.strings().memory_bytes() + self.columns.memory_bytes()
     }
 
+    /// The metric names by index.
+    pub fn names(&self) -> &Strings {
+        self.names.strings()
+    }
+
     /// Validates a metric name and returns its index.
     pub fn name(&mut self, name: &[u8]) -> Result<u32> {
         if let Some(index) = self.names.find(name) {
@@ -83,6 +90,16 @@ impl BatchBuilder {
         self.columns.label_indexes.push(label_set);
         self.columns.times.push(time);
         self.columns.values.push(value);
+        Ok(())
+    }
+
+    /// Like [`Self::push`], for a native histogram or another composite value.
+    pub fn push_composite(&mut self, name: u32, label_set: u32, time: i64, composite: Composite) -> Result<()> {
+        if self.columns.composite_bytes + composite.memory_bytes() > MAX_DICTIONARY_BYTES {
+            return Err(batch_full());
+        }
+        self.push(name, label_set, time, STALE_NAN)?;
+        self.columns.attach(self.len() as u32 - 1, composite);
         Ok(())
     }
 

@@ -2,10 +2,13 @@
 
 use super::{MAX_DICTIONARY_BYTES, MAX_SAMPLES, SampleBatch};
 use crate::binary::{Reader, put_compressed, put_signed, put_varint};
+use crate::composite::Composite;
 use crate::error::{Error, Result};
 use crate::strings::Strings;
 
-const VERSION: u8 = 1;
+const FLOATS_VERSION: u8 = 1;
+/// Only a batch with composite values has this version, which release 0.2.0 cannot read.
+const COMPOSITES_VERSION: u8 = 2;
 /// Two indexes and a time as the longest varints, and a value.
 const MAX_SAMPLE_BYTES: usize = 5 + 5 + 10 + 8;
 
@@ -19,18 +22,45 @@ impl SampleBatch {
         put_deltas(&mut columns, self.times.iter().copied());
 
         let mut out = Vec::with_capacity(self.memory_bytes() / 3);
-        out.push(VERSION);
+        out.push(if self.composites.is_empty() { FLOATS_VERSION } else { COMPOSITES_VERSION });
         put_varint(&mut out, self.len() as u64);
         self.names.encode(&mut out);
         self.label_sets.encode(&mut out);
         put_compressed(&mut out, &columns);
+        if !self.composites.is_empty() {
+            put_compressed(&mut out, &self.encode_composites());
+        }
         out
+    }
+
+    fn encode_composites(&self) -> Vec<u8> {
+        let (mut out, mut next) = (Vec::with_capacity(self.composite_bytes), 0);
+        for (index, composite) in &self.composites {
+            put_varint(&mut out, u64::from(index - next));
+            composite.encode(&mut out);
+            next = index + 1;
+        }
+        out
+    }
+
+    fn decode_composites(&mut self, bytes: &[u8]) -> Result<()> {
+        let (mut reader, mut next) = (Reader(bytes), 0);
+        while !reader.is_empty() {
+            let index = next + reader.at_most(MAX_SAMPLES)?;
+            if index >= self.len() {
+                return Err(Error::corrupt("a composite value has no sample"));
+            }
+            self.attach(index as u32, Composite::decode(&mut reader)?);
+            next = index + 1;
+        }
+        Ok(())
     }
 
     /// Decodes the output of [`Self::encode`]. The label sets are not parsed again.
     pub fn decode(bytes: &[u8]) -> Result<Self> {
         let mut reader = Reader(bytes);
-        if reader.byte()? != VERSION {
+        let version = reader.byte()?;
+        if !matches!(version, FLOATS_VERSION | COMPOSITES_VERSION) {
             return Err(Error::corrupt("unknown version of a sample batch"));
         }
         let count = reader.at_most(MAX_SAMPLES)?;
@@ -42,10 +72,14 @@ impl SampleBatch {
         let name_indexes = read_indexes(&mut columns, count, &names)?;
         let label_indexes = read_indexes(&mut columns, count, &label_sets)?;
         let times = read_deltas(&mut columns, count, Some)?;
+        let mut batch = Self { names, label_sets, name_indexes, label_indexes, times, values, ..Self::default() };
+        if version == COMPOSITES_VERSION {
+            batch.decode_composites(&reader.decompress(MAX_DICTIONARY_BYTES)?)?;
+        }
         if !reader.is_empty() || !columns.is_empty() {
             return Err(Error::corrupt("trailing bytes in a sample batch"));
         }
-        Ok(Self { names, label_sets, name_indexes, label_indexes, times, values })
+        Ok(batch)
     }
 }
 

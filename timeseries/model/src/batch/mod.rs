@@ -6,6 +6,7 @@ mod split;
 
 pub use builder::BatchBuilder;
 
+use crate::composite::Composite;
 use crate::strings::Strings;
 use crate::time::InclusiveTimeRange;
 use xxhash_rust::xxh3::xxh3_64;
@@ -24,7 +25,7 @@ pub struct Sample<'a> {
     pub labels: &'a str,
     /// The time in microseconds.
     pub time: i64,
-    /// The value, which may be the stale marker.
+    /// The value, which may be the stale marker. That is also the placeholder of a [`Composite`].
     pub value: f64,
 }
 
@@ -39,6 +40,8 @@ pub struct SampleBatch {
     label_indexes: Vec<u32>,
     times: Vec<i64>,
     values: Vec<f64>,
+    composites: Vec<(u32, Composite)>,
+    composite_bytes: usize,
 }
 
 impl SampleBatch {
@@ -82,6 +85,22 @@ impl SampleBatch {
         &self.values
     }
 
+    /// The samples that are not floats, by ascending index.
+    pub fn composites(&self) -> &[(u32, Composite)] {
+        &self.composites
+    }
+
+    /// The value of the sample at `index`, unless it is a float.
+    pub fn composite(&self, index: u32) -> Option<&Composite> {
+        self.composites.binary_search_by_key(&index, |entry| entry.0).ok().map(|at| &self.composites[at].1)
+    }
+
+    /// Indexes must ascend from call to call.
+    fn attach(&mut self, index: u32, composite: Composite) {
+        self.composite_bytes += composite.memory_bytes();
+        self.composites.push((index, composite));
+    }
+
     /// The sample at `index`, which must be below [`Self::len`].
     #[inline]
     pub fn get(&self, index: usize) -> Sample<'_> {
@@ -101,7 +120,7 @@ impl SampleBatch {
 
     /// The bytes of memory in use.
     pub fn memory_bytes(&self) -> usize {
-        self.names.memory_bytes() + self.label_sets.memory_bytes() + self.len() * size_of::<(u32, u32, i64, f64)>()
+        self.names.memory_bytes() + self.label_sets.memory_bytes() + self.len() * size_of::<(u32, u32, i64, f64)>() + self.composite_bytes
     }
 
     /// Each sample's [`series_hash`].

@@ -2,7 +2,8 @@
 
 use super::SampleBatch;
 use crate::key::{KeyBounds, compare_name, first_time_from};
-use crate::strings::Strings;
+use crate::labels;
+use crate::strings::{Interner, Strings};
 use std::ops::Range;
 
 impl SampleBatch {
@@ -12,7 +13,33 @@ impl SampleBatch {
         let (label_sets, label_indexes) = take_column(&self.label_sets, &self.label_indexes, indexes);
         let times = indexes.iter().map(|index| self.times[*index as usize]).collect();
         let values = indexes.iter().map(|index| self.values[*index as usize]).collect();
-        Self { names, label_sets, name_indexes, label_indexes, times, values }
+        let mut taken = Self { names, label_sets, name_indexes, label_indexes, times, values, ..Self::default() };
+        if !self.composites.is_empty() {
+            for (new, composite) in (0..).zip(indexes).filter_map(|(new, old)| Some((new, self.composite(*old)?))) {
+                taken.attach(new, composite.clone());
+            }
+        }
+        taken
+    }
+
+    /// Removes a label from the label sets whose index satisfies `applies`.
+    pub fn remove_label(&mut self, label: &str, applies: impl Fn(u32) -> bool) {
+        let (mut sets, mut text) = (Interner::default(), String::new());
+        let renumber = |(index, set): (u32, &str)| {
+            if !applies(index) {
+                return sets.intern(set);
+            }
+            text.clear();
+            text.push('{');
+            for (name, value) in labels::iter_escaped(set).filter(|(name, _)| labels::unescape(name) != label) {
+                text.extend([if text.len() > 1 { ",\"" } else { "\"" }, name, "\":\"", value, "\""]);
+            }
+            text.push('}');
+            sets.intern(&text)
+        };
+        let renumbered: Vec<u32> = (0..).zip(self.label_sets.iter()).map(renumber).collect();
+        self.label_indexes.iter_mut().for_each(|index| *index = renumbered[*index as usize]);
+        self.label_sets = sets.into_strings();
     }
 
     /// The samples whose index satisfies `keep`.

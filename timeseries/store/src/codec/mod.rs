@@ -2,6 +2,7 @@
 
 pub(crate) mod array;
 pub(crate) mod bits;
+pub(crate) mod composites;
 pub(crate) mod decimal;
 mod factor;
 pub(crate) mod floats;

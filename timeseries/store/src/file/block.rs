@@ -6,6 +6,7 @@ use super::page;
 use crate::selection::Selection;
 use crate::versions::Versions;
 use bytes::Bytes;
+use series_model::binary::Reader;
 use series_model::key::first_time_from;
 use series_model::{Error, InclusiveTimeRange, Result};
 
@@ -26,10 +27,11 @@ pub struct Block {
 impl Block {
     /// Parses the layout of a page. The contents of an entry are checked when they are read.
     pub fn decode(page: Bytes) -> Result<Self> {
-        let mut reader = page::open(&page)?;
+        let has_composites = page.first() == Some(&page::COMPOSITES_VERSION);
+        let mut reader = if has_composites { Reader(&page[1..]) } else { page::open(&page)? };
         let entries = reader.at_most(MAX_ENTRIES)?;
         let labels = LabelColumns::parse(&page, &mut reader, entries)?;
-        let chunks = Chunks::parse(&page, &mut reader, entries)?;
+        let chunks = Chunks::parse(&page, &mut reader, entries, has_composites)?;
         if !reader.is_empty() {
             return Err(Error::corrupt("trailing bytes in a block"));
         }

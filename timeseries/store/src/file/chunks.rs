@@ -4,7 +4,7 @@
 //! written together have equal patterns, which a block stores once.
 
 use crate::codec::array::{BytesArray, BytesArrayWriter, IntArray};
-use crate::codec::{floats, integers};
+use crate::codec::{composites, floats, integers};
 use crate::versions::Versions;
 use foldhash::HashMap;
 use series_model::binary::{Reader, put_varint};
@@ -13,6 +13,8 @@ use std::ops::Range;
 
 /// The versions of a chunk. A chunk has more only to keep all versions of its last time together.
 pub(super) const CHUNK_VERSIONS: usize = 2048;
+/// A chunk also ends when its composite values take this much memory.
+pub(super) const CHUNK_COMPOSITE_BYTES: usize = 256 << 10;
 
 /// The values of an oversized chunk are padded to this length, so that the size of a page bounds the reader's allocations.
 fn min_value_bytes(versions: usize) -> usize {
@@ -68,6 +70,7 @@ pub(super) struct ChunksWriter {
     seqs: PatternColumnWriter,
     deleted: PatternColumnWriter,
     values: BytesArrayWriter,
+    composites: BytesArrayWriter,
 }
 
 impl ChunksWriter {
@@ -75,6 +78,7 @@ impl ChunksWriter {
         self.times.add(versions.times[part.clone()].iter().copied());
         self.seqs.add(versions.seqs[part.clone()].iter().map(|seq| *seq as i64));
         self.deleted.add(versions.deleted[part.clone()].iter().map(|deleted| i64::from(*deleted)));
+        self.composites.push(|out| composites::encode(versions.composites_in(part.clone()), part.len(), out));
         self.values.push(|out| {
             let min_end = out.len() + min_value_bytes(part.len());
             floats::encode(&versions.values[part], out);
@@ -87,14 +91,26 @@ impl ChunksWriter {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.times.streams.bytes() + self.seqs.streams.bytes() + self.deleted.streams.bytes() + self.values.bytes()
+        self.times.streams.bytes()
+            + self.seqs.streams.bytes()
+            + self.deleted.streams.bytes()
+            + self.values.bytes()
+            + self.composites.bytes()
+    }
+
+    pub(super) fn has_composites(&self) -> bool {
+        self.composites.bytes() > 0
     }
 
     pub(super) fn finish(mut self, out: &mut Vec<u8>) {
+        let has_composites = self.has_composites();
         self.times.finish(true, out);
         self.seqs.finish(false, out);
         self.deleted.finish(false, out);
         self.values.finish(out);
+        if has_composites {
+            self.composites.finish(out);
+        }
     }
 }
 
@@ -135,10 +151,11 @@ pub(super) struct Chunks {
     seqs: PatternColumn,
     deleted: PatternColumn,
     values: BytesArray,
+    composites: Option<BytesArray>,
 }
 
 impl Chunks {
-    pub(super) fn parse(page: &[u8], reader: &mut Reader, entries: usize) -> Result<Self> {
+    pub(super) fn parse(page: &[u8], reader: &mut Reader, entries: usize, has_composites: bool) -> Result<Self> {
         let times = PatternColumn::parse(page, reader, entries)?;
         let patterns = times.streams.len() as usize;
         Ok(Self {
@@ -148,6 +165,7 @@ impl Chunks {
             seqs: PatternColumn::parse(page, reader, entries)?,
             deleted: PatternColumn::parse(page, reader, entries)?,
             values: BytesArray::parse(page, reader, entries)?,
+            composites: has_composites.then(|| BytesArray::parse(page, reader, entries)).transpose()?,
         })
     }
 
@@ -176,6 +194,10 @@ impl Chunks {
         let times = &out.times[start..];
         if !times.is_sorted() || InclusiveTimeRange::new(times[0], times[count - 1]) != self.times(page, entry) {
             return Err(Error::corrupt("the times of a chunk are out of order or out of bounds"));
+        }
+        if let Some(stream) = self.composites.as_ref().map(|all| all.get(page, entry)).transpose()?.filter(|stream| !stream.is_empty()) {
+            out.composites.resize(start, None);
+            composites::decode(stream, count, &mut out.composites)?;
         }
         floats::decode(&mut Reader(values), count, &mut out.values)
     }

@@ -3,8 +3,10 @@
 use series_model::binary::Reader;
 use series_model::{Error, Result};
 
-/// The first byte of every page.
+/// The first byte of a page.
 pub(super) const VERSION: u8 = 1;
+/// The first byte of a block with composite values, which release 0.2.0 cannot read.
+pub(super) const COMPOSITES_VERSION: u8 = 2;
 
 /// Checks the version of a page and returns a reader of the rest.
 pub(super) fn open(page: &[u8]) -> Result<Reader<'_>> {

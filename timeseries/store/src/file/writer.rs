@@ -1,10 +1,10 @@
 //! Turns series in key order into the pages of one file.
 
 use super::block::MAX_ENTRIES;
-use super::chunks::{CHUNK_VERSIONS, ChunksWriter};
+use super::chunks::{CHUNK_COMPOSITE_BYTES, CHUNK_VERSIONS, ChunksWriter};
 use super::directory::{self, BlockMeta};
 use super::label_columns::LabelColumnsWriter;
-use super::page::{Page, PageId, VERSION};
+use super::page::{COMPOSITES_VERSION, Page, PageId, VERSION};
 use super::postings::PostingsWriter;
 use crate::versions::Versions;
 use series_model::binary::put_varint;
@@ -73,7 +73,7 @@ impl FileWriter {
         self.last_key.clear();
         write_row_key(name, labels, versions.times[part.end - 1], &mut self.last_key);
         while !part.is_empty() {
-            let mut end = part.end.min(part.start + CHUNK_VERSIONS);
+            let mut end = versions.end_within(part.start..part.end.min(part.start + CHUNK_VERSIONS), CHUNK_COMPOSITE_BYTES);
             end += versions.times[end..part.end].partition_point(|time| *time == versions.times[end - 1]);
             self.add_chunk(name, labels, versions, part.start..end)?;
             part.start = end;
@@ -108,7 +108,7 @@ impl FileWriter {
         let number = self.blocks.len() as u32;
         self.labels.for_each_label(|label, values| self.postings.add(number, label, values));
         let mut bytes = Vec::with_capacity(self.open_bytes() + self.chunks.len() * 8);
-        bytes.push(VERSION);
+        bytes.push(if self.chunks.has_composites() { COMPOSITES_VERSION } else { VERSION });
         put_varint(&mut bytes, self.chunks.len() as u64);
         self.labels.finish(&mut bytes);
         take(&mut self.chunks).finish(&mut bytes);

@@ -5,10 +5,10 @@
 
 use super::arena::Arena;
 use super::id_table::{GROUP, NO_ID, preload};
-use super::record::{SPARE_BYTES, Version};
+use super::record::{CompositeId, SPARE_BYTES, Value, Version};
 use crate::versions::Versions;
 use foldhash::HashMap;
-use series_model::InclusiveTimeRange;
+use series_model::{Composite, InclusiveTimeRange};
 
 const TAIL_BYTES: usize = 43;
 /// A long series is cut into segments of this many versions, which a read skips by their time bounds.
@@ -55,16 +55,19 @@ impl Segment {
     }
 
     /// Appends the versions within `times`, the latest write first.
-    fn read_backwards(&self, spilled: &Arena<Tail>, times: InclusiveTimeRange, out: &mut Versions) {
+    fn read_backwards(&self, buffers: &Buffers, times: InclusiveTimeRange, out: &mut Versions) {
         let (mut version, mut tail, mut end) = (self.latest, self.tail, self.tail.len.into());
         loop {
             if times.contains(version.time) {
-                out.push(version.time, version.value(), version.seq);
+                match version.composite() {
+                    None => out.push(version.time, version.value(), version.seq),
+                    Some(CompositeId(id)) => out.push_composite(version.time, buffers.composites[id].clone(), version.seq),
+                }
             } else if version.in_order && version.time < times.min {
                 return;
             }
             if end == 0 {
-                let Some(older) = spilled.get(tail.older) else { return };
+                let Some(older) = buffers.spilled.get(tail.older) else { return };
                 (tail, end) = (older.resized(), older.len.into());
             }
             end = version.undo(&tail.records, end);
@@ -79,6 +82,8 @@ pub(super) struct Buffers {
     sealed: HashMap<u32, Vec<Segment>>,
     sealed_count: usize,
     spilled: Arena<Tail>,
+    composites: Arena<Composite>,
+    composite_bytes: usize,
 }
 
 impl Buffers {
@@ -87,7 +92,7 @@ impl Buffers {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.open.memory_bytes() + self.spilled.memory_bytes() + self.sealed_count * 2 * size_of::<Segment>()
+        self.open.memory_bytes() + self.spilled.memory_bytes() + self.sealed_count * 2 * size_of::<Segment>() + self.composite_bytes
     }
 
     pub(super) fn key(&self, series: u32) -> SeriesKey {
@@ -125,13 +130,19 @@ impl Buffers {
         }
     }
 
+    /// Keeps a composite value for a version that is about to be appended.
+    pub(super) fn add_composite(&mut self, composite: &Composite) -> CompositeId {
+        self.composite_bytes += composite.memory_bytes();
+        CompositeId(self.composites.push(composite.clone()))
+    }
+
     /// Creates a series with its first version.
-    pub(super) fn create(&mut self, key: SeriesKey, time: i64, value: Option<f64>, seq: u64) -> u32 {
+    pub(super) fn create(&mut self, key: SeriesKey, time: i64, value: impl Value, seq: u64) -> u32 {
         self.open.push(Segment::new(key, Version::first(time, value, seq)))
     }
 
     #[inline]
-    pub(super) fn append(&mut self, series: u32, time: i64, value: Option<f64>, seq: u64) {
+    pub(super) fn append(&mut self, series: u32, time: i64, value: impl Value, seq: u64) {
         let segment = &mut self.open[series];
         if segment.latest.count == SEGMENT_VERSIONS {
             return self.seal(series, Version::first(time, value, seq));
@@ -182,7 +193,7 @@ impl Buffers {
     pub(super) fn read(&self, series: u32, times: InclusiveTimeRange, out: &mut Versions) {
         for segment in self.segments(series).filter(|segment| segment.times.overlaps(times)) {
             let start = out.len();
-            segment.read_backwards(&self.spilled, times, out);
+            segment.read_backwards(self, times, out);
             out.reverse_from(start);
         }
     }

@@ -18,6 +18,7 @@ use series_model::binary::{unzigzag, zigzag};
 /// The kind of a value that is stored as its bits. Lower kinds are decimal scales.
 const RAW: u8 = MAX_SCALE + 1;
 const TOMBSTONE: u8 = RAW + 1;
+const COMPOSITE: u8 = TOMBSTONE + 1;
 
 const TIME_BYTES: [usize; 4] = [0, 1, 4, 8];
 const SEQ_BYTES: [usize; 4] = [0, 1, 2, 8];
@@ -53,6 +54,30 @@ impl Record {
     }
 }
 
+/// The value of a version. Appends are compiled for each implementation, so floats take no branch for composite values.
+pub(super) trait Value: Copy {
+    /// The kind and the number of the value, after the version `previous`.
+    fn encode(self, previous: Option<&Version>) -> (u8, i64);
+}
+
+/// A float, or a tombstone.
+impl Value for Option<f64> {
+    #[inline]
+    fn encode(self, previous: Option<&Version>) -> (u8, i64) {
+        previous.map_or_else(|| classify(self), |previous| previous.convert(self))
+    }
+}
+
+/// The position of a composite value in the head's list of them.
+#[derive(Clone, Copy)]
+pub(super) struct CompositeId(pub(super) u32);
+
+impl Value for CompositeId {
+    fn encode(self, _: Option<&Version>) -> (u8, i64) {
+        (COMPOSITE, self.0.into())
+    }
+}
+
 /// One version, with its distance from the one before.
 #[derive(Clone, Copy)]
 pub(super) struct Version {
@@ -69,8 +94,8 @@ pub(super) struct Version {
 }
 
 impl Version {
-    pub(super) fn first(time: i64, value: Option<f64>, seq: u64) -> Self {
-        let (kind, number) = classify(value);
+    pub(super) fn first(time: i64, value: impl Value, seq: u64) -> Self {
+        let (kind, number) = value.encode(None);
         Self { time, seq, time_step: 0, seq_step: 0, number, kind, in_order: true, count: 1 }
     }
 
@@ -82,6 +107,11 @@ impl Version {
             RAW => Some(f64::from_bits(self.number as u64)),
             _ => None,
         }
+    }
+
+    #[inline]
+    pub(super) fn composite(&self) -> Option<CompositeId> {
+        (self.kind == COMPOSITE).then_some(CompositeId(self.number as u32))
     }
 
     /// Keeps the current kind if it fits. The search for a scale is slow, so raw values repeat it only now and then.
@@ -101,9 +131,9 @@ impl Version {
 
     /// Becomes the next version, and returns the record that undoes this step.
     #[inline]
-    pub(super) fn advance(&mut self, time: i64, value: Option<f64>, seq: u64) -> Record {
+    pub(super) fn advance(&mut self, time: i64, value: impl Value, seq: u64) -> Record {
         let (time_step, seq_step) = (time.wrapping_sub(self.time), seq.wrapping_sub(self.seq) as i64);
-        let (kind, number) = self.convert(value);
+        let (kind, number) = value.encode(Some(self));
         let (time_code, time_field) = time_field(time_step.wrapping_sub(self.time_step));
         let (seq_field, value_field) = (zigzag(seq_step.wrapping_sub(self.seq_step)), zigzag(number.wrapping_sub(self.number)));
         let (seq_code, value_code) = (SEQ_CODES[byte_width(seq_field)], VALUE_CODES[byte_width(value_field)]);

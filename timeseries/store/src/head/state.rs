@@ -3,10 +3,12 @@
 use super::buffers::{Buffers, SeriesKey};
 use super::id_table::{GROUP, IdTable, NO_ID};
 use super::label_sets::LabelSets;
+use super::record::Value;
 use crate::sorted;
 use parking_lot::Mutex;
 use series_model::{HOUR, InclusiveTimeRange, Interner, SampleBatch, hour_start};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The size and bounds of a head.
@@ -62,16 +64,28 @@ impl State {
         let names: Vec<u32> = batch.names().iter().map(|name| self.intern_name(name)).collect();
         let sets = self.sets.intern_all(batch.label_sets());
         let key = |at: usize| SeriesKey { name: names[batch.name_indexes()[at] as usize], set: sets[batch.label_indexes()[at] as usize] };
+        let mut next = 0;
+        for (at, composite) in batch.composites().iter().map(|(at, composite)| (*at as usize, composite)) {
+            self.insert_floats(batch, next..at, key, seq);
+            let id = self.buffers.add_composite(composite);
+            self.append(self.table.hash(key(at)), key(at), batch.times()[at], id, seq);
+            next = at + 1;
+        }
+        self.insert_floats(batch, next..batch.len(), key, seq);
+        self.record_write(batch.times(), seq);
+    }
+
+    fn insert_floats(&mut self, batch: &SampleBatch, part: Range<usize>, key: impl Fn(usize) -> SeriesKey + Copy, seq: u64) {
         let (times, values) = (batch.times(), batch.values());
-        let (mut at, mut previous) = (0, NO_ID);
-        while at < batch.len() {
+        let (mut at, mut previous) = (part.start, NO_ID);
+        while at < part.end {
             // Senders tend to repeat their order, in which the series were numbered.
             if let Some(series) = [previous.wrapping_add(1), previous].into_iter().find(|series| self.buffers.has_key(*series, key(at))) {
                 self.buffers.append(series, times[at], Some(values[at]), seq);
                 (at, previous) = (at + 1, series);
                 continue;
             }
-            let group = at..batch.len().min(at + GROUP);
+            let group = at..part.end.min(at + GROUP);
             let (hashes, guesses) = self.table.guess(group.clone().map(key));
             self.buffers.preload(&guesses);
             for hash in &hashes[..group.len()] {
@@ -79,7 +93,6 @@ impl State {
                 at += 1;
             }
         }
-        self.record_write(times, seq);
     }
 
     pub(super) fn put(&mut self, name: &str, labels: &str, time: i64, value: Option<f64>, seq: u64) {
@@ -97,7 +110,7 @@ impl State {
     }
 
     /// Appends a version and returns its series, which is created if necessary.
-    fn append(&mut self, hash: u32, key: SeriesKey, time: i64, value: Option<f64>, seq: u64) -> u32 {
+    fn append(&mut self, hash: u32, key: SeriesKey, time: i64, value: impl Value, seq: u64) -> u32 {
         if let Some(series) = self.table.find(hash, |series| self.buffers.has_key(series, key)) {
             self.buffers.append(series, time, value, seq);
             return series;

@@ -7,7 +7,7 @@ use series_model::*;
 use series_store::*;
 
 /// Reads a golden file, after writing it if `STELE_WRITE_GOLDEN` is set.
-fn golden(name: &str, current: &[u8]) -> Vec<u8> {
+pub fn golden(name: &str, current: &[u8]) -> Vec<u8> {
     let path = format!("{}/testdata/{name}", env!("CARGO_MANIFEST_DIR"));
     if std::env::var_os("STELE_WRITE_GOLDEN").is_some() {
         std::fs::write(&path, current).unwrap();
@@ -58,7 +58,7 @@ fn version_1_of_batches_and_pages_is_readable() {
     assert_eq!(page(&pages, PageId::Postings(0)), page(&flush(&head).0, PageId::Postings(0)));
 }
 
-fn damage(rng: &mut StdRng, pages: &[Page]) -> Vec<Page> {
+pub fn damage(rng: &mut StdRng, pages: &[Page]) -> Vec<Page> {
     let mut pages = pages.to_vec();
     let bytes = &mut pages.choose_weighted_mut(rng, |page| page.bytes.len()).unwrap().bytes;
     let at = rng.random_range(0..bytes.len());

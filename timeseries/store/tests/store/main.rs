@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod codecs;
+mod composites;
 mod format;
 mod selects;
 mod support;

@@ -3,7 +3,7 @@ use rand::prelude::*;
 
 fn decoded(text: &str, database: Option<&str>) -> (Vec<String>, String) {
     let options = Options { precision: Precision::Micros(1), now: 99, database: database.map(str::to_owned) };
-    let Decoded { batch, rejected } = decode(text.as_bytes(), &options).unwrap();
+    let Decoded { batch, rejected, .. } = decode(text.as_bytes(), &options).unwrap();
     (
         batch.iter().map(|sample| format!("{}{} {} {}", sample.name, sample.labels, sample.value, sample.time)).collect(),
         rejected.to_string(),

@@ -1,5 +1,7 @@
-//! Prometheus remote read. `request` decodes queries, `response` encodes their series, and `xor` is Prometheus's chunk encoding.
+//! Prometheus remote read. `request` decodes queries, `response` encodes their series, and `xor` and `histogram_chunk` are
+//! Prometheus's chunk encodings.
 
+mod histogram_chunk;
 mod request;
 mod response;
 mod xor;

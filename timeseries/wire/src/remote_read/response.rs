@@ -4,11 +4,12 @@
 //! encoded as they arrive, and sorted at the end.
 
 use super::request::ResponseType;
-use super::xor;
+use super::{histogram_chunk, xor};
 use crate::error::{Error, Result};
+use crate::histogram;
 use crate::protobuf::{put_bytes_field, put_double_field, put_integer_field, put_message_field};
 use series_model::binary::put_varint;
-use series_model::{NAME_LABEL, Series, labels};
+use series_model::{Composite, Histogram, NAME_LABEL, Series, labels};
 use std::borrow::Cow;
 
 const SAMPLES_PER_CHUNK: usize = 120;
@@ -16,7 +17,10 @@ const SAMPLES_PER_CHUNK: usize = 120;
 const SAMPLES_PER_PART: usize = 1_200_000;
 /// A frame takes no further part once it has this size.
 const FULL_FRAME_BYTES: usize = 1 << 20;
+/// A part of a series with histograms ends at this size.
+const FULL_PART_BYTES: usize = 24 << 20;
 const XOR_ENCODING: i64 = 1;
+const FLOAT_HISTOGRAM_ENCODING: i64 = 3;
 
 /// Consecutive samples of one series, as encoded fields of its message.
 struct Part {
@@ -46,13 +50,44 @@ impl Results {
     }
 
     /// Adds a series to the result of a query. The same series may be added again with later samples.
-    pub fn add(&mut self, query: usize, series: &Series) {
-        for samples in in_millis(series).chunks(SAMPLES_PER_PART) {
-            let (sort_key, labels) = encode_labels(series);
-            let samples = encode_samples(samples, self.response_type);
-            self.bytes += size_of::<Part>() + sort_key.capacity() + labels.capacity() + samples.capacity();
-            self.parts.push(Part { query, sort_key, labels, samples });
+    pub fn add(&mut self, query: usize, series: &Series) -> series_model::Result<()> {
+        if !series.composites.is_empty() {
+            return self.add_with_histograms(query, series);
         }
+        for samples in in_millis(&series.times, series.values.iter().copied()).chunks(SAMPLES_PER_PART) {
+            self.add_part(query, series, encode_samples(samples, self.response_type));
+        }
+        Ok(())
+    }
+
+    fn add_with_histograms(&mut self, query: usize, series: &Series) -> series_model::Result<()> {
+        let mut composites = series.composites.iter().peekable();
+        let composites = series.times.iter().map(|time| composites.next_if(|next| next.0 == *time).map(|next| &next.1));
+        let samples: Vec<(i64, (f64, Option<&Composite>))> = in_millis(&series.times, series.values.iter().copied().zip(composites));
+        let mut part = Vec::new();
+        for run in samples.chunk_by(|(_, a), (_, b)| a.1.is_some() == b.1.is_some()).flat_map(|run| run.chunks(SAMPLES_PER_CHUNK)) {
+            if part.len() >= FULL_PART_BYTES {
+                self.add_part(query, series, std::mem::take(&mut part));
+            }
+            let (mut floats, mut histograms) = (Vec::new(), Vec::new());
+            for (time, (value, composite)) in run {
+                match composite {
+                    None => floats.push((*time, *value)),
+                    Some(composite) => histograms.push((*time, Histogram::from_composite(composite)?)),
+                }
+            }
+            part.extend(encode_samples(&floats, self.response_type));
+            put_histograms(&mut part, &histograms, self.response_type);
+        }
+        self.add_part(query, series, part);
+        Ok(())
+    }
+
+    fn add_part(&mut self, query: usize, series: &Series, mut samples: Vec<u8>) {
+        let (sort_key, labels) = encode_labels(series);
+        samples.shrink_to_fit();
+        self.bytes += size_of::<Part>() + sort_key.capacity() + labels.capacity() + samples.capacity();
+        self.parts.push(Part { query, sort_key, labels, samples });
     }
 
     /// Returns the body of the response.
@@ -101,12 +136,12 @@ impl Part {
 }
 
 /// The last sample of each millisecond.
-fn in_millis(series: &Series) -> Vec<(i64, f64)> {
-    let mut samples: Vec<(i64, f64)> = Vec::with_capacity(series.times.len());
-    for (micros, value) in series.times.iter().zip(&series.values) {
+fn in_millis<T>(times: &[i64], values: impl Iterator<Item = T>) -> Vec<(i64, T)> {
+    let mut samples: Vec<(i64, T)> = Vec::with_capacity(times.len());
+    for (micros, value) in times.iter().zip(values) {
         let millis = micros.div_euclid(1000);
         samples.pop_if(|last| last.0 == millis);
-        samples.push((millis, *value));
+        samples.push((millis, value));
     }
     samples
 }
@@ -138,15 +173,30 @@ fn encode_samples(samples: &[(i64, f64)], response_type: ResponseType) -> Vec<u8
                 put_integer_field(out, 2, *time);
             });
         }),
-        ResponseType::Chunks => samples.chunks(SAMPLES_PER_CHUNK).for_each(|chunk| {
-            put_message_field(&mut out, 2, |out| {
-                put_integer_field(out, 1, chunk[0].0);
-                put_integer_field(out, 2, chunk[chunk.len() - 1].0);
-                put_integer_field(out, 3, XOR_ENCODING);
-                put_message_field(out, 4, |out| xor::put_chunk(out, chunk));
-            });
-        }),
+        ResponseType::Chunks => {
+            samples.chunks(SAMPLES_PER_CHUNK).for_each(|chunk| put_chunk(&mut out, chunk, XOR_ENCODING, xor::put_chunk))
+        }
     }
-    out.shrink_to_fit();
     out
+}
+
+fn put_histograms(out: &mut Vec<u8>, samples: &[(i64, Histogram)], response_type: ResponseType) {
+    match response_type {
+        ResponseType::Samples => {
+            samples.iter().for_each(|(time, value)| put_message_field(out, 4, |out| histogram::encode(*time, value, out)));
+        }
+        ResponseType::Chunks => {
+            let chunks = samples.chunk_by(|a, b| histogram_chunk::continues(&a.1, &b.1));
+            chunks.for_each(|chunk| put_chunk(out, chunk, FLOAT_HISTOGRAM_ENCODING, histogram_chunk::put_chunk));
+        }
+    }
+}
+
+fn put_chunk<T>(out: &mut Vec<u8>, samples: &[(i64, T)], encoding: i64, encode: impl Fn(&mut Vec<u8>, &[(i64, T)])) {
+    put_message_field(out, 2, |out| {
+        put_integer_field(out, 1, samples[0].0);
+        put_integer_field(out, 2, samples[samples.len() - 1].0);
+        put_integer_field(out, 3, encoding);
+        put_message_field(out, 4, |out| encode(out, samples));
+    });
 }

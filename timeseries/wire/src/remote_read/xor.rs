@@ -11,30 +11,36 @@ pub fn put_chunk(out: &mut Vec<u8>, samples: &[(i64, f64)]) {
     let Some((time, value)) = samples.first() else { return };
     put_signed(out, *time);
     out.extend(value.to_be_bytes());
-    let (mut stream, mut previous_delta) = (BitStream { out, pending: 0, pending_bits: 0, zeros: None }, None);
+    let (mut stream, mut previous_delta, mut zeros) = (BitStream::new(out), None, None);
     for (before, sample) in samples.iter().zip(&samples[1..]) {
         let delta = sample.0 - before.0;
         match previous_delta.replace(delta) {
             None => put_varint(stream.out, delta as u64),
             Some(previous) => stream.put_time(delta - previous),
         }
-        stream.put_value(sample.1.to_bits() ^ before.1.to_bits());
+        stream.put_value(sample.1.to_bits() ^ before.1.to_bits(), &mut zeros);
     }
-    // Completes the last byte.
-    stream.put(0, 7);
+    stream.finish();
 }
 
-struct BitStream<'a> {
+pub struct BitStream<'a> {
     out: &'a mut Vec<u8>,
     pending: u128,
     pending_bits: u32,
-    /// The leading and trailing zeros that values currently omit.
-    zeros: Option<(u32, u32)>,
 }
 
-impl BitStream<'_> {
+impl<'a> BitStream<'a> {
+    pub fn new(out: &'a mut Vec<u8>) -> Self {
+        Self { out, pending: 0, pending_bits: 0 }
+    }
+
+    /// Completes the last byte.
+    pub fn finish(mut self) {
+        self.put(0, 7);
+    }
+
     /// Appends the low `count` bits, the highest first.
-    fn put(&mut self, bits: u64, count: u32) {
+    pub fn put(&mut self, bits: u64, count: u32) {
         self.pending = self.pending << count | u128::from(bits) & ((1 << count) - 1);
         self.pending_bits += count;
         while self.pending_bits >= 8 {
@@ -53,13 +59,14 @@ impl BitStream<'_> {
         self.put(change as u64, bits);
     }
 
-    fn put_value(&mut self, xor: u64) {
+    /// `zeros` are the leading and trailing zeros that the values of this column currently omit.
+    pub fn put_value(&mut self, xor: u64, zeros: &mut Option<(u32, u32)>) {
         if xor == 0 {
             return self.put(0, 1);
         }
         let own = (xor.leading_zeros().min(31), xor.trailing_zeros());
-        let reused = self.zeros.filter(|zeros| own.0 >= zeros.0 && own.1 >= zeros.1);
-        let (leading, trailing) = *self.zeros.insert(reused.unwrap_or(own));
+        let reused = zeros.filter(|zeros| own.0 >= zeros.0 && own.1 >= zeros.1);
+        let (leading, trailing) = *zeros.insert(reused.unwrap_or(own));
         let significant = 64 - leading - trailing;
         if reused.is_some() {
             self.put(0b10, 2);

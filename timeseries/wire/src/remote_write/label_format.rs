@@ -29,6 +29,11 @@ pub trait LabelFormat<'a> {
     /// Appends all labels of a series in any layout.
     fn read_all(&self, series: Message<'a>, pairs: &mut Vec<Pair<'a>>) -> Checked<()>;
 
+    /// An entry of the symbol table. It is empty if there is none.
+    fn symbol(&self, _reference: i64) -> &'a [u8] {
+        &[]
+    }
+
     /// The fast path, which does not parse labels that the request has had before. `pairs` is a scratch buffer.
     #[inline]
     fn identify_cached(&self, parts: &Parts<'a>, pairs: &mut Vec<Pair<'a>>, collector: &mut Collector<'a>) -> Checked<(u32, u32)> {

@@ -10,13 +10,17 @@ mod tests;
 
 use crate::collector::{Collector, Decoded, Pair};
 use crate::error::{Error, Result};
+use crate::histogram;
+use crate::metadata::Metadata;
 use crate::protobuf::{Message, Parsed, Value};
 use inline_labels::InlineLabels;
 use label_format::{LABELS_FIELD, LabelFormat};
 use symbols::Symbols;
 
 const SAMPLES_FIELD: u64 = 2;
-const NATIVE_HISTOGRAMS: &str = "native histograms are not supported; send classic histograms";
+/// A field of the request in version 1.0, and one of each series in 2.0.
+const V1_METADATA_FIELD: u64 = 3;
+const V2_METADATA_FIELD: u64 = 5;
 const EXEMPLARS: &str = "exemplars are not stored; set send_exemplars to false";
 
 /// The version of the protocol.
@@ -49,6 +53,13 @@ impl Version {
         }
     }
 
+    fn histograms_field(self) -> u64 {
+        match self {
+            Self::V1 => 4,
+            Self::V2 => 3,
+        }
+    }
+
     /// Each version reserves the field that holds the other's series.
     fn of_series_field(number: u64) -> Option<Self> {
         match number {
@@ -72,11 +83,13 @@ struct Decoder<'a, F> {
     format: F,
     collector: Collector<'a>,
     pairs: Vec<Pair<'a>>,
+    /// The metric names with lower indexes have had their turn to give metadata.
+    described: u32,
 }
 
 impl<'a, F: LabelFormat<'a>> Decoder<'a, F> {
     fn new(version: Version, format: F, request: &[u8]) -> Self {
-        Self { version, format, collector: Collector::new(request.len() / F::TYPICAL_SERIES_BYTES), pairs: Vec::new() }
+        Self { version, format, collector: Collector::new(request.len() / F::TYPICAL_SERIES_BYTES), pairs: Vec::new(), described: 0 }
     }
 
     fn decode(mut self, mut request: Message<'a>) -> Result<Decoded> {
@@ -86,6 +99,10 @@ impl<'a, F: LabelFormat<'a>> Decoder<'a, F> {
                 Some(other) => {
                     let advice = format!("send application/x-protobuf;proto={}", other.message());
                     return Err(Error::WrongFormat(format!("the body has another protocol version than its Content-Type: {advice}")));
+                }
+                None if (number, self.version) == (V1_METADATA_FIELD, Version::V1) => {
+                    // Unreadable metadata costs no samples.
+                    self.collector.metadata.push(value.bytes().map(Message).and_then(Metadata::decode).unwrap_or_default());
                 }
                 None => {}
             }
@@ -101,7 +118,7 @@ impl<'a, F: LabelFormat<'a>> Decoder<'a, F> {
         };
         match identity {
             Ok(identity) => self.add_samples(series, identity, rest)?,
-            Err(reason) => self.reject(series, count(rest, SAMPLES_FIELD)?, &reason),
+            Err(reason) => self.reject(series, count(rest, SAMPLES_FIELD)? + count(rest, self.version.histograms_field())?, &reason),
         }
         self.collector.check_limits()
     }
@@ -116,12 +133,34 @@ impl<'a, F: LabelFormat<'a>> Decoder<'a, F> {
                     }
                     self.collector.check_limits()?;
                 }
-                (4, Version::V1) | (3, Version::V2) => self.reject(series, 1, &NATIVE_HISTOGRAMS),
+                _ if number == self.version.histograms_field() => self.add_histogram(series, identity, Message(value.bytes()?))?,
+                (V2_METADATA_FIELD, Version::V2) if identity.0 >= self.described => _ = self.add_metadata(identity.0, value),
                 // Version 2.0 forbids success for dropped exemplars. They are not part of 1.0's specification.
                 (4, Version::V2) => self.reject(series, 0, &EXEMPLARS),
                 _ => {}
             }
         }
+        Ok(())
+    }
+
+    #[inline(never)]
+    fn add_histogram(&mut self, series: Message<'a>, identity: (u32, u32), message: Message<'a>) -> Result<()> {
+        let decoded = histogram::decode(message);
+        let pushed = decoded.and_then(|(millis, decoded)| self.collector.push_histogram(identity, millis.saturating_mul(1000), decoded));
+        if let Err(reason) = pushed {
+            self.reject(series, 1, &reason);
+        }
+        self.collector.check_limits()
+    }
+
+    /// Takes the metadata of the first series of a metric. Names are numbered in order of appearance.
+    #[inline(never)]
+    fn add_metadata(&mut self, name: u32, value: Value<'a>) -> Parsed<()> {
+        self.described = name + 1;
+        let message = Message(value.bytes()?);
+        let (help, unit) = (self.format.symbol(message.integer_of(3)?), self.format.symbol(message.integer_of(4)?));
+        let name = self.collector.builder.names().get(name).as_bytes();
+        self.collector.metadata.push(Metadata::of_fields(name, message.integer_of(1)?, help, unit).of_family());
         Ok(())
     }
 

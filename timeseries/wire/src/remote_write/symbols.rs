@@ -69,6 +69,10 @@ impl<'a> LabelFormat<'a> for Symbols<'a> {
         self.resolve(labels, pairs)
     }
 
+    fn symbol(&self, reference: i64) -> &'a [u8] {
+        self.0.get(reference as usize).copied().filter(|symbol| symbol.len() <= MAX_SERIES_BYTES).unwrap_or_default()
+    }
+
     fn read_all(&self, mut series: Message<'a>, pairs: &mut Vec<Pair<'a>>) -> Checked<()> {
         let mut packed = Vec::new();
         while let Some((number, value)) = series.field()? {

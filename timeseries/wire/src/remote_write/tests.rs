@@ -79,7 +79,7 @@ fn every_sample_is_either_decoded_or_counted_as_rejected() {
                 Err(_) => invalid += samples.len(),
             }
         }
-        let Decoded { batch, rejected } = decode(&encode(&series, version, rng), version).unwrap();
+        let Decoded { batch, rejected, .. } = decode(&encode(&series, version, rng), version).unwrap();
         let found: Vec<_> =
             batch.iter().map(|sample| ([sample.name, sample.labels].concat(), sample.time, sample.value.to_bits())).collect();
         assert_eq!((found, rejected.samples()), (expected, invalid));
@@ -103,7 +103,7 @@ fn a_damaged_request_yields_only_valid_series() {
 fn invalid_references_reject_their_series() {
     for (references, reason) in [(&[1, 2, 2][..], "even number"), (&[1, 2, 2, 3], "reference 3 is outside"), (&[], "no metric name")] {
         let request = [field(4, ""), field(4, "__name__"), field(4, "m"), field(5, [field(1, references), field(2, "")].concat())];
-        let Decoded { batch, rejected } = decode(&request.concat(), Version::V2).unwrap();
+        let Decoded { batch, rejected, .. } = decode(&request.concat(), Version::V2).unwrap();
         assert!(batch.is_empty() && rejected.to_string().contains(reason), "{rejected}");
     }
 }

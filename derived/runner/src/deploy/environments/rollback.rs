@@ -2,7 +2,7 @@
 
 use common::Result;
 use common::ids::TableId;
-use common::schema::{GRACE_PERIOD, MetricsSpec, Table, TableSpec};
+use common::schema::{GRACE_PERIOD, Table, TableSpec};
 use common::time::Micros;
 use derived::{Artifact, rollup};
 use protocol::catalog::{Catalog, Definition};
@@ -92,11 +92,13 @@ impl RollbackPlan {
     }
 }
 
-/// Whether the roll-up of a metrics table still has the hours that the `earlier` spec keeps.
+/// Whether the roll-ups of a metrics table still have the hours that the `earlier` spec keeps.
 fn has_rollups(catalog: &Catalog, table: &Table, earlier: &TableSpec, now: Micros) -> bool {
-    let retention = |spec: &TableSpec| spec.metrics.as_ref().and_then(MetricsSpec::total_retention);
-    let rollup = earlier.rollup_name().and_then(|name| catalog.table(&name));
-    rollup.is_none_or(|rollup| retention(earlier) <= retention(&table.spec) || rollup.grace_at(now).is_some())
+    let present = table.spec.rollups();
+    earlier.rollups().iter().all(|(resolution, age)| match catalog.table(&resolution.table_name(&earlier.name)) {
+        Some(rollup) => Some(age) <= present.get(resolution) || rollup.grace_at(now).is_some(),
+        None => present.is_empty() || table.expired_before() == Micros::MIN,
+    })
 }
 
 fn deleted(table: &str) -> Effect {

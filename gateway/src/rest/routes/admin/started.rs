@@ -40,6 +40,7 @@ fn rollup_warning(catalog: &Catalog, command: &Command) -> Option<String> {
         }
         _ => return None,
     };
-    let rollup = catalog.table(name).filter(|table| table.max_age().is_some())?.spec.rollup_name()?;
-    Some(format!("this does not include '{rollup}', which is the only copy of expired hours: do the same for that table next"))
+    let rollup = catalog.table(name).filter(|table| table.max_age().is_some())?.spec.rollup_names().join("' and '");
+    (!rollup.is_empty())
+        .then(|| format!("this does not include '{rollup}', the only copy of expired hours: do the same for each roll-up next"))
 }

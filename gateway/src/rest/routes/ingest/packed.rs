@@ -59,6 +59,7 @@ pub async fn layout(State(app): State<Arc<App>>, Path(name): Path<String>) -> Re
     let mut table = Arc::unwrap_or_clone(app.cluster.find_writable(&name).await?);
     // These tell of rows that a writer may not see, and the encoding does not need them.
     table.spec.split_at.clear();
+    table.rollups_from.clear();
     (table.sample_expiry, table.grace) = (None, None);
     Ok(Json(PackedLayout { format: PACKED_FORMAT, table: Arc::new(table), load_bytes: columnar::load_bytes(&app.admission) }))
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use common::key::KeyRange;
 use common::{Error, Result};
 use futures::stream::BoxStream;
-use series_model::{Select, Series, read_series, write_series};
+use series_model::{Select, Series, read_composites, read_series, write_composites, write_series};
 
 /// A select of the newest samples of one tablet.
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ impl SeriesPage {
     /// The size of its names, labels and samples.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        self.series.iter().map(|series| series.name.len() + series.labels.len() + series.times.len() * size_of::<(i64, f64)>()).sum()
+        self.series.iter().map(Series::memory_bytes).sum()
     }
 }
 
@@ -58,6 +58,8 @@ pub struct WireSeriesPage {
     series: Bytes,
     #[prost(uint64, tag = "2")]
     object_requests: u64,
+    #[prost(bytes = "bytes", tag = "3")]
+    composites: Bytes,
 }
 
 impl TryFrom<SeriesRead> for WireSeriesRead {
@@ -85,7 +87,7 @@ impl From<SeriesPage> for WireSeriesPage {
         for series in &page.series {
             write_series(&mut out, &series.name, &series.labels, &series.times, &series.values);
         }
-        Self { series: out.into(), object_requests: page.object_requests }
+        Self { series: out.into(), object_requests: page.object_requests, composites: write_composites(&page.series).into() }
     }
 }
 
@@ -93,7 +95,9 @@ impl TryFrom<WireSeriesPage> for SeriesPage {
     type Error = Error;
 
     fn try_from(wire: WireSeriesPage) -> Result<Self> {
-        let series = read_series(&wire.series).map_err(|e| Error::internal(format!("cannot decode a page of series: {e}")))?;
+        let damaged = |e: series_model::Error| Error::internal(format!("cannot decode a page of series: {e}"));
+        let mut series = read_series(&wire.series).map_err(damaged)?;
+        read_composites(&wire.composites, &mut series).map_err(damaged)?;
         Ok(Self { series, object_requests: wire.object_requests })
     }
 }
