@@ -193,8 +193,9 @@ impl Draft {
         let column_tags = columns.iter().map(tags_of).collect();
         let deciding = fingerprint::deciding(&plans);
         let tests = output::tests(definition, &columns, self.embeds_tests)?;
+        let uses_run_time = self.parsed.uses_run_time && !definition.is_view();
         let mut artifact = Artifact {
-            format: format_of(self.parsed.version, &strategy, &tests),
+            format: format_of(self.parsed.version, &strategy, &tests, uses_run_time && timing.schedule.is_none()),
             revision: REVISION,
             name: definition.name.clone(),
             renamed_from: definition.renamed_from.clone(),
@@ -215,7 +216,7 @@ impl Draft {
             },
             tests,
             timing,
-            uses_run_time: self.parsed.uses_run_time && !definition.is_view(),
+            uses_run_time,
             views: self.views.clone(),
             driver,
             owner: definition.owner.clone(),
@@ -247,11 +248,11 @@ impl Draft {
     fn check_meaning(&self) -> Result<(), KeyError> {
         let per_window = self.definition.meaning == Meaning::PerWindow;
         let needs_schedule = self.parsed.uses_run_time && !self.definition.is_view();
-        if needs_schedule && self.definition.schedule.as_deref().is_none_or(|s| s == "on_data") {
+        if needs_schedule && self.definition.schedule.is_none() {
             return Err((
                 "sql",
                 "the SQL uses the time of its run (now(), current_date, run_time), which is the scheduled time: write a schedule, as in \
-                 schedule: every 1h"
+                 schedule: every 1h, or schedule: on_data for the time of each run"
                     .into(),
             ));
         }

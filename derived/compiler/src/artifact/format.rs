@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use sql_dialect::SqlVersion;
 
-/// The newest format. It adds `references` and `expect` tests that are not embedded in the SQL.
+/// The newest format. It adds `references` and `expect` tests that are not embedded in the SQL, and `now()` with `on_data`.
 pub const FORMAT: u32 = 6;
 /// The format of release 0.2.0. It adds `sql_version`, views and the `scd2` strategy.
 const SECOND_FORMAT: u32 = 5;
@@ -17,10 +17,10 @@ const SECOND_FORMAT: u32 = 5;
 const FIRST_FORMAT: u32 = 4;
 
 /// The oldest format whose runners compute and test such a definition correctly.
-pub(crate) fn format_of(version: SqlVersion, strategy: &Strategy, tests: &[RowTest]) -> u32 {
+pub(crate) fn format_of(version: SqlVersion, strategy: &Strategy, tests: &[RowTest], has_unscheduled_clock: bool) -> u32 {
     let is_separate = |test: &RowTest| matches!(test, RowTest::References { found: None, .. } | RowTest::Expect { held: None, .. });
     match () {
-        () if tests.iter().any(is_separate) => FORMAT,
+        () if has_unscheduled_clock || tests.iter().any(is_separate) => FORMAT,
         () if version.is_v1() && !matches!(strategy, Strategy::Scd2(_) | Strategy::View) => FIRST_FORMAT,
         () => SECOND_FORMAT,
     }

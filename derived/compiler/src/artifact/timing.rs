@@ -2,6 +2,7 @@
 
 use crate::definition::Distribution;
 use crate::time::schedule::Schedule;
+use common::time::{MINUTE_MICROS, Micros};
 use protocol::catalog::PodResources;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -33,4 +34,15 @@ pub struct Timing {
     /// The resources of the table's own pod; `None` if gateways run it. [`protocol::catalog::Definition::pod`] reads this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod: Option<PodResources>,
+}
+
+impl Timing {
+    /// The latest time at which a table that uses `now()` became due: its scheduled time, or else the start of the hour.
+    #[must_use]
+    pub fn last_tick(&self, now: Micros) -> Option<Micros> {
+        match &self.schedule {
+            Some(schedule) => schedule.last(now),
+            None => Some(Micros(now.0 - now.0.rem_euclid(60 * MINUTE_MICROS))),
+        }
+    }
 }

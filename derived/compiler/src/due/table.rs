@@ -50,7 +50,7 @@ pub(super) fn holds(facts: &Facts<'_>, artifact: &Artifact) -> TimeRange {
         ages || (input.need != Need::Latest && !facts.artifacts.contains_key(&input.name))
     };
     match &artifact.window {
-        _ if has_failed || waits || artifact.inputs.iter().any(by_clock) => TimeRange { start: now, end: now },
+        _ if has_failed || waits || artifact.uses_run_time || artifact.inputs.iter().any(by_clock) => TimeRange { start: now, end: now },
         Some(window) if window.keep.is_some() => TimeRange { start: now, end: now },
         Some(window) => TimeRange { start: window.windows.floor(now), end: window.windows.next(now) },
         None => TimeRange::ALL,

@@ -19,7 +19,7 @@ pub fn current(definition: &Definition, catalog: &Catalog, tracker: &InputTracke
     let (mut inputs, mut context) = (Xxh3::new(), Xxh3::new());
     // Tests, `memory` and `timeout` change without a new fingerprint.
     context.update(&definition.applied_at.0.to_le_bytes());
-    let run_time = artifact.timing.schedule.as_ref().filter(|_| artifact.uses_run_time).and_then(|schedule| schedule.last(now));
+    let run_time = artifact.uses_run_time.then(|| artifact.timing.last_tick(now)).flatten();
     context.update(&run_time.unwrap_or_default().0.to_le_bytes());
     for input in &artifact.inputs {
         let table = catalog.table(&input.name)?.id;

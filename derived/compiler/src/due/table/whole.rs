@@ -17,8 +17,9 @@ impl TableDecider<'_> {
         let (mut runs, mut waits) = (Vec::new(), Vec::new());
         let mut state = TableState { published: !never, held: self.backfills.clone(), ..TableState::default() };
         let coming = reached.iter().any(|(_, w)| !w.is_empty());
-        let (run_time, mut rests) = (self.run_time(), false);
-        let is_due = never || !dirty.is_empty() || run_time.is_some_and(|at| !self.published.complete.covers(Micros::MIN, at));
+        let (tick, mut rests) = (self.last_tick(), false);
+        let run_time = tick.map(|tick| if self.artifact.timing.schedule.is_some() { tick } else { self.facts.now });
+        let is_due = never || !dirty.is_empty() || tick.is_some_and(|at| !self.published.complete.covers(Micros::MIN, at));
         if is_due {
             let mut mark = DueRange {
                 start: Micros::MIN,
@@ -86,9 +87,8 @@ impl TableDecider<'_> {
         }
     }
 
-    /// The scheduled time that a run would use, if the SQL does.
-    fn run_time(&self) -> Option<Micros> {
-        let schedule = self.artifact.timing.schedule.as_ref().filter(|_| self.artifact.uses_run_time)?;
-        schedule.last(self.facts.now)
+    /// When the clock last made the table due, if its SQL uses the time.
+    fn last_tick(&self) -> Option<Micros> {
+        self.artifact.uses_run_time.then(|| self.artifact.timing.last_tick(self.facts.now))?
     }
 }

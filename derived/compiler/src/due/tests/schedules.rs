@@ -42,6 +42,23 @@ fn ancestors_are_awaited_through_others_but_not_for_a_window_that_cannot_run_yet
 }
 
 #[test]
+fn with_on_data_a_table_that_uses_now_is_due_after_a_change_and_every_hour() {
+    let mut w = world(&[("a", "select now()::date as day, count(*) as n from raw.events", &format!("{WHOLE}\nschedule: on_data"))]);
+    w.now = at("2026-01-03T12:10:00Z");
+    assert_eq!(w.decide("a").runs[0].run_time, Some(w.now));
+    w.publish("a", RangeSet::all(), RangeSet::of(Micros::MIN, w.now));
+    w.now = at("2026-01-03T12:59:00Z");
+    assert!(w.decide("a").runs.is_empty());
+    w.now = at("2026-01-03T13:00:01Z");
+    assert_eq!(w.decide("a").runs[0].reason, "schedule");
+    w.publish("a", RangeSet::all(), RangeSet::of(Micros::MIN, w.now));
+    w.now = at("2026-01-03T13:05:00Z");
+    w.change("a", EVENTS_ID, RangeSet::all());
+    let run = w.decide("a").runs.remove(0);
+    assert_eq!((run.reason, run.run_time), ("new data", Some(w.now)));
+}
+
+#[test]
 fn a_table_that_uses_now_is_due_at_each_scheduled_time() {
     let mut w = world(&[("a", "select now()::date as day, count(*) as n from raw.events", &format!("{WHOLE}\nschedule: every 1h"))]);
     let run = w.decide("a").runs.remove(0);
