@@ -18,6 +18,7 @@ from importlib.metadata import version
 from pathlib import Path
 
 from comparisons import (
+    asof,
     delegated,
     events,
     merge_jobs,
@@ -36,6 +37,7 @@ DEFAULT_PARTS: dict[str, Callable[[Run], None]] = {
     "tpcds": warehouse.tpcds,
     "tpch-float": partial(warehouse.tpch, as_floats=True),
     "tpch-decimal": partial(warehouse.tpch, as_floats=False),
+    "asof": asof.asof,
     "rows": rows.single_rows,
     "latency": warehouse.latency,
 }
