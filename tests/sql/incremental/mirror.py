@@ -26,6 +26,8 @@ FORCED = {"incremental": [DELTA], "full": [WHOLE]}
 # The same for `refresh: auto`, by the value of STELE_TEST_REFRESH_PATH. Not every change can be traced to keys.
 AUTO = {"delta": [DELTA], "keys": [BY_KEY, BY_PREFIX, WHOLE], "whole": [WHOLE], "random": [DELTA, BY_KEY, BY_PREFIX, WHOLE]}
 BATCH_ROWS = 5000
+# The default ASOF operator of DuckDB 1.1 matches some rows with a null time or key.
+DUCKDB_SETTINGS = "pragma disable_optimizer; set debug_asof_iejoin = true"
 # Engines round averages differently.
 DIGITS = 9
 
@@ -107,7 +109,7 @@ class Mirror:
         # The tables whose next run may be a rebuild, because it creates their state.
         self.stateless: set[str] = set()
         self._duckdb = duckdb.connect(config={"threads": 1, "autoinstall_known_extensions": False})
-        self._duckdb.execute(f"pragma disable_optimizer; create schema {name}; create schema own")
+        self._duckdb.execute(f"{DUCKDB_SETTINGS}; create schema {name}; create schema own")
 
     def create(self, name: str, columns: Mapping[str, str], key: Sequence[object] = ({"id": "int64"},), **options: object) -> None:
         spec = {"name": f"{self.name}.{name}", "key": key, "columns": columns, "undeclared": "none", **options}
