@@ -47,9 +47,9 @@ pub use names::{check_family_name, check_table_name};
 pub use revert::Reverted;
 pub use row_keys::RowKeys;
 pub use spec::{
-    ColumnSpec, CompactionKind, DATA_FAMILY, FamilySpec, IndexSpec, MAX_INDEX_COLUMNS, MAX_INDEXES, TableSpec, UNDECLARED_FAMILY,
-    VIEW_KEY_PART,
+    ColumnConstraints, ColumnSpec, CompactionKind, DATA_FAMILY, FamilySpec, Generated, IndexSpec, MAX_INDEX_COLUMNS, MAX_INDEXES, Origin,
+    ROW_ID, TableSpec, UNDECLARED_FAMILY, VIEW_KEY_PART, new_row_id,
 };
 pub use stored::{ROW_MARKER, StoredQualifier};
 pub use subject::SubjectSpec;
-pub use table::{Column, Dropped, Family, ImportedErasures, IndexOf, RestoreOrigin, Table, TableKind};
+pub use table::{Column, Dropped, Family, FormerColumn, ImportedErasures, IndexOf, RestoreOrigin, Table, TableKind, WriteRules};

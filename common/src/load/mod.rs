@@ -12,10 +12,14 @@ use crate::time::TimeRange;
 use bytes::Bytes;
 use std::collections::HashMap;
 
-/// Whether loads into `table` may skip the WAL. A change stream and an append-only table must see each row.
+/// Whether loads into `table` may skip the WAL. A change stream, an append-only table and constraints must see each row.
 #[must_use]
 pub fn may_load(table: &Table) -> bool {
-    table.kind == TableKind::Raw && !table.spec.append_only && table.spec.change_stream.is_none() && !table.is_metrics()
+    table.kind == TableKind::Raw
+        && !table.spec.append_only
+        && table.spec.change_stream.is_none()
+        && !table.is_metrics()
+        && !table.spec.checks_writes()
 }
 
 /// A column of some mutations.

@@ -1,7 +1,10 @@
 //! Schema evolution (`ALTER TABLE`): applies a new [`TableSpec`] to a table that may already have rows.
 //!
-//! Columns and families can be added, decimal columns can gain precision, and GC rules can change. A change that would require
+//! Columns can be added, dropped and renamed. Families can be added,
+//! decimal columns can gain precision, and GC rules can change. A change that would require
 //! rewriting existing rows is rejected, except for a new column type in a table that its source can copy again.
+
+mod columns;
 
 use super::grace::TAKE_BACK;
 use super::{Column, ColumnSpec, Family, GcRule, Table, TableSpec};
@@ -19,6 +22,10 @@ impl Table {
     /// anew: for another key or time column, and for columns and families that go or become others.
     pub fn redeclared(&self, spec: &TableSpec) -> Result<Self> {
         spec.check_consistency()?;
+        self.with_column_changes(spec)?.extended(spec)
+    }
+
+    fn extended(&self, spec: &TableSpec) -> Result<Self> {
         check_form(&self.spec, spec).map_err(|e| Error::refused(format!("table '{}': {e}", self.name)))?;
         let families = self.redeclared_families(spec);
         let family_by_name: BTreeMap<&str, &Family> = families.iter().map(|f| (f.name.as_str(), f)).collect();
@@ -63,11 +70,16 @@ impl Table {
     /// How often [`Self::retyped`] has replaced a column. Each time leaves a gap among the ids.
     #[must_use]
     pub fn retypings(&self) -> u32 {
-        self.last_column_id().0.saturating_sub(self.columns.len() as u32)
+        self.last_column_id().0.saturating_sub(self.column_ids().count() as u32)
     }
 
     fn last_column_id(&self) -> ColumnId {
-        self.columns.iter().map(|column| column.id).max().unwrap_or_default()
+        self.column_ids().max().unwrap_or_default()
+    }
+
+    /// The ids of its columns, including the dropped ones.
+    fn column_ids(&self) -> impl Iterator<Item = ColumnId> {
+        self.columns.iter().map(|column| column.id).chain(self.former_columns.iter().filter_map(|former| former.dropped))
     }
 
     /// Removes a family, which hides its cells. A later family of the same name gets a new id, and so starts empty.
@@ -122,7 +134,8 @@ impl TableSpec {
     /// written before the declaration are not in the new column.
     #[must_use]
     pub fn change_warnings(&self, new: &Self) -> Vec<String> {
-        let declared: BTreeSet<&str> = self.columns.iter().map(|column| column.name.as_str()).collect();
+        let renamed = self.with_column_changes(new);
+        let declared: BTreeSet<&str> = renamed.columns.iter().map(|column| column.name.as_str()).collect();
         let families: BTreeSet<String> = self.family_names().into_iter().collect();
         let added = new.columns.iter().filter(|column| !declared.contains(column.name.as_str()));
         let mut warnings = added.filter_map(|column| match self.key.is_empty() {
@@ -132,6 +145,10 @@ impl TableSpec {
         let mut listed: Vec<String> = warnings.by_ref().take(MAX_WARNED_COLUMNS).collect();
         let more = warnings.count();
         listed.extend((more > 0).then(|| format!("the same applies to {more} more new columns")));
+        listed.extend(self.column_changes(new).into_iter().map(|(old, name)| match name {
+            Some(name) => format!("column '{old}' is renamed to '{name}': writers and readers must use the new name"),
+            None => format!("column '{old}' is dropped with its values, which a rollback does not bring back"),
+        }));
         let mut shorter = self.family_names().into_iter().filter(|name| !new.gc_rule(name).keeps_all_of(&self.gc_rule(name)));
         listed
             .extend(shorter.next().map(|name| format!("the GC rule of family '{name}' gets stricter: older cells are deleted{TAKE_BACK}")));
@@ -191,7 +208,11 @@ fn check_form(old: &TableSpec, new: &TableSpec) -> Result<(), String> {
     for column in &old.columns {
         let name = &column.name;
         match declared.get(name).copied() {
-            None => return Err(format!("column '{name}' cannot be removed, as existing rows may use it: declare it again")),
+            None => {
+                return Err(format!(
+                    "column '{name}' cannot be removed, as existing rows may use it: declare it again, or list it in dropped_columns"
+                ));
+            }
             Some(other) if !column.ty.widens_to(other.ty) => {
                 let (was, is) = (column.ty, other.ty);
                 return Err(format!("column '{name}' is of type {was} and cannot become {is}: declare another column"));

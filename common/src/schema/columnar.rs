@@ -18,6 +18,7 @@ impl Table {
     /// The table's columns in SQL, in order: key parts (`row_key: binary` if there are none), declared columns,
     /// then one map for each family that may hold undeclared columns: the family of undeclared
     /// attributes as text → JSON text, any other as binary → binary. Hidden parts and families are left out.
+    /// The columns of `column_order` come first.
     #[must_use]
     pub fn arrow_schema(&self) -> SchemaRef {
         self.schema_with(false)
@@ -38,6 +39,10 @@ impl Table {
         let part = |p: &super::KeyPart| arrow_field(&p.name, p.codec.ty, p.codec.nullable);
         fields.extend(self.key.iter().filter(|p| !p.hidden).map(part));
         fields.extend(self.columns.iter().map(|c| arrow_field(&c.name, c.ty, true)));
+        if !self.spec.column_order.is_empty() {
+            let positions: std::collections::HashMap<&String, usize> = self.spec.column_order.iter().zip(0..).collect();
+            fields.sort_by_key(|field| positions.get(field.name()).copied().unwrap_or(usize::MAX));
+        }
         for family in self.families.iter().filter(|f| !f.hidden) {
             if Some(family.id) == self.undeclared {
                 fields.push(map_field(&family.name, DataType::Utf8, DataType::Utf8));

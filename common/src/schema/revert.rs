@@ -30,9 +30,10 @@ impl TableSpec {
                 $(conflicts.extend((!restore_entries(&mut spec.$map, $map, &after.$map)).then_some(stringify!($map)));)*
             };
         }
-        restore!(description, lateness, append_only, compaction, subject, change_stream, metrics, history, indexes, undeclared;
+        restore!(description, lateness, append_only, compaction, subject, change_stream, metrics, history, indexes, undeclared,
+            origin, column_order, strict_insert, read_only;
             notes, families, from;
-            name, key, columns, time_column, split_at, bigtable);
+            name, key, columns, time_column, split_at, bigtable, constraints, renamed_columns, dropped_columns);
         if before.subject.is_some() && before.subject != target.subject {
             conflicts.insert("subject");
         }
@@ -58,6 +59,7 @@ impl TableSpec {
         }
         let kinds = [
             (self.columns != after.columns, "columns"),
+            (self.constraints != after.constraints, "constraints"),
             (families.len() < after.family_names().len(), "families"),
             (has_tags, "privacy tags"),
             (self.subject.is_none() && after.subject.is_some(), "subject"),

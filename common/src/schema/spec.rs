@@ -1,8 +1,15 @@
 //! What a user declares of a table, as YAML or JSON has it.
 
+mod columns;
+mod constraints;
 mod indexes;
+mod origin;
+mod row_id;
 
+pub use constraints::{ColumnConstraints, Generated};
 pub use indexes::{IndexSpec, MAX_INDEX_COLUMNS, MAX_INDEXES};
+pub use origin::Origin;
+pub use row_id::{ROW_ID, new_row_id};
 
 use super::change_stream::ChangeStreamSpec;
 use super::column_note::ColumnNote;
@@ -99,6 +106,27 @@ pub struct TableSpec {
     /// Secondary indexes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub indexes: Vec<IndexSpec>,
+    /// Who manages the table. `None`: a project without a name, or the REST API.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<Origin>,
+    /// `NOT NULL`, defaults and lengths of columns and key parts, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub constraints: BTreeMap<String, ColumnConstraints>,
+    /// The first columns of `SELECT *`. The other key parts and columns follow.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub column_order: Vec<String>,
+    /// The previous names of columns and key parts, by their new names. An entry has no effect after its rename.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub renamed_columns: BTreeMap<String, String>,
+    /// The columns to drop, if the table still has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dropped_columns: Vec<String>,
+    /// Whether a SQL `INSERT` of an existing key fails. Otherwise it updates the row.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub strict_insert: bool,
+    /// Rejects all writes, except erasures.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub read_only: bool,
 }
 
 impl Serialize for TableSpec {
@@ -164,50 +192,6 @@ fn data_family() -> String {
     DATA_FAMILY.into()
 }
 
-/// `columns` is a list of column objects, or a map of name → type for the usual case.
-mod columns {
-    use super::{ColumnSpec, DATA_FAMILY};
-    use crate::value::ValueType;
-    use serde::de::{MapAccess, SeqAccess, Visitor};
-    use serde::{Deserializer, Serialize, Serializer};
-
-    pub fn serialize<S: Serializer>(columns: &[ColumnSpec], s: S) -> Result<S::Ok, S::Error> {
-        columns.serialize(s)
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<ColumnSpec>, D::Error> {
-        struct Columns;
-        impl<'de> Visitor<'de> for Columns {
-            type Value = Vec<ColumnSpec>;
-
-            fn expecting(&self, f: &mut std::fmt::Formatter) -> std::fmt::Result {
-                f.write_str("a map of column name to type, or a list of {name, type, family, qualifier}")
-            }
-
-            fn visit_unit<E>(self) -> Result<Self::Value, E> {
-                Ok(Vec::new())
-            }
-
-            fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Self::Value, A::Error> {
-                let mut out = Vec::new();
-                while let Some(c) = seq.next_element()? {
-                    out.push(c);
-                }
-                Ok(out)
-            }
-
-            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-                let mut out = Vec::new();
-                while let Some((name, ty)) = map.next_entry::<String, ValueType>()? {
-                    out.push(ColumnSpec { name, ty, family: DATA_FAMILY.into(), qualifier: None });
-                }
-                Ok(out)
-            }
-        }
-        d.deserialize_any(Columns)
-    }
-}
-
 impl TableSpec {
     /// Whether a table of this spec can become one of `other` as it is: all but what is said for people, and after which time
     /// cells go, is the same. Whether they go by their age at all decides which timestamps they have.
@@ -221,7 +205,16 @@ impl TableSpec {
                 |name: String| (name.clone(), FamilySpec { gc: gc(&name), hidden: hidden(&name), value_type: spec.family_type(&name) });
             let families = spec.family_names().into_iter().map(family);
             let (notes, indexes) = Default::default();
-            Self { description: None, subject: None, history: None, notes, indexes, families: families.collect(), ..spec.clone() }
+            Self {
+                description: None,
+                subject: None,
+                history: None,
+                origin: None,
+                notes,
+                indexes,
+                families: families.collect(),
+                ..spec.clone()
+            }
         };
         form(self) == form(other)
     }
@@ -315,6 +308,13 @@ impl TableSpec {
             metrics: None,
             history: None,
             indexes: Vec::new(),
+            origin: None,
+            constraints: BTreeMap::new(),
+            column_order: Vec::new(),
+            renamed_columns: BTreeMap::new(),
+            dropped_columns: Vec::new(),
+            strict_insert: false,
+            read_only: false,
         }
     }
 
@@ -353,6 +353,8 @@ impl TableSpec {
         }
         self.parse_history().map_err(named("history"))?;
         self.check_indexes().map_err(named("indexes"))?;
+        self.check_constraints().map_err(at("columns"))?;
+        self.check_column_lists(&names).map_err(at("columns"))?;
         self.check_aggregates().map_err(at("families"))?;
         self.check_key().map_err(at("key"))?;
         self.check_from(&names).map_err(at("from"))?;

@@ -1,3 +1,7 @@
+mod write_rules;
+
+pub use write_rules::WriteRules;
+
 use super::family_type::FamilyType;
 use super::gc::GcRule;
 use super::grace::Grace;
@@ -87,6 +91,22 @@ pub struct Table {
     /// The erasures of the clusters that it was restored from. They apply only to this table and its copies.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub imported_erasures: Vec<ImportedErasures>,
+    /// Its column drops and renames, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_columns: Vec<FormerColumn>,
+}
+
+/// The drop or the rename of a column.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FormerColumn {
+    /// The name that it had.
+    pub name: String,
+    /// The name that it got. `None` for a drop.
+    pub renamed_to: Option<String>,
+    /// The id of a dropped column. Files may still hold its cells.
+    pub dropped: Option<ColumnId>,
+    /// The last privacy tags of a dropped column.
+    pub tags: Vec<String>,
 }
 
 /// The entries of another cluster's erasure ledger that apply to a table.
@@ -268,6 +288,7 @@ impl Table {
             history_from: None,
             dropped: None,
             imported_erasures: Vec::new(),
+            former_columns: Vec::new(),
             index: None,
         })
     }

@@ -89,6 +89,10 @@ impl TableAccess {
         spec.columns.retain(|column| self.is_granted(&column.name));
         spec.notes.retain(|name, _| self.is_granted(name));
         spec.from.retain(|name, _| self.is_granted(name));
+        spec.constraints.retain(|name, _| self.is_granted(name));
+        spec.column_order.retain(|name| self.is_granted(name));
+        spec.renamed_columns.clear();
+        spec.dropped_columns.clear();
         spec.time_column.clone_from(&table.time_column);
         spec.subject.take_if(|subject| !self.is_granted(&subject.column));
         spec.indexes.retain(|index| index.columns.iter().all(|name| self.is_granted(name)));
@@ -162,7 +166,8 @@ impl TableAccess {
     /// Whether key order depends on hidden values. A derived table without a unique key breaks ties by a hash of the row.
     #[must_use]
     pub fn hides_order(&self) -> bool {
-        self.hides_key() || (self.hides_values && self.stored.key_schema().unsalted().iter().any(|part| part.hidden))
+        self.hides_key()
+            || (self.hides_values && !self.stored.spec.has_row_id() && self.stored.key_schema().unsalted().iter().any(|part| part.hidden))
     }
 
     /// Refuses a table on which the row policy cannot be enforced.

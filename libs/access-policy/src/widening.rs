@@ -116,6 +116,7 @@ pub fn tag_losses(table: &str, old: &Tags, new: &Tags) -> Vec<String> {
 /// The protection that a raw table loses with a new spec.
 #[must_use]
 pub fn spec_losses(old: &TableSpec, new: &TableSpec) -> Vec<String> {
+    let old = &old.with_column_changes(new);
     let tags = |spec: &TableSpec| -> Tags {
         spec.notes.iter().map(|(column, note)| (column.clone(), note.tags.iter().cloned().collect())).collect()
     };

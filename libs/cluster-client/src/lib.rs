@@ -116,6 +116,7 @@ pub struct Cluster {
     traffic: Traffic,
     samples: sample::SampleCache,
     series_counts: sample_writes::SeriesCounts,
+    sequences: router::sequences::Sequences,
     stage_workers: StageWorkers,
     /// Derived tables of which a read has come upon damage.
     suspects: watch::Sender<BTreeSet<TableId>>,
@@ -188,6 +189,7 @@ impl Cluster {
             traffic: Traffic::default(),
             samples: sample::SampleCache::default(),
             series_counts: sample_writes::SeriesCounts::default(),
+            sequences: Default::default(),
             stage_workers: StageWorkers::default(),
             suspects: watch::Sender::default(),
             _watcher: Some(watcher),
@@ -240,6 +242,7 @@ impl Cluster {
             traffic: Traffic::default(),
             samples: sample::SampleCache::default(),
             series_counts: sample_writes::SeriesCounts::default(),
+            sequences: Default::default(),
             stage_workers: StageWorkers::default(),
             suspects: watch::Sender::default(),
             _watcher: None,

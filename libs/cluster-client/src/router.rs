@@ -16,6 +16,7 @@
 mod fenced;
 mod load;
 mod sample_rows;
+pub(crate) mod sequences;
 
 pub use load::{Loaded, is_row_rejection};
 

@@ -98,7 +98,7 @@ impl Columns {
             name: name.to_owned(),
             ty,
             is_key,
-            is_required: is_required && numbered != Some(name),
+            is_required: is_required && numbered != Some(name) && !spec.constraints.get(name).is_some_and(|rule| rule.has_default()),
             path: spec.from.get(name).cloned(),
         };
         let parts = spec.unsalted_key().filter(|part| !part.hidden).map(|part| column(&part.name, part.ty, true, !part.nullable));

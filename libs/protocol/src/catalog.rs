@@ -10,6 +10,7 @@
 //! - [`StageWorker`]: a process that executes query stages. The list of them is soft state of the leader.
 //! - [`Record`]: an entry of the replicated key-value store for tokens, policies and erasures.
 //! - [`backups`]: the records of cluster backups.
+//! - [`ddl`]: the records of schemas, sequences and declaring files.
 //! - [`erasure`]: the records of erasures that several roles read.
 //! - [`feed_holds`]: the records that keep history for change feeds.
 //! - [`history`]: the ids that tie cursors and tokens to one history of a table.
@@ -21,6 +22,7 @@
 pub mod backups;
 mod changes;
 mod cost;
+pub mod ddl;
 mod delta_state;
 pub mod erasure;
 pub mod feed_holds;

@@ -7,7 +7,7 @@ use super::tables::{
     alerts, ddl, indexes, maintenance, managed_backups, quarantine, retention, snapshots, subjects, system, table_procedures, watermarks,
 };
 use super::tablets::{assignment, fences, procedures, servers, tablet_gc};
-use super::{ClusterState, Fence, WHY_SCHEDULE, backups, lost_wal, records, restored, undo};
+use super::{ClusterState, Fence, WHY_SCHEDULE, backups, lost_wal, records, restored, statements, undo};
 use crate::entry::{Change, Entry, Operation};
 use common::schema::Table;
 use common::time::Micros;
@@ -216,6 +216,7 @@ fn run_table_admin(state: &mut ClusterState, command: &TableAdminCommand, at: Mi
             indexes::rebuild(state, indexes, *keep_serving, at);
             Ok(done())
         }
+        TableAdminCommand::Ddl(change) => statements::apply(state, change, at).map(|()| done()),
         TableAdminCommand::CopyBackup(backup) => managed_backups::copy(state, backup, at).map(begun),
         TableAdminCommand::UpdateBackup(backup) => managed_backups::update(state, backup, at).map(|()| done()),
         TableAdminCommand::DeleteBackup(name) => managed_backups::delete(state, name, at).map(|()| done()),

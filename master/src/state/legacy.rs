@@ -39,6 +39,9 @@ pub fn declared_specs(command: &mut Command) -> Vec<&mut TableSpec> {
         Command::By { what, .. } | Command::WriteRecords { with: Some(what), .. } => declared_specs(what),
         Command::TableAdmin { action: TableAdminCommand::Create { spec, .. } } => vec![spec.as_mut()],
         Command::TableAdmin { action: TableAdminCommand::Alter(alteration) } => vec![&mut alteration.spec],
+        Command::TableAdmin { action: TableAdminCommand::Ddl(ddl) } => {
+            ddl.create.iter_mut().chain(&mut ddl.change).chain(ddl.put.iter_mut().map(|put| &mut put.spec)).collect()
+        }
         _ => Vec::new(),
     }
 }

@@ -10,6 +10,7 @@
 //! - `records` changes the replicated key-value records.
 //! - `undo` keeps what a rollback needs, dropped tables, and the grace periods of shortened retentions.
 //! - `backups` changes the procedures and records of cluster backups, and prepares the state of a restored cluster.
+//! - `statements` applies the changes of a DDL statement.
 //! - `dispatch` routes each entry to one of those.
 //! - `view` derives what gateways and tablet servers see.
 //! - `upstream_closure` restricts the state to the dependencies of one derived table.
@@ -27,6 +28,7 @@ mod lost_wal;
 mod model;
 mod records;
 mod restored;
+mod statements;
 mod tables;
 mod tablets;
 mod undo;

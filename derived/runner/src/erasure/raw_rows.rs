@@ -53,7 +53,7 @@ pub(super) async fn delete(cluster: &Arc<Cluster>, table: &Arc<Table>, erasure: 
     let (mut batches, mut deleted) = (scan_for(cluster, table, erased.up_to(erasure)), 0);
     while let Some(rows) = batches.try_next().await? {
         let count = rows.len() as u64;
-        match (table.spec.append_only, key_part) {
+        match (table.spec.append_only || table.spec.read_only, key_part) {
             (true, _) => cluster.erase_ranges(table, ranges(table, key_part, &rows)?).await?,
             (false, Some(_)) => {
                 let deletes = rows.into_iter().map(|row| RowMutation { key: row.key, mutations: vec![Mutation::DeleteRow] }).collect();

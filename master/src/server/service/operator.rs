@@ -57,6 +57,10 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
     if declared_specs(&mut command).iter().any(|spec| spec.history.is_some()) {
         check_history(node).await?;
     }
+    let is_ddl = matches!(command.plain(), Command::TableAdmin { action: TableAdminCommand::Ddl(_) });
+    if is_ddl || declared_specs(&mut command).iter().any(|spec| spec.uses_ddl_settings()) {
+        check_ddl(node).await?;
+    }
     if uses_indexes(&mut command) {
         check_indexes(node).await?;
     }
@@ -103,6 +107,9 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
             }
             if contents.table.spec.history.is_some() || contents.definition.is_some() || contents.table.kind == TableKind::System {
                 check_history(node).await?;
+            }
+            if contents.table.spec.uses_ddl_settings() || !contents.table.former_columns.is_empty() {
+                check_ddl(node).await?;
             }
             if !contents.table.spec.indexes.is_empty() {
                 check_indexes(node).await?;
@@ -187,6 +194,16 @@ async fn check_history(node: &Node) -> Result<()> {
         Some(address) => {
             Err(Error::refused(format!("cannot keep a history: the tablet server at {address} runs an older release: upgrade it")))
         }
+        None => Ok(()),
+    }
+}
+
+/// Rejects DDL and its table settings while a master or a live tablet server could not decode them. They came with histories.
+async fn check_ddl(node: &Node) -> Result<()> {
+    const ACTION: &str = "use SQL DDL, a project name, constraints, or column drops and renames";
+    check_format(node, UNDO_FORMAT, ACTION).await?;
+    match server_without(node, |report| report.keeps_history) {
+        Some(address) => Err(Error::refused(format!("cannot {ACTION}: the tablet server at {address} runs an older release: upgrade it"))),
         None => Ok(()),
     }
 }

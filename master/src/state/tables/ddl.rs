@@ -47,6 +47,9 @@ pub(crate) fn change_raw(state: &mut ClusterState, spec: &TableSpec) -> Result<A
         return Ok(table.clone());
     }
     let is_captured = state.owner_of(table.id).is_some() && state.records.contains_key(undo::ENABLED);
+    if is_captured && !table.spec.column_changes(spec).is_empty() {
+        return Err(Error::refused(format!("a source writes table '{}', so its columns cannot be dropped or renamed", spec.name)));
+    }
     let never_expired = table.max_age().is_none();
     let table = Arc::new(if is_captured { table.retyped(spec) } else { table.redeclared(spec) }?);
     let starts_expiring = never_expired && table.max_age().is_some();
@@ -110,12 +113,16 @@ fn drop_families(state: &mut ClusterState, mut table: Table, families: &[String]
     Ok(())
 }
 
-/// Refuses to change the subject of a table without its readers, whose compiled SQL depends on it.
+/// Refuses to change the subject or the column names of a table without its readers, whose compiled SQL depends on them.
 ///
 /// # Errors
 /// `NotFound`, `FailedPrecondition`.
 pub(crate) fn check_subject_change(state: &ClusterState, spec: &TableSpec) -> Result<()> {
     let table = state.existing(&spec.name)?;
+    if !table.spec.column_changes(spec).is_empty() {
+        check_unread(state, table)
+            .map_err(|e| e.context("only `stele derived apply` and ALTER TABLE drop or rename columns of a table with readers"))?;
+    }
     let own: Vec<_> = rollups::rollups_of(state, table).iter().map(|rollup| rollup.id).collect();
     if table.spec.subject != spec.subject && state.definitions.values().any(|d| d.inputs.contains(&spec.name) && !own.contains(&d.table)) {
         return Err(Error::refused(format!(
@@ -279,4 +286,8 @@ pub(crate) fn remove(state: &mut ClusterState, id: TableId, at: Micros) {
     crate::state::retain(&mut state.retired, |_, d| d.table != id);
     state.records.remove(&protocol::catalog::history::table_key(id));
     state.watermarks.remove(&id);
+    let prefix = protocol::catalog::ddl::table_prefix(id);
+    for key in state.records_under(&prefix).map(|record| record.key.clone()).collect::<Vec<_>>() {
+        state.records.remove(&key);
+    }
 }

@@ -20,9 +20,10 @@ const MAX_REMEMBERED_BYTES: usize = 4 << 20;
 type Tags = BTreeMap<String, BTreeSet<String>>;
 
 /// Adds the tags of a dropped table to the same columns of its copies, and remembers its declarations.
-pub(super) fn pass_on(state: &mut ClusterState, origin: &Table, at: Micros) {
+pub(crate) fn pass_on(state: &mut ClusterState, origin: &Table, at: Micros) {
     let notes = origin.spec.notes.iter().filter(|(_, note)| !note.tags.is_empty());
-    let tags: Tags = notes.map(|(column, note)| (column.clone(), note.tags.iter().cloned().collect())).collect();
+    let mut tags = origin.former_tags();
+    notes.for_each(|(column, note)| tags.entry(column.clone()).or_default().extend(note.tags.iter().cloned()));
     let copies = state.tables.values().filter(|table| !tags.is_empty() && table.origins.contains(&origin.name));
     for copy in copies.cloned().collect::<Vec<_>>() {
         state.tables.insert(copy.id, Arc::new(tagged(Table::clone(&copy), &tags)));
@@ -65,6 +66,8 @@ pub(super) fn remembered(state: &ClusterState, name: &str) -> DroppedOrigin {
 }
 
 fn tagged(mut table: Table, tags: &Tags) -> Table {
+    let mut tags = tags.clone();
+    table.follow_renames(&mut tags);
     for (column, tag) in tags.iter().flat_map(|(column, tags)| tags.iter().map(move |tag| (column, tag))) {
         if table.spec.type_of(column).is_some() {
             let own = &mut table.spec.notes.entry(column.clone()).or_default().tags;

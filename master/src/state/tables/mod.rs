@@ -19,7 +19,7 @@
 
 pub(super) mod alerts;
 pub(super) mod ddl;
-mod dropped_origins;
+pub(super) mod dropped_origins;
 pub(super) mod environment_clones;
 pub(super) mod indexes;
 pub(super) mod maintenance;

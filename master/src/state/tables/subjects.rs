@@ -70,7 +70,7 @@ fn is_copy(state: &ClusterState, copy: &Table, table: &Table) -> bool {
 }
 
 /// Has a gateway compare the table's rows with the ledger.
-fn request_check(state: &mut ClusterState, table: TableId, at: Micros) -> Result<()> {
+pub(crate) fn request_check(state: &mut ClusterState, table: TableId, at: Micros) -> Result<()> {
     if !state.tables.get(&table).is_some_and(|table| state.has_erasures_for(table)) {
         return Ok(());
     }

@@ -76,7 +76,7 @@ fn find(state: &ClusterState, id: TableId) -> Result<(Arc<Table>, String)> {
 }
 
 /// Moves a table to the hidden environment of the raw table `owner`.
-fn hide(state: &mut ClusterState, table: &Table, owner: TableId, at: Micros) {
+pub(crate) fn hide(state: &mut ClusterState, table: &Table, owner: TableId, at: Micros) {
     ddl::withdraw(state, table.id, at);
     ddl::rename(state, table.id, &name_in(&dropped_environment(owner), &table.name));
     if let Some(hidden) = state.tables.get_mut(&table.id).map(Arc::make_mut) {
@@ -207,6 +207,7 @@ fn successor(old: &Table, copy: &Table) -> Result<Table> {
     if copy.expired_before() > old.expired_before() {
         return Err(Error::refused(format!("the copy lacks the samples before {}: try again later", copy.expired_before())));
     }
+    let copy = &copy.with_column_changes_of(old)?;
     let spec = TableSpec { name: old.name.clone(), split_at: old.spec.split_at.clone(), ..copy.spec.clone() };
     let origins = copy.origins.iter().chain(old.origins.iter().filter(|origin| !copy.origins.contains(origin))).cloned().collect();
     let Table { name, sample_expiry, rollups_from, default_promql_version, .. } = old.clone();

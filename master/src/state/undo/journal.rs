@@ -124,6 +124,10 @@ fn note_sources(before: &ClusterState, state: &ClusterState, has_author: bool, r
             continue;
         }
         let [before, after] = [old, table].map(|table| TableSpec { split_at: Vec::new(), ..table.spec.clone() });
+        if old.former_columns != table.former_columns {
+            record.irreversible.push(Effect::on(name, format!("the column drops and renames of {name}")));
+        }
+        let before = before.with_column_changes(&after);
         let reverted = after.reverted(&before, &after);
         if !reverted.kept.is_empty() {
             record.kept.push(Effect::on(name, format!("the new {} of {name}", reverted.kept.join(", "))));

@@ -75,8 +75,9 @@ impl<'a> Inheritance<'a> {
         };
         let names: Vec<_> = [&table.name].into_iter().chain(&table.origins).map(|name| split(name).1).collect();
         let mut tags = Tags::new();
-        for relative in names.iter().filter_map(|name| self.catalog.table(name)).map(AsRef::as_ref).chain([table]) {
+        for relative in names.iter().filter_map(|name| self.catalog.table(name)).filter(|relative| relative.id != table.id) {
             self.add_declared_tags(relative, &mut tags);
+            relative.former_tags().iter().for_each(|(column, more)| add(&mut tags, column, more));
         }
         let own_rows =
             self.privileges.rows(&names[0]).or_else(|| names[1..].iter().find_map(|origin| self.privileges.rows_of_copy(origin)));
@@ -87,6 +88,14 @@ impl<'a> Inheritance<'a> {
         let holds_earlier = writers.last().is_some_and(|current| holds_earlier_rows(self.catalog, table, &current.artifact));
         let earlier = self.privileges.stored().kept.earlier.get(&names[0]).filter(|_| holds_earlier);
         kept.iter().chain(&earlier).flat_map(|kept| &kept.tags).for_each(|(column, more)| add(&mut tags, column, more));
+        table.follow_renames(&mut tags);
+        self.add_declared_tags(table, &mut tags);
+        // Readers may still hold the values of a column under its old name.
+        table
+            .former_tags()
+            .iter()
+            .filter(|(name, _)| table.spec.type_of(name).is_none())
+            .for_each(|(name, more)| add(&mut tags, name, more));
         writers.iter().for_each(|writer| self.add_lineage_tags(writer, &mut tags));
         add_container_tags(table, &mut tags);
         let earlier_rows = earlier.and_then(|earlier| earlier.rows.as_ref()).map(|rules| Some(self.privileges.kept_rows(rules)));

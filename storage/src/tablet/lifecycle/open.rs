@@ -290,6 +290,7 @@ fn begin(shared: &Arc<Shared>, open: &TabletOpen, manifest: ManifestStore, repla
         ended: AtomicBool::new(false),
         numbering: Mutex::new(Sequencer::new(visible.next(), highest, requests)),
         appending: tokio::sync::Mutex::default(),
+        existence: tokio::sync::RwLock::default(),
         loading: tokio::sync::Mutex::default(),
         queue: Mutex::new(CommitQueue::new(staged, staged_bytes, visible)),
         state: ArcSwap::from_pointee(state),

@@ -62,6 +62,8 @@ pub(crate) struct Inner {
     pub(crate) numbering: Mutex<Sequencer>,
     /// Held by a write of an append-only table from its last look at the rows that are there until it is numbered.
     pub(crate) appending: tokio::sync::Mutex<()>,
+    /// Orders the writes of a table with constraints against those that depend on the existence of their rows. Taken after `appending`.
+    pub(crate) existence: tokio::sync::RwLock<()>,
     /// Held by a bulk load from its deduplication until it is applied.
     pub(crate) loading: tokio::sync::Mutex<()>,
     /// What the log has and the memtable has not; held while durable batches are inserted.

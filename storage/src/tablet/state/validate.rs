@@ -16,6 +16,7 @@ pub(crate) fn check_row(row: &RowMutation, range: &KeyRange, table: &Table) -> R
     if !range.contains(&row.key) {
         return Err(Error::not_mine(format!("key {:?} lies outside the tablet: refresh the tablet map", row.key)));
     }
+    table.check_writable()?;
     row.mutations.iter().try_for_each(|m| check_mutation(m, table))
 }
 

@@ -74,7 +74,7 @@ impl Inner {
     }
 
     /// A row as all that is numbered leaves it; none for a key that is not the tablet's.
-    async fn row_so_far_numbered(&self, key: &Bytes) -> Result<Option<Row>> {
+    pub(super) async fn row_so_far_numbered(&self, key: &Bytes) -> Result<Option<Row>> {
         if !self.range.contains(key) {
             return Ok(None);
         }

@@ -32,14 +32,15 @@ struct Batch {
 }
 
 impl Inner {
-    pub(crate) async fn write(self: &Arc<Self>, rows: Vec<RowMutation>, request: Option<RequestId>) -> Result<Results> {
+    pub(crate) async fn write(self: &Arc<Self>, mut rows: Vec<RowMutation>, request: Option<RequestId>) -> Result<Results> {
         self.check_open()?;
         self.check_kind(false)?;
         if let Some(answer) = self.repeated(request) {
             return results(&*answered(answer).await?);
         }
-        let CheckedRows { refused, reserved, alone } =
+        let CheckedRows { mut refused, reserved, alone } =
             if self.is_metrics() { self.check_sample_rows(&rows).await? } else { self.hold(&rows).await? };
+        let existence = self.constrain(&mut rows, &mut refused).await?;
         let batch = self.validate(&rows, refused)?;
         if batch.rows.is_empty() {
             // What they were held against may still be on its way to the log.
@@ -53,7 +54,7 @@ impl Inner {
             None => self.reserve(batch.rows.weight()).await?,
         };
         let step = self.number(batch, request, weight)?;
-        drop(alone);
+        drop((alone, existence));
         // The WAL is being written now, so freeing the rows adds no latency.
         drop(rows);
         self.conclude(step, reserved).await

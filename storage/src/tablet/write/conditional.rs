@@ -28,7 +28,7 @@ use common::conditional::{CellTest, CheckAndMutate, Checked, Modified, Modify, M
 use common::ids::Seq;
 use common::key::KeyRange;
 use common::row::{Cell, Columns, Committed, Mutation, ReadSpec, Row, RowMutation};
-use common::schema::Table;
+use common::schema::{Table, WriteRules};
 use common::time::{Micros, TimeRange};
 use common::{Error, Result, limits};
 use std::collections::BTreeMap;
@@ -87,7 +87,9 @@ impl Inner {
         let weight = request.weight();
         self.admit(weight).await?;
         let reserved = MemoryReservation::new(&self.shared.memory, weight);
+        let existence = self.share_existence().await;
         let decision = self.decide(request, id, weight).await?;
+        drop(existence);
         match decision {
             Decision::Number(Step::New(numbered)) => {
                 reserved.keep();
@@ -114,8 +116,10 @@ impl Inner {
     async fn decide(&self, request: &Request, id: Option<RequestId>, weight: usize) -> Result<Decision> {
         let times = EventTimes::of(&self.table(), &[], None);
         let time = times.as_ref().and_then(|times| times.time(request.key()));
-        let scan = Scan { columns: request.columns(), ..Scan::all(Vec::new(), Seq::MAX) };
-        let newest_alone = request.newest() == Some((1, TimeRange::ALL));
+        // Constraints need to know whether the row has any cell.
+        let is_plain = self.table().spec.constraints.is_empty();
+        let scan = Scan { columns: if is_plain { request.columns() } else { Columns::All }, ..Scan::all(Vec::new(), Seq::MAX) };
+        let newest_alone = is_plain && request.newest() == Some((1, TimeRange::ALL));
         let mut keep = newest_alone;
         loop {
             let held = self.state();
@@ -151,13 +155,16 @@ impl Inner {
         if let Some(answer) = id.and_then(|id| numbering.requests.find(&id)) {
             return Ok(Ok(Decision::Number(Step::Repeated(answer))));
         }
-        let row = match self.row_so_far(held, stored, (request.key(), request.newest()), scan) {
+        let table = &held.known.table;
+        let is_constrained = !table.spec.constraints.is_empty() && matches!(scan.columns, Columns::All);
+        let row = match self.row_so_far(held, stored, (request.key(), request.newest().filter(|_| !is_constrained)), scan) {
             Ok(row) => row,
             Err(again) => return Ok(Err(again)),
         };
         let last = Seq(numbering.next.0 - 1);
         let timestamp = numbering.timestamp(now);
-        let (matched, row) = match request.evaluate(row, &held.known.table, &rules, now, timestamp) {
+        let exists = is_constrained.then(|| View::new(rules.clone(), &ReadSpec::default(), now).peek(&row, Seq::MAX).is_some());
+        let (matched, row) = match request.evaluate((row, exists), table, &rules, now, timestamp) {
             Ok(decided) => decided,
             Err(e) => return Ok(Ok(Decision::Seen(last, Err(e)))),
         };
@@ -285,10 +292,10 @@ impl Request {
         }
     }
 
-    /// Whether the predicate holds (of a conditional write), and what is written.
+    /// Whether the predicate holds (of a conditional write), and what is written. `exists` is known for a table with constraints.
     fn evaluate(
         &self,
-        row: RawRow,
+        (row, exists): (RawRow, Option<bool>),
         table: &Table,
         rules: &Rules,
         now: Micros,
@@ -298,10 +305,28 @@ impl Request {
             Self::Check(r) => {
                 let matched = predicate_holds(r, &row, table, rules, now)?;
                 let mutations = if matched { &r.then } else { &r.otherwise };
-                let mutation = || RowMutation { key: r.key.clone(), mutations: mutations.clone() };
-                Ok((Some(matched), (!mutations.is_empty()).then(|| StoredRow::reduce(mutation(), timestamp))))
+                if mutations.is_empty() {
+                    return Ok((Some(matched), None));
+                }
+                let mut mutation = RowMutation { key: r.key.clone(), mutations: mutations.clone() };
+                if let Some(exists) = exists {
+                    WriteRules::of(table).complete(&mut mutation, exists, now)?;
+                }
+                Ok((Some(matched), Some(StoredRow::reduce(mutation, timestamp))))
             }
-            Self::Modify(r) => modify(r, row, rules, now, timestamp).map(|row| (None, Some(row))),
+            Self::Modify(r) => {
+                let row = modify(r, row, rules, now, timestamp)?;
+                let Some(exists) = exists else { return Ok((None, Some(row))) };
+                let set = |c: StoredCell| Mutation::Set {
+                    family: c.family,
+                    qualifier: c.qualifier,
+                    timestamp: Some(c.timestamp),
+                    value: c.value,
+                };
+                let mut mutation = RowMutation { key: row.key, mutations: row.cells.into_iter().map(set).collect() };
+                WriteRules::of(table).complete(&mut mutation, exists, now)?;
+                Ok((None, Some(StoredRow::reduce(mutation, timestamp))))
+            }
         }
     }
 }

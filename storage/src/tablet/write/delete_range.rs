@@ -25,7 +25,10 @@ impl Inner {
         let weight = RangeDelete::weight(&range);
         self.admit(weight).await?;
         let reserved = MemoryReservation::new(self.memory(), weight);
-        match self.number_range(range, request, weight)? {
+        let existence = self.share_existence().await;
+        let step = self.number_range(range, request, weight)?;
+        drop(existence);
+        match step {
             Step::New(numbered) => {
                 reserved.keep();
                 result(&*Acknowledge::new(self, numbered).done().await?)
@@ -38,6 +41,9 @@ impl Inner {
         let table = self.table();
         if table.spec.append_only && !erasure {
             return Err(Error::refused(format!("table '{}' is append-only: it takes no deletes", table.name)));
+        }
+        if !erasure {
+            table.check_writable()?;
         }
         if range.is_empty() {
             return Err(Error::invalid(format!("a delete of an empty row range: {range:?}")));

@@ -63,6 +63,9 @@ impl Ingest {
         inner.check_not_metrics("SSTable ingests")?;
         inner.shared.log.ready()?;
         let table = inner.table();
+        if table.spec.checks_writes() {
+            return Err(Error::refused(format!("table '{}' has constraints or is read-only: use ordinary writes", table.name)));
+        }
         if table.spec.append_only {
             let name = &table.name;
             return Err(Error::refused(format!(

@@ -7,6 +7,7 @@
 //! - `write_stall`: delays or rejects writes while compaction is behind.
 //! - `conditional`: conditional writes and read-modify-writes.
 //! - `append_only`: protects existing rows of append-only tables.
+//! - `constraints`: `NOT NULL`, defaults and lengths.
 //! - `delete_range`: range tombstones.
 //! - `ingest`, `external_sstables`: write SSTables beside other writes, and attach them atomically.
 //! - `load`: sorts columnar batches into such SSTables.
@@ -16,6 +17,7 @@ pub(super) mod append_only;
 pub(super) mod commit;
 pub(super) mod commit_apply;
 pub(super) mod conditional;
+mod constraints;
 pub(super) mod delete_range;
 pub(super) mod derived;
 pub(super) mod external_sstables;

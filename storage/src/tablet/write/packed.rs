@@ -35,6 +35,7 @@ impl Tablet {
         let table = self.inner.table();
         !table.spec.append_only
             && !table.is_metrics()
+            && !table.spec.checks_writes()
             && rows.mutation_count() <= limits::MAX_MUTATIONS_PER_REQUEST
             && rows.columns().iter().all(|(family, _)| table.family_by_id(*family).is_some())
             && rows.iter().all(|row| self.range().contains(row.head.key))

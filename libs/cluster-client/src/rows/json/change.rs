@@ -93,6 +93,9 @@ impl JsonRows {
     /// `InvalidArgument`, naming the field, its value and what to write.
     pub fn change(&self, change: &Change) -> Result<RowMutation> {
         let (mut all, given) = (object(change.key.as_deref())?, object(change.set.as_deref())?);
+        if change.key.is_some() || change.delete.is_some() {
+            self.check_has_key()?;
+        }
         self.check_same_row(&all, &given)?;
         all.members.extend(given.members);
         let mutation = match (&change.delete, &change.set) {

@@ -198,6 +198,9 @@ impl RowEncoder {
 
     /// False if a key part is missing, or the key is too long.
     fn encode_key(&mut self) -> bool {
+        if self.rows.table.spec.has_row_id() {
+            self.parts[0] = Some(common::schema::new_row_id());
+        }
         let (keys, key) = (self.rows.table.key_schema(), &mut self.key);
         key.clear();
         if keys.salt().is_some() {

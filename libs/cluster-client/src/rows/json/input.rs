@@ -7,8 +7,8 @@ use base64::Engine;
 use bytes::Bytes;
 use common::ids::FamilyId;
 use common::row::{Mutation, RowMutation};
-use common::schema::{Column, ROW_MARKER, Table};
-use common::time::Micros;
+use common::schema::{Column, ROW_MARKER, Table, new_row_id};
+use common::time::{Micros, SystemClock};
 use common::value::documents::member;
 use common::value::{Value, ValueType};
 use common::{Error, Reason, Result, limits};
@@ -114,10 +114,22 @@ impl JsonRows {
         if self.table.key.is_empty() {
             return self.set_raw(object);
         }
-        let typed = self.typed(object)?;
+        let mut typed = self.typed(object)?;
+        self.fill_key(&mut typed.parts)?;
         let key = self.encode_key(&typed.parts)?;
         let timestamp = self.event_time(&typed.parts);
         Ok(RowMutation { key, mutations: self.cells(typed.sets, timestamp) })
+    }
+
+    /// Generates the row id, and the defaults of missing key parts. Tablets add the defaults of columns.
+    fn fill_key(&self, parts: &mut [Option<Value>]) -> Result<()> {
+        for (part, value) in self.table.key.iter().zip(parts).filter(|(_, value)| value.is_none()) {
+            *value = match self.table.spec.constraints.get(&part.name) {
+                Some(rule) => rule.default_value(part.codec.ty, SystemClock::shared().now())?,
+                None => self.table.spec.has_row_id().then(new_row_id),
+            };
+        }
+        Ok(())
     }
 
     fn cells(&self, sets: Vec<(FamilyId, Bytes, Bytes)>, timestamp: Option<Micros>) -> Vec<Mutation> {
@@ -249,6 +261,7 @@ impl JsonRows {
                 None => self.raw_key(object),
             };
         }
+        self.check_has_key()?;
         let mut parts = vec![None; self.table.key.len()];
         for (name, json) in &object.members {
             match self.roles.get(name) {
@@ -257,6 +270,14 @@ impl JsonRows {
             }
         }
         self.encode_key(&parts)
+    }
+
+    /// Rejects a request that addresses a row of a table without a primary key.
+    pub(super) fn check_has_key(&self) -> Result<()> {
+        if self.table.spec.has_row_id() {
+            return Err(Error::invalid(format!("table '{}' has no primary key: find and change its rows with SQL", self.table.name)));
+        }
+        Ok(())
     }
 
     pub(super) fn key_parts(&self) -> String {

@@ -5,7 +5,7 @@ use crate::rows::bounded::check_depth;
 use crate::rows::values::is_json;
 use common::key::PartRef;
 use common::row::packed::{PackedColumn, PackedRows};
-use common::schema::{KeySchema, StoredQualifier};
+use common::schema::{KeySchema, ROW_ID, StoredQualifier};
 use common::value::{Value, ValueType};
 use common::{Error, Result};
 
@@ -75,7 +75,7 @@ pub(super) fn is_key(keys: &KeySchema<'_>, key: &[u8], scratch: &mut Vec<u8>) ->
     if keys.parts().iter().any(|part| part.hidden || part.codec.ty == ValueType::Float64) {
         let Ok(values) = keys.decode(key) else { return false };
         let values = &values[usize::from(keys.salt().is_some())..];
-        let hides_nothing = keys.unsalted().iter().zip(values).all(|(part, value)| !part.hidden || value.is_none());
+        let hides_nothing = keys.unsalted().iter().zip(values).all(|(part, value)| !part.hidden || value.is_none() || part.name == ROW_ID);
         return hides_nothing && keys.encode_unsalted(values).is_ok_and(|encoded| encoded[..] == *key);
     }
     let mut rest = key;

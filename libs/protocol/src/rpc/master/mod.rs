@@ -39,5 +39,5 @@ pub use reply::{MasterNode, Reply};
 pub use reports::{FailureReport, PodReport, PodState, TableReport, report_message};
 pub use retention::ExpiryStep;
 pub use runs::{Cutover, InputProgress, Publish, RunCommand};
-pub use table_admin::{ManagedBackup, TableAdminCommand, TableAlteration, UndoCommand};
+pub use table_admin::{DdlChange, ManagedBackup, TableAdminCommand, TableAlteration, UndoCommand};
 pub use telemetry::{Load, ServerView};

@@ -1,5 +1,6 @@
 //! Table admin commands: the atomic changes behind the Bigtable admin API, which need log format 4, and [`UndoCommand`].
 
+use super::arguments::PutDefinition;
 use common::ids::{SchemaVersion, TableId};
 use common::schema::TableSpec;
 use common::time::Micros;
@@ -49,6 +50,31 @@ pub enum TableAdminCommand {
         /// Whether each serves until its successor is built. Otherwise it is dropped at once.
         keep_serving: bool,
     },
+    /// Needs log format 6.
+    Ddl(Box<DdlChange>),
+}
+
+/// The effect of one DDL statement on production. Its parts apply atomically, in the order of the fields.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct DdlChange {
+    /// The version of the definitions that it was planned on. With another one, it fails with the reason `SerializationFailure`.
+    pub base: u64,
+    /// The command and its objects, for `system.changes`.
+    pub summary: String,
+    /// A raw table that is dropped, and whose readers follow its name to the table of `rename`.
+    pub replace: Option<TableId>,
+    /// A raw table and its new name. It may come from a loading environment.
+    pub rename: Option<(TableId, String)>,
+    /// Raw tables to create.
+    pub create: Vec<TableSpec>,
+    /// The new specs of raw tables.
+    pub change: Vec<TableSpec>,
+    /// Definitions to remove.
+    pub remove: Vec<String>,
+    /// Definitions to create or replace.
+    pub put: Vec<PutDefinition>,
+    /// Raw tables to drop.
+    pub drop: Vec<String>,
 }
 
 /// A command that takes a drop or a bad load back, or makes a drop final.

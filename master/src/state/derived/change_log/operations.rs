@@ -3,7 +3,9 @@
 use crate::state::tables::maintenance;
 use crate::state::{ClusterState, TableOperation, TableProcedure};
 use common::ids::ProcedureId;
-use protocol::rpc::master::{BackupCommand, Command, Procedure, RunCommand, TableAdminCommand, TableAlteration, TableSource, UndoCommand};
+use protocol::rpc::master::{
+    BackupCommand, Command, DdlChange, Procedure, RunCommand, TableAdminCommand, TableAlteration, TableSource, UndoCommand,
+};
 
 /// An administrative action.
 pub(super) struct Action {
@@ -103,9 +105,21 @@ fn table_admin(before: &ClusterState, command: &TableAdminCommand) -> Option<Act
         TableAdminCommand::DeleteBackup(name) => ("drop_snapshot", None, format!("delete backup '{name}'")),
         TableAdminCommand::Undo(command) => return Some(undo(before, command)),
         TableAdminCommand::RebuildIndexes { .. } => return None,
+        TableAdminCommand::Ddl(change) => return Some(statement(before, change)),
         TableAdminCommand::Restore { backup, name, .. } => return Some(restore(backup, name)),
     };
     Some(Action { kind, tables: table.into_iter().cloned().collect(), detail })
+}
+
+fn statement(before: &ClusterState, change: &DdlChange) -> Action {
+    let specs = change.create.iter().chain(&change.change).chain(change.put.iter().map(|put| &put.spec));
+    let mut tables: Vec<_> = specs.map(|spec| &spec.name).chain(&change.remove).chain(&change.drop).cloned().collect();
+    let kind = if tables.len() > change.remove.len() + change.drop.len() || tables.is_empty() { "apply" } else { "drop" };
+    tables.extend(change.put.iter().filter_map(|put| put.renamed_from.clone()));
+    if let Some((id, name)) = &change.rename {
+        tables.extend(before.tables.get(id).map(|table| &table.name).into_iter().chain([name]).cloned());
+    }
+    Action { kind, tables, detail: change.summary.clone() }
 }
 
 fn undo(before: &ClusterState, command: &UndoCommand) -> Action {

@@ -1,0 +1,155 @@
+//! Constraint enforcement: a row mutation goes in, and comes out with the defaults of a new row, or is rejected.
+
+use super::{Column, Table};
+use crate::ids::ColumnId;
+use crate::row::{Mutation, RowMutation};
+use crate::schema::spec::ColumnConstraints;
+use crate::schema::stored::StoredQualifier;
+use crate::time::Micros;
+use crate::value::Value;
+use crate::{Error, Reason, Result};
+use std::collections::HashMap;
+
+/// The constraints of a table, prepared for many rows.
+#[derive(Debug)]
+pub struct WriteRules<'a> {
+    table: &'a Table,
+    columns: Vec<(&'a Column, &'a ColumnConstraints)>,
+    positions: HashMap<ColumnId, usize>,
+    has_key_lengths: bool,
+}
+
+/// The effect of a row mutation on one column.
+#[derive(Clone, Copy, PartialEq)]
+enum Touch {
+    Unnamed,
+    Set,
+    Cleared,
+}
+
+/// The effect of a row mutation.
+struct Effect {
+    /// For each constrained column.
+    touches: Vec<Touch>,
+    deletes_row: bool,
+    /// Whether it sets a cell after its last delete of the row.
+    sets: bool,
+}
+
+impl<'a> WriteRules<'a> {
+    /// The rules of `table`.
+    #[must_use]
+    pub fn of(table: &'a Table) -> Self {
+        let constraints = &table.spec.constraints;
+        let columns: Vec<_> = table.columns.iter().filter_map(|column| Some((column, constraints.get(&column.name)?))).collect();
+        let positions = columns.iter().enumerate().map(|(at, (column, _))| (column.id, at)).collect();
+        let has_key_lengths = table.key.iter().any(|part| constraints.get(&part.name).is_some_and(|rule| rule.max_length.is_some()));
+        Self { table, columns, positions, has_key_lengths }
+    }
+
+    /// Whether the outcome of [`Self::complete`] depends on the existence of the row.
+    #[must_use]
+    pub fn is_partial(&self, row: &RowMutation) -> bool {
+        let Effect { touches, deletes_row, sets } = self.effect(row);
+        let mut unnamed = self.columns.iter().zip(touches).filter(|(_, touch)| *touch == Touch::Unnamed);
+        sets && !deletes_row && unnamed.any(|((_, rule), _)| rule.not_null || rule.has_default())
+    }
+
+    /// Checks a mutation, and adds the defaults if it creates or replaces the row. Returns whether the row exists afterwards.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a violated constraint.
+    pub fn complete(&self, row: &mut RowMutation, exists: bool, now: Micros) -> Result<bool> {
+        let Effect { touches, deletes_row, sets } = self.effect(row);
+        if deletes_row && !sets {
+            return Ok(false);
+        }
+        let is_new = sets && (deletes_row || !exists);
+        for ((column, rule), touch) in self.columns.iter().zip(touches) {
+            let value = match touch {
+                Touch::Unnamed if is_new => rule.default_value(column.ty, now)?,
+                Touch::Cleared => None,
+                Touch::Unnamed | Touch::Set => continue,
+            };
+            self.table.check_value(&column.name, value.as_ref())?;
+            if let Some(value) = value {
+                let timestamp = self.table.key_schema().event_time(&row.key);
+                row.mutations.push(Mutation::Set { family: column.family, qualifier: column.stored(), timestamp, value: value.to_cell() });
+            }
+        }
+        self.check_lengths(row)?;
+        Ok(exists || sets)
+    }
+
+    fn check_lengths(&self, row: &RowMutation) -> Result<()> {
+        for mutation in &row.mutations {
+            if let Mutation::Set { qualifier, value, .. } = mutation
+                && let Some((column, rule)) = self.position(qualifier).map(|at| self.columns[at])
+            {
+                rule.check_length(&column.name, value)?;
+            }
+        }
+        if self.has_key_lengths {
+            let values = self.table.key_schema().decode(&row.key).map_err(|e| Error::invalid(e.message))?;
+            self.table.key.iter().zip(values).try_for_each(|(part, value)| self.table.check_value(&part.name, value.as_ref()))?;
+        }
+        Ok(())
+    }
+
+    fn position(&self, qualifier: &[u8]) -> Option<usize> {
+        self.positions.get(&StoredQualifier::declared_id(qualifier)?).copied()
+    }
+
+    fn effect(&self, row: &RowMutation) -> Effect {
+        let (mut touches, mut deletes_row, mut sets) = (vec![Touch::Unnamed; self.columns.len()], false, false);
+        for mutation in &row.mutations {
+            match mutation {
+                Mutation::Set { qualifier, .. } | Mutation::Combine { qualifier, .. } => {
+                    sets = true;
+                    self.position(qualifier).into_iter().for_each(|at| touches[at] = Touch::Set);
+                }
+                Mutation::DeleteColumn { qualifier, .. } => {
+                    self.position(qualifier).into_iter().for_each(|at| touches[at] = Touch::Cleared)
+                }
+                Mutation::DeleteFamily { family } => {
+                    let cleared = touches.iter_mut().zip(&self.columns).filter(|(_, (column, _))| column.family == *family);
+                    cleared.for_each(|(touch, _)| *touch = Touch::Cleared);
+                }
+                Mutation::DeleteRow => {
+                    touches.fill(Touch::Unnamed);
+                    (deletes_row, sets) = (true, false);
+                }
+            }
+        }
+        Effect { touches, deletes_row, sets }
+    }
+}
+
+impl Table {
+    /// Checks a value of a column or key part against its constraints.
+    ///
+    /// # Errors
+    /// `InvalidArgument` with PostgreSQL's reason.
+    pub fn check_value(&self, column: &str, value: Option<&Value>) -> Result<()> {
+        let rule = self.spec.constraints.get(column);
+        let is_required = || rule.is_some_and(|rule| rule.not_null) || self.key_part(column).is_some_and(|(_, part)| !part.codec.nullable);
+        match (value, rule) {
+            (None, _) if is_required() => Err(Reason::NotNullViolation
+                .error(format!("null value in column \"{column}\" of relation \"{}\" violates not-null constraint", self.name))),
+            (Some(Value::String(text)), Some(rule)) => rule.check_length(column, text.as_bytes()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Rejects a write to a read-only table.
+    ///
+    /// # Errors
+    /// `FailedPrecondition`.
+    pub fn check_writable(&self) -> Result<()> {
+        if self.spec.read_only {
+            let remedy = "wait until its ALTER TABLE has ended, or run ALTER TABLE … RESET (read_only)";
+            return Err(Error::refused(format!("table '{}' is read-only: {remedy}", self.name)).with_reason(Reason::ObjectInUse));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,96 @@
+//! Sequences of serial columns. A process reserves blocks of numbers in a replicated record, and hands them out from memory.
+
+use crate::Cluster;
+use arrow::array::AsArray;
+use arrow::datatypes::Int64Type;
+use common::key::KeyRange;
+use common::row::ReadSpec;
+use common::schema::Table;
+use common::{Error, ErrorKind, Reason, Result};
+use futures::TryStreamExt;
+use protocol::catalog::RecordWrite;
+use protocol::catalog::ddl::sequence_key;
+use protocol::rpc::master::Command;
+use serde::{Deserialize, Serialize};
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::Arc;
+use tokio::sync::Mutex;
+
+/// The numbers that a process reserves ahead. A restart skips those that are left.
+const BLOCK: i64 = 1_000;
+/// Attempts to reserve a block while other processes do the same.
+const MAX_ATTEMPTS: usize = 32;
+
+/// The blocks of this process, by record. The lock is held while one is reserved.
+#[derive(Debug, Default)]
+pub(crate) struct Sequences(Mutex<HashMap<String, Block>>);
+
+#[derive(Clone, Debug, Default)]
+struct Block {
+    epoch: u64,
+    free: Range<i64>,
+}
+
+/// The value of a sequence's record.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct Sequence {
+    /// Changes when the record is deleted to restart the sequence, which voids all blocks.
+    epoch: u64,
+    next: i64,
+    /// Makes each write distinct, because a write of the present value always succeeds.
+    nonce: u64,
+}
+
+impl Cluster {
+    /// The next `count` numbers of a serial column. A new sequence begins above the column's highest value.
+    ///
+    /// # Errors
+    /// `Unavailable` if a block is needed and no master answers; `InvalidArgument` if the numbers are used up.
+    pub async fn next_serials(self: &Arc<Self>, table: &Table, column: &str, count: usize) -> Result<Range<i64>> {
+        let key = sequence_key(table, column).ok_or_else(|| Error::internal(format!("'{}' has no column '{column}'", table.name)))?;
+        let (count, mut blocks) = (i64::try_from(count).unwrap_or(i64::MAX), self.sequences.0.lock().await);
+        for _ in 0..MAX_ATTEMPTS {
+            let catalog = self.catalog();
+            let stored = catalog.record(&key).map(|record| record.parse::<Sequence>()).transpose()?;
+            let mut block =
+                blocks.get(&key).filter(|block| stored.is_some_and(|stored| stored.epoch == block.epoch)).cloned().unwrap_or_default();
+            if block.free.end - block.free.start < count {
+                let (epoch, next) = match stored {
+                    Some(stored) => (stored.epoch, stored.next),
+                    None => (rand::random(), self.highest(table, column).await?.saturating_add(1)),
+                };
+                let end = next.checked_add(count.saturating_add(BLOCK));
+                let end = end.ok_or_else(|| {
+                    Reason::NumericValueOutOfRange.error(format!("the sequence of column '{column}' has no numbers left"))
+                })?;
+                let version = catalog.record(&key).map_or(0, |record| record.version);
+                let write = RecordWrite::put(&key, &Sequence { epoch, next: end, nonce: rand::random() })?.if_version(version);
+                match self.submit(Command::write_records(vec![write])).await {
+                    Err(e) if e.kind == ErrorKind::FailedPrecondition => {
+                        self.refresh_catalog().await;
+                        continue;
+                    }
+                    outcome => outcome?,
+                };
+                let start = if block.free.end == next { block.free.start } else { next };
+                block = Block { epoch, free: start..end };
+                blocks.retain(|key, _| catalog.record(key).is_some());
+            }
+            let taken = block.free.start..block.free.start + count;
+            block.free.start = taken.end;
+            blocks.insert(key, block);
+            return Ok(taken);
+        }
+        Err(Error::unavailable(format!("other writers keep reserving numbers of column '{column}': try again")))
+    }
+
+    async fn highest(self: &Arc<Self>, table: &Table, column: &str) -> Result<i64> {
+        let mut batches = self.scan(&Arc::new(table.clone()), vec![column.to_owned()], ReadSpec::range(KeyRange::ALL), None);
+        let mut highest = 0;
+        while let Some(batch) = batches.try_next().await? {
+            highest = highest.max(batch.column(0).as_primitive_opt::<Int64Type>().and_then(arrow::compute::max).unwrap_or(0));
+        }
+        Ok(highest)
+    }
+}

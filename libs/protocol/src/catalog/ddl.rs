@@ -1,0 +1,76 @@
+//! The records of SQL DDL: schemas, the sequences of serial columns, and the project files that declare raw tables.
+
+use super::Catalog;
+use crate::environment;
+use common::ids::TableId;
+use common::schema::{Origin, Table};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The schema that always exists.
+pub const DEFAULT_SCHEMA: &str = "public";
+/// The key prefix of the [`SchemaRecord`]s. The schema's name follows.
+pub const SCHEMAS: &str = "schema/";
+
+/// A schema that exists even without tables.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct SchemaRecord {
+    /// Its comment.
+    pub description: Option<String>,
+}
+
+/// The project file that last declared a raw table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Declaration {
+    /// The project, if it has a name.
+    pub origin: Option<Origin>,
+    /// Relative to the project.
+    pub file: String,
+}
+
+/// The key prefix of the records that the master deletes with a table.
+#[must_use]
+pub fn table_prefix(table: TableId) -> String {
+    format!("table/{table}/")
+}
+
+/// The key of a table's [`Declaration`].
+#[must_use]
+pub fn declaration_key(table: TableId) -> String {
+    table_prefix(table) + "declaration"
+}
+
+/// The key of the first unreserved number of a serial column. It survives renames.
+#[must_use]
+pub fn sequence_key(table: &Table, column: &str) -> Option<String> {
+    let of_part = table.key_part(column).map(|(position, _)| format!("key{position}"));
+    let place = of_part.or_else(|| Some(table.column(column)?.id.to_string()))?;
+    Some(format!("{}sequence/{place}", table_prefix(table.id)))
+}
+
+impl Catalog {
+    /// The schemas of production with their comments: the default one, the created ones, and the datasets of tables.
+    #[must_use]
+    pub fn schemas(&self) -> BTreeMap<String, Option<String>> {
+        let tables = self.tables.iter().filter(|table| environment::of(&table.name).is_empty());
+        let implicit = tables.filter_map(|table| table.name.split('.').next()).chain([DEFAULT_SCHEMA]);
+        let mut schemas: BTreeMap<_, _> = implicit.map(|name| (name.to_owned(), None)).collect();
+        for record in self.records_under(SCHEMAS) {
+            schemas.insert(record.key[SCHEMAS.len()..].to_owned(), record.parse::<SchemaRecord>().unwrap_or_default().description);
+        }
+        schemas
+    }
+
+    /// The manager of a table. `None` for a project without a name, and for a raw table that nothing declares.
+    #[must_use]
+    pub fn origin_of(&self, name: &str) -> Option<Origin> {
+        let table = self.table(name)?;
+        table.spec.origin.clone().or_else(|| self.declaration(table.id)?.origin)
+    }
+
+    /// The project file that declares a raw table.
+    #[must_use]
+    pub fn declaration(&self, table: TableId) -> Option<Declaration> {
+        self.record(&declaration_key(table))?.parse().ok()
+    }
+}
