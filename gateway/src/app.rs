@@ -4,7 +4,9 @@ use crate::admission::Admission;
 use crate::dag::DagCache;
 use crate::queries::RunningQueries;
 use crate::row_codecs::RowCodecs;
+use crate::sql_write::{SqlOutcome, SqlWrite};
 use cluster_client::Cluster;
+use futures::future::BoxFuture;
 use query::Sql;
 use query::lookup::KeyLookups;
 use runner::Runner;
@@ -22,6 +24,9 @@ pub enum Role {
     /// A gateway, or `stele up`.
     Gateway,
 }
+
+/// Runs DML or DDL.
+pub type SqlWriter = for<'a> fn(&'a Arc<App>, SqlWrite<'a>) -> BoxFuture<'a, common::Result<SqlOutcome>>;
 
 /// The state that all handlers share.
 pub struct App {
@@ -47,6 +52,8 @@ pub struct App {
     pub query_timeout: Option<Duration>,
     /// The port of the PostgreSQL protocol, if this process serves it.
     pub pg_port: Option<u16>,
+    /// The executor of the SQL route's writes, which lies above REST. Only a gateway has one.
+    pub sql_writer: Option<SqlWriter>,
 }
 
 impl App {
@@ -65,6 +72,7 @@ impl App {
             lookups: Arc::default(),
             query_timeout: None,
             pg_port: None,
+            sql_writer: None,
         }
     }
 }

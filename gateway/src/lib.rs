@@ -10,6 +10,7 @@
 //! - `app` is the state that the REST handlers share. `row_codecs` is its cache of JSON row codecs.
 //! - [`api`] exports the REST response types that clients deserialize.
 //! - `gate` authenticates, authorizes and audits requests, and applies quotas.
+//! - `sql_write` has the requests and results of DML and DDL.
 //! - `admission` is admission control for writes.
 //! - `observe` measures and traces requests, and `metrics` declares the metrics.
 //! - `telemetry` reports to the master leader and queries it. `queries` tracks running queries.
@@ -33,10 +34,12 @@ pub mod rest;
 mod row_codecs;
 mod server;
 mod shutdown_delay;
+mod sql_write;
 mod telemetry;
 pub mod timeseries;
 
 pub use control_plane::ControlPlane;
 pub use rest::late_error::ERROR_KEY_HEADER;
+pub use rest::routes::sql::write::{COMMAND_HEADER, NOTICE_HEADER};
 pub use server::Gateway;
 pub use telemetry::host_name;

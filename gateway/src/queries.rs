@@ -28,13 +28,15 @@ const MAX_USER_BYTES: usize = 256;
 /// The most fast queries, and the most slow ones, that wait for a report. The newest are kept.
 const MAX_FINISHED: usize = 20;
 
-/// The protocol of a query that did not arrive through REST.
+/// The protocol of a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
     /// The PostgreSQL wire protocol.
     Postgres,
     /// Arrow Flight SQL.
     Flight,
+    /// REST, for the queries within DML and DDL.
+    Rest,
 }
 
 impl Protocol {
@@ -44,6 +46,7 @@ impl Protocol {
         let name = match self {
             Self::Postgres => "postgres",
             Self::Flight => "flight",
+            Self::Rest => "rest",
         };
         tag.map_or_else(|| format!("{session}-{name}"), |tag| format!("{session}-{name}-{tag}"))
     }
@@ -259,6 +262,12 @@ impl Registration {
     /// Runs `work`. A cancellation drops it and returns `FailedPrecondition`.
     pub(crate) async fn run<T>(&self, work: impl Future<Output = T>) -> Result<T> {
         self.entry.cancelled.run_until_cancelled(work).await.ok_or_else(|| self.entry.cancellation())
+    }
+
+    /// Waits for a cancellation.
+    pub(crate) async fn cancelled(&self) -> Error {
+        self.entry.cancelled.cancelled().await;
+        self.entry.cancellation()
     }
 
     /// Keeps the query registered until `body` has ended. A cancellation drops `body`, and ends the result with an error.

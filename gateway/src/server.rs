@@ -120,7 +120,14 @@ impl Gateway {
         let pg_port = config.postgres.address().map(|address| address.port());
         query::lookup::register_metrics();
         let app = App::new(Role::Gateway, cluster.clone(), requests_sql);
-        let app = Arc::new(App { runner: runner.clone(), admission, query_timeout: timeout, pg_port, ..app });
+        let app = Arc::new(App {
+            runner: runner.clone(),
+            admission,
+            query_timeout: timeout,
+            pg_port,
+            sql_writer: Some(|app, write| Box::pin(crate::frontend::dml::execute(app, write))),
+            ..app
+        });
         let stop = CancellationToken::new();
         let frontend = Frontend::new(app.clone(), gate.clone(), stop.clone());
         let grpc = services(&frontend);

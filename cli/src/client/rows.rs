@@ -22,6 +22,12 @@ impl RowStream {
         Self { response, marker: format!("{{\"{error_key}\":").into(), held: BytesMut::new() }
     }
 
+    /// The values of a response header in percent encoding, without control characters.
+    pub fn header_texts(&self, name: &str) -> Vec<String> {
+        let values = self.response.headers().get_all(name).iter();
+        values.map(|value| percent_encoding::percent_decode(value.as_bytes()).decode_utf8_lossy().replace(char::is_control, " ")).collect()
+    }
+
     /// The next bytes of rows, or the gateway's error after the last of them.
     pub async fn chunk(&mut self) -> Result<Option<Bytes>> {
         while let Some(chunk) = self.response.chunk().await.context(INTERRUPTED)? {

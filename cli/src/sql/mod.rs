@@ -1,4 +1,4 @@
-//! `stele sql`: runs a query, or an interactive shell.
+//! `stele sql`: runs a statement, a script or an interactive shell.
 //!
 //! - `output`: sends a query, and writes its result in a format.
 //! - `parquet_writer`: converts a result to Parquet.
@@ -44,6 +44,9 @@ pub struct SqlArgs {
     /// that a decimal which release 0.1.0 printed as a JSON string stays a string.
     #[arg(long, value_name = "VERSION", value_parser = clap::value_parser!(u8).range(1..=2))]
     sql_version: Option<u8>,
+    /// Allow DML and DDL, and scripts of several statements. A script stops at its first error. The interactive shell always allows them.
+    #[arg(short, long)]
+    write: bool,
     #[command(flatten)]
     url: UrlArgs,
 }
@@ -52,17 +55,36 @@ pub struct SqlArgs {
 pub async fn run(args: SqlArgs) -> Result<ExitCode> {
     let format = args.format.or_else(|| Format::of_file(args.output.as_deref()?)).unwrap_or(Format::Table);
     ensure!(!args.escape_formulas || format == Format::Csv, "--escape-formulas applies to CSV only: add --format csv");
-    let output = Output { format, escape_formulas: args.escape_formulas, sql_version: args.sql_version, timing: true, expanded: false };
+    let output = Output {
+        format,
+        escape_formulas: args.escape_formulas,
+        sql_version: args.sql_version,
+        allows_writes: args.write,
+        timing: true,
+        expanded: false,
+    };
     let (query, client) = (args.text()?.map(|text| text.trim_start_matches('\u{feff}').to_owned()), Client::new(&args.url.url)?);
     match (query, &args.output) {
         (Some(query), Some(path)) => output.save(&client, &query, path).await?,
+        (Some(script), None) if args.write => run_script(&client, output, &script).await?,
         (Some(query), None) => output.print(&client, &query).await?,
         (None, path) => {
             ensure!(path.is_none() && format != Format::Parquet, "no query: give it as an argument, in a file with -f, or on stdin");
-            shell::run(client, output).await?;
+            shell::run(client, Output { allows_writes: true, ..output }).await?;
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn run_script(client: &Client, output: Output, script: &str) -> Result<()> {
+    let statements = statements::split(script).all();
+    if statements.len() <= 1 {
+        return output.print(client, script).await;
+    }
+    for (number, statement) in (1..).zip(statements) {
+        output.print(client, statement).await.with_context(|| format!("statement {number}"))?;
+    }
+    Ok(())
 }
 
 impl SqlArgs {

@@ -5,6 +5,8 @@ use crate::client::{ARROW, Client, NDJSON, RowStream, pipe};
 use crate::print::{Grid, count, time};
 use anyhow::{Context, Result, bail};
 use clap::ValueEnum;
+use gateway::frontend::dml::is_write;
+use gateway::{COMMAND_HEADER, NOTICE_HEADER};
 use reqwest::Method;
 use reqwest::header::ACCEPT;
 use std::fs::{File, Permissions};
@@ -45,6 +47,7 @@ pub struct Output {
     pub format: Format,
     pub escape_formulas: bool,
     pub sql_version: Option<u8>,
+    pub allows_writes: bool,
     /// Whether a table's footer has the elapsed time.
     pub timing: bool,
     /// Whether a table has one line per value.
@@ -95,7 +98,15 @@ impl Output {
         if let Some(version) = self.sql_version.or(default_version) {
             body["sql_version"] = version.into();
         }
-        client.stream(client.request(Method::POST, &["sql"]).header(ACCEPT, accept).json(&body)).await
+        if self.allows_writes && is_write(query) {
+            body["write"] = true.into();
+        }
+        let response = client.stream(client.request(Method::POST, &["sql"]).header(ACCEPT, accept).json(&body)).await?;
+        response.header_texts(NOTICE_HEADER).iter().for_each(|notice| eprintln!("notice: {notice}"));
+        if !matches!(self.format, Format::Table | Format::Json) {
+            response.header_texts(COMMAND_HEADER).iter().for_each(|command| eprintln!("{command}"));
+        }
+        Ok(response)
     }
 
     async fn write(self, client: &Client, query: &str, mut out: impl Write) -> Result<()> {
@@ -103,7 +114,8 @@ impl Output {
         let mut response = self.send(client, query).await?;
         match self.format {
             Format::Table => {
-                let text = self.table(&response.bytes().await?, began)?;
+                let command = response.header_texts(COMMAND_HEADER).pop();
+                let text = self.table(&response.bytes().await?, command, began)?;
                 for piece in text.as_bytes().chunks(PIECE_BYTES) {
                     tokio::task::yield_now().await;
                     out.write_all(piece)?;
@@ -125,11 +137,15 @@ impl Output {
         Ok(out.flush()?)
     }
 
-    fn table(self, ipc: &[u8], began: Instant) -> Result<String> {
+    fn table(self, ipc: &[u8], command: Option<String>, began: Instant) -> Result<String> {
         let elapsed = if self.timing { format!(", {}", time(began.elapsed())) } else { String::new() };
         let grid = if self.sql_version == Some(1) { Grid::from_v1_ipc(ipc)? } else { Grid::from_ipc(ipc)? };
         let text = if self.expanded { grid.render_expanded() } else { grid.render("", usize::MAX) };
-        Ok(text + &format!("({}{elapsed})\n", count(grid.rows.len() as u64, "row")))
+        Ok(match command {
+            Some(command) if grid.rows.is_empty() => format!("{command}\n"),
+            Some(command) => format!("{text}{command}\n"),
+            None => text + &format!("({}{elapsed})\n", count(grid.rows.len() as u64, "row")),
+        })
     }
 }
 

@@ -56,7 +56,7 @@ pub async fn run(client: Client, output: Output) -> Result<()> {
         tokio::select! {
             biased;
             // Dropping a request closes its connection, and the gateway then stops the query.
-            _ = tokio::signal::ctrl_c() => eprintln!("\nThe query was cancelled."),
+            _ = tokio::signal::ctrl_c() => eprintln!("\nThe query was cancelled. Any changes that it has made stay."),
             next = shell.accept(&line) => match next {
                 Ok(Next::Prompt) => continue,
                 Ok(Next::Quit) => return Ok(()),
@@ -162,7 +162,7 @@ impl Shell {
     async fn run_file(&self, path: &str) -> Result<()> {
         let text = std::fs::read_to_string(path).with_context(|| format!("cannot read '{path}'"))?;
         let found = split(text.trim_start_matches('\u{feff}'));
-        for (number, statement) in (1..).zip(found.complete.into_iter().chain([found.rest]).filter(|text| !text.is_empty())) {
+        for (number, statement) in (1..).zip(found.all()) {
             self.query(statement).await.with_context(|| format!("statement {number} of '{path}'"))?;
         }
         Ok(())

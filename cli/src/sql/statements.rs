@@ -14,6 +14,13 @@ pub struct Split<'a> {
     pub is_quoted: bool,
 }
 
+impl<'a> Split<'a> {
+    /// The statements of a script, whose last one needs no semicolon.
+    pub fn all(self) -> Vec<&'a str> {
+        self.complete.into_iter().chain([self.rest]).filter(|text| !text.is_empty()).collect()
+    }
+}
+
 /// Splits `text`. An invalid statement is left for the server to report.
 pub fn split(text: &str) -> Split<'_> {
     let mut tokens = Vec::new();

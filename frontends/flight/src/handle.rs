@@ -11,6 +11,10 @@ use sha2::{Digest, Sha256};
 
 /// The SQL text and the parameters of a statement.
 const MAX_HANDLE_BYTES: usize = 1 << 20;
+/// Decoded parameters may be so many times larger.
+const MAX_EXPANSION: usize = 64;
+/// The parameters of all executions of an update.
+const MAX_VALUES: usize = 200_000;
 
 #[derive(Clone, PartialEq, Message)]
 pub struct Handle {
@@ -36,15 +40,34 @@ impl Handle {
 
     /// The values of `$1`, `$2`, and so on.
     pub fn values(&self) -> Result<Vec<ScalarValue>> {
-        let (mut decoder, mut values) = (Decoder::default(), Vec::new());
+        let refusal = "a query takes one row of parameters: run it once for each row, or pass a list to `= ANY($1)`";
+        Ok(self.decode_rows(|rows, _| rows <= 1, refusal)?.pop().unwrap_or_default())
+    }
+
+    /// The values for each execution of an update. Without parameters, it runs once.
+    pub fn rows(&self) -> Result<Vec<Vec<ScalarValue>>> {
+        let refusal = format!("an update takes {MAX_VALUES} values of parameters: send fewer rows at a time, or use bulk ingest");
+        let rows = self.decode_rows(|rows, columns| rows.saturating_mul(columns) <= MAX_VALUES, &refusal)?;
+        Ok(if rows.is_empty() { vec![Vec::new()] } else { rows })
+    }
+
+    fn decode_rows(&self, fits: fn(usize, usize) -> bool, refusal: &str) -> Result<Vec<Vec<ScalarValue>>> {
+        let (mut decoder, mut rows, mut bytes) = (Decoder::default(), Vec::new(), 0);
         for data in &self.parameters {
-            let Some(batch) = decoder.decode(data)?.filter(|batch| batch.num_rows() > 0) else { continue };
-            if batch.num_rows() > 1 || !values.is_empty() {
-                return Err(Error::invalid("a query takes one row of parameters: run it once for each row, or pass a list to `= ANY($1)`"));
+            let Some(batch) = decoder.decode(data)?.filter(|batch| batch.num_columns() > 0) else { continue };
+            if !fits(rows.len().saturating_add(batch.num_rows()), batch.num_columns()) {
+                return Err(Error::invalid(refusal));
             }
-            values = guarded(|| batch.columns().iter().map(|column| ScalarValue::try_from_array(column, 0).map_err(corrupt)).collect())?;
+            for row in 0..batch.num_rows() {
+                let values: Vec<_> =
+                    guarded(|| batch.columns().iter().map(|column| ScalarValue::try_from_array(column, row).map_err(corrupt)).collect())?;
+                // The rows of a dictionary share their values only until here.
+                bytes += values.iter().filter(|value| !value.data_type().is_nested()).map(ScalarValue::size).sum::<usize>();
+                check_size(bytes / MAX_EXPANSION)?;
+                rows.push(values.into_iter().map(plain_value).collect());
+            }
         }
-        Ok(values.into_iter().map(plain_value).collect())
+        Ok(rows)
     }
 
     /// The tag of the running query. It depends on the principal, so nobody cancels another's query with a copied ticket.

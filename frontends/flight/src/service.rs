@@ -4,7 +4,6 @@ use crate::call::{Call, MAX_COMMAND_BYTES, Messages, command, parse, refuse_tran
 use crate::decode::IpcData;
 use crate::encode::{self, schema_bytes};
 use crate::handle::Handle;
-use crate::tables::DropTable;
 use crate::{actions, ingest, metadata, reply, statements};
 use arrow::datatypes::Schema;
 use arrow_flight::sql::{Command, DoPutPreparedStatementResult, DoPutUpdateResult, ProstMessageExt, TicketStatementQuery};
@@ -70,18 +69,19 @@ fn query_of(command: &Command) -> Result<Option<Handle>> {
 async fn get_flight_info(call: Call, mut messages: Messages) -> Result<Response> {
     let descriptor: FlightDescriptor = messages.first().await?;
     let command = command(&descriptor.cmd)?;
+    let mut info = FlightInfo::new();
     let (schema, ticket) = match query_of(&command)? {
         None => (metadata::read(&call.frontend, command)?.schema(), Some(Ticket::new(descriptor.cmd.clone()))),
         // DB-API clients send every statement as a query.
-        Some(handle) if DropTable::parse(&handle.sql).is_some() => {
-            statements::update(&call, &handle).await?;
+        Some(handle) if statements::is_update(&handle) => {
+            info.total_records = statements::update(&call, &handle).await?;
             (Arc::new(Schema::empty()), None)
         }
         Some(handle) => statements::plan(&call, handle).await.map(|(schema, handle)| (schema, Some(ticket_of(handle))))?,
     };
     // An endpoint without a location is read through the same connection.
     let endpoint = ticket.into_iter().map(|ticket| FlightEndpoint::new().with_ticket(ticket)).collect();
-    Ok(reply::one(FlightInfo { schema: schema_bytes(&schema)?, endpoint, ..FlightInfo::new().with_descriptor(descriptor) }))
+    Ok(reply::one(FlightInfo { schema: schema_bytes(&schema)?, endpoint, ..info.with_descriptor(descriptor) }))
 }
 
 fn ticket_of(handle: Handle) -> Ticket {
@@ -119,11 +119,11 @@ async fn do_put(call: Call, mut messages: Messages) -> Result<Response> {
         Command::CommandStatementIngest(command) => ingest::run(&call, &command, first, messages).await?.cast_signed(),
         Command::CommandStatementUpdate(update) => {
             refuse_transaction(update.transaction_id.as_ref())?;
-            statements::update(&call, &Handle::of_sql(&update.query)?).await.map(|()| 0)?
+            statements::update(&call, &Handle::of_sql(&update.query)?).await?
         }
         Command::CommandPreparedStatementUpdate(update) => {
             let bound = statements::bind(parse(update.prepared_statement_handle)?, first, messages).await?;
-            statements::update(&call, &bound).await.map(|()| 0)?
+            statements::update(&call, &bound).await?
         }
         other => return Err(unsupported(&other)),
     };

@@ -2,7 +2,7 @@
 
 use crate::call::Call;
 use access_policy::Right;
-use common::schema::{TableSpec, check_table_name};
+use common::schema::{Origin, TableSpec, check_table_name};
 use common::{Error, ErrorKind, Result};
 use gateway::frontend::{admin_action, authorized, principal};
 use protocol::catalog::Author;
@@ -55,7 +55,7 @@ async fn submit(call: &Call, command: Command) -> Result<()> {
     Ok(())
 }
 
-/// `DROP TABLE [IF EXISTS] name`, which pandas sends to replace a table.
+/// `DROP TABLE [IF EXISTS] name`, which pandas sends to replace a table. Unlike DDL, it also drops the tables of an ingest.
 #[derive(Debug, PartialEq, Eq)]
 pub struct DropTable {
     /// The parts of the name.
@@ -66,7 +66,7 @@ pub struct DropTable {
 impl DropTable {
     pub fn parse(sql: &str) -> Option<Self> {
         let words: Vec<_> = sql.trim_end().trim_end_matches(';').split_whitespace().take(6).collect();
-        let (name, keywords) = words.split_last()?;
+        let (name, keywords) = words.split_last().filter(|(name, _)| !name.contains(','))?;
         let if_exists = match keywords.join(" ").to_ascii_lowercase().as_str() {
             "drop table" => false,
             "drop table if exists" => true,
@@ -76,9 +76,19 @@ impl DropTable {
         Some(Self { path: name.splitn(3, '.').map(unquoted).collect(), if_exists })
     }
 
-    pub async fn run(&self, call: &Call) -> Result<()> {
+    fn name(&self) -> Result<String> {
         let from_end = |at| self.path.iter().rev().nth(at).map(String::as_str);
-        match drop(call, &full_name(from_end(2), from_end(1), from_end(0).unwrap_or_default())?).await {
+        full_name(from_end(2), from_end(1), from_end(0).unwrap_or_default())
+    }
+
+    /// Whether DDL has created the table, which the principal sees.
+    pub fn is_of_sql_object(&self, call: &Call) -> bool {
+        let table = self.name().and_then(|name| call.frontend.cluster().table(&name));
+        table.is_ok_and(|table| table.spec.origin == Some(Origin::Sql) && call.frontend.caller().sees(&table.name))
+    }
+
+    pub async fn run(&self, call: &Call) -> Result<()> {
+        match drop(call, &self.name()?).await {
             Err(e) if self.if_exists && e.kind == ErrorKind::NotFound => Ok(()),
             outcome => outcome,
         }

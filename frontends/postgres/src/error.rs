@@ -70,7 +70,8 @@ impl From<common::Error> for PgError {
             ErrorKind::Internal => Reason::InternalError,
             ErrorKind::PermissionDenied => Reason::InsufficientPrivilege,
         };
-        Self::new(error.reason.unwrap_or(default), error.message)
+        let offset = error.subject_of(Reason::SyntaxError).and_then(|offset| offset.parse().ok());
+        Self { offset, ..Self::new(error.reason.unwrap_or(default), error.message) }
     }
 }
 

@@ -5,7 +5,7 @@
 //!
 //! - `server` accepts connections. `startup` negotiates TLS and authenticates, `cancel` routes cancel requests, and `wire` is the socket.
 //! - `session` runs the simple and the extended protocol. `statement`, `rows`, `settings` and `transaction` are its state.
-//! - `syntax` parses the statements that are not queries. `write` turns their values into row mutations.
+//! - `syntax` parses the statements that are neither queries, DML nor DDL.
 //! - `values` and `copy` are the data formats.
 //! - `backend` makes every call to the gateway, with the client's rights.
 //! - `error` has the SQLSTATE codes, and `limits` the limits.
@@ -25,6 +25,5 @@ mod syntax;
 mod transaction;
 mod values;
 mod wire;
-mod write;
 
 pub use server::serve;

@@ -1,5 +1,6 @@
 //! The limits of one connection. `docs/guides/postgres-clients.md` lists them.
 
+pub(crate) use sql_dml::limits::{MAX_NAME_BYTES, MAX_VALUES};
 use std::time::Duration;
 
 /// One message, and one row of `COPY`.
@@ -18,15 +19,7 @@ pub(crate) const MAX_PORTALS: usize = 1024;
 /// Portals and cursors with unread rows. Each can occupy a query worker.
 pub(crate) const MAX_OPEN_RESULTS: usize = 16;
 pub(crate) const MAX_SAVEPOINTS: usize = 1024;
-/// The name of a statement, portal, savepoint or setting.
-pub(crate) const MAX_NAME_BYTES: usize = 256;
 /// The names and values of all changed settings.
 pub(crate) const MAX_SETTINGS_BYTES: usize = 16 << 10;
-/// The values of one `INSERT`, `DELETE` or array, and the items of any other list.
-pub(crate) const MAX_VALUES: usize = 200_000;
 /// The columns of a result or of a `COPY` row, which the protocol counts in 16 bits.
 pub(crate) const MAX_COLUMNS: usize = i16::MAX as usize;
-/// Rows that wait for the end of their transaction, by `RowMutation::weight`.
-pub(crate) const MAX_PENDING_BYTES: usize = 32 << 20;
-/// The same for all connections of a process together.
-pub(crate) const MAX_TOTAL_PENDING_BYTES: usize = 128 << 20;

@@ -25,6 +25,8 @@ pub(crate) struct Statement {
     pub engine: Engine,
     /// The columns of that query, once they are known. A client decodes later results by them.
     pub columns: OnceLock<Columns>,
+    /// The columns of `RETURNING`, and the catalog version at which they were found.
+    pub returned: Option<(Columns, u64)>,
     /// Its estimated memory.
     pub bytes: usize,
 }
@@ -43,6 +45,10 @@ pub(crate) struct Lookup {
 }
 
 impl Statement {
+    pub(crate) fn returned_columns(&self) -> Option<Columns> {
+        self.returned.as_ref().map(|(columns, _)| columns.clone())
+    }
+
     /// The columns in which a result is sent. The values of parameters can change a type within its class.
     pub(crate) fn announced(&self, actual: Columns) -> Result<Columns> {
         let class = |column: &Column| match column.ty.scalar {

@@ -3,7 +3,6 @@
 //! Outside a block, the statements up to a `Sync`, or those of one `Query` message, form an implicit transaction.
 
 use crate::settings::Settings;
-use crate::write::PendingWrites;
 use query::client::Pins;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -21,9 +20,7 @@ pub(crate) struct Transaction {
     pub status: Status,
     /// The value of `now()` in microseconds, from `BEGIN` or the first query.
     pub start: Option<i64>,
-    pub writes: PendingWrites,
-    /// Rows that have left `writes` for the cluster, and that a rollback therefore cannot undo.
-    pub sent: usize,
+    pub writes: sql_dml::Transaction,
     /// Present from the first query of a block that reads one version of each table.
     pub pins: Option<Pins>,
     pub savepoints: Vec<Savepoint>,
@@ -31,6 +28,6 @@ pub(crate) struct Transaction {
 
 pub(crate) struct Savepoint {
     pub name: String,
-    pub writes: usize,
+    pub writes: sql_dml::Savepoint,
     pub settings: Settings,
 }

@@ -70,6 +70,12 @@ impl Client {
         self.principal.as_ref()
     }
 
+    /// The address of the client.
+    #[must_use]
+    pub fn peer(&self) -> IpAddr {
+        self.credential.address
+    }
+
     /// Runs `work` in a request context. The token is checked each time, so revocation and expiry reach open sessions.
     ///
     /// Keep the permit until the result is sent.

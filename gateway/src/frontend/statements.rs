@@ -3,6 +3,7 @@
 use super::handle::Frontend;
 use super::results::ResultStream;
 use super::wire::{self, Call, broken};
+use crate::app::App;
 use crate::gate;
 use crate::queries::{Protocol, Registration, SqlPrefix, has_tag, session_of};
 use crate::rest::isolated::query_in_worker;
@@ -25,7 +26,7 @@ use std::time::Duration;
 /// The longest time limit that a client can choose, as in REST.
 const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// A read-only SQL statement.
+/// A SQL statement.
 #[derive(Clone, Copy, Debug)]
 pub struct Statement<'a> {
     /// The text.
@@ -50,9 +51,7 @@ impl Frontend {
     /// # Errors
     /// As [`Self::run`].
     pub async fn describe(&self, statement: &Statement<'_>) -> Result<Description> {
-        let schemas = self.plan(wire::DESCRIBE_ROUTE, statement, &[]).await?;
-        let mut unread = &schemas[..];
-        Ok(Description { parameters: wire::take_schema(&mut unread)?, columns: wire::take_schema(&mut unread)? })
+        self.app().describe_statement(statement, &[]).await
     }
 
     /// The schema that [`Self::run`] returns for these parameters.
@@ -60,7 +59,7 @@ impl Frontend {
     /// # Errors
     /// As there.
     pub async fn result_schema(&self, statement: &Statement<'_>, parameters: &[ScalarValue]) -> Result<SchemaRef> {
-        let schema = self.plan(wire::SCHEMA_ROUTE, statement, parameters).await?;
+        let schema = self.app().plan(wire::SCHEMA_ROUTE, statement, parameters).await?;
         wire::take_schema(&mut &schema[..])
     }
 
@@ -69,12 +68,7 @@ impl Frontend {
     /// # Errors
     /// Those of the SQL, of access control and of the query workers' limits.
     pub async fn run(&self, statement: &Statement<'_>, parameters: Vec<ScalarValue>) -> Result<ResultStream> {
-        let mut registration = self.register(statement);
-        let call = Box::pin(self.call_worker(wire::RUN_ROUTE, statement, &parameters));
-        let response = registration.run(query::metrics::count_query(call)).await?;
-        registration.answered(response.is_ok());
-        let body = response?.into_body();
-        ResultStream::open(registration.stream(body)).await
+        self.app().run_statement(statement, parameters).await
     }
 
     /// Cancels the statements with this tag, and returns whether there was one. Other gateways report theirs once a second.
@@ -110,12 +104,31 @@ impl Frontend {
         gateways.retain(|gateway| gateway.id != self.app().queries.gateway_id());
         (!gateways.is_empty()).then(|| by_session(gateways.into_iter().flat_map(|gateway| gateway.queries)))
     }
+}
+
+impl App {
+    /// See [`Frontend::describe`]. `inputs` are the rows of the statement's inputs.
+    pub(super) async fn describe_statement(&self, statement: &Statement<'_>, inputs: &[ScalarValue]) -> Result<Description> {
+        let schemas = self.plan(wire::DESCRIBE_ROUTE, statement, inputs).await?;
+        let mut unread = &schemas[..];
+        Ok(Description { parameters: wire::take_schema(&mut unread)?, columns: wire::take_schema(&mut unread)? })
+    }
+
+    /// See [`Frontend::run`].
+    pub(super) async fn run_statement(&self, statement: &Statement<'_>, parameters: Vec<ScalarValue>) -> Result<ResultStream> {
+        let mut registration = self.register(statement);
+        let call = Box::pin(self.call_worker(wire::RUN_ROUTE, statement, &parameters));
+        let response = registration.run(query::metrics::count_query(call)).await?;
+        registration.answered(response.is_ok());
+        let body = response?.into_body();
+        ResultStream::open(registration.stream(body)).await
+    }
 
     fn register(&self, statement: &Statement<'_>) -> Registration {
         let principal = gate::principal();
         let user = principal.as_ref().map_or(statement.user, |principal| &principal.name);
         let id_suffix = statement.protocol.id_suffix(statement.session, statement.tag);
-        let registration = self.app().queries.register_with(&id_suffix, user, self.cluster().clock().now());
+        let registration = self.queries.register_with(&id_suffix, user, self.cluster.clock().now());
         registration.set_sql(SqlPrefix::of(statement.sql));
         registration
     }
@@ -129,7 +142,7 @@ impl Frontend {
         let call = Call::encode(statement.sql, statement.options, parameters)?;
         let (mut head, body) = Request::post(route).body(call).map_err(broken)?.into_parts();
         trace_context::inject(&mut head.headers);
-        let response = query_in_worker(self.app(), &head, &body, statement.timeout.map(|limit| limit.min(MAX_TIMEOUT))).await?;
+        let response = query_in_worker(self, &head, &body, statement.timeout.map(|limit| limit.min(MAX_TIMEOUT))).await?;
         let status = response.status();
         if status.is_success() {
             return Ok(response);

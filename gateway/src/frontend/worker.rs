@@ -43,7 +43,7 @@ fn route<F: Future<Output = Result<Body>> + Send + 'static>(handler: fn(Arc<Sql>
 }
 
 async fn describe(sql: Arc<Sql>, call: Call) -> Result<Body> {
-    let description = sql.describe_statement(&call.sql, &call.options).await?;
+    let description = sql.describe_statement(&call.sql, &call.parameters, &call.options).await?;
     Ok(wire::encode_schemas(&[&description.parameters, &plain_schema(&description.columns)])?.into())
 }
 

@@ -1,37 +1,15 @@
-//! Row writes under admission control. The caller gets the table from [`writable_table`](super::writable_table), which checks its rights.
+//! Ingests under admission control. The caller gets the table from [`writable_table`](super::writable_table), which checks its rights.
 
 use super::handle::Frontend;
-use crate::admission::write_each;
-use crate::rest::routes::ingest::{Ingested, hold, ingest_body, load};
+use crate::rest::routes::ingest::{Ingested, hold, ingest_body};
 use axum::body::Body;
-use cluster_client::Loaded;
 use cluster_client::rows::json::{JsonRows, WriteMode};
 use common::Result;
-use common::row::columnar::ColumnarRows;
-use common::row::{Committed, RowMutation};
 use common::schema::Table;
 use protocol::rpc::master::Command;
 use std::sync::Arc;
-use tokio::time::Instant;
 
 impl Frontend {
-    /// Writes the valid ones of `rows`, which have about `bytes`. Returns one result for each row.
-    ///
-    /// # Errors
-    /// `ResourceExhausted` under overload, and as [`write_each`].
-    pub async fn write(&self, table: &Table, rows: Vec<Result<RowMutation>>, bytes: usize) -> Result<Vec<Result<Committed>>> {
-        let _permit = self.admission().acquire(bytes, Instant::now()).await?;
-        write_each(self.cluster(), table, rows).await
-    }
-
-    /// Stores the batches of a bulk load, whose memory the caller bounds.
-    ///
-    /// # Errors
-    /// `ResourceExhausted` under overload, and as [`Cluster::load`](cluster_client::Cluster::load).
-    pub async fn load(&self, table: &Table, batches: &[ColumnarRows]) -> Result<Loaded> {
-        load::store(self.app(), table, batches, Some(Instant::now())).await
-    }
-
     /// Streams `body` into a table as REST's ingest route does. `options` are that route's read options, such as `format`.
     ///
     /// # Errors

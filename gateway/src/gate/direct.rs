@@ -17,7 +17,7 @@ use std::sync::Arc;
 pub struct Credential {
     /// Marked as sensitive, so it is never printed.
     header: Option<HeaderValue>,
-    address: IpAddr,
+    pub address: IpAddr,
 }
 
 impl Credential {

@@ -34,7 +34,10 @@ where
         let used: Usage = decode(&header.ok_or_else(|| Error::internal("a query worker has ignored the request's principal"))?)?;
         if used.tables.is_empty() {
             let mut usage = context.usage.lock();
-            (usage.reads, usage.object) = (used.reads, used.object);
+            // A request can have several queries.
+            let reads: Vec<_> = used.reads.into_iter().filter(|read| !usage.reads.contains(read)).collect();
+            usage.reads.extend(reads);
+            usage.object = used.object;
             return Ok(response);
         }
         // Dropping an unread response would kill the worker.

@@ -3,6 +3,7 @@
 use super::problem::ApiError;
 use crate::gate;
 use axum::extract::Request;
+use axum::http::HeaderMap;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use common::{Error, Result};
@@ -19,23 +20,24 @@ const MAX_HEADER_BYTES: usize = 2000;
 
 /// Has what a request changes of tables and definitions noted in `system.changes` as its sender's.
 pub async fn with_author(request: Request, next: Next) -> Response {
-    match author(&request) {
+    match of(request.headers()) {
         Ok(author) => cluster_client::with_author(author, next.run(request)).await,
         Err(e) => ApiError(e).into_response(),
     }
 }
 
-fn author(request: &Request) -> Result<Author> {
+/// The author of the current request, which has these headers.
+pub fn of(headers: &HeaderMap) -> Result<Author> {
     Ok(Author {
-        who: gate::principal().map_or_else(|| header_text(request, USER_HEADER), |principal| Ok(principal.name.clone()))?,
-        why: header_text(request, MESSAGE_HEADER)?,
-        commit: header_text(request, COMMIT_HEADER)?,
+        who: gate::principal().map_or_else(|| header_text(headers, USER_HEADER), |principal| Ok(principal.name.clone()))?,
+        why: header_text(headers, MESSAGE_HEADER)?,
+        commit: header_text(headers, COMMIT_HEADER)?,
     })
 }
 
 /// Reads a header as UTF-8, which clients send in practice. A missing header is empty.
-fn header_text(request: &Request, name: &str) -> Result<String> {
-    let Some(value) = request.headers().get(name) else { return Ok(String::new()) };
+fn header_text(headers: &HeaderMap, name: &str) -> Result<String> {
+    let Some(value) = headers.get(name) else { return Ok(String::new()) };
     match std::str::from_utf8(value.as_bytes()) {
         Ok(text) if text.len() <= MAX_HEADER_BYTES => Ok(text.to_owned()),
         _ => Err(Error::invalid(format!("header {name}: write UTF-8, {MAX_HEADER_BYTES} bytes at most"))),

@@ -1,6 +1,6 @@
 //! The routes that evaluate user SQL or templates. A gateway forwards them to a query worker, which runs their handlers.
 //!
-//! The gateway answers SQL key lookups itself. See [`query::lookup`].
+//! The gateway answers SQL key lookups itself, and coordinates DML and DDL. See [`query::lookup`].
 
 use super::problem::ApiError;
 use super::routes::{definitions, derived, sql};
@@ -67,8 +67,7 @@ pub(super) async fn forward_sql(State(app): State<Arc<App>>, request: Request) -
     let user = request.headers().get(author::USER_HEADER).map(|user| String::from_utf8_lossy(user.as_bytes()).into_owned());
     let user = gate::principal().map(|principal| principal.name.clone()).or(user);
     let mut registration = app.queries.register(&user.unwrap_or_default(), app.cluster.clock().now());
-    let outcome = registration.run(answer_sql(&app, request, &registration)).await;
-    let mut response = outcome.unwrap_or_else(|cancelled| Err(ApiError(cancelled))).into_response();
+    let mut response = answer_sql(&app, request, &registration).await.into_response();
     registration.answered(response.status().is_success());
     if let Ok(id) = HeaderValue::from_str(registration.id()) {
         response.headers_mut().insert(QUERY_ID_HEADER, id);
@@ -78,16 +77,20 @@ pub(super) async fn forward_sql(State(app): State<Arc<App>>, request: Request) -
     if is_streamed { response.map(|body| registration.stream(body)) } else { response }
 }
 
-async fn answer_sql(app: &App, request: Request, registration: &Registration) -> Result<Response, ApiError> {
-    let (head, body, timeout) = receive(request).await?;
+async fn answer_sql(app: &Arc<App>, request: Request, registration: &Registration) -> Result<Response, ApiError> {
+    let (head, body, timeout) = registration.run(receive(request)).await??;
     let query = sql::Query::of_short_body(&body);
-    registration.set_sql(match &query {
+    let (listed, is_write) = match &query {
         Some(query) => query.listed(),
         None => {
             let text = body.clone();
             offload(body.len(), move || Ok(sql::statement_of(&text))).await?
         }
-    });
+    };
+    registration.set_sql(listed);
+    if is_write {
+        return Box::pin(sql::write::run(app, &head, body, registration)).await;
+    }
     let answer = async {
         if let Some(query) = &query
             && let Some(response) = sql::look_up(app, &head.headers, query, timeout.or(app.query_timeout)).await?
@@ -97,7 +100,7 @@ async fn answer_sql(app: &App, request: Request, registration: &Registration) ->
         // Boxed, so that key lookups do not carry this future.
         Box::pin(query_in_worker(app, &head, &body, timeout)).await
     };
-    Ok(query::metrics::count_query(answer).await?)
+    Ok(registration.run(query::metrics::count_query(answer)).await??)
 }
 
 async fn forward(app: Arc<App>, request: Request, workload: Workload) -> Result<Response, ApiError> {

@@ -119,6 +119,15 @@ async fn read<T: Send + 'static>(request: Request, parse: fn(&[u8]) -> Result<T>
     let (head, body) = request.into_parts();
     let reservation = Reservation::of(&head);
     let text = reservation.receive(body).await?;
+    parse_within(reservation, text, parse).await
+}
+
+/// Parses a [`buffered`] body within the budget.
+pub async fn document<T: DeserializeOwned + Send + 'static>(head: &Parts, text: Bytes) -> Result<T> {
+    parse_within(Reservation::of(head), text, deserialize).await
+}
+
+async fn parse_within<T: Send + 'static>(reservation: Reservation, text: Bytes, parse: fn(&[u8]) -> Result<T>) -> Result<T> {
     offload(text.len(), move || {
         let values = json_limits::check(&text, Content::Document)?;
         reservation.widen(2 * text.len() + values * VALUE_BYTES)?;

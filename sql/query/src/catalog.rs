@@ -3,7 +3,7 @@
 //! A session sees the catalog as of its start. An unknown name fails with suggestions of similar names.
 
 use super::authorization::{Caller, ReadLog, ScanGuard};
-use super::error::into_datafusion;
+use super::error::{from_datafusion, into_datafusion};
 use super::stored_view::{self, ViewPlanner};
 use super::system;
 use super::table::TabletTable;
@@ -11,8 +11,10 @@ use super::versions::Versions;
 use access_policy::Right;
 use cluster_client::near;
 use common::Error;
+use common::ids::TableId;
 use common::schema::{Table, TableKind};
 use common::time::Micros;
+use datafusion::arrow::array::RecordBatch;
 use datafusion::catalog::{CatalogProvider, SchemaProvider, TableProvider};
 use datafusion::datasource::ViewTable;
 use datafusion::error::DataFusionError;
@@ -21,7 +23,7 @@ use derived::rollup;
 use futures::future::BoxFuture;
 use protocol::catalog::{CHANGES_TABLE, Catalog};
 use protocol::environment;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 /// The default schema, which receives table names without a dataset.
@@ -38,12 +40,36 @@ pub(super) struct Datasets {
     pub caller: Caller,
     pub log: ReadLog,
     pub search_path: Vec<String>,
+    /// The rows that the session's transaction has changed.
+    pub overlays: HashMap<TableId, RecordBatch>,
+    /// Whether a hidden row id is a column.
+    pub shows_hidden_keys: bool,
 }
 
 impl Datasets {
     /// The same tables and rights, with the rows of an earlier time.
     pub(super) fn as_of(&self, time: Micros) -> Self {
-        Self { versions: Arc::new(self.versions.as_of(time)), ..self.clone() }
+        Self { versions: Arc::new(self.versions.as_of(time)), overlays: HashMap::new(), ..self.clone() }
+    }
+
+    /// The same tables and rights, with these changed rows of one table.
+    pub(super) fn with_overlay(&self, table: TableId, rows: RecordBatch) -> Self {
+        let mut datasets = self.clone();
+        datasets.overlays.extend((rows.num_rows() > 0).then_some((table, rows)));
+        datasets
+    }
+
+    /// No policy covers overlays and hidden keys, so they need unrestricted access.
+    fn stored(&self, table: TabletTable) -> common::Result<Arc<dyn TableProvider>> {
+        let overlay = self.overlays.get(&table.table.id);
+        if overlay.is_some() || self.shows_hidden_keys {
+            self.caller.require_unrestricted(&table.table.name)?;
+        }
+        let table = if self.shows_hidden_keys { table.with_hidden_key() } else { table };
+        match overlay {
+            Some(rows) => Ok(Arc::new(table.overlaid(rows).map_err(|e| from_datafusion(&e))?)),
+            None => Ok(Arc::new(table)),
+        }
     }
 
     /// The names of the tables that the caller may read.
@@ -57,7 +83,7 @@ impl Datasets {
         let guard = access.map(|access| ScanGuard { access, log: self.log.clone() });
         if !table.spec.is_view() {
             self.versions.time().map_or(Ok(()), |time| self.caller.check_as_of(table, time))?;
-            return Ok(Arc::new(TabletTable::new(table.clone(), self.versions.clone(), guard)));
+            return self.stored(TabletTable::new(table.clone(), self.versions.clone(), guard));
         }
         let view = self.views.plan(table, &self.catalog, Arc::new(self.clone())).await?;
         Ok(Arc::new(match guard {

@@ -270,7 +270,8 @@ impl Sql {
         if search_path.iter().any(|dataset| dataset != NO_DATASET) {
             session.config_mut().options_mut().catalog.default_schema = SEARCH_PATH.to_owned();
         }
-        let datasets = Datasets { catalog, versions, views, caller, log: self.log.clone(), search_path };
+        let (log, overlays) = (self.log.clone(), HashMap::new());
+        let datasets = Datasets { catalog, versions, views, caller, log, search_path, overlays, shows_hidden_keys: false };
         catalogs.register_catalog(CATALOG.to_owned(), Arc::new(datasets));
         session.register_catalog_list(Arc::new(catalogs));
         set_tasks(&mut session, self.distribution());
@@ -482,8 +483,7 @@ fn with_functions(mut session: SessionStateBuilder) -> Result<SessionStateBuilde
 /// Says what to do instead of writing by SQL.
 fn only_reads() -> Error {
     Reason::FeatureNotSupported.error(
-        "SQL only reads here (SELECT, EXPLAIN, SHOW): create tables with POST /v1/tables, write rows with POST \
-         /v1/tables/{table}/rows or /ingest, and define derived tables in YAML. The PostgreSQL port takes INSERT, DELETE and COPY: \
-         to update a row, INSERT its key with the new values",
+        "SQL only reads here (SELECT, EXPLAIN, SHOW): to change rows or tables, use `stele sql --write`, add \"write\": true to the \
+         request, or send the statement by itself to the PostgreSQL port",
     )
 }

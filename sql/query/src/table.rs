@@ -2,6 +2,7 @@
 
 mod attributes;
 mod large_tables;
+pub(crate) mod overlay;
 mod top_n;
 
 pub(super) use attributes::push_attributes;

@@ -5,12 +5,9 @@ use crate::cancel::CancelHandle;
 use crate::error::Result;
 use common::schema::Table;
 use common::{Error, ErrorKind};
-use gateway::frontend::{Action, Client, Frontend, authorized};
+use gateway::frontend::{Action, Client, Frontend, dml};
 use query::authorization::Caller;
 use std::sync::Arc;
-
-/// The dataset in which an unqualified name is looked up last.
-pub(super) const DEFAULT_DATASET: &str = "public";
 
 pub(crate) struct Backend {
     pub frontend: Frontend,
@@ -43,11 +40,6 @@ impl Backend {
 
     /// The visible table of a name, which may lack its dataset.
     pub(super) fn resolve(&self, caller: &Caller, name: &str, search_path: &[String]) -> Option<Arc<Table>> {
-        let catalog = authorized::catalog(self.frontend.app(), caller);
-        let find = |name: &str| catalog.table(name).filter(|_| caller.sees(name)).cloned();
-        if name.contains('.') {
-            return find(name);
-        }
-        search_path.iter().map(String::as_str).chain([DEFAULT_DATASET]).find_map(|dataset| find(&format!("{dataset}.{name}")))
+        dml::resolve(self.frontend.app(), caller, name, search_path)
     }
 }

@@ -1,6 +1,6 @@
 //! The calls of a session to its gateway. Each call that reads or writes rows checks the token, the rights and the quotas.
 //!
-//! `client` has the identity and resolves names. `queries`, `catalog` and `writes` make the calls.
+//! `client` has the identity and resolves names. `queries` and `catalog` make the calls.
 //! `relations` lists tables for the catalogs, and `activity` lists and signals sessions.
 
 mod activity;
@@ -8,7 +8,6 @@ mod catalog;
 mod client;
 mod queries;
 mod relations;
-mod writes;
 
 pub(crate) use client::Backend;
 pub(crate) use relations::CatalogCache;

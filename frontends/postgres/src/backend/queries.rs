@@ -1,4 +1,4 @@
-//! Queries: key lookups in this process, and all others in a query worker.
+//! Queries: key lookups in this process, and all others in a query worker. DML and DDL get the same settings.
 
 use super::client::Backend;
 use crate::error::Result;
@@ -7,10 +7,13 @@ use crate::syntax::TableName;
 use common::schema::{Table, TableKind};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::ScalarValue;
+use gateway::frontend::ddl::{self, DdlOutcome};
+use gateway::frontend::dml::SessionHost;
 use gateway::frontend::{Action, Protocol, RequestPermit, ResultStream, Statement, authorized};
-use query::client::{Argument, Description, PgType, Pins, PostgresOptions, StatementOptions};
+use query::client::{Argument, Description, Input, PgType, Pins, PostgresOptions, StatementOptions};
 use query::lookup::PreparedLookup;
 use sql_dialect::client::SessionZone;
+use sql_dml::Inputs;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,18 +23,18 @@ const MAX_PINNED_TABLETS: usize = 256;
 const PIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Backend {
-    fn options(&self, settings: &Values) -> Result<PostgresOptions> {
-        Ok(PostgresOptions {
+    fn options(&self, settings: &Values) -> PostgresOptions {
+        PostgresOptions {
             user: self.user.clone(),
             database: self.database.clone(),
             version: pg_catalog::version(),
             settings: settings.all(),
             search_path: settings.search_path.clone(),
-            time_zone: settings.get("TimeZone")?.to_owned(),
+            time_zone: settings.get("TimeZone").unwrap_or_default().to_owned(),
             has_iso_intervals: settings.has_iso_intervals,
             refuses_row_policies: !settings.accepts_row_policies,
             ..PostgresOptions::default()
-        })
+        }
     }
 
     fn statement<'a>(&'a self, sql: &'a str, options: &'a StatementOptions) -> Statement<'a> {
@@ -47,7 +50,7 @@ impl Backend {
     }
 
     pub(crate) async fn describe(&self, sql: &str, settings: &Values, declared: Vec<Option<PgType>>) -> Result<Description> {
-        let options = StatementOptions { postgres: Some(PostgresOptions { declared, ..self.options(settings)? }) };
+        let options = StatementOptions { postgres: Some(PostgresOptions { declared, ..self.options(settings) }) };
         Ok(Box::pin(self.client.guard(Action::Describe, self.frontend.describe(&self.statement(sql, &options)))).await?.0)
     }
 
@@ -57,12 +60,33 @@ impl Backend {
         settings: &Values,
         arguments: Vec<Argument>,
         pins: Option<Pins>,
+        inputs: Inputs,
         now_micros: i64,
     ) -> Result<(ResultStream, RequestPermit)> {
+        let (inputs, rows) = inputs.into_iter().map(|(input, rows)| (input, Input::pack(rows))).unzip();
         let options = StatementOptions {
-            postgres: Some(PostgresOptions { arguments, pins, transaction_start: Some(now_micros), ..self.options(settings)? }),
+            postgres: Some(PostgresOptions { arguments, pins, inputs, transaction_start: Some(now_micros), ..self.options(settings) }),
         };
-        Ok(Box::pin(self.client.guard(Action::Query, self.frontend.run(&self.statement(sql, &options), Vec::new()))).await?)
+        Ok(Box::pin(self.client.guard(Action::Query, self.frontend.run(&self.statement(sql, &options), rows))).await?)
+    }
+
+    /// The gateway as DML sees it.
+    pub(crate) fn host<'a>(&'a self, settings: &'a Values, transaction_start: Option<i64>) -> Result<SessionHost<'a>> {
+        self.caller()?;
+        Ok(SessionHost {
+            app: self.frontend.app(),
+            client: Some(&self.client),
+            template: self.statement("", &StatementOptions { postgres: None }),
+            search_path: &settings.search_path,
+            settings: Box::new(move || PostgresOptions { transaction_start, ..self.options(settings) }),
+        })
+    }
+
+    pub(crate) async fn run_ddl(&self, sql: &str, settings: &Values, now_micros: i64) -> Result<DdlOutcome> {
+        let options =
+            StatementOptions { postgres: Some(PostgresOptions { transaction_start: Some(now_micros), ..self.options(settings) }) };
+        let statement = self.statement(sql, &options);
+        Ok(self.client.guard(Action::Write, Box::pin(ddl::execute(self.frontend.app(), &statement, Some(self.client.peer())))).await?.0)
     }
 
     pub(crate) fn prepare_lookup(&self, sql: &str, settings: &Values) -> Result<Option<PreparedLookup>> {

@@ -57,7 +57,7 @@ impl Session<'_> {
     }
 
     async fn wait(&mut self, stop: Pin<&mut impl Future<Output = ()>>, idle_limit: Option<Duration>) -> Result<Message> {
-        let is_in_transaction = self.transaction.status != Status::Implicit || self.transaction.writes.rows() > 0;
+        let is_in_transaction = self.transaction.status != Status::Implicit || self.transaction.writes.has_writes();
         let limit = idle_limit.into_iter().chain(self.settings.current.idle_timeout).min().filter(|_| is_in_transaction);
         tokio::select! {
             biased;
@@ -71,9 +71,8 @@ impl Session<'_> {
 
     /// Aborts the transaction, and reports an error that is not fatal.
     fn fail(&mut self, mut error: PgError) -> Result<()> {
-        if let sent @ 1.. = self.transaction.sent {
-            error.detail = Some(format!("Up to {sent} rows were written before the error, and they stay. Repeating the writes is safe."));
-        }
+        let progress = &self.transaction.writes.progress;
+        (error.reason, error.detail) = (progress.reason(error.reason), progress.report().or(error.detail));
         match self.transaction.status {
             Status::Implicit => self.end_transaction(false),
             Status::Block | Status::Failed => self.transaction.status = Status::Failed,

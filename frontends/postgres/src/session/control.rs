@@ -1,15 +1,12 @@
-//! Transaction control. Writes wait in the gateway until the commit. Only one row is written atomically, so a block takes only one.
+//! Transaction control. Writes wait in the gateway until the commit. A rollback fails if it would leave a change behind.
 
 use super::state::Session;
 use crate::error::{PgError, Result};
-use crate::limits::{MAX_PENDING_BYTES, MAX_SAVEPOINTS};
+use crate::limits::MAX_SAVEPOINTS;
 use crate::statement::Lifetime;
 use crate::syntax::{Assignment, Command, Control};
 use crate::transaction::{Savepoint, Status, Transaction};
 use common::Reason;
-use common::row::RowMutation;
-use common::schema::Table;
-use std::sync::Arc;
 
 impl Session<'_> {
     /// Runs a statement, and returns its tag.
@@ -22,7 +19,7 @@ impl Session<'_> {
                 if self.transaction.savepoints.len() >= MAX_SAVEPOINTS {
                     return Err(PgError::limit(format!("a transaction can have {MAX_SAVEPOINTS} savepoints: RELEASE some")));
                 }
-                let (writes, settings) = (self.transaction.writes.position(), self.settings.clone());
+                let (writes, settings) = (self.transaction.writes.savepoint(), self.settings.clone());
                 self.transaction.savepoints.push(Savepoint { name: name.clone(), writes, settings });
                 Ok("SAVEPOINT")
             }
@@ -33,8 +30,8 @@ impl Session<'_> {
             }
             Control::RollbackTo(name) => {
                 let (at, Transaction { status, writes, savepoints, .. }) = (self.savepoint(name)?, &mut self.transaction);
+                writes.roll_back_to(savepoints[at].writes)?;
                 savepoints.truncate(at + 1);
-                writes.truncate(savepoints[at].writes);
                 (*status, self.settings) = (Status::Block, savepoints[at].settings.clone());
                 Ok("ROLLBACK")
             }
@@ -52,8 +49,7 @@ impl Session<'_> {
         if self.transaction.status == Status::Block {
             self.wire.warn(Reason::ActiveSqlTransaction, "there is already a transaction in progress")?;
         }
-        self.check_reversible()?;
-        self.check_atomic()?;
+        self.transaction.writes.check_atomic(self.settings.current.atomicity)?;
         self.transaction_start();
         self.transaction.status = Status::Block;
         self.settings.fix_transaction_modes(&self.settings.current.clone())?;
@@ -72,7 +68,7 @@ impl Session<'_> {
         if commits {
             self.send_writes().await?
         } else {
-            self.check_reversible()?
+            self.transaction.writes.check_reversible()?
         }
         self.end_transaction(commits);
         if chains {
@@ -104,48 +100,6 @@ impl Session<'_> {
             }
             portal.lifetime == Lifetime::Session
         });
-    }
-
-    pub(super) async fn send_writes(&mut self) -> Result<()> {
-        if self.transaction.writes.rows() == 0 {
-            return Ok(());
-        }
-        let mut writes = std::mem::take(&mut self.transaction.writes);
-        self.backend.write(writes.drain(), &mut self.transaction.sent).await
-    }
-
-    /// Adds a row to the transaction. An implicit transaction sends its rows when the buffer is full.
-    pub(super) async fn write_row(&mut self, table: &Arc<Table>, row: RowMutation) -> Result<()> {
-        self.transaction.writes.push(table.clone(), row);
-        tokio::task::consume_budget().await;
-        match (self.transaction.status, self.transaction.writes.is_full()) {
-            (Status::Implicit, true) => self.send_writes().await,
-            (Status::Implicit, false) => Ok(()),
-            (_, false) => self.check_atomic(),
-            (_, true) => {
-                let limit = MAX_PENDING_BYTES >> 20;
-                Err(PgError::limit(format!(
-                    "the transaction's write buffer of at most {limit} MiB is full: commit more often, or use autocommit"
-                )))
-            }
-        }
-    }
-
-    fn check_atomic(&self) -> Result<()> {
-        if self.transaction.writes.rows() > 1 && !self.settings.current.allows_partial_commit {
-            return Err(PgError::unsupported(
-                "a transaction cannot write more than one row, because writes are not atomic across rows: use autocommit, or SET \
-                 stele.atomicity = 'row' to accept that a failed COMMIT may keep some rows",
-            ));
-        }
-        Ok(())
-    }
-
-    fn check_reversible(&self) -> Result<()> {
-        if self.transaction.sent > 0 {
-            return Err(PgError::unsupported("earlier writes of this batch of statements cannot be rolled back: put BEGIN before them"));
-        }
-        Ok(())
     }
 
     pub(super) fn require_block(&self, what: &str) -> Result<()> {

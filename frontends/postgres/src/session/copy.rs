@@ -6,15 +6,18 @@ use crate::error::{PgError, Result};
 use crate::limits::STALL_TIMEOUT;
 use crate::rows::Rows;
 use crate::syntax::CopyFrom;
-use crate::values::decode;
-use crate::write::Target;
+use crate::values::{Datum, decode};
 use bytes::{BufMut, Bytes};
 use common::Reason;
-use common::row::RowMutation;
 use common::value::text::shown;
 use pgwire::messages::PgWireFrontendMessage as Message;
 use pgwire::messages::copy::{CopyData, CopyDone, CopyInResponse, CopyOutResponse, MESSAGE_TYPE_BYTE_COPY_DATA};
 use sql_dialect::client::SessionZone;
+use sql_dml::limits::CHUNK_ROWS;
+use sql_dml::{Executor, Target};
+
+/// The input whose rows are inserted together.
+const CHUNK_BYTES: usize = 1 << 20;
 
 /// The arguments of `CopyInResponse` and `CopyOutResponse`.
 fn announce<T>(response: fn(i8, i16, Vec<i16>) -> T, format: &Format, names: &[String]) -> Result<T> {
@@ -48,25 +51,36 @@ impl Session<'_> {
 
     pub(super) async fn copy_from(&mut self, CopyFrom { table, columns, format }: &CopyFrom) -> Result<u64> {
         self.check_writable("COPY FROM")?;
-        let target = Target::new(self.backend.writable(table, &self.settings.current.search_path).await?, columns.as_deref())?;
-        self.wire.send(&announce(CopyInResponse::new, format, &target.names)?)?;
+        let (context, settings, backend) = (self.context(&[]), self.settings.current.clone(), self.backend);
+        let host = backend.host(&settings, None)?;
+        let target = Executor::new(&host, &mut self.transaction.writes, context).copy_target(table, columns.as_deref()).await?;
+        self.wire.send(&announce(CopyInResponse::new, format, target.names())?)?;
         self.wire.flush().await?;
-        let (mut reader, mut line, mut count) = (Reader::new(format, &target.names), 1_u64, 0);
+        let (mut reader, mut line, mut count, mut rows, mut bytes) = (Reader::new(format, target.names()), 1_u64, 0, Vec::new(), 0);
         let locate = |error: PgError, line: u64| error.at(format_args!("COPY {}, line {line}", target.table().name));
+        let mut is_complete = false;
         loop {
-            let chunk = self.copy_data().await?;
-            reader.push(chunk.as_deref().unwrap_or_default()).map_err(|e| locate(e, line))?;
-            while let Some(fields) = reader.next_row(chunk.is_none()).map_err(|e| locate(e, line))? {
-                let header = if line == 1 { format.header } else { Header::Absent };
-                if let Some(row) =
-                    mutation(&target, &fields, format.kind, header, self.settings.current.zone).map_err(|e| locate(e, line))?
-                {
-                    self.write_row(target.table(), row).await?;
-                    count += 1;
-                }
+            let header = if line == 1 { format.header } else { Header::Absent };
+            let fields = reader.next_row(is_complete).map_err(|e| locate(e, line))?;
+            let row = fields
+                .map(|fields| values(&target, &fields, format.kind, header, context.zone))
+                .transpose()
+                .map_err(|e| locate(e, line))?;
+            let is_last = is_complete && row.is_none();
+            if let Some(row) = row {
+                rows.extend(row);
                 line += 1;
+            } else if !is_complete {
+                let chunk = self.copy_data().await?;
+                (is_complete, bytes) = (chunk.is_none(), bytes + chunk.as_ref().map_or(0, Bytes::len));
+                reader.push(chunk.as_deref().unwrap_or_default()).map_err(|e| locate(e, line))?;
             }
-            if chunk.is_none() {
+            if is_last || rows.len() >= CHUNK_ROWS || bytes >= CHUNK_BYTES {
+                let (added, mut executor) = (rows.len() as u64, Executor::new(&host, &mut self.transaction.writes, context));
+                executor.copy_rows(&target, std::mem::take(&mut rows), line - added).await?;
+                (count, bytes) = (count + added, 0);
+            }
+            if is_last {
                 return Ok(count);
             }
         }
@@ -89,13 +103,13 @@ impl Session<'_> {
     }
 }
 
-/// The mutation of an input row. A header has none.
-fn mutation(target: &Target, fields: &Fields, kind: Kind, header: Header, zone: SessionZone) -> Result<Option<RowMutation>> {
+/// The values of an input row. A header has none.
+fn values(target: &Target, fields: &Fields, kind: Kind, header: Header, zone: SessionZone) -> Result<Option<Vec<Datum>>> {
     let malformed = |message: String| Err(PgError::new(Reason::BadCopyFileFormat, message));
-    let mut named = fields.iter().map(Option::as_deref).zip(&target.names);
+    let mut named = fields.iter().map(Option::as_deref).zip(target.names());
     match header {
         Header::Present => Ok(None),
-        _ if fields.len() < target.required_fields() => malformed(format!("missing data for column \"{}\"", target.names[fields.len()])),
+        _ if fields.len() < target.required_fields() => malformed(format!("missing data for column \"{}\"", target.names()[fields.len()])),
         Header::Match => match named.find(|(field, name)| *field != Some(name.as_bytes())) {
             Some((_, name)) => malformed(format!("column name mismatch in header line: expected \"{name}\"")),
             None => Ok(None),
@@ -104,7 +118,7 @@ fn mutation(target: &Target, fields: &Fields, kind: Kind, header: Header, zone: 
             let values = named.enumerate().map(|(at, (field, name))| {
                 decode(target.wire_type(at), field, kind == Kind::Binary, zone).map_err(|e| e.at(format_args!("column \"{name}\"")))
             });
-            target.row(values.collect::<Result<_>>()?, zone).map(Some)
+            values.collect::<Result<_>>().map(Some)
         }
     }
 }

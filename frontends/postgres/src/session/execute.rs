@@ -12,15 +12,16 @@ use crate::wire::Wire;
 use bytes::{BufMut, Bytes};
 use common::Reason;
 use pgwire::messages::extendedquery::PortalSuspended;
-use pgwire::messages::response::{EmptyQueryResponse, MESSAGE_TYPE_BYTE_COMMAND_COMPLETE};
+use pgwire::messages::response::{CommandComplete, EmptyQueryResponse, MESSAGE_TYPE_BYTE_COMMAND_COMPLETE};
 
 /// How an execution has ended.
-#[derive(Clone, Copy)]
 pub(super) enum Completion {
     Empty,
     Suspended,
     /// A command tag, and the row count that follows it.
     Tag(&'static str, Option<u64>),
+    /// A whole command tag.
+    Text(String),
 }
 
 impl Completion {
@@ -28,6 +29,7 @@ impl Completion {
         match self {
             Self::Empty => wire.send(&EmptyQueryResponse::new()),
             Self::Suspended => wire.send(&PortalSuspended::new()),
+            Self::Text(tag) => wire.send(&CommandComplete::new(tag)),
             Self::Tag(tag, count) => wire.send_with(MESSAGE_TYPE_BYTE_COMMAND_COMPLETE, |out| {
                 out.put_slice(tag.as_bytes());
                 if let Some(count) = count {
@@ -55,6 +57,7 @@ impl Session<'_> {
             _ => {}
         }
         let columns = portal.rows.as_ref().map(|rows| rows.columns.clone()).or_else(|| self.cursor_columns(&portal.statement.command));
+        let columns = columns.or_else(|| portal.statement.returned_columns());
         columns.map(|columns| portal.formats.check(columns.len()).map(|()| columns)).transpose()
     }
 
@@ -73,6 +76,13 @@ impl Session<'_> {
     /// Runs a portal that has been opened, for up to `limit` rows.
     pub(super) async fn execute(&mut self, portal: &mut Portal, limit: u64) -> Result<Completion> {
         let has_run = std::mem::replace(&mut portal.has_run, true);
+        if !has_run
+            && portal.statement.returned.is_some()
+            && let Command::Dml(dml) = &portal.statement.clone().command
+        {
+            self.check_open_results()?;
+            portal.rows = Box::pin(self.run_returning(dml, &portal.statement, &portal.arguments)).await?;
+        }
         let Some(rows) = &mut portal.rows else {
             if has_run {
                 return Err(PgError::new(Reason::ObjectNotInPrerequisiteState, "the portal has already run: bind it again"));
@@ -85,6 +95,7 @@ impl Session<'_> {
         Ok(match (self.send_rows(rows, Some(&portal.formats), limit).await?, &portal.statement.command) {
             (count, _) if count == limit => Completion::Suspended,
             (_, Command::Show(_)) => Completion::Tag("SHOW", None),
+            (count, Command::Dml(dml)) => Completion::Tag(dml.verb.tag(), Some(count)),
             (count, _) => Completion::Tag("SELECT", Some(count)),
         })
     }
@@ -93,8 +104,8 @@ impl Session<'_> {
         let Portal { statement, arguments, formats, .. } = portal;
         let (tag, count) = match &statement.command {
             Command::Empty => return Ok(Completion::Empty),
-            Command::Insert(insert) => ("INSERT 0", Some(self.insert(insert, statement, arguments).await?)),
-            Command::Delete(delete) => ("DELETE", Some(self.delete(delete, arguments).await?)),
+            Command::Dml(dml) => (dml.verb.tag(), Some(self.run_dml(dml, statement, arguments).await?.count)),
+            Command::Ddl(sql) => return Box::pin(self.run_ddl(sql)).await.map(Completion::Text),
             Command::CopyFrom(copy) => ("COPY", Some(self.copy_from(copy).await?)),
             Command::CopyTo(_, format) => {
                 let rows = self.start_query(statement, arguments).await?;

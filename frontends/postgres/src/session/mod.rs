@@ -2,20 +2,18 @@
 //!
 //! - `state` defines [`Session`]. `connection` is its message loop, with the simple protocol. `extended` has the extended protocol.
 //! - `prepare` finds the types of a statement, and `execute` runs it.
-//! - `query` starts queries and sends their rows. `dml`, `copy` and `control` run writes, `COPY` and transaction control.
-//! - `operands` evaluates the values of writes.
+//! - `query` starts queries and sends their rows. `writes`, `copy` and `control` run DML and DDL, `COPY` and transaction control.
 //!
 //! Futures that a key lookup does not need are boxed, because every message pays for the size of its future.
 
 mod connection;
 mod control;
 mod copy;
-mod dml;
 mod execute;
 mod extended;
-mod operands;
 mod prepare;
 mod query;
 mod state;
+mod writes;
 
 pub(crate) use state::Session;

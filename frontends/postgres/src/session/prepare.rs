@@ -21,10 +21,18 @@ pub(super) enum Purpose {
 }
 
 /// Gives a parameter a type, unless it has one.
-pub(super) fn infer(oid: &mut u32, ty: PgType) {
+fn infer(oid: &mut u32, ty: PgType) {
     if type_of(*oid) == Ok(None) {
         *oid = oid_of(ty);
     }
+}
+
+/// `None` if the query is not one of the catalogs.
+fn prepare_catalog(sql: &str, parameters: &mut [u32]) -> Result<Option<(Engine, Option<Columns>)>> {
+    let Some(statement) = pg_catalog::prepare(sql, parameters).transpose()? else { return Ok(None) };
+    parameters.iter_mut().zip(statement.parameter_types()).for_each(|(oid, inferred)| *oid = *inferred);
+    let columns = statement.columns().iter().map(Column::from).collect();
+    Ok(Some((Engine::Catalog(Arc::new(statement)), Some(columns))))
 }
 
 impl Session<'_> {
@@ -37,14 +45,21 @@ impl Session<'_> {
         if purpose == Purpose::Simple && !parameters.is_empty() {
             return Err(PgError::new(Reason::UndefinedParameter, format!("there is no parameter ${}", parameters.len())));
         }
-        let (engine, columns) = match command.query() {
-            Some(query) => self.prepare_query(query, &mut parameters, purpose).await?,
-            None if purpose == Purpose::Simple => (Engine::Worker, None),
-            None => Box::pin(self.infer_operands(&command, &mut parameters)).await.map(|()| (Engine::Worker, None))?,
+        let (engine, columns) = match (command.query(), &command) {
+            (Some(query), Command::Dml(_)) => prepare_catalog(query, &mut parameters)?.unwrap_or((Engine::Worker, None)),
+            (Some(query), _) => self.prepare_query(query, &mut parameters, purpose).await?,
+            (None, _) => (Engine::Worker, None),
         };
+        let mut returned = None;
+        if let Command::Dml(dml) = &command
+            && (dml.returns_rows() || (purpose != Purpose::Simple && matches!(engine, Engine::Worker)))
+        {
+            let version = self.backend.frontend.cluster().catalog_version();
+            returned = Box::pin(self.describe_dml(dml, &mut parameters)).await?.map(|columns| (columns, version));
+        }
         parameters.iter_mut().for_each(|oid| infer(oid, Scalar::Text.into()));
         let bytes = EXPANSION * (sql.len() + parameters.len()) + columns.as_deref().map_or(0, size_of_val);
-        Ok(Statement { command, parameters, engine, columns: columns.map_or_else(OnceLock::new, OnceLock::from), bytes })
+        Ok(Statement { command, parameters, engine, columns: columns.map_or_else(OnceLock::new, OnceLock::from), returned, bytes })
     }
 
     async fn prepare_query(&mut self, sql: &str, parameters: &mut [u32], purpose: Purpose) -> Result<(Engine, Option<Columns>)> {
@@ -54,10 +69,8 @@ impl Session<'_> {
             let columns = columns_of(prepared.schema())?;
             return Ok((Engine::Lookup(Mutex::new(Arc::new(Lookup { prepared, settings }))), Some(columns)));
         }
-        if let Some(statement) = pg_catalog::prepare(sql, parameters).transpose()? {
-            parameters.iter_mut().zip(statement.parameter_types()).for_each(|(oid, inferred)| *oid = *inferred);
-            let columns = statement.columns().iter().map(Column::from).collect();
-            return Ok((Engine::Catalog(Arc::new(statement)), Some(columns)));
+        if let Some(prepared) = prepare_catalog(sql, parameters)? {
+            return Ok(prepared);
         }
         if purpose != Purpose::Named && parameters.iter().all(|oid| type_of(*oid) != Ok(None)) {
             return Ok((Engine::Worker, None));
@@ -82,8 +95,14 @@ impl Session<'_> {
             (Command::Show(name), _) => Some(self.show(name.as_deref())?.columns),
             (Command::Execute { name, .. }, _) => {
                 let prepared = self.statement(name)?;
-                prepared.columns.get().filter(|_| matches!(prepared.command, Command::Query(_))).cloned()
+                prepared
+                    .columns
+                    .get()
+                    .filter(|_| matches!(prepared.command, Command::Query(_)))
+                    .cloned()
+                    .or_else(|| prepared.returned_columns())
             }
+            (Command::Dml(_), _) => statement.returned_columns(),
             (command, _) => self.cursor_columns(command),
         })
     }

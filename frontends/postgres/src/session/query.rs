@@ -1,7 +1,7 @@
 //! Starts queries, and sends their rows.
 
 use super::state::Session;
-use crate::error::{PgError, Result};
+use crate::error::Result;
 use crate::rows::{Formats, Rows, columns_of};
 use crate::settings::spelling;
 use crate::statement::{Arguments, Engine, Lookup, Statement};
@@ -11,6 +11,7 @@ use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
 use parking_lot::Mutex;
 use pgwire::messages::data::MESSAGE_TYPE_BYTE_DATA_ROW;
 use query::client::pins_of;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 impl Session<'_> {
@@ -19,7 +20,7 @@ impl Session<'_> {
         self.check_open_results()?;
         let sql = statement.command.query().unwrap_or_default();
         match (&statement.engine, statement.columns.get()) {
-            (Engine::Lookup(slot), Some(columns)) if !self.is_repeatable() && self.transaction.writes.rows() == 0 => {
+            (Engine::Lookup(slot), Some(columns)) if !self.is_repeatable() && !self.transaction.writes.has_writes() => {
                 if let Some(lookup) = self.current_lookup(statement, slot)? {
                     let values = arguments.typed.iter().zip(lookup.prepared.parameter_types());
                     let keys: Vec<_> = values.map(|((_, datum), ty)| datum.key(*ty, lookup.settings.zone)).collect();
@@ -63,30 +64,33 @@ impl Session<'_> {
         Ok(Some(lookup.clone()))
     }
 
-    /// A query cannot see buffered writes. An implicit transaction sends them first, and a block refuses the query.
-    pub(super) async fn run_in_worker(&mut self, sql: &str, arguments: &Arguments) -> Result<Rows> {
+    /// A block shows a query its buffered writes. An implicit transaction sends them first, if the query reads their table.
+    async fn run_in_worker(&mut self, sql: &str, arguments: &Arguments) -> Result<Rows> {
         if self.is_repeatable() && self.transaction.pins.is_none() {
             self.transaction.pins = Some(self.backend.pin_tables().await?);
         }
         let now = self.transaction_start();
         loop {
-            let written = self.transaction.writes.tables();
-            let mut pins = self.transaction.pins.clone();
-            if !written.is_empty() {
-                pins.get_or_insert_default().retain(|(table, _)| !written.contains(table));
+            let (writes, settings, is_block) =
+                (&self.transaction.writes, &self.settings.current, self.transaction.status != Status::Implicit);
+            let (mut pins, mut inputs) = (self.transaction.pins.clone().or_else(|| writes.has_writes().then(Vec::new)), Vec::new());
+            if let Some(pins) = pins.as_mut().filter(|_| is_block && writes.has_writes()) {
+                inputs = writes.overlays(&self.backend.host(settings, None)?, sql, pins).await?;
             }
             let stream =
-                self.wire.while_connected(self.backend.run(sql, &self.settings.current, arguments.for_worker(), pins, now)).await?;
+                self.wire.while_connected(self.backend.run(sql, settings, arguments.for_worker(), pins.clone(), inputs, now)).await?;
             let schema = stream.0.schema();
             let read = pins_of(&schema);
-            if !read.iter().any(|(table, _)| written.contains(table)) {
-                if let Some(pins) = &mut self.transaction.pins {
-                    pins.extend(read);
+            match writes.check_overlaid(&read) {
+                Ok(()) => {
+                    if let Some(kept) = &mut self.transaction.pins {
+                        let known: HashSet<_> = kept.iter().map(|(table, _)| *table).collect();
+                        kept.extend(pins.into_iter().flatten().chain(read).filter(|(table, _)| !known.contains(table)));
+                    }
+                    return Ok(Rows::of_stream(columns_of(&schema)?, stream));
                 }
-                return Ok(Rows::of_stream(columns_of(&schema)?, stream));
-            }
-            if self.transaction.status != Status::Implicit {
-                return Err(PgError::unsupported("a transaction cannot read a table that it has written: COMMIT first, or use autocommit"));
+                Err(error) if is_block => return Err(error.into()),
+                Err(_) => {}
             }
             drop(stream);
             self.send_writes().await?;

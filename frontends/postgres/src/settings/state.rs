@@ -5,6 +5,7 @@ use crate::error::{PgError, Result};
 use crate::limits::MAX_SETTINGS_BYTES;
 use crate::values::TextStyle;
 use sql_dialect::client::SessionZone;
+use sql_dml::Atomicity;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,8 +25,7 @@ pub(crate) struct Values {
     pub is_read_only: bool,
     /// Whether a transaction block pins table versions.
     pub is_repeatable: bool,
-    /// Whether a transaction block may write several rows.
-    pub allows_partial_commit: bool,
+    pub atomicity: Atomicity,
 }
 
 /// A transaction mode that is not set has the session's default.
@@ -52,7 +52,11 @@ impl Values {
             accepts_row_policies: get("row_security") == "on",
             is_read_only,
             is_repeatable: is_read_only || ["repeatable read", "serializable"].contains(&get("transaction_isolation")),
-            allows_partial_commit: get("stele.atomicity") == "row",
+            atomicity: match changed.get("stele.atomicity").map(String::as_str) {
+                None => Atomicity::ByTable,
+                Some("row") => Atomicity::Row,
+                Some(_) => Atomicity::Transaction,
+            },
             changed,
         }))
     }

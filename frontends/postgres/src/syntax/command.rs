@@ -1,22 +1,20 @@
 //! Statement classification: the text of one statement goes in, and a [`Command`] comes out.
 
 use super::copy::{self, Copy, CopyFrom};
-use super::cursor::{Cursor, TableName};
-use super::dml::{Delete, Insert};
-use super::lexer::Kind;
-use super::operand::Operand;
 use super::settings::{self, Assignment};
 use crate::copy::Format;
-use crate::error::{PgError, Result};
+use common::{Error, Reason, Result};
+use gateway::frontend::dml::is_ddl;
 use query::client::PgType;
+use sql_dml::syntax::{Cursor, Dml, Kind, Operand, TableName, is_dml};
 
 /// A parsed statement. An absent name stands for `ALL`.
 #[derive(Debug)]
 pub(crate) enum Command {
     Empty,
     Query(String),
-    Insert(Insert),
-    Delete(Delete),
+    Dml(Box<Dml>),
+    Ddl(String),
     CopyFrom(CopyFrom),
     CopyTo(String, Format),
     Control(Control),
@@ -71,7 +69,7 @@ impl Command {
     pub(crate) fn query(&self) -> Option<&str> {
         match self {
             Self::Query(sql) | Self::CopyTo(sql, _) | Self::Declare { sql, .. } => Some(sql),
-            Self::Insert(Insert { source: super::dml::Source::Query(sql), .. }) => Some(sql),
+            Self::Dml(dml) => dml.source_query(),
             _ => None,
         }
     }
@@ -82,8 +80,7 @@ pub(crate) fn parse(sql: &str) -> Result<Command> {
     let verb = cursor.advance().text.to_ascii_lowercase();
     let command = match verb.as_str() {
         "" => Command::Empty,
-        "insert" => Command::Insert(Insert::parse(cursor)?),
-        "delete" => Command::Delete(Delete::parse(cursor)?),
+        "insert" | "update" | "delete" | "merge" | "with" if is_dml(sql) => return Ok(Command::Dml(Box::new(Dml::parse(sql)?))),
         "copy" => match copy::parse(cursor)? {
             Copy::From(copy) => Command::CopyFrom(copy),
             Copy::To(sql, format) => Command::CopyTo(sql, format),
@@ -108,23 +105,21 @@ pub(crate) fn parse(sql: &str) -> Result<Command> {
         "close" => Command::Close(unless_all(cursor, Cursor::name)?),
         "unlisten" => cursor.text_until(&[]).map(|_| Command::NoOperation("UNLISTEN"))?,
         "table" => Command::Query(format!("select * from {}", cursor.text_until(&[])?)),
+        _ if is_ddl(sql) => return Ok(Command::Ddl(sql.to_owned())),
         _ => return refusal(&verb).map_or_else(|| Ok(Command::Query(sql.to_owned())), Err),
     };
     if cursor.is_at_end() { Ok(command) } else { Err(cursor.error()) }
 }
 
-fn refusal(verb: &str) -> Option<PgError> {
+fn refusal(verb: &str) -> Option<Error> {
     let advice = match verb {
-        "update" | "merge" => "INSERT the key with the new values, which overwrites those columns",
-        "truncate" => "DELETE rows by key, or drop the table with `stele table drop`",
-        "create" | "alter" | "drop" | "comment" | "refresh" => "manage tables with `stele table` or in project files",
         "grant" | "revoke" => "define access in the project's access files",
         "analyze" | "call" | "checkpoint" | "cluster" | "do" | "listen" | "load" | "notify" | "reindex" | "vacuum" => {
-            "Stele runs queries, INSERT, DELETE and COPY"
+            "Stele runs queries, DML, DDL and COPY"
         }
         _ => return None,
     };
-    Some(PgError::unsupported(format!("{} is not supported: {advice}", verb.to_ascii_uppercase())))
+    Some(Reason::FeatureNotSupported.error(format!("{} is not supported: {advice}", verb.to_ascii_uppercase())))
 }
 
 fn unless_all<'a>(cursor: &mut Cursor<'a>, name: fn(&mut Cursor<'a>) -> Result<String>) -> Result<Option<String>> {
@@ -165,7 +160,8 @@ fn lock(cursor: &mut Cursor<'_>) -> Result<Command> {
         cursor.table()
     })?;
     if !cursor.eat("in access share mode") {
-        return Err(PgError::unsupported("LOCK is supported only IN ACCESS SHARE MODE: for a stable view of a table, use BEGIN READ ONLY"));
+        return Err(Reason::FeatureNotSupported
+            .error("LOCK is supported only IN ACCESS SHARE MODE: for a stable view of a table, use BEGIN READ ONLY"));
     }
     cursor.eat("nowait");
     Ok(Command::Lock(tables))
@@ -174,11 +170,11 @@ fn lock(cursor: &mut Cursor<'_>) -> Result<Command> {
 fn prepare(cursor: &mut Cursor<'_>) -> Result<Command> {
     let name = cursor.name()?;
     if name == "transaction" && cursor.next.kind == Kind::String {
-        return Err(PgError::unsupported("two-phase commit is not supported: use COMMIT"));
+        return Err(Reason::FeatureNotSupported.error("two-phase commit is not supported: use COMMIT"));
     }
     let types = if cursor.sees(&["("]) { cursor.tuple(|cursor| cursor.type_name().ok_or_else(|| cursor.error()))? } else { Vec::new() };
     cursor.expect("as")?;
-    if !cursor.sees(&["select", "with", "values", "table", "(", "insert", "delete", "update"]) {
+    if !cursor.sees(&["select", "with", "values", "table", "(", "insert", "delete", "update", "merge"]) {
         return Err(cursor.error());
     }
     Ok(Command::Prepare { name, types, sql: cursor.text_until(&[])?.to_owned() })
@@ -200,7 +196,7 @@ fn declare(cursor: &mut Cursor<'_>) -> Result<Command> {
 fn fetch(cursor: &mut Cursor<'_>, is_move: bool) -> Result<Fetch> {
     cursor.eat_any(&["next", "forward"]);
     if cursor.sees(&["prior", "first", "last", "absolute", "relative", "backward", "-"]) {
-        return Err(PgError::unsupported("a cursor can only scan forward: write NEXT, ALL or a number of rows"));
+        return Err(Reason::FeatureNotSupported.error("a cursor can only scan forward: write NEXT, ALL or a number of rows"));
     }
     let kind = cursor.next.kind;
     let count = match kind {

@@ -1,8 +1,8 @@
 //! `COPY`, with options in parentheses or in the syntax before PostgreSQL 9.0.
 
-use super::cursor::{Cursor, TableName};
 use crate::copy::Format;
-use crate::error::{PgError, Result};
+use common::{Reason, Result};
+use sql_dml::syntax::{Cursor, TableName, quoted_name};
 
 #[derive(Debug)]
 pub(crate) struct CopyFrom {
@@ -32,15 +32,14 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<Copy> {
     };
     match cursor.eat_any(&["to stdout", "to", "from"]) {
         Some("to stdout") => Ok(Copy::To(query, format(cursor)?)),
-        Some(_) => {
-            Err(PgError::unsupported("COPY cannot use the server's files or programs: write FROM STDIN or TO STDOUT, or use \\copy"))
-        }
+        Some(_) => Err(Reason::FeatureNotSupported
+            .error("COPY cannot use the server's files or programs: write FROM STDIN or TO STDOUT, or use \\copy")),
         None => Err(cursor.error()),
     }
 }
 
 fn quoted<'a>(names: impl IntoIterator<Item = &'a String>, separator: &str) -> String {
-    names.into_iter().map(|name| format!("\"{}\"", name.replace('"', "\"\""))).collect::<Vec<_>>().join(separator)
+    names.into_iter().map(|name| quoted_name(name)).collect::<Vec<_>>().join(separator)
 }
 
 fn format(cursor: &mut Cursor<'_>) -> Result<Format> {
@@ -50,7 +49,7 @@ fn format(cursor: &mut Cursor<'_>) -> Result<Format> {
         cursor.count(1)?;
         options.push(old_option(cursor)?);
     }
-    Format::with_options(&options)
+    Format::with_options(&options).map_err(|e| e.reason.error(e.message))
 }
 
 fn option(cursor: &mut Cursor<'_>) -> Result<(String, Vec<String>)> {
@@ -71,7 +70,7 @@ fn old_option(cursor: &mut Cursor<'_>) -> Result<(String, Vec<String>)> {
     let name = cursor.name()?;
     cursor.eat("as");
     Ok(match name.as_str() {
-        "where" => return Err(PgError::unsupported("COPY with WHERE is not supported: filter the rows before sending them")),
+        "where" => return Err(Reason::FeatureNotSupported.error("COPY with WHERE is not supported: filter the rows before sending them")),
         "csv" | "binary" => ("format".to_owned(), vec![name]),
         "header" | "freeze" => (name, Vec::new()),
         _ => (name, vec![cursor.string()?]),

@@ -1,10 +1,9 @@
 //! `SET`, and the transaction modes, which are settings too.
 
-use super::cursor::Cursor;
-use crate::error::{PgError, Result};
 use crate::settings::ISOLATION_LEVELS;
-use common::Reason;
+use common::{Reason, Result};
 use sql_dialect::client::parse_interval;
+use sql_dml::syntax::Cursor;
 
 const NANOS_PER_HOUR: f64 = 3.6e12;
 /// The keywords that stand for a setting.
@@ -65,7 +64,7 @@ fn offset_hours(cursor: &mut Cursor<'_>) -> Result<f64> {
     let unit = fields.and_then(|fields| fields.rsplit(' ').next()).filter(|_| text.trim().parse::<f64>().is_ok());
     let offset = parse_interval(&unit.map_or_else(|| text.clone(), |unit| format!("{text} {unit}")))?;
     if offset.months != 0 || offset.days != 0 {
-        return Err(PgError::new(Reason::InvalidParameterValue, "a time zone interval cannot have months or days: write it like '+05:30'"));
+        return Err(Reason::InvalidParameterValue.error("a time zone interval cannot have months or days: write it like '+05:30'"));
     }
     let hours = offset.nanoseconds as f64 / NANOS_PER_HOUR;
     Ok(if fields == Some("hour") { hours.trunc() } else { hours })

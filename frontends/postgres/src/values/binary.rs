@@ -1,6 +1,5 @@
 //! Decoding of parameters and `COPY` fields, with the binary format.
 
-use super::datum::{Datum, MICROS_PER_DAY};
 use super::numeric;
 use super::oid::type_of;
 use crate::error::{PgError, Result};
@@ -12,6 +11,7 @@ use datafusion::arrow::datatypes::IntervalMonthDayNano;
 use postgres_protocol::types as codec;
 use query::client::{PgType, Scalar};
 use sql_dialect::client::SessionZone;
+use sql_dml::values::{Datum, MICROS_PER_DAY};
 use std::ops::RangeInclusive;
 
 /// The binary format counts from 2000-01-01.
@@ -27,7 +27,7 @@ pub(crate) fn decode(ty: PgType, bytes: Option<&[u8]>, is_binary: bool, zone: Se
     let Some(bytes) = bytes else { return Ok(Datum::Null) };
     if !is_binary || ty == Scalar::Text.into() {
         let invalid = || PgError::new(Reason::CharacterNotInRepertoire, "invalid byte sequence for encoding \"UTF8\"");
-        return Datum::parse(ty, utf8(bytes).ok_or_else(invalid)?, zone);
+        return Ok(Datum::parse(ty, utf8(bytes).ok_or_else(invalid)?, zone)?);
     }
     let decoded = if ty.is_array { array(ty.scalar, bytes) } else { scalar(ty.scalar, bytes) };
     decoded.ok_or_else(|| PgError::new(Reason::InvalidBinaryRepresentation, format!("the binary {ty} is invalid or out of range")))

@@ -1,20 +1,19 @@
 //! Result encoding: an Arrow array goes in, and its values come out in the text or binary format of the announced type.
 
 use super::binary::{EPOCH_DAYS, EPOCH_MICROS, JSONB_VERSION};
+use super::numeric;
 use super::oid::oid_of;
-use super::{array, json, numeric};
 use crate::error::{PgError, Result};
 use bytes::{BufMut, BytesMut};
 use common::value::{Value, ValueType};
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringArray};
-use datafusion::arrow::compute::{CastOptions, cast_with_options};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::datatypes::{
-    ArrowPrimitiveType, DataType, Date32Type, Field, Float32Type, Float64Type, Int16Type, Int32Type, Int64Type, IntervalMonthDayNanoType,
-    IntervalUnit, Time64MicrosecondType, TimeUnit, TimestampMicrosecondType,
+    ArrowPrimitiveType, DataType, Date32Type, Float32Type, Float64Type, Int16Type, Int32Type, Int64Type, IntervalMonthDayNanoType,
+    Time64MicrosecondType, TimestampMicrosecondType,
 };
 use query::client::{PgType, Scalar};
 use sql_dialect::client::{self, SessionZone};
-use std::sync::Arc;
+use sql_dml::values::{cast, conform, quote_element};
 
 /// The settings that change the text format.
 #[derive(Clone, Copy)]
@@ -147,7 +146,7 @@ impl Encoder {
                 out.put_u8(b',');
             }
             let start = out.len();
-            if self.write(row, false, style, out)? { array::quote_element(out, start) } else { out.put_slice(b"NULL") }
+            if self.write(row, false, style, out)? { quote_element(out, start) } else { out.put_slice(b"NULL") }
         }
         out.put_u8(b'}');
         Ok(())
@@ -163,42 +162,4 @@ impl Encoder {
         }
         rows.try_for_each(|row| with_length(out, |out| self.write(row, true, TextStyle::DEFAULT, out)))
     }
-}
-
-fn cast(array: &ArrayRef, to: &DataType) -> Result<ArrayRef> {
-    if array.data_type() == to {
-        return Ok(array.clone());
-    }
-    Ok(cast_with_options(array, to, &CastOptions { safe: false, ..CastOptions::default() })?)
-}
-
-/// Casts an array to the one Arrow type that [`Encoder`] reads for `ty`.
-fn conform(ty: Scalar, array: &ArrayRef) -> Result<ArrayRef> {
-    let to = match ty {
-        Scalar::Json | Scalar::Jsonb if array.data_type().is_nested() => return documents(array),
-        // A literal of more than 38 digits is a float, whose text can have an exponent.
-        Scalar::Numeric if array.data_type().is_floating() => return conform(ty, &cast(array, &DataType::Decimal128(38, 18))?),
-        Scalar::Bool => DataType::Boolean,
-        Scalar::Int2 => DataType::Int16,
-        Scalar::Int4 => DataType::Int32,
-        Scalar::Int8 => DataType::Int64,
-        Scalar::Float4 => DataType::Float32,
-        Scalar::Float8 => DataType::Float64,
-        Scalar::Numeric | Scalar::Text | Scalar::Uuid | Scalar::Json | Scalar::Jsonb => DataType::Utf8,
-        Scalar::Bytea => DataType::Binary,
-        Scalar::Date => DataType::Date32,
-        Scalar::Time => DataType::Time64(TimeUnit::Microsecond),
-        Scalar::Timestamp | Scalar::Timestamptz => DataType::Timestamp(TimeUnit::Microsecond, None),
-        Scalar::Interval => DataType::Interval(IntervalUnit::MonthDayNano),
-    };
-    cast(array, &to)
-}
-
-fn documents(array: &ArrayRef) -> Result<ArrayRef> {
-    let field = Field::new("", array.data_type().clone(), true);
-    let document = |row| {
-        let mut text = String::new();
-        json::write(&field, array, row, &mut text).map(|()| text)
-    };
-    Ok(Arc::new((0..array.len()).map(|row| array.is_valid(row).then(|| document(row)).transpose()).collect::<Result<StringArray>>()?))
 }

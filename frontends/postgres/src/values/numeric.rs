@@ -2,17 +2,10 @@
 
 use bigdecimal::BigDecimal;
 use bytes::{Buf, BufMut, BytesMut};
+use sql_dml::values::numeric::{MAX_DIGITS, parse};
 use std::fmt::Write;
 
 const NEGATIVE: u16 = 0x4000;
-/// The most digits of a number from a client, and its largest exponent.
-const MAX_DIGITS: usize = 1000;
-
-/// Parses a finite number of bounded size.
-pub(super) fn parse(text: &str) -> Option<BigDecimal> {
-    let number: BigDecimal = Some(text).filter(|text| text.len() <= MAX_DIGITS)?.parse().ok()?;
-    (number.fractional_digit_count().unsigned_abs() <= MAX_DIGITS as u64).then_some(number)
-}
 
 /// `None` for invalid bytes, NaN and the infinities.
 pub(super) fn decode(mut bytes: &[u8]) -> Option<BigDecimal> {

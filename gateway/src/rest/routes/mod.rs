@@ -43,6 +43,6 @@ pub(super) mod roles;
 pub(super) mod rows;
 pub(super) mod runs;
 pub(super) mod snapshots;
-pub(super) mod sql;
+pub(crate) mod sql;
 pub(super) mod tables;
 pub(super) mod tablets;

@@ -1,5 +1,7 @@
 //! The SQL route: a statement and its parameters go in, and rows are streamed out as JSON, NDJSON, CSV or Arrow IPC.
 
+pub(crate) mod write;
+
 use crate::queries::SqlPrefix;
 use crate::rest::App;
 use crate::rest::authorized;
@@ -7,6 +9,7 @@ use crate::rest::encode;
 use crate::rest::extract::{JSON, Json, NDJSON, accepted, streamed};
 use crate::rest::json_limits::{self, Content};
 use crate::rest::problem::{ApiError, Problem};
+use crate::sql_write::is_write;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
@@ -41,7 +44,7 @@ const MAX_LOOKUP_BODY_BYTES: usize = 16 << 10;
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Query {
-    /// One read-only statement.
+    /// One statement.
     #[serde(alias = "sql")]
     #[schema(example = "select count(*) from system.runs")]
     query: String,
@@ -54,6 +57,9 @@ pub struct Query {
     #[serde(default)]
     #[schema(value_type = Option<u8>)]
     sql_version: Option<SqlVersion>,
+    /// Allows DML and DDL. Without it, the request cannot change anything.
+    #[serde(default)]
+    write: bool,
 }
 
 impl Query {
@@ -63,9 +69,9 @@ impl Query {
         is_fit.then(|| serde_json::from_slice(body).ok())?
     }
 
-    /// The SQL text for the list of running queries.
-    pub(crate) fn listed(&self) -> SqlPrefix {
-        SqlPrefix::of(&self.query)
+    /// The SQL text for the list of running queries, and whether the request is for [`write::run`].
+    pub(crate) fn listed(&self) -> (SqlPrefix, bool) {
+        (SqlPrefix::of(&self.query), self.write && is_write(&self.query))
     }
 
     fn values(&self) -> Result<Vec<ScalarValue>> {
@@ -78,11 +84,15 @@ impl Query {
 struct Statement<'a> {
     #[serde(alias = "sql", borrow)]
     query: Cow<'a, str>,
+    #[serde(default)]
+    write: bool,
 }
 
-/// The start of the SQL text in a request body. It is empty for an invalid body, which [`run`] rejects.
-pub(crate) fn statement_of(body: &[u8]) -> SqlPrefix {
-    serde_json::from_slice::<Statement<'_>>(body).map(|statement| SqlPrefix::of(&statement.query)).unwrap_or_default()
+/// [`Query::listed`] of a request body. The text is empty for an invalid body, which [`run`] rejects.
+pub(crate) fn statement_of(body: &[u8]) -> (SqlPrefix, bool) {
+    serde_json::from_slice::<Statement<'_>>(body)
+        .map(|Statement { query, write }| (SqlPrefix::of(&query), write && is_write(&query)))
+        .unwrap_or_default()
 }
 
 /// Run a SQL query.
@@ -90,6 +100,9 @@ pub(crate) fn statement_of(body: &[u8]) -> SqlPrefix {
 /// SELECT, EXPLAIN, SHOW and DESCRIBE are supported. `Accept` selects the format: JSON, NDJSON, CSV or an Arrow IPC stream. JSON
 /// is `{columns, rows, elapsed_ms}` with each row as an array, and NDJSON has each row as an object. If the query fails after the
 /// response has started, the last line is `{"error": PROBLEM}`, and the transfer is aborted.
+///
+/// With `"write": true`, the statement may also be DML or DDL. The rows are then those of `RETURNING`. JSON adds `command`,
+/// `rows_affected` and `notices`, and the response header `stele-command` has the command tag in every format.
 ///
 /// `Accept: text/csv; formulas=escape` puts `'` before text that a spreadsheet would evaluate as a formula.
 ///
@@ -271,8 +284,8 @@ mod tests {
 
     #[test]
     fn the_listed_statement_has_no_parameters() {
-        assert_eq!(statement_of(br#"{"params": ["secret"], "query": "select\n$1"}"#), SqlPrefix::of("select\n$1"));
-        assert_eq!(statement_of(br#"{"sql": "select 1"}"#), SqlPrefix::of("select 1"));
-        assert_eq!(statement_of(br#"{"params": ["secret"]"#), SqlPrefix::default());
+        assert_eq!(statement_of(br#"{"params": ["secret"], "query": "select\n$1"}"#).0, SqlPrefix::of("select\n$1"));
+        assert_eq!(statement_of(br#"{"sql": "select 1"}"#).0, SqlPrefix::of("select 1"));
+        assert_eq!(statement_of(br#"{"params": ["secret"]"#).0, SqlPrefix::default());
     }
 }

@@ -4,6 +4,7 @@
 //! - `binding` replaces parameters by literals before planning, so a statement gets the plan that it would get with literals.
 //! - `driver_syntax` adapts what drivers generate to the planner.
 //! - `inference` finds the types of parameters.
+//! - `inputs` adds the rows that a gateway sends with a statement.
 //! - `explain` translates PostgreSQL's options of `EXPLAIN`.
 //! - `time_zone` applies the session's time zone to a plan.
 //! - `columns` gives result columns the names and types that PostgreSQL gives them.
@@ -14,11 +15,14 @@ mod columns;
 mod driver_syntax;
 mod explain;
 mod inference;
+mod inputs;
 mod options;
 mod statement;
 mod time_zone;
 mod types;
 
+pub use crate::table::overlay::{EXISTS_COLUMN, key_columns, keyed_schema};
+pub use inputs::{Input, TARGET_CATALOG};
 pub use options::{Argument, Constant, Pins, PostgresOptions, StatementOptions, pins_of};
 pub use statement::Description;
 pub use types::{PgType, Scalar};

@@ -1,5 +1,6 @@
 //! Statement options: the state of a client's session that travels to a query worker with each statement.
 
+use super::inputs::Input;
 use super::types::PgType;
 use common::ids::TableId;
 use common::version::VersionMap;
@@ -15,7 +16,7 @@ pub type Pins = Vec<(TableId, VersionMap)>;
 /// How a statement is planned. The default is as for REST.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct StatementOptions {
-    /// Present for a client of the PostgreSQL protocol.
+    /// Present for a client of the PostgreSQL protocol, and for DML and DDL of any client.
     pub postgres: Option<PostgresOptions>,
 }
 
@@ -46,6 +47,8 @@ pub struct PostgresOptions {
     pub declared: Vec<Option<PgType>>,
     /// For an execution: the values of all parameters.
     pub arguments: Vec<Argument>,
+    /// The roles of the batches that come with the statement.
+    pub inputs: Vec<Input>,
 }
 
 /// The value of a parameter.

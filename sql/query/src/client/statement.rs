@@ -5,7 +5,7 @@ use super::explain::{self, Explain};
 use super::inference::Inference;
 use super::options::{Argument, Constant, PINS_KEY, PostgresOptions, StatementOptions};
 use super::types::{PgType, Scalar};
-use super::{binding, driver_syntax, time_zone};
+use super::{binding, driver_syntax, inputs, time_zone};
 use crate::distributed::{Tasks, set_tasks};
 use crate::error::from_datafusion;
 use crate::plan_cache::{CachedStatement, Kind, Parameter, Plans, Resolved, compared_parameters, table_names};
@@ -46,7 +46,7 @@ pub struct Description {
 type Described = (Description, Option<Vec<TableReference>>);
 
 impl Sql {
-    /// As [`Self::query`]. A PostgreSQL session has its arguments in `options`, and not in `params`.
+    /// As [`Self::query`]. A PostgreSQL session has its arguments in `options`, and the rows of its inputs in `params`.
     ///
     /// # Errors
     /// As there.
@@ -57,7 +57,7 @@ impl Sql {
         options: &StatementOptions,
     ) -> Result<SendableRecordBatchStream> {
         let Some(postgres) = &options.postgres else { return self.query(SqlVersion::V2, sql, params).await };
-        let planner = Planner::new(self, sql, options)?;
+        let planner = Planner::new(self, sql, options, &params)?;
         let Plans { plan, optimized, labels } = planner.plan(self, sql, &postgres.arguments).await?;
         let batches = execute(planner.session, plan.clone(), optimized).await?;
         let mut schema = columns::present(&labels, &plan, &batches.schema());
@@ -73,8 +73,8 @@ impl Sql {
     ///
     /// # Errors
     /// As [`Self::query`].
-    pub async fn describe_statement(&self, sql: &str, options: &StatementOptions) -> Result<Description> {
-        let planner = Planner::new(self, sql, options)?;
+    pub async fn describe_statement(&self, sql: &str, inputs: &[ScalarValue], options: &StatementOptions) -> Result<Description> {
+        let planner = Planner::new(self, sql, options, inputs)?;
         let cached = planner.cached(self, sql, Vec::new());
         if let Some(description) = cached.description().await {
             return Ok(description);
@@ -147,7 +147,7 @@ struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
-    fn new(engine: &'a Sql, sql: &'a str, options: &'a StatementOptions) -> Result<Self> {
+    fn new(engine: &'a Sql, sql: &'a str, options: &'a StatementOptions, rows: &[ScalarValue]) -> Result<Self> {
         let postgres = options.postgres.as_ref();
         let pins = postgres.and_then(|postgres| postgres.pins.clone()).unwrap_or_default();
         let versions = Arc::new(Versions::new(engine.cluster().clone(), pins.into_iter().collect()));
@@ -155,6 +155,10 @@ impl<'a> Planner<'a> {
         let mut session = engine.session_on(SqlVersion::V2, versions.clone(), search_path)?;
         if let Some(tasks) = Tasks::from_hint(sql)? {
             set_tasks(&mut session, tasks);
+        }
+        if let Some(postgres) = postgres.filter(|postgres| !postgres.inputs.is_empty()) {
+            inputs::register(&session, &postgres.inputs, rows)?;
+            set_tasks(&mut session, Tasks::Local);
         }
         if let Some(start) = postgres.and_then(|postgres| postgres.transaction_start) {
             session.execution_props_mut().query_execution_start_time = chrono::DateTime::from_timestamp_micros(start);
@@ -213,7 +217,8 @@ impl<'a> Planner<'a> {
             None => Ok(plan),
         };
         let looks_back = time_travel::bind(&self.session, &mut statement, &[], &zone).await?;
-        let tables = table_names(&statement, looks_back);
+        // A plan holds the rows of its inputs, so it is not cached.
+        let tables = table_names(&statement, looks_back).filter(|_| self.postgres.is_none_or(|postgres| postgres.inputs.is_empty()));
         let Planned { plan, columns } = plan_read(&self.session, statement, values).await?;
         let labels = columns::labels(&items, &columns);
         let resolved = |plan| Resolved { plan, labels, values: Vec::new(), tables, compared };

@@ -115,7 +115,8 @@ impl PgType {
     }
 
     /// A field of this type.
-    pub(super) fn field(self, name: &str) -> Field {
+    #[must_use]
+    pub fn field(self, name: &str) -> Field {
         let stored = |ty: ValueType| arrow_field(Field::LIST_FIELD_DEFAULT_NAME, ty, true);
         let element = match self.scalar {
             Scalar::Bool => stored(ValueType::Bool),

@@ -1,32 +1,40 @@
 //! The lexer, with PostgreSQL's rules for quotes and comments.
 
+/// The class of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub enum Kind {
     /// A keyword or an unquoted name.
     Word,
+    /// `"a"`.
     QuotedName,
     /// `'a'`, `E'a'` or `$tag$a$tag$`.
     String,
+    /// A number without its sign.
     Number,
+    /// `$1`.
     Parameter,
     /// `::`, or any other single character.
     Symbol,
     /// The rest of the text, after a quote or a comment that is not closed.
     Unterminated,
+    /// The end of the text.
     End,
 }
 
+/// A token of a statement.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Token<'a> {
+pub struct Token<'a> {
+    /// Its class.
     pub kind: Kind,
     /// As written.
     pub text: &'a str,
+    /// Its byte offset.
     pub start: usize,
 }
 
 impl<'a> Token<'a> {
     /// The first token of `sql` at or after `start`.
-    pub(super) fn at(sql: &'a str, mut start: usize) -> Self {
+    pub fn at(sql: &'a str, mut start: usize) -> Self {
         while let Some(length) = space(&sql[start..]) {
             start += length;
         }
@@ -35,22 +43,35 @@ impl<'a> Token<'a> {
         Self { kind, text: &rest[..length], start }
     }
 
-    pub(super) fn end(self) -> usize {
+    pub(crate) fn end(self) -> usize {
         self.start + self.text.len()
     }
 
+    /// The identifier that it is. That is folded to lower case unless it is quoted.
+    pub(crate) fn name(self) -> Option<String> {
+        match (self.kind, self.text) {
+            (Kind::Word, text) => Some(text.to_ascii_lowercase()),
+            (Kind::QuotedName, text) if text.len() > 2 => Some(text[1..text.len() - 1].replace("\"\"", "\"")),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn is(self, word: &str) -> bool {
+        self.text.eq_ignore_ascii_case(word)
+    }
+
     /// The position of a parameter, counted from 0.
-    pub(super) fn parameter(self) -> Option<usize> {
+    pub fn parameter(self) -> Option<usize> {
         usize::from(self.text.strip_prefix('$')?.parse::<u16>().ok()?).checked_sub(1)
     }
 }
 
-fn tokens(sql: &str) -> impl Iterator<Item = Token<'_>> {
+pub(crate) fn tokens(sql: &str) -> impl Iterator<Item = Token<'_>> {
     std::iter::successors(Some(Token::at(sql, 0)), |last| (last.kind != Kind::End).then(|| Token::at(sql, last.end())))
 }
 
 /// The statements of a text, without semicolons. Empty ones are left out.
-pub(crate) fn statements(sql: &str) -> impl Iterator<Item = &str> {
+pub fn statements(sql: &str) -> impl Iterator<Item = &str> {
     let (mut start, mut is_empty) = (0, true);
     tokens(sql).filter_map(move |token| {
         if token.kind != Kind::End && token.text != ";" {
@@ -63,8 +84,13 @@ pub(crate) fn statements(sql: &str) -> impl Iterator<Item = &str> {
     })
 }
 
+/// A name as a quoted identifier.
+pub fn quoted_name(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
+
 /// The highest `n` of all `$n`.
-pub(crate) fn parameter_count(sql: &str) -> usize {
+pub fn parameter_count(sql: &str) -> usize {
     if sql.contains('$') { tokens(sql).filter_map(Token::parameter).max().map_or(0, |last| last + 1) } else { 0 }
 }
 

@@ -2,13 +2,13 @@
 
 use super::datum::{Datum, MICROS_PER_DAY};
 use super::numeric;
-use crate::error::{PgError, Result};
 use bigdecimal::{RoundingMode, ToPrimitive};
-use common::Reason;
 use common::time::Micros;
 use common::value::text::shown;
 use common::value::{Value, ValueType};
-use query::client::PgType;
+use common::{Reason, Result};
+use datafusion::arrow::datatypes::{DataType, Field};
+use query::client::{PgType, Scalar};
 use sql_dialect::client::SessionZone;
 
 /// The value to store, or `None` for null.
@@ -43,10 +43,10 @@ fn convert(datum: &Datum, ty: ValueType, zone: SessionZone) -> Result<Value> {
         (ValueType::Timestamp, Some(at)) => Ok(Value::Timestamp(Micros(at))),
         (ValueType::Date, Some(at)) => Ok(Value::Date(zone.wall_clock(at).div_euclid(MICROS_PER_DAY) as i32)),
         (ValueType::Int64 | ValueType::Float64 | ValueType::Decimal { .. }, _) if is_number => {
-            let out_of_range = || PgError::new(Reason::NumericValueOutOfRange, format!("{} is out of range for {ty}", shown(&text())));
+            let out_of_range = || Reason::NumericValueOutOfRange.error(format!("{} is out of range for {ty}", shown(&text())));
             number(&text(), matches!(datum, Datum::Float(_)), ty).ok_or_else(out_of_range)
         }
-        _ => Err(PgError::new(Reason::DatatypeMismatch, format!("{} is not of type {}: cast it", shown(&text()), PgType::from(ty)))),
+        _ => Err(Reason::DatatypeMismatch.error(format!("{} is not of type {}: cast it", shown(&text()), PgType::from(ty)))),
     }
 }
 
@@ -57,6 +57,22 @@ fn number(text: &str, is_float: bool, ty: ValueType) -> Option<Value> {
         ValueType::Int64 => rounded(0, if is_float { RoundingMode::HalfEven } else { RoundingMode::HalfUp })?.to_i64().map(Value::Int64),
         _ => sql_dialect::client::parse_float(text, false).map(Value::Float64),
     }
+}
+
+/// Refuses an expression whose type has no assignment cast to its column's. A plan does not always tell text from JSON or a UUID.
+pub(crate) fn check_assignable(expression: &Field, column: &str, to: PgType) -> Result<()> {
+    let class = |ty: PgType| match ty.scalar {
+        Scalar::Int2 | Scalar::Int4 | Scalar::Int8 | Scalar::Float4 | Scalar::Float8 => Scalar::Numeric,
+        Scalar::Date | Scalar::Timestamp => Scalar::Timestamptz,
+        Scalar::Uuid | Scalar::Json | Scalar::Jsonb => Scalar::Text,
+        other => other,
+    };
+    let from = PgType::of_field(expression);
+    let is_alike = from.is_array == to.is_array && (from.is_array || class(from) == class(to));
+    if is_alike || to == Scalar::Text.into() || *expression.data_type() == DataType::Null {
+        return Ok(());
+    }
+    Err(Reason::DatatypeMismatch.error(format!("column \"{column}\" is of type {to} but expression is of type {from}: cast it")))
 }
 
 /// Whether [`assign`] would drop digits of a number, or the time of a timestamp.

@@ -1,22 +1,23 @@
 //! A datum: a value that a client has sent, and its text format.
 
 use super::{array, numeric};
-use crate::error::{PgError, Result};
 use bigdecimal::BigDecimal;
-use common::Reason;
 use common::value::ValueType;
 use common::value::text::{is_json, shown};
+use common::{Error, Reason, Result};
 use datafusion::arrow::datatypes::IntervalMonthDayNano;
 use datafusion::common::ScalarValue;
 use query::client::{Constant, PgType, Scalar};
 use sql_dialect::client::{self, SessionZone};
 use std::num::IntErrorKind;
 
-pub(super) const MICROS_PER_DAY: i64 = 86_400_000_000;
+/// The length of a day in UTC.
+pub const MICROS_PER_DAY: i64 = 86_400_000_000;
 
 /// A value. Dates count days from 1970, and times count microseconds.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Datum {
+#[expect(missing_docs, reason = "the variants are the names of types")]
+pub enum Datum {
     Null,
     Bool(bool),
     Int(i64),
@@ -35,7 +36,7 @@ pub(crate) enum Datum {
 
 impl Datum {
     /// Reads the text format.
-    pub(crate) fn parse(ty: PgType, text: &str, zone: SessionZone) -> Result<Self> {
+    pub fn parse(ty: PgType, text: &str, zone: SessionZone) -> Result<Self> {
         if ty.is_array {
             let element = |text: Option<String>| text.map_or(Ok(Self::Null), |text| Self::parse(ty.scalar.into(), &text, zone));
             return array::split(text).ok_or_else(|| invalid(ty, text))?.into_iter().map(element).collect::<Result<_>>().map(Self::Array);
@@ -59,7 +60,7 @@ impl Datum {
     }
 
     /// The text format, or `None` for null.
-    pub(crate) fn text(&self, zone: SessionZone) -> Option<String> {
+    pub fn text(&self, zone: SessionZone) -> Option<String> {
         Some(match self {
             Self::Null => return None,
             Self::Bool(flag) => flag.to_string(),
@@ -82,7 +83,7 @@ impl Datum {
     }
 
     /// Its approximate memory.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         let heap = match self {
             Self::Text(text) => text.len(),
             Self::Bytes(bytes) => bytes.len(),
@@ -93,7 +94,7 @@ impl Datum {
     }
 
     /// The argument of a planned query.
-    pub(crate) fn constant(&self) -> Constant {
+    pub fn constant(&self) -> Constant {
         match self {
             Self::Array(elements) => Constant::Array(elements.iter().map(|element| element.text(SessionZone::UTC)).collect()),
             scalar => scalar.text(SessionZone::UTC).map_or(Constant::Null, Constant::Text),
@@ -101,7 +102,7 @@ impl Datum {
     }
 
     /// The argument of a key lookup, for a key part of type `ty`. Null leaves the statement to the planner.
-    pub(crate) fn key(&self, ty: ValueType, zone: SessionZone) -> ScalarValue {
+    pub fn key(&self, ty: ValueType, zone: SessionZone) -> ScalarValue {
         match (self, ty) {
             (_, ValueType::Timestamp) => ScalarValue::TimestampMicrosecond(self.instant(zone), None),
             (Self::Int(number), _) => (*number).into(),
@@ -113,7 +114,7 @@ impl Datum {
     }
 
     /// A date or a timestamp as an instant.
-    pub(super) fn instant(&self, zone: SessionZone) -> Option<i64> {
+    pub fn instant(&self, zone: SessionZone) -> Option<i64> {
         match *self {
             Self::Date(days) => Some(zone.instant(days * MICROS_PER_DAY)),
             Self::WallClock(local) => Some(zone.instant(local)),
@@ -123,8 +124,8 @@ impl Datum {
     }
 }
 
-fn invalid(ty: PgType, text: &str) -> PgError {
-    PgError::new(Reason::InvalidTextRepresentation, format!("invalid input syntax for type {ty}: \"{}\"", shown(text)))
+fn invalid(ty: PgType, text: &str) -> Error {
+    Reason::InvalidTextRepresentation.error(format!("invalid input syntax for type {ty}: \"{}\"", shown(text)))
 }
 
 fn parse_integer(ty: PgType, text: &str) -> Result<i64> {
@@ -135,13 +136,14 @@ fn parse_integer(ty: PgType, text: &str) -> Result<i64> {
     };
     parsed.map_err(|error| match error.kind() {
         IntErrorKind::PosOverflow | IntErrorKind::NegOverflow => {
-            PgError::new(Reason::NumericValueOutOfRange, format!("value \"{}\" is out of range for type {ty}", shown(text)))
+            Reason::NumericValueOutOfRange.error(format!("value \"{}\" is out of range for type {ty}", shown(text)))
         }
         _ => invalid(ty, text),
     })
 }
 
-pub(crate) fn parse_bool(text: &str) -> Option<bool> {
+/// Reads any spelling of a boolean.
+pub fn parse_bool(text: &str) -> Option<bool> {
     match text.trim_ascii().to_ascii_lowercase().as_str() {
         "t" | "tr" | "tru" | "true" | "y" | "ye" | "yes" | "on" | "1" => Some(true),
         "f" | "fa" | "fal" | "fals" | "false" | "n" | "no" | "of" | "off" | "0" => Some(false),

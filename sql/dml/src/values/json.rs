@@ -1,6 +1,6 @@
 //! JSON output for maps, structs and lists of lists.
 
-use crate::error::Result;
+use common::Result;
 use common::value::text::{is_json, write_string};
 use common::value::{Value, ValueType, arrow_type, value_at};
 use datafusion::arrow::array::{Array, AsArray};
@@ -66,7 +66,7 @@ fn write_scalar(value: Option<Value>, out: &mut String) {
 
 fn scalar(field: &Field, array: &dyn Array, row: usize) -> Result<Option<Value>> {
     let ty = ValueType::of_field(field).unwrap_or(ValueType::String);
-    Ok(value_at(ty, &cast(&array.slice(row, 1), &arrow_type(ty))?, 0)?)
+    value_at(ty, &cast(&array.slice(row, 1), &arrow_type(ty)).map_err(|e| query::from_datafusion(&e.into()))?, 0)
 }
 
 fn list(element: &Field, elements: &dyn Array, out: &mut String) -> Result<()> {

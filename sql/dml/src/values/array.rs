@@ -16,7 +16,7 @@ pub(super) fn quoted(element: &str) -> String {
 }
 
 /// Quotes the element that starts at `start` and ends the buffer, if it needs quotes.
-pub(super) fn quote_element(out: &mut BytesMut, start: usize) {
+pub fn quote_element(out: &mut BytesMut, start: usize) {
     let element = &out[start..];
     if !(element.is_empty() || element.eq_ignore_ascii_case(b"null") || element.iter().any(|b| b"{},\"\\ \t\n\r\x0b\x0c".contains(b))) {
         return;

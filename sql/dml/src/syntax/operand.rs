@@ -1,23 +1,25 @@
-//! The values of `INSERT`, `DELETE` and `EXECUTE`. Constants are read here, so most writes need no query worker.
+//! The values of DML and of `EXECUTE`. Constants are read here, so most writes need no query worker.
 
 use super::cursor::Cursor;
 use super::lexer::Kind;
-use crate::error::Result;
+use common::Result;
 use query::client::{PgType, Scalar};
 use std::sync::Arc;
 
 /// A value in a statement.
 #[derive(Clone, Debug)]
-pub(crate) struct Operand {
-    pub term: Term,
+pub struct Operand {
+    pub(crate) term: Term,
     /// The type of a literal, or the target of a cast.
-    pub ty: Option<PgType>,
+    pub(crate) ty: Option<PgType>,
 }
 
 /// An operand without its type.
 #[derive(Clone, Debug)]
 pub(crate) enum Term {
     Null,
+    /// The keyword `DEFAULT`.
+    Default,
     /// A literal in the text format.
     Literal(Arc<str>),
     /// A parameter, counted from 0.
@@ -27,14 +29,22 @@ pub(crate) enum Term {
 }
 
 impl Operand {
-    pub(super) const NULL: Self = Self { term: Term::Null, ty: None };
+    pub(crate) const NULL: Self = Self { term: Term::Null, ty: None };
 
     /// Reads an item of a list.
-    pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<Self> {
+    pub fn parse(cursor: &mut Cursor<'_>) -> Result<Self> {
         Self::parse_until(cursor, &[","])
     }
 
-    pub(super) fn parse_until(cursor: &mut Cursor<'_>, stops: &[&str]) -> Result<Self> {
+    pub(crate) fn expression(&self) -> Option<&str> {
+        if let Term::Expression(text) = &self.term { Some(text) } else { None }
+    }
+
+    pub(crate) fn is_default(&self) -> bool {
+        matches!(self.term, Term::Default)
+    }
+
+    pub(crate) fn parse_until(cursor: &mut Cursor<'_>, stops: &[&str]) -> Result<Self> {
         let mut after = *cursor;
         match constant(&mut after).filter(|_| after.is_at_end() || after.next.text == ")" || after.sees(stops)) {
             Some(operand) => {
@@ -55,7 +65,8 @@ fn constant(cursor: &mut Cursor<'_>) -> Option<Operand> {
     let term = match kind {
         Kind::String => Term::Literal(cursor.string().ok()?.into()),
         Kind::Parameter => Term::Parameter(cursor.advance().parameter()?),
-        Kind::Word if cursor.eat_any(&["null", "default"]).is_some() => Term::Null,
+        Kind::Word if cursor.eat("null") => Term::Null,
+        Kind::Word if cursor.eat("default") => Term::Default,
         Kind::Word => return cursor.type_name().and_then(|ty| literal(&cursor.string().ok()?, ty)),
         Kind::Number | Kind::Symbol => {
             let number = cursor.option_value().ok()?;

@@ -1,0 +1,139 @@
+//! The calls of a DML statement, each with the checks that REST makes for the same read or write.
+
+use super::writer;
+use crate::app::App;
+use crate::frontend::client::{Action, Client, RequestPermit};
+use crate::frontend::statements::Statement;
+use crate::gate;
+use crate::rest::authorized;
+use access_policy::Right;
+use async_trait::async_trait;
+use bytes::Bytes;
+use cluster_client::Cluster;
+use common::ids::TableId;
+use common::schema::Table;
+use common::{Error, ErrorKind, Reason, Result};
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::common::ScalarValue;
+use futures::{StreamExt, TryStreamExt};
+use query::authorization::Caller;
+use query::client::{Argument, Description, Input, PgType, Pins, PostgresOptions, StatementOptions};
+use sql_dml::syntax::TableName;
+use sql_dml::{Batches, Host, Inputs, Progress, Query, TableWrites};
+use std::sync::Arc;
+
+/// The dataset in which an unqualified name is looked up last.
+const DEFAULT_DATASET: &str = "public";
+
+/// The visible table of a name, which may lack its dataset.
+pub fn resolve(app: &App, caller: &Caller, name: &str, search_path: &[String]) -> Option<Arc<Table>> {
+    let catalog = authorized::catalog(app, caller);
+    let find = |name: &str| catalog.table(name).filter(|_| caller.sees(name)).cloned();
+    if name.contains('.') {
+        return find(name);
+    }
+    search_path.iter().map(String::as_str).chain([DEFAULT_DATASET]).find_map(|dataset| find(&format!("{dataset}.{name}")))
+}
+
+/// A gateway, with the identity and the settings of one session or request.
+pub struct SessionHost<'a> {
+    /// The gateway.
+    pub app: &'a App,
+    /// The session, which passes the access gate at each call. Without it, calls belong to the current request.
+    pub client: Option<&'a Client>,
+    /// How queries are listed and limited. Its text and options are replaced.
+    pub template: Statement<'a>,
+    /// The datasets of unqualified tables.
+    pub search_path: &'a [String],
+    /// Makes the settings of a query. Most writes need none.
+    pub settings: Box<dyn Fn() -> PostgresOptions + Send + Sync + 'a>,
+}
+
+impl SessionHost<'_> {
+    fn caller(&self) -> Caller {
+        self.app.sql.caller_for(self.client.and_then(|client| client.principal().cloned()).or_else(gate::principal))
+    }
+
+    async fn guard<T>(&self, action: Action, work: impl Future<Output = Result<T>>) -> Result<(T, Option<RequestPermit>)> {
+        match self.client {
+            Some(client) => client.guard(action, work).await.map(|(value, permit)| (value, Some(permit))),
+            None => work.await.map(|value| (value, None)),
+        }
+    }
+}
+
+fn with_inputs(settings: PostgresOptions, inputs: Inputs) -> (StatementOptions, Vec<ScalarValue>) {
+    let (inputs, rows) = inputs.into_iter().map(|(input, rows)| (input, Input::pack(rows))).unzip();
+    (StatementOptions { postgres: Some(PostgresOptions { inputs, ..settings }) }, rows)
+}
+
+#[async_trait]
+impl Host for SessionHost<'_> {
+    fn cluster(&self) -> &Arc<Cluster> {
+        &self.app.cluster
+    }
+
+    async fn writable(&self, table: &TableName) -> Result<Arc<Table>> {
+        let caller = self.caller();
+        let name = match &table.dataset {
+            Some(dataset) => format!("{dataset}.{}", table.name),
+            None => resolve(self.app, &caller, &table.name, self.search_path).map_or_else(
+                || format!("{}.{}", self.search_path.first().map_or(DEFAULT_DATASET, String::as_str), table.name),
+                |found| found.name.clone(),
+            ),
+        };
+        if let Ok(table) = caller.require_on(Right::Write, &name).and_then(|()| self.cluster().writable(&name)) {
+            return Ok(table);
+        }
+        // This path audits a denial, and looks into a newer catalog.
+        match Box::pin(self.guard(Action::Write, gate::writable_table(self.cluster(), &name))).await {
+            Err(e) if e.kind == ErrorKind::FailedPrecondition && e.reason.is_none() => Err(e.with_reason(Reason::WrongObjectType)),
+            found => Ok(found?.0),
+        }
+    }
+
+    fn is_unrestricted(&self, table: &Table) -> bool {
+        self.caller().require_unrestricted(&table.name).is_ok()
+    }
+
+    async fn authorize_read(&self, table: &Arc<Table>, columns: Option<&[String]>) -> Result<()> {
+        let check = async {
+            let (caller, name) = (authorized::caller(self.app), &table.name);
+            let allowed = if columns.is_some() { caller.require_input(name, columns) } else { caller.require_unrestricted(name) };
+            if let Some(access) = allowed.and_then(|()| caller.read(table)).inspect_err(|_| gate::audit_object(name))? {
+                gate::audit_read(
+                    name,
+                    access.tagged_columns().filter(|name| columns.is_none_or(|read| read.contains(name))).cloned().collect(),
+                );
+            }
+            Ok(())
+        };
+        self.guard(Action::Describe, check).await.map(drop)
+    }
+
+    async fn describe(&self, Query { sql, inputs }: Query, declared: Vec<Option<PgType>>) -> Result<Description> {
+        let (options, rows) = with_inputs(PostgresOptions { declared, ..(self.settings)() }, inputs);
+        let statement = Statement { sql: &sql, options: &options, ..self.template };
+        Ok(self.guard(Action::Describe, Box::pin(self.app.describe_statement(&statement, &rows))).await?.0)
+    }
+
+    async fn run(&self, Query { sql, inputs }: Query, arguments: Vec<Argument>, pins: Pins) -> Result<(SchemaRef, Batches)> {
+        let (options, rows) = with_inputs(PostgresOptions { arguments, pins: Some(pins), ..(self.settings)() }, inputs);
+        let statement = Statement { sql: &sql, options: &options, ..self.template };
+        let (result, mut permit) = self.guard(Action::Query, Box::pin(self.app.run_statement(&statement, rows))).await?;
+        Ok((result.schema(), result.inspect_err(move |error| permit.iter_mut().for_each(|permit| permit.fail(error))).boxed()))
+    }
+
+    async fn write(&self, tables: Vec<TableWrites>, stops_at_conflict: bool, progress: &mut Progress) -> Result<Vec<(TableId, Bytes)>> {
+        let work = async {
+            for TableWrites { table, .. } in &tables {
+                let current = gate::writable_table(self.cluster(), &table.name).await?;
+                if (current.id, current.schema_version) != (table.id, table.schema_version) {
+                    return Err(Error::refused(format!("table '{}' has changed during the transaction: run it again", table.name)));
+                }
+            }
+            writer::write(self.app, tables, stops_at_conflict, progress).await
+        };
+        Ok(self.guard(Action::Write, Box::pin(work)).await?.0)
+    }
+}

@@ -1,0 +1,273 @@
+//! `INSERT` with its `ON CONFLICT` clause, and the rows of `COPY FROM`.
+
+use super::branch::{Branch, chunks};
+use super::relation::Relation;
+use super::returning::Returning;
+use super::state::Executor;
+use crate::limits::CHUNK_ROWS;
+use crate::rows::{Target, Values, applied, is_relational, keys_of};
+use crate::syntax::{ConflictTarget, Cursor, Insert, Modify, Operand, Scope, Source, TableName};
+use crate::transaction::{Base, Change, RowState, duplicate_key, read_stored};
+use crate::values::{Datum, rows_of};
+use bytes::Bytes;
+use common::row::{Row, RowMutation};
+use common::schema::Table;
+use common::{Error, Reason, Result};
+use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use std::collections::{BTreeSet, HashMap};
+
+/// Rows before their casts. `None` stands for a default.
+type InputRows = Vec<Vec<Option<Datum>>>;
+
+/// The treatment of a key that has a row.
+enum Existing<'a> {
+    /// Keys are generated, so there is none.
+    Impossible,
+    /// A blind write replaces the listed columns.
+    Overwrite,
+    Fail,
+    Skip,
+    Update(Branch<'a>),
+}
+
+impl<'a> Existing<'a> {
+    fn by_default(table: &Table) -> Self {
+        match table {
+            _ if table.spec.has_row_id() => Self::Impossible,
+            _ if is_relational(table) && !table.spec.append_only => Self::Fail,
+            _ => Self::Overwrite,
+        }
+    }
+
+    fn of(relation: Relation<'a>, insert: &'a Insert, target: &Target) -> Result<Self> {
+        let Some(clause) = &insert.on_conflict else { return Ok(Self::by_default(relation.table)) };
+        check_conflict_target(relation, &clause.target)?;
+        Ok(match &clause.update {
+            _ if relation.table.spec.has_row_id() => Self::Impossible,
+            None => Self::Skip,
+            Some(update) if is_overwrite(update, target) && !relation.dml.returns_rows() => Self::Overwrite,
+            Some(update) => Self::Update(Branch::new(relation, update, Scope::Matched)?),
+        })
+    }
+}
+
+fn check_conflict_target(relation: Relation<'_>, target: &ConflictTarget) -> Result<()> {
+    let (table, key) = (relation.table, Target::key_of(relation.table));
+    match target {
+        ConflictTarget::Columns(names) if BTreeSet::from_iter(names) != BTreeSet::from_iter(&key) => {
+            Target::new(table.clone(), Some(names))?;
+            let has = if key.is_empty() { "no primary key".to_owned() } else { format!("the key ({})", key.join(", ")) };
+            let message = format!("there is no unique constraint matching the ON CONFLICT specification: '{}' has {has}", table.name);
+            Err(Reason::InvalidColumnReference.error(message))
+        }
+        ConflictTarget::Constraint(name) if key.is_empty() || *name != format!("{}_pkey", relation.names().1) => {
+            Err(Reason::UndefinedObject.error(format!("constraint \"{name}\" of '{}' does not exist: list the key columns", table.name)))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether `DO UPDATE` sets exactly the inserted columns to their `excluded` values.
+fn is_overwrite(update: &Modify, target: &Target) -> bool {
+    let (names, key) = (update.clauses[0].columns.as_deref().unwrap_or_default(), Target::key_of(target.table()));
+    let is_excluded = |(name, value): (&String, &Operand)| {
+        let cursor = &mut Cursor::new(value.expression().unwrap_or_default());
+        cursor.path().is_ok_and(|path| path == ["excluded", name.as_str()]) && cursor.is_at_end()
+    };
+    let has_all = target.width() == target.names().len() && BTreeSet::from_iter(target.names()) == key.iter().chain(names).collect();
+    update.condition.is_none() && has_all && names.iter().zip(&update.clauses[0].values).all(is_excluded)
+}
+
+fn repeated_key() -> Error {
+    Reason::CardinalityViolation.error("ON CONFLICT DO UPDATE command cannot affect row a second time: insert each key once")
+}
+
+fn in_chunks(rows: InputRows) -> BoxStream<'static, Result<InputRows>> {
+    stream::iter(rows).chunks(CHUNK_ROWS).map(Ok).boxed()
+}
+
+fn without_defaults(rows: Vec<Vec<Datum>>) -> InputRows {
+    rows.into_iter().map(|row| row.into_iter().map(Some).collect()).collect()
+}
+
+impl Executor<'_> {
+    /// The target of `COPY FROM`.
+    pub async fn copy_target(&self, table: &TableName, columns: Option<&[String]>) -> Result<Target> {
+        let table = self.host.writable(table).await?;
+        let target = Target::of_insert(table.clone(), columns, None)?;
+        self.authorize_insert(&target, &Existing::by_default(&table), None).await?;
+        Ok(target)
+    }
+
+    /// Inserts rows of `COPY FROM`, of which the first is in line `line`.
+    pub async fn copy_rows(&mut self, target: &Target, rows: Vec<Vec<Datum>>, line: u64) -> Result<()> {
+        let existing = Existing::by_default(target.table());
+        let rows = self.encode(target, &existing, without_defaults(rows), Some(line)).await?;
+        self.insert_rows(target, &existing, rows, &mut None).await?;
+        self.make_room().await
+    }
+
+    /// `given` replaces the result of the statement's query by a width and rows.
+    pub(super) async fn insert<'a>(
+        &mut self,
+        relation: Relation<'a>,
+        insert: &'a Insert,
+        given: Option<(usize, Vec<Vec<Datum>>)>,
+        returning: &mut Option<Returning<'a>>,
+    ) -> Result<()> {
+        let (width, mut input) = match given {
+            Some((width, rows)) => (width, in_chunks(without_defaults(rows))),
+            None => self.source(&relation.dml.with, &insert.source).await?,
+        };
+        let target = Target::of_insert(relation.table.clone(), insert.columns.as_deref(), Some(width))?;
+        let mut existing = Existing::of(relation, insert, &target)?;
+        self.prepare_insert(&target, &mut existing, returning.as_ref()).await?;
+        // The rows that may have to be evaluated again.
+        let mut proposed = Vec::new();
+        while let Some(rows) = input.try_next().await? {
+            let rows = self.encode(&target, &existing, rows, None).await?;
+            let kept = if self.resolves_conflicts { rows.clone() } else { Vec::new() };
+            let is_new: Vec<_> = kept.iter().map(|row| !self.has_written(relation.table, &row.key)).collect();
+            self.insert_rows(&target, &existing, rows, returning).await?;
+            proposed.extend(
+                kept.into_iter()
+                    .zip(is_new)
+                    .filter(|(row, is_new)| *is_new && self.has_written(relation.table, &row.key))
+                    .map(|(row, _)| row),
+            );
+            self.make_room().await?;
+            if !self.transaction.has_writes() {
+                proposed.retain(|row| self.conflicts.contains(&row.key));
+            }
+        }
+        drop(input);
+        self.evaluate_returning(returning).await?;
+        if self.resolves_conflicts {
+            let _latches = self.transaction.latch().await;
+            while let Some(keys) = self.next_attempt(relation.table).await? {
+                proposed.retain(|row| keys.contains(&row.key));
+                returning.iter_mut().for_each(|returning| returning.forget(&keys));
+                self.insert_rows(&target, &existing, proposed.clone(), returning).await?;
+                self.evaluate_returning(returning).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The width and the rows of a source.
+    async fn source(&mut self, with: &str, source: &Source) -> Result<(usize, BoxStream<'static, Result<InputRows>>)> {
+        match source {
+            Source::Values(rows) => {
+                let operands = rows.iter().flatten().collect();
+                let mut values = self.evaluate(with, operands).await?.into_iter();
+                let row = |row: &Vec<Operand>| row.iter().map(|operand| values.next().filter(|_| !operand.is_default())).collect();
+                Ok((rows[0].len(), in_chunks(rows.iter().map(row).collect())))
+            }
+            Source::Query(sql) => {
+                let (schema, batches) = self.query(sql.clone(), Vec::new()).await?;
+                let rows = |batch| stream::iter(chunks(&batch, CHUNK_ROWS)).map(|chunk| rows_of(&chunk).map(without_defaults));
+                Ok((schema.fields().len(), batches.map_ok(rows).try_flatten().boxed()))
+            }
+        }
+    }
+
+    async fn prepare_insert(&mut self, target: &Target, existing: &mut Existing<'_>, returning: Option<&Returning<'_>>) -> Result<()> {
+        self.authorize_insert(target, existing, returning).await?;
+        if matches!(existing, Existing::Skip | Existing::Update(_)) {
+            self.isolate().await?;
+            self.resolves_conflicts = self.context.block.is_none();
+        }
+        if let Existing::Update(branch) = existing {
+            self.bind(branch).await?;
+        }
+        Ok(())
+    }
+
+    async fn authorize_insert(&self, target: &Target, existing: &Existing<'_>, returning: Option<&Returning<'_>>) -> Result<()> {
+        let table = target.table();
+        match existing {
+            Existing::Impossible | Existing::Overwrite => {}
+            Existing::Fail | Existing::Skip => {
+                let checked = self.check_conditional(table, Some(&Target::key_of(table))).await;
+                checked.map_err(|e| e.context("cannot check for duplicate keys"))?;
+            }
+            Existing::Update(_) => self.check_conditional(table, None).await?,
+        }
+        match returning {
+            Some(_) if table.is_metrics() => self.check_conditional(table, None).await,
+            Some(returning) => self.host.authorize_read(table, returning.plain_columns().as_deref()).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn encode(&self, target: &Target, existing: &Existing<'_>, mut rows: InputRows, line: Option<u64>) -> Result<Vec<RowMutation>> {
+        self.complete(target, &mut rows).await?;
+        let width = if matches!(existing, Existing::Overwrite) { target.upsert_width() } else { target.width() };
+        let encode = |(row, at): (Vec<Option<Datum>>, u64)| {
+            let row = target.values(row, self.context.zone, self.context.now).and_then(|values| target.row(&values[..width]));
+            row.map_err(|e| if line.is_some() { e.context(format_args!("COPY {}, line {at}", target.table().name)) } else { e })
+        };
+        let rows = rows.into_iter().zip(line.unwrap_or_default()..).map(encode).collect::<Result<Vec<_>>>()?;
+        if rows.len() == CHUNK_ROWS {
+            // Encoding is CPU work on a thread that other connections share.
+            tokio::task::yield_now().await;
+        }
+        Ok(rows)
+    }
+
+    async fn insert_rows(
+        &mut self,
+        target: &Target,
+        existing: &Existing<'_>,
+        rows: Vec<RowMutation>,
+        returning: &mut Option<Returning<'_>>,
+    ) -> Result<()> {
+        let table = target.table();
+        let is_blind = matches!(existing, Existing::Impossible) || (matches!(existing, Existing::Overwrite) && returning.is_none());
+        let keys: Vec<_> = rows.iter().filter(|_| !is_blind).map(|row| row.key.clone()).collect();
+        let stored = read_stored(self.host, table, &keys, None).await?;
+        let updates = if let Existing::Update(branch) = existing { self.updates(branch, &rows, &stored).await? } else { HashMap::new() };
+        for row in rows {
+            let state =
+                if is_blind { RowState { base: Base::Unread, row: None } } else { self.transaction.state(table, &row.key, &stored) };
+            let change = match (existing, &state.row) {
+                (Existing::Impossible, _) => Change { row, base: Base::Generated },
+                (Existing::Overwrite, _) if is_relational(table) && self.has_written(table, &row.key) => return Err(repeated_key()),
+                (Existing::Overwrite, _) => Change { row, base: Base::Unread },
+                (Existing::Fail, None) if state.base.row().is_none() => Change { row, base: Base::Vacant },
+                (_, None) => Change { row, base: state.base },
+                (Existing::Fail, Some(_)) => return Err(duplicate_key(table, &row.key)),
+                (Existing::Skip, Some(_)) => continue,
+                (Existing::Update(_), Some(_)) if self.has_written(table, &row.key) => return Err(repeated_key()),
+                (Existing::Update(branch), Some(old)) => match updates.get(&row.key) {
+                    Some(values) => Change { row: branch.arms[0].target.update(old, values)?, base: state.base },
+                    None => continue,
+                },
+            };
+            if let Some(returning) = returning {
+                returning.push(applied(state.row, &change.row), None)?;
+            }
+            self.push(table, change)?;
+        }
+        Ok(())
+    }
+
+    /// The values of `DO UPDATE` for the existing rows that meet its condition. Without such rows, this still checks its expressions.
+    async fn updates(&mut self, branch: &Branch<'_>, rows: &[RowMutation], stored: &HashMap<Bytes, Row>) -> Result<HashMap<Bytes, Values>> {
+        let (table, mut updates) = (branch.relation.table, HashMap::new());
+        let pair = |row: &RowMutation| self.transaction.state(table, &row.key, stored).row.zip(applied(None, row));
+        let (existing, excluded): (Vec<_>, Vec<_>) = rows.iter().filter_map(pair).unzip();
+        if existing.iter().map(|row| &row.key).collect::<BTreeSet<_>>().len() < existing.len() {
+            return Err(repeated_key());
+        }
+        if existing.is_empty() && self.count > 0 {
+            return Ok(updates);
+        }
+        let (_, mut batches) = self.open(branch, &branch.relation.conflicting(&existing, &excluded)?, &[]).await?;
+        while let Some(batch) = batches.try_next().await? {
+            let values = self.assigned(&branch.arms[0], &batch, &Vec::from_iter(0..batch.num_rows())).await?;
+            updates.extend(keys_of(table, &batch)?.into_iter().zip(values));
+        }
+        Ok(updates)
+    }
+}

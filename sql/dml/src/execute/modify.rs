@@ -1,0 +1,212 @@
+//! `UPDATE`, `DELETE` and `MERGE`.
+//!
+//! A row that another writer has changed first is evaluated again as in PostgreSQL's `READ COMMITTED`: with its newest values, and with
+//! all other rows at the statement's version.
+
+use super::branch::{Arm, Branch, chunks};
+use super::relation::{FromItem, Relation};
+use super::returning::Returning;
+use super::state::Executor;
+use crate::rows::{applied, batch_of, keys_of};
+use crate::syntax::{Action, Modify, Scope, Verb};
+use crate::transaction::{Base, Change, RowState, conflict, duplicate_key, read_stored};
+use bytes::Bytes;
+use common::row::{Mutation, Row, RowMutation};
+use common::schema::Table;
+use common::{Error, Reason, Result};
+use datafusion::arrow::array::RecordBatch;
+use futures::TryStreamExt;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+/// One evaluation of a statement.
+struct Pass<'p, 'a> {
+    target: FromItem,
+    returning: &'p mut Option<Returning<'a>>,
+    /// After a conflict: the only keys that are written, and their newest rows.
+    retried: Option<(BTreeSet<Bytes>, HashMap<Bytes, Row>)>,
+    /// The rows that it has inserted, or would have apart from the retried keys.
+    inserts: usize,
+}
+
+impl Pass<'_, '_> {
+    fn covers(&self, key: &Bytes) -> bool {
+        self.retried.as_ref().is_none_or(|(keys, _)| keys.contains(key))
+    }
+}
+
+fn repeated_match() -> Error {
+    Reason::CardinalityViolation.error("MERGE command cannot affect row a second time: let at most one source row match each target row")
+}
+
+impl Executor<'_> {
+    pub(super) async fn modify<'a>(
+        &mut self,
+        relation: Relation<'a>,
+        modify: &'a Modify,
+        returning: &mut Option<Returning<'a>>,
+    ) -> Result<()> {
+        self.check_conditional(relation.table, None).await?;
+        let mut branches = Branch::all(relation, modify)?;
+        self.isolate().await?;
+        self.resolves_conflicts = self.context.block.is_none();
+        self.show_writes(&relation.dml.sql).await?;
+        for branch in &mut branches {
+            self.bind(branch).await?;
+        }
+        let inserts = self.pass(&branches, Pass { target: relation.stored(Vec::new())?, returning, retried: None, inserts: 0 }).await?;
+        if self.resolves_conflicts {
+            let _latches = self.transaction.latch().await;
+            while let Some(keys) = self.next_attempt(relation.table).await? {
+                self.retry(&branches, keys, inserts, returning).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Evaluates the statement again for some rows. Its first pass had so many `inserts`.
+    async fn retry<'a>(
+        &mut self,
+        branches: &[Branch<'a>],
+        keys: BTreeSet<Bytes>,
+        inserts: usize,
+        returning: &mut Option<Returning<'a>>,
+    ) -> Result<()> {
+        let (relation, listed) = (branches[0].relation, Vec::from_iter(keys.clone()));
+        let rows = read_stored(self.host, relation.table, &listed, None).await?;
+        let (target, other_inserts) = if relation.dml.verb == Verb::Merge {
+            let new_keys = listed.len() - self.read_pinned(relation.table, &listed).await?.len();
+            (relation.stored(listed.iter().map(|key| (key.clone(), rows.get(key).cloned())).collect())?, inserts.saturating_sub(new_keys))
+        } else {
+            (relation.only(batch_of(relation.table, &rows.values().cloned().collect::<Vec<_>>())?), 0)
+        };
+        returning.iter_mut().for_each(|returning| returning.forget(&keys));
+        // A source row that has lost its match may now insert another key, which cannot be told from those that are done.
+        if self.pass(branches, Pass { target, returning, retried: Some((keys, rows)), inserts: 0 }).await? > other_inserts {
+            return Err(conflict(relation.table));
+        }
+        Ok(())
+    }
+
+    async fn read_pinned(&self, table: &Arc<Table>, keys: &[Bytes]) -> Result<HashMap<Bytes, Row>> {
+        let at = self.pins.iter().find(|(id, _)| *id == table.id).map(|(_, at)| at);
+        read_stored(self.host, table, keys, at).await
+    }
+
+    /// The stored rows that a pass has evaluated.
+    async fn read_evaluated(&self, pass: &Pass<'_, '_>, table: &Arc<Table>, keys: Vec<Bytes>) -> Result<HashMap<Bytes, Row>> {
+        match &pass.retried {
+            Some((_, rows)) => Ok(keys.into_iter().filter_map(|key| rows.get(&key).map(|row| (key, row.clone()))).collect()),
+            None => self.read_pinned(table, &keys).await,
+        }
+    }
+
+    /// Buffers the changes of all branches, and returns [`Pass::inserts`].
+    async fn pass(&mut self, branches: &[Branch<'_>], mut pass: Pass<'_, '_>) -> Result<usize> {
+        for branch in branches {
+            self.run_branch(branch, &mut pass).await?;
+        }
+        self.evaluate_returning(pass.returning).await?;
+        Ok(pass.inserts)
+    }
+
+    async fn run_branch(&mut self, branch: &Branch<'_>, pass: &mut Pass<'_, '_>) -> Result<()> {
+        let carried = pass.returning.as_ref().map(Returning::carried_items).unwrap_or_default();
+        let (schema, mut batches) = self.open(branch, &pass.target, &carried).await?;
+        pass.returning.iter_mut().for_each(|returning| returning.locate_carried(&schema, branch.width));
+        let (mut last_key, mut may_repeat) = (None, branch.is_join() && branch.relation.dml.verb == Verb::Merge);
+        while let Some(batch) = batches.try_next().await? {
+            for chunk in chunks(&batch, branch.chunk_rows()) {
+                self.run_chunk(branch, &chunk, &mut last_key, pass).await?;
+                if self.transaction.pending.is_full() && std::mem::take(&mut may_repeat) {
+                    self.check_single_matches(branch, &pass.target).await?;
+                }
+                self.make_room().await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A `MERGE` that outgrows the buffer has not seen all matches before its first write.
+    async fn check_single_matches(&mut self, branch: &Branch<'_>, target: &FromItem) -> Result<()> {
+        let (_, batches) = self.query(branch.repeats_sql(target), target.inputs.clone()).await?;
+        let batches: Vec<RecordBatch> = batches.try_collect().await?;
+        if batches.iter().any(|batch| batch.num_rows() > 0) { Err(repeated_match()) } else { Ok(()) }
+    }
+
+    async fn run_chunk(
+        &mut self,
+        branch: &Branch<'_>,
+        batch: &RecordBatch,
+        last_key: &mut Option<Bytes>,
+        pass: &mut Pass<'_, '_>,
+    ) -> Result<()> {
+        let keys = if branch.scope == Scope::SourceOnly { Vec::new() } else { keys_of(branch.relation.table, batch)? };
+        let mut choices = branch.choices(batch)?;
+        for (key, choice) in keys.iter().zip(&mut choices).filter(|(_, choice)| choice.is_some()) {
+            let is_repeated = last_key.replace(key.clone()).as_ref() == Some(key);
+            if is_repeated && branch.relation.dml.verb == Verb::Merge {
+                return Err(repeated_match());
+            }
+            choice.take_if(|_| is_repeated || !pass.covers(key));
+        }
+        for (at, arm) in branch.arms.iter().enumerate() {
+            let rows: Vec<_> = (0..choices.len()).filter(|row| choices[*row] == Some(at)).collect();
+            match arm.clause.action {
+                Action::Insert => self.insert_unmatched(arm, batch, &rows, pass).await?,
+                Action::Update | Action::Delete => self.change_rows(arm, batch, &rows, &keys, pass).await?,
+                Action::Nothing => {}
+            }
+        }
+        Ok(())
+    }
+
+    async fn change_rows(
+        &mut self,
+        arm: &Arm<'_>,
+        batch: &RecordBatch,
+        rows: &[usize],
+        keys: &[Bytes],
+        pass: &mut Pass<'_, '_>,
+    ) -> Result<()> {
+        let (table, wanted) = (arm.target.table(), rows.iter().map(|row| keys[*row].clone()).collect());
+        let (stored, assigned) = (self.read_evaluated(pass, table, wanted).await?, self.assigned(arm, batch, rows).await?);
+        for (&at, values) in rows.iter().zip(assigned) {
+            // The row may have expired since the query.
+            let RowState { base, row: Some(old) } = self.transaction.state(table, &keys[at], &stored) else { continue };
+            let is_delete = arm.clause.action == Action::Delete;
+            let row = if is_delete {
+                RowMutation { key: old.key.clone(), mutations: vec![Mutation::DeleteRow] }
+            } else {
+                arm.target.update(&old, &values)?
+            };
+            if let Some(returning) = pass.returning {
+                returning.push(if is_delete { Some(old) } else { applied(Some(old), &row) }, Some((batch, at)))?;
+            }
+            self.push(table, Change { row, base })?;
+        }
+        Ok(())
+    }
+
+    async fn insert_unmatched(&mut self, arm: &Arm<'_>, batch: &RecordBatch, rows: &[usize], pass: &mut Pass<'_, '_>) -> Result<()> {
+        let (table, assigned) = (arm.target.table(), self.assigned(arm, batch, rows).await?);
+        let mut new = assigned.iter().map(|values| arm.target.row(values)).collect::<Result<Vec<_>>>()?;
+        new.retain(|row| pass.covers(&row.key));
+        pass.inserts += if pass.retried.is_some() { rows.len() - new.len() } else { rows.len() };
+        let keys: Vec<_> = new.iter().filter(|_| !table.spec.has_row_id()).map(|row| row.key.clone()).collect();
+        // Once rows are sent, only the newest version shows a key that the source repeats.
+        let is_sending = pass.retried.is_none() && self.has_sent();
+        let stored =
+            if is_sending { read_stored(self.host, table, &keys, None).await? } else { self.read_evaluated(pass, table, keys).await? };
+        for row in new {
+            let RowState { base, row: None } = self.transaction.state(table, &row.key, &stored) else {
+                return Err(duplicate_key(table, &row.key));
+            };
+            if let Some(returning) = pass.returning {
+                returning.push(applied(None, &row), None)?;
+            }
+            self.push(table, Change { row, base: if table.spec.has_row_id() { Base::Generated } else { base } })?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,99 @@
+//! The values of a statement that depend on no row: constants, parameters, expressions and defaults.
+
+use super::state::Executor;
+use crate::limits::MAX_VALUE_BYTES;
+use crate::rows::Target;
+use crate::syntax::{Operand, Term};
+use crate::values::{Datum, rows_of};
+use common::{Reason, Result};
+use futures::TryStreamExt;
+use query::client::PgType;
+
+/// The expressions that one query evaluates. Planning time grows faster than their number.
+const EXPRESSIONS_PER_QUERY: usize = 200;
+
+fn select_of(with: &str, expressions: &[String]) -> String {
+    format!("{with}select {}", expressions.iter().enumerate().map(|(at, text)| format!("({text}) as v{at}")).collect::<Vec<_>>().join(", "))
+}
+
+/// The queries whose columns are these expressions.
+pub(super) fn queries_of(with: &str, expressions: &[String]) -> Vec<String> {
+    expressions.chunks(EXPRESSIONS_PER_QUERY).map(|chunk| select_of(with, chunk)).collect()
+}
+
+impl Executor<'_> {
+    /// The values of operands, which may read the CTEs of `with`. Only those that are not constants need a query worker.
+    pub async fn evaluate(&mut self, with: &str, operands: Vec<&Operand>) -> Result<Vec<Datum>> {
+        let (mut values, mut positions, mut expressions, mut bytes) = (Vec::new(), Vec::new(), Vec::new(), 0);
+        for Operand { term, ty } in operands {
+            let value = match (term, *ty) {
+                (Term::Null | Term::Default, _) => Ok(Datum::Null),
+                (Term::Literal(text), None) => Ok(Datum::Text(text.to_string())),
+                (Term::Literal(text), Some(ty)) => Ok(Datum::parse(ty, text, self.context.zone)?),
+                (Term::Parameter(at), None) => Ok(self.argument(*at)?.1.clone()),
+                (Term::Parameter(at), Some(ty)) => cast(self.argument(*at)?, ty).ok_or_else(|| format!("${}::{ty}", at + 1)),
+                (Term::Expression(text), _) => Err(text.to_string()),
+            };
+            count_bytes(&mut bytes, value.as_ref().map_or_else(String::len, Datum::bytes))?;
+            values.push(value.unwrap_or_else(|expression| {
+                positions.push(values.len());
+                expressions.push(expression);
+                Datum::Null
+            }));
+        }
+        let mut positions = positions.into_iter();
+        for sql in queries_of(with, &expressions) {
+            for (datum, at) in self.single_row(sql).await?.into_iter().zip(&mut positions) {
+                count_bytes(&mut bytes, datum.bytes())?;
+                values[at] = datum;
+            }
+        }
+        Ok(values)
+    }
+
+    fn argument(&self, at: usize) -> Result<&(PgType, Datum)> {
+        self.context.arguments.get(at).ok_or_else(|| Reason::UndefinedParameter.error(format!("there is no parameter ${}", at + 1)))
+    }
+
+    async fn single_row(&mut self, sql: String) -> Result<Vec<Datum>> {
+        let ((_, mut batches), mut rows) = (self.query(sql, Vec::new()).await?, Vec::new());
+        while rows.len() < 2
+            && let Some(batch) = batches.try_next().await?
+        {
+            rows.extend(rows_of(&batch)?);
+        }
+        let refusal = || Reason::FeatureNotSupported.error("a set-returning function cannot be a value: write INSERT … SELECT");
+        rows.pop().filter(|_| rows.is_empty()).ok_or_else(refusal)
+    }
+
+    /// Extends rows to all columns of their target, and replaces the defaults of serial columns by new numbers.
+    pub(super) async fn complete(&self, target: &Target, rows: &mut [Vec<Option<Datum>>]) -> Result<()> {
+        rows.iter_mut().for_each(|row| row.resize(target.width(), None));
+        for (at, name) in target.serials() {
+            let open: Vec<_> = rows.iter_mut().map(|row| &mut row[at]).filter(|datum| datum.is_none()).collect();
+            if !open.is_empty() {
+                let numbers = self.host.cluster().next_serials(target.table(), name, open.len()).await?;
+                open.into_iter().zip(numbers).for_each(|(datum, number)| *datum = Some(Datum::Int(number)));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A cast that changes nothing. Drivers send a small integer as a `smallint`, whatever the cast after it.
+fn cast((from, datum): &(PgType, Datum), to: PgType) -> Option<Datum> {
+    use query::client::Scalar::{Int2, Int4, Int8};
+    let widens = from.is_array == to.is_array && matches!((from.scalar, to.scalar), (Int2, Int4) | (Int2 | Int4, Int8));
+    (*from == to || widens || *datum == Datum::Null).then(|| datum.clone())
+}
+
+/// One parameter can occur many times, so the size of a message does not bound the values.
+fn count_bytes(total: &mut usize, bytes: usize) -> Result<()> {
+    *total += bytes;
+    if *total > MAX_VALUE_BYTES {
+        return Err(
+            Reason::ProgramLimitExceeded.error(format!("the values of a statement can have {} MiB: split it", MAX_VALUE_BYTES >> 20))
+        );
+    }
+    Ok(())
+}

@@ -1,0 +1,66 @@
+//! The interface to the gateway. Every call checks the rights and the quotas of the statement's principal.
+
+use crate::progress::Progress;
+use crate::syntax::TableName;
+use async_trait::async_trait;
+use bytes::Bytes;
+use cluster_client::Cluster;
+use common::Result;
+use common::conditional::CheckAndMutate;
+use common::ids::TableId;
+use common::row::RowMutation;
+use common::schema::Table;
+use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::datatypes::SchemaRef;
+use futures::stream::BoxStream;
+use query::client::{Argument, Description, Input, PgType, Pins};
+use std::sync::Arc;
+
+/// The rows of a running query.
+pub type Batches = BoxStream<'static, Result<RecordBatch>>;
+/// The rows that are sent with a query.
+pub type Inputs = Vec<(Input, RecordBatch)>;
+
+/// A query of a statement.
+#[derive(Clone)]
+pub struct Query {
+    /// Its text.
+    pub sql: String,
+    /// The rows that it reads besides the stored ones.
+    pub inputs: Inputs,
+}
+
+/// The writes of one commit to one table. Their keys are distinct.
+pub struct TableWrites {
+    /// The schema with which they were encoded.
+    pub table: Arc<Table>,
+    /// Those without a condition.
+    pub blind: Vec<RowMutation>,
+    /// Those that apply only to an unchanged row.
+    pub conditional: Vec<CheckAndMutate>,
+}
+
+/// A gateway, with the identity and the settings of one session.
+#[async_trait]
+pub trait Host: Send + Sync {
+    /// The cluster client. It checks no rights.
+    fn cluster(&self) -> &Arc<Cluster>;
+
+    /// Finds a table that the principal may write.
+    async fn writable(&self, name: &TableName) -> Result<Arc<Table>>;
+
+    /// Whether the principal may read all rows and columns of a table without a mask. A denial is not audited.
+    fn is_unrestricted(&self, table: &Table) -> bool;
+
+    /// Requires unmasked access to these columns of all rows, and audits the read. `None` stands for all columns.
+    async fn authorize_read(&self, table: &Arc<Table>, columns: Option<&[String]>) -> Result<()>;
+
+    /// Plans a query whose first parameters have these types.
+    async fn describe(&self, query: Query, declared: Vec<Option<PgType>>) -> Result<Description>;
+
+    /// Starts a query. Its schema reports the versions of the tables that are not in `pins`.
+    async fn run(&self, query: Query, arguments: Vec<Argument>, pins: Pins) -> Result<(SchemaRef, Batches)>;
+
+    /// Writes rows, and returns those whose condition has failed. With `stops_at_conflict`, no further write begins after the first.
+    async fn write(&self, tables: Vec<TableWrites>, stops_at_conflict: bool, progress: &mut Progress) -> Result<Vec<(TableId, Bytes)>>;
+}

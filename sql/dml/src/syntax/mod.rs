@@ -1,0 +1,24 @@
+//! The parser of DML. Queries and expressions stay text, for a query worker to parse.
+//!
+//! It runs in the gateway, so it takes linear time and bounded depth. sqlparser gives neither.
+//!
+//! - `lexer` splits text into tokens and statements. `cursor` is the base of the parsers.
+//! - `tree` defines a statement, and `parser` reads it.
+//! - `operand` parses values, and `key_condition` the condition of a `DELETE` by key.
+
+mod cursor;
+mod key_condition;
+mod lexer;
+mod operand;
+mod parser;
+mod tree;
+
+pub use cursor::{Cursor, TableName};
+pub(crate) use key_condition::Equality;
+pub(crate) use lexer::tokens;
+pub use lexer::{Kind, Token, parameter_count, quoted_name, statements};
+pub use operand::Operand;
+pub(crate) use operand::Term;
+pub use parser::is_dml;
+pub(crate) use tree::{Action, Body, Clause, ConflictTarget, Insert, Modify, OnConflict, Scope, Source};
+pub use tree::{Dml, Verb};

@@ -1,0 +1,128 @@
+//! The syntax tree of DML. `UPDATE`, `DELETE` and `ON CONFLICT DO UPDATE` are each a `MERGE` with one clause.
+
+use super::cursor::TableName;
+use super::key_condition::Alternatives;
+use super::operand::Operand;
+
+/// The kind of a statement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the variants are keywords")]
+pub enum Verb {
+    Insert,
+    Update,
+    Delete,
+    Merge,
+}
+
+impl Verb {
+    /// Its keyword.
+    pub fn name(self) -> &'static str {
+        ["INSERT", "UPDATE", "DELETE", "MERGE"][self as usize]
+    }
+
+    /// PostgreSQL's command tag, up to the row count.
+    pub fn tag(self) -> &'static str {
+        if self == Self::Insert { "INSERT 0" } else { self.name() }
+    }
+}
+
+/// A parsed statement.
+#[derive(Debug)]
+pub struct Dml {
+    /// Its kind.
+    pub verb: Verb,
+    /// The whole text.
+    pub(crate) sql: String,
+    /// The `WITH` clause and a space, or nothing.
+    pub(crate) with: String,
+    pub(crate) table: TableName,
+    pub(crate) alias: Option<String>,
+    pub(crate) body: Body,
+    pub(crate) returning: Vec<String>,
+}
+
+impl Dml {
+    /// Whether it has `RETURNING`.
+    pub fn returns_rows(&self) -> bool {
+        !self.returning.is_empty()
+    }
+
+    /// The query of `INSERT … SELECT`.
+    pub fn source_query(&self) -> Option<&str> {
+        if let Body::Insert(Insert { source: Source::Query(sql), .. }) = &self.body { Some(sql) } else { None }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) enum Body {
+    Insert(Insert),
+    /// The alternatives are present if it may be a `DELETE` by key.
+    Modify(Modify, Option<Alternatives>),
+}
+
+#[derive(Debug)]
+pub(crate) struct Insert {
+    pub columns: Option<Vec<String>>,
+    pub source: Source,
+    pub on_conflict: Option<OnConflict>,
+}
+
+#[derive(Debug)]
+pub(crate) enum Source {
+    /// At least one row. All have the same length.
+    Values(Vec<Vec<Operand>>),
+    /// It includes the statement's `WITH` clause.
+    Query(String),
+}
+
+#[derive(Debug)]
+pub(crate) struct OnConflict {
+    pub target: ConflictTarget,
+    /// `None` for `DO NOTHING`.
+    pub update: Option<Modify>,
+}
+
+#[derive(Debug)]
+pub(crate) enum ConflictTarget {
+    Any,
+    Columns(Vec<String>),
+    Constraint(String),
+}
+
+#[derive(Debug)]
+pub(crate) struct Modify {
+    /// The items of `FROM` or `USING`.
+    pub source: Option<String>,
+    /// That of `WHERE` or `ON`.
+    pub condition: Option<String>,
+    pub clauses: Vec<Clause>,
+}
+
+/// A `WHEN` clause.
+#[derive(Debug)]
+pub(crate) struct Clause {
+    pub scope: Scope,
+    pub condition: Option<String>,
+    pub action: Action,
+    /// The assigned columns. Only an `INSERT` can leave them out.
+    pub columns: Option<Vec<String>>,
+    pub values: Vec<Operand>,
+}
+
+/// The rows to which a clause applies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scope {
+    Matched,
+    /// `NOT MATCHED BY SOURCE`.
+    TargetOnly,
+    /// `NOT MATCHED`.
+    SourceOnly,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    Insert,
+    Update,
+    Delete,
+    Nothing,
+}

@@ -1,0 +1,192 @@
+//! The write buffer of a transaction. Nothing in it has reached the cluster, so a rollback only drops it.
+
+use crate::limits::{MAX_PENDING_BYTES, MAX_TOTAL_PENDING_BYTES};
+use crate::rows::applied;
+use bytes::Bytes;
+use common::ids::{FamilyId, TableId};
+use common::row::{Mutation, Row, RowMutation};
+use common::schema::Table;
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// A session may hold this much whatever the others hold.
+const RESERVED_BYTES: usize = 64 << 10;
+
+/// Of all sessions.
+static TOTAL_BYTES: AtomicUsize = AtomicUsize::new(0);
+
+/// The stored row on which a write depends.
+#[derive(Clone)]
+pub(crate) enum Base {
+    /// The write is blind.
+    Unread,
+    /// The key is a new row id, so there is no row, and no other writer.
+    Generated,
+    /// There is no row. If one appears, the key is a duplicate.
+    Vacant,
+    /// The row as the statement has read it.
+    Read(Option<Row>),
+}
+
+impl Base {
+    pub(crate) fn row(&self) -> Option<&Row> {
+        if let Self::Read(row) = self { row.as_ref() } else { None }
+    }
+
+    pub(crate) fn is_condition(&self) -> bool {
+        matches!(self, Self::Vacant | Self::Read(_))
+    }
+}
+
+/// A write of one row.
+pub(crate) struct Change {
+    pub row: RowMutation,
+    pub base: Base,
+}
+
+impl Change {
+    fn weight(&self) -> usize {
+        self.row.weight() + self.base.row().map_or(0, |row| row.bytes() + size_of_val(&row.cells[..]))
+    }
+}
+
+struct Entry {
+    table: TableId,
+    change: Change,
+    /// The position of the previous entry of the same row.
+    previous: Option<usize>,
+}
+
+#[derive(Default)]
+pub(crate) struct PendingWrites {
+    entries: Vec<Entry>,
+    /// Each written table, with the position of each row's last entry.
+    tables: BTreeMap<TableId, (Arc<Table>, HashMap<Bytes, usize>)>,
+    bytes: usize,
+}
+
+impl PendingWrites {
+    pub(crate) fn push(&mut self, table: &Arc<Table>, change: Change) {
+        self.set_bytes(self.bytes + change.weight());
+        let (_, last) = self.tables.entry(table.id).or_insert_with(|| (table.clone(), HashMap::new()));
+        let previous = last.insert(change.row.key.clone(), self.entries.len());
+        self.entries.push(Entry { table: table.id, change, previous });
+    }
+
+    fn set_bytes(&mut self, bytes: usize) {
+        TOTAL_BYTES.fetch_add(bytes.wrapping_sub(self.bytes), Ordering::Relaxed);
+        self.bytes = bytes;
+    }
+
+    /// A position for [`Self::truncate`].
+    pub(crate) fn position(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub(crate) fn truncate(&mut self, position: usize) {
+        for Entry { table, change, previous } in self.entries.split_off(position).into_iter().rev() {
+            self.set_bytes(self.bytes - change.weight());
+            let Some((_, last)) = self.tables.get_mut(&table) else { continue };
+            match previous {
+                Some(previous) => last.insert(change.row.key, previous),
+                None => last.remove(&change.row.key),
+            };
+        }
+        self.tables.retain(|_, (_, last)| !last.is_empty());
+    }
+
+    /// The number of distinct rows.
+    pub(crate) fn rows(&self) -> usize {
+        self.tables.values().map(|(_, last)| last.len()).sum()
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.bytes > MAX_PENDING_BYTES || (self.bytes > RESERVED_BYTES && TOTAL_BYTES.load(Ordering::Relaxed) > MAX_TOTAL_PENDING_BYTES)
+    }
+
+    pub(crate) fn tables(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.tables.values().map(|(table, _)| table)
+    }
+
+    /// The written keys of a table, in order.
+    pub(crate) fn keys(&self, table: TableId) -> Vec<Bytes> {
+        let mut keys: Vec<_> = self.tables.get(&table).into_iter().flat_map(|(_, last)| last.keys()).cloned().collect();
+        keys.sort_unstable();
+        keys
+    }
+
+    /// The rows that are written on a condition.
+    pub(crate) fn conditional_keys(&self) -> impl Iterator<Item = (TableId, &Bytes)> {
+        self.entries.iter().filter(|entry| entry.change.base.is_condition()).map(|entry| (entry.table, &entry.change.row.key))
+    }
+
+    /// The position of a row's last write.
+    pub(crate) fn last(&self, table: TableId, key: &Bytes) -> Option<usize> {
+        self.tables.get(&table)?.1.get(key).copied()
+    }
+
+    /// The writes of a row, newest first.
+    fn changes(&self, table: TableId, key: &Bytes) -> impl Iterator<Item = &Change> {
+        std::iter::successors(self.last(table, key), |at| self.entries[*at].previous).map(|at| &self.entries[at].change)
+    }
+
+    /// The base of a row's writes, unless all of them are blind.
+    pub(crate) fn base(&self, table: TableId, key: &Bytes) -> Option<&Base> {
+        self.changes(table, key).map(|change| &change.base).find(|base| !matches!(base, Base::Unread))
+    }
+
+    /// A stored row after these writes.
+    pub(crate) fn image(&self, table: TableId, key: &Bytes, stored: Option<Row>) -> Option<Row> {
+        self.changes(table, key).collect::<Vec<_>>().into_iter().rfold(stored, |row, change| applied(row, &change.row))
+    }
+
+    /// Whether a row exists after these writes. `None` if they do not touch it.
+    pub(crate) fn exists(&self, table: TableId, key: &Bytes) -> Option<bool> {
+        self.changes(table, key).next().map(|change| !is_delete(&change.row))
+    }
+
+    /// Removes the rows, as one atomic change each. Their bytes stay counted until the buffer is dropped.
+    pub(crate) fn drain(&mut self) -> Vec<(Arc<Table>, Vec<Change>)> {
+        let (mut changes, mut positions) = (BTreeMap::<_, Vec<Change>>::new(), Vec::<usize>::new());
+        for Entry { table, change, previous } in std::mem::take(&mut self.entries) {
+            let rows = changes.entry(table).or_default();
+            let position = previous.map_or(rows.len(), |previous| positions[previous]);
+            positions.push(position);
+            match rows.get_mut(position) {
+                Some(earlier) => merge(earlier, change),
+                None => rows.push(change),
+            }
+        }
+        std::mem::take(&mut self.tables).into_iter().map(|(id, (table, _))| (table, changes.remove(&id).unwrap_or_default())).collect()
+    }
+}
+
+impl Drop for PendingWrites {
+    fn drop(&mut self) {
+        if self.bytes > 0 {
+            self.set_bytes(0);
+        }
+    }
+}
+
+fn is_delete(row: &RowMutation) -> bool {
+    matches!(row.mutations[..], [Mutation::DeleteRow])
+}
+
+fn column(mutation: &Mutation) -> Option<(FamilyId, &Bytes)> {
+    match mutation {
+        Mutation::Set { family, qualifier, .. } | Mutation::DeleteColumn { family, qualifier, .. } => Some((*family, qualifier)),
+        _ => None,
+    }
+}
+
+/// Appends `later`, and drops the changes that it supersedes.
+fn merge(Change { row: earlier, base }: &mut Change, Change { row: later, base: later_base }: Change) {
+    if matches!(base, Base::Unread) {
+        *base = later_base;
+    }
+    let changed: HashSet<_> = later.mutations.iter().filter_map(column).collect();
+    earlier.mutations.retain(|mutation| !is_delete(&later) && column(mutation).is_none_or(|column| !changed.contains(&column)));
+    earlier.mutations.extend(later.mutations);
+}

@@ -1,0 +1,18 @@
+//! The values of statements, with PostgreSQL's text formats and assignment casts.
+//!
+//! - `datum` is a value from a client or a query. `array` and `numeric` have the details of those two formats.
+//! - `assign` converts a datum to the type of a table's column.
+//! - `columns` reads datums from Arrow arrays, and `json` writes the nested values that have no PostgreSQL type.
+
+mod array;
+mod assign;
+mod columns;
+mod datum;
+mod json;
+pub mod numeric;
+
+pub use array::quote_element;
+pub(crate) use assign::{assign, check_assignable, is_rounded};
+pub(crate) use columns::from_arrow;
+pub use columns::{cast, conform, datums, rows_of};
+pub use datum::{Datum, MICROS_PER_DAY, parse_bool};
