@@ -45,6 +45,7 @@ interface TableInfo {
   grace_until?: string;
   /** The earliest time that can be read. Absent without `history`. */
   history_from?: string;
+  promql_version?: number;
   spec: TableSpec;
 }
 
@@ -81,5 +82,8 @@ interface RowPage {
 interface SqlResult {
   columns: { name: string; type: string }[];
   rows: Json[][];
+  /** The command tag of DML or DDL. */
+  command?: string;
+  notices?: string[];
   elapsed_ms?: number | import("../assets/lib/json.js").Numeral;
 }

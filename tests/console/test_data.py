@@ -129,3 +129,11 @@ def test_rows_are_paged(console, rest, table):
     expect(console.card("Rows").locator("tbody tr")).to_have_count(100)
     link(console.page, "Next").click()
     expect(console.card("Rows").locator("tbody tr")).to_have_count(30)
+
+
+def test_the_editor_writes_only_when_that_is_allowed(console):
+    run(console, "update raw.events set cents = 0 where cents < -1000")
+    expect(console.page.get_by_text("SQL only reads here")).to_be_visible()
+    console.page.get_by_label("Allow writes").check()
+    button(console.page, "Run").click()
+    expect(console.card("Result")).to_contain_text("UPDATE 0")

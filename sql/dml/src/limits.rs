@@ -18,3 +18,5 @@ pub(crate) const MAX_CONFLICTS: usize = 100_000;
 pub(crate) const CONFLICT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The rows that are read or encoded at a time.
 pub const CHUNK_ROWS: usize = 1024;
+/// Their size, where it is known in advance.
+pub const CHUNK_BYTES: usize = 1 << 20;

@@ -483,7 +483,7 @@ fn with_functions(mut session: SessionStateBuilder) -> Result<SessionStateBuilde
 /// Says what to do instead of writing by SQL.
 fn only_reads() -> Error {
     Reason::FeatureNotSupported.error(
-        "SQL only reads here (SELECT, EXPLAIN, SHOW): to change rows or tables, use `stele sql --write`, add \"write\": true to the \
-         request, or send the statement by itself to the PostgreSQL port",
+        "SQL only reads here (SELECT, EXPLAIN, SHOW): to change rows or tables, use `stele sql --write`, \"write\": true in the \
+         request, or Allow writes in the console. Transactions, SET and COPY need the PostgreSQL port, and EXPLAIN takes only queries",
     )
 }

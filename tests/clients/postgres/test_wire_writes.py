@@ -77,7 +77,7 @@ def test_a_copy_beyond_the_buffer_reports_the_rows_that_stay(stele: Stele, db: C
 def test_a_transaction_of_several_rows_is_refused_and_keeps_none(stele: Stele) -> None:
     table = create(stele)
     with connect(stele.pg, autocommit=False) as db:
-        for second in (f"insert into {table} values (2)", f"delete from {table} where id = 2", f"select * from {table} where id = 1"):
+        for second in (f"insert into {table} values (2)", f"delete from {table} where id = 2"):
             db.execute(f"insert into {table} values (1)")
             assert failure(db, second) == "0A000"
             assert db.info.transaction_status == psycopg.pq.TransactionStatus.INERROR
@@ -100,9 +100,7 @@ def test_a_rollback_that_comes_too_late_is_an_error(stele: Stele, db: Connection
 def test_other_writes_are_refused(stele: Stele, db: Connection) -> None:
     t = create(stele, key=[{"id": "int64"}, {"part": "string"}])
     db.execute(f"insert into {t} values (1, 'a'), (2, 'b')")
-    conditions = ["", "where id = 1", "where id > 0", "where id = 1 and part = 'a' and n = 5", "where not (id = 1 and part = 'a')"]
-    others = [f"update {t} set n = 1", f"drop table {t}", f"copy {t} to 'file'", f"insert into {t} values (3, 'a') on conflict do nothing"]
-    for query in [*(f"delete from {t} {condition}" for condition in conditions), *others]:
+    for query in [f"copy {t} to 'file'", f"grant select on {t} to ann", "vacuum"]:
         assert failure(db, query) == "0A000", query
     assert failure(db, "insert into system.runs values (1)") == "42809"
     assert db.execute(f"delete from {t} where (part, id) in ((%s, %s), ('a', 2))", ["a", 1]).rowcount == 1

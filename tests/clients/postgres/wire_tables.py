@@ -95,3 +95,14 @@ class Twins:
                 return scenario(connection)
 
         self.same(run)
+
+
+def outcome(connection: Connection, statement: str, *arguments: object) -> object:
+    """The SQLSTATE of a statement, or its command tag, column names and sorted rows."""
+    try:
+        cursor = connection.execute(statement, arguments or None)
+    except psycopg.Error as error:
+        print(f"{statement}\n  {error.sqlstate} on port {connection.info.port}: {error}")
+        return error.sqlstate
+    rows = sorted(cursor.fetchall(), key=repr) if cursor.description else []
+    return cursor.statusmessage, [column.name for column in cursor.description or []], rows

@@ -59,7 +59,7 @@ def _connect_flight(world: World, principal: str = "admin") -> Any:
     return dbapi.connect(f"grpc://{world.gateway.address}", db_kwargs=options, autocommit=True)
 
 
-def _postgres(world: World, principal: str = "admin") -> Any:
+def postgres_session(world: World, principal: str = "admin") -> Any:
     return _session(world, "postgres", principal, lambda: _connect_postgres(world, principal))
 
 
@@ -110,7 +110,7 @@ def write_command(world: World, table: Table, rows: list[Row], *options: str) ->
 def write_insert(world: World, table: Table, rows: list[Row]) -> None:
     statement = f"insert into {table.name} ({', '.join(table.columns)}) values ({', '.join(['%s'] * len(table.columns))})"
     for row in rows:
-        _postgres(world).execute(statement, [row[column] for column in table.columns])
+        postgres_session(world).execute(statement, [row[column] for column in table.columns])
 
 
 def write_flight(world: World, table: Table, rows: list[Row]) -> None:
@@ -198,13 +198,27 @@ def query_rest(world: World, principal: str, sql: str) -> list[Row]:
 
 
 def query_postgres(world: World, principal: str, sql: str) -> list[Row]:
-    return list(_postgres(world, principal).execute(sql).fetchall())
+    return list(postgres_session(world, principal).execute(sql).fetchall())
 
 
 def query_flight(world: World, principal: str, sql: str) -> list[Row]:
     with _flight(world, principal).cursor() as cursor:
         cursor.execute(sql)
         return list(cursor.fetch_arrow_table().to_pylist())
+
+
+def execute_rest(world: World, sql: str) -> int:
+    return int(world.rest().post("/v1/sql", {"query": sql, "write": True})["rows_affected"])
+
+
+def execute_postgres(world: World, sql: str) -> int:
+    return int(postgres_session(world).execute(sql).rowcount)
+
+
+def execute_flight(world: World, sql: str) -> int:
+    with _flight(world).cursor() as cursor:
+        cursor.execute(sql)
+        return int(cursor.rowcount)
 
 
 WRITERS: dict[str, Callable[[World, Table, list[Row]], None]] = {
@@ -217,3 +231,5 @@ WRITERS: dict[str, Callable[[World, Table, list[Row]], None]] = {
 }
 UPLOADS = {"ndjson": open_ndjson, "reader": open_reader, "copy": open_copy, "flight": open_flight}
 QUERIES = {"rest": query_rest, "postgres": query_postgres, "flight": query_flight}
+# Each runs DML, and returns the number of changed rows.
+STATEMENTS = {"rest": execute_rest, "postgres": execute_postgres, "flight": execute_flight}

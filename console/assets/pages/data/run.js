@@ -13,11 +13,12 @@ const CUT_OFF = "The result was cut off, because the connection was lost. Run th
 /**
  * Returns the result, or its first rows if it is large.
  * @param {string} query
+ * @param {boolean} write Whether it may be DML or DDL.
  * @param {AbortSignal} signal
  * @returns {Promise<SqlResult & { truncated: boolean }>}
  */
-export async function runQuery(query, signal) {
-  const { body, complete } = await receive(query, "application/json", MAX_SHOWN_BYTES, signal);
+export async function runQuery(query, write, signal) {
+  const { body, complete } = await receive(write ? { query, write } : { query }, "application/json", MAX_SHOWN_BYTES, signal);
   const text = await body.text();
   const result = /** @type {SqlResult | null} */ (complete ? parseValues(text) : parseWholeRows(text));
   if (!result) throw new ApiError(0, `The first row is larger than ${bytes(MAX_SHOWN_BYTES)}. Download the result as CSV.`);
@@ -30,7 +31,7 @@ export async function runQuery(query, signal) {
  * @param {AbortSignal} signal
  */
 export async function downloadCsv(query, signal) {
-  const { body, complete } = await receive(query, "text/csv; formulas=escape", MAX_DOWNLOAD_BYTES, signal);
+  const { body, complete } = await receive({ query }, "text/csv; formulas=escape", MAX_DOWNLOAD_BYTES, signal);
   if (!complete)
     throw new ApiError(0, `The result is larger than ${bytes(MAX_DOWNLOAD_BYTES)}. Export it with \`stele sql --format csv\`.`);
   const link = Object.assign(document.createElement("a"), { href: URL.createObjectURL(body), download: "result.csv" });
@@ -40,13 +41,13 @@ export async function downloadCsv(query, signal) {
 
 /**
  * Reads a response up to about `limit` bytes. Closing it early stops the query.
- * @param {string} query
+ * @param {{ query: string, write?: boolean }} statement
  * @param {string} accept
  * @param {number} limit
  * @param {AbortSignal} signal
  */
-async function receive(query, accept, limit, signal) {
-  const body = { query, sql_version: 2 };
+async function receive(statement, accept, limit, signal) {
+  const body = { ...statement, sql_version: 2 };
   const errorKey = `error-${crypto.getRandomValues(new Uint32Array(4)).join("-")}`;
   const headers = { accept, "stele-user": setting("user"), "stele-error-key": errorKey };
   const response = await request("POST", "/v1/sql", { body, headers, signal });

@@ -38,6 +38,7 @@ export function sqlTab(page) {
   /** @type {Result | null} */
   let result = null;
   let [problem, linked, resultOf] = ["", "", ""];
+  let allowsWrites = false;
 
   const start = async (/** @type {(signal: AbortSignal) => Promise<unknown>} */ work) => {
     if (running || draft.trim() === "") return;
@@ -52,15 +53,23 @@ export function sqlTab(page) {
   const show = (/** @type {string} */ query) =>
     start(async (signal) => {
       [result, resultOf] = [null, draft];
-      result = await runQuery(query, signal);
+      result = await runQuery(query, allowsWrites, signal);
     });
   const run = () => void show(draft);
   const explain = () => void show(/^\s*explain\b/i.test(draft) ? draft : `EXPLAIN ${draft}`);
 
   return () => {
-    if (page.param("q") !== linked) draft = (linked = page.param("q")) || draft;
+    if (page.param("q") !== linked) {
+      draft = (linked = page.param("q")) || draft;
+      allowsWrites = false;
+    }
     const busy = { "aria-disabled": running !== null && "true" };
+    const onchange = () => {
+      allowsWrites = !allowsWrites;
+      page.redraw();
+    };
     const actions = [
+      h("label.check", null, h("input", { type: "checkbox", checked: allowsWrites, onchange }), "Allow writes"),
       running && button("Stop", () => running?.abort()),
       button("Download CSV", () => void start((signal) => downloadCsv(draft, signal)), busy),
       button("Explain", explain, busy),
@@ -70,6 +79,7 @@ export function sqlTab(page) {
       card("SQL", { note: running ? "Running…" : "Ctrl+Enter runs the query", actions, padded: true }, editor(page, run)),
       problem && notice("critical", h("pre.literal", null, problem)),
       result && resultOf !== draft && notice("neutral", "The query has changed. The result below is that of its previous text."),
+      result?.notices?.map((text) => notice("neutral", text)),
       result
         ? resultCard(page, result)
         : !running && !problem && empty("Run a query", "SHOW TABLES lists the tables, and DESCRIBE lists the columns of one."),
@@ -109,12 +119,13 @@ function editor(page, run) {
  * @param {Result} result
  */
 function resultCard(page, result) {
-  const { columns, rows, truncated } = result;
+  const { columns, rows, truncated, command } = result;
+  if (command && columns.length === 0) return card("Result", { padded: true }, h("pre.literal", null, command));
   if (columns.map((column) => column.name).join() === "plan_type,plan") {
     const plans = rows.map(([kind, plan]) => [h("h3", null, textOf(kind)), h("pre.code", { tabindex: 0 }, textOf(plan))]);
     return card("Plan", { padded: true }, h("div.stack", null, plans));
   }
-  const size = format.plural(rows.length, "row");
+  const size = command ?? format.plural(rows.length, "row");
   const note = truncated
     ? `${size}, cut off at the size limit. Download the CSV for the whole result.`
     : `${size} in ${format.duration(Number(result.elapsed_ms ?? 0))}`;

@@ -13,11 +13,8 @@ use common::value::text::shown;
 use pgwire::messages::PgWireFrontendMessage as Message;
 use pgwire::messages::copy::{CopyData, CopyDone, CopyInResponse, CopyOutResponse, MESSAGE_TYPE_BYTE_COPY_DATA};
 use sql_dialect::client::SessionZone;
-use sql_dml::limits::CHUNK_ROWS;
+use sql_dml::limits::{CHUNK_BYTES, CHUNK_ROWS};
 use sql_dml::{Executor, Target};
-
-/// The input whose rows are inserted together.
-const CHUNK_BYTES: usize = 1 << 20;
 
 /// The arguments of `CopyInResponse` and `CopyOutResponse`.
 fn announce<T>(response: fn(i8, i16, Vec<i16>) -> T, format: &Format, names: &[String]) -> Result<T> {

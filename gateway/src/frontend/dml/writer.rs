@@ -2,12 +2,12 @@
 
 use crate::admission::write_each;
 use crate::app::App;
+use crate::metrics::WRITE_CONFLICTS;
 use crate::rest::routes::ingest::load::store;
 use bytes::Bytes;
 use common::conditional::CheckAndMutate;
 use common::ids::TableId;
 use common::load::may_load;
-use common::metrics::{Counter, counter};
 use common::row::RowMutation;
 use common::row::columnar::ColumnarRows;
 use common::schema::Table;
@@ -15,7 +15,6 @@ use common::{Error, Result};
 use futures::future::join_all;
 use protocol::rpc::tablet::Conditional;
 use sql_dml::{Progress, TableWrites};
-use std::sync::LazyLock;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -30,9 +29,6 @@ const RETRY_TIME: Duration = Duration::from_secs(30);
 const DEFAULT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The conditional writes that are in flight together, and so share their WAL writes.
 const CONCURRENT_CONDITIONALS: usize = 512;
-
-static CONFLICTS: LazyLock<Counter> =
-    LazyLock::new(|| counter("stele_sql_write_conflicts", "Conditional row writes of SQL statements that found the row changed"));
 
 /// See [`sql_dml::Host::write`]. `progress` is right also if this fails or is dropped. Blind writes come last, as they cannot conflict.
 pub(super) async fn write(
@@ -127,7 +123,7 @@ async fn write_conditionally(app: &App, table: &Table, rows: Vec<CheckAndMutate>
         for (row, _) in rows.iter().zip(&results).filter(|(_, result)| result.as_ref().is_ok_and(|response| !response.matched)) {
             conflicts.push(row.key().clone());
             progress.rows -= 1;
-            CONFLICTS.inc();
+            WRITE_CONFLICTS.inc();
         }
         let Some(error) = progress.settle(keep_failed(&mut rows, results)) else { return Ok(conflicts) };
         pause(error, deadline).await?;

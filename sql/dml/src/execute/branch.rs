@@ -6,7 +6,7 @@
 use super::relation::{FromItem, Relation};
 use super::state::Executor;
 use crate::host::Batches;
-use crate::limits::{CHUNK_ROWS, MAX_PENDING_BYTES};
+use crate::limits::{CHUNK_BYTES, CHUNK_ROWS};
 use crate::rows::{Target, Values};
 use crate::syntax::{Action, Clause, Modify, Operand, Scope};
 use crate::values::{Datum, check_assignable, datums};
@@ -120,7 +120,7 @@ impl<'a> Branch<'a> {
     /// The rows that are evaluated at a time. Each gets a copy of the constants.
     pub(super) fn chunk_rows(&self) -> usize {
         let bytes: usize = self.arms.iter().flat_map(|arm| arm.constants.iter().flatten()).map(Datum::bytes).sum();
-        (MAX_PENDING_BYTES / bytes.max(1)).clamp(1, CHUNK_ROWS)
+        (CHUNK_BYTES / bytes.max(1)).clamp(1, CHUNK_ROWS)
     }
 
     /// The position of each row's arm.

@@ -20,5 +20,5 @@ pub use lexer::{Kind, Token, parameter_count, quoted_name, statements};
 pub use operand::Operand;
 pub(crate) use operand::Term;
 pub use parser::is_dml;
-pub(crate) use tree::{Action, Body, Clause, ConflictTarget, Insert, Modify, OnConflict, Scope, Source};
+pub(crate) use tree::{Action, Body, Clause, ConflictTarget, Insert, Modify, Scope, Source};
 pub use tree::{Dml, Verb};
