@@ -72,6 +72,22 @@ groups:
           summary: "{{ $labels.instance }} of {{ $labels.job }} gets no answer from the master leader."
           runbook_url: docs/guides/runbook.md#stelemastersunreachable
 
+      - alert: SteleServingWithoutMasters
+        expr: stele_serving_without_masters{job!=""} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} serves without a master leader, and will stop soon."
+          runbook_url: docs/guides/runbook.md#steleservingwithoutmasters
+
+      - alert: StelePartialFailure
+        expr: max by (namespace, job, kind) (stele_partial_failures{job!=""}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} processes of {{ $labels.job }} have the fault {{ $labels.kind }}."
+          runbook_url: docs/guides/runbook.md#stelepartialfailure
+
   - name: stele.requests
     rules:
       - alert: SteleHighErrorRate

@@ -144,6 +144,34 @@ tests:
         exp_samples:
           - {labels: '{alertname="SteleMastersUnreachable", namespace="a"}', value: 1}
 
+  - name: a tablet server serves without masters
+    interval: 1m
+    input_series:
+      - {series: 'stele_serving_without_masters{namespace="a", job="stele", instance="p1"}', values: 1+0x60}
+      - {series: 'stele_serving_without_masters{namespace="b", job="stele", instance="p1"}', values: 0+0x60}
+    promql_expr_test:
+      - eval_time: 0m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 2m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="SteleServingWithoutMasters", namespace="a"}', value: 1}
+
+  - name: a link is broken
+    interval: 1m
+    input_series:
+      - {series: 'stele_partial_failures{namespace="a", job="stele", instance="p1", kind="broken_link"}', values: 1+0x60}
+      - {series: 'stele_partial_failures{namespace="b", job="stele", instance="p1", kind="broken_link"}', values: 0+0x60}
+    promql_expr_test:
+      - eval_time: 4m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 6m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="StelePartialFailure", namespace="a"}', value: 1}
+
   - name: a gateway is not ready
     interval: 1m
     input_series:

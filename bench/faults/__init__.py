@@ -1,0 +1,7 @@
+"""Fault injection with real processes, for `partitions.py`.
+
+- `network`: a network namespace for each host, and a router that can drop packets.
+- `deployment`: a cluster on those hosts.
+- `workload`: clients that record a history, and its linearizability check.
+- `checker/`: the Go program that checks a history with Porcupine.
+"""
