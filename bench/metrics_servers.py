@@ -1,4 +1,4 @@
-"""The servers of bench/metrics.py, with default settings on loopback, and their use of CPU, memory and disk."""
+"""The servers of the metrics benchmarks, with default settings on loopback, and their use of CPU, memory and disk."""
 
 import http.client
 import os
@@ -13,6 +13,7 @@ from pathlib import Path
 sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
 
 from harness import server
+from harness.rest import Rest
 
 TABLE = "metrics.samples"
 
@@ -84,8 +85,17 @@ class Stele(Server):
     def arguments(self) -> list[str]:
         return ["up", "--dir", str(self.folder), "--listen", self.address]
 
-    def admin(self, command: str) -> None:
-        subprocess.run([self.binary, "admin", command, TABLE, "--url", f"http://{self.address}"], check=True, stdout=subprocess.DEVNULL)
+    @property
+    def rest(self) -> Rest:
+        return Rest(self.address)
+
+    def table_bytes(self, table: str) -> int:
+        # Sizes come with heartbeats.
+        self.wait_until_idle()
+        return sum(int(tablet["stored_bytes"]) for tablet in self.rest.get(f"/v1/admin/tablets?table={table}")["tablets"])
+
+    def admin(self, command: str, table: str = TABLE) -> None:
+        subprocess.run([self.binary, "admin", command, table, "--url", f"http://{self.address}"], check=True, stdout=subprocess.DEVNULL)
 
     def flush(self) -> None:
         self.admin("flush")
@@ -100,7 +110,8 @@ class Stele(Server):
 class VictoriaMetrics(Server):
     def arguments(self) -> list[str]:
         # Stele has no cache of query results either.
-        return [f"-storageDataPath={self.folder}", f"-httpListenAddr={self.address}", "-search.disableCache", "-loggerLevel=ERROR"]
+        settings = ["-search.disableCache", "-loggerLevel=ERROR", "-retentionPeriod=5y"]
+        return [f"-storageDataPath={self.folder}", f"-httpListenAddr={self.address}", *settings]
 
     def flush(self) -> None:
         self.get("/internal/force_flush")

@@ -21,7 +21,20 @@ interface Cardinality {
 }
 
 /** GET /api/v1/query_range */
+interface RangeResponse {
+  data: { result: RangeSeries[] };
+  warnings?: string[];
+  infos?: string[];
+}
+
 interface RangeSeries {
   metric: Record<string, string>;
-  values: [seconds: number, value: string][];
+  values?: [seconds: number, value: string][];
+  histograms?: [seconds: number, histogram: NativeHistogram][];
+}
+
+interface NativeHistogram {
+  count: string;
+  sum: string;
+  buckets?: [closedEnds: number, lower: string, upper: string, count: string][];
 }

@@ -11,6 +11,7 @@ mod read;
 mod sample;
 mod scan;
 mod select;
+mod versions;
 mod write;
 mod write_samples;
 

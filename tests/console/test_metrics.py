@@ -43,6 +43,14 @@ def test_a_gateway_shows_cardinality_and_runs_promql(rest, console):
     expect(box.locator("path.line[d^='M']")).to_have_count(1)
     run("requests")
     expect(box).to_contain_text("Only the first 100 series")
+    point = {"timeUnixNano": str(time.time_ns() - 60 * 10**9), "count": "3", "sum": 7.5, "positive": {"bucketCounts": ["1", "2"]}}
+    metric = {"name": "latency", "exponentialHistogram": {"aggregationTemporality": 2, "dataPoints": [point]}}
+    rest.post(f"/timeseries/{TABLE}/api/v1/otlp/v1/metrics", {"resourceMetrics": [{"scopeMetrics": [{"metrics": [metric]}]}]})
+    run("sum(latency)")
+    expect(box.locator("tbody td")).to_have_text(["{}", "count 3, sum 7.5", "(1, 2]", "1", "(2, 4]", "2"])
+    expect(box.locator("path.line[d^='M']")).to_have_count(1)
+    run("sum(latency or requests)")
+    expect(box).to_contain_text("both floats and native histograms")
     run("nothing")
     expect(box).to_contain_text("No series match")
     console.tolerate(400, "query_range")

@@ -4,13 +4,15 @@ use super::metrics::{MAX_RETENTION, MetricsSpec, Resolution, hour_start};
 use super::names::check_table_name;
 use super::{ColumnSpec, DATA_FAMILY, KeyPartSpec, PartRole, Table, TableKind, TableSpec};
 use crate::ids::{ColumnId, FamilyId};
-use crate::time::Micros;
+use crate::time::{Micros, TimeRange};
 use crate::value::ValueType;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Lets the last samples of an hour arrive before the hour is rolled up.
 const DEFAULT_LATENESS: &str = "5m";
+/// A query leaves the roll-ups that expire this soon to a coarser resolution.
+const EXPIRY_MARGIN: Duration = Duration::from_secs(600);
 const KEY: [(&str, ValueType); 3] = [("name", ValueType::String), ("labels", ValueType::Json), ("time", ValueType::Timestamp)];
 /// Ends the description of a roll-up. Nothing else in its spec tells it from a user's table with the same columns.
 pub const ROLLUP_MARK: &str = "maintained by its retention";
@@ -92,6 +94,7 @@ impl Table {
         };
         let columns = ROLLUP_COLUMNS.into_iter().zip(1..).map(|(name, id)| (name, type_of(name), ColumnId(id), FamilyId(1)));
         self.kind == TableKind::Derived
+            && self.families.len() == 1
             && self.key.iter().map(|part| (part.name.as_str(), part.codec.ty)).eq(KEY)
             && self.columns.iter().map(|column| (column.name.as_str(), column.ty, column.id, column.family)).eq(columns)
             && self.key.iter().all(|part| !part.codec.nullable && !part.codec.descending)
@@ -111,12 +114,23 @@ impl Table {
         self.spec.rollups().into_iter().map(|(resolution, age)| (resolution, now.before(age).max(added(resolution)))).collect()
     }
 
-    /// The finest roll-up that is complete from `start` on, or else the one that reaches back furthest.
+    /// Divides the time before the [boundary](Self::rollup_boundary) among the resolutions, oldest part first.
+    ///
+    /// Each part has the finest resolution that is complete in it, and no interval spans two parts.
     #[must_use]
-    pub fn resolution_from(&self, start: Micros, now: Micros) -> Option<Resolution> {
-        let starts = self.rollup_starts(now);
-        let covering = starts.iter().find(|(_, from)| **from <= start);
-        covering.or_else(|| starts.iter().min_by_key(|(_, from)| **from)).map(|(resolution, _)| *resolution)
+    pub fn rollup_parts(&self, now: Micros) -> Vec<(Resolution, TimeRange)> {
+        let mut starts = Vec::from_iter(self.rollup_starts(now.after(EXPIRY_MARGIN)));
+        starts.dedup_by(|coarser, finer| coarser.1 >= finer.1);
+        let (Some(boundary), Some(&(coarsest, _))) = (self.rollup_boundary(), starts.last()) else { return Vec::new() };
+        let (mut parts, mut end) = (Vec::new(), boundary);
+        for (resolution, from) in starts {
+            let start = if resolution == coarsest { Micros::MIN } else { coarsest.window().ceil(from) };
+            if start < end {
+                parts.insert(0, (resolution, TimeRange { start, end }));
+                end = start;
+            }
+        }
+        parts
     }
 
     /// See [`super::SampleExpiry::expired_before`]; [`Micros::MIN`] if no sample has expired.
@@ -136,11 +150,11 @@ impl Table {
         self.spec.metrics.as_ref()?.raw_retention().or(self.sample_expiry.map(|_| MAX_RETENTION))
     }
 
-    /// The earliest time of a sample that can be written. Earlier hours are sealed, or beyond the retention of every resolution.
+    /// The earliest time of a sample that can be written. Earlier hours are beyond the retention of every resolution.
     #[must_use]
     pub fn accepts_samples_from(&self, now: Micros) -> Micros {
         let retention = self.spec.metrics.as_ref().and_then(MetricsSpec::total_retention);
-        retention.map_or(Micros::MIN, |age| hour_start(now.before(age))).max(self.sealed_before())
+        retention.map_or(Micros::MIN, |age| hour_start(now.before(age)))
     }
 
     /// The whole hour before which queries read the roll-up instead of samples; `None` if they read only samples.
@@ -165,5 +179,19 @@ mod tests {
         let metrics = spec.metrics.unwrap();
         let days = [metrics.raw_retention(), metrics.total_retention()].map(|age| age.unwrap().as_secs() / 86_400);
         assert_eq!(days, [14, 1825]);
+    }
+
+    #[test]
+    fn each_time_has_the_finest_resolution_that_keeps_it() {
+        let day = |number: i64| Micros(number * Resolution::DAILY.micros());
+        let spec = json!({"name": "m.s", "metrics": {"retention": {"raw": "1d", "5m": "10d", "hourly": "10d", "daily": "50d"}}});
+        let mut table = Table::create(crate::ids::TableId(1), TableKind::Raw, serde_json::from_value(spec).unwrap()).unwrap();
+        assert_eq!(table.rollup_parts(day(100)), []);
+        let expiry = json!({"first_hour": day(0), "sealed_before": day(99), "expired_before": day(99)});
+        table.sample_expiry = serde_json::from_value(expiry).unwrap();
+        let ends = |table: &Table| Vec::from_iter(table.rollup_parts(day(100)).iter().map(|(of, times)| (of.to_string(), times.end)));
+        assert_eq!(ends(&table), [("daily".to_owned(), day(91)), ("5m".to_owned(), day(99))]);
+        table.rollups_from.insert("5m".to_owned(), day(95));
+        assert_eq!(ends(&table), [("daily".to_owned(), day(91)), ("hourly".to_owned(), day(95)), ("5m".to_owned(), day(99))]);
     }
 }

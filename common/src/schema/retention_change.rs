@@ -61,9 +61,12 @@ impl Table {
         Self { grace, sample_expiry, ..self.clone() }
     }
 
-    /// The table as flushes and compactions see it at `now`: with the earlier retentions of a grace period.
+    /// The table as flushes and compactions see it at `now`: with the earlier retentions of a grace period, or of a load of history.
     #[must_use]
-    pub fn as_stored(self: Arc<Self>, now: Micros) -> Arc<Self> {
+    pub fn as_stored(mut self: Arc<Self>, now: Micros) -> Arc<Self> {
+        if let Some(expiry) = self.sample_expiry.filter(|expiry| Some(now) < expiry.loading_until) {
+            Arc::make_mut(&mut self).sample_expiry = Some(SampleExpiry { expired_before: Micros::MIN, ..expiry });
+        }
         let Some(grace) = self.grace_at(now) else { return self };
         let mut table = Self::clone(&self);
         for family in &mut table.families {
@@ -141,7 +144,13 @@ mod tests {
     fn expired_samples_return_only_within_the_grace_period() {
         let spec = |raw: &str| json!({"name": "a.b", "metrics": {"retention": {"raw": raw}}});
         let expired = |table: Table, before| {
-            let expiry = SampleExpiry { first_hour: Micros(0), sealed_before: before, expired_before: before, restoring: false };
+            let expiry = SampleExpiry {
+                first_hour: Micros(0),
+                sealed_before: before,
+                expired_before: before,
+                restoring: false,
+                loading_until: None,
+            };
             Table { sample_expiry: Some(expiry), ..table }
         };
         let short = expired(change(&expired(create(spec("90d")), Micros(1)), spec("9d"), 0), Micros(2));

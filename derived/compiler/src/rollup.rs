@@ -1,6 +1,7 @@
 //! Downsampling: the generated definitions of a metrics table's roll-ups, and the SQL of its view of all resolutions.
 
 use crate::artifact::Artifact;
+use crate::definition::problem::Problem;
 use common::schema::{ROLLUP_COLUMNS, ROLLUP_MARK, Resolution, Table, TableSpec};
 use common::time::Micros;
 use protocol::catalog::Definition;
@@ -64,6 +65,15 @@ fn tagged_columns(spec: &TableSpec) -> serde_json::Value {
     columns.filter(|(_, tags)| !tags.is_empty()).map(|(column, tags)| (column, json!({"tags": tags}))).collect()
 }
 
+/// Refuses a user's definition that tablets could take for a roll-up.
+pub(crate) fn check_unmarked(file: &str, yaml: &str, definition: &crate::definition::Definition) -> Result<(), Problem> {
+    if definition.description.as_ref().is_some_and(|text| text.ends_with(ROLLUP_MARK)) {
+        let message = format!("description: the ending '{ROLLUP_MARK}' is reserved for the roll-ups of metrics tables: reword it");
+        return Err(Problem::at_key(file, yaml, "description", message));
+    }
+    Ok(())
+}
+
 /// Whether this is the file name of a generated definition.
 #[must_use]
 pub fn is_generated(file: &str) -> bool {
@@ -77,7 +87,7 @@ pub fn deployed(definition: &Definition) -> Option<Artifact> {
     Artifact::from_document(&definition.document).ok().filter(|artifact| is_generated(&artifact.file))
 }
 
-/// The SQL of `<table>_all`: each sample as a roll-up of itself, and before the table's boundary the roll-up that reaches back furthest.
+/// The SQL of `<table>_all`: each sample as a roll-up of itself, and before the table's boundary the finest roll-ups that are kept.
 #[must_use]
 pub fn view_sql(table: &Table, now: Micros) -> String {
     let samples = format!(
@@ -86,15 +96,18 @@ pub fn view_sql(table: &Table, now: Micros) -> String {
 FROM {} WHERE value IS NOT NULL"#,
         quoted(&table.name)
     );
-    let Some((boundary, resolution)) = table.rollup_boundary().zip(table.resolution_from(Micros::MIN, now)) else { return samples };
-    let (boundary, rollup) = (boundary.to_rfc3339(), quoted(&resolution.table_name(&table.name)));
-    let aggregates = ROLLUP_COLUMNS.map(quoted).join(", ");
-    format!(
-        r#"{samples} AND time >= '{boundary}'
-UNION ALL
-SELECT name, labels, time, "sum" / "count" AS value, '{resolution}' AS resolution, {aggregates}
-FROM {rollup} WHERE time < '{boundary}' AND "count" > 0"#
-    )
+    let Some(boundary) = table.rollup_boundary() else { return samples };
+    let (mut parts, aggregates) =
+        (vec![format!("{samples} AND time >= '{}'", boundary.to_rfc3339())], ROLLUP_COLUMNS.map(quoted).join(", "));
+    for (resolution, times) in table.rollup_parts(now) {
+        let (rollup, end) = (quoted(&resolution.table_name(&table.name)), times.end.to_rfc3339());
+        let from = if times.start == Micros::MIN { String::new() } else { format!(" AND time >= '{}'", times.start.to_rfc3339()) };
+        parts.push(format!(
+            r#"SELECT name, labels, time, "sum" / "count" AS value, '{resolution}' AS resolution, {aggregates}
+FROM {rollup} WHERE time < '{end}'{from}"#
+        ));
+    }
+    parts.join("\nUNION ALL\n")
 }
 
 /// Table names have no quotes to escape.

@@ -1,18 +1,21 @@
-//! Prometheus remote read. Where raw samples have expired, it returns the first and the last sample of each hour from the roll-up.
+//! Prometheus remote read. A client takes its result for raw samples, and the protocol has no warnings.
+//!
+//! So a read of roll-ups is refused, unless their first and last samples are all that there were, or the URL asks for only those.
 
 use crate::failure::Failure;
 use crate::metrics::REMOTE_READ_SAMPLES;
-use crate::request::small_body;
+use crate::request::{parameter, small_body};
 use crate::target::Target;
 use access_policy::Right;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
+use axum::http::Uri;
 use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use bytes::Bytes;
-use common::time::Micros;
+use common::time::{Micros, TimeRange};
 use common::{Error, ErrorKind, Result};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
@@ -20,9 +23,10 @@ use gateway::frontend::{Frontend, audit_object, authorized, offload};
 use gateway::timeseries::Api;
 use query::authorization::ReadLog;
 use query::series::{Selector, SeriesReader};
-use series_model::{InclusiveTimeRange, RollupSeries, Series};
+use series_model::{Histogram, InclusiveTimeRange, RollupSeries, Series};
 use series_wire::Compression;
 use series_wire::remote_read::{MAX_REQUEST_BYTES, Query, Request, ResponseType, Results};
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -50,18 +54,22 @@ pub fn routes() -> Router<Frontend> {
     Router::new().route("/api/v1/read", post(handle))
 }
 
-async fn handle(State(frontend): State<Frontend>, target: Target, body: Body) -> Response {
+async fn handle(State(frontend): State<Frontend>, target: Target, uri: Uri, body: Body) -> Response {
     let limit = frontend.app().query_timeout.unwrap_or(Duration::MAX);
     let late = |_| Error::deadline(format!("the remote read took more than {} s: select fewer series or a shorter range", limit.as_secs()));
-    let outcome = tokio::time::timeout(limit, read(&frontend, &target, body)).await;
+    let outcome = tokio::time::timeout(limit, read(&frontend, &target, &uri, body)).await;
     outcome.unwrap_or_else(|elapsed| Err(late(elapsed).into())).unwrap_or_else(|failure| failure.response(Api::RemoteRead))
 }
 
-async fn read(frontend: &Frontend, target: &Target, body: Body) -> Result<Response, Failure> {
+async fn read(frontend: &Frontend, target: &Target, uri: &Uri, body: Body) -> Result<Response, Failure> {
     let log = ReadLog::default();
     let reader = open(frontend, target, &log).await?;
     let request = Compression::Snappy.decode(&small_body(body, MAX_REQUEST_BYTES).await?, MAX_REQUEST_BYTES, Request::decode)?;
-    let select = |query| reader.as_ref().map_or_else(|| Ok(stream::empty().boxed()), |reader| select(reader, query));
+    let accepts_ends = match parameter(uri, "rollups").as_deref() {
+        Some(other) if other != "first_last" => return Err(Error::invalid("the parameter `rollups` takes only `first_last`").into()),
+        given => given.is_some(),
+    };
+    let select = |query| reader.as_ref().map_or_else(|| Ok(stream::empty().boxed()), |reader| select(reader, query, accepts_ends));
     let queries = request.queries.iter().map(select).collect::<Result<_>>()?;
     authorized::report(&log)?;
     let body = Bytes::from_owner(encode(queries, request.response_type).await?);
@@ -80,27 +88,57 @@ async fn open(frontend: &Frontend, target: &Target, log: &ReadLog) -> Result<Opt
     }
 }
 
-/// The series of a query: first those of the roll-up, then the raw ones.
-fn select(reader: &SeriesReader, query: &Query) -> Result<Pages> {
-    let selector = |start, end| Selector { matchers: query.matchers.clone(), times: common::time::TimeRange { start, end } };
-    let (times, boundary) = (query.times, reader.table().rollup_boundary().unwrap_or(Micros::MIN));
+/// The series of a query: first those of each roll-up, then the raw ones.
+fn select(reader: &SeriesReader, query: &Query, accepts_ends: bool) -> Result<Pages> {
+    let selector = |times| Selector { matchers: query.matchers.clone(), times };
+    let (times, accepts_ends) = (query.times, accepts_ends || query.is_listing);
     let (start, end) = (Micros(times.min), Micros(times.max.saturating_add(1)));
-    let raw = if start.max(boundary) < end { reader.select(&selector(start.max(boundary), end)) } else { stream::empty().boxed() };
-    if start < end.min(boundary)
-        && let Some(resolution) = reader.resolution_from(start)
-        && let Some(hourly) = reader.rollup(resolution)?
-    {
-        let rollups = hourly.rollups(&selector(resolution.floor(start), end.min(boundary)));
-        return Ok(rollups.map_ok(move |page| page.into_iter().map(|series| kept_samples(series, times)).collect()).chain(raw).boxed());
+    let (mut parts, boundary) = (Vec::<Pages>::new(), reader.table().rollup_boundary().unwrap_or(Micros::MIN));
+    for (resolution, intervals) in reader.rollup_parts(TimeRange { start, end }) {
+        let missing = || Error::unavailable(format!("the roll-up '{}' is missing: retry", resolution.table_name(&reader.table().name)));
+        let samples = move |series: RollupSeries| {
+            if !accepts_ends && lacks_samples(&series, times) {
+                return Err(Error::invalid(format!(
+                    "the samples before {boundary} are rolled up: query Stele's PromQL API, \
+                     or add `rollups=first_last` to this URL for the first and last sample of each interval"
+                )));
+            }
+            kept_samples(series, times)
+        };
+        let pages = reader.rollup(resolution)?.ok_or_else(missing)?.rollups(&selector(intervals));
+        parts.push(pages.map(move |page| page?.into_iter().map(samples).collect::<Result<Vec<_>>>()).boxed());
     }
-    Ok(raw)
+    if start.max(boundary) < end {
+        parts.push(reader.select(&selector(TimeRange { start: start.max(boundary), end })));
+    }
+    Ok(stream::iter(parts).flatten().boxed())
 }
 
-fn kept_samples(RollupSeries { name, labels, hours }: RollupSeries, range: InclusiveTimeRange) -> Series {
-    let samples =
-        hours.iter().flat_map(|hour| [(hour.first_time, hour.first), (hour.last_time, hour.last)].into_iter().take(hour.count as usize));
-    let (times, values) = samples.filter(|sample| range.contains(sample.0)).unzip();
-    Series { name, labels, times, values, ..Series::default() }
+/// Whether the range may have had samples between the first and the last one of a roll-up.
+fn lacks_samples(series: &RollupSeries, range: InclusiveTimeRange) -> bool {
+    let floats = series.floats.iter().map(|rollup| (rollup.count, rollup.first_time, rollup.last_time));
+    let histograms = series.histograms.iter().map(|rollup| (rollup.count, rollup.first_time, rollup.last_time));
+    floats.chain(histograms).any(|(count, first, last)| count > 2 && first < range.max && range.min < last)
+}
+
+fn kept_samples(RollupSeries { name, labels, floats, histograms }: RollupSeries, range: InclusiveTimeRange) -> Result<Series> {
+    enum Kept<'a> {
+        Float(f64),
+        Histogram(&'a Histogram),
+    }
+    let floats = floats.iter().flat_map(|r| [(r.first_time, Kept::Float(r.first)), (r.last_time, Kept::Float(r.last))]);
+    let histograms = histograms.iter().flat_map(|r| [(r.first_time, Kept::Histogram(&r.first)), (r.last_time, Kept::Histogram(&r.last))]);
+    let mut series = Series { name, labels, ..Series::default() };
+    for (time, sample) in BTreeMap::from_iter(floats.chain(histograms).filter(|(time, _)| range.contains(*time))) {
+        match sample {
+            Kept::Float(value) => {
+                series.times.push(time);
+                series.values.push(value);
+            }
+            Kept::Histogram(histogram) => series.push_histogram(time, histogram).map_err(|e| Error::internal(e.to_string()))?,
+        }
+    }
+    Ok(series)
 }
 
 async fn encode(queries: Vec<Pages>, response_type: ResponseType) -> Result<Encoded> {

@@ -5,14 +5,15 @@
 use crate::Cluster;
 use crate::call::{Route, is_transient};
 use crate::remaining_ranges::RemainingRanges;
+use crate::version;
 use common::backoff::Backoff;
 use common::key::KeyRange;
-use common::schema::Table;
+use common::schema::{Table, TableKind};
 use common::{Error, Result};
 use futures::stream::{self, BoxStream, try_unfold};
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use protocol::rpc::tablet::{SeriesPage, SeriesPages, SeriesRead, Target, WireSeriesPage, WireSeriesRead};
-use series_model::key::row_key;
+use series_model::key::write_row_key;
 use series_model::{Select, Series};
 use std::future::ready;
 use std::sync::Arc;
@@ -28,7 +29,7 @@ const BUFFERED_PAGES: usize = 4;
 type Batches = BoxStream<'static, Result<Vec<Series>>>;
 
 impl Cluster {
-    /// The newest state of the selected series of a metrics table. A series may come in consecutive parts.
+    /// The newest state of the selected series of a metrics table or a roll-up. A series may come in consecutive parts.
     pub fn select_series(self: &Arc<Self>, table: &Arc<Table>, ranges: &[KeyRange], select: &Select) -> Batches {
         let tablets = match self.tablets_in(table, ranges) {
             Ok(tablets) => tablets,
@@ -128,16 +129,24 @@ impl Cursor {
         };
         self.cluster.traffic.add(page.bytes(), page.object_requests);
         if let Some(last) = page.series.last() {
-            self.remaining.skip_through(&row_key(&last.name, &last.labels, last.times.last().copied().unwrap_or(i64::MAX)).into());
+            let mut key = self.table.key_schema().prefix();
+            write_row_key(&last.name, &last.labels, last.times.last().copied().unwrap_or(i64::MAX), &mut key);
+            self.remaining.skip_through(&key.into());
             self.backoff = None;
         }
         Ok(page.series)
     }
 
     async fn open_next(&mut self) -> Result<OpenSelect> {
+        let mut at_least = None;
+        if self.table.kind == TableKind::Derived {
+            let published = self.cluster.snapshot(&self.table).await?;
+            at_least = Some(version::read_at(&self.cluster, &self.table, Some(&published), &KeyRange::ALL).await?);
+        }
         let (cluster, view, table) = (&self.cluster, self.cluster.view(), self.table.id);
         let (tablet, range) = self.remaining.next_part(&view, &self.table, None)?;
-        let request = SeriesRead { target: Target::new(table, tablet), ranges: self.remaining.within(&range), select: self.select.clone() };
+        let request =
+            SeriesRead { target: Target::new(table, tablet), ranges: self.remaining.within(&range), select: self.select.clone(), at_least };
         let address = view.address(table, tablet)?;
         let reader = cluster.channels.net().local_services().and_then(|services| services.reader(address));
         if let (Some(reader), Some(tablet)) = (reader, view.tablet(table, tablet)) {

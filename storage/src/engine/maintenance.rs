@@ -29,6 +29,8 @@ const LONG_WAL_MEMTABLE_BYTES: usize = 4 << 20;
 const LONG_WAL_BYTES_FACTOR: u64 = 2;
 /// Its segments, as a multiple of `log_segments`.
 const LONG_WAL_SEGMENTS_FACTOR: usize = 8;
+/// The memtable of a roll-up has no label index, so it is flushed at this size.
+const ROLLUP_MEMTABLE_BYTES: usize = 512 << 10;
 
 type Tablets = Mutex<HashMap<TabletId, Slot>>;
 
@@ -77,7 +79,9 @@ pub(super) async fn delete_obsolete_wals(tablets: Arc<Tablets>, wal_recovery: Ar
 /// Above half of the budget the largest memtables are flushed; unfinished flushes are taken up again.
 fn flush_for_memory(shared: &Shared, tablets: &Tablets) {
     let open = open_tablets(tablets);
-    open.iter().filter(|t| t.has_frozen()).for_each(|t| t.maintain());
+    open.iter()
+        .filter(|t| t.has_frozen() || (t.active_bytes() >= ROLLUP_MEMTABLE_BYTES && t.converts_rollups()))
+        .for_each(|t| t.maintain());
     let (series, rows): (Vec<_>, Vec<_>) = open.into_iter().partition(|t| t.is_metrics());
     for (tablets, budget) in [(rows, &shared.memory), (series, &shared.series_memory)] {
         largest_above(&tablets, |t| t.active_bytes(), budget.limit() / 2).for_each(|t| t.maintain());

@@ -16,6 +16,16 @@ pub struct SliceKey {
     pub slice: Option<Slice>,
 }
 
+impl SliceKey {
+    /// The `max_age` that marks an SSTable of a roll-up table as one of series pages. Its other SSTables hold rows.
+    pub(crate) const ROLLUP_PAGES: u64 = u64::MAX;
+
+    /// Only meaningful in a roll-up table.
+    pub(crate) fn has_rollup_pages(self) -> bool {
+        self.max_age == Self::ROLLUP_PAGES
+    }
+}
+
 /// A range of time, in UTC, numbered from 1970 on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Slice {

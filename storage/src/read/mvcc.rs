@@ -134,6 +134,11 @@ impl View {
         LiveVersions { from, rules: self.gc.clone() }
     }
 
+    /// The time at which ages are taken.
+    pub(crate) fn now(&self) -> Micros {
+        self.now
+    }
+
     /// The cell timestamps that it shows.
     pub(crate) fn timestamps(&self) -> TimeRange {
         self.timestamps

@@ -4,7 +4,7 @@
 //! all sources, and compares the two snapshots. Under a newer range delete, everything is compared.
 
 use super::merge::{MergeOptions, SeriesMerge};
-use super::rows::ValueColumn;
+use super::rows::ValueColumns;
 use super::visibility::Visibility;
 use super::{File, key_bounds};
 use crate::read::{BATCH_BYTES, BATCH_ROWS, ChangeSegment, FragmentedTombstones, Sources, change_segments};
@@ -16,13 +16,21 @@ use common::schema::Table;
 use common::{Error, Result};
 use futures::stream::{self, BoxStream, try_unfold};
 use futures::{StreamExt, TryStreamExt};
-use series_model::key::row_key;
-use series_model::{Composite, InclusiveTimeRange};
+use series_model::key::{is_histogram_time, row_key};
+use series_model::{Composite, InclusiveTimeRange, Rollup};
 use series_store::{Selection, Versions};
 use std::collections::VecDeque;
 
 /// The most written series that one comparison covers.
 const SERIES_PER_COMPARISON: usize = 16 << 10;
+
+/// The bits of a sample.
+#[derive(PartialEq)]
+struct Bits<'a> {
+    float: u64,
+    composite: Option<&'a Composite>,
+    rollup: Option<[u64; 9]>,
+}
 
 /// A piece of a series at one seq.
 struct Image {
@@ -40,11 +48,11 @@ impl Image {
         self.samples.times.get(self.position).copied()
     }
 
-    /// The bits of the float, and the composite value.
-    fn take_at(&mut self, time: i64) -> Option<(u64, Option<&Composite>)> {
+    fn take_at(&mut self, time: i64) -> Option<Bits<'_>> {
         let value = (self.time() == Some(time)).then(|| self.samples.values[self.position])?;
+        let (composite, rollup) = (self.samples.composite(self.position), self.samples.rollups.get(self.position).map(Rollup::to_words));
         self.position += 1;
-        Some((value.to_bits(), self.samples.composite(self.position - 1)))
+        Some(Bits { float: value.to_bits(), composite, rollup })
     }
 }
 
@@ -52,7 +60,7 @@ struct Changes<R> {
     sources: Sources<R>,
     between: (Seq, Seq),
     times: InclusiveTimeRange,
-    column: ValueColumn,
+    columns: ValueColumns,
     segments: VecDeque<ChangeSegment>,
     /// Finds the writes in the current segment.
     written: Option<SeriesMerge<R>>,
@@ -70,12 +78,12 @@ pub(crate) fn changes(
     (ranges, times): (Vec<KeyRange>, InclusiveTimeRange),
     guard: impl Send + 'static,
 ) -> BoxStream<'static, Result<Vec<RowChange>>> {
-    let (column, (from, to)) = (ValueColumn::of(table), between);
+    let (columns, (from, to)) = (ValueColumns::of(table), between);
     let batches = async move {
         let tombstones = FragmentedTombstones::new(sources.range_deletes(to).await?);
         let segments = change_segments(ranges, tombstones.ranges(|seq| from < seq));
         let (old, new) = (Image::new(&tombstones, from), Image::new(&tombstones, to));
-        let state = Changes { sources, between, times, column, segments, written: None, compared: None, old, new };
+        let state = Changes { sources, between, times, columns, segments, written: None, compared: None, old, new };
         Ok::<_, Error>(try_unfold((state, guard), |(mut state, guard)| async move {
             let batch = state.batch().await?;
             Ok((!batch.is_empty()).then_some((batch, (state, guard))))
@@ -103,9 +111,11 @@ impl<R: File> Changes<R> {
         loop {
             let time = self.old.time().into_iter().chain(self.new.time()).min()?;
             let (old, new) = (self.old.take_at(time), self.new.take_at(time));
-            if old != new {
+            if old != new && !(self.columns.is_rollup && is_histogram_time(time)) {
                 let key = Bytes::from(row_key(merge.name(), merge.labels(), time));
-                let row = |(bits, _)| Row { key: key.clone(), cells: vec![self.column.cell(time, f64::from_bits(bits))] };
+                let cells =
+                    |bits: Bits<'_>| self.columns.cells(time, f64::from_bits(bits.float), bits.rollup.map(Rollup::from_words).as_ref());
+                let row = |bits: Bits<'_>| Row { key: key.clone(), cells: cells(bits) };
                 return Some(RowChange { old: old.map(row), new: new.map(row), key });
             }
         }
@@ -149,7 +159,8 @@ impl<R: File> Changes<R> {
 
     async fn open(&mut self, range: &KeyRange, times: InclusiveTimeRange, min_seq: u64) -> Result<SeriesMerge<R>> {
         let selection = Selection { keys: key_bounds(range), times, min_seq, matchers: Vec::new() };
-        SeriesMerge::open(&self.sources, selection, MergeOptions { reverse: false, fill_cache: true }).await
+        SeriesMerge::open(&self.sources, selection, MergeOptions { reverse: false, fill_cache: true, is_rollup: self.columns.is_rollup })
+            .await
     }
 
     /// The keys and times around the next writes to one metric.

@@ -4,11 +4,12 @@
 
 use super::File;
 use super::file_cursor::{FileCursor, Step};
+use super::row_cursor::RowCursor;
 use crate::read::Sources;
 use bytes::Bytes;
 use common::Result;
 use common::key::KeyRange;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use series_model::InclusiveTimeRange;
 use series_store::{HeadCursor, Selection, Versions};
 
@@ -30,11 +31,14 @@ pub(crate) struct MergeOptions {
     /// Whether series, and the pieces of a series, come in descending order. The times within a piece always ascend.
     pub(crate) reverse: bool,
     pub(crate) fill_cache: bool,
+    /// Whether the sources are those of a roll-up table, some of which hold rows.
+    pub(crate) is_rollup: bool,
 }
 
 enum Source<R> {
     Head(Box<HeadCursor>),
     File(Box<FileCursor<R>>),
+    Rows(Box<RowCursor<R>>),
 }
 
 impl<R: File> Source<R> {
@@ -42,6 +46,7 @@ impl<R: File> Source<R> {
         match self {
             Self::Head(head) => (head.name(), head.labels()),
             Self::File(file) => (&file.name, &file.labels),
+            Self::Rows(rows) => (&rows.name, &rows.labels),
         }
     }
 
@@ -50,6 +55,7 @@ impl<R: File> Source<R> {
         match self {
             Self::Head(head) => head.times(),
             Self::File(file) => file.times,
+            Self::Rows(rows) => rows.chunk.time_range(),
         }
     }
 
@@ -58,17 +64,11 @@ impl<R: File> Source<R> {
         if reverse { !self.times().max } else { self.times().min }
     }
 
-    fn advance(&mut self) -> Result<Step> {
-        match self {
-            Self::Head(head) => Ok(if head.advance_chunk() { Step::Chunk } else { Step::End }),
-            Self::File(file) => file.advance(),
-        }
-    }
-
     fn read(&mut self, out: &mut Versions) -> Result<()> {
         match self {
             Self::Head(head) => head.read(out),
             Self::File(file) => file.read(out)?,
+            Self::Rows(rows) => out.extend_from(&rows.chunk, 0..rows.chunk.len()),
         }
         Ok(())
     }
@@ -93,7 +93,7 @@ impl<R: File> SeriesMerge<R> {
     /// Reads the indexes and the first blocks of all files.
     pub(crate) async fn open(sources: &Sources<R>, selection: Selection, options: MergeOptions) -> Result<Self> {
         let mut merge = Self {
-            sources: cursors(sources, &selection, options.reverse),
+            sources: cursors(sources, &selection, options),
             options,
             current: Vec::new(),
             later: Vec::new(),
@@ -187,7 +187,13 @@ impl<R: File> SeriesMerge<R> {
                 self.work = 0;
                 tokio::task::yield_now().await;
             }
-            match self.sources[source].advance()? {
+            let step_of = |has_chunk| if has_chunk { Step::Chunk } else { Step::End };
+            let step = match &mut self.sources[source] {
+                Source::Head(head) => step_of(head.advance_chunk()),
+                Source::File(file) => file.advance()?,
+                Source::Rows(rows) => step_of(rows.advance().boxed().await?),
+            };
+            match step {
                 Step::Chunk => break,
                 Step::NeedsBlocks => Box::pin(self.read_ahead()).await?,
                 Step::End => return Ok(()),
@@ -226,10 +232,11 @@ impl<R: File> SeriesMerge<R> {
     }
 }
 
-fn cursors<R: File>(sources: &Sources<R>, selection: &Selection, reverse: bool) -> Vec<Source<R>> {
+fn cursors<R: File>(sources: &Sources<R>, selection: &Selection, options: MergeOptions) -> Vec<Source<R>> {
+    let MergeOptions { reverse, fill_cache, is_rollup } = options;
     let range = KeyRange::new(selection.keys.start.clone(), selection.keys.end.clone().map(Bytes::from));
     let mut files = Vec::new();
-    for file in &sources.sstables {
+    for file in sources.sstables.iter().filter(|file| !is_rollup || file.entry().slice.has_rollup_pages()) {
         match &file.entry().caps {
             None => files.extend(FileCursor::new(file, selection, (&range, common::ids::Seq::MAX), reverse)),
             Some(caps) => {
@@ -244,5 +251,6 @@ fn cursors<R: File>(sources: &Sources<R>, selection: &Selection, reverse: bool) 
         stats.times.overlaps(selection.times) && stats.max_seq >= selection.min_seq
     });
     let heads = heads.map(|head| Source::Head(Box::new(head.cursor(selection.clone(), reverse))));
-    files.into_iter().map(|file| Source::File(Box::new(file))).chain(heads).collect()
+    let rows = is_rollup.then(|| Source::Rows(Box::new(RowCursor::new(sources, selection, range, reverse, fill_cache))));
+    files.into_iter().map(|file| Source::File(Box::new(file))).chain(heads).chain(rows).collect()
 }

@@ -1,7 +1,7 @@
 //! Selects: returns visible samples as series, or only the series that a label query needs.
 
 use super::File;
-use super::samples::SampleCursor;
+use super::samples::{SERIES_PER_SEEK, SampleCursor};
 use crate::metrics::Metrics;
 use crate::read::BATCH_BYTES;
 use common::Result;
@@ -17,8 +17,6 @@ const SAMPLE_BYTES: usize = 16;
 const BATCH_SERIES: usize = 64 << 10;
 /// The set of returned label names or values is emptied at this size. The client removes duplicates.
 const MAX_SEEN_BYTES: usize = 16 << 20;
-/// A query of metric names seeks to the next metric after stepping over this many series.
-const SERIES_PER_SEEK: usize = 64;
 
 /// Series in key order. A long series comes in consecutive parts, and a batch may be empty.
 pub type SeriesBatches = BoxStream<'static, Result<Vec<Series>>>;
@@ -57,7 +55,7 @@ pub(crate) fn select(
 impl<R: File, G> Selecting<R, G> {
     async fn batch(&mut self) -> Result<Option<Vec<Series>>> {
         let (mut batch, mut bytes, mut examined) = (Vec::new(), 0, 0);
-        let wants_samples = matches!(self.output, SelectOutput::Samples | SelectOutput::Histograms);
+        let wants_samples = self.output.has_samples();
         while bytes < BATCH_BYTES && examined < BATCH_SERIES {
             let found = if wants_samples && self.cursor.fill().await? {
                 self.take_samples()
@@ -79,6 +77,7 @@ impl<R: File, G> Selecting<R, G> {
         let mut series = self.take(self.cursor.count_within(BATCH_BYTES).min(BATCH_BYTES / SAMPLE_BYTES));
         if self.output == SelectOutput::Histograms {
             (series.times, series.values) = series.composites.iter().map(|(time, _)| (*time, STALE_NAN)).unzip();
+            series.rollups = Vec::new();
         }
         (!series.times.is_empty()).then_some(series)
     }
@@ -86,12 +85,15 @@ impl<R: File, G> Selecting<R, G> {
     fn take(&mut self, limit: usize) -> Series {
         let samples = self.cursor.take(limit);
         let composites = samples.times.iter().zip(samples.composites).filter_map(|(time, value)| Some((*time, value.clone()?))).collect();
+        let mut rollups = samples.rollups.to_vec();
+        rollups.retain(|rollup| rollup.count > 0);
         Series {
             name: samples.name.into(),
             labels: samples.labels.into(),
             times: samples.times.into(),
             values: samples.values.into(),
             composites,
+            rollups,
         }
     }
 
@@ -122,7 +124,7 @@ impl<R: File, G> Selecting<R, G> {
         let (name, labels) = self.cursor.series();
         let if_unseen = |text: &str| (!self.seen.contains(text)).then(|| text.to_owned());
         match &self.output {
-            SelectOutput::Samples | SelectOutput::Histograms | SelectOutput::Series => Vec::new(),
+            SelectOutput::Samples | SelectOutput::Histograms | SelectOutput::StoredSamples | SelectOutput::Series => Vec::new(),
             SelectOutput::LabelNames => {
                 labels::iter_escaped(labels).map(|(name, _)| name).chain([NAME_LABEL]).filter_map(if_unseen).collect()
             }

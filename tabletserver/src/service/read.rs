@@ -5,11 +5,12 @@ mod filtered;
 pub use filtered::read_page;
 
 use super::misses::Misses;
+pub(super) use super::versions::version;
 use crate::heat::Access;
 use crate::host::Host;
 use crate::load::Meter;
 use bytes::Bytes;
-use common::ids::{RunId, Seq};
+use common::ids::Seq;
 use common::key::KeyRange;
 use common::row::packed::PackedRow;
 use common::row::{Columns, ReadSpec, Row};
@@ -21,8 +22,8 @@ use futures::stream::{BoxStream, try_unfold};
 use futures::{StreamExt, TryStreamExt};
 use protocol::rpc::local_read::{LocalReader, RowBatch, SmallRead, SmallRows};
 use protocol::rpc::tablet::{
-    ChangedTimes, ChangesRequest, Page, PageRead, ReadAt, ReadRequest, ReadResponse, SeriesPages, SeriesRead, StatusRequest,
-    StatusResponse, WireReadSpec, required,
+    ChangedTimes, ChangesRequest, Page, PageRead, ReadRequest, ReadResponse, SeriesPages, SeriesRead, StatusRequest, StatusResponse,
+    WireReadSpec, required,
 };
 use std::sync::Arc;
 use storage::{PackedBatches, Requests, RowBatches, Tablet};
@@ -264,27 +265,6 @@ pub async fn changed_times(host: &Host, request: ChangesRequest) -> Result<Chang
     host.lease.check()?;
     let Some(times) = times.map(|times| times.joined(ChangedTimes::MAX_RANGES)) else { return Ok(ChangedTimes::default()) };
     Ok(ChangedTimes { known: true, times: times.ranges().iter().map(|&(start, end)| TimeRange { start, end }.into()).collect() })
-}
-
-/// The seq to read at. A derived table's tablet first applies the published runs that lead there.
-pub(super) async fn version(host: &Host, tablet: &Tablet, at: Option<ReadAt>) -> Result<Seq> {
-    let at = at.unwrap_or_else(ReadAt::newest);
-    let wanted = Seq(at.seq);
-    if wanted == Seq::MAX || wanted <= tablet.visible() {
-        return Ok(wanted);
-    }
-    if tablet.table().kind == TableKind::Derived {
-        let runs: Vec<_> = at.runs.iter().filter(|r| r.version <= at.seq).map(|r| (RunId(r.run), Seq(r.version))).collect();
-        host.show(tablet, &runs).await?;
-    }
-    if wanted <= tablet.visible() {
-        return Ok(wanted);
-    }
-    Err(Error::unavailable(format!(
-        "tablet {} is at version {}, below the requested version {wanted}: read again",
-        tablet.id(),
-        tablet.visible()
-    )))
 }
 
 /// The request's spec within the tablet's range.

@@ -1,10 +1,10 @@
-//! Selects: streams the series of one tablet of a metrics table.
+//! Selects: streams the series of one tablet of a metrics table or a roll-up.
 
 use crate::heat::ScanTarget;
 use crate::host::Host;
 use common::ids::Seq;
 use common::{Error, Result};
-use futures::stream::try_unfold;
+use futures::stream::{once, try_unfold};
 use futures::{StreamExt, TryStreamExt};
 use protocol::rpc::tablet::{SeriesPage, SeriesPages, SeriesRead};
 use std::sync::Arc;
@@ -19,16 +19,20 @@ struct Selecting {
     heat: Option<ScanTarget>,
 }
 
-/// Takes a snapshot. The pages are read while the stream is polled.
-pub fn select(host: Arc<Host>, SeriesRead { target, ranges, select }: SeriesRead) -> Result<SeriesPages> {
+/// The pages are read while the stream is polled.
+pub fn select(host: Arc<Host>, SeriesRead { target, ranges, select, at_least }: SeriesRead) -> Result<SeriesPages> {
     let span = tracing::debug_span!(target: "stele_trace", "tablet.select", tablet = target.tablet);
     let tablet = host.tablet(Some(target))?;
     if !ranges.iter().all(|range| tablet.range().covers(range)) {
         return Err(Error::not_mine(format!("a select reaches beyond tablet {}: refresh the tablet map", tablet.id())));
     }
     let heat = ScanTarget::of(&tablet.table(), &ranges);
-    let batches = tablet.select(SeriesSpec { ranges, select }, Seq::MAX).map_err(|e| host.refuse(&tablet, e))?;
-    Ok(try_unfold(Selecting { host, tablet, batches, heat }, move |state| state.next_page().instrument(span.clone())).boxed())
+    let pages = async move {
+        super::versions::version(&host, &tablet, at_least).await?;
+        let batches = tablet.select(SeriesSpec { ranges, select }, Seq::MAX).map_err(|e| host.refuse(&tablet, e))?;
+        Ok::<_, Error>(try_unfold(Selecting { host, tablet, batches, heat }, move |state| state.next_page().instrument(span.clone())))
+    };
+    Ok(once(pages).try_flatten().boxed())
 }
 
 impl Selecting {

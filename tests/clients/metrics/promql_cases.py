@@ -4,6 +4,7 @@ import math
 import random
 from itertools import accumulate, product
 
+from support.histograms import Histogram
 from support.metrics import STALE
 
 # 2024-02-29T23:30:00Z, so that the samples cross the end of a leap day.
@@ -45,6 +46,23 @@ def samples(seed):
         yield {"__name__": "build_info", "job": job, "version": f"v{version}"}, points
     yield from (series("text", {"value": text}, counter()) for text in ODD_TEXT)
     yield from (({"__name__": "formats", "index": str(index)}, [(START * 1000 + 50, value)]) for index, value in enumerate(FORMATS))
+
+
+def histograms(seed):
+    """Native histograms with resets, changing schemas, custom buckets, stale markers and a few floats."""
+    rng = random.Random(seed)
+    for job, host in product(["api", "db"], ["h1", "h2", "h10"]):
+        bounds = (0.5, 1.0, rng.choice([2.0, 3.0]), 8.0) if job == "db" else ()
+        points, counts, schema = {}, [], 0
+        for at in range(START * 1000, (START + SECONDS) * 1000, 30_000):
+            if not counts or rng.random() < 0.05:
+                counts, schema = [1] * 7, -53 if bounds else rng.randrange(-1, 3)
+            counts = [count + rng.randrange(1000) for count in counts]
+            negative = dict(enumerate(counts[5:], -1)) if host == "h2" and not bounds else {}
+            points[at] = Histogram(dict(enumerate(counts[:5])), 1.5 * sum(counts), schema, negative, bounds)
+            if host == "h10" and rng.random() < 0.1:
+                points[at] = rng.choice([STALE, rng.random()])
+        yield {"__name__": "sizes", "job": job, "host": host}, points
 
 
 def words(text):
@@ -141,18 +159,44 @@ GRAMMAR = {
     "math": words("ln log2 log10 sin cos tan asin acos atan tanh asinh acosh atanh deg rad histogram_count"),
     "calendar": words("minute hour day_of_week day_of_month day_of_year days_in_month month year"),
 }
+GRAMMAR_3 = GRAMMAR | {
+    "query": [
+        *(query.replace("holt_winters", "double_exponential_smoothing") for query in GRAMMAR["query"]),
+        *["$histogram", "$estimate $histogram )"] * 3,
+        "$selection $grouping ( $native )",
+        "sizes $operator $on sizes offset 1m",
+        "sizes $set $on load",
+        "histogram_fraction( $number , $number , latency_bucket $matchers )",
+    ],
+    "histogram": ["$native", "$summation $grouping ( $native )", "$native $operator $number", "- $native", "$native $trim $number"],
+    "native": [
+        "sizes $matchers $offset $at",
+        *["$window (sizes $matchers [ $duration ] $offset )"] * 2,
+        "$statistic (sizes[ $duration ])",
+        "$window (sizes[ $duration : $step ])",
+    ],
+    "estimate": [
+        *["histogram_quantile( $quantile ,", "histogram_fraction( $number , $number ,"] * 2,
+        *(f"histogram_{name}(" for name in words("count sum avg stddev")),
+    ],
+    "trim": words("</ >/"),
+    "duration": [*GRAMMAR["duration"], "90", "1m*2+step()", "max_of(range(),45s)"],
+    "label": [*GRAMMAR["label"], "'é.1'"],
+    "grouping": [*GRAMMAR["grouping"], "by ('é.1', 'job')"],
+    "window": [*GRAMMAR["window"], "first_over_time"],
+}
 
 
-def expand(rng, text="$query"):
-    expanded = " ".join(expand(rng, rng.choice(GRAMMAR[word[1:]])) if word[0] == "$" else word for word in text.split())
+def expand(rng, grammar, text="$query"):
+    expanded = " ".join(expand(rng, grammar, rng.choice(grammar[word[1:]])) if word[0] == "$" else word for word in text.split())
     return expanded.replace("[ ", "[").replace(" : ", ":")
 
 
-def requests(seed, count):
+def requests(seed, count, grammar):
     """Routes and parameters. Half of the times fall on samples, to test the bounds of windows."""
     rng = random.Random(seed)
     for _ in range(count):
-        query, at = (expand(rng), START + rng.randrange(-2, 90) * 30 + rng.choice([0, rng.randrange(30_000) / 1000]))
+        query, at = (expand(rng, grammar), START + rng.randrange(-2, 90) * 30 + rng.choice([0, rng.randrange(30_000) / 1000]))
         if rng.random() < 0.4:
             yield "query", {"query": query, "time": at}
         else:

@@ -1,27 +1,48 @@
-"""Stele and a real Prometheus 2.42 get the same samples, and must answer the same requests alike."""
+"""Stele and a real Prometheus of each version get the same samples, and must answer the same requests alike."""
 
 import math
 from urllib.parse import urlencode
 
 import pytest
-from promql_cases import SECONDS, START, requests, samples
+from promql_cases import (
+    GRAMMAR,
+    GRAMMAR_3,
+    SECONDS,
+    START,
+    histograms,
+    requests,
+    samples,
+)
 from support import LONG
+from support.histograms import write_mixed
 from support.metrics import Metrics
-from support.prometheus import prometheus
+from support.prometheus import PROMETHEUS_3, needs_prometheus_3, prometheus
 
 NOW = START + 900
 FORM = {"content-type": "application/x-www-form-urlencoded"}
+RELEASES = {2: "2.42", 3: "3.14"}
+
+
+@pytest.fixture(scope="module", params=[2, pytest.param(3, marks=needs_prometheus_3)])
+def version(request):
+    return request.param
 
 
 @pytest.fixture(scope="module")
-def pair(stele, tmp_path_factory):
+def pair(stele, version, tmp_path_factory):
     """Stele has half of the samples in a file, and half in memory."""
-    with prometheus(tmp_path_factory.mktemp("prometheus")) as reference:
-        version = reference.get("status/buildinfo")["version"]
-        if not version.startswith("2.42."):
-            pytest.skip(f"needs Prometheus 2.42, as in Debian 12, and found {version}")
-        ours, data = Metrics.create(stele, "promql.samples"), list(samples(1))
+    program, flags = (PROMETHEUS_3, ["--enable-feature=promql-experimental-functions"]) if version == 3 else (None, [])
+    with prometheus(tmp_path_factory.mktemp("prometheus"), {}, *flags, program=program) as reference:
+        # A build without the release scripts has no version.
+        found = reference.get("status/buildinfo")["version"]
+        if found and not found.startswith(f"{RELEASES[version]}."):
+            pytest.skip(f"needs Prometheus {RELEASES[version]}, and found {found}")
+        ours, data = Metrics.create(stele, f"promql.version{version}", promql_version=version), list(samples(1))
         reference.write(data)
+        for labels, points in histograms(1) if version == 3 else []:
+            write_mixed(ours, labels, points)
+            for at, value in points.items():
+                write_mixed(reference, labels, {at: value})
         ours.write((labels, points[::2]) for labels, points in data)
         stele.cli("admin", "flush", ours.table)
         ours.write((labels, points[1::2]) for labels, points in data if points[1::2])
@@ -33,21 +54,28 @@ def answer(client, route, parameters):
     form, path = urlencode(parameters, doseq=True), f"/api/v1/{route}"
     response = client.request("GET", f"{path}?{form}") if "/" in route else client.request("POST", path, form.encode(), FORM)
     body = response.json
-    assert "warnings" not in body
+    assert client.table != "promql.version2" or not body.keys() & {"warnings", "infos"}
     if route == "query" and response.status == 200 and body["data"]["resultType"] == "matrix":
         # Prometheus sorts only the result of a range query.
         body["data"]["result"].sort(key=lambda series: sorted(series["metric"].items()))
     return response.status, body.get("errorType") or body["data"]
 
 
+def numbers(series):
+    """The time and the text of each number, including those in histograms."""
+    yield from [series["value"]] if "value" in series else series.get("values", [])
+    for at, histogram in [series["histogram"]] if "histogram" in series else series.get("histograms", []):
+        # Rounding can leave a bucket that is almost empty.
+        buckets = (bucket for bucket in histogram.get("buckets", []) if not abs(float(bucket[3])) < 1e-9)
+        yield from ((at, number) for part in [[histogram["count"], histogram["sum"]], *buckets] for number in part)
+
+
 def flatten(data):
     """The labels, time and value of each point. A vector has no defined order, but a matrix has."""
     if data["resultType"] == "scalar":
         return [([], *data["result"])]
-    points = [
-        (sorted(series["metric"].items()), *point) for series in data["result"] for point in series.get("values") or [series["value"]]
-    ]
-    return sorted(points) if data["resultType"] == "vector" else points
+    points = [(sorted(series["metric"].items()), *point) for series in data["result"] for point in numbers(series)]
+    return sorted(points, key=lambda point: point[0]) if data["resultType"] == "vector" else points
 
 
 def difference(ours, theirs):
@@ -72,12 +100,12 @@ def compare(pair, cases):
     return filled
 
 
-def test_seeded_queries(pair):
+def test_seeded_queries(pair, version):
     count = 5000 if LONG else 800
-    assert compare(pair, requests(1, count)) > count * 0.6
+    assert compare(pair, requests(1, count, GRAMMAR_3 if version == 3 else GRAMMAR)) > count * 0.6
 
 
-def test_syntax_and_errors(pair):
+def test_syntax_and_errors(pair, version):
     queries = r"""
         -2^2; 2^3^2; 1 - -1 * 3 % 2; 010 + .5e1; +Inf - inf; SUM(up) BY (job,); up # comment; (up[1m]); up[3m:50s] offset 1m; up[1s:7h]
         exp(load); sinh(load); cosh(load); offset - 1.5; text{value="é 日本"}; text{value=~"\\Qa.b\\E|quo\"te"}; text{value=~"\\w .*"}
@@ -87,6 +115,11 @@ def test_syntax_and_errors(pair):
         up{; {}; {job=~".*"}; up{job=~"("}; rate(up); sum(up[1m]); nothing(up); 1 > 2; up and 1; ln(0); up[0s]; up[300y]; up offset Inf
         up[1e30]; up @ 1e30; up up; (up; up{a="1" or a="2"}; up[1m1h]; -up[1m:]
     """
+    if version == 3:
+        queries = queries.replace("holt_winters", "double_exponential_smoothing")
+        queries += r"""{"up", 'job'="db"}; up * on ("job") group_left ("version") build_info; count_values("a.b", up); 1_000 + 1m; 1__0
+            up offset -(1m * 2); up offset 60 * 2; up[1m / 0]; up[1m - 2m]; anchored; sum; step() + range(); min_of(start(), end())
+            up offset (1m) * 2; up{"up"}; sum by (__name__) (up or -requests_total); label_replace(-up, "a", "$1", "__name__", "(.+)")"""
     texts = [query.strip() for line in queries.strip().splitlines() for query in line.split(";")]
     times = {"time": NOW, "start": NOW, "end": NOW + 120, "step": "1m"}
     assert compare(pair, ((route, {"query": text, **times}) for text in texts for route in ["query", "query_range"])) > 30

@@ -1,5 +1,6 @@
 """What the query API has beyond Prometheus's: roll-ups, access control and limits."""
 
+import gzip
 import random
 import time
 from itertools import accumulate
@@ -39,7 +40,9 @@ def counters(hosts, start):
 @pytest.fixture(scope="module")
 def resolutions(stele):
     """Two tables with six hours of the same samples. In the second, the first three hours remain only as roll-ups."""
-    raw, mixed = (Metrics.create(stele, "promql.raw"), Metrics.create(stele, "promql.mixed", retention={"hourly": "forever"}))
+    # Some samples lie on the hour, where only the closed ranges of version 2 contain whole roll-ups.
+    raw = Metrics.create(stele, "promql.raw", promql_version=2)
+    mixed = Metrics.create(stele, "promql.mixed", promql_version=2, retention={"hourly": "forever"})
     reset = ({"__name__": "reset"}, [((START + HOUR + at) * 1000, value) for at, value in [(-60, 100), (0, 97), (60, 107)]])
     old, recent = [*counters("acde", START), reset], list(counters("bcef", BOUNDARY))
 
@@ -135,6 +138,26 @@ def test_many_series_and_optional_parameters(stele):
         assert body["warnings"] == ["results truncated due to limit"]
     assert client.get("status/tsdb", **parameters)["labelValueCountByLabelName"][0] == {"name": "host.name", "value": count // 2}
     assert client.get("status/buildinfo")["application"] == "Stele"
+
+
+def test_a_table_keeps_its_version_until_its_owner_switches(stele):
+    client = Metrics.create(stele, "promql.switched")
+    client.write([({"__name__": "orders"}, [(0, 10), (60_000, 10)])])
+    for settings, total in [({}, 10), ({"promql_version": 2}, 20), ({"max_series": 5}, 20), ({"promql_version": 3}, 10)]:
+        stele.rest.call("PUT", f"/v1/tables/{client.table}", {"name": client.table, "metrics": settings})
+        assert points(get(client, query="sum_over_time(orders[1m])", time=60)) == {("{}", 60): total}
+
+
+def test_responses_are_compressed_on_request(stele):
+    client = Metrics.of(stele)
+    for steps in [1, 200, 11_000]:
+        path = f"/api/v1/query_range?query=sin(vector(time()))&start=0&end={steps}&step=1"
+        plain = client.request("GET", path).body
+        for accepted, has_gzip in [("gzip", True), ("br, GZIP; q=0.5", True), ("gzip;q=0", False), ("zstd", False)]:
+            response, is_compressed = client.request("GET", path, headers={"accept-encoding": accepted}), has_gzip and steps > 1
+            assert response.headers["content-encoding"] == ("gzip" if is_compressed else None)
+            assert response.headers["vary"] == "accept-encoding"
+            assert (gzip.decompress(response.body) if is_compressed else response.body) == plain
 
 
 def test_the_reference_example(stele):

@@ -142,24 +142,14 @@ def test_invalid_requests_are_explained(twins):
     assert twins[0].read(ALL, T + 1, T - 1) == []
 
 
-@pytest.mark.long
-def test_expired_hours_keep_their_first_and_last_sample(stele):
-    metrics = Metrics.create(stele, "remote_read.expired")
-    now = int(time.time()) * 1000
-    old = now - now % HOUR - 72 * HOUR
-    samples = [(old + 1, 1), (old + 2, 2), (old + 3, 3), (old + HOUR, 4), (now, 5)]
-    metrics.write([({"__name__": "m"}, samples)])
-    stele.rest.call(
-        "PUT",
-        f"/v1/tables/{metrics.table}",
-        {
-            "name": metrics.table,
-            "metrics": {"retention": {"raw": "1d", "hourly": "1y"}},
-        },
-    )
-    wait_for(
-        "the roll-up",
-        lambda: metrics.read(ALL) == [({"__name__": "m"}, [samples[0], *samples[2:]])],
-        180,
-    )
-    assert metrics.read(ALL, old + 2, old + 3) == [({"__name__": "m"}, [samples[2]])]
+def test_rollups_pass_for_samples_only_on_request(stele):
+    metrics = Metrics.create(stele, "remote_read.expired", retention={"raw": "1s", "hourly": "1y"})
+    old, labels = (int(time.time()) // 3600 - 72) * HOUR, {"__name__": "m"}
+    samples = [(old + 1, 1), (old + 2, 2), (old + 3, 3), (old + HOUR, 4), (old + 72 * HOUR, 5)]
+    metrics.write([(labels, samples)])
+    wait_for("the expiry", lambda: len(stele.rest.sql(f"select * from {metrics.table}")) == 1)
+    for options, refusal in [("", "are rolled up"), ("?rollups=yes", "takes only")]:
+        with pytest.raises(AssertionError, match=refusal):
+            metrics.read(ALL, options=options)
+    assert metrics.read(ALL, old + 3) == [(labels, samples[2:])]
+    assert metrics.read(ALL, options="?rollups=first_last") == [(labels, [samples[0], *samples[2:]])]

@@ -114,10 +114,11 @@ def test_rollups_equal_the_samples_after_late_writes_and_after_expiry(stele):
     assert millis(stele.rest.get(f"/v1/tables/{table}")["raw_samples_from"]) == START + 4 * HOUR
     assert f'stele_samples_expired_before_seconds{{table="{table}"}}' in stele.rest.text("GET", "/metrics")
 
-    # Neither a longer retention, nor a late sample, nor a backfill recomputes an expired hour.
+    # Neither a longer retention, nor a backfill recomputes an expired hour, and a late sample extends it.
     retain(stele, table, {"raw": "1y", "hourly": "5y"})
-    assert metrics.send(series({"a": {START + 7: 1.0, START + 4 * HOUR: 0.25}})).status == 400
-    data["a"][START + 4 * HOUR] = 0.25
+    late = {START + 2: 1.0, START + 4 * HOUR: 0.25}
+    metrics.write(series({"a": late}))
+    data["a"] |= late
     stele.cli("derived", "backfill", "--wait", f"{table}_hourly")
     assert rolled_up(stele, table) == expected(data)
     stele.cli("derived", "verify", f"{table}_hourly")

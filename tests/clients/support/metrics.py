@@ -239,12 +239,12 @@ class Metrics:
         assert response.status == 204, response.text
 
     def read(
-        self, matchers: Iterable[Matcher], start: int = -(2**63), end: int = 2**63 - 1
+        self, matchers: Iterable[Matcher], start: int = -(2**63), end: int = 2**63 - 1, options: str = ""
     ) -> list[tuple[dict[str, str], Samples]]:
         """Reads raw samples by remote read."""
         response = self.request(
             "POST",
-            "/api/v1/read",
+            "/api/v1/read" + options,
             snappy(encode_query(matchers, start, end)),
             V1_HEADERS,
         )

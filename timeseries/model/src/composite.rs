@@ -37,12 +37,22 @@ impl Composite {
         size_of::<Self>() + REFERENCE_COUNT_BYTES + self.0.len()
     }
 
+    /// The form in a cell of a row.
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         put_bytes(out, &self.0);
     }
 
     pub(crate) fn decode(reader: &mut Reader) -> Result<Self> {
-        let (mut fields, mut key) = (Reader(reader.bytes()?), 0);
+        Self::from_bytes(reader.bytes()?)
+    }
+
+    /// The inverse of [`Self::as_bytes`].
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self> {
+        let (mut fields, mut key) = (Reader(bytes), 0);
         let mut builder = CompositeBuilder { bytes: Vec::with_capacity(fields.0.len()), ..CompositeBuilder::default() };
         while !fields.is_empty() {
             let (key, number) = read_field(&mut fields, &mut key)?;

@@ -1,6 +1,5 @@
 //! The stored form of a native histogram: the fields of a [`Composite`], as listed in `timeseries/store/FORMAT.md`.
 
-use crate::binary::{Reader, put_signed};
 use crate::composite::Composite;
 use crate::error::{Error, Result};
 use crate::histogram::{Bucket, Histogram, ResetHint};
@@ -77,26 +76,6 @@ impl Series {
         }
         Ok(histograms)
     }
-}
-
-/// Encodes histograms with their times, for a column of bytes.
-pub fn encode_histograms(histograms: &[(i64, Histogram)]) -> Result<Vec<u8>> {
-    let (mut out, mut previous) = (Vec::new(), 0);
-    for (time, histogram) in histograms {
-        put_signed(&mut out, time.wrapping_sub(std::mem::replace(&mut previous, *time)));
-        histogram.to_composite()?.encode(&mut out);
-    }
-    Ok(out)
-}
-
-/// The inverse of [`encode_histograms`].
-pub fn decode_histograms(bytes: &[u8]) -> Result<Vec<(i64, Histogram)>> {
-    let (mut reader, mut histograms, mut time) = (Reader(bytes), Vec::new(), 0i64);
-    while !reader.is_empty() {
-        time = time.wrapping_add(reader.signed()?);
-        histograms.push((time, Histogram::from_composite(&Composite::decode(&mut reader)?)?));
-    }
-    Ok(histograms)
 }
 
 fn bucket_fields(section: u64, buckets: &[Bucket]) -> impl Iterator<Item = (u64, f64)> {

@@ -7,6 +7,24 @@ use std::cmp::Ordering;
 
 const TERMINATOR: &[u8] = &[0, 1];
 
+/// Starts the row keys of a roll-up table, as of any derived table. Storage takes it as the start of the metric name.
+pub const ROLLUP_PREFIX: &str = "\u{1}";
+/// The roll-up of an interval's histograms has its key this long after the interval's start, which is the key of its floats.
+pub const HISTOGRAM_OFFSET: i64 = 1;
+
+/// A row key in a roll-up table.
+pub fn rollup_key(name: &str, labels: &str, time: i64) -> Vec<u8> {
+    let mut key = Vec::with_capacity(name.len() + labels.len() + 13);
+    key.extend_from_slice(ROLLUP_PREFIX.as_bytes());
+    write_row_key(name, labels, time, &mut key);
+    key
+}
+
+/// Whether a row of a roll-up table with this time holds histograms.
+pub fn is_histogram_time(time: i64) -> bool {
+    time & HISTOGRAM_OFFSET != 0
+}
+
 /// The prefix of all row keys of a metric.
 pub fn name_prefix(name: &str) -> Vec<u8> {
     [name.as_bytes(), TERMINATOR].concat()

@@ -1,6 +1,6 @@
-//! Roll-ups: the aggregates of one series over one hour.
+//! Roll-ups: the aggregates of one series over one interval.
 
-use crate::series::is_stale;
+use crate::stale::is_stale;
 use serde::{Deserialize, Serialize};
 
 /// The increase of a counter between two consecutive samples. A lower value means that the counter restarted from zero.
@@ -9,8 +9,8 @@ pub fn counter_step(previous: f64, next: f64) -> f64 {
     if next < previous { next } else { next - previous }
 }
 
-/// The aggregates of one or more consecutive samples, without stale markers.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+/// The aggregates of one or more consecutive samples, without stale markers. The default has no sample, and is a placeholder.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Rollup {
     /// The number of samples.
     pub count: u64,
@@ -47,20 +47,30 @@ impl Rollup {
         Some(rollup)
     }
 
-    /// The form in which a tablet sends a partial roll-up: all fields in order, little-endian.
-    pub fn to_bytes(&self) -> [u8; 72] {
+    /// The bits of all fields, in the order of a roll-up table's columns. A cell holds one of them, big-endian.
+    #[inline]
+    pub fn to_words(&self) -> [u64; 9] {
         let [sum, min, max, first, last, increase] = [self.sum, self.min, self.max, self.first, self.last, self.increase].map(f64::to_bits);
-        let words = [self.count, sum, min, max, first, last, self.first_time.cast_unsigned(), self.last_time.cast_unsigned(), increase];
+        [self.count, sum, min, max, first, last, self.first_time.cast_unsigned(), self.last_time.cast_unsigned(), increase]
+    }
+
+    /// The inverse of [`Self::to_words`].
+    #[inline]
+    pub fn from_words([count, sum, min, max, first, last, first_time, last_time, increase]: [u64; 9]) -> Self {
+        let [sum, min, max, first, last, increase] = [sum, min, max, first, last, increase].map(f64::from_bits);
+        Self { count, sum, min, max, first, last, first_time: first_time.cast_signed(), last_time: last_time.cast_signed(), increase }
+    }
+
+    /// The form in which a tablet sends a roll-up: all fields in order, little-endian.
+    pub fn to_bytes(&self) -> [u8; 72] {
         let mut bytes = [0; 72];
-        bytes.copy_from_slice(words.map(u64::to_le_bytes).as_flattened());
+        bytes.copy_from_slice(self.to_words().map(u64::to_le_bytes).as_flattened());
         bytes
     }
 
     /// Reads the result of [`Self::to_bytes`].
     pub fn from_bytes(bytes: &[u8; 72]) -> Self {
-        let word = |at: usize| u64::from_le_bytes(bytes.as_chunks().0[at]);
-        let [sum, min, max, first, last, increase] = [1, 2, 3, 4, 5, 8].map(|at| f64::from_bits(word(at)));
-        Self { count: word(0), sum, min, max, first, last, first_time: word(6).cast_signed(), last_time: word(7).cast_signed(), increase }
+        Self::from_words(std::array::from_fn(|at| u64::from_le_bytes(bytes.as_chunks().0[at])))
     }
 
     /// Adds the samples that directly follow these.
@@ -77,15 +87,4 @@ impl Rollup {
         self.increase += counter_step(self.last, later.first) + later.increase;
         (self.last, self.last_time) = (later.last, later.last_time);
     }
-}
-
-/// The hourly roll-ups of one series.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct RollupSeries {
-    /// The metric name.
-    pub name: String,
-    /// The canonical labels.
-    pub labels: String,
-    /// One roll-up for each hour that has samples, in time order.
-    pub hours: Vec<Rollup>,
 }

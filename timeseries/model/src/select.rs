@@ -15,7 +15,7 @@ pub struct Select {
     pub output: SelectOutput,
 }
 
-/// The result of a [`Select`]. Only [`Self::Samples`] and [`Self::Histograms`] return samples.
+/// The result of a [`Select`]. A roll-up table returns roll-ups in the place of samples.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SelectOutput {
     /// All series with their samples.
@@ -28,4 +28,13 @@ pub enum SelectOutput {
     LabelValues(String),
     /// Only the samples that are native histograms. Tablet servers of release 0.2.0 refuse it.
     Histograms,
+    /// As [`Self::Samples`], with the expired samples that compaction has not removed yet. Release 0.2.0 refuses it too.
+    StoredSamples,
+}
+
+impl SelectOutput {
+    /// Whether series come with samples.
+    pub fn has_samples(&self) -> bool {
+        matches!(self, Self::Samples | Self::Histograms | Self::StoredSamples)
+    }
 }

@@ -3,17 +3,9 @@
 use crate::binary::{Reader, put_bytes, put_signed, put_varint};
 use crate::composite::Composite;
 use crate::error::{Error, Result};
-
-/// The bits of [`STALE_NAN`].
-pub const STALE_NAN_BITS: u64 = 0x7ff0_0000_0000_0002;
-/// Prometheus's stale marker, which ends a series.
-pub const STALE_NAN: f64 = f64::from_bits(STALE_NAN_BITS);
-
-/// Whether a value is the stale marker. Other NaNs are ordinary values.
-#[inline]
-pub fn is_stale(value: f64) -> bool {
-    value.to_bits() == STALE_NAN_BITS
-}
+use crate::key::is_histogram_time;
+use crate::rollup::Rollup;
+pub use crate::stale::{STALE_NAN, STALE_NAN_BITS, is_stale};
 
 /// The samples of one series, including stale markers.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -28,13 +20,20 @@ pub struct Series {
     pub values: Vec<f64>,
     /// The samples that are not floats, by ascending time. Each is also in `times`, with a stale marker as its placeholder in `values`.
     pub composites: Vec<(i64, Composite)>,
+    /// From a roll-up table: one for each of `times` that has no composite value.
+    pub rollups: Vec<Rollup>,
 }
 
 impl Series {
+    /// Each of [`Self::rollups`] with the start of its interval.
+    pub fn timed_rollups(&self) -> impl Iterator<Item = (i64, &Rollup)> {
+        self.times.iter().copied().filter(|time| !is_histogram_time(*time)).zip(&self.rollups)
+    }
+
     /// The size of the name, the labels and the samples.
     pub fn memory_bytes(&self) -> usize {
         let composites: usize = self.composites.iter().map(|(_, composite)| composite.memory_bytes()).sum();
-        self.name.len() + self.labels.len() + self.times.len() * size_of::<(i64, f64)>() + composites
+        self.name.len() + self.labels.len() + self.times.len() * size_of::<(i64, f64)>() + composites + size_of_val(self.rollups.as_slice())
     }
 }
 
@@ -56,7 +55,7 @@ pub fn read_series(bytes: &[u8]) -> Result<Vec<Series>> {
         let (name, labels, count) = (reader.text()?.to_owned(), reader.text()?.to_owned(), reader.count()?);
         let times = reader.words(count)?.iter().map(|word| i64::from_le_bytes(*word)).collect();
         let values = reader.words(count)?.iter().map(|word| f64::from_le_bytes(*word)).collect();
-        series.push(Series { name, labels, times, values, composites: Vec::new() });
+        series.push(Series { name, labels, times, values, ..Series::default() });
     }
     Ok(series)
 }
@@ -80,6 +79,27 @@ pub fn read_composites(bytes: &[u8], series: &mut [Series]) -> Result<()> {
     while !reader.is_empty() {
         let series = series.get_mut(reader.varint()? as usize).ok_or_else(|| Error::corrupt("a composite value has no series"))?;
         series.composites.push((reader.signed()?, Composite::decode(&mut reader)?));
+    }
+    Ok(())
+}
+
+/// Encodes the roll-ups of a response. It is empty for samples.
+pub fn write_rollups(series: &[Series]) -> Vec<u8> {
+    let mut out = Vec::new();
+    for (position, series) in series.iter().enumerate().filter(|(_, series)| !series.rollups.is_empty()) {
+        put_varint(&mut out, position as u64);
+        put_varint(&mut out, size_of_val(series.rollups.as_slice()) as u64);
+        series.rollups.iter().for_each(|rollup| out.extend_from_slice(&rollup.to_bytes()));
+    }
+    out
+}
+
+/// Adds the output of [`write_rollups`] to the series of the same response.
+pub fn read_rollups(bytes: &[u8], series: &mut [Series]) -> Result<()> {
+    let mut reader = Reader(bytes);
+    while !reader.is_empty() {
+        let series = series.get_mut(reader.varint()? as usize).ok_or_else(|| Error::corrupt("a roll-up has no series"))?;
+        series.rollups = reader.bytes()?.as_chunks().0.iter().map(Rollup::from_bytes).collect();
     }
     Ok(())
 }

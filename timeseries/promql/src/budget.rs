@@ -27,13 +27,15 @@ pub struct Budget {
     pool: Arc<MemoryPool>,
     used: usize,
     reserved: usize,
+    /// A limit on `used` besides that of the pool.
+    pub(crate) ceiling: usize,
     is_cancelled: Arc<AtomicBool>,
 }
 
 impl Budget {
     /// An empty reservation.
     pub fn new(pool: &Arc<MemoryPool>) -> Self {
-        Self { pool: pool.clone(), used: 0, reserved: 0, is_cancelled: Arc::default() }
+        Self { pool: pool.clone(), used: 0, reserved: 0, ceiling: usize::MAX, is_cancelled: Arc::default() }
     }
 
     /// A guard for the task that waits for the query.
@@ -51,14 +53,31 @@ impl Budget {
         self.resize(self.used.saturating_add(bytes))
     }
 
+    /// Accounts for a value that replaces another one.
+    pub(crate) fn exchange(&mut self, old_bytes: usize, new_bytes: usize) -> Result<()> {
+        self.resize(self.used.saturating_sub(old_bytes).saturating_add(new_bytes))
+    }
+
+    /// Reserves `bytes` for a temporary value, until the next change.
+    pub(crate) fn make_room(&mut self, bytes: usize) -> Result<()> {
+        self.charge(bytes)?;
+        self.used -= bytes;
+        Ok(())
+    }
+
+    pub(crate) fn reserved(&self) -> usize {
+        self.reserved
+    }
+
+    pub(crate) fn pool_bytes(&self) -> usize {
+        self.pool.limit
+    }
+
     /// Sets the bytes in use, and returns any excess to the pool.
     pub(crate) fn resize(&mut self, used: usize) -> Result<()> {
         let limit = self.pool.limit;
-        if used > limit {
-            return Err(Error::Execution(format!(
-                "the query needs more than {} MiB of memory: select fewer series, aggregate them, or raise the step",
-                limit >> 20
-            )));
+        if used > limit.min(self.ceiling) {
+            return Err(Error::OutOfMemory(limit));
         }
         let wanted = used.next_multiple_of(GRANULE_BYTES).min(limit);
         if wanted != self.reserved {

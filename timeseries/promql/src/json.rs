@@ -1,10 +1,13 @@
 //! The JSON of successful responses, written without an intermediate tree. Numbers are formatted as Prometheus formats them.
 
 use crate::budget::Budget;
+use crate::context::{Context, Note};
 use crate::error::Result;
+use crate::histograms::bins::bins;
 use crate::labels::Labels;
 use crate::time::{Grid, MILLISECOND};
-use crate::vector::{Vector, points};
+use crate::vector::{Row, Value, Vector};
+use series_model::Histogram;
 use series_model::labels::EMPTY;
 use std::collections::BTreeSet;
 
@@ -17,6 +20,7 @@ pub struct Document {
     budget: Budget,
     limit: usize,
     warnings: BTreeSet<String>,
+    infos: BTreeSet<String>,
 }
 
 impl AsRef<[u8]> for Document {
@@ -28,7 +32,14 @@ impl AsRef<[u8]> for Document {
 impl Document {
     /// Begins a response whose list has at most `limit` items.
     pub fn new(budget: Budget, limit: usize, warnings: BTreeSet<String>) -> Self {
-        Self { text: r#"{"status":"success","data":"#.to_owned(), charged: 0, budget, limit, warnings }
+        Self { text: r#"{"status":"success","data":"#.to_owned(), charged: 0, budget, limit, warnings, infos: BTreeSet::new() }
+    }
+
+    /// Begins the response to a query, with its annotations.
+    pub(crate) fn of_query(Context { version, budget, notes }: Context, limit: usize, mut warnings: BTreeSet<String>) -> Self {
+        let (infos, others): (Vec<Note>, _) = notes.into_iter().filter(|note| note.applies_to(version)).partition(|note| note.is_info());
+        warnings.extend(others.into_iter().map(Note::message));
+        Self { infos: infos.into_iter().map(Note::message).collect(), ..Self::new(budget, limit, warnings) }
     }
 
     /// Completes the response with a list of label sets.
@@ -52,26 +63,32 @@ impl Document {
     }
 
     pub(crate) fn write_vector(&mut self, time: i64, rows: Vector) -> Result<()> {
-        self.write_result("vector", rows.into_iter().map(|row| (row.labels, row.values[0])), |out, value| {
-            out.push_str(r#","value":"#);
-            write_point(out, time, value);
+        self.write_result("vector", rows.into_iter().map(|row| (row.labels, row.points)), |out, points| {
+            for (_, value) in points.iter() {
+                out.push_str(if points.has_histograms() { r#","histogram":"# } else { r#","value":"# });
+                write_point(out, time, &value);
+            }
         })
     }
 
     pub(crate) fn write_matrix(&mut self, grid: Grid, rows: Vector) -> Result<()> {
-        self.write_result("matrix", rows.into_iter().map(|row| (row.labels, row.values)), |out, values| {
-            write_points(out, points(&values).map(|(step, value)| (grid.time(step), value)));
+        self.write_result("matrix", rows.into_iter().map(|row| (row.labels, row.points)), |out, points| {
+            write_series(out, points.iter().map(|(step, value)| (grid.time(step), value)));
         })
     }
 
-    pub(crate) fn write_samples(&mut self, series: Vec<(Labels, Vec<(i64, f64)>)>) -> Result<()> {
-        self.write_result("matrix", series.into_iter(), |out, samples| write_points(out, samples.into_iter()))
+    /// The steps of each row are positions in its list of times.
+    pub(crate) fn write_samples(&mut self, series: Vec<(Row, Vec<i64>)>) -> Result<()> {
+        self.write_result("matrix", series.into_iter().map(|(row, times)| (row.labels, (row.points, times))), |out, (points, times)| {
+            write_series(out, points.iter().map(|(position, value)| (times[position], value)));
+        })
     }
 
     pub(crate) fn close(mut self) -> Result<Self> {
-        let warnings = std::mem::take(&mut self.warnings);
-        if !warnings.is_empty() {
-            self.text.extend([r#","warnings":"#, &serde_json::Value::from_iter(warnings).to_string()]);
+        for (key, messages) in [(r#","warnings":"#, &mut self.warnings), (r#","infos":"#, &mut self.infos)] {
+            if !messages.is_empty() {
+                self.text.extend([key, &serde_json::Value::from_iter(std::mem::take(messages)).to_string()]);
+            }
         }
         self.text.push('}');
         self.budget.resize(self.text.len())?;
@@ -134,23 +151,53 @@ fn write_labels(out: &mut String, labels: &Labels) {
     out.extend([if labels.json == EMPTY { "" } else { "," }, &labels.json[1..]]);
 }
 
-fn write_points(out: &mut String, points: impl Iterator<Item = (i64, f64)>) {
-    out.push_str(r#","values":["#);
-    for (index, (time, value)) in points.enumerate() {
-        if index > 0 {
-            out.push(',');
+fn write_series(out: &mut String, points: impl Iterator<Item = (i64, Value)> + Clone) {
+    for (opening, takes_floats) in [(r#","values":["#, true), (r#","histograms":["#, false)] {
+        let start = out.len();
+        for (time, value) in points.clone().filter(|(_, value)| value.float().is_some() == takes_floats) {
+            out.push_str(if out.len() == start { opening } else { "," });
+            write_point(out, time, &value);
         }
-        write_point(out, time, value);
+        if out.len() > start {
+            out.push(']');
+        }
+    }
+}
+
+fn write_point(out: &mut String, time: i64, value: &Value) {
+    out.push('[');
+    write_time(out, time);
+    match value {
+        Value::Float(value) => write_quoted(out, ",", *value),
+        Value::Histogram(histogram) => write_histogram(out, histogram),
     }
     out.push(']');
 }
 
-fn write_point(out: &mut String, time: i64, value: f64) {
-    out.push('[');
-    write_time(out, time);
-    out.push_str(",\"");
+fn write_histogram(out: &mut String, histogram: &Histogram) {
+    write_quoted(out, r#",{"count":"#, histogram.count);
+    write_quoted(out, r#","sum":"#, histogram.sum);
+    let start = out.len();
+    for bin in bins(histogram) {
+        out.push_str(if out.len() == start { r#","buckets":[["# } else { ",[" });
+        out.push(match bin.closed_ends() {
+            (false, true) => '0',
+            (true, false) => '1',
+            (false, false) => '2',
+            (true, true) => '3',
+        });
+        [bin.lower, bin.upper, bin.count].into_iter().for_each(|number| write_quoted(out, ",", number));
+        out.push(']');
+    }
+    out.push_str(if out.len() == start { "}" } else { "]}" });
+}
+
+#[inline]
+fn write_quoted(out: &mut String, prefix: &str, value: f64) {
+    out.push_str(prefix);
+    out.push('"');
     write_value(out, value);
-    out.push_str("\"]");
+    out.push('"');
 }
 
 /// Seconds, with three decimals unless they are whole.
@@ -184,8 +231,22 @@ fn write_value(out: &mut String, value: f64) {
     }
 }
 
+/// The label value that `count_values` gives a sample.
+pub(crate) fn label_value(value: &Value) -> String {
+    let histogram = match value {
+        Value::Float(value) => return decimal(*value),
+        Value::Histogram(histogram) => histogram,
+    };
+    let buckets = bins(histogram).map(|bin| {
+        let (has_lower, has_upper) = bin.closed_ends();
+        let (open, close) = (if has_lower { '[' } else { '(' }, if has_upper { ']' } else { ')' });
+        format!(", {open}{},{}{close}:{}", decimal(bin.lower), decimal(bin.upper), decimal(bin.count))
+    });
+    format!("{{count:{}, sum:{}{}}}", decimal(histogram.count), decimal(histogram.sum), buckets.collect::<String>())
+}
+
 /// The same digits without an exponent, for scalars and label values.
-pub(crate) fn decimal(value: f64) -> String {
+fn decimal(value: f64) -> String {
     match value {
         f64::INFINITY => "+Inf".into(),
         f64::NEG_INFINITY => "-Inf".into(),

@@ -1,5 +1,6 @@
 //! The labels of a series. They stay in their stored JSON form, which is parsed only where an operator needs single labels.
 
+use crate::context::Version;
 use series_model::NAME_LABEL;
 use series_model::labels::{self, EMPTY};
 use std::borrow::Cow;
@@ -40,6 +41,15 @@ impl Labels {
         let mut pairs: Vec<_> = labels::iter(&self.json).filter(|pair| pair.0 != name).collect();
         pairs.insert(pairs.partition_point(|pair| *pair.0 < *name), (name.into(), value.into()));
         self.json = labels::to_json(pairs);
+    }
+
+    /// Removes the metric name. Version 3 also removes the labels that describe the metric.
+    pub(crate) fn drop_name(&mut self, version: Version) {
+        self.name = String::new();
+        if version == Version::V3 && self.json.contains("__\":") {
+            self.set("__type__", "");
+            self.set("__unit__", "");
+        }
     }
 
     fn pairs(&self) -> impl Iterator<Item = (Cow<'_, str>, Cow<'_, str>)> {

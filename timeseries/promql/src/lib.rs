@@ -1,36 +1,40 @@
 //! A PromQL engine without I/O: a query and pages of series go in, and the JSON of Prometheus's HTTP API comes out.
 //!
-//! - `parse` checks the limits of the query text, and calls `promql-parser`.
+//! - `syntax` parses the query text, and checks its types and limits.
 //! - `plan` turns the syntax tree into a [`Plan`]: operations in postfix order, each with its evaluation times.
-//! - `evaluation` runs them on a stack, and pauses at each selector until the caller has supplied its series.
+//! - `machine` runs them on a stack, and `evaluation` divides a long range into pieces that fit in memory.
 //! - `scan` reduces each series as it arrives, with the window functions of `range`, so that samples are not retained.
-//! - `operators` work on whole vectors, one series at a time.
-//! - `budget` bounds memory and stops cancelled queries.
+//! - `operators` work on the sparse vectors of `vector`. `histograms` has the mathematics of histograms.
+//! - `budget` bounds memory and stops cancelled queries. `context` adds the language version and the annotations.
 //!
-//! Times and durations are in microseconds. Results follow Prometheus 2.42; `docs/reference/promql.md` has the details.
+//! Times and durations are in microseconds. Results follow Prometheus 2 or 3; `docs/reference/promql.md` has the details.
 
 mod budget;
+mod context;
 mod error;
 mod evaluation;
+mod histograms;
 mod json;
 mod labels;
+mod machine;
 mod operators;
-mod parse;
 mod plan;
 mod range;
 mod scan;
 mod statistics;
+mod syntax;
 #[cfg(test)]
 mod tests;
 mod time;
 mod vector;
 
 pub use budget::{Budget, CancelOnDrop, MemoryPool};
+pub use context::Version;
 pub use error::{Error, Result};
 pub use evaluation::Evaluation;
 pub use json::Document;
 pub use labels::Labels;
-pub use parse::{format_query, parse_selector};
-pub use plan::{Plan, Selection};
+pub use plan::{Plan, Selection, Settings};
 pub use scan::StoredSeries;
+pub use syntax::{format_query, parse_selector};
 pub use time::{DEFAULT_LOOKBACK, parse_duration, parse_time};

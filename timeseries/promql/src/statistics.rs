@@ -2,17 +2,22 @@
 
 use std::cmp::Ordering;
 
+/// Scales the terms of a sum that overflows. It is a power of two, so it changes no digits.
+pub(crate) const OVERFLOW_SCALE: f64 = 1.0 / (1_u64 << 32) as f64;
+
+/// The part of `a + b` that rounding loses, by Knuth's TwoSum. It is 0 if the sum is not finite.
+#[inline]
+pub(crate) fn rounding_error(a: f64, b: f64) -> f64 {
+    let total = a + b;
+    let added = total - a;
+    let lost = (a - (total - added)) + (b - added);
+    if lost.is_finite() { lost } else { 0.0 }
+}
+
 /// A compensated (Kahan-Babuška) sum.
 pub(crate) fn sum(values: impl Iterator<Item = f64>) -> f64 {
-    let (mut total, mut lost) = (0.0, 0.0);
-    for value in values {
-        // Knuth's TwoSum finds the rounding error without a branch.
-        let next: f64 = total + value;
-        let added = next - total;
-        lost += (total - (next - added)) + (value - added);
-        total = next;
-    }
-    if lost.is_finite() { total + lost } else { total }
+    let (total, lost) = values.fold((0.0, 0.0), |(total, lost), value| (total + value, lost + rounding_error(total, value)));
+    total + lost
 }
 
 pub(crate) fn is_constant(values: &[f64]) -> bool {

@@ -1,16 +1,18 @@
 //! Evaluation times, and the text forms of timestamps and durations.
 
+use crate::context::Version;
 use crate::error::{Error, Result};
 use chrono::{DateTime, SecondsFormat};
+use std::ops::Range;
 
 pub(crate) const MILLISECOND: i64 = 1000;
 pub(crate) const SECOND: i64 = 1000 * MILLISECOND;
 pub(crate) const MINUTE: i64 = 60 * SECOND;
-pub(crate) const DAY: i64 = 24 * 60 * MINUTE;
+const DAY: i64 = 24 * 60 * MINUTE;
 /// How far an instant selector looks back for a sample.
 pub const DEFAULT_LOOKBACK: i64 = 5 * MINUTE;
 /// About 292 years, as in Go.
-const MAX_DURATION: i64 = i64::MAX / 1000;
+pub(crate) const MAX_DURATION: i64 = i64::MAX / 1000;
 /// About 31,000 years on either side of 1970. Offsets and ranges at the deepest nesting cannot overflow from here.
 pub(crate) const MAX_TIME: i64 = 1_000_000_000_000 * SECOND;
 
@@ -47,18 +49,26 @@ pub(crate) struct Window {
     pub range: i64,
     pub offset: i64,
     pub at: Option<i64>,
+    pub version: Version,
 }
 
 impl Window {
     /// The inclusive bounds for an evaluation at `time`.
     pub fn bounds(&self, time: i64) -> (i64, i64) {
         let end = self.at.unwrap_or(time) - self.offset;
-        (end - self.range, end)
+        (end - self.range + self.version.start_gap(), end)
     }
 
     /// The inclusive bounds of all its positions on `grid`.
     pub fn span(&self, grid: Grid) -> (i64, i64) {
         (self.bounds(grid.start).0, self.bounds(grid.end()).1)
+    }
+
+    /// The steps of `grid` at which it can contain a time from `first` to `last`.
+    pub fn steps_over(&self, grid: Grid, first: i64, last: i64) -> Range<usize> {
+        let (start, end) = self.bounds(grid.start);
+        let steps_within = |distance: i64| (distance.div_euclid(grid.step).clamp(-1, grid.len as i64 - 1) + 1) as usize;
+        if self.at.is_some() { 0..grid.len } else { steps_within(first.saturating_sub(end + 1))..steps_within(last.saturating_sub(start)) }
     }
 
     /// The most positions on `grid` that contain one sample.
@@ -78,6 +88,20 @@ pub(crate) fn from_seconds(seconds: f64) -> i64 {
 
 pub(crate) fn display(time: i64) -> String {
     DateTime::from_timestamp_micros(time).map_or_else(|| seconds(time).to_string(), |time| time.to_rfc3339_opts(SecondsFormat::Secs, true))
+}
+
+/// A duration in the form `1h30m`, unless it is out of range.
+pub(crate) fn display_duration(seconds: f64) -> Option<String> {
+    let mut rest = Some(from_seconds(seconds.abs())).filter(|micros| *micros <= MAX_DURATION && !seconds.is_nan())?;
+    let mut text = String::new();
+    for (unit, size) in UNITS {
+        // 90d is easier to read than 12w6d.
+        if rest >= size && (size <= DAY || rest % size == 0) {
+            text.extend([(rest / size).to_string().as_str(), unit]);
+            rest %= size;
+        }
+    }
+    Some(if text.is_empty() { "0s".to_owned() } else { format!("{}{text}", if seconds < 0.0 { "-" } else { "" }) })
 }
 
 /// Parses Unix seconds or RFC 3339. Extreme times are clamped, because clients send them to mean "unbounded".

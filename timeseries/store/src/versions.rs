@@ -1,6 +1,6 @@
 //! The MVCC versions of one series, and their merge.
 
-use series_model::{Composite, InclusiveTimeRange, STALE_NAN};
+use series_model::{Composite, InclusiveTimeRange, Rollup, STALE_NAN};
 use std::cmp::Reverse;
 use std::ops::Range;
 
@@ -19,14 +19,20 @@ pub struct Versions {
     pub deleted: Vec<bool>,
     /// The composite values. This column may end after the last of them, so a series of floats does not pay for it.
     pub composites: Vec<Option<Composite>>,
+    /// In a roll-up table, the roll-ups. This column may end early too, and other versions have a placeholder.
+    pub rollups: Vec<Rollup>,
 }
 
-/// Runs the same statement on all columns. That of composite values is skipped if it is empty, and is padded otherwise.
+/// Runs the same statement on all columns. Those that may end early are skipped if they are empty, and are padded otherwise.
 macro_rules! each_column {
     ($versions:expr, |$column:ident| $body:expr) => {{
         if !$versions.composites.is_empty() {
             $versions.composites.resize($versions.times.len(), None);
             each_column!($versions, $column, $body, composites);
+        }
+        if !$versions.rollups.is_empty() {
+            $versions.rollups.resize($versions.times.len(), Rollup::default());
+            each_column!($versions, $column, $body, rollups);
         }
         each_column!($versions, $column, $body, times values seqs deleted)
     }};
@@ -74,6 +80,19 @@ impl Versions {
         self.push(time, Some(STALE_NAN), seq);
     }
 
+    /// Appends the roll-up of the interval that starts at `time`.
+    pub fn push_rollup(&mut self, time: i64, rollup: Rollup, seq: u64) {
+        self.rollups.resize(self.len(), Rollup::default());
+        self.rollups.push(rollup);
+        self.push(time, Some(0.0), seq);
+    }
+
+    /// The roll-ups of a part. Like their column, the slice may end early.
+    #[inline]
+    pub fn rollups_in(&self, part: Range<usize>) -> &[Rollup] {
+        self.rollups.get(part.start..part.end.min(self.rollups.len())).unwrap_or_default()
+    }
+
     /// The composite value of a version, if it has one.
     #[inline]
     pub fn composite(&self, at: usize) -> Option<&Composite> {
@@ -99,7 +118,8 @@ impl Versions {
     /// The number of float versions that would take about as much memory and work as these versions.
     #[inline]
     pub fn weight(&self) -> usize {
-        self.len() + self.composites.iter().flatten().map(Composite::memory_bytes).sum::<usize>() / size_of::<(i64, f64)>()
+        let composites: usize = self.composites.iter().flatten().map(Composite::memory_bytes).sum();
+        self.len() + (composites + size_of_val(self.rollups.as_slice())) / size_of::<(i64, f64)>()
     }
 
     /// Appends a part of `other`.
@@ -107,6 +127,10 @@ impl Versions {
         if !other.composites.is_empty() {
             self.composites.resize(self.len(), None);
             self.composites.extend_from_slice(other.composites_in(part.clone()));
+        }
+        if !other.rollups.is_empty() {
+            self.rollups.resize(self.len(), Rollup::default());
+            self.rollups.extend_from_slice(other.rollups_in(part.clone()));
         }
         self.times.extend_from_slice(&other.times[part.clone()]);
         self.values.extend_from_slice(&other.values[part.clone()]);

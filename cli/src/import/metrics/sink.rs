@@ -25,6 +25,8 @@ pub(super) struct Sink<'a> {
     /// A source advances it only past samples that it has added to `request`.
     pub(super) position: Position,
     samples: u64,
+    /// The samples that overlap a roll-up.
+    skipped: u64,
     partial_requests: u64,
     reported_at: Instant,
 }
@@ -41,7 +43,7 @@ impl<'a> Sink<'a> {
         }
         let position = resumed.unwrap_or_default();
         checkpoint.save(&position)?;
-        Ok(Self { args, client, checkpoint, request, position, samples: 0, partial_requests: 0, reported_at: Instant::now() })
+        Ok(Self { args, client, checkpoint, request, position, samples: 0, skipped: 0, partial_requests: 0, reported_at: Instant::now() })
     }
 
     pub(super) async fn flush_if_due(&mut self) -> Result<()> {
@@ -69,14 +71,17 @@ impl<'a> Sink<'a> {
                 warn(&error.to_string());
                 self.partial_requests += 1;
             }
-            outcome => outcome?,
+            outcome => self.skipped += outcome?,
         }
         self.samples += samples;
         self.checkpoint.save(&self.position)
     }
 
     pub(super) fn finish(self) -> Result<()> {
-        let (samples, table, path) = (self.samples, &self.args.table, &self.checkpoint.path);
+        let (samples, table, path) = (self.samples.saturating_sub(self.skipped), &self.args.table, &self.checkpoint.path);
+        if self.skipped > 0 {
+            warn(&format!("skipped {} samples at times for which {table} has roll-ups of their series already", self.skipped));
+        }
         match self.partial_requests {
             0 => println!("imported {samples} samples into {table}"),
             requests => println!("sent {samples} samples to {table}, which rejected some in {requests} of the requests"),
@@ -85,8 +90,11 @@ impl<'a> Sink<'a> {
     }
 }
 
-/// History takes no part in the election of a replica.
-async fn send(client: &Client, table: &str, body: Bytes) -> Result<()> {
-    let request = client.request_under("timeseries", Method::POST, &[table, "api", "v1", "write"]).query(&[("replicas", "all")]);
-    client.done(request.header(CONTENT_TYPE, "application/x-protobuf").header(CONTENT_ENCODING, "snappy").body(body)).await
+/// Returns the number of skipped samples. History takes no part in the election of a replica.
+async fn send(client: &Client, table: &str, body: Bytes) -> Result<u64> {
+    let request =
+        client.request_under("timeseries", Method::POST, &[table, "api", "v1", "write"]).query(&[("replicas", "all"), ("overlap", "skip")]);
+    let response =
+        client.send(request.header(CONTENT_TYPE, "application/x-protobuf").header(CONTENT_ENCODING, "snappy").body(body)).await?;
+    Ok(response.headers().get("x-stele-samples-skipped").and_then(|count| count.to_str().ok()?.parse().ok()).unwrap_or(0))
 }

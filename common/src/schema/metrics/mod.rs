@@ -95,7 +95,7 @@ impl RetentionSpec {
 pub struct SampleExpiry {
     /// No roll-up of an expired hour is earlier.
     pub first_hour: Micros,
-    /// Tablets refuse earlier samples, and queries read earlier times from a roll-up.
+    /// Earlier samples go straight into the roll-ups, from which queries read those times.
     pub sealed_before: Micros,
     /// Earlier samples are invisible, and compaction removes them. It is never after `sealed_before`, and goes back only within a
     /// [grace period](super::Grace).
@@ -103,6 +103,9 @@ pub struct SampleExpiry {
     /// Whether `expired_before` went back, and tablets may not know that yet. The roll-ups of sealed hours must not be recomputed then.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restoring: bool,
+    /// Until then, compaction keeps expired samples, so that a load of history can complete their intervals in any order.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loading_until: Option<Micros>,
 }
 
 /// The start of the hour that contains `time`.

@@ -13,6 +13,9 @@ import { card, empty, literal, notice } from "../../ui/parts.js";
 
 const STEPS = 150;
 const MAX_ROWS = 100;
+const MAX_BUCKETS = 200;
+/** The brackets for each code of a bucket's closed ends. */
+const BRACKETS = ["(]", "[)", "()", "[]"];
 const HOUR = 3600;
 /** Each range is a whole number of seconds per step. */
 const RANGES = new Map(Object.entries({ "5m": 300, "1h": HOUR, "1d": 24 * HOUR, "7d": 168 * HOUR, "30d": 720 * HOUR, "1y": 8760 * HOUR }));
@@ -70,16 +73,46 @@ async function evaluate(base, query, seconds, signal) {
   const end = Math.ceil(Date.now() / 1000);
   const [start, step] = [end - seconds, seconds / STEPS];
   const response = await call("GET", withQuery(`${base}/api/v1/query_range`, { query, start, end, step, limit: MAX_ROWS + 1 }), { signal });
-  const { result } = /** @type {{ data: { result: RangeSeries[] } }} */ (response).data;
-  if (result.length === 0) return empty("No series match", "Change the query or the time range.");
+  const { data, warnings = [], infos = [] } = /** @type {RangeResponse} */ (response);
+  const { result } = data;
+  const notes = [
+    ...warnings.filter((text) => !text.startsWith("results truncated")).map((text) => notice("warning", h("span", null, text))),
+    ...infos.map((text) => notice("info", h("span", null, text))),
+  ];
+  if (result.length === 0) return [notes, empty("No series match", "Change the query or the time range.")];
   return [
+    notes,
     plot(result.slice(0, MAX_SERIES), start, step),
     result.length > MAX_SERIES && h("p.muted", null, `The chart shows the first ${MAX_SERIES} series.`),
+    result.some((series) => series.histograms) && h("p.muted", null, "For a native histogram, the chart shows its count."),
     grid(result.slice(0, MAX_ROWS), [
       { title: "Series", kind: "text", cell: (series) => literal(nameOf(series)) },
-      { title: "Last value", kind: "number", cell: (series) => series.values.at(-1)?.[1] },
+      { title: "Last value", kind: "number", cell: lastValue },
     ]),
     result.length > MAX_ROWS && notice("neutral", `Only the first ${MAX_ROWS} series are listed. Narrow or aggregate the query.`),
+    result.length === 1 && buckets(result[0]?.histograms?.at(-1)?.[1].buckets),
+  ];
+}
+
+/** @param {RangeSeries} series */
+function lastValue({ values, histograms }) {
+  const [float, histogram] = [values?.at(-1), histograms?.at(-1)];
+  return histogram && (!float || histogram[0] > float[0]) ? `count ${histogram[1].count}, sum ${histogram[1].sum}` : float?.[1];
+}
+
+/** @param {NativeHistogram["buckets"]} list */
+function buckets(list) {
+  if (!list) return null;
+  const rows = list.slice(0, MAX_BUCKETS).map(([ends, lower, upper, count]) => {
+    const [open, close] = BRACKETS[ends] ?? "()";
+    return { bounds: `${open}${lower}, ${upper}${close}`, count };
+  });
+  return [
+    grid(rows, [
+      { title: "Bucket of the last histogram", kind: "text", cell: (row) => literal(row.bounds) },
+      { title: "Count", kind: "number", cell: (row) => row.count },
+    ]),
+    list.length > MAX_BUCKETS && notice("neutral", `Only the first ${MAX_BUCKETS} buckets are listed.`),
   ];
 }
 
@@ -92,6 +125,7 @@ function plot(result, start, step) {
   const xs = Array.from({ length: STEPS + 1 }, (_, i) => (start + i * step) * 1000);
   const series = result.map((one) => {
     const points = new Map(one.values);
+    for (const [time, { count }] of one.histograms ?? []) points.set(time, count);
     const values = xs.map((x) => Number(points.get(x / 1000))).map((y) => (Number.isFinite(y) ? y : null));
     return { label: format.visible(nameOf(one)), values };
   });

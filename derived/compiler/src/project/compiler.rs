@@ -205,7 +205,8 @@ impl Compiler {
         self.drafts.retain(|(path, _), _| project.file(path).is_some() || rollups.contains_key(path));
         self.cyclic.clear();
         for (path, text) in project.definitions() {
-            graph.add(path, text, self.any_draft(project, path, text));
+            let draft = self.any_draft(project, path, text);
+            graph.add(path, text, draft.and_then(|draft| rollup::check_unmarked(path, text, &draft.definition).map(|()| draft)));
         }
         for (path, text) in &rollups {
             graph.add(path, text, self.any_draft(project, path, text));

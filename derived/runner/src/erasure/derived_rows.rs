@@ -5,7 +5,7 @@
 
 use super::propagation::closed_windows;
 use super::scope::DerivedTable;
-use super::{metrics, raw_rows};
+use super::{histogram_rows, metrics, raw_rows};
 use crate::execute::claims::{Claim, Claims};
 use crate::materialize::row_digests::row_digests;
 use crate::materialize::snapshot::{MAX_KEYS, TargetSnapshot};
@@ -129,12 +129,12 @@ async fn stage(cluster: &Arc<Cluster>, derived: &DerivedTable, claim: &Claim, ke
     let old = base.records(&RangeSet::all()).await?;
     let parts = table.family(Part::FAMILY).filter(|_| matches!(artifact.strategy, Strategy::Merge(_))).map(|family| family.id);
     let (boundaries, mut tallies) = (window_records::boundaries(&old), Tallies::default());
-    let (mut batches, mut deletes, mut count) = (base.rows_of(keys), Vec::new(), 0);
+    let mut deletes: BTreeSet<Bytes> = keys.iter().filter(|key| histogram_rows::has_key(table, key)).cloned().collect();
+    let mut batches = base.rows_of(keys);
     while let Some(rows) = batches.try_next().await? {
         for row in rows.into_iter().filter(|row: &Row| erased.contains(row)) {
-            RowEdit::delete(&row.key).pack(&mut deletes);
+            deletes.insert(row.key.clone());
             tallies.add(&boundaries, &row_digests(table, artifact.window.as_ref(), parts, row)?, &[]);
-            count += 1;
         }
     }
     let touched = old.iter().filter(|record| tallies.before(&record.windows).rows > 0);
@@ -143,7 +143,7 @@ async fn stage(cluster: &Arc<Cluster>, derived: &DerivedTable, claim: &Claim, ke
     let records = window_records::update(old, &tallies, own, Coverage::SomeRowsOfWindows);
     // Hidden rows sort before all others.
     let mut edits = window_records::edits(table, records, cluster.clock().now())?;
-    edits.append(&mut deletes);
+    deletes.iter().for_each(|key| RowEdit::delete(key).pack(&mut edits));
     cluster.stage(table, WriteToken { run: claim.run, environment: environment::of(&table.name) }, edits.into()).await?;
-    Ok(count)
+    Ok(deletes.len() as u64)
 }

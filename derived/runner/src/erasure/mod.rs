@@ -9,7 +9,7 @@
 //! - `restored` applies the ledger to a cluster that was restored from a backup.
 //! - `procedure` runs the steps in order.
 //! - `scope` finds the affected tables.
-//! - `raw_rows` and `derived_rows` delete the rows of erased subjects.
+//! - `raw_rows` and `derived_rows` delete the rows of erased subjects. `histogram_rows` finds those that row reads omit.
 //! - `propagation` waits until a derived table has been recomputed.
 //! - `exports` waits until other databases have the deletes.
 //! - `remains` lists the data that an erasure cannot remove, and `dead_letters` finds the letters among it.
@@ -20,6 +20,7 @@ mod dead_letters;
 mod derived_rows;
 mod exports;
 mod former_readers;
+mod histogram_rows;
 mod metrics;
 mod procedure;
 mod propagation;

@@ -4,9 +4,10 @@
 //!    and queries read their roll-ups.
 //! 2. They *expire* once all tablets know the seal, and the roll-up has the samples that arrived until then.
 //!
-//! The seal ends after the last hour that has samples, so that history can be loaded into an empty table.
+//! The seal ends after the last hour that has samples, so that history loads into an empty table as plain samples.
 
-use super::samples::Samples;
+use super::histograms;
+use super::samples::{Samples, until_known_to_tablets};
 use cluster_client::Cluster;
 use common::Result;
 use common::ids::TableId;
@@ -25,20 +26,19 @@ const GRACE_PERIOD: Duration = Duration::from_secs(30);
 const QUIET_PERIOD: Duration = Duration::from_secs(300);
 /// How long the copy of a table keeps its samples while the copy of its roll-up is missing.
 const ROLLUP_COPY_WAIT: Duration = Duration::from_secs(24 * 3600);
-/// How often tablets are asked whether they show restored samples.
-const RESTORE_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Expires the samples of a table for as long as it has this spec. Its roll-up must be deployed.
-pub(super) async fn run(cluster: &Arc<Cluster>, id: TableId, spec: &TableSpec) -> Result<()> {
+pub(super) async fn run(cluster: &Arc<Cluster>, id: TableId, spec: &TableSpec, is_new: bool) -> Result<()> {
     let retention = spec.metrics.as_ref().and_then(MetricsSpec::raw_retention);
     let grace = retention.map_or(GRACE_PERIOD, |age| age.min(GRACE_PERIOD));
+    let full = retention.map_or(QUIET_PERIOD, |age| age.min(QUIET_PERIOD));
     // A new retention applies sooner to the samples that are there already.
-    let mut quiet = grace;
+    let mut quiet = if is_new { grace } else { full };
     loop {
         if let Some(table) = cluster.catalog().table_by_id(id).filter(|table| table.spec == *spec).cloned() {
             let cutoff = retention.map_or(Micros::MIN, |age| window(spec).floor(cluster.clock().now().before(age.max(table.lateness()))));
             let step = Step { cluster, table: &table, samples: Samples { cluster, table: &table }, grace, quiet };
-            quiet = retention.map_or(QUIET_PERIOD, |age| age.min(QUIET_PERIOD));
+            quiet = full;
             if let Some((sealed_before, expired_before)) = step.next(cutoff).await? {
                 let base = (id, table.schema_version);
                 cluster.submit(Command::ExpireSamples(ExpiryStep { base, sealed_before, expired_before })).await?;
@@ -68,9 +68,7 @@ impl Step<'_> {
     async fn next(&self, cutoff: Micros) -> Result<Option<(Micros, Micros)>> {
         let (sealed, expired) = (self.table.sealed_before(), self.table.expired_before());
         if self.table.sample_expiry.is_some_and(|expiry| expiry.restoring) {
-            while !self.is_known_to_tablets().await? {
-                sleep(RESTORE_POLL_INTERVAL).await;
-            }
+            until_known_to_tablets(self.cluster, self.table).await?;
             return Ok(Some((expired, expired)));
         }
         let window = window(&self.table.spec);
@@ -118,20 +116,17 @@ impl Step<'_> {
                 return Ok(false);
             }
         }
+        Box::pin(histograms::roll_up(&self.samples, end)).await?;
         Ok(!self.is_held(&self.cluster.catalog()))
     }
 
-    async fn is_known_to_tablets(&self) -> Result<bool> {
-        let tablets = self.cluster.status(self.table).await?;
-        Ok(tablets.iter().all(|(_, status)| status.schema_version >= Some(self.table.schema_version.0)))
-    }
-
     async fn may_expire(&self, end: Micros) -> Result<bool> {
-        if !self.is_known_to_tablets().await? {
+        until_known_to_tablets(self.cluster, self.table).await?;
+        sleep(self.grace).await;
+        if !self.is_rolled_up(end).await? {
             return Ok(false);
         }
-        sleep(self.grace).await;
-        self.is_rolled_up(end).await
+        Box::pin(histograms::roll_up(&self.samples, end)).await.map(|()| true)
     }
 
     async fn is_rolled_up(&self, end: Micros) -> Result<bool> {
@@ -153,7 +148,9 @@ impl Step<'_> {
         let start = resolution.window().ceil(self.table.expired_before()).max(artifact.lowest_start(self.cluster.clock().now()));
         let mut pending = RangeSet::of(start, end);
         if let Some(input) = state.inputs.iter().find(|input| input.input == self.table.id && !input.cursor.is_empty()) {
-            let stale = state.forced.union(&input.dirty).intersect(&state.windows).union(&state.claimed);
+            let stale = state.forced.union(&input.dirty).intersect(&state.windows);
+            // An amendment claims all windows, and computes none.
+            let stale = if state.claimed == RangeSet::all() { stale } else { stale.union(&state.claimed) };
             if !stale.intersect(&pending).is_empty() || self.samples.changed_since(&input.cursor, start, end).await? {
                 return Ok(false);
             }

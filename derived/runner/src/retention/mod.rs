@@ -5,10 +5,20 @@
 //! - `rollups` plans the definitions to deploy.
 //! - `expiry` seals old hours, and then expires them.
 //! - `samples` answers its questions about stored samples.
+//! - `histograms` rolls up native histograms, `history` merges samples of expired hours, and `deletion` deletes series.
+//! - `amendment` publishes the rows of those three, and `summary` is the value of such a row.
 
+mod amendment;
+mod deletion;
 mod expiry;
+mod histograms;
+mod history;
 pub(crate) mod rollups;
 mod samples;
+mod summary;
+
+pub use deletion::RollupDeletion;
+pub use history::write as write_history;
 
 use cluster_client::Cluster;
 use common::ids::TableId;
@@ -36,12 +46,13 @@ pub(crate) async fn run(cluster: Arc<Cluster>, sql: Arc<Sql>) {
     let _metrics = register_metrics(cluster.clone());
     let mut tasks: BTreeMap<TableId, (Settings, AbortOnDropHandle<()>)> = BTreeMap::new();
     let mut catalog = cluster.catalog();
+    let at_start = catalog.version;
     loop {
         let wanted = settings(&catalog);
         tasks.retain(|id, (settings, _)| wanted.get(id) == Some(settings));
         for (id, settings) in wanted {
             tasks.entry(id).or_insert_with(|| {
-                let task = maintain(cluster.clone(), sql.clone(), id, settings.0.clone());
+                let task = maintain(cluster.clone(), sql.clone(), id, settings.0.clone(), catalog.version > at_start);
                 (settings, AbortOnDropHandle::new(tokio::spawn(task)))
             });
         }
@@ -59,10 +70,11 @@ fn settings(catalog: &Catalog) -> BTreeMap<TableId, Settings> {
     tables.map(|table| (table.id, (table.spec.clone(), rollups(&table.spec)))).collect()
 }
 
-async fn maintain(cluster: Arc<Cluster>, sql: Arc<Sql>, id: TableId, spec: TableSpec) {
+/// `is_new`: the settings have just changed, rather than being found at the start of the process.
+async fn maintain(cluster: Arc<Cluster>, sql: Arc<Sql>, id: TableId, spec: TableSpec, is_new: bool) {
     let attempt = || async {
         deploy_rollup(&cluster, &sql, id).await?;
-        expiry::run(&cluster, id, &spec).await
+        expiry::run(&cluster, id, &spec, is_new).await
     };
     while let Err(e) = Box::pin(attempt()).await {
         if e.kind == ErrorKind::FailedPrecondition {

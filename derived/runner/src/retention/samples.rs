@@ -12,8 +12,22 @@ use futures::TryStreamExt;
 use futures::future::ready;
 use futures::stream::BoxStream;
 use std::sync::Arc;
+use std::time::Duration;
 
 const TIME: &str = "time";
+/// How often tablets are asked for their schema version.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Waits until all tablets have this version of the table, or a later one.
+pub(super) async fn until_known_to_tablets(cluster: &Cluster, table: &Table) -> Result<()> {
+    loop {
+        let tablets = cluster.status(table).await?;
+        if tablets.iter().all(|(_, status)| status.schema_version >= Some(table.schema_version.0)) {
+            return Ok(());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
 
 /// The samples of one table. All time ranges are half-open.
 pub(super) struct Samples<'a> {

@@ -14,9 +14,10 @@ use cluster_client::Cluster;
 use common::key::KeyRange;
 use common::schema::{MetricsSpec, Table};
 use common::{Error, ErrorKind};
-use futures::TryStreamExt;
+use futures::{StreamExt, TryStreamExt};
 use gateway::frontend::{Frontend, admin_action, audit_object, authorized, use_tables};
 use query::authorization::Caller;
+use runner::retention::RollupDeletion;
 use serde_json::json;
 use series_model::key::{name_prefix, row_key};
 use series_model::{InclusiveTimeRange, Matcher, NAME_LABEL, Select, SelectOutput, Series};
@@ -109,17 +110,33 @@ impl Deletion {
         cluster.find_writable(&table.name).await?;
         let ranges = self.ranges(cluster, table).await?;
         cluster.delete(table, ranges).await?;
+        // More hours may have been sealed since the check.
+        let table = cluster.table(&table.name)?;
+        for matchers in &self.selectors {
+            for rollup in RollupDeletion::all(cluster, &table, matchers, self.times)? {
+                Box::pin(rollup.run()).await?;
+            }
+        }
         Ok(())
     }
 
     /// One key range for each selected series, or for each metric that is deleted as a whole.
+    ///
+    /// It checks the roll-ups and includes their series, because tablets may still store the expired samples.
     async fn ranges(&self, cluster: &Arc<Cluster>, table: &Arc<Table>) -> common::Result<Vec<KeyRange>> {
         let mut ranges = BTreeMap::new();
         for matchers in &self.selectors {
             let is_whole = self.times == InclusiveTimeRange::ALL && matchers.iter().all(|matcher| matcher.name() == NAME_LABEL);
             let output = if is_whole { SelectOutput::LabelValues(NAME_LABEL.to_owned()) } else { SelectOutput::Series };
-            let mut pages =
-                cluster.select_series(table, &[KeyRange::ALL], &Select { matchers: matchers.clone(), times: self.times, output });
+            let mut pages = cluster.select_series(
+                table,
+                &[KeyRange::ALL],
+                &Select { matchers: matchers.clone(), times: self.times, output: output.clone() },
+            );
+            for rollup in RollupDeletion::all(cluster, table, matchers, self.times)? {
+                rollup.check().await?;
+                pages = pages.chain(rollup.select(self.times, output.clone())).boxed();
+            }
             while let Some(page) = pages.try_next().await? {
                 for series in page {
                     let range = if is_whole { KeyRange::prefix(&name_prefix(&series.name)) } else { self.keys_of(&series) };

@@ -2,21 +2,22 @@
 
 use super::context::{Context, compute, parse};
 use super::response::{Result, document, success};
+use crate::metrics::PROMQL_SPLITS;
 use axum::response::Response;
-use promql::{Evaluation, Plan, parse_duration, parse_time};
+use promql::{Evaluation, Plan, Settings, Version, parse_duration, parse_time};
 
 pub async fn instant(context: Context) -> Result<Response> {
     let parameters = &context.parameters;
-    let (time, lookback) = (parameters.optional("time", parse_time)?.unwrap_or(context.now), parameters.lookback()?);
-    let plan = parse(parameters.text("query")?, move |query| Plan::instant(query, time, lookback)).await?;
+    let (time, settings) = (parameters.optional("time", parse_time)?.unwrap_or(context.now), settings(&context)?);
+    let plan = parse(parameters.text("query")?, move |query| Plan::instant(query, time, settings)).await?;
     evaluate(plan, context).await
 }
 
 pub async fn range(context: Context) -> Result<Response> {
     let parameters = &context.parameters;
     let (start, end) = (parameters.required("start", parse_time)?, parameters.required("end", parse_time)?);
-    let (step, lookback) = (parameters.required("step", parse_duration)?, parameters.lookback()?);
-    let plan = parse(parameters.text("query")?, move |query| Plan::range(query, start, end, step, lookback)).await?;
+    let (step, settings) = (parameters.required("step", parse_duration)?, settings(&context)?);
+    let plan = parse(parameters.text("query")?, move |query| Plan::range(query, start, end, step, settings)).await?;
     evaluate(plan, context).await
 }
 
@@ -26,6 +27,11 @@ pub async fn format(context: Context) -> Result<Response> {
     Ok(success(compute(usize::MAX, move || promql::format_query(&query)).await?.into()))
 }
 
+fn settings(context: &Context) -> Result<Settings> {
+    let version = if context.source.promql_version() == 2 { Version::V2 } else { Version::V3 };
+    Ok(Settings { version, lookback: context.parameters.lookback()? })
+}
+
 async fn evaluate(plan: Plan, Context { parameters, mut source, budget, .. }: Context) -> Result<Response> {
     let limit = parameters.limit(usize::MAX)?;
     let mut evaluation = Box::new(Evaluation::new(plan, budget));
@@ -33,15 +39,15 @@ async fn evaluate(plan: Plan, Context { parameters, mut source, budget, .. }: Co
         let selection;
         (selection, evaluation) = compute(evaluation.cost(), move || Ok((evaluation.advance()?, evaluation))).await?;
         let Some(selection) = selection else { break };
-        let (mut pages, mut is_first) = (source.select(&selection)?, true);
-        while let Some(page) = pages.next().await? {
-            evaluation = compute(evaluation.push_cost(&page), move || evaluation.push(page).map(|()| evaluation)).await?;
+        let (mut pages, mut is_first, mut needs_more) = (source.select(&selection)?, true, true);
+        while needs_more && let Some(page) = pages.next().await? {
+            (needs_more, evaluation) = compute(evaluation.push_cost(&page), move || Ok((evaluation.push(page)?, evaluation))).await?;
             if !std::mem::take(&mut is_first) {
                 // Pages that are always ready would otherwise keep the thread, and delay the timeout.
                 tokio::task::yield_now().await;
             }
         }
     }
-    source.warnings.into_iter().for_each(|warning| evaluation.warn(warning));
-    compute(evaluation.cost(), move || evaluation.finish(limit)).await.map(document)
+    PROMQL_SPLITS.inc_by(evaluation.splits() as u64);
+    compute(evaluation.cost(), move || evaluation.finish(limit, source.warnings)).await.map(document)
 }

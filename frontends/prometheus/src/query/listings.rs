@@ -1,4 +1,4 @@
-//! Lists of series, label names and label values. Each is a union over all `match[]` selectors and both resolutions.
+//! Lists of series, label names and label values. Each is a union over all `match[]` selectors and all resolutions.
 
 use super::context::{Context, compute, parse};
 use super::response::{Result, document};
@@ -68,15 +68,15 @@ pub async fn selection(context: &Context, selector: Option<&str>) -> Result<Sele
 
 async fn parts(context: &mut Context, selector: Option<String>) -> Result<Vec<Part>> {
     let selection = selection(context, selector.as_deref()).await?;
-    let hourly = match context.source.hourly(&selection) {
+    let rollups = match context.source.rollups(&selection) {
         // A listing covers all time by default, and should work for a caller who may read only the samples.
         Err(error) if error.kind == ErrorKind::PermissionDenied => {
             context.source.warnings.insert(format!("the result lacks expired hours: {error}"));
-            None
+            Vec::new()
         }
-        hourly => hourly?,
+        rollups => rollups?,
     };
-    Ok(context.source.raw(&selection).into_iter().chain(hourly).collect())
+    Ok(context.source.raw(&selection).into_iter().chain(rollups).collect())
 }
 
 /// Decodes the form in which clients put any label name in a path: `U__service_2e_name` is `service.name`.

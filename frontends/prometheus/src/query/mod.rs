@@ -5,8 +5,10 @@
 //! - `descriptions` lists metric metadata, and `admin` counts and deletes series.
 //! - `source` reads samples and roll-ups with the caller's rights.
 //! - `context` is the input of a handler, `parameters` parses its form, and `response` renders results and errors.
+//! - `compression` applies gzip.
 
 mod admin;
+mod compression;
 mod context;
 mod descriptions;
 mod expressions;

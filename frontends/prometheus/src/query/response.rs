@@ -39,7 +39,9 @@ impl IntoResponse for QueryError {
         let (status, kind, message) = match self {
             Self::Request(failure) => return failure.response(Api::Query),
             Self::Promql(promql::Error::Invalid(message)) => (StatusCode::BAD_REQUEST, "bad_data", message),
-            Self::Promql(promql::Error::Execution(message)) => (StatusCode::UNPROCESSABLE_ENTITY, "execution", message),
+            Self::Promql(error @ (promql::Error::Execution(_) | promql::Error::OutOfMemory(_))) => {
+                (StatusCode::UNPROCESSABLE_ENTITY, "execution", error.to_string())
+            }
             Self::Promql(error) => (StatusCode::SERVICE_UNAVAILABLE, "unavailable", error.to_string()),
             Self::Timeout(limit) => {
                 let message = format!("the query timed out after {limit:?}: select less data, or raise the parameter `timeout`");

@@ -4,7 +4,7 @@ use super::context::Context;
 use super::parameters::{Parameters, invalid};
 use super::response::{QueryError, Result, success};
 use super::source::Source;
-use super::{admin, descriptions, expressions, listings, status};
+use super::{admin, compression, descriptions, expressions, listings, status};
 use crate::target::Target;
 use axum::Router;
 use axum::extract::{RawPathParams, Request, State};
@@ -55,7 +55,8 @@ pub fn routes() -> Router<Frontend> {
         let limits = limits.clone();
         let serve = move |State(frontend): State<Frontend>, target: Target, path: RawPathParams, request: Request| {
             let label = path.iter().find(|(name, _)| *name == "name").unwrap_or_default().1.to_owned();
-            async move { limits.serve(&frontend, &target, label, request, handler).await }
+            let accepts_gzip = compression::accepts_gzip(request.headers());
+            async move { limits.serve(&frontend, &target, label, request, handler).await.map(|plain| compression::encode(plain, accepts_gzip)) }
         };
         router = router.route(path, on(methods, serve));
     }

@@ -4,6 +4,7 @@ use crate::target::Target;
 use access_policy::Right;
 use common::time::Micros;
 use common::{ErrorKind, Result};
+use futures::future::try_join_all;
 use futures::stream::{self, BoxStream, Fuse};
 use futures::{StreamExt, TryStreamExt};
 use gateway::frontend::{Frontend, authorized, use_tables};
@@ -11,7 +12,6 @@ use promql::{Selection, StoredSeries};
 use query::authorization::ReadLog;
 use query::series::{Selector, SeriesReader};
 use series_model::{RollupSeries, Series};
-use std::cmp::Ordering;
 use std::collections::{BTreeSet, VecDeque};
 
 /// A table, and the part of a selection that it holds.
@@ -36,49 +36,56 @@ impl Source {
         Ok(Self { reader, warnings: BTreeSet::new() })
     }
 
+    /// A table that does not exist yet will have version 3.
+    pub fn promql_version(&self) -> u8 {
+        self.reader.as_ref().map_or(3, |reader| reader.table().promql_version())
+    }
+
     pub fn raw(&self, selection: &Selection) -> Option<Part> {
         let reader = self.reader.as_ref()?;
         let start = reader.table().rollup_boundary().unwrap_or(Micros::MIN).0.max(selection.times.min);
-        (start <= selection.times.max).then(|| (reader.clone(), selector(selection, start, i64::MAX)))
+        (start <= selection.times.max).then(|| (reader.clone(), selector(selection, start)))
     }
 
-    pub fn hourly(&mut self, selection: &Selection) -> Result<Option<Part>> {
-        let Some(reader) = &self.reader else { return Ok(None) };
-        let boundary = reader.table().rollup_boundary().unwrap_or(Micros::MIN).0;
-        if selection.times.min >= boundary || selection.times.is_empty() {
-            return Ok(None);
+    /// The parts before the boundary, oldest first. Each has the finest resolution that keeps its times.
+    pub fn rollups(&mut self, selection: &Selection) -> Result<Vec<Part>> {
+        let Some(reader) = &self.reader else { return Ok(Vec::new()) };
+        let (mut parts, all) = (Vec::new(), selector(selection, selection.times.min));
+        for (resolution, times) in reader.rollup_parts(all.times) {
+            let name = resolution.table_name(&reader.table().name);
+            if let Some(rollup) = reader.rollup(resolution)? {
+                use_tables([name.as_str()])?;
+                parts.push((rollup, Selector { times, ..all.clone() }));
+            } else {
+                self.warnings.insert(format!("the roll-up {name} is missing, so the result lacks expired hours: restore it"));
+            }
         }
-        let Some(resolution) = reader.resolution_from(Micros(selection.times.min)) else { return Ok(None) };
-        let hourly = reader.rollup(resolution)?;
-        use_tables(hourly.iter().map(|hourly| hourly.table().name.as_str()))?;
-        if hourly.is_none() {
-            let table = &reader.table().name;
-            self.warnings.insert(format!("the roll-up of {table} is missing, so the result lacks expired hours: restore it"));
-        }
-        Ok(hourly.map(|hourly| (hourly, selector(selection, resolution.floor(Micros(selection.times.min)).0, boundary))))
+        Ok(parts)
     }
 
     pub fn select(&mut self, selection: &Selection) -> Result<Pages> {
-        let hourly = Input::new(self.hourly(selection)?.map(|(reader, selector)| reader.rollups(&selector)));
+        let rollups = self.rollups(selection)?.iter().map(|(reader, selector)| Input::new(Some(reader.rollups(selector)))).collect();
         let raw = Input::new(self.raw(selection).map(|(reader, selector)| reader.select(&selector)));
-        Ok(Pages { hourly, raw })
+        Ok(Pages { rollups, raw })
     }
 }
 
-fn selector(selection: &Selection, start: i64, limit: i64) -> Selector {
-    let times = common::time::TimeRange { start: Micros(start), end: Micros(selection.times.max.saturating_add(1).min(limit)) };
+fn selector(selection: &Selection, start: i64) -> Selector {
+    let times = common::time::TimeRange { start: Micros(start), end: Micros(selection.times.max.saturating_add(1)) };
     Selector { matchers: selection.matchers.clone(), times }
 }
 
-/// A merge join of roll-ups and samples, which both arrive in key order.
+/// A merge join of roll-ups and samples, which all arrive in key order.
 pub struct Pages {
-    hourly: Input<RollupSeries>,
+    /// Oldest first.
+    rollups: Vec<Input<RollupSeries>>,
     raw: Input<Series>,
 }
 
 impl Pages {
     pub async fn next(&mut self) -> Result<Option<Vec<StoredSeries>>> {
-        futures::try_join!(self.hourly.fill(), self.raw.fill())?;
+        let rollups: Vec<_> = self.rollups.iter_mut().map(Input::fill).collect();
+        futures::try_join!(try_join_all(rollups), self.raw.fill())?;
         let mut page = Vec::with_capacity(self.raw.buffer.len());
         page.extend(std::iter::from_fn(|| self.pop()));
         Ok(Some(page).filter(|page| !page.is_empty()))
@@ -86,15 +93,23 @@ impl Pages {
 
     /// The next series, unless an input must be filled first.
     fn pop(&mut self) -> Option<StoredSeries> {
-        let order = match (self.hourly.buffer.front(), self.raw.buffer.front()) {
-            (Some(hourly), Some(raw)) => (&hourly.name, &hourly.labels).cmp(&(&raw.name, &raw.labels)),
-            (Some(_), None) if self.raw.pages.is_done() => Ordering::Less,
-            (None, Some(_)) if self.hourly.pages.is_done() => Ordering::Greater,
-            _ => return None,
+        if self.raw.needs_page() || self.rollups.iter().any(Input::needs_page) {
+            return None;
+        }
+        let first = self.rollups.iter().filter_map(|input| input.buffer.front()).map(|series| (&series.name, &series.labels)).min();
+        let raw = match first.filter(|first| self.raw.buffer.front().is_none_or(|raw| *first < (&raw.name, &raw.labels))) {
+            Some((name, labels)) => Series { name: name.clone(), labels: labels.clone(), ..Series::default() },
+            None => self.raw.buffer.pop_front()?,
         };
-        let RollupSeries { name, labels, hours } = if order.is_le() { self.hourly.buffer.pop_front()? } else { RollupSeries::default() };
-        let raw = if order.is_ge() { self.raw.buffer.pop_front()? } else { Series { name, labels, ..Series::default() } };
-        Some(StoredSeries { raw, hours })
+        let is_same =
+            |input: &&mut Input<RollupSeries>| input.buffer.front().is_some_and(|next| next.name == raw.name && next.labels == raw.labels);
+        let mut parts = self.rollups.iter_mut().filter(is_same).filter_map(|input| input.buffer.pop_front());
+        let mut all = parts.next().unwrap_or_default();
+        for later in parts {
+            all.floats.extend(later.floats);
+            all.histograms.extend(later.histograms);
+        }
+        Some(StoredSeries { raw, hours: all.floats, histogram_hours: all.histograms })
     }
 }
 
@@ -108,8 +123,12 @@ impl<T: Send + 'static> Input<T> {
         Self { pages: pages.unwrap_or_else(|| stream::empty().boxed()).fuse(), buffer: VecDeque::new() }
     }
 
+    fn needs_page(&self) -> bool {
+        self.buffer.is_empty() && !self.pages.is_done()
+    }
+
     async fn fill(&mut self) -> Result<()> {
-        while self.buffer.is_empty() && !self.pages.is_done() {
+        while self.needs_page() {
             self.buffer = self.pages.try_next().await?.unwrap_or_default().into();
         }
         Ok(())

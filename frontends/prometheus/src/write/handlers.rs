@@ -36,6 +36,7 @@ async fn remote_write(State(frontend): State<Frontend>, target: Target, request:
         ("x-prometheus-remote-write-samples-written", outcome.as_ref().map_or(0, |outcome| outcome.stored - outcome.histograms)),
         ("x-prometheus-remote-write-histograms-written", outcome.as_ref().map_or(0, |outcome| outcome.histograms)),
         ("x-prometheus-remote-write-exemplars-written", 0),
+        ("x-stele-samples-skipped", outcome.as_ref().map_or(0, |outcome| outcome.skipped)),
     ];
     (written.map(|(name, count)| (name, HeaderValue::from(count))), response(Api::RemoteWrite, outcome)).into_response()
 }

@@ -1,7 +1,7 @@
 //! The steps of a write request: authorization, admission, decoding, deduplication and storage.
 
 use super::replicas::Replicas;
-use super::store::{Outcome, store};
+use super::store::{Options, Outcome, store};
 use super::table;
 use crate::failure::Failure;
 use crate::metrics::Protocol;
@@ -62,6 +62,7 @@ fn otlp_options(table: &Table) -> otlp::Options<'_> {
 pub async fn write(frontend: &Frontend, name: &str, encoding: series_wire::Result<Encoding>, request: Request) -> Result<Outcome, Failure> {
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|peer| peer.0.ip());
     let all_replicas = parameter(request.uri(), "replicas").is_some_and(|given| given == "all");
+    let options = Options { all_replicas, skips_overlaps: parameter(request.uri(), "overlap").is_some_and(|given| given == "skip") };
     let body = request.into_body();
     let length = declared_length(&body, MAX_BODY_BYTES);
     let checks = async move {
@@ -69,7 +70,7 @@ pub async fn write(frontend: &Frontend, name: &str, encoding: series_wire::Resul
         Ok::<_, Failure>((table::for_request(frontend.cluster(), name, peer).await?, encoding, length))
     };
     match checks.await {
-        Ok((table, encoding, length)) => admit_and_store(frontend, &table, encoding, body, length, all_replicas).await,
+        Ok((table, encoding, length)) => admit_and_store(frontend, &table, encoding, body, length, options).await,
         Err(failure) => {
             // A client that is still sending would see a reset instead of the reason.
             Upload::new(body).discard().await;
@@ -85,12 +86,12 @@ async fn admit_and_store(
     encoding: Encoding,
     body: Body,
     length: Option<usize>,
-    all_replicas: bool,
+    options: Options,
 ) -> Result<Outcome, Failure> {
     let (admission, protocol, arrived_at) = (frontend.admission(), encoding.protocol(), Instant::now());
     let (pieces, mut room) = receive(body, admission, |_| length).await?;
     let body = joined(pieces);
-    let _permit = admission.acquire(body.len(), arrived_at).await?;
+    let permit = admission.acquire(body.len(), arrived_at).await?;
     let (slot, target) = (admission.parse_slot().await?, table.clone());
     let decoded = offload(encoding.cost(&body), move || {
         let _slot = slot;
@@ -100,10 +101,10 @@ async fn admit_and_store(
     admission.hold(&mut room, decoded.batch.memory_bytes())?;
     let (cluster, samples, histograms) = (frontend.cluster(), decoded.batch.len(), decoded.batch.composites().len());
     if let Some(spec) = table.spec.metrics.as_ref().and_then(|metrics| metrics.deduplicate.as_ref()) {
-        Box::pin(Replicas { cluster, table, spec, accepts_all: all_replicas }.deduplicate(&mut decoded.batch)).await?;
+        Box::pin(Replicas { cluster, table, spec, accepts_all: options.all_replicas }.deduplicate(&mut decoded.batch)).await?;
     }
     // A standby's samples count as stored. It would otherwise report them as lost.
     let (samples, histograms) = (samples - decoded.batch.len(), histograms - decoded.batch.composites().len());
-    let outcome = store(cluster, table, decoded, protocol).await?;
+    let outcome = store(cluster, table, decoded, protocol, options, permit).await?;
     Ok(Outcome { stored: outcome.stored + samples, histograms: outcome.histograms + histograms, ..outcome })
 }

@@ -8,7 +8,7 @@ use series_model::{Sample, SampleBatch, key};
 /// Why a sample was not stored. Sending it again does not help.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Refusal {
-    /// Its hour is sealed, or is beyond the table's longest retention.
+    /// It is beyond the table's longest retention. Or its hour is sealed, and the caller must merge it into the roll-ups.
     TooOld,
     /// Its series is new, and the table has reached its series limit.
     SeriesLimit,
@@ -16,6 +16,8 @@ pub enum Refusal {
     Erased,
     /// It is a native histogram, and the cluster can still have tablet servers of release 0.2.0.
     Unsupported,
+    /// It lies among the samples of a roll-up, which have expired, so it may be one of them.
+    Overlap,
 }
 
 /// The samples of a batch that were refused for one reason.
@@ -47,10 +49,13 @@ impl Refusal {
             Self::SeriesLimit => "series_limit",
             Self::Erased => "erased",
             Self::Unsupported => "unsupported",
+            Self::Overlap => "overlap",
         }
     }
 
-    fn explain(self, table: &Table, sample: &Sample<'_>) -> String {
+    /// The message for a sample that was refused.
+    #[must_use]
+    pub fn explain(self, table: &Table, sample: &Sample<'_>) -> String {
         let limit = table.spec.metrics.as_ref().map_or(0, MetricsSpec::series_limit);
         let (table, Sample { name, labels, time, .. }) = (&table.name, sample);
         match self {
@@ -66,6 +71,11 @@ impl Refusal {
             Self::Unsupported => format!(
                 "the native histogram {name}{labels} needs SSTable version 5, which this cluster does not write yet: \
                  upgrade all servers, then change or drop any table to end the rollback period"
+            ),
+            Self::Overlap => format!(
+                "the sample of {name}{labels} at {} overlaps a roll-up of table '{table}', which may have it already: \
+                 send all samples of that interval, or add `overlap=skip` to the URL",
+                Micros(*time).to_rfc3339()
             ),
             // Senders log this message, so it must not name the subject.
             Self::Erased => format!("table '{table}': the sample's subject was erased, so the sample is not stored"),

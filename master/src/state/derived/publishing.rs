@@ -21,7 +21,7 @@ pub(crate) fn publish(state: &mut ClusterState, publish: &Publish, at: Micros) -
     let claim = state.claims.get(&publish.claim).cloned();
     let claim = claim.ok_or_else(|| Error::refused(format!("claim {} has ended: the run was aborted", publish.claim)))?;
     check_fingerprint(state, claim.table, &publish.fingerprint)?;
-    retention::check_unexpired(state, claim.table, &publish.windows)?;
+    retention::follow_run(state, claim.table, publish, at)?;
     let derived = derived_mut(state, claim.table)?;
     check_inputs(derived, &publish.inputs)?;
     check_windows(derived, &claim, &publish.windows)?;

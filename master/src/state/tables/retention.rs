@@ -8,15 +8,19 @@ use crate::state::ClusterState;
 use common::ids::TableId;
 use common::schema::{Resolution, SampleExpiry, Table, TableKind};
 use common::time::Micros;
-use common::version::RangeSet;
 use common::{Error, Result};
 use protocol::catalog::SSTABLE_V5;
 use protocol::environment::undo;
-use protocol::rpc::master::ExpiryStep;
+use protocol::rpc::master::{ExpiryStep, Publish};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The PromQL version of a new table that names none.
 const NEWEST_PROMQL_VERSION: u8 = 3;
+/// How long a load of history keeps expired samples from compaction.
+const LOAD_PERIOD: Duration = Duration::from_secs(24 * 3600);
+/// The least time between two such periods. A sender that is always late would otherwise keep all samples forever.
+const LOAD_GAP: Duration = Duration::from_secs(3600);
 
 /// Applies [`protocol::rpc::master::Command::ExpireSamples`].
 ///
@@ -31,7 +35,9 @@ pub(crate) fn expire(state: &mut ClusterState, step: ExpiryStep) -> Result<()> {
     }
     let first_window = |rollup: Arc<Table>| Some(state.derived.get(&rollup.id)?.windows.ranges().first()?.0);
     let known = rollups_of(state, table).into_iter().filter_map(first_window).chain(table.sample_expiry.map(|expiry| expiry.first_hour));
-    let expiry = SampleExpiry { first_hour: known.fold(sealed_before, Micros::min), sealed_before, expired_before, restoring: false };
+    let loading_until = table.sample_expiry.and_then(|expiry| expiry.loading_until);
+    let expiry =
+        SampleExpiry { first_hour: known.fold(sealed_before, Micros::min), sealed_before, expired_before, restoring: false, loading_until };
     let sample_expiry = (sealed_before != Micros::MIN).then_some(expiry);
     let table = Table { sample_expiry, schema_version: table.schema_version.next(), ..Table::clone(table) };
     state.tables.insert(table.id, Arc::new(table));
@@ -39,13 +45,31 @@ pub(crate) fn expire(state: &mut ClusterState, step: ExpiryStep) -> Result<()> {
 }
 
 /// Refuses a run of a roll-up for hours that expired while it ran. It may have seen only some of their samples.
-pub(crate) fn check_unexpired(state: &ClusterState, table: TableId, windows: &RangeSet) -> Result<()> {
-    match state.tables.get(&table).and_then(|rollup| source_of(state, rollup)) {
-        Some(source) if windows.meets(Micros::MIN, source.expired_before()) => {
-            Err(Error::refused(format!("samples of '{}' expired during the run: run again", source.name)))
-        }
-        _ => Ok(()),
+///
+/// A run that merges history is the opposite: its hours must stay expired, because a recomputation would undo it.
+pub(crate) fn follow_run(state: &mut ClusterState, table: TableId, publish: &Publish, at: Micros) -> Result<()> {
+    let Some(source) = state.tables.get(&table).and_then(|rollup| source_of(state, rollup)).cloned() else { return Ok(()) };
+    let (expired, record) = (source.expired_before(), &publish.record);
+    let is_outdated = match record.runner.as_str() {
+        ExpiryStep::HISTORY_RUNNER => record.windows.ranges().last().is_some_and(|(start, _)| *start >= expired),
+        ExpiryStep::HISTOGRAMS_RUNNER => record.windows.meets(Micros::MIN, expired),
+        _ => publish.windows.meets(Micros::MIN, expired),
+    };
+    if is_outdated {
+        return Err(Error::refused(format!("samples of '{}' expired or returned during the run: run again", source.name)));
     }
+    if let Some(old) = source.sample_expiry.filter(|_| record.runner == ExpiryStep::HISTORY_RUNNER) {
+        let loading_until = old.loading_until.filter(|until| at < until.after(LOAD_GAP)).or(Some(at.after(LOAD_PERIOD)));
+        let first_hour = record.windows.ranges().first().map_or(old.first_hour, |(start, _)| old.first_hour.min(*start));
+        let sample_expiry = Some(SampleExpiry { first_hour, loading_until, ..old });
+        if sample_expiry != source.sample_expiry {
+            state.tables.insert(
+                source.id,
+                Arc::new(Table { sample_expiry, schema_version: source.schema_version.next(), ..Table::clone(&source) }),
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Checks what any command did to metrics tables and roll-ups, and drops the roll-ups that are no longer wanted.
@@ -99,7 +123,7 @@ fn with_history_of_settings(before: &ClusterState, table: &Table, at: Micros) ->
     table.default_promql_version = named.or(table.default_promql_version).or(of_new_table);
     let Some(old) = old else { return table };
     let (had, expired) = (old.spec.rollups(), table.expired_before());
-    let start = |(resolution, age): (Resolution, std::time::Duration)| {
+    let start = |(resolution, age): (Resolution, Duration)| {
         let known = old.rollups_from.get(&resolution.to_string()).copied().unwrap_or(Micros::MIN);
         let is_undone = deployed(before, old, &resolution.table_name(&old.name)).is_some_and(|rollup| rollup.grace_at(at).is_some());
         let from = match had.get(&resolution) {

@@ -19,8 +19,8 @@ pub(super) fn key_ranges(table: &Table, matchers: &[Matcher]) -> Result<Vec<KeyR
         let names = names.iter().filter(|name| of_name().all(|matcher| matcher.matches(name)));
         return ranges::key_ranges(keys, &[KeyPartConstraint::OneOf(names.map(|name| Some(Value::String(name.clone()))).collect())]);
     }
-    let prefix = of_name().map(Matcher::prefix).max_by_key(|prefix| prefix.len()).filter(|_| table.is_metrics());
-    Ok(vec![prefix.map_or_else(|| keys.data_range(), |prefix| KeyRange::prefix(prefix.as_bytes()))])
+    let prefix = of_name().map(Matcher::prefix).max_by_key(|prefix| prefix.len());
+    Ok(vec![prefix.map_or_else(|| keys.data_range(), |prefix| KeyRange::prefix(&[keys.prefix().as_slice(), prefix.as_bytes()].concat()))])
 }
 
 /// The predicate that holds for the same series.

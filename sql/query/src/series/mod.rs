@@ -1,9 +1,11 @@
 //! Authorized reads of metrics tables: a caller, label matchers and a time range go in, and series come out.
 //!
-//! Samples come from a select, unless a row policy needs more than label matchers. Then, and for roll-ups, they come from a scan.
+//! Samples come from a select, unless a row policy needs more than label matchers. Then they come from a scan.
+//! So do roll-ups while the cluster can have tablet servers of release 0.2.0.
 //!
 //! - `matchers` converts between matchers, predicates and key ranges.
 //! - `scan` turns the rows of a scan under a policy into series, and `histograms` adds their native histograms.
+//! - `rollup_policy` applies a row policy to selected roll-ups.
 //! - `parts` joins the parts of a series.
 //! - `cardinality` counts series by metric and label.
 
@@ -13,22 +15,25 @@ mod matchers;
 mod parts;
 #[cfg(test)]
 mod re2_tests;
+mod rollup_policy;
 mod scan;
 
 pub use cardinality::Cardinality;
 pub use series_model::RollupSeries;
 
 use crate::authorization::{Caller, ReadLog};
-use crate::row_predicates::label_predicates::{LABELS, NAME, has_labels};
+use crate::row_predicates::label_predicates::{LABELS, NAME};
 use access_policy::{Right, TableAccess};
 use cardinality::CardinalityCounter;
 use cluster_client::Cluster;
-use common::schema::{Resolution, Table};
+use common::schema::{ROLLUP_COLUMNS, Resolution, Table};
 use common::time::{Micros, TimeRange};
 use common::{Error, Result};
-use futures::TryStreamExt;
 use futures::stream::BoxStream;
-use scan::{ROLLUP_COLUMNS, SAMPLE_COLUMNS, SeriesScan};
+use futures::{StreamExt, TryStreamExt};
+use protocol::catalog::SSTABLE_V5;
+use scan::{SAMPLE_COLUMNS, SeriesScan};
+use series_model::key::HISTOGRAM_OFFSET;
 use series_model::{MatchOp, Matcher, NAME_LABEL, Select, SelectOutput, Series, labels};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -92,10 +97,14 @@ impl SeriesReader {
         &self.table
     }
 
-    /// The finest resolution whose roll-up is complete from `start` on, or else the one that reaches back furthest.
+    /// The resolutions that hold a time range before the table's boundary, oldest first, each with its intervals in that range.
     #[must_use]
-    pub fn resolution_from(&self, start: Micros) -> Option<Resolution> {
-        self.table.resolution_from(start, self.cluster.clock().now())
+    pub fn rollup_parts(&self, times: TimeRange) -> Vec<(Resolution, TimeRange)> {
+        let within = |(resolution, part): (Resolution, TimeRange)| {
+            let (start, end) = (times.start.max(part.start), times.end.min(part.end));
+            (start < end).then(|| (resolution, TimeRange { start: resolution.floor(start), end }))
+        };
+        self.table.rollup_parts(self.cluster.clock().now()).into_iter().filter_map(within).collect()
     }
 
     /// The reader of one of the table's roll-ups, unless that is missing.
@@ -104,7 +113,7 @@ impl SeriesReader {
     /// `PermissionDenied` without the right to read the roll-up.
     pub fn rollup(&self, resolution: Resolution) -> Result<Option<Self>> {
         let name = resolution.table_name(&self.table.name);
-        Ok(Self::find(&self.cluster, &self.caller, &name, self.log.clone())?.filter(|reader| has_labels(&reader.table)))
+        Ok(Self::find(&self.cluster, &self.caller, &name, self.log.clone())?.filter(|reader| reader.table.is_rollup()))
     }
 
     /// The series with their samples, including stale markers.
@@ -119,7 +128,13 @@ impl SeriesReader {
 
     /// The intervals that start in the time range, from a reader of [`Self::rollup`].
     pub fn rollups(&self, selector: &Selector) -> Batches<RollupSeries> {
-        parts::joined(self.authorize(ROLLUP_COLUMNS).and_then(|()| self.scan(selector).rollups()))
+        if !self.has_selects() {
+            return parts::joined(self.authorize(&ROLLUP_COLUMNS).and_then(|()| self.scan(selector).rollups()));
+        }
+        let decode = |page: Result<Vec<Series>>| -> Result<Vec<RollupSeries>> {
+            page?.into_iter().map(|series| RollupSeries::try_from(series).map_err(|e| Error::corrupt(e.to_string()))).collect()
+        };
+        parts::joined(self.read(selector, SelectOutput::Samples).map(|pages| pages.map(decode).boxed()))
     }
 
     /// The label names of the series, including `__name__`.
@@ -160,14 +175,28 @@ impl SeriesReader {
 
     fn read(&self, selector: &Selector, output: SelectOutput) -> Result<Batches<Series>> {
         let wants_samples = output == SelectOutput::Samples;
-        self.authorize(if wants_samples { SAMPLE_COLUMNS } else { &[] })?;
-        let policy = self.access.as_deref().map_or_else(|| Some(Vec::new()), matchers::of_policy);
-        let Some(mut matchers) = policy.filter(|_| self.table.is_metrics()) else {
-            return if wants_samples { self.scan(selector).samples() } else { self.scan(selector).series() };
-        };
+        let columns = if self.table.is_metrics() { SAMPLE_COLUMNS } else { &ROLLUP_COLUMNS };
+        self.authorize(if wants_samples { columns } else { &[] })?;
+        match (self.access.as_deref().map_or_else(|| Some(Vec::new()), matchers::of_policy), self.access.clone()) {
+            (Some(policy), _) if self.has_selects() => self.select_with(policy, selector, output),
+            (None, Some(access)) if self.has_selects() && !self.table.is_metrics() && !access.hides_all_rows() => {
+                let (table, pages) = (self.table.clone(), self.select_with(Vec::new(), selector, SelectOutput::Samples)?);
+                Ok(pages.map(move |page| rollup_policy::visible(&table, &access, page?, wants_samples)).boxed())
+            }
+            _ if wants_samples => self.scan(selector).samples(),
+            _ => self.scan(selector).series(),
+        }
+    }
+
+    fn has_selects(&self) -> bool {
+        self.table.is_metrics() || self.cluster.catalog().record(SSTABLE_V5).is_some()
+    }
+
+    fn select_with(&self, mut matchers: Vec<Matcher>, selector: &Selector, output: SelectOutput) -> Result<Batches<Series>> {
         matchers.extend_from_slice(&selector.matchers);
         let TimeRange { start, end } = selector.times;
-        let times = series_model::InclusiveTimeRange::new(start.0, if end == Micros::MAX { end.0 } else { end.0.saturating_sub(1) });
+        let last = if end == Micros::MAX { end.0 } else { end.0.saturating_sub(1) };
+        let times = series_model::InclusiveTimeRange::new(start.0, if self.table.is_metrics() { last } else { last | HISTOGRAM_OFFSET });
         let ranges = matchers::key_ranges(&self.table, &matchers)?;
         Ok(self.cluster.select_series(&self.table, &ranges, &Select { matchers, times, output }))
     }

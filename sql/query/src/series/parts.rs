@@ -36,8 +36,9 @@ impl Part for RollupSeries {
     }
 
     fn append(&mut self, later: Self) -> usize {
-        self.hours.extend(later.hours);
-        self.hours.len()
+        self.floats.extend(later.floats);
+        self.histograms.extend(later.histograms);
+        self.floats.len() + self.histograms.len()
     }
 }
 

@@ -7,7 +7,7 @@ use cluster_client::{Cluster, TabletScan};
 use common::ids::Seq;
 use common::predicate::{Comparison, Predicate, Test};
 use common::row::ReadSpec;
-use common::schema::{Table, TableKind};
+use common::schema::{ROLLUP_COLUMNS, Table, TableKind};
 use common::value::Value;
 use common::{Error, Result};
 use datafusion::arrow::array::{AsArray, PrimitiveArray, RecordBatch};
@@ -19,7 +19,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 pub(super) const SAMPLE_COLUMNS: &[&str] = &[TIME, "value"];
-pub(super) const ROLLUP_COLUMNS: &[&str] = &["count", "sum", "min", "max", "first", "last", "first_time", "last_time", "increase"];
 
 /// A scan whose columns the caller may read without a mask.
 pub(super) struct SeriesScan<'a> {
@@ -39,7 +38,7 @@ impl SeriesScan<'_> {
     }
 
     pub(super) fn rollups(&self) -> Result<Batches<RollupSeries>> {
-        self.run(ROLLUP_COLUMNS, rollups_of)
+        self.run(&ROLLUP_COLUMNS, rollups_of)
     }
 
     /// `convert` gets batches of the name, the labels and `columns`.
@@ -119,5 +118,5 @@ fn rollups_of(batch: &RecordBatch) -> Option<Vec<RollupSeries>> {
         last_time: last_time.value(row),
         increase: increase.value(row),
     };
-    by_series(batch, |name, labels, rows| RollupSeries { name, labels, hours: rows.map(hour).collect() })
+    by_series(batch, |name, labels, rows| RollupSeries { name, labels, floats: rows.map(hour).collect(), histograms: Vec::new() })
 }

@@ -1,5 +1,6 @@
-//! Columnar scans of a metrics table. Conditions on the name and the labels are tested once for each series.
+//! Columnar scans of a metrics table or a roll-up. Conditions on the name and the labels are tested once for each series.
 
+mod aggregates;
 mod index_matchers;
 
 use super::check::Check;
@@ -20,7 +21,7 @@ use futures::StreamExt;
 use futures::stream::{BoxStream, try_unfold};
 use index_matchers::index_matchers;
 use series_model::key::write_row_key;
-use series_model::{is_stale, labels};
+use series_model::{Rollup, is_stale, labels};
 use std::sync::Arc;
 
 /// The positions of the key parts.
@@ -41,6 +42,8 @@ pub(super) struct SampleColumns {
     pub(super) series: Vec<u32>,
     pub(super) times: Vec<i64>,
     pub(super) values: Vec<f64>,
+    /// In the place of `values`, for a roll-up table.
+    rollups: Vec<Rollup>,
     /// The size of the names and labels of all rows.
     text_bytes: usize,
 }
@@ -58,7 +61,7 @@ impl SampleColumns {
             "labels" => Form::Dict { entries: Arc::new(self.labels.finish()), codes: codes.clone() },
             "time" => Form::Plain(Arc::new(TimestampMicrosecondArray::from(std::mem::take(&mut self.times)))),
             "value" => Form::Plain(value_array(std::mem::take(&mut self.values))),
-            _ => Form::Absent,
+            _ => aggregates::array(field, &self.rollups).map_or(Form::Absent, Form::Plain),
         };
         schema.fields().iter().map(form).collect()
     }
@@ -97,8 +100,9 @@ pub(crate) struct SampleScan<R> {
 
 impl<R: File> SampleScan<R> {
     pub(crate) fn new(sources: Sources<R>, plan: Plan, metrics: Arc<Metrics>, guard: impl Send + 'static) -> Self {
-        let times = live_times(&plan.table, plan.event_times().map(|times| times.wanted).into_iter().chain([plan.view.timestamps()]));
-        let cursor = SampleCursor::new(sources, &plan.scan, index_matchers(checks(&plan, NAME), checks(&plan, LABELS)), times);
+        let times =
+            live_times(&plan.table, plan.now, plan.event_times().map(|times| times.wanted).into_iter().chain([plan.view.timestamps()]));
+        let cursor = SampleCursor::new(sources, &plan.table, &plan.scan, index_matchers(checks(&plan, NAME), checks(&plan, LABELS)), times);
         Self { cursor, is_wanted: false, left: plan.row_limit, last_key: Vec::new(), plan, metrics, _guard: Box::new(guard) }
     }
 
@@ -151,12 +155,17 @@ impl<R: File> SampleScan<R> {
         let samples = self.cursor.take(limit.min((BATCH_BYTES - out.text_bytes).div_ceil(width.max(1))));
         if let (Some(time), Some(_)) = (if reverse { samples.times.first() } else { samples.times.last() }, &self.plan.position) {
             self.last_key.clear();
-            write_row_key(samples.name, samples.labels, *time, &mut self.last_key);
+            write_row_key(samples.key_name, samples.labels, *time, &mut self.last_key);
         }
-        append_passing(&self.plan, samples.times, samples.values, out);
+        if self.plan.table.is_metrics() {
+            append_passing(&self.plan, samples.times, samples.values, out);
+        } else {
+            append_passing_rollups(&self.plan, samples.times, samples.rollups, out);
+        }
         if reverse {
             out.times[before..].reverse();
-            out.values[before..].reverse();
+            out.values.get_mut(before..).unwrap_or_default().reverse();
+            out.rollups.get_mut(before..).unwrap_or_default().reverse();
         }
         if out.times.len() > before {
             out.series.resize(out.times.len(), out.names.len() as u32);
@@ -178,6 +187,16 @@ fn append_passing(plan: &Plan, times: &[i64], values: &[f64], out: &mut SampleCo
         if of_time.iter().all(|check| check.passes(Some(PartRef::Int(time)))) && of_value.iter().all(|column| column.check.passes(cell)) {
             out.times.push(time);
             out.values.push(value);
+        }
+    }
+}
+
+fn append_passing_rollups(plan: &Plan, times: &[i64], rollups: &[Rollup], out: &mut SampleColumns) {
+    for (&time, rollup) in times.iter().zip(rollups).filter(|(_, rollup)| rollup.count > 0) {
+        let in_time = checks(plan, TIME).iter().all(|check| check.passes(Some(PartRef::Int(time))));
+        if in_time && plan.shape.filter.columns.iter().all(|column| aggregates::passes(column, rollup)) {
+            out.times.push(time);
+            out.rollups.push(*rollup);
         }
     }
 }

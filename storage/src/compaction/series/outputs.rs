@@ -69,7 +69,8 @@ impl SeriesOutputs {
             return Err(e);
         }
         let family = self.target.slicer.table().marker_family();
-        let files = stream::iter(self.open).map(|(slice, file)| file.finish(slice, family));
+        let max_age = if self.target.slicer.table().is_metrics() { 0 } else { SliceKey::ROLLUP_PAGES };
+        let files = stream::iter(self.open).map(|(slice, file)| file.finish(SliceKey { max_age, slice }, family));
         let mut outputs: Vec<_> = files.buffer_unordered(CONCURRENT_FINISHES).try_collect().await?;
         let mut deletes = Outputs::new(self.target);
         deletes.add_range_deletes(range_deletes);
@@ -79,7 +80,7 @@ impl SeriesOutputs {
 }
 
 impl OpenFile {
-    async fn finish(mut self, slice: Option<Slice>, family: FamilyId) -> Result<Output> {
+    async fn finish(mut self, slice: SliceKey, family: FamilyId) -> Result<Output> {
         let (pages, summary) = self.pages.finish();
         write_pages(&mut self.sstable, pages).await?;
         let mut finished = self.sstable.finish().await?;
@@ -89,7 +90,6 @@ impl OpenFile {
         (logical.seqs, logical.timestamps) = ((Seq(summary.min_seq), Seq(summary.max_seq)), times);
         (logical.rows, logical.puts, logical.deletes) = (summary.samples, summary.samples, summary.tombstones);
         logical.delete_seqs = (summary.tombstones > 0).then_some(logical.seqs);
-        let slice = SliceKey { max_age: 0, slice };
         Ok(Output { finished, slice, families: vec![family], event_times: Some(times), late_cells: false, low: false })
     }
 }

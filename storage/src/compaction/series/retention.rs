@@ -32,7 +32,9 @@ pub(crate) struct SampleRetention {
 impl SampleRetention {
     /// For a merge of `inputs`. `others` are the tablet's other SSTables, and `deletes` are the range deletes of both.
     pub(crate) fn new(points: SnapshotList, inputs: &[&SstableRef], others: &[&SstableRef], deletes: Vec<RangeDelete>) -> Self {
-        let overlaps = |other: &&SstableRef| other.keys.is_some() && inputs.iter().any(|input| keys_meet(other, input));
+        let overlaps = |other: &&SstableRef| {
+            (other.keys.is_some() || other.delete_keys.is_some()) && inputs.iter().any(|input| keys_meet(other, input))
+        };
         let outside: Vec<SstableRef> = others.iter().copied().filter(overlaps).cloned().collect();
         let highest = inputs.iter().map(|input| input.seqs.1).max().unwrap_or_default().min(points.floor());
         let touches = |delete: &&RangeDelete| inputs.iter().any(|input| input.within(&delete.range).is_some());
@@ -85,10 +87,7 @@ impl SampleRetention {
             let is_spent = |at: &mut usize| versions.deleted[*at] && self.hides_nothing(name, labels, time, Seq(versions.seqs[*at]));
             while visible.pop_if(is_spent).is_some() {}
             for at in visible.drain(..) {
-                match versions.composite(at) {
-                    None => self.kept.push(time, (!versions.deleted[at]).then_some(versions.values[at]), versions.seqs[at]),
-                    Some(composite) => self.kept.push_composite(time, composite.clone(), versions.seqs[at]),
-                }
+                self.kept.extend_from(versions, at..at + 1);
             }
             start += run.len();
         }

@@ -100,6 +100,8 @@ pub(crate) struct Strategy {
     pub(crate) leveled: Leveled,
     /// Present for a metrics table: its earlier samples have expired.
     expired_before: Option<Micros>,
+    /// Whether merges turn the rows of a roll-up table into series.
+    pub(crate) converts_rollups: bool,
 }
 
 impl Strategy {
@@ -117,6 +119,7 @@ impl Strategy {
             size_tiered: SizeTiered::default(),
             leveled: Leveled::of(memtable_bytes, file_bytes),
             expired_before: table.is_metrics().then(|| table.expired_before()),
+            converts_rollups: false,
         }
     }
 
@@ -125,6 +128,11 @@ impl Strategy {
         let expired = obsolete::expired(self, at);
         if !expired.is_empty() {
             return Choice::Drop(expired);
+        }
+        if self.converts_rollups
+            && let Some(merging) = series::convert_rollups(at)
+        {
+            return Choice::Merge(merging);
         }
         let groups = groups(at);
         let within = groups.iter().filter(|(key, _)| !at.busy.contains(*key)).map(|(key, files)| self.within(*key, files, at));

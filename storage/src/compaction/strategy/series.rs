@@ -1,4 +1,4 @@
-//! Compaction rules for metrics tables, in addition to time-window compaction.
+//! Compaction rules for metrics tables and roll-ups, in addition to time-window compaction.
 
 use super::{Groups, MAX_INPUTS, MergePlan, PickerInput, Trigger, into_one, keys_meet};
 use crate::format::{Slice, SstableRef};
@@ -25,6 +25,17 @@ pub(super) fn rewrite(groups: &Groups<'_>, at: &PickerInput<'_>, expired_before:
         let file = free.find(|file| is_half_expired(file, expired_before) || has_obsolete_seqs(file, at))?;
         Some(into_one(&[file], Trigger::Age))
     })
+}
+
+/// Converts the roll-ups of one month from rows into series.
+pub(super) fn convert_rollups(at: &PickerInput<'_>) -> Option<MergePlan> {
+    let month = |file: &SstableRef| {
+        let is_due = !file.slice.has_rollup_pages() && !at.busy.contains(&file.slice);
+        file.event_times.filter(|_| is_due).map(|(first, _)| Slice::month(first))
+    };
+    let newest = at.files.iter().filter_map(|file| month(file)).max()?;
+    let inputs: Vec<_> = at.files.iter().copied().filter(|file| month(file) == Some(newest)).take(MAX_INPUTS).collect();
+    Some(into_one(&inputs, Trigger::Join))
 }
 
 fn small_month(groups: &Groups<'_>, at: &PickerInput<'_>) -> Option<MergePlan> {

@@ -7,7 +7,7 @@ use crate::compaction::{
     AGE_SLACK, Below, Between, Choice, MergePlan, Names, PickerInput, Retention, SnapshotList, Strategy, Target, Trigger, keys_meet, merge,
     months_until, series,
 };
-use crate::format::{Manifest, Slice, SliceKey, SstableName, SstableRef};
+use crate::format::{Manifest, Slice, SliceKey, SstableName, SstableRef, SstableVersion};
 use crate::metrics::COMPACTION_SECONDS;
 use crate::range_delete::RangeDelete;
 use crate::read::Sources;
@@ -195,7 +195,16 @@ impl Inner {
     fn strategy(&self) -> Strategy {
         let config = &self.shared.config;
         // Memtables are flushed at half of the budget.
-        Strategy::of(&self.stored_table(), config.memtable_bytes as u64 / 2, config.compaction.file_bytes)
+        let mut strategy = Strategy::of(&self.stored_table(), config.memtable_bytes as u64 / 2, config.compaction.file_bytes);
+        strategy.converts_rollups = self.converts_rollups();
+        strategy
+    }
+
+    /// Release 0.2.0 reads roll-ups only as rows. A table that was restored from a newer cluster has series already.
+    pub(crate) fn converts_rollups(&self) -> bool {
+        let state = self.state();
+        let has_pages = || state.sstables.iter().any(|file| file.entry().slice.has_rollup_pages());
+        state.known.is_rollup && (self.shared.config.sstable_version.get() >= SstableVersion::V5 || has_pages())
     }
 
     /// What has to stay readable.
@@ -241,9 +250,11 @@ impl Inner {
         if !slicer.is_by_key() || files.iter().any(|f| f.range_deletes.is_some()) {
             return if files.is_empty() { Vec::new() } else { vec![files.iter().map(|f| f.name).collect()] };
         }
+        let converts = self.converts_rollups();
         let mut whole: BTreeMap<Option<Slice>, HashSet<SstableName>> = BTreeMap::new();
         for file in &files {
             let slice = file.slice.slice.map(|own| slicer.slice(own.times().start).max(own));
+            let slice = slice.map(|own| if converts { Slice::month(own.times().start) } else { own });
             whole.entry(slice).or_default().insert(file.name);
         }
         whole.into_values().collect()
@@ -302,17 +313,25 @@ impl Inner {
         let (below, between) = outside(&state, &merging.inputs);
         let rule =
             Retention::new(table, self.shared.removal_time(), points.clone(), below, between).with_lowest(lowest(&state, &merging.inputs));
-        let sources = Sources { memtables: Vec::new(), sstables: inputs.clone() };
+        // The window records of a roll-up have no event time, and stay rows.
+        let converts = self.converts_rollups();
+        let is_series = |file: &SstHandle| self.is_metrics() || (converts && file.entry().event_times.is_some());
+        let (of_series, of_rows): (Vec<_>, Vec<_>) = inputs.iter().cloned().partition(is_series);
         let warm = Reader::warm_as(&self.shared.reader, &inputs);
         let pending = self.integrity.begin_outputs();
         let target = pending.track(Target { slicer: self.slicer_of(table), ..self.target(merging.file_bytes, Some(warm)) });
         let shared = self.shared.clone();
-        let samples = if self.is_metrics() { Some(sample_retention(&state, &merging.inputs, &points).await?) } else { None };
+        let samples = if of_series.is_empty() { None } else { Some(sample_retention(&state, &merging.inputs, &points).await?) };
         let merged = async move {
-            match samples {
-                Some(samples) => series::merge(sources, (rule, samples), merging.trigger, target, &shared.rate_limiter).await,
-                None => merge(sources, rule, target, &shared.rate_limiter).await,
+            let (sources, mut outputs) = (|sstables| Sources { memtables: Vec::new(), sstables }, Vec::new());
+            let (removal, limiter) = (shared.removal_time().before(AGE_SLACK), &shared.rate_limiter);
+            if let Some(samples) = samples {
+                outputs = series::merge(sources(of_series), (&rule, samples), removal, merging.trigger, target.clone(), limiter).await?;
             }
+            if !of_rows.is_empty() {
+                outputs.extend(merge(sources(of_rows), rule, target, limiter).await?);
+            }
+            Ok::<_, Error>(outputs)
         };
         let outputs = tokio::select! {
             outputs = self.shared.pool.run(merged) => outputs?,

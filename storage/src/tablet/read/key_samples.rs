@@ -29,7 +29,7 @@ impl Inner {
             table.samples(MEMTABLE_SAMPLES).into_iter().for_each(&mut add);
         }
         for sstable in &state.sstables {
-            let samples = if self.is_metrics() { series_samples(sstable).await? } else { sstable.samples().await? };
+            let samples = if state.known.has_pages(sstable.entry()) { series_samples(sstable).await? } else { sstable.samples().await? };
             samples.into_iter().for_each(&mut add);
         }
         self.check_serving()?;

@@ -39,7 +39,7 @@ pub(crate) fn of_row(table: &Arc<Table>, spec: &ReadSpec, at: Seq) -> Scan {
 
 /// A row of a state, if it is in memory and its like is read without a wait.
 fn now(state: &State, key: &[u8], scan: &Scan, view: &View) -> Result<NonBlockingRead> {
-    if state.known.table.is_metrics() {
+    if state.known.has_series() {
         return Ok(NonBlockingRead::Unsure);
     }
     let time = scan.event_times.as_ref().and_then(|times| times.time(key));
@@ -57,7 +57,7 @@ async fn row(state: &State, key: &[u8], scan: &Scan, view: &View) -> Result<Opti
 
 /// One row of a state that [`now`] does not give.
 async fn read_row(state: &State, key: &[u8], scan: &Scan, view: &View) -> Result<Option<Row>> {
-    if state.known.table.is_metrics() {
+    if state.known.has_series() {
         return Box::pin(read_sample(state, key, scan, view)).await;
     }
     let sstables = state.sstables_at(scan.event_times.as_ref().and_then(|times| times.time(key)));

@@ -16,7 +16,7 @@ impl Inner {
         sstables.sort_by_key(|table| Reverse((table.0.entry.event_times.map(|(_, last)| last), table.0.entry.seqs.1)));
         let mut loads = FuturesUnordered::new();
         for table in sstables {
-            let has_series = self.table().is_metrics() && table.entry().keys.is_some();
+            let has_series = self.state().known.has_pages(table.entry()) && table.entry().keys.is_some();
             loads.push(async move { table.preload(has_series, move || self.has_ended()).await });
             if loads.len() == CONCURRENT_SSTABLES {
                 loads.next().await.transpose()?;

@@ -47,7 +47,7 @@ impl Inner {
         let prefix = scan.event_times.as_ref().and_then(|times| times.common_prefix(&ranges));
         let view = View::new(state.known.rules.clone(), spec, self.now_for(&state));
         let scan = Scan { reverse: spec.reverse, ranges, prefix, live: Some(view.live_versions(at)), ..scan };
-        if state.known.table.is_metrics() {
+        if state.known.has_series() {
             let rows = SampleRows::new(state.sources_of(None), &state.known.table, scan, view);
             return Ok(rows.batches(spec.row_limit, self.shared.metrics.clone(), guard));
         }
@@ -70,7 +70,7 @@ impl Inner {
         let known = ScanTable { table: &known.table, rules: &known.rules, projections: &known.projections, overlap: &self.shared.overlap };
         let (guard, now) = (Arc::new(guard), self.shared.config.clock.now());
         let start = |plan: Plan| {
-            if known.table.is_metrics() {
+            if state.known.has_series() {
                 let scan = SampleScan::new(state.sources_of(None), plan, self.shared.metrics.clone(), guard.clone());
                 return if let Some(grouping) = grouping { scan.groups(grouping.clone()) } else { Ok(scan.batches()) };
             }
@@ -109,8 +109,12 @@ impl Inner {
         let view = View::whole(self.rules(), self.shared.config.clock.now());
         let ranges = normalize(std::slice::from_ref(range), &self.range);
         let table = &state.known.table;
-        if table.is_metrics() {
-            return Ok(series::changes(state.sources_of(None), table, (from, to), (ranges, live_times(table, wanted)), guard));
+        if state.known.has_series() {
+            let (sources, times) = (state.sources_of(None), live_times(table, view.now(), wanted));
+            let hidden = series::hidden_rows(&sources, table, &ranges);
+            let hidden = hidden.map(|(sources, ranges)| changes(sources, (from, to), ranges, (self.key_times(None), view), ()));
+            let data = normalize(&ranges, &table.key_schema().data_range());
+            return Ok(stream::iter(hidden).flatten().chain(series::changes(sources, table, (from, to), (data, times), guard)).boxed());
         }
         let times = EventTimes::of(&self.table(), &ranges, wanted);
         Ok(changes(state.sources_of(times.as_ref()), (from, to), ranges, (self.key_times(wanted), view), guard))

@@ -22,7 +22,8 @@ const SERIES_BLOCKS_PER_PARTITION: usize = 16;
 pub(super) fn part_ranges(table: &Table, sstables: &[Sstable], wanted: &[KeyRange], tablet: &KeyRange, max_parts: usize) -> Vec<KeyRange> {
     let is_read = |sstable: &&Sstable| sstable.entry().keys.as_ref().is_some_and(|(first, last)| meets(wanted, first, last));
     let read: Vec<&Sstable> = sstables.iter().filter(is_read).collect();
-    let mut keys: Vec<Bytes> = if table.is_metrics() {
+    let has_series = table.is_metrics() || table.is_rollup();
+    let mut keys: Vec<Bytes> = if has_series {
         read.iter().flat_map(|s| series_boundaries(s)).filter(|key| meets(wanted, key, key)).collect()
     } else {
         read.iter().flat_map(|s| s.partition_boundaries()).filter(|key| meets(wanted, key, key)).cloned().collect()
@@ -36,7 +37,7 @@ pub(super) fn part_ranges(table: &Table, sstables: &[Sstable], wanted: &[KeyRang
     let has_an_end = |sstable: &&Sstable| {
         sstable.entry().keys.as_ref().is_some_and(|(first, last)| meets(wanted, first, first) || meets(wanted, last, last))
     };
-    if !table.is_metrics() && (!keys.is_empty() || read.iter().any(has_an_end)) {
+    if !has_series && (!keys.is_empty() || read.iter().any(has_an_end)) {
         let finer = ends_at_blocks(&read, wanted, max_parts);
         if finer.len() >= ends.len() {
             ends = finer;

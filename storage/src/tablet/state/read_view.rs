@@ -22,13 +22,26 @@ pub(crate) struct TableInfo {
     pub(crate) rules: Rules,
     /// Whether some rule looks at the age of cells.
     pub(crate) ages: bool,
+    pub(crate) is_rollup: bool,
     pub(crate) projections: Arc<ProjectionCache>,
+}
+
+impl TableInfo {
+    /// Whether reads go through [`crate::series`].
+    pub(crate) fn has_series(&self) -> bool {
+        self.is_rollup || self.table.is_metrics()
+    }
+
+    /// Whether an SSTable holds series pages instead of rows.
+    pub(crate) fn has_pages(&self, file: &SstableRef) -> bool {
+        self.table.is_metrics() || (self.is_rollup && file.slice.has_rollup_pages())
+    }
 }
 
 impl From<Arc<Table>> for TableInfo {
     fn from(table: Arc<Table>) -> Self {
         let ages = table.families.iter().any(|f| f.gc.looks_at_age());
-        Self { rules: rules(&table), ages, projections: Arc::default(), table }
+        Self { rules: rules(&table), ages, is_rollup: table.is_rollup(), projections: Arc::default(), table }
     }
 }
 

@@ -33,7 +33,7 @@ impl Inner {
         let outcome = self.admit_samples(&hashes, &times)?;
         let too_old = format!(
             "the sample is too old for table '{0}', whose retention has closed that hour: \
-             see `raw_samples_from` and `metrics.retention` in `stele table get {0}`",
+             see `raw_samples_from` and `metrics.retention` in `stele table get {0}`, and load history by remote write or line protocol",
             table.name
         );
         let over_limit =

@@ -15,7 +15,7 @@ use series_model::{KeyBounds, SampleBatch};
 /// The samples of a batch that were refused, by position. All others are durable and visible.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SamplesOutcome {
-    /// Samples that are older than the table's retention.
+    /// Samples that are older than the table's retention, or in sealed hours.
     pub too_old: Vec<u32>,
     /// Samples of new series that exceed the table's series limit.
     pub over_limit: Vec<u32>,
@@ -50,7 +50,9 @@ impl Tablet {
         // Nothing waits from here to the seq, so the check uses the current retention.
         let outcome = inner.admit_samples(&batch.series_hashes(), batch.times())?;
         if !outcome.too_old.is_empty() || !outcome.over_limit.is_empty() {
-            batch = batch.filter(|position| outcome.accepts(position as u32));
+            let history = inner.history_times();
+            let is_history = |at: usize| history.contains(&batch.times()[at]) && outcome.too_old.binary_search(&(at as u32)).is_ok();
+            batch = batch.filter(|position| outcome.accepts(position as u32) || is_history(position));
             encoded = batch.encode().into();
         }
         let count = batch.len() as u64;
@@ -74,15 +76,24 @@ impl Tablet {
 }
 
 impl Inner {
+    /// The expired times that roll-ups still keep. Their samples are stored, invisibly, for the gateway that merges them into roll-ups.
+    fn history_times(&self) -> std::ops::Range<i64> {
+        let table = self.table();
+        table.rollup_boundary().map_or(0..0, |_| table.accepts_samples_from(self.shared.removal_time()).0..table.expired_before().0)
+    }
+
     /// Checks samples against the retention and the series limit, and marks the series of the accepted ones as active.
     pub(super) fn admit_samples(&self, series_hashes: &[u64], times: &[i64]) -> Result<SamplesOutcome> {
-        let (oldest, limit) = (self.table().accepts_samples_from(self.shared.removal_time()), self.series_limit());
+        let table = self.table();
+        let (oldest, limit) = (table.accepts_samples_from(self.shared.removal_time()), self.series_limit());
         let (mut outcome, mut active) = (SamplesOutcome::default(), self.lock_active_series()?);
         for (position, (hash, time)) in (0..).zip(series_hashes.iter().zip(times)) {
             if *time < oldest.0 {
                 outcome.too_old.push(position);
             } else if !active.admit(*hash, limit) {
                 outcome.over_limit.push(position);
+            } else if *time < table.sealed_before().0 {
+                outcome.too_old.push(position);
             }
         }
         outcome.active_series = active.count(self.shared.config.clock.monotonic());

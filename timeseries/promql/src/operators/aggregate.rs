@@ -1,13 +1,16 @@
 //! Aggregations that fold one series at a time into a state for each group and step.
 
 use crate::budget::Budget;
+use crate::context::{Context, Note, Notes, Version};
 use crate::error::Result;
-use crate::json::decimal;
+use crate::histograms::arithmetic::HistogramSum;
+use crate::json::label_value;
 use crate::labels::{Grouping, Labels};
-use crate::statistics;
-use crate::vector::{ABSENT, Groups, Row, Vector, is_present, points};
+use crate::statistics::{self, OVERFLOW_SCALE, rounding_error};
+use crate::vector::{ABSENT, Groups, Points, Row, StepMap, Value, Vector, is_present, scalar};
+use std::collections::BTreeMap;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fold {
     Sum,
     Avg,
@@ -21,35 +24,112 @@ pub(crate) enum Fold {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct State {
-    count: f64,
+    count: u32,
+    /// Whether the terms of the sum are multiplied by [`OVERFLOW_SCALE`].
+    is_scaled: bool,
     /// The sum, mean, minimum or maximum so far.
     value: f64,
-    /// The sum of squared deviations from the mean.
-    squares: f64,
+    /// The rounding errors of a sum, or the sum of squared deviations from a mean.
+    residue: f64,
 }
 
 impl State {
+    #[inline]
+    fn add_compensated(&mut self, value: f64) {
+        self.residue += rounding_error(self.value, value);
+        self.value += value;
+    }
+
+    #[inline]
+    fn add_without_overflow(&mut self, value: f64) {
+        if !self.is_scaled && (self.value + value).is_infinite() {
+            *self = Self { is_scaled: true, value: self.value * OVERFLOW_SCALE, residue: self.residue * OVERFLOW_SCALE, ..*self };
+        }
+        self.add_compensated(value * self.scale());
+    }
+
+    fn scale(&self) -> f64 {
+        if self.is_scaled { OVERFLOW_SCALE } else { 1.0 }
+    }
+
     fn update_mean(&mut self, value: f64) {
+        let count = f64::from(self.count);
         // Dividing first avoids overflow. An infinite mean must not be subtracted from itself.
-        self.value += if self.value.is_infinite() { value } else { value / self.count - self.value / self.count };
+        self.value += if self.value.is_infinite() { value } else { value / count - self.value / count };
     }
 
     /// Welford's algorithm.
     fn update_variance(&mut self, value: f64) {
         let deviation = value - self.value;
-        self.value += deviation / self.count;
-        self.squares += deviation * (value - self.value);
+        self.value += deviation / f64::from(self.count);
+        self.residue += deviation * (value - self.value);
     }
 
-    fn result(&self, fold: Fold) -> f64 {
-        match fold {
-            _ if self.count == 0.0 => ABSENT,
-            Fold::Sum | Fold::Avg | Fold::Min | Fold::Max => self.value,
-            Fold::Count => self.count,
-            Fold::Group => 1.0,
-            Fold::Stdvar => self.squares / self.count,
-            Fold::Stddev => (self.squares / self.count).sqrt(),
+    fn result(&self, fold: Fold, version: Version) -> f64 {
+        let count = f64::from(self.count);
+        match (fold, version) {
+            _ if self.count == 0 => ABSENT,
+            (Fold::Sum, Version::V3) => self.value + self.residue,
+            (Fold::Avg, Version::V3) => (self.value / count + self.residue / count) / self.scale(),
+            (Fold::Sum | Fold::Avg | Fold::Min | Fold::Max, _) => self.value,
+            (Fold::Count, _) => count,
+            (Fold::Group, _) => 1.0,
+            (Fold::Stdvar | Fold::Stddev, Version::V3) if !self.value.is_finite() => f64::NAN,
+            (Fold::Stdvar, _) => self.residue / count,
+            (Fold::Stddev, _) => (self.residue / count).sqrt(),
         }
+    }
+}
+
+/// Counts each float, and calls `combine` for all but the first of its state.
+#[inline]
+fn folding(combine: impl Fn(&mut State, f64)) -> impl Fn(&mut State, f64) {
+    move |state, value| {
+        if is_present(value) {
+            state.count += 1;
+            if state.count == 1 { state.value = value } else { combine(state, value) }
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Group {
+    /// It has a slot for the steps of histograms too.
+    floats: StepMap<State>,
+    /// The number of histograms at each step, and their sum unless their buckets are incompatible.
+    histograms: BTreeMap<usize, (u32, Option<Box<HistogramSum>>)>,
+}
+
+impl Group {
+    fn add_histograms(&mut self, points: &Points, context: &mut Context) -> Result<()> {
+        for (step, value) in points.iter() {
+            let Some(term) = value.histogram() else { continue };
+            let (count, sum) = self.histograms.entry(step).or_default();
+            let before = sum.as_deref().map_or(0, HistogramSum::bytes);
+            let next = match sum.take() {
+                Some(sum) => sum.plus(term, &mut context.notes),
+                None => (*count == 0).then(|| HistogramSum::new(term.clone())),
+            };
+            context.budget.exchange(before, next.as_ref().map_or(0, HistogramSum::bytes))?;
+            (*count, *sum) = (*count + 1, next.map(Box::new));
+        }
+        Ok(())
+    }
+
+    fn finish(mut self, fold: Fold, version: Version, notes: &mut Notes) -> Points {
+        let mut points = Points::default();
+        for (step, state) in self.floats.into_slots() {
+            let Some((count, sum)) = self.histograms.remove(&step) else {
+                points.push_float(step, state.result(fold, version));
+                continue;
+            };
+            if state.count > 0 {
+                notes.insert(Note::MixedTypes);
+            } else if let Some(result) = sum.and_then(|sum| sum.divided_by(if fold == Fold::Avg { f64::from(count) } else { 1.0 })) {
+                points.append(step, Value::from(result));
+            }
+        }
+        points
     }
 }
 
@@ -57,67 +137,74 @@ impl State {
 pub(crate) struct Aggregator {
     fold: Fold,
     grouping: Grouping,
-    groups: Groups<Vec<State>>,
+    steps: usize,
+    groups: Groups<Group>,
     key: Labels,
 }
 
 impl Aggregator {
-    pub fn new(fold: Fold, grouping: Grouping) -> Self {
-        Self { fold, grouping, groups: Groups::new(), key: Labels::default() }
+    pub fn new(fold: Fold, grouping: Grouping, steps: usize) -> Self {
+        Self { fold, grouping, steps, groups: Groups::default(), key: Labels::default() }
     }
 
-    pub fn add(&mut self, labels: &Labels, values: &[f64], budget: &mut Budget) -> Result<()> {
+    pub fn add(&mut self, labels: &Labels, points: &Points, context: &mut Context) -> Result<()> {
         self.grouping.project(labels, &mut self.key);
-        let states = self.groups.entry(&self.key, budget, |budget| budget.filled(State::default(), values.len()))?;
-        match self.fold {
-            Fold::Sum => update(states, values, |state, value| state.value += value),
-            Fold::Avg => update(states, values, State::update_mean),
-            Fold::Min => update(states, values, |state, value| state.value = statistics::min(state.value, value)),
-            Fold::Max => update(states, values, |state, value| state.value = statistics::max(state.value, value)),
-            Fold::Count | Fold::Group => update(states, values, |_, _| ()),
-            Fold::Stddev | Fold::Stdvar => update(states, values, State::update_variance),
+        let group = self.groups.entry(&self.key, &mut context.budget)?;
+        let (states, steps, budget) = (&mut group.floats, self.steps, &mut context.budget);
+        match (self.fold, context.version) {
+            (Fold::Sum, Version::V2) => states.update(points, steps, budget, folding(|state, value| state.value += value)),
+            (Fold::Sum, Version::V3) => states.update(points, steps, budget, folding(State::add_compensated)),
+            (Fold::Avg, Version::V2) => states.update(points, steps, budget, folding(State::update_mean)),
+            (Fold::Avg, Version::V3) => states.update(points, steps, budget, folding(State::add_without_overflow)),
+            (Fold::Min, _) => states.update(points, steps, budget, folding(|state, x| state.value = statistics::min(state.value, x))),
+            (Fold::Max, _) => states.update(points, steps, budget, folding(|state, x| state.value = statistics::max(state.value, x))),
+            (Fold::Stddev | Fold::Stdvar, _) => states.update(points, steps, budget, folding(State::update_variance)),
+            (Fold::Count | Fold::Group, _) => return states.update(points, steps, budget, |state, _| state.count += 1),
+        }?;
+        if points.has_histograms() {
+            if matches!(self.fold, Fold::Sum | Fold::Avg) {
+                return group.add_histograms(points, context);
+            }
+            context.notes.insert(Note::IgnoredHistograms);
         }
         Ok(())
     }
 
-    pub fn finish(self) -> Vector {
-        let results = |states: Vec<State>| states.iter().map(|state| state.result(self.fold)).collect();
-        self.groups.entries.into_iter().map(|(labels, states)| Row { labels, values: results(states) }).collect()
+    pub fn finish(self, context: &mut Context) -> Vector {
+        let groups = self.groups.entries.into_iter();
+        groups.map(|(labels, group)| Row { labels, points: group.finish(self.fold, context.version, &mut context.notes) }).collect()
     }
 
-    pub fn apply(mut self, vector: Vector, budget: &mut Budget) -> Result<Vector> {
-        vector.into_iter().try_for_each(|row| self.add(&row.labels, &row.values, budget))?;
-        Ok(self.finish())
-    }
-}
-
-/// Calls `combine` for every value but the first of its state.
-fn update(states: &mut [State], values: &[f64], combine: impl Fn(&mut State, f64)) {
-    for (state, &value) in states.iter_mut().zip(values).filter(|(_, value)| is_present(**value)) {
-        state.count += 1.0;
-        if state.count == 1.0 { state.value = value } else { combine(state, value) }
+    pub fn apply(mut self, vector: Vector, context: &mut Context) -> Result<Vector> {
+        for row in vector {
+            self.add(&row.labels, &row.points, context)?;
+            context.budget.exchange(row.bytes(), 0)?;
+        }
+        Ok(self.finish(context))
     }
 }
 
-pub(crate) fn count_values(vector: Vector, label: &str, grouping: &Grouping, budget: &mut Budget) -> Result<Vector> {
-    let (mut counts, mut key) = (Groups::new(), Labels::default());
+pub(crate) fn count_values(vector: Vector, label: &str, grouping: &Grouping, steps: usize, budget: &mut Budget) -> Result<Vector> {
+    let (mut groups, mut key) = (Groups::<StepMap<u32>>::default(), Labels::default());
     let has_label = !grouping.excludes(label);
     for row in vector {
         grouping.project(&row.labels, &mut key);
-        for (step, value) in points(&row.values) {
+        for (step, value) in row.points.iter() {
             if has_label {
-                key.set(label, &decimal(value));
+                key.set(label, &label_value(&value));
             }
-            let count = &mut counts.row(&key, row.values.len(), budget)?[step];
-            *count = if is_present(*count) { *count + 1.0 } else { 1.0 };
+            groups.entry(&key, budget)?.slots_from(step, steps, budget)?[0] += 1;
         }
     }
-    Ok(counts.into_vector())
+    let points = |counts: StepMap<u32>| counts.into_slots().filter(|slot| slot.1 > 0).map(|(step, count)| (step, f64::from(count)));
+    Ok(groups.entries.into_iter().map(|(labels, counts)| Row { labels, points: points(counts).collect() }).collect())
 }
 
-/// The function `scalar`: the value of the only series at each step, or NaN.
-pub(crate) fn only_value(vector: &[Row], steps: usize) -> Vec<f64> {
-    let mut states = vec![State { value: f64::NAN, ..State::default() }; steps];
-    vector.iter().for_each(|row| update(&mut states, &row.values, |state, _| state.value = f64::NAN));
-    states.iter().map(|state| state.value).collect()
+/// The function `scalar`: the only float at each step, or NaN.
+pub(crate) fn only_value(vector: &[Row], steps: usize) -> Vector {
+    let mut values = vec![ABSENT; steps];
+    for (step, value) in vector.iter().flat_map(|row| row.points.floats()) {
+        values[step] = if is_present(values[step]) { f64::NAN } else { value };
+    }
+    scalar(values.into_iter().map(|value| if is_present(value) { value } else { f64::NAN }))
 }

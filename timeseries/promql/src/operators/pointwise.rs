@@ -1,6 +1,6 @@
 //! Functions of one value and up to two scalars: mathematics, clamping and calendar fields.
 
-use crate::vector::{ABSENT, Arguments, Vector, is_present};
+use crate::vector::ABSENT;
 use chrono::{DateTime, Datelike, Timelike, Utc};
 use std::f64::consts::PI;
 
@@ -33,8 +33,8 @@ pub(crate) fn named(name: &str) -> Option<Pointwise> {
         "deg" => |x, _| x * 180.0 / PI,
         "rad" => |x, _| x * PI / 180.0,
         "clamp" => |x, [low, high]| if high < low { ABSENT } else { at_least(at_most(x, high), low) },
-        "clamp_min" => |x, [low, _]| at_least(x, low),
-        "clamp_max" => |x, [high, _]| at_most(x, high),
+        "clamp_min" | "max_of" => |x, [low, _]| at_least(x, low),
+        "clamp_max" | "min_of" => |x, [high, _]| at_most(x, high),
         "minute" => |x, _| calendar(x, |time| time.minute().into()),
         "hour" => |x, _| calendar(x, |time| time.hour().into()),
         "day_of_week" => |x, _| calendar(x, |time| time.weekday().num_days_from_sunday().into()),
@@ -43,10 +43,6 @@ pub(crate) fn named(name: &str) -> Option<Pointwise> {
         "days_in_month" => |x, _| calendar(x, |time| time.num_days_in_month().into()),
         "month" => |x, _| calendar(x, |time| time.month().into()),
         "year" => |x, _| calendar(x, |time| time.year().into()),
-        // These ignore float samples, and a metrics table stores no native histograms.
-        "histogram_count" | "histogram_sum" | "histogram_avg" | "histogram_fraction" | "histogram_stddev" | "histogram_stdvar" => {
-            |_, _| ABSENT
-        }
         _ => return None,
     })
 }
@@ -66,14 +62,4 @@ fn at_most(value: f64, bound: f64) -> f64 {
 
 fn calendar(seconds: f64, field: fn(DateTime<Utc>) -> f64) -> f64 {
     DateTime::from_timestamp(seconds as i64, 0).filter(|_| !seconds.is_nan()).map_or(f64::NAN, field)
-}
-
-/// Replaces each present value by `function(value, arguments at its step)`.
-pub(crate) fn map(mut vector: Vector, arguments: &Arguments, function: impl Fn(f64, [f64; 2]) -> f64) -> Vector {
-    for row in &mut vector {
-        for (step, value) in row.values.iter_mut().enumerate().filter(|(_, value)| is_present(**value)) {
-            *value = function(*value, arguments.at(step));
-        }
-    }
-    vector
 }

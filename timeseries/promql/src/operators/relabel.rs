@@ -16,6 +16,13 @@ pub(crate) enum Relabel {
 }
 
 impl Relabel {
+    pub fn reads(&self, label: &str) -> bool {
+        match self {
+            Self::Replace { source, .. } => source == label,
+            Self::Join { sources, .. } => sources.iter().any(|source| source == label),
+        }
+    }
+
     pub fn apply(&self, mut vector: Vector, target: &str, budget: &mut Budget) -> Result<Vector> {
         for row in &mut vector {
             budget.check()?;

@@ -3,7 +3,7 @@
 use crate::budget::Budget;
 use crate::error::Result;
 use crate::labels::{Grouping, Labels};
-use crate::vector::{ABSENT, Groups, Row, Vector, merge_duplicates, points, presence};
+use crate::vector::{Groups, Row, StepMap, Vector, map_values, merge_duplicates, presence};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum SetOperator {
@@ -13,12 +13,12 @@ pub(crate) enum SetOperator {
 }
 
 impl SetOperator {
-    pub fn apply(self, mut left: Vector, right: Vector, on: &Grouping, budget: &mut Budget) -> Result<Vector> {
+    pub fn apply(self, mut left: Vector, right: Vector, on: &Grouping, steps: usize, budget: &mut Budget) -> Result<Vector> {
         match self {
-            Self::And => semi_join(left, &right, on, true, budget),
-            Self::Unless => semi_join(left, &right, on, false, budget),
+            Self::And => semi_join(left, &right, on, steps, true, budget),
+            Self::Unless => semi_join(left, &right, on, steps, false, budget),
             Self::Or => {
-                left.extend(semi_join(right, &left, on, false, budget)?);
+                left.extend(semi_join(right, &left, on, steps, false, budget)?);
                 merge_duplicates(left, budget)
             }
         }
@@ -26,22 +26,26 @@ impl SetOperator {
 }
 
 /// Keeps the values that have a match in `other`, or those that have none.
-fn semi_join(mut vector: Vector, other: &[Row], on: &Grouping, keeps_matches: bool, budget: &mut Budget) -> Result<Vector> {
-    let (mut groups, mut key) = (Groups::new(), Labels::default());
+fn semi_join(mut vector: Vector, other: &[Row], on: &Grouping, steps: usize, keeps_matches: bool, budget: &mut Budget) -> Result<Vector> {
+    let (mut groups, mut key) = (Groups::<StepMap<bool>>::default(), Labels::default());
     for row in other {
         on.project(&row.labels, &mut key);
-        let found = groups.entry(&key, budget, |budget| budget.filled(false, row.values.len()))?;
-        points(&row.values).for_each(|(step, _)| found[step] = true);
+        groups.entry(&key, budget)?.update(&row.points, steps, budget, |found, _| *found = true)?;
     }
-    vector.retain_mut(|row| {
+    for row in &mut vector {
         on.project(&row.labels, &mut key);
-        let Some(found) = groups.get_mut(&key) else { return !keeps_matches };
-        row.values.iter_mut().zip(found).filter(|(_, found)| **found != keeps_matches).for_each(|(value, _)| *value = ABSENT);
-        true
-    });
+        match groups.get_mut(&key) {
+            Some(found) => map_values(std::slice::from_mut(row), budget, |step, value| {
+                (found.get_mut(step).is_some_and(|found| *found) == keeps_matches).then_some(value)
+            })?,
+            None if keeps_matches => row.points.clear(),
+            None => {}
+        }
+    }
     Ok(vector)
 }
 
 pub(crate) fn absent(vector: &[Row], labels: Labels, steps: usize) -> Vector {
-    vec![Row { labels, values: presence(vector, steps).into_iter().map(|found| if found { ABSENT } else { 1.0 }).collect() }]
+    let gaps = presence(vector, steps).into_iter().enumerate().filter(|(_, found)| !found);
+    vec![Row { labels, points: gaps.map(|(step, _)| (step, 1.0)).collect() }]
 }

@@ -1,23 +1,27 @@
 //! The operations of a plan.
 
-use crate::budget::Budget;
+use super::query::Query;
+use crate::context::{Context, Notes, Version};
 use crate::error::Result;
 use crate::labels::{Grouping, Labels};
 use crate::operators::aggregate::{self, Aggregator};
-use crate::operators::binary::{Binary, Join};
-use crate::operators::histogram;
-use crate::operators::pointwise::{self, Pointwise};
+use crate::operators::binary::Binary;
+use crate::operators::histogram::{Estimator, Statistic};
+use crate::operators::join::Join;
+use crate::operators::pointwise::Pointwise;
 use crate::operators::rank::{self, Order};
 use crate::operators::relabel::Relabel;
 use crate::operators::sets::{self, SetOperator};
 use crate::range::{RangeCall, SlidingWindow};
-use crate::time::Grid;
-use crate::vector::{Arguments, Vector, drop_names, scalar};
-use series_model::{InclusiveTimeRange, Matcher};
+use crate::time::{Grid, seconds};
+use crate::vector::{Arguments, Value, Vector, drop_names, map_values};
+use series_model::{InclusiveTimeRange, Matcher, NAME_LABEL};
 
 /// A checked query with its evaluation times.
 #[derive(Debug)]
 pub struct Plan {
+    pub(crate) query: Query,
+    pub(crate) notes: Notes,
     /// In postfix order.
     pub(crate) instructions: Vec<Instruction>,
     pub(crate) shape: Shape,
@@ -39,7 +43,10 @@ pub struct Selection {
 pub(crate) enum Shape {
     Scalar,
     Vector,
+    /// The result of a range query.
     Matrix,
+    /// The matrix of a subquery that is the whole query.
+    Subquery,
     /// The matrix of a range selector, whose times are those of the samples.
     Samples,
     Text(String),
@@ -59,7 +66,7 @@ impl Instruction {
         const LABEL_COST: usize = 32;
         match &self.operation {
             Operation::Transform(Transform::Subquery(call, inner)) => inner.len * call.window.overlap(self.grid) + self.grid.len,
-            Operation::Transform(Transform::CountValues(..)) => self.grid.len * (self.grid.len + LABEL_COST),
+            Operation::Transform(Transform::CountValues(..)) => self.grid.len * LABEL_COST,
             _ => self.grid.len + LABEL_COST,
         }
     }
@@ -70,12 +77,26 @@ pub(crate) enum Operation {
     Constant(f64),
     Time,
     /// A range function on a selector, and optionally the aggregation around it.
-    Scan(Selection, RangeCall, Option<Aggregator>),
+    Scan(Selection, RangeCall, Option<Box<Aggregator>>),
     /// A range selector that is the whole query.
     Samples(Selection),
     Transform(Transform),
     Join(Join),
     Set(SetOperator, Grouping),
+}
+
+impl Operation {
+    /// Whether it drops or sets metric names; `None` if it passes them on.
+    pub(super) fn drops_names(&self, version: Version) -> Option<bool> {
+        use Transform::*;
+        match self {
+            Self::Transform(Relabel(target, _)) if target == NAME_LABEL => Some(false),
+            Self::Transform(Map(_) | Statistic(_) | Estimate(_) | StepTime) => Some(true),
+            Self::Scan(_, call, _) | Self::Transform(Subquery(call, _)) if !call.keeps_name => Some(true),
+            Self::Join(Join { operator, .. }) | Self::Transform(WithScalar(operator)) if !operator.keeps_name(version) => Some(true),
+            _ => None,
+        }
+    }
 }
 
 /// An operation on one vector.
@@ -85,11 +106,14 @@ pub(crate) enum Transform {
     WithScalar(Binary),
     /// A range function on an input that has these steps.
     Subquery(RangeCall, Grid),
-    Aggregate(Aggregator),
+    Aggregate(Box<Aggregator>),
     CountValues(String, Grouping),
     FirstK(Order, Grouping),
     Quantile(Grouping),
-    HistogramQuantile,
+    Statistic(Statistic),
+    Estimate(Estimator),
+    /// `timestamp` of anything but a selector.
+    StepTime,
     Relabel(String, Relabel),
     Sort(Order),
     SortByLabels {
@@ -101,21 +125,34 @@ pub(crate) enum Transform {
 }
 
 impl Transform {
-    pub fn apply(self, input: Vector, arguments: Arguments, grid: Grid, budget: &mut Budget) -> Result<Vector> {
+    pub fn apply(self, mut input: Vector, arguments: Arguments, grid: Grid, context: &mut Context) -> Result<Vector> {
         match self {
-            Self::Map(function) => drop_names(pointwise::map(input, &arguments, function), budget),
-            Self::WithScalar(operator) => operator.with_scalar(input, &arguments, budget),
-            Self::Subquery(call, inner) => SlidingWindow::new(call, grid, arguments)?.slide_over_subquery(input, inner, budget),
-            Self::Aggregate(aggregator) => aggregator.apply(input, budget),
-            Self::CountValues(label, grouping) => aggregate::count_values(input, &label, &grouping, budget),
-            Self::FirstK(order, grouping) => rank::first_k(input, &arguments.0[0], order, &grouping, budget),
-            Self::Quantile(grouping) => rank::quantile(input, &arguments.0[0], &grouping, budget),
-            Self::HistogramQuantile => histogram::quantile(input, &arguments.0[0], budget),
-            Self::Relabel(target, relabel) => relabel.apply(input, &target, budget),
-            Self::Sort(order) => Ok(rank::sort(input, order)),
-            Self::SortByLabels { names, is_descending } => rank::sort_by_labels(input, &names, is_descending, budget),
+            Self::Map(function) => map(input, context, |step, value| Some(function(value.float()?, arguments.at(step)))),
+            Self::Statistic(function) => map(input, context, |_, value| value.histogram().map(function)),
+            Self::StepTime => map(input, context, |step, _| Some(seconds(grid.time(step)))),
+            Self::WithScalar(operator) => operator.with_scalar(input, &arguments, context),
+            Self::Subquery(call, inner) => {
+                SlidingWindow::new(call, grid, arguments, &mut context.notes)?.slide_over_subquery(input, inner, context)
+            }
+            Self::Aggregate(aggregator) => aggregator.apply(input, context),
+            Self::CountValues(label, grouping) => aggregate::count_values(input, &label, &grouping, grid.len, &mut context.budget),
+            Self::FirstK(order, grouping) => rank::first_k(input, &arguments.0[0], order, &grouping, context),
+            Self::Quantile(grouping) => rank::quantile(input, &arguments.0[0], &grouping, context),
+            Self::Estimate(estimator) => estimator.apply(input, &arguments, context),
+            Self::Relabel(target, relabel) => relabel.apply(input, &target, &mut context.budget),
+            Self::Sort(order) => {
+                rank::remove_histograms(&mut input);
+                Ok(rank::sort(input, order))
+            }
+            Self::SortByLabels { names, is_descending } => rank::sort_by_labels(input, &names, is_descending, &context.budget),
             Self::Absent(labels) => Ok(sets::absent(&input, labels, grid.len)),
-            Self::ToScalar => Ok(scalar(aggregate::only_value(&input, grid.len))),
+            Self::ToScalar => Ok(aggregate::only_value(&input, grid.len)),
         }
     }
+}
+
+/// Turns each value into a float or nothing, and drops the metric names.
+fn map(mut input: Vector, context: &mut Context, function: impl Fn(usize, Value) -> Option<f64>) -> Result<Vector> {
+    map_values(&mut input, &mut context.budget, |step, value| function(step, value).map(Value::Float))?;
+    drop_names(input, context)
 }

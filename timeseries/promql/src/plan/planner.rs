@@ -1,15 +1,14 @@
 //! The walk over the syntax tree, which gives each node its evaluation times.
 
 use super::operation::{Instruction, Operation, Plan, Selection, Shape, Transform};
-use crate::error::{Error, Result, unsupported};
-use crate::parse::{matchers, parse};
+use super::query::{Query, Settings};
+use crate::context::{Note, Notes, Version};
+use crate::error::{Error, Result};
 use crate::range::{RangeCall, RangeFunction};
-use crate::time::{Grid, MAX_TIME, MINUTE, Window};
+use crate::syntax::{Expr, Selector, Subquery, is_plain_label, parse};
+use crate::time::{Grid, MINUTE, Window};
 use crate::vector::ABSENT;
-use promql_parser::parser::value::ValueType;
-use promql_parser::parser::{AtModifier, Expr, Offset, SubqueryExpr, VectorSelector};
 use series_model::InclusiveTimeRange;
-use std::time::{Duration, UNIX_EPOCH};
 
 /// As in Prometheus.
 const MAX_STEPS: i64 = 11_000;
@@ -22,29 +21,31 @@ const MAX_DEPTH: usize = 256;
 impl Plan {
     /// Plans an instant query. The arguments are results of [`parse_time`](crate::parse_time) and
     /// [`parse_duration`](crate::parse_duration).
-    pub fn instant(query: &str, time: i64, lookback: i64) -> Result<Self> {
-        let (mut planner, mut grid) = (Planner::new(time, time, lookback), Grid { start: time, step: 1, len: 1 });
-        let shape = match unwrapped(&parse(query)?) {
-            Expr::StringLiteral(text) => Shape::Text(text.val.clone()),
-            Expr::MatrixSelector(matrix) => {
-                let (selection, _) = planner.selection(&matrix.vs, micros(matrix.range), grid)?;
+    pub fn instant(text: &str, time: i64, settings: Settings) -> Result<Self> {
+        let query = Query { expr: parse(text)?, settings, start: time, end: time, step: 0 };
+        let (mut planner, mut grid) = (Planner::new(&query), Grid { start: time, step: 1, len: 1 });
+        let shape = match query.expr.unwrapped() {
+            Expr::Text(text) => Shape::Text(text.clone()),
+            Expr::Selector(selector) if selector.range.is_some() => {
+                let (selection, _) = planner.selection(selector, grid)?;
                 planner.emit(Operation::Samples(selection), 0, grid);
                 Shape::Samples
             }
             Expr::Subquery(subquery) => {
                 (_, grid) = planner.subquery(subquery, grid)?;
-                Shape::Matrix
+                Shape::Subquery
             }
             expr => {
                 planner.expression(expr, grid)?;
-                if expr.value_type() == ValueType::Scalar { Shape::Scalar } else { Shape::Vector }
+                if expr.is_scalar() { Shape::Scalar } else { Shape::Vector }
             }
         };
-        Ok(Self { instructions: planner.instructions, shape, grid })
+        let Planner { instructions, notes, .. } = planner;
+        Ok(Self { query, instructions, notes, shape, grid })
     }
 
     /// Plans a range query.
-    pub fn range(query: &str, start: i64, end: i64, step: i64, lookback: i64) -> Result<Self> {
+    pub fn range(text: &str, start: i64, end: i64, step: i64, settings: Settings) -> Result<Self> {
         if end < start {
             return Err(Error::Invalid("the end of the query is before its start: swap them".into()));
         }
@@ -55,23 +56,31 @@ impl Plan {
         if steps > MAX_STEPS {
             return Err(Error::Invalid(format!("the query has {steps} steps, and the limit is 11,000 points per series: raise the step")));
         }
-        let (mut planner, grid) = (Planner::new(start, end, lookback), Grid { start, step, len: steps as usize + 1 });
-        planner.expression(&parse(query)?, grid)?;
-        Ok(Self { instructions: planner.instructions, shape: Shape::Matrix, grid })
+        let (query, grid) = (Query { expr: parse(text)?, settings, start, end, step }, Grid { start, step, len: steps as usize + 1 });
+        let (instructions, notes) = query.compile(grid)?;
+        Ok(Self { query, instructions, notes, shape: Shape::Matrix, grid })
     }
 }
 
-pub(super) struct Planner {
+impl Query {
+    /// Plans some steps of a range query.
+    pub fn compile(&self, grid: Grid) -> Result<(Vec<Instruction>, Notes)> {
+        let mut planner = Planner::new(self);
+        planner.expression(&self.expr, grid)?;
+        Ok((planner.instructions, planner.notes))
+    }
+}
+
+pub(super) struct Planner<'a> {
+    pub query: &'a Query,
     pub instructions: Vec<Instruction>,
-    start: i64,
-    end: i64,
-    lookback: i64,
+    pub notes: Notes,
     depth: usize,
 }
 
-impl Planner {
-    fn new(start: i64, end: i64, lookback: i64) -> Self {
-        Self { instructions: Vec::new(), start, end, lookback, depth: 0 }
+impl<'a> Planner<'a> {
+    fn new(query: &'a Query) -> Self {
+        Self { query, instructions: Vec::new(), notes: Notes::new(), depth: 0 }
     }
 
     pub fn emit(&mut self, operation: Operation, scalars: usize, grid: Grid) {
@@ -84,22 +93,21 @@ impl Planner {
             return Err(Error::Invalid(format!("the query chains more than {MAX_DEPTH} operations: split it into smaller queries")));
         }
         self.depth += 1;
-        match unwrapped(expr) {
-            Expr::NumberLiteral(number) => self.emit(Operation::Constant(number.val), 0, grid),
-            Expr::VectorSelector(_) => self.range_call("a selector", RangeFunction::Latest, expr, &[], grid)?,
-            Expr::Unary(unary) => self.transform(Transform::Map(|value, _| -value), &unary.expr, &[], grid)?,
+        match expr.unwrapped() {
+            Expr::Number { value, .. } => self.emit(Operation::Constant(*value), 0, grid),
+            Expr::Selector(selector) if selector.range.is_none() => {
+                self.range_call("a selector", RangeFunction::Latest, expr, &[], grid)?
+            }
+            Expr::Negation(inner) => self.negation(inner, grid)?,
             Expr::Binary(binary) => self.binary(binary, grid)?,
-            Expr::Aggregate(aggregate) => self.aggregate(aggregate, grid)?,
-            Expr::Call(call) => self.call(call, grid)?,
+            Expr::Call(call) => match &call.grouping {
+                Some(by) => self.aggregate(call, by, grid)?,
+                None => self.call(call, grid)?,
+            },
             other => return Err(wrong_type(other, "a scalar or an instant vector")),
         }
         self.depth -= 1;
         Ok(())
-    }
-
-    pub fn transform(&mut self, transform: Transform, input: &Expr, scalars: &[&Expr], grid: Grid) -> Result<()> {
-        self.expression(input, grid)?;
-        self.emit_with(Operation::Transform(transform), scalars, grid)
     }
 
     pub fn emit_with(&mut self, operation: Operation, scalars: &[&Expr], grid: Grid) -> Result<()> {
@@ -112,9 +120,8 @@ impl Planner {
     pub fn range_call(&mut self, name: &'static str, function: RangeFunction, input: &Expr, scalars: &[&Expr], grid: Grid) -> Result<()> {
         // `absent_over_time` discards its input, so equal labels under different names are no error.
         let call = |window| RangeCall { name, function, window, keeps_name: function.keeps_name() || name == "absent_over_time" };
-        let (selection, window) = match unwrapped(input) {
-            Expr::VectorSelector(selector) => self.selection(selector, self.lookback, grid)?,
-            Expr::MatrixSelector(matrix) => self.selection(&matrix.vs, micros(matrix.range), grid)?,
+        let (selection, window) = match input.unwrapped() {
+            Expr::Selector(selector) => self.selection(selector, grid)?,
             Expr::Subquery(subquery) => {
                 let (window, inner) = self.subquery(subquery, grid)?;
                 return self.emit_with(Operation::Transform(Transform::Subquery(call(window), inner)), scalars, grid);
@@ -124,16 +131,16 @@ impl Planner {
         self.emit_with(Operation::Scan(selection, call(window), None), scalars, grid)
     }
 
-    fn selection(&self, selector: &VectorSelector, range: i64, grid: Grid) -> Result<(Selection, Window)> {
-        let window = self.window(range, selector.offset.as_ref(), selector.at.as_ref())?;
+    fn selection(&self, selector: &Selector, grid: Grid) -> Result<(Selection, Window)> {
+        let window = self.query.window(selector.range.as_ref(), &selector.shift)?;
         let (min, max) = window.span(grid);
-        Ok((Selection { matchers: matchers(selector)?, times: InclusiveTimeRange { min, max } }, window))
+        Ok((Selection { matchers: selector.matchers.clone(), times: InclusiveTimeRange { min, max } }, window))
     }
 
     /// Plans the inner expression at the multiples of its step that any window contains.
-    fn subquery(&mut self, subquery: &SubqueryExpr, grid: Grid) -> Result<(Window, Grid)> {
-        let window = self.window(micros(subquery.range), subquery.offset.as_ref(), subquery.at.as_ref())?;
-        let step = positive(subquery.step.map_or(DEFAULT_SUBQUERY_STEP, micros))?;
+    fn subquery(&mut self, subquery: &Subquery, grid: Grid) -> Result<(Window, Grid)> {
+        let window = self.query.window(Some(&subquery.range), &subquery.shift)?;
+        let step = subquery.step.as_ref().map_or(Ok(DEFAULT_SUBQUERY_STEP), |step| self.query.positive_duration(step))?;
         let (from, to) = window.span(grid);
         let start = from + (-from).rem_euclid(step);
         let steps = (to - start).div_euclid(step) + 1;
@@ -141,7 +148,7 @@ impl Planner {
             return Err(Error::Execution(format!("a subquery has {steps} steps, and the limit is {MAX_SUBQUERY_STEPS}: raise its step")));
         }
         let (inner, planned) = (Grid { start, step, len: steps.max(1) as usize }, self.instructions.len());
-        self.expression(&subquery.expr, inner)?;
+        self.expression(&subquery.inner, inner)?;
         if steps == 0 {
             self.instructions.truncate(planned);
             self.emit(Operation::Constant(ABSENT), 0, inner);
@@ -149,61 +156,33 @@ impl Planner {
         Ok((window, inner))
     }
 
-    fn window(&self, range: i64, offset: Option<&Offset>, at: Option<&AtModifier>) -> Result<Window> {
-        let offset = offset.map_or(0, |offset| match offset {
-            Offset::Pos(duration) => micros(*duration),
-            Offset::Neg(duration) => -micros(*duration),
-        });
-        let at = at.map(|at| match at {
-            AtModifier::Start => self.start,
-            AtModifier::End => self.end,
-            AtModifier::At(time) => time.duration_since(UNIX_EPOCH).map_or_else(|before| -micros(before.duration()), micros),
-        });
-        if at.is_some_and(|at| at.abs() > MAX_TIME) {
-            return Err(unsupported("an @ timestamp beyond 10^12 seconds"));
+    /// Annotates a use of the metric name, if an instruction from `first` on drops it and no later one sets it.
+    pub fn expect_names(&mut self, first: usize) {
+        let version = self.query.settings.version;
+        if self.instructions[first..].iter().rev().find_map(|instruction| instruction.operation.drops_names(version)) == Some(true) {
+            self.notes.insert(Note::DroppedName);
         }
-        Ok(Window { range: positive(range)?, offset, at })
+    }
+
+    /// The name of a label that a function creates.
+    pub fn label_name(&self, expr: &Expr) -> Result<String> {
+        let name = string(expr)?;
+        let advice = match self.query.settings.version {
+            _ if name.is_empty() => "it must not be empty",
+            Version::V2 if !is_plain_label(&name) => "use letters, digits and underscores, or set the table's promql_version to 3",
+            _ => return Ok(name),
+        };
+        Err(Error::Execution(format!("invalid label name {name:?}: {advice}")))
     }
 }
 
-fn micros(duration: Duration) -> i64 {
-    duration.as_micros().try_into().unwrap_or(i64::MAX)
-}
-
-fn positive(duration: i64) -> Result<i64> {
-    if duration > 0 { Ok(duration) } else { Err(Error::Invalid("a range, subquery step or lookback must be at least 1ms".into())) }
-}
-
-/// The expression inside any parentheses.
-pub(super) fn unwrapped(mut expr: &Expr) -> &Expr {
-    while let Expr::Paren(inner) = expr {
-        expr = &inner.expr;
-    }
-    expr
-}
-
-pub(super) fn wrong_type(expr: &Expr, expected: &str) -> Error {
-    let found = match expr.value_type() {
-        ValueType::Scalar => "scalar",
-        ValueType::Vector => "instant vector",
-        ValueType::Matrix => "range vector",
-        ValueType::String => "string",
-    };
-    Error::Invalid(format!("invalid expression type {found:?}: expected {expected}"))
+fn wrong_type(expr: &Expr, expected: &str) -> Error {
+    Error::Invalid(format!("invalid expression type \"{}\": expected {expected}", expr.value_type()))
 }
 
 pub(super) fn string(expr: &Expr) -> Result<String> {
-    match unwrapped(expr) {
-        Expr::StringLiteral(text) => Ok(text.val.clone()),
+    match expr.unwrapped() {
+        Expr::Text(text) => Ok(text.clone()),
         other => Err(wrong_type(other, "a string")),
     }
-}
-
-/// The name of a label that a function creates.
-pub(super) fn label_name(expr: &Expr) -> Result<String> {
-    let name = string(expr)?;
-    if name.starts_with(|c: char| !c.is_ascii_digit()) && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
-        return Ok(name);
-    }
-    Err(Error::Execution(format!("invalid label name {name:?}: use letters, digits and underscores, and do not begin with a digit")))
 }

@@ -76,6 +76,12 @@ impl RangeFunction {
         matches!(self, Self::Latest | Self::LatestTime)
     }
 
+    /// The other functions skip native histograms.
+    pub fn takes_histograms(self) -> bool {
+        use RangeFunction::*;
+        !matches!(self, Min | Max | TimeOfMin | TimeOfMax | Stddev | Stdvar | Quantile | Mad | Deriv | PredictLinear | Smoothing)
+    }
+
     pub fn needs_two_samples(self) -> bool {
         use RangeFunction::*;
         matches!(self, Rate | Increase | Delta | Irate | Idelta | Deriv | PredictLinear | Smoothing)

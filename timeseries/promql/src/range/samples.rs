@@ -1,23 +1,33 @@
-//! Range functions over raw samples.
+//! Range functions over raw floats.
 
 use super::function::RangeFunction;
+use crate::context::Version;
 use crate::statistics::{self, is_constant, quantile, sum};
 use crate::time::seconds;
 use crate::vector::{ABSENT, is_present};
 use series_model::counter_step;
 
-/// One position of a window, with at least one sample.
+/// One position of a window.
+#[derive(Clone, Copy)]
+pub(super) struct Position {
+    /// Both are inclusive.
+    pub bounds: (i64, i64),
+    /// The evaluation time.
+    pub now: i64,
+    pub version: Version,
+}
+
+/// The raw floats in one position of a window.
 pub(super) struct Frame<'a> {
     pub times: &'a [i64],
     pub values: &'a [f64],
     /// The counter resets of the whole series: the time after each reset, and the value before it.
     pub resets: &'a [(i64, f64)],
-    pub bounds: (i64, i64),
-    /// The evaluation time.
-    pub now: i64,
+    pub at: Position,
 }
 
 impl Frame<'_> {
+    /// There must be at least one sample.
     #[inline]
     pub fn evaluate(&self, function: RangeFunction, [a, b]: [f64; 2]) -> f64 {
         use RangeFunction::*;
@@ -33,8 +43,9 @@ impl Frame<'_> {
             Count => values.len() as f64,
             Rate | Increase | Delta => {
                 let amount = if function == Delta { values[last] - values[0] } else { self.increase() };
-                Change { amount, first: values[0], times: (times[0], times[last]), count: values.len() as f64 }
-                    .extrapolate(function, self.bounds)
+                amount
+                    * Change { amount, first: values[0], times: (times[0], times[last]), count: values.len() as f64 }
+                        .factor(function, self.at)
             }
             Irate => counter_step(values[last - 1], values[last]) / seconds(times[last] - times[last - 1]),
             Idelta => values[last] - values[last - 1],
@@ -47,12 +58,13 @@ impl Frame<'_> {
             Stdvar => statistics::variance(values),
             Stddev => statistics::variance(values).sqrt(),
             Quantile => quantile(a, &mut values.to_vec()),
+            Mad if self.at.version == Version::V3 && values.iter().any(|value| value.is_nan()) => f64::NAN,
             Mad => median_absolute_deviation(values.to_vec()),
-            Changes => values.windows(2).filter(|pair| pair[0] != pair[1] && !(pair[0].is_nan() && pair[1].is_nan())).count() as f64,
+            Changes => values.windows(2).filter(|pair| has_changed(pair[0], pair[1])).count() as f64,
             Resets => self.resets_inside().count() as f64,
             Deriv => self.least_squares(times[0]).0,
             PredictLinear => {
-                let (slope, intercept) = self.least_squares(self.now);
+                let (slope, intercept) = self.least_squares(self.at.now);
                 slope * a + intercept
             }
             Smoothing => smooth(values, a, b),
@@ -69,7 +81,7 @@ impl Frame<'_> {
 
     fn resets_inside(&self) -> impl Iterator<Item = f64> {
         let earlier = self.resets.partition_point(|(time, _)| *time <= self.times[0]);
-        self.resets[earlier..].iter().take_while(|(time, _)| *time <= self.bounds.1).map(|(_, before)| *before)
+        self.resets[earlier..].iter().take_while(|(time, _)| *time <= self.at.bounds.1).map(|(_, before)| *before)
     }
 
     /// The increase of a counter from the first sample to the last.
@@ -99,20 +111,27 @@ pub(super) struct Change {
 }
 
 impl Change {
-    /// Extends the change to each bound that is about one sample interval away, and otherwise by half an interval.
+    /// The factor that extends the change to each bound that is about one sample interval away, and otherwise by half an interval.
     #[inline]
-    pub fn extrapolate(&self, function: RangeFunction, (start, end): (i64, i64)) -> f64 {
+    pub fn factor(&self, function: RangeFunction, at: Position) -> f64 {
+        let (start, end) = (at.bounds.0 - at.version.start_gap(), at.bounds.1);
         let covered = seconds(self.times.1 - self.times.0);
         let interval = covered / (self.count - 1.0);
         let extension = |gap: f64| if gap < interval * 1.1 { gap } else { interval / 2.0 };
-        let mut lead = seconds(self.times.0 - start);
-        if function != RangeFunction::Delta && self.amount > 0.0 && self.first >= 0.0 {
-            // A counter cannot have been negative.
-            lead = lead.min(covered * (self.first / self.amount));
-        }
-        let scale = (covered + extension(lead) + extension(seconds(end - self.times.1))) / covered;
-        self.amount * if function == RangeFunction::Rate { scale / seconds(end - start) } else { scale }
+        // A counter cannot have been negative.
+        let is_rising_counter = function != RangeFunction::Delta && self.amount > 0.0 && self.first >= 0.0;
+        let since_zero = if is_rising_counter { covered * (self.first / self.amount) } else { f64::INFINITY };
+        let lead = match at.version {
+            Version::V2 => extension(seconds(self.times.0 - start).min(since_zero)),
+            Version::V3 => extension(seconds(self.times.0 - start)).min(since_zero),
+        };
+        let scale = (covered + lead + extension(seconds(end - self.times.1))) / covered;
+        if function == RangeFunction::Rate { scale / seconds(end - start) } else { scale }
     }
+}
+
+pub(super) fn has_changed(before: f64, now: f64) -> bool {
+    before != now && !(before.is_nan() && now.is_nan())
 }
 
 fn median_absolute_deviation(mut values: Vec<f64>) -> f64 {

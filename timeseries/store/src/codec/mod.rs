@@ -9,3 +9,4 @@ pub(crate) mod floats;
 pub(crate) mod integers;
 mod predictor;
 mod rice;
+pub(crate) mod rollups;

@@ -27,11 +27,13 @@ pub struct Block {
 impl Block {
     /// Parses the layout of a page. The contents of an entry are checked when they are read.
     pub fn decode(page: Bytes) -> Result<Self> {
-        let has_composites = page.first() == Some(&page::COMPOSITES_VERSION);
-        let mut reader = if has_composites { Reader(&page[1..]) } else { page::open(&page)? };
+        let (version, mut reader) = match page.split_first() {
+            Some((&(version @ (page::COMPOSITES_VERSION | page::ROLLUPS_VERSION)), rest)) => (version, Reader(rest)),
+            _ => (page::VERSION, page::open(&page)?),
+        };
         let entries = reader.at_most(MAX_ENTRIES)?;
         let labels = LabelColumns::parse(&page, &mut reader, entries)?;
-        let chunks = Chunks::parse(&page, &mut reader, entries, has_composites)?;
+        let chunks = Chunks::parse(&page, &mut reader, entries, version)?;
         if !reader.is_empty() {
             return Err(Error::corrupt("trailing bytes in a block"));
         }

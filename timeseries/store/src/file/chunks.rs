@@ -3,12 +3,13 @@
 //! Times, seqs and tombstone flags are stored as a first value and a *pattern* of offsets from it. Series that are scraped or
 //! written together have equal patterns, which a block stores once.
 
+use super::page::{COMPOSITES_VERSION, ROLLUPS_VERSION, VERSION};
 use crate::codec::array::{BytesArray, BytesArrayWriter, IntArray};
-use crate::codec::{composites, floats, integers};
+use crate::codec::{composites, floats, integers, rollups};
 use crate::versions::Versions;
 use foldhash::HashMap;
 use series_model::binary::{Reader, put_varint};
-use series_model::{Error, InclusiveTimeRange, Result};
+use series_model::{Error, InclusiveTimeRange, Result, Rollup};
 use std::ops::Range;
 
 /// The versions of a chunk. A chunk has more only to keep all versions of its last time together.
@@ -71,6 +72,7 @@ pub(super) struct ChunksWriter {
     deleted: PatternColumnWriter,
     values: BytesArrayWriter,
     composites: BytesArrayWriter,
+    rollups: BytesArrayWriter,
 }
 
 impl ChunksWriter {
@@ -79,6 +81,7 @@ impl ChunksWriter {
         self.seqs.add(versions.seqs[part.clone()].iter().map(|seq| *seq as i64));
         self.deleted.add(versions.deleted[part.clone()].iter().map(|deleted| i64::from(*deleted)));
         self.composites.push(|out| composites::encode(versions.composites_in(part.clone()), part.len(), out));
+        self.rollups.push(|out| rollups::encode(versions.rollups_in(part.clone()), &versions.times[part.clone()], out));
         self.values.push(|out| {
             let min_end = out.len() + min_value_bytes(part.len());
             floats::encode(&versions.values[part], out);
@@ -96,20 +99,29 @@ impl ChunksWriter {
             + self.deleted.streams.bytes()
             + self.values.bytes()
             + self.composites.bytes()
+            + self.rollups.bytes()
     }
 
-    pub(super) fn has_composites(&self) -> bool {
-        self.composites.bytes() > 0
+    /// The oldest format that holds these chunks.
+    pub(super) fn version(&self) -> u8 {
+        match (self.rollups.bytes(), self.composites.bytes()) {
+            (0, 0) => VERSION,
+            (0, _) => COMPOSITES_VERSION,
+            _ => ROLLUPS_VERSION,
+        }
     }
 
     pub(super) fn finish(mut self, out: &mut Vec<u8>) {
-        let has_composites = self.has_composites();
+        let version = self.version();
         self.times.finish(true, out);
         self.seqs.finish(false, out);
         self.deleted.finish(false, out);
         self.values.finish(out);
-        if has_composites {
+        if version >= COMPOSITES_VERSION {
             self.composites.finish(out);
+        }
+        if version >= ROLLUPS_VERSION {
+            self.rollups.finish(out);
         }
     }
 }
@@ -152,10 +164,11 @@ pub(super) struct Chunks {
     deleted: PatternColumn,
     values: BytesArray,
     composites: Option<BytesArray>,
+    rollups: Option<BytesArray>,
 }
 
 impl Chunks {
-    pub(super) fn parse(page: &[u8], reader: &mut Reader, entries: usize, has_composites: bool) -> Result<Self> {
+    pub(super) fn parse(page: &[u8], reader: &mut Reader, entries: usize, version: u8) -> Result<Self> {
         let times = PatternColumn::parse(page, reader, entries)?;
         let patterns = times.streams.len() as usize;
         Ok(Self {
@@ -165,7 +178,8 @@ impl Chunks {
             seqs: PatternColumn::parse(page, reader, entries)?,
             deleted: PatternColumn::parse(page, reader, entries)?,
             values: BytesArray::parse(page, reader, entries)?,
-            composites: has_composites.then(|| BytesArray::parse(page, reader, entries)).transpose()?,
+            composites: (version >= COMPOSITES_VERSION).then(|| BytesArray::parse(page, reader, entries)).transpose()?,
+            rollups: (version >= ROLLUPS_VERSION).then(|| BytesArray::parse(page, reader, entries)).transpose()?,
         })
     }
 
@@ -198,6 +212,10 @@ impl Chunks {
         if let Some(stream) = self.composites.as_ref().map(|all| all.get(page, entry)).transpose()?.filter(|stream| !stream.is_empty()) {
             out.composites.resize(start, None);
             composites::decode(stream, count, &mut out.composites)?;
+        }
+        if let Some(stream) = self.rollups.as_ref().map(|all| all.get(page, entry)).transpose()?.filter(|stream| !stream.is_empty()) {
+            out.rollups.resize(start, Rollup::default());
+            rollups::decode(stream, times, &mut out.rollups)?;
         }
         floats::decode(&mut Reader(values), count, &mut out.values)
     }

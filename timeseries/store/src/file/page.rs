@@ -7,6 +7,8 @@ use series_model::{Error, Result};
 pub(super) const VERSION: u8 = 1;
 /// The first byte of a block with composite values, which release 0.2.0 cannot read.
 pub(super) const COMPOSITES_VERSION: u8 = 2;
+/// The first byte of a block with roll-ups.
+pub(super) const ROLLUPS_VERSION: u8 = 3;
 
 /// Checks the version of a page and returns a reader of the rest.
 pub(super) fn open(page: &[u8]) -> Result<Reader<'_>> {

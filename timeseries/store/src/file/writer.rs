@@ -4,7 +4,7 @@ use super::block::MAX_ENTRIES;
 use super::chunks::{CHUNK_COMPOSITE_BYTES, CHUNK_VERSIONS, ChunksWriter};
 use super::directory::{self, BlockMeta};
 use super::label_columns::LabelColumnsWriter;
-use super::page::{COMPOSITES_VERSION, Page, PageId, VERSION};
+use super::page::{Page, PageId};
 use super::postings::PostingsWriter;
 use crate::versions::Versions;
 use series_model::binary::put_varint;
@@ -108,7 +108,7 @@ impl FileWriter {
         let number = self.blocks.len() as u32;
         self.labels.for_each_label(|label, values| self.postings.add(number, label, values));
         let mut bytes = Vec::with_capacity(self.open_bytes() + self.chunks.len() * 8);
-        bytes.push(if self.chunks.has_composites() { COMPOSITES_VERSION } else { VERSION });
+        bytes.push(self.chunks.version());
         put_varint(&mut bytes, self.chunks.len() as u64);
         self.labels.finish(&mut bytes);
         take(&mut self.chunks).finish(&mut bytes);

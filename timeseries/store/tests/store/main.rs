@@ -4,6 +4,7 @@
 mod codecs;
 mod composites;
 mod format;
+mod rollups;
 mod selects;
 mod support;
 mod versions;

@@ -1,4 +1,4 @@
-//! Decodes a `ReadRequest`. Its hints are optional for a server, and are ignored.
+//! Decodes a `ReadRequest`. Of its hints, only the one of a series listing is read.
 
 use crate::error::{Error, Result};
 use crate::protobuf::{Malformed, Message};
@@ -26,6 +26,8 @@ pub struct Query {
     pub matchers: Vec<Matcher>,
     /// Every microsecond of the requested milliseconds.
     pub times: InclusiveTimeRange,
+    /// Whether the client only lists the series, and ignores their samples.
+    pub is_listing: bool,
 }
 
 /// A remote read request.
@@ -61,18 +63,29 @@ impl Request {
 }
 
 fn query(mut message: Message<'_>, all_matchers: &mut usize) -> Result<Query> {
-    let (mut start, mut end, mut matchers) = (0, 0, Vec::new());
+    let (mut start, mut end, mut matchers, mut is_listing) = (0, 0, Vec::new(), false);
     while let Some((number, value)) = message.field()? {
         match number {
             1 => start = value.integer()?.saturating_mul(1000),
             2 => end = value.integer()?.saturating_mul(1000),
             3 if *all_matchers + matchers.len() == MAX_MATCHERS => return Err(Error::too_large(MAX_MATCHERS, "matchers")),
             3 => matchers.push(matcher(Message(value.bytes()?))?),
+            4 => is_listing = hints_at_listing(Message(value.bytes()?))?,
             _ => {}
         }
     }
     *all_matchers += matchers.len();
-    Ok(Query { matchers, times: InclusiveTimeRange::new(start, end.saturating_add(999)) })
+    Ok(Query { matchers, times: InclusiveTimeRange::new(start, end.saturating_add(999)), is_listing })
+}
+
+fn hints_at_listing(mut hints: Message<'_>) -> Result<bool> {
+    const FUNCTION: &[u8] = b"series";
+    while let Some((number, value)) = hints.field()? {
+        if number == 2 {
+            return Ok(value.bytes()? == FUNCTION);
+        }
+    }
+    Ok(false)
 }
 
 fn matcher(mut message: Message<'_>) -> Result<Matcher> {

@@ -14,3 +14,10 @@ pub struct ExpiryStep {
     /// Earlier samples are invisible.
     pub expired_before: Micros,
 }
+
+impl ExpiryStep {
+    /// The runner of a run that merges samples of expired hours into a roll-up.
+    pub const HISTORY_RUNNER: &str = "history";
+    /// The runner of a run that rolls up native histograms before they expire.
+    pub const HISTOGRAMS_RUNNER: &str = "histograms";
+}

@@ -1,12 +1,12 @@
 //! Select messages: label matchers and a time range go to a tablet of a metrics table, and pages of series come back.
 
-use super::{Target, WireRange, required};
+use super::{ReadAt, Target, WireRange, required};
 use crate::rpc::payload::Json;
 use bytes::Bytes;
 use common::key::KeyRange;
 use common::{Error, Result};
 use futures::stream::BoxStream;
-use series_model::{Select, Series, read_composites, read_series, write_composites, write_series};
+use series_model::{Select, Series, read_composites, read_rollups, read_series, write_composites, write_rollups, write_series};
 
 /// A select of the newest samples of one tablet.
 #[derive(Clone, Debug)]
@@ -17,6 +17,8 @@ pub struct SeriesRead {
     pub ranges: Vec<KeyRange>,
     /// The series and times.
     pub select: Select,
+    /// For a roll-up table, the version that the tablet must have reached.
+    pub at_least: Option<ReadAt>,
 }
 
 /// A part of the answer to a [`SeriesRead`]. It may be empty.
@@ -49,6 +51,8 @@ pub struct WireSeriesRead {
     ranges: Vec<WireRange>,
     #[prost(message, optional, tag = "3")]
     select: Option<Json>,
+    #[prost(message, optional, tag = "4")]
+    at_least: Option<ReadAt>,
 }
 
 /// [`SeriesPage`] on the wire.
@@ -60,6 +64,8 @@ pub struct WireSeriesPage {
     object_requests: u64,
     #[prost(bytes = "bytes", tag = "3")]
     composites: Bytes,
+    #[prost(bytes = "bytes", tag = "4")]
+    rollups: Bytes,
 }
 
 impl TryFrom<SeriesRead> for WireSeriesRead {
@@ -67,7 +73,7 @@ impl TryFrom<SeriesRead> for WireSeriesRead {
 
     fn try_from(read: SeriesRead) -> Result<Self> {
         let ranges = read.ranges.into_iter().map(Into::into).collect();
-        Ok(Self { target: Some(read.target), ranges, select: Some(Json::of(&read.select)?) })
+        Ok(Self { target: Some(read.target), ranges, select: Some(Json::of(&read.select)?), at_least: read.at_least })
     }
 }
 
@@ -76,7 +82,12 @@ impl TryFrom<WireSeriesRead> for SeriesRead {
 
     fn try_from(wire: WireSeriesRead) -> Result<Self> {
         let ranges = wire.ranges.into_iter().map(Into::into).collect();
-        Ok(Self { target: required(wire.target, "target")?, ranges, select: required(wire.select, "select")?.parse()? })
+        Ok(Self {
+            target: required(wire.target, "target")?,
+            ranges,
+            select: required(wire.select, "select")?.parse()?,
+            at_least: wire.at_least,
+        })
     }
 }
 
@@ -87,7 +98,12 @@ impl From<SeriesPage> for WireSeriesPage {
         for series in &page.series {
             write_series(&mut out, &series.name, &series.labels, &series.times, &series.values);
         }
-        Self { series: out.into(), object_requests: page.object_requests, composites: write_composites(&page.series).into() }
+        Self {
+            series: out.into(),
+            object_requests: page.object_requests,
+            composites: write_composites(&page.series).into(),
+            rollups: write_rollups(&page.series).into(),
+        }
     }
 }
 
@@ -98,6 +114,7 @@ impl TryFrom<WireSeriesPage> for SeriesPage {
         let damaged = |e: series_model::Error| Error::internal(format!("cannot decode a page of series: {e}"));
         let mut series = read_series(&wire.series).map_err(damaged)?;
         read_composites(&wire.composites, &mut series).map_err(damaged)?;
+        read_rollups(&wire.rollups, &mut series).map_err(damaged)?;
         Ok(Self { series, object_requests: wire.object_requests })
     }
 }
