@@ -34,7 +34,7 @@ fn scan_for(cluster: &Arc<Cluster>, table: &Arc<Table>, mut erased: ErasedRows) 
         rows.retain(|row| erased.contains(row));
         std::future::ready(Ok((!rows.is_empty()).then_some(rows)))
     };
-    cluster.read_newest(table, spec).try_filter_map(matching).boxed()
+    cluster.read_newest(table, spec).chain(super::histogram_rows::scan(cluster, table)).try_filter_map(matching).boxed()
 }
 
 /// Whether [`scan`] finds a row. A bulk load that has passed an earlier ledger is either seen, or never stored.

@@ -28,7 +28,7 @@ impl Block {
     /// Parses the layout of a page. The contents of an entry are checked when they are read.
     pub fn decode(page: Bytes) -> Result<Self> {
         let (version, mut reader) = match page.split_first() {
-            Some((&(version @ (page::COMPOSITES_VERSION | page::ROLLUPS_VERSION)), rest)) => (version, Reader(rest)),
+            Some((version @ (&page::COMPOSITES_VERSION | &page::ROLLUPS_VERSION), rest)) => (*version, Reader(rest)),
             _ => (page::VERSION, page::open(&page)?),
         };
         let entries = reader.at_most(MAX_ENTRIES)?;
