@@ -76,7 +76,7 @@ test_console() {
 
 # Runs real clients against a binary. pytest names each test that lacks a program.
 test_clients() {
-  if [ "$(id -u)" -eq 0 ]; then debian_packages postgresql prometheus curl ruby-activerecord ruby-pg || true; fi
+  if [ "$(id -u)" -eq 0 ]; then debian_packages postgresql prometheus victoria-metrics curl ruby-activerecord ruby-pg || true; fi
   tests/clients/run.sh "$1"
 }
 

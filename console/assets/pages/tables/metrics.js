@@ -15,10 +15,11 @@ const NEARLY_FULL = 0.8;
 
 /**
  * @param {import("../../lib/page.js").Page} page
- * @param {() => MetricsSpec | undefined} settings
+ * @param {import("../../lib/page.js").Resource<TableInfo>} info
  * @returns {() => import("../../lib/dom.js").Child}
  */
-export function metricsView(page, settings) {
+export function metricsView(page, info) {
+  const settings = () => info.data?.spec.metrics;
   const base = path`/timeseries/${page.name}`;
   const isGateway = page.process.role === "gateway";
   /** @type {import("../../lib/page.js").Resource<{ data: Cardinality }>} It visits every active series, so it loads only once. */
@@ -39,6 +40,7 @@ export function metricsView(page, settings) {
         ["Raw retention", retention?.raw ?? "forever"],
         ["Roll-ups", rollups(page.name, retention)],
         active.data ? ["Active series", usage(active.data.data.activeSeries, limit)] : ["Series limit", format.count(limit)],
+        ["PromQL results", `Prometheus ${info.data?.promql_version ?? 2}`],
         ["Replica label", spec.deduplicate && literal(spec.deduplicate.replica_label ?? "__replica__")],
         ["Remote write URL", isGateway && literal(`${SERVER_URL}${base}/api/v1/write`)],
         ["OTLP endpoint", isGateway && literal(`${SERVER_URL}${base}/api/v1/otlp`)],

@@ -34,7 +34,7 @@ export default function table(page) {
   const servers = page.poll(() => "/v1/admin/servers", 10_000);
   /** @type {import("../../lib/page.js").Resource<{ indexes: IndexInfo[] }>} */
   const indexes = page.poll(() => ifFound(path`/v1/tables/${name}/indexes`), 5000);
-  const metrics = metricsView(page, () => info.data?.spec.metrics);
+  const metrics = metricsView(page, info);
 
   return () => {
     const parent = /** @type {[string, string]} */ (["Tables", href("tables")]);
