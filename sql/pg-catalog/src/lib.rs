@@ -26,7 +26,7 @@ mod tests;
 mod types;
 mod value;
 
-pub use catalog::{Column, Identity, Relation, Snapshot};
+pub use catalog::{Column, Identity, Index, Relation, Schema, Snapshot};
 pub use error::Error;
 pub use session::{Activity, Delivery, SERVER_VERSION, SERVER_VERSION_NUM, Session, Sessions, SettingChange, Signal, version};
 pub use statement::{Field, Output, Parameter, Statement, prepare};

@@ -7,7 +7,7 @@ use common::Reason;
 use std::sync::Arc;
 
 fn snapshot(tables: impl Iterator<Item = usize>) -> Snapshot {
-    let column = |at| Column { name: format!("c{at}"), type_oid: INT8, type_modifier: -1, not_null: at == 0, comment: None };
+    let column = |at| Column { name: format!("c{at}"), type_oid: INT8, type_modifier: -1, not_null: at == 0, ..Column::default() };
     let table = |at| Relation {
         schema: "shop".into(),
         name: format!("t{at}"),
@@ -15,7 +15,7 @@ fn snapshot(tables: impl Iterator<Item = usize>) -> Snapshot {
         primary_key: vec![0],
         ..Relation::default()
     };
-    Snapshot::new(Identity { user: "ann".into(), database: "stele".into(), is_superuser: false }, tables.map(table).collect())
+    Snapshot::new(Identity { user: "ann".into(), database: "stele".into(), is_superuser: false }, Vec::new(), tables.map(table).collect())
 }
 
 fn value(snapshot: &Snapshot, sql: &str) -> Result<Value> {

@@ -2,15 +2,19 @@
 
 use crate::values::Column;
 use access_policy::{Principal, Right};
-use common::schema::{Table, TableKind};
+use common::schema::{Generated, Origin, Table, TableKind};
 use derived::Artifact;
 use parking_lot::Mutex;
-use pg_catalog::{Identity, Relation, Snapshot};
+use pg_catalog::{Identity, Index, Relation, Schema, Snapshot};
 use protocol::catalog::Catalog;
 use query::authorization::Caller;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 const MAX_SNAPSHOTS: usize = 8;
+const VARCHAR: u32 = 1043;
+/// The type modifier of `varchar(n)` exceeds `n` by this.
+const LENGTH_HEADER_BYTES: i32 = 4;
 
 #[derive(PartialEq)]
 struct Key {
@@ -32,8 +36,8 @@ impl CatalogCache {
             return snapshot.clone();
         }
         let identity = Identity { user: key.user.clone(), database: key.database.clone(), is_superuser: caller.is_admin() };
-        let snapshot =
-            Arc::new(Snapshot::new(identity, catalog.tables.by_name().filter_map(|table| relation(catalog, caller, table)).collect()));
+        let relations: Vec<_> = catalog.tables.by_name().filter_map(|table| relation(catalog, caller, table)).collect();
+        let snapshot = Arc::new(Snapshot::new(identity, schemas(catalog, caller, &relations), relations));
         entries.retain(|(known, _)| known.version >= key.version);
         entries.insert(0, (key, snapshot.clone()));
         entries.truncate(MAX_SNAPSHOTS);
@@ -41,32 +45,62 @@ impl CatalogCache {
     }
 }
 
+/// The datasets with a visible table, and those on which the caller has a right.
+fn schemas(catalog: &Catalog, caller: &Caller, relations: &[Relation]) -> Vec<Schema> {
+    let used: HashSet<_> = relations.iter().map(|relation| relation.schema.as_str()).collect();
+    let visible = catalog.schemas().into_iter().filter(|(name, _)| used.contains(name.as_str()) || caller.sees(&format!("{name}.*")));
+    visible.map(|(name, comment)| Schema { name, comment }).collect()
+}
+
 fn relation(catalog: &Catalog, caller: &Caller, table: &Arc<Table>) -> Option<Relation> {
     let writable = table.kind == TableKind::Raw && caller.require_on(Right::Write, &table.name).is_ok();
     let visible = caller.redacted(table).filter(|_| writable || caller.read(table).is_ok())?;
     let (schema, name) = table.name.split_once('.')?;
     let artifact = catalog.definition(&table.name).and_then(|definition| Artifact::from_document(&definition.document).ok());
-    let shown_view = artifact.iter().filter(|_| table.spec.is_view() && caller.require_inspect(&table.name).is_ok());
-    let view_inputs = shown_view.flat_map(|view| &view.inputs).map(|input| input.name.clone()).collect();
-    let (sql, descriptions) = artifact.map(|artifact| (artifact.sql, artifact.column_descriptions)).unwrap_or_default();
+    let (is_view, is_from_sql) = (table.spec.is_view(), matches!(table.spec.origin, Some(Origin::Sql)));
+    // A materialized view whose SQL is hidden appears as a table, so that `pg_dump` can copy its rows.
+    let shown = artifact.as_ref().filter(|_| (is_view || is_from_sql) && caller.require_inspect(&table.name).is_ok());
+    let sql = shown.map(|view| if is_from_sql { view.source.clone() } else { view.sql.clone() });
     let access = caller.read(table).ok().flatten();
     let fields = access.map_or_else(|| visible.arrow_schema(), |access| access.schema().clone()).fields().clone();
+    let is_unrestricted = caller.require_unrestricted(&table.name).is_ok();
     let columns = fields.iter().map(|field| {
         let Column { name, oid, modifier, .. } = field.as_ref().into();
         let comment = visible.spec.notes.get(&name).and_then(|note| note.description.clone());
-        let comment = comment.or_else(|| descriptions.iter().find(|(column, _)| *column == name).map(|(_, text)| text.clone()));
-        pg_catalog::Column { name, type_oid: oid, type_modifier: modifier, not_null: !field.is_nullable(), comment }
+        let mut descriptions = artifact.iter().flat_map(|artifact| &artifact.column_descriptions);
+        let comment = comment.or_else(|| descriptions.find(|(column, _)| *column == name).map(|(_, text)| text.clone()));
+        let not_null = !field.is_nullable();
+        let column = pg_catalog::Column { name, type_oid: oid, type_modifier: modifier, not_null, comment, ..Default::default() };
+        // A mask can give nulls and longer text, and a default would reveal masked values.
+        if is_unrestricted { with_constraints(column, table) } else { column }
     });
+    let position = |name: &str| Some(fields.find(name)?.0);
     // With a hidden key part, the visible ones are not unique.
-    let parts: Option<Vec<usize>> = table.key_schema().unsalted().iter().map(|part| Some(fields.find(&part.name)?.0)).collect();
+    let parts: Option<Vec<usize>> = table.key_schema().unsalted().iter().map(|part| position(&part.name)).collect();
+    let indexes = table.spec.indexes.iter().filter_map(|index| {
+        Some(Index { name: index.name.clone(), columns: index.columns.iter().map(|name| position(name)).collect::<Option<_>>()? })
+    });
     Some(Relation {
         schema: schema.to_owned(),
         name: name.to_owned(),
-        view_definition: table.spec.is_view().then(|| caller.require_inspect(&table.name).map(|()| sql).unwrap_or_default()),
-        view_inputs,
+        view_definition: sql.or_else(|| is_view.then(String::new)),
+        is_materialized: shown.is_some() && !is_view,
+        view_inputs: shown.map(Artifact::dependencies).unwrap_or_default(),
         comment: visible.spec.description.clone(),
         columns: columns.collect(),
         primary_key: if table.key.is_empty() { vec![0] } else { parts.unwrap_or_default() },
+        indexes: indexes.collect(),
         writable,
     })
+}
+
+fn with_constraints(mut column: pg_catalog::Column, table: &Table) -> pg_catalog::Column {
+    let Some(constraints) = table.spec.constraints.get(&column.name) else { return column };
+    column.not_null |= constraints.not_null;
+    column.is_identity = matches!(constraints.generated, Some(Generated::Serial));
+    column.default = table.spec.type_of(&column.name).filter(|_| !column.is_identity).and_then(|ty| constraints.default_sql(ty));
+    if let Some(length) = constraints.max_length {
+        (column.type_oid, column.type_modifier) = (VARCHAR, LENGTH_HEADER_BYTES.saturating_add_unsigned(length));
+    }
+    column
 }

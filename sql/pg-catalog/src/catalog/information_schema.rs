@@ -33,6 +33,7 @@ pub(super) fn schemata(objects: &Objects, out: &mut Rows<'_>) {
     }
 }
 
+/// PostgreSQL omits materialized views. They are listed as tables, because they take the place of a warehouse's tables.
 pub(super) fn tables(objects: &Objects, out: &mut Rows<'_>) {
     for class in objects.relations() {
         row!(out, {
@@ -53,6 +54,18 @@ pub(super) fn views(objects: &Objects, out: &mut Rows<'_>) {
     }
 }
 
+pub(super) fn view_inputs(objects: &Objects, out: &mut Rows<'_>) {
+    let database = &objects.identity.database;
+    for view in objects.relations().filter(|class| class.is_view()) {
+        for input in objects.inputs(view) {
+            row!(out, {
+                view_catalog: database, view_schema: &view.relation.schema, view_name: &view.name,
+                table_catalog: database, table_schema: &input.relation.schema, table_name: &input.name,
+            });
+        }
+    }
+}
+
 pub(super) fn columns(objects: &Objects, out: &mut Rows<'_>) {
     let database = &objects.identity.database;
     for table in objects.relations().map(|class| &class.relation) {
@@ -69,7 +82,9 @@ pub(super) fn columns(objects: &Objects, out: &mut Rows<'_>) {
                 numeric_precision: precision, numeric_scale: types::scale(ty, modifier),
                 numeric_precision_radix: if ty == NUMERIC { Some(10) } else { precision.map(|_| 2) },
                 datetime_precision: types::datetime_precision(ty), is_updatable: yes_or_no(table.writable),
-                is_self_referencing: "NO", is_identity: "NO", identity_cycle: "NO", is_generated: "NEVER",
+                column_default: column.default_expression(),
+                is_identity: yes_or_no(column.is_identity), identity_generation: column.is_identity.then_some("BY DEFAULT"),
+                is_self_referencing: "NO", identity_cycle: "NO", is_generated: "NEVER",
             });
         }
     }
@@ -91,7 +106,7 @@ pub(super) fn element_types(objects: &Objects, out: &mut Rows<'_>) {
 
 pub(super) fn constraints(objects: &Objects, out: &mut Rows<'_>) {
     let database = &objects.identity.database;
-    for index in objects.indexes() {
+    for index in objects.primary_keys() {
         row!(out, {
             constraint_catalog: database, constraint_schema: &index.relation.schema, constraint_name: &index.name,
             table_catalog: database, table_schema: &index.relation.schema, table_name: &index.relation.name,
@@ -102,8 +117,8 @@ pub(super) fn constraints(objects: &Objects, out: &mut Rows<'_>) {
 
 pub(super) fn key_columns(objects: &Objects, out: &mut Rows<'_>) {
     let database = &objects.identity.database;
-    for index in objects.indexes() {
-        for (column, position) in index.relation.key_columns().zip(1..) {
+    for index in objects.primary_keys() {
+        for (column, position) in index.columns().into_iter().zip(1..) {
             row!(out, {
                 constraint_catalog: database, constraint_schema: &index.relation.schema, constraint_name: &index.name,
                 table_catalog: database, table_schema: &index.relation.schema, table_name: &index.relation.name,

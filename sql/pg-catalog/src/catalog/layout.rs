@@ -31,7 +31,13 @@ fn parse(line: &str) -> Option<Layout> {
 
 fn parse_column(text: &str) -> Option<Column> {
     let (name, ty) = text.trim_end_matches('!').split_once(':')?;
-    Some(Column { name: name.to_owned(), type_oid: types::named(ty)?, type_modifier: -1, not_null: text.ends_with('!'), comment: None })
+    Some(Column {
+        name: name.to_owned(),
+        type_oid: types::named(ty)?,
+        type_modifier: -1,
+        not_null: text.ends_with('!'),
+        ..Column::default()
+    })
 }
 
 pub(crate) fn is_system_schema(schema: &str) -> bool {

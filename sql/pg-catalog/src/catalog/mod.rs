@@ -14,5 +14,5 @@ mod relations;
 mod rows;
 mod snapshot;
 
-pub use model::{Column, Identity, Relation};
+pub use model::{Column, Identity, Index, Relation, Schema};
 pub use snapshot::Snapshot;

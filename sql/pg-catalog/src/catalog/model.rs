@@ -1,6 +1,17 @@
 //! The description of a caller and of the tables that the caller may see.
 
-/// A table or a view.
+use crate::types;
+
+/// A dataset.
+#[derive(Clone, Debug)]
+pub struct Schema {
+    /// Its name.
+    pub name: String,
+    /// Its description.
+    pub comment: Option<String>,
+}
+
+/// A table, a view or a materialized view.
 #[derive(Clone, Debug, Default)]
 pub struct Relation {
     /// Its dataset.
@@ -9,6 +20,8 @@ pub struct Relation {
     pub name: String,
     /// The SQL of a view, which is empty if the caller may not see it. `None` for a table.
     pub view_definition: Option<String>,
+    /// Whether a view stores its rows.
+    pub is_materialized: bool,
     /// The relations that a view reads, as `dataset.name`.
     pub view_inputs: Vec<String>,
     /// Its description.
@@ -17,23 +30,30 @@ pub struct Relation {
     pub columns: Vec<Column>,
     /// The row key, as indexes into `columns`. Empty if the visible columns hold no unique key.
     pub primary_key: Vec<usize>,
-    /// Whether the caller may insert and delete rows.
+    /// The declared secondary indexes on visible columns.
+    pub indexes: Vec<Index>,
+    /// Whether the caller may insert, update and delete rows.
     pub writable: bool,
 }
 
 impl Relation {
     /// The caller's privileges.
     pub(crate) fn privileges(&self) -> &'static [&'static str] {
-        if self.writable { &["INSERT", "SELECT", "DELETE"] } else { &["SELECT"] }
-    }
-
-    pub(crate) fn key_columns(&self) -> impl Iterator<Item = &Column> {
-        self.primary_key.iter().filter_map(|at| self.columns.get(*at))
+        if self.writable { &["INSERT", "SELECT", "UPDATE", "DELETE"] } else { &["SELECT"] }
     }
 }
 
-/// A column of a [`Relation`].
+/// A secondary index of a [`Relation`].
 #[derive(Clone, Debug)]
+pub struct Index {
+    /// Its name, which is unique within the relation.
+    pub name: String,
+    /// Positions in the relation's `columns`.
+    pub columns: Vec<usize>,
+}
+
+/// A column of a [`Relation`].
+#[derive(Clone, Debug, Default)]
 pub struct Column {
     /// Its name.
     pub name: String,
@@ -43,8 +63,20 @@ pub struct Column {
     pub type_modifier: i32,
     /// Whether it never holds NULL.
     pub not_null: bool,
+    /// The SQL of its default.
+    pub default: Option<String>,
+    /// Whether its default is the next number of a counter.
+    pub is_identity: bool,
     /// Its description.
     pub comment: Option<String>,
+}
+
+impl Column {
+    /// The default as PostgreSQL prints it, which adds the type to a quoted literal.
+    pub(super) fn default_expression(&self) -> Option<String> {
+        let sql = self.default.as_ref()?;
+        Some(if sql.ends_with('\'') { format!("{sql}::{}", types::format(self.type_oid, -1)) } else { sql.clone() })
+    }
 }
 
 /// The caller, who is the only role in the catalogs.

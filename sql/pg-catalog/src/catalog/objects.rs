@@ -4,7 +4,7 @@
 //! sorts later takes the next free hash. OIDs stay below 2^31, because some drivers read them as signed integers.
 
 use super::layout::{self, INFORMATION_SCHEMA, LAYOUTS, PG_CATALOG};
-use super::model::{Column, Identity, Relation};
+use super::model::{Column, Identity, Relation, Schema};
 use crate::identifier::quote;
 use crate::types::Oid;
 use foldhash::{HashMap, HashSet};
@@ -16,17 +16,20 @@ pub(crate) const ROLE: Oid = 10;
 pub(super) const HEAP: Oid = 2;
 pub(super) const BTREE: Oid = 403;
 pub(super) const PG_CATALOG_OID: Oid = 11;
+const PUBLIC_OID: Oid = 2200;
 pub(super) const DATABASE: Oid = 16384;
-const FIXED_SCHEMAS: [(&str, Oid); 3] = [(PG_CATALOG, PG_CATALOG_OID), ("public", 2200), (INFORMATION_SCHEMA, 13000)];
+const FIXED_SCHEMAS: [(&str, Oid); 3] = [(PG_CATALOG, PG_CATALOG_OID), ("public", PUBLIC_OID), (INFORMATION_SCHEMA, 13000)];
 
 /// A table has a block of consecutive OIDs: its own, and these offsets.
 const BLOCK: Oid = 4;
 const ROW_TYPE: Oid = 1;
+/// OIDs need to be unique only within each catalog.
+const VIEW_RULE: Oid = ROW_TYPE;
 const KEY_INDEX: Oid = 2;
 const KEY_CONSTRAINT: Oid = 3;
-const FIRST_HASHED: Oid = DATABASE + BLOCK;
+pub(super) const FIRST_HASHED: Oid = DATABASE + BLOCK;
 
-/// A row of `pg_class`: a table, a view, or the index of a primary key.
+/// A row of `pg_class`: a table, a view, or an index.
 #[derive(Clone, Debug)]
 pub(crate) struct Class {
     pub oid: Oid,
@@ -35,6 +38,8 @@ pub(crate) struct Class {
     /// The relation itself, or the table of an index.
     pub relation: Arc<Relation>,
     pub relation_oid: Oid,
+    /// The columns of an index, as positions in those of its table.
+    pub indexed: Vec<usize>,
 }
 
 impl Class {
@@ -43,14 +48,37 @@ impl Class {
     }
 
     pub(super) fn is_view(&self) -> bool {
-        self.relation.view_definition.is_some()
+        !self.is_table() && !self.relation.is_materialized
+    }
+
+    pub(super) fn is_table(&self) -> bool {
+        self.relation.view_definition.is_none()
+    }
+
+    /// Whether it is the index of the row key.
+    pub(super) fn is_unique(&self) -> bool {
+        self.oid == self.relation_oid + KEY_INDEX
+    }
+
+    /// A materialized view cannot have constraints, so its row key is only a unique index.
+    pub(super) fn is_primary(&self) -> bool {
+        self.is_unique() && self.is_table()
+    }
+
+    pub(super) fn has_indexes(&self) -> bool {
+        self.has_key() || (!self.is_index() && !self.relation.indexes.is_empty())
+    }
+
+    /// The rewrite rule of a view or a materialized view.
+    pub(super) fn rule(&self) -> Option<Oid> {
+        (!self.is_index() && !self.is_table() && !self.is_built_in()).then_some(self.oid + VIEW_RULE)
     }
 
     pub(super) fn is_built_in(&self) -> bool {
         self.oid < FIRST_HASHED
     }
 
-    pub(super) fn has_key(&self) -> bool {
+    fn has_key(&self) -> bool {
         !self.is_index() && !self.is_view() && !self.relation.primary_key.is_empty()
     }
 
@@ -63,7 +91,8 @@ impl Class {
     }
 
     pub(crate) fn columns(&self) -> Vec<&Column> {
-        if self.is_index() { self.relation.key_columns().collect() } else { self.relation.columns.iter().collect() }
+        let all = &self.relation.columns;
+        if self.is_index() { self.indexed.iter().filter_map(|at| all.get(*at)).collect() } else { all.iter().collect() }
     }
 
     pub(crate) fn qualified_name(&self) -> String {
@@ -71,12 +100,13 @@ impl Class {
     }
 
     pub(crate) fn key_list(&self) -> String {
-        self.relation.key_columns().map(|column| quote(&column.name)).collect::<Vec<_>>().join(", ")
+        self.columns().into_iter().map(|column| quote(&column.name)).collect::<Vec<_>>().join(", ")
     }
 
     pub(crate) fn index_definition(&self) -> String {
         let (index, schema, table) = (quote(&self.name), quote(&self.relation.schema), quote(&self.relation.name));
-        format!("CREATE UNIQUE INDEX {index} ON {schema}.{table} USING btree ({})", self.key_list())
+        let kind = if self.is_unique() { "UNIQUE INDEX" } else { "INDEX" };
+        format!("CREATE {kind} {index} ON {schema}.{table} USING btree ({})", self.key_list())
     }
 }
 
@@ -85,15 +115,19 @@ impl Class {
 pub(crate) struct Objects {
     pub identity: Identity,
     pub schemas: BTreeMap<String, Oid>,
+    pub schema_comments: BTreeMap<Oid, String>,
     pub(super) classes: Vec<Class>,
     by_oid: HashMap<Oid, usize>,
     by_name: HashMap<(Oid, String), usize>,
 }
 
 impl Objects {
-    pub(super) fn new(identity: Identity, mut relations: Vec<Relation>) -> Self {
+    pub(super) fn new(identity: Identity, declared: Vec<Schema>, mut relations: Vec<Relation>) -> Self {
         let schemas = FIXED_SCHEMAS.map(|(name, oid)| (name.to_owned(), oid)).into();
-        let mut objects = Self { identity, schemas, classes: Vec::new(), by_oid: HashMap::default(), by_name: HashMap::default() };
+        // Without the comment of a new PostgreSQL database, restoring a dump would remove it there.
+        let schema_comments = [(PUBLIC_OID, "standard public schema".to_owned())].into();
+        let mut objects =
+            Self { identity, schemas, schema_comments, classes: Vec::new(), by_oid: HashMap::default(), by_name: HashMap::default() };
         relations.retain(|relation| !layout::is_system_schema(&relation.schema));
         relations.sort_by(|a, b| (&a.schema, &a.name).cmp(&(&b.schema, &b.name)));
         let mut taken = HashSet::default();
@@ -101,24 +135,43 @@ impl Objects {
             objects.schemas.entry(relation.schema.clone()).or_insert_with(|| allocate(&relation.schema, &mut taken));
             objects.add_relation(allocate(&format!("{}.{}", relation.schema, relation.name), &mut taken), Arc::new(relation));
         }
-        for table in objects.classes.clone().into_iter().filter(Class::has_key) {
-            objects.add_index(table);
+        for Schema { name, comment } in declared {
+            let oid = *objects.schemas.entry(name).or_insert_with_key(|name| allocate(name, &mut taken));
+            objects.schema_comments.extend(comment.map(|comment| (oid, comment)));
+        }
+        let tables = objects.classes.clone();
+        for table in &tables {
+            for index in &table.relation.indexes {
+                let oid = allocate(&format!("{}.{}", table.qualified_name(), index.name), &mut taken);
+                objects.add_index(table, oid, &index.name, &index.columns);
+            }
+        }
+        for table in tables.iter().filter(|table| table.has_key()) {
+            objects.add_index(table, table.oid + KEY_INDEX, &format!("{}_pkey", table.name), &table.relation.primary_key);
         }
         LAYOUTS.iter().for_each(|layout| objects.add_relation(layout.oid, layout.relation.clone()));
         objects
     }
 
     fn add_relation(&mut self, oid: Oid, relation: Arc<Relation>) {
-        self.add(Class { oid, name: relation.name.clone(), namespace: self.schemas[&relation.schema], relation, relation_oid: oid });
+        self.add(Class {
+            oid,
+            name: relation.name.clone(),
+            namespace: self.schemas[&relation.schema],
+            relation,
+            relation_oid: oid,
+            indexed: Vec::new(),
+        });
     }
 
-    fn add_index(&mut self, table: Class) {
-        let (mut name, mut suffix) = (format!("{}_pkey", table.name), 0);
+    /// A name that is taken in the schema gets a number.
+    fn add_index(&mut self, table: &Class, oid: Oid, wanted: &str, columns: &[usize]) {
+        let (mut name, mut suffix) = (wanted.to_owned(), 0);
         while self.find(&table.relation.schema, &name).is_some() {
             suffix += 1;
-            name = format!("{}_pkey{suffix}", table.name);
+            name = format!("{wanted}{suffix}");
         }
-        self.add(Class { oid: table.oid + KEY_INDEX, name, ..table });
+        self.add(Class { oid, name, indexed: columns.to_vec(), ..table.clone() });
     }
 
     fn add(&mut self, class: Class) {
@@ -136,6 +189,16 @@ impl Objects {
         self.classes.iter().filter(|class| class.is_index())
     }
 
+    /// The indexes of primary keys.
+    pub(super) fn primary_keys(&self) -> impl Iterator<Item = &Class> {
+        self.classes.iter().filter(|class| class.is_primary())
+    }
+
+    /// The visible relations that a view reads.
+    pub(super) fn inputs<'a>(&'a self, view: &'a Class) -> impl Iterator<Item = &'a Class> {
+        view.relation.view_inputs.iter().filter_map(|name| name.split_once('.')).filter_map(move |(schema, name)| self.find(schema, name))
+    }
+
     pub(crate) fn class(&self, oid: Oid) -> Option<&Class> {
         self.by_oid.get(&oid).map(|at| &self.classes[*at])
     }
@@ -144,8 +207,8 @@ impl Objects {
         self.class(ty.checked_sub(ROW_TYPE)?).filter(|class| class.row_type().is_some())
     }
 
-    pub(crate) fn class_of_constraint(&self, constraint: Oid) -> Option<&Class> {
-        self.class(constraint.checked_sub(KEY_CONSTRAINT)?).filter(|class| class.has_key())
+    pub(crate) fn index_of_constraint(&self, constraint: Oid) -> Option<&Class> {
+        self.class(constraint.checked_sub(KEY_CONSTRAINT)? + KEY_INDEX).filter(|class| class.is_primary())
     }
 
     pub(crate) fn find(&self, schema: &str, name: &str) -> Option<&Class> {

@@ -1,6 +1,6 @@
 //! The rows of `pg_catalog` that describe schemas, tables, columns and keys.
 
-use super::objects::{BTREE, Class, HEAP, Objects, ROLE};
+use super::objects::{BTREE, Class, FIRST_HASHED, HEAP, Objects, ROLE};
 use super::rows::{Rows, row};
 use crate::identifier::quote;
 use crate::types::{self, Oid};
@@ -8,7 +8,8 @@ use crate::value::Value;
 
 const PG_CLASS: Oid = 1259;
 const PG_NAMESPACE: Oid = 2615;
-/// It has the ACL and the comment of a new PostgreSQL database. Otherwise, restoring a dump would change them there.
+const PG_REWRITE: Oid = 2618;
+/// It has the ACL of a new PostgreSQL database. Otherwise, restoring a dump would change it there.
 const PUBLIC_SCHEMA: &str = "public";
 
 pub(super) fn namespaces(objects: &Objects, out: &mut Rows<'_>) {
@@ -19,17 +20,18 @@ pub(super) fn namespaces(objects: &Objects, out: &mut Rows<'_>) {
 }
 
 pub(super) fn classes(objects: &Objects, out: &mut Rows<'_>) {
-    let [read, write] = ["r", "ard"].map(|letters| Value::array([objects.acl_item(letters)]));
+    let [read, write] = ["r", "arwd"].map(|letters| Value::array([objects.acl_item(letters)]));
     for class in &objects.classes {
         let (kind, access_method, replica_identity) = match (class.is_index(), class.is_view()) {
             (true, _) => ("i", BTREE, "n"),
             (_, true) => ("v", 0, "n"),
+            _ if class.relation.is_materialized => ("m", HEAP, "d"),
             _ => ("r", HEAP, "d"),
         };
         row!(out, {
             oid: class.oid, relname: &class.name, relnamespace: class.namespace, relowner: ROLE,
             relkind: kind, relam: access_method, reltype: class.row_type().unwrap_or(0), relnatts: class.columns().len(),
-            relhasindex: class.has_key(), relhasrules: class.is_view(), relreplident: replica_identity,
+            relhasindex: class.has_indexes(), relhasrules: !class.is_index() && !class.is_table(), relreplident: replica_identity,
             relpersistence: "p", relispopulated: true, reltuples: -1.0,
             relacl: (!class.is_index()).then_some(if class.relation.writable { &write } else { &read }),
         });
@@ -44,22 +46,33 @@ pub(super) fn attributes(objects: &Objects, out: &mut Rows<'_>) {
                 attrelid: class.oid, attname: &column.name, attnum: number, attnotnull: column.not_null && !class.is_index(),
                 atttypid: ty.oid, atttypmod: column.type_modifier, attndims: i32::from(types::element_of(ty.oid).is_some()),
                 attlen: ty.size, attbyval: ty.is_by_value(), attalign: ty.alignment, attstorage: ty.storage, attcollation: ty.collation,
+                atthasdef: column.default.is_some() && !class.is_index(),
+                attidentity: if column.is_identity && !class.is_index() { "d" } else { "" },
                 attstattarget: -1, attcacheoff: -1, attislocal: true,
             });
         }
     }
 }
 
+/// `adbin` holds SQL, which `pg_get_expr` returns as it is.
+pub(super) fn defaults(objects: &Objects, out: &mut Rows<'_>) {
+    let columns = objects.relations().flat_map(|class| class.relation.columns.iter().zip(1_i32..).map(move |column| (class.oid, column)));
+    for ((table, (column, number)), oid) in columns.filter(|(_, (column, _))| column.default.is_some()).zip(FIRST_HASHED..) {
+        row!(out, { oid: oid, adrelid: table, adnum: number, adbin: column.default_expression() });
+    }
+}
+
 fn key_numbers(index: &Class) -> impl Iterator<Item = usize> {
-    index.relation.primary_key.iter().map(|at| at + 1)
+    index.indexed.iter().map(|at| at + 1)
 }
 
 pub(super) fn indexes(objects: &Objects, out: &mut Rows<'_>) {
     for index in objects.indexes() {
-        let types: Vec<_> = index.relation.key_columns().map(|column| types::info(column.type_oid)).collect();
+        let types: Vec<_> = index.columns().into_iter().map(|column| types::info(column.type_oid)).collect();
         row!(out, {
             indexrelid: index.oid, indrelid: index.relation_oid, indnatts: types.len(), indnkeyatts: types.len(),
-            indisunique: true, indisprimary: true, indimmediate: true, indisvalid: true, indisready: true, indislive: true,
+            indisunique: index.is_unique(), indisprimary: index.is_primary(),
+            indimmediate: true, indisvalid: true, indisready: true, indislive: true,
             indkey: Value::vector(key_numbers(index)),
             indcollation: Value::vector(types.iter().map(|ty| ty.collation)),
             indclass: Value::vector(types.iter().map(|ty| ty.operator_class.1)),
@@ -69,7 +82,7 @@ pub(super) fn indexes(objects: &Objects, out: &mut Rows<'_>) {
 }
 
 pub(super) fn constraints(objects: &Objects, out: &mut Rows<'_>) {
-    for index in objects.indexes() {
+    for index in objects.primary_keys() {
         row!(out, {
             oid: index.key_constraint(), conname: &index.name, connamespace: index.namespace, contype: "p",
             conrelid: index.relation_oid, conindid: index.oid, conkey: Value::array(key_numbers(index)),
@@ -78,18 +91,36 @@ pub(super) fn constraints(objects: &Objects, out: &mut Rows<'_>) {
     }
 }
 
-/// `pg_dump` creates a view after the relations that it depends on.
+fn views_with_rules(objects: &Objects) -> impl Iterator<Item = (&Class, Oid)> {
+    objects.relations().filter_map(|view| Some((view, view.rule()?)))
+}
+
+pub(super) fn rules(objects: &Objects, out: &mut Rows<'_>) {
+    for (view, rule) in views_with_rules(objects) {
+        row!(out, { oid: rule, rulename: "_RETURN", ev_class: view.oid, ev_type: "1", ev_enabled: "O", is_instead: true, ev_qual: "<>" });
+    }
+}
+
+/// As in PostgreSQL, a view's rule belongs to the view and depends on its inputs. `pg_dump` and dbt order their work by these rows.
 pub(super) fn dependencies(objects: &Objects, out: &mut Rows<'_>) {
-    let find = |name: &String| name.split_once('.').and_then(|(schema, name)| objects.find(schema, name));
-    for view in objects.relations() {
-        for input in view.relation.view_inputs.iter().filter_map(find) {
-            row!(out, { classid: PG_CLASS, objid: view.oid, refclassid: PG_CLASS, refobjid: input.oid, deptype: "n" });
+    for (view, rule) in views_with_rules(objects) {
+        for (relation, kind) in objects.inputs(view).map(|input| (input.oid, "n")).chain([(view.oid, "i")]) {
+            row!(out, { classid: PG_REWRITE, objid: rule, refclassid: PG_CLASS, refobjid: relation, deptype: kind });
+        }
+    }
+    for index in objects.indexes().filter(|index| !index.is_primary()) {
+        for number in key_numbers(index) {
+            row!(out, {
+                classid: PG_CLASS, objid: index.oid, refclassid: PG_CLASS, refobjid: index.relation_oid, refobjsubid: number, deptype: "a",
+            });
         }
     }
 }
 
 pub(super) fn descriptions(objects: &Objects, out: &mut Rows<'_>) {
-    row!(out, { objoid: objects.schemas[PUBLIC_SCHEMA], classoid: PG_NAMESPACE, description: "standard public schema" });
+    for (schema, comment) in &objects.schema_comments {
+        row!(out, { objoid: *schema, classoid: PG_NAMESPACE, description: comment });
+    }
     for class in objects.relations() {
         let comments = std::iter::once(&class.relation.comment).chain(class.relation.columns.iter().map(|column| &column.comment));
         for (number, comment) in comments.enumerate().filter(|(_, comment)| comment.is_some()) {
@@ -99,10 +130,10 @@ pub(super) fn descriptions(objects: &Objects, out: &mut Rows<'_>) {
 }
 
 pub(super) fn tables(objects: &Objects, out: &mut Rows<'_>) {
-    for table in objects.relations().filter(|class| !class.is_view()) {
+    for table in objects.relations().filter(|class| class.is_table()) {
         row!(out, {
             schemaname: &table.relation.schema, tablename: &table.name, tableowner: &objects.identity.user,
-            hasindexes: table.has_key(), hasrules: false, hastriggers: false, rowsecurity: false,
+            hasindexes: table.has_indexes(), hasrules: false, hastriggers: false, rowsecurity: false,
         });
     }
 }
@@ -112,6 +143,15 @@ pub(super) fn views(objects: &Objects, out: &mut Rows<'_>) {
         row!(out, {
             schemaname: &view.relation.schema, viewname: &view.name, viewowner: &objects.identity.user,
             definition: view.relation.view_definition.as_ref(),
+        });
+    }
+}
+
+pub(super) fn materialized_views(objects: &Objects, out: &mut Rows<'_>) {
+    for view in objects.relations().filter(|class| class.relation.is_materialized) {
+        row!(out, {
+            schemaname: &view.relation.schema, matviewname: &view.name, matviewowner: &objects.identity.user,
+            hasindexes: view.has_indexes(), ispopulated: true, definition: view.relation.view_definition.as_ref(),
         });
     }
 }

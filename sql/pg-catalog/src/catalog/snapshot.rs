@@ -1,7 +1,7 @@
 //! A catalog snapshot: builds the rows of each catalog relation when a query first reads it.
 
 use super::layout::Layout;
-use super::model::{Identity, Relation};
+use super::model::{Identity, Relation, Schema};
 use super::objects::Objects;
 use super::rows::Rows;
 use super::{built_in, information_schema, relations};
@@ -21,10 +21,10 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// `relations` must hold only the tables and columns that the caller may see. This crate makes no access decisions.
+    /// `schemas` and `relations` must hold only what the caller may see. This crate makes no access decisions.
     #[must_use]
-    pub fn new(identity: Identity, relations: Vec<Relation>) -> Self {
-        Self { objects: Objects::new(identity, relations), tables: Mutex::default() }
+    pub fn new(identity: Identity, schemas: Vec<Schema>, relations: Vec<Relation>) -> Self {
+        Self { objects: Objects::new(identity, schemas, relations), tables: Mutex::default() }
     }
 
     pub(crate) fn table(&self, layout: &Layout, session: &Session) -> Arc<Table> {
@@ -45,6 +45,7 @@ impl Snapshot {
 fn contents(relation: &str) -> fn(&Objects, &mut Rows<'_>) {
     match relation {
         "pg_am" => built_in::access_methods,
+        "pg_attrdef" => relations::defaults,
         "pg_attribute" => relations::attributes,
         "pg_authid" | "pg_roles" => built_in::roles,
         "pg_class" => relations::classes,
@@ -56,9 +57,11 @@ fn contents(relation: &str) -> fn(&Objects, &mut Rows<'_>) {
         "pg_index" => relations::indexes,
         "pg_indexes" => relations::index_definitions,
         "pg_language" => built_in::languages,
+        "pg_matviews" => relations::materialized_views,
         "pg_namespace" => relations::namespaces,
         "pg_opclass" => built_in::operator_classes,
         "pg_proc" => built_in::functions,
+        "pg_rewrite" => relations::rules,
         "pg_shadow" | "pg_user" => built_in::users,
         "pg_stat_all_tables" | "pg_stat_user_tables" | "pg_statio_all_tables" | "pg_statio_user_tables" => relations::table_statistics,
         "pg_tables" => relations::tables,
@@ -76,6 +79,7 @@ fn contents(relation: &str) -> fn(&Objects, &mut Rows<'_>) {
         "table_constraints" | "constraint_table_usage" => information_schema::constraints,
         "table_privileges" | "role_table_grants" => information_schema::table_privileges,
         "tables" => information_schema::tables,
+        "view_table_usage" => information_schema::view_inputs,
         "views" => information_schema::views,
         // Triggers, sequences, foreign keys and the like do not exist.
         _ => |_, _| {},

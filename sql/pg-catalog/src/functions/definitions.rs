@@ -11,7 +11,7 @@ use crate::types::{self, ANY, BOOL, INT4, NAME, OID, REGCLASS, REGNAMESPACE, REG
 use crate::value::Value;
 
 /// These describe kinds of objects that do not exist here. PostgreSQL also returns NULL for an OID without an object.
-const OF_ABSENT_OBJECTS: &str = "pg_get_expr pg_get_triggerdef pg_get_ruledef pg_get_partkeydef pg_get_partition_constraintdef \
+const OF_ABSENT_OBJECTS: &str = "pg_get_triggerdef pg_get_ruledef pg_get_partkeydef pg_get_partition_constraintdef \
     pg_get_statisticsobjdef pg_get_statisticsobjdef_columns pg_get_serial_sequence pg_get_functiondef pg_get_function_result \
     pg_get_function_arguments pg_get_function_identity_arguments pg_get_function_sqlbody pg_relation_filepath shobj_description";
 /// All objects of these kinds are in `pg_catalog`.
@@ -34,19 +34,21 @@ pub(super) const FUNCTIONS: &[Function] = &[
     function("pg_type_is_visible", &[OID], BOOL, type_is_visible),
     function(ALWAYS_VISIBLE, &[OID], BOOL, |_, _| Ok(true.into())),
     function("obj_description", &[OID, NAME], TEXT, |cx, a| {
-        Ok(relation(cx, &a[0]).and_then(|class| class.relation.comment.as_ref()).into())
+        let of_relation = relation(cx, &a[0]).and_then(|class| class.relation.comment.as_ref());
+        Ok(of_relation.or(cx.objects.schema_comments.get(&a[0].oid())).into())
     })
     .requiring(1),
     function("col_description", &[OID, INT4], TEXT, |cx, a| {
         Ok(relation(cx, &a[0]).and_then(|class| column(class, &a[1])?.comment.as_ref()).into())
     }),
+    function("pg_get_expr", &[ANY; 3], TEXT, |_, a| Ok(a[0].text().into())).requiring(2),
     function("pg_get_viewdef", &[REGCLASS, ANY], TEXT, |cx, a| {
         Ok(relation(cx, &a[0]).and_then(|class| class.relation.view_definition.as_deref()).map(terminated).into())
     })
     .requiring(1),
     function("pg_get_indexdef", &[OID, INT4, BOOL], TEXT, |cx, a| Ok(index_definition(cx, &a[0], a.get(1)).into())).requiring(1),
     function("pg_get_constraintdef", &[OID, BOOL], TEXT, |cx, a| {
-        Ok(cx.objects.class_of_constraint(a[0].oid()).map(|table| format!("PRIMARY KEY ({})", table.key_list())).into())
+        Ok(cx.objects.index_of_constraint(a[0].oid()).map(|index| format!("PRIMARY KEY ({})", index.key_list())).into())
     })
     .requiring(1),
     function("pg_indexam_has_property", &[OID, TEXT], BOOL, |_, a| {

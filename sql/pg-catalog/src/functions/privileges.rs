@@ -11,9 +11,9 @@ use common::Reason;
 
 /// An optional role, an object and a list of privileges. Roles and objects are names or OIDs.
 const INQUIRY: &[Oid] = &[ANY; 3];
-/// The bits of these two commands in the result of `pg_relation_is_updatable`.
-const INSERT_AND_DELETE: i32 = 8 | 16;
-const LETTERS: [(char, &str); 5] = [('a', "INSERT"), ('r', "SELECT"), ('d', "DELETE"), ('U', "USAGE"), ('c', "CONNECT")];
+/// The bits of `UPDATE`, `INSERT` and `DELETE` in the result of `pg_relation_is_updatable`.
+const ALL_WRITES: i32 = 4 | 8 | 16;
+const LETTERS: [(char, &str); 6] = [('a', "INSERT"), ('r', "SELECT"), ('w', "UPDATE"), ('d', "DELETE"), ('U', "USAGE"), ('c', "CONNECT")];
 
 pub(super) const FUNCTIONS: &[Function] = &[
     function("has_table_privilege has_any_column_privilege", INQUIRY, BOOL, on_table).requiring(2),
@@ -26,9 +26,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
         .requiring(2),
     function("pg_has_role", INQUIRY, BOOL, |cx, a| Ok(is_caller(cx, &without_role(cx, a, 2)?[0]).into())).requiring(2),
     function("pg_column_is_updatable", &[REGCLASS, INT2, BOOL], BOOL, |cx, a| Ok(is_writable(cx, &a[0]).into())),
-    function("pg_relation_is_updatable", &[REGCLASS, BOOL], INT4, |cx, a| {
-        Ok(if is_writable(cx, &a[0]) { INSERT_AND_DELETE } else { 0 }.into())
-    }),
+    function("pg_relation_is_updatable", &[REGCLASS, BOOL], INT4, |cx, a| Ok(if is_writable(cx, &a[0]) { ALL_WRITES } else { 0 }.into())),
     function("acldefault", &[CHAR, OID], ACLITEM_ARRAY, |cx, a| Ok(default_acl(cx, a[0].text()))),
 ];
 
