@@ -15,7 +15,7 @@ pub use support::upload::apply;
 
 use anyhow::Result;
 use clap::Subcommand;
-use deploy::{apply, ci, diff, environments, preview, sources, sync};
+use deploy::{adopt, apply, ci, diff, environments, preview, sources, sync};
 use local::{docs, fmt, init, lineage, lint, show, test, validate};
 use operate::{audit, control, runs, status};
 use std::process::ExitCode;
@@ -54,6 +54,8 @@ pub enum DerivedCommand {
     Ci(ci::CiArgs),
     /// Deploy continuously from a folder or a git repository. Changes that exceed the policy wait for approval.
     Sync(sync::SyncArgs),
+    /// Turn tables and views that SQL statements have created into files of a project. Nothing is rebuilt.
+    Adopt(adopt::AdoptArgs),
     #[command(flatten)]
     Apply(apply::ApplyCommand),
     #[command(flatten)]
@@ -82,6 +84,7 @@ pub async fn run(command: DerivedCommand) -> Result<ExitCode> {
         DerivedCommand::Audit(args) => audit::run(args).await,
         DerivedCommand::Diff(args) => diff::run(args).await,
         DerivedCommand::Ci(args) => ci::run(args).await,
+        DerivedCommand::Adopt(args) => adopt::run(args).await,
         DerivedCommand::Sync(args) => sync::run(args).await,
         DerivedCommand::Apply(command) => apply::run(command).await,
         DerivedCommand::Environment(command) => environments::run(command).await,

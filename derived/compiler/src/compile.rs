@@ -33,6 +33,7 @@ mod self_reference;
 mod session;
 mod view;
 
+pub use column_type::stored_type;
 pub use deltas::delta_support;
 pub use output::TIE_PART;
 pub use session::NewSession;
@@ -141,7 +142,10 @@ impl Draft {
         let reads: Vec<&InputTable> = self.parsed.reads.iter().filter_map(|name| known.get(name).map(Arc::as_ref)).collect();
         let in_sql = |e: common::Error| ("sql", e.message);
         let plans = planner.plan(&self.parsed).map_err(in_sql)?;
-        check::determinism(&plans.analyzed).map_err(in_sql)?;
+        let is_literal = crate::definition::sql_object::is_literal(&self.file);
+        if !(is_literal && definition.is_view()) {
+            check::determinism(&plans.analyzed).map_err(in_sql)?;
+        }
         let plans = if definition.is_view() { view::described(planner, &self.parsed.sql, plans).map_err(in_sql)? } else { plans };
         let columns = output::columns(definition, plans.analyzed.schema())?;
         let (spec, merge) = output::table(definition, &columns)?;
@@ -186,7 +190,7 @@ impl Draft {
             return Err(("schedule", format!("schedule: '{}' matches no date: correct its day or its month", schedule.text)));
         }
         warnings.extend(inputs::staleness(timing.freshness, &reads));
-        let (tags, more) = privacy::tags(definition, &published(&spec, &columns, &lineage), &reads)?;
+        let (tags, more) = privacy::tags(definition, &published(&spec, &columns, &lineage), &reads, is_literal || definition.is_view())?;
         warnings.extend(more);
         warnings.extend(output::test_warnings(definition, &columns));
         let tags_of = |c: &Column| tags.get(&c.name).into_iter().flat_map(BTreeMap::keys).cloned().collect();

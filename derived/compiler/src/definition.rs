@@ -9,6 +9,7 @@
 //! - [`yaml`], `positions`, [`problem`]: strict YAML reading, with errors at a line and column.
 //! - `refresh_mode`: the key `refresh`. `distribution`: the key `distribute`.
 //! - `export`: the key `exports`.
+//! - [`sql_object`]: the definitions that DDL statements create.
 //! - `template`: Jinja rendering of SQL.
 //! - [`fold`]: the merge strategy.
 //! - `scd2`: the SCD type 2 strategy.
@@ -37,6 +38,7 @@ mod scd2;
 mod seed;
 mod serde_helpers;
 mod source;
+pub mod sql_object;
 pub(crate) mod template;
 pub mod unit_test;
 mod unsupported;

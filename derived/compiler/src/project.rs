@@ -8,7 +8,7 @@
 //! | `macros/*.jinja` | macros for SQL |
 //! | `tests/*.yaml` | one unit test each |
 //! | `access/*.yaml` | roles, masks and row policies |
-//! | `stele.yaml` | `variables:` for SQL, `environments:` that override them, `defaults:` by folder, `sql_version:`, and `lint:` settings |
+//! | `stele.yaml` | `name:`, `variables:` for SQL, `environments:` that override them, `defaults:` by folder, `sql_version:`, and `lint:` settings |
 //!
 //! A broken file fails its own table and blocks that table's dependents. All other tables still compile.
 //!
@@ -17,6 +17,7 @@
 //! - `graph`: the dependency graph, with failed and blocked tables.
 //! - `compiler`: incremental compilation.
 //! - `views`: inlines views into their readers.
+//! - `foreign`: adds the deployed inputs of another origin.
 //! - `opt_out`, `subject`: exclude opted-out subjects, and infer the subject column of a derived table.
 //! - `sql_versions`: selects the SQL version of each definition.
 //! - `access_files`: reads the access policy. `column_tracer` follows row policies into derived tables.
@@ -31,6 +32,7 @@ mod compiler;
 mod deviations;
 mod draft;
 mod files;
+mod foreign;
 mod graph;
 pub mod lint;
 mod nodes;

@@ -7,10 +7,11 @@
 //! - `statements` describes, runs and cancels SQL. `worker` is its counterpart in a query worker, and `wire` has their messages.
 //! - `plain_types` converts results to Arrow types that all clients read, and `coalesce` joins their small batches.
 //! - `results` decodes them in the gateway.
-//! - `writes` ingests rows, and [`dml`] runs the SQL that changes them.
+//! - `writes` ingests rows, and [`dml`] runs the SQL that changes them. [`ddl`] creates and changes tables.
 
 mod client;
 mod coalesce;
+pub mod ddl;
 pub mod dml;
 mod handle;
 mod plain_types;
@@ -27,7 +28,7 @@ pub use crate::grpc;
 pub use crate::queries::{Protocol, is_cancellation};
 pub use crate::rest::authorized;
 pub use client::{Action, Client, RequestPermit};
-pub use dml::ddl;
+
 pub use handle::Frontend;
 pub use plain_types::plain_schema;
 pub use results::ResultStream;

@@ -133,7 +133,7 @@ impl App {
         registration
     }
 
-    async fn plan(&self, route: &str, statement: &Statement<'_>, parameters: &[ScalarValue]) -> Result<Bytes> {
+    pub(super) async fn plan(&self, route: &str, statement: &Statement<'_>, parameters: &[ScalarValue]) -> Result<Bytes> {
         let response = self.register(statement).without_history().run(Box::pin(self.call_worker(route, statement, parameters))).await??;
         collect(response.into_body()).await
     }

@@ -25,6 +25,7 @@ pub fn routes() -> Router<Arc<App>> {
         .route(wire::RUN_ROUTE, route(run))
         .route(wire::DESCRIBE_ROUTE, route(describe))
         .route(wire::SCHEMA_ROUTE, route(result_schema))
+        .merge(super::ddl::worker_routes())
         .layer(DefaultBodyLimit::disable())
 }
 

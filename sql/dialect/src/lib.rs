@@ -2,6 +2,7 @@
 //!
 //! - `version` names the semantics of a session, and `parts` collects what the other modules add to it.
 //! - [`parse`]: SQL text to a statement, for queries and definitions of every version.
+//! - [`ddl`]: parses `CREATE`, `ALTER` and the other DDL statements, and turns them into table specs.
 //! - [`resolve`]: resolves names and types by PostgreSQL's rules, and plans the statement.
 //! - `grammar`: the parser dialect, operator precedence, and syntax that the planner lacks.
 //! - `numeric`: overflow checks, decimals, casts between numbers, and numeric aggregates.
@@ -22,6 +23,7 @@
 //! - `deviations`: finds the constructs whose values can still differ from PostgreSQL's, for the linter.
 
 pub mod client;
+pub mod ddl;
 mod deviations;
 mod error;
 mod frames;

@@ -74,9 +74,12 @@ pub struct DeployArgs {
     /// the rest.
     #[arg(long, value_parser = upload::time, value_name = "TIME")]
     sample_from: Option<String>,
-    /// Retire deployed definitions that are not in the project.
+    /// Retire deployed definitions that are not in the project. Those of SQL and of other projects stay.
     #[arg(long)]
     prune: bool,
+    /// Take over the tables of SQL and of other projects whose names this project has.
+    #[arg(long)]
+    adopt: bool,
     #[command(flatten)]
     old: OldWindows,
     /// Select definitions by name (`app.*`), `tag:`, `owner:`, `path:` or `changed`. `+t` adds the upstream tables of t, and `t+`
@@ -97,6 +100,7 @@ impl DeployArgs {
             && (self.inputs == Inputs::Follow || self.inputs == sent.inputs)
             && (self.sample_from.is_none() || self.sample_from == sent.sample_from)
             && (!self.prune || sent.prune)
+            && (!self.adopt || sent.adopt)
             && (self.select.is_none() || self.select == sent.select)
             && (old == OldWindowFields::default() || old == sent.old);
         if is_planned {
@@ -153,6 +157,7 @@ fn sent(dir: &Path, to: &DeployArgs) -> Result<DeployRequest> {
         inputs: to.inputs,
         sample_from: to.sample_from.clone(),
         prune: to.prune,
+        adopt: to.adopt,
         select: to.select.clone(),
         old: OldWindowFields::from(&to.old),
         base: None,

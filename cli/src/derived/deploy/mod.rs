@@ -1,5 +1,6 @@
 //! Commands that compare a project with a cluster, or deploy it.
 //!
+//! - `adopt`: turns SQL objects into project files.
 //! - `apply`: `plan` and `apply`.
 //! - `ci`: the report for a pull request.
 //! - `diff`: compares two environments.
@@ -9,6 +10,7 @@
 //! - `sync`: continuous deployment from a folder or a git repository.
 //! - `sync_policy`: decides which changes `sync` applies without approval.
 
+pub(super) mod adopt;
 pub(super) mod apply;
 pub(super) mod ci;
 pub(super) mod diff;

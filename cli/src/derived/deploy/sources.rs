@@ -5,7 +5,7 @@ use crate::derived::support::applied::terms;
 use crate::exit::CHANGES;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::{Args, Subcommand};
-use common::schema::{ColumnNote, ColumnSpec, DATA_FAMILY, TableSpec};
+use common::schema::{ColumnSpec, DATA_FAMILY, TableSpec};
 use derived::Project;
 use derived::definition::Source;
 use derived::project::select::{Item, Selection};
@@ -81,7 +81,8 @@ async fn raw_tables(client: &Client, select: Option<&str>) -> Result<Vec<String>
     // Seeds that environments have for themselves come from a project, not from applications.
     let seeds = environments["environments"].as_array().into_iter().flatten().filter_map(|e| e["seeds"].as_array());
     let seeds: BTreeSet<&str> = seeds.flatten().filter_map(|t| t["table"].as_str()).collect();
-    let is_source = |t: &&Value| t["kind"] == "raw" && t["name"].as_str().is_none_or(|name| !seeds.contains(name));
+    let is_source =
+        |t: &&Value| t["kind"] == "raw" && t["spec"]["origin"] != "sql" && t["name"].as_str().is_none_or(|name| !seeds.contains(name));
     let raw = found["tables"].as_array().into_iter().flatten().filter(is_source);
     let names: Vec<String> = raw.filter_map(|t| t["name"].as_str().map(str::to_owned)).collect();
     let Some(select) = select else { return Ok(names) };
@@ -91,7 +92,7 @@ async fn raw_tables(client: &Client, select: Option<&str>) -> Result<Vec<String>
 }
 
 /// Renders a source file with only the settings that differ from the defaults.
-fn words(spec: &TableSpec) -> Result<String> {
+pub(super) fn words(spec: &TableSpec) -> Result<String> {
     let all = serde_json::to_value(spec)?;
     let defaults = serde_json::to_value(TableSpec::named(&spec.name))?;
     let mut out = format!("name: {}\n", spec.name);
@@ -99,8 +100,8 @@ fn words(spec: &TableSpec) -> Result<String> {
         match key.as_str() {
             "columns" => out.push_str(&columns(spec)),
             // A source says them with its columns, of which it may have none but those of its key.
-            "notes" if spec.columns.is_empty() => out.push_str(&columns(spec)),
-            "notes" => {}
+            "notes" | "constraints" | "renamed_columns" if !out.contains("\ncolumns:\n") => out.push_str(&columns(spec)),
+            "notes" | "constraints" | "renamed_columns" => {}
             _ => out.push_str(&format!("{key}: {}\n", flow(value))),
         }
     }
@@ -113,20 +114,20 @@ fn words(spec: &TableSpec) -> Result<String> {
 /// Key parts of which something is said, then all columns.
 fn columns(spec: &TableSpec) -> String {
     let mut out = "columns:\n".to_owned();
-    for (name, note) in spec.key.iter().filter_map(|part| spec.notes.get_key_value(&part.name)) {
-        out.push_str(&format!("  {}: {{{}}}\n", flow(&name.clone().into()), said(note).join(", ")));
+    for name in spec.key.iter().map(|part| &part.name).filter(|name| !properties(spec, name).is_empty()) {
+        out.push_str(&format!("  {}: {{{}}}\n", flow(&name.clone().into()), properties(spec, name).join(", ")));
     }
-    out.extend(spec.columns.iter().map(|c| column(c, spec.notes.get(&c.name))));
+    out.extend(spec.columns.iter().map(|c| column(c, spec)));
     out
 }
 
-fn column(c: &ColumnSpec, note: Option<&ColumnNote>) -> String {
+fn column(c: &ColumnSpec, spec: &TableSpec) -> String {
     let mut more = Vec::new();
     if c.family != DATA_FAMILY {
         more.push(format!("family: {}", flow(&c.family.clone().into())));
     }
     more.extend(c.qualifier.as_ref().map(|q| format!("qualifier: {}", flow(&q.clone().into()))));
-    more.extend(note.into_iter().flat_map(said));
+    more.extend(properties(spec, &c.name));
     let name = flow(&c.name.clone().into());
     match more.is_empty() {
         true => format!("  {name}: {}\n", flow(&c.ty.to_string().into())),
@@ -134,10 +135,11 @@ fn column(c: &ColumnSpec, note: Option<&ColumnNote>) -> String {
     }
 }
 
-fn said(note: &ColumnNote) -> Vec<String> {
-    let description = note.description.as_ref().map(|text| format!("description: {}", flow(&text.clone().into())));
-    let tags = (!note.tags.is_empty()).then(|| format!("tags: {}", flow(&note.tags.clone().into())));
-    description.into_iter().chain(tags).collect()
+/// The description, tags, constraints and previous name of a column or key part.
+fn properties(spec: &TableSpec, name: &str) -> Vec<String> {
+    let renamed = spec.renamed_columns.get(name).map(|old| serde_json::json!({ "renamed_from": old }));
+    let maps = [serde_json::json!(spec.notes.get(name)), serde_json::json!(spec.constraints.get(name)), renamed.into()];
+    maps.iter().filter_map(Value::as_object).flatten().map(|(key, value)| format!("{key}: {}", flow(value))).collect()
 }
 
 /// A value on one line.

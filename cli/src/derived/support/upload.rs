@@ -78,6 +78,9 @@ pub struct DeployRequest {
     pub variables_of: Option<String>,
     /// Retire what is not among them.
     pub prune: bool,
+    /// Take over tables of another origin.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub adopt: bool,
     /// What becomes of windows that were computed before.
     #[serde(flatten)]
     pub old: OldWindowFields,

@@ -7,7 +7,7 @@ use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 ///
 /// # Errors
 /// A hint that says how to get a type that can be stored.
-pub(super) fn stored_type(field: &Field) -> Result<ValueType, String> {
+pub fn stored_type(field: &Field) -> Result<ValueType, String> {
     of_values(field, field.data_type())
 }
 

@@ -26,6 +26,7 @@ pub(super) fn tags(
     definition: &Definition,
     columns: &[(&str, &[ColumnRef])],
     reads: &[&InputTable],
+    inherits: bool,
 ) -> Result<(Tags, Vec<String>), KeyError> {
     let reads: BTreeMap<&str, &InputTable> = reads.iter().map(|k| (k.table.name.as_str(), *k)).collect();
     let (mut out, mut warnings) = (Tags::new(), Vec::new());
@@ -39,9 +40,9 @@ pub(super) fn tags(
         let place = format!("{}.{name}", definition.name);
         let inherited = inherited(from, &reads);
         let mut said: BTreeSet<&String> = definition.columns.get(*name).into_iter().flat_map(|c| &c.tags).collect();
-        // A view inherits tags without repeating them.
-        said.extend(inherited.keys().filter(|_| definition.is_view()));
         let untagged = definition.untag.iter().any(|u| u.column == *name);
+        // Views, and the definitions of DDL statements, inherit tags without repeating them.
+        said.extend(inherited.keys().filter(|_| inherits && !untagged));
         if untagged && inherited.keys().all(|tag| said.contains(tag)) {
             warnings.push(format!("untag: {name}: nothing that it is made of has a tag to drop: remove it"));
         }

@@ -42,7 +42,7 @@ pub struct SeedFile {
     key: Vec<String>,
     /// Column types and properties, as `{code: string}` or `{code: {type: string, description: …, tags: […]}}`. Types that are
     /// not declared are inferred from the values.
-    #[serde(default, deserialize_with = "serde_helpers::columns")]
+    #[serde(default, deserialize_with = "serde_helpers::seed_columns")]
     #[schemars(schema_with = "serde_helpers::columns_schema")]
     columns: Vec<ColumnDeclaration>,
     /// Options of the file reader, such as `{separator: ";", nulls: [NA]}`. With them, even as `{}`, the file is read as `stele ingest`

@@ -2,7 +2,7 @@
 //!
 //! Each deserializer has a companion function that returns its JSON Schema.
 
-use common::schema::DATA_FAMILY;
+use common::schema::{ColumnConstraints, DATA_FAMILY, Generated};
 use common::value::ValueType;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
@@ -53,6 +53,10 @@ pub struct ColumnDeclaration {
     pub family: String,
     /// Its qualifier for clients of the Bigtable API.
     pub qualifier: Option<String>,
+    /// Its constraints, if it has any.
+    pub constraints: Option<ColumnConstraints>,
+    /// Its previous name.
+    pub renamed_from: Option<String>,
 }
 
 /// The properties of one column of a source or a seed.
@@ -73,17 +77,40 @@ struct ColumnBody {
     family: Option<String>,
     /// The column qualifier that Bigtable API clients use for a source's column. Default: the column's name.
     qualifier: Option<String>,
+    /// The previous name of a source's column. The column is renamed and keeps its values. The key has no effect after the rename.
+    renamed_from: Option<String>,
+    /// Rejects writes that would leave a source's column null.
+    #[serde(default)]
+    not_null: bool,
+    /// The value of a source's column in a new row that has none. Existing rows do not change. Quote a long decimal.
+    default: Option<serde_json::Value>,
+    /// A default of a source's column that differs from row to row.
+    generated: Option<Generated>,
+    /// The most characters in a source's string column.
+    max_length: Option<u32>,
 }
 
 impl ColumnBody {
     fn named<E: de::Error>(self, name: Option<String>) -> Result<ColumnDeclaration, E> {
-        let Self { name: own, ty, description, tags, family, qualifier } = self;
+        let Self { name: own, ty, description, tags, family, qualifier, renamed_from, not_null, default, generated, max_length } = self;
+        let default = default.map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned));
+        let constraints =
+            Some(ColumnConstraints { not_null, default, generated, max_length }).filter(|all| *all != ColumnConstraints::default());
         let name = match (name, own) {
             (Some(name), None) | (None, Some(name)) => name,
             (Some(name), Some(_)) => return Err(E::custom(format!("column '{name}' is named twice: leave `name` out"))),
             (None, None) => return Err(E::custom("a column of a list needs a name")),
         };
-        Ok(ColumnDeclaration { name, ty, description, tags, family: family.unwrap_or_else(|| DATA_FAMILY.into()), qualifier })
+        Ok(ColumnDeclaration {
+            name,
+            ty,
+            description,
+            tags,
+            family: family.unwrap_or_else(|| DATA_FAMILY.into()),
+            qualifier,
+            constraints,
+            renamed_from,
+        })
     }
 }
 
@@ -179,6 +206,15 @@ pub(super) fn columns<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<ColumnDecla
         }
     }
     d.deserialize_any(Columns)
+}
+
+/// As [`columns`], without the properties that only a source has.
+pub(super) fn seed_columns<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<ColumnDeclaration>, D::Error> {
+    let all = columns(d)?;
+    match all.iter().find(|column| column.constraints.is_some() || column.renamed_from.is_some()) {
+        Some(column) => Err(de::Error::custom(format!("column '{}': a seed takes no constraints, defaults or renames", column.name))),
+        None => Ok(all),
+    }
 }
 
 pub(super) fn columns_schema(generator: &mut SchemaGenerator) -> Schema {

@@ -29,6 +29,7 @@ pub struct SourceFile {
     #[serde(default)]
     tags: Vec<String>,
     /// The typed parts of the row key, in order. If the list is empty, row keys are raw bytes, as in Bigtable.
+    /// `[_row_id: uuid hidden]` declares a table without a primary key.
     #[serde(default)]
     key: Vec<KeyPartSpec>,
     /// The columns in order, as `{price: float64}` or `{email: {type: string, description: …, tags: [personal]}}`. A key part may
@@ -36,6 +37,18 @@ pub struct SourceFile {
     #[serde(default, deserialize_with = "serde_helpers::columns")]
     #[schemars(schema_with = "serde_helpers::columns_schema")]
     columns: Vec<ColumnDeclaration>,
+    /// Columns to drop with their values. Remove them from `columns` too. A name has no effect after its drop.
+    #[serde(default)]
+    dropped_columns: Vec<String>,
+    /// The first columns of `SELECT *`. Default: the key parts, then the columns.
+    #[serde(default)]
+    column_order: Vec<String>,
+    /// Makes a SQL `INSERT` of an existing key fail. Otherwise it updates the row.
+    #[serde(default)]
+    strict_insert: bool,
+    /// Rejects all writes, except erasures.
+    #[serde(default)]
+    read_only: bool,
     /// Column families, by name. A family that only a column mentions is added with the default garbage collection rule.
     #[serde(default)]
     families: BTreeMap<String, FamilySpec>,
@@ -125,6 +138,12 @@ impl Source {
             key: declaration.key,
             columns,
             notes: notes(&declaration.columns),
+            constraints: declaration.columns.iter().filter_map(|c| Some((c.name.clone(), c.constraints.clone()?))).collect(),
+            renamed_columns: declaration.columns.iter().filter_map(|c| Some((c.name.clone(), c.renamed_from.clone()?))).collect(),
+            dropped_columns: declaration.dropped_columns,
+            column_order: declaration.column_order,
+            strict_insert: declaration.strict_insert,
+            read_only: declaration.read_only,
             families: declaration.families,
             time_column: declaration.time_column,
             undeclared: declaration.undeclared,

@@ -363,7 +363,11 @@ impl<'a> PlanBuilder<'a> {
         }
         let mut kept: BTreeSet<_> = compiled.nodes.iter().map(|n| name_in(environment, &n.name)).collect();
         kept.extend(plan.entries.iter().filter_map(|e| e.renamed_from.clone()));
-        let members = self.catalog.definitions.values().filter(|d| d.environment() == environment);
+        let members = self
+            .catalog
+            .definitions
+            .values()
+            .filter(|d| d.environment() == environment && self.catalog.origin_of(&d.name) == compiled.origin);
         for gone in members.filter(|d| !kept.contains(&d.name) && crate::rollup::deployed(d).is_none()) {
             plan.remove.push(gone.name.clone());
             plan.entries.push(Entry { change: Change::Removed, ..Entry::of(&split(&gone.name).1, "") });
@@ -398,7 +402,7 @@ fn form(old: Option<&Table>, new: &TableSpec, entry: &mut Entry) -> Change {
     let (was, is) = (columns(old), columns(new));
     entry.columns_added = is.iter().filter(|(name, _)| !was.iter().any(|(w, _)| w == name)).map(|(name, _)| name.clone()).collect();
     entry.columns_lost = was.iter().filter(|column| !is.contains(column)).map(|(name, _)| name.clone()).collect();
-    let same = TableSpec { columns: old.columns.clone(), description: old.description.clone(), ..new.clone() };
+    let same = TableSpec { columns: old.columns.clone(), description: old.description.clone(), origin: old.origin.clone(), ..new.clone() };
     // A table whose rows begin to go by their age loses no column.
     let same_rest = TableSpec { families: old.families.clone(), ..same } == *old;
     if entry.columns_lost.is_empty() && same_rest { Change::Additive } else { Change::Breaking }

@@ -9,7 +9,7 @@ use super::files::Project;
 use super::graph::Graph;
 use super::nodes::{Compiled, Node, NodeState, Outline};
 use super::sql_versions::{self, Deployed, Resolved, Versions};
-use super::{opt_out, subject, views};
+use super::{foreign, opt_out, subject, views};
 use crate::analysis::graph::cycle;
 use crate::artifact::Artifact;
 use crate::compile::{Draft, InputTable, NewSession, Planner, check_targets, keeps_rows, review, tests_unpublished_column};
@@ -177,7 +177,8 @@ impl Compiler {
         self.add_drafts(project, &mut graph);
         let (mut nodes, notes) = self.nodes(project, &mut graph);
         self.check_references(&mut nodes, &mut graph);
-        let (rollups, nodes) = split_off_rollups(nodes, &graph);
+        let (rollups, mut nodes) = split_off_rollups(nodes, &graph);
+        foreign::assign_origins(&mut nodes, &mut graph, project.origin().as_ref());
         let wrong = nodes.iter().filter(|node| !matches!(node.state, NodeState::Compiled(_)));
         let outlines = wrong.filter_map(|node| Some((node.file.clone(), self.outline(&node.file)?))).collect();
         let exporting = graph.drafts.values().map(|draft| &draft.definition).filter(|d| !d.exports.is_empty());
@@ -190,6 +191,8 @@ impl Compiler {
             rollups,
             problems,
             unknown: graph.unknown,
+            foreign: graph.foreign,
+            origin: project.origin(),
             outlines,
             notes,
             repairs,
@@ -210,6 +213,11 @@ impl Compiler {
         }
         for (path, text) in &rollups {
             graph.add(path, text, self.any_draft(project, path, text));
+        }
+        while let views @ [_, ..] = foreign::add_inputs(graph, &self.deployed, project.origin().as_ref()).as_slice() {
+            for (path, text) in views {
+                graph.add(path, text, self.any_draft(project, path, text));
+            }
         }
         while let Some(draft) = embedded_on_cycle(graph).find(|draft| !self.cyclic.contains(&draft.definition.name)) {
             self.cyclic.insert(draft.definition.name.clone());

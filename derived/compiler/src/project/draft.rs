@@ -18,6 +18,8 @@ impl Project {
         planner: &Planner,
         embeds: &dyn Fn(&Definition, &str) -> bool,
     ) -> Result<Draft, Problem> {
+        let (is_literal, no_defaults) = (definition::sql_object::is_literal(file), Defaults::default());
+        let defaults = if is_literal { &no_defaults } else { defaults };
         let mut definition = definition::apply_defaults(definition::parse(file, yaml)?, defaults, file, yaml)?;
         let (sql_file, lines_before, source) = match sql_file(file, &definition.sql) {
             Some(path) => {
@@ -26,7 +28,7 @@ impl Project {
             }
             None => (file.to_owned(), lines_before_inline(yaml), definition.sql.clone()),
         };
-        let rendered = renderer.render(Origin { file: &sql_file, lines_before }, &source)?;
+        let rendered = if is_literal { source.clone() } else { renderer.render(Origin { file: &sql_file, lines_before }, &source)? };
         let wrong = |e: common::Error| sql_problem(&sql_file, yaml, file, lines_before, &e.message);
         let mut parsed = planner.read(&rendered, definition.window.is_some()).map_err(wrong)?;
         if let Some(scd2) = definition.scd2().cloned() {

@@ -2,10 +2,12 @@
 
 use crate::definition::file_ending::{CSV, YAML, has_ending, strip_ending};
 use crate::definition::problem::Problem;
+use crate::definition::sql_object::{self, Document};
 use crate::definition::template::Templates;
 use crate::definition::unit_test::UnitTest;
 use crate::definition::yaml;
 use crate::definition::{Defaults, Seed, Source, parse_sources};
+use common::schema::Origin;
 use common::{Error, Result};
 use protocol::environment::{self, PRODUCTION};
 use serde::Deserialize;
@@ -56,6 +58,8 @@ pub fn unknown_file(path: &str) -> Option<Problem> {
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Settings {
+    /// Tells its tables from those of the cluster's other projects.
+    name: Option<String>,
     /// What templates find under `var`.
     #[serde(default)]
     variables: BTreeMap<String, serde_json::Value>,
@@ -138,7 +142,17 @@ impl Project {
 
     /// Definitions by path, in order.
     pub fn definitions(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.yaml_under("derived/")
+        self.yaml_under("derived/").chain(self.files().filter(|(path, _)| path.starts_with(sql_object::FILE_PREFIX)))
+    }
+
+    /// Adds the definition of a view or materialized view that SQL manages.
+    pub fn add_sql_object(&mut self, name: &str, document: &Document) {
+        self.files.insert(format!("{}{name}", sql_object::FILE_PREFIX), sql_object::to_yaml(document));
+    }
+
+    /// The origin of its tables, if `stele.yaml` has a `name`. [`Self::variables`] reports an invalid file.
+    pub(super) fn origin(&self) -> Option<Origin> {
+        self.settings().ok()?.name.map(Origin::Project)
     }
 
     pub(super) fn access_files(&self) -> impl Iterator<Item = (&str, &str)> {
@@ -203,7 +217,16 @@ impl Project {
     /// # Errors
     /// What is wrong with the file.
     pub fn variables(&self) -> Result<BTreeMap<String, serde_json::Value>, Problem> {
-        let Settings { mut variables, mut environments, .. } = self.settings()?;
+        let Settings { mut variables, mut environments, name, .. } = self.settings()?;
+        if name.is_some_and(|name| !(1..=64).contains(&name.len()) || !name.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c)))
+        {
+            return Err(Problem::at_key(
+                SETTINGS,
+                self.file(SETTINGS).unwrap_or_default(),
+                "name",
+                "name: write 1 to 64 letters, digits, _ and -",
+            ));
+        }
         // Settings under a name that no environment can have would never count.
         for name in environments.keys().filter(|name| *name != PRODUCTION) {
             let text = self.file(SETTINGS).unwrap_or_default();

@@ -20,6 +20,8 @@ pub(super) struct Graph {
     pub known: BTreeMap<String, Arc<InputTable>>,
     pub drafts: BTreeMap<String, Arc<Draft>>,
     pub failed: Vec<Node>,
+    /// The deployed inputs of another origin.
+    pub foreign: Vec<Node>,
     /// What cannot be read, by the name of what is wrong with it.
     pub broken: BTreeMap<String, BTreeSet<String>>,
     /// Tables that definitions read and nobody knows.

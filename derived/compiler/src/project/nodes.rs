@@ -4,7 +4,7 @@ use crate::artifact::Artifact;
 use crate::definition::problem::Problem;
 use crate::definition::{Seed, Source};
 use common::ids::TableId;
-use common::schema::{Table, TableKind, TableSpec};
+use common::schema::{Origin, Table, TableKind, TableSpec};
 use protocol::connectors::Connector;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,6 +20,10 @@ pub struct Compiled {
     pub nodes: Vec<Node>,
     /// The generated roll-ups of all known metrics tables. Definitions can read them, but they are no part of the project.
     pub rollups: Vec<Node>,
+    /// The deployed tables and views of another origin that definitions read.
+    pub foreign: Vec<Node>,
+    /// The project, if it has a name.
+    pub origin: Option<Origin>,
     /// What is wrong with files that are no definitions.
     pub problems: Vec<Problem>,
     /// Tables that definitions read and nobody knows.
@@ -86,7 +90,7 @@ impl Compiled {
     pub fn table(&self, name: &str, cluster: &[Table]) -> Option<Table> {
         let of = |spec: &TableSpec, kind| Table::create(TableId(0), kind, spec.clone()).ok();
         let source = self.sources.iter().map(|s| &s.spec).chain(self.seeds.iter().map(|s| &s.spec)).find(|s| s.name == name);
-        let artifacts = || self.nodes.iter().chain(&self.rollups).filter_map(Node::artifact);
+        let artifacts = || self.nodes.iter().chain(&self.rollups).chain(&self.foreign).filter_map(Node::artifact);
         let derived = || artifacts().find(|a| a.name == name).and_then(|a| of(&a.spec, TableKind::Derived));
         source.and_then(|s| of(s, TableKind::Raw)).or_else(derived).or_else(|| cluster.iter().find(|t| t.name == name).cloned())
     }

@@ -30,6 +30,9 @@ use std::sync::Arc;
 pub struct Deployed {
     /// By table name. The environment's definition comes before production's.
     definitions: BTreeMap<String, Vec<Counterpart>>,
+    /// The definitions of production, which definitions of another origin can read.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    serving: BTreeMap<String, Arc<protocol::catalog::Definition>>,
 }
 
 /// The fields of a deployed [`Artifact`] that version selection reads.
@@ -83,7 +86,19 @@ impl Deployed {
                 }
             }
         }
-        Self { definitions }
+        let serving = catalog.definitions.values().filter(|definition| definition.environment().is_empty());
+        Self { definitions, serving: serving.map(|definition| (definition.name.clone(), definition.clone())).collect() }
+    }
+
+    /// Limits the definitions that [`Self::serving`] finds.
+    pub fn retain_serving(&mut self, is_kept: impl Fn(&str) -> bool) {
+        self.serving.retain(|name, _| is_kept(name));
+    }
+
+    /// The definition that serves in production under this name.
+    #[must_use]
+    pub fn serving(&self, name: &str) -> Option<Artifact> {
+        Artifact::from_document(&self.serving.get(name)?.document).ok()
     }
 
     /// The names of its definitions in the catalog.

@@ -31,6 +31,10 @@ pub(super) struct Deployment<'a> {
     /// The seeds that get a table of their own.
     pub seeds: &'a [String],
     pub environment: &'a str,
+    /// The old and the new name of a raw table.
+    pub renamed: Option<(&'a str, &'a str)>,
+    /// False for a DDL statement.
+    pub has_files: bool,
 }
 
 /// The effect of an apply on the access policy.
@@ -88,7 +92,7 @@ impl PolicyPlan {
 
     /// Finds the protection that the apply must keep, and the access that it widens.
     pub fn compare(&mut self, deployment: &Deployment<'_>, catalog: &Catalog, caller: &Caller) -> Result<()> {
-        let Deployment { plan, compiled, seeds, environment } = *deployment;
+        let Deployment { plan, compiled, seeds, environment, renamed, has_files } = *deployment;
         let specs = plan.change.iter().filter_map(|change| Some((&catalog.table(&change.spec.name)?.spec, &change.spec)));
         let puts = plan.put.iter().filter(|_| environment.is_empty());
         let puts =
@@ -101,15 +105,15 @@ impl PolicyPlan {
             return Ok(());
         }
         let (confirm, old) = (applied.is_some(), applied.unwrap_or_else(empty_policy));
-        if plan.is_empty() && seeds.is_empty() && self.write.is_none() && old.kept.tables.is_empty() {
+        if plan.is_empty() && renamed.is_none() && seeds.is_empty() && self.write.is_none() && old.kept.tables.is_empty() {
             return Ok(());
         }
         let seeds: Vec<_> = compiled.seeds.iter().map(|seed| &seed.spec).filter(|spec| seeds.contains(&spec.name)).collect();
-        let after = forecast::after_apply(catalog, plan, &seeds, environment)?;
+        let after = forecast::after_apply(catalog, plan, &seeds, environment, renamed)?;
         let policy = self.declared.clone().filter(|_| self.write.is_some()).unwrap_or_else(|| old.policy.clone());
         let mut new = StoredPolicy { policy, ..old.clone() };
         keep_for_copies(&old.policy, &mut new, catalog);
-        if caller.is_admin() && environment.is_empty() && plan.problems.is_empty() {
+        if has_files && caller.is_admin() && environment.is_empty() && plan.problems.is_empty() {
             self.release(&mut new, compiled, &after);
         }
         let is_left = |old: &&String| after.definition(old).is_some() && !compiled.nodes.iter().any(|node| node.name == **old);

@@ -5,11 +5,13 @@ pub use super::plan_view::{Finding, Findings, PlanView};
 use super::access_policy::{Deployment, PolicyPlan};
 use super::connectors::{ConnectorPlan, captured_schemas};
 use super::cost_estimate::estimate;
+use super::origins::{self, Declarations};
 use super::plan_view::SourceView;
 use super::rights::DeployRights;
 use super::seeds::{self, SeedFinding};
 use super::source_freshness::FreshnessPlan;
 use super::stream_history::stream_history_warning;
+use super::{column_changes, readers};
 use crate::states::SeedStatus;
 use access_policy::Right;
 use cluster_client::Cluster;
@@ -18,16 +20,17 @@ use common::schema::{Table, TableKind, TableSpec};
 use common::time::Micros;
 use common::version::VersionMap;
 use common::{Error, Result};
-use derived::Project;
 use derived::artifact::retained_history::Frozen;
 use derived::definition::Seed;
 use derived::definition::file_ending::{SQL, has_ending};
+use derived::definition::sql_object::FILE_PREFIX;
 use derived::deploy::dev_environment::Inputs;
 use derived::deploy::partial_apply::drop_blocked_entries;
 use derived::deploy::plan::{Change, Entry, Plan, PlanOptions, Put, plan};
 use derived::deploy::selected_subgraph::only;
 use derived::project::select::Selection;
-use derived::project::{Compiled, unknown_file};
+use derived::project::{Compiled, Deployed, unknown_file};
+use derived::{Problem, Project};
 use protocol::catalog::Catalog;
 use protocol::environment;
 use protocol::rpc::master::{Command, PutDefinition};
@@ -50,6 +53,8 @@ pub struct ApplyOptions {
     pub variables_of: Option<String>,
     /// Retire what the project does not have.
     pub prune: bool,
+    /// Take over the tables of SQL and of other projects whose names the project has.
+    pub adopt: bool,
     /// Only these definitions, see [`Selection`]; `None`: all.
     pub select: Option<String>,
     /// See [`PlanView::base`]; `None`: whatever there is.
@@ -133,6 +138,9 @@ pub async fn apply(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOption
         let now = planned.base();
         return Err(Error::refused(format!("definitions have changed since this was planned (then {base}, now {now}): plan again")));
     }
+    for change in &plan.change {
+        column_changes::check_spec(cluster, &change.spec).await?;
+    }
     // Rows of seeds must not be readable before their policy is.
     found.seeds.iter_mut().for_each(|seed| seed.is_small &= planned.policy.write.is_none());
     let in_place = found.seeds.iter().filter(|seed| options.environment.is_empty() && seed.status == SeedStatus::Changed && seed.is_small);
@@ -157,6 +165,12 @@ pub async fn apply(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOption
         found.warnings.extend(crate::erasure::wait_for_ledger(cluster, since).await);
     }
     found.warnings.extend(planned.freshness.apply(cluster).await?);
+    planned.declarations.apply(cluster).await?;
+    for change in &plan.change {
+        if change.spec.uses_ddl_settings() {
+            found.warnings.extend(column_changes::wait_for_tablets(cluster, &change.spec.name).await.err().map(|e| e.message));
+        }
+    }
     Ok(found)
 }
 
@@ -186,6 +200,7 @@ struct Planned {
     policy: PolicyPlan,
     connectors: ConnectorPlan,
     freshness: FreshnessPlan,
+    declarations: Declarations,
     caller: Caller,
 }
 
@@ -261,9 +276,10 @@ async fn plan_once(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOption
         return Err(Error::invalid("production cannot be sampled: name an environment for the sample, or omit the sample"));
     }
     let variables_of = options.variables_of.as_ref().unwrap_or(&options.environment);
-    let (caller, project) = (sql.caller().clone(), project(&options.files, variables_of));
+    let (caller, mut project) = (sql.caller().clone(), project(&options.files, variables_of));
     caller.require_in(Right::Deploy, &options.environment)?;
-    let compiled = compile(cluster, sql, project.clone(), &options.environment).await?;
+    let (deployed, tables) = (deployed(sql, &options.environment).await?, raw_tables(cluster, &caller));
+    let compiled = compile_with(sql, project.clone(), tables.clone(), deployed.clone()).await?;
     DeployRights { caller: &caller, catalog: &cluster.catalog() }.check_project(&compiled, &options.environment)?;
     let apart = match options.environment.as_str() {
         "" => seeds::reshaped(&cluster.catalog(), &compiled.seeds)?,
@@ -292,26 +308,45 @@ async fn plan_once(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOption
             fixed: &fixed,
         };
         let mut policy = PolicyPlan::of(&project, &compiled, &catalog, &options.environment, &caller)?;
-        let compiled = match &select {
+        let mut compiled = match &select {
             None => compiled,
             Some(select) => selected(&compiled, &catalog, wanted, select, &differing)?,
         };
         let mut plan = plan(&compiled, &catalog, wanted)?;
+        if options.environment.is_empty() && readers::add_followers(&mut project, &plan, &apart, &catalog, &caller)? {
+            let mut all = sql.compile(&project, &tables, deployed)?;
+            let chosen: BTreeSet<_> = compiled.nodes.iter().map(|node| &node.name).collect();
+            all.nodes.retain(|node| chosen.contains(&node.name) || node.file.starts_with(FILE_PREFIX));
+            (compiled.nodes, compiled.foreign) = (all.nodes, all.foreign);
+            plan = self::plan(&compiled, &catalog, wanted)?;
+        }
         plan.verify_additive_changes(&compiled, &catalog, |old, new| sql.keeps_rows((old, &catalog), (new, &compiled)));
         for change in &mut plan.change {
             let warning = catalog.table(&change.spec.name).and_then(|old| stream_history_warning(&old.spec, &change.spec));
             change.warnings.extend(warning);
+            let refusal = column_changes::check_policy(&catalog, &change.spec).err().filter(|_| policy.write.is_none());
+            plan.problems.extend(refusal.map(|e| Problem::in_file("", e.message)));
         }
+        policy.warnings.extend(origins::check_readers(&mut plan, &compiled, &catalog, &options.environment, &caller));
+        plan.problems.extend(origins::collisions(&compiled, &catalog).into_iter().filter(|_| !options.adopt));
         let connectors = ConnectorPlan::of(&compiled, &catalog, &options.environment, options.prune, &caller)?;
         plan.problems.extend(policy.problems.iter().chain(&connectors.problems).cloned().chain(project.unknown_files()));
         DeployRights { caller: &caller, catalog: &catalog }.check_plan(&mut plan, &compiled)?;
         policy.compare(
-            &Deployment { plan: &plan, compiled: &compiled, seeds: &apart, environment: &options.environment },
+            &Deployment {
+                plan: &plan,
+                compiled: &compiled,
+                seeds: &apart,
+                environment: &options.environment,
+                renamed: None,
+                has_files: true,
+            },
             &catalog,
             &caller,
         )?;
         let freshness = FreshnessPlan::of(&compiled, &catalog, &options.environment, options.prune, &caller)?;
-        Ok(Planned { plan, freshness, seeds: compiled.seeds, apart, policy, connectors, caller })
+        let declarations = Declarations::of(&compiled, &catalog, &options.environment, options.prune, &caller);
+        Ok(Planned { plan, declarations, freshness, seeds: compiled.seeds, apart, policy, connectors, caller })
     });
     planned.await.map_err(|e| Error::internal(format!("the planning task failed: {e}")))?
 }
@@ -360,8 +395,20 @@ pub(crate) fn project(files: &BTreeMap<String, String>, environment: &str) -> Pr
 /// # Errors
 /// `Internal` if no session can be set up.
 pub(crate) async fn compile(cluster: &Arc<Cluster>, sql: &Arc<Sql>, project: Project, environment: &str) -> Result<Compiled> {
-    let deployed = crate::review::deployed(sql, environment).await?;
-    let (tables, sql) = (raw_tables(cluster, sql.caller()), sql.clone());
+    let deployed = deployed(sql, environment).await?;
+    compile_with(sql, project, raw_tables(cluster, sql.caller()), deployed).await
+}
+
+/// The deployed definitions. Errors can quote the columns of an input and the SQL of a view, so the caller must see those.
+pub(super) async fn deployed(sql: &Sql, environment: &str) -> Result<Deployed> {
+    let (mut deployed, caller, catalog) = (crate::review::deployed(sql, environment).await?, sql.caller(), sql.cluster().catalog());
+    let is_readable = |table: &Arc<Table>| caller.read(table).is_ok_and(|access| access.is_none_or(|access| !access.hides_columns()));
+    deployed.retain_serving(|name| caller.is_admin() || catalog.table(name).is_some_and(is_readable));
+    Ok(deployed)
+}
+
+async fn compile_with(sql: &Arc<Sql>, project: Project, tables: Vec<Table>, deployed: Deployed) -> Result<Compiled> {
+    let sql = sql.clone();
     // Compiling is work for a thread of its own.
     let compiled = tokio::task::spawn_blocking(move || sql.compile(&project, &tables, deployed));
     compiled.await.map_err(|e| Error::internal(format!("the compilation task failed: {e}")))?

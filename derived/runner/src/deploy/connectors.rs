@@ -90,7 +90,9 @@ impl ConnectorPlan {
             if let Some((_, new)) = wanted.get(&old.id) {
                 let leaving = captured_tables(old).filter(|table| captured_tables(new).all(|kept| kept != *table));
                 plan.writes.extend(leaving.flat_map(captured::release));
-            } else if prune || exports::is_redefined(compiled, old) {
+            } else if (prune && old.tables.iter().all(|link| catalog.origin_of(&link.table) == compiled.origin))
+                || exports::is_redefined(compiled, old)
+            {
                 plan.writes.extend(removal(catalog, old)?);
                 plan.note(old, "removed", "");
             }

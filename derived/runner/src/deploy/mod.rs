@@ -3,6 +3,9 @@
 //! - `apply` compiles, plans and applies definitions. `plan_view` has its responses.
 //! - [`access_policy`] plans the changes of `access/*.yaml` and their effects. `rights` checks the rights of the author.
 //! - [`connectors`] plans the changes of sources and exports. `exports` has the rules for the latter.
+//! - [`ddl`] does the same for the changes of a DDL statement.
+//! - `origins` keeps a project to its own tables. [`readers`] finds the deployed definitions that a change affects or breaks.
+//! - [`column_changes`] checks new constraints against the rows, and column drops and renames against the access policy.
 //! - `seeds` loads the project's lookup tables.
 //! - `source_freshness` stores the `freshness` and `owner` of sources.
 //! - `stream_history` warns of changes that discard a change stream's history.
@@ -16,13 +19,17 @@
 pub mod access_policy;
 pub(crate) mod apply;
 pub(crate) mod bounds_check;
+pub mod column_changes;
 pub mod connectors;
 pub(crate) mod cost_estimate;
+pub mod ddl;
 pub(crate) mod environments;
 mod exports;
 pub(crate) mod lint_and_test;
+mod origins;
 mod plan_view;
 pub(crate) mod preview;
+pub mod readers;
 pub(crate) mod rights;
 pub(crate) mod seeds;
 mod source_freshness;

@@ -69,9 +69,11 @@ impl DeployRights<'_> {
         self.check_replacement(&old.name)?;
         let keeps = |column: &String, tag: &String| spec.notes.get(column).is_some_and(|note| note.tags.contains(tag));
         let loses_subject = old.spec.subject.is_some() && old.spec.subject != spec.subject;
+        // A renamed column keeps its tags. A dropped one loses them, because it could be added again without.
+        let old = old.spec.with_column_changes(&TableSpec { dropped_columns: Vec::new(), ..spec.clone() });
         if loses_subject
-            || (is_tagged(&old.spec) && old.spec.from != spec.from)
-            || old.spec.notes.iter().any(|(column, note)| note.tags.iter().any(|tag| !keeps(column, tag)))
+            || (is_tagged(&old) && old.from != spec.from)
+            || old.notes.iter().any(|(column, note)| note.tags.iter().any(|tag| !keeps(column, tag)))
         {
             self.caller.require_on(Right::Untag, &name)?;
         }

@@ -29,7 +29,12 @@ impl FreshnessPlan {
         }
         let stored = SourceFreshness::all(catalog).filter_map(|(id, declared)| Some((catalog.table_by_id(id)?.name.clone(), declared)));
         let stored: BTreeMap<_, _> = stored.collect();
-        let is_pruned = |name: &&String| prune && compiled.problems.is_empty() && caller.require_on(Right::Deploy, name).is_ok();
+        let is_pruned = |name: &&String| {
+            prune
+                && compiled.problems.is_empty()
+                && catalog.origin_of(name) == compiled.origin
+                && caller.require_on(Right::Deploy, name).is_ok()
+        };
         plan.wanted.extend(stored.keys().filter(is_pruned).map(|name| (name.clone(), None)));
         for source in &compiled.sources {
             let declared = source.freshness.map(|freshness| SourceFreshness { freshness, owner: source.owner.clone() });

@@ -51,7 +51,7 @@ pub async fn render(State(app): State<Arc<App>>, Path(name): Path<String>, param
 
 /// List the SQL and the SQL version of each deployed definition.
 ///
-/// Commands that compile a project locally use it to choose the same SQL versions as a plan.
+/// Commands that compile a project locally use it to choose the same SQL versions as a plan, and to read the tables of other origins.
 #[utoipa::path(get, path = "/v1/derived/sql-versions", tag = "derived",
     params(("environment" = Option<String>, Query, description = "list this environment's definitions before those of production")),
     responses((status = 200, body = serde_json::Value, description = "`definitions`, by table name")))]
@@ -59,7 +59,9 @@ pub async fn sql_versions(State(app): State<Arc<App>>, params: Params) -> Result
     let (caller, environment) = (authorized::caller(&app), params.get("environment").unwrap_or_default().to_owned());
     let mut catalog = Arc::unwrap_or_clone(authorized::catalog(&app, &caller));
     catalog.definitions = catalog.definitions.into_iter().filter(|(name, _)| caller.require_inspect(name).is_ok()).collect();
-    let deployed: Deployed = blocking(move || Ok(Deployed::of(&catalog, &environment))).await?;
+    let has_origins = catalog.tables.iter().any(|table| table.spec.origin.is_some());
+    let mut deployed: Deployed = blocking(move || Ok(Deployed::of(&catalog, &environment))).await?;
+    deployed.retain_serving(|_| has_origins);
     Ok(axum::Json(deployed).into_response())
 }
 

@@ -46,9 +46,12 @@ pub struct Files {
     /// The environment whose variables in `stele.yaml` apply, or `prod` for production. Default: `environment`.
     #[serde(default)]
     variables_of: Option<String>,
-    /// Whether to retire applied definitions that are missing from the files.
+    /// Whether to retire this project's applied definitions that are missing from the files.
     #[serde(default)]
     prune: bool,
+    /// Whether to take over the tables of SQL and of other projects whose names the files have.
+    #[serde(default)]
+    adopt: bool,
     /// Selects definitions by name (`app.*`), `tag:`, `owner:`, `path:` or `changed`. `+t` adds everything upstream of `t`, and
     /// `t+` everything downstream.
     #[serde(default)]
@@ -112,6 +115,7 @@ impl From<Files> for ApplyOptions {
             environment: f.environment,
             variables_of: f.variables_of,
             prune: f.prune,
+            adopt: f.adopt,
             select: f.select,
             base: f.base,
             frozen: f.frozen,

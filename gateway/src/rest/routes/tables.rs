@@ -19,6 +19,7 @@ use protocol::catalog::Catalog;
 use protocol::rpc::master::{Command, Reply, UndoCommand};
 use query::authorization::Caller;
 use runner::api::stream_history_warning;
+use runner::deploy::column_changes;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use utoipa::ToSchema;
@@ -149,7 +150,7 @@ pub async fn create(State(app): State<Arc<App>>, Json(spec): Json<TableSpec>) ->
 /// Change the schema of a raw table.
 ///
 /// The body is the complete new spec. It may add columns and families, and change the GC rules, indexes, lateness and description.
-/// Rows are not rewritten, so the key and the existing columns cannot change.
+/// `renamed_columns` and `dropped_columns` rename and drop columns. Rows are not rewritten, so the key and the types cannot change.
 #[utoipa::path(put, path = "/v1/tables/{table}", tag = "tables", params(("table", description = "the table name, as `dataset.name`")),
     request_body(content = serde_json::Value, description = "a table spec"),
     responses((status = 200, body = TableInfo), (status = 400, body = Problem), (status = 404, body = Problem),
@@ -157,7 +158,7 @@ pub async fn create(State(app): State<Arc<App>>, Json(spec): Json<TableSpec>) ->
 pub async fn change(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
-    Json(spec): Json<TableSpec>,
+    Json(mut spec): Json<TableSpec>,
 ) -> Result<axum::Json<TableInfo>, ApiError> {
     if spec.name != name {
         return Err(Error::invalid(format!(
@@ -170,7 +171,14 @@ pub async fn change(
         // The check must see tags that were just added through another gateway.
         app.cluster.refresh_catalog().await;
     }
-    authorized::check_deploy(&app, |rights| rights.check_table(&spec, ""))?;
+    spec.origin = app.cluster.catalog().table(&name).and_then(|old| old.spec.origin.clone());
+    authorized::check_deploy(&app, |rights| {
+        rights.check_table(&spec, "").and_then(|()| column_changes::check_policy(rights.catalog, &spec))
+    })?;
+    if !spec.constraints.is_empty() {
+        spec.check()?;
+        column_changes::check_spec(&app.cluster, &spec).await?;
+    }
     let mut warnings = Vec::new();
     if let Some(old) = app.cluster.catalog().table(&name) {
         warnings.extend(old.spec.change_warnings(&spec));
@@ -182,6 +190,9 @@ pub async fn change(
         return Err(Error::internal("unexpected reply from the master to a table change").into());
     };
     deploy_rollup(&app, table.id).await;
+    if table.spec.uses_ddl_settings() {
+        warnings.extend(column_changes::wait_for_tablets(&app.cluster, &name).await.err().map(|e| e.message));
+    }
     warnings.extend(runner::erasure::wait_for_ledger(&app.cluster, since).await);
     // The master's reply lacks the grace period that the change begins.
     let catalog = app.cluster.catalog();

@@ -35,6 +35,7 @@ pub(crate) use statement::lower;
 pub use statement::parse_as_written;
 pub use statement::{parse, parse_with};
 use std::sync::Arc;
+pub(crate) use text::offset_of;
 pub use text::{RUN_TIME, WINDOW_END, WINDOW_START, at_run_time, bind, only};
 pub use text::{placeholders, rename_tables, replace, within, without_clocks, without_semicolon};
 pub use views::{redirect_views, with_views};

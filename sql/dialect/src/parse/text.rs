@@ -97,7 +97,7 @@ pub fn placeholders(sql: &str) -> Vec<(usize, String)> {
 }
 
 /// The byte offset of a line and column, both from 1, the column in characters.
-pub(super) fn offset_of(sql: &str, at: Location) -> usize {
+pub(crate) fn offset_of(sql: &str, at: Location) -> usize {
     let lines = sql.split_inclusive('\n').take(usize::try_from(at.line).unwrap_or(1).saturating_sub(1));
     let line_start: usize = lines.map(str::len).sum();
     let before = sql[line_start..].chars().take(usize::try_from(at.column).unwrap_or(1).saturating_sub(1));

@@ -2,7 +2,7 @@
 
 use super::{definitions, flags, list, numbers, record_batch, texts, times};
 use common::Result;
-use common::schema::{Table, TableKind};
+use common::schema::{Origin, Table, TableKind};
 use datafusion::arrow::array::RecordBatch;
 use derived::Artifact;
 use protocol::catalog::{Catalog, Definition, RefreshState};
@@ -14,6 +14,7 @@ pub(super) struct Row<'a> {
     defined: Option<(&'a Definition, Artifact)>,
     published: Option<&'a RefreshState>,
     tablets: usize,
+    origin: Option<String>,
 }
 
 impl Row<'_> {
@@ -32,6 +33,7 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Row<'_>> {
         defined: defined.remove(&table.id),
         published: catalog.published(table.id).filter(|p| p.version.0 > 0),
         tablets: catalog.tablets_of(table.id).len(),
+        origin: origin(table, catalog),
         table,
     });
     tables.collect()
@@ -56,7 +58,16 @@ pub(super) fn batch(rows: &[Row<'_>]) -> Result<RecordBatch> {
         ("version", numbers(rows, |r| Some(r.published?.version.0))),
         ("published_at", times(rows, |r| Some(r.published?.published_at))),
         ("tablets", numbers(rows, |r| (r.tablets > 0).then_some(r.tablets as u64))),
+        ("origin", texts(rows, |r| r.origin.clone())),
     ])
+}
+
+fn origin(table: &Table, catalog: &Catalog) -> Option<String> {
+    match catalog.origin_of(&table.name) {
+        Some(Origin::Sql) => Some("sql".into()),
+        Some(Origin::Project(name)) => Some(format!("project:{name}")),
+        None => (table.kind == TableKind::Derived || catalog.declaration(table.id).is_some()).then(|| "project".into()),
+    }
 }
 
 fn kind(kind: TableKind) -> &'static str {

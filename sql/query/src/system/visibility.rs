@@ -14,5 +14,7 @@ pub(super) fn visible_catalog(caller: &Caller, catalog: Arc<Catalog>, has_detail
         visible.definitions.insert(name.clone(), definition.clone());
         visible.published.extend(catalog.published.get(&definition.table).map(|state| (definition.table, state.clone())));
     }
+    let declarations = visible.tables.iter().filter_map(|table| catalog.record(&protocol::catalog::ddl::declaration_key(table.id)));
+    visible.records = declarations.map(|record| (record.key.clone(), record.clone())).collect();
     Arc::new(visible)
 }

@@ -25,7 +25,8 @@ pub struct SourceChange {
 }
 
 /// Keys whose change does not break a table's existing readers or writers.
-const COMPATIBLE_KEYS: [&str; 7] = ["columns", "compaction", "description", "from", "indexes", "notes", "split_at"];
+const COMPATIBLE_KEYS: [&str; 10] =
+    ["dropped_columns", "origin", "renamed_columns", "columns", "compaction", "description", "from", "indexes", "notes", "split_at"];
 
 /// Puts into the plan which raw tables are created, which change, and which cannot.
 pub(super) fn place(compiled: &Compiled, catalog: &Catalog, options: PlanOptions<'_>, plan: &mut Plan) {
@@ -103,7 +104,7 @@ fn changed(source: &Source, table: &Table, catalog: &Catalog, options: PlanOptio
         };
     }
     let keys = table.spec.differences(spec);
-    let is_harmless = keys.iter().all(|key| COMPATIBLE_KEYS.contains(&key.as_str()));
+    let is_harmless = table.spec.column_changes(spec).is_empty() && keys.iter().all(|key| COMPATIBLE_KEYS.contains(&key.as_str()));
     let change = match () {
         () if !is_harmless || !retyped.is_empty() || loses_tag(&table.spec, spec) => Change::Changed,
         () if keys == ["notes"] => Change::Metadata,
@@ -119,5 +120,5 @@ fn changed(source: &Source, table: &Table, catalog: &Catalog, options: PlanOptio
 /// Whether a column loses a privacy tag. That frees all who read it from the tag rule, so it should not pass for harmless.
 pub(crate) fn loses_tag(old: &TableSpec, new: &TableSpec) -> bool {
     let stays = |column: &String, tag: &String| new.notes.get(column).is_some_and(|note| note.tags.contains(tag));
-    old.notes.iter().any(|(column, note)| note.tags.iter().any(|tag| !stays(column, tag)))
+    old.with_column_changes(new).notes.iter().any(|(column, note)| note.tags.iter().any(|tag| !stays(column, tag)))
 }

@@ -60,7 +60,11 @@ impl Comparison<'_> {
             let mut found = Vec::new();
             if let Some((earlier, old)) = self.predecessor(table).and_then(|earlier| Some((earlier, was.get(&earlier.id)?))) {
                 let (mut tags, schema) = (old.tags.clone(), table.arrow_schema());
-                tags.retain(|column, _| schema.index_of(column).is_ok());
+                // A new column may have the name of a dropped or renamed one.
+                let is_former = |column: &String| {
+                    earlier.spec.type_of(column).is_none() && earlier.former_columns.iter().any(|former| former.name == *column)
+                };
+                tags.retain(|column, _| schema.index_of(column).is_ok() && !is_former(column));
                 found.extend(tag_losses(&table.name, &tags, &new.tags));
                 found.extend(self.row_gains(table, old, new, self.inherits_anew(earlier, table)));
                 found.extend(self.gains_by_name(earlier, table));

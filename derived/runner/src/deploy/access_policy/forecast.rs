@@ -13,8 +13,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The catalog after `plan`, and after the cutover of all rebuilds. `seeds` are those that get a table of their own.
-pub(super) fn after_apply(before: &Catalog, plan: &Plan, seeds: &[&TableSpec], environment: &str) -> Result<Catalog> {
+pub(super) fn after_apply(
+    before: &Catalog,
+    plan: &Plan,
+    seeds: &[&TableSpec],
+    environment: &str,
+    renamed: Option<(&str, &str)>,
+) -> Result<Catalog> {
     let mut forecast = Forecast::of(before);
+    renamed.into_iter().for_each(|(old, new)| forecast.rename(old, new));
     for spec in plan.create.iter().chain(plan.change.iter().map(|change| &change.spec)) {
         forecast.declare(spec.clone(), TableKind::Raw);
     }
@@ -50,8 +57,10 @@ impl Forecast {
     fn declare(&mut self, spec: TableSpec, kind: TableKind) -> TableId {
         self.last_id = self.last_id.next();
         let (id, origins) = self.catalog.table(&spec.name).map_or((self.last_id, Vec::new()), |old| (old.id, old.origins.clone()));
+        let changed = self.catalog.table(&spec.name).filter(|old| old.kind == TableKind::Raw).and_then(|old| old.redeclared(&spec).ok());
+        let former_columns = changed.map(|table| table.former_columns).unwrap_or_default();
         if let Ok(table) = Table::create(id, kind, spec) {
-            self.catalog.tables.insert(Arc::new(Table { origins, ..table }));
+            self.catalog.tables.insert(Arc::new(Table { origins, former_columns, ..table }));
         }
         id
     }

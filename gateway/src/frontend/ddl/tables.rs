@@ -1,0 +1,135 @@
+//! `CREATE TABLE`, `ALTER TABLE` and `TRUNCATE`.
+
+use super::scope::{Scope, check_kind};
+use super::session::Session;
+use super::{copies, drops, existing_rows, options, renames, views};
+use crate::gate;
+use access_policy::Right;
+use common::key::KeyRange;
+use common::schema::{Table, TableKind, TableSpec};
+use common::value::{Value, ValueType};
+use common::{Error, Reason, Result};
+use protocol::catalog::RecordWrite;
+use protocol::catalog::ddl::sequence_key;
+use protocol::rpc::master::Command;
+use query::client::PgType;
+use runner::deploy::readers;
+use sql_dialect::ddl::{Action, DefaultValue, Name, ObjectKind, new_spec};
+use std::collections::HashMap;
+
+pub(super) async fn create(session: &mut Session<'_>, name: Name, if_not_exists: bool, mut actions: Vec<Action>) -> Result<()> {
+    let empty = new_spec(&session.scope().new_name(&name)?);
+    evaluate_defaults(session, &empty, &mut actions).await?;
+    let resolve = |scope: &mut Scope| {
+        let Some(mut spec) = scope.free_name(&name, if_not_exists)?.as_deref().map(new_spec) else { return Ok(()) };
+        options::alter_table(&mut spec, &actions)?;
+        scope.changes.tables.create.push(spec);
+        Ok(())
+    };
+    session.apply(resolve).await
+}
+
+/// Replaces each constant expression by its value.
+async fn evaluate_defaults(session: &Session<'_>, spec: &TableSpec, actions: &mut [Action]) -> Result<()> {
+    let mut added = HashMap::new();
+    for action in actions {
+        let (ty, default) = match action {
+            Action::AddColumn { column, .. } => (Some(*added.entry(column.name.clone()).or_insert(column.ty.stored)), &mut column.default),
+            Action::SetDefault { column, default } => (spec.type_of(column).or(added.get(column).copied()), default),
+            _ => continue,
+        };
+        let (Some(ty), Some(DefaultValue::Expression(expression))) = (ty, &*default) else { continue };
+        let target = if matches!(ty, ValueType::Decimal { .. }) { ty.to_string() } else { PgType::from(ty).to_string() };
+        let value = session.value(&format!("SELECT CAST({expression} AS {target})"), ty).await.map_err(|e| {
+            match e.has_reason(Reason::UndefinedColumn) {
+                true => Reason::FeatureNotSupported.error("cannot use column reference in DEFAULT expression"),
+                false => e,
+            }
+        })?;
+        *default = value.as_ref().map(Value::to_text).map(DefaultValue::Constant);
+    }
+    Ok(())
+}
+
+pub(super) async fn alter(session: &mut Session<'_>, name: Name, if_exists: bool, mut actions: Vec<Action>) -> Result<()> {
+    let mut scope = session.scope();
+    let Some(table) = scope.altered(ObjectKind::Table, &name, if_exists)?.filter(|table| table.kind == TableKind::Raw) else {
+        return session.apply(|scope| views::alter(scope, ObjectKind::Table, &name, if_exists, &actions)).await;
+    };
+    evaluate_defaults(session, &table.spec, &mut actions).await?;
+    change(&mut scope, &table, &actions)?;
+    let spec = scope.spec(&table).clone();
+    if actions.iter().any(|action| matches!(action, Action::AddPrimaryKey(_))) {
+        if actions.len() > 1 {
+            return Err(Reason::FeatureNotSupported.error("ADD PRIMARY KEY rewrites the table: give it a statement of its own"));
+        }
+        return Box::pin(copies::add_primary_key(session, table, spec)).await;
+    }
+    let work = existing_rows::Work::check(session.app, &table, &spec).await?;
+    let resolve = |scope: &mut Scope| match scope.altered(ObjectKind::Table, &name, false)?.filter(|now| now.id == table.id) {
+        Some(now) => change(scope, &now, &actions),
+        None => {
+            Err(Error::refused(format!("{name} was replaced meanwhile: run the statement again")).with_reason(Reason::SerializationFailure))
+        }
+    };
+    let (_, definitions) = session.commit(&resolve).await?;
+    work.run(session.app.cluster.clone(), session.author.clone()).await?;
+    session.await_cutover(&definitions).await;
+    Ok(())
+}
+
+fn change(scope: &mut Scope, table: &Table, actions: &[Action]) -> Result<()> {
+    let unchanged = scope.spec(table).clone();
+    let notices = options::alter_table(scope.spec(table), actions)?;
+    scope.notices.extend(notices);
+    if *scope.spec(table) == unchanged {
+        scope.changes.tables.change.clear();
+        return Ok(());
+    }
+    scope.changes.may_widen = actions.iter().any(options::concerns_privacy);
+    let all = readers::of(&scope.catalog, &table.name);
+    // The compiled SQL of a reader depends on the subject.
+    let is_fixed = |(name, reader): &&(String, derived::Artifact)| {
+        !reader.spec.is_from_sql()
+            || scope.caller.require_on(Right::Deploy, name).and_then(|()| scope.caller.require_inspect(name)).is_err()
+    };
+    if let Some((name, reader)) = all.iter().find(is_fixed)
+        && scope.spec(table).subject != table.spec.subject
+    {
+        let message = format!("cannot change the subject, because {} reads the table", readers::describe(name, reader, &scope.caller));
+        return Err(Error::refused(message).with_reason(Reason::DependentObjectsStillExist));
+    }
+    actions.iter().try_for_each(|action| match action {
+        Action::RenameColumn { from, to } => renames::rename_column(scope, table, from, to),
+        Action::DropColumn { name, cascade, .. } if table.column(name).is_some() => {
+            let readers = all.iter().filter(|(_, reader)| readers::reads_column(reader, &table.name, name)).cloned().collect();
+            drops::drop_readers(scope, &format!("column {name} of table {}", table.name), readers, *cascade)
+        }
+        _ => Ok(()),
+    })
+}
+
+/// A range delete, which needs the right to write. All tables are checked before the first one is emptied.
+pub(super) async fn truncate(session: &mut Session<'_>, names: Vec<Name>, restart_identity: bool) -> Result<()> {
+    let (cluster, scope, mut tables) = (&session.app.cluster, session.scope(), Vec::new());
+    for name in &names {
+        let table = scope.find(name, Right::Write)?;
+        check_kind(&table, ObjectKind::Table)?;
+        table.check_writable()?;
+        if table.spec.append_only {
+            return Err(Error::refused(format!("table '{}' is append-only: it takes no deletes", table.name)));
+        }
+        tables.push(gate::writable_table(cluster, &table.name).await?);
+    }
+    for (done, table) in tables.iter().enumerate() {
+        let partly = |e: Error| e.context(format!("{done} tables are empty, and {} may have lost some rows", table.name));
+        cluster.delete(table, vec![KeyRange::ALL]).await.map_err(partly)?;
+        let keys = table.spec.constraints.keys().filter_map(|column| sequence_key(table, column));
+        let writes: Vec<_> = keys.filter(|key| restart_identity && scope.catalog.record(key).is_some()).map(RecordWrite::delete).collect();
+        if !writes.is_empty() {
+            cluster.submit(Command::write_records(writes)).await.map_err(partly)?;
+        }
+    }
+    session.outcome.has_changed = true;
+    Ok(())
+}

@@ -1,0 +1,23 @@
+//! DDL: the text of a statement goes in, and a [`Ddl`] or a table spec comes out. Nothing here does I/O.
+//!
+//! The parser accepts only the clauses that Stele implements, so none is ignored. It does not recurse, and keeps queries as text.
+//!
+//! - `syntax` has the statements, and `cursor` reads their tokens.
+//! - `statements`, `tables` and `types` parse them.
+//! - `spec` applies `CREATE TABLE` and `ALTER TABLE` to a table spec.
+//! - `references` rewrites the table names in a query.
+
+mod cursor;
+mod references;
+mod spec;
+mod statements;
+mod syntax;
+mod tables;
+#[cfg(test)]
+mod tests;
+mod types;
+
+pub use references::{Replacement, quoted, replace_tables};
+pub use spec::{alter_spec, new_spec, no_column, visible_columns};
+pub use statements::{index_name, parse};
+pub use syntax::{Action, ColumnDefinition, ColumnType, Ddl, DefaultValue, Name, ObjectKind, Options, QueryObject};

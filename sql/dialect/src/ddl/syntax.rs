@@ -1,0 +1,210 @@
+//! The DDL statements that Stele executes.
+#![expect(missing_docs, reason = "variants and fields are named after their SQL clauses")]
+
+use common::schema::Generated;
+use common::value::ValueType;
+
+/// `WITH (key = value, …)`. A key without a value has `true`.
+pub type Options = Vec<(String, String)>;
+
+/// The name of an object. That of a schema has no `schema`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Name {
+    pub schema: Option<String>,
+    pub name: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ObjectKind {
+    Schema,
+    Table,
+    View,
+    MaterializedView,
+    Index,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Ddl {
+    CreateSchema {
+        name: String,
+        if_not_exists: bool,
+    },
+    /// The actions build the table from an empty one.
+    CreateTable {
+        name: Name,
+        if_not_exists: bool,
+        actions: Vec<Action>,
+    },
+    CreateFromQuery(QueryObject),
+    CreateIndex {
+        name: Option<String>,
+        if_not_exists: bool,
+        table: Name,
+        columns: Vec<String>,
+    },
+    Alter {
+        kind: ObjectKind,
+        name: Name,
+        if_exists: bool,
+        actions: Vec<Action>,
+    },
+    Rename {
+        kind: ObjectKind,
+        name: Name,
+        if_exists: bool,
+        schema: Option<String>,
+        to: Option<String>,
+    },
+    ChangeOwner {
+        kind: ObjectKind,
+        name: Name,
+        if_exists: bool,
+    },
+    Drop {
+        kind: ObjectKind,
+        names: Vec<Name>,
+        if_exists: bool,
+        cascade: bool,
+    },
+    Comment {
+        kind: ObjectKind,
+        name: Name,
+        column: Option<String>,
+        text: Option<String>,
+    },
+    Truncate {
+        names: Vec<Name>,
+        restart_identity: bool,
+    },
+    Refresh(Name),
+}
+
+/// A view, a materialized view, or the table of `CREATE TABLE AS`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct QueryObject {
+    pub kind: ObjectKind,
+    pub name: Name,
+    pub or_replace: bool,
+    pub if_not_exists: bool,
+    pub options: Options,
+    /// It gives the columns the names of the statement's column list.
+    pub query: String,
+    pub with_data: bool,
+}
+
+/// One change of a table.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Action {
+    AddColumn {
+        column: ColumnDefinition,
+        if_not_exists: bool,
+    },
+    DropColumn {
+        name: String,
+        if_exists: bool,
+        cascade: bool,
+    },
+    RenameColumn {
+        from: String,
+        to: String,
+    },
+    SetDefault {
+        column: String,
+        default: Option<DefaultValue>,
+    },
+    SetNotNull {
+        column: String,
+        not_null: bool,
+    },
+    SetType {
+        column: String,
+        ty: ColumnType,
+    },
+    /// Each column, and whether it is descending.
+    AddPrimaryKey(Vec<(String, bool)>),
+    SetOptions(Options),
+    ResetOptions(Vec<String>),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct ColumnDefinition {
+    pub name: String,
+    pub ty: ColumnType,
+    pub not_null: bool,
+    pub default: Option<DefaultValue>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ColumnType {
+    pub stored: ValueType,
+    pub max_length: Option<u32>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum DefaultValue {
+    /// A constant expression, which the executor replaces by its value.
+    Expression(String),
+    /// A value in the text form of its type.
+    Constant(String),
+    Generated(Generated),
+    /// `current_date`.
+    Today,
+}
+
+impl ObjectKind {
+    /// Its name in messages.
+    #[must_use]
+    pub fn noun(self) -> &'static str {
+        match self {
+            Self::Schema => "schema",
+            Self::Table => "table",
+            Self::View => "view",
+            Self::MaterializedView => "materialized view",
+            Self::Index => "index",
+        }
+    }
+}
+
+impl std::fmt::Display for Name {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.schema.iter().try_for_each(|schema| write!(f, "{schema}."))?;
+        f.write_str(&self.name)
+    }
+}
+
+impl Ddl {
+    /// PostgreSQL's command tag, if the statement stores no rows.
+    #[must_use]
+    pub fn tag(&self) -> String {
+        let (verb, kind) = match self {
+            Self::CreateSchema { .. } => ("CREATE", ObjectKind::Schema),
+            Self::CreateTable { .. } => ("CREATE", ObjectKind::Table),
+            Self::CreateFromQuery(object) if object.kind == ObjectKind::Table => return "CREATE TABLE AS".into(),
+            Self::CreateFromQuery(object) => ("CREATE", object.kind),
+            Self::CreateIndex { .. } => ("CREATE", ObjectKind::Index),
+            Self::Alter { kind, .. } | Self::Rename { kind, .. } | Self::ChangeOwner { kind, .. } => ("ALTER", *kind),
+            Self::Drop { kind, .. } => ("DROP", *kind),
+            Self::Comment { .. } => return "COMMENT".into(),
+            Self::Truncate { .. } => ("TRUNCATE", ObjectKind::Table),
+            Self::Refresh(_) => ("REFRESH", ObjectKind::MaterializedView),
+        };
+        format!("{verb} {}", kind.noun().to_uppercase())
+    }
+
+    /// The names of its objects, as written.
+    #[must_use]
+    pub fn objects(&self) -> String {
+        match self {
+            Self::CreateSchema { name, .. } => name.clone(),
+            Self::CreateTable { name, .. }
+            | Self::CreateFromQuery(QueryObject { name, .. })
+            | Self::CreateIndex { table: name, .. }
+            | Self::Alter { name, .. }
+            | Self::Rename { name, .. }
+            | Self::ChangeOwner { name, .. }
+            | Self::Comment { name, .. }
+            | Self::Refresh(name) => name.to_string(),
+            Self::Drop { names, .. } | Self::Truncate { names, .. } => names.iter().map(Name::to_string).collect::<Vec<_>>().join(", "),
+        }
+    }
+}
