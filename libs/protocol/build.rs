@@ -50,6 +50,7 @@ fn main() {
             Rpc("vote", "Vote", "Frame", "Frame", Neither),
             Rpc("snapshot", "Snapshot", "Frame", "Frame", Neither),
             Rpc("elect", "Elect", "Frame", "Frame", Neither),
+            Rpc("links", "Links", "Frame", "Frame", Neither),
             Rpc("log_format", "LogFormat", "Frame", "Frame", Neither),
         ],
     );
@@ -73,6 +74,7 @@ fn main() {
             Rpc("drop_staged", "DropStaged", "tablet::DropStagedRequest", "tablet::Done", Neither),
             Rpc("status", "Status", "tablet::StatusRequest", "tablet::StatusResponse", Neither),
             Rpc("purge", "Purge", "tablet::PurgeRequest", "tablet::PurgeResponse", Neither),
+            Rpc("probe", "Probe", "Json", "Json", Neither),
             Rpc("survey", "Survey", "tablet::StatusRequest", "tablet::Done", Server),
         ],
     );

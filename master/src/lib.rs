@@ -7,6 +7,7 @@
 //! - [`policy`] makes the leader's decisions, as a pure function of the state, the reports and the time.
 //! - [`raft`] stores the log and the state machine on local disk, and replicates them.
 //! - [`timing`] holds the intervals and timeouts.
+//! - `cluster_clock` judges wall clocks against the majority.
 //! - `admission` validates commands before they are proposed.
 //! - `server` runs the gRPC services and the leader loop.
 //! - `bootstrap` creates a cluster, and `identity` ties data folders and object stores to it.
@@ -24,6 +25,7 @@ mod admission;
 mod backup;
 mod bootstrap;
 mod checkpoint;
+mod cluster_clock;
 pub mod entry;
 mod identity;
 mod json;
@@ -42,6 +44,6 @@ pub mod timing;
 pub use backup::Progress;
 pub use backup::cluster::{ClusterRestore, Repository, Verifier, restore_cluster};
 pub use bootstrap::{bootstrap_cluster, check_bootstrapped};
-pub use restore::{Report, restore};
+pub use restore::{Report, restore, restore_onto};
 pub use server::{Master, Running};
 pub use state::RestoreSummary;

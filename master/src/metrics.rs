@@ -18,7 +18,7 @@ use tokio::sync::watch;
 
 type RaftState = RaftMetrics<NodeId, BasicNode>;
 
-/// A Raft leader without a quorum does not step down. After this many milliseconds it is no longer reported as the leader.
+/// A leader that no quorum has acknowledged for this many milliseconds is no longer reported as the leader.
 const MAX_QUORUM_SILENCE_MS: u64 = 5_000;
 
 pub(crate) static BACKUP_COPIED_BYTES: LazyLock<Counter> =

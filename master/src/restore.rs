@@ -62,13 +62,23 @@ pub async fn restore(config: &MasterConfig, net: &SharedNet, now: Micros) -> Res
     }
     let disk = Disk::open(&config.data_dir)?;
     identity::check_empty(&disk)?;
-    let none = || Error::refused("the object store has no `cluster/identity`: there is no cluster to restore; correct `store`");
     if common::identity::is_uninitialized_folder(&config.store) {
-        return Err(none());
+        return Err(no_cluster());
     }
-    let store = store::open_private(&config.store)?;
+    restore_onto(config, &disk, store::open_private(&config.store)?, net, now).await
+}
+
+fn no_cluster() -> Error {
+    Error::refused("the object store has no `cluster/identity`: there is no cluster to restore; correct `store`")
+}
+
+/// As [`restore`], with this empty disk and this store instead of those in `config`.
+///
+/// # Errors
+/// As there.
+pub async fn restore_onto(config: &MasterConfig, disk: &Disk, store: SharedStore, net: &SharedNet, now: Micros) -> Result<Report> {
     store::prove_create_if_absent(&store).await?;
-    let cluster = identity::read_store(&store).await?.ok_or_else(none)?;
+    let cluster = identity::read_store(&store).await?.ok_or_else(no_cluster)?;
     let register = crate::checkpoint::register(store.clone());
     let no_copy = || Error::refused("the object store has no copy of the masters' state under `cluster/raft`: nothing can be restored");
     let newest = register.newest().await?.ok_or_else(no_copy)?;
@@ -84,7 +94,7 @@ pub async fn restore(config: &MasterConfig, net: &SharedNet, now: Micros) -> Res
     let next = Applied::beginning(last, node, address, applied.state);
     claim(&register, newest.number + 1, last.leader_id.term, &next).await?;
     let values = identity::values(&cluster, node);
-    raft::begin_with(&disk, &next, &values.each_ref().map(|(key, value)| (*key, value.as_slice())))?;
+    raft::begin_with(disk, &next, &values.each_ref().map(|(key, value)| (*key, value.as_slice())))?;
     let Identity { cluster } = cluster;
     Ok(Report { cluster, node, copied, restored })
 }

@@ -8,7 +8,12 @@ pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 pub const LEASE: Duration = Duration::from_millis(2500);
 /// The time beyond a lease before the leader declares a server dead. It covers clock drift.
 pub const LEASE_MARGIN: Duration = Duration::from_millis(500);
-/// A server whose wall clock is further off than this is given no tablets.
+/// A server that has reported within this time is in contact with the leader. Servers that lose the leader together are all out of
+/// contact before the first of their leases expires.
+pub const CONTACT_TIMEOUT: Duration = Duration::from_millis(1500);
+/// After a time without any server in contact, the others get this long to find the leader too.
+pub const RECONNECT_GRACE: Duration = Duration::from_secs(5);
+/// A wall clock that is further than this from the majority is wrong.
 pub const MAX_CLOCK_SKEW: Duration = Duration::from_secs(10);
 /// How often the leader loop runs if no report arrives.
 pub const TICK_INTERVAL: Duration = Duration::from_millis(250);
@@ -28,6 +33,7 @@ pub const SNAPSHOT_FLUSH_TIMEOUT: Duration = Duration::from_secs(300);
 pub const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
 
 const _: () = assert!(HEARTBEAT_INTERVAL.as_millis() * 4 < LEASE.as_millis());
+const _: () = assert!(CONTACT_TIMEOUT.as_millis() + HEARTBEAT_INTERVAL.as_millis() < LEASE.as_millis());
 const _: () = assert!(LEASE_MARGIN.as_millis() < LEASE.as_millis());
 const _: () = assert!(TICK_INTERVAL.as_millis() < HEARTBEAT_INTERVAL.as_millis());
 const _: () = assert!(MAX_TICK_GAP.as_millis() < LEASE.as_millis());

@@ -237,6 +237,7 @@ impl Heartbeat {
             scrubs: true,
             sstable_version: SstableVersion::NEWEST.number(),
             stage_worker: self.reporter.stage_worker.borrow().clone(),
+            store: self.host.store_probe.reach(),
         })?);
         Ok(())
     }
@@ -276,9 +277,13 @@ impl Heartbeat {
         self.host.others.store(assignments.others, Ordering::Release);
         // Before the reconciler gets the tablets, because opening one may flush it.
         self.host.engine.set_sstable_version(SstableVersion::up_to(assignments.sstable_version));
-        let assigning = assignments.assigning;
+        if let Some(time) = assignments.assessment.time {
+            self.host.engine.set_master_time(time);
+        }
+        let (assigning, assessment) = (assignments.assigning, assignments.assessment.clone());
         if let Some(until) = self.mailbox.take(assignments) {
             self.host.assigning.store(assigning, Ordering::Release);
+            *self.host.assessment.lock() = assessment;
             self.host.lease.extend(until);
         }
         Ok(())

@@ -8,11 +8,17 @@ use common::ids::{RunId, Seq};
 use common::time::SharedClock;
 use common::{Error, ErrorKind, Result};
 use parking_lot::Mutex;
+use protocol::links::StoreProbe;
+use protocol::rpc::master::Assessment;
 use protocol::rpc::master::telemetry::ServerTelemetry;
 use protocol::rpc::tablet::Target;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 use storage::{Engine, Tablet};
+
+/// The time that the object store has for a proof of ownership. It is below the time for which a gateway retries.
+const PROOF_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Engine, tablets, lease and clock of one server.
 #[derive(Debug)]
@@ -37,16 +43,48 @@ pub struct Host {
     pub heat: Recorder,
     /// The telemetry message that the leader has yet to acknowledge. Held to set, copy or clear it.
     pub telemetry: Mutex<Option<Box<ServerTelemetry>>>,
+    /// Whether it can use the object store.
+    pub store_probe: StoreProbe,
+    /// The leader's latest view of its links. Held to set or read it.
+    pub assessment: Mutex<Assessment>,
 }
 
 impl Host {
-    /// The tablet that a request names, if this server may serve it now.
+    /// The tablet that a request names, if this server may serve it now. A read needs [`Self::readable_tablet`].
     ///
     /// # Errors
-    /// `NotMine` without a lease or the tablet, `InvalidArgument` without a target.
+    /// `NotMine` too long after the lease or without the tablet, `InvalidArgument` without a target.
     pub fn tablet(&self, target: Option<Target>) -> Result<Tablet> {
         self.lease.check()?;
         self.registry.open(&protocol::rpc::tablet::required(target, "target")?)
+    }
+
+    /// As [`Self::tablet`], for a read. The tablet has every write that any owner acknowledged before this call.
+    ///
+    /// # Errors
+    /// As there, and as [`Self::confirm_owner`].
+    pub async fn readable_tablet(&self, target: Option<Target>) -> Result<Tablet> {
+        let tablet = self.tablet(target)?;
+        self.confirm_owner(&tablet).await?;
+        Ok(tablet)
+    }
+
+    /// Confirms that no other server had taken `tablet` over when the call began: by the lease, or else through the object store.
+    ///
+    /// # Errors
+    /// `NotMine`.
+    pub async fn confirm_owner(&self, tablet: &Tablet) -> Result<()> {
+        // Boxed, so that the futures of requests under a lease stay small.
+        if self.lease.holds() { Ok(()) } else { Box::pin(self.prove_ownership(tablet)).await }
+    }
+
+    async fn prove_ownership(&self, tablet: &Tablet) -> Result<()> {
+        self.lease.check()?;
+        let proof = tokio::time::timeout(PROOF_TIMEOUT, tablet.prove_ownership()).await;
+        proof.unwrap_or_else(|_| Err(Error::deadline("no answer"))).map_err(|e| match e.kind {
+            ErrorKind::Fenced | ErrorKind::NotMine => self.refuse(tablet, e),
+            _ => Error::not_mine(format!("the server of tablet {} has no lease, and does not reach the object store: {e}", tablet.id())),
+        })
     }
 
     /// As [`Self::tablet`], for a client's write that adds data.
@@ -64,10 +102,11 @@ impl Host {
     /// A WAL in the object store rejects a fenced writer itself. One on disk does not, and an operator may have given it up.
     ///
     /// # Errors
-    /// `Unavailable` without a lease: the write may or may not take effect.
-    pub fn acknowledge<T>(&self, written: T) -> Result<T> {
+    /// `Unavailable` if its ownership cannot be confirmed: the write may or may not take effect.
+    pub async fn acknowledge<T>(&self, target: Option<Target>, written: T) -> Result<T> {
         if self.volume.has_wal && !self.lease.holds() {
-            return Err(Error::unavailable("this tablet server has lost its lease during the write: retry"));
+            let unconfirmed = |e| Error::unavailable(format!("this tablet server has lost its lease, and cannot confirm the write: {e}"));
+            self.readable_tablet(target).await.map_err(unconfirmed)?;
         }
         Ok(written)
     }

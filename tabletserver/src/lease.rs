@@ -1,11 +1,14 @@
 //! The right to serve: granted by the leader's answers, measured on this server's own monotonic clock.
 //!
 //! A lease runs from the *send* time of the report that an answer names, so it ends here before the leader,
-//! which counts from the report's arrival, can think so. Reads check it before they start and again before
-//! each result is sent; data itself is protected by manifests and logs, not by leases.
+//! which counts from the report's arrival, can think so. Under a lease, a read needs no proof of ownership.
+//! After the lease, the server goes on for a grace period, in which each read needs [one](storage::Tablet::prove_ownership).
+//! Data itself is protected by manifests and logs, not by leases.
 
+use common::ids::ServerId;
 use common::time::SharedClock;
 use common::{Error, Result};
+use protocol::links::LeaseStatus;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -60,9 +63,12 @@ impl Lease {
 /// The lease as requests check it: one atomic and a clock.
 #[derive(Debug)]
 pub struct LeaseGuard {
+    server: ServerId,
     clock: SharedClock,
     /// µs on the monotonic clock; 0: none.
     until: AtomicU64,
+    /// How long the server goes on after the lease.
+    grace: Duration,
     /// This life is over: no later answer gives the lease back.
     revoked: AtomicBool,
 }
@@ -70,8 +76,8 @@ pub struct LeaseGuard {
 impl LeaseGuard {
     /// No lease yet.
     #[must_use]
-    pub fn new(clock: SharedClock) -> Self {
-        Self { clock, until: AtomicU64::new(0), revoked: AtomicBool::new(false) }
+    pub fn new(server: ServerId, clock: SharedClock, grace: Duration) -> Self {
+        Self { server, clock, grace, until: AtomicU64::new(0), revoked: AtomicBool::new(false) }
     }
 
     /// The lease lasts until then.
@@ -85,22 +91,37 @@ impl LeaseGuard {
         self.revoked.store(true, Ordering::Release);
     }
 
-    /// Whether this server may serve now.
+    /// Whether the lease lasts, so that no other server can have its tablets.
     #[must_use]
     pub fn holds(&self) -> bool {
         !self.revoked.load(Ordering::Acquire) && self.clock.monotonic().as_micros() < u128::from(self.until.load(Ordering::Acquire))
     }
 
-    /// Passes while the lease holds.
+    /// Whether the lease or the grace period after it lasts.
+    #[must_use]
+    pub fn may_serve(&self) -> bool {
+        let until = Duration::from_micros(self.until.load(Ordering::Acquire));
+        !self.revoked.load(Ordering::Acquire) && !until.is_zero() && self.clock.monotonic() < until.saturating_add(self.grace)
+    }
+
+    /// The answer to a gateway's probe.
+    #[must_use]
+    pub fn status(&self) -> LeaseStatus {
+        LeaseStatus { server: self.server, leased: self.holds(), serving: self.may_serve(), limit_seconds: self.grace.as_secs() }
+    }
+
+    /// Passes while the server [may serve](Self::may_serve).
     ///
     /// # Errors
     /// `NotMine`.
     pub fn check(&self) -> Result<()> {
-        if self.holds() {
-            Ok(())
-        } else {
-            Err(Error::not_mine("this tablet server has no lease now: retry here or at the tablet's new owner"))
+        if self.may_serve() {
+            return Ok(());
         }
+        Err(Error::not_mine(format!(
+            "this tablet server has no lease from a master leader, and serves for at most {} s without one: check its link to the masters",
+            self.grace.as_secs()
+        )))
     }
 }
 
@@ -162,17 +183,19 @@ mod tests {
     #[test]
     fn a_guard_holds_until_the_lease_ends_and_never_shrinks() {
         let clock = ManualClock::at(Micros(1_000_000));
-        let guard = LeaseGuard::new(clock.clone());
-        assert!(!guard.holds());
+        let guard = LeaseGuard::new(ServerId(1), clock.clone(), at(1000));
+        assert!(!guard.holds() && !guard.may_serve());
         guard.extend(clock.monotonic() + LEASE);
         guard.extend(clock.monotonic());
         assert!(guard.holds());
         clock.advance(LEASE - Duration::from_micros(1));
         assert!(guard.check().is_ok());
         clock.advance(Duration::from_micros(1));
+        assert!(!guard.holds() && guard.may_serve());
+        clock.advance(at(1000));
         assert_eq!(guard.check().unwrap_err().kind, common::ErrorKind::NotMine);
         guard.revoke();
         guard.extend(clock.monotonic() + LEASE);
-        assert!(!guard.holds(), "a revoked lease never comes back");
+        assert!(!guard.holds() && !guard.may_serve(), "a revoked lease never comes back");
     }
 }

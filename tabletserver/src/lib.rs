@@ -4,7 +4,7 @@
 //! - `bootstrap`, `identity`: check the cluster identity, and keep the server id and incarnation in the data folder.
 //! - `succession`: refuses a data folder that is a copy of another one.
 //! - `volume`: rejects writes while a local disk is almost full.
-//! - `heartbeat`, `lease`: report to the master leader and receive assignments. The server serves only while it holds a lease.
+//! - `heartbeat`, `lease`: report to the master leader and receive assignments. Without a lease, it serves for a limited time.
 //! - `reconcile_plan`, `reconciler`: decide and execute the steps that make the local tablets match the assignments.
 //! - `registry`, `host`: the state of each local tablet, and the state that all parts share.
 //! - `service`: handles requests. `writer_fence` rejects those of a replaced source instance.

@@ -1,4 +1,4 @@
-//! The tablet server's readiness check: it holds a lease, its WAL works, and it has recovered its first tablets.
+//! The tablet server's readiness check: it holds a lease, its WAL and its links work, and it has recovered its first tablets.
 
 use crate::host::Host;
 use crate::reconciler::AssignmentWatch;
@@ -59,6 +59,9 @@ impl Readiness for ServerReadiness {
         let host = serving.ok_or_else(|| Error::unavailable("the tablet server is shutting down"))?;
         if let Some(failure) = host.engine.log_failure() {
             return Err(failure);
+        }
+        if let Some(problem) = host.assessment.lock().unfit.clone() {
+            return Err(Error::unavailable(format!("the tablet server {problem}")));
         }
         if !host.lease.holds() {
             return Err(Error::unavailable("the tablet server has no lease from a master leader"));

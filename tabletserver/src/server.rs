@@ -15,6 +15,7 @@ use crate::service::TabletsService;
 use crate::succession::{self, Holder};
 use crate::volume::Volume;
 use common::identity::ClusterId;
+use common::ids::ServerId;
 use common::metrics::Collector;
 use common::metrics::resources::{ResourceMonitor, Volumes};
 use common::store::SharedStore;
@@ -23,6 +24,7 @@ use common::time::SharedClock;
 use common::{Error, Result, limits};
 use protocol::catalog::StageWorkerReport;
 use protocol::config::{LogKind, TabletServerConfig};
+use protocol::links::StoreHints;
 use protocol::rpc::channel::{MAX_FRAME_BYTES, STAGE_KEEP_ALIVE_TIMEOUT};
 use protocol::rpc::in_process::LocalService;
 use protocol::rpc::ingress::IngressLayer;
@@ -151,18 +153,24 @@ impl TabletServer {
         let holder = if env.owns_store { None } else { Some(Holder::take(&data, &store, server, &address, env.threads).await?) };
         let identity = data.begin_incarnation(server, &cluster)?;
         tracing::info!(server = server.0, incarnation = identity.incarnation.0, %local_addr, "tablet server starts");
+        let probed_store = env.has_remote_store(&config.store).then(|| store.clone());
         let settings = engine_settings(&config, &identity, &cluster, store, &data, cache.as_ref(), &env);
         let engine = Engine::open(settings).await?;
         let RuntimeEnv { clock, net, threads, .. } = env;
-        let (lease, registry) = (LeaseGuard::new(clock.clone()), Registry::default());
+        let (lease, registry) =
+            (LeaseGuard::new(server, clock.clone(), Duration::from_secs(config.serve_without_masters_seconds)), Registry::default());
         let (leaving, others, assigning) = (AtomicBool::new(false), AtomicBool::new(false), AtomicBool::new(true));
-        let (heat, telemetry) = Default::default();
+        let volume = Volume::of(&config);
+        let (heat, telemetry, store_probe, assessment) = Default::default();
         let host =
-            Arc::new(Host { engine, registry, lease, volume: Volume::of(&config), clock, leaving, others, assigning, heat, telemetry });
+            Arc::new(Host { engine, registry, lease, volume, clock, leaving, others, assigning, heat, telemetry, store_probe, assessment });
         let (stage_worker, reported) = watch::channel(None);
         let (log, masters) = (config.log, config.masters);
         let reporter = Reporter { identity: identity.clone(), address, log, masters, net, stage_worker: reported };
         let parts = Parts::start(host, (data, volumes), cache, reporter, listening, threads, cluster.clone())?;
+        if let Some(store) = probed_store {
+            tokio::spawn(parts.stop_heartbeat.clone().run_until_cancelled_owned(probe_store(parts.host.clone(), store, server)));
+        }
         let (stop, (tell, ended)) = (CancellationToken::new(), watch::channel(None));
         tokio::spawn(supervise(parts, holder, stop.clone(), tell));
         Ok(Self { local_addr, identity, cluster, stage_worker, stop, ended })
@@ -429,6 +437,14 @@ async fn supervise(mut parts: Parts, holder: Option<Holder>, stop: CancellationT
         }
     };
     tell.send_replace(Some(how));
+}
+
+async fn probe_store(host: Arc<Host>, store: SharedStore, server: ServerId) {
+    let hints = || StoreHints {
+        is_suspect: host.engine.is_log_stalled() || (host.lease.holds() && host.assessment.lock().suspects_store),
+        progress: if host.volume.has_wal { 0 } else { host.engine.log_position() },
+    };
+    host.store_probe.run(&store, &format!("server-{server}"), hints).await;
 }
 
 /// Waits until another process has taken the server's identity.

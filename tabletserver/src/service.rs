@@ -1,5 +1,5 @@
-//! `stele.v1.Tablets`: requests in, answers out. Every answer passes the lease once more before it is sent,
-//! except to a write that is durable in the object store: that is true whoever owns the tablet now.
+//! `stele.v1.Tablets`: requests in, answers out. A read confirms the ownership of its tablet after it has arrived and
+//! before it answers. A write that is durable in the object store needs no confirmation.
 
 mod cdc;
 mod conditional;
@@ -21,6 +21,7 @@ use common::Result;
 use common::threads::Threads;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
+use protocol::rpc::Json;
 use protocol::rpc::tablet::cdc::{ChangeLogRequest, ChangeLogResponse, RowDiffRequest, RowDiffResponse};
 use protocol::rpc::tablet::{
     ApplyRequest, ArrowChunk, ChangedTimes, ChangesRequest, ConditionalRequest, ConditionalResponse, DeleteRangeRequest,
@@ -70,12 +71,16 @@ impl Tablets for TabletsService {
 
     async fn write(&self, request: Request<WriteRequest>) -> Answer<WriteResponse> {
         let span = tablet_span!("tablet.write", request);
-        Ok(Response::new(self.host.acknowledge(write::write(&self.host, request.into_inner()).instrument(span).await?)?))
+        let target = request.get_ref().target;
+        let written = write::write(&self.host, request.into_inner()).instrument(span).await?;
+        Ok(Response::new(self.host.acknowledge(target, written).await?))
     }
 
     async fn write_samples(&self, request: Request<WriteSamplesRequest>) -> Answer<WriteSamplesResponse> {
         let span = tablet_span!("tablet.write_samples", request);
-        Ok(Response::new(self.host.acknowledge(write_samples::write(&self.host, request.into_inner()).instrument(span).await?)?))
+        let target = request.get_ref().target;
+        let written = write_samples::write(&self.host, request.into_inner()).instrument(span).await?;
+        Ok(Response::new(self.host.acknowledge(target, written).await?))
     }
 
     async fn select(&self, request: Request<WireSeriesRead>) -> Answer<Self::SelectStream> {
@@ -85,12 +90,16 @@ impl Tablets for TabletsService {
 
     async fn delete_range(&self, request: Request<DeleteRangeRequest>) -> Answer<DeleteRangeResponse> {
         let span = tablet_span!("tablet.delete_range", request);
-        Ok(Response::new(self.host.acknowledge(write::delete_range(&self.host, request.into_inner()).instrument(span).await?)?))
+        let target = request.get_ref().target;
+        let written = write::delete_range(&self.host, request.into_inner()).instrument(span).await?;
+        Ok(Response::new(self.host.acknowledge(target, written).await?))
     }
 
     async fn conditional(&self, request: Request<ConditionalRequest>) -> Answer<ConditionalResponse> {
         let span = tablet_span!("tablet.conditional", request);
-        Ok(Response::new(self.host.acknowledge(conditional::conditional(&self.host, request.into_inner()).instrument(span).await?)?))
+        let target = request.get_ref().target;
+        let written = conditional::conditional(&self.host, request.into_inner()).instrument(span).await?;
+        Ok(Response::new(self.host.acknowledge(target, written).await?))
     }
 
     async fn read(&self, request: Request<ReadRequest>) -> Answer<Self::ReadStream> {
@@ -127,7 +136,9 @@ impl Tablets for TabletsService {
 
     async fn stage(&self, request: Request<StageRequest>) -> Answer<Done> {
         let span = tablet_span!("tablet.stage", request);
-        Ok(Response::new(self.host.acknowledge(derived::stage(&self.host, request.into_inner()).instrument(span).await?)?))
+        let target = request.get_ref().target;
+        let written = derived::stage(&self.host, request.into_inner()).instrument(span).await?;
+        Ok(Response::new(self.host.acknowledge(target, written).await?))
     }
 
     async fn apply(&self, request: Request<ApplyRequest>) -> Answer<Done> {
@@ -141,6 +152,10 @@ impl Tablets for TabletsService {
 
     async fn purge(&self, request: Request<PurgeRequest>) -> Answer<PurgeResponse> {
         Ok(Response::new(self.purges.poll(&self.host, request.into_inner()).await?))
+    }
+
+    async fn probe(&self, _: Request<Json>) -> Answer<Json> {
+        Ok(Response::new(Json::of(&self.host.lease.status())?))
     }
 
     async fn survey(&self, request: Request<StatusRequest>) -> Answer<Self::SurveyStream> {

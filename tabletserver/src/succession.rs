@@ -10,7 +10,7 @@ use common::ids::ServerId;
 use common::store::SharedStore;
 use common::threads::Threads;
 use common::{Error, ErrorKind, Result};
-use protocol::config::TabletServerConfig;
+use protocol::config::{LogKind, TabletServerConfig};
 use protocol::rpc::master::{Command, Reply, ServerView};
 use protocol::rpc::net::SharedNet;
 use std::path::PathBuf;
@@ -97,8 +97,10 @@ async fn predecessor(config: &TabletServerConfig, net: &SharedNet, known: &Ident
             Some(Some(view)) if view.live => {}
             Some(Some(view)) if view.incarnation > known.incarnation => return Ok(Predecessor::Replaced),
             Some(_) => return Ok(Predecessor::Ended),
-            // Without masters, no process has a lease. A proxy at this server's own address accepts connections for nobody.
-            None if !matches!(reached, Some(Ok(()))) || config.advertise.as_deref() == address => return Ok(Predecessor::Ended),
+            // A proxy at this server's own address accepts connections for nobody.
+            None if address.is_none() || config.advertise.as_deref() == address => return Ok(Predecessor::Ended),
+            // A process that is out of reach may serve without masters. Only a WAL in the object store can be fenced.
+            None if !matches!(reached, Some(Ok(()))) && config.log == LogKind::Object => return Ok(Predecessor::Ended),
             None => {}
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -5,6 +5,7 @@ use super::checkpoint::Checkpoint;
 use super::script::{Generator, Late};
 use super::show::shorten_windows;
 use crate::client::NDJSON;
+use crate::ingest::with_retries;
 use crate::print;
 use crate::{derived, sql};
 use anyhow::{Context, Result};
@@ -22,9 +23,9 @@ pub async fn run(demo: &Demo, checkpoint: &mut Checkpoint, tables: &[String]) ->
     }
     let (began, since) = (Instant::now(), SystemClock::shared().now());
     let source = &demo.script.events.source;
-    let request = demo.client.request(Method::POST, &["tables", source, "ingest"]).header("content-type", NDJSON);
+    let request = || demo.client.request(Method::POST, &["tables", source, "ingest"]).header("content-type", NDJSON);
     let sent = lines.len() as u64;
-    demo.client.done(request.body(lines.concat())).await.context("cannot send the late events")?;
+    with_retries(|| demo.client.done(request().body(lines.concat()))).await.context("cannot send the late events")?;
     demo.screen.done(&format!("sent {} to {source}: {title}", print::count(sent, "event")), began.elapsed())?;
 
     let log = format!(

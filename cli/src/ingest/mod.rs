@@ -42,7 +42,7 @@ pub use files::FileSource;
 pub use progress::Unit;
 pub use schema::{InferArgs, print_inferred};
 pub use source::{Next, RowSource};
-pub use upload::{Summary, Upload, upload};
+pub use upload::{Summary, Upload, upload, with_retries};
 
 use crate::client::{Client, ErrorResponse, UrlArgs};
 use crate::print;

@@ -21,7 +21,9 @@ use tokio_stream::wrappers::ReceiverStream;
 
 /// Failed rows that are shown one by one; the rest is counted.
 const MAX_SHOWN_ERRORS: u64 = 100;
-/// How long a request is retried while the gateway answers 429 or 503.
+/// How long a request is retried while the gateway answers 429 or 503, for example because a tablet server is overloaded.
+const UNAVAILABLE_TIMEOUT: Duration = Duration::from_secs(600);
+/// The total of the pauses after which a request is not retried again. The time that a slow server takes does not count.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The content type of packed and columnar rows.
 const BINARY: &str = "application/octet-stream";
@@ -71,7 +73,7 @@ pub struct Summary {
 /// Sends all batches with a bulk ingest open; errors go to stderr by file and line. `stored` is called after
 /// each batch that is durable, in order, with the lines so far.
 pub async fn upload(client: &Client, job: &Upload, batches: Batches, stored: impl Fn(u64) -> Result<()>) -> Result<Summary> {
-    let lease = IngestLease::open(client, &job.table).await?;
+    let lease = with_retries(|| IngestLease::open(client, &job.table)).await?;
     let progress = Progress::start(job.total, job.unit)?;
     let mut summary = Summary::default();
     let answers = ReceiverStream::new(load::join(batches.receiver, batches.load_bytes)).map(|load| async {
@@ -151,13 +153,19 @@ fn binary_request(client: &Client, job: &Upload, schema: &str, body: &Bytes) -> 
 }
 
 /// Repeats a request until it is taken or refused for good. Sending again is safe: the same rows are the same cells.
-async fn with_retries<T, F: Future<Output = Result<T>>>(attempt: impl Fn() -> F) -> Result<T> {
-    let began = Instant::now();
+pub async fn with_retries<T, F: Future<Output = Result<T>>>(attempt: impl Fn() -> F) -> Result<T> {
+    let (began, mut paused) = (Instant::now(), Duration::ZERO);
     loop {
         match attempt().await {
             Ok(answer) => return Ok(answer),
             Err(e) => match retry_after(&e) {
-                Some(wait) if began.elapsed() < RETRY_TIMEOUT => tokio::time::sleep(wait).await,
+                Some(wait) if paused < RETRY_TIMEOUT && began.elapsed() < UNAVAILABLE_TIMEOUT => {
+                    if began.elapsed() > RETRY_TIMEOUT {
+                        tracing::warn!("the load waits for the cluster: {e:#}");
+                    }
+                    paused += wait;
+                    tokio::time::sleep(wait).await;
+                }
                 _ => return Err(e),
             },
         }

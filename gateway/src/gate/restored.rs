@@ -11,8 +11,9 @@ impl Gate {
     /// Checks that clients may read rows. Only a restore begins the hold, so it is over for good once a catalog lacks it.
     ///
     /// # Errors
-    /// `Unavailable`.
+    /// `Unavailable`, also after too long a time without a master leader.
     pub fn check_serves_rows(&self) -> Result<()> {
+        self.cluster.check_catalog_age()?;
         if !self.serves_rows.load(Ordering::Relaxed) {
             let catalog = self.cluster.catalog();
             erasure::check_restored(&catalog)?;

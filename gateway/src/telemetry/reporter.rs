@@ -28,6 +28,7 @@ pub struct Reporter {
     leaving: CancellationToken,
     left: CancellationToken,
     _task: AbortOnDropHandle<()>,
+    _links: AbortOnDropHandle<()>,
 }
 
 impl Reporter {
@@ -36,6 +37,7 @@ impl Reporter {
     pub fn start(app: Arc<App>, name: String, address: SocketAddr, threads: Threads) -> Self {
         let name = display_name(name, address, host_name);
         app.queries.set_gateway_name(name.clone());
+        let links = AbortOnDropHandle::new(tokio::spawn(app.cluster.clone().monitor_links(name.clone())));
         let identity = GatewayReport {
             id: app.queries.gateway_id().to_owned(),
             name,
@@ -49,7 +51,7 @@ impl Reporter {
         let heartbeat = Heartbeat { requests: RequestWindow::new(sample(&app)), app, identity, feed: None, monitor };
         let (leaving, left) = (CancellationToken::new(), CancellationToken::new());
         let task = AbortOnDropHandle::new(tokio::spawn(heartbeat.run(leaving.clone(), left.clone())));
-        Self { leaving, left, _task: task }
+        Self { leaving, left, _task: task, _links: links }
     }
 
     /// Sends a last report, after which the leader forgets this gateway. Waits for a second at most.

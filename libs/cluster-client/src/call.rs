@@ -21,6 +21,9 @@ pub(super) const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout of one attempt, for a stuck server. A dead server is noticed sooner, through its connection.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The same for a request that builds SSTables. On an overloaded server, a repetition would only add to the load.
+pub(super) const BULK_TIMEOUT: Duration = Duration::from_secs(300);
+
 /// After a tablet has moved, a live former owner gets this long to answer. A dead one gets no time.
 const MOVE_GRACE: Duration = Duration::from_secs(2);
 
@@ -63,6 +66,8 @@ impl Cluster {
     }
 
     fn client_on(&self, table: TableId, tablet: TabletId, spare: bool) -> Result<(Client, Route)> {
+        // `NotMine` says that the request was not sent.
+        self.check_catalog_age().map_err(|e| Error::not_mine(e.message))?;
         let view = self.view();
         let client = self.channels.tablets(view.address(table, tablet)?, spare)?;
         let (epoch, server) = view.tablet(table, tablet).map(|t| (t.epoch, t.server)).unwrap_or_default();
@@ -73,15 +78,41 @@ impl Cluster {
     ///
     /// # Errors
     /// The server's error; `Unavailable` if there is no answer, in which case the outcome is unknown.
-    pub(super) async fn answered<T>(&self, route: Route, call: impl Future<Output = Result<T, Status>>) -> Result<T> {
+    pub(super) fn answered<T>(&self, route: Route, call: impl Future<Output = Result<T, Status>>) -> impl Future<Output = Result<T>> {
+        self.answered_within(ATTEMPT_TIMEOUT, route, call)
+    }
+
+    /// As [`Self::answered`], with this timeout.
+    pub(super) async fn answered_within<T>(
+        &self,
+        timeout: Duration,
+        route: Route,
+        call: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T> {
         let tablet = route.tablet;
         tokio::select! {
             biased;
-            answer = call => answer.map_err(call_error),
+            answer = call => answer.map_err(|status| self.call_error(route, status)),
             () = self.abandoned(route) => Err(Error::unavailable(format!("tablet {tablet} has moved, and its former server is not responding"))),
-            () = tokio::time::sleep(ATTEMPT_TIMEOUT) => {
-                Err(Error::unavailable(format!("the server of tablet {tablet} has not responded for {} s", ATTEMPT_TIMEOUT.as_secs())))
+            () = tokio::time::sleep(timeout) => {
+                Err(Error::unavailable(format!("{} has not responded for {} s", self.describe(route), timeout.as_secs())))
             }
+        }
+    }
+
+    /// Errors of a tablet server carry details. Without them, these codes mean a broken connection or a reset stream.
+    fn call_error(&self, route: Route, status: Status) -> Error {
+        if status.details().is_empty() && matches!(status.code(), Code::Internal | Code::Cancelled | Code::Unavailable | Code::Unknown) {
+            return Error::unavailable(format!("cannot reach {}: {}", self.describe(route), status.message()));
+        }
+        status.into()
+    }
+
+    fn describe(&self, route: Route) -> String {
+        let catalog = self.catalog();
+        match route.server.and_then(|id| catalog.servers.get(&id)) {
+            Some(server) => format!("tablet server {} at {} (tablet {})", server.id, server.address, route.tablet),
+            None => format!("the server of tablet {}", route.tablet),
         }
     }
 
@@ -127,10 +158,24 @@ impl Cluster {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
+        self.call_within(ATTEMPT_TIMEOUT, table, tablet, send).await
+    }
+
+    /// As [`Self::call_routed`], with this timeout for each attempt.
+    pub(super) async fn call_within<T, F>(
+        &self,
+        timeout: Duration,
+        table: TableId,
+        tablet: TabletId,
+        send: impl Fn(Client, Target) -> F,
+    ) -> Result<(T, Route)>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
         let mut backoff = Backoff::with_timeout(RETRY_TIMEOUT);
         loop {
             let error = match self.client(table, tablet) {
-                Ok((client, route)) => match self.answered(route, send(client, Target::new(table, tablet))).await {
+                Ok((client, route)) => match self.answered_within(timeout, route, send(client, Target::new(table, tablet))).await {
                     Ok(response) => return Ok((response.into_inner(), route)),
                     Err(e) => e,
                 },
@@ -142,14 +187,6 @@ impl Cluster {
             }
         }
     }
-}
-
-/// Errors of a tablet server carry details. Without them, these codes mean a broken connection or a reset stream.
-fn call_error(status: Status) -> Error {
-    if status.details().is_empty() && matches!(status.code(), Code::Internal | Code::Cancelled) {
-        return Error::unavailable(status.message());
-    }
-    status.into()
 }
 
 /// Whether the same call may succeed on a retry.

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tonic::Streaming;
 
-/// A leader sends a keepalive every 500 ms. After this much silence another master is tried, and the gateway is not ready.
+/// A leader sends a keepalive every 500 ms. After this much silence another master is tried.
 /// Tablet server leases (2.5 s) have expired by then.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -34,6 +34,11 @@ pub(super) struct MasterContact {
 }
 
 impl MasterContact {
+    /// The time since a leader was last heard.
+    pub(super) fn silence(&self) -> Option<Duration> {
+        self.heard.map(|heard| heard.elapsed())
+    }
+
     /// Fails unless a leader was heard recently.
     pub(super) fn check(&self) -> Result<()> {
         if self.heard.is_some_and(|heard| heard.elapsed() <= KEEPALIVE_TIMEOUT) {

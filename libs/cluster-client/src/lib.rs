@@ -5,7 +5,7 @@
 //!
 //! The modules are:
 //!
-//! - `catalog_watch` keeps the routing table in `view` current, and `readiness` reports on that connection.
+//! - `catalog_watch` keeps the routing table in `view` current, and `readiness` monitors the links to masters and servers.
 //! - `refresh` asks the leader for a table that the watch has not delivered yet.
 //! - `channels` pools connections, and `traffic` counts received bytes.
 //! - `master` sends commands to the master leader, and `author` attributes them to a user.
@@ -111,6 +111,7 @@ pub struct Cluster {
     contact: watch::Receiver<MasterContact>,
     channels: Channels,
     hedge: Hedge,
+    links: readiness::LinkState,
     last_refresh: LastRefresh,
     clock: SharedClock,
     traffic: Traffic,
@@ -185,6 +186,7 @@ impl Cluster {
             channels,
             hedge: Hedge::new(hedge_after),
             last_refresh: LastRefresh::default(),
+            links: readiness::LinkState::default(),
             clock: env.clock.clone(),
             traffic: Traffic::default(),
             samples: sample::SampleCache::default(),
@@ -238,6 +240,7 @@ impl Cluster {
             channels: channels.clone(),
             hedge: Hedge::new(None),
             last_refresh: LastRefresh::default(),
+            links: readiness::LinkState::default(),
             clock: env.clock.clone(),
             traffic: Traffic::default(),
             samples: sample::SampleCache::default(),

@@ -3,7 +3,7 @@
 //! Staged edits are durable, but invisible until the run is published.
 
 use super::Cluster;
-use super::call::Client;
+use super::call::{BULK_TIMEOUT, Client};
 use super::version::MAX_CONCURRENT_CALLS;
 use bytes::Bytes;
 use common::edit::{RowEdit, length_while};
@@ -69,7 +69,7 @@ async fn stage_at(cluster: &Cluster, table: &Table, tablet: TabletId, request: S
         let request = StageRequest { target: Some(target), ..request.clone() };
         async move { client.stage(request).await }
     };
-    cluster.call(table.id, tablet, send).await.map(|staged| cluster.traffic.add_cpu(staged.cpu_us))
+    cluster.call_within(BULK_TIMEOUT, table.id, tablet, send).await.map(|(staged, _)| cluster.traffic.add_cpu(staged.cpu_us))
 }
 
 pub(super) async fn apply(cluster: &Cluster, table: &Table, runs: &[(RunId, Seq)]) -> Result<()> {

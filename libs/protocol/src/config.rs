@@ -192,6 +192,10 @@ pub struct TabletServerConfig {
     /// the server's tablets divided by `scrub_interval_seconds`. A higher value takes more CPU and bandwidth from requests.
     #[serde(default = "default_scrub_bytes_per_second")]
     pub scrub_bytes_per_second: u64,
+    /// Seconds for which open tablets keep serving while no master leader answers. Revoked tokens, changed policies and erasures do
+    /// not arrive in that time. With 0, the server stops when its lease ends, after 2.5 s.
+    #[serde(default = "default_serve_without_masters_seconds")]
+    pub serve_without_masters_seconds: u64,
     /// Whether the server runs a stage worker: a child process with a low CPU priority that executes the stages of large queries and
     /// runs. Without any reachable stage worker, each query and each run executes in one process.
     #[serde(default = "yes")]
@@ -258,6 +262,7 @@ impl TabletServerConfig {
             cache_dir: None,
             scrub_interval_seconds: default_scrub_interval_seconds(),
             scrub_bytes_per_second: default_scrub_bytes_per_second(),
+            serve_without_masters_seconds: default_serve_without_masters_seconds(),
             stage_worker: true,
             stage_listen: None,
             stage_memory_bytes: None,
@@ -271,7 +276,7 @@ impl TabletServerConfig {
     /// Whether the object store is a cloud store, and not a folder.
     #[must_use]
     pub fn has_remote_store(&self) -> bool {
-        self.store.contains("://") && !self.store.starts_with("file://")
+        is_remote_store(&self.store)
     }
 
     /// The size of the disk cache in bytes, or `None` if it is disabled.
@@ -292,6 +297,14 @@ fn default_series_memtable_bytes() -> usize {
 
 fn default_scrub_interval_seconds() -> u64 {
     7 * 86_400
+}
+
+pub(crate) fn is_remote_store(url: &str) -> bool {
+    url.contains("://") && !url.starts_with("file://")
+}
+
+fn default_serve_without_masters_seconds() -> u64 {
+    300
 }
 
 fn default_scrub_bytes_per_second() -> u64 {

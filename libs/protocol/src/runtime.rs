@@ -29,6 +29,12 @@ impl RuntimeEnv {
         Self { clock, net: Tcp::shared(), threads: Threads::Own, store: None, owns_store: false }
     }
 
+    /// Whether the object store of [`Self::open_store`] lies behind a network link.
+    #[must_use]
+    pub fn has_remote_store(&self, url: &str) -> bool {
+        self.store.is_some() || crate::config::is_remote_store(url)
+    }
+
     /// The object store: the one at `url`, unless there is another one.
     ///
     /// # Errors

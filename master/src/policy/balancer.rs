@@ -9,22 +9,24 @@ use protocol::rpc::master::Procedure;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Moves for the tablets of servers that are draining or shutting down.
+/// Moves for the tablets of servers that are draining, shutting down or out of the gateways' reach.
 pub(super) fn drain_moves(state: &ClusterState, soft_state: &SoftState) -> Vec<Proposal> {
-    let leaving =
-        |id: &ServerId, s: &Server| s.draining || soft_state.report_of(*id, s.incarnation).is_some_and(|seen| seen.report.leaving);
-    if !state.servers.iter().any(|(id, s)| s.live && leaving(id, s)) {
+    let reason = |id: ServerId, s: &Server| {
+        let is_unreachable = soft_state.links.is_evacuated(id) && !soft_state.links.lack(id).store;
+        (s.draining || soft_state.is_leaving(id, s.incarnation)).then_some("drain").or(is_unreachable.then_some("unreachable"))
+    };
+    if !state.servers.iter().any(|(id, s)| s.live && reason(*id, s).is_some()) {
         return Vec::new();
     }
     let mut candidates = candidates(state, soft_state);
     let mut moves = Vec::new();
     for (id, tablet) in state.tablets.iter().filter(|(_, t)| may_move(t)) {
-        let Some((server, incarnation)) = tablet.owner else { continue };
-        let leaves = soft_state.report_of(server, incarnation).is_some_and(|seen| seen.report.leaving);
-        let drained = state.servers.get(&server).is_some_and(|s| s.draining || leaves) && movable(state, soft_state, server);
+        let Some((server, _)) = tablet.owner else { continue };
+        let Some(why) = state.servers.get(&server).and_then(|s| reason(server, s)) else { continue };
+        let drained = movable(state, soft_state, server) && !candidates.contains_key(&server);
         if let Some((to, candidate)) = candidates.iter_mut().min_by_key(|(id, c)| (c.placement_cost(), **id)).filter(|_| drained) {
             candidate.take(soft_state.load_of(*id, tablet).bytes);
-            moves.push((Procedure::Move { tablet: *id, to: Some(*to) }, "drain"));
+            moves.push((Procedure::Move { tablet: *id, to: Some(*to) }, why));
         }
     }
     moves

@@ -2,7 +2,11 @@
 
 use super::{Now, SoftState};
 use crate::entry::Change;
-use crate::state::ClusterState;
+use crate::state::{ClusterState, Server};
+use crate::timing::{LEASE, LEASE_MARGIN, RECONNECT_GRACE};
+use common::ids::ServerId;
+use protocol::config::LogKind;
+use protocol::links::Contact;
 
 /// The most dead servers that the state keeps although no tablet needs them. Each start on an empty data folder leaves one behind.
 pub(super) const MAX_UNNEEDED_SERVERS: usize = 128;
@@ -18,8 +22,24 @@ pub(super) fn started(state: &ClusterState, soft_state: &SoftState) -> Vec<Chang
 
 /// Incarnations whose lease and the margin are over.
 pub(super) fn dead(state: &ClusterState, soft_state: &SoftState, now: Now) -> Vec<Change> {
-    let silent = state.servers.iter().filter(|(id, s)| s.live && soft_state.is_lease_expired(**id, s.incarnation, now));
+    let silent = state.servers.iter().filter(|(id, s)| s.live && is_dead(soft_state, **id, s, now));
     silent.map(|(id, s)| Change::ServerDead { server: *id, incarnation: s.incarnation }).collect()
+}
+
+/// A silent server may be serving without the masters. Its death would only end that, unless another server takes its tablets.
+fn is_dead(soft_state: &SoftState, id: ServerId, server: &Server, now: Now) -> bool {
+    if soft_state.revoked_at(id, server.incarnation).is_some_and(|at| now.monotonic.saturating_sub(at) > LEASE + LEASE_MARGIN) {
+        return true;
+    }
+    if soft_state.silence(id, server.incarnation, now) <= LEASE + LEASE_MARGIN {
+        return false;
+    }
+    let is_owner = soft_state.index.owned(id, server.incarnation) > 0;
+    let has_stopped =
+        soft_state.report_of(id, server.incarnation).is_some_and(|seen| seen.report.leaving || (is_owner && seen.has_closed_all()));
+    let has_successor = now.monotonic.saturating_sub(soft_state.isolated_at) > RECONNECT_GRACE;
+    let serves_its_volume = server.log == LogKind::Disk && soft_state.links.all_find(id, Contact::Answered);
+    has_stopped || soft_state.links.all_find(id, Contact::Refused) || (has_successor && !serves_its_volume)
 }
 
 /// Above [`MAX_UNNEEDED_SERVERS`], forgets the oldest unneeded servers down to half of that limit.

@@ -7,6 +7,7 @@
 //! - `soft_state` holds reports and keep-alives, which are never replicated.
 //! - `index` indexes the committed state.
 //! - `liveness` detects started and dead tablet servers, and forgets old dead ones.
+//! - `links` finds the processes that lack a link which their peers have, and `faults` describes them.
 //! - `sstable_version` decides when tablet servers begin to write the newest SSTable format.
 //! - `handover` tells a departing server whether to wait for its tablets to move.
 //! - `placement` assigns tablets to servers.
@@ -21,8 +22,10 @@
 mod balancer;
 mod carried_load;
 mod expiry;
+mod faults;
 mod handover;
 mod index;
+mod links;
 mod liveness;
 mod maintenance;
 mod placement;
@@ -36,6 +39,7 @@ mod sstable_version;
 #[cfg(test)]
 mod tests;
 
+pub use faults::{LACKS_STORE, assess, server_faults, server_name, wait_reason};
 pub use handover::{can_hand_over, handover_pending};
 pub use index::Index;
 pub use soft_state::{LatestReport, SoftState, StorageTotal};

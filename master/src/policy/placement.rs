@@ -54,12 +54,14 @@ pub(super) fn assign(state: &ClusterState, soft_state: &SoftState, now: Now) -> 
     waiting.sort_unstable_by_key(|(id, _)| *id);
     waiting.dedup_by_key(|(id, _)| *id);
     let mut candidates = candidates(state, soft_state);
-    let draining = healthy_servers(state, soft_state, |server| server.draining);
+    let mut avoided = healthy_servers(state, soft_state, |_| true);
+    avoided.retain(|id, _| !candidates.contains_key(id));
     let mut siblings = BTreeMap::new();
     let mut assignments = Vec::new();
     for (id, tablet) in waiting {
         let on_volume_of = tablet.logs.iter().find(|wal| wal.log == LogKind::Disk).map(|wal| wal.server);
-        if let Some((&server, &Candidate { incarnation, .. })) = on_volume_of.and_then(|s| draining.get_key_value(&s)) {
+        let bound_to = on_volume_of.or(tablet.owner.map(|(server, _)| server));
+        if let Some((&server, &Candidate { incarnation, .. })) = bound_to.and_then(|s| avoided.get_key_value(&s)) {
             if state.may_take(tablet, server, incarnation) {
                 assignments.push(Assignment { tablet: id, epoch: tablet.epoch.next(), server, incarnation });
             }
@@ -109,16 +111,23 @@ fn needs_reopen(id: TabletId, tablet: &Tablet, soft_state: &SoftState, now: Now)
     given_up && now.wall > tablet.assigned_at.after(REOPEN_DELAY)
 }
 
-/// Live servers that have reported, whose clock is right and that nobody wants empty.
+/// The servers that receive tablets: of those that nobody wants empty, the ones with the best links and clocks.
 pub(super) fn candidates(state: &ClusterState, soft_state: &SoftState) -> BTreeMap<ServerId, Candidate> {
-    healthy_servers(state, soft_state, |server| !server.draining)
+    let mut found = healthy_servers(state, soft_state, |server| !server.draining);
+    let handicap = |id: ServerId| {
+        let is_skewed = soft_state.latest_report(id).is_some_and(|seen| seen.skew() > MAX_CLOCK_SKEW);
+        (soft_state.links.lack(id), is_skewed, soft_state.links.is_held(id))
+    };
+    let least = found.keys().map(|id| handicap(*id)).min();
+    found.retain(|id, _| Some(handicap(*id)) == least);
+    found
 }
 
-/// The `wanted` servers that are live, have reported, have a correct clock and are not shutting down.
+/// The `wanted` servers that are live, have reported, keep their lease and are not shutting down.
 fn healthy_servers(state: &ClusterState, soft_state: &SoftState, wanted: impl Fn(&Server) -> bool) -> BTreeMap<ServerId, Candidate> {
     let mut found = BTreeMap::new();
     for (id, server) in state.servers.iter().filter(|&(_, s)| s.live && wanted(s)) {
-        let fits = |seen: &&LatestReport| seen.skew() <= MAX_CLOCK_SKEW && !seen.report.leaving;
+        let fits = |seen: &&LatestReport| soft_state.revoked_at(*id, server.incarnation).is_none() && !seen.report.leaving;
         let Some(seen) = soft_state.report_of(*id, server.incarnation).filter(fits) else { continue };
         let (bytes, rows) = (seen.sums().bytes, seen.sums().rows);
         let tablets = soft_state.index.owned(*id, server.incarnation);

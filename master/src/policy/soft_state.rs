@@ -3,12 +3,15 @@
 //! None of it is in Raft. A new leader starts empty and counts every timeout from the start of its leadership.
 
 use super::carried_load::{CarriedLoad, TabletLoad};
+use super::links::{Links, Member, Members};
 use super::{Index, Now};
 use crate::state::{ClusterState, Tablet};
-use crate::timing::{LEASE, LEASE_MARGIN, MAX_TICK_GAP, REBALANCE_INTERVAL};
+use crate::timing::{CONTACT_TIMEOUT, LEASE, LEASE_MARGIN, MAX_TICK_GAP, REBALANCE_INTERVAL};
 use common::delta_sync::{Changes, Replica};
 use common::ids::{ClaimId, Incarnation, ServerId, TableId, TabletId};
 use protocol::catalog::StageWorker;
+use protocol::config::LogKind;
+use protocol::links::GatewayLinks;
 use protocol::rpc::master::{Report, TabletReport, TabletState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,6 +29,13 @@ pub struct SoftState {
     last_rebalance: Duration,
     /// Whether all masters read the current log format, so that entries of that format may be proposed.
     pub masters_upgraded: bool,
+    /// Whether the leader has just written to the object store, so that it could fence a WAL.
+    pub can_fence: bool,
+    pub(super) links: Links,
+    /// The last tick at which no server was in contact.
+    pub(super) isolated_at: Duration,
+    /// Live incarnations that get no further lease, and since when.
+    revoked: BTreeMap<(ServerId, Incarnation), Duration>,
     /// Ingests that an earlier leader knew: open until whoever holds them has had time to say so here.
     inherited: BTreeSet<TableId>,
     servers: BTreeMap<ServerId, LatestReport>,
@@ -99,9 +109,14 @@ struct Ingest {
 }
 
 impl LatestReport {
-    /// How far the server's wall clock is from the leader's.
+    /// How far the server's wall clock is from the cluster's time.
     pub(super) fn skew(&self) -> Duration {
         Duration::from_micros(self.report.wall.0.abs_diff(self.at.wall.0))
+    }
+
+    /// Whether the server has closed all its tablets.
+    pub(super) fn has_closed_all(&self) -> bool {
+        !self.sums.not_open.is_empty() && self.tablets.iter().all(|tablet| tablet.state == TabletState::Closed)
     }
 
     /// What the server says about a tablet.
@@ -154,6 +169,7 @@ impl SoftState {
         for seen in self.servers.values_mut() {
             seen.departure_noticed = seen.report.leaving;
         }
+        self.judge_links(state, now);
         let mut carried_load = std::mem::take(&mut self.carried_load);
         carried_load.update(state, |id| state.tablets.get(&id).map(|t| self.load_of(id, t)).unwrap_or_default(), now.monotonic);
         self.carried_load = carried_load;
@@ -166,6 +182,53 @@ impl SoftState {
             self.claims.entry(*id).or_insert(now.monotonic);
         }
         self.ingests.retain(|_, i| state.tables.contains_key(&i.table));
+    }
+
+    fn judge_links(&mut self, state: &ClusterState, now: Now) {
+        let members = self.members(state, now);
+        if members.is_empty() {
+            self.isolated_at = now.monotonic;
+        }
+        self.links.update(&members, self.can_fence, now.monotonic);
+        for evicted in self.links.evicted() {
+            self.revoked.entry(evicted).or_insert(now.monotonic);
+        }
+        self.revoked.retain(|(id, incarnation), _| state.servers.get(id).is_some_and(|s| s.live && s.incarnation == *incarnation));
+    }
+
+    /// The live servers that are in contact with the leader, and are not shutting down.
+    fn members(&self, state: &ClusterState, now: Now) -> Members {
+        let in_contact = self.servers.iter().filter(|(_, seen)| now.monotonic.saturating_sub(seen.at.monotonic) <= CONTACT_TIMEOUT);
+        let member = |(id, seen): (&ServerId, &LatestReport)| {
+            let Report { incarnation, store, log, leaving, .. } = seen.report;
+            let server = state.servers.get(id).filter(|server| server.live && server.incarnation == incarnation && !leaving)?;
+            let (takes_tablets, has_tablets) = (!server.draining, self.index.owned(*id, incarnation) > 0);
+            Some((*id, Member { incarnation, store, is_movable: log == LogKind::Object, takes_tablets, has_tablets }))
+        };
+        in_contact.filter_map(member).collect()
+    }
+
+    /// Records a gateway's probes. If the gateway is unfit, returns the servers that it misses.
+    pub fn record_links(&mut self, state: &ClusterState, report: GatewayLinks, now: Now) -> Vec<ServerId> {
+        let members = self.members(state, now);
+        self.links.record(report, &members, now.monotonic)
+    }
+
+    /// Whether some tablet server has trouble with the object store.
+    #[must_use]
+    pub fn suspects_store(&self) -> bool {
+        self.links.suspects_store
+    }
+
+    /// Gives an incarnation no further lease. It is declared dead once its last one has expired.
+    pub fn revoke_lease(&mut self, server: ServerId, incarnation: Incarnation, now: Now) {
+        self.revoked.entry((server, incarnation)).or_insert(now.monotonic);
+    }
+
+    /// Since when an incarnation has had no further lease.
+    #[must_use]
+    pub fn revoked_at(&self, server: ServerId, incarnation: Incarnation) -> Option<Duration> {
+        self.revoked.get(&(server, incarnation)).copied()
     }
 
     /// Records a report, unless a newer one from the server has arrived. Returns the newest report whose tablets are known.
@@ -266,11 +329,10 @@ impl SoftState {
         now.monotonic.saturating_sub(self.since) > LEASE + LEASE_MARGIN
     }
 
-    /// Whether the lease and its margin have passed without a report. Time before this leader could receive reports does not
-    /// count.
-    pub(super) fn is_lease_expired(&self, server: ServerId, incarnation: Incarnation, now: Now) -> bool {
+    /// The time since an incarnation's last report. Time before this leader could receive reports does not count.
+    pub(super) fn silence(&self, server: ServerId, incarnation: Incarnation, now: Now) -> Duration {
         let last_report = self.report_of(server, incarnation).map_or(Duration::ZERO, |seen| seen.at.monotonic);
-        now.monotonic.saturating_sub(last_report.max(self.since)) > LEASE + LEASE_MARGIN
+        now.monotonic.saturating_sub(last_report.max(self.since))
     }
 
     /// The time since a claim was last renewed, or since this leader could first receive a renewal.

@@ -1,13 +1,14 @@
 //! Tests of the leader's decisions, driven by synthetic reports and a manual clock.
 
 mod departures;
+mod links;
 mod maintenance;
 mod sstable_version;
 
 use super::{Now, SoftState, decide};
 use crate::entry::{Change, Entry, Operation};
 use crate::state::{ClusterState, apply};
-use crate::timing::{ABORTED_RUN_RETENTION, LEASE, LEASE_MARGIN, REOPEN_DELAY};
+use crate::timing::{ABORTED_RUN_RETENTION, LEASE, LEASE_MARGIN, RECONNECT_GRACE, REOPEN_DELAY};
 use common::delta_sync::{Changes, Part};
 use common::envelope::AsJson;
 use common::ids::{Epoch, Incarnation, Seq, ServerId, TabletId};
@@ -88,6 +89,15 @@ impl Leader {
         }
     }
 
+    /// As [`Self::pass`], while these servers report their tablets as open and decisions are applied.
+    fn pass_with(&mut self, servers: &[ServerId], d: Duration) {
+        for _ in 0..d.as_millis() / 250 {
+            self.at += Duration::from_millis(250);
+            servers.iter().for_each(|server| self.report(*server, 1, self.tablets(&TabletState::Open, 0)));
+            self.settle();
+        }
+    }
+
     fn server(&mut self) -> ServerId {
         match self.command(Command::RegisterServer) {
             Reply::Registered { server } => server,
@@ -118,6 +128,7 @@ impl Leader {
             scrubs: true,
             sstable_version: 5,
             stage_worker: None,
+            store: Default::default(),
         };
         self.soft_state.record_report(report, self.now());
     }
@@ -199,9 +210,8 @@ fn a_new_life_is_started_then_given_its_tablets_then_seen_to_open_them() {
 fn a_server_is_dead_after_lease_and_margin_and_its_tablets_wait_for_it() {
     let (mut leader, server) = serving();
     let other = leader.server();
-    leader.pass(LEASE + LEASE_MARGIN);
-    leader.report(other, 1, Vec::new());
-    leader.settle();
+    leader.pass_with(&[server, other], RECONNECT_GRACE);
+    leader.pass_with(&[other], LEASE + LEASE_MARGIN);
     assert!(leader.state.servers[&server].live);
     leader.pass(Duration::from_millis(250));
     leader.settle();
@@ -218,9 +228,10 @@ fn a_new_leader_waits_before_it_declares_anyone_dead() {
     let (mut leader, server) = serving();
     leader.pass(LEASE);
     leader.soft_state.lead(2, &leader.state, leader.now());
-    leader.pass(LEASE + LEASE_MARGIN);
-    assert_eq!(leader.decide(), []);
-    leader.pass(Duration::from_millis(250));
+    let other = leader.server();
+    leader.pass_with(&[other], RECONNECT_GRACE);
+    assert!(leader.state.servers[&server].live);
+    leader.pass(Duration::from_millis(500));
     assert_eq!(leader.decide(), [Change::ServerDead { server, incarnation: Incarnation(1) }]);
 }
 
@@ -249,16 +260,17 @@ fn new_tablets_go_to_the_server_with_fewest_bytes_then_fewest_tablets() {
 }
 
 #[test]
-fn a_server_whose_clock_is_off_is_given_no_tablets() {
+fn a_server_whose_clock_is_off_is_the_last_choice() {
     let mut leader = Leader::new();
-    let server = leader.server();
-    let wrong = leader.now().wall.after(Duration::from_secs(11));
-    leader.report_at(server, 1, Vec::new(), wrong);
+    let (skewed, other) = (leader.server(), leader.server());
+    leader.report_at(skewed, 1, Vec::new(), leader.now().wall.after(Duration::from_secs(11)));
     leader.settle();
-    assert_eq!(leader.owner(), None);
-    leader.report(server, 1, Vec::new());
+    assert_eq!(leader.owner(), Some(skewed));
+    leader.report(other, 1, vec![TabletReport { bytes: 1 << 40, ..tablet(TabletId(99), Epoch(1), TabletState::Open, 0) }]);
     leader.settle();
-    assert_eq!(leader.owner(), Some(server));
+    leader.command(Command::CreateTable { spec: TableSpec::named("raw.a") });
+    leader.settle();
+    assert_eq!(leader.owners().last(), Some(&Some(other)));
 }
 
 #[test]
@@ -547,6 +559,7 @@ fn changed(leader: &Leader, (server, incarnation): (ServerId, u64), sequence: u6
         scrubs: true,
         sstable_version: 5,
         stage_worker: None,
+        store: Default::default(),
     }
 }
 

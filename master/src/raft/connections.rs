@@ -39,7 +39,7 @@ struct Connection {
 /// A connection pool by address and lane. Clones share it.
 #[derive(Clone, Debug)]
 pub(super) struct Connections {
-    net: SharedNet,
+    pub(super) net: SharedNet,
     /// Never held across an await.
     open: Arc<Mutex<BTreeMap<(String, Lane), Connection>>>,
     /// The last response of each peer on these connections.

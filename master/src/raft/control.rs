@@ -1,4 +1,4 @@
-//! Raft extensions that openraft lacks: leadership transfer, and the log format that each member can read.
+//! Raft extensions that openraft lacks: leadership transfer, stepping down, link probes, and the log format that each member can read.
 //!
 //! An openraft follower rejects votes for one election timeout after it last heard its leader. A transfer therefore has three steps:
 //!
@@ -10,6 +10,7 @@
 //! step 3, and elect a leader after one election timeout.
 
 use super::connections::Connections;
+use super::links::{Group, LinkReport, PeerLinks};
 use super::transfer::Append;
 use super::transport::{Call, Transport};
 use super::{NodeId, Raft};
@@ -18,7 +19,9 @@ use openraft::error::RaftError;
 use openraft::raft::AppendEntriesResponse;
 use openraft::{BasicNode, CommittedLeaderId, LogId, RaftMetrics, Vote};
 use parking_lot::Mutex;
+use protocol::links::Contact;
 use protocol::rpc::net::SharedNet;
+use protocol::rpc::peer_probe::probe_peer;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -85,21 +88,48 @@ impl PeerControl {
         formats.extend(transports.iter().zip(answers).filter_map(|(transport, answer)| Some((transport.id, answer.ok()??))));
     }
 
-    /// Gives up leadership. Returns the new leader, or `None` if none is elected in time.
-    pub(crate) async fn transfer_leadership(&self) -> Option<NodeId> {
+    /// The current membership.
+    pub(crate) fn group(&self) -> Group {
+        let metrics = self.metrics();
+        let members = metrics.membership_config.membership();
+        let addresses = members.nodes().map(|(id, node)| (*id, node.addr.clone())).collect();
+        Group { own: metrics.id, addresses, voters: members.get_joint_config().clone() }
+    }
+
+    /// Probes all other members once.
+    pub(crate) async fn probe(&self, links: &PeerLinks) -> Vec<(NodeId, Contact, Option<LinkReport>)> {
+        let metrics = self.metrics();
+        let probe = |peer: Transport| async move {
+            let (contact, report) = probe_peer(&self.connections.net, &peer.address, links.is_suspect(peer.id), peer.links()).await;
+            (peer.id, contact, report)
+        };
+        let probes: Vec<_> = self.transports(&metrics, &other_members(&metrics)).into_iter().map(probe).collect();
+        join_all(probes).await
+    }
+
+    /// Ends this node's leadership of `term`, and so its heartbeats.
+    pub(crate) async fn step_down(&self, term: u64) {
+        // It fails only if Raft has stopped.
+        let _ = self.raft.append_entries(leaderless_term(term + 1)).await;
+    }
+
+    /// Gives up leadership, in favour of one of `successors` unless that is empty. Returns the new leader, or `None` if none is
+    /// elected in time.
+    pub(crate) async fn transfer_leadership(&self, successors: &[NodeId]) -> Option<NodeId> {
         let mut changes = self.raft.metrics();
-        let caught_up = |m: &Metrics| followers(m).first().is_none_or(|id| matched(m, *id) >= m.last_log_index);
+        let is_wanted = |id: &NodeId| successors.is_empty() || successors.contains(id);
+        let caught_up = |m: &Metrics| followers(m).into_iter().find(is_wanted).is_none_or(|id| matched(m, id) >= m.last_log_index);
         let _ = timeout(CATCH_UP_TIMEOUT, changes.wait_for(caught_up)).await;
         let metrics = self.metrics();
         let own = metrics.id;
         if metrics.current_leader == Some(own) {
-            self.start_election(&metrics).await;
+            self.start_election(&metrics, is_wanted).await;
         }
         let _ = timeout(ELECTION_TIMEOUT, changes.wait_for(|m| m.current_leader.is_some_and(|leader| leader != own))).await;
         self.metrics().current_leader.filter(|leader| *leader != own)
     }
 
-    async fn start_election(&self, metrics: &Metrics) {
+    async fn start_election(&self, metrics: &Metrics, is_wanted: impl Fn(&NodeId) -> bool) {
         let term = metrics.current_term + 1;
         if self.raft.append_entries(leaderless_term(term)).await.is_err() {
             return;
@@ -108,7 +138,7 @@ impl PeerControl {
         let requests: Vec<_> = transports.iter().map(|transport| end_leader_lease(transport, term)).collect();
         let answered = join_all(requests).await;
         for (transport, answered) in transports.iter().zip(answered) {
-            if answered && elect(transport).await {
+            if answered && is_wanted(&transport.id) && elect(transport).await {
                 return;
             }
         }

@@ -5,11 +5,13 @@
 //! - Network: `network` implements openraft's interface, `transfer` runs long appends, `transport` sends one RPC and `connections`
 //!   is the connection pool. `responses` records when each peer last responded.
 //! - `control` transfers leadership, and tracks the log format of each member.
+//! - `links` holds what the masters reach, and judges whether this one can lead.
 //! - `node` starts all of it.
 
 mod connections;
 mod control;
 mod disk;
+mod links;
 mod log;
 mod machine;
 mod network;
@@ -29,6 +31,7 @@ mod suite;
 
 pub(crate) use control::{LOG_FORMAT, PeerControl, is_running};
 pub use disk::Disk;
+pub(crate) use links::{Group, PeerLinks};
 pub use log::LogStore;
 pub use machine::{Applied, Machine};
 pub use node::{NodeId, Started, start};

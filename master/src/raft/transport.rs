@@ -1,7 +1,8 @@
 //! Single RPCs of `stele.v1.Raft`. Each message is a bincode record in its envelope.
 
 use super::connections::{Connections, Lane};
-use common::envelope;
+use super::links::LinkReport;
+use common::envelope::{self, AsJson};
 use openraft::BasicNode;
 use openraft::error::{NetworkError, RPCError, RaftError, RemoteError, Unreachable};
 use protocol::rpc::Frame;
@@ -90,6 +91,19 @@ impl Transport {
         self.connections.responses.record(self.id);
         let answer: Result<A, E> = read(response.get_ref()).map_err(|e| NetworkError::new(&e))?;
         answer.map_err(|e| RemoteError::new(self.id, e).into())
+    }
+
+    /// What the node reaches, or `None` if it does not answer.
+    pub(super) async fn links(&self) -> Option<LinkReport> {
+        let message = self.encode(&()).ok()?;
+        let mut client = self.connections.client(&self.address, Lane::Control).ok()?;
+        let report = match client.links(message).await {
+            Ok(response) => read::<AsJson<LinkReport>>(response.get_ref()).ok()?.0,
+            Err(status) if status.code() == tonic::Code::Unimplemented => LinkReport::default(),
+            Err(_) => return None,
+        };
+        self.connections.record_response(&self.address, Lane::Control);
+        Some(report)
     }
 
     /// The newest log format that the node reads, or `None` if it does not answer.

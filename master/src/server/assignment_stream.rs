@@ -89,7 +89,7 @@ impl AssignmentStream {
         self.has.unwrap_or(0)
     }
 
-    /// The next message for the server, as of `applied`. The caller sets `others`, which depends on the reports.
+    /// The next message for the server, as of `applied`. The caller sets `others` and `assessment`, which depend on the reports.
     pub(super) fn assignments(&mut self, applied: &Applied, term: u64) -> Assignments {
         self.follow(&applied.state);
         self.assigning = self.assigning && self.awaits_tablets(&applied.state);
@@ -110,6 +110,7 @@ impl AssignmentStream {
             others: false,
             assigning: self.assigning,
             sstable_version: crate::policy::sstable_version(&applied.state).number(),
+            assessment: Default::default(),
         }
     }
 

@@ -28,8 +28,17 @@ pub(super) fn leader(node: &Node, call: &MetadataMap) -> Result<Option<MasterCli
     if call.contains_key(FORWARDED) {
         return Err(Error::unavailable("this master does not lead any more"));
     }
-    let address = node.leader_address().ok_or_else(|| Error::unavailable("this master does not lead: no leader is elected yet"))?;
+    let address = node.leader_address().ok_or_else(|| no_leader(node))?;
     node.clients.at(&address).map(Some)
+}
+
+fn no_leader(node: &Node) -> Error {
+    let group = node.control.group();
+    if group.is_quorum(|id| !node.links.is_lost(id)) {
+        return Error::unavailable("this master does not lead: no leader is elected yet");
+    }
+    let lost = group.names(|id| node.links.is_lost(id));
+    Error::unavailable(format!("no leader is elected, and this master reaches no quorum: check {lost}"))
 }
 
 fn marked<T>(message: T) -> Request<T> {

@@ -1,7 +1,7 @@
 use super::assignment_stream::AssignmentStream;
 use super::node::{Node, stopped};
 use crate::entry::Change;
-use crate::policy::{can_hand_over, handover_pending, sstable_version};
+use crate::policy::{assess, can_hand_over, handover_pending, server_name, sstable_version};
 use crate::raft::Applied;
 use common::{Error, Result};
 use protocol::rpc::Json;
@@ -74,6 +74,11 @@ fn next_message(node: &Node, stream: &mut AssignmentStream, applied: &Applied, t
     // Read under the lock: this state has all that the leader loop decided before it noticed the departure.
     let newest = node.state();
     assignments.others = can_hand_over(&newest.state, &soft_state, server, upgraded);
+    assignments.assessment = assess(&soft_state, server, node.now());
+    let is_dead = newest.state.servers.get(&server).is_some_and(|known| known.incarnation == incarnation && !known.live);
+    if is_dead || soft_state.revoked_at(server, incarnation).is_some() {
+        assignments.lease_ms = 0;
+    }
     if soft_state.is_leaving(server, incarnation) {
         assignments.assigning = handover_pending(&newest.state, &soft_state, server, incarnation);
     }
@@ -99,6 +104,7 @@ fn record_report(node: &Node, mut report: Report) -> Result<Option<u64>> {
         )));
     }
     let Some(term) = node.leads_in() else { return Ok(None) };
+    node.cluster_clock.record(server_name(report.server, &report.address), report.wall);
     let telemetry = report.telemetry.take();
     let has_telemetry = telemetry.is_some();
     node.telemetry.record_heartbeat(&report, telemetry, now);

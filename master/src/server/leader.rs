@@ -1,4 +1,5 @@
 pub(super) mod ended_tablets;
+pub(super) mod faults;
 pub(super) mod wal_gc;
 
 use super::node::{Node, stopped};
@@ -57,7 +58,7 @@ pub(super) async fn hand_over(node: &Node) {
     let applied = node.state().index();
     let _ = timeout(CHECKPOINT_TIMEOUT, node.checkpointer.wait(applied)).await;
     let _exclusive = timeout(COMMANDS_TIMEOUT, node.transfer_gate.write()).await;
-    match node.control.transfer_leadership().await {
+    match node.control.transfer_leadership(&[]).await {
         Some(leader) => tracing::info!(leader, "transferred leadership"),
         None => tracing::info!("gave up leadership; no other master is elected yet"),
     }
@@ -105,8 +106,16 @@ fn decisions(node: &Node) -> Vec<Change> {
     let mut soft_state = node.soft_state();
     soft_state.lead(term, &applied.state, now);
     soft_state.masters_upgraded = upgraded;
+    soft_state.can_fence = node.links.store.reach().is_proven();
     soft_state.tick(&applied.state, now);
-    decide(&applied.state, &soft_state, &node.policy, now)
+    let changes = decide(&applied.state, &soft_state, &node.policy, now);
+    for change in &changes {
+        // A report that arrives before the death is committed must not renew the lease.
+        if let Change::ServerDead { server, incarnation } = change {
+            soft_state.revoke_lease(*server, *incarnation, now);
+        }
+    }
+    changes
 }
 
 /// Commits the changes in order. Returns whether all were committed.

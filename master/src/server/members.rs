@@ -1,5 +1,6 @@
 //! Raft membership changes: assigns node ids, and adds and removes members. `upkeep` makes the changes that no command asks for.
 
+pub(super) mod fitness;
 pub(super) mod upkeep;
 
 use super::node::Node;

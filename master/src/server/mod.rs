@@ -14,6 +14,7 @@
 //! - `backups` schedules and runs the backups of the cluster.
 //! - `read_index` confirms leadership in batches.
 //! - `members` changes the Raft membership, `join` adds this node to it, and `peers` serves the Raft RPCs.
+//! - `members::fitness` gives up leadership when a link is broken, and `leader::faults` reports partial failures.
 //! - `readiness` answers `/readyz`.
 
 mod admin;

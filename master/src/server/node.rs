@@ -2,9 +2,10 @@ use super::in_flight::{BackupWork, FenceAttempts, ProcedureProgress, RunningTask
 use super::master_clients::MasterClients;
 use super::read_index::ReadIndex;
 use crate::checkpoint::Checkpointer;
+use crate::cluster_clock::ClusterClock;
 use crate::entry::{BackupStep, Change, Entry, Operation};
 use crate::policy::{Now, SoftState};
-use crate::raft::{Applied, NodeId, PeerControl, PeerResponses, Raft};
+use crate::raft::{Applied, NodeId, PeerControl, PeerLinks, PeerResponses, Raft};
 use crate::telemetry::Telemetry;
 use common::envelope::AsJson;
 use common::store::SharedStore;
@@ -29,7 +30,11 @@ pub(super) struct Node {
     /// When each other master last responded to a Raft RPC.
     pub(super) responses: PeerResponses,
     pub(super) applied: watch::Receiver<Arc<Applied>>,
+    /// The time of `cluster_clock`.
     pub(super) clock: SharedClock,
+    pub(super) cluster_clock: Arc<ClusterClock>,
+    /// What this master and its peers reach.
+    pub(super) links: Arc<PeerLinks>,
     threads: Threads,
     /// Validates commands before they are proposed.
     pub(super) admission: crate::admission::Admission,
@@ -92,12 +97,15 @@ impl Node {
     ) -> Self {
         let read_index = ReadIndex::start(raft.clone());
         let control = PeerControl::new(raft.clone(), clients.net().clone());
+        let cluster_clock = Arc::new(ClusterClock::new(clock.clone()));
         Self {
             id,
             raft,
             responses,
             applied,
-            clock,
+            clock: cluster_clock.clone(),
+            cluster_clock,
+            links: Arc::new(PeerLinks::new(clock)),
             threads,
             admission: crate::admission::Admission::default(),
             read_index,

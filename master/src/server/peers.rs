@@ -1,11 +1,13 @@
 //! `stele.v1.Raft`: what the other nodes of the group say.
 
 use crate::offload;
-use crate::raft::{Addressed, LOG_FORMAT, NodeId, Raft, frame, read};
+use crate::raft::{Addressed, LOG_FORMAT, NodeId, PeerLinks, Raft, frame, read};
+use common::envelope::AsJson;
 use openraft::error::RaftError;
 use protocol::rpc::Frame;
 use protocol::rpc::raft_service::raft_server::Raft as Rpc;
 use serde::de::DeserializeOwned;
+use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
 /// Hands messages on to the local node.
@@ -13,6 +15,7 @@ use tonic::{Request, Response, Status};
 pub(super) struct PeerService {
     pub(super) id: NodeId,
     pub(super) raft: Raft,
+    pub(super) links: Arc<PeerLinks>,
 }
 
 impl PeerService {
@@ -47,6 +50,11 @@ impl Rpc for PeerService {
         self.question::<()>(request.get_ref())?;
         let started: Result<(), RaftError<NodeId>> = self.raft.trigger().elect().await.map_err(RaftError::Fatal);
         Ok(Response::new(frame(&started)?))
+    }
+
+    async fn links(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
+        self.question::<()>(request.get_ref())?;
+        Ok(Response::new(frame(&AsJson(self.links.report()))?))
     }
 
     async fn log_format(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {

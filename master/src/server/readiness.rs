@@ -1,4 +1,4 @@
-//! The master's readiness check: it is a voter, its group has a quorum, and it has caught up with the leader.
+//! The master's readiness check: it is a voter, its links work, its group has a quorum, and it has caught up with the leader.
 
 use super::members;
 use super::node::Node;
@@ -30,6 +30,9 @@ impl Readiness for MasterReadiness {
             self.0.upgrade().filter(|node| !*node.stop.borrow()).ok_or_else(|| Error::unavailable("this master is shutting down"))?;
         if !members::is_full_voter(&node) {
             return Err(Error::unavailable("this master is not a voter of the Raft group"));
+        }
+        if let Some(unfit) = node.links.unfit() {
+            return Err(Error::unavailable(format!("this master {}", unfit.problem)));
         }
         // A rolling restart must not stop the next master while departed members still count towards the quorum.
         if node.policy.bootstrap && !node.departed_removed.load(Ordering::Acquire) {

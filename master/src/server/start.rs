@@ -56,6 +56,7 @@ impl Running {
             identity::check_store_folder(&disk, &config).await?;
         }
         let store = around.open_store(&config.store)?;
+        let has_remote_store = around.has_remote_store(&config.store);
         let RuntimeEnv { clock, net, threads, owns_store, .. } = around;
         store::prove_create_if_absent(&store).await?;
         let membership = identity::verify_or_create(&disk, &store, !config.masters.is_empty()).await?;
@@ -104,6 +105,8 @@ impl Running {
             tokio::spawn(checkpoint_task.run(stopping)),
             tokio::spawn(serve(node.clone(), listening, net, http.clone())),
             tokio::spawn(join::group(node.clone(), address, config.masters)),
+            tokio::spawn(members::fitness::run(node.clone(), has_remote_store)),
+            tokio::spawn(leader::faults::run(node.clone())),
             tokio::spawn(members::upkeep::run(node.clone())),
             tokio::spawn(admin::telemetry::run(node.clone())),
         ];
@@ -168,7 +171,7 @@ async fn serve(node: Arc<Node>, listening: Listening, net: SharedNet, http: Http
     let mut stop = node.stop.clone();
     let ingress =
         IngressLayer { cluster: ClusterId::from(node.cluster.as_str()), readiness: Arc::new(MasterReadiness(Arc::downgrade(&node))) };
-    let peers = RaftServer::new(PeerService { id: node.id, raft: node.raft.clone() })
+    let peers = RaftServer::new(PeerService { id: node.id, raft: node.raft.clone(), links: node.links.clone() })
         .max_decoding_message_size(MAX_RPC_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_RPC_MESSAGE_BYTES);
     let service = MasterServer::new(Service { node })

@@ -92,6 +92,7 @@ impl Fake {
             scrubs: true,
             sstable_version: self.sstable_version,
             stage_worker: None,
+            store: Default::default(),
         };
         self.up.send(Json::of(&report).unwrap()).await.unwrap();
     }

@@ -73,6 +73,7 @@ impl Node {
             leaving,
             telemetry: None,
             stage_worker: None,
+            store: Default::default(),
         };
         self.telemetry.record_heartbeat(&report, telemetry.map(Box::new), self.now());
     }

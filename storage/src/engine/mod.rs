@@ -292,6 +292,18 @@ impl Engine {
         self.shared.log.ready().err().filter(|e| e.kind != common::ErrorKind::ResourceExhausted)
     }
 
+    /// Whether the WAL refuses appends now.
+    #[must_use]
+    pub fn is_log_stalled(&self) -> bool {
+        self.shared.log.ready().is_err()
+    }
+
+    /// The WAL segment that appends go to. In the object store, each commit raises it.
+    #[must_use]
+    pub fn log_position(&self) -> u64 {
+        self.shared.log.newest()
+    }
+
     /// Requests of all kinds to the object store so far.
     #[must_use]
     pub fn store_requests(&self) -> u64 {

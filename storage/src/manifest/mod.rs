@@ -8,6 +8,7 @@ use common::register::Register;
 use common::store::SharedStore;
 use common::{Error, ErrorKind, Result};
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
 /// Number of puts between searches for old manifest versions to delete.
 const PUTS_PER_TRIM: u64 = 16;
@@ -22,6 +23,8 @@ pub(crate) struct ManifestStore {
     unsettled: Option<Vec<u8>>,
     /// The latest deletion of old versions.
     trimming: Option<JoinHandle<()>>,
+    /// When the latest successful [`Self::confirm_owner`] began to read.
+    confirmed: Option<Instant>,
 }
 
 impl ManifestStore {
@@ -53,7 +56,7 @@ impl ManifestStore {
     /// `Fenced` if another has taken over, `Unavailable`.
     pub(crate) async fn take(store: SharedStore, number: u64, manifest: Manifest) -> Result<Self> {
         let register = register(store, manifest.tablet);
-        let mut this = Self { register, number, current: manifest.clone(), unsettled: None, trimming: None };
+        let mut this = Self { register, number, current: manifest.clone(), unsettled: None, trimming: None, confirmed: None };
         this.put(manifest).await?;
         Ok(this)
     }
@@ -96,6 +99,30 @@ impl ManifestStore {
         if self.number.is_multiple_of(PUTS_PER_TRIM) {
             self.trim_in_background();
         }
+        Ok(())
+    }
+
+    /// Checks that no other owner had put a version at the time `asked`. Callers that have queued for the store share one check.
+    ///
+    /// # Errors
+    /// `Fenced`, `Unavailable`.
+    pub(crate) async fn confirm_owner(&mut self, asked: Instant) -> Result<()> {
+        if self.confirmed.is_some_and(|began| began > asked) {
+            return Ok(());
+        }
+        let (began, tablet, epoch) = (Instant::now(), self.current.tablet, self.current.epoch);
+        let fenced = || Error::fenced(format!("tablet {tablet}: another owner has put a manifest, so epoch {epoch} is fenced"));
+        let mut newest = self.number;
+        // An own put of unknown outcome may have landed.
+        while let Some(next) = self.register.read(newest + 1).await? {
+            if next.epoch != epoch.0 {
+                return Err(fenced());
+            }
+            newest += 1;
+        }
+        // Versions are deleted upward. While this one exists, the next one is absent because nobody has written it.
+        self.register.read(newest).await?.ok_or_else(fenced)?;
+        self.confirmed = Some(began);
         Ok(())
     }
 

@@ -106,6 +106,14 @@ pub struct Tablet {
 }
 
 impl Tablet {
+    /// Proves through the object store that no other owner had taken the tablet over when the call began.
+    ///
+    /// # Errors
+    /// `Fenced` if one has, `NotMine` if the tablet is closed, `ResourceExhausted` or `Unavailable` if the store does not answer.
+    pub async fn prove_ownership(&self) -> Result<()> {
+        self.inner.prove_ownership().await
+    }
+
     pub(crate) fn new(inner: Arc<Inner>) -> Self {
         Self { inner }
     }

@@ -95,8 +95,11 @@ async fn a_repeated_request_gets_the_first_result_for_60_s_also_after_recovery()
         assert_eq!(tablet.visible(), Seq(2));
         engine.shutdown().await.unwrap();
     }
+    world.clock.advance(Duration::from_secs(300));
+    let (_engine, tablet) = world.start().await;
+    assert_eq!(tablet.write(request.clone(), id).await.unwrap(), first, "the previous owner's clock may have been slow");
     world.clock.advance(Duration::from_secs(61));
-    let (_, tablet) = world.start().await;
+    tablet.write(vec![set("c", "1")], Some([0xee; 16])).await.unwrap();
     assert_ne!(tablet.write(request, id).await.unwrap(), first);
 }
 

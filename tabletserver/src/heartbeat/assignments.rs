@@ -190,6 +190,7 @@ mod tests {
             others,
             assigning: false,
             sstable_version: 5,
+            assessment: Default::default(),
         }
     }
 

@@ -24,7 +24,7 @@ pub async fn change_log(host: &Host, request: ChangeLogRequest) -> Result<Change
         let _ = tokio::time::timeout(Duration::from_micros(request.wait_micros.into()), tablet.wait_for_change(from)).await;
     }
     let page = tablet.read_change_log(from).await.map_err(|e| host.refuse(&tablet, e))?;
-    host.lease.check()?;
+    host.confirm_owner(&tablet).await?;
     let wire = |change: LoggedChange| WireChange {
         position: change.position.encode(),
         mutations: change.mutations.into_iter().map(Into::into).collect(),
@@ -44,7 +44,7 @@ pub async fn row_diff(host: &Host, request: RowDiffRequest) -> Result<RowDiffRes
     let to = version(host, &tablet, request.to).await?;
     let batches = tablet.changes(Seq(request.from), to, required(request.range, "range")?.into()).map_err(|e| host.refuse(&tablet, e))?;
     let page = diff_page(batches, request.old_cells).await.map_err(|e| host.refuse(&tablet, e))?;
-    host.lease.check()?;
+    host.confirm_owner(&tablet).await?;
     Ok(page)
 }
 

@@ -36,9 +36,9 @@ pub async fn conditional(host: &Host, request: ConditionalRequest) -> Result<Con
             ConditionalResponse { matched: true, seq, timestamp, row: Some(done.row.into()) }
         }
     };
-    // An answer that nothing was written says how the row is: it counts only within the lease.
+    // An answer that nothing was written says how the row is: it is a read.
     if done.seq.is_none() {
-        host.lease.check()?;
+        host.confirm_owner(&tablet).await?;
     }
     Ok(done)
 }

@@ -32,7 +32,7 @@ use tracing::{Instrument, Span};
 
 /// Streams rows in key order, one message an engine batch.
 pub async fn read(host: Arc<Host>, request: ReadRequest) -> Result<BoxStream<'static, Result<ReadResponse, Status>>> {
-    let tablet = host.tablet(request.target)?;
+    let tablet = host.readable_tablet(request.target).await?;
     let at = version(&host, &tablet, request.at).await?;
     let mut spec = clip(&tablet, required(request.spec, "spec")?);
     simplify(&mut spec);
@@ -80,7 +80,7 @@ impl LocalReader for Host {
 async fn read_local(host: &Host, request: SmallRead) -> Result<SmallRows> {
     let SmallRead { target, mut spec, at, max_bytes, accepts_packed } = request;
     let span = tracing::debug_span!(target: "stele_trace", "tablet.read", tablet = target.tablet);
-    let tablet = host.tablet(Some(target))?;
+    let tablet = host.readable_tablet(Some(target)).await?;
     let at = if Seq(at.seq) == Seq::MAX { Seq::MAX } else { Box::pin(version(host, &tablet, Some(at))).await? };
     simplify(&mut spec);
     if let ([range], None) = (spec.ranges.as_slice(), spec.event_time)
@@ -219,7 +219,7 @@ fn count_read(host: &Host, tablet: &Tablet, meter: &Meter, rows: &[RowSize<'_>])
 fn release(host: &Host, tablet: &Tablet, meter: &Meter, rows: &[RowSize<'_>]) -> Result<()> {
     count_read(host, tablet, meter, rows);
     rows.iter().try_for_each(check_row)?;
-    // A server that has lost its lease during the read must not return the result.
+    // A server that has stopped serving during the read must not return the result.
     host.lease.check()
 }
 
@@ -231,7 +231,7 @@ fn record_miss(host: &Host, tablet: &Tablet, meter: &Meter, key: &[u8]) {
 pub async fn status(host: &Host, request: StatusRequest) -> Result<StatusResponse> {
     /// The most parts into which one request cuts a tablet.
     const MAX_SPLIT_PARTS: u32 = 4096;
-    let tablet = host.tablet(request.target)?;
+    let tablet = host.readable_tablet(request.target).await?;
     let split_points = match request.split_parts.min(MAX_SPLIT_PARTS) {
         0 | 1 => Vec::new(),
         parts => tablet.split_points(parts as usize).await.map_err(|e| host.refuse(&tablet, e))?,
@@ -259,7 +259,7 @@ pub async fn status(host: &Host, request: StatusRequest) -> Result<StatusRespons
 
 /// At which event times rows have changed, if that is known without reading them.
 pub async fn changed_times(host: &Host, request: ChangesRequest) -> Result<ChangedTimes> {
-    let tablet = host.tablet(request.target)?;
+    let tablet = host.readable_tablet(request.target).await?;
     let to = version(host, &tablet, request.to).await?;
     let times = tablet.changed_times(Seq(request.from), to).map_err(|e| host.refuse(&tablet, e))?;
     host.lease.check()?;

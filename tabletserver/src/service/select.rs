@@ -39,8 +39,7 @@ impl Selecting {
     async fn next_page(mut self) -> Result<Option<(SeriesPage, Self)>> {
         let (host, tablet, requests) = (&self.host, &self.tablet, Requests::default());
         let batch = requests.count(self.batches.try_next()).await.map_err(|e| host.refuse(tablet, e))?;
-        // A server that has lost its lease during the read must not return the result.
-        host.lease.check()?;
+        host.confirm_owner(tablet).await?;
         let Some(series) = batch else { return Ok(None) };
         let page = SeriesPage { series, object_requests: requests.take() };
         if let Some(target) = &self.heat {

@@ -22,8 +22,9 @@ impl LocalWriter for Host {
     fn write_rows(self: Arc<Self>, request: WriteRequest) -> BoxFuture<'static, Result<WriteResponse>> {
         Box::pin(async move {
             let span = tracing::debug_span!(target: "stele_trace", "tablet.write", tablet = request.target.map(|target| target.tablet));
+            let target = request.target;
             let written = write(&self, request).instrument(span).await?;
-            self.acknowledge(written)
+            self.acknowledge(target, written).await
         })
     }
 }

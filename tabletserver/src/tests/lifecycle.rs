@@ -73,6 +73,9 @@ async fn without_a_lease_nothing_is_served() {
 
     world.order(|said| said.silent = true);
     clock.advance(Duration::from_secs(3));
+    write(&mut c, &t, vec![set(&t, "a", 2)]).await.unwrap();
+    assert_eq!(scan(&mut c, &t, &["k"], ReadAt::newest()).await.unwrap(), ["a"]);
+    clock.advance(Duration::from_secs(303));
     for refused in [
         write(&mut c, &t, vec![set(&t, "b", 2)]).await.unwrap_err(),
         read(&mut c, &t, ReadSpec::default(), ReadAt::newest()).await.unwrap_err(),

@@ -94,7 +94,7 @@ async fn a_withdrawn_request_does_not_start() {
     let host = Arc::new(Host {
         engine: Engine::open(config).await.unwrap(),
         registry: Registry::default(),
-        lease: LeaseGuard::new(clock.clone()),
+        lease: LeaseGuard::new(ServerId(1), clock.clone(), std::time::Duration::ZERO),
         volume: crate::volume::Volume::default(),
         clock,
         leaving: AtomicBool::default(),
@@ -102,6 +102,8 @@ async fn a_withdrawn_request_does_not_start() {
         assigning: AtomicBool::default(),
         heat: Recorder::default(),
         telemetry: Mutex::default(),
+        store_probe: Default::default(),
+        assessment: Mutex::default(),
     });
     let open = TabletOpen { tablet: TabletId(7), range: KeyRange::ALL, epoch: Epoch(1), table: t.clone(), pin: None, log_fence: None };
     let tablet = host.engine.open_tablet(open).await.unwrap();

@@ -122,6 +122,7 @@ fn report(server: ServerId, sequence: u64) -> Report {
         scrubs: true,
         sstable_version: 5,
         stage_worker: None,
+        store: Default::default(),
     }
 }
 

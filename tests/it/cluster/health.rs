@@ -13,12 +13,15 @@ fn readiness_follows_the_master_quorum_and_not_the_tablets() {
     assert_eq!(probe(&server, "/other"), 404);
 
     cluster.masters[1..].iter_mut().for_each(Running::kill);
-    for address in [&masters[0], &gateway, &server] {
+    for address in [&masters[0], &server] {
         wait_for_readiness(address, 503);
         assert_eq!(probe(address, "/healthz"), 200);
     }
+    // The gateway stays ready for as long as a tablet server serves without the masters.
+    wait_for_readiness(&gateway, 200);
 
     cluster.servers[0].kill();
+    wait_for_readiness(&gateway, 503);
     cluster.restart_master(1);
     let http = cluster.http();
     let closed = || http.get("/v1/cluster")["tablets"].as_array().unwrap().iter().all(|tablet| tablet["open"] == false);

@@ -1,7 +1,7 @@
 //! Invariant checks: take the recorded history and the final rows, and return the violations. Each invariant is one function.
 
 use crate::linear;
-use crate::plan::TABLE;
+use crate::plan::{Plan, Promise, TABLE, host};
 use crate::witness::{Ack, Process, Seen};
 use bytes::Bytes;
 use common::ids::{Epoch, TableId, TabletId};
@@ -31,6 +31,31 @@ pub fn all(seen: &Seen, last: &Last) -> Vec<String> {
     wrong.extend(epochs(&seen.manifests));
     wrong.extend(logs(seen));
     wrong
+}
+
+/// The promises of availability that were broken in a run whose clients began at `began`.
+#[must_use]
+pub fn promises(plan: &Plan, seen: &Seen, began: Duration) -> Vec<String> {
+    let broken = |promise: &Promise| match promise {
+        Promise::Serves(time, least) => serves(plan, seen, began + time.start..began + time.end, *least),
+        Promise::NoFailure => {
+            let failed = seen.rounds.iter().find(|round| !round.succeeded).map(|round| format!("a request failed in {round:?}"));
+            failed.or(seen.unready.first().map(|(host, at)| format!("{host} was not ready at {at:?}")))
+        }
+        Promise::NoRestart => {
+            let mut servers = (1..=plan.servers).map(|n| host("server", n));
+            servers.find(|host| seen.lives.get(host) != seen.first_lives.get(host)).map(|host| format!("{host} has restarted"))
+        }
+    };
+    plan.promises.iter().filter_map(broken).collect()
+}
+
+fn serves(plan: &Plan, seen: &Seen, time: std::ops::Range<Duration>, least: usize) -> Option<String> {
+    let within = seen.rounds.iter().filter(|round| round.succeeded && time.contains(&round.time.start) && time.contains(&round.time.end));
+    let serving: BTreeSet<&String> = within.map(|round| &round.host).collect();
+    let is_unready = |host: &String| seen.unready.iter().any(|(unready, at)| unready == host && time.contains(at));
+    let all_ready_serve = (1..=plan.gateways).map(|n| host("gateway", n)).all(|host| serving.contains(&host) || is_unready(&host));
+    (serving.len() < least || !all_ready_serve).then(|| format!("during {time:?}, only {serving:?} served all rows"))
 }
 
 fn name(key: &[u8]) -> String {

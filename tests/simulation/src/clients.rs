@@ -2,7 +2,7 @@
 
 use crate::linear::{Answer, Op};
 use crate::plan::TABLE;
-use crate::witness::{Ack, Put, now};
+use crate::witness::{Ack, Put, Round, now};
 use crate::world::{Stage, World};
 use bytes::Bytes;
 use cluster_client::Cluster;
@@ -28,6 +28,8 @@ pub const LETTERS: &[u8] = b"abcdefghijklmnopqrstuvwxyz";
 const BATCH: usize = 4;
 /// Bytes of a value that is written once, at most: enough that memtables are flushed.
 const VALUE_BYTES: usize = 600;
+
+const ROUND_PAUSE: Duration = Duration::from_millis(300);
 
 /// The columns of the table.
 pub struct Columns {
@@ -126,9 +128,10 @@ impl Client {
         while self.world.stage() == Stage::Run {
             let row = Bytes::from_static(SHARED_ROWS[self.random.random_range(0..SHARED_ROWS.len())].as_bytes());
             match self.random.random_range(0..20) {
-                0..6 => self.append(row).await,
+                _ if self.only_reads() => _ = self.read(row).await,
+                0..6 => _ = self.append(row).await,
                 6..10 => self.swap(row).await,
-                10..14 => self.read(row).await,
+                10..14 => _ = self.read(row).await,
                 14..19 => self.put().await,
                 _ => self.scan().await,
             }
@@ -137,11 +140,28 @@ impl Client {
         }
     }
 
+    /// Writes and reads all shared rows in rounds, and records whether that succeeds.
+    pub async fn measure(mut self) {
+        while self.world.stage() == Stage::Run {
+            let (began, mut succeeded) = (now(), true);
+            for row in SHARED_ROWS.iter().map(|row| Bytes::from_static(row.as_bytes())) {
+                succeeded = succeeded && (self.only_reads() || self.append(row.clone()).await) && self.read(row).await;
+            }
+            self.world.witness.seen().rounds.push(Round { host: self.host.clone(), time: began..now(), succeeded });
+            tokio::time::sleep(ROUND_PAUSE).await;
+        }
+    }
+
+    fn only_reads(&self) -> bool {
+        self.world.plan.reader.as_ref() == Some(&self.host)
+    }
+
     fn note(&self, what: std::fmt::Arguments<'_>) {
         self.world.trace.note(&self.host, what);
     }
 
-    async fn append(&mut self, key: Bytes) {
+    /// Returns whether it was acknowledged.
+    async fn append(&mut self, key: Bytes) -> bool {
         let token = self.world.unique.fetch_add(1, Ordering::Relaxed);
         let rule = |qualifier: &Bytes| {
             let modify = Modify::Append(format!("{token} ").into());
@@ -152,9 +172,10 @@ impl Client {
         let (sent, number) = (now(), self.world.witness.asked(&key, Op::Append(token)));
         let done = self.cluster.write_conditionally(&self.table, &wanted).await;
         self.note(format_args!("append {token}: {done:?}"));
-        let Ok(done) = done else { return };
+        let Ok(done) = done else { return false };
         let (Some(row), Some(seq)) = (done.row, done.seq) else {
-            return self.world.witness.wrong(format!("append of {token} was answered without row or seq"));
+            self.world.witness.wrong(format!("append of {token} was answered without row or seq"));
+            return false;
         };
         match self.columns.list(&row.into()) {
             Ok(list) => {
@@ -163,6 +184,7 @@ impl Client {
             }
             Err(e) => self.world.witness.wrong(e),
         }
+        true
     }
 
     async fn swap(&mut self, key: Bytes) {
@@ -184,12 +206,16 @@ impl Client {
         }
     }
 
-    async fn read(&mut self, key: Bytes) {
+    /// Returns whether it was answered.
+    async fn read(&mut self, key: Bytes) -> bool {
         let number = self.world.witness.asked(&key, Op::Read);
         let rows: Result<Vec<Vec<Row>>> = self.cluster.read(&self.table, ReadSpec::row(&key), None).try_collect().await;
         let rows = match rows {
             Ok(rows) => rows.concat(),
-            Err(e) => return self.note(format_args!("read: {e}")),
+            Err(e) => {
+                self.note(format_args!("read: {e}"));
+                return false;
+            }
         };
         let seen = match rows.as_slice() {
             [] => Ok((Vec::new(), 0)),
@@ -204,6 +230,7 @@ impl Client {
             }
             Err(e) => self.world.witness.wrong(e),
         }
+        true
     }
 
     async fn put(&mut self) {

@@ -11,10 +11,14 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 use tabletserver::TabletServer;
 
 /// The block cache size of a tablet server. It is smaller than the data, so that reads reach the object store.
 const CACHE_BYTES: u64 = 64 << 10;
+
+const READINESS_INTERVAL: Duration = Duration::from_millis(500);
 
 const fn anywhere() -> SocketAddr {
     SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), PORT)
@@ -36,7 +40,11 @@ async fn master(world: Arc<World>, n: usize) -> turmoil::Result {
     let volume = world.volumes[&me].open();
     let started = async {
         let disk = Disk::in_memory(volume)?;
-        master::Running::start(config, disk, world.surroundings(&me)).await
+        let env = world.surroundings(&me);
+        if world.needs_restore.swap(false, Ordering::Relaxed) {
+            master::restore_onto(&config, &disk, env.open_store("")?, &env.net, env.clock.now()).await?;
+        }
+        master::Running::start(config, disk, env).await
     };
     match started.await {
         Ok(running) => {
@@ -64,6 +72,7 @@ async fn tablet_server(world: Arc<World>, n: usize) -> turmoil::Result {
         cache_dir: None,
         scrub_interval_seconds: 20,
         scrub_bytes_per_second: 16 << 20,
+        serve_without_masters_seconds: 300,
         stage_worker: false,
         stage_listen: None,
         self_metrics: false,
@@ -93,19 +102,30 @@ async fn gateway(world: Arc<World>, n: usize, seed: u64) -> turmoil::Result {
         }
     };
     tokio::spawn(watch_catalogs(world.clone(), cluster.clone()));
+    tokio::spawn(cluster.clone().monitor_links(me.clone()));
     stage.wait_for(|stage| *stage >= Stage::Run).await?;
     while cluster.table(TABLE).is_err() {
         cluster.catalog_after(cluster.catalog().version).await;
     }
-    for _ in 0..world.plan.clients {
+    let measures = !world.plan.promises.is_empty();
+    for n in 0..world.plan.clients + usize::from(measures) {
         let client = Client::new(&world, &me, &cluster, random.random())?;
         let busy = Busy::new(&world);
         tokio::spawn(async move {
-            client.run().await;
+            if measures && n == 0 {
+                client.measure().await
+            } else {
+                client.run().await
+            }
             drop(busy);
         });
     }
-    std::future::pending().await
+    loop {
+        if cluster.check_ready().await.is_err() {
+            world.witness.seen().unready.push((me.clone(), crate::witness::now()));
+        }
+        tokio::time::sleep(READINESS_INTERVAL).await;
+    }
 }
 
 async fn watch_catalogs(world: Arc<World>, cluster: Arc<Cluster>) {

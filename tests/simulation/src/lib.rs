@@ -4,6 +4,7 @@
 //! `protocol::runtime` gives them a simulated clock, network and object store, and no threads of their own.
 //!
 //! - `plan`: draws the configuration and the faults from the seed.
+//! - `scenarios`: plans with long cuts of links, which `links` carries out.
 //! - `run`: executes a plan, and returns the verdict.
 //! - `cluster`: starts the hosts.
 //! - `world`: the state that all hosts share.
@@ -21,10 +22,12 @@ mod clock;
 mod cluster;
 #[path = "../../it/consistency/history.rs"]
 pub mod linear;
+mod links;
 mod net;
 mod operator;
 pub mod plan;
 mod run;
+pub mod scenarios;
 mod store;
 pub mod trace;
 pub mod volume;

@@ -1,11 +1,12 @@
-//! `simulation SEED [--trace FILE] [--forgetful]`: one run. Prints what became of it, and writes its events to FILE; ends with 1 if
-//! something was wrong. With `--forgetful` the store loses what it has acknowledged, so that something must be wrong.
+//! `simulation SEED [--scenario NAME] [--trace FILE] [--forgetful]`: one run. Prints what became of it, and writes its events to FILE;
+//! ends with 1 if something was wrong.
+//! With `--forgetful` the store loses what it has acknowledged, so that something must be wrong.
 //!
 //! One run a process: nothing is left of an earlier one, and the C library's randomness is the run's own (`random.c`).
 
 use anyhow::{Context, Result, bail};
 use simulation::plan::Plan;
-use simulation::{Outcome, run};
+use simulation::{Outcome, run, scenarios};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
@@ -21,6 +22,7 @@ const LONGEST: Duration = Duration::from_secs(300);
 
 struct Args {
     seed: u64,
+    plan: Plan,
     trace: Option<PathBuf>,
     forgetful: bool,
 }
@@ -28,14 +30,18 @@ struct Args {
 impl Args {
     fn read() -> Result<Self> {
         let mut args = std::env::args().skip(1);
-        let text = args.next().context("usage: simulation SEED [--trace FILE] [--forgetful]")?;
+        let text = args.next().context("usage: simulation SEED [--scenario NAME] [--trace FILE] [--forgetful]")?;
         let seed = text.parse().with_context(|| format!("seed '{text}' is not a whole number"))?;
-        let mut read = Self { seed, trace: None, forgetful: false };
+        let mut read = Self { seed, plan: Plan::of(seed), trace: None, forgetful: false };
         while let Some(arg) = args.next() {
             match arg.as_str() {
                 "--trace" => read.trace = Some(args.next().context("--trace is without a file")?.into()),
+                "--scenario" => {
+                    let known = || format!("--scenario needs one of: {}", scenarios::SCENARIOS.map(|(name, _)| name).join(", "));
+                    read.plan = args.next().and_then(|name| scenarios::plan(&name, seed)).with_context(known)?;
+                }
                 "--forgetful" => read.forgetful = true,
-                other => bail!("'{other}' is no option: there are --trace FILE and --forgetful"),
+                other => bail!("'{other}' is no option: there are --scenario NAME, --trace FILE and --forgetful"),
             }
         }
         Ok(read)
@@ -56,10 +62,10 @@ fn main() -> Result<ExitCode> {
 
 /// A new thread, because hash keys and generators are a thread's.
 fn run_on_a_thread(args: Args) -> Result<Outcome> {
-    let Args { seed, trace, forgetful } = args;
+    let Args { seed, plan, trace, forgetful } = args;
     let (tell, ended) = mpsc::channel();
     let body = move || {
-        let plan = Plan { forgetful, ..Plan::of(seed) };
+        let plan = Plan { forgetful, ..plan };
         // Nobody waits any more only if this has taken too long.
         let _ = tell.send(run(seed, plan, trace.as_deref()));
     };

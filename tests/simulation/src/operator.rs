@@ -17,6 +17,8 @@ use std::time::Duration;
 
 /// More tablets than a run ever has.
 const MOST_TABLETS: u32 = 1000;
+/// How far a wrong clock is ahead.
+const CLOCK_JUMP: Duration = Duration::from_secs(300);
 /// Between looks at what is awaited.
 const LOOK: Duration = Duration::from_millis(200);
 
@@ -27,8 +29,15 @@ const LOOK: Duration = Duration::from_millis(200);
 pub async fn run(world: Arc<World>, seed: u64) -> Result<()> {
     let cluster = connect(&world).await;
     let mut operator = Operator { world: world.clone(), cluster, random: StdRng::seed_from_u64(seed) };
+    if !world.plan.promises.is_empty() {
+        // The table is then spread over all servers.
+        operator.until_all_is_well("before the table").await;
+    }
     operator.make_table().await?;
     operator.until_all_is_well("at the beginning").await;
+    world.clocks.values().filter(|_| world.plan.wrong_clocks && operator.random.random()).for_each(|clock| clock.jump(CLOCK_JUMP));
+    let lives = world.witness.seen().lives.clone();
+    world.witness.seen().first_lives = lives;
     world.enter(Stage::Run);
     operator.rearrange().await;
     while world.is_busy() {

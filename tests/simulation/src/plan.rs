@@ -12,7 +12,7 @@ pub const TABLE: &str = "sim.rows";
 /// A run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Masters: 1 or 3.
+    /// Masters: 1, 3 or 5.
     pub masters: usize,
     /// Tablet servers: 1 to 3.
     pub servers: usize,
@@ -36,6 +36,23 @@ pub struct Plan {
     pub faults: Vec<Fault>,
     /// Whether the store loses what it has acknowledged, so that something must be found wrong. Never drawn.
     pub forgetful: bool,
+    /// Whether about half of the wall clocks jump by 5 minutes when clients begin.
+    pub wrong_clocks: bool,
+    /// A gateway whose clients only read. No write of theirs tells a replaced server that it is fenced.
+    pub reader: Option<String>,
+    /// The availability that the run must show.
+    pub promises: Vec<Promise>,
+}
+
+/// A claim about availability. Times count from the moment at which clients begin.
+#[derive(Clone, Debug)]
+pub enum Promise {
+    /// Within this time, at least so many gateways read and write all shared rows, and so does each one that is ready.
+    Serves(std::ops::Range<Duration>, usize),
+    /// No read or write of a shared row fails.
+    NoFailure,
+    /// No tablet server restarts.
+    NoRestart,
 }
 
 /// Whom a fault befalls.
@@ -77,6 +94,18 @@ pub enum Kind {
     Storeless,
     /// Its requests to the store fail now and then.
     FlakyStore(Faults),
+    /// Its packets to one other host are dropped, and no connection between the two comes about.
+    CutTo(String),
+    /// One other host cannot reach its port.
+    PortBlocked(String),
+    /// None of its requests reaches the store.
+    CutToStore,
+    /// No answer of the store reaches it.
+    CutFromStore,
+    /// The only master loses its disk, and is restored from the store.
+    LostDisk,
+    /// Its monotonic clock stands still, which no lease survives.
+    StoppedClock,
 }
 
 /// The host of role `role`'s number `n`, from 1.
@@ -104,6 +133,9 @@ impl Plan {
             hedge: random.random_bool(0.3).then(|| Duration::from_millis(50)),
             faults: Vec::new(),
             forgetful: false,
+            wrong_clocks: seed % 4 == 3,
+            reader: None,
+            promises: Vec::new(),
         };
         let number = if random.random_bool(0.1) { 0 } else { random.random_range(1..=8) };
         plan.faults = (0..number).map(|_| plan.fault(random)).collect();

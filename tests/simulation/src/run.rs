@@ -3,6 +3,7 @@
 use crate::checks;
 use crate::clock::BEGIN;
 use crate::cluster::populate;
+use crate::links::Cut;
 use crate::plan::{Fault, Kind, Plan, Victim};
 use crate::trace::Trace;
 use crate::world::{OPERATOR_HOST, Stage, World};
@@ -13,6 +14,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 use turmoil::Sim;
 
@@ -95,6 +97,7 @@ pub fn run(seed: u64, plan: Plan, trace: Option<&Path>) -> Result<Outcome> {
         Some(last) => wrong.extend(checks::all(&world.witness.seen(), &last)),
         None => wrong.push(format!("it did not end: {}", world.awaited())),
     }
+    wrong.extend(checks::promises(&world.plan, &world.witness.seen(), driver.began.unwrap_or_default()));
     trace.note(
         "run",
         format_args!("{:016x} {:016x}", rand::random::<u64>(), std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), 0)),
@@ -200,8 +203,12 @@ impl Driver {
     fn begin(&mut self, sim: &mut Sim<'_>, fault: &Fault, victim: &str, began: Duration) {
         let others = self.others(victim);
         match &fault.kind {
-            Kind::Crash => {
+            Kind::Crash | Kind::LostDisk => {
                 sim.crash(victim);
+                if matches!(fault.kind, Kind::LostDisk) {
+                    self.world.volumes[victim].wipe();
+                    self.world.needs_restore.store(true, Ordering::Relaxed);
+                }
                 self.world.lose_unsynced(victim);
                 self.down.insert(victim.to_owned(), began + fault.until);
             }
@@ -210,8 +217,8 @@ impl Driver {
             Kind::Muted(other) if other != victim => sim.partition_oneway(victim, other.as_str()),
             Kind::Parted(_) | Kind::Muted(_) => {}
             Kind::Held => others.iter().for_each(|other| sim.hold(victim, other.as_str())),
-            Kind::Storeless => self.world.store_of(victim).into_iter().for_each(|store| store.cut(true)),
             Kind::FlakyStore(faults) => self.world.store_of(victim).into_iter().for_each(|store| store.set(*faults)),
+            kind => self.switch(kind, victim, true),
         }
     }
 
@@ -224,8 +231,22 @@ impl Driver {
             Kind::Muted(other) if other != victim => sim.repair_oneway(victim, other.as_str()),
             Kind::Parted(_) | Kind::Muted(_) => {}
             Kind::Held => others.iter().for_each(|other| sim.release(victim, other.as_str())),
-            Kind::Storeless => self.world.store_of(victim).into_iter().for_each(|store| store.cut(false)),
             Kind::FlakyStore(_) => self.world.store_of(victim).into_iter().for_each(|store| store.set(Faults::default())),
+            kind => self.switch(kind, victim, false),
+        }
+    }
+
+    /// Begins or ends a fault that turmoil has no part in.
+    fn switch(&self, kind: &Kind, victim: &str, is_on: bool) {
+        let cut_store = |arrives| self.world.store_of(victim).into_iter().for_each(|store| store.cut(is_on, arrives));
+        match kind {
+            Kind::CutTo(other) => self.world.cuts.set(Cut { from: victim.into(), to: other.clone(), only_port: false }, is_on),
+            Kind::PortBlocked(other) => self.world.cuts.set(Cut { from: other.clone(), to: victim.into(), only_port: true }, is_on),
+            Kind::Storeless => cut_store(None),
+            Kind::CutToStore => cut_store(Some(false)),
+            Kind::CutFromStore => cut_store(Some(true)),
+            Kind::StoppedClock => self.world.clocks[victim].stop(is_on),
+            _ => {}
         }
     }
 

@@ -68,6 +68,7 @@ impl StoreHost {
             jobs: self.jobs.clone(),
             random: Mutex::new(StdRng::seed_from_u64(seed)),
             cut: AtomicBool::new(false),
+            arrives: Mutex::default(),
             forgetful: self.forgetful,
             forgets: AtomicBool::new(false),
             trace: trace.clone(),
@@ -96,8 +97,9 @@ impl StoreClient {
         self.faulty.set(faults);
     }
 
-    /// Cuts the way, or ends that.
-    pub fn cut(&self, cut: bool) {
+    /// Cuts the way, or ends that. `arrives` says whether only the answers are lost; with `None`, that is left to chance.
+    pub fn cut(&self, cut: bool, arrives: Option<bool>) {
+        *self.way.0.arrives.lock() = arrives;
         self.way.0.cut.store(cut, Ordering::Relaxed);
     }
 }
@@ -112,6 +114,8 @@ struct Link {
     random: Mutex<StdRng>,
     /// Either requests or answers are lost.
     cut: AtomicBool,
+    /// Whether requests arrive during a cut. `None`: some do.
+    arrives: Mutex<Option<bool>>,
     forgetful: bool,
     /// No log object of this host is kept any more.
     forgets: AtomicBool,
@@ -127,7 +131,7 @@ impl Link {
     fn draw(&self) -> (Duration, Duration, bool) {
         let mut random = self.random.lock();
         let mut way = || Duration::from_micros(random.random_range(WAY_MS.0 * 1000..WAY_MS.1 * 1000));
-        (way(), way(), random.random_bool(0.5))
+        (way(), way(), self.arrives.lock().unwrap_or(random.random_bool(0.5)))
     }
 
     fn forgets(&self, at: &Path) -> bool {

@@ -56,6 +56,14 @@ impl Volume {
         Opened { volume: self.clone(), life: state.life }
     }
 
+    /// The disk is replaced by an empty one.
+    pub fn wipe(&self) {
+        self.crash();
+        let state = &mut *self.lock();
+        state.synced.clear();
+        state.now.clear();
+    }
+
     /// The process ends at once: of what it has not synced any part may be there.
     pub fn crash(&self) {
         let state = &mut *self.lock();

@@ -39,6 +39,17 @@ pub struct Put {
     pub acked: Option<Duration>,
 }
 
+/// One pass of a gateway over all shared rows.
+#[derive(Clone, Debug)]
+pub struct Round {
+    /// The gateway.
+    pub host: String,
+    /// When it began and ended.
+    pub time: std::ops::Range<Duration>,
+    /// Whether all reads and writes succeeded.
+    pub succeeded: bool,
+}
+
 /// Everything that was seen.
 #[derive(Debug, Default)]
 pub struct Seen {
@@ -56,6 +67,12 @@ pub struct Seen {
     pub puts: BTreeMap<Bytes, Put>,
     /// Catalogs by version, each as it was first shown.
     pub catalogs: BTreeMap<u64, Arc<Catalog>>,
+    /// The rounds of the clients that measure availability.
+    pub rounds: Vec<Round>,
+    /// The times at which gateways were found unready.
+    pub unready: Vec<(String, Duration)>,
+    /// The lives of hosts when clients began.
+    pub first_lives: BTreeMap<String, u64>,
     /// What a client saw that must not be.
     pub wrong: Vec<String>,
 }

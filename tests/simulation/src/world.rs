@@ -4,6 +4,7 @@
 
 use crate::checks::Last;
 use crate::clock::SimClock;
+use crate::links::Cuts;
 use crate::net::SimNet;
 use crate::plan::{Plan, host};
 use crate::store::{StoreClient, StoreHost};
@@ -17,7 +18,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio::sync::watch;
@@ -26,7 +27,7 @@ use tokio::sync::watch;
 pub const OPERATOR_HOST: &str = "operator";
 /// The port of masters and tablet servers.
 pub const PORT: u16 = 7700;
-/// The exclusive upper bound of the skew between wall clocks.
+/// The exclusive upper bound of the skew between wall clocks at the start.
 const SKEW_MS: u64 = 3_000;
 
 /// How far a run is.
@@ -55,7 +56,12 @@ pub struct World {
     /// The simulated object store.
     pub store: StoreHost,
     stores: BTreeMap<String, Arc<StoreClient>>,
-    clocks: BTreeMap<String, common::time::SharedClock>,
+    /// The clock of each host.
+    pub clocks: BTreeMap<String, Arc<SimClock>>,
+    /// The links that are cut.
+    pub cuts: Arc<Cuts>,
+    /// Whether the next master to start restores the state from the store.
+    pub needs_restore: AtomicBool,
     /// The Raft disk of each master.
     pub volumes: BTreeMap<String, Volume>,
     /// Tablet servers' folders.
@@ -96,6 +102,8 @@ impl World {
             store,
             stores,
             clocks,
+            cuts: Arc::default(),
+            needs_restore: AtomicBool::new(false),
             volumes,
             folder: tempfile::tempdir()?,
             busy: AtomicUsize::new(0),
@@ -134,7 +142,7 @@ impl World {
     pub fn surroundings(&self, host: &str) -> RuntimeEnv {
         let store = self.stores.get(host).map(|store| store.shared());
         let clock = self.clocks.get(host).cloned().unwrap_or_else(|| SimClock::ahead(Duration::ZERO));
-        RuntimeEnv { clock, net: SimNet::shared(host, &self.trace), threads: Threads::Callers, store, owns_store: false }
+        RuntimeEnv { clock, net: SimNet::shared(host, &self.trace, &self.cuts), threads: Threads::Callers, store, owns_store: false }
     }
 
     /// The host's way to the store.

@@ -28,7 +28,7 @@ fn text(output: &Output) -> String {
 }
 
 /// Runs seeds on all processors; what failed, by seed, and the longest time that one took.
-fn run_all(seeds: std::ops::Range<u64>) -> (BTreeMap<u64, String>, Duration) {
+fn run_all(seeds: std::ops::Range<u64>, options: &[&str]) -> (BTreeMap<u64, String>, Duration) {
     let (next, failed, longest) = (AtomicU64::new(seeds.start), Mutex::new(BTreeMap::new()), Mutex::new(Duration::ZERO));
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(1, std::num::NonZero::get) {
@@ -39,7 +39,7 @@ fn run_all(seeds: std::ops::Range<u64>) -> (BTreeMap<u64, String>, Duration) {
                         return;
                     }
                     let begun = Instant::now();
-                    let output = run(seed, &[]);
+                    let output = run(seed, options);
                     let mut longest = longest.lock().unwrap();
                     *longest = longest.max(begun.elapsed());
                     if !output.status.success() {
@@ -60,7 +60,7 @@ fn nothing_is_lost_whatever_the_seed() {
         None => from..from + variable("STELE_SIM_SEEDS").unwrap_or(short_or_long(12, 200)),
     };
     let begun = Instant::now();
-    let (failed, longest) = run_all(seeds.clone());
+    let (failed, longest) = run_all(seeds.clone(), &[]);
     println!("{} seeds in {:?}, the longest in {longest:?}", seeds.end - seeds.start, begun.elapsed());
     for (seed, text) in &failed {
         println!("STELE_SIM_SEED={seed} gives this again:\n{text}");
@@ -96,4 +96,42 @@ fn a_store_that_forgets_is_found_out() {
         outputs.push(text(&output));
     }
     panic!("no seed reported a lost write: {outputs:?}");
+}
+
+/// Runs the seeds `short` of a scenario, or its first `long` seeds.
+fn check_scenario(name: &str, short: std::ops::Range<u64>, long: u64) {
+    let (failed, _) = run_all(short_or_long(short.start, 0)..short_or_long(short.end, long), &["--scenario", name]);
+    assert!(failed.is_empty(), "`simulation SEED --scenario {name}` gives these again: {failed:#?}");
+}
+
+#[test]
+fn service_returns_while_links_are_cut() {
+    // The short form cuts a server from a gateway, and from the store.
+    check_scenario("link", 37..39, simulation::scenarios::LINKS);
+    check_scenario("pair", 0..0, 40);
+}
+
+#[test]
+fn a_leader_that_cannot_lead_is_replaced() {
+    check_scenario("leader-port", 0..1, 6);
+    check_scenario("five-masters", 0..1, 6);
+}
+
+#[test]
+fn no_server_restarts_when_all_lack_the_same() {
+    check_scenario("no-masters", 1..2, 6);
+    check_scenario("no-masters-moving", 0..0, 10);
+    check_scenario("no-store", 0..0, 4);
+}
+
+#[test]
+fn a_server_without_masters_serves_nothing_stale_after_a_takeover() {
+    check_scenario("zombie", 0..1, 20);
+    check_scenario("restore", 0..1, 20);
+}
+
+#[test]
+fn a_read_without_a_proof_of_ownership_is_found_out() {
+    let output = run(0, &["--scenario", "endless-lease"]);
+    assert!(text(&output).contains("can have taken effect"), "{}", text(&output));
 }

@@ -102,7 +102,7 @@ impl Executor {
     ) -> ControlFlow<Outcome, (Attempt, Error)> {
         let claim = match self.claim(work, lookback).await {
             Ok(claim) => claim,
-            Err(e) if matches!(e.kind, ErrorKind::FailedPrecondition | ErrorKind::NotFound) => {
+            Err(e) if matches!(e.kind, ErrorKind::FailedPrecondition | ErrorKind::NotFound) || !self.cluster.can_run() => {
                 return ControlFlow::Break(Outcome::Outdated(e));
             }
             Err(e) => return ControlFlow::Break(Outcome::Failed(e)),
@@ -113,6 +113,7 @@ impl Executor {
         record.windows = record.windows.union(lookback);
         let done = tokio::select! {
             done = self.execute_and_publish(work, &claim, &mut record, turn) => done,
+            problem = self.cluster.until_unfit() => Err(Error::refused(format!("its gateway {problem}"))),
             () = claim.cancelled() => match self.is_current(work) {
                 true => {
                     claim.note_lost();
@@ -246,7 +247,8 @@ impl Executor {
     }
 
     async fn abandon(&self, claim: Claim, record: RunRecord, error: Error) -> Outcome {
-        let outdated = error.kind == ErrorKind::FailedPrecondition;
+        // A broken link of this process is no failure of the table.
+        let outdated = error.kind == ErrorKind::FailedPrecondition || (error.kind == ErrorKind::Unavailable && !self.cluster.can_run());
         let status = match record.status.as_str() {
             CANCELLED => CANCELLED,
             _ if outdated => "abandoned",

@@ -99,6 +99,7 @@ impl World {
                 cache_dir: None,
                 scrub_interval_seconds: 0,
                 scrub_bytes_per_second: 16 << 20,
+                serve_without_masters_seconds: 300,
                 stage_worker: false,
                 stage_listen: None,
                 self_metrics: false,

@@ -26,7 +26,7 @@ async fn complete(cluster: &Cluster, name: &str, peer: Option<IpAddr>, found: Re
             Box::pin(admin_action("timeseries/create-table", name, peer, create_default(cluster))).await?
         }
         // A gateway that is not ready may have an outdated catalog.
-        Err(e) if e.kind == ErrorKind::NotFound => return cluster.check_ready().await.and(Err(e)),
+        Err(e) if e.kind == ErrorKind::NotFound => return cluster.check_masters().and(Err(e)),
         // A derived or system table. A retry cannot help.
         Err(e) if e.kind == ErrorKind::FailedPrecondition => return Err(Error::invalid(e.message)),
         found => found?,

@@ -50,8 +50,9 @@ pub async fn health() -> Response {
 
 /// Readiness probe: check that the process can serve requests.
 ///
-/// The process must be able to reach a master leader. Under `stele up`, its tablet server must be ready too. The probe
-/// fails during the shutdown delay.
+/// The probe fails if the process cannot reach a master leader or a tablet server that others reach. It passes while the
+/// whole cluster serves without its masters. Under `stele up`, the tablet server must be ready too. The probe fails during
+/// the shutdown delay.
 #[utoipa::path(get, path = "/readyz", tag = "cluster", responses((status = 200), (status = 503, body = Problem)))]
 pub async fn ready(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
     app.cluster.check_ready().await?;

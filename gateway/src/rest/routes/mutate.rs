@@ -13,7 +13,7 @@ use cluster_client::rows::bounded::list;
 use cluster_client::rows::json::{Change, JsonRows, WriteMode};
 use common::limits::MAX_MUTATIONS_PER_REQUEST;
 use common::row::{Committed, RowMutation};
-use common::{Error, Result};
+use common::{Error, ErrorKind, Result};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use utoipa::ToSchema;
@@ -35,7 +35,7 @@ pub struct Changes {
 pub struct Changed {
     /// One result per row, in request order.
     results: Vec<RowOutcome>,
-    /// The number of rejected rows.
+    /// The number of rows that were rejected, or whose outcome is unknown.
     failed: usize,
 }
 
@@ -44,8 +44,11 @@ pub struct Changed {
 pub struct RowOutcome {
     /// The row's position in the request, starting at 0.
     index: usize,
-    /// Whether the mutation was applied.
+    /// Whether the mutation is known to be applied.
     ok: bool,
+    /// True if the mutation may have been applied despite its error. Otherwise absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    outcome_unknown: Option<bool>,
     /// The sequence number of the write within its tablet.
     #[serde(skip_serializing_if = "Option::is_none")]
     seq: Option<u64>,
@@ -66,9 +69,12 @@ pub struct RowOutcome {
 ///
 /// Each row has its own result. The status is 200 if all rows succeeded, and 207 if some failed. If the cluster temporarily
 /// accepts none of the rows, the response is a problem document (429 or 503) that says when to retry.
+///
+/// If a tablet server does not answer, its rows may have been applied. The status is then 503, unless other rows were written.
+/// In that case it is 207, and those rows have `outcome_unknown`.
 #[utoipa::path(post, path = "/v1/tables/{table}/rows", tag = "rows", params(("table", Path, description = "the table name, as `dataset.name`"),
         ("mode" = Option<String>, Query, description = "`merge` (default), or `replace` to make each `set` the whole row")),
-    request_body = Changes, responses((status = 200, body = Changed), (status = 207, body = Changed, description = "some rows were rejected"),
+    request_body = Changes, responses((status = 200, body = Changed), (status = 207, body = Changed, description = "some rows were rejected, or have an unknown outcome"),
         (status = 400, body = Problem), (status = 404, body = Problem), (status = 409, body = Problem, description = "the table is not a raw table"),
         (status = 429, body = Problem), (status = 503, body = Problem)))]
 pub async fn mutate(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params, body: Body) -> Result<Response, ApiError> {
@@ -92,10 +98,23 @@ pub async fn write_rows(app: &App, name: &str, mode: WriteMode, body: Body) -> R
     };
     let rows = offload(bytes, convert).await?;
     let results = write_each(&app.cluster, &table, rows).await?;
+    check_any_known(&results)?;
     let results: Vec<_> = results.into_iter().enumerate().map(|(index, result)| RowOutcome::of(index, result)).collect();
     let failed = results.iter().filter(|r| !r.ok).count();
     let status = if failed == 0 { StatusCode::OK } else { StatusCode::MULTI_STATUS };
     Ok((status, axum::Json(Changed { results, failed })).into_response())
+}
+
+fn is_unknown(error: &Error) -> bool {
+    matches!(error.kind, ErrorKind::Unavailable | ErrorKind::DeadlineExceeded)
+}
+
+/// Fails if no row is known to be written, but some may be.
+fn check_any_known(results: &[Result<Committed>]) -> Result<()> {
+    match results.iter().filter_map(|result| result.as_ref().err()).find(|error| is_unknown(error)) {
+        Some(unknown) if results.iter().all(Result::is_err) => Err(unknown.clone()),
+        _ => Ok(()),
+    }
 }
 
 /// The rows that a body changes, each by itself right or wrong.
@@ -121,10 +140,26 @@ fn changed(codec: Arc<JsonRows>, mode: WriteMode, body: &[u8]) -> Result<Vec<Res
 
 impl RowOutcome {
     fn of(index: usize, result: Result<Committed>) -> Self {
+        let outcome_unknown = result.as_ref().is_err_and(is_unknown).then_some(true);
         let (seq, timestamp, error) = match result {
             Ok(c) => (Some(c.seq.0), Some(c.timestamp.to_rfc3339()), None),
             Err(e) => (None, None, Some(e.into())),
         };
-        Self { index, ok: error.is_none(), seq, timestamp, error }
+        Self { index, ok: error.is_none(), outcome_unknown, seq, timestamp, error }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_outcome_is_never_a_rejection() {
+        let (unknown, rejected) = (Err(Error::unavailable("no answer")), Err(Error::invalid("bad")));
+        let written = Ok(Committed { seq: common::ids::Seq(1), timestamp: common::time::Micros(1) });
+        assert_eq!(check_any_known(&[rejected.clone(), unknown.clone()]), Err(Error::unavailable("no answer")));
+        let mixed = [written, rejected, unknown];
+        assert_eq!((check_any_known(&mixed), check_any_known(&mixed[1..2])), (Ok(()), Ok(())));
+        assert_eq!(mixed.map(|result| RowOutcome::of(0, result).outcome_unknown), [None, None, Some(true)]);
     }
 }

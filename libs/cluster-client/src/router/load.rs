@@ -11,7 +11,7 @@
 
 use super::{MAX_CONCURRENT_WRITES, local_writer, unknown};
 use crate::Cluster;
-use crate::call::{Client, RETRY_TIMEOUT, is_transient};
+use crate::call::{BULK_TIMEOUT, Client, RETRY_TIMEOUT, is_transient};
 use crate::erasure::ErasedRows;
 use bytes::Bytes;
 use common::backoff::Backoff;
@@ -230,11 +230,13 @@ impl Cluster {
             |request: WriteRequest| WriteRequest { checked_version: checked_version(checked, &self.catalog(), table.id), ..request };
         let local = local_writer(self, table, tablet, &request);
         let response = match local {
-            Some((writer, route)) => self.answered(route, local_write::write(writer, stamp(request)).map(Ok)).await??,
+            Some((writer, route)) => {
+                self.answered_within(BULK_TIMEOUT, route, local_write::write(writer, stamp(request)).map(Ok)).await??
+            }
             None => {
                 // Row reads must not queue behind a large message on their connection.
                 let (mut client, route) = self.spare_client(table.id, tablet)?;
-                self.answered(route, client.write(stamp(request))).await?.into_inner()
+                self.answered_within(BULK_TIMEOUT, route, client.write(stamp(request))).await?.into_inner()
             }
         };
         Ok(!response.results.is_empty())

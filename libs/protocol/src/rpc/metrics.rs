@@ -37,7 +37,7 @@ enum Traced {
 }
 
 /// The path of each method. The last entry stands for all unknown paths.
-const METHODS: [(&str, Shape, Traced); 27] = [
+const METHODS: [(&str, Shape, Traced); 29] = [
     ("/stele.v1.Tablets/Read", Shape::Stream, Traced::Always),
     ("/stele.v1.Tablets/Select", Shape::Stream, Traced::Always),
     ("/stele.v1.Tablets/WriteSamples", Shape::Unary, Traced::Always),
@@ -56,6 +56,7 @@ const METHODS: [(&str, Shape, Traced); 27] = [
     ("/stele.v1.Tablets/Status", Shape::Unary, Traced::WithParent),
     ("/stele.v1.Tablets/Purge", Shape::Unary, Traced::WithParent),
     ("/stele.v1.Tablets/Survey", Shape::Stream, Traced::WithParent),
+    ("/stele.v1.Tablets/Probe", Shape::Unary, Traced::Never),
     ("/stele.v1.Master/Submit", Shape::Unary, Traced::WithParent),
     ("/stele.v1.Master/Heartbeat", Shape::Session, Traced::Never),
     ("/stele.v1.Master/Watch", Shape::Session, Traced::Never),
@@ -64,6 +65,7 @@ const METHODS: [(&str, Shape, Traced); 27] = [
     ("/stele.v1.Raft/Snapshot", Shape::Unary, Traced::Never),
     ("/stele.v1.Raft/Elect", Shape::Unary, Traced::Never),
     ("/stele.v1.Raft/LogFormat", Shape::Unary, Traced::Never),
+    ("/stele.v1.Raft/Links", Shape::Unary, Traced::Never),
     ("/other", Shape::Session, Traced::Never),
 ];
 

@@ -8,6 +8,7 @@
 //! - [`caller_check`]: refuses callers without a cluster certificate.
 //! - [`stage_server`] and [`stage_access`]: the port of a stage worker, and its access control.
 //! - [`http_api`]: the interfaces of the HTTP API on a master's RPC port.
+//! - [`peer_probe`]: tells an unreachable peer from a slow one.
 //! - [`probes`] and [`readiness`]: `/healthz`, `/readyz` and `/metrics`.
 //! - `metrics` and [`trace_context`]: metrics and spans of served calls, and the propagation of traces.
 
@@ -23,6 +24,7 @@ mod metrics;
 pub mod net;
 mod payload;
 pub mod peer_check;
+pub mod peer_probe;
 pub mod probes;
 pub mod readiness;
 pub mod stage_access;

@@ -54,6 +54,7 @@ fn a_drained_server_with_a_wal_on_disk_hands_over_only_once_all_masters_are_upgr
 #[test]
 fn a_draining_server_reopens_the_tablets_whose_wal_is_on_its_volume() {
     let (mut leader, first) = serving();
+    leader.soft_state.revoke_lease(first, Incarnation(1), leader.now());
     leader.pass(LEASE + LEASE_MARGIN + Duration::from_secs(1));
     leader.settle();
     second_server(&mut leader);
@@ -100,6 +101,7 @@ fn a_departing_server_is_not_released_before_the_leader_loop_has_seen_it() {
 fn old_dead_servers_are_forgotten_unless_their_wal_is_needed() {
     let (mut leader, owner) = serving();
     let idle: Vec<_> = (0..=MAX_UNNEEDED_SERVERS).map(|_| leader.server()).collect();
+    leader.soft_state.revoke_lease(owner, Incarnation(1), leader.now());
     leader.pass(LEASE + LEASE_MARGIN + Duration::from_secs(1));
     leader.settle();
     assert!(!leader.state.servers[&owner].live);

@@ -2,6 +2,7 @@
 //! follower. All work runs on blocking threads, so that it never delays Raft or a lease.
 
 use crate::offload;
+use crate::server::leader::faults;
 use crate::server::node::{Node, stopped};
 use crate::state::Tablet;
 use crate::telemetry::{Context, TabletUsage, list_tables};
@@ -53,6 +54,8 @@ fn reply(node: &Node, request: TelemetryRequest, context: Context<'_>) -> Result
             }
             TelemetryReply::Exported { history: telemetry.export(position, context)? }
         }
+        TelemetryRequest::ReportLinks(report) => TelemetryReply::Fitness { unfit: faults::record_gateway(node, report) },
+        TelemetryRequest::Faults => TelemetryReply::Faults { faults: faults::list(node) },
         TelemetryRequest::QueryHistory => telemetry.query_history(context),
         TelemetryRequest::DeadServers => TelemetryReply::DeadServers { servers: super::dead_servers(node) },
     })

@@ -3,7 +3,7 @@
 use crate::format::{DedupEntry, History, LogBody, LogRecord, Manifest, Shapes, SstableRef};
 use crate::memtable::{Batch, Memtable};
 use crate::range_delete::RangeDelete;
-use crate::tablet::state::request_dedup::{DedupCache, is_recent, joined, of_record};
+use crate::tablet::state::request_dedup::{DedupCache, joined, of_record, prune_replayed};
 use crate::tablet::state::sstable_handle::FreshSstables;
 use crate::tablet::state::staging::{Part, Staged};
 use crate::wal::RecordStream;
@@ -63,7 +63,7 @@ impl Replayed {
         for records in inherited {
             known.push(requests(records).await?);
         }
-        known.iter_mut().for_each(|of_one| of_one.retain(|r| is_recent(r.timestamp, clock.now())));
+        known.iter_mut().for_each(|of_one| prune_replayed(of_one, manifest.floor, clock.now()));
         this.remembered = joined(known);
         // Restored ids are remembered for a whole minute more: longer never hurts.
         this.remembered.iter().for_each(|r| this.requests.restore(r, clock.monotonic()));

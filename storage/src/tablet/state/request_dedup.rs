@@ -15,6 +15,9 @@ use tokio::sync::SetOnce;
 /// How long a request id is retained after its response was started.
 pub(crate) const DEDUP_TTL: Duration = Duration::from_secs(60);
 
+/// The request ids that a new owner takes over from one tablet. At 25,000 requests a second, they span all retries of a gateway.
+const MAX_REPLAYED_REQUESTS: usize = 1 << 20;
+
 /// One result a row.
 pub(crate) type Results = Vec<Result<Committed>>;
 
@@ -259,9 +262,18 @@ fn decided(a: Result<Committed>, b: Result<Committed>) -> Result<Committed> {
     if a.as_ref().is_err_and(|e| e.kind == ErrorKind::NotMine) { b } else { a }
 }
 
-/// Whether a request with this timestamp is still worth remembering.
-pub(crate) fn is_recent(timestamp: Micros, now: Micros) -> bool {
-    timestamp > now.before(DEDUP_TTL)
+/// Prepares the requests of a WAL, oldest first, for a new owner.
+///
+/// Their timestamps come from another machine's clock, so no id is dropped for its age. The cells in an old result below the
+/// tablet's `floor` are dropped, because an erasure may have purged them. A wrong clock can thus cost a retry its result, but
+/// never applies it twice.
+pub(crate) fn prune_replayed(requests: &mut Vec<DedupEntry>, floor: Seq, now: Micros) {
+    requests.drain(..requests.len().saturating_sub(MAX_REPLAYED_REQUESTS));
+    for request in requests.iter_mut().filter(|r| r.first < floor && r.timestamp <= now.before(DEDUP_TTL)) {
+        if let Outcome::Modified(cells) = &mut request.outcome {
+            cells.clear();
+        }
+    }
 }
 
 #[cfg(test)]

@@ -68,6 +68,9 @@ impl Inner {
         let key = request.key.clone();
         let r = self.conditional(&Request::Modify(request), id).await?;
         let Outcome::Modified(cells) = &r.outcome else { return Err(mistaken()) };
+        if cells.is_empty() && r.rows > 0 {
+            return Err(Error::unavailable("an earlier attempt of this write was applied, but its result has expired: read the row"));
+        }
         let cell = |c: &StoredCell| {
             let (family, qualifier, timestamp, value) = (c.family, c.qualifier.clone(), c.timestamp, c.value.clone());
             Cell { family, qualifier, timestamp, value }

@@ -21,7 +21,7 @@ const MAX_STEPS: u64 = 4_000_000;
 /// Reads one page.
 pub async fn read_page(host: &Host, request: PageRead) -> Result<Page> {
     let PageRead { target, ranges, reverse, filter, at, row_limit, scan_limit } = request;
-    let tablet = host.tablet(Some(target))?;
+    let tablet = host.readable_tablet(Some(target)).await?;
     if !ranges.iter().all(|range| tablet.range().covers(range)) {
         return Err(Error::not_mine(format!("a read reaches beyond tablet {}: refresh the tablet map", tablet.id())));
     }
@@ -33,7 +33,7 @@ pub async fn read_page(host: &Host, request: PageRead) -> Result<Page> {
         [range] if is_single_key(range) => builder.look_up(host, &tablet, &range.start, &spec, at).await?,
         _ => Box::pin(builder.scan(host, Reading::open(host, tablet, spec, at, false)?)).await?,
     };
-    // A server that has lost its lease during the read must not return the result.
+    // A server that has stopped serving during the read must not return the result.
     host.lease.check()?;
     Ok(Page { rows_seen: builder.stats.rows_seen, cells_seen: builder.stats.cells_seen, object_requests, ..builder.page })
 }

@@ -21,6 +21,9 @@ const MAX_WAIT_FOR_LARGE_RUNS: Duration = Duration::from_secs(30);
 impl Scheduler {
     /// Starts runs of the tables that have waited longest, or beside long runs of the shortest ones. Returns those tables.
     pub(super) fn start(&mut self, tick: &Tick) -> Vec<String> {
+        if !self.executor.cluster.can_run() {
+            return Vec::new();
+        }
         let (now, mut load) = (self.executor.cluster.clock().monotonic(), self.executor.slots.load());
         let (is_contended, mut started, mut without_worker) = (load.is_contended(), Vec::new(), None);
         let executor = self.executor.clone();

@@ -2,7 +2,8 @@
 
 use crate::telemetry::ask;
 use cluster_client::Cluster;
-use common::{Error, Result};
+use common::{Error, ErrorKind, Result};
+use protocol::links::Fault;
 use protocol::rpc::master::telemetry::{
     FinishedQuery, GatewayView, HeatMap, HeatQuery, HistoryPoint, HotKeyQuery, HotKeyView, TableQuery, TableSummary, TelemetryReply,
     TelemetryRequest,
@@ -30,6 +31,17 @@ pub async fn dead_servers(cluster: &Cluster) -> Result<Vec<ServerView>> {
     let reply = ask(cluster, TelemetryRequest::DeadServers).await?;
     let TelemetryReply::DeadServers { servers } = reply else { return Err(wrong_reply("dead servers")) };
     Ok(servers)
+}
+
+/// Broken links and wrong clocks.
+pub async fn faults(cluster: &Cluster) -> Result<Vec<Fault>> {
+    match ask(cluster, TelemetryRequest::Faults).await {
+        Ok(TelemetryReply::Faults { faults }) => Ok(faults),
+        Ok(_) => Err(wrong_reply("faults")),
+        // A leader of release 0.2.0 does not know the request.
+        Err(e) if e.kind == ErrorKind::InvalidArgument => Ok(Vec::new()),
+        Err(e) => Err(e),
+    }
 }
 
 /// Running and recently finished procedures, oldest first.

@@ -123,6 +123,10 @@ impl Tablets for Fake {
         Err(Status::unimplemented("the fake cluster applies no filters"))
     }
 
+    async fn probe(&self, _: Request<Json>) -> Result<Response<Json>, Status> {
+        Err(Status::unimplemented("probe"))
+    }
+
     async fn survey(&self, _: Request<StatusRequest>) -> Result<Response<Self::SurveyStream>, Status> {
         Ok(Response::new(futures::stream::empty()))
     }

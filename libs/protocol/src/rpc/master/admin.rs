@@ -53,7 +53,7 @@ pub struct ProcedureView {
     pub id: ProcedureId,
     /// What it does, in words.
     pub what: String,
-    /// Who or what began it: `operator`, `drain`, `balance`, `size`, `load`, `cold`, `schedule`.
+    /// Who or what began it: `operator`, `drain`, `unreachable`, `balance`, `size`, `load`, `cold`, `schedule`.
     pub why: String,
     /// `choosing`, `closing`, `deriving`, `flushing`, `compacting` or `copying` while it is under way; then `done` or `failed`.
     pub step: String,

@@ -3,6 +3,7 @@
 use super::telemetry::{Load, ServerTelemetry, TabletStorage};
 use crate::catalog::StageWorkerReport;
 use crate::config::LogKind;
+use crate::links::StoreReach;
 use bytes::Bytes;
 use common::delta_sync::{Changes, Keyed};
 use common::ids::{Epoch, Incarnation, ProcedureId, RunId, Seq, ServerId, TableId, TabletId};
@@ -33,7 +34,7 @@ pub struct Report {
     /// Requests that this life has made to the object store.
     #[serde(default)]
     pub requests: u64,
-    /// Wall clock at sending; a server more than 10 s off is given no tablets.
+    /// Wall clock at sending; a server more than 10 s off the majority is the last choice for tablets.
     pub wall: Micros,
     /// It is about to end and wants its tablets to go on elsewhere.
     #[serde(default)]
@@ -56,6 +57,9 @@ pub struct Report {
     /// The server's stage worker, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stage_worker: Option<StageWorkerReport>,
+    /// Whether it can use the object store.
+    #[serde(default)]
+    pub store: StoreReach,
 }
 
 /// One tablet as its server sees it.
@@ -161,6 +165,21 @@ pub struct Assignments {
     /// The SSTable format to write. Masters up to release 0.2.0 name none, which stands for version 4.
     #[serde(default)]
     pub sstable_version: u16,
+    /// What the leader concludes from the reports of all processes.
+    #[serde(default)]
+    pub assessment: Assessment,
+}
+
+/// The part of [`Assignments`] about links and clocks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Assessment {
+    /// The time by the majority of clocks.
+    pub time: Option<Micros>,
+    /// Some server has trouble with the object store, so this one is to test its own writes.
+    pub suspects_store: bool,
+    /// What this server lacks although its peers have it. It is then not ready.
+    pub unfit: Option<String>,
 }
 
 /// A tablet that a server should hold.

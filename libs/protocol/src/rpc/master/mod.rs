@@ -34,7 +34,9 @@ pub use copies::{
     BackedUpDefinition, BackupContents, BackupPart, RestoreTarget, Schedule, SnapshotPartView, SnapshotStage, SnapshotView, TableSelection,
     TableSource,
 };
-pub use heartbeat::{Assignments, DesiredTablet, Maintained, Maintenance, Report, SplitBy, SplitPoint, TabletReport, TabletState};
+pub use heartbeat::{
+    Assessment, Assignments, DesiredTablet, Maintained, Maintenance, Report, SplitBy, SplitPoint, TabletReport, TabletState,
+};
 pub use reply::{MasterNode, Reply};
 pub use reports::{FailureReport, PodReport, PodState, TableReport, report_message};
 pub use retention::ExpiryStep;

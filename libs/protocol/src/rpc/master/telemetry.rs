@@ -1,6 +1,6 @@
 //! Telemetry: the statistics that tablet servers and gateways send to the leader, and the queries that operators run on them.
 //!
-//! Telemetry is soft state. It bypasses Raft, and no decision of the master depends on it.
+//! Telemetry is soft state. It bypasses Raft, and only the reports on [links](crate::links) affect decisions of the master.
 //!
 //! - `measures`: counts, latencies and keys.
 //! - `reports`: the messages of tablet servers and gateways.

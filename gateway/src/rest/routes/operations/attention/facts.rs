@@ -4,6 +4,7 @@ use common::Result;
 use common::ids::{Epoch, ServerId, TableId, TabletId};
 use common::time::Micros;
 use protocol::catalog::{Catalog, Definition};
+use protocol::links::Fault;
 use protocol::rpc::master::telemetry::{DamagedTablet, DerivedSnapshot, GatewayView, HotKeyView, TableSummary};
 use protocol::rpc::master::{MasterNode, ProcedureView, ServerView};
 use std::collections::{HashMap, HashSet};
@@ -30,6 +31,8 @@ pub struct Facts {
     pub servers: Result<Vec<ServerView>>,
     /// The tablet servers that died recently and hold nothing.
     pub dead_servers: Result<Vec<ServerView>>,
+    /// Broken links and wrong clocks.
+    pub faults: Result<Vec<Fault>>,
     /// The gateways.
     pub gateways: Result<Vec<GatewayView>>,
     /// Running and recently finished procedures, oldest first.

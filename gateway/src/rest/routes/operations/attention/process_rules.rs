@@ -4,6 +4,7 @@ use super::facts::{Facts, SILENT_MS, is_responsive};
 use super::item::Attention;
 use super::item::Severity::{Critical, Info, Warning};
 use super::item::Subject::{Gateways, Masters, Servers};
+use protocol::links::{Fault, FaultKind};
 use protocol::rpc::master::telemetry::{GatewayView, ServerStats};
 use protocol::rpc::master::{MasterNode, ServerView};
 use std::collections::BTreeSet;
@@ -22,6 +23,7 @@ const THROTTLE_THRESHOLD: (f64, f64) = (0.1, 5.0);
 /// Adds the problems of processes to `found`.
 pub fn check(facts: &Facts, found: &mut Vec<Attention>) {
     sources(facts, found);
+    found.extend(facts.faults.iter().flatten().map(partial_failure));
     if let Ok(nodes) = &facts.masters {
         masters(nodes, found);
     }
@@ -38,8 +40,7 @@ pub fn check(facts: &Facts, found: &mut Vec<Attention>) {
 fn sources(facts: &Facts, found: &mut Vec<Attention>) {
     if let (Err(error), Err(_), Err(_)) = (&facts.masters, &facts.servers, &facts.procedures) {
         let message = format!("No master leader answers: {error}.");
-        let advice =
-            "Check that a majority of the masters is running and can reach each other. Tablet servers stop serving without a leader.";
+        let advice = "Check that a majority of the masters is running and can reach each other. Open tablets serve for a limited time.";
         found.push(Attention::new(Critical, Masters, "no_leader", &message, advice));
         return;
     }
@@ -47,6 +48,7 @@ fn sources(facts: &Facts, found: &mut Vec<Attention>) {
         ("masters", facts.masters.as_ref().err()),
         ("tablet servers", facts.servers.as_ref().err()),
         ("dead tablet servers", facts.dead_servers.as_ref().err()),
+        ("links and clocks", facts.faults.as_ref().err()),
         ("gateways", facts.gateways.as_ref().err()),
         ("procedures", facts.procedures.as_ref().err()),
         ("compaction debt", facts.indebted_tables.as_ref().err()),
@@ -59,6 +61,23 @@ fn sources(facts: &Facts, found: &mut Vec<Attention>) {
         let advice = "If this persists, check the load and the release of the master leader.";
         found.push(Attention::new(Warning, Masters, "incomplete_overview", &message, advice));
     }
+}
+
+fn partial_failure(fault: &Fault) -> Attention {
+    let advice = match fault.kind {
+        FaultKind::BrokenLink => "Check that both run, and check firewalls, network policies, DNS and `advertise` between them.",
+        FaultKind::StoreUnreachable => "Check its network path to the object store, its credentials, and the store itself.",
+        FaultKind::WrongClock => "Synchronize the clock of its machine, for example with NTP.",
+    };
+    let subject = match fault.process.split(' ').next() {
+        Some("master") => Masters,
+        Some("gateway") => Gateways,
+        _ => Servers,
+    };
+    let mut message = format!("{} {}.", fault.process, fault.problem);
+    message.get_mut(..1).into_iter().for_each(str::make_ascii_uppercase);
+    let item = Attention::new(if fault.fails_requests { Critical } else { Warning }, subject, fault.kind.as_str(), &message, advice);
+    Attention { server: fault.server.map(|server| server.0), ..item }
 }
 
 fn masters(nodes: &[MasterNode], found: &mut Vec<Attention>) {
@@ -97,7 +116,7 @@ fn servers(all: &[ServerView], lost: &[&ServerView], found: &mut Vec<Attention>)
         }
         if let Some(silent) = server.silent_ms.filter(|silent| *silent > SILENT_MS) {
             let message = format!("{name} has not reported for {}.", duration(silent));
-            let advice = "Check its process and its network. It stops serving when its lease expires.";
+            let advice = "Check its process and its network. Another server takes its tablets, if one can.";
             found.push(Attention::new(Warning, Servers, "silent_server", &message, advice).on_server(server.id));
         } else if let Some(stats) = &server.stats {
             found.extend(backpressure(&name, stats).map(|item| item.on_server(server.id)));
@@ -135,7 +154,7 @@ fn backpressure(name: &str, stats: &ServerStats) -> Option<Attention> {
     let stall_rate = stats.write_stalls as f64 * 1000.0 / stats.interval_ms.max(1) as f64;
     let memtable_share = stats.memtable_bytes as f64 / stats.memtable_limit_bytes.max(1) as f64;
     if stall_rate >= MIN_STALL_RATE {
-        let message = format!("{name} stalls {stall_rate:.0} writes per second, because flushes or compactions are behind.");
+        let message = format!("{name} stalls {stall_rate:.0} writes per second, because its WAL, flushes or compactions are behind.");
         let advice = "Check its CPU and the latency of the object store. Add a tablet server, or lower the write rate.";
         Some(Attention::new(Warning, Servers, "write_stalls", &message, advice))
     } else if memtable_share >= FULL_MEMTABLE_SHARE {

@@ -33,10 +33,11 @@ pub async fn gather(app: &App) -> Facts {
     let deadline = Instant::now() + TIMEOUT;
     let by_debt = TableQuery { order: TableOrder::Debt, limit: MAX_CANDIDATES, ..TableQuery::default() };
     let hottest = HotKeyQuery { window_seconds: 60, limit: MAX_CANDIDATES, ..HotKeyQuery::default() };
-    let (masters, servers, dead_servers, gateways, procedures, tables, hot_keys, derived, closed_tablets) = tokio::join!(
+    let (masters, servers, dead_servers, faults, gateways, procedures, tables, hot_keys, derived, closed_tablets) = tokio::join!(
         before(deadline, leader::masters(cluster)),
         before(deadline, leader::servers(cluster)),
         before(deadline, leader::dead_servers(cluster)),
+        before(deadline, leader::faults(cluster)),
         before(deadline, settled_gateways(cluster)),
         before(deadline, leader::procedures(cluster)),
         before(deadline, leader::tables(cluster, by_debt)),
@@ -53,6 +54,7 @@ pub async fn gather(app: &App) -> Facts {
         masters,
         servers,
         dead_servers,
+        faults,
         gateways,
         procedures,
         indebted_tables: tables.map(|(_, tables)| tables),

@@ -50,7 +50,7 @@ fn diagnosis(tablet: &ClosedTablet) -> Option<(Severity, String, &'static str)> 
     let slow = "If this persists, read the log of its tablet server and check the object store.";
     Some(match tablet.state.as_str() {
         "waiting" => {
-            let advice = "Check that a tablet server is running, is not drained and has a correct clock. Check the object store too.";
+            let advice = "Check that a tablet server is running and is not drained. The master leader's log says why the tablet waits.";
             (Critical, "has no server".to_owned(), advice)
         }
         _ if tablet.epoch <= Epoch(1) => (Info, "is new and still opening".to_owned(), slow),

@@ -83,6 +83,7 @@ fn healthy() -> Facts {
         masters: Ok((1..=3).map(master).collect()),
         servers: Ok(vec![server(1), server(2)]),
         dead_servers: Ok(Vec::new()),
+        faults: Ok(Vec::new()),
         gateways: Ok(vec![GatewayView { requests: 500.0, errors: 0.6, throttled: 6.0, ..idle }]),
         procedures: Ok(Vec::new()),
         indebted_tables: Ok(vec![TableSummary { bytes: 100 << 30, compaction_debt_bytes: 9 << 30, ..TableSummary::default() }]),
@@ -248,4 +249,18 @@ fn a_volume_is_low_only_if_both_its_share_and_its_bytes_are() {
     assert!(severities(1100, 10).is_empty() && severities(5000, 1000).is_empty());
     assert_eq!(severities(900, 10), [Warning; 2]);
     assert_eq!(severities(10, 10), [Critical; 2]);
+}
+
+#[test]
+fn a_partial_failure_names_its_process_and_is_critical_while_requests_fail() {
+    use protocol::links::{Fault, FaultKind};
+    let clock = FaultKind::WrongClock.of("master 1 at m:1", "has a wrong clock");
+    let link = Fault { fails_requests: true, ..FaultKind::BrokenLink.of("tablet server 2 at t:1", "cannot be reached by gateway g1") };
+    expect(
+        |facts| facts.faults = Ok(vec![clock, link]),
+        &[
+            (Severity::Critical, "broken_link", "Tablet server 2 at t:1 cannot be reached by gateway g1."),
+            (Severity::Warning, "wrong_clock", "Master 1"),
+        ],
+    );
 }

@@ -3,6 +3,7 @@
 use super::measures::{HexKey, Load, Metric};
 use super::reports::{DerivedEntry, FinishedQuery, GatewayOrders, GatewayReport, RunningQuery, ServerStats};
 use crate::catalog::StageWorkerStatus;
+use crate::links::{Fault, GatewayLinks};
 use common::ids::{Incarnation, ServerId, TableId, TabletId};
 use common::metrics::resources::Resources;
 use common::objects::DamagedObject;
@@ -51,6 +52,10 @@ pub enum TelemetryRequest {
     DeadServers,
     /// Lists recent and slow SQL queries.
     QueryHistory,
+    /// The tablet servers that a gateway reaches. The reply is [`TelemetryReply::Fitness`].
+    ReportLinks(GatewayLinks),
+    /// Lists broken links and wrong clocks.
+    Faults,
 }
 
 /// The reply to a [`TelemetryRequest`].
@@ -61,6 +66,16 @@ pub enum TelemetryReply {
     Accepted,
     /// Instructions for a gateway.
     Orders(GatewayOrders),
+    /// The leader's verdict on a gateway's links.
+    Fitness {
+        /// What the gateway lacks although its peers have it. It is then not ready, and starts no runs.
+        unfit: Option<String>,
+    },
+    /// The partial failures that the leader knows of.
+    Faults {
+        /// Those of masters first.
+        faults: Vec<Fault>,
+    },
     /// The gateways.
     Gateways {
         /// Ordered by name.
