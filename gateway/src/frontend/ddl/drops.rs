@@ -1,13 +1,15 @@
 //! `DROP` of schemas, tables and views, and the objects that `CASCADE` takes along.
 
 use super::scope::{Scope, check_kind, check_schema_name, halves, kind_of, no_schema};
+use super::session::Session;
 use access_policy::Right;
 use common::schema::{Table, TableKind};
 use common::{Error, Reason, Result};
 use derived::Artifact;
 use protocol::catalog::RecordWrite;
 use protocol::catalog::ddl::SCHEMAS;
-use protocol::environment::{NEXT, name_in};
+use protocol::environment::{NEXT, UNDO, name_in};
+use protocol::rpc::master::{Command, UndoCommand};
 use runner::deploy::readers;
 use sql_dialect::ddl::{Name, ObjectKind};
 use std::sync::Arc;
@@ -38,6 +40,21 @@ pub(super) fn drop_objects(scope: &mut Scope, kind: ObjectKind, names: &[Name], 
         let readers = readers::of(&scope.catalog, &table.name);
         drop_readers(scope, &format!("{} {}", kind_of(table).noun(), table.name), readers, cascade)
     })
+}
+
+/// Drops objects, and then deletes the tables that are kept to undo that.
+pub(super) async fn purge(session: &mut Session<'_>, kind: ObjectKind, names: Vec<Name>, if_exists: bool, cascade: bool) -> Result<()> {
+    let (before, _) = session.commit(&|scope| drop_objects(scope, kind, &names, if_exists, cascade)).await?;
+    let (cluster, change) = (&session.app.cluster, &before.changes.tables);
+    let environment = format!("{UNDO}{}", change.base + 1);
+    if !change.remove.is_empty() && cluster.catalog().retired.values().any(|retired| retired.environment() == environment) {
+        cluster.submit(Command::DropEnvironment { environment }).await?;
+    }
+    let dropped: Vec<_> = change.drop.iter().filter_map(|name| Some(before.catalog.table(name)?.id)).collect();
+    if !dropped.is_empty() {
+        cluster.submit(UndoCommand::Purge(dropped).command()).await?;
+    }
+    Ok(())
 }
 
 /// Returns the schema's tables. A roll-up goes with its metrics table.

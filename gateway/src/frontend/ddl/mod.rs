@@ -93,7 +93,8 @@ fn run<'a>(session: &'a mut Session<'_>, ddl: Ddl) -> BoxFuture<'a, Result<()>> 
         Ddl::Drop { kind: ObjectKind::Index, names, if_exists, .. } => {
             session.apply(move |scope| names.iter().try_for_each(|name| metadata::change_index(scope, name, if_exists, None)))
         }
-        Ddl::Drop { kind, names, if_exists, cascade } => {
+        Ddl::Drop { kind, names, if_exists, cascade, purge: true } => drops::purge(session, kind, names, if_exists, cascade).boxed(),
+        Ddl::Drop { kind, names, if_exists, cascade, .. } => {
             session.apply(move |scope| drops::drop_objects(scope, kind, &names, if_exists, cascade))
         }
         Ddl::Comment { kind, name, column, text } => {

@@ -14,7 +14,6 @@ use datafusion::arrow::datatypes::Schema;
 use derived::definition::sql_object::Document;
 use serde_json::json;
 use sql_dialect::ddl::{Action, Name, ObjectKind, QueryObject};
-use sql_dialect::parse::{RUN_TIME, without_clocks};
 
 pub(super) async fn create(session: &mut Session<'_>, object: QueryObject) -> Result<()> {
     let scope = session.scope();
@@ -58,7 +57,8 @@ fn define(scope: &mut Scope, object: &QueryObject, columns: Option<&Schema>) -> 
         Document::from_iter([("name".into(), json!(name)), ("sql".into(), json!(object.query)), ("sql_version".into(), json!(2))]);
     if object.kind == ObjectKind::View {
         document.insert("kind".into(), "view".into());
-    } else if without_clocks(&object.query, RUN_TIME) != object.query {
+    } else {
+        // Written out, the default also allows `now()`.
         document.insert("schedule".into(), "on_data".into());
     }
     let given = Action::SetOptions(object.options.clone());

@@ -149,7 +149,7 @@ fn alter(c: &mut Cursor<'_>) -> Result<Ddl> {
 fn drop_objects(c: &mut Cursor<'_>) -> Result<Ddl> {
     let kind = if c.eat("INDEX CONCURRENTLY") { ObjectKind::Index } else { kind(c)? };
     let if_exists = c.eat("IF EXISTS");
-    Ok(Ddl::Drop { kind, if_exists, names: c.separated(",", |c| object_name(c, kind))?, cascade: c.cascade() })
+    Ok(Ddl::Drop { kind, if_exists, names: c.separated(",", |c| object_name(c, kind))?, cascade: c.cascade(), purge: c.eat("PURGE") })
 }
 
 fn comment(c: &mut Cursor<'_>) -> Result<Ddl> {

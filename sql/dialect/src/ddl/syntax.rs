@@ -65,6 +65,7 @@ pub enum Ddl {
         names: Vec<Name>,
         if_exists: bool,
         cascade: bool,
+        purge: bool,
     },
     Comment {
         kind: ObjectKind,
