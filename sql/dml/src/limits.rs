@@ -16,6 +16,8 @@ pub(crate) const MAX_TOTAL_PENDING_BYTES: usize = 128 << 20;
 pub(crate) const MAX_CONFLICTS: usize = 100_000;
 /// How long a statement evaluates such rows again.
 pub(crate) const CONFLICT_TIMEOUT: Duration = Duration::from_secs(60);
+/// How much of its source an `INSERT` reads before it goes on.
+pub(crate) const READ_AHEAD_BYTES: usize = 8 << 20;
 /// The rows that are read or encoded at a time.
 pub const CHUNK_ROWS: usize = 1024;
 /// Their size, where it is known in advance.

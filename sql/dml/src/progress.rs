@@ -13,6 +13,8 @@ pub struct Progress {
     pub(crate) is_unrepeatable: bool,
     /// The DDL statements that were applied.
     pub definitions: usize,
+    /// The DDL statements whose outcome is unknown.
+    pub open_definitions: usize,
 }
 
 impl Progress {
@@ -44,7 +46,8 @@ impl Progress {
             1 => Some("1 DDL statement was applied before the error, and it stays.".to_owned()),
             count => Some(format!("{count} DDL statements were applied before the error, and they stay.")),
         };
-        rows.into_iter().chain(definitions).reduce(|first, second| format!("{first} {second}"))
+        let open = (self.open_definitions > 0).then(|| "An interrupted DDL statement may have been applied.".to_owned());
+        rows.into_iter().chain(definitions).chain(open).reduce(|first, second| format!("{first} {second}"))
     }
 
     /// The reason that a client gets. Clients repeat a request after a conflict or at a quota, which is safe only without changes.

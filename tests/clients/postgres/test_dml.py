@@ -85,9 +85,9 @@ def test_parameters_get_the_types_of_their_context(twins: Twins) -> None:
     t = twins.create()
     calls = [
         (f"insert into {t} as t (id, n) values ($1, $2) on conflict (id) do update set n = t.n + $3 returning n", 1, 2, 3),
-        (f"update {t} set day = $1, price = $2, n = n + $3 where id = any($4) returning n * $5, day", date.min, Decimal(1), 4, [1], 2),
+        (f"update {t} set day = $1, price = $2, n = n + $3 where id = any($4) returning n * $5, day", date(2026, 1, 1), Decimal(1), 4, [1], 2),
         (f"merge into {t} t using (select $1::bigint k) s on id = k when not matched then insert (id, flag) values (k, $2)", 2, True),
-        (f"delete from {t} where day < $1 or flag = $2 returning id, price", date.max, True),
+        (f"delete from {t} where day < $1 or flag = $2 returning id, price", date(2026, 2, 1), True),
     ]
 
     async def scenario(server: Postgres) -> object:

@@ -87,3 +87,9 @@ def test_reads_of_tagged_columns_are_audited(bank: Stele) -> None:
     for path in (f"/v1/auth/audit?principal={name}&kind=read" for name in ("copier", "updater")):
         event = wait_for("an audit event", lambda path=path: bank.rest.get(path)["events"])[0]
         assert (event["object"], event["columns"]) == ("bank.cards", ["card"])
+
+
+def test_a_small_statement_fits_a_quota_of_one_request(bank: Stele) -> None:
+    bank.rest.call("PUT", "/v1/auth/quotas/principal/single", {"concurrency": 1})
+    with connect(bank.pg_as(bank.token("single", "clear"))) as db:
+        assert db.execute("insert into bank.notes select 7 on conflict (id) do update set note = 'a' returning id + 1").fetchall() == [(8,)]

@@ -6,6 +6,7 @@ use crate::rows::{Columns, Rows, columns_of};
 use crate::statement::{Arguments, Engine, Statement};
 use crate::transaction::Status;
 use crate::values::{oid_of, type_of};
+use common::Reason;
 use common::time::Micros;
 use pgwire::messages::response::NoticeResponse;
 use query::client::PgType;
@@ -80,8 +81,13 @@ impl Session<'_> {
         self.check_writable("DDL")?;
         self.send_writes().await?;
         let now = self.transaction_start();
-        let outcome = self.backend.run_ddl(sql, &self.settings.current, now).await?;
-        self.transaction.writes.progress.definitions += usize::from(outcome.has_changed);
+        let progress = &mut self.transaction.writes.progress;
+        progress.open_definitions += 1;
+        let outcome = self.backend.run_ddl(sql, &self.settings.current, now).await;
+        progress.open_definitions -=
+            usize::from(!outcome.as_ref().is_err_and(|e| matches!(e.reason, Reason::SystemError | Reason::QueryCanceled)));
+        let outcome = outcome?;
+        progress.definitions += usize::from(outcome.has_changed);
         for notice in &outcome.notices {
             let fields = [(b'S', "NOTICE"), (b'V', "NOTICE"), (b'C', "00000"), (b'M', notice)];
             self.wire.send(&NoticeResponse::new(fields.map(|(tag, text)| (tag, text.replace('\0', "\\0"))).into()))?;

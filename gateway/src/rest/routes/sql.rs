@@ -17,7 +17,7 @@ use axum::http::{HeaderMap, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use cluster_client::rows::values::write_string;
-use common::{Error, Result};
+use common::{Error, ErrorKind, Result};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::arrow::ipc::writer::StreamWriter;
@@ -116,6 +116,7 @@ pub async fn run(State(app): State<Arc<App>>, headers: HeaderMap, Json(query): J
     let began = app.cluster.clock().monotonic();
     let sql = authorized::sql(&app);
     let batches = sql.query(query.sql_version.unwrap_or_default(), &query.query, query.values()?).await;
+    let batches = batches.map_err(|e| if e.kind == ErrorKind::InvalidArgument && is_write(&query.query) { write::refusal() } else { e });
     let batches = batches.inspect_err(|_| sql.log().denied().iter().for_each(|table| crate::gate::audit_object(table)))?;
     authorized::report(sql.log())?;
     let schema = batches.schema();

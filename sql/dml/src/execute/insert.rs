@@ -4,11 +4,12 @@ use super::branch::{Branch, chunks};
 use super::relation::Relation;
 use super::returning::Returning;
 use super::state::Executor;
-use crate::limits::CHUNK_ROWS;
+use crate::host::Batches;
+use crate::limits::{CHUNK_ROWS, READ_AHEAD_BYTES};
 use crate::rows::{Target, Values, applied, is_relational, keys_of};
 use crate::syntax::{ConflictTarget, Cursor, Insert, Modify, Operand, Scope, Source, TableName};
 use crate::transaction::{Base, Change, RowState, duplicate_key, read_stored};
-use crate::values::{Datum, rows_of};
+use crate::values::{Datum, array_bytes, rows_of};
 use bytes::Bytes;
 use common::row::{Row, RowMutation};
 use common::schema::Table;
@@ -80,6 +81,17 @@ fn is_overwrite(update: &Modify, target: &Target) -> bool {
 
 fn repeated_key() -> Error {
     Reason::CardinalityViolation.error("ON CONFLICT DO UPDATE command cannot affect row a second time: insert each key once")
+}
+
+/// Reads the start of a result. A small one thus frees its query worker and its quota for the statement's other calls.
+async fn read_ahead(mut batches: Batches) -> Result<Batches> {
+    let (mut first, mut bytes) = (Vec::new(), 0);
+    while bytes < READ_AHEAD_BYTES {
+        let Some(batch) = batches.try_next().await? else { return Ok(stream::iter(first).boxed()) };
+        bytes += batch.num_rows() + batch.columns().iter().map(array_bytes).sum::<usize>();
+        first.push(Ok(batch));
+    }
+    Ok(stream::iter(first).chain(batches).boxed())
 }
 
 fn in_chunks(rows: InputRows) -> BoxStream<'static, Result<InputRows>> {
@@ -165,6 +177,7 @@ impl Executor<'_> {
             }
             Source::Query(sql) => {
                 let (schema, batches) = self.query(sql.clone(), Vec::new()).await?;
+                let batches = read_ahead(batches).await?;
                 let rows = |batch| stream::iter(chunks(&batch, CHUNK_ROWS)).map(|chunk| rows_of(&chunk).map(without_defaults));
                 Ok((schema.fields().len(), batches.map_ok(rows).try_flatten().boxed()))
             }

@@ -170,6 +170,10 @@ impl Executor<'_> {
         pass: &mut Pass<'_, '_>,
     ) -> Result<()> {
         let (table, wanted) = (arm.target.table(), rows.iter().map(|row| keys[*row].clone()).collect());
+        // A condition on newer values than the query has read would lose updates.
+        if !rows.is_empty() && !self.pins.iter().any(|(id, _)| *id == table.id) {
+            return Err(conflict(table));
+        }
         let (stored, assigned) = (self.read_evaluated(pass, table, wanted).await?, self.assigned(arm, batch, rows).await?);
         for (&at, values) in rows.iter().zip(assigned) {
             // The row may have expired since the query.

@@ -8,7 +8,7 @@ use crate::host::Query;
 use crate::limits::{MAX_PENDING_BYTES, MAX_VALUES};
 use crate::rows::batch_of;
 use crate::syntax::{Body, Kind, Token, Verb, quoted_name, tokens};
-use crate::values::from_arrow;
+use crate::values::{array_bytes, from_arrow};
 use bytes::Bytes;
 use common::row::Row;
 use common::{Reason, Result};
@@ -44,10 +44,6 @@ pub(super) struct Returning<'a> {
 
 fn carried_name(at: usize) -> String {
     format!("#carried{at}")
-}
-
-fn size(array: &ArrayRef) -> usize {
-    array.to_data().get_slice_memory_size().unwrap_or_default()
 }
 
 impl<'a> Returning<'a> {
@@ -152,7 +148,7 @@ impl<'a> Returning<'a> {
     pub(super) fn push(&mut self, image: Option<Row>, found: Option<(&RecordBatch, usize)>) -> Result<()> {
         let Some(image) = image else { return Ok(()) };
         let carried: Vec<_> = self.carried.iter().filter_map(|(at, _)| found.map(|(batch, row)| batch.column(*at).slice(row, 1))).collect();
-        self.bytes += image.bytes() + carried.iter().map(size).sum::<usize>();
+        self.bytes += image.bytes() + carried.iter().map(array_bytes).sum::<usize>();
         self.rows.push((image, carried));
         check_size(self.bytes)
     }
@@ -160,7 +156,7 @@ impl<'a> Returning<'a> {
     /// Removes the rows that were not written.
     pub(super) fn forget(&mut self, keys: &BTreeSet<Bytes>) {
         self.rows.retain(|(row, _)| !keys.contains(&row.key));
-        self.bytes = self.rows.iter().map(|(row, carried)| row.bytes() + carried.iter().map(size).sum::<usize>()).sum();
+        self.bytes = self.rows.iter().map(|(row, carried)| row.bytes() + carried.iter().map(array_bytes).sum::<usize>()).sum();
     }
 
     /// The visible columns of the rows, and the carried ones.
@@ -184,7 +180,7 @@ impl<'a> Returning<'a> {
         let column =
             |(at, name): (usize, &String)| (self.schema.field(at).clone().with_name(name).with_nullable(true), input.column(at).clone());
         let (fields, arrays): (Vec<_>, Vec<_>) = columns.into_iter().map(column).unzip();
-        check_size(arrays.iter().map(size).sum())?;
+        check_size(arrays.iter().map(array_bytes).sum())?;
         RecordBatch::try_new(Arc::new(Schema::new(fields)), arrays).map(Some).map_err(from_arrow)
     }
 
@@ -221,7 +217,7 @@ impl Executor<'_> {
         let Query { sql, inputs } = returning.query()?;
         let ((schema, mut stream), mut batches, mut bytes) = (self.query(sql, inputs).await?, Vec::new(), 0);
         while let Some(batch) = stream.try_next().await? {
-            bytes += batch.num_rows() + batch.columns().iter().map(size).sum::<usize>();
+            bytes += batch.num_rows() + batch.columns().iter().map(array_bytes).sum::<usize>();
             check_size(bytes)?;
             batches.push(batch);
         }

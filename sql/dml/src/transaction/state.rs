@@ -42,7 +42,11 @@ impl Transaction {
 
     /// The present state.
     pub fn savepoint(&self) -> Savepoint {
-        Savepoint { position: self.pending.position(), flushes: self.flushes, definitions: self.progress.definitions }
+        Savepoint {
+            position: self.pending.position(),
+            flushes: self.flushes,
+            definitions: self.progress.definitions + self.progress.open_definitions,
+        }
     }
 
     /// The position in the buffer of the first write after a savepoint. `None` if the buffer was sent since.
@@ -52,7 +56,7 @@ impl Transaction {
 
     /// Discards the writes after a savepoint. It fails if any change was applied since.
     pub fn roll_back_to(&mut self, savepoint: Savepoint) -> Result<()> {
-        if (savepoint.flushes, savepoint.definitions) != (self.flushes, self.progress.definitions) {
+        if (savepoint.flushes, savepoint.definitions) != (self.flushes, self.savepoint().definitions) {
             return Err(irreversible());
         }
         self.pending.truncate(savepoint.position);

@@ -18,6 +18,10 @@ pub(crate) fn from_arrow(error: ArrowError) -> Error {
     query::from_datafusion(&error.into())
 }
 
+pub(crate) fn array_bytes(array: &ArrayRef) -> usize {
+    array.to_data().get_slice_memory_size().unwrap_or_default()
+}
+
 /// The values of each row of a batch.
 pub fn rows_of(batch: &RecordBatch) -> Result<Vec<Vec<Datum>>> {
     let mut rows: Vec<_> = (0..batch.num_rows()).map(|_| Vec::with_capacity(batch.num_columns())).collect();

@@ -13,6 +13,6 @@ pub mod numeric;
 
 pub use array::quote_element;
 pub(crate) use assign::{assign, check_assignable, is_rounded};
-pub(crate) use columns::from_arrow;
+pub(crate) use columns::{array_bytes, from_arrow};
 pub use columns::{cast, conform, datums, rows_of};
 pub use datum::{Datum, MICROS_PER_DAY, parse_bool};

@@ -8,6 +8,7 @@ from . import (
     deltas,
     deployments,
     disasters,
+    dml,
     erasures,
     exports,
     feeds,
@@ -32,6 +33,7 @@ from . import (
 _MODULES = (
     tables,
     writes,
+    dml,
     uploads,
     sources,
     metrics,

@@ -12,7 +12,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use common::{Error, Result};
+use common::{Error, Reason, Result};
 use datafusion::common::ScalarValue;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
@@ -30,6 +30,12 @@ pub const NOTICE_HEADER: &str = "stele-notice";
 const MAX_NOTICE_HEADERS: usize = 8;
 const MAX_NOTICE_BYTES: usize = 400;
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
+
+/// The error of DML or DDL in any other request.
+pub(super) fn refusal() -> Error {
+    let remedy = "use `stele sql --write`, \"write\": true in the request, or Allow writes in the console";
+    Reason::FeatureNotSupported.error(format!("SQL only reads here: to change rows or tables, {remedy}"))
+}
 
 /// Runs the statement of a request. Everything that can be wrong with the request is checked before.
 pub(crate) async fn run(app: &Arc<App>, head: &Parts, body: Bytes, registration: &Registration) -> Result<Response, ApiError> {
