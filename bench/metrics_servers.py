@@ -92,7 +92,7 @@ class Stele(Server):
     def table_bytes(self, table: str) -> int:
         # Sizes come with heartbeats.
         self.wait_until_idle()
-        return sum(int(tablet["stored_bytes"]) for tablet in self.rest.get(f"/v1/admin/tablets?table={table}")["tablets"])
+        return sum(int(tablet["bytes"]) for tablet in self.rest.get(f"/v1/admin/tablets?table={table}")["tablets"])
 
     def admin(self, command: str, table: str = TABLE) -> None:
         subprocess.run([self.binary, "admin", command, table, "--url", f"http://{self.address}"], check=True, stdout=subprocess.DEVNULL)

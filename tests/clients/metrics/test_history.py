@@ -41,6 +41,7 @@ def check_rollups(server, table, samples, resolutions=RESOLUTIONS):
         ]
         query = f"select labels->>'host', count, sum, min, max, first, last, increase from {table}_{name} where name = 'm'"
         assert server.rest.sql(f"{query} order by labels->>'host', time") == expected, name
+        assert server.rest.sql(f"{query} order by name desc, labels desc, time desc limit 5") == expected[::-1][:5]
         assert server.rest.sql(f"{query} and labels->>'host' = 'b' and count > 1 and max < 90 order by time desc") == [
             row for row in reversed(expected) if row[0] == "b" and row[1] > 1 and row[4] < 90
         ]

@@ -285,6 +285,9 @@ def test_a_project_reads_the_rollup_and_cannot_remove_it(stele, tmp_path):
     write("derived/daily.yaml", name=f"{table}_hourly", sql="select 1 as n")
     with pytest.raises(AssertionError, match=f"the retention of {table}"):
         stele.cli("derived", "apply", "--yes", tmp_path)
+    write("derived/daily.yaml", name="rollups.daily", description="Peaks, maintained by its retention", sql="select 1 as n")
+    with pytest.raises(AssertionError, match="reserved for the roll-ups"):
+        stele.cli("derived", "apply", "--yes", tmp_path)
 
 
 def test_policies_and_erasure_reach_the_rollups_of_expired_hours(secured):

@@ -247,7 +247,7 @@ def test_rights_row_policies_and_the_audit_log(secured):
     ] * 3
     assert delete(owner, "secret").status == 204
     assert list(values(owner)) == list(owner.get("metadata")) == ["public"]
-    query = "select principal, object from system.audit where action = 'timeseries/delete-series' and status = 200"
+    query = "select principal, object from system.audit where action = 'POST timeseries/delete-series' and status = 200"
     assert wait_for("the audit event", lambda: secured.rest.sql(query)) == [
         ["kept_owner", f"{table} match[]=secret"]
     ]
