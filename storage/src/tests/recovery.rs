@@ -200,6 +200,23 @@ async fn a_fenced_owner_stops_at_once() {
 }
 
 #[tokio::test]
+async fn a_proof_of_ownership_fails_after_a_takeover() {
+    let logs: [fn(&mut crate::EngineConfig); 2] = [|_| {}, super::harness::object_log];
+    for tune in logs {
+        let mut world = World::new();
+        world.tune = tune;
+        let (_first, old) = world.start().await;
+        old.prove_ownership().await.unwrap();
+        write(&old, set("a", "1")).await;
+        old.prove_ownership().await.unwrap();
+        let (_second, new) = world.start().await;
+        assert_eq!(old.prove_ownership().await.unwrap_err().kind, ErrorKind::Fenced);
+        new.prove_ownership().await.unwrap();
+        assert_eq!(values(&new, Seq::MAX).await, ["a=1"]);
+    }
+}
+
+#[tokio::test]
 async fn a_second_owner_of_one_epoch_is_refused() {
     let mut world = World::new();
     let (_, tablet) = world.start().await;
