@@ -63,7 +63,8 @@ def test_a_metrics_table_comes_back_with_its_rollup(stele: Stele) -> None:
         metrics.write([({"__name__": "load"}, [(int(time.time() - 7200 * hours) * 1000, 1.0)])])
         wait_for("the roll-up", lambda: stele.rest.sql(f"select count(*) from {name}_hourly") == [[hours]])  # noqa: B023
         stele.cli("table", "delete", name)
-        assert name not in stele.rest.text("GET", "/v1/tables") + stele.rest.text("GET", "/v1/derived")
+        assert name not in stele.rest.text("GET", "/v1/tables")
+        wait_for("the runner's status", lambda: name not in stele.rest.text("GET", "/v1/derived"))
         assert "roll-up" in refusal(stele.binary, "admin", "undrop", name, "--as=gone.other", variables=stele.env)
         stele.cli("admin", "undrop", name)
         assert stele.rest.sql(f"select count(*) from {name}_hourly") == [[hours]]
