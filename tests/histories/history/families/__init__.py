@@ -4,6 +4,7 @@ from . import (
     backups,
     conditions,
     copies,
+    ddl,
     declarations,
     deltas,
     deployments,
@@ -56,6 +57,7 @@ _MODULES = (
     disasters,
     backups,
     scd2,
+    ddl,
     erasures,
     permissions,
 )
