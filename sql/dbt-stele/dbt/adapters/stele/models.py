@@ -1,0 +1,54 @@
+"""Turns a model's config into the choice between a materialized view and a plain table, and into the view's options."""
+
+import json
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from dbt_common.exceptions import CompilationError
+
+from .hooks import writes_own_table
+
+Model = Mapping[str, Any]
+
+
+def plain_table_reason(model: Model) -> str | None:
+    """Why the model needs a table that only dbt writes. An explicit `maintained` overrides this."""
+    config = model["config"]
+    if config["materialized"] == "incremental" and config.get("full_refresh") is False:
+        return "it has full_refresh: false, so it may hold rows that its SQL no longer gives"
+    if any(writes_own_table(hook["sql"]) for hook in [*config["pre-hook"], *config["post-hook"]]):
+        return "a hook writes to it"
+    return None
+
+
+def view_options(model: Model) -> str:
+    """The `WITH` clause, or nothing. Each value is JSON in a string."""
+    declared = model["config"].get("options") or {}
+    if not isinstance(declared, dict) or not all(re.fullmatch(r"[a-z_]+", str(key)) for key in declared):
+        raise CompilationError(f"options must be a map of definition keys, such as {{'refresh': 'full'}}, but is {declared!r}")
+    constraints = _constraint_options(model) if model["config"]["contract"]["enforced"] else {}
+    if repeated := sorted(constraints.keys() & declared.keys()):
+        raise CompilationError(f"both options and the contract's constraints set {', '.join(repeated)}: remove one of them")
+    options = constraints | declared
+    listed = ", ".join(f"{key} = {_literal(value)}" for key, value in sorted(options.items()))
+    return listed and f"with ({listed})"
+
+
+def _literal(value: object) -> str:
+    text = value if isinstance(value, str) else json.dumps(value, default=str)
+    return "'" + text.replace("'", "''") + "'"
+
+
+def _constraint_options(model: Model) -> dict[str, object]:
+    def stored(name: str) -> str:
+        return name.strip('"') if name.startswith('"') or model["columns"].get(name, {}).get("quote") else name.lower()
+
+    def columns_with(kind: str) -> list[str]:
+        own = [name for name, column in model["columns"].items() if any(rule["type"] == kind for rule in column["constraints"])]
+        shared = [name for rule in model["constraints"] if rule["type"] == kind for name in rule["columns"]]
+        return [stored(name) for name in own + shared]
+
+    key = columns_with("primary_key")
+    options = {"key": key and {"unique": key}, "columns": {name: {"tests": ["not_null"]} for name in key + columns_with("not_null")}}
+    return {name: value for name, value in options.items() if value}

@@ -1,0 +1,3 @@
+config-version: 2
+name: dbt_stele
+macro-paths: [macros]

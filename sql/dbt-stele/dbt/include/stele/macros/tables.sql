@@ -1,0 +1,65 @@
+{# Plain tables. New rows go to a staging table first, and only their differences reach the table and its readers. #}
+
+{% macro stele__make_temp_relation(base_relation, suffix) %}
+  {{ return(adapter.staging_relation(base_relation) if execute else base_relation) }}
+{% endmacro %}
+
+{% macro stele__create_table_as(temporary, relation, sql) -%}
+  {{ config.get('sql_header') or '' }}
+  {% if config.get('contract').enforced %}
+    {% do get_assert_columns_equivalent(sql) %}
+  {% endif %}
+  {% if config.get('contract').enforced and not temporary %}
+    create table {{ relation }} {{ get_table_columns_and_constraints() }};
+    insert into {{ relation }} {{ get_select_subquery(sql) }};
+  {% else %}
+    create table {{ relation }} as
+{{ sql }}
+    ;
+  {% endif %}
+{%- endmacro %}
+
+{% macro stele_build_table(sql, existing) %}
+  {% set staging = make_temp_relation(this) %}
+  {% call statement('main') %}
+    {{ get_create_table_as_sql(false, staging, sql) }}
+  {% endcall %}
+  {{ return(stele_publish_table(staging, existing)) }}
+{% endmacro %}
+
+{% macro stele_publish_table(staging, existing) %}
+  {% set relation = this.incorporate(type='table') %}
+  {% if existing is not none and existing.is_table and stele_column_types(staging) == stele_column_types(existing) %}
+    {% do stele_write_differences(staging, relation) %}
+  {% else %}
+    {% if existing is not none %}
+      {% do stele_drop_with_readers(existing) %}
+    {% endif %}
+    {% do adapter.rename_relation(staging, relation) %}
+  {% endif %}
+  {{ return(relation) }}
+{% endmacro %}
+
+{% macro stele_column_types(relation) %}
+  {% set query %}
+    select attname, format_type(atttypid, atttypmod) from pg_attribute where attrelid = '{{ relation.include(database=false) }}'::regclass order by attnum
+  {% endset %}
+  {{ return(run_query(query).rows | map('list') | list) }}
+{% endmacro %}
+
+{# The delete removes all copies of a surplus row, and the insert restores as many as are needed. #}
+{% macro stele_write_differences(staging, relation) %}
+  {% set surplus = 'select * from ' ~ relation ~ ' except all select * from ' ~ staging %}
+  {% if run_query(surplus ~ ' limit 1').rows %}
+    {% call statement('delete_surplus') %}
+      delete from {{ relation }} as stored using ({{ surplus }}) as surplus
+      where
+      {%- for column in adapter.get_columns_in_relation(relation) %}
+        {{ 'and' if not loop.first }} stored.{{ column.quoted }} is not distinct from surplus.{{ column.quoted }}
+      {%- endfor %}
+    {% endcall %}
+  {% endif %}
+  {% call statement('insert_missing') %}
+    insert into {{ relation }} select * from {{ staging }} except all select * from {{ relation }}
+  {% endcall %}
+{% endmacro %}
