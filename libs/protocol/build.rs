@@ -75,6 +75,8 @@ fn main() {
             Rpc("status", "Status", "tablet::StatusRequest", "tablet::StatusResponse", Neither),
             Rpc("purge", "Purge", "tablet::PurgeRequest", "tablet::PurgeResponse", Neither),
             Rpc("probe", "Probe", "Json", "Json", Neither),
+            Rpc("replicate", "Replicate", "Frame", "tablet::Done", Neither),
+            Rpc("persist", "Persist", "tablet::Target", "tablet::Done", Neither),
             Rpc("survey", "Survey", "tablet::StatusRequest", "tablet::Done", Server),
         ],
     );

@@ -2,6 +2,7 @@
 
 use crate::format::{SstableVersion, WriteVersion};
 use crate::pins::{NothingPinned, ObjectPins};
+use crate::wal::ObjectLogSettings;
 use common::ids::{Incarnation, ServerId};
 use common::store::SharedStore;
 use common::threads::Threads;
@@ -24,6 +25,8 @@ pub struct EngineConfig {
     pub remote_store: bool,
     /// Where the log is written.
     pub log: LogConfig,
+    /// Set if earlier incarnations may have had another kind of log: the folder of those on disk.
+    pub former_log_dir: Option<PathBuf>,
     /// Time.
     pub clock: SharedClock,
     /// Bytes that all memtables may hold together. At half of it the largest is flushed; at all of it
@@ -162,37 +165,8 @@ pub enum LogConfig {
     },
     /// Objects in the store: a commit costs one put, and any server can take over.
     Object(ObjectLogSettings),
-}
-
-/// How the log in the object store commits.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ObjectLogSettings {
-    /// How long the first append of an object waits for others when no put is in flight. More: fewer puts, slower commits.
-    pub linger: Duration,
-    /// The same while puts are in flight: at most one object begins in this time. More: fewer puts, slower commits.
-    pub gather: Duration,
-    /// Bytes of records at which an object is put at once.
-    pub object_bytes: usize,
-    /// Puts in flight at most, 1 to 32. Too few (under the time a put takes ÷ `gather`) slow commits down.
-    pub puts_in_flight: usize,
-    /// A put without answer is joined by another one after this long, then after twice as long, and so on; meanwhile writes are
-    /// refused.
-    pub attempt: Duration,
-    /// Bytes appended and not yet durable above which writes are refused.
-    pub pending_bytes: usize,
-}
-
-impl Default for ObjectLogSettings {
-    fn default() -> Self {
-        Self {
-            linger: Duration::ZERO,
-            gather: Duration::from_millis(50),
-            object_bytes: 8 << 20,
-            puts_in_flight: 8,
-            attempt: Duration::from_secs(1),
-            pending_bytes: 128 << 20,
-        }
-    }
+    /// As `Object`, but a commit costs one fdatasync on two of three servers.
+    Replicated(std::sync::Arc<crate::wal::replicated::Replication>),
 }
 
 impl EngineConfig {
@@ -212,6 +186,7 @@ impl EngineConfig {
             store,
             remote_store: false,
             log: LogConfig::Disk { dir: log_dir },
+            former_log_dir: None,
             clock,
             memtable_bytes: 256 << 20,
             series_memtable_bytes: 1 << 30,

@@ -54,7 +54,7 @@ mod tablet;
 mod wal;
 
 pub use arrow::ScanSpec;
-pub use config::{CompactionConfig, DiskCacheConfig, EngineConfig, LogConfig, ObjectLogSettings, ScrubConfig};
+pub use config::{CompactionConfig, DiskCacheConfig, EngineConfig, LogConfig, ScrubConfig};
 pub use engine::{Engine, EngineUsage, remove_dead_wals};
 pub use failpoints::FAILPOINTS;
 pub use metrics::MetricsSnapshot;
@@ -64,7 +64,7 @@ pub use tablet::{
     ArrowBatches, ChangeBatches, ChangePage, Ingest, KeySample, PackedBatches, RequestId, RowBatches, SamplesOutcome, Tablet, TabletHealth,
     TabletOpen, TabletStats,
 };
-pub use wal::fence_log;
+pub use wal::{ObjectLogSettings, fence_log, replicated};
 
 #[cfg(test)]
 mod tests;

@@ -52,7 +52,7 @@ pub struct Reporter {
     pub identity: Identity,
     /// Where its RPC listens, `host:port`.
     pub address: String,
-    /// Where this life writes its log.
+    /// Where a takeover finds its log.
     pub log: LogKind,
     /// The masters' addresses.
     pub masters: Vec<String>,
@@ -238,6 +238,7 @@ impl Heartbeat {
             sstable_version: SstableVersion::NEWEST.number(),
             stage_worker: self.reporter.stage_worker.borrow().clone(),
             store: self.host.store_probe.reach(),
+            wal: self.host.replication.report(),
         })?);
         Ok(())
     }
@@ -274,6 +275,7 @@ impl Heartbeat {
         }
         self.last_error = None;
         self.acknowledge_telemetry(assignments.answers);
+        self.host.replication.follow(&assignments.wal);
         self.host.others.store(assignments.others, Ordering::Release);
         // Before the reconciler gets the tablets, because opening one may flush it.
         self.host.engine.set_sstable_version(SstableVersion::up_to(assignments.sstable_version));

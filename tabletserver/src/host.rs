@@ -3,6 +3,7 @@
 use crate::heat::Recorder;
 use crate::lease::LeaseGuard;
 use crate::registry::Registry;
+use crate::replication::WalReplication;
 use crate::volume::Volume;
 use common::ids::{RunId, Seq};
 use common::time::SharedClock;
@@ -31,6 +32,8 @@ pub struct Host {
     pub lease: LeaseGuard,
     /// Its local disks.
     pub volume: Volume,
+    /// Its part in replicated WALs.
+    pub replication: WalReplication,
     /// Time.
     pub clock: SharedClock,
     /// It is about to end: the master is asked to give its tablets to others.

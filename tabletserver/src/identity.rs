@@ -151,6 +151,12 @@ impl DataDir {
         self.path.join("log")
     }
 
+    /// The folder of the WAL replicas that the server holds.
+    #[must_use]
+    pub fn replica_dir(&self) -> PathBuf {
+        self.path.join("replicas")
+    }
+
     /// Checks that the folder is new or belongs to the object store's cluster.
     ///
     /// # Errors

@@ -1,8 +1,9 @@
 //! The tablet server: hosts storage tablets behind the `stele.v1.Tablets` service.
 //!
-//! - `server`: starts and stops all parts.
+//! - `server`: starts and stops all parts. `engine_settings` configures its storage engine.
 //! - `bootstrap`, `identity`: check the cluster identity, and keep the server id and incarnation in the data folder.
 //! - `succession`: refuses a data folder that is a copy of another one.
+//! - `replication`: sends the WAL to peers, and holds and seals replicas of theirs.
 //! - `volume`: rejects writes while a local disk is almost full.
 //! - `heartbeat`, `lease`: report to the master leader and receive assignments. Without a lease, it serves for a limited time.
 //! - `reconcile_plan`, `reconciler`: decide and execute the steps that make the local tablets match the assignments.
@@ -18,6 +19,7 @@
 
 mod bootstrap;
 mod cache_folder;
+mod engine_settings;
 mod heartbeat;
 mod heat;
 mod host;
@@ -33,6 +35,7 @@ mod readiness;
 mod reconcile_plan;
 mod reconciler;
 mod registry;
+mod replication;
 mod server;
 mod service;
 mod succession;

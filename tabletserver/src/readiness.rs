@@ -47,6 +47,7 @@ impl ServerReadiness {
         if pending > 0 {
             return Err(Error::unavailable(format!("the tablet server is opening {pending} of its {} tablets", assigned.len())));
         }
+        host.replication.check_joined()?;
         self.recovered.store(true, Ordering::Release);
         Ok(())
     }

@@ -2,15 +2,16 @@
 
 use crate::bootstrap;
 use crate::cache_folder::CacheFolder;
+use crate::engine_settings::engine_settings;
 use crate::heartbeat::{Heartbeat, Mailbox, Masters, Reporter};
 use crate::host::Host;
 use crate::identity::{DataDir, Identity};
 use crate::lease::LeaseGuard;
-use crate::pins::ClusterPins;
 use crate::readiness::ServerReadiness;
 use crate::reconcile_plan::AssignedTablets;
 use crate::reconciler;
 use crate::registry::Registry;
+use crate::replication::WalReplication;
 use crate::service::TabletsService;
 use crate::succession::{self, Holder};
 use crate::volume::Volume;
@@ -36,8 +37,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use storage::format::{SstableVersion, WriteVersion};
-use storage::{CompactionConfig, DiskCacheConfig, Engine, EngineConfig, ScrubConfig};
+use storage::Engine;
+use storage::replicated::{ReplicaDisk, ReplicaFolder};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -129,6 +130,14 @@ impl TabletServer {
     /// # Errors
     /// As there.
     pub async fn start_in(config: TabletServerConfig, env: RuntimeEnv) -> Result<Self> {
+        Self::start_on(config, env, None).await
+    }
+
+    /// As [`Self::start_in`]. With `disk`, the WAL replicas are there and not in the data folder.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn start_on(config: TabletServerConfig, env: RuntimeEnv, disk: Option<Arc<dyn ReplicaDisk>>) -> Result<Self> {
         if config.scrub_bytes_per_second == 0 {
             return Err(Error::invalid(
                 "scrub_bytes_per_second is 0: set a rate, or disable background scrubs with scrub_interval_seconds: 0",
@@ -154,18 +163,33 @@ impl TabletServer {
         let identity = data.begin_incarnation(server, &cluster)?;
         tracing::info!(server = server.0, incarnation = identity.incarnation.0, %local_addr, "tablet server starts");
         let probed_store = env.has_remote_store(&config.store).then(|| store.clone());
+        let disk = disk.unwrap_or_else(|| Arc::new(ReplicaFolder(data.replica_dir())));
+        let replication = WalReplication::open(&config, (server, &address), disk, &env.net, &store).await?;
         let settings = engine_settings(&config, &identity, &cluster, store, &data, cache.as_ref(), &env);
-        let engine = Engine::open(settings).await?;
+        let engine = Engine::open(replication.configure(settings)).await?;
         let RuntimeEnv { clock, net, threads, .. } = env;
         let (lease, registry) =
             (LeaseGuard::new(server, clock.clone(), Duration::from_secs(config.serve_without_masters_seconds)), Registry::default());
         let (leaving, others, assigning) = (AtomicBool::new(false), AtomicBool::new(false), AtomicBool::new(true));
         let volume = Volume::of(&config);
         let (heat, telemetry, store_probe, assessment) = Default::default();
-        let host =
-            Arc::new(Host { engine, registry, lease, volume, clock, leaving, others, assigning, heat, telemetry, store_probe, assessment });
+        let host = Arc::new(Host {
+            engine,
+            registry,
+            lease,
+            volume,
+            replication,
+            clock,
+            leaving,
+            others,
+            assigning,
+            heat,
+            telemetry,
+            store_probe,
+            assessment,
+        });
         let (stage_worker, reported) = watch::channel(None);
-        let (log, masters) = (config.log, config.masters);
+        let (log, masters) = (if config.log == LogKind::Disk { LogKind::Disk } else { LogKind::Object }, config.masters);
         let reporter = Reporter { identity: identity.clone(), address, log, masters, net, stage_worker: reported };
         let parts = Parts::start(host, (data, volumes), cache, reporter, listening, threads, cluster.clone())?;
         if let Some(store) = probed_store {
@@ -238,45 +262,6 @@ fn advertised(config: &TabletServerConfig, local: SocketAddr) -> Result<String> 
     }
 }
 
-fn engine_settings(
-    config: &TabletServerConfig,
-    identity: &Identity,
-    cluster: &ClusterId,
-    store: SharedStore,
-    data: &DataDir,
-    cache: Option<&CacheFolder>,
-    env: &RuntimeEnv,
-) -> EngineConfig {
-    let (clock, threads) = (env.clock.clone(), env.threads);
-    let defaults = match config.log {
-        LogKind::Disk => EngineConfig::new(identity.server, identity.incarnation, store, data.log_dir(), clock),
-        LogKind::Object => EngineConfig::with_object_log(identity.server, identity.incarnation, store, clock),
-    };
-    let folder = cache.map_or_else(|| data.cache_dir(), |cache| cache.path().to_owned());
-    let disk_cache = config.disk_cache().map(|bytes| DiskCacheConfig { folder, bytes, cluster: cluster.as_str().to_owned() });
-    if cache.is_some() && disk_cache.is_none() {
-        tracing::info!("`cache_dir` is unused because the disk cache is off; set `disk_cache_bytes` to turn it on");
-    }
-    let (memtable_bytes, cache_bytes) = (config.memtable_bytes, config.cache_bytes);
-    let compaction = CompactionConfig { concurrent: threads.half(1), ..CompactionConfig::default() };
-    let interval = (config.scrub_interval_seconds > 0).then_some(Duration::from_secs(config.scrub_interval_seconds));
-    let pins = Arc::new(ClusterPins::new(env.net.clone(), config.masters.clone()));
-    EngineConfig {
-        remote_store: config.has_remote_store(),
-        // Until the leader says that all processes read a newer one.
-        sstable_version: WriteVersion::new(SstableVersion::V4),
-        memtable_bytes,
-        series_memtable_bytes: config.series_memtable_bytes,
-        cache_bytes,
-        disk_cache,
-        pins,
-        compaction,
-        scrub: ScrubConfig { interval, bytes_per_second: config.scrub_bytes_per_second },
-        threads,
-        ..defaults
-    }
-}
-
 impl Parts {
     fn start(
         host: Arc<Host>,
@@ -321,6 +306,9 @@ impl Parts {
         let heartbeat = Heartbeat::new(host.clone(), reporter, Mailbox::new(desired, progress));
         let heartbeat = heartbeat.spawn(threads, stop_heartbeat.clone())?;
         let monitor = (threads == Threads::Own).then(|| ResourceMonitor::new(volumes.clone()));
+        let holder = host.clone();
+        let replicas = async move { holder.replication.run(&holder.registry.reportable).await };
+        tokio::spawn(stop_heartbeat.clone().run_until_cancelled_owned(replicas));
         crate::telemetry::spawn(host.clone(), monitor, stop_heartbeat.clone());
         Ok(Self {
             reconciler_task: tokio::spawn(reconciler::run(host.clone(), masters, assignments, stop_reconciler.clone())),
@@ -364,7 +352,7 @@ impl Parts {
                 reconciler::flush_all(&self.host).await;
             }
         };
-        if tokio::time::timeout(HANDOVER_TIMEOUT, ahead).await.is_err() {
+        if tokio::join!(tokio::time::timeout(HANDOVER_TIMEOUT, ahead), self.host.replication.retire()).0.is_err() {
             let left = self.host.registry.unclosed().len();
             tracing::warn!(
                 left,

@@ -21,12 +21,13 @@ use common::Result;
 use common::threads::Threads;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
+use protocol::rpc::Frame;
 use protocol::rpc::Json;
 use protocol::rpc::tablet::cdc::{ChangeLogRequest, ChangeLogResponse, RowDiffRequest, RowDiffResponse};
 use protocol::rpc::tablet::{
     ApplyRequest, ArrowChunk, ChangedTimes, ChangesRequest, ConditionalRequest, ConditionalResponse, DeleteRangeRequest,
     DeleteRangeResponse, Done, DropStagedRequest, PurgeRequest, PurgeResponse, ReadRequest, ReadResponse, ScanRequest, StageRequest,
-    StatusRequest, StatusResponse, WirePage, WirePageRead, WireSeriesPage, WireSeriesRead, WriteRequest, WriteResponse,
+    StatusRequest, StatusResponse, Target, WirePage, WirePageRead, WireSeriesPage, WireSeriesRead, WriteRequest, WriteResponse,
     WriteSamplesRequest, WriteSamplesResponse,
 };
 use protocol::rpc::tablets_service::tablets_server::Tablets;
@@ -156,6 +157,17 @@ impl Tablets for TabletsService {
 
     async fn probe(&self, _: Request<Json>) -> Answer<Json> {
         Ok(Response::new(Json::of(&self.host.lease.status())?))
+    }
+
+    async fn replicate(&self, request: Request<Frame>) -> Answer<Done> {
+        self.host.replication.serve(request.get_ref()).await?;
+        Ok(Response::new(Done::default()))
+    }
+
+    async fn persist(&self, request: Request<Target>) -> Answer<Done> {
+        let tablet = self.host.readable_tablet(Some(request.into_inner())).await?;
+        tablet.persist().await.map_err(|e| self.host.refuse(&tablet, e))?;
+        Ok(Response::new(Done::default()))
     }
 
     async fn survey(&self, request: Request<StatusRequest>) -> Answer<Self::SurveyStream> {

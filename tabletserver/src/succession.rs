@@ -100,7 +100,7 @@ async fn predecessor(config: &TabletServerConfig, net: &SharedNet, known: &Ident
             // A proxy at this server's own address accepts connections for nobody.
             None if address.is_none() || config.advertise.as_deref() == address => return Ok(Predecessor::Ended),
             // A process that is out of reach may serve without masters. Only a WAL in the object store can be fenced.
-            None if !matches!(reached, Some(Ok(()))) && config.log == LogKind::Object => return Ok(Predecessor::Ended),
+            None if !matches!(reached, Some(Ok(()))) && config.log != LogKind::Disk => return Ok(Predecessor::Ended),
             None => {}
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -26,6 +26,10 @@ pub struct StoreBinding {
 impl StoreBinding {
     /// The binding for these settings. Fails if the folder `dir`, a canonical path, has another one.
     pub fn choose(dir: &Path, store: Option<&str>, log: Option<LogKind>) -> Result<Self> {
+        ensure!(
+            log != Some(LogKind::Replicated),
+            "`log: replicated` needs several tablet servers: use `stele cluster local --log replicated`"
+        );
         let store = store.map(|url| normalize(dir, url)).transpose()?.flatten();
         let Some(first) = Self::read(dir)? else {
             // With a remote store, acknowledged rows should not depend on the local volume.

@@ -39,6 +39,10 @@ pub struct MasterConfig {
     /// and no master belongs to one. A member that is not listed and has stopped is removed.
     #[serde(default)]
     pub bootstrap: bool,
+    /// The master's failure domain, such as an availability zone or a rack. The console warns if the quorum depends on one zone.
+    #[serde(default)]
+    #[schemars(example = "eu-west-1a")]
+    pub zone: Option<String>,
     /// Folder for the Raft log, Raft snapshots and the node id. Do not erase it while the cluster is running.
     #[schemars(example = "/var/lib/stele/master")]
     pub data_dir: PathBuf,
@@ -110,6 +114,7 @@ impl MasterConfig {
             advertise: None,
             masters: Vec::new(),
             bootstrap: false,
+            zone: None,
             data_dir,
             store,
             automatic: true,
@@ -135,6 +140,8 @@ pub enum LogKind {
     Object,
     /// In the server's data folder. A commit costs one fdatasync, but the tablets are unavailable while that server is down.
     Disk,
+    /// On three tablet servers, and a second later in the object store. A commit costs one fdatasync on two of them.
+    Replicated,
 }
 
 /// Settings of a tablet server.
@@ -149,7 +156,8 @@ pub struct TabletServerConfig {
     #[serde(default)]
     #[schemars(example = "tabletserver-0.stele:7710")]
     pub advertise: Option<String>,
-    /// Folder for the server id and the disk cache. With `log: disk` it also holds the WAL, so the server must keep this volume.
+    /// Folder for the server id and the disk cache. With `log: disk` or `replicated` it also holds WAL files, so the server must keep
+    /// this volume.
     #[schemars(example = "/var/lib/stele/server")]
     pub data_dir: PathBuf,
     /// The cluster's object store, the same as on the masters: `s3://bucket/prefix`, `gs://bucket/prefix`, `az://container/prefix`
@@ -160,10 +168,14 @@ pub struct TabletServerConfig {
     #[schemars(example = ["master-0.stele:7700", "master-1.stele:7700", "master-2.stele:7700"])]
     pub masters: Vec<String>,
     /// Where the write-ahead log (WAL) is stored. With `object`, a commit costs one put and any server can take over. With `disk`,
-    /// a commit costs one fdatasync, but tablets are unavailable while their server is down. A server keeps the kind that it first
-    /// started with.
+    /// a commit costs one fdatasync, but tablets are unavailable while their server is down. With `replicated`, a commit costs one
+    /// fdatasync on two of three servers, and any server can take over. A restart may change the kind.
     #[serde(default)]
     pub log: LogKind,
+    /// The server's failure domain, such as an availability zone or a rack. WAL replicas go to different zones if possible.
+    #[serde(default)]
+    #[schemars(example = "eu-west-1a")]
+    pub zone: Option<String>,
     /// Memory in bytes for all memtables together. More memory gives fewer and larger SSTables.
     #[serde(default = "default_memtable_bytes")]
     pub memtable_bytes: usize,
@@ -255,6 +267,7 @@ impl TabletServerConfig {
             store,
             masters,
             log: LogKind::default(),
+            zone: None,
             memtable_bytes: default_memtable_bytes(),
             series_memtable_bytes: default_series_memtable_bytes(),
             cache_bytes: default_cache_bytes(),

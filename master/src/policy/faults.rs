@@ -64,7 +64,7 @@ pub fn wait_reason(state: &ClusterState, soft_state: &SoftState, id: TabletId, t
         return match (tablet.procedure, tablet.waits_for_server(), state.unfenced(std::iter::once(tablet)).first()) {
             (Some(procedure), ..) => format!("procedure {procedure} has closed it"),
             (_, Some(server), _) => format!("its WAL is on the volume of tablet server {server}"),
-            (.., Some(wal)) => format!("the leader has yet to fence the WAL of tablet server {} in the object store", wal.server),
+            (.., Some(wal)) => format!("the leader has yet to fence or seal the WAL of tablet server {}", wal.server),
             _ if super::placement::candidates(state, soft_state).is_empty() => "no tablet server is live and not drained".into(),
             _ => "the leader has yet to commit its assignment".into(),
         };

@@ -9,6 +9,7 @@
 //! - `liveness` detects started and dead tablet servers, and forgets old dead ones.
 //! - `links` finds the processes that lack a link which their peers have, and `faults` describes them.
 //! - `sstable_version` decides when tablet servers begin to write the newest SSTable format.
+//! - `wal_replicas` offers peers to replicated WALs, and judges their seals.
 //! - `handover` tells a departing server whether to wait for its tablets to move.
 //! - `placement` assigns tablets to servers.
 //! - `balancer` drains servers and evens out load, using the estimates of `carried_load`.
@@ -35,6 +36,7 @@ mod snapshots;
 mod soft_state;
 mod split_policy;
 mod sstable_version;
+pub mod wal_replicas;
 
 #[cfg(test)]
 mod tests;

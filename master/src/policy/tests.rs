@@ -129,6 +129,7 @@ impl Leader {
             sstable_version: 5,
             stage_worker: None,
             store: Default::default(),
+            wal: Default::default(),
         };
         self.soft_state.record_report(report, self.now());
     }
@@ -560,6 +561,7 @@ fn changed(leader: &Leader, (server, incarnation): (ServerId, u64), sequence: u6
         sstable_version: 5,
         stage_worker: None,
         store: Default::default(),
+        wal: Default::default(),
     }
 }
 

@@ -18,6 +18,7 @@ const PROBES_UNTIL_CERTAIN: u32 = 3;
 pub(crate) struct LinkReport {
     pub(crate) wall: Option<Micros>,
     store: StoreReach,
+    zone: Option<String>,
     /// The masters that answer it.
     reached: BTreeSet<NodeId>,
     /// The masters that it cannot connect to.
@@ -81,14 +82,15 @@ struct View {
 pub(crate) struct PeerLinks {
     /// The machine's own clock, uncorrected.
     clock: SharedClock,
+    zone: Option<String>,
     pub(crate) store: StoreProbe,
     /// Never held across an await.
     view: Mutex<View>,
 }
 
 impl PeerLinks {
-    pub(crate) fn new(clock: SharedClock) -> Self {
-        Self { clock, store: StoreProbe::default(), view: Mutex::default() }
+    pub(crate) fn new(clock: SharedClock, zone: Option<String>) -> Self {
+        Self { clock, zone: zone.filter(|zone| !zone.is_empty()), store: StoreProbe::default(), view: Mutex::default() }
     }
 
     /// This master's answer to a probe.
@@ -96,7 +98,14 @@ impl PeerLinks {
         let view = self.view.lock();
         let ids = |wanted: fn(&Peer) -> bool| view.peers.iter().filter(|(_, peer)| wanted(peer)).map(|(id, _)| *id).collect();
         let (reached, missed) = (ids(|peer| peer.unanswered == 0), ids(|peer| peer.broken >= PROBES_UNTIL_CERTAIN));
-        LinkReport { wall: Some(self.clock.now()), store: self.store.reach(), reached, missed, can_lead: view.can_lead }
+        LinkReport {
+            wall: Some(self.clock.now()),
+            store: self.store.reach(),
+            zone: self.zone.clone(),
+            reached,
+            missed,
+            can_lead: view.can_lead,
+        }
     }
 
     /// Records one round of probes.
@@ -139,7 +148,7 @@ impl PeerLinks {
         let view = self.view.lock();
         let reports: Vec<_> = view.reports().chain([(group.own, &own)]).collect();
         let runs = |id: NodeId| id == group.own || reports.iter().any(|(_, report)| report.reached.contains(&id));
-        let mut faults = Vec::new();
+        let mut faults = Vec::from_iter(shared_zone(group, &reports));
         for (id, report) in &reports {
             faults.extend(report.store.is_lost().then(|| FaultKind::StoreUnreachable.of(group.name(*id), LACKS_STORE)));
             let missed = group.names(|other| report.missed.contains(&other) && runs(other));
@@ -149,6 +158,15 @@ impl PeerLinks {
         }
         faults
     }
+}
+
+/// The warning about a zone with several masters, without which the others have no quorum.
+fn shared_zone(group: &Group, reports: &[(NodeId, &LinkReport)]) -> Option<Fault> {
+    let voters = group.voters.last()?;
+    let zones = || reports.iter().filter(|(id, _)| voters.contains(id)).filter_map(|(_, report)| report.zone.as_deref());
+    let (count, zone) = zones().map(|zone| (zones().filter(|other| *other == zone).count(), zone)).max()?;
+    let problem = format!("depends on zone '{zone}', which has {count} of the {} masters", voters.len());
+    (count > 1 && count * 2 >= voters.len()).then(|| FaultKind::SharedZone.of("master quorum", problem))
 }
 
 impl View {

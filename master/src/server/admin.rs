@@ -58,11 +58,14 @@ fn all_servers(node: &Node) -> Vec<ServerView> {
             stats: contact.and_then(|contact| contact.stats),
             stage_worker: seen.filter(|_| server.live).and_then(|seen| Some(seen.report.stage_worker.as_ref()?.status.clone())),
             damaged: Vec::new(),
+            zone: seen.and_then(|seen| seen.report.wal.zone.clone()),
+            wal_replicas: seen.and_then(|seen| seen.report.wal.replicas.clone()),
         };
         views.insert(*id, view);
     }
     for (id, tablet) in &state.tablets {
-        if let Some(view) = tablet.waits_for_server().and_then(|server| views.get_mut(&server)) {
+        let unsealed = tablet.logs.iter().find(|wal| tablet.owner.is_none() && state.is_seal_overdue(wal)).map(|wal| wal.server);
+        if let Some(view) = tablet.waits_for_server().or(unsealed).and_then(|server| views.get_mut(&server)) {
             view.waiting_tablets += 1;
         }
         let Some(view) = tablet.owner.and_then(|(server, _)| views.get_mut(&server)) else { continue };

@@ -99,6 +99,7 @@ impl AssignmentStream {
         let (desired, tables) =
             if fenced { (Changes::whole(version, Vec::new()), Changes::whole(version, Vec::new())) } else { self.changes() };
         Assignments {
+            wal: Default::default(),
             answers: self.answers,
             lease_ms: if fenced { 0 } else { LEASE.as_millis() as u64 },
             term,

@@ -1,6 +1,8 @@
 //! WAL fencing: closes the object store WAL of a dead incarnation, and commits its end position.
 //!
-//! A WAL is fenced once for all its tablets, before any of them is reassigned.
+//! A WAL is fenced once for all its tablets, before any of them is reassigned. A replicated WAL also needs a `seal`.
+
+mod seal;
 
 use super::node::Node;
 use crate::entry::Change;
@@ -28,7 +30,8 @@ pub(super) fn start(node: &Arc<Node>) {
 async fn fence(node: &Node, wal: &WalRef, nonce: u128) -> bool {
     let WalRef { server, incarnation, .. } = *wal;
     let log = LogName { server, incarnation };
-    let fenced = match storage::fence_log(&node.store, log, nonce).await {
+    let end = async { seal::find_end(node, wal, storage::fence_log(&node.store, log, nonce).await?).await };
+    let fenced = match end.await {
         Ok(position) => node.change(Change::LogFenced { server, incarnation, position }).await.map(|()| position),
         Err(e) => Err(e),
     };

@@ -1,7 +1,7 @@
 use super::assignment_stream::AssignmentStream;
 use super::node::{Node, stopped};
 use crate::entry::Change;
-use crate::policy::{assess, can_hand_over, handover_pending, server_name, sstable_version};
+use crate::policy::{assess, can_hand_over, handover_pending, server_name, sstable_version, wal_replicas};
 use crate::raft::Applied;
 use common::{Error, Result};
 use protocol::rpc::Json;
@@ -24,20 +24,22 @@ pub(super) async fn serve(node: Arc<Node>, mut reports: Streaming<Json>, down: D
 async fn exchange(node: &Node, reports: &mut Streaming<Json>, down: &Down) -> Result<()> {
     let mut applied = node.applied.clone();
     let mut stop = node.stop.clone();
+    let mut seals = node.fencing.seals.subscribe();
     let mut stream: Option<AssignmentStream> = None;
     loop {
         let assignments = tokio::select! {
-            () = stopped(&mut stop) => return Err(Error::unavailable("this master is shutting down")),
-            report = reports.message() => match report.map_err(Error::from)? {
-                Some(report) => Some(answer(node, report.parse()?, &mut stream).await?),
-                None => return Ok(()),
-            },
-            changed = applied.changed() => {
-                changed.map_err(|_| Error::unavailable("this master is shutting down"))?;
-                let newest = applied.borrow_and_update().clone();
-                push(node, &newest, stream.as_mut())
-            }
-        };
+                    () = stopped(&mut stop) => return Err(Error::unavailable("this master is shutting down")),
+                    report = reports.message() => match report.map_err(Error::from)? {
+                        Some(report) => Some(answer(node, report.parse()?, &mut stream).await?),
+                        None => return Ok(()),
+                    },
+                    changed = applied.changed() => {
+                        changed.map_err(|_| Error::unavailable("this master is shutting down"))?;
+                        let newest = applied.borrow_and_update().clone();
+                        push(node, &newest, stream.as_mut())
+                    }
+        _ = seals.changed() => stream.as_mut().zip(node.leads_in()).map(|(stream, term)| next_message(node, stream, &node.state(), term)),
+                };
         let Some(assignments) = assignments else { continue };
         if down.send(Ok(Json::of(&assignments)?)).await.is_err() || assignments.fenced {
             return Ok(());
@@ -73,6 +75,7 @@ fn next_message(node: &Node, stream: &mut AssignmentStream, applied: &Applied, t
     let soft_state = node.soft_state();
     // Read under the lock: this state has all that the leader loop decided before it noticed the departure.
     let newest = node.state();
+    assignments.wal = wal_replicas::orders(&newest.state, &soft_state, &node.fencing.seals.borrow(), server);
     assignments.others = can_hand_over(&newest.state, &soft_state, server, upgraded);
     assignments.assessment = assess(&soft_state, server, node.now());
     let is_dead = newest.state.servers.get(&server).is_some_and(|known| known.incarnation == incarnation && !known.live);

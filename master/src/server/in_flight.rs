@@ -3,6 +3,7 @@
 //! The leader loop checks here that it does not start the same work twice. Nothing is replicated.
 
 use crate::backup::cluster::Recorder;
+use crate::policy::wal_replicas::Seals;
 use crate::state::WalRef;
 use common::ids::{Epoch, Incarnation, ProcedureId, ServerId, TableId, TabletId};
 use parking_lot::Mutex;
@@ -50,6 +51,8 @@ impl RunningTasks {
 #[derive(Debug, Default)]
 pub(super) struct FenceAttempts {
     nonces: Mutex<BTreeMap<(ServerId, Incarnation), Attempt>>,
+    /// The replicated WALs among them that wait for their replicas. Never held while the soft state is being locked.
+    pub(super) seals: tokio::sync::watch::Sender<Seals>,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -105,7 +105,7 @@ impl Node {
             applied,
             clock: cluster_clock.clone(),
             cluster_clock,
-            links: Arc::new(PeerLinks::new(clock)),
+            links: Arc::new(PeerLinks::new(clock, policy.zone.clone())),
             threads,
             admission: crate::admission::Admission::default(),
             read_index,

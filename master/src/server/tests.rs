@@ -93,6 +93,7 @@ impl Fake {
             sstable_version: self.sstable_version,
             stage_worker: None,
             store: Default::default(),
+            wal: Default::default(),
         };
         self.up.send(Json::of(&report).unwrap()).await.unwrap();
     }

@@ -3,6 +3,8 @@
 //! 1. [`abandon`] takes the tablets out of placement, and reserves an epoch for each.
 //! 2. The leader writes each tablet's manifest at that epoch, without the WAL.
 //! 3. [`abandoned`] returns the tablet to placement, and resets the readers of its table.
+//!
+//! A replicated WAL whose seal is overdue takes the same steps. Its raw tablets keep the WAL, which then ends with what is left.
 
 use crate::state::derived::claims;
 use crate::state::model::history;
@@ -34,19 +36,23 @@ impl Tablet {
 }
 
 impl ClusterState {
-    /// The tablets that wait for the volume of a dead server.
+    /// The tablets that wait for the volume of a dead server, or for lost replicas of a server's WAL.
     ///
     /// # Errors
     /// `NotFound` for an unknown server, `FailedPrecondition` for a live one.
     pub fn tablets_on_volume(&self, server: ServerId) -> Result<Vec<(TabletId, &Tablet)>> {
         let known = self.servers.get(&server).ok_or_else(|| Error::not_found(format!("server {server} does not exist")))?;
-        if known.live {
+        let is_unsealed = |wal: &WalRef| wal.server == server && self.is_seal_overdue(wal);
+        let waits =
+            |t: &Tablet| (!known.live && t.waits_for_server() == Some(server)) || (t.owner.is_none() && t.logs.iter().any(is_unsealed));
+        let waiting = Vec::from_iter(self.tablets.iter().filter(|(_, tablet)| waits(tablet)).map(|(id, tablet)| (*id, tablet)));
+        if known.live && waiting.is_empty() {
             return Err(Error::refused(format!(
                 "server {server} is running at {}, so its WAL is not lost: if that WAL is damaged, stop the server first",
                 known.address
             )));
         }
-        Ok(self.tablets.iter().filter(|(_, tablet)| tablet.waits_for_server() == Some(server)).map(|(id, tablet)| (*id, tablet)).collect())
+        Ok(waiting)
     }
 }
 
@@ -62,6 +68,11 @@ pub(crate) fn abandon(state: &mut ClusterState, server: ServerId, at: Micros) ->
         if let Some(derived) = state.derived.get_mut(&table) {
             derived.unverified = true;
             claims::abort_all(state, table, at);
+        }
+    }
+    for wal in state.unfenced(state.tablets.values()) {
+        if wal.server == server && state.is_seal_overdue(&wal) {
+            records::write(state, &[RecordWrite::put(wal.unsealed_key(), &true)?], at)?;
         }
     }
     Ok(())

@@ -74,6 +74,7 @@ impl Node {
             telemetry: None,
             stage_worker: None,
             store: Default::default(),
+            wal: Default::default(),
         };
         self.telemetry.record_heartbeat(&report, telemetry.map(Box::new), self.now());
     }

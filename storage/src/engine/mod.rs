@@ -25,6 +25,7 @@ use crate::shared::{Budget, Shared};
 use crate::sstable::{BlockCache, DiskCache, ReaderContext, RemoteLimits};
 use crate::store::Counted;
 use crate::tablet::{self, Inner};
+use crate::wal::replicated::ReplicatedLog;
 use crate::wal::{DiskLog, DiskLogConfig, Log, ObjectLog};
 use crate::{EngineConfig, LogConfig, MetricsSnapshot, Tablet, TabletOpen};
 use common::ids::TabletId;
@@ -292,10 +293,10 @@ impl Engine {
         self.shared.log.ready().err().filter(|e| e.kind != common::ErrorKind::ResourceExhausted)
     }
 
-    /// Whether the WAL refuses appends now.
+    /// Whether the WAL's storage is overdue or has failed.
     #[must_use]
     pub fn is_log_stalled(&self) -> bool {
-        self.shared.log.ready().is_err()
+        self.shared.log.is_stalled()
     }
 
     /// The WAL segment that appends go to. In the object store, each commit raises it.
@@ -375,6 +376,9 @@ async fn begin_log(config: &EngineConfig, name: LogName, metrics: Arc<Metrics>) 
             Arc::new(DiskLog::create(DiskLogConfig { log_dir, name, segment_bytes, clock }, metrics)?)
         }
         LogConfig::Object(settings) => Arc::new(ObjectLog::create(config.store.clone(), name, settings.clone(), clock, metrics).await?),
+        LogConfig::Replicated(replication) => {
+            Arc::new(ReplicatedLog::create(&config.store, name, replication.clone(), clock, metrics).await?)
+        }
     })
 }
 

@@ -39,6 +39,7 @@ impl Engine {
     async fn roll_wal(&self) -> Result<u64> {
         let filler =
             LogRecord { tablet: TabletId(0), epoch: Epoch(0), first: Seq::ZERO, last: Seq::ZERO, body: LogBody::Requests(Vec::new()) };
+        self.shared.log.offload().await?;
         self.shared.log.roll();
         self.shared.log.append(EncodedRecords::one(&filler)?).await.map_err(|_| Error::unavailable("the log has ended"))?
     }

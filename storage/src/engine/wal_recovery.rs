@@ -8,6 +8,7 @@ use crate::LogConfig;
 use crate::format::{LogBody, LogName, LogRecord, NO_SEGMENT};
 use crate::shared::Shared;
 use crate::tablet::{LogNeed, LogSource};
+use crate::wal::replicated::{WalEnd, wal_end};
 use crate::wal::{LogReader, Part, RecordStream, fence_log, incarnations, log_exists, remove_log, remove_objects, saved_requests};
 use common::store::{DurableLocal, SharedStore};
 use common::{Error, ErrorKind, Result};
@@ -39,9 +40,13 @@ pub(super) struct WalRecovery {
 
 impl WalRecovery {
     pub(super) async fn new(shared: Arc<Shared>) -> Result<Self> {
-        let files = match &shared.config.log {
-            LogConfig::Disk { dir } => Some((dir.clone(), Arc::new(DurableLocal::open(dir)?) as SharedStore)),
-            LogConfig::Object(_) => None,
+        let dir = match &shared.config.log {
+            LogConfig::Disk { dir } => Some(dir),
+            _ => shared.config.former_log_dir.as_ref().filter(|dir| dir.is_dir()),
+        };
+        let files = match dir {
+            Some(dir) => Some((dir.clone(), Arc::new(DurableLocal::open(dir)?) as SharedStore)),
+            None => None,
         };
         let this = Self {
             shared,
@@ -70,11 +75,14 @@ impl WalRecovery {
     /// Logs of earlier incarnations of this server.
     async fn earlier(&self) -> Result<Vec<LogName>> {
         let own = self.own();
-        if let Some((dir, _)) = &self.files {
-            return incarnations(dir, own);
+        let mut logs = self.files.as_ref().map_or(Ok(Vec::new()), |(dir, _)| incarnations(dir, own))?;
+        if self.files.is_none() || self.shared.config.former_log_dir.is_some() {
+            match stored_wals(self.store(), own.server).await {
+                Ok(stored) => logs.extend(stored.into_iter().filter(|log| log.incarnation < own.incarnation)),
+                Err(e) => tracing::warn!(error = %e, "failed to list this server's earlier WALs in the object store"),
+            }
         }
-        let logs = stored_wals(self.store(), own.server).await?;
-        Ok(logs.into_iter().filter(|log| log.incarnation < own.incarnation).collect())
+        Ok(logs)
     }
 
     /// The folder of a log that lies on this server's volume.
@@ -91,7 +99,12 @@ impl WalRecovery {
             }
             let fence = match fence {
                 Some(fence) => fence,
-                None => self.fence(log).await?,
+                None => match wal_end(self.store(), log, self.fence(log).await?).await? {
+                    WalEnd::At(end) => end,
+                    WalEnd::Unsealed(_) => {
+                        return Err(Error::unavailable(format!("the WAL replicas of server {} are not sealed", log.server)));
+                    }
+                },
             };
             LogReader::objects(self.store().clone(), log, fence).await.map(Arc::new)
         });
@@ -107,6 +120,7 @@ impl WalRecovery {
     async fn reader(&self, log: LogName, part: Part, fence: Option<u64>) -> Result<Arc<LogReader>> {
         let fence = fence.or_else(|| self.fences.lock().get(&log).copied());
         if log == self.own() {
+            self.shared.log.offload().await?;
             return Ok(Arc::new(self.shared.log.reader(0)));
         }
         // A tablet that an earlier release has closed with staged rows left them in the log of a server that goes on.
@@ -137,6 +151,7 @@ impl WalRecovery {
     /// A log as it is now, which may go on growing.
     async fn as_it_is(&self, log: LogName) -> Result<Arc<LogReader>> {
         if log == self.own() {
+            self.shared.log.offload().await?;
             return Ok(Arc::new(self.shared.log.reader(0)));
         }
         match self.folder(log) {

@@ -1,7 +1,7 @@
 //! Lost WALs: makes a tablet's manifest independent of a WAL that no longer exists.
 
 use super::Procedures;
-use crate::format::{LogName, Manifest, NO_SEGMENT};
+use crate::format::{LogName, LogPart, Manifest, NO_SEGMENT};
 use crate::manifest::ManifestStore;
 use common::ids::{Epoch, Incarnation, Seq, ServerId, TabletId};
 use common::{Error, Result};
@@ -10,12 +10,19 @@ use common::{Error, Result};
 const SEQ_GAP: u64 = 1 << 40;
 /// The owner of a manifest whose WAL was given up.
 const WITHOUT_WAL: LogName = LogName { server: ServerId(0), incarnation: Incarnation(u64::MAX) };
+/// Marks a manifest whose WAL lacks its last writes. It is in `requests_from`, which lasts until an owner has recovered the tablet.
+const LOST_TAIL: LogPart = LogPart { log: WITHOUT_WAL, tablet: TabletId(0), epoch: Epoch(0) };
 
 impl Manifest {
     /// The WAL that may hold writes which the SSTables lack. `None` after a clean close.
     #[must_use]
     pub fn needed_wal(&self) -> Option<LogName> {
         (self.had_owner() && self.log_from != NO_SEGMENT).then_some(self.log)
+    }
+
+    /// The seq at which the tablet continues after it has replayed a WAL whose last writes are lost. `None` for a whole WAL.
+    pub(crate) fn seq_after_lost_tail(&self, replayed: Seq) -> Option<Seq> {
+        self.requests_from.contains(&LOST_TAIL).then(|| Seq(replayed.0 + SEQ_GAP))
     }
 }
 
@@ -34,6 +41,28 @@ impl Procedures {
         is_lost: impl FnOnce(LogName) -> bool,
         published: Option<Seq>,
     ) -> Result<bool> {
+        self.replace_lost(tablet, epoch, is_lost, |found| without_wal(found, published)).await
+    }
+
+    /// As [`Self::abandon_wal`], for a raw tablet whose replicated WAL has lost only its tail. The next owner replays the rest.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn abandon_wal_tail(&self, tablet: TabletId, epoch: Epoch, is_lost: impl FnOnce(LogName) -> bool) -> Result<bool> {
+        let mark = |mut found: Manifest| {
+            found.requests_from.push(LOST_TAIL);
+            Manifest { owner: WITHOUT_WAL, ..found }
+        };
+        self.replace_lost(tablet, epoch, is_lost, mark).await
+    }
+
+    async fn replace_lost(
+        &self,
+        tablet: TabletId,
+        epoch: Epoch,
+        is_lost: impl FnOnce(LogName) -> bool,
+        replace: impl FnOnce(Manifest) -> Manifest,
+    ) -> Result<bool> {
         let Some((number, found)) = ManifestStore::newest(self.store.clone(), tablet).await? else { return Ok(false) };
         if found.epoch > epoch {
             return Err(Error::fenced(format!("tablet {tablet}: epoch {epoch} is not above {}", found.epoch)));
@@ -41,7 +70,7 @@ impl Procedures {
         if found.epoch == epoch {
             return Ok(found.owner == WITHOUT_WAL);
         }
-        let next = if found.needed_wal().is_some_and(is_lost) { without_wal(found, published) } else { found };
+        let next = if found.needed_wal().is_some_and(is_lost) { replace(found) } else { found };
         let has_lost = next.owner == WITHOUT_WAL;
         ManifestStore::take(self.store.clone(), number, Manifest { epoch, ..next }).await?;
         Ok(has_lost)

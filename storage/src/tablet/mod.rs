@@ -8,6 +8,7 @@
 
 mod lifecycle;
 mod maintenance;
+mod persist;
 mod read;
 mod state;
 mod write;

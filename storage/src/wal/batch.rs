@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 pub(crate) struct EncodedRecords {
     pub(crate) bytes: Vec<u8>,
     pub(crate) count: u32,
-    part: Part,
+    pub(super) part: Part,
 }
 
 impl EncodedRecords {

@@ -7,6 +7,7 @@
 //! - `disk`, `group`: the WAL on a local disk, and its framing.
 //! - `segment_file`, `commit_delay`: its preallocated file, and the wait for larger groups.
 //! - `object`, `object_format`: the WAL in the object store, and its format.
+//! - `replicated`: the same, with the newest appends on the disks of three servers.
 //! - `batch`: the appends of one group commit.
 //! - `index`: the index of a segment.
 //! - `live`, `segments`: the segments of the active WAL, and the listing of stored WALs.
@@ -24,6 +25,7 @@ mod live;
 mod object;
 mod object_format;
 mod reader;
+pub mod replicated;
 pub(crate) mod saved_requests;
 mod scan;
 mod segment_file;
@@ -35,8 +37,8 @@ pub(crate) use disk::{DiskLog, DiskLogConfig};
 pub(crate) use index::Index;
 pub(crate) use index::Part;
 pub use inspect::{LogGroup, LogSegment, LogSegmentKind};
-pub use object::fence_log;
 pub(crate) use object::{ObjectLog, remove_objects};
+pub use object::{ObjectLogSettings, fence_log};
 pub(crate) use reader::{LogReader, RecordStream};
 pub(crate) use segments::{incarnations, log_exists, remove_log};
 
@@ -49,7 +51,7 @@ use tokio::sync::oneshot;
 /// Younger segments are not deleted, because request ids are deduplicated for this long.
 pub(crate) const MIN_SEGMENT_RETENTION: Duration = Duration::from_secs(60);
 
-/// Resolves to the segment that holds the records, once they are durable.
+/// Resolves to the segment that holds the records, once they are durable. A replicated WAL may name an earlier one.
 pub(crate) type Durable = oneshot::Receiver<Result<u64>>;
 
 /// A log that tablets append to.
@@ -64,9 +66,20 @@ pub(crate) trait Log: Send + Sync + fmt::Debug {
     fn ready(&self) -> Result<()> {
         Ok(())
     }
+    /// Whether its storage is overdue or has failed.
+    fn is_stalled(&self) -> bool {
+        self.ready().is_err()
+    }
     /// Appends encoded records together. Whatever was appended before is durable no later. After a failure
     /// everything fails: what the log holds is then unknown, and only recovery can tell.
     fn append(&self, records: EncodedRecords) -> Durable;
+    /// Waits until all earlier appends are in segments. Only a replicated WAL acknowledges them before that.
+    ///
+    /// # Errors
+    /// `Fenced`, `Unavailable` once it has ended.
+    async fn offload(&self) -> Result<()> {
+        Ok(())
+    }
     /// Makes the next group commit begin a new segment. A WAL in the object store always does.
     fn roll(&self) {}
     /// The segment that an append beginning now goes to, or a lower one; never above what a fence may be put at.
@@ -75,7 +88,7 @@ pub(crate) trait Log: Send + Sync + fmt::Debug {
     fn keep_from(&self, bytes: u64, segments: usize) -> u64;
     /// Bytes of the segments that have not been trimmed.
     fn bytes(&self) -> u64;
-    /// Reads back the segments from `from` on, as far as they are durable now.
+    /// Reads back the segments from `from` on, as far as they are durable and [offloaded](Self::offload) now.
     fn reader(&self, from: u64) -> LogReader;
     /// Deletes segments below `needed`, upward, except the newest and those younger than request ids are remembered.
     ///

@@ -1,7 +1,7 @@
 //! Format of a WAL object.
 //!
 //! ```text
-//! header    envelope STLO, version 1: log, number, nonce, kind (0 records, 1 fence)
+//! header    envelope STLO, version 1: log, number, nonce, kind (0 records, 1 fence, 2 records and a replica set, 3 tail)
 //! records   each an envelope STLR, grouped by tablet and epoch
 //! index, footer (see `index.rs`)
 //! ```
@@ -13,19 +13,56 @@ use crate::wal::batch::Batch;
 use crate::wal::index::{Index, footer};
 use bytes::Bytes;
 use common::envelope::{self, Magic};
+use common::ids::ServerId;
 use common::{Error, Result};
 use serde::{Deserialize, Serialize};
 
 const MAGIC: Magic = *b"STLO";
 const FORMAT: u16 = 1;
 /// A header is shorter than this.
-pub(crate) const MAX_HEADER_BYTES: u64 = 128;
+pub(crate) const MAX_HEADER_BYTES: u64 = 256;
+/// The most replicas that a header names.
+pub(crate) const MAX_REPLICAS: usize = 3;
 
 /// What an object of the log's sequence is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ObjectKind {
     Records,
     Fence,
+    /// Records of a replicated WAL.
+    Replicated(Membership),
+    /// The records that only replicas had when the WAL was fenced. It follows the fence.
+    Tail,
+}
+
+impl ObjectKind {
+    pub(crate) fn is_from_writer(&self) -> bool {
+        matches!(self, Self::Records | Self::Replicated(_))
+    }
+}
+
+/// The replica set that holds the entries after an object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Membership {
+    /// The last entry in this object or an earlier one.
+    pub(crate) last_entry: u64,
+    /// No later object names a session below this one, unless this object does.
+    pub(crate) undecided: u64,
+    pub(crate) replicas: [Option<Member>; MAX_REPLICAS],
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Member {
+    pub(crate) server: ServerId,
+    pub(crate) session: u64,
+    /// The last entry that it had synced. A volume with less is an old copy.
+    pub(crate) synced: u64,
+}
+
+impl Membership {
+    pub(crate) fn members(&self) -> impl Iterator<Item = &Member> {
+        self.replicas.iter().flatten()
+    }
 }
 
 /// The start of an object: which it is, and whose put it was.
@@ -76,6 +113,11 @@ pub(crate) fn encode_records(log: LogName, number: u64, nonce: u128, batch: &mut
     let mut index = Index::default();
     out.reserve(batch.bytes() + 256);
     batch.write(out.len() as u64, &mut out, &mut index);
+    finish_object(log, number, out, index)
+}
+
+/// Appends index and footer to the header and records in `out`.
+pub(crate) fn finish_object(log: LogName, number: u64, mut out: Vec<u8>, index: Index) -> Result<(Bytes, Index)> {
     let (at, encoded) = (out.len() as u64, index.encode(log, number)?);
     out.extend_from_slice(&encoded);
     out.extend_from_slice(&footer(at, encoded.len())?);

@@ -42,7 +42,7 @@ fn start(host: Arc<Host>, request: PurgeRequest) -> Outcome {
 
 async fn run(host: Arc<Host>, request: PurgeRequest) -> Result<Vec<String>> {
     if request.target.is_none() {
-        return host.engine.purge().await;
+        return host.replication.purge_with(host.engine.purge()).await;
     }
     let tablet = host.tablet(request.target)?;
     let outcome = if request.sweep { tablet.sweep().await } else { tablet.purge(Seq(request.horizon)).await.map(|()| Vec::new()) };

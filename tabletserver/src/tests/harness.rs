@@ -88,6 +88,7 @@ impl FakeMaster {
             assigning: false,
             sstable_version: 5,
             assessment: Default::default(),
+            wal: Default::default(),
         }
     }
 
@@ -189,6 +190,7 @@ impl World {
             spill_dir: None,
             spill_bytes: 0,
             tls: Default::default(),
+            zone: None,
         }
     }
 

@@ -123,6 +123,7 @@ fn report(server: ServerId, sequence: u64) -> Report {
         sstable_version: 5,
         stage_worker: None,
         store: Default::default(),
+        wal: Default::default(),
     }
 }
 

@@ -197,14 +197,14 @@ fn epochs(manifests: &BTreeMap<(TabletId, u64), (Epoch, Process)>) -> Vec<String
     wrong
 }
 
-/// A life's log has one writer; others may end it, with one object.
+/// A life's log has one writer; others may end it, with a fence and perhaps a tail.
 fn logs(seen: &Seen) -> Vec<String> {
     let mut wrong = Vec::new();
     for (log, objects) in &seen.logs {
         let mut written: BTreeMap<&Process, usize> = BTreeMap::new();
         objects.values().for_each(|by| *written.entry(by).or_default() += 1);
         let owner = objects.values().next();
-        let strange = written.into_iter().filter(|(by, count)| Some(*by) != owner && *count > 1);
+        let strange = written.into_iter().filter(|(by, count)| Some(*by) != owner && *count > 1 + usize::from(seen.has_tails));
         wrong.extend(strange.map(|(by, count)| format!("log {log:?} is {owner:?}'s, but {by:?} put {count} objects into it")));
     }
     wrong

@@ -2,7 +2,7 @@
 
 use crate::clients::Client;
 use crate::operator;
-use crate::plan::{TABLE, host};
+use crate::plan::{TABLE, host, zone_of};
 use crate::world::{Busy, OPERATOR_HOST, PORT, Stage, World};
 use cluster_client::Cluster;
 use master::raft::Disk;
@@ -64,7 +64,8 @@ async fn tablet_server(world: Arc<World>, n: usize) -> turmoil::Result {
         data_dir: world.folder.path().join(&me),
         store: String::new(),
         masters: world.master_addresses(),
-        log: LogKind::Object,
+        log: if world.plan.replicated { LogKind::Replicated } else { LogKind::Object },
+        zone: Some(zone_of(&me).to_string()),
         memtable_bytes: world.plan.memtable_bytes,
         series_memtable_bytes: world.plan.memtable_bytes,
         cache_bytes: CACHE_BYTES,
@@ -81,7 +82,7 @@ async fn tablet_server(world: Arc<World>, n: usize) -> turmoil::Result {
         spill_bytes: 0,
         tls: Default::default(),
     };
-    match TabletServer::start_in(config, world.surroundings(&me)).await {
+    match TabletServer::start_on(config, world.surroundings(&me), Some(Arc::new(world.replica_disks[&me].clone()))).await {
         Ok(server) => {
             let why = server.wait().await.err().unwrap_or_else(|| common::Error::internal("it was not told to end"));
             world.end(&me, &why).await

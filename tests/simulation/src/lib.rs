@@ -5,6 +5,7 @@
 //!
 //! - `plan`: draws the configuration and the faults from the seed.
 //! - `scenarios`: plans with long cuts of links, which `links` carries out.
+//! - `wal_scenarios`: plans for the replicated WAL, whose disks are in `replica_disk`.
 //! - `run`: executes a plan, and returns the verdict.
 //! - `cluster`: starts the hosts.
 //! - `world`: the state that all hosts share.
@@ -26,11 +27,13 @@ mod links;
 mod net;
 mod operator;
 pub mod plan;
+mod replica_disk;
 mod run;
 pub mod scenarios;
 mod store;
 pub mod trace;
 pub mod volume;
+mod wal_scenarios;
 pub mod witness;
 mod world;
 

@@ -1,6 +1,7 @@
 //! `simulation SEED [--scenario NAME] [--trace FILE] [--forgetful]`: one run. Prints what became of it, and writes its events to FILE;
 //! ends with 1 if something was wrong.
-//! With `--forgetful` the store loses what it has acknowledged, so that something must be wrong.
+//! With `--forgetful` the store loses what it has acknowledged, so that something must be wrong. `--break RULE` does the same with a
+//! quorum rule of the replicated WAL. `--replicated` gives any plan that WAL.
 //!
 //! One run a process: nothing is left of an earlier one, and the C library's randomness is the run's own (`random.c`).
 
@@ -33,6 +34,7 @@ impl Args {
         let text = args.next().context("usage: simulation SEED [--scenario NAME] [--trace FILE] [--forgetful]")?;
         let seed = text.parse().with_context(|| format!("seed '{text}' is not a whole number"))?;
         let mut read = Self { seed, plan: Plan::of(seed), trace: None, forgetful: false };
+        let mut replicated = false;
         while let Some(arg) = args.next() {
             match arg.as_str() {
                 "--trace" => read.trace = Some(args.next().context("--trace is without a file")?.into()),
@@ -40,12 +42,24 @@ impl Args {
                     let known = || format!("--scenario needs one of: {}", scenarios::SCENARIOS.map(|(name, _)| name).join(", "));
                     read.plan = args.next().and_then(|name| scenarios::plan(&name, seed)).with_context(known)?;
                 }
+                "--replicated" => replicated = true,
+                "--break" => break_rule(args.next())?,
                 "--forgetful" => read.forgetful = true,
-                other => bail!("'{other}' is no option: there are --scenario NAME, --trace FILE and --forgetful"),
+                other => {
+                    bail!("'{other}' is no option: there are --scenario NAME, --trace FILE, --replicated, --break RULE and --forgetful")
+                }
             }
         }
+        read.plan.replicated |= replicated;
         Ok(read)
     }
+}
+
+fn break_rule(rule: Option<String>) -> Result<()> {
+    const RULES: [&str; 3] = ["ack-after-one-sync", "seal-one-replica", "take-lower-report"];
+    let rule = rule.filter(|rule| RULES.contains(&rule.as_str())).with_context(|| format!("--break needs one of: {}", RULES.join(", ")))?;
+    anyhow::ensure!(fail::has_failpoints(), "--break needs failpoints: use the binary that `cargo test` builds");
+    fail::cfg(rule, "return").map_err(anyhow::Error::msg)
 }
 
 fn main() -> Result<ExitCode> {

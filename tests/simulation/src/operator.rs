@@ -14,6 +14,7 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use std::sync::Arc;
 use std::time::Duration;
+use storage::replicated::REPLICAS;
 
 /// More tablets than a run ever has.
 const MOST_TABLETS: u32 = 1000;
@@ -29,7 +30,7 @@ const LOOK: Duration = Duration::from_millis(200);
 pub async fn run(world: Arc<World>, seed: u64) -> Result<()> {
     let cluster = connect(&world).await;
     let mut operator = Operator { world: world.clone(), cluster, random: StdRng::seed_from_u64(seed) };
-    if !world.plan.promises.is_empty() {
+    if world.plan.replicated || !world.plan.promises.is_empty() {
         // The table is then spread over all servers.
         operator.until_all_is_well("before the table").await;
     }
@@ -157,6 +158,10 @@ impl Operator {
         let Reply::Servers { servers } = self.cluster.submit(Command::ListServers).await? else { return not_yet("no servers".into()) };
         if servers.iter().filter(|s| s.live).count() != self.world.plan.servers {
             return not_yet(format!("servers: {servers:?}"));
+        }
+        let is_degraded = |replicas: &Vec<_>| self.world.plan.servers >= REPLICAS && replicas.len() < REPLICAS;
+        if let Some(server) = servers.iter().find(|server| server.live && server.wal_replicas.as_ref().is_some_and(is_degraded)) {
+            return not_yet(format!("WAL replicas of server {}: {:?}", server.id, server.wal_replicas));
         }
         if let Some(tablet) = self.tablets().await?.iter().find(|t| t.state != "open") {
             return not_yet(format!("{tablet:?}"));

@@ -36,6 +36,8 @@ pub struct Plan {
     pub faults: Vec<Fault>,
     /// Whether the store loses what it has acknowledged, so that something must be found wrong. Never drawn.
     pub forgetful: bool,
+    /// Whether tablet servers have `log: replicated`.
+    pub replicated: bool,
     /// Whether about half of the wall clocks jump by 5 minutes when clients begin.
     pub wrong_clocks: bool,
     /// A gateway whose clients only read. No write of theirs tells a replaced server that it is fenced.
@@ -106,12 +108,29 @@ pub enum Kind {
     LostDisk,
     /// Its monotonic clock stands still, which no lease survives.
     StoppedClock,
+    /// Its wall clock jumps ahead.
+    ClockJump,
+    /// A tablet server crashes, and starts again on an empty volume.
+    LostVolume,
+    /// Writes of a tablet server's WAL replicas fail.
+    FullDisk,
+    /// Their syncs hang.
+    StalledDisk,
 }
 
 /// The host of role `role`'s number `n`, from 1.
 #[must_use]
 pub fn host(role: &str, n: usize) -> String {
     format!("{role}-{n}")
+}
+
+/// The number of zones.
+pub const ZONES: usize = 3;
+
+/// The zone of a host. The hosts of each role take turns.
+#[must_use]
+pub fn zone_of(host: &str) -> usize {
+    host.rsplit('-').next().and_then(|n| n.parse::<usize>().ok()).unwrap_or(0) % ZONES
 }
 
 impl Plan {
@@ -133,6 +152,7 @@ impl Plan {
             hedge: random.random_bool(0.3).then(|| Duration::from_millis(50)),
             faults: Vec::new(),
             forgetful: false,
+            replicated: false,
             wrong_clocks: seed % 4 == 3,
             reader: None,
             promises: Vec::new(),

@@ -203,8 +203,12 @@ impl Driver {
     fn begin(&mut self, sim: &mut Sim<'_>, fault: &Fault, victim: &str, began: Duration) {
         let others = self.others(victim);
         match &fault.kind {
-            Kind::Crash | Kind::LostDisk => {
+            Kind::Crash | Kind::LostDisk | Kind::LostVolume => {
                 sim.crash(victim);
+                if matches!(fault.kind, Kind::LostVolume) {
+                    self.world.replica_disks[victim].wipe();
+                    std::fs::remove_dir_all(self.world.folder.path().join(victim)).expect("the server has run, and loses its volume once");
+                }
                 if matches!(fault.kind, Kind::LostDisk) {
                     self.world.volumes[victim].wipe();
                     self.world.needs_restore.store(true, Ordering::Relaxed);
@@ -245,6 +249,9 @@ impl Driver {
             Kind::Storeless => cut_store(None),
             Kind::CutToStore => cut_store(Some(false)),
             Kind::CutFromStore => cut_store(Some(true)),
+            Kind::ClockJump if is_on => self.world.clocks[victim].jump(Duration::from_secs(300)),
+            Kind::FullDisk => self.world.replica_disks[victim].fill(is_on),
+            Kind::StalledDisk => self.world.replica_disks[victim].stall(is_on),
             Kind::StoppedClock => self.world.clocks[victim].stop(is_on),
             _ => {}
         }

@@ -1,6 +1,7 @@
 //! Scenarios of partial failures: plans with long cuts, and the availability that each must show while its cuts last.
 
 use crate::plan::{Fault, Kind, Plan, Promise, Victim, host};
+use crate::wal_scenarios;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -10,7 +11,10 @@ use std::time::Duration;
 type Scenario = fn(&mut Plan, u64, &mut StdRng);
 
 /// All scenarios, by name.
-pub const SCENARIOS: [(&str, Scenario); 10] = [
+pub const SCENARIOS: [(&str, Scenario); 13] = [
+    ("replicated", wal_scenarios::replicated),
+    ("lagging-replica", wal_scenarios::lagging_replica),
+    ("interrupted-seal", wal_scenarios::interrupted_seal),
     ("link", link),
     ("pair", pair),
     ("leader-port", leader_port),

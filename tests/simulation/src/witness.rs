@@ -59,6 +59,8 @@ pub struct Seen {
     pub manifests: BTreeMap<(TabletId, u64), (Epoch, Process)>,
     /// Who put each object of each log.
     pub logs: BTreeMap<(ServerId, Incarnation), BTreeMap<u64, Process>>,
+    /// Whether a tail may follow the fence of a log.
+    pub has_tails: bool,
     /// What clients did to the rows of which each value is unique.
     pub rows: BTreeMap<Bytes, Vec<Event>>,
     /// All acknowledged writes.

@@ -7,6 +7,7 @@ use crate::clock::SimClock;
 use crate::links::Cuts;
 use crate::net::SimNet;
 use crate::plan::{Plan, host};
+use crate::replica_disk::SimDisk;
 use crate::store::{StoreClient, StoreHost};
 use crate::trace::Trace;
 use crate::volume::Volume;
@@ -64,6 +65,8 @@ pub struct World {
     pub needs_restore: AtomicBool,
     /// The Raft disk of each master.
     pub volumes: BTreeMap<String, Volume>,
+    /// The disk of each tablet server's WAL replicas.
+    pub replica_disks: BTreeMap<String, SimDisk>,
     /// Tablet servers' folders.
     pub folder: TempDir,
     /// Clients that are at something.
@@ -93,6 +96,8 @@ impl World {
         let clock = |h: &String, random: &mut StdRng| (h.clone(), SimClock::ahead(Duration::from_millis(random.random_range(0..SKEW_MS))));
         let clocks = hosts.iter().map(|h| clock(h, random)).collect();
         let volumes = (1..=plan.masters).map(|n| (host("master", n), Volume::new(random.random()))).collect();
+        let replica_disks = (1..=plan.servers).map(|n| (host("server", n), SimDisk::new(random.random()))).collect();
+        witness.seen().has_tails = plan.replicated;
         Ok(Arc::new(Self {
             plan,
             trace,
@@ -105,6 +110,7 @@ impl World {
             cuts: Arc::default(),
             needs_restore: AtomicBool::new(false),
             volumes,
+            replica_disks,
             folder: tempfile::tempdir()?,
             busy: AtomicUsize::new(0),
             leader: Mutex::default(),
@@ -155,6 +161,9 @@ impl World {
     pub fn lose_unsynced(&self, host: &str) {
         if let Some(volume) = self.volumes.get(host) {
             volume.crash();
+        }
+        if let Some(disk) = self.replica_disks.get(host) {
+            disk.crash();
         }
     }
 

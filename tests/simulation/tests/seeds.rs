@@ -135,3 +135,26 @@ fn a_read_without_a_proof_of_ownership_is_found_out() {
     let output = run(0, &["--scenario", "endless-lease"]);
     assert!(text(&output).contains("can have taken effect"), "{}", text(&output));
 }
+
+#[test]
+fn a_replicated_wal_loses_nothing() {
+    check_scenario("replicated", 0..2, variable("STELE_SIM_SEEDS").unwrap_or(10_000));
+    check_scenario("lagging-replica", 0..1, 50);
+    check_scenario("interrupted-seal", 0..0, 200);
+}
+
+#[test]
+fn an_append_to_a_replicated_wal_proves_ownership() {
+    for (name, short) in [("zombie", 1), ("restore", 0), ("no-masters", 0)] {
+        let (failed, _) = run_all(0..short_or_long(short, 20), &["--scenario", name, "--replicated"]);
+        assert!(failed.is_empty(), "`simulation SEED --scenario {name} --replicated` gives these again: {failed:#?}");
+    }
+}
+
+#[test]
+fn each_broken_quorum_rule_is_found_out() {
+    for (rule, first) in [("ack-after-one-sync", 1), ("seal-one-replica", 0), ("take-lower-report", 0)] {
+        let loses = |seed| text(&run(seed, &["--scenario", "lagging-replica", "--break", rule])).contains("was acknowledged");
+        assert!((first..20).step_by(2).any(loses), "no seed reported a lost write with --break {rule}");
+    }
+}

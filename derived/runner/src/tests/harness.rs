@@ -107,6 +107,7 @@ impl World {
                 spill_dir: None,
                 spill_bytes: 0,
                 tls: Default::default(),
+                zone: None,
             };
             servers.push(tabletserver::TabletServer::start(config, clock.clone()).await.unwrap());
         }

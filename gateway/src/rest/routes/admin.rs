@@ -57,6 +57,10 @@ pub struct ServerStatus {
     stats: Option<ServerStatistics>,
     /// The process that executes query stages beside the server. Null if the server is dead or has none.
     stage_worker: Option<StageWorkerState>,
+    /// The server's `zone` setting.
+    zone: Option<String>,
+    /// The servers that hold its WAL. Empty while commits go to the object store, and null without `log: replicated`.
+    wal_replicas: Option<Vec<u64>>,
 }
 
 /// The status of a procedure: a long-running operation such as a split or a backup.
@@ -255,6 +259,8 @@ impl From<ServerView> for ServerStatus {
             waiting_tablets,
             stats: stats.map(Into::into),
             stage_worker: stage_worker.map(Into::into),
+            zone: v.zone,
+            wal_replicas: v.wal_replicas.map(|servers| servers.iter().map(|server| server.0).collect()),
         }
     }
 }

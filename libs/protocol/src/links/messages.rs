@@ -79,11 +79,18 @@ pub enum FaultKind {
     StoreUnreachable,
     /// A wall clock disagrees with the majority.
     WrongClock,
+    /// A replicated WAL has fewer than three replicas.
+    WalDegraded,
+    /// Tablets wait, because too few replicas of their WAL can be sealed.
+    WalUnsealed,
+    /// A quorum of masters or WAL replicas depends on one zone.
+    SharedZone,
 }
 
 impl FaultKind {
     /// All kinds.
-    pub const ALL: [Self; 3] = [Self::BrokenLink, Self::StoreUnreachable, Self::WrongClock];
+    pub const ALL: [Self; 6] =
+        [Self::BrokenLink, Self::StoreUnreachable, Self::WrongClock, Self::WalDegraded, Self::WalUnsealed, Self::SharedZone];
 
     /// The serialized name.
     #[must_use]
@@ -92,6 +99,9 @@ impl FaultKind {
             Self::BrokenLink => "broken_link",
             Self::StoreUnreachable => "store_unreachable",
             Self::WrongClock => "wrong_clock",
+            Self::WalDegraded => "wal_degraded",
+            Self::WalUnsealed => "wal_unsealed",
+            Self::SharedZone => "shared_zone",
         }
     }
 

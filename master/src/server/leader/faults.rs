@@ -1,6 +1,6 @@
 //! Fault reporting: lists partial failures for the status, the metrics and the log, and logs why tablets are not open.
 
-use crate::policy::{server_faults, server_name, wait_reason};
+use crate::policy::{server_faults, server_name, wait_reason, wal_replicas};
 use crate::server::node::{Node, stopped};
 use common::ids::{ServerId, TabletId};
 use common::metrics::collect;
@@ -22,6 +22,8 @@ pub(in crate::server) fn list(node: &Node) -> Vec<Fault> {
     let (applied, now, group) = (node.state(), node.now(), node.control.group());
     let mut faults = node.links.faults(&group);
     faults.extend(server_faults(&applied.state, &node.soft_state(), now));
+    let seals = node.fencing.seals.borrow().clone();
+    faults.extend(wal_replicas::faults(&applied.state, &node.soft_state(), &seals));
     faults.extend(node.cluster_clock.faults(&group.name(node.id)));
     faults
 }
@@ -45,7 +47,7 @@ pub(in crate::server) async fn run(node: Arc<Node>) {
             let count = exported.lock().iter().filter(|(found, _)| *found == kind).count();
             samples.gauge(
                 "stele_partial_failures",
-                "Processes with a broken link or a wrong clock",
+                "Processes with a broken link, a wrong clock or too little redundancy",
                 &[("kind", kind.as_str())],
                 count as f64,
             );

@@ -3,7 +3,7 @@
 use crate::entry::{Change, TabletRuns};
 use crate::server::in_flight::Task;
 use crate::server::node::Node;
-use crate::state::Tablet;
+use crate::state::{ClusterState, Tablet};
 use common::Result;
 use common::ids::{ServerId, TableId, TabletId};
 use common::time::Micros;
@@ -34,8 +34,15 @@ pub(super) async fn abandon_wal(node: &Node, procedures: &Procedures, id: Tablet
     let applied = node.state();
     let Some(tablet) = applied.state.tablets.get(&id).filter(|tablet| tablet.is_abandoning_wal()) else { return Ok(()) };
     let published = applied.state.derived.get(&tablet.table).map(|derived| derived.version);
-    let has_lost = procedures.abandon_wal(id, tablet.epoch, |wal| is_on_volume(tablet, wal), published).await?;
-    tracing::warn!(tablet = id.0, has_lost, "gave up the WAL of a tablet; it continues from its SSTables");
+    let needed = newest_manifest(&node.store, id).await?.and_then(|manifest| manifest.needed_wal());
+    let is_lost = |wal| is_on_volume(tablet, wal) || lacks_tail(&applied.state, tablet, wal);
+    // A derived table is recomputed, because the lost tail may hold a part of a published run.
+    let has_lost = if published.is_none() && needed.is_some_and(|wal| lacks_tail(&applied.state, tablet, wal)) {
+        procedures.abandon_wal_tail(id, tablet.epoch, is_lost).await?
+    } else {
+        procedures.abandon_wal(id, tablet.epoch, is_lost, published).await?
+    };
+    tracing::warn!(tablet = id.0, has_lost, "gave up the WAL of a tablet; it continues from the object store");
     node.change(Change::WalAbandoned { tablet: id, epoch: tablet.epoch, has_lost }).await
 }
 
@@ -71,11 +78,17 @@ pub(in crate::server) async fn lost_writes(node: &Node, server: ServerId) -> Res
     let manifests = manifests(node, waiting.iter().map(|(id, _)| *id).collect()).await?;
     let describe = |((id, tablet), manifest): (&(TabletId, &Tablet), Option<Manifest>)| {
         let published = applied.state.derived.get(&tablet.table).map(|derived| derived.version);
-        let lacks_writes = |m: &Manifest| m.needed_wal().is_some_and(|wal| is_on_volume(tablet, wal)) && published != Some(m.applied);
+        let tail_only = manifest.as_ref().and_then(Manifest::needed_wal).is_some_and(|wal| lacks_tail(&applied.state, tablet, wal));
+        let lacks_writes =
+            |m: &Manifest| m.needed_wal().is_some_and(|wal| tail_only || is_on_volume(tablet, wal)) && published != Some(m.applied);
         let lost_after: Option<Micros> = manifest.filter(lacks_writes).map(|manifest| manifest.highest_timestamp);
-        LostWrites { tablet: *id, table: tablet.table, lost_after }
+        LostWrites { tablet: *id, table: tablet.table, lost_after, tail_only: tail_only && published.is_none() }
     };
     Ok(Reply::LostWrites { tablets: waiting.iter().zip(manifests).map(describe).collect() })
+}
+
+fn lacks_tail(state: &ClusterState, tablet: &Tablet, log: LogName) -> bool {
+    tablet.logs.iter().any(|wal| (wal.server, wal.incarnation) == (log.server, log.incarnation) && state.is_seal_overdue(wal))
 }
 
 fn is_on_volume(tablet: &Tablet, wal: LogName) -> bool {

@@ -7,6 +7,17 @@ use crate::state::{ClusterState, Fence, Tablet, WalRef};
 use common::ids::{Incarnation, ServerId};
 use protocol::config::LogKind;
 
+/// The records of replicated WALs whose seal is overdue. The value says whether an operator has accepted the loss.
+const UNSEALED_PREFIX: &str = "unsealed-wals/";
+
+impl WalRef {
+    /// The key of the record that marks its seal as overdue.
+    #[must_use]
+    pub fn unsealed_key(&self) -> String {
+        format!("{UNSEALED_PREFIX}{}/{}", self.server, self.incarnation)
+    }
+}
+
 impl Tablet {
     /// The server whose volume holds the WAL of this unassigned tablet. No other server can open the tablet.
     #[must_use]
@@ -29,7 +40,7 @@ impl ClusterState {
             let own = wal.server == server && wal.incarnation == incarnation;
             own || match wal.log {
                 LogKind::Disk => wal.server == server,
-                LogKind::Object => self.fence_of(wal.server, wal.incarnation).is_some(),
+                LogKind::Object | LogKind::Replicated => self.fence_of(wal.server, wal.incarnation).is_some(),
             }
         })
     }
@@ -45,6 +56,18 @@ impl ClusterState {
         wals.sort_unstable();
         wals.dedup();
         wals
+    }
+
+    /// Whether the seal of a replicated WAL is overdue, so that an operator may give up its tail.
+    #[must_use]
+    pub fn is_seal_overdue(&self, wal: &WalRef) -> bool {
+        self.records.contains_key(&wal.unsealed_key())
+    }
+
+    /// Whether an operator has done so.
+    #[must_use]
+    pub fn is_tail_abandoned(&self, wal: &WalRef) -> bool {
+        self.records.get(&wal.unsealed_key()).is_some_and(|record| record.parse().unwrap_or(false))
     }
 
     fn is_live(&self, wal: &WalRef) -> bool {
@@ -63,6 +86,12 @@ pub(crate) fn fenced(state: &mut ClusterState, fence: Fence) {
 
 /// Forgets ends that no tablet needs.
 pub(crate) fn prune(state: &mut ClusterState) {
+    let overdue = state.records.range(UNSEALED_PREFIX.to_owned()..).map(|(key, _)| key).take_while(|key| key.starts_with(UNSEALED_PREFIX));
+    for key in Vec::from_iter(overdue.cloned()) {
+        if state.unfenced(state.tablets.values()).iter().all(|wal| wal.unsealed_key() != key) {
+            state.records.remove(&key);
+        }
+    }
     let ClusterState { fences, tablets, .. } = state;
     fences.retain(|f| tablets.values().flat_map(|t| &t.logs).any(|wal| wal.server == f.server && wal.incarnation == f.incarnation));
 }

@@ -26,6 +26,8 @@ impl Inner {
         let _compacting = self.compacting.write().await;
         if let Some(farewell) = self.farewell()? {
             self.shared.log.append(farewell).await.map_err(|_| Error::unavailable("the log has ended"))??;
+            // The next owner reads the request ids from the object store.
+            self.shared.log.offload().await?;
         }
         self.save_requests().await?;
         self.end(Error::not_mine(format!("tablet {} is closed here", self.id)));

@@ -229,6 +229,11 @@ async fn start_serving(shared: &Arc<Shared>, open: &TabletOpen, mut manifest: Ma
 
 /// The manifest that references this server's WAL, without the SSTables that are still to be written.
 fn manifest_for_own_wal(shared: &Shared, open: &TabletOpen, taken: &Manifest, replayed: &mut Replayed) -> Manifest {
+    let (mut floor, mut points) = (taken.floor, taken.points.clone());
+    if let Some(seq) = taken.seq_after_lost_tail(replayed.visible) {
+        (replayed.visible, floor, points) = (seq, seq, Vec::new());
+        replayed.history.record(replayed.highest, seq);
+    }
     let (log_from, visible) = (shared.log.newest(), replayed.visible);
     replayed.staged.moved_to(log_from);
     replayed.history.expire(Micros::MIN);
@@ -239,6 +244,8 @@ fn manifest_for_own_wal(shared: &Shared, open: &TabletOpen, taken: &Manifest, re
         log_from,
         requests_from: Vec::new(),
         flushed: visible,
+        floor,
+        points,
         highest_timestamp: replayed.highest,
         schema_version: open.table.schema_version,
         applied: if open.table.kind == TableKind::Derived { visible } else { taken.applied },

@@ -100,6 +100,7 @@ impl Inner {
     /// The records that recovery would need, behind their mark.
     async fn unflushed(&self, flushed: Seq) -> Result<EncodedRecords> {
         let mut needed = EncodedRecords::one(&self.record(Seq::ZERO, Seq::ZERO, LogBody::Restart))?;
+        self.shared.log.offload().await?;
         let reader = Arc::new(self.shared.log.reader(self.log_from()));
         let mut records = reader.records((self.id, self.epoch));
         while let Some((_, record)) = records.try_next().await? {

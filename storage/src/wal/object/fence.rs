@@ -121,7 +121,7 @@ impl Fencer {
     /// Whether the writer got further than it can while `number` is not durable.
     async fn has_records_beyond(&self, number: u64) -> Result<bool> {
         let header = self.repeated(|| self.objects.header(number + BATCH)).await?;
-        Ok(header.is_some_and(|header| header.kind == ObjectKind::Records))
+        Ok(header.is_some_and(|header| header.kind.is_from_writer()))
     }
 
     async fn repeated<T, F: Future<Output = Result<T>>>(&self, request: impl Fn() -> F) -> Result<T> {
@@ -145,7 +145,7 @@ fn place(newest: &BTreeMap<u64, ObjectHeader>) -> FencePosition {
     // The lowest of them is durable. Unless it is a fence: of a log whose records are deleted, or, if records follow,
     // put at a number that had been trimmed.
     if is_fence(first) {
-        match newest.iter().find(|(_, h)| h.kind == ObjectKind::Records) {
+        match newest.iter().find(|(_, h)| h.kind.is_from_writer()) {
             Some((number, _)) => first = *number,
             None => return FencePosition::Fenced(first),
         }
@@ -173,6 +173,12 @@ pub(crate) async fn remove_objects(store: &SharedStore, log: LogName, position: 
         let batch = next_batch(below, position);
         remove_batch(store, log, batch).await?;
         below = &below[batch.len()..];
+    }
+    // A slow replica may have stored the tail again. From now on, it notices that the WAL is gone.
+    if let [_, after_fence @ ..] = above
+        && !after_fence.is_empty()
+    {
+        remove_batch(store, log, after_fence).await?;
     }
     Ok(())
 }

@@ -3,12 +3,15 @@
 //! - `writer`: the task that batches appends and pipelines puts.
 //! - `put`: one conditional put, with retries.
 //! - `shared`: the state that the writer publishes.
+//! - `stored`: begins, reads and trims the objects, also for a replicated WAL.
 //! - `fence`: fences the WAL of another incarnation.
 //! - `trim`: the order of deletes.
 
 mod fence;
 mod put;
+mod settings;
 mod shared;
+mod stored;
 #[cfg(test)]
 mod tests;
 mod trim;
@@ -16,17 +19,16 @@ mod writer;
 
 pub use fence::fence_log;
 pub(crate) use fence::remove_objects;
+pub(super) use put::{Objects, Put};
+pub use settings::ObjectLogSettings;
+pub(super) use stored::StoredLog;
 
-use super::object_format::{ObjectKind, encode_records};
-use super::{Durable, EncodedRecords, Log, LogReader, MIN_SEGMENT_RETENTION};
-use crate::ObjectLogSettings;
-use crate::format::{LogName, names};
+use super::{Durable, EncodedRecords, Log, LogReader};
+use crate::format::LogName;
 use crate::metrics::Metrics;
-use common::store::{HedgedRetry, SharedStore};
+use common::store::SharedStore;
 use common::time::SharedClock;
 use common::{Error, Result};
-use put::{Objects, Put, RETRY_DELAY};
-use shared::Shared;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
@@ -48,12 +50,9 @@ fn check(settings: &ObjectLogSettings) -> Result<()> {
 /// A WAL whose segments are objects in the object store.
 #[derive(Debug)]
 pub(crate) struct ObjectLog {
-    objects: Objects,
+    stored: StoredLog,
     config: ObjectLogSettings,
-    clock: SharedClock,
     jobs: mpsc::UnboundedSender<Job>,
-    shared: Arc<Shared>,
-    metrics: Arc<Metrics>,
     /// Aborted with the log: what it has not answered then is of unknown outcome.
     task: tokio::task::JoinHandle<()>,
 }
@@ -72,36 +71,11 @@ impl ObjectLog {
         metrics: Arc<Metrics>,
     ) -> Result<Self> {
         check(&config)?;
-        let objects = Objects { store, name, attempt: config.attempt };
-        let shared = Arc::new(Shared::default());
-        let nonce = common::store::nonce();
-        let (bytes, index) = encode_records(name, 1, nonce, &mut Default::default())?;
-        let length = bytes.len() as u64;
-        begin(&objects, nonce, bytes).await?;
-        shared.durable(1, length, clock.monotonic(), Arc::new(index));
+        let stored = StoredLog::create(Objects { store, name, attempt: config.attempt }, clock.clone(), metrics.clone()).await?;
         let (jobs, queue) = mpsc::unbounded_channel();
-        let writer = Writer::new(objects.clone(), config.clone(), clock.clone(), shared.clone(), metrics.clone());
+        let writer = Writer::new(stored.objects.clone(), config.clone(), clock, stored.shared.clone(), metrics);
         let task = tokio::spawn(writer.run(queue));
-        Ok(Self { objects, config, clock, jobs, shared, metrics, task })
-    }
-}
-
-/// Maximum attempts to put the first object.
-const MAX_FIRST_PUT_ATTEMPTS: u32 = 5;
-
-async fn begin(objects: &Objects, nonce: u128, bytes: bytes::Bytes) -> Result<()> {
-    let name = objects.name;
-    let what = || format!("begin log '{}'", names::log_prefix(name));
-    let retry = HedgedRetry { hedge_delay: objects.attempt, pause: RETRY_DELAY, attempts: MAX_FIRST_PUT_ATTEMPTS };
-    match retry.run(what, || objects.put_once(1, nonce, bytes.clone())).await? {
-        Put::Won => Ok(()),
-        Put::Lost(by) if by.kind == ObjectKind::Fence => {
-            Err(Error::fenced(format!("the log of server {} incarnation {} was fenced before it began", name.server, name.incarnation)))
-        }
-        Put::Lost(_) => {
-            let prefix = names::log_prefix(name);
-            Err(Error::already_exists(format!("the log '{prefix}' exists: an incarnation is used once")))
-        }
+        Ok(Self { stored, config, jobs, task })
     }
 }
 
@@ -114,60 +88,41 @@ impl Drop for ObjectLog {
 #[async_trait::async_trait]
 impl Log for ObjectLog {
     fn name(&self) -> LogName {
-        self.objects.name
+        self.stored.objects.name
     }
 
     fn ready(&self) -> Result<()> {
-        self.shared.check(self.config.attempt)?;
-        let pending = self.shared.pending();
-        if pending > self.config.pending_bytes {
-            let text = format!("{pending} bytes wait for the log: the object store cannot keep up with the writes");
-            return Err(Error::exhausted(text, self.config.attempt));
-        }
-        Ok(())
+        self.stored.admit(self.config.attempt, self.config.pending_bytes)
     }
 
     fn append(&self, records: EncodedRecords) -> Durable {
         let (done, durable) = oneshot::channel();
-        self.shared.appended(records.bytes.len());
+        self.stored.shared.appended(records.bytes.len());
         if let Err(mpsc::error::SendError(Job::Append(_, done))) = self.jobs.send(Job::Append(records, done)) {
             let closed = Error::unavailable("the log is closed: the server is shutting down");
-            let _ = done.send(Err(self.shared.check(Duration::MAX).err().unwrap_or(closed)));
+            let _ = done.send(Err(self.stored.shared.check(Duration::MAX).err().unwrap_or(closed)));
         }
         durable
     }
 
     fn newest(&self) -> u64 {
-        // Higher numbers may be in flight, but a fence may still come to be here.
-        self.shared.newest_durable() + 1
+        self.stored.newest()
     }
 
     fn keep_from(&self, bytes: u64, segments: usize) -> u64 {
-        self.shared.objects.keep_from(bytes, segments)
+        self.stored.shared.objects.keep_from(bytes, segments)
     }
 
     fn bytes(&self) -> u64 {
-        self.shared.objects.bytes()
+        self.stored.shared.objects.bytes()
     }
 
     fn reader(&self, from: u64) -> LogReader {
-        LogReader::live(self.objects.store.clone(), self.objects.name, self.shared.objects.indexes(from))
+        self.stored.reader(from)
     }
 
     async fn trim(&self, needed: u64) -> Result<()> {
-        let newest = self.shared.newest_durable();
-        let young = self.clock.monotonic().saturating_sub(MIN_SEGMENT_RETENTION);
-        loop {
-            let trimmable = self.shared.objects.trimmable_run(needed.min(newest), young, trim::BATCH as usize);
-            let batch = trim::next_batch(&trimmable, newest + 1);
-            if batch.is_empty() {
-                return Ok(());
-            }
-            fail::fail_point!("log-trim-delete", |_| Err(Error::unavailable("failpoint: log-trim-delete")));
-            trim::delete_batch(&self.objects.store, self.objects.name, batch).await?;
-            batch.iter().for_each(|number| self.shared.objects.remove(*number));
-            self.metrics.log_segments_trimmed.add(batch.len() as u64);
-        }
+        self.stored.trim(needed).await
     }
 
     async fn close(&self) -> Result<()> {

@@ -11,8 +11,8 @@ use tokio::time::Instant;
 
 /// The progress of the writer task, as other tasks see it.
 #[derive(Debug, Default)]
-pub(super) struct Shared {
-    pub(super) objects: LiveSegments,
+pub(in crate::wal) struct Shared {
+    pub(in crate::wal) objects: LiveSegments,
     /// All numbers up to here have landed.
     durable: AtomicU64,
     pending: AtomicUsize,
@@ -28,29 +28,29 @@ struct State {
 
 impl Shared {
     /// Object `number` and all below have landed.
-    pub(super) fn durable(&self, number: u64, bytes: u64, touched: Duration, index: Arc<Index>) {
+    pub(in crate::wal) fn durable(&self, number: u64, bytes: u64, touched: Duration, index: Arc<Index>) {
         self.objects.change(number, |s| (s.bytes, s.touched, s.index) = (bytes, touched, index));
         self.durable.store(number, Ordering::Release);
     }
 
-    pub(super) fn newest_durable(&self) -> u64 {
+    pub(in crate::wal) fn newest_durable(&self) -> u64 {
         self.durable.load(Ordering::Acquire)
     }
 
-    pub(super) fn appended(&self, bytes: usize) {
+    pub(in crate::wal) fn appended(&self, bytes: usize) {
         self.pending.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    pub(super) fn answered(&self, bytes: usize) {
+    pub(in crate::wal) fn answered(&self, bytes: usize) {
         self.pending.fetch_sub(bytes, Ordering::Relaxed);
     }
 
     /// Bytes appended that are not answered.
-    pub(super) fn pending(&self) -> usize {
+    pub(in crate::wal) fn pending(&self) -> usize {
         self.pending.load(Ordering::Relaxed)
     }
 
-    pub(super) fn now(&self, oldest_put: Option<Instant>, ended: Option<&Error>) {
+    pub(in crate::wal) fn now(&self, oldest_put: Option<Instant>, ended: Option<&Error>) {
         let mut state = self.state.lock();
         state.oldest_put = oldest_put;
         if state.ended.is_none() {
@@ -59,7 +59,7 @@ impl Shared {
     }
 
     /// Whether puts are answered within `max_wait`.
-    pub(super) fn check(&self, max_wait: Duration) -> Result<()> {
+    pub(in crate::wal) fn check(&self, max_wait: Duration) -> Result<()> {
         let state = self.state.lock();
         if let Some(e) = &state.ended {
             return Err(e.clone());

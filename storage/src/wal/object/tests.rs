@@ -140,9 +140,9 @@ async fn a_fence_is_found_above_numbers_that_were_trimmed_and_a_stale_one_is_non
     }
     clock.advance(Duration::from_secs(61));
     log.trim(70).await.unwrap();
-    assert_eq!((log.shared.objects.oldest(), log.newest()), (70, 101));
+    assert_eq!((log.stored.shared.objects.oldest(), log.newest()), (70, 101));
     log.trim(1_000).await.unwrap();
-    assert_eq!((log.shared.objects.oldest(), log.newest()), (100, 101), "the newest stays");
+    assert_eq!((log.stored.shared.objects.oldest(), log.newest()), (100, 101), "the newest stays");
     // As if a fencer had seen a stale list and died before it noticed.
     let header = ObjectHeader { log: NAME, number: 60, nonce: 9, kind: ObjectKind::Fence };
     store.put(&names::log_object(NAME, 60), header.encode().unwrap().into()).await.unwrap();

@@ -5,8 +5,8 @@
 //! Lower numbers still complete and are acknowledged, and all appends from that number on fail.
 
 use super::put::{Objects, Put};
+use super::settings::ObjectLogSettings;
 use super::shared::Shared;
-use crate::ObjectLogSettings;
 use crate::metrics::{Metrics, WAL_COMMIT_SECONDS};
 use crate::wal::batch::{Batch, Done, EncodedRecords};
 use crate::wal::index::Index;

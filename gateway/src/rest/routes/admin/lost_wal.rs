@@ -42,6 +42,7 @@ pub struct LostWalTablet {
 /// Give up the WAL on the lost volume of a dead server, and reopen its tablets from their flushed data.
 ///
 /// Writes that the server acknowledged and did not flush are lost for good. Without `confirm`, the response only lists them.
+/// A replicated WAL that has lost two replicas keeps the writes that are in the object store or on the remaining replica.
 #[utoipa::path(post, path = "/v1/admin/servers/{server}/abandon-wal", tag = "admin",
     params(("server" = u64, Path, description = "the server id"),
         ("confirm" = Option<bool>, Query, description = "give up the WAL; default: only list what may be lost")),
@@ -66,6 +67,7 @@ pub async fn abandon_wal(State(app): State<Arc<App>>, Path(id): Path<u64>, param
 fn describe(catalog: &Catalog, table: &Table, lost: &LostWrites) -> LostWalTablet {
     let flushed_until = lost.lost_after.filter(|at| *at != Micros::MIN).map(|at| at.to_rfc3339());
     let writes = flushed_until.as_ref().map_or_else(|| "all its writes".to_owned(), |at| format!("writes after {at}"));
+    let writes = if lost.tail_only { "writes that had not reached the object store".to_owned() } else { writes };
     let effect = match (table.kind, Owner::of(catalog, &table.name)) {
         _ if lost.lost_after.is_none() => "nothing is lost".to_owned(),
         (TableKind::Derived, _) => format!("it is recomputed; scd2 history, frozen windows and results of expired rows may lose {writes}"),

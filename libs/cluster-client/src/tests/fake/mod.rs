@@ -127,6 +127,14 @@ impl Tablets for Fake {
         Err(Status::unimplemented("probe"))
     }
 
+    async fn replicate(&self, _: Request<protocol::rpc::Frame>) -> Result<Response<Done>, Status> {
+        Err(Status::unimplemented("replicate"))
+    }
+
+    async fn persist(&self, _: Request<protocol::rpc::tablet::Target>) -> Result<Response<Done>, Status> {
+        Err(Status::unimplemented("persist"))
+    }
+
     async fn survey(&self, _: Request<StatusRequest>) -> Result<Response<Self::SurveyStream>, Status> {
         Ok(Response::new(futures::stream::empty()))
     }

@@ -112,4 +112,7 @@ pub struct LostWrites {
     pub table: TableId,
     /// The time of its last flushed write, or [`Micros::MIN`] if there is none. `None`: it loses nothing.
     pub lost_after: Option<Micros>,
+    /// It loses only writes that a replicated WAL had not offloaded.
+    #[serde(default)]
+    pub tail_only: bool,
 }

@@ -1,6 +1,7 @@
 //! Heartbeat messages. A tablet server sends a [`Report`], and the master leader sends [`Assignments`] with a lease.
 
 use super::telemetry::{Load, ServerTelemetry, TabletStorage};
+use super::wal::{WalOrders, WalReport};
 use crate::catalog::StageWorkerReport;
 use crate::config::LogKind;
 use crate::links::StoreReach;
@@ -22,7 +23,7 @@ pub struct Report {
     pub incarnation: Incarnation,
     /// Where its RPC listens, `host:port`.
     pub address: String,
-    /// Where this life writes its log.
+    /// Where a takeover finds its log. That is `object` for a replicated one.
     #[serde(default)]
     pub log: LogKind,
     /// Counts this incarnation's reports; echoed by [`Assignments::answers`], so a lease runs from the send time.
@@ -60,6 +61,9 @@ pub struct Report {
     /// Whether it can use the object store.
     #[serde(default)]
     pub store: StoreReach,
+    /// Its zone and its WAL replicas.
+    #[serde(default)]
+    pub wal: WalReport,
 }
 
 /// One tablet as its server sees it.
@@ -168,6 +172,9 @@ pub struct Assignments {
     /// What the leader concludes from the reports of all processes.
     #[serde(default)]
     pub assessment: Assessment,
+    /// Peers for its WAL, and replicas to seal.
+    #[serde(default)]
+    pub wal: WalOrders,
 }
 
 /// The part of [`Assignments`] about links and clocks.

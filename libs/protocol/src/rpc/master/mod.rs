@@ -3,6 +3,7 @@
 //! - `command`, `arguments`, `reply`: requests to the master, and its replies.
 //! - `attribution`: the authors of commands.
 //! - `heartbeat`: tablet server reports and tablet assignments.
+//! - [`wal`]: the part of heartbeats about replicated WALs.
 //! - `admin`: tablet procedures and operator views.
 //! - `copies`: snapshots, clones and backups.
 //! - `backups`: backups of the whole cluster.
@@ -25,6 +26,7 @@ mod retention;
 mod runs;
 mod table_admin;
 pub mod telemetry;
+pub mod wal;
 
 pub use admin::{LostWrites, Procedure, ProcedureView, TabletView};
 pub use arguments::{PutDefinition, WatchRequest};

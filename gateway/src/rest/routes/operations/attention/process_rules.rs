@@ -68,6 +68,11 @@ fn partial_failure(fault: &Fault) -> Attention {
         FaultKind::BrokenLink => "Check that both run, and check firewalls, network policies, DNS and `advertise` between them.",
         FaultKind::StoreUnreachable => "Check its network path to the object store, its credentials, and the store itself.",
         FaultKind::WrongClock => "Synchronize the clock of its machine, for example with NTP.",
+        FaultKind::WalDegraded => "Run at least three tablet servers with `log: replicated`, and check their disks and links.",
+        FaultKind::WalUnsealed => {
+            "Start these servers on their volumes. If those are lost, accept the loss with `stele admin abandon-wal`."
+        }
+        FaultKind::SharedZone => "Run masters and tablet servers in three zones, and set `zone` on each.",
     };
     let subject = match fault.process.split(' ').next() {
         Some("master") => Masters,

@@ -156,7 +156,7 @@ pub struct ServerView {
     pub requests: u64,
     /// Milliseconds since its last report came; `None`: the leader has heard none.
     pub silent_ms: Option<u64>,
-    /// Unassigned tablets whose WAL is on its volume.
+    /// Unassigned tablets whose WAL is on its volume, or is its replicated one and cannot be sealed.
     #[serde(default)]
     pub waiting_tablets: u64,
     /// Its last reported statistics, which are kept after it has died.
@@ -168,6 +168,12 @@ pub struct ServerView {
     /// Its tablets that have missing or corrupt objects.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub damaged: Vec<DamagedTablet>,
+    /// Its failure domain.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
+    /// The servers that hold its WAL, if that is replicated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wal_replicas: Option<Vec<ServerId>>,
 }
 
 /// A tablet with missing or corrupt objects.

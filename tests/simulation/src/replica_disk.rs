@@ -1,0 +1,123 @@
+//! A tablet server's disk for WAL replicas, in memory. A sync takes time, and a crash tears what is not synced.
+
+use common::{Error, Result};
+use parking_lot::Mutex;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use storage::replicated::{ReplicaDisk, ReplicaFile};
+
+/// A crash keeps or loses each piece of this size on its own.
+const SECTOR_BYTES: usize = 64;
+const MAX_SYNC_TIME: Duration = Duration::from_millis(12);
+
+/// The disk. Clones are the same one.
+#[derive(Clone, Debug)]
+pub struct SimDisk(Arc<Mutex<State>>);
+
+#[derive(Debug)]
+struct State {
+    random: StdRng,
+    files: BTreeMap<String, File>,
+    /// The files that were deleted since the folder was last synced.
+    deleted: Vec<(String, File)>,
+    is_full: bool,
+    is_stalled: bool,
+}
+
+#[derive(Debug, Default)]
+struct File {
+    bytes: Vec<u8>,
+    synced: usize,
+}
+
+#[derive(Debug)]
+struct OpenFile(SimDisk, String);
+
+impl SimDisk {
+    /// An empty disk. `seed` decides its latencies, and what a crash leaves.
+    pub fn new(seed: u64) -> Self {
+        let random = StdRng::seed_from_u64(seed);
+        Self(Arc::new(Mutex::new(State { random, files: BTreeMap::new(), deleted: Vec::new(), is_full: false, is_stalled: false })))
+    }
+
+    /// Loses any part of the unsynced bytes and deletes.
+    pub fn crash(&self) {
+        let State { random, files, deleted, .. } = &mut *self.0.lock();
+        files.extend(deleted.drain(..).filter(|_| random.random()));
+        for file in files.values_mut() {
+            file.bytes.truncate(random.random_range(file.synced..=file.bytes.len()));
+            file.bytes[file.synced..].chunks_mut(SECTOR_BYTES).filter(|_| random.random()).for_each(|sector| sector.fill(0));
+            file.synced = file.bytes.len();
+        }
+    }
+
+    /// Loses all files.
+    pub fn wipe(&self) {
+        let mut state = self.0.lock();
+        state.files.clear();
+        state.deleted.clear();
+    }
+
+    /// While it is full, writes fail.
+    pub fn fill(&self, is_full: bool) {
+        self.0.lock().is_full = is_full;
+    }
+
+    /// While it is stalled, no sync ends.
+    pub fn stall(&self, is_stalled: bool) {
+        self.0.lock().is_stalled = is_stalled;
+    }
+
+    async fn sync(&self) -> Result<()> {
+        loop {
+            let time = self.0.lock().random.random_range(Duration::ZERO..MAX_SYNC_TIME);
+            tokio::time::sleep(time).await;
+            let state = self.0.lock();
+            if !state.is_stalled {
+                return if state.is_full { Err(Error::unavailable("the disk is full")) } else { Ok(()) };
+            }
+        }
+    }
+
+    fn with_file<T>(&self, name: &str, work: impl FnOnce(&mut File) -> T) -> Result<T> {
+        self.0.lock().files.get_mut(name).map(work).ok_or_else(|| Error::unavailable(format!("'{name}' does not exist")))
+    }
+}
+
+#[async_trait::async_trait]
+impl ReplicaDisk for SimDisk {
+    async fn list(&self) -> Result<Vec<String>> {
+        Ok(self.0.lock().files.keys().cloned().collect())
+    }
+
+    async fn create(&self, name: &str) -> Result<Box<dyn ReplicaFile>> {
+        self.sync().await?;
+        let mut state = self.0.lock();
+        assert!(state.files.insert(name.to_owned(), File::default()).is_none(), "'{name}' is created twice");
+        state.deleted.clear();
+        Ok(Box::new(OpenFile(self.clone(), name.to_owned())))
+    }
+
+    async fn read(&self, name: &str) -> Result<Vec<u8>> {
+        self.with_file(name, |file| file.bytes.clone())
+    }
+
+    async fn remove(&self, name: &str) -> Result<()> {
+        let State { files, deleted, .. } = &mut *self.0.lock();
+        deleted.extend(files.remove_entry(name));
+        Ok(())
+    }
+}
+
+#[async_trait::async_trait]
+impl ReplicaFile for OpenFile {
+    async fn append(&mut self, bytes: Vec<u8>) -> Result<()> {
+        let Self(disk, name) = self;
+        disk.with_file(name, |file| file.bytes.extend(bytes))?;
+        disk.sync().await?;
+        disk.with_file(name, |file| file.synced = file.bytes.len())
+    }
+}
