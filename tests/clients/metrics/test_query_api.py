@@ -2,6 +2,7 @@
 
 import gzip
 import random
+import re
 import time
 from itertools import accumulate
 from urllib.parse import urlencode
@@ -9,6 +10,7 @@ from urllib.parse import urlencode
 import pytest
 from harness.rest import wait_for
 from support.docs import run_examples
+from support.histograms import Histogram, write_mixed
 from support.metrics import STALE, Metrics
 
 HOUR = 3600
@@ -146,6 +148,17 @@ def test_a_table_keeps_its_version_until_its_owner_switches(stele):
     for settings, total in [({}, 10), ({"promql_version": 2}, 20), ({"max_series": 5}, 20), ({"promql_version": 3}, 10)]:
         stele.rest.call("PUT", f"/v1/tables/{client.table}", {"name": client.table, "metrics": settings})
         assert points(get(client, query="sum_over_time(orders[1m])", time=60)) == {("{}", 60): total}
+
+
+def test_a_range_that_exceeds_the_memory_runs_in_pieces(stele):
+    """The histograms of all steps count as 1.7 GB."""
+    client = Metrics.create(stele, "promql.pieces")
+    write_mixed(client, {"__name__": "sizes"}, {1000: Histogram(dict.fromkeys(range(10_000), 1), schema=8)})
+    times = {"start": 1, "end": 11_000, "step": 1}
+    response = get(client, "query_range", query="histogram_count(sizes @ start()) + time()", **times)
+    assert points(response) == {("{}", at): 10_000 + at for at in range(1, 11_001)}
+    assert re.search(r"^stele_promql_splits_total [1-9]", Metrics.of(stele).request("GET", "/metrics").text, re.MULTILINE)
+    assert failure(get(client, "query_range", query="sizes @ start()", **times)) == (422, "execution")
 
 
 def test_responses_are_compressed_on_request(stele):

@@ -49,18 +49,23 @@ pub(crate) enum Note {
     FallingBuckets,
     NoCounterName,
     DroppedName,
+    DroppedType,
 }
 
 impl Note {
     pub fn is_info(self) -> bool {
         use Note::*;
-        matches!(self, WrongOperands | IgnoredHistograms | MergedBounds | NanObservations | FallingBuckets | NoCounterName | DroppedName)
+        matches!(
+            self,
+            WrongOperands | IgnoredHistograms | MergedBounds | NanObservations | FallingBuckets | NoCounterName | DroppedName | DroppedType
+        )
     }
 
     /// Version 2 annotates no result from raw floats.
     pub fn applies_to(self, version: Version) -> bool {
         use Note::*;
-        version == Version::V3 || !matches!(self, BadQuantile | BadBucketLabel | UselessSort | FallingBuckets | NoCounterName | DroppedName)
+        version == Version::V3
+            || !matches!(self, BadQuantile | BadBucketLabel | UselessSort | FallingBuckets | NoCounterName | DroppedName | DroppedType)
     }
 
     pub fn message(self) -> String {
@@ -86,6 +91,7 @@ impl Note {
             Self::NanObservations => "a native histogram has NaN observations, which count as above all buckets",
             Self::FallingBuckets => "a bucket of a classic histogram had a lower count than the one below it, and was raised",
             Self::NoCounterName => "rate or increase got a metric that may be a gauge: counters end in _total, _sum, _count or _bucket",
+            Self::DroppedType => "only one side of a match has __type__ or __unit__, which are dropped with the name: use ignoring()",
             Self::DroppedName => "the query uses __name__ after an operation that drops it: copy the name to another label first",
         };
         format!("PromQL {}: {text}", if self.is_info() { "info" } else { "warning" })

@@ -7,6 +7,8 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::fmt;
 
+const TYPE_LABELS: [&str; 2] = ["__type__", "__unit__"];
+
 /// A metric name and a label set. They sort as in Prometheus: pair by pair, with the name as the label `__name__`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Labels {
@@ -46,10 +48,14 @@ impl Labels {
     /// Removes the metric name. Version 3 also removes the labels that describe the metric.
     pub(crate) fn drop_name(&mut self, version: Version) {
         self.name = String::new();
-        if version == Version::V3 && self.json.contains("__\":") {
-            self.set("__type__", "");
-            self.set("__unit__", "");
+        if version == Version::V3 && self.has_type_label(|_| true) {
+            TYPE_LABELS.iter().for_each(|name| self.set(name, ""));
         }
+    }
+
+    /// Whether it has a label that describes the metric, among those that `filter` accepts.
+    pub(crate) fn has_type_label(&self, filter: impl Fn(&str) -> bool) -> bool {
+        self.json.contains("__\":") && TYPE_LABELS.into_iter().any(|name| filter(name) && !self.get(name).is_empty())
     }
 
     fn pairs(&self) -> impl Iterator<Item = (Cow<'_, str>, Cow<'_, str>)> {
@@ -111,15 +117,15 @@ impl Grouping {
         !self.is_inclusive && (name == NAME_LABEL || self.lists(name))
     }
 
-    /// Whether the list itself leaves the metric name in place.
-    pub fn selects_name(&self) -> bool {
-        self.lists(NAME_LABEL) == self.is_inclusive
+    /// Whether the list itself leaves the label in place.
+    pub fn selects(&self, name: &str) -> bool {
+        self.lists(name) == self.is_inclusive
     }
 
     /// Overwrites `key` with the labels that identify the group of a series.
     pub fn project(&self, series: &Labels, key: &mut Labels) {
         key.name.clear();
-        if self.is_inclusive && self.selects_name() {
+        if self.is_inclusive && self.selects(NAME_LABEL) {
             key.name.push_str(&series.name);
         }
         key.json.clear();

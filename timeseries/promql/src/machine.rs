@@ -1,7 +1,8 @@
 //! The stack machine that runs the instructions of a plan, and pauses at each selector until its series have arrived.
 
-use crate::context::Context;
+use crate::context::{Context, Note};
 use crate::error::Result;
+use crate::labels::Grouping;
 use crate::plan::{Instruction, Operation, Selection};
 use crate::range::SlidingWindow;
 use crate::scan::{Scan, StoredSeries};
@@ -73,12 +74,12 @@ impl Machine {
                 Operation::Time => scalar(grid.times().map(seconds)),
                 Operation::Transform(transform) => transform.apply(self.pop(), arguments, grid, context)?,
                 Operation::Join(join) => {
-                    let one = self.pop();
-                    join.apply(self.pop(), one, grid.len, context)?
+                    let (many, one) = self.pop_operands(&join.on, context);
+                    join.apply(many, one, grid.len, context)?
                 }
                 Operation::Set(operator, on) => {
-                    let right = self.pop();
-                    operator.apply(self.pop(), right, &on, grid.len, &mut context.budget)?
+                    let (left, right) = self.pop_operands(&on, context);
+                    operator.apply(left, right, &on, grid.len, &mut context.budget)?
                 }
             };
             self.store(result, context)?;
@@ -105,6 +106,16 @@ impl Machine {
 
     pub fn pop(&mut self) -> Vector {
         self.stack.pop().unwrap_or_default().0
+    }
+
+    /// Pops both sides of a vector match, and annotates a match on labels that one side may have lost with its name.
+    fn pop_operands(&mut self, on: &Grouping, context: &mut Context) -> (Vector, Vector) {
+        let (second, first) = (self.pop(), self.pop());
+        let is_typed = |rows: &[Row]| rows.iter().any(|row| row.labels.has_type_label(|name| on.selects(name)));
+        if !first.is_empty() && !second.is_empty() && is_typed(&first) != is_typed(&second) {
+            context.notes.insert(Note::DroppedType);
+        }
+        (first, second)
     }
 
     /// Pushes the result of an operation, and releases the memory of its inputs.

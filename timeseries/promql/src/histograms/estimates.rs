@@ -28,13 +28,14 @@ pub(crate) fn quantile(histogram: &Histogram, q: f64) -> f64 {
     }
 }
 
-/// The bin in which the running count reaches `share` of `total`, and the share of the bin that this takes. Otherwise, the last bin.
+/// The bin in which the running count reaches `share` of `total`, and the share of the bin that this takes.
+/// If the counts are negative or do not add up, the error has the bin where the search ended.
 fn locate(bins: impl Iterator<Item = Bin>, share: f64, total: f64) -> Result<(Bin, f64), Option<Bin>> {
     let (rank, mut passed, mut last) = (share * total, 0.0, None);
     for bin in bins {
         passed += bin.count;
         if passed >= rank {
-            return Ok((bin, 1.0 - (total.min(passed) - rank) / bin.count));
+            return if total < rank { Err(Some(bin)) } else { Ok((bin, 1.0 - (total.min(passed) - rank) / bin.count)) };
         }
         last = Some(bin);
     }

@@ -7,6 +7,7 @@ use crate::error::{Error, Result};
 use crate::labels::{Grouping, Labels};
 use crate::vector::{ABSENT, Groups, Points, Row, StepMap, Value, Vector, is_present, merge_duplicates, presence};
 use foldhash::HashMap;
+use series_model::NAME_LABEL;
 
 /// A binary operator between two vectors.
 #[derive(Debug)]
@@ -122,7 +123,7 @@ impl Join {
     }
 
     fn result_labels(&self, many: &Labels, key: &Labels, one: &Labels, version: Version) -> Labels {
-        let name = if self.copied.is_some() || self.on.selects_name() { many.name.clone() } else { String::new() };
+        let name = if self.copied.is_some() || self.on.selects(NAME_LABEL) { many.name.clone() } else { String::new() };
         let mut labels = Labels { name, json: if self.copied.is_some() { &many.json } else { &key.json }.clone() };
         if !self.operator.keeps_name(version) {
             labels.drop_name(version);

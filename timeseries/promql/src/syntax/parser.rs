@@ -11,7 +11,7 @@ const MAX_QUERY_BYTES: usize = 128 << 10;
 /// Bounds the depth of the syntax tree.
 const MAX_OPERATORS: usize = 1000;
 const MAX_NESTING: usize = 128;
-/// Bounds the parser's stack. Signs, `^` and durations nest without parentheses.
+/// Bounds the parser's stack. Signs and `^` nest without parentheses.
 const MAX_RECURSION: usize = 400;
 const MAX_PATTERNS: usize = 128;
 /// The keywords that cannot be metric names.
@@ -27,6 +27,7 @@ pub(crate) fn parse(text: &str) -> Result<Expr> {
         nesting: Counter::new(MAX_NESTING, "levels of nesting"),
         recursion: Counter::new(MAX_RECURSION, "nested operators"),
         patterns: Counter::new(MAX_PATTERNS, "regular expressions"),
+        is_in_duration: false,
     };
     let expr = parser.expression(0)?;
     if parser.scanner.is_done() { Ok(expr) } else { Err(parser.scanner.expected("an operator")) }
@@ -66,6 +67,8 @@ struct Parser<'a> {
     nesting: Counter,
     recursion: Counter,
     patterns: Counter,
+    /// A modifier after a duration belongs to the selector before it.
+    is_in_duration: bool,
 }
 
 impl Parser<'_> {
@@ -137,6 +140,7 @@ impl Parser<'_> {
         let mut expr = self.primary()?;
         loop {
             match ["[", "offset", "@", "anchored", "smoothed"].into_iter().find(|token| self.scanner.sees(token)) {
+                _ if self.is_in_duration => return Ok(expr),
                 Some("[") => expr = self.brackets(expr)?,
                 Some("offset" | "@") => self.shift(&mut expr)?,
                 Some(word) => return Err(unsupported(format_args!("the experimental modifier {word}"))),
@@ -257,10 +261,9 @@ impl Parser<'_> {
 
     fn duration(&mut self, read: fn(&mut Self) -> Result<Expr>) -> Result<Expr> {
         let start = self.scanner;
-        // A duration takes more stack than an operator.
-        self.recursion.add(2)?;
+        self.is_in_duration = true;
         let expr = read(self)?;
-        self.recursion.count -= 2;
+        self.is_in_duration = false;
         if expr.is_scalar() { Ok(expr) } else { Err(start.expected("a duration")) }
     }
 
@@ -272,11 +275,16 @@ impl Parser<'_> {
             _ => return Err(start.error("offset and @ must directly follow a selector or a subquery")),
         };
         let is_repeated = if self.scanner.accept("offset") {
-            shift.offset.replace(self.duration(|parser| parser.signed(Self::primary))?).is_some()
+            shift.offset.replace(self.duration(Self::offset)?).is_some()
         } else {
             shift.at.replace(self.at()?).is_some()
         };
         if is_repeated { Err(start.error("offset and @ may each be set only once")) } else { Ok(()) }
+    }
+
+    /// As in Prometheus, arithmetic belongs to an offset only if that begins with a parenthesis.
+    fn offset(&mut self) -> Result<Expr> {
+        if self.scanner.sees("(") { self.expression(Operator::Add.precedence()) } else { self.signed(Self::primary) }
     }
 
     fn at(&mut self) -> Result<At> {

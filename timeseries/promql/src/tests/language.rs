@@ -13,6 +13,7 @@ fn additions_of_prometheus_3() {
         ("double_exponential_smoothing(x[30s], 0.5, 0.5)", 9.5),
         (r#"{"x", "host"=~"\\Qa\\E"} offset 0s * 1m"#, 120.0),
         ("count_over_time(x[max_of(step(), 5s) * (2 + 3)])", 2.0),
+        ("x offset (5s) * 2 @ 40", 1.0),
         ("x offset -(10s - 1m / 2) * 1_000", 9000.0),
         ("count_over_time(x[5000000000ms])", 5.0),
     ] {
@@ -47,7 +48,12 @@ fn each_version_has_its_own_results() {
     ] {
         assert_eq!([V2, V3].map(|settings| query_as(settings, text, 0, &terms).is_ok()), is_valid, "{text}");
     }
-    for (text, key) in [("rate(x[5m])", "infos"), ("sum by (__name__) (-x)", "infos"), ("quantile(2, x)", "warnings")] {
+    for (text, key) in [
+        ("rate(x[5m])", "infos"),
+        ("sum by (__name__) (-x)", "infos"),
+        ("x and label_join(x, '__unit__', '', 'host')", "infos"),
+        ("quantile(2, x)", "warnings"),
+    ] {
         assert_eq!([V2, V3].map(|settings| query_as(settings, text, 3 * MINUTE, &counter).unwrap().get(key).is_some()), [false, true]);
     }
 }
