@@ -18,7 +18,7 @@ use protocol::rpc::master::{Command, DdlChange, TableAdminCommand};
 use query::Sql;
 use query::authorization::{Caller, stored_policy};
 use serde::{Deserialize, Serialize};
-use sql_dialect::ddl::{Name, Replacement, replace_tables};
+use sql_dialect::ddl::{Name, Replacement, replace_tables, with_aliases};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -183,7 +183,7 @@ impl Planner {
             };
             let mut document = document.clone();
             let sql = replace_tables(document.get("sql").and_then(|sql| sql.as_str()).unwrap_or_default(), &mut replace)?;
-            document.insert("sql".into(), sql.into());
+            document.insert("sql".into(), with_aliases(sql)?.into());
             project.add_sql_object(name, &document);
         }
         Ok(project)
@@ -262,7 +262,7 @@ impl Planner {
 
     fn inherited(&self, spec: &TableSpec, query: &str, search_path: &[String]) -> Result<Inherited> {
         let mut inputs = Vec::new();
-        let sql = replace_tables(query, &mut |name| {
+        let sql = replace_tables(&with_aliases(query.to_owned())?, &mut |name| {
             let schema = self.schema_of(name, search_path)?;
             inputs.extend(self.catalog.table(&format!("{schema}.{}", name.name)).cloned());
             Some(Replacement::Schema(schema))

@@ -5,8 +5,9 @@
 //! - `syntax` has the statements, and `cursor` reads their tokens.
 //! - `statements`, `tables` and `types` parse them.
 //! - `spec` applies `CREATE TABLE` and `ALTER TABLE` to a table spec.
-//! - `references` rewrites the table names in a query.
+//! - `references` rewrites the table names in a query, and `column_names` names its columns. Both parse it, so they run in a worker.
 
+mod column_names;
 mod cursor;
 mod references;
 mod spec;
@@ -17,6 +18,7 @@ mod tables;
 mod tests;
 mod types;
 
+pub use column_names::with_aliases;
 pub use references::{Replacement, quoted, replace_tables};
 pub use spec::{alter_spec, new_spec, no_column, visible_columns};
 pub use statements::{index_name, parse};
