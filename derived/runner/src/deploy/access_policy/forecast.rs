@@ -21,7 +21,15 @@ pub(super) fn after_apply(
     renamed: Option<(&str, &str)>,
 ) -> Result<Catalog> {
     let mut forecast = Forecast::of(before);
-    renamed.into_iter().for_each(|(old, new)| forecast.rename(old, new));
+    if let Some((old, new)) = renamed {
+        forecast.rename(old, new);
+        // Its copies follow it.
+        for copy in before.tables.iter().filter(|copy| copy.name != old && copy.origins.iter().any(|origin| origin == old)) {
+            let mut copy = Table::clone(copy);
+            copy.origins.push(new.to_owned());
+            forecast.catalog.tables.insert(Arc::new(copy));
+        }
+    }
     for spec in plan.create.iter().chain(plan.change.iter().map(|change| &change.spec)) {
         forecast.declare(spec.clone(), TableKind::Raw);
     }
