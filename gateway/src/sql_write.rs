@@ -1,6 +1,7 @@
 //! DML and DDL of the protocols without sessions, REST and Flight SQL: their requests and results.
 
 use crate::queries::Protocol;
+use cluster_client::Durability;
 use common::Error;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::ScalarValue;
@@ -33,6 +34,8 @@ pub struct SqlWrite<'a> {
     pub peer: Option<IpAddr>,
     /// The client's time limit.
     pub timeout: Option<Duration>,
+    /// When its rows count as written.
+    pub durability: Durability,
     /// Stops the statement with this error.
     pub cancellation: BoxFuture<'a, Error>,
 }

@@ -127,6 +127,8 @@ pub enum AdminCommand {
     /// Give up the WAL of a stopped `log: disk` server whose volume is lost, and reopen its tablets from their flushed data.
     ///
     /// Writes that the server has not flushed are lost for good. The command lists them by tablet, and asks for confirmation.
+    ///
+    /// With `log: replicated`, it ends a WAL that has lost two replicas. Only writes that had not reached the object store are lost.
     AbandonWal(lost_wal::AbandonWalArgs),
     /// Assign tablets to a drained server again.
     Undrain {

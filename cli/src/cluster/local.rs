@@ -15,6 +15,7 @@ use std::process::ExitCode;
 /// Bytes of all memtables, and of decoded blocks, of each tablet server: they share a machine.
 const MEMTABLE_BYTES: &str = "67108864";
 const CACHE_BYTES: &str = "134217728";
+const ZONES: [&str; 3] = ["local-a", "local-b", "local-c"];
 
 /// Runs them until told to end.
 pub async fn run(args: LocalArgs) -> Result<ExitCode> {
@@ -33,7 +34,7 @@ pub async fn run(args: LocalArgs) -> Result<ExitCode> {
     let mut signals = ShutdownSignal::listen()?;
     let mut cluster = Local { dir: &dir, layout, pg_addresses, members: [Vec::new(), Vec::new(), Vec::new()] };
     let started = tokio::select! {
-        started = cluster.start(&credentials) => started.map(|()| true),
+        started = cluster.start(&credentials, &args.log) => started.map(|()| true),
         () = signals.requested() => Ok(false),
     };
     if matches!(started, Ok(true)) {
@@ -59,7 +60,7 @@ struct Local<'a> {
 }
 
 impl Local<'_> {
-    async fn start(&mut self, credentials: &Credentials) -> Result<()> {
+    async fn start(&mut self, credentials: &Credentials, log: &str) -> Result<()> {
         let (dir, store, masters) = (self.dir, self.layout.store.clone(), self.layout.master_addresses());
         let first = self.layout.masters[0].address.to_string();
         let founder = dir.join(&self.layout.masters[0].name);
@@ -68,17 +69,18 @@ impl Local<'_> {
         // The others find the first master running.
         for (n, entry) in self.layout.masters.iter_mut().enumerate() {
             let folder = dir.join(&entry.name).display().to_string();
-            let mut arguments = vec!["master", "--data-dir", &folder, "--store", &store];
+            let mut arguments = vec!["master", "--data-dir", &folder, "--store", &store, "--zone", ZONES[n % ZONES.len()]];
             if n > 0 {
                 arguments.extend(["--masters", &first]);
             }
             self.members[0].push(start(dir, entry, &arguments, &credentials.client_facing).await?);
         }
-        let servers = self.layout.tabletservers.iter_mut().map(|entry| {
+        let servers = self.layout.tabletservers.iter_mut().zip(ZONES.into_iter().cycle()).map(|(entry, zone)| {
             let (store, masters) = (&store, &masters);
             async move {
                 let folder = dir.join(&entry.name).display().to_string();
-                let arguments = ["tabletserver", "--data-dir", &folder, "--store", store, "--masters", masters];
+                let arguments =
+                    ["tabletserver", "--data-dir", &folder, "--store", store, "--masters", masters, "--log", log, "--zone", zone];
                 let sizes = ["--memtable-bytes", MEMTABLE_BYTES, "--cache-bytes", CACHE_BYTES];
                 start(dir, entry, &[&arguments[..], &sizes].concat(), &credentials.internal).await
             }

@@ -37,6 +37,9 @@ pub struct LocalArgs {
     /// The number of tablet servers.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=64))]
     tabletservers: u16,
+    /// Where the tablet servers store their WALs. A later start may change it. The processes of each role take turns in three zones.
+    #[arg(long, default_value = "object", value_parser = ["object", "disk", "replicated"])]
+    log: String,
     /// The number of gateways.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=64))]
     gateways: u16,

@@ -98,6 +98,15 @@ pub async fn update(call: &Call, handle: &Handle) -> Result<i64> {
 
 async fn write(call: &Call, handle: &Handle, parameters: Vec<Vec<ScalarValue>>) -> Result<SqlOutcome> {
     let (peer, timeout, cancellation) = (call.peer, call.timeout, Box::pin(std::future::pending()));
-    let write = SqlWrite { sql: &handle.sql, parameters, protocol: Protocol::Flight, user: "", peer, timeout, cancellation };
+    let write = SqlWrite {
+        sql: &handle.sql,
+        parameters,
+        protocol: Protocol::Flight,
+        user: "",
+        peer,
+        timeout,
+        durability: Default::default(),
+        cancellation,
+    };
     Box::pin(dml::execute(call.frontend.app(), write)).await
 }

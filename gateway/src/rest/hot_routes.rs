@@ -5,6 +5,7 @@
 
 use super::author::{COMMIT_HEADER, MESSAGE_HEADER, USER_HEADER};
 use super::deadline::TIMEOUT_HEADER;
+use super::durability::DURABILITY_HEADER;
 use super::origin::Policy;
 use super::prepared_reads::PreparedReads;
 use super::routes::{mutate, rows};
@@ -30,7 +31,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tower::ServiceExt;
 
 /// Headers that middleware acts on.
-const MIDDLEWARE_HEADERS: [&str; 5] = [TIMEOUT_HEADER, USER_HEADER, MESSAGE_HEADER, COMMIT_HEADER, "content-encoding"];
+const MIDDLEWARE_HEADERS: [&str; 6] = [TIMEOUT_HEADER, DURABILITY_HEADER, USER_HEADER, MESSAGE_HEADER, COMMIT_HEADER, "content-encoding"];
 /// The largest SQL request that is dispatched here. The budget of JSON bodies does not count a body of this size.
 const MAX_SQL_BODY_BYTES: u64 = 16 << 10;
 const ROW: &str = "/v1/tables/{table}/row";

@@ -7,6 +7,7 @@
 //! - `prepared_reads` caches a connection's access decisions for reads by key.
 //! - `origin`, `deadline`, `author` and `parameters` are middleware for origin checks, timeouts, attribution and query
 //!   parameters.
+//! - `durability` makes a write wait for the object store, if it asks for that.
 //! - `gated` passes every request through the access gate, if authentication is on. `authorized` has the handlers' checks.
 //! - `extract`, `json`, `json_limits` and `lines` read requests.
 //! - `row_query` parses the parameters of row reads, and `page` encodes page tokens.
@@ -18,6 +19,7 @@
 mod author;
 pub mod authorized;
 mod deadline;
+mod durability;
 mod encode;
 mod extract;
 mod gated;
@@ -63,7 +65,8 @@ use utoipa_swagger_ui::SwaggerUi;
 #[openapi(
     info(title = "Stele", description = "A wide-column store on object storage that keeps derived tables up to date.\n\n\
         Every error is a problem document (RFC 9457). Responses with status 429 or 503 carry `Retry-After`. The header \
-        `stele-timeout: 2.5` sets a deadline in seconds, after which the request fails with 504.\n\n\
+        `stele-timeout: 2.5` sets a deadline in seconds, after which the request fails with 504. With `stele-durability: store`, \
+        a row write or a DML statement is answered only once it is in the object store.\n\n\
         The headers `stele-user`, `stele-message` and `stele-commit` give the author, reason and source version of a change to tables \
         or definitions. `system.changes` records them.\n\n\
         If authentication is on, every route except the health probes and the login relay needs `Authorization: Bearer TOKEN`. The \
@@ -235,6 +238,7 @@ pub(crate) fn api_routes(app: Arc<App>, api: &serde_json::Value) -> Router {
         .route("/healthz", get(health::health))
         .route("/readyz", get(health::ready))
         .route("/metrics", get(metrics::scrape))
+        .route_layer(from_fn_with_state(app.clone(), durability::enforce))
         .route_layer(from_fn_with_state(json::budget(), json::prepare))
         .route_layer(from_fn_with_state(Arc::new(api.clone()), parameters::validate))
         .with_state(app)

@@ -13,11 +13,13 @@
 //! Packed rows travel as they are. A server of the previous release ignores them, and then receives the same piece as mutations.
 //! `load` routes the columnar batches of bulk loads.
 
+mod durability;
 mod fenced;
 mod load;
 mod sample_rows;
 pub(crate) mod sequences;
 
+pub use durability::Durability;
 pub use load::{Loaded, is_row_rejection};
 
 use super::Cluster;

@@ -78,6 +78,7 @@ impl Backend {
             client: Some(&self.client),
             template: self.statement("", &StatementOptions { postgres: None }),
             search_path: &settings.search_path,
+            durability: settings.durability,
             settings: Box::new(move || PostgresOptions { transaction_start, ..self.options(settings) }),
         })
     }

@@ -93,6 +93,7 @@ pub(super) const KNOWN: &[(&str, &str, Rule)] = &[
     ("standard_conforming_strings", "on", Rule::Fixed(&["true"])),
     ("statement_timeout", "0", Rule::Duration),
     ("stele.atomicity", "transaction", Rule::OneOf(&["transaction", "row"])),
+    ("stele.durability", "wal", Rule::OneOf(&["wal", "store"])),
     ("synchronize_seqscans", "on", Rule::Bool),
     ("synchronous_commit", "on", Rule::Any),
     ("TimeZone", "UTC", Rule::Zone),

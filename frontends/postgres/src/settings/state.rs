@@ -4,6 +4,7 @@ use super::known::{self, KNOWN, REPORTED};
 use crate::error::{PgError, Result};
 use crate::limits::MAX_SETTINGS_BYTES;
 use crate::values::TextStyle;
+use cluster_client::Durability;
 use sql_dialect::client::SessionZone;
 use sql_dml::Atomicity;
 use std::collections::BTreeMap;
@@ -26,6 +27,7 @@ pub(crate) struct Values {
     /// Whether a transaction block pins table versions.
     pub is_repeatable: bool,
     pub atomicity: Atomicity,
+    pub durability: Durability,
 }
 
 /// A transaction mode that is not set has the session's default.
@@ -52,6 +54,7 @@ impl Values {
             accepts_row_policies: get("row_security") == "on",
             is_read_only,
             is_repeatable: is_read_only || ["repeatable read", "serializable"].contains(&get("transaction_isolation")),
+            durability: Durability::parse(get("stele.durability")).unwrap_or_default(),
             atomicity: match changed.get("stele.atomicity").map(String::as_str) {
                 None => Atomicity::ByTable,
                 Some("row") => Atomicity::Row,

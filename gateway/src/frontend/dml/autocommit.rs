@@ -6,6 +6,7 @@ use crate::frontend::ddl;
 use crate::frontend::statements::Statement;
 use crate::gate;
 use crate::sql_write::{SqlOutcome, SqlWrite, is_ddl};
+use cluster_client::Durability;
 use common::time::Micros;
 use common::{Error, Reason, Result};
 use datafusion::arrow::array::RecordBatch;
@@ -41,9 +42,9 @@ fn settings(now: Micros) -> PostgresOptions {
     }
 }
 
-fn session<'a>(app: &'a App, template: Statement<'a>) -> (SessionHost<'a>, Context<'static>) {
+fn session<'a>(app: &'a App, template: Statement<'a>, durability: Durability) -> (SessionHost<'a>, Context<'static>) {
     let now = app.cluster.clock().now();
-    let host = SessionHost { app, client: None, template, search_path: &[], settings: Box::new(move || settings(now)) };
+    let host = SessionHost { app, client: None, template, search_path: &[], durability, settings: Box::new(move || settings(now)) };
     (host, Context { zone: SessionZone::UTC, now, arguments: &[], block: None })
 }
 
@@ -68,7 +69,7 @@ pub async fn describe(app: &App, statement: &Statement<'_>, values: &[ScalarValu
     let (sql, mut types, mut columns) = (single(statement.sql)?, Vec::new(), None);
     if !is_ddl(sql) {
         types = (0..parameter_count(sql)).map(|at| values.get(at).and_then(type_of)).collect();
-        let (host, context) = session(app, *statement);
+        let (host, context) = session(app, *statement, Durability::default());
         columns = Executor::new(&host, &mut Transaction::default(), context).describe(&Dml::parse(sql)?, &mut types).await?;
     }
     let parameters: Vec<_> = types.iter().zip(1..).map(|(ty, at)| ty.unwrap_or(Scalar::Text.into()).field(&format!("${at}"))).collect();
@@ -80,7 +81,7 @@ pub async fn describe(app: &App, statement: &Statement<'_>, values: &[ScalarValu
 /// # Errors
 /// Those of the statement. The message says how many rows were changed before.
 pub async fn execute(app: &Arc<App>, write: SqlWrite<'_>) -> Result<SqlOutcome> {
-    let SqlWrite { sql, parameters, protocol, user, peer, timeout, cancellation } = write;
+    let SqlWrite { sql, parameters, protocol, user, peer, timeout, durability, cancellation } = write;
     let options = StatementOptions { postgres: Some(settings(app.cluster.clock().now())) };
     let statement = Statement { sql: single(sql)?, options: &options, protocol, user, tag: None, session: None, timeout };
     let (expected, mut transaction) = (parameter_count(statement.sql), Transaction::default());
@@ -91,7 +92,7 @@ pub async fn execute(app: &Arc<App>, write: SqlWrite<'_>) -> Result<SqlOutcome> 
     }
     let work = async {
         if !is_ddl(statement.sql) {
-            return Box::pin(run_dml(app, statement, &parameters, &mut transaction)).await;
+            return Box::pin(run_dml(app, statement, durability, &parameters, &mut transaction)).await;
         }
         let done = Box::pin(ddl::execute(app, &statement, peer)).await?;
         Ok(SqlOutcome { command: done.tag, rows_affected: done.rows, notices: done.notices, returned: no_rows() })
@@ -114,10 +115,11 @@ async fn expiry(timeout: Option<Duration>) -> Error {
 async fn run_dml(
     app: &App,
     statement: Statement<'_>,
+    durability: Durability,
     parameters: &[Vec<ScalarValue>],
     transaction: &mut Transaction,
 ) -> Result<SqlOutcome> {
-    let (dml, (host, context), mut count, mut returned) = (Dml::parse(statement.sql)?, session(app, statement), 0, None);
+    let (dml, (host, context), mut count, mut returned) = (Dml::parse(statement.sql)?, session(app, statement, durability), 0, None);
     for values in parameters {
         let mut types: Vec<_> = values.iter().map(type_of).collect();
         if types.contains(&None) {

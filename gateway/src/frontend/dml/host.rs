@@ -9,7 +9,7 @@ use crate::rest::authorized;
 use access_policy::Right;
 use async_trait::async_trait;
 use bytes::Bytes;
-use cluster_client::Cluster;
+use cluster_client::{Cluster, Durability};
 use common::ids::TableId;
 use common::schema::Table;
 use common::{Error, ErrorKind, Reason, Result};
@@ -45,6 +45,8 @@ pub struct SessionHost<'a> {
     pub template: Statement<'a>,
     /// The datasets of unqualified tables.
     pub search_path: &'a [String],
+    /// When rows count as written.
+    pub durability: Durability,
     /// Makes the settings of a query. Most writes need none.
     pub settings: Box<dyn Fn() -> PostgresOptions + Send + Sync + 'a>,
 }
@@ -132,7 +134,12 @@ impl Host for SessionHost<'_> {
                     return Err(Error::refused(format!("table '{}' has changed during the transaction: run it again", table.name)));
                 }
             }
-            writer::write(self.app, tables, stops_at_conflict, progress).await
+            let persisted = Vec::from_iter(tables.iter().filter(|_| self.durability == Durability::Store).map(|writes| writes.table.id));
+            let conflicts = writer::write(self.app, tables, stops_at_conflict, progress).await?;
+            for table in persisted {
+                Box::pin(self.cluster().persist(table)).await?;
+            }
+            Ok(conflicts)
         };
         Ok(self.guard(Action::Write, Box::pin(work)).await?.0)
     }

@@ -56,6 +56,7 @@ pub(crate) async fn run(app: &Arc<App>, head: &Parts, body: Bytes, registration:
         user: &author.who,
         peer: head.extensions.get::<ConnectInfo<SocketAddr>>().map(|peer| peer.0.ip()),
         timeout: deadline::allowed(&head.headers)?,
+        durability: crate::rest::durability::requested(&head.headers)?,
         cancellation: Box::pin(registration.cancelled()),
     };
     let outcome = cluster_client::with_author(author.clone(), execute(app, write)).await?;
