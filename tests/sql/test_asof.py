@@ -10,7 +10,14 @@ from pathlib import Path
 import duckdb
 import engines
 import pytest
-from incremental.mirror import DUCKDB_SETTINGS, Definition, Mirror, bag, difference, server
+from incremental.mirror import (
+    DUCKDB_SETTINGS,
+    Definition,
+    Mirror,
+    bag,
+    difference,
+    server,
+)
 
 LONG = os.environ.get("STELE_TEST_LONG") == "1"
 SEED = int(os.environ.get("STELE_SQL_SEED", "1"))

@@ -17,6 +17,8 @@ REPORT = """
 select sum(cents) as cents, {{ target.type == 'postgres' }} as is_postgres, now() as built_at from {{ ref('totals') }}
 """
 PROPERTIES = """
+sources:
+  - {name: raw, schema: "{{ target.schema }}", tables: [{name: orders}]}
 models:
   - name: totals
     description: Each customer's revenue

@@ -11,10 +11,6 @@ from dbt.tests.adapter.store_test_failures_tests import basic
 pytestmark = pytest.mark.long
 
 
-class TestMicrobatch(test_incremental_microbatch.BaseMicrobatch):
-    pass
-
-
 class TestStoreTestFailuresAsInteractions(basic.StoreTestFailuresAsInteractions):
     pass
 
@@ -23,6 +19,10 @@ class PlainTables:
     @pytest.fixture(scope="class")
     def project_config_update(self):
         return {"models": {"+maintained": False}}
+
+
+class TestMicrobatch(PlainTables, test_incremental_microbatch.BaseMicrobatch):
+    pass
 
 
 class TestMergeExcludeColumns(PlainTables, test_incremental_merge_exclude_columns.BaseMergeExcludeColumns):

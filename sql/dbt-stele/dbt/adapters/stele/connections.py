@@ -22,15 +22,16 @@ class TargetType(str):
     __hash__ = str.__hash__
 
 
-@dataclass
+@dataclass(kw_only=True)
 class SteleCredentials(PostgresCredentials):
-    autocommit: bool = True
+    port: int = 5432
+    user: str = "stele"
+    password: str = ""
+    database: str = "stele"
 
-    @classmethod
-    def translate_aliases(cls, kwargs: dict[str, Any], recurse: bool = False) -> dict[str, Any]:
-        """dbt calls this before it validates a profile. Stele needs no user or database, and cannot roll DDL back."""
-        defaults = {"port": 5432, "user": "stele", "password": "", "database": "stele"}
-        return {**defaults, **super().translate_aliases(kwargs, recurse), "autocommit": True}
+    def __post_init__(self) -> None:
+        # Stele cannot roll DDL back.
+        self.autocommit = True
 
     @property
     def type(self) -> str:
