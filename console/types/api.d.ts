@@ -143,6 +143,9 @@ interface ServerStatus {
     write_stall_rate: number;
     resources: ProcessResources | null;
   } | null;
+  zone: string | null;
+  /** Null without `log: replicated`. */
+  wal_replicas: number[] | null;
   /** Null if the server is dead or has none. */
   stage_worker: {
     /** Null while the worker is starting or has failed. */

@@ -175,7 +175,7 @@ master: {}
 
 # Cluster mode only. Without persistence, the data folder is an emptyDir limited to `persistence.size`. The setting
 # `log: disk` needs persistence. To lower `replicas` with it, drain the servers that go, and confirm that by setting
-# `drainedTo` to the new `replicas`.
+# `drainedTo` to the new `replicas`. `log: replicated` needs persistence and at least 3 replicas.
 # Each pod also runs a stage worker on port 7711, unless `settings.stage_worker` is false. It gets the memory that the
 # other settings leave of the limit, up to 2 GiB, and may fill three quarters of `spill.sizeLimit`.
 # `settings.scrub_interval_seconds` and `settings.scrub_bytes_per_second` pace the verification of stored objects.

@@ -117,12 +117,20 @@ def cluster(
     server_options: Sequence[str] = (),
     workers: int | None = 2,
     automatic: bool = False,
+    store: str | None = None,
+    zones: bool = False,
     variables: Mapping[str, str] | None = None,
 ) -> Iterator[Cluster]:
-    """`options` and `variables` go to every role. Without `workers`, the gateway chooses their number."""
+    """`options` and `variables` go to every role. Without `workers`, the gateway chooses their number.
+
+    With `zones`, the n-th master and the n-th tablet server share a zone.
+    """
+
+    def zone(n: int) -> list[str]:
+        return ["--zone", f"zone{n}"] if zones else []
 
     def storage(name: str) -> list[str]:
-        return ["--data-dir", str(folder / name), "--store", str(folder / "bucket")]
+        return ["--data-dir", str(folder / name), "--store", store or str(folder / "bucket")]
 
     with ExitStack() as stack:
         masters: list[Process] = []
@@ -131,10 +139,13 @@ def cluster(
             known = ["--masters", ",".join(master.address for master in masters)] if masters else []
             return stack.enter_context(Process([binary, *arguments, *known, *options], folder / f"{name}.log", variables=variables))
 
-        subprocess.run([binary, "master", "init", *storage("master0")], env=environment(), check=True, stdout=subprocess.DEVNULL)
+        env = environment() | dict(variables or {})
+        subprocess.run([binary, "master", "init", *storage("master0")], env=env, check=True, stdout=subprocess.DEVNULL)
         for n in range(master_count):
-            masters.append(start(f"master{n}", "master", "--automatic", str(automatic).lower(), *storage(f"master{n}")))
-        tablet_servers = [start(f"server{n}", "tabletserver", "--log", log, *storage(f"server{n}"), *server_options) for n in range(servers)]
+            masters.append(start(f"master{n}", "master", "--automatic", str(automatic).lower(), *storage(f"master{n}"), *zone(n)))
+        tablet_servers = [
+            start(f"server{n}", "tabletserver", "--log", log, *storage(f"server{n}"), *zone(n), *server_options) for n in range(servers)
+        ]
         sizing = [] if workers is None else [f"--workers={workers}"]
         started = Cluster(masters, tablet_servers, start("gateway", "gateway", *sizing, *gateway_options))
         started.recover()

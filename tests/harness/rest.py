@@ -46,6 +46,7 @@ class Rest:
     address: str
     token: str | None = None
     ca_file: Path | None = None
+    headers: tuple[tuple[str, str], ...] = ()
 
     def text(self, method: str, path: str, body: str | None = None) -> str:
         connection = http.client.HTTPConnection(self.address, timeout=REQUEST_TIMEOUT_SECONDS)
@@ -53,7 +54,8 @@ class Rest:
             context = ssl.create_default_context(cafile=self.ca_file)
             connection = http.client.HTTPSConnection(self.address, timeout=REQUEST_TIMEOUT_SECONDS, context=context)
         try:
-            connection.request(method, path, body and body.encode(), {"authorization": f"Bearer {self.token}"} if self.token else {})
+            credentials = {"authorization": f"Bearer {self.token}"} if self.token else {}
+            connection.request(method, path, body and body.encode(), credentials | dict(self.headers))
             response = connection.getresponse()
             text = response.read().decode()
         finally:

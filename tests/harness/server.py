@@ -59,6 +59,10 @@ class Server:
             self.kill()
             raise
 
+    def set_option(self, option: str, value: str) -> None:
+        """Replaces the argument after `option`, from the next start on."""
+        self._command[self._command.index(option) + 1] = value
+
     def _is_ready(self) -> object:
         if not self.is_running():
             raise AssertionError(f"{self._command} has exited:\n{self.output()}")

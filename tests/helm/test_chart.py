@@ -264,6 +264,14 @@ def test_settings_become_variables():
     assert env(found["updater"])["OTEL_TRACES_SAMPLER_ARG"] == "0.25"
 
 
+def test_a_replicated_wal_gets_the_zone_of_its_node():
+    replicated = {"persistence": {"enabled": True}, "settings": {"log": "replicated"}}
+    found = pods(render(CLUSTER | {"tabletserver": replicated, "master": {"extraEnv": [{"name": "STELE_ZONE", "value": "a"}]}}))
+    [zone] = [variable for variable in main(found["tabletserver"])["env"] if variable["name"] == "STELE_ZONE"]
+    assert zone["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.labels['topology.kubernetes.io/zone']"
+    assert env(found["master"])["STELE_ZONE"] == "a" and "STELE_ZONE" not in env(found["gateway"])
+
+
 def test_self_metrics_reach_the_roles_that_have_the_setting():
     def enabled(values):
         return {name for name, pod in pods(render(values)).items() if env(pod).get("STELE_SELF_METRICS") == "true"}
@@ -473,6 +481,8 @@ def test_a_network_policy_admits_console_peers_to_the_masters_and_masters_to_tab
         (CLUSTER, "tabletserver.settings.cache_bytes=1Gi", "tabletserver.settings.cache_bytes"),
         (CLUSTER, "tabletserver.drainedTo=2", "tabletserver.drainedTo"),
         (CLUSTER, "tabletserver.settings.log=disk", "tabletserver.persistence.enabled"),
+        (CLUSTER, "tabletserver.settings.log=replicated", "tabletserver.persistence.enabled"),
+        (CLUSTER, "tabletserver.settings.log=replicated,tabletserver.persistence.enabled=true,tabletserver.replicas=2", "at least 3"),
         (CLUSTER, "tabletserver.persistence.storageClass=ssd", "tabletserver.persistence.storageClass"),
         (CLUSTER, "tabletserver.persistence.size=0.5Gi", "tabletserver.settings.disk_cache_bytes"),
         (CLUSTER, "tabletserver.settings.stage_memory_bytes=1000", "tabletserver.settings.stage_memory_bytes"),
@@ -507,8 +517,8 @@ def schema_settings(role):
 @pytest.mark.parametrize(
     ("role", "heading", "set_by_chart"),
     [
-        ("master", "Master", {"listen", "advertise", "masters", "bootstrap", "data_dir", "store"}),
-        ("tabletserver", "Tablet server", {"listen", "advertise", "masters", "data_dir", "store", "stage_listen", "spill_dir"}),
+        ("master", "Master", {"listen", "advertise", "masters", "bootstrap", "data_dir", "store", "zone"}),
+        ("tabletserver", "Tablet server", {"listen", "advertise", "masters", "data_dir", "store", "stage_listen", "spill_dir", "zone"}),
         (
             "gateway",
             "Gateway",

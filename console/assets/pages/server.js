@@ -116,6 +116,7 @@ function describeServer(page, server, all) {
       : server.waiting_tablets > 0 && abandonWalButton(page, server.id),
     details: [
       ["Address", server.address],
+      ["Zone", server.zone],
       ["Version", s?.version],
       ["Started", s && `${format.time(s.started_at)}, incarnation ${server.incarnation}`],
       ["Tablets", `${format.count(server.tablets)}, with ${format.bytes(server.bytes)}`],
@@ -125,6 +126,7 @@ function describeServer(page, server, all) {
       ["Cached for row reads", s && format.bytes(s.cache_row_read_bytes)],
       ["Decoded by row reads", s && `${format.rate(s.block_excerpt_rate)} excerpts, ${format.rate(s.block_promotion_rate)} whole blocks`],
       ["WAL", s && `${format.bytes(s.wal_bytes)}, growing by ${format.bytes(s.wal_write_rate)}/s`],
+      ["WAL replicas", server.wal_replicas && (server.wal_replicas.map((id) => `server ${id}`).join(", ") || "none")],
       ["Stage worker", server.stage_worker && h("div.row", null, stageWorker(server))],
     ],
   };

@@ -81,7 +81,7 @@ groups:
           runbook_url: docs/guides/runbook.md#steleservingwithoutmasters
 
       - alert: StelePartialFailure
-        expr: max by (namespace, job, kind) (stele_partial_failures{job!=""}) > 0
+        expr: max by (namespace, job, kind) (stele_partial_failures{job!="", kind!~"shared_zone|wal_unsealed"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -133,6 +133,22 @@ groups:
         annotations:
           summary: "The p99 WAL commit latency on {{ $labels.instance }} of {{ $labels.job }} is {{ $value | humanizeDuration }}."
           runbook_url: docs/guides/runbook.md#stelewalcommitsslow
+
+      - alert: SteleWalOffloadBehind
+        expr: stele_wal_offload_lag_seconds{job!=""} > 30
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} has not moved its WAL to the object store for {{ $value | humanizeDuration }}."
+          runbook_url: docs/guides/runbook.md#stelewaloffloadbehind
+
+      - alert: SteleWalUnsealed
+        expr: max by (namespace, job) (stele_partial_failures{job!="", kind="wal_unsealed"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Tablets of {{ $labels.job }} wait for the WAL replicas of {{ $value }} tablet servers."
+          runbook_url: docs/guides/runbook.md#stelewalunsealed
 
       - alert: SteleWriteStalls
         expr: rate(stele_write_stalls_total{job!=""}[5m]) > 0

@@ -136,6 +136,15 @@ env:
     valueFrom:
       fieldRef:
         fieldPath: metadata.name
+  {{- $hasZone := false }}
+  {{- range .values.extraEnv }}{{ if eq .name "STELE_ZONE" }}{{ $hasZone = true }}{{ end }}{{ end }}
+  {{- if and (has .component (list "master" "tabletserver")) (not $hasZone) }}
+  {{- /* Kubernetes 1.35 and later copy this label from the node. Without it, the variable is empty. */}}
+  - name: STELE_ZONE
+    valueFrom:
+      fieldRef:
+        fieldPath: metadata.labels['topology.kubernetes.io/zone']
+  {{- end }}
   {{- $env := include "stele.env" . | fromYaml }}
   {{- range .values.extraEnv }}{{ $_ := unset $env .name }}{{ end }}
   {{- range $name, $value := $env }}

@@ -111,6 +111,14 @@
   {{- if and (not (kindIs "invalid" .drainedTo)) (ne (int .drainedTo) (int .replicas)) }}
     {{- fail (printf "tabletserver.drainedTo (%d) differs from tabletserver.replicas (%d): remove it, or drain the servers that go and set both to the same number" (int .drainedTo) (int .replicas)) }}
   {{- end }}
+  {{- if eq (.settings.log | default "object") "replicated" }}
+    {{- if not .persistence.enabled }}
+      {{- fail "tabletserver.settings.log=replicated keeps the newest writes on the pods' volumes: set tabletserver.persistence.enabled=true" }}
+    {{- end }}
+    {{- if lt (int .replicas) 3 }}
+      {{- fail "tabletserver.settings.log=replicated needs three servers: set tabletserver.replicas to at least 3" }}
+    {{- end }}
+  {{- end }}
   {{- if and (eq (.settings.log | default "object") "disk") (not .persistence.enabled) }}
     {{- fail "tabletserver.settings.log=disk keeps the WAL on the pod's volume: set tabletserver.persistence.enabled=true" }}
   {{- end }}

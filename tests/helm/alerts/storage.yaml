@@ -18,6 +18,22 @@ tests:
         exp_samples:
           - {labels: '{alertname="SteleWalCommitsSlow", namespace="a"}', value: 1}
 
+  - name: a replicated WAL is not offloaded, or cannot be sealed
+    interval: 1m
+    input_series:
+      - {series: 'stele_wal_offload_lag_seconds{namespace="a", job="stele", instance="p1"}', values: 1x10 60+60x20}
+      - {series: 'stele_partial_failures{namespace="a", job="stele", instance="m1", kind="wal_unsealed"}', values: 0x10 1x20}
+      - {series: 'stele_partial_failures{namespace="a", job="stele", instance="m1", kind="shared_zone"}', values: 1x30}
+    promql_expr_test:
+      - eval_time: 9m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 20m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="SteleWalOffloadBehind", namespace="a"}', value: 1}
+          - {labels: '{alertname="SteleWalUnsealed", namespace="a"}', value: 1}
+
   - name: writes stall
     interval: 1m
     input_series:
