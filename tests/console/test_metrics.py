@@ -1,6 +1,7 @@
 """The page of a metrics table."""
 
 import time
+from dataclasses import replace
 
 import pytest
 from harness.rest import wait_for
@@ -45,7 +46,8 @@ def test_a_gateway_shows_cardinality_and_runs_promql(rest, console):
     expect(box).to_contain_text("Only the first 100 series")
     point = {"timeUnixNano": str(time.time_ns() - 60 * 10**9), "count": "3", "sum": 7.5, "positive": {"bucketCounts": ["1", "2"]}}
     metric = {"name": "latency", "exponentialHistogram": {"aggregationTemporality": 2, "dataPoints": [point]}}
-    rest.post(f"/timeseries/{TABLE}/api/v1/otlp/v1/metrics", {"resourceMetrics": [{"scopeMetrics": [{"metrics": [metric]}]}]})
+    sender = replace(rest, headers=(("content-type", "application/json"),))
+    sender.post(f"/timeseries/{TABLE}/api/v1/otlp/v1/metrics", {"resourceMetrics": [{"scopeMetrics": [{"metrics": [metric]}]}]})
     run("sum(latency)")
     expect(box.locator("tbody td")).to_have_text(["{}", "count 3, sum 7.5", "(1, 2]", "1", "(2, 4]", "2"])
     expect(box.locator("path.line[d^='M']")).to_have_count(1)
