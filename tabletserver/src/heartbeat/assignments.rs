@@ -191,6 +191,7 @@ mod tests {
             assigning: false,
             sstable_version: 5,
             assessment: Default::default(),
+            wal: Default::default(),
         }
     }
 

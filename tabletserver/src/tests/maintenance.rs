@@ -7,17 +7,20 @@ use crate::lease::LeaseGuard;
 use crate::maintenance::MaintenanceQueue;
 use crate::reconcile_plan::{AssignedTablet, AssignedTablets};
 use crate::registry::Registry;
+use crate::replication::WalReplication;
 use common::ids::{Epoch, Incarnation, ProcedureId, ServerId, TabletId};
 use common::key::KeyRange;
 use common::schema::TableKind;
-use common::store::DurableLocal;
+use common::store::{DurableLocal, SharedStore};
 use common::time::SystemClock;
 use parking_lot::Mutex;
 use protocol::rpc::master::{DesiredTablet, Maintenance, SplitBy, TabletReport, TabletState};
+use protocol::rpc::net::Tcp;
 use protocol::rpc::tablet::ReadAt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
+use storage::replicated::ReplicaFolder;
 use storage::{Engine, EngineConfig, TabletOpen};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -89,7 +92,9 @@ async fn a_failed_flush_is_reported_with_its_error() {
 #[tokio::test]
 async fn a_withdrawn_request_does_not_start() {
     let (dir, clock, t) = (tempfile::tempdir().unwrap(), SystemClock::shared(), Arc::new(table(7, "raw.t", TableKind::Raw)));
-    let store = Arc::new(DurableLocal::open(&dir.path().join("store")).unwrap());
+    let store: SharedStore = Arc::new(DurableLocal::open(&dir.path().join("store")).unwrap());
+    let (settings, disk) = (World::new().await.config(), Arc::new(ReplicaFolder(dir.path().join("replicas"))));
+    let replication = WalReplication::open(&settings, (ServerId(1), "127.0.0.1:0"), disk, &Tcp::shared(), &store).await.unwrap();
     let config = EngineConfig::new(ServerId(1), Incarnation(1), store, dir.path().join("log"), clock.clone());
     let host = Arc::new(Host {
         engine: Engine::open(config).await.unwrap(),
@@ -104,6 +109,7 @@ async fn a_withdrawn_request_does_not_start() {
         telemetry: Mutex::default(),
         store_probe: Default::default(),
         assessment: Mutex::default(),
+        replication,
     });
     let open = TabletOpen { tablet: TabletId(7), range: KeyRange::ALL, epoch: Epoch(1), table: t.clone(), pin: None, log_fence: None };
     let tablet = host.engine.open_tablet(open).await.unwrap();

@@ -273,8 +273,7 @@ async fn a_store_outage_stops_writes_only_at_the_limit() {
     assert!(timeout(SETTLE, world.log.offload()).await.is_err());
     world.seal(&[1, 2]).await;
     world.assert_recovers().await;
-    let mut large = EncodedRecords::default();
-    large.bytes = vec![0; MAX_UNSTORED_BYTES];
+    let large = EncodedRecords { bytes: vec![0; MAX_UNSTORED_BYTES], ..Default::default() };
     drop(world.log.append(large));
     assert_eq!(world.log.ready().unwrap_err().kind, ErrorKind::ResourceExhausted);
 }
