@@ -2,6 +2,7 @@
 
 use super::harness::{World, bytes, delete_row, object_log, opening_of, set, values, write};
 use crate::format::LogName;
+use crate::replicated::{Peer, ReplicaRequest, ReplicaTransport, Replication, WalEnd, wal_end};
 use common::ErrorKind;
 use common::ids::{Incarnation, RunId, Seq, ServerId};
 use common::row::{Mutation, RowMutation};
@@ -11,6 +12,7 @@ use object_store::path::Path;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 fn small_segments(config: &mut crate::EngineConfig) {
@@ -338,4 +340,47 @@ async fn a_log_that_was_fenced_by_the_master_is_read_below_its_position() {
     opening.log_fence = Some(position);
     let t = engine.open_tablet(opening).await.unwrap();
     assert_eq!(values(&t, Seq::MAX).await, ["a=1"]);
+}
+
+/// Replicas whose volumes are lost before anything reads them.
+#[derive(Debug)]
+struct LostReplicas;
+
+#[async_trait::async_trait]
+impl ReplicaTransport for LostReplicas {
+    async fn call(&self, _: &Peer, _: ReplicaRequest) -> common::Result<()> {
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_persisted_row_survives_a_wal_rewrite_and_the_loss_of_all_replicas() {
+    let mut world = World::new();
+    world.tune = |config| {
+        let peer = |n| Peer { server: ServerId(n), address: String::new(), zone: None };
+        let replication = Replication::new(Arc::new(LostReplicas), peer(1));
+        replication.set_peers(vec![peer(2), peer(3)]);
+        (config.log, config.threads) = (crate::LogConfig::Replicated(Arc::new(replication)), common::threads::Threads::Callers);
+    };
+    let (engine, t) = world.start().await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    for key in ["a", "b"] {
+        write(&t, set(key, "stored")).await;
+        t.persist().await.unwrap();
+    }
+    world.clock.advance(Duration::from_secs(61));
+    assert!(t.inner_for_tests().copy_to_tail().await.unwrap());
+    engine.trim_needed_for_tests().await;
+    let lost = write(&t, set("c", "lost")).await;
+
+    let log = LogName { server: ServerId(1), incarnation: Incarnation(1) };
+    let fence = crate::fence_log(&world.store, log, 1).await.unwrap();
+    let WalEnd::Unsealed(tail) = wal_end(&world.store, log, fence).await.unwrap() else { panic!("the WAL has no replicas") };
+    let early = world.engine().await.open_tablet(world.opening()).await;
+    assert!(early.is_err_and(|e| e.message.contains("not sealed")));
+    assert!(world.engine().await.procedures().abandon_wal_tail(t.id(), world.epoch(), |_| true).await.unwrap());
+    tail.store_empty().await.unwrap();
+    let (_engine, t) = world.start().await;
+    assert_eq!(values(&t, Seq::MAX).await, ["a=stored", "b=stored"]);
+    assert!(t.floor() > lost && write(&t, set("d", "later")).await > t.floor());
 }

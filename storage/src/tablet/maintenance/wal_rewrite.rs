@@ -63,6 +63,8 @@ impl Inner {
             (self.shared.log.newest(), self.shared.log.append(records))
         };
         durable.await.map_err(|_| Error::unavailable("the log has ended"))??;
+        // The originals are in the object store, and must not give way to a copy that only replicas have.
+        self.shared.log.offload().await?;
         self.shared.metrics.log_copies.add(1);
         self.rewritten_at.store(self.shared.metrics.log_copies.get(), Ordering::Relaxed);
         fail::fail_point!("log-copy-done", |_| Err(Error::unavailable("failpoint: log-copy-done")));
