@@ -9,7 +9,7 @@ from itertools import pairwise
 from urllib.parse import urlencode
 
 import pytest
-from harness.rest import wait_for
+from harness.rest import RestError, wait_for
 from support.histograms import Histogram, assert_same_answer, read_mixed, write_mixed
 from support.metrics import Metrics
 
@@ -154,13 +154,55 @@ def test_rollups_of_histograms_answer_as_their_samples(stele, tmp_path):
     for suffix in ("", "_hourly"):
         stele.cli("admin", "backup", table + suffix, (tmp_path / f"backup{suffix}").as_uri())
         stele.cli("admin", "restore", (tmp_path / f"backup{suffix}").as_uri(), f"history.restored{suffix}")
-        wait_for("the new roll-up", lambda: "history.restored_hourly" in stele.rest.text("GET", "/v1/tables"))
     assert stele.rest.sql(f"select name from {table}_hourly") == [["seal"]]
     stele.cli("derived", "verify", f"{table}_hourly")
     assert delete(rolled, "h").status == 204
     assert rolled.get("label/__name__/values") == ["seal"]
     for function in ("rate", "increase", "sum_over_time", "avg_over_time", "count_over_time", "last_over_time"):
         assert_same_answer(Metrics.of(stele, "history.restored"), raw, f"{function}(h[3h])", (START + 3 * HOUR) / 1000)
+
+
+def test_histograms_are_rolled_up_unless_they_have_opted_out(stele):
+    table, sample = "history.consent", {START: Histogram({1: 2})}
+    stele.rest.post("/v1/tables", {"name": "history.opt_outs", "key": [{"name": "string"}, {"request": "int64"}]})
+    stele.rest.ingest("history.opt_outs", [{"name": "ab", "request": 1}])
+    subject = {"column": "name", "kind": "probe", "opt_out": "history.opt_outs"}
+    stele.rest.post("/v1/tables", {"name": table, "subject": subject, "metrics": {"retention": {"hourly": "forever"}}})
+    metrics, names = Metrics.of(stele, table), ["a", "ab", "abc"]
+    for name in names:
+        write_mixed(metrics, {"__name__": name}, sample)
+    metrics.write([SEAL])
+    stele.rest.call("PUT", f"/v1/tables/{table}", {"name": table, "subject": subject, "metrics": {"retention": {"raw": "1s", "hourly": "forever"}}})
+    wait_for("the expiry", lambda: not stele.rest.sql(f"select 1 from {table} limit 1"))
+    assert metrics.get("label/__name__/values") == ["a", "abc", "seal"]
+    (count,) = metrics.get("query", query="histogram_count(last_over_time(a[2h]))", time=(START + HOUR) // 1000)["result"]
+    assert count["value"][1] == "2"
+
+
+def test_sql_statements_and_replacement_account_for_rollups(stele):
+    def execute(statement):
+        stele.rest.post("/v1/sql", {"query": statement, "write": True})
+
+    table = "history.emptied"
+    metrics = expire(stele, Metrics.create(stele, table, retention={"raw": "1s", "hourly": "1y"}))
+    write_mixed(metrics, {"__name__": "h"}, {START: Histogram({1: 2})})
+    metrics.write(as_series([(("a", START + 42 * DAY), 1)]))
+    stele.cli("admin", "clone", table, "history.before")
+    stele.cli("derived", "pause", f"{table}_hourly")
+    for statement, message in [
+        (f"truncate {table}", "is paused"),
+        (f"create table {table}_all (id int)", "already exists"),
+        (f"drop materialized view {table}_hourly", "belongs to the metrics table"),
+        (f"delete from {table} where value > 0", "delete_series"),
+    ]:
+        with pytest.raises(RestError, match=message):
+            execute(statement)
+    assert metrics.get("label/__name__/values") == ["h", "m", "seal"]
+    stele.cli("derived", "resume", f"{table}_hourly")
+    execute(f"truncate {table}")
+    assert metrics.get("label/__name__/values") == []
+    assert "are not replaced" in stele.rest.post(f"/v1/admin/tables/{table}/replace", {"with": "history.before"})["warnings"][-1]
+    assert metrics.get("label/__name__/values") == ["m"]
 
 
 @pytest.mark.long

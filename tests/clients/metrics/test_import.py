@@ -177,6 +177,15 @@ def proxy(source, refuses):
         server.shutdown()
 
 
+def test_a_wrong_source_gets_advice(stele, run, tmp_path):
+    metrics = Metrics.create(stele, "imported.advice")
+    metrics.write(SERIES)
+    assert "base URL" in run(metrics, f"{metrics.url}/api/v1/read", status=1)
+    assert "that server's URL" in run(metrics, str(tmp_path), status=1)
+    with proxy(metrics, lambda: 401) as url:
+        assert "--source-token-file" in run(metrics, url, status=1)
+
+
 def test_an_interrupted_import_resumes_without_a_gap(stele, run):
     source, metrics = (
         Metrics.create(stele, "imported.source"),

@@ -183,7 +183,12 @@ async fn fetch(request: RequestBuilder) -> Result<Vec<u8>> {
         return Ok(body);
     }
     let text = String::from_utf8_lossy(&body[..body.len().min(200)]);
-    Err(failure(status, format!("the source answered {status} on {}: {}", response.url().path(), text.trim())))
+    let advice = match status {
+        StatusCode::UNAUTHORIZED => " (pass --source-token-file, or put a user and password in its URL)",
+        StatusCode::NOT_FOUND => " (give its base URL, such as http://prometheus:9090)",
+        _ => "",
+    };
+    Err(failure(status, format!("the source answered {status} on {}{advice}: {}", response.url().path(), text.trim())))
 }
 
 fn too_large() -> anyhow::Error {

@@ -84,7 +84,8 @@ impl<'a> Lines<'a> {
     fn open(path: &'a str) -> Result<Self> {
         let unreadable = || format!("cannot open '{path}' (a source is a file, or a URL with http:// or https://)");
         let is_regular = std::fs::metadata(path).with_context(unreadable)?.is_file();
-        ensure!(is_regular, "'{path}' is not a regular file: name the files of a folder, and save a stream first");
+        let advice = "name the files of a folder, and save a stream first. For the data folder of Prometheus, give that server's URL";
+        ensure!(is_regular, "'{path}' is not a regular file: {advice}");
         let text = Input::file(path, File::open(path).with_context(unreadable)?).into_text()?;
         Ok(Self { path, text: BufReader::new(text), line: Vec::new(), number: 0 })
     }

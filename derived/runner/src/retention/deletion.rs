@@ -36,6 +36,14 @@ impl RollupDeletion {
             .collect())
     }
 
+    /// [`Self::all`] for every series and time.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn whole(cluster: &Arc<Cluster>, table: &Table) -> Result<Vec<Self>> {
+        Self::all(cluster, table, &[], InclusiveTimeRange::ALL)
+    }
+
     /// The matching series in the intervals that overlap `times`.
     pub fn select(&self, times: InclusiveTimeRange, output: SelectOutput) -> BoxStream<'static, Result<Vec<Series>>> {
         let RollupTable { cluster, table, resolution, .. } = &self.rollup;

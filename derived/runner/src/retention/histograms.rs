@@ -5,11 +5,14 @@ use super::samples::Samples;
 use super::summary::{Rows, Summary};
 use crate::materialize::stored_row::checksum;
 use common::key::KeyRange;
+use common::row::ReadSpec;
 use common::schema::{Resolution, Table};
 use common::time::Micros;
+use common::value::Value;
 use common::{Error, Result};
 use futures::TryStreamExt;
 use futures::stream::BoxStream;
+use protocol::catalog::SSTABLE_V5;
 use protocol::rpc::master::ExpiryStep;
 use series_model::{InclusiveTimeRange, Select, SelectOutput, Series};
 use std::collections::HashSet;
@@ -20,7 +23,7 @@ const BATCH_BYTES: usize = 4 << 20;
 
 /// Makes the roll-ups of the unexpired hours before `end` equal to their histograms. It writes only those that differ.
 pub(super) async fn roll_up(samples: &Samples<'_>, end: Micros) -> Result<()> {
-    if super::history::obstacle(samples.cluster, samples.table).is_some() {
+    if samples.cluster.catalog().record(SSTABLE_V5).is_none() {
         return Ok(());
     }
     for rollup in RollupTable::all(samples.cluster, samples.table)? {
@@ -90,8 +93,16 @@ impl Pass<'_> {
     async fn write(&mut self, start: Micros, end: Micros, unmatched: &mut HashSet<u64>) -> Result<()> {
         // An interval can continue in the next part of its series.
         let (mut pages, mut open) = (self.select(self.source, start, end), None::<(Vec<u8>, Summary)>);
+        let (mut name, mut is_excluded) = (None, false);
         while let Some(page) = pages.try_next().await? {
             for series in &page {
+                if name.as_ref() != Some(&series.name) {
+                    is_excluded = self.has_opted_out(&series.name).await?;
+                    name = Some(series.name.clone());
+                }
+                if is_excluded {
+                    continue;
+                }
                 for (key, samples) in Summary::of_samples(series, self.rollup.resolution)? {
                     self.add(open.take_if(|(earlier, _)| *earlier != key), unmatched)?;
                     open = Some(key).zip(Summary::concatenate(open.iter().map(|(_, summary)| summary).chain(&samples)));
@@ -103,6 +114,16 @@ impl Pass<'_> {
         }
         self.add(open, unmatched)?;
         self.publish().await
+    }
+
+    /// The anti join that the roll-up's SQL applies to floats. The subject of a metrics table is always the metric name.
+    async fn has_opted_out(&self, name: &str) -> Result<bool> {
+        let Some(list) = self.source.spec.subject.as_ref().and_then(|subject| subject.opt_out_for(None)) else { return Ok(false) };
+        let list = self.rollup.cluster.table(list)?;
+        let prefixes = list.key_schema().prefixes(&[Some(Value::String(name.to_owned()))])?;
+        let ranges = prefixes.iter().map(|prefix| KeyRange::prefix(prefix)).collect();
+        let spec = ReadSpec { ranges, row_limit: 1, keep_empty_rows: true, ..ReadSpec::default() };
+        Ok(!self.rollup.cluster.read(&list, spec, None).try_concat().await?.is_empty())
     }
 
     fn add(&mut self, row: Option<(Vec<u8>, Summary)>, unmatched: &mut HashSet<u64>) -> Result<()> {

@@ -55,8 +55,8 @@ pub async fn write(cluster: &Arc<Cluster>, table: &Table, batch: &SampleBatch, w
     Ok(())
 }
 
-/// Why only the SQL of a table's roll-ups may add rows to them.
-pub(super) fn obstacle(cluster: &Cluster, table: &Table) -> Option<&'static str> {
+/// Why a table's roll-ups take no history.
+fn obstacle(cluster: &Cluster, table: &Table) -> Option<&'static str> {
     if table.spec.subject.as_ref().is_some_and(|subject| subject.opt_out.is_some()) {
         return Some("the roll-ups of a table with `opt_out` take no history");
     }

@@ -1,9 +1,10 @@
 //! Name resolution for DDL: finds objects through the search path, checks rights and origins, and collects the changes.
 
 use access_policy::Right;
-use common::schema::{Origin, Table, TableKind, TableSpec, check_table_name};
+use common::schema::{Origin, Resolution, Table, TableKind, TableSpec, check_table_name};
 use common::{Error, Reason, Result};
 use derived::definition::sql_object::{self, Document};
+use derived::rollup::VIEW_SUFFIX;
 use protocol::catalog::Catalog;
 use protocol::connectors::captured::Owner;
 use protocol::environment;
@@ -118,6 +119,8 @@ impl Scope {
             format!("the environment '{}'", environment::of(name))
         } else if table.spec.is_from_sql() {
             return Ok(());
+        } else if let Some((source, _)) = Resolution::split_name(name).filter(|_| table.is_rollup()) {
+            format!("the metrics table '{source}': change that table's `metrics.retention`, or drop it")
         } else if let Some(file) = file() {
             format!("{}: change {file}, and run `stele derived apply`", Origin::describe(self.catalog.origin_of(name).as_ref()))
         } else if let Some(Owner { source, .. }) = Owner::of(&self.catalog, name) {
@@ -146,9 +149,11 @@ impl Scope {
         if self.is_taken(halves(&full).0, &name.name) { self.skip(if_not_exists, duplicate(&full)).map(|()| None) } else { Ok(Some(full)) }
     }
 
-    /// Tables and indexes share the names of a schema.
+    /// Tables, indexes and the views of metrics tables share the names of a schema.
     pub fn is_taken(&self, schema: &str, name: &str) -> bool {
-        self.tables_in(schema).any(|table| halves(&table.name).1 == name || table.spec.indexes.iter().any(|index| index.name == name))
+        let has_view = |table: &Table| table.is_metrics() && name.strip_suffix(VIEW_SUFFIX) == Some(halves(&table.name).1);
+        self.tables_in(schema)
+            .any(|table| halves(&table.name).1 == name || has_view(table) || table.spec.indexes.iter().any(|index| index.name == name))
     }
 
     /// The visible tables of a schema.

@@ -14,6 +14,7 @@ use protocol::catalog::ddl::sequence_key;
 use protocol::rpc::master::Command;
 use query::client::PgType;
 use runner::deploy::readers;
+use runner::retention::RollupDeletion;
 use sql_dialect::ddl::{Action, DefaultValue, Name, ObjectKind, new_spec};
 use std::collections::HashMap;
 
@@ -110,6 +111,8 @@ fn change(scope: &mut Scope, table: &Table, actions: &[Action]) -> Result<()> {
 }
 
 /// A range delete, which needs the right to write. All tables are checked before the first one is emptied.
+///
+/// A metrics table loses its roll-ups too, and needs the rights of `delete_series`.
 pub(super) async fn truncate(session: &mut Session<'_>, names: Vec<Name>, restart_identity: bool) -> Result<()> {
     let (cluster, scope, mut tables) = (&session.app.cluster, session.scope(), Vec::new());
     for name in &names {
@@ -119,11 +122,22 @@ pub(super) async fn truncate(session: &mut Session<'_>, names: Vec<Name>, restar
         if table.spec.append_only {
             return Err(Error::refused(format!("table '{}' is append-only: it takes no deletes", table.name)));
         }
+        if table.is_metrics() {
+            scope.caller.require_unrestricted(&table.name)?;
+        }
+        for rollup in RollupDeletion::whole(cluster, &table)? {
+            rollup.check().await?;
+        }
         tables.push(gate::writable_table(cluster, &table.name).await?);
     }
     for (done, table) in tables.iter().enumerate() {
         let partly = |e: Error| e.context(format!("{done} tables are empty, and {} may have lost some rows", table.name));
         cluster.delete(table, vec![KeyRange::ALL]).await.map_err(partly)?;
+        // More hours may have been sealed since the check.
+        let current = cluster.catalog().table_by_id(table.id).unwrap_or(table).clone();
+        for rollup in RollupDeletion::whole(cluster, &current).map_err(partly)? {
+            Box::pin(rollup.run()).await.map_err(partly)?;
+        }
         let keys = table.spec.constraints.keys().filter_map(|column| sequence_key(table, column));
         let writes: Vec<_> = keys.filter(|key| restart_identity && scope.catalog.record(key).is_some()).map(RecordWrite::delete).collect();
         if !writes.is_empty() {

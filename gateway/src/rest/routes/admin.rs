@@ -382,12 +382,14 @@ pub async fn begin(State(app): State<Arc<App>>, Json(wanted): Json<ProcedureRequ
         ProcedureRequest::Compact { table, tablet } => maintain(&app, table, tablet.map(TabletId), Maintenance::Compact)?,
         ProcedureRequest::Scrub { table, tablet } => maintain(&app, table, tablet.map(TabletId), Maintenance::Scrub)?,
         ProcedureRequest::Clone { table, snapshot, at, name, replaces } => {
+            backups::deploy_target(&app, &name).await;
             backups::check_replace(&app, Command::CloneTable { source: source(table, snapshot, at)?, name }, replaces).await?
         }
         ProcedureRequest::Backup { table, snapshot, at, location } => {
             Command::BackupTable { source: source(table, snapshot, at)?, location }
         }
         ProcedureRequest::Restore { location, name, table, backup, at, replaces } => {
+            backups::deploy_target(&app, &name).await;
             backups::check_replace(&app, backups::restore(location, name, table, backup, at)?, replaces).await?
         }
     };

@@ -159,8 +159,10 @@ impl<'a> Executor<'a> {
     /// Checks that the principal may write rows of a table on a condition, whose outcome reveals `columns`.
     pub(super) async fn check_conditional(&self, table: &Arc<Table>, columns: Option<&[String]>) -> Result<()> {
         if table.spec.append_only || table.is_metrics() {
-            let kind = if table.is_metrics() { "a metrics table" } else { "append-only" };
-            let message = format!("table '{}' is {kind}, so this statement cannot change its rows: use a plain INSERT", table.name);
+            let (kind, deletes) =
+                if table.is_metrics() { ("a metrics table", ", or POST /api/v1/admin/tsdb/delete_series") } else { ("append-only", "") };
+            let message =
+                format!("table '{}' is {kind}, so this statement cannot change its rows: use a plain INSERT{deletes}", table.name);
             return Err(Reason::WrongObjectType.error(message));
         }
         self.host.authorize_read(table, columns).await

@@ -6,6 +6,7 @@ use crate::rest::extract::Json;
 use crate::rest::problem::{ApiError, Problem, no_content};
 use axum::extract::{Path, State};
 use axum::response::Response;
+use common::schema::Resolution;
 use common::time::{Micros, parse_duration};
 use common::{Error, Result};
 use protocol::catalog::backups::{BackupSchedule, BackupSummary, Backups, DEFAULT_BYTES_PER_SECOND, RestorableTimes};
@@ -324,6 +325,20 @@ pub(super) fn restore(
         }
         None if target == RestoreTarget::Newest => Ok(Command::RestoreTable { location, name, contents: None }),
         None => Err(Error::invalid("'backup' and 'at' apply to a cluster backup: name its table with 'table'")),
+    }
+}
+
+/// Deploys the roll-up that a copy named `target` replaces, in case its metrics table has only just been copied.
+///
+/// The runner deploys it at the same time, so an attempt can conflict. After the last one, the master refuses the copy.
+pub(super) async fn deploy_target(app: &App, target: &str) {
+    const ATTEMPTS: usize = 3;
+    let Some((source, _)) = Resolution::split_name(target) else { return };
+    for _ in 0..ATTEMPTS {
+        app.cluster.refresh_catalog().await;
+        let catalog = app.cluster.catalog();
+        let Some(source) = catalog.table(source).filter(|source| source.is_metrics() && catalog.table(target).is_none()) else { return };
+        Box::pin(crate::rest::routes::tables::deploy_rollup(app, source.id)).await;
     }
 }
 

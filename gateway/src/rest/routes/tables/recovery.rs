@@ -143,7 +143,12 @@ pub async fn replace(
     let catalog = app.cluster.catalog();
     let writes = Vec::from_iter(kept_protection(&catalog, old.id, copy.id)?);
     app.cluster.submit(UndoCommand::Replace { table: name.clone(), with }.command().with_records(writes)).await?;
-    Ok(describe(&app, &name, catalog.version).await?)
+    let mut table = describe(&app, &name, catalog.version).await?;
+    if let Some(boundary) = old.rollup_boundary() {
+        let advice = "to read earlier ones, restore the table and its roll-ups under a new name";
+        table.warnings.push(format!("the roll-ups of the hours before {boundary} are not replaced: {advice}"));
+    }
+    Ok(table)
 }
 
 /// The write that gives a successor the row policy and the tags that are kept for the id of the replaced table.
