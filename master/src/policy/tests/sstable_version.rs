@@ -63,9 +63,7 @@ fn a_dead_server_of_an_old_release_counts_while_it_may_return() {
     report(&mut leader, (old, 1), 0);
     leader.settle();
     for expected in [false, true] {
-        leader.pass(RETURN_PERIOD * 2 / 3);
-        report(&mut leader, (new, 1), 5);
-        leader.settle();
+        leader.pass_with(&[new], RETURN_PERIOD * 2 / 3);
         assert!(!leader.state.servers[&old].live);
         assert_eq!(is_due(&leader), expected);
     }
