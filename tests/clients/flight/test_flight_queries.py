@@ -186,7 +186,7 @@ def test_wide_and_skewed_rows_fit_into_messages_of_4_mib(stele: Stele) -> None:
         ("selec 1", "InvalidArgument"),
         ("select * from flight.sale", "did you mean 'flight.sales'.*NotFound"),
         ("select $1", "InvalidArgument"),
-        ("delete from flight.sales", "InvalidArgument"),
+        ("delete from flight.sales where", "InvalidArgument"),
         (
             "select 1 / (value - 100000) from generate_series(1, 200000)",
             "by zero.*InvalidArgument",

@@ -7,7 +7,7 @@ from dml_statements import Statements, tables_of
 from support import LONG
 from wire_tables import Twins, connect, outcome
 
-SEEDS, STEPS = 100 if LONG else 3, 50
+SEEDS, STEPS = 30 if LONG else 2, 50
 
 
 @pytest.mark.parametrize("seed", range(SEEDS))

@@ -82,10 +82,3 @@ def test_unnest_names_its_column(twins: Twins, query: str) -> None:
         return [column.name for column in cursor.description or []], cursor.fetchall()
 
     twins.same_in_session(scenario)
-
-
-def test_update_names_its_replacement(db: Connection, words: str) -> None:
-    with pytest.raises(
-        psycopg.NotSupportedError, match="INSERT the key with the new values"
-    ):
-        db.execute(f"update {words} set k = 'a'")

@@ -1,6 +1,6 @@
 //! DML and DDL without a session. A statement has the rights of the current request, the zone UTC and the dataset `public`.
 
-use super::host::SessionHost;
+use super::host::{DEFAULT_DATASET, SessionHost};
 use crate::app::App;
 use crate::frontend::ddl;
 use crate::frontend::statements::Statement;
@@ -36,6 +36,7 @@ fn settings(now: Micros) -> PostgresOptions {
     PostgresOptions {
         user: gate::principal().map_or_else(|| DEFAULT_NAME.to_owned(), |principal| principal.name.clone()),
         database: DEFAULT_NAME.to_owned(),
+        search_path: vec![DEFAULT_DATASET.to_owned()],
         time_zone: "UTC".to_owned(),
         transaction_start: Some(now.0),
         ..PostgresOptions::default()

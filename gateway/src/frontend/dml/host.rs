@@ -23,7 +23,7 @@ use sql_dml::{Batches, Host, Inputs, Progress, Query, TableWrites};
 use std::sync::Arc;
 
 /// The dataset in which an unqualified name is looked up last.
-const DEFAULT_DATASET: &str = "public";
+pub(super) const DEFAULT_DATASET: &str = "public";
 
 /// The visible table of a name, which may lack its dataset.
 pub fn resolve(app: &App, caller: &Caller, name: &str, search_path: &[String]) -> Option<Arc<Table>> {
