@@ -28,10 +28,10 @@ models:
 CONTRACT = """
 models:
   - name: keyed
-    config: {materialized: table, contract: {enforced: true}}
+    config: {materialized: table, contract: {enforced: true}, persist_docs: {columns: true}}
     columns:
       - {name: id, data_type: integer, constraints: [{type: primary_key}]}
-      - {name: customer, data_type: text, constraints: [{type: not_null}]}
+      - {name: customer, data_type: text, description: The buyer, constraints: [{type: not_null}]}
 """
 
 
@@ -69,6 +69,7 @@ class TestMaintenance(Shop):
         [(again,)] = rows("select built_at from {schema}.report")
         assert again == built_at or again.hour != built_at.hour
         assert rows("select obj_description('{schema}.totals'::regclass)") == [("Each customer's revenue",)]
+        assert rows("select col_description('{schema}.totals'::regclass, 1)") == [("The buyer",)]
         assert rows("select count(*) from pg_indexes where schemaname = '{schema}'") == [(2,)]
         assert rows("select tablename from pg_tables where schemaname = '{schema}'") == [("orders",)]
 

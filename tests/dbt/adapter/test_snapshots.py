@@ -1,5 +1,9 @@
 """The snapshot classes of dbt-tests-adapter."""
 
+from datetime import UTC, datetime
+from functools import partial
+from types import SimpleNamespace
+
 import pytest
 from dbt.tests.adapter.simple_snapshot import (
     new_record_check_mode,
@@ -62,7 +66,9 @@ class TestSnapshotInvalidColumnNames(test_various_configs.BaseSnapshotInvalidCol
 
 
 class TestSnapshotDbtValidToCurrent(test_various_configs.BaseSnapshotDbtValidToCurrent):
-    pass
+    @pytest.fixture(autouse=True)
+    def expected_times_are_in_utc(self, monkeypatch):
+        monkeypatch.setattr(test_various_configs, "datetime", SimpleNamespace(datetime=partial(datetime, tzinfo=UTC)))
 
 
 class TestSnapshotMultiUniqueKey(test_various_configs.BaseSnapshotMultiUniqueKey):

@@ -121,3 +121,7 @@ class SteleAdapter(PostgresAdapter):
     @available
     def view_options(self, model: models.Model) -> str:
         return models.view_options(model)
+
+    @available
+    def columns_option(self, model: models.Model, comments: dict[str, str]) -> str:
+        return models.columns_option(model, comments)

@@ -24,19 +24,31 @@ def plain_table_reason(model: Model) -> str | None:
 
 def view_options(model: Model) -> str:
     """The `WITH` clause, or nothing. Each value is JSON in a string."""
+    listed = ", ".join(f"{key} = {_literal(value)}" for key, value in sorted(_options(model).items()))
+    return listed and f"with ({listed})"
+
+
+def columns_option(model: Model, comments: Mapping[str, str]) -> str:
+    """The value of the option `columns`, with these descriptions added."""
+    columns = {} if model["config"]["materialized"] == "view" else dict(_options(model).get("columns", {}))
+    for name, comment in comments.items():
+        rule = columns.get(name, {})
+        columns[name] = ({"type": rule} if isinstance(rule, str) else rule) | {"description": comment}
+    return _literal(columns)
+
+
+def _options(model: Model) -> dict[str, Any]:
     declared = model["config"].get("options") or {}
     if not isinstance(declared, dict) or not all(re.fullmatch(r"[a-z_]+", str(key)) for key in declared):
         raise CompilationError(f"options must be a map of definition keys, such as {{'refresh': 'full'}}, but is {declared!r}")
     constraints = _constraint_options(model) if model["config"]["contract"]["enforced"] else {}
     if repeated := sorted(constraints.keys() & declared.keys()):
         raise CompilationError(f"both options and the contract's constraints set {', '.join(repeated)}: remove one of them")
-    options = constraints | declared
-    listed = ", ".join(f"{key} = {_literal(value)}" for key, value in sorted(options.items()))
-    return listed and f"with ({listed})"
+    return constraints | declared
 
 
 def _literal(value: object) -> str:
-    text = value if isinstance(value, str) else json.dumps(value, default=str)
+    text = value if isinstance(value, str) else json.dumps(value, default=str, ensure_ascii=False)
     return "'" + text.replace("'", "''") + "'"
 
 

@@ -47,19 +47,16 @@
   {{ return(run_query(query).rows | map('list') | list) }}
 {% endmacro %}
 
-{# The delete removes all copies of a surplus row, and the insert restores as many as are needed. #}
+{# Rewrites the rows whose numbers of copies differ. Rows are compared as text, which plans faster than EXCEPT ALL of many columns. #}
 {% macro stele_write_differences(staging, relation) %}
-  {% set surplus = 'select * from ' ~ relation ~ ' except all select * from ' ~ staging %}
-  {% if run_query(surplus ~ ' limit 1').rows %}
-    {% call statement('delete_surplus') %}
-      delete from {{ relation }} as stored using ({{ surplus }}) as surplus
-      where
-      {%- for column in adapter.get_columns_in_relation(relation) %}
-        {{ 'and' if not loop.first }} stored.{{ column.quoted }} is not distinct from surplus.{{ column.quoted }}
-      {%- endfor %}
-    {% endcall %}
+  {% set image = 'row(' ~ adapter.get_columns_in_relation(relation) | map(attribute='quoted') | join(', ') ~ ')::text' %}
+  {% set changed %}
+    select image
+    from (select {{ image }} as image, 1 as copies from {{ staging }} union all select {{ image }}, -1 from {{ relation }}) as images
+    group by image having sum(copies) <> 0
+  {% endset %}
+  {% if run_query(changed ~ ' limit 1').rows %}
+    {% do run_query('delete from ' ~ relation ~ ' where ' ~ image ~ ' in (' ~ changed ~ ')') %}
+    {% do run_query('insert into ' ~ relation ~ ' select * from ' ~ staging ~ ' where ' ~ image ~ ' in (' ~ changed ~ ')') %}
   {% endif %}
-  {% call statement('insert_missing') %}
-    insert into {{ relation }} select * from {{ staging }} except all select * from {{ relation }}
-  {% endcall %}
 {% endmacro %}
