@@ -132,6 +132,7 @@ def test_rows_are_paged(console, rest, table):
 
 
 def test_the_editor_writes_only_when_that_is_allowed(console):
+    console.tolerate(400, "/v1/sql")
     run(console, "update raw.events set cents = 0 where cents < -1000")
     expect(console.page.get_by_text("SQL only reads here")).to_be_visible()
     console.page.get_by_label("Allow writes").check()
