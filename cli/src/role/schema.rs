@@ -165,7 +165,7 @@ mod tests {
         }
         let server = fields::<TabletServerConfig>();
         let kind = |name: &str| server.iter().find(|f| f.name == name).unwrap().kind.clone();
-        assert_eq!(kind("log"), Kind::Choice(vec!["object".into(), "disk".into()]));
+        assert_eq!(kind("log"), Kind::Choice(vec!["object".into(), "disk".into(), "replicated".into()]));
         assert_eq!([kind("disk_cache_bytes"), kind("masters"), kind("store")], [Kind::Number, Kind::List, Kind::Text]);
         assert_eq!(server.iter().filter(|f| f.required).count(), 3);
     }

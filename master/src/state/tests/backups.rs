@@ -26,7 +26,7 @@ enum Disposition {
 }
 
 /// A record of each namespace, and of each part of a namespace that has its own disposition.
-const RECORDS: [(&str, Disposition); 28] = [
+const RECORDS: [(&str, Disposition); 30] = [
     ("access/policy", Disposition::Restored),
     ("auth/quota/ann", Disposition::Newest),
     ("auth/token/1", Disposition::Newest),
@@ -50,8 +50,10 @@ const RECORDS: [(&str, Disposition); 28] = [
     ("ledger/s/1", Disposition::Newest),
     ("progress/source/shop/position", Disposition::Restored),
     ("progress/source/shop/verified/a", Disposition::Restored),
+    ("schema/shop", Disposition::Restored),
     ("series/1/metadata/1", Disposition::Restored),
     ("source_freshness/1", Disposition::Restored),
+    ("table/1/declaration", Disposition::Restored),
     ("table_state/1", Disposition::Restored),
     ("tests/1", Disposition::Restored),
     ("undo/1", Disposition::Restored),
