@@ -40,7 +40,12 @@ def latency(name: str, cluster: processes.Cluster, rate: int, seconds: int) -> b
             return None
         return (time.monotonic() - due) * 1000 if stored == EVENTS_PER_REQUEST else None
 
-    peer, began = cluster.servers[(owner(cluster, EVENTS) + 1) % 3], time.monotonic() + 1
+    writer = owner(cluster, EVENTS)
+
+    def commits() -> list[float]:
+        return [cluster.servers[writer].rest.metric(f"stele_wal_commit_duration_seconds_{part}") for part in ("sum", "count")]
+
+    peer, before, began = cluster.servers[(writer + 1) % 3], commits(), time.monotonic() + 1
     with ThreadPoolExecutor(MAX_CLIENTS) as pool:
         sending = pool.map(send, [began + event / rate for event in range(0, rate * seconds, EVENTS_PER_REQUEST)])
         if name == "frozen":
@@ -52,6 +57,8 @@ def latency(name: str, cluster: processes.Cluster, rate: int, seconds: int) -> b
     percentiles, failed = statistics.quantiles([ms for ms in results if ms], n=100, method="inclusive"), results.count(None)
     met = percentiles[49] <= MAX_P50_MS and percentiles[98] <= MAX_P99_MS and not failed
     print(f"{name}: {'ok' if met else 'MISSED'}; p50 {percentiles[49]:.1f} ms, p99 {percentiles[98]:.1f} ms, {failed} of {len(results)} failed")
+    spent, count = (now - then for now, then in zip(commits(), before, strict=True))
+    print(f"  a commit of the WAL itself took {spent / count * 1000:.1f} ms on average")
     return met
 
 
