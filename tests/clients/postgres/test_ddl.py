@@ -33,6 +33,18 @@ SCRIPTS = {
         alter table only t add constraint k primary key (id); insert into t values (2); alter table t rename id to k; select * from t;
         alter table t alter k drop not null; create index i on t (c); create index i on t (b); create index on t (x); create table i (a int);
         alter table t rename c to d; select k from t where d = 9; alter index i rename to j; drop index i; drop index j""",
+    "defaults": """
+        create table t (a int); insert into t values (1); alter table t add b int, alter b set default 3;
+        alter table t add c int default 1, alter c set default 3; alter table t add d int not null, alter d set default 3;
+        insert into t values (2); select * from t""",
+    "captures": """
+        create table p (a int, b int); create table r (a int, c int, spare int); insert into p values (1, 2); insert into r values (1, 3);
+        create materialized view joined as select b, c from p natural join r; create view stacked as select * from p union all select 1, 2;
+        create view nested as select b from p where exists (select 1 from r where b = 2); create view product as select b, c from p, r;
+        create view grouped as select a + 1 as e, count(*) from p group by e; alter table r rename spare to b; select * from nested;
+        alter table r drop b; alter table r add b int; alter table p add e int, add c int; refresh materialized view joined;
+        select * from joined; select * from stacked; select * from nested; select * from product; select * from grouped;
+        create view gone as select e from p natural join r; alter table p drop e cascade, add f int; select * from gone""",
     "views": """
         create table t (id int, kind text, n int, spare int); insert into t values (1, 'a', 1), (2, 'a', 2), (3, '{{ b }}', 4);
         create view v (k) as with t as (select kind, n from t) select * from t where kind <> '{% x %}'; create view v as select 1;
@@ -82,6 +94,16 @@ def test_a_script_behaves_as_in_postgres(db: Connection, postgres: Postgres, nam
         answers = [(statement.strip(), answer(db, statement), answer(reference, statement)) for statement in script]
     differences = [f"{statement}\n  {ours}\n  {theirs}" for statement, ours, theirs in answers if ours[0] != theirs[0]]
     assert not differences, "\n".join(differences)
+
+
+def test_new_columns_rewrite_a_view_once_and_only_if_needed(db: Connection) -> None:
+    db.execute("create table grown (a int); create view grown_all as select * from grown")
+    db.execute("create view grown_join as select a from grown natural join grown other; alter table grown add b int")
+    rewritten = db.execute("select pg_get_viewdef('grown_join'::regclass)").fetchone()
+    db.execute("alter table grown add c int; insert into grown values (1)")
+    assert db.execute("select pg_get_viewdef('grown_join'::regclass)").fetchone() == rewritten
+    assert db.execute("table grown_join").fetchall() == [(1,)]
+    assert db.execute("table grown_all").fetchall() == [(1, None, None)]
 
 
 def test_unenforced_constraints_and_unknown_clauses_are_refused(db: Connection) -> None:

@@ -61,3 +61,14 @@ def test_a_block_fails_whole_if_another_writer_came_first(stele: Stele, db: Conn
     stele.rest.post(f"/v1/tables/{table}/rows", {"rows": [{"key": {"id": 2}, **change}]})
     assert failure(db, "commit") == "40001"
     assert db.execute(f"select id from {table} where n = 1").fetchall() == []
+
+
+@pytest.mark.parametrize("action", ["drop spare", "alter n set not null", "add primary key (id)"])
+def test_a_block_can_be_repeated_after_ddl_of_another_session(stele: Stele, db: Connection, action: str) -> None:
+    table = f"raced_{action.split()[0]}"
+    db.execute(f"create table {table} (id int, n int, spare int); insert into {table} values (1, 0), (2, 0)")
+    db.execute(f"begin; update {table} set n = 1")
+    with connect(stele.pg) as other:
+        other.execute(f"alter table {table} {action}")
+    assert failure(db, "commit") == "40001"
+    assert db.execute(f"select n from {table}").fetchall() == [(0,), (0,)]

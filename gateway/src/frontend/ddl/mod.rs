@@ -4,10 +4,11 @@
 //! Raft entry. Steps that read or write rows, and waits for builds, run in the gateway.
 //!
 //! - `session` is the state of one statement, and `worker` has its calls. `scope` resolves names, and `options` reads `WITH (…)`.
-//! - `tables`, `views`, `drops`, `renames` and `metadata` execute the statements.
+//! - `tables`, `views`, `drops`, `renames` and `metadata` execute the statements. `captures` finds the views that a new column affects.
 //! - `copies` loads new tables, `existing_rows` makes rows fit new constraints, and `builds` waits for derived tables.
 
 mod builds;
+mod captures;
 mod copies;
 mod drops;
 mod existing_rows;

@@ -1,5 +1,6 @@
-//! Renames of tables and columns. The SQL of their readers is rewritten in the same change, so those keep their columns and rows.
+//! New names of tables and columns. The SQL of their readers is rewritten in the same change, so those keep their columns and rows.
 
+use super::captures::{may_capture, reads_outside};
 use super::scope::{Scope, halves};
 use access_policy::Right;
 use common::schema::{Table, TableKind};
@@ -7,7 +8,7 @@ use common::{Error, Reason, Result};
 use derived::Artifact;
 use protocol::environment::{NEXT, name_in};
 use runner::deploy::readers;
-use sql_dialect::ddl::{Name, quoted};
+use sql_dialect::ddl::{Name, quoted, visible_columns};
 
 /// The name of a table as SQL.
 pub(super) fn sql_name(name: &str) -> String {
@@ -46,23 +47,49 @@ pub(super) fn rename(scope: &mut Scope, table: &Table, schema: Option<&str>, to:
     Ok(())
 }
 
-/// Lets the readers of a renamed column read it under its old name, through a subquery of the columns that they use.
+/// Whether a reader needs a column. A query can name one without reading it.
+fn uses(reader: &Artifact, table: &Table, column: &str) -> bool {
+    let (text, is_letter) = (reader.source.to_lowercase(), |c: char| c.is_alphanumeric() || c == '_');
+    let is_word = |(at, found): (usize, &str)| !text[..at].ends_with(is_letter) && !text[at + found.len()..].starts_with(is_letter);
+    let is_named = reader.spec.is_from_sql() && text.match_indices(&column.to_lowercase()).any(is_word);
+    is_named || readers::reads_column(reader, &table.name, column)
+}
+
+/// A subquery of the columns that a reader uses. `item` gives the SQL of each, or `None` to omit it.
+fn projection(reader: &Artifact, table: &Table, item: impl Fn(&str) -> Option<String>) -> String {
+    let schema = table.arrow_schema();
+    let used = schema.fields().iter().map(|field| field.name().as_str()).filter(|column| uses(reader, table, column));
+    format!("(SELECT {} FROM {})", used.filter_map(item).collect::<Vec<_>>().join(", "), sql_name(&table.name))
+}
+
+/// Lets the readers of a renamed column read it under its old name.
 pub(super) fn rename_column(scope: &mut Scope, table: &Table, from: &str, to: &str) -> Result<()> {
+    let item = |column: &str| Some(if column == from { format!("{} AS {}", quoted(to), quoted(from)) } else { quoted(column) });
     for (name, reader) in readers::of(&scope.catalog, &table.name) {
-        // A query can name a column without reading it.
-        let (text, is_letter) = (reader.source.to_lowercase(), |c: char| c.is_alphanumeric() || c == '_');
-        let names = |column: &str| {
-            text.match_indices(&column.to_lowercase())
-                .any(|(at, found)| !text[..at].ends_with(is_letter) && !text[at + found.len()..].starts_with(is_letter))
-        };
-        let uses = |column: &str| readers::reads_column(&reader, &table.name, column) || (reader.spec.is_from_sql() && names(column));
-        if !uses(from) {
+        if uses(&reader, table, from) {
+            redirect(scope, &name, &reader, &table.name, projection(&reader, table, item))?;
+        }
+    }
+    Ok(())
+}
+
+/// Hides the new column names of a table from the SQL objects whose meaning they could change.
+pub(super) fn hide_new_columns(scope: &mut Scope, table: &Table) -> Result<()> {
+    let spec = scope.spec(table).clone();
+    let new: Vec<_> = visible_columns(&spec).into_iter().filter(|column| table.spec.type_of(column).is_none()).collect();
+    if new.is_empty() {
+        return Ok(());
+    }
+    let item = |column: &str| (!spec.dropped_columns.iter().any(|dropped| dropped == column)).then(|| quoted(column));
+    for (name, reader) in readers::of(&scope.catalog, &table.name) {
+        let is_handled = scope.changes.redirects.contains_key(&name) || scope.changes.tables.remove.contains(&name);
+        if is_handled || !reader.spec.is_from_sql() || !may_capture(&reader.source, &new) {
             continue;
         }
-        let item = |column: &String| if column == from { format!("{} AS {}", quoted(to), quoted(from)) } else { quoted(column) };
-        let columns: Vec<_> =
-            table.arrow_schema().fields().iter().map(|field| field.name()).filter(|column| uses(column)).map(item).collect();
-        redirect(scope, &name, &reader, &table.name, format!("(SELECT {} FROM {})", columns.join(", "), sql_name(&table.name)))?;
+        let subquery = projection(&reader, table, item);
+        if reads_outside(&reader.source, &table.name, &subquery) {
+            redirect(scope, &name, &reader, &table.name, subquery)?;
+        }
     }
     Ok(())
 }
@@ -71,7 +98,7 @@ fn redirect(scope: &mut Scope, name: &str, reader: &Artifact, table: &str, to: S
     let is_allowed = scope.caller.require_on(Right::Deploy, name).and_then(|()| scope.caller.require_inspect(name)).is_ok();
     if !reader.spec.is_from_sql() || !is_allowed {
         let who = readers::describe(name, reader, &scope.caller);
-        let message = format!("cannot rename this, because {who} reads it, and this statement may not change that");
+        let message = format!("cannot change {table}, because {who} reads it, and this statement may not change that");
         return Err(Error::refused(message).with_reason(Reason::DependentObjectsStillExist));
     }
     check_built(scope, &reader.name)?;

@@ -66,7 +66,7 @@ pub(super) async fn alter(session: &mut Session<'_>, name: Name, if_exists: bool
         }
         return Box::pin(copies::add_primary_key(session, table, spec)).await;
     }
-    let work = existing_rows::Work::check(session.app, &table, &spec).await?;
+    let work = existing_rows::Work::check(session.app, &table, &spec_of_existing_rows(session, &table, &actions)?).await?;
     let resolve = |scope: &mut Scope| match scope.altered(ObjectKind::Table, &name, false)?.filter(|now| now.id == table.id) {
         Some(now) => change(scope, &now, &actions),
         None => {
@@ -77,6 +77,14 @@ pub(super) async fn alter(session: &mut Session<'_>, name: Name, if_exists: bool
     work.run(session.app.cluster.clone(), session.author.clone()).await?;
     session.await_cutover(&definitions).await;
     Ok(())
+}
+
+/// Existing rows get the default of `ADD COLUMN` itself, even if a later action of the statement sets another.
+fn spec_of_existing_rows(session: &Session<'_>, table: &Table, actions: &[Action]) -> Result<TableSpec> {
+    let applies = |action: &&Action| !matches!(action, Action::SetDefault { column, .. } if table.spec.type_of(column).is_none());
+    let mut spec = session.scope().spec(table).clone();
+    options::alter_table(&mut spec, &actions.iter().filter(applies).cloned().collect::<Vec<_>>())?;
+    Ok(spec)
 }
 
 fn change(scope: &mut Scope, table: &Table, actions: &[Action]) -> Result<()> {
@@ -107,7 +115,8 @@ fn change(scope: &mut Scope, table: &Table, actions: &[Action]) -> Result<()> {
             drops::drop_readers(scope, &format!("column {name} of table {}", table.name), readers, *cascade)
         }
         _ => Ok(()),
-    })
+    })?;
+    renames::hide_new_columns(scope, table)
 }
 
 /// A range delete, which needs the right to write. All tables are checked before the first one is emptied.

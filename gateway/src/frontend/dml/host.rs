@@ -131,7 +131,8 @@ impl Host for SessionHost<'_> {
             for TableWrites { table, .. } in &tables {
                 let current = gate::writable_table(self.cluster(), &table.name).await?;
                 if (current.id, current.schema_version) != (table.id, table.schema_version) {
-                    return Err(Error::refused(format!("table '{}' has changed during the transaction: run it again", table.name)));
+                    let message = format!("table '{}' has changed during the transaction: run it again", table.name);
+                    return Err(Error::refused(message).with_reason(Reason::SerializationFailure));
                 }
             }
             let persisted = Vec::from_iter(tables.iter().filter(|_| self.durability == Durability::Store).map(|writes| writes.table.id));

@@ -48,7 +48,7 @@ impl<'a> Token<'a> {
     }
 
     /// The identifier that it is. That is folded to lower case unless it is quoted.
-    pub(crate) fn name(self) -> Option<String> {
+    pub fn name(self) -> Option<String> {
         match (self.kind, self.text) {
             (Kind::Word, text) => Some(text.to_ascii_lowercase()),
             (Kind::QuotedName, text) if text.len() > 2 => Some(text[1..text.len() - 1].replace("\"\"", "\"")),
@@ -66,7 +66,8 @@ impl<'a> Token<'a> {
     }
 }
 
-pub(crate) fn tokens(sql: &str) -> impl Iterator<Item = Token<'_>> {
+/// The tokens of a text. The last one is [`Kind::End`].
+pub fn tokens(sql: &str) -> impl Iterator<Item = Token<'_>> {
     std::iter::successors(Some(Token::at(sql, 0)), |last| (last.kind != Kind::End).then(|| Token::at(sql, last.end())))
 }
 

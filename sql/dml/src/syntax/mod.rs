@@ -15,8 +15,7 @@ mod tree;
 
 pub use cursor::{Cursor, TableName};
 pub(crate) use key_condition::Equality;
-pub(crate) use lexer::tokens;
-pub use lexer::{Kind, Token, parameter_count, quoted_name, statements};
+pub use lexer::{Kind, Token, parameter_count, quoted_name, statements, tokens};
 pub use operand::Operand;
 pub(crate) use operand::Term;
 pub use parser::is_dml;

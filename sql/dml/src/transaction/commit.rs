@@ -47,7 +47,8 @@ impl Transaction {
         self.flushes += 1;
         let (is_validated, mut writes, mut vacant) = (fails_at_conflict && pending.rows() > 1, Vec::new(), HashSet::new());
         for (table, changes) in pending.drain() {
-            if is_validated {
+            // The host refuses all writes if a table is gone, and knows whether it was dropped or rewritten.
+            if is_validated && host.cluster().catalog().table_by_id(table.id).is_some() {
                 validate(host, &table, &changes).await?;
             }
             self.progress.is_unrepeatable |= is_relational(&table) || changes.iter().any(|change| !matches!(change.base, Base::Unread));
