@@ -42,7 +42,8 @@ SCRIPTS = {
         create materialized view joined as select b, c from p natural join r; create view stacked as select * from p union all select 1, 2;
         create view nested as select b from p where exists (select 1 from r where b = 2); create view product as select b, c from p, r;
         create view grouped as select a + 1 as e, count(*) from p group by e; alter table r rename spare to b; select * from nested;
-        alter table r drop b; alter table r add b int; alter table p add e int, add c int; refresh materialized view joined;
+        alter table r rename b to d; alter table r add b int; alter table p add e int, add c int;
+        refresh materialized view joined;
         select * from joined; select * from stacked; select * from nested; select * from product; select * from grouped;
         create view gone as select e from p natural join r; alter table p drop e cascade, add f int; select * from gone""",
     "views": """
