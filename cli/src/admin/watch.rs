@@ -69,7 +69,7 @@ fn json_only(list: &str) -> &'static [&'static str] {
     match list {
         "masters" => &["term", "lag", "silent_ms", "resources"],
         "procedures" => &["split_key"],
-        "servers" => &["stats", "stage_worker"],
+        "servers" => &["stats", "stage_worker", "zone", "wal_replicas"],
         "tablets" => &["start_key", "end_key", "storage"],
         _ => &[],
     }
