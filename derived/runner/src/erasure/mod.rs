@@ -6,6 +6,7 @@
 //! - `receipt` stores the progress and the result of an erasure.
 //! - `worker` elects the executing gateway, and releases quarantined tables.
 //! - `unchecked` applies the ledger to tables that got their subject after an erasure.
+//! - `missed` has tables checked again after this gateway has missed an erasure.
 //! - `restored` applies the ledger to a cluster that was restored from a backup.
 //! - `procedure` runs the steps in order.
 //! - `scope` finds the affected tables.
@@ -22,6 +23,7 @@ mod exports;
 mod former_readers;
 mod histogram_rows;
 mod metrics;
+mod missed;
 mod procedure;
 mod propagation;
 mod raw_rows;

@@ -5,7 +5,7 @@
 use super::procedure::Procedure;
 use super::receipt::{self, Erasure, ErasureState};
 use super::scope::Scope;
-use super::{derived_rows, metrics, raw_rows, request, restored, unchecked};
+use super::{derived_rows, metrics, missed, raw_rows, request, restored, unchecked};
 use cluster_client::Cluster;
 use common::Result;
 use common::schema::TableKind;
@@ -27,11 +27,15 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Executes erasures until it is dropped.
 pub async fn run(cluster: Arc<Cluster>) {
     let _metrics = metrics::register(&cluster);
+    tokio::join!(missed::watch(&cluster), work(&cluster));
+}
+
+async fn work(cluster: &Arc<Cluster>) {
     loop {
         let catalog = cluster.catalog();
         if !has_work(&catalog) {
             cluster.catalog_after(catalog.version).await;
-        } else if let Err(e) = work_under_lease(&cluster).await {
+        } else if let Err(e) = work_under_lease(cluster).await {
             tracing::debug!(error = %e, "this gateway does not hold the erasure lease");
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -116,7 +116,7 @@ fn servers(all: &[ServerView], lost: &[&ServerView], found: &mut Vec<Attention>)
     for server in all.iter().chain(lost.iter().copied()) {
         let name = format!("Tablet server {} at {}", server.id, server.address);
         if !server.live {
-            found.push(dead_server(&name, server).on_server(server.id));
+            found.push(dead_server(&name, server, all).on_server(server.id));
             continue;
         }
         if let Some(silent) = server.silent_ms.filter(|silent| *silent > SILENT_MS) {
@@ -137,12 +137,16 @@ fn servers(all: &[ServerView], lost: &[&ServerView], found: &mut Vec<Attention>)
     }
 }
 
-fn dead_server(name: &str, server: &ServerView) -> Attention {
+fn dead_server(name: &str, server: &ServerView, all: &[ServerView]) -> Attention {
+    let needs_replica = |owner: &ServerView| owner.waiting_tablets > 0 && owner.wal_replicas.iter().flatten().any(|id| *id == server.id);
     let keep_volume = format!(
         "Keep the volume, and start the server on it. Only if the volume is lost, give up its WAL with `stele admin abandon-wal {}`.",
         server.id
     );
-    let (severity, message, advice) = if server.waiting_tablets > 0 {
+    let (severity, message, advice) = if all.iter().any(needs_replica) {
+        let message = format!("{name} is dead, and tablets wait for a WAL of which its volume holds a replica.");
+        (Critical, message, "Keep the volume, and start the server on it. Any two of the WAL's three replicas recover all writes.")
+    } else if server.waiting_tablets > 0 {
         let message = format!("{name} is dead, and its volume holds the only WAL of {} of its tablets.", server.waiting_tablets);
         (Critical, message, keep_volume.as_str())
     } else if server.tablets > 0 {
