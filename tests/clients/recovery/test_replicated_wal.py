@@ -110,6 +110,8 @@ def test_tablets_wait_for_lost_replicas_until_the_loss_is_accepted(binary: str, 
         assert "is running" in refusal(binary, "admin", "abandon-wal", str(server), "--yes", variables=cluster.env)
         put(cluster, range(10, 20), "replicated")
         lose_volumes(cluster.roles, tmp_path, *((first + n) % 3 for n in range(lost)))
+        if lost == 2:
+            wait_for("advice to start a replica", lambda: sum("holds a replica" in text for text in attention(cluster, "dead_server")) == 2)
         for process in cluster.roles.servers:
             if not process.is_running():
                 process.start()

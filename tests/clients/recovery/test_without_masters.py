@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 from harness import processes
+from harness.link import Link
 from harness.rest import RestError, wait_for
 
 TABLE = "/v1/tables/raw.kv"
@@ -36,3 +37,34 @@ def test_a_server_with_its_wal_on_disk_serves_until_its_limit(binary: str, tmp_p
         server.kill()
         with pytest.raises(RestError, match=f"503.*not known whether.*cannot reach tablet server 1 at {server.address}"):
             write(4)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("missed", ["erasure", "declaration"])
+def test_rows_that_a_cut_off_gateway_accepts_are_erased_when_it_returns(binary: str, tmp_path: Path, missed: str) -> None:
+    with processes.cluster(binary, tmp_path, 1, master_count=1) as cluster, Link(cluster.masters[0].port) as link:
+        rest, subject = cluster.rest, {"subject": {"column": "k"}}
+        table = {"name": "raw.kv", "key": [{"k": "string"}], "columns": {"v": "int64"}}
+
+        def finished() -> int:
+            return sum(erasure["state"] == "done" for erasure in rest.get("/v1/privacy/erasures")["erasures"])
+
+        def erase() -> None:
+            rest.post("/v1/privacy/erasures", {"subjects": ["ann"]})
+            wait_for("the erasure", finished, 240)
+
+        rest.post("/v1/tables", table | (subject if missed == "erasure" else {}))
+        rest.ingest("raw.kv", [{"k": "bob", "v": 1}])
+        if missed == "declaration":
+            rest.post("/v1/tables", table | subject | {"name": "raw.other"})
+            erase()
+        with processes.Process([binary, "gateway", "--workers=1", "--masters", link.address], tmp_path / "cut-off.log") as other:
+            processes.wait_until_ready(other)
+            with link.cut():
+                if missed == "erasure":
+                    erase()
+                else:
+                    rest.call("PUT", TABLE, table | subject)
+                assert other.rest.post(f"{TABLE}/rows", {"rows": [{"set": {"k": "ann", "v": 1}}]})["failed"] == 0
+            wait_for("a further erasure", lambda: rest.sql("select k from raw.kv") == [["bob"]])
+        assert len(rest.get("/v1/privacy/erasures")["erasures"]) == 2

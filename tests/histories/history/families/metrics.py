@@ -1,5 +1,7 @@
 """Samples through remote write, OTLP and line protocol, and their deletion."""
 
+from dataclasses import replace
+
 from support.histograms import Histogram, read_mixed, write_mixed
 from support.metrics import Metrics
 
@@ -10,6 +12,7 @@ family = Family("metrics")
 
 TABLE = "fleet.live"
 FIRST_SECOND = 1_767_225_600
+JSON = (("content-type", "application/json"),)
 
 
 class Samples(dict[int, float | Histogram]):
@@ -35,7 +38,7 @@ def write(world: World, protocol: str, minute: int, value: int) -> None:
         }
         request = {"resourceMetrics": [{"scopeMetrics": [{"metrics": [metric]}]}]}
         world.retried(
-            lambda: world.rest().post(
+            lambda: replace(world.rest(), headers=JSON).post(
                 f"{client.prefix}/api/v1/otlp/v1/metrics", request
             )
         )
