@@ -68,6 +68,7 @@ fn each_role_reports_its_process_and_its_requests() {
     }
 
     cluster.kill(Role::Master);
+    cluster.kill(Role::TabletServer);
     wait_for("an unready gateway", || (scrape(&gateway)["stele_gateway_ready"] == 0.0).then_some(()));
 }
 
