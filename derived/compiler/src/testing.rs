@@ -27,7 +27,8 @@ pub const USERS: &str = "name: raw.users\nkey: [user_id: string]\ncolumns: {coun
 /// A proptest configuration with `short` cases, or with `long` cases if `STELE_TEST_LONG=1` is set.
 pub fn cases(short: u32, long: u32) -> ProptestConfig {
     let is_long = std::env::var("STELE_TEST_LONG").is_ok_and(|value| value == "1");
-    ProptestConfig::with_cases(if is_long { long } else { short })
+    let seeded = ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::with_cases(short) };
+    if is_long { ProptestConfig::with_cases(long) } else { seeded }
 }
 
 /// A session as the gateway makes them; of its functions the types alone.

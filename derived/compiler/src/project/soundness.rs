@@ -99,7 +99,10 @@ async fn rows(artifact: &Artifact, events: &[Event], day: i64, times: TimeRange)
     session.register_table("raw.events", Arc::new(MemTable::try_new(batch.schema(), vec![vec![batch]]).unwrap())).unwrap();
     let mut out = Vec::new();
     for query in artifact.queries(Some((Micros(day * DAY), Micros((day + 1) * DAY)))) {
-        for batch in session.sql(&query.sql).await.unwrap().collect().await.unwrap_or_else(|e| panic!("{}: {e}", artifact.source)) {
+        let state = session.state();
+        let planned = sql_dialect::resolve::plan(&state, sql_dialect::parse::parse(&state, &query.sql).unwrap(), &[]).await.unwrap();
+        let frame = session.execute_logical_plan(planned.plan).await.unwrap();
+        for batch in frame.collect().await.unwrap_or_else(|e| panic!("{}: {e}", artifact.source)) {
             let text = |row| batch.columns().iter().map(|c| array_value_to_string(c, row).unwrap()).collect::<Vec<_>>().join("|");
             out.extend((0..batch.num_rows()).map(text));
         }
