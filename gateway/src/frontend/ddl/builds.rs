@@ -52,7 +52,7 @@ pub(super) async fn cutover(app: &App, names: &[String]) -> Result<(), Stall> {
 pub(super) async fn current(app: &App, name: &str) -> Result<(), Stall> {
     let names = [name.to_owned()];
     followed(app, &names).await?;
-    // The table may have looked fresh before the last change of an ancestor had reached it.
+    // A table can look fresh while a change of an ancestor is still on its way, so it takes a second wait.
     if with_ancestors(&app.cluster.catalog(), &names).len() > 1 { followed(app, &names).await } else { Ok(()) }
 }
 
