@@ -55,7 +55,7 @@ async def _serve(upstream: int, delay: float) -> None:
         from_store, to_store = await asyncio.open_connection("127.0.0.1", upstream)
         await asyncio.gather(_relay(from_client, to_store, 0), _relay(from_store, to_client, delay))
 
-    server = await asyncio.start_server(connect, "127.0.0.1", 0)
+    server = await asyncio.start_server(connect, "127.0.0.1", 0, backlog=1024)
     print("port", server.sockets[0].getsockname()[1], flush=True)
     await server.serve_forever()
 

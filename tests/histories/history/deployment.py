@@ -32,9 +32,8 @@ class Deployment:
         run("sh", "-c", f'umask {UMASK:03o} && exec "$@"', "sh", binary, "master", "init", f"--data-dir={folder}/master", store)
         self.master = self._start("master", "master", "--automatic=false", f"--data-dir={folder}/master", store, auth)
         self._shared.append(f"--masters={self.master.address}")
-        self._servers = [
-            self._start(name, "tabletserver", f"--data-dir={folder}/{name}", store, "--stage-worker=false") for name in ("server0", "server1")
-        ]
+        options = (store, "--stage-worker=false", "--log", "object")
+        self._servers = [self._start(name, "tabletserver", f"--data-dir={folder}/{name}", *options) for name in ("server0", "server1")]
         # One gateway executes runs in worker processes. The other does so itself, which is cheaper.
         workers = {"gateway0": 4, "gateway1": 0}
         gateways = [self._start(name, "gateway", f"--name={name}", f"--workers={n}", auth, *FREE_PG_PORT) for name, n in workers.items()]

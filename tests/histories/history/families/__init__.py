@@ -27,6 +27,7 @@ from . import (
     tablets,
     undo,
     uploads,
+    wal,
     widening,
     writes,
 )
@@ -54,6 +55,7 @@ _MODULES = (
     tablets,
     scrubs,
     processes,
+    wal,
     disasters,
     backups,
     scd2,
