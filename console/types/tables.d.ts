@@ -15,6 +15,8 @@ interface TableSpec {
   lateness: string | null;
   append_only: boolean;
   compaction?: string;
+  origin?: "sql" | { project: string };
+  constraints?: Record<string, { not_null?: boolean; default?: string; generated?: string; max_length?: number }>;
   history?: string;
   bigtable?: string;
   metrics?: MetricsSpec;

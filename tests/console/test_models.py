@@ -113,3 +113,20 @@ def test_views_and_tables_without_a_key_or_with_history_are_described(up, visit)
     console.open("data?tab=rows&table=app.copy")
     expect(console.card("Read rows")).to_contain_text("This table has no key")
     expect(console.card("Rows").locator("tbody td")).to_have_text([PRICE])
+
+
+def test_sql_objects_show_their_origin_and_definition(up, visit):
+    for query in (
+        "create table notes (id serial primary key, body varchar(9) not null default '<b>')",
+        "create view bodies as select body from notes",
+        "create materialized view kept as select body from notes",
+    ):
+        up.rest.post("/v1/sql", {"query": query, "write": True})
+    console = visit(up)
+    console.open("tables/public.notes")
+    expect(console.page.get_by_text("created in SQL")).to_be_visible()
+    expect(console.card("Columns")).to_contain_text("at most 9 characters, not null, default '<b>'")
+    for name in "bodies", "kept":
+        console.open(f"derived/public.{name}")
+        expect(console.card("Definition")).to_contain_text("Created in SQL")
+        expect(console.card("Definition")).to_contain_text("select body from public.notes")

@@ -8,7 +8,7 @@ from dbt.adapters.stele.hooks import without_skipped
     "sql",
     [
         'GRANT select on "s"."t" to reporter',
-        "/* a note */ analyze s.t;",
+        "/* a note */ vacuum s.t;",
         "alter default privileges in schema s grant select on tables to reporter",
         "alter table s.t add constraint t_key primary key (a, b)",
     ],
@@ -21,6 +21,7 @@ def test_a_statement_without_a_counterpart_is_skipped_with_a_warning(sql: str) -
 @pytest.mark.parametrize(
     "sql",
     [
+        "analyze s.t",
         "revoke select on s.t from reporter",
         "alter default privileges revoke grant option for select on tables from reporter",
         "select 'a; grant b', \n cluster from s.t",

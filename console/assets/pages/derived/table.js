@@ -117,7 +117,9 @@ function definitionCard(page, definition) {
         ? h("pre.code", { tabindex: 0 }, format.visible(yaml.replaceAll("\r\n", "\n")))
         : sqlBlock(format.visible(source.replaceAll("\r\n", "\n"))),
     );
-  const options = { note: definition.data?.file, actions: segmented("Format", "definition", shown, choices), padded: true };
+  const file = definition.data?.file;
+  const note = file?.startsWith("sql:") ? "Created in SQL" : file;
+  const options = { note, actions: segmented("Format", "definition", shown, choices), padded: true };
   return card("Definition", options, loaded(definition, text));
 }
 

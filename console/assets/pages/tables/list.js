@@ -26,7 +26,7 @@ export default function tables(page) {
     return [
       rows.length > 0 ? tableGrid(rows, page.param("order", "name")) : empty("No table matches", "Change the search or the kind."),
       isNew &&
-        empty("You have no tables yet", "Create one from a YAML spec, and load rows with stele ingest.", "stele table create events.yaml"),
+        empty("You have no tables yet", "Create one with CREATE TABLE, or from a YAML spec.", "stele table create events.yaml"),
       pager(offsetOf(page), PAGE_SIZE, total),
     ];
   };

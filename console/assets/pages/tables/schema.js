@@ -11,11 +11,12 @@ export function schema({ spec, watermark, grace_until }) {
   const parts = visibleKeyParts(spec).map(([name, type]) => ({ name, type, family: null }));
   const notes = new Map(Object.entries(spec.notes ?? {}));
   const about = (/** @type {string} */ name) => [notes.get(name)?.description, notes.get(name)?.tags?.map((tag) => badge(tag, "warning"))];
+  const constraints = new Map(Object.entries(spec.constraints ?? {}));
   const columns = grid(
     [...parts, ...spec.columns],
     [
       { title: "Name", kind: "text", cell: (c) => [literal(c.name), h("small", null, about(c.name))] },
-      { title: "Type", cell: (c) => literal(c.type) },
+      { title: "Type", kind: "text", cell: (c) => [literal(c.type), constraintNote(constraints.get(c.name))] },
       { title: "Family", cell: (c) => c.family ?? badge("key", "info") },
     ],
   );
@@ -58,6 +59,18 @@ export function schema({ spec, watermark, grace_until }) {
     card("Columns", {}, columns),
     h("div.stack", null, card("Families", {}, families), card("Settings", { padded: true }, settings)),
   );
+}
+
+/** @param {NonNullable<TableSpec["constraints"]>[string] | undefined} rule */
+function constraintNote(rule) {
+  if (!rule) return null;
+  const notes = [
+    rule.max_length !== undefined && `at most ${rule.max_length} characters`,
+    rule.not_null && "not null",
+    rule.default !== undefined && `default '${rule.default}'`,
+    rule.generated && `generated: ${rule.generated}`,
+  ];
+  return h("small", null, format.visible(notes.filter(Boolean).join(", ")));
 }
 
 /**

@@ -71,6 +71,7 @@ export default function table(page) {
 function badges(table) {
   return [
     badge(isView(table.spec) ? "view" : table.kind),
+    table.spec.origin === "sql" && badge("created in SQL"),
     table.spec.metrics && badge("metrics", "info"),
     table.protected && badge("protected", "info"),
     table.ingesting && badge("ingesting", "info"),

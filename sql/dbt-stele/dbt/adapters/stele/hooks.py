@@ -9,12 +9,12 @@ NO_CONSTRAINTS = "Stele does not enforce it, so use a data test"
 # REVOKE is not listed. Skipping it would leave an access that the project means to end.
 SKIPPED = {
     r"grant\s|alter\s+default\s+privileges\b[^;]*\bgrant\s+(?!option\b)\w": NO_GRANTS,
-    r"(analy[sz]e|vacuum|cluster|reindex)\b": "Stele maintains its statistics and storage by itself",
+    r"(vacuum|cluster|reindex)\b": "Stele maintains its storage by itself",
     r"alter\s+table\s+\S+\s+add\s+(constraint\s+\S+\s+)?(primary\s+key|foreign\s+key|unique)\s*\([^)]*\)[^,]*$": NO_CONSTRAINTS,
     r"create\s+unique\s+index\b": NO_CONSTRAINTS,
 }
 # Spares other SQL the slow splitting.
-CANDIDATE = re.compile(r"(^|;|\*/)[ \t]*(grant|alter|analy[sz]e|vacuum|cluster|reindex|create\s+unique)\b", re.IGNORECASE | re.MULTILINE)
+CANDIDATE = re.compile(r"(^|;|\*/)[ \t]*(grant|alter|vacuum|cluster|reindex|create\s+unique)\b", re.IGNORECASE | re.MULTILINE)
 LEADING_COMMENTS = re.compile(r"\A(\s|--[^\n]*|/\*.*?\*/)*", re.DOTALL)
 OWN_WRITE = re.compile(r"\b((insert|merge)\s+into|update|delete\s+from|truncate(\s+table)?)\s+{{-?\s*this\s*-?}}", re.IGNORECASE)
 

@@ -47,7 +47,7 @@
   {{ return(run_query(query).rows | map('list') | list) }}
 {% endmacro %}
 
-{# Rewrites the rows whose numbers of copies differ. Rows are compared as text, which plans faster than EXCEPT ALL of many columns. #}
+{# Rewrites the rows whose numbers of copies differ. Rows are compared as text, so one condition matches nulls too. #}
 {% macro stele_write_differences(staging, relation) %}
   {% set image = 'row(' ~ adapter.get_columns_in_relation(relation) | map(attribute='quoted') | join(', ') ~ ')::text' %}
   {% set changed %}
