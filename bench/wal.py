@@ -10,13 +10,13 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
 
-from faults import deployment, ingest, workload
+from faults import deployment, ingest, stale_reads, workload
 from faults.events import Load
 from faults.slow_store import URL, slow_store
 from harness import processes
 from harness.replicated import FAULTS, TABLE, Ledger, wait_until_whole
 
-DEFAULT_CASES = ["steady", "frozen", "kill", *FAULTS]
+DEFAULT_CASES = ["steady", "frozen", "kill", *stale_reads.CASES, *FAULTS]
 
 
 def failover(name: str, cluster: processes.Cluster, ledger: Ledger, folder: Path, checker: Path | None) -> bool:
@@ -49,9 +49,10 @@ def main() -> int:
     parser.add_argument("--minio", type=Path, required=True, help="the minio binary")
     parser.add_argument("--checker", type=Path, help="the binary of bench/faults/checker; without it, histories are not checked")
     parser.add_argument("--log", choices=["replicated", "object"], default="replicated")
-    parser.add_argument("--case", action="append", choices=[*ingest.SHAPES, *FAULTS], help="default: all but random and spike")
+    parser.add_argument("--case", action="append", choices=[*ingest.SHAPES, *stale_reads.CASES, *FAULTS], help="default: all but random and spike")
     parser.add_argument("--latency-ms", type=int, default=80, help="added to every request to the store")
     parser.add_argument("--servers", type=int, choices=[1, 3], default=3, help="tablet servers; the faults need 3")
+    parser.add_argument("--read-replicas", type=int, choices=[0, 1, 2], default=1, help="of the table of the stale cases")
     parser.add_argument("--seconds", type=int, default=60, help="duration of each load")
     parser.add_argument("--keep", type=Path, help="a new folder that keeps logs, data and histories")
     given, met = parser.parse_args(), True
@@ -71,6 +72,8 @@ def main() -> int:
             if name in FAULTS:
                 reset_registers(cluster)
                 met &= failover(name, cluster, ledger, folder, given.checker)
+            elif name in stale_reads.CASES:
+                met &= stale_reads.run(name, cluster, f"raw.profiles{number}", given.read_replicas)
             else:
                 load = Load(cluster.rest, f"raw.events{number}", ingest.SHAPES[name])
                 met &= ingest.run(name, cluster, load, given.log, given.seconds)

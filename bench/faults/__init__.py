@@ -5,5 +5,6 @@
 - `workload`: clients that record a history, and its linearizability check.
 - `slow_store`: MinIO with added latency.
 - `events`, `ingest`: a load generator, and the measurements under its load.
+- `stale_reads`: reads from read replicas during a failover.
 - `checker/`: the Go program that checks a history with Porcupine.
 """

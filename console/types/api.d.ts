@@ -232,6 +232,7 @@ interface TabletStatus {
   reads: number;
   writes: number;
   procedure: Int | null;
+  replicas?: { server: Int; staleness_ms: number | null }[];
   waits_for_server: Int | null;
   storage: {
     sstables: number;

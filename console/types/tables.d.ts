@@ -21,6 +21,7 @@ interface TableSpec {
   bigtable?: string;
   metrics?: MetricsSpec;
   change_stream?: { retention: string };
+  read_replicas?: number;
   subject?: { column: string; kind: string; opt_out?: string | null };
 }
 

@@ -134,6 +134,14 @@ groups:
           summary: "The p99 WAL commit latency on {{ $labels.instance }} of {{ $labels.job }} is {{ $value | humanizeDuration }}."
           runbook_url: docs/guides/runbook.md#stelewalcommitsslow
 
+      - alert: SteleReadReplicaBehind
+        expr: stele_replica_staleness_seconds{job!=""} > 30 or ignoring (state) stele_read_replicas{job!="", state="starting"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A read replica on {{ $labels.instance }} of {{ $labels.job }} does not catch up with its owner."
+          runbook_url: docs/guides/runbook.md#stelereadreplicabehind
+
       - alert: SteleWalOffloadBehind
         expr: stele_wal_offload_lag_seconds{job!=""} > 30
         for: 1m

@@ -18,6 +18,20 @@ tests:
         exp_samples:
           - {labels: '{alertname="SteleWalCommitsSlow", namespace="a"}', value: 1}
 
+  - name: a read replica falls behind, or does not start
+    interval: 1m
+    input_series:
+      - {series: 'stele_replica_staleness_seconds{namespace="a", job="stele", instance="p1"}', values: 0.2x10 60+60x20}
+      - {series: 'stele_read_replicas{namespace="a", job="stele", instance="p2", state="starting"}', values: 1 0x9 1x20}
+    promql_expr_test:
+      - eval_time: 9m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 20m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="SteleReadReplicaBehind", namespace="a"}', value: 2}
+
   - name: a replicated WAL is not offloaded, or cannot be sealed
     interval: 1m
     input_series:

@@ -51,6 +51,7 @@ class Table:
     # The file entries of that source's other tables, which the model does not follow.
     neighbours: list[dict[str, Any]] = field(default_factory=list)
     history: str | None = None
+    has_replica: bool = False
     # The column of each secondary index.
     indexes: list[str] = field(default_factory=list)
 

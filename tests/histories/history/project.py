@@ -13,13 +13,15 @@ DATASETS = ("shop", "crm", "copies", "app")
 
 def table_spec(table: Table) -> dict[str, Any]:
     columns = {name: {"type": TYPES[name], "tags": [TAG]} if name in table.tags else TYPES[name] for name in table.columns}
-    spec = {
+    spec: dict[str, Any] = {
         "name": table.name,
         "key": [{name: TYPES[name]} for name in table.key],
         "columns": {name: column for name, column in columns.items() if name not in table.key},
     }
     if table.history:
         spec["history"] = table.history
+    if table.has_replica:
+        spec["read_replicas"] = 1
     if table.indexes:
         spec["indexes"] = table.indexes
     return spec | ({"subject": {"column": "user_id"}} if table.has_subject else {})

@@ -50,6 +50,7 @@ export function schema({ spec, watermark, grace_until }) {
     ["Undeclared attributes", spec.undeclared],
     ["Append only", spec.append_only ? "yes" : "no"],
     ["Compaction", spec.compaction ?? "default"],
+    ["Read replicas", spec.read_replicas?.toString()],
     ["Bigtable name", spec.bigtable && literal(spec.bigtable)],
     ["Change stream", spec.change_stream && `kept for ${spec.change_stream.retention}`],
   ]);

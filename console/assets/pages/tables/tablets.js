@@ -82,6 +82,10 @@ export function tabletGrid(page, tablets, following, servers) {
   };
   const start = (/** @type {TabletStatus} */ t) =>
     t.start_key ? keyLink(page.process, t.table, t.start_key) : h("span.muted", null, "first key");
+  const replicas = (/** @type {TabletStatus} */ t) =>
+    (t.replicas ?? []).map(({ server, staleness_ms }) =>
+      h("small", null, `replica on ${server}: ${staleness_ms === null ? "not serving" : `${(staleness_ms / 1000).toFixed(1)} s behind`}`),
+    );
   const sstables = (/** @type {TabletStatus} */ { storage }) => [
     format.count(storage?.sstables),
     storage &&
@@ -97,7 +101,7 @@ export function tabletGrid(page, tablets, following, servers) {
       {
         title: "Tablet",
         kind: "nowrap",
-        cell: (t) => [h("b", { id: `tablet-${t.id}` }, t.id), t.server !== null && h("small", null, `server ${t.server}`)],
+        cell: (t) => [h("b", { id: `tablet-${t.id}` }, t.id), t.server !== null && h("small", null, `server ${t.server}`), ...replicas(t)],
       },
       { title: "Starts at", kind: "text", cell: start },
       { title: "State", cell: state },
