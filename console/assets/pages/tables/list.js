@@ -25,8 +25,7 @@ export default function tables(page) {
     const isNew = !page.param("search") && !page.param("kind") && total === rows.length && rows.every((t) => t.kind === "system");
     return [
       rows.length > 0 ? tableGrid(rows, page.param("order", "name")) : empty("No table matches", "Change the search or the kind."),
-      isNew &&
-        empty("You have no tables yet", "Create one with CREATE TABLE, or from a YAML spec.", "stele table create events.yaml"),
+      isNew && empty("You have no tables yet", "Create one with CREATE TABLE, or from a YAML spec.", "stele table create events.yaml"),
       pager(offsetOf(page), PAGE_SIZE, total),
     ];
   };
