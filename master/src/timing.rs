@@ -11,6 +11,8 @@ pub const LEASE_MARGIN: Duration = Duration::from_millis(500);
 /// A server that has reported within this time is in contact with the leader. Servers that lose the leader together are all out of
 /// contact before the first of their leases expires.
 pub const CONTACT_TIMEOUT: Duration = Duration::from_millis(1500);
+/// After this silence, the leader prepares a server's failover while its lease runs out.
+pub const SUSPECT_AFTER: Duration = Duration::from_secs(1);
 /// After a time without any server in contact, the others get this long to find the leader too.
 pub const RECONNECT_GRACE: Duration = Duration::from_secs(5);
 /// A wall clock that is further than this from the majority is wrong.
@@ -37,3 +39,4 @@ const _: () = assert!(CONTACT_TIMEOUT.as_millis() + HEARTBEAT_INTERVAL.as_millis
 const _: () = assert!(LEASE_MARGIN.as_millis() < LEASE.as_millis());
 const _: () = assert!(TICK_INTERVAL.as_millis() < HEARTBEAT_INTERVAL.as_millis());
 const _: () = assert!(MAX_TICK_GAP.as_millis() < LEASE.as_millis());
+const _: () = assert!(HEARTBEAT_INTERVAL.as_millis() * 2 <= SUSPECT_AFTER.as_millis());

@@ -8,6 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 pub(crate) static WAL_COMMIT_SECONDS: LazyLock<Histogram> =
     LazyLock::new(|| histogram("stele_wal_commit_duration_seconds", "Time to make one WAL group commit durable", LATENCY_BUCKETS));
+pub(crate) static OPEN_SECONDS: LazyLock<Histogram> =
+    LazyLock::new(|| histogram("stele_tablet_open_duration_seconds", "Time to open a tablet, including WAL replay", JOB_BUCKETS));
 pub(crate) static FLUSH_SECONDS: LazyLock<Histogram> =
     LazyLock::new(|| histogram("stele_flush_duration_seconds", "Duration of successful memtable flushes", JOB_BUCKETS));
 pub(crate) static COMPACTION_SECONDS: LazyLock<Histogram> =
@@ -196,7 +198,7 @@ pub(crate) struct Sizes {
 
 /// Adds one engine's metrics to a scrape.
 pub(crate) fn export(stats: &MetricsSnapshot, sizes: &Sizes, samples: &mut Samples) {
-    for histogram in [&WAL_COMMIT_SECONDS, &FLUSH_SECONDS, &COMPACTION_SECONDS] {
+    for histogram in [&WAL_COMMIT_SECONDS, &OPEN_SECONDS, &FLUSH_SECONDS, &COMPACTION_SECONDS] {
         LazyLock::force(histogram);
     }
     export_counters(stats, samples);

@@ -28,7 +28,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use storage::format::SstableVersion;
+use storage::format::{LogName, SstableVersion};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_stream::wrappers::ReceiverStream;
@@ -276,6 +276,9 @@ impl Heartbeat {
         self.last_error = None;
         self.acknowledge_telemetry(assignments.answers);
         self.host.replication.follow(&assignments.wal);
+        for &(server, incarnation) in &assignments.wal.prefetch {
+            self.host.engine.prefetch_wal(LogName { server, incarnation });
+        }
         self.host.others.store(assignments.others, Ordering::Release);
         // Before the reconciler gets the tablets, because opening one may flush it.
         self.host.engine.set_sstable_version(SstableVersion::up_to(assignments.sstable_version));

@@ -9,7 +9,7 @@
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a request may wait for a permit, counted from its arrival, before it is rejected.
+/// How long a request without room in the write buffer may wait for a permit, counted from its arrival.
 pub const QUEUE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The queue timeout under sustained overload. A queue that never drains only adds latency.
 const OVERLOAD_QUEUE_TIMEOUT: Duration = Duration::from_millis(250);

@@ -12,6 +12,9 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
+/// How long a request may queue if the write buffer has room for it.
+const BUFFERED_QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Admits writes in FIFO order, up to the current [`AdaptiveLimit`].
 #[derive(Debug)]
 pub struct ConcurrencyLimiter {
@@ -28,6 +31,9 @@ struct State {
     in_flight: usize,
     /// Their total size.
     in_flight_size: usize,
+    /// The total size of the [`QueuePlace`]s. A new one must fit into `buffer` together with these and the requests in flight.
+    queued_size: usize,
+    buffer: usize,
     /// Permits to withhold as they are released, because the limit was lowered.
     owed: usize,
     /// The number of rejections so far.
@@ -45,12 +51,28 @@ pub struct WritePermit {
     waited: bool,
 }
 
+/// Room in the write buffer for a request that waits. It is released on drop.
+#[derive(Debug)]
+pub struct QueuePlace<'a> {
+    limiter: &'a ConcurrencyLimiter,
+    size: usize,
+    /// When the request is rejected.
+    pub deadline: Instant,
+}
+
+impl Drop for QueuePlace<'_> {
+    fn drop(&mut self) {
+        self.limiter.state().queued_size -= self.size;
+    }
+}
+
 impl ConcurrencyLimiter {
     /// A limiter whose limit adapts between `min_limit` and `max_limit`, in the caller's unit.
     pub fn new(min_limit: usize, max_limit: usize) -> Arc<Self> {
         let now = Instant::now();
         let adaptive = AdaptiveLimit::new(min_limit, max_limit, now);
-        let state = State { adaptive, burst: Burst::new(0, now), in_flight: 0, in_flight_size: 0, owed: 0, refused: 0 };
+        let state =
+            State { adaptive, burst: Burst::new(0, now), in_flight: 0, in_flight_size: 0, queued_size: 0, buffer: 0, owed: 0, refused: 0 };
         Arc::new(Self { room: Arc::new(Semaphore::new(min_limit)), state: Mutex::new(state) })
     }
 
@@ -60,9 +82,26 @@ impl ConcurrencyLimiter {
         self
     }
 
-    /// The total size of the requests in flight.
-    pub fn in_flight_size(&self) -> usize {
-        self.state().in_flight_size
+    /// Lets requests queue for longer, while they fit into `buffer` together with those in flight.
+    pub fn with_buffer(self: Arc<Self>, buffer: usize) -> Arc<Self> {
+        self.state().buffer = buffer;
+        self
+    }
+
+    /// The total size of the requests that are in flight or have a [`QueuePlace`].
+    pub fn held_size(&self) -> usize {
+        let state = self.state();
+        state.in_flight_size.saturating_add(state.queued_size)
+    }
+
+    /// A place for a request that has to wait. `None` if the buffer is full.
+    pub fn enqueue(&self, size: usize, arrived_at: Instant) -> Option<QueuePlace<'_>> {
+        let mut state = self.state();
+        if state.in_flight_size.saturating_add(state.queued_size).saturating_add(size) > state.buffer {
+            return None;
+        }
+        state.queued_size += size;
+        Some(QueuePlace { limiter: self, size, deadline: arrived_at + BUFFERED_QUEUE_TIMEOUT })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -78,7 +117,9 @@ impl ConcurrencyLimiter {
             Ok(granted) => return Ok(granted),
             Err(weight) => weight,
         };
-        let queue_deadline = self.state().adaptive.queue_deadline(arrived_at, Instant::now());
+        let place = self.enqueue(size, arrived_at);
+        let shortest = self.state().adaptive.queue_deadline(arrived_at, Instant::now());
+        let queue_deadline = place.as_ref().map_or(shortest, |place| place.deadline.max(shortest));
         match tokio::time::timeout_at(queue_deadline, self.room.clone().acquire_many_owned(weight)).await {
             Ok(Ok(permit)) => Ok(self.grant(&mut self.state(), Some(permit), size, true)),
             _ => Err(Error::exhausted(
@@ -229,6 +270,23 @@ mod tests {
                 tokio::time::sleep(150 * MS).await;
             };
             assert!(offer(&limiter, (20 * MS, 500), store).await.iter().all(std::result::Result::is_ok));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_spike_is_queued_as_far_as_the_buffer_holds_it() {
+        for (buffer, is_absorbed) in [(256 << 10, true), (64 << 10, false)] {
+            let (limiter, busy) = (ConcurrencyLimiter::new(8 << 10, buffer).with_buffer(buffer), Arc::new(tokio::sync::Mutex::new(())));
+            let store = || {
+                assert!(limiter.state().queued_size <= buffer);
+                let busy = busy.clone();
+                async move {
+                    let _alone = busy.lock().await;
+                    tokio::time::sleep(6 * MS).await;
+                }
+            };
+            let ended = offer(&limiter, (3 * MS, 1200), store).await;
+            assert_eq!((ended.iter().all(std::result::Result::is_ok), limiter.held_size()), (is_absorbed, 0));
         }
     }
 

@@ -15,6 +15,10 @@ const READER_SLOTS_PER_CORE: usize = 4;
 const UNIT_BYTES: usize = 1 << 10;
 /// The lower bound of the adaptive limit, unless the whole budget is smaller.
 const MIN_IN_FLIGHT_BYTES: usize = 8 << 20;
+/// The lower bound is also at least this fraction of the budget. 100,000 events a second need 16 MiB at 250 ms per write.
+const MIN_IN_FLIGHT_DIVISOR: usize = 8;
+/// What a request counts for while it waits for a parse slot. Its connection has read about this much ahead at most.
+const UNPARSED_BYTES: usize = 512 << 10;
 /// The burst allowance: about 6 s of 25,000 events a second of 400 bytes. It is at most half of the bytes above [`MIN_IN_FLIGHT_BYTES`].
 const BURST_BYTES: usize = 96 << 20;
 
@@ -40,8 +44,10 @@ impl Admission {
         let processors = std::thread::available_parallelism().map_or(2, std::num::NonZero::get);
         let parse_slots = Arc::new(Semaphore::new(PARSE_SLOTS_PER_CORE * processors));
         let reader_slots = Arc::new(Semaphore::new(READER_SLOTS_PER_CORE * processors));
-        let (free, least) = (Arc::new(Semaphore::new(units)), units.min(MIN_IN_FLIGHT_BYTES / UNIT_BYTES));
-        let limiter = ConcurrencyLimiter::new(least, units).with_burst(((units - least) / 2).min(BURST_BYTES / UNIT_BYTES));
+        let (free, least) =
+            (Arc::new(Semaphore::new(units)), units.min(MIN_IN_FLIGHT_BYTES / UNIT_BYTES).max(units / MIN_IN_FLIGHT_DIVISOR));
+        let limiter =
+            ConcurrencyLimiter::new(least, units).with_buffer(units).with_burst(((units - least) / 2).min(BURST_BYTES / UNIT_BYTES));
         Self { parse_slots, reader_slots, free, units, limiter, uncounted_bytes: None, contention: Notify::new() }
     }
 
@@ -51,9 +57,9 @@ impl Admission {
         Self { uncounted_bytes: Some(bytes), ..self }
     }
 
-    /// The bytes of held messages or of rows in flight, whichever is more. The limit applies to each.
+    /// The bytes of held messages or of rows queued and in flight, whichever is more. The limit applies to each.
     pub fn used_bytes(&self) -> usize {
-        (self.units - self.free.available_permits()).max(self.limiter.in_flight_size()) * UNIT_BYTES
+        (self.units - self.free.available_permits()).max(self.limiter.held_size()) * UNIT_BYTES
     }
 
     /// The limit of [`Self::used_bytes`].
@@ -64,9 +70,19 @@ impl Admission {
     /// Acquires a slot for converting a body to rows, in FIFO order.
     ///
     /// # Errors
-    /// `ResourceExhausted` if no slot is free within a second.
+    /// `ResourceExhausted` if no slot is free within 5 s, or 1 s while the write buffer is full.
     pub async fn parse_slot(&self) -> Result<OwnedSemaphorePermit> {
-        match tokio::time::timeout(QUEUE_TIMEOUT, self.parse_slots.clone().acquire_owned()).await {
+        if let Ok(parse_slot) = self.parse_slots.clone().try_acquire_owned() {
+            return Ok(parse_slot);
+        }
+        let now = Instant::now();
+        let place = self.limiter.enqueue(UNPARSED_BYTES / UNIT_BYTES, now);
+        match tokio::time::timeout_at(
+            place.as_ref().map_or(now + QUEUE_TIMEOUT, |place| place.deadline),
+            self.parse_slots.clone().acquire_owned(),
+        )
+        .await
+        {
             Ok(Ok(parse_slot)) => Ok(parse_slot),
             _ => Err(Error::exhausted(
                 "the gateway is overloaded: requests queue for more than a second; retry later",
@@ -147,7 +163,7 @@ impl Admission {
     /// Acquires a write permit for `bytes`, for a request (or its first part) that started to arrive at `arrived_at`.
     ///
     /// # Errors
-    /// `ResourceExhausted` after queueing for at most a second. Never while fewer than [`MIN_CONCURRENCY`] requests are in
+    /// `ResourceExhausted` after queueing for at most 5 s. Never while fewer than [`MIN_CONCURRENCY`] requests are in
     /// flight.
     pub async fn acquire(&self, bytes: usize, arrived_at: Instant) -> Result<WritePermit> {
         self.limiter.acquire(bytes.div_ceil(UNIT_BYTES), arrived_at).await

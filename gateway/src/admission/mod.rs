@@ -1,8 +1,9 @@
 //! Admission control for writes, shared by REST and the Bigtable API.
 //!
 //! A body that is needed whole is read as fast as it arrives, whatever the load. Requests therefore queue here, where their wait
-//! is measured, and not invisibly in HTTP/2 flow control. A request then waits for a write permit, for about a second from its
-//! arrival at most. Last, it waits for a parse slot to convert its body to rows. An ingest instead reads its lines under a parse
+//! is measured, and not invisibly in HTTP/2 flow control. A request then waits for a write permit, for 5 s from its arrival
+//! at most, or 1 s if the write buffer is full.
+//! Last, it waits for a parse slot to convert its body to rows. An ingest instead reads its lines under a parse
 //! slot, as fast as they are stored. An ingest that needs the file reader holds a reader slot for its whole body.
 //!
 //! The modules are:

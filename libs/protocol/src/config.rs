@@ -359,8 +359,8 @@ pub struct GatewayConfig {
     #[schemars(example = "gateway-0")]
     pub name: Option<String>,
     /// Memory in bytes for rows that are received but not yet stored. Writes beyond it are rejected with 429 (gRPC: `UNAVAILABLE`),
-    /// as are writes that queue for more than about 1 s. A larger buffer admits larger requests, and more of them while tablets are
-    /// slow. It does not lengthen the queue timeout.
+    /// as are writes that queue for more than 5 s. A larger buffer admits larger requests, and absorbs larger spikes.
+    /// It does not lengthen the queue timeout.
     #[serde(default = "default_write_buffer_bytes")]
     pub write_buffer_bytes: usize,
     /// Milliseconds after which an unanswered row read is sent a second time. At most one read in ten is hedged. A lower value

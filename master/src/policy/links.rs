@@ -178,6 +178,11 @@ impl Links {
         found.peek().is_some() && found.all(|found| *found == contact)
     }
 
+    /// Whether the server's host refuses all gateways, and one of them has reported that after `since`.
+    pub(super) fn is_refused_since(&self, server: ServerId, since: Duration) -> bool {
+        self.all_find(server, Contact::Refused) && self.gateways.values().any(|g| g.at > since && g.contacts.contains_key(&server))
+    }
+
     /// The names of the gateways that cannot reach the server, in order.
     pub(super) fn missed_by(&self, server: ServerId) -> Vec<&str> {
         let missing = self.gateways.values().filter(|gateway| gateway.missed().any(|id| id == server));

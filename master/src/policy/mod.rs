@@ -7,6 +7,7 @@
 //! - `soft_state` holds reports and keep-alives, which are never replicated.
 //! - `index` indexes the committed state.
 //! - `liveness` detects started and dead tablet servers, and forgets old dead ones.
+//! - `suspects` finds the servers whose failover can be prepared during their lease.
 //! - `links` finds the processes that lack a link which their peers have, and `faults` describes them.
 //! - `sstable_version` decides when tablet servers begin to write the newest SSTable format.
 //! - `wal_replicas` offers peers to replicated WALs, and judges their seals.
@@ -36,6 +37,7 @@ mod snapshots;
 mod soft_state;
 mod split_policy;
 mod sstable_version;
+pub mod suspects;
 pub mod wal_replicas;
 
 #[cfg(test)]

@@ -50,7 +50,7 @@ pub fn orders(state: &ClusterState, soft_state: &SoftState, seals: &Seals, serve
     let holders = holders(state, soft_state);
     let is_regrouping = holders.len() > 1 && holders.iter().any(|holder| replicas_of(holder).len() < REPLICAS.min(holders.len()));
     let peers = holders.iter().map(|r| WalPeer { server: r.server, address: r.address.clone(), zone: r.wal.zone.clone() });
-    WalOrders { peers: knows_all.then(|| rank(server, peers.collect())), is_regrouping, seals }
+    WalOrders { peers: knows_all.then(|| rank(server, peers.collect())), is_regrouping, seals, ..WalOrders::default() }
 }
 
 /// Release 0.2.0 cannot take over a replicated WAL. This record keeps its processes out of the cluster.

@@ -1,7 +1,7 @@
 use super::assignment_stream::AssignmentStream;
 use super::node::{Node, stopped};
 use crate::entry::Change;
-use crate::policy::{assess, can_hand_over, handover_pending, server_name, sstable_version, wal_replicas};
+use crate::policy::{assess, can_hand_over, handover_pending, server_name, sstable_version, suspects, wal_replicas};
 use crate::raft::Applied;
 use common::{Error, Result};
 use protocol::rpc::Json;
@@ -76,6 +76,7 @@ fn next_message(node: &Node, stream: &mut AssignmentStream, applied: &Applied, t
     // Read under the lock: this state has all that the leader loop decided before it noticed the departure.
     let newest = node.state();
     assignments.wal = wal_replicas::orders(&newest.state, &soft_state, &node.fencing.seals.borrow(), server);
+    assignments.wal.prefetch = suspects::to_prefetch(&newest.state, &soft_state, node.now());
     assignments.others = can_hand_over(&newest.state, &soft_state, server, upgraded);
     assignments.assessment = assess(&soft_state, server, node.now());
     let is_dead = newest.state.servers.get(&server).is_some_and(|known| known.incarnation == incarnation && !known.live);

@@ -5,6 +5,7 @@
 //! - `maintenance`: background loops that trigger flushes, compactions and WAL trimming.
 //! - `purge`: deletes old WAL segments and empties the disk cache, for erasures.
 //! - `sstable_gc`: deletes obsolete SSTables.
+//! - `wal_prefetch`: loads the indexes of a WAL before its takeover.
 //! - `wal_recovery`: reads WALs back for replay, and deletes obsolete ones.
 
 mod dead_wals;
@@ -12,6 +13,7 @@ mod integrity;
 mod maintenance;
 mod purge;
 mod sstable_gc;
+mod wal_prefetch;
 mod wal_recovery;
 
 pub use dead_wals::remove_dead_wals;
@@ -138,6 +140,7 @@ impl Engine {
             tasks.spawn(maintenance::run(shared.clone(), Arc::clone(&tablets)));
             tasks.spawn(maintenance::trim_log(shared.clone(), Arc::clone(&tablets)));
             tasks.spawn(maintenance::delete_obsolete_wals(Arc::clone(&tablets), wal_recovery.clone()));
+            tasks.spawn(wal_recovery.prefetch.clone().run(shared.config.store.clone()));
             let slots = Arc::clone(&tablets);
             let open = move || open_tablets(&slots);
             tasks.spawn(integrity::collect_orphans(open.clone()));
@@ -152,6 +155,13 @@ impl Engine {
     /// Takes note of where the logs of dead lives were ended ([`crate::fence_log`]), so that opening a tablet need not ask the store.
     pub fn note_fences(&self, fences: impl IntoIterator<Item = (LogName, u64)>) {
         self.wal_recovery.note_fences(fences);
+    }
+
+    /// Begins to load the indexes of another server's WAL, whose tablets may soon be opened here. It changes nothing in the store.
+    pub fn prefetch_wal(&self, log: LogName) {
+        if self.shared.config.remote_store && log != self.shared.log.name() {
+            self.wal_recovery.prefetch.request(log);
+        }
     }
 
     /// Takes over a tablet: recovers what its last owner logged and did not flush.

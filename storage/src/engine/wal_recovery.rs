@@ -4,6 +4,7 @@
 //! the engine's own WAL. One reader per WAL serves all its tablets. A dead WAL is deleted when no manifest references it.
 
 use super::dead_wals::{referenced_wals, stored_wals, unrecovered_wals};
+use super::wal_prefetch::WalPrefetch;
 use crate::LogConfig;
 use crate::format::{LogBody, LogName, LogRecord, NO_SEGMENT};
 use crate::shared::Shared;
@@ -36,6 +37,7 @@ pub(super) struct WalRecovery {
     due: AtomicBool,
     /// Held while dead WALs are deleted.
     deleting: tokio::sync::Mutex<()>,
+    pub(super) prefetch: Arc<WalPrefetch>,
 }
 
 impl WalRecovery {
@@ -54,6 +56,7 @@ impl WalRecovery {
             logs: Mutex::default(),
             fences: Mutex::default(),
             due: AtomicBool::new(true),
+            prefetch: Arc::default(),
             deleting: tokio::sync::Mutex::default(),
         };
         let found = this.earlier().await.unwrap_or_else(|e| {
@@ -106,7 +109,8 @@ impl WalRecovery {
                     }
                 },
             };
-            LogReader::objects(self.store().clone(), log, fence).await.map(Arc::new)
+            let listed = LogReader::objects(self.store().clone(), log, fence).await?;
+            Ok(Arc::new(listed.with_indexes_of(self.prefetch.take(log).as_deref())))
         });
         reader.await.cloned()
     }
@@ -264,20 +268,24 @@ fn is_farewell(records: &[(u64, LogRecord)]) -> bool {
 
 #[async_trait::async_trait]
 impl LogSource for WalRecovery {
-    async fn records(&self, need: LogNeed) -> Result<RecordStream> {
+    async fn records(&self, need: LogNeed) -> Result<(RecordStream, RecordStream)> {
         let LogNeed { log, part, from, fence } = need;
         if from == NO_SEGMENT {
-            return self.requests(log, part).await;
+            return Ok((futures::stream::empty().boxed(), self.requests(log, part).await?));
         }
         let reader = self.reader(log, part, fence).await?;
         let first = reader.oldest().unwrap_or(u64::MAX);
         if (first..=reader.end()).contains(&from) {
-            return Ok(reader.records(part));
+            return Ok((reader.records_in(part, ..from), reader.records_in(part, from..)));
         }
         // What the store lists may have been stale: the next attempt lists anew.
         self.forget_listing(log);
         let text = format!("log of server {} incarnation {}: tablet {} needs segment {from}", log.server, log.incarnation, part.0);
         Err(Error::corrupt(format!("{text}, but only segments {first}..{} exist", reader.end())))
+    }
+
+    fn is_fenced(&self, log: LogName) -> bool {
+        self.fences.lock().contains_key(&log)
     }
 
     fn forget_listing(&self, log: LogName) {

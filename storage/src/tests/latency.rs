@@ -123,3 +123,20 @@ async fn a_moved_tablet_finds_its_request_ids_in_a_busy_wal_in_few_round_trips()
     second.open_tablet(world.opening()).await.unwrap();
     assert!(began.elapsed() < 20 * LATENCY, "opening took {:?}", began.elapsed());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_prefetch_shortens_recovery_and_hides_no_later_write() {
+    let mut world = distant_world();
+    let (first, tablet) = world.start().await;
+    offer(&world, &tablet, 65, 100).await;
+    let second = Engine::open(EngineConfig { remote_store: true, ..world.config() }).await.unwrap();
+    second.prefetch_wal(FIRST_LOG);
+    offer(&world, &tablet, 2, 100).await;
+    drop(first);
+    second.note_fences([(FIRST_LOG, fence_log(&world.store, FIRST_LOG, 1).await.unwrap())]);
+    let before = second.metrics().store_gets;
+    let tablet = second.open_tablet(world.opening()).await.unwrap();
+    let reads = second.metrics().store_gets - before;
+    assert!(reads < 100, "opening took {reads} reads");
+    assert_eq!(super::harness::read(&tablet, ReadSpec::default(), Seq::MAX).await.len() as u32, 67 * WRITES_PER_SECOND);
+}

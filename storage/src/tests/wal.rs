@@ -384,3 +384,32 @@ async fn a_persisted_row_survives_a_wal_rewrite_and_the_loss_of_all_replicas() {
     assert_eq!(values(&t, Seq::MAX).await, ["a=stored", "b=stored"]);
     assert!(t.floor() > lost && write(&t, set("d", "later")).await > t.floor());
 }
+
+#[tokio::test]
+async fn a_request_checkpoint_replaces_the_flushed_segments_until_the_next_flush() {
+    for is_current in [true, false] {
+        let mut world = World::new();
+        world.tune = object_log;
+        let (_first, t) = world.start().await;
+        let mut results = Vec::new();
+        for id in 0..3 {
+            results.push(t.write(vec![set("a", "1")], Some([id; 16])).await.unwrap());
+            if id == 0 || (id == 1 && !is_current) {
+                t.flush().await.unwrap();
+            }
+            if id == 0 {
+                t.inner_for_tests().checkpoint_requests().await.unwrap();
+            }
+        }
+        let log = LogName { server: ServerId(1), incarnation: Incarnation(1) };
+        let (fence, engine) = (crate::fence_log(&world.store, log, 1).await.unwrap(), world.engine().await);
+        if is_current {
+            world.store.put(&crate::format::names::log_object(log, 2), bytes("unreadable").into()).await.unwrap();
+        }
+        engine.note_fences([(log, fence)]);
+        let t = engine.open_tablet(world.opening()).await.unwrap();
+        for (id, first) in (0..).zip(results) {
+            assert_eq!(t.write(vec![set("a", "1")], Some([id; 16])).await.unwrap(), first);
+        }
+    }
+}

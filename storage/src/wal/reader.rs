@@ -16,7 +16,7 @@ use futures::{StreamExt, TryStreamExt};
 use object_store::path::Path;
 use object_store::{GetOptions, GetRange, ObjectStoreExt};
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::ops::{Range, RangeBounds};
 use std::sync::Arc;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 
@@ -26,12 +26,12 @@ const TAIL_BYTES: u64 = 16 << 10;
 const CHUNK_BYTES: u64 = 4 << 20;
 /// Runs with less than this between them are read together.
 const JOIN_BYTES: u64 = 64 << 10;
-/// Indexes that one tablet fetches ahead, and chunks. A busy log has 1,200 objects or more: at 80 ms they take 1.5 s.
-const READS_AHEAD: usize = 64;
+/// Indexes that one tablet fetches ahead, and chunks. A busy log has 1,200 objects or more: at 80 ms they take 0.8 s.
+const READS_AHEAD: usize = 128;
 /// Indexes that the search for a tablet's newest records fetches ahead. A busy log adds as many objects in 1.6 s.
 const TAILS_AHEAD: usize = 32;
 /// Bytes of chunks that one tablet fetches ahead. A larger chunk is read alone.
-const BYTES_AHEAD: u32 = 16 << 20;
+const BYTES_AHEAD: u32 = 32 << 20;
 /// Chunks that all tablets together request from one log at once. Each takes a connection.
 const MAX_CHUNK_REQUESTS: usize = 256;
 
@@ -43,7 +43,7 @@ pub(crate) type RecordStream = BoxStream<'static, Result<(u64, LogRecord)>>;
 pub(crate) struct LogReader {
     store: SharedStore,
     name: LogName,
-    segments: BTreeMap<u64, OnceCell<Contents>>,
+    segments: BTreeMap<u64, Arc<OnceCell<Contents>>>,
     /// Whether the newest may be torn.
     torn: bool,
     /// A permit for each chunk request in flight.
@@ -106,7 +106,7 @@ impl LogReader {
     /// The log in use, as far as it is durable now.
     pub(crate) fn live(store: SharedStore, name: LogName, indexes: Vec<(u64, Arc<Index>)>) -> Self {
         let known = |index| OnceCell::new_with(Some(Contents { index, whole: None }));
-        let segments = indexes.into_iter().map(|(number, index)| (number, known(index))).collect();
+        let segments = indexes.into_iter().map(|(number, index)| (number, Arc::new(known(index)))).collect();
         Self { store, name, segments, torn: false, requests: Semaphore::new(MAX_CHUNK_REQUESTS) }
     }
 
@@ -114,10 +114,24 @@ impl LogReader {
         Self {
             store,
             name,
-            segments: numbers.into_iter().map(|n| (n, OnceCell::new())).collect(),
+            segments: numbers.into_iter().map(|n| (n, Arc::default())).collect(),
             torn,
             requests: Semaphore::new(MAX_CHUNK_REQUESTS),
         }
+    }
+
+    /// Loads the indexes of all segments, newest first, and skips those that fail.
+    pub(crate) async fn load_indexes(&self) {
+        let numbers: Vec<u64> = self.segments.keys().rev().copied().collect();
+        stream::iter(numbers).map(|number| self.last_run(number, Part::default())).buffer_unordered(READS_AHEAD).count().await;
+    }
+
+    /// Shares the indexes of an earlier reader of the same objects.
+    pub(crate) fn with_indexes_of(mut self, earlier: Option<&Self>) -> Self {
+        for (number, cell) in earlier.iter().flat_map(|reader| &reader.segments) {
+            self.segments.entry(*number).and_modify(|own| own.clone_from(cell));
+        }
+        self
     }
 
     /// The oldest segment; `None` if there is none.
@@ -132,8 +146,13 @@ impl LogReader {
 
     /// The records of one tablet and epoch. Errors in the stream: `Corrupt`, naming segment and offset, `Unavailable`.
     pub(crate) fn records(self: &Arc<Self>, part: Part) -> RecordStream {
+        self.records_in(part, ..)
+    }
+
+    /// As [`Self::records`], from some segments. Nothing is read before the stream is polled.
+    pub(crate) fn records_in(self: &Arc<Self>, part: Part, segments: impl RangeBounds<u64>) -> RecordStream {
         let (indexing, reading) = (self.clone(), self.clone());
-        let numbers: Vec<u64> = self.segments.keys().copied().collect();
+        let numbers: Vec<u64> = self.segments.range(segments).map(|(number, _)| *number).collect();
         let budget = Arc::new(Semaphore::new(BYTES_AHEAD as usize));
         stream::iter(numbers)
             .map(move |number| {

@@ -20,6 +20,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
+/// A connection to a closed port fails within this time.
+const PROMPT_FAILURE: Duration = Duration::from_millis(250);
 /// A gateway without a leader is unready after this many rounds in which servers had one, or in which none served.
 const MAX_ISOLATED_ROUNDS: u32 = 3;
 /// A gateway trusts its catalog at least this long, so that no setting makes an election fail requests.
@@ -64,6 +66,7 @@ impl Cluster {
     }
 
     async fn probe(&self, server: &Server, is_suspect: bool) -> Probed {
+        let began = Instant::now();
         let call = async {
             match self.channels.tablets(&server.address, false).ok()?.probe(Json::of(&()).ok()?).await {
                 Ok(answer) => answer.into_inner().parse::<LeaseStatus>().ok().map(Some),
@@ -72,6 +75,11 @@ impl Cluster {
             }
         };
         let (contact, answer) = probe_peer(self.channels.net(), &server.address, is_suspect, call).await;
+        if answer.is_none() && !is_suspect && began.elapsed() < PROMPT_FAILURE {
+            // The process may have exited. The leader can begin its failover a round earlier if the port is closed.
+            let handshake = probe_peer(self.channels.net(), &server.address, true, std::future::ready(None::<()>));
+            return (server.id, timeout(PROMPT_FAILURE, handshake).await.map_or(contact, |(contact, _)| contact), None);
+        }
         if answer.flatten().is_some_and(|lease| lease.server != server.id) {
             return (server.id, Contact::Refused, None);
         }

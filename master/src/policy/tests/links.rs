@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::policy::links::{Links, Member, Members};
+use crate::policy::suspects;
+use crate::timing::SUSPECT_AFTER;
 use protocol::links::{Contact, GatewayLinks, StoreReach};
 
 const LOST: StoreReach = StoreReach { failures: 9, successes: 0 };
@@ -108,4 +110,21 @@ fn a_leader_that_loses_all_servers_declares_none_dead_until_one_is_back() {
     assert!(leader.state.servers.values().all(|server| server.live));
     leader.pass_with(&[other], LEASE_MARGIN);
     assert!(!leader.state.servers[&server].live);
+}
+
+#[test]
+fn only_a_closed_port_fences_a_wal_early_and_no_tablet_moves_during_the_lease() {
+    for (contact, fenced) in [(Contact::Refused, 1), (Contact::Unreachable, 0), (Contact::Slow, 0), (Contact::Answered, 0)] {
+        let mut leader = Leader { log: LogKind::Object, ..Leader::new() };
+        let (server, other) = (leader.server(), leader.server());
+        leader.pass_with(&[server], 2 * RECONNECT_GRACE);
+        leader.pass_with(&[other], SUSPECT_AFTER);
+        let (report, now) = (GatewayLinks { servers: vec![(server, contact)], ..GatewayLinks::default() }, leader.now());
+        leader.soft_state.record_links(&leader.state, report, now);
+        assert!(suspects::exited(&leader.state, &leader.soft_state, now).is_empty());
+        leader.pass_with(&[other], LEASE - SUSPECT_AFTER);
+        assert_eq!(suspects::exited(&leader.state, &leader.soft_state, leader.now()).len(), fenced, "{contact:?}");
+        assert_eq!(suspects::to_prefetch(&leader.state, &leader.soft_state, leader.now()), [(server, Incarnation(1))]);
+        assert!(leader.state.tablets.values().all(|tablet| tablet.owner == Some((server, Incarnation(1)))));
+    }
 }

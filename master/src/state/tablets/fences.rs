@@ -70,7 +70,9 @@ impl ClusterState {
         self.records.get(&wal.unsealed_key()).is_some_and(|record| record.parse().unwrap_or(false))
     }
 
-    fn is_live(&self, wal: &WalRef) -> bool {
+    /// Whether the writer of a WAL is neither dead nor replaced.
+    #[must_use]
+    pub fn is_live(&self, wal: &WalRef) -> bool {
         self.servers.get(&wal.server).is_some_and(|s| s.live && s.incarnation == wal.incarnation)
     }
 }

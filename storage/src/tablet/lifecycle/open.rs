@@ -6,7 +6,8 @@
 //! 4. Write a manifest that references this server's WAL. Staged rows and deduplication entries are copied to that WAL first.
 //! 5. Start serving.
 //!
-//! A crash before step 4 loses nothing: the next owner starts again from the same WAL.
+//! A crash before step 4 loses nothing: the next owner starts again from the same WAL. Steps 1 and 2 overlap if that WAL is fenced
+//! already, because it no longer changes.
 
 use super::replay::Replayed;
 use crate::LogConfig;
@@ -14,6 +15,7 @@ use crate::compaction::{self, Names, SnapshotList, Target};
 use crate::format::{LogBody, LogName, LogPart, LogRecord, Manifest, NO_SEGMENT, SstableName, SstableRef};
 use crate::manifest::ManifestStore;
 use crate::memtable::Memtable;
+use crate::metrics::OPEN_SECONDS;
 use crate::procedures::{self, Referrer};
 use crate::read::Sources;
 use crate::shared::Shared;
@@ -37,10 +39,12 @@ use common::ids::{Epoch, Seq};
 use common::schema::TableKind;
 use common::time::Micros;
 use common::{Error, ErrorKind, Result};
+use futures::future::{FutureExt, try_join};
 use futures::stream::{self, StreamExt};
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use tokio::time::Instant;
 
 /// A server that was declared dead but still reaches the store keeps trimming its WAL, so a listed segment may be gone when it is
 /// read. Such a segment is not needed, but skipping it would leave a hole in the records. Replay therefore starts again from a new
@@ -61,8 +65,11 @@ pub(crate) struct LogNeed {
 /// Where the records of dead and living logs come from.
 #[async_trait::async_trait]
 pub(crate) trait LogSource: Send + Sync {
-    /// The records of one tablet and epoch with their segments, in order; those below `from` too as far as they are there.
-    async fn records(&self, need: LogNeed) -> Result<RecordStream>;
+    /// The records of one tablet and epoch with their segments, in order: those that are left below `from`, and the rest.
+    async fn records(&self, need: LogNeed) -> Result<(RecordStream, RecordStream)>;
+
+    /// Whether the master has said where `log` ends.
+    fn is_fenced(&self, log: LogName) -> bool;
 
     /// Makes the next call of [`Self::records`] list the segments of `log` again.
     fn forget_listing(&self, log: LogName);
@@ -74,20 +81,19 @@ pub(crate) async fn open(shared: Arc<Shared>, logs: &dyn LogSource, open: Tablet
         // It marks tablets that nobody has opened yet.
         return Err(Error::invalid(format!("tablet {}: epochs of owners begin with 1", open.tablet)));
     }
-    let store = shared.config.store.clone();
-    let newest = ManifestStore::newest(store.clone(), open.tablet).await?;
+    let began = Instant::now();
+    let newest = ManifestStore::newest(shared.config.store.clone(), open.tablet).await?;
     check_manifest_epoch(&open, newest.as_ref().map(|(_, found)| found.epoch), manifest_epoch)?;
-    let manifest = match newest {
-        None => ManifestStore::take(store, 0, first_manifest(&shared, &open)).await?,
+    let (number, taken) = match newest {
+        None => (0, first_manifest(&shared, &open)),
         Some((number, found)) => {
             check_taking(&shared, &open, &found)?;
-            let taken = Manifest { epoch: open.epoch, owner: shared.log.name(), ..found };
-            ManifestStore::take(store, number, taken).await?
+            (number, Manifest { epoch: open.epoch, owner: shared.log.name(), ..found })
         }
     };
-    fail::fail_point!("recovery-taken", |_| Err(Error::unavailable("failpoint: recovery-taken")));
-    let taken = manifest.current().clone();
-    let mut replayed = replay(&shared, logs, &open, &taken).await;
+    let (taking, replaying) = (take(&shared, number, &taken), Box::pin(replay(&shared, logs, &open, &taken)));
+    let (manifest, mut replayed) =
+        if logs.is_fenced(taken.log) { try_join(taking, replaying.map(Ok)).await? } else { (taking.await?, replaying.await) };
     for _ in 1..MAX_REPLAY_ATTEMPTS {
         if !replayed.as_ref().is_err_and(|e| e.kind == ErrorKind::Corrupt) {
             break;
@@ -97,18 +103,31 @@ pub(crate) async fn open(shared: Arc<Shared>, logs: &dyn LogSource, open: Tablet
     }
     let replayed = replayed?;
     fail::fail_point!("recovery-replayed", |_| Err(Error::unavailable("failpoint: recovery-replayed")));
+    let (replay_time, bytes) = (began.elapsed(), replayed.memtable.bytes());
     let inner = start_serving(&shared, &open, manifest, replayed).await?;
     remove_saved_requests(&shared, &taken).await;
+    OPEN_SECONDS.observe(began.elapsed().as_secs_f64());
+    if bytes > 0 {
+        let (replay_ms, flush_ms) = (replay_time.as_millis(), began.elapsed().saturating_sub(replay_time).as_millis());
+        tracing::info!(tablet = %open.tablet, bytes, replay_ms, flush_ms, "recovered unflushed rows");
+    }
     Ok(inner)
+}
+
+async fn take(shared: &Shared, number: u64, taken: &Manifest) -> Result<ManifestStore> {
+    let manifest = ManifestStore::take(shared.config.store.clone(), number, taken.clone()).await?;
+    fail::fail_point!("recovery-taken", |_| Err(Error::unavailable("failpoint: recovery-taken")));
+    Ok(manifest)
 }
 
 async fn replay(shared: &Shared, logs: &dyn LogSource, open: &TabletOpen, taken: &Manifest) -> Result<Replayed> {
     let need = LogNeed { log: taken.log, part: (open.tablet, taken.log_epoch), from: taken.log_from, fence: open.log_fence };
-    let records = if is_new(taken) || !taken.had_owner() { stream::empty().boxed() } else { logs.records(need).await? };
+    let records =
+        if is_new(taken) || !taken.had_owner() { (stream::empty().boxed(), stream::empty().boxed()) } else { logs.records(need).await? };
     let mut inherited = Vec::new();
     for part in &taken.requests_from {
         let LogPart { log, tablet, epoch } = *part;
-        inherited.push(logs.records(LogNeed { log, part: (tablet, epoch), from: NO_SEGMENT, fence: None }).await?);
+        inherited.push(logs.records(LogNeed { log, part: (tablet, epoch), from: NO_SEGMENT, fence: None }).await?.1);
     }
     Replayed::read(taken, records, inherited, shared.config.clock.as_ref(), &open.table).await
 }
@@ -136,7 +155,7 @@ fn check_manifest_epoch(open: &TabletOpen, found: Option<Epoch>, required: Optio
     )))
 }
 
-fn first_manifest(shared: &Shared, open: &TabletOpen) -> Manifest {
+pub(crate) fn first_manifest(shared: &Shared, open: &TabletOpen) -> Manifest {
     let own = shared.log.name();
     Manifest {
         table: open.table.id,
@@ -199,15 +218,16 @@ fn check_taking(shared: &Shared, open: &TabletOpen, found: &Manifest) -> Result<
 async fn start_serving(shared: &Arc<Shared>, open: &TabletOpen, mut manifest: ManifestStore, mut replayed: Replayed) -> Result<Arc<Inner>> {
     let mut next = manifest_for_own_wal(shared, open, manifest.current(), &mut replayed);
     let numbers = Arc::new(AtomicU64::new(next.next_sstable));
+    let carried = carried_over(open, &mut replayed)?;
+    let copying = (carried.count > 0).then(|| shared.log.append(carried));
     let flushed = flush(shared, open, &replayed.memtable, target(shared, open, &next, &numbers)).await?;
     next.sstables.extend(flushed.into_iter().chain(std::mem::take(&mut replayed.ingested)));
     let inputs = || (Sources { memtables: Vec::new(), sstables: open_sstables(shared, &next) }, target(shared, open, &next, &numbers));
     let changes = flush_changes(shared, &open.table, &replayed.memtable, inputs).await?;
     next.change_log = manifest.current().change_log_or_empty().join(changes).stored(open.table.spec.change_stream.is_some());
     next.next_sstable = numbers.load(Ordering::Acquire);
-    let carried = carried_over(open, &mut replayed)?;
-    if carried.count > 0 {
-        shared.log.append(carried).await.map_err(|_| Error::unavailable("the log has ended"))??;
+    if let Some(copying) = copying {
+        copying.await.map_err(|_| Error::unavailable("the log has ended"))??;
     }
     fail::fail_point!("recovery-copied", |_| Err(Error::unavailable("failpoint: recovery-copied")));
     if !says_the_same(&next, manifest.current()) {
@@ -270,7 +290,7 @@ fn carried_over(open: &TabletOpen, replayed: &mut Replayed) -> Result<EncodedRec
 }
 
 /// The tablet as it begins to serve.
-fn begin(shared: &Arc<Shared>, open: &TabletOpen, manifest: ManifestStore, replayed: Replayed) -> Arc<Inner> {
+pub(crate) fn begin(shared: &Arc<Shared>, open: &TabletOpen, manifest: ManifestStore, replayed: Replayed) -> Arc<Inner> {
     let Replayed { staged, staged_bytes, requests, visible, highest, history, shapes, .. } = replayed;
     let (current, config, now) = (manifest.current(), &shared.config, shared.config.clock.monotonic());
     let snapshots = Snapshots::new(config.snapshot_retention, config.change_retention);
@@ -342,13 +362,13 @@ fn target(shared: &Shared, open: &TabletOpen, next: &Manifest, numbers: &Arc<Ato
     Target { store, layout, names, slicer, file_bytes: u64::MAX, warm: None }
 }
 
-/// Writes the replayed rows.
+/// Writes the replayed rows. Clients wait for this, so it goes before compactions.
 async fn flush(shared: &Arc<Shared>, open: &TabletOpen, table: &Arc<Memtable>, target: Target) -> Result<Vec<SstableRef>> {
     if table.is_empty() {
         return Ok(Vec::new());
     }
     let table = table.clone();
-    let made = shared.pool.run(async move { compaction::flush(&table, target).await }).await?;
+    let made = shared.load_pool.run(async move { compaction::flush(&table, target).await }).await?;
     let bytes = made.iter().map(|o| o.finished.size).sum();
     shared.metrics.flushes.add(1);
     shared.metrics.flush_bytes_written.add(bytes);

@@ -37,19 +37,21 @@ pub(crate) struct Replayed {
 
 impl Replayed {
     /// Replays a tablet's records, given with their segments, over its manifest; of the tablets that it was made of, what
-    /// they have `inherited` to it counts for requests only.
+    /// they have `inherited` to it counts for requests only. So do the `flushed` segments, which a request checkpoint replaces.
     ///
     /// # Errors
     /// What the streams give.
     pub(crate) async fn read(
         manifest: &Manifest,
-        mut records: RecordStream,
+        (flushed, mut records): (RecordStream, RecordStream),
         inherited: Vec<RecordStream>,
         clock: &dyn Clock,
         table: &Arc<Table>,
     ) -> Result<Self> {
         let mut this = Self::of(manifest, table.clone());
+        let mut has_checkpoint = false;
         while let Some((segment, record)) = records.try_next().await? {
+            has_checkpoint |= matches!(record.body, LogBody::Requests(_)) && record.last > Seq::ZERO && record.last == manifest.flushed;
             this.record(manifest, segment, record)?;
             this.history.record(this.highest, this.visible);
             if table.is_metrics() {
@@ -59,7 +61,9 @@ impl Replayed {
         }
         // The manifest may have samples of versions that were visible, but not yet durable.
         this.history = this.history.up_to(&VersionMap::whole(this.visible), this.highest, this.visible);
-        let mut known = vec![std::mem::take(&mut this.remembered)];
+        let mut own = if has_checkpoint { Vec::new() } else { requests(flushed).await? };
+        own.append(&mut this.remembered);
+        let mut known = vec![own];
         for records in inherited {
             known.push(requests(records).await?);
         }
@@ -70,7 +74,7 @@ impl Replayed {
         Ok(this)
     }
 
-    fn of(manifest: &Manifest, table: Arc<Table>) -> Self {
+    pub(crate) fn of(manifest: &Manifest, table: Arc<Table>) -> Self {
         Self {
             memtable: Memtable::new(),
             ingested: Vec::new(),

@@ -57,7 +57,11 @@ impl Inner {
             this.busy.store(false, Ordering::Release);
             this.shared.wake.notify_one();
             match flushed {
-                Ok(()) => this.compact_in_background(),
+                Ok(()) => {
+                    this.compact_in_background();
+                    // It fails only if the tablet or the WAL has ended.
+                    let _ = this.checkpoint_requests().await;
+                }
                 Err(e) if !this.has_ended() => tracing::warn!(tablet = %this.id, error = %e, "flush failed; will retry"),
                 Err(_) => {}
             }

@@ -94,6 +94,13 @@ impl Record {
         }
     }
 
+    fn pending(&self) -> Option<PendingResult> {
+        match &self.result {
+            StoredResult::Shared(result) => Some(result.clone()),
+            StoredResult::Written { .. } => Some(PendingResult(Arc::new(SetOnce::from(Ok(Arc::new(self.entry()?)))))),
+        }
+    }
+
     /// Stores the result inline if possible. Returns false while there is no result.
     fn settle(&mut self) -> bool {
         let StoredResult::Shared(shared) = &self.result else { return true };
@@ -108,11 +115,7 @@ impl Record {
 
 impl DedupCache {
     pub(crate) fn find(&self, request: &RequestId) -> Option<PendingResult> {
-        let record = self.records.get(self.numbers.get(request)? - self.expired)?;
-        match &record.result {
-            StoredResult::Shared(result) => Some(result.clone()),
-            StoredResult::Written { .. } => Some(PendingResult(Arc::new(SetOnce::from(Ok(Arc::new(record.entry()?)))))),
-        }
+        self.records.get(self.numbers.get(request)? - self.expired)?.pending()
     }
 
     /// Remembers a request; the answer goes into what is returned.
@@ -138,6 +141,12 @@ impl DedupCache {
     /// The answers given to requests that are still remembered, oldest first.
     pub(crate) fn remembered(&self, now: Duration) -> Vec<DedupEntry> {
         self.records.iter().filter(|record| record.expires_at >= now).filter_map(Record::entry).collect()
+    }
+
+    /// The results of all requests that are still remembered, oldest first. `None` if there are more than `limit`.
+    pub(crate) fn recent(&self, now: Duration, limit: usize) -> Option<Vec<PendingResult>> {
+        let recent = self.records.range(self.records.partition_point(|record| record.expires_at < now)..);
+        (recent.len() <= limit).then(|| recent.map(Record::pending).collect()).flatten()
     }
 
     /// Remembers what a log remembers.

@@ -42,6 +42,9 @@ pub struct WalOrders {
     pub is_regrouping: bool,
     /// The fenced WALs of which it holds a replica.
     pub seals: Vec<SealOrder>,
+    /// The WALs of silent servers, which it may soon have to replay.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub prefetch: Vec<WalId>,
 }
 
 /// A server that can hold a replica.
