@@ -67,6 +67,24 @@ impl PartCodec {
         Ok(())
     }
 
+    /// [`Self::encode`] of a valid [cell](Value::to_cell) of the part's type. The usual types need no allocation.
+    ///
+    /// # Errors
+    /// As there.
+    #[inline]
+    pub fn encode_cell(&self, cell: Option<&[u8]>, out: &mut Vec<u8>) -> Result<()> {
+        let Some(cell) = cell else { return self.encode(None, out) };
+        match (self.ty, <[u8; 8]>::try_from(cell)) {
+            (ValueType::Int64 | ValueType::Timestamp | ValueType::Date, Ok(word)) if !self.nullable => {
+                let ascending = i64::from_be_bytes(word) ^ i64::MIN;
+                out.extend_from_slice(&if self.descending { !ascending } else { ascending }.to_be_bytes());
+            }
+            (ValueType::String | ValueType::Bytes, _) if !self.nullable && !self.descending => encode_bytes(cell, out),
+            _ => return self.encode(Some(&Value::from_slice(self.ty, cell)?), out),
+        }
+        Ok(())
+    }
+
     /// Reads one part from the front of `key` and moves `key` behind it.
     ///
     /// # Errors

@@ -6,6 +6,7 @@ use super::source::{Next, Original, RowSource};
 use crate::print;
 use anyhow::Result;
 use cluster_client::rows::json::{EncodedRows, JsonRows, LoadEncoder, RowEncoder};
+use common::row::columnar::Form;
 use common::row::packed::{PackedColumn, PackedRow};
 use common::row::sink::RowSink;
 use foldhash::quality::RandomState;
@@ -78,11 +79,16 @@ impl Keys {
     /// The hash of a cell in the column with the hash `column`. That of a row's values is the sum over its cells.
     #[inline]
     fn cell_hash(&self, column: u64, cell: &[u8]) -> u64 {
-        match (<[u8; 8]>::try_from(cell), <[u8; 16]>::try_from(cell)) {
-            (Ok(word), _) => self.hasher.hash_one((column, u64::from_ne_bytes(word))),
-            (_, Ok(words)) => self.hasher.hash_one((column, u128::from_ne_bytes(words))),
-            _ => self.hasher.hash_one((column, cell)),
+        match Form::Words.word(cell).map(|word| (Form::Words, word)).or_else(|| Some((Form::Decimals, Form::Decimals.word(cell)?))) {
+            Some((form, word)) => self.word_hash(column, form, word),
+            None => self.hasher.hash_one((column, cell)),
         }
+    }
+
+    /// The same for the cell that `word` stands for.
+    #[inline]
+    fn word_hash(&self, column: u64, form: Form, word: i64) -> u64 {
+        self.hasher.hash_one((column ^ form as u64, word))
     }
 
     fn row_hash(&self, row: &PackedRow<'_>, columns: &[PackedColumn]) -> u64 {
@@ -95,9 +101,17 @@ impl Keys {
             EncodedRows::Packed(rows) => return rows.iter().map(|row| self.row_hash(&row, rows.columns())).collect(),
             EncodedRows::Columnar(rows) => rows,
         };
-        let (mut hashes, mut buffer) = (vec![0_u64; rows.rows()], [0; 16]);
+        let (mut hashes, mut buffer, mut words) = (vec![0_u64; rows.rows()], [0; 16], Vec::new());
         for column in rows.columns() {
             let name = self.hasher.hash_one(column.name());
+            if column.form() != Form::Bytes {
+                words.clear();
+                column.append_words(0..rows.rows(), &mut words);
+                for (row, (sum, word)) in hashes.iter_mut().zip(&words).enumerate() {
+                    *sum = sum.wrapping_add(self.word_hash(name, column.form(), *word) * u64::from(column.has(row)));
+                }
+                continue;
+            }
             for (row, sum) in hashes.iter_mut().enumerate() {
                 *sum = sum.wrapping_add(column.cell(row, &mut buffer).map_or(0, |cell| self.cell_hash(name, cell)));
             }

@@ -1,6 +1,7 @@
 //! Packed and columnar rows are exactly the rows that the JSON path stores, with the same rejections and warnings.
 
 mod arrays;
+mod columnwise;
 
 use super::check::Checked;
 use super::{Batches, FileSource, Limits, Next, Upload, inputs, upload};
@@ -34,7 +35,7 @@ const FIELDS: [(&str, &str); 13] = [
         "2026-01-31|2026-02-30 00:00:00|2026-01-31T24:00:00Z|2026-01-31T10:00|2026-01-31 10:00:00.1234567|2026-01-31T10:00:00+02:00|1767225600",
     ),
     ("n", "-5|00|1.|.5|-|123456789012345678|1234567890123456789|(3)|NULL"),
-    ("f", "-0|-0.0|1e300|1e999|NaN|inf|9007199254740993|0.30000000000000004|1,5|1.234|1..2"),
+    ("f", "-0|-0.0|1e300|1e999|NaN|inf|9007199254740993|0.30000000000000004|-0.000000000000000000|9007199254740993.0000|1,5|1.234|1..2"),
     ("d", "999999.99|1000000|0.001|1.500|-0.00|1e2|2,5|12."),
     ("day", "0000-01-01|9999-12-31|2026-13-01|2026-1-2|13/01/2026|01/02/2026|20260131|2026-01-31T00:00:00"),
     ("ok", "TRUE|yes|0|maybe"),
@@ -78,7 +79,11 @@ fn value(rng: &mut StdRng, (name, unusual): (&str, &str)) -> String {
     match name {
         "id" | "n" => number.to_string(),
         "f" | "d" => format!("{number}.{small}"),
-        "at" => format!("{day}{}{small:02}:59:07{}", ["T", " "].choose(rng).unwrap(), ["", "Z", ".5", ".000123Z"].choose(rng).unwrap()),
+        "at" => format!(
+            "{day}{}{small:02}:59:07{}",
+            ["T", " "].choose(rng).unwrap(),
+            ["", "Z", ".5", ".000123Z", "+00", ".25+00:00"].choose(rng).unwrap()
+        ),
         "day" => day,
         "ok" => (small > 6).to_string(),
         "doc" => format!("{{\"a\":{number}}}"),

@@ -24,7 +24,7 @@
 //! [`Reader`] also has `name()`, `format()`, `header()` (the CSV header as written), `bytes_read()` and `next_number()`.
 //! `reload_options()` says how to read a rejects file.
 //! `read_into()` gives rows to a [`common::row::sink::RowSink`] instead, and skips JSON for the common forms of values.
-//! `read_columns()` gives many rows of a Parquet or Arrow input at once, and skips their text form too.
+//! `read_columns()` gives many rows of a CSV, Parquet or Arrow input at once.
 //! [`LineConverter`] converts single NDJSON lines for a caller that splits lines itself.
 //!
 //! Fatal errors are `InvalidArgument` and begin with the input's name in quotes. [`error_position`] returns their line.
@@ -38,7 +38,7 @@
 //! - `partition`: adds the `name=value` folders of a path as fields.
 //! - `source`: format detection, and lookahead.
 //! - `convert`: converts a record to a row.
-//! - `columnwise`: converts the rows of Parquet and Arrow inputs column by column.
+//! - `columnwise`: converts the rows of CSV, Parquet and Arrow inputs column by column.
 //! - `reader`: the row iterator.
 //! - `infer`: schema inference.
 

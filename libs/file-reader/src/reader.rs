@@ -95,7 +95,7 @@ impl Reader {
         })
     }
 
-    /// Reads up to `max_rows` rows of a Parquet or Arrow input into `sink`, as that many calls of [`Self::read_into`] would.
+    /// Reads up to `max_rows` rows of a CSV, Parquet or Arrow input into `sink`, as that many calls of [`Self::read_into`] would.
     ///
     /// Returns their positions. If there are none, the next call must be [`Self::read_into`], which also reports the end and all errors.
     pub fn read_columns(&mut self, sink: &mut impl ColumnSink, max_rows: usize) -> Range<u64> {

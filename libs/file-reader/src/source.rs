@@ -4,7 +4,7 @@ use crate::columns::Columns;
 use crate::convert::Converter;
 use crate::formats::batches::Batches;
 use crate::formats::dialect::{Scorer, WINDOW_BYTES};
-use crate::formats::text::Text;
+use crate::formats::text::{Text, Window};
 use crate::formats::{Header, Record, json};
 use crate::input::buffer::Buffer;
 use crate::input::{self, Input, MAGIC_BYTES, encoding};
@@ -202,6 +202,20 @@ impl Source {
             self.partition.extend_record(record, true, &mut self.warnings);
         }
         is_read
+    }
+
+    /// The records of a text format, under the same condition as [`Self::batches`].
+    pub(crate) fn text(&mut self) -> Option<&mut Text> {
+        match &mut self.records {
+            Records::Text(text) if !self.partition.is_shadowed() => Some(text.as_mut()),
+            _ => None,
+        }
+    }
+
+    /// [`Window::read`], with the fields of the partition folders.
+    pub(crate) fn read_in_window(&mut self, (window, row): (&Window, usize), record: &mut Record, skipped: &[bool]) {
+        window.read(row, record, skipped);
+        self.partition.extend_record(record, true, &mut self.warnings);
     }
 
     /// Makes the record that was just read the next one.

@@ -3,7 +3,7 @@
 //! - `strategy`: picks the SSTables to merge, drop or move.
 //! - `snapshot_list`: the seqs that must stay readable.
 //! - `retain`, `aggregates`, `range_deletes`: decide which cells and tombstones to keep.
-//! - `worker`, `chunk`: run one merge, and pass its rows from the reading task to the writing one.
+//! - `worker`, `chunk`, `column_chunk`: run one merge, and pass its rows from the reading task to the writing one.
 //! - `outputs`: writes one series of SSTables per time slice.
 //! - `series`: flushes and merges the samples of metrics tables.
 //! - `pool`: the background threads for flushes and compactions.
@@ -12,6 +12,7 @@
 
 mod aggregates;
 mod chunk;
+mod column_chunk;
 mod outputs;
 mod pool;
 mod range_deletes;

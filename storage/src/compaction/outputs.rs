@@ -74,14 +74,17 @@ impl Outputs {
         &self.target
     }
 
-    /// Adds rows of one slice, whose keys must rise within it. A cell's timestamp must be the event time of its row, if that has one.
+    /// Adds rows of one slice, whose keys must rise within it.
     ///
     /// All calls together may name at most [`MAX_OPEN`] slices.
     pub(crate) async fn add_columns(&mut self, slice: SliceKey, run: &ColumnRun<'_>) -> Result<()> {
-        // Rows without an event time have a slice of their own.
-        let is_timed = self.target.slicer.is_by_key() && slice.slice.is_some();
+        let slicer = self.target.slicer.clone();
         let open = self.open(slice).await?;
-        run.timestamps.iter().for_each(|time| open.see_time(is_timed.then_some(Micros(*time))));
+        for (key, timestamp) in run.keys.iter().zip(run.timestamps) {
+            let time = slicer.event_time(key);
+            open.see_time(time);
+            open.late_cells |= time.is_some_and(|time| *timestamp > time.0);
+        }
         let filled = run.columns.iter().filter(|(_, cells)| cells.present().contains(&true));
         filled.for_each(|((family, _), _)| open.see_family(*family));
         open.writer.add_columns(run).await

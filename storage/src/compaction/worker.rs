@@ -1,6 +1,7 @@
 //! Merging sources into SSTables.
 
 use super::chunk::{Chunk, UnmergedRows};
+use super::column_chunk::{ColumnChunk, ColumnTarget};
 use super::outputs::{Output, Outputs, Target};
 use super::pool::task_error;
 use super::range_deletes::RangeDeletes;
@@ -25,6 +26,14 @@ use tracing::Instrument;
 
 /// Rows after which other tasks get their turn.
 const YIELD_ROWS: usize = 256;
+/// A column chunk with fewer rows costs more than it saves, so a full chunk of single rows follows it.
+const MIN_COLUMN_ROWS: usize = 128;
+
+/// Retained rows on their way to the writer.
+enum Retained {
+    Rows(Box<Chunk>),
+    Columns(ColumnChunk),
+}
 
 /// Writes what `retention` keeps of all `sources` to new SSTables, none if nothing stays.
 ///
@@ -33,10 +42,11 @@ pub(crate) async fn merge<R>(sources: Sources<R>, retention: Retention, target: 
 where
     R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static,
 {
+    let columns = ColumnTarget::of(&sources.sstables.iter().map(|table| table.entry()).collect::<Vec<_>>(), &target);
     let (mut outputs, (sender, chunks)) = (Outputs::new(target), mpsc::channel(1));
     // A set of one: the reader ends when this future is dropped.
     let mut reader = JoinSet::new();
-    reader.spawn(read_retained(sources, retention, sender).in_current_span());
+    reader.spawn(read_retained(sources, retention, columns, sender).in_current_span());
     let copied = async {
         write_chunks(chunks, &mut outputs, rate_limiter).await?;
         // The channel also closes if the reader fails, so only its result proves that no row is missing.
@@ -91,35 +101,61 @@ async fn copy_table(table: &Arc<Memtable>, outputs: &mut Outputs) -> Result<()> 
 }
 
 /// Sends the retained rows in key order, and returns the retained row-range deletes.
-async fn read_retained<R>(sources: Sources<R>, retention: Retention, chunks: mpsc::Sender<Chunk>) -> Result<Vec<RangeDelete>>
+async fn read_retained<R>(
+    sources: Sources<R>,
+    retention: Retention,
+    columns: Option<ColumnTarget>,
+    chunks: mpsc::Sender<Retained>,
+) -> Result<Vec<RangeDelete>>
 where
     R: Deref<Target = Reader> + Clone + Debug,
 {
     let scan = Arc::new(Scan { fill_cache: false, ..Scan::all(vec![KeyRange::ALL], Seq::MAX) });
     let mut ranges = RangeDeletes::new(sources.range_deletes(Seq::MAX).await?);
-    let (mut merge, mut chunk) = (Merge::new(&sources, &scan).with_merge_free_rows(), Chunk::default());
-    let send = |chunk: Chunk| chunks.send(chunk).map_err(|_| Error::internal("the writer of a merge has ended"));
+    let (mut merge, mut has_more) = (Merge::new(&sources, &scan).with_merge_free_rows(), true);
+    let send = |rows: Retained| chunks.send(rows).map_err(|_| Error::internal("the writer of a merge has ended"));
     let every_cell = |_: &ColumnStats, _: Micros| true;
-    loop {
-        let room = chunk.room();
-        if room == 0 {
-            send(std::mem::take(&mut chunk)).await?;
-            tokio::task::yield_now().await;
-        } else if merge.merge_free_rows(room, &every_cell, &mut UnmergedRows { chunk: &mut chunk, retention: &retention }).await? == 0 {
-            let Some(row) = merge.next().await? else { break };
-            let (bytes, kept) = (row.bytes(), retention.apply(row));
-            ranges.see(&kept);
-            chunk.push(kept, bytes);
+    while has_more {
+        tokio::task::yield_now().await;
+        let mut prefers_columns = false;
+        if let Some(target) = columns {
+            let chunk = ColumnChunk::read(&mut merge, &retention, target).await?;
+            let (rows, is_full) = (chunk.rows, chunk.is_full());
+            if rows > 0 {
+                send(Retained::Columns(chunk)).await?;
+            }
+            if is_full {
+                continue;
+            }
+            prefers_columns = rows >= MIN_COLUMN_ROWS;
         }
+        let mut chunk = Box::<Chunk>::default();
+        while has_more && let room @ 1.. = chunk.room() {
+            if merge.merge_free_rows(room, &every_cell, &mut UnmergedRows { chunk: &mut chunk, retention: &retention }).await? == 0 {
+                let row = merge.next().await?;
+                has_more = row.is_some();
+                if let Some(row) = row {
+                    let (bytes, kept) = (row.bytes(), retention.apply(row));
+                    ranges.see(&kept);
+                    chunk.push(kept, bytes);
+                }
+            }
+            if prefers_columns {
+                break;
+            }
+        }
+        send(Retained::Rows(chunk)).await?;
     }
-    send(chunk).await?;
     Ok(ranges.keep(Some(&retention)))
 }
 
-async fn write_chunks(mut chunks: mpsc::Receiver<Chunk>, outputs: &mut Outputs, rate_limiter: &RateLimiter) -> Result<()> {
-    while let Some(chunk) = chunks.recv().await {
-        let bytes = chunk.bytes_read;
-        chunk.write(outputs).await?;
+async fn write_chunks(mut chunks: mpsc::Receiver<Retained>, outputs: &mut Outputs, rate_limiter: &RateLimiter) -> Result<()> {
+    while let Some(retained) = chunks.recv().await {
+        let (bytes, written) = match retained {
+            Retained::Rows(chunk) => (chunk.bytes_read, chunk.write(outputs).await),
+            Retained::Columns(chunk) => (chunk.bytes_read, chunk.write(outputs).await),
+        };
+        written?;
         rate_limiter.spend(bytes).await;
     }
     Ok(())

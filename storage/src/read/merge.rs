@@ -269,6 +269,29 @@ impl<R: Deref<Target = Reader> + Clone + Debug> Merge<R> {
         Ok(passed)
     }
 
+    /// The window that comes next, the number of its first rows that no other source has, and its SSTable. `None` if there are no such
+    /// rows, or if a row-range delete or a cap on seqs may hide their cells. The scan must run forward.
+    pub(crate) async fn peek_unmerged(&mut self) -> Result<Option<(&Window, usize, &Reader)>> {
+        self.begin().await?;
+        let Some(((Next::Rows(window), source), others)) = self.heads.split_last() else { return Ok(None) };
+        let rows = window.before(others.last().map(|(next, _)| next.key(false)), false);
+        let is_whole = rows > 0 && self.covers.fragments().is_empty();
+        Ok(source.sstable().filter(|table| is_whole && table.entry().caps.is_none()).map(|table| (window, rows, &**table)))
+    }
+
+    /// Consumes rows of the last [`Self::peek_unmerged`].
+    pub(crate) async fn skip_unmerged(&mut self, rows: usize) -> Result<()> {
+        if let Some((Next::Rows(window), source)) = self.heads.last_mut() {
+            source.skip(rows);
+            window.pass(rows, false);
+            if window.rows.is_empty() {
+                return self.renew().await;
+            }
+        }
+        self.sift();
+        Ok(())
+    }
+
     async fn begin(&mut self) -> Result<()> {
         if let Some(sources) = self.covering.take() {
             self.covers = FragmentedTombstones::new(sources.range_deletes(self.scan.at).await?);

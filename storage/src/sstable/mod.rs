@@ -52,7 +52,7 @@ pub use block::StoredBytes;
 pub(crate) use block::column::{ColumnPage, Values};
 pub(crate) use block::columnar::{ColumnarBlock, WidePage};
 pub(crate) use block::overflow::{Overflow, OverflowCell, OverflowColumn};
-pub(crate) use block::{PageCell, RowOutput};
+pub(crate) use block::{PageCell, PickedRows, RowOutput};
 pub(crate) use cache::BlockCache;
 pub(crate) use cache_admission::CacheAdmission;
 pub(crate) use cursor::{BlockCursor, Partitions, Prefetch, ScanStart, Skip, Window};

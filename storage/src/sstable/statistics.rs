@@ -1,6 +1,7 @@
 //! Bounds of the values of declared columns in a block.
 
-use super::block::column::CellValues;
+use super::block::cells::CellValues;
+use super::block::column::Values;
 use super::index::{ColumnBounds, PREFIX_BYTES, ValueBounds};
 use super::layout::Kind;
 use bytes::Bytes;
@@ -34,10 +35,10 @@ impl BlockBounds {
                     .zip(list.iter().copied().reduce(|a, b| a | b))
                     .map(|(a, b)| ValueBounds::Bool(a, b))
             }
-            (CellValues::Var(..), _) => sixteens(values, entries.clone()).or_else(|| {
-                let lowest = entries.clone().map(|i| values.var(i)).min();
-                lowest.zip(entries.map(|i| values.var(i)).max()).map(|(a, b)| prefixes(a, b))
-            }),
+            (CellValues::Decimal(list), _) => {
+                extremes(list[entries].iter().copied()).map(|(low, high)| prefixes(&Values::decimal_cell(low), &Values::decimal_cell(high)))
+            }
+            (CellValues::Var(..), _) => strings(values, entries),
         };
         self.add(place, rows, found);
     }
@@ -68,9 +69,14 @@ impl BlockBounds {
     }
 }
 
+/// The least and the greatest value.
+fn extremes(mut values: impl Iterator<Item = i64>) -> Option<(i64, i64)> {
+    let first = values.next()?;
+    Some(values.fold((first, first), |(low, high), value| (low.min(value), high.max(value))))
+}
+
 fn ints(values: &[i64]) -> Option<ValueBounds> {
-    let lowest = values.iter().copied().min()?;
-    Some(ValueBounds::Int(lowest, values.iter().copied().max()?))
+    extremes(values.iter().copied()).map(|(low, high)| ValueBounds::Int(low, high))
 }
 
 /// Doubles by their bits, compared as integers: the total order. It is its own inverse.
@@ -80,18 +86,25 @@ fn ordered(bits: i64) -> i64 {
 
 fn floats(values: &[i64]) -> Option<ValueBounds> {
     let float = |key: i64| f64::from_bits(ordered(key) as u64);
-    let lowest = values.iter().map(|bits| ordered(*bits)).min()?;
-    Some(ValueBounds::Float(float(lowest), float(values.iter().map(|bits| ordered(*bits)).max()?)))
+    extremes(values.iter().map(|bits| ordered(*bits))).map(|(low, high)| ValueBounds::Float(float(low), float(high)))
 }
 
-/// The bounds of values that all have 16 bytes, as decimals and UUIDs do. They compare faster as numbers than as strings.
-fn sixteens(values: &CellValues, entries: Range<usize>) -> Option<ValueBounds> {
-    let (mut lowest, mut highest) = (u128::MAX, 0_u128);
-    for entry in entries {
-        let number = u128::from_be_bytes(values.var(entry).try_into().ok()?);
-        (lowest, highest) = (lowest.min(number), highest.max(number));
-    }
-    (lowest <= highest).then(|| prefixes(&lowest.to_be_bytes(), &highest.to_be_bytes()))
+/// The bounds of byte strings. A zero-padded prefix and its length sort as the prefix does, and compare without a call.
+fn strings(values: &CellValues, entries: Range<usize>) -> Option<ValueBounds> {
+    const WIDTH: usize = size_of::<u128>();
+    const { assert!(PREFIX_BYTES <= WIDTH) };
+    let CellValues::Var(ends, data) = values else { return None };
+    let mut start = entries.start.checked_sub(1).map_or(0, |before| ends[before] as usize);
+    let mut keys = ends[entries].iter().map(|end| {
+        let (rest, length) = (&data[start..], (*end as usize - start).min(WIDTH));
+        start = *end as usize;
+        let bytes = rest.first_chunk().copied().unwrap_or_else(|| std::array::from_fn(|at| rest.get(at).copied().unwrap_or(0)));
+        (u128::from_be_bytes(bytes) & !u128::MAX.unbounded_shr(8 * length as u32), length)
+    });
+    let first = keys.next()?;
+    let (low, high) =
+        keys.fold((first, first), |(low, high), key| (if key < low { key } else { low }, if key > high { key } else { high }));
+    Some(prefixes(&low.0.to_be_bytes()[..low.1], &high.0.to_be_bytes()[..high.1]))
 }
 
 fn prefixes(lowest: &[u8], highest: &[u8]) -> ValueBounds {
@@ -118,5 +131,21 @@ fn join(a: ValueBounds, b: ValueBounds) -> ValueBounds {
         (Bool(a, b), Bool(c, d)) => Bool(a & c, b | d),
         (Prefix(a, b), Prefix(c, d)) => Prefix(a.min(c), b.max(d)),
         _ => Unknown,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn string_bounds_are_the_prefixes_of_the_extremes(all in prop::collection::vec(prop::collection::vec(0_u8..2, 0..20), 2..12)) {
+            let mut values = CellValues::Var(Vec::new(), Vec::new());
+            prop_assert!(all.iter().all(|value| values.push(value)));
+            let expected = prefixes(all[1..].iter().min().unwrap(), all[1..].iter().max().unwrap());
+            prop_assert_eq!(strings(&values, 1..all.len()), Some(expected));
+        }
     }
 }

@@ -4,7 +4,8 @@ mod append;
 
 pub(crate) use append::ColumnRun;
 
-use super::block::column::{CellValues, ColumnCells, Exceptions, Values};
+use super::block::cells::{CellValues, ColumnCells};
+use super::block::column::{Exceptions, Values};
 use super::block::overflow::OverflowColumn;
 use super::encode::Symbols;
 use super::layout::{Kind, Layout};
@@ -212,7 +213,7 @@ impl Stripe {
             let values = match kind {
                 Some(Kind::Int | Kind::Float) => CellValues::Fixed8(Vec::new()),
                 Some(Kind::Bool) => CellValues::Bool(Vec::new()),
-                Some(Kind::Bytes) | None => CellValues::Var(Vec::new(), Vec::new()),
+                Some(Kind::Bytes) | None => CellValues::Decimal(Vec::new()),
             };
             let cells = ColumnCells { rows: Vec::new(), values, exceptions: Exceptions::default() };
             self.columns.push(StripeColumn { place, cells, bytes: 0 });
@@ -236,7 +237,8 @@ impl Stripe {
         let mut order: Vec<usize> = (0..self.columns.len()).collect();
         order.sort_by(|a, b| names.name(self.columns[*a].place).cmp(&names.name(self.columns[*b].place)));
         let is_wide = |c: &StripeColumn| {
-            matches!(c.cells.values, CellValues::Var(..)) && c.bytes > layout.wide_value_bytes.saturating_mul(c.cells.rows.len())
+            matches!(c.cells.values, CellValues::Var(..) | CellValues::Decimal(_))
+                && c.bytes > layout.wide_value_bytes.saturating_mul(c.cells.rows.len())
         };
         let wide: Vec<bool> = self.columns.iter().map(is_wide).collect();
         let symbols = self.columns.iter().map(|_| Symbols::default()).collect();
@@ -252,6 +254,10 @@ impl Stripe {
         }
         for (column, _) in self.columns.iter().zip(wide).filter(|(_, wide)| !**wide && layout.counts_packed_bytes()) {
             let Some(saved) = column.bytes_saved_by_packing() else { continue };
+            if column.cells.rows.len() == narrow.len() {
+                narrow.iter_mut().for_each(|bytes| *bytes = bytes.saturating_sub(saved as u32));
+                continue;
+            }
             for row in &column.cells.rows {
                 narrow[*row as usize] = narrow[*row as usize].saturating_sub(saved as u32);
             }
@@ -282,6 +288,7 @@ impl StripeColumn {
                 (greatest.abs_diff(least).max(1).ilog2() / 8 + 1) as usize
             }
             CellValues::Bool(_) => 1,
+            CellValues::Decimal(_) => PACKED_DECIMAL_BYTES,
             CellValues::Var(..) => {
                 Values::decimal_units(values.var(0)).filter(|_| self.bytes == 16 * self.cells.rows.len())?;
                 PACKED_DECIMAL_BYTES

@@ -1,6 +1,7 @@
 //! Parquet and Arrow inputs that are read column by column give the rows, rejections and warnings of the JSON path.
 
-use super::{codec, encoder, received, seeds, sorted, spec};
+use super::columnwise::{Counts, compare_paths};
+use super::{codec, seeds, spec};
 use arrow::array::{
     ArrayRef, BinaryArray, BooleanArray, Date32Array, Decimal128Array, FixedSizeBinaryArray, Float32Array, Float64Array, Int8Array,
     Int32Array, Int64Array, ListArray, RecordBatch, StringArray, TimestampMillisecondArray, TimestampNanosecondArray, UInt64Array,
@@ -9,7 +10,7 @@ use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, Int64Type, Schema};
 use arrow::ipc::writer::StreamWriter;
 use cluster_client::rows::json::WriteMode;
-use file_reader::{Input, Next, Numbering, Partition, ReadOptions, Reader, Source};
+use file_reader::{Input, Numbering, Partition, ReadOptions, Reader, Source};
 use parquet::arrow::ArrowWriter;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -98,7 +99,7 @@ fn table(rng: &mut StdRng) -> String {
 
 #[test]
 fn arrays_of_every_type_give_the_rows_rejections_and_warnings_of_the_json_path() {
-    let (mut columnwise, mut rejected) = (0, 0);
+    let mut counts = Counts::default();
     for seed in seeds().step_by(3) {
         let rng = &mut StdRng::seed_from_u64(seed);
         let mode = if rng.random_bool(0.2) { WriteMode::Replace } else { WriteMode::Merge };
@@ -115,35 +116,7 @@ fn arrays_of_every_type_give_the_rows_rejections_and_warnings_of_the_json_path()
             Reader::new(source.with_partition(Partition::of_path("in", "shop=5/f").unwrap()), &codec.table().spec, numbering).unwrap()
         };
 
-        let (mut slow, mut expected, mut outcomes) = (open(), Vec::new(), Vec::new());
-        while outcomes.last() != Some(&Next::End) {
-            let mut line = Vec::new();
-            let mut next = slow.read(&mut line).unwrap();
-            if let Next::Row(position) = next {
-                match codec.read(str::from_utf8(&line).unwrap()) {
-                    Ok(row) => expected.push(sorted(row)),
-                    Err(e) => next = Next::Bad(position, e.message),
-                }
-            }
-            outcomes.push(next);
-        }
-
-        let (mut fast, mut sink, mut rows, mut found) = (open(), encoder(&codec, true), Vec::new(), Vec::new());
-        while found.last() != Some(&Next::End) {
-            let positions = fast.read_columns(&mut sink, rng.random_range(1..40));
-            columnwise += positions.end - positions.start;
-            if positions.is_empty() {
-                found.push(fast.read_into(&mut sink).unwrap());
-            }
-            found.extend(positions.map(Next::Row));
-            if found.last() == Some(&Next::End) || rng.random_bool(0.1) {
-                rows.extend(received(&codec, sink.take().unwrap()).mutations());
-            }
-        }
-        assert_eq!(found, outcomes, "seed {seed}");
-        assert_eq!(rows, expected, "seed {seed}");
-        assert_eq!((fast.take_warnings(), fast.next_number()), (slow.take_warnings(), slow.next_number()), "seed {seed}");
-        rejected += found.iter().filter(|next| matches!(next, Next::Bad(..))).count();
+        compare_paths(&codec, open, seed, &mut counts);
     }
-    assert!(columnwise > 500 && rejected > 20, "{columnwise} rows were read as columns, and {rejected} were rejected");
+    assert!(counts.columnwise > 500 && counts.rejected > 20, "{counts:?}");
 }

@@ -26,8 +26,9 @@ impl Form {
     }
 
     /// The integer that stands for `cell` in this form, if there is one.
+    #[must_use]
     #[inline]
-    fn word(self, cell: &[u8]) -> Option<i64> {
+    pub fn word(self, cell: &[u8]) -> Option<i64> {
         match self {
             Self::Words => cell.try_into().ok().map(i64::from_be_bytes),
             Self::Decimals => i64::try_from(Value::decimal_units(cell.try_into().ok()?)).ok(),
@@ -106,6 +107,23 @@ impl CellColumn {
         &self.words
     }
 
+    /// The end of each row's cell in [`Self::data`], if the form is [`Form::Bytes`]. A row without a cell has no bytes.
+    #[must_use]
+    pub fn ends(&self) -> &[u32] {
+        &self.ends
+    }
+
+    /// The cells that are not held as integers.
+    #[must_use]
+    pub fn data(&self) -> &[u8] {
+        &self.data
+    }
+
+    /// Whether all rows have a cell. The loop has no early exit, so that it is vectorised.
+    pub(super) fn is_dense(&self) -> bool {
+        self.present.iter().fold(true, |all, is_present| all & is_present)
+    }
+
     /// Bytes of the cells that are not held as integers.
     #[must_use]
     #[inline]
@@ -127,7 +145,7 @@ impl CellColumn {
     }
 
     /// Adds a row with this cell.
-    #[inline]
+    #[inline(always)]
     pub fn push(&mut self, cell: &[u8]) {
         if let Some(word) = self.form.word(cell) {
             self.words.push(word);
@@ -171,8 +189,9 @@ impl CellColumn {
         if self.len() > rows {
             self.truncate(rows);
         }
-        while self.len() < rows {
-            self.push_null();
+        if self.len() < rows {
+            self.present.resize(rows, false);
+            if self.form == Form::Bytes { self.ends.resize(rows, self.data.len() as u32) } else { self.words.resize(rows, 0) }
         }
     }
 

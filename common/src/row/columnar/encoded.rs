@@ -5,10 +5,13 @@ use crate::ids::FamilyId;
 use crate::limits;
 use crate::row::packed::PackedColumn;
 use bytes::Bytes;
+use std::ops::Range;
 
 const FORM_MASK: u8 = 3;
 const HAS_NULLS: u8 = 4;
 const CLEARS: u8 = 8;
+/// Consecutive rows are copied together if their runs have this average length.
+const MIN_RUN_ROWS: usize = 8;
 
 /// The bytes that are not read yet. Each method returns `None` for malformed input.
 pub(super) struct Input(pub(super) Bytes);
@@ -73,6 +76,18 @@ impl Integers {
         Some(Self { base, width, data: input.take(rows * usize::from(width))? })
     }
 
+    /// Appends `map` of the values of `rows`.
+    fn append<T>(&self, rows: Range<usize>, out: &mut Vec<T>, map: impl Fn(i64) -> T) {
+        let value = |offset: i64| map(self.base.wrapping_add(offset));
+        match self.width {
+            0 => out.extend(rows.map(|_| value(0))),
+            1 => out.extend(self.data[rows].iter().map(|byte| value(i64::from(*byte)))),
+            2 => out.extend(self.data.as_chunks::<2>().0[rows].iter().map(|bytes| value(u16::from_le_bytes(*bytes).into()))),
+            4 => out.extend(self.data.as_chunks::<4>().0[rows].iter().map(|bytes| value(u32::from_le_bytes(*bytes).into()))),
+            _ => out.extend(self.data.as_chunks::<8>().0[rows].iter().map(|bytes| value(i64::from_le_bytes(*bytes)))),
+        }
+    }
+
     #[inline]
     fn get(&self, row: usize) -> i64 {
         let offset = match self.width {
@@ -102,7 +117,7 @@ pub struct EncodedColumn {
 
 impl EncodedColumn {
     pub(super) fn encode((family, qualifier): &PackedColumn, cells: &CellColumn, clears: bool, out: &mut Vec<u8>) {
-        let (rows, has_nulls) = (cells.len(), cells.present.contains(&false));
+        let (rows, has_nulls) = (cells.len(), !cells.is_dense());
         put_number(out, family.0 as usize);
         put_number(out, qualifier.len());
         out.extend_from_slice(qualifier);
@@ -197,6 +212,17 @@ impl EncodedColumn {
         self.integers.get(row)
     }
 
+    /// A bound on the magnitude of all [words](Self::word), from the encoding alone.
+    #[must_use]
+    pub fn max_magnitude(&self) -> u64 {
+        self.integers.base.unsigned_abs().saturating_add(u64::MAX.unbounded_shr(u64::BITS - 8 * u32::from(self.integers.width)))
+    }
+
+    /// Appends the [words](Self::word) of `rows`.
+    pub fn append_words(&self, rows: Range<usize>, out: &mut Vec<i64>) {
+        self.integers.append(rows, out, |word| word);
+    }
+
     /// The cell of a row, if the form is [`Form::Bytes`].
     #[inline]
     pub(super) fn bytes(&self, row: usize) -> &[u8] {
@@ -230,22 +256,57 @@ impl CellColumn {
         let first = forms.next().unwrap_or_default();
         self.reset(if forms.all(|form| form == first) { first } else { Form::Bytes });
         let source = |at: &RowAt| sources[at.batch as usize];
+        let follows = |a: &RowAt, b: &RowAt| (a.batch == b.batch) & (a.row + 1 == b.row);
+        // The first rows stand for all. Either way gives the same cells.
+        let sample = &rows[..rows.len().min(32 * MIN_RUN_ROWS)];
+        if sample.chunk_by(follows).count() * MIN_RUN_ROWS <= sample.len() {
+            for run in rows.chunk_by(follows) {
+                match source(&run[0]) {
+                    Some(source) => self.append_run(source, run[0].row as usize..run[0].row as usize + run.len()),
+                    None => self.resize(self.len() + run.len()),
+                }
+            }
+            return;
+        }
         if self.form != Form::Bytes {
             // Each loop has only independent loads, so that their cache misses overlap.
-            self.present.extend(rows.iter().map(|at| source(at).is_some_and(|source| source.has(at.row as usize))));
+            if sources.iter().all(|source| source.is_some_and(EncodedColumn::is_dense)) {
+                self.present.resize(rows.len(), true);
+            } else {
+                self.present.extend(rows.iter().map(|at| source(at).is_some_and(|source| source.has(at.row as usize))));
+            }
             self.words.extend(rows.iter().map(|at| source(at).map_or(0, |source| source.word(at.row as usize))));
             return;
         }
-        let mut buffer = [0; 16];
-        for at in rows {
-            let cell = match source(at) {
-                Some(source) => source.cell(at.row as usize, &mut buffer),
-                None => None,
-            };
-            match cell {
-                Some(cell) => self.push(cell),
-                None => self.push_null(),
-            }
+        rows.iter().for_each(|at| self.push_from(source(at), at.row as usize));
+    }
+
+    #[inline]
+    fn push_from(&mut self, source: Option<&EncodedColumn>, row: usize) {
+        let Some(source) = source else { return self.push_null() };
+        match source.cell(row, &mut [0; 16]) {
+            Some(cell) => self.push(cell),
+            None => self.push_null(),
         }
+    }
+
+    /// Appends consecutive rows, of which there is at least one.
+    fn append_run(&mut self, source: &EncodedColumn, rows: Range<usize>) {
+        // A sender may have given bytes to a row without a cell.
+        if source.form != self.form || (self.form == Form::Bytes && !source.is_dense()) {
+            return rows.for_each(|row| self.push_from(Some(source), row));
+        }
+        if source.is_dense() {
+            self.present.resize(self.len() + rows.len(), true);
+        } else {
+            self.present.extend(rows.clone().map(|row| source.has(row)));
+        }
+        if self.form != Form::Bytes {
+            return source.append_words(rows, &mut self.words);
+        }
+        let start = rows.start.checked_sub(1).map_or(0, |before| source.integers.get(before));
+        let shift = self.data.len() as i64 - start;
+        self.data.extend_from_slice(&source.data[start as usize..source.integers.get(rows.end - 1) as usize]);
+        source.integers.append(rows, &mut self.ends, |end| (end + shift) as u32);
     }
 }

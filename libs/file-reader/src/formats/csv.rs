@@ -125,7 +125,7 @@ impl Syntax {
 
 /// The position of the first of `wanted` in `bytes`, or their length. It tests eight bytes at a time, which ends most fields in one step.
 #[inline]
-fn find_any(wanted: [u8; 3], bytes: &[u8]) -> usize {
+pub(super) fn find_any(wanted: [u8; 3], bytes: &[u8]) -> usize {
     const ONES: u64 = u64::from_ne_bytes([1; 8]);
     const TOPS: u64 = u64::from_ne_bytes([0x80; 8]);
     let (chunks, rest) = bytes.as_chunks::<8>();

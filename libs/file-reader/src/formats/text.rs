@@ -2,6 +2,9 @@
 
 mod delimited;
 mod objects;
+mod window;
+
+pub(crate) use window::Window;
 
 use super::csv::Syntax;
 use super::{Header, Record};

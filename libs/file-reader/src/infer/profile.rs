@@ -13,6 +13,8 @@ use std::collections::HashMap;
 const ENOUGH_TEXT: u64 = 100;
 /// The significant digits that identify any float. A number with more was not written from one.
 const FLOAT_DIGITS: u32 = 17;
+/// With at most so many digits on each side of its point, a number is no epoch time, and fits a float.
+const MAX_FAMILIAR_DIGITS: i64 = 8;
 /// The fractions of a column whose spelling is remembered.
 const MAX_SPELLINGS: usize = 1_000;
 
@@ -145,6 +147,9 @@ impl Profile {
 
     fn add_number(&mut self, text: &str, sampler: &mut Sampler<'_>) -> bool {
         let numbers = &mut self.numbers;
+        if numbers.add_familiar(text) {
+            return true;
+        }
         if syntax::non_finite(text).is_some() {
             numbers.count += 1;
             (numbers.has_float_form, numbers.has_fraction) = (true, true);
@@ -210,6 +215,27 @@ impl Profile {
 }
 
 impl Numbers {
+    /// Counts an unsigned, unambiguous number that is no longer than earlier ones. Most are, and they change nothing else.
+    fn add_familiar(&mut self, text: &str) -> bool {
+        let (whole, rest) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
+        let fits = |digits: &str, most: i64| (1..=most.min(MAX_FAMILIAR_DIGITS)).contains(&(digits.len() as i64));
+        if whole != "0" && (whole.starts_with('0') || !fits(whole, self.whole_digits)) {
+            return false;
+        }
+        if !rest.is_empty() {
+            // Three digits could follow a thousands separator.
+            let is_fraction =
+                rest.strip_prefix('.').is_some_and(|digits| digits.len() != 3 && fits(digits, self.scale) && syntax::is_digits(digits));
+            if !is_fraction || !self.has_fraction || !self.has_float_form || !self.has_float_mark {
+                return false;
+            }
+            self.marks.first += 1;
+            self.compare_spelling(text);
+        }
+        self.count += 1;
+        true
+    }
+
     /// Notes if an earlier fraction has the value of `text` and other digits.
     fn compare_spelling(&mut self, text: &str) {
         if self.respelled.is_some() || !text.contains('.') || !syntax::is_json_number(text) {

@@ -8,12 +8,10 @@
 //! ```
 
 use super::super::encode::{
-    ByteColumn, Symbols, decode_bools, decode_byte_range, decode_bytes, decode_int_range, decode_ints, decode_presence, encode_bools,
-    encode_bytes, encode_ints, encode_ints_as, encode_presence, spread, spread_offsets,
+    ByteColumn, decode_bools, decode_byte_range, decode_bytes, decode_int_range, decode_ints, decode_presence, spread, spread_offsets,
 };
 use super::super::page::RawPage;
-use crate::codec::{Damaged, Input, Result, put_u64};
-use crate::format::SstableVersion;
+use crate::codec::{Damaged, Input, Result};
 use arrow_buffer::{BooleanBuffer, BooleanBufferBuilder, NullBuffer, OffsetBuffer, ScalarBuffer};
 use bytes::Bytes;
 use common::ids::Seq;
@@ -21,10 +19,10 @@ use std::any::Any;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
-const FIXED8: u8 = 0;
-const BOOL: u8 = 1;
-const VAR: u8 = 2;
-const DECIMAL: u8 = 3;
+pub(super) const FIXED8: u8 = 0;
+pub(super) const BOOL: u8 = 1;
+pub(super) const VAR: u8 = 2;
+pub(super) const DECIMAL: u8 = 3;
 
 /// A decoded column, aligned to the rows of its block: an absent value is 0, false or empty.
 #[derive(Clone, Debug)]
@@ -121,187 +119,6 @@ impl ColumnPage {
         {
             *data = Bytes::copy_from_slice(data);
         }
-    }
-}
-
-/// The encodings that a writer may use for a page.
-#[derive(Clone, Copy, Debug)]
-pub(in crate::sstable) struct PageCoding<'a> {
-    pub(in crate::sstable) version: SstableVersion,
-    /// Those of its column, if it may use FSST.
-    pub(in crate::sstable) symbols: Option<&'a Symbols>,
-}
-
-/// The facts about an encoded page that its block's header records.
-#[derive(Clone, Copy, Debug)]
-pub(in crate::sstable) struct PageFacts {
-    pub(in crate::sstable) exceptions: bool,
-    /// The bytes of its FSST strings when they are decoded.
-    pub(in crate::sstable) expanded: usize,
-}
-
-/// The newest cells of a column that fit its physical kind, of rows that rise.
-#[derive(Debug)]
-pub(in crate::sstable) struct ColumnCells {
-    pub(in crate::sstable) rows: Vec<u32>,
-    pub(in crate::sstable) values: CellValues,
-    pub(in crate::sstable) exceptions: Exceptions,
-}
-
-#[derive(Debug)]
-pub(in crate::sstable) enum CellValues {
-    Fixed8(Vec<i64>),
-    Bool(Vec<bool>),
-    /// Where each ends, and all.
-    Var(Vec<u32>, Vec<u8>),
-}
-
-impl CellValues {
-    /// Appends a value; false if it is of another kind.
-    pub(in crate::sstable) fn push(&mut self, value: &[u8]) -> bool {
-        match self {
-            Self::Fixed8(list) => match <[u8; 8]>::try_from(value) {
-                Ok(bytes) => list.push(i64::from_be_bytes(bytes)),
-                Err(_) => return false,
-            },
-            Self::Bool(list) => match value {
-                [byte @ (0 | 1)] => list.push(*byte == 1),
-                _ => return false,
-            },
-            Self::Var(ends, data) => {
-                data.extend_from_slice(value);
-                ends.push(data.len() as u32);
-            }
-        }
-        true
-    }
-
-    fn clear(&mut self) {
-        match self {
-            Self::Fixed8(list) => list.clear(),
-            Self::Bool(list) => list.clear(),
-            Self::Var(ends, data) => {
-                ends.clear();
-                data.clear();
-            }
-        }
-    }
-
-    /// Bytes of value `i`.
-    pub(in crate::sstable) fn len_of(&self, i: usize) -> usize {
-        match self {
-            Self::Fixed8(_) => 8,
-            Self::Bool(_) => 1,
-            Self::Var(ends, _) => (ends[i] - start(ends, i)) as usize,
-        }
-    }
-
-    pub(in crate::sstable) fn var(&self, i: usize) -> &[u8] {
-        match self {
-            Self::Var(ends, data) => &data[start(ends, i) as usize..ends[i] as usize],
-            _ => &[],
-        }
-    }
-
-    /// Value `i` as its cell had it.
-    pub(in crate::sstable) fn put(&self, i: usize, out: &mut Vec<u8>) {
-        match self {
-            Self::Fixed8(list) => out.extend_from_slice(&list[i].to_be_bytes()),
-            Self::Bool(list) => out.push(u8::from(list[i])),
-            Self::Var(..) => out.extend_from_slice(self.var(i)),
-        }
-    }
-
-    /// Appends the values. Returns the kind of their page, and [`PageFacts::expanded`].
-    fn encode(&self, entries: Range<usize>, coding: PageCoding<'_>, out: &mut Vec<u8>) -> (u8, usize) {
-        match self {
-            Self::Fixed8(list) => {
-                encode_ints_as(coding.version, &list[entries], out);
-                (FIXED8, 0)
-            }
-            Self::Bool(list) => {
-                encode_bools(&BooleanBuffer::from(&list[entries]), out);
-                (BOOL, 0)
-            }
-            Self::Var(..) => {
-                if coding.version >= SstableVersion::V5
-                    && let Some(units) = entries.clone().map(|i| Values::decimal_units(self.var(i))).collect::<Option<Vec<i64>>>()
-                {
-                    encode_ints_as(coding.version, &units, out);
-                    return (DECIMAL, 0);
-                }
-                let values: Vec<&[u8]> = entries.map(|i| self.var(i)).collect();
-                (VAR, encode_bytes(&values, coding.symbols, out))
-            }
-        }
-    }
-}
-
-fn start(ends: &[u32], i: usize) -> u32 {
-    i.checked_sub(1).map_or(0, |before| ends[before])
-}
-
-impl ColumnCells {
-    pub(in crate::sstable) fn clear(&mut self) {
-        self.rows.clear();
-        self.values.clear();
-        let Exceptions { rows, timestamps, seqs } = &mut self.exceptions;
-        rows.clear();
-        timestamps.clear();
-        seqs.clear();
-    }
-
-    /// The entries of these rows.
-    pub(in crate::sstable) fn entries(&self, rows: &Range<usize>) -> Range<usize> {
-        let at = |row: usize| self.rows.partition_point(|r| (*r as usize) < row);
-        at(rows.start)..at(rows.end)
-    }
-
-    /// Timestamp and seq of a row's cell if they are not its row's.
-    pub(in crate::sstable) fn exception(&self, row: u32) -> Option<(i64, u64)> {
-        let at = self.exceptions.rows.binary_search(&row).ok()?;
-        Some((self.exceptions.timestamps[at], self.exceptions.seqs[at]))
-    }
-
-    /// Appends the page of these rows.
-    pub(in crate::sstable) fn encode(
-        &self,
-        rows: &Range<usize>,
-        entries: Range<usize>,
-        coding: PageCoding<'_>,
-        out: &mut Vec<u8>,
-    ) -> PageFacts {
-        // The kind is known once the values are encoded.
-        let kind_at = out.len();
-        out.push(0);
-        if entries.len() == rows.len() {
-            encode_presence(&BooleanBuffer::new_set(rows.len()), out);
-        } else {
-            let mut present = BooleanBufferBuilder::new(rows.len());
-            present.append_n(rows.len(), false);
-            self.rows[entries.clone()].iter().for_each(|row| present.set_bit(*row as usize - rows.start, true));
-            encode_presence(&present.finish(), out);
-        }
-        let exceptions = self.encode_exceptions(rows, out);
-        let (kind, expanded) = self.values.encode(entries, coding, out);
-        out[kind_at] = kind;
-        PageFacts { exceptions, expanded }
-    }
-
-    fn encode_exceptions(&self, rows: &Range<usize>, out: &mut Vec<u8>) -> bool {
-        let e = &self.exceptions;
-        let at = |row: usize| e.rows.partition_point(|r| (*r as usize) < row);
-        let inside = at(rows.start)..at(rows.end);
-        put_u64(out, inside.len() as u64);
-        if inside.is_empty() {
-            return false;
-        }
-        let of_block: Vec<i64> = e.rows[inside.clone()].iter().map(|row| i64::from(*row) - rows.start as i64).collect();
-        encode_ints(&of_block, out);
-        encode_ints(&e.timestamps[inside.clone()], out);
-        let seqs: Vec<i64> = e.seqs[inside].iter().map(|seq| *seq as i64).collect();
-        encode_ints(&seqs, out);
-        true
     }
 }
 

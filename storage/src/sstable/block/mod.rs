@@ -2,16 +2,20 @@
 //!
 //! - `columnar`, `header`: a columnar block and its header.
 //! - `keys`, `versions`, `column`, `overflow`: its row keys, timestamps and seqs, column pages, and cells that fit no page.
+//! - `cells`: the writer's buffer of a column, which encodes its pages.
 //! - `search`, `hash_index`: key comparison and lookup.
 //! - `row`, `merge_free`, `row_output`: build rows from a columnar block.
+//! - `gather`: copies rows of several blocks column by column, for compaction.
 //! - `excerpt`, `popularity`: decode only some rows of a block, until it is read often enough to decode all of it.
 //! - `rowwise`: a row-major copy of a block for repeated point lookups.
 //! - `sizes`: the stored bytes of blocks by their content.
 //! - `keyed`, `items`: a keyed block, and the cells and tombstones in its entries.
 
+pub(in crate::sstable) mod cells;
 pub(crate) mod column;
 pub(crate) mod columnar;
 mod excerpt;
+mod gather;
 mod hash_index;
 mod header;
 pub(in crate::sstable) mod items;
@@ -28,6 +32,7 @@ mod sizes;
 mod versions;
 
 use super::object::Object;
+pub(crate) use gather::PickedRows;
 pub(in crate::sstable) use header::{Header, HeaderColumn, HeaderOverflow, HeaderPages, WideRun, parse};
 pub(in crate::sstable) use keys::KeyCoding;
 pub(in crate::sstable) use merge_free::{RowVisibility, WideOfRows, merge_free_rows};

@@ -38,8 +38,8 @@ pub(super) fn find(values: &[i64]) -> Option<Decimals> {
     let step = (values.len() / SAMPLE).max(1);
     let sample: Vec<i64> = values.iter().step_by(step).copied().collect();
     let exponent = (0..POWERS.len()).find(|&exponent| {
-        let exceptions = sample.iter().filter(|&&bits| scale(bits, POWERS[exponent]).is_none()).count();
-        exceptions <= sample.len() / 8
+        let mut exceptions = sample.iter().filter(|&&bits| scale(bits, POWERS[exponent]).is_none());
+        exceptions.nth(sample.len() / 8).is_none()
     })?;
     let found = scale_all(values, exponent)?;
     (found.positions.len() <= values.len() / 8).then_some(found)
@@ -64,6 +64,10 @@ fn scale_all(values: &[i64], exponent: usize) -> Option<Decimals> {
 
 /// The integer that stands for exactly these bits.
 fn scale(bits: i64, power: f64) -> Option<i64> {
+    // The bits of an ordinary integer are a subnormal float. Multiplying one takes over a hundred cycles.
+    if f64::from_bits(bits as u64).is_subnormal() {
+        return None;
+    }
     let scaled = (f64::from_bits(bits as u64) * power + ROUNDER) - ROUNDER;
     let scaled = scaled as i64;
     (unscale(scaled, power) == bits).then_some(scaled)

@@ -2,23 +2,20 @@
 
 use super::{CELL_BYTES, Stripe};
 use crate::format::CellKind;
-use crate::sstable::block::column::{CellValues, Values};
+use crate::sstable::block::cells::CellValues;
 use crate::sstable::block::overflow::OverflowColumn;
 use crate::sstable::layout::Layout;
 use crate::sstable::names::Names;
-use common::ids::Seq;
 use common::row::columnar::{CellColumn, Form};
 use common::row::packed::PackedColumn;
-
-const DECIMAL_BYTES: usize = size_of::<i128>();
 
 /// Rows in key order, given as columns. Each row has at least one cell, and is [small](Layout::is_small).
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ColumnRun<'a> {
     pub(crate) keys: &'a [&'a [u8]],
-    /// The timestamp of all cells of each row.
+    /// The timestamp and the seq of all cells of each row.
     pub(crate) timestamps: &'a [i64],
-    pub(crate) seq: Seq,
+    pub(crate) seqs: &'a [u64],
     /// In the order of family and qualifier, each with a slot for every row.
     pub(crate) columns: &'a [(PackedColumn, CellColumn)],
 }
@@ -27,8 +24,8 @@ impl Stripe {
     /// Has the effect of [`Self::add`] for each row of `run`.
     pub(in crate::sstable) fn append(&mut self, run: &ColumnRun<'_>, names: &mut Names, layout: &Layout) {
         let (first, spills) = (self.rows(), self.spills.len());
-        for (key, timestamp) in run.keys.iter().zip(run.timestamps) {
-            self.begin_row(key, (*timestamp, run.seq.0));
+        for ((key, timestamp), seq) in run.keys.iter().zip(run.timestamps).zip(run.seqs) {
+            self.begin_row(key, (*timestamp, *seq));
             self.end_row(key.len());
         }
         names.begin_row();
@@ -37,9 +34,8 @@ impl Stripe {
             let (count, bytes) = match column {
                 OverflowColumn::Listed(place) => {
                     let at = self.slot(place, names.kind(place));
-                    let numbers = self.append_words(at, first, cells).map(|count| (count, count * size_of::<i64>()));
-                    let numbers = numbers.or_else(|| self.append_decimals(at, first, cells).map(|count| (count, count * DECIMAL_BYTES)));
-                    let (count, bytes) = numbers.unwrap_or_else(|| self.append_cells((Some(at), column), first, cells));
+                    let whole = self.append_whole(at, first, cells);
+                    let (count, bytes) = whole.unwrap_or_else(|| self.append_cells((Some(at), column), first, cells));
                     let statistics = &mut names.dictionary.columns[place as usize];
                     statistics.cells += count as u64;
                     statistics.bytes += bytes as u64;
@@ -53,43 +49,31 @@ impl Stripe {
         self.spills[spills..].sort_by_key(|spill| spill.row);
     }
 
-    /// Appends integers to the column at index `at`, from row `first` on. Returns their number, or `None` if either side has another form.
-    fn append_words(&mut self, at: usize, first: usize, cells: &CellColumn) -> Option<usize> {
-        let column = &mut self.columns[at];
-        let (CellValues::Fixed8(values), Form::Words) = (&mut column.cells.values, cells.form()) else { return None };
-        let (before, present) = (values.len(), cells.present());
-        let rows = first as u32..(first + present.len()) as u32;
-        if present.contains(&false) {
-            values.extend(cells.words().iter().zip(present).filter(|(_, is_present)| **is_present).map(|(word, _)| *word));
-            column.cells.rows.extend(rows.zip(present).filter(|(_, is_present)| **is_present).map(|(row, _)| row));
-        } else {
-            values.extend_from_slice(cells.words());
-            column.cells.rows.extend(rows);
-        }
-        for (bytes, is_present) in self.row_bytes[first..].iter_mut().zip(present) {
-            *bytes += u32::from(*is_present) * (size_of::<i64>() + CELL_BYTES) as u32;
-        }
-        let count = values.len() - before;
-        column.bytes += count * size_of::<i64>();
-        Some(count)
-    }
-
-    /// As [`Self::append_words`], for the units of decimals.
-    fn append_decimals(&mut self, at: usize, first: usize, cells: &CellColumn) -> Option<usize> {
-        let column = &mut self.columns[at];
-        let (CellValues::Var(ends, data), Form::Decimals) = (&mut column.cells.values, cells.form()) else { return None };
-        let before = ends.len();
-        for (row, (units, is_present)) in (first..).zip(cells.words().iter().zip(cells.present())) {
-            if *is_present {
-                data.extend_from_slice(&Values::decimal_cell(*units));
-                ends.push(data.len() as u32);
-                column.cells.rows.push(row as u32);
-                self.row_bytes[row] += (DECIMAL_BYTES + CELL_BYTES) as u32;
+    /// Appends all cells to the column at index `at`, from row `first` on. Returns their number and their bytes, or `None` if the two
+    /// columns differ in form.
+    fn append_whole(&mut self, at: usize, first: usize, cells: &CellColumn) -> Option<(usize, usize)> {
+        let (column, present, row_bytes) = (&mut self.columns[at], cells.present(), &mut self.row_bytes[first..]);
+        let bytes = match (&mut column.cells.values, cells.form()) {
+            (CellValues::Fixed8(values), Form::Words) | (CellValues::Decimal(values), Form::Decimals) => {
+                let width = if cells.form() == Form::Words { size_of::<i64>() } else { size_of::<i128>() };
+                for (bytes, is_present) in row_bytes.iter_mut().zip(present) {
+                    *bytes += u32::from(*is_present) * (width + CELL_BYTES) as u32;
+                }
+                extend_present(values, cells.words().iter().copied(), present) * width
             }
-        }
-        let count = ends.len() - before;
-        column.bytes += count * DECIMAL_BYTES;
-        Some(count)
+            (CellValues::Var(ends, data), Form::Bytes) => {
+                let (base, mut start) = (data.len() as u32, 0);
+                for ((bytes, end), is_present) in row_bytes.iter_mut().zip(cells.ends()).zip(present) {
+                    *bytes += end - std::mem::replace(&mut start, *end) + u32::from(*is_present) * CELL_BYTES as u32;
+                }
+                extend_present(ends, cells.ends().iter().map(|end| base + end), present);
+                data.extend_from_slice(cells.data());
+                cells.data_bytes()
+            }
+            _ => return None,
+        };
+        column.bytes += bytes;
+        Some((extend_present(&mut column.cells.rows, first as u32..(first + present.len()) as u32, present), bytes))
     }
 
     /// Appends any cells. Those that the column at index `at` does not take are spilled. Returns their number and their bytes.
@@ -111,4 +95,20 @@ impl Stripe {
         }
         (count, bytes)
     }
+}
+
+/// Appends the items of the rows that are present, and returns their number. Nulls are unpredictable, so no branch depends on them.
+fn extend_present<T: Copy>(out: &mut Vec<T>, items: impl Iterator<Item = T>, present: &[bool]) -> usize {
+    let before = out.len();
+    out.extend(items);
+    if present.iter().fold(true, |all, is_present| all & is_present) {
+        return present.len();
+    }
+    let (added, mut count) = (&mut out[before..], 0);
+    for (row, is_present) in present.iter().enumerate() {
+        added[count] = added[row];
+        count += usize::from(*is_present);
+    }
+    out.truncate(before + count);
+    count
 }

@@ -1,7 +1,7 @@
 //! A columnar block out of some rows of a stripe.
 
 use crate::format::{CellKind, SstableVersion};
-use crate::sstable::block::column::PageCoding;
+use crate::sstable::block::cells::PageCoding;
 use crate::sstable::block::columnar::ColumnInfo;
 use crate::sstable::block::overflow::{self, Overflow, OverflowCell, OverflowColumn};
 use crate::sstable::block::{Header, HeaderColumn, HeaderOverflow, HeaderPages, KeyCoding, WideRun};

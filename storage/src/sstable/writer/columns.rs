@@ -1,4 +1,4 @@
-//! Column-wise input of the writer, for bulk loads.
+//! Column-wise input of the writer, for bulk loads and compactions.
 
 use super::Writer;
 use crate::raw::CELL_OVERHEAD_BYTES;

@@ -2,7 +2,7 @@
 //!
 //! Compression is the largest cost of writing wide rows. It needs nothing but the stripe, so it can run beside the writer.
 
-use crate::sstable::block::column::PageCoding;
+use crate::sstable::block::cells::PageCoding;
 use crate::sstable::page::PageHead;
 use crate::sstable::stripe::{Plan, Stripe};
 use common::{Error, Result};

@@ -8,6 +8,7 @@
 //! - The table is append-only, or has a change stream.
 //! - A row lies outside the tablet, or names an unknown family.
 //! - A cell with a lower seq may be newer than a loaded one, so that the timestamp of the loaded one would have to be raised.
+//! - The load deletes cells, and one of its rows is written while it is built.
 //! - A small load would become many SSTables, because it spans many time slices.
 //! - The rows were checked against an erasure ledger from before the [fence](Tablet::fence_loads).
 //!
@@ -17,10 +18,11 @@
 //! The loads of one tablet run one at a time. A retry therefore waits for its first attempt, and cannot be declined while that
 //! attempt may still succeed.
 //!
-//! `sort` orders the rows, and `output` writes them.
+//! `sort` orders the rows, `output` writes them, and `tombstones` their deletes.
 
 mod output;
 mod sort;
+mod tombstones;
 
 use super::external_sstables::{Builder, ExternalSstables};
 use crate::tablet::state::concurrent_writes::{ConcurrentWrites, WrittenRows};
@@ -33,7 +35,7 @@ use common::Result;
 use common::ids::Seq;
 use common::load::may_load;
 use common::row::Committed;
-use common::row::columnar::{ColumnarRows, LoadSize, RowAt};
+use common::row::columnar::{ColumnarRows, LoadSize};
 use common::schema::Table;
 use common::time::Micros;
 use sort::SortedRows;
@@ -83,16 +85,15 @@ struct SortedLoad {
     sorted: SortedRows,
     /// The timestamp of rows without an event time.
     timestamp: Micros,
+    has_deletes: bool,
 }
 
 impl SortedLoad {
-    /// Whether a written row may have a cell that is later than those of the loaded row with its key.
+    /// Whether a loaded row may fail to supersede a written one: that has a later cell, or the load may lack a tombstone for it.
     fn is_shadowed_by(&self, written: &WrittenRows, table: &Table) -> bool {
         let keys = table.key_schema();
-        // A replacing row deletes whatever could shadow it.
-        let merges = |rows: &[RowAt]| !rows.iter().any(|at| self.batches[at.batch as usize].replaces());
         written.may_have(|key, latest| {
-            latest > keys.event_time(key).unwrap_or(self.timestamp) && self.sorted.find(&self.batches, key).is_some_and(merges)
+            (self.has_deletes || latest > keys.event_time(key).unwrap_or(self.timestamp)) && self.sorted.find(&self.batches, key).is_some()
         })
     }
 }
@@ -177,7 +178,8 @@ impl Inner {
             builder.abort().await;
             return written.map(|_| None);
         }
-        let (made, load) = (builder.finish().await?, SortedLoad { batches, sorted, timestamp });
+        let has_deletes = batches.iter().any(ColumnarRows::has_deletes);
+        let (made, load) = (builder.finish().await?, SortedLoad { batches, sorted, timestamp, has_deletes });
         for _ in 0..MAX_UNLOCKED_ROUNDS {
             let rows = concurrent.take();
             if load.is_shadowed_by(&rows, &self.table()) {

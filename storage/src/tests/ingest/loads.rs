@@ -100,6 +100,47 @@ async fn a_load_equals_a_write_of_its_rows() {
 }
 
 #[tokio::test]
+async fn compaction_keeps_the_rows_and_the_seqs_of_interleaved_loads() {
+    for (ids, extra) in [(1 << 40, json!({})), (5_000, json!({})), (50_000, json!({"time_column": "at"}))] {
+        let (mut world, rng) = (world(&extra), &mut StdRng::seed_from_u64(8));
+        world.tune = |config| (config.snapshot_retention, config.stripe_bytes) = (Duration::from_secs(600), 1 << 20);
+        let ((_engine, tablet), table) = (world.start().await, world.table());
+        let mut before_last = tablet.visible();
+        for _ in 0..3 {
+            before_last = tablet.visible();
+            tablet.load(vec![batch(rng, &table, Shape { rows: 300, ids, ..PLAIN })], 1, None).await.unwrap().unwrap();
+            world.clock.advance(Duration::from_secs(1));
+        }
+        let expected = (all(&tablet).await, changes(&tablet, before_last, tablet.visible()).await);
+        tablet.flush().await.unwrap();
+        tablet.compact().await.unwrap();
+        assert_eq!((all(&tablet).await, changes(&tablet, before_last, tablet.visible()).await), expected, "{ids} ids");
+    }
+}
+
+#[tokio::test]
+async fn only_keys_that_may_be_stored_get_tombstones() {
+    for shape in [Shape { replaces: true, ..PLAIN }, Shape { clears: true, ..PLAIN }] {
+        let (mut ours, mut theirs, rng) = (world(&json!({})), world(&json!({})), &mut StdRng::seed_from_u64(7));
+        let ((_ours, loaded), (_theirs, written), table) = (ours.start().await, theirs.start().await, ours.table());
+        for round in 0..4 {
+            let shape = Shape { ids: 20 << round, ..shape };
+            if round > 1 {
+                let unflushed = [batch(rng, &table, Shape { ids: shape.ids, ..PLAIN })];
+                write(&loaded, &unflushed).await;
+                write(&written, &unflushed).await;
+            }
+            let batches = [PLAIN, shape, PLAIN].map(|of| batch(rng, &table, Shape { ids: shape.ids, ..of }));
+            write(&written, &batches).await;
+            loaded.load(batches.into(), 1, None).await.unwrap().unwrap();
+            assert_eq!(all(&loaded).await, all(&written).await, "round {round}");
+            loaded.flush().await.unwrap();
+            assert_eq!(super::listed(&ours).await.iter().any(|file| file.deletes > 0), round > 0);
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_load_makes_one_sstable_for_each_time_slice() {
     let (mut world, rng) = (world(&json!({"time_column": "at"})), &mut StdRng::seed_from_u64(1));
     world.tune = |config| config.block_bytes = 64 << 10;
@@ -190,7 +231,7 @@ async fn load_beside(tablet: &Tablet, rows: ColumnarRows, other: impl Future<Out
 #[tokio::test]
 async fn a_load_supersedes_every_concurrent_write_or_is_declined() {
     // The load has only the row 0.
-    for (id, replaces, is_attached) in [(0, false, false), (0, true, true), (7, false, true)] {
+    for (id, replaces, is_attached) in [(0, false, false), (0, true, false), (7, false, true), (7, true, true)] {
         let (mut world, rng) = (single_threaded(), &mut StdRng::seed_from_u64(4));
         let ((_engine, tablet), table) = (world.start().await, world.table());
         let (rows, column) = (batch(rng, &table, Shape { ids: 1, replaces, ..PLAIN }), table.column("ok").unwrap());

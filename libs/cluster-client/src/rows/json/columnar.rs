@@ -38,10 +38,11 @@ fn first_invalid(ty: Option<ValueType>, column: &EncodedColumn, rows: usize) -> 
     match (ty, column.form()) {
         (Some(ValueType::Int64 | ValueType::Float64 | ValueType::Timestamp), Form::Words) | (Some(ValueType::Bytes), _) => None,
         (Some(ValueType::String), Form::Bytes) if column.data().is_ascii() => None,
+        (Some(ValueType::Date), Form::Words) if i32::try_from(column.max_magnitude()).is_ok() => None,
         (Some(ValueType::Date), Form::Words) => (0..rows).find(|row| i32::try_from(column.word(*row)).is_err() && column.has(*row)),
         (Some(ValueType::Decimal { precision, .. }), Form::Decimals) => {
             // A limit beyond 64 bits is never reached.
-            let limit = 10_u64.checked_pow(precision.into())?;
+            let limit = 10_u64.checked_pow(precision.into()).filter(|limit| column.max_magnitude() >= *limit)?;
             (0..rows).find(|row| column.word(*row).unsigned_abs() >= limit && column.has(*row))
         }
         _ => (0..rows).find(|row| column.cell(*row, &mut [0; 16]).is_some_and(|cell| !is_cell(ty, cell))),

@@ -226,9 +226,9 @@ fn encode_key(schema: &KeySchema<'_>, slots: &[Slot], row: usize, key: &mut Vec<
         return schema.encode_unsalted(&values).map(|encoded| key.extend_from_slice(&encoded)).is_ok();
     }
     key.extend(schema.prefix());
-    let is_complete = schema.parts().iter().zip(slots).all(|(part, slot)| match (part.codec.ty, slot.cells.words().get(row)) {
-        (ValueType::Int64, Some(word)) if slot.cells.present()[row] => part.codec.encode(Some(&Value::Int64(*word)), key).is_ok(),
-        (ty, _) => part.codec.encode(value(ty, slot).as_ref(), key).is_ok(),
+    let is_complete = schema.parts().iter().zip(slots).all(|(part, slot)| {
+        let mut buffer = [0; 16];
+        part.codec.encode_cell(if row < slot.cells.len() { slot.cells.cell(row, &mut buffer) } else { None }, key).is_ok()
     });
     is_complete && check_key(key).is_ok()
 }
@@ -346,9 +346,8 @@ impl ColumnSink for LoadEncoder {
                 break;
             }
             keys.push(key);
-            if slots[marker + 1..].iter().any(|slot| slot.cells.present().get(row) == Some(&true)) {
-                slots[marker].cells.push_null();
-            } else {
+            if !slots[marker + 1..].iter().any(|slot| slot.cells.present().get(row) == Some(&true)) {
+                slots[marker].cells.resize(row);
                 slots[marker].cells.push(&[]);
             }
         }

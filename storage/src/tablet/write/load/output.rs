@@ -1,9 +1,10 @@
 //! Writes the rows of a load in key order.
 //!
-//! The usual load is gathered column by column, one time slice after the other. A load goes through mutations instead if it deletes
-//! cells, if a row may be too large for a columnar block, or if its families lie in different SSTables.
+//! The usual load is gathered column by column, one time slice after the other. A load goes through mutations instead if a row
+//! may be too large for a columnar block, or if its families lie in different SSTables.
 
 use super::sort::SortedRows;
+use super::tombstones;
 use crate::compaction::MAX_SLICES;
 use crate::format::SliceKey;
 use crate::sstable::{ColumnRun, UNNUMBERED};
@@ -58,10 +59,7 @@ pub(super) async fn write(
         return Ok(false);
     }
     let row_bytes = batches.iter().map(ColumnarRows::longest_key).max().unwrap_or(0) + longest.values().sum::<usize>();
-    let is_columnar = max_age.is_some()
-        && slices.len() <= MAX_SLICES
-        && target.layout.is_small(longest.len(), row_bytes)
-        && !batches.iter().any(ColumnarRows::has_deletes);
+    let is_columnar = max_age.is_some() && slices.len() <= MAX_SLICES && target.layout.is_small(longest.len(), row_bytes);
     if !is_columnar {
         return load.write_mutations(inner, builder).await.map(|()| true);
     }
@@ -72,8 +70,12 @@ pub(super) async fn write(
         for numbers in numbers.chunks(step) {
             let keys = load.gather(numbers, &sources, &mut columns);
             let timestamps: Vec<i64> = keys.iter().map(|key| load.keys.event_time(key).unwrap_or(timestamp).0).collect();
-            builder.add_columns(*slice, &ColumnRun { keys: &keys, timestamps: &timestamps, seq: UNNUMBERED, columns: &columns }).await?;
+            let seqs = vec![UNNUMBERED.0; keys.len()];
+            builder.add_columns(*slice, &ColumnRun { keys: &keys, timestamps: &timestamps, seqs: &seqs, columns: &columns }).await?;
         }
+    }
+    if batches.iter().any(ColumnarRows::has_deletes) {
+        tombstones::write(inner, batches, sorted, timestamp, builder).await?;
     }
     Ok(true)
 }
@@ -105,7 +107,9 @@ impl<'a> Load<'a> {
         self.batches.iter().map(find).collect()
     }
 
-    /// Fills `columns` with the cells of these distinct keys, and returns the keys. Of the rows of one key, the last with a cell counts.
+    /// Fills `columns` with the cells of these distinct keys, and returns the keys.
+    ///
+    /// Of the rows of one key, the last that sets or deletes a column counts.
     fn gather(
         &self,
         numbers: &[u32],
@@ -116,9 +120,12 @@ impl<'a> Load<'a> {
         let mut chosen: Vec<RowAt> = groups.clone().map(|rows| rows[0]).collect();
         let repeated: Vec<(usize, &[RowAt])> = groups.enumerate().filter(|(_, rows)| rows.len() > 1).collect();
         for ((_, cells), sources) in columns.iter_mut().zip(sources) {
-            let has_cell = |at: &RowAt| sources[at.batch as usize].is_some_and(|source| source.has(at.row as usize));
+            let is_written = |at: &RowAt| {
+                self.batches[at.batch as usize].replaces()
+                    || sources[at.batch as usize].is_some_and(|source| source.clears() || source.has(at.row as usize))
+            };
             for (position, rows) in &repeated {
-                chosen[*position] = rows.iter().copied().rfind(has_cell).unwrap_or(rows[0]);
+                chosen[*position] = rows.iter().copied().rfind(is_written).unwrap_or(rows[0]);
             }
             cells.gather(sources, &chosen);
         }

@@ -3,13 +3,12 @@
 //! Columns with a [`Conversion`] are converted first, up to the first value that needs the row path. They cause no warnings. The other
 //! columns are then converted row by row, so their warnings and conventions arise in the same order as on the row path.
 
-use crate::convert::{Converter, MAX_PASSED_BYTES, SinkFields};
+use crate::convert::{Converter, MAX_PASSED_BYTES};
 use crate::formats::Record;
 use crate::formats::cells::{Conversion, Readings};
 use crate::source::Source;
 use common::row::columnar::Form;
 use common::row::sink::ColumnSink;
-use std::collections::HashSet;
 use std::ops::Range;
 
 /// The rows that are converted at a time. Values after one that needs the row path are converted in vain, so the window shrinks then.
@@ -19,7 +18,7 @@ const MAX_WINDOW_ROWS: usize = 1_024;
 const MAX_WINDOW_BYTES: usize = 4 << 20;
 
 /// How the columns of one input reach a sink.
-pub(crate) struct ColumnReader {
+pub(crate) struct ArrayReader {
     /// The columns with a conversion: the index in the header, and the sink's field.
     converted: Vec<(usize, usize, Conversion)>,
     /// Whether each column of the batches is among them.
@@ -33,20 +32,14 @@ pub(crate) struct ColumnReader {
     json: Vec<u8>,
 }
 
-impl ColumnReader {
-    /// `None` if the input is not columnar, or if the sink does not take each of its fields in a column of its own.
-    pub(crate) fn new(source: &mut Source, converter: &Converter, fields: &SinkFields) -> Option<Self> {
-        let header: Vec<usize> = fields.header.iter().copied().collect::<Option<_>>()?;
-        let number = if converter.columns.number.is_some() { Some(fields.number?) } else { None };
-        let mut distinct = HashSet::new();
-        if !header.iter().chain(&number).all(|field| distinct.insert(*field)) {
-            return None;
-        }
+impl ArrayReader {
+    /// `None` if the input is not columnar. `header` and `number` are fields of the sink.
+    pub(super) fn new(source: &mut Source, converter: &Converter, header: &[usize], number: Option<usize>) -> Option<Self> {
         let conventions = &converter.conventions;
         let readings = Readings { has_null_markers: !conventions.nulls.is_empty(), has_time_zone: conventions.zone.is_some() };
         let batches = source.batches()?;
         let (mut converted, mut is_converted, mut others) = (Vec::new(), Vec::new(), Vec::new());
-        for (at, field) in header.into_iter().enumerate() {
+        for (at, field) in header.iter().copied().enumerate() {
             let conversion = converter.column_type(at).and_then(|ty| batches.conversion(at, ty, readings));
             is_converted.push(conversion.is_some());
             match conversion {
@@ -59,7 +52,7 @@ impl ColumnReader {
     }
 
     /// Adds up to `max_rows` rows to `sink`, numbered from `first_number`. Returns their positions.
-    pub(crate) fn read(
+    pub(super) fn read(
         &mut self,
         (source, converter): (&mut Source, &mut Converter),
         first_number: u64,
