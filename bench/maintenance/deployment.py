@@ -120,7 +120,7 @@ class Deployment:
 
     def send(self, table: str, condition: str) -> None:
         """Copies rows from DuckDB to Stele."""
-        file = self.folder / "rows.csv"
+        file = self.folder / "rows.parquet"
         [(rows,)] = self.duckdb.execute(f"copy (from {table} where {condition}) to {literal(file)}").fetchall()
         if rows:
             self.command("ingest", table, file)

@@ -48,6 +48,7 @@ pub struct TabletsService {
     host: Arc<Host>,
     pool: ScanPool,
     purges: purge::Purges,
+    changes: Arc<scan::ChangeCache>,
 }
 
 impl TabletsService {
@@ -56,7 +57,7 @@ impl TabletsService {
     /// # Errors
     /// `Unavailable` if there are no threads for scans.
     pub fn new(host: Arc<Host>, threads: Threads) -> Result<Self> {
-        Ok(Self { host, pool: ScanPool::new(threads)?, purges: purge::Purges::default() })
+        Ok(Self { host, pool: ScanPool::new(threads)?, purges: purge::Purges::default(), changes: Arc::default() })
     }
 }
 
@@ -120,7 +121,7 @@ impl Tablets for TabletsService {
 
     async fn changes(&self, request: Request<ChangesRequest>) -> Answer<Self::ChangesStream> {
         let span = tablet_span!("tablet.changes", request);
-        Ok(Response::new(scan::changes(&self.host, &self.pool, request.into_inner()).instrument(span).await?))
+        Ok(Response::new(scan::changes(&self.host, &self.pool, &self.changes, request.into_inner()).instrument(span).await?))
     }
 
     async fn change_log(&self, request: Request<ChangeLogRequest>) -> Answer<ChangeLogResponse> {
@@ -152,7 +153,9 @@ impl Tablets for TabletsService {
     }
 
     async fn purge(&self, request: Request<PurgeRequest>) -> Answer<PurgeResponse> {
-        Ok(Response::new(self.purges.poll(&self.host, request.into_inner()).await?))
+        let polled = self.purges.poll(&self.host, request.into_inner()).await;
+        self.changes.clear();
+        Ok(Response::new(polled?))
     }
 
     async fn probe(&self, _: Request<Json>) -> Answer<Json> {

@@ -227,6 +227,26 @@ def test_scattered_changes_are_rebuilt_and_small_ones_are_not(binary):
         assert all(derived.path_of(one) != DELTA and not one.get("state_bytes") for one in runs("cost.small"))
 
 
+def test_a_few_matches_prove_that_a_key_keeps_one(rest):
+    mirror = Mirror(rest, "matches", {"delta": "incremental"})
+    mirror.create("users", INTS)
+    mirror.create("events", INTS, indexes=["k"])
+    mirror.write("users", [row(user) for user in range(6)])
+    # Users 0 to 2 have many events. The first ones of user 3 fail the condition, and user 4 has only one.
+    mirror.write("events", [*(row(n, n % 3, 1) for n in range(4500)), *(row(5000 + x, 3, x - 2) for x in range(5)), row(6000, 4, 1)])
+    wait_for("the index", lambda: all(index["up_to_date"] for index in rest.get("/v1/tables/matches.events/indexes")["indexes"]))
+    deploy(
+        mirror,
+        counts="select u.id, count(*) as n, count(e.id) as m from <raw>.users u left join <raw>.events e on e.k = u.id and e.x > 0 group by 1",
+        idle="select id from <raw>.users u where not exists (select 1 from <raw>.events e where e.k = u.id and e.x > 0)",
+    )
+    hits = rest.metric("stele_change_cache_hits_total")
+    for events in ([0, 1, row(7000, 2, 1), 5004, 6000], [5003, row(7001, 5, 1), row(7002, 5, 1), row(2, 4, 1)]):
+        step(mirror, events=events)
+        assert all(mirror.status[name]["last_run"]["rows_in"] < 600 for name in mirror.refresh)
+    assert rest.metric("stele_change_cache_hits_total") > hits, "both tables read the same changes"
+
+
 def test_windowed_and_merge_tables_take_deltas(rest):
     mirror = Mirror(rest, "windows", {"delta": "incremental"})
     mirror.create("users", INTS)

@@ -166,6 +166,12 @@ impl<'a> Costs<'a> {
         is_possible && self.join(join, columns, true).read.at(keys) < self.join(join, columns, false).read.at(keys)
     }
 
+    /// Whether the left rows of some join keys cost much less than their right rows. A scan never does.
+    pub fn is_left_cheaper(&self, join: &Join, keys: f64) -> bool {
+        let left = self.of(join.left, &join.left_keys);
+        left.path != Path::Scan && left.read.at(keys) < self.of(join.right, &join.right_keys).read.at(keys) * SELECTIVITY
+    }
+
     fn join(&self, join: &Join, columns: &[usize], starts_right: bool) -> Cost {
         let width = self.tree.width(join.left);
         let left = self.of(join.left, &renamed(columns, |column| join.left_column(column, width)));

@@ -61,4 +61,9 @@ pub trait Inputs: AccessPaths {
 
     /// The requested rows at the new version, each once. Rows of other keys may be among them. `None` if `max_rows` was exceeded.
     async fn lookup(&self, lookup: Lookup<'_>) -> Result<Option<Vec<RecordBatch>>>;
+
+    /// As [`Self::lookup`], but any row may be missing. A few rows of each key prove that it has matches, and spare the full lookup.
+    async fn some_matches(&self, _lookup: Lookup<'_>) -> Result<Vec<RecordBatch>> {
+        Ok(Vec::new())
+    }
 }

@@ -4,7 +4,8 @@ use crate::error::Result;
 use crate::rows::{Encoded, pick, take_columns};
 use crate::weighted::Weighted;
 use datafusion::arrow::array::ArrayRef;
-use std::collections::{BTreeMap, HashSet};
+use foldhash::HashSet;
+use std::collections::BTreeMap;
 
 /// Selects the rows whose values in some columns equal one of some keys. Null equals null, and `-0` equals `0`.
 ///
@@ -25,7 +26,7 @@ impl Probe {
 
     /// `keys` has one array of `count` values for each of `columns`. Keys may repeat.
     pub fn new(columns: Vec<usize>, keys: &[ArrayRef], count: usize) -> Result<Self> {
-        let distinct: Vec<u32> = Encoded::keys(keys, count)?.groups().iter().map(|equal| equal[0]).collect();
+        let (_, distinct) = Encoded::keys(keys, count)?.numbered();
         Ok(Self { columns, keys: take_columns(keys, &distinct)?, count: distinct.len() })
     }
 

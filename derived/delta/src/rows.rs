@@ -6,7 +6,7 @@ use datafusion::arrow::compute::{cast, take};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::row::{RowConverter, Rows, SortField};
 use datafusion::common::utils::normalize_float_zero;
-use std::collections::HashMap;
+use foldhash::{HashMap, HashMapExt};
 use std::sync::Arc;
 
 /// One byte string for each row. Two strings are equal only if the values are identical, so `-0` differs from `0`.
@@ -36,16 +36,25 @@ impl Encoded {
         self.0.iter().map(|row| row.data())
     }
 
+    /// Numbers the distinct rows in the order of their first appearance. Returns the number of each row, and the first row of each number.
+    pub fn numbered(&self) -> (Vec<u32>, Vec<u32>) {
+        let (mut known, mut firsts) = (HashMap::with_capacity(self.0.num_rows()), Vec::new());
+        let mut numbers = Vec::with_capacity(self.0.num_rows());
+        for (row, bytes) in (0..).zip(self.iter()) {
+            let number = *known.entry(bytes).or_insert(firsts.len() as u32);
+            if number as usize == firsts.len() {
+                firsts.push(row);
+            }
+            numbers.push(number);
+        }
+        (numbers, firsts)
+    }
+
     /// The positions of equal rows, for each distinct row in the order of its first appearance.
     pub fn groups(&self) -> Vec<Vec<u32>> {
-        let (mut numbers, mut groups) = (HashMap::new(), Vec::<Vec<u32>>::new());
-        for (row, bytes) in (0..).zip(self.iter()) {
-            let number = *numbers.entry(bytes).or_insert(groups.len());
-            if number == groups.len() {
-                groups.push(Vec::new());
-            }
-            groups[number].push(row);
-        }
+        let (numbers, firsts) = self.numbered();
+        let mut groups = vec![Vec::new(); firsts.len()];
+        (0..).zip(numbers).for_each(|(row, number)| groups[number as usize].push(row));
         groups
     }
 }

@@ -14,5 +14,8 @@ pub(crate) trait Upstream: Sync {
     /// Exactly the rows of a node at the new version that `probe` selects. Weights are positive, and identical rows can repeat.
     fn lookup<'a>(&'a self, node: NodeId, probe: &'a Probe) -> BoxFuture<'a, Result<Weighted>>;
 
+    /// A part of a node's new rows that is cheap to read, with a few rows for most keys of `probe`. It may be empty.
+    fn some_matches<'a>(&'a self, node: NodeId, probe: &'a Probe) -> BoxFuture<'a, Result<Weighted>>;
+
     fn meter(&self) -> &Meter;
 }

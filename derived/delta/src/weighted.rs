@@ -102,14 +102,12 @@ impl Weighted {
         if self.len() <= 1 {
             return self.retain(|_, weight| weight != 0);
         }
-        let (mut rows, mut weights) = (Vec::new(), Vec::new());
-        for equal in Encoded::new(self.batch.columns(), self.len())?.groups() {
-            let sum = equal.iter().try_fold(0_i64, |sum, &row| sum.checked_add(self.weights[row as usize])).ok_or_else(overflow)?;
-            if sum != 0 {
-                rows.push(equal[0]);
-                weights.push(sum);
-            }
+        let (numbers, firsts) = Encoded::new(self.batch.columns(), self.len())?.numbered();
+        let mut sums = vec![0_i64; firsts.len()];
+        for (number, &weight) in numbers.into_iter().zip(self.weights()) {
+            sums[number as usize] = sums[number as usize].checked_add(weight).ok_or_else(overflow)?;
         }
+        let (rows, weights): (Vec<u32>, Vec<i64>) = firsts.into_iter().zip(sums).filter(|(_, sum)| *sum != 0).unzip();
         if rows.len() == self.len() { Ok(self.clone()) } else { Self::new(take_rows(&self.batch, &rows)?, weights) }
     }
 

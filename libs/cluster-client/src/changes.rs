@@ -41,7 +41,20 @@ impl Cluster {
     /// # Errors
     /// `Unavailable` and the like.
     pub async fn changed_times(&self, table: &Table, from: &VersionMap, to: &VersionMap) -> Result<Option<RangeSet>> {
-        times(self, table, from, to).await
+        let answers = summaries(self, table, moved(self, table, from, to)?, false).await?;
+        let all = answers.iter().flat_map(|answer| &answer.times).map(|times| (Micros(times.start), Micros(times.end)));
+        Ok(answers.iter().all(|answer| answer.known).then(|| all.collect()))
+    }
+
+    /// Estimates the rows that were written between two versions and are in SSTables. Those include bulk loads and large runs, whose size
+    /// the versions do not show.
+    ///
+    /// # Errors
+    /// `Unavailable` and the like.
+    pub async fn stored_changes(&self, table: &Table, from: &VersionMap, to: &VersionMap) -> Result<u64> {
+        let mut tablets = moved(self, table, from, to)?;
+        tablets.dedup_by_key(|(tablet, ..)| tablet.id);
+        Ok(summaries(self, table, tablets, true).await?.iter().map(|answer| answer.rows).sum())
     }
 }
 
@@ -98,15 +111,13 @@ async fn rows_of(
     Ok(stream::try_unfold((BatchReader::new(route, chunks), cluster, table), next).boxed())
 }
 
-async fn times(cluster: &Cluster, table: &Table, from: &VersionMap, to: &VersionMap) -> Result<Option<RangeSet>> {
-    let asked: Vec<_> = moved(cluster, table, from, to)?.into_iter().map(|moved| times_of(cluster, table, moved)).collect();
-    let answers: Vec<_> = stream::iter(asked).buffer_unordered(version::MAX_CONCURRENT_CALLS).try_collect().await?;
-    let all = answers.iter().flat_map(|answer| &answer.times).map(|times| (Micros(times.start), Micros(times.end)));
-    Ok(answers.iter().all(|answer| answer.known).then(|| all.collect()))
+async fn summaries(cluster: &Cluster, table: &Table, tablets: Vec<ChangedTablet>, estimates_rows: bool) -> Result<Vec<ChangedTimes>> {
+    let asked: Vec<_> = tablets.into_iter().map(|moved| summary(cluster, table, moved, estimates_rows)).collect();
+    stream::iter(asked).buffer_unordered(version::MAX_CONCURRENT_CALLS).try_collect().await
 }
 
-async fn times_of(cluster: &Cluster, table: &Table, moved: ChangedTablet) -> Result<ChangedTimes> {
-    let request = request(cluster, table, &moved).await?;
+async fn summary(cluster: &Cluster, table: &Table, moved: ChangedTablet, estimates_rows: bool) -> Result<ChangedTimes> {
+    let request = ChangesRequest { estimates_rows, ..request(cluster, table, &moved).await? };
     let send = |mut client: Client, target| {
         let request = ChangesRequest { target: Some(target), ..request.clone() };
         async move { client.changed_times(request).await }

@@ -14,7 +14,7 @@ use crate::store_requests::Requests;
 use common::Result;
 use common::ids::Seq;
 use common::key::KeyRange;
-use common::row::RowChange;
+use common::row::{Columns, RowChange};
 use common::time::{Micros, TimeRange};
 use futures::StreamExt;
 use futures::stream::{BoxStream, try_unfold};
@@ -63,6 +63,8 @@ struct State<R, G> {
     between: (Seq, Seq),
     times: KeyTimes<R>,
     view: View,
+    /// The columns that `view` shows. The values of all others are not read.
+    columns: Columns,
     _guard: G,
 }
 
@@ -71,7 +73,7 @@ pub(crate) fn changes<R, G>(
     sources: Sources<R>,
     between: (Seq, Seq),
     ranges: Vec<KeyRange>,
-    (times, view): (KeyTimes<R>, View),
+    (times, view, columns): (KeyTimes<R>, View, Columns),
     guard: G,
 ) -> BoxStream<'static, Result<Vec<RowChange>>>
 where
@@ -79,7 +81,7 @@ where
     G: Send + 'static,
 {
     let segments = VecDeque::new();
-    let state = State { sources, ranges, segments, touched: None, images: None, between, times, view, _guard: guard };
+    let state = State { sources, ranges, segments, touched: None, images: None, between, times, view, columns, _guard: guard };
     try_unfold(state, |mut state| async move {
         let batch = state.batch().await?;
         Ok((!batch.is_empty()).then_some((batch, state)))
@@ -136,19 +138,24 @@ impl<R: Deref<Target = Reader> + Clone + Debug, G> State<R, G> {
             }
             (self.touched, self.images) = match self.segments.pop_front() {
                 None => return Ok(None),
-                Some(Segment::Covered(range)) => (None, Some(Merge::new(&self.sources, &Arc::new(Scan::all(vec![range], to))))),
+                Some(Segment::Covered(range)) => (None, Some(Merge::new(&self.sources, &Arc::new(self.scan_of(vec![range]))))),
                 Some(Segment::Changed(ranges)) => {
-                    let scan = Arc::new(Scan { above: from, ..Scan::all(ranges, to) });
+                    let scan = Arc::new(Scan { above: from, columns: Columns::Some(Vec::new()), ..self.scan_of(ranges) });
                     (Some(Merge::new(&self.sources, &scan)), None)
                 }
             };
         }
     }
 
+    /// Any cell decides whether its row exists, and whether it was touched.
+    fn scan_of(&self, ranges: Vec<KeyRange>) -> Scan {
+        Scan { columns: self.columns.clone(), others: true, ..Scan::all(ranges, self.between.1) }
+    }
+
     /// The rows of these keys. An SSTable is asked for those only that its event times allow.
     fn images_of(&self, keys: Vec<KeyRange>) -> Merge<R> {
         let timed: Vec<_> = keys.iter().map(|key| (self.times.of)(&key.start)).collect();
-        let scan = Arc::new(Scan { live: Some(self.view.live_versions(self.between.0)), ..Scan::all(keys, self.between.1) });
+        let scan = Arc::new(Scan { live: Some(self.view.live_versions(self.between.0)), ..self.scan_of(keys) });
         Merge::pruned(&self.sources, &scan, |table| {
             let Some((first, last)) = (self.times.within)(table) else { return clip(&scan, table.range()) };
             let allowed = scan.ranges.iter().zip(&timed).filter(|(_, at)| at.is_none_or(|at| first <= at && at <= last));

@@ -1,10 +1,16 @@
-//! Where the bytes of an SSTable lie: keys along it, from its index.
+//! Estimates from the index of an SSTable: where its bytes lie, and how many of its rows are new.
 
 use super::Section;
+use super::block::Block;
 use super::index::IndexEntry;
 use super::reader::{Need, PinnedReads, Reader};
 use bytes::Bytes;
 use common::Result;
+use common::ids::Seq;
+use common::key::KeyRange;
+
+/// The most blocks that an estimate of new rows reads.
+const SAMPLED_BLOCKS: usize = 4;
 
 impl Reader {
     /// Keys along the part of it that counts, each with the bytes that lie from it to the next.
@@ -30,6 +36,30 @@ impl Reader {
             }
         }
         Ok(samples)
+    }
+
+    /// Estimates the rows in `range` that have a cell numbered above `seq`. Blocks with both older and newer cells are sampled.
+    ///
+    /// # Errors
+    /// As [`Self::samples`].
+    pub(crate) async fn rows_above(&self, seq: Seq, range: &KeyRange) -> Result<u64> {
+        let mut blocks = self.whole_index(Section::Cells).await?;
+        blocks.retain(|entry| entry.bounds.seqs.1 > seq && range.contains(&entry.first_key) && self.range().contains(&entry.first_key));
+        let (new, mixed): (Vec<_>, Vec<_>) = blocks.into_iter().partition(|entry| entry.bounds.seqs.0 > seq);
+        let (mut sampled, mut above) = (0_u64, 0);
+        for entry in mixed.iter().step_by(mixed.len().div_ceil(SAMPLED_BLOCKS).max(1)) {
+            let block = match self.block_now(entry) {
+                Some(block) => Some(block),
+                None => self.load_blocks(&[entry], true).await?.pop(),
+            };
+            let Some(Block::Columnar(block)) = block else { continue };
+            sampled += block.rows() as u64;
+            for row in 0..block.rows() {
+                above += u64::from(block.may_have_cells_above(row, seq.0)?);
+            }
+        }
+        let rows = |entries: &[IndexEntry]| entries.iter().map(|entry| u64::from(entry.rows)).sum::<u64>();
+        Ok(rows(&new) + rows(&mixed) * above / sampled.max(1))
     }
 
     /// All index entries of a section.

@@ -31,7 +31,7 @@ use common::conditional::{CheckAndMutate, Checked, Modified, ReadModifyWrite};
 use common::ids::{Epoch, RunId, Seq, TabletId};
 use common::key::KeyRange;
 use common::partial_aggregate::Grouping;
-use common::row::{Committed, ReadSpec, Row, RowChange, RowMutation};
+use common::row::{Columns, Committed, ReadSpec, Row, RowChange, RowMutation};
 use common::schema::Table;
 use common::time::{Micros, TimeRange};
 use common::version::RangeSet;
@@ -296,15 +296,15 @@ impl Tablet {
     /// # Errors
     /// `ChangesLost` if `from` is below the floor and no point that is kept; else as for [`Self::read`].
     pub fn changes(&self, from: Seq, to: Seq, range: KeyRange) -> Result<ChangeBatches> {
-        self.changes_at(from, to, range, None)
+        self.changes_at((from, to), range, None, Columns::All)
     }
 
-    /// As [`Self::changes`], without the rows whose key has an event time outside `times`.
+    /// As [`Self::changes`], without the rows whose key has an event time outside `times`. An image has only `columns`, and may be empty.
     ///
     /// # Errors
     /// As there.
-    pub fn changes_at(&self, from: Seq, to: Seq, range: KeyRange, times: Option<TimeRange>) -> Result<ChangeBatches> {
-        self.inner.changes(from, to, &range, times)
+    pub fn changes_at(&self, between: (Seq, Seq), range: KeyRange, times: Option<TimeRange>, columns: Columns) -> Result<ChangeBatches> {
+        self.inner.changes(between, &range, times, columns)
     }
 
     /// Event times among which are those of all [changes](Self::changes) in `(from, to]`, hidden rows aside. Nothing is read for it: they

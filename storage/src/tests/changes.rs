@@ -106,6 +106,12 @@ async fn reads_of_few_keys_and_few_changes_examine_only_those_rows() {
         }
         let changes: Vec<_> = reader.count(t.changes(from, Seq::MAX, KeyRange::ALL).unwrap().try_concat()).await.unwrap();
         assert_eq!((changes.len(), reader.take_examined()), (3, 3), "{stage}");
+        let estimate = t.stored_changes(from, Seq::MAX).await.unwrap();
+        assert_eq!(estimate, if stage == "unflushed" { 0 } else { 3 }, "{stage}");
+        let bare = t.changes_at((from, Seq::MAX), KeyRange::ALL, None, common::row::Columns::Some(Vec::new())).unwrap();
+        let bare: Vec<_> = bare.try_concat().await.unwrap();
+        let cells: Vec<_> = bare.iter().flat_map(|change| change.old.iter().chain(&change.new)).map(|row| row.cells.len()).collect();
+        assert_eq!(cells, [0; 6], "{stage}: an image exists without any of the asked columns");
         let keys = ScanSpec { ranges: late.iter().map(|row| KeyRange::single(&row.key)).collect(), ..ScanSpec::columns(["user"]) };
         let test = crate::arrow::Test::In(vec![Value::String("user0007".into())]);
         let filtered =

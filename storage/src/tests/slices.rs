@@ -166,7 +166,7 @@ async fn changed_times_hold_all_changes_and_no_other_slice_wherever_the_rows_lie
     for place in ["memtable", "flushed", "compacted"] {
         assert_eq!(t.changed_times(from, to).unwrap(), times(&[8, 5]), "{place}");
         let old = Some(TimeRange { start: day(9), end: day(6) });
-        let found: Vec<_> = t.changes_at(from, to, KeyRange::ALL, old).unwrap().try_concat().await.unwrap();
+        let found: Vec<_> = t.changes_at((from, to), KeyRange::ALL, old, common::row::Columns::All).unwrap().try_concat().await.unwrap();
         assert_eq!(found.iter().map(|c| (c.key.clone(), c.new.is_some())).collect::<Vec<_>>(), [(key(3, day(8)), false)], "{place}");
         if place == "memtable" { t.flush().await } else { t.compact().await }.unwrap();
     }

@@ -261,10 +261,16 @@ pub async fn status(host: &Host, request: StatusRequest) -> Result<StatusRespons
 pub async fn changed_times(host: &Host, request: ChangesRequest) -> Result<ChangedTimes> {
     let tablet = host.readable_tablet(request.target).await?;
     let to = version(host, &tablet, request.to).await?;
+    let rows = match request.estimates_rows {
+        true => tablet.stored_changes(Seq(request.from), to).await.map_err(|e| host.refuse(&tablet, e))?,
+        false => 0,
+    };
     let times = tablet.changed_times(Seq(request.from), to).map_err(|e| host.refuse(&tablet, e))?;
     host.lease.check()?;
-    let Some(times) = times.map(|times| times.joined(ChangedTimes::MAX_RANGES)) else { return Ok(ChangedTimes::default()) };
-    Ok(ChangedTimes { known: true, times: times.ranges().iter().map(|&(start, end)| TimeRange { start, end }.into()).collect() })
+    let Some(times) = times.map(|times| times.joined(ChangedTimes::MAX_RANGES)) else {
+        return Ok(ChangedTimes { rows, ..ChangedTimes::default() });
+    };
+    Ok(ChangedTimes { known: true, rows, times: times.ranges().iter().map(|&(start, end)| TimeRange { start, end }.into()).collect() })
 }
 
 /// The request's spec within the tablet's range.

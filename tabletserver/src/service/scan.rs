@@ -1,37 +1,34 @@
 //! Scans and change scans: batches made on the scan pool, IPC pieces out.
 
+mod change_cache;
+mod changes;
 mod sender;
+
+pub use change_cache::ChangeCache;
 
 use super::read::{clip, version};
 use super::{key_filters, sample};
 use crate::heat::ScanTarget;
 use crate::host::Host;
 use crate::pool::ScanPool;
-use arrow::array::RecordBatch;
+use change_cache::ChunkKey;
 use common::Result;
 use common::ids::Seq;
 use common::key::KeyRange;
 use common::metrics::{Counter, counter};
 use common::partial_aggregate::Grouping;
 use common::predicate::KeySet;
-use common::row::RowChange;
 use futures::StreamExt;
-use futures::stream::{BoxStream, try_unfold};
-use protocol::rpc::tablet::{
-    ArrowChunk, ChangesRequest, Done, IMAGE_COLUMN, KeyFilter, NEW_IMAGE, OLD_IMAGE, ScanRequest, StatusRequest, required,
-};
+use futures::stream::BoxStream;
+use protocol::rpc::tablet::{ArrowChunk, ChangesRequest, Done, IMAGE_COLUMN, KeyFilter, ScanRequest, StatusRequest, required};
 use sender::{BeforeSend, Output, send_all};
 use std::sync::{Arc, LazyLock};
 use storage::arrow::{BatchBuilder, Projection, RuntimeFilter, ScanPosition};
-use storage::{ChangeBatches, ScanSpec, Tablet};
+use storage::{ScanSpec, Tablet};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-/// Rows of a batch of changes: DataFusion's own batch size.
-const BATCH_ROWS: usize = 8192;
-/// Bytes at which a batch is closed before it has all its rows, so that wide rows do not pile up.
-const BATCH_BYTES: usize = 4 << 20;
 /// Messages that are produced ahead of a slow reader.
 const MAX_BUFFERED_MESSAGES: usize = 2;
 
@@ -89,7 +86,7 @@ fn runtime_filters(requested: &[KeyFilter], grouping: Option<&Grouping>) -> Resu
 }
 
 /// Scans the changes of the asked columns.
-pub async fn changes(host: &Arc<Host>, pool: &ScanPool, request: ChangesRequest) -> Result<Chunks> {
+pub async fn changes(host: &Arc<Host>, pool: &ScanPool, cache: &Arc<ChangeCache>, request: ChangesRequest) -> Result<Chunks> {
     let tablet = host.readable_tablet(request.target).await?;
     let to = match version(host, &tablet, request.to).await? {
         Seq::MAX => tablet.visible(),
@@ -101,21 +98,15 @@ pub async fn changes(host: &Arc<Host>, pool: &ScanPool, request: ChangesRequest)
     let range = asked.intersect(tablet.range()).and_then(|r| r.intersect(&data));
     let target = ScanTarget::of(&tablet.table(), range.as_slice());
     let times = request.times.map(Into::into);
-    let rows = match range {
+    let schema = BatchBuilder::with_images(projection.clone(), IMAGE_COLUMN).schema().clone();
+    let batches = match range {
         Some(range) if request.from < to.0 => {
-            tablet.changes_at(Seq(request.from), to, range, times).map_err(|e| host.refuse(&tablet, e))?
+            let key = ChunkKey { tablet: (tablet.id(), tablet.epoch()), between: (Seq(request.from), to), range, times };
+            changes::batches(tablet.clone(), cache.clone(), key, projection).map_err(|e| host.refuse(&tablet, e))?
         }
         _ => futures::stream::empty().boxed(),
     };
-    let images = Images {
-        source: rows,
-        rest: Vec::new().into_iter(),
-        builder: BatchBuilder::with_images(projection.clone(), IMAGE_COLUMN),
-        projection,
-    };
-    let schema = images.builder.schema().clone();
-    let batches = try_unfold(images, |mut images| async move { Ok(images.next().await?.map(|batch| (batch, images))) });
-    Ok(send(host, pool, tablet, Output { schema, parts: vec![batches.boxed()], position: None, compact: false }, target))
+    Ok(send(host, pool, tablet, Output { schema, parts: vec![batches], position: None, compact: false }, target))
 }
 
 /// Verifies the stored objects of a tablet: one message for each, so that the asker sees that it goes on.
@@ -129,48 +120,6 @@ pub fn survey(host: &Host, pool: &ScanPool, request: StatusRequest) -> Result<Bo
         }
     });
     Ok(ReceiverStream::new(out).boxed())
-}
-
-fn push_change(projection: &Projection, change: &RowChange, out: &mut BatchBuilder) -> Result<()> {
-    if let (Some(old), Some(new)) = (&change.old, &change.new)
-        && projection.same(old, new)
-    {
-        return Ok(());
-    }
-    if let Some(old) = &change.old {
-        out.push_image(old, OLD_IMAGE)?;
-    }
-    change.new.as_ref().map_or(Ok(()), |new| out.push_image(new, NEW_IMAGE))
-}
-
-/// Turns the engine's batches of changes into Arrow batches of their own size.
-struct Images {
-    source: ChangeBatches,
-    /// Read and not yet pushed.
-    rest: std::vec::IntoIter<RowChange>,
-    projection: Arc<Projection>,
-    builder: BatchBuilder,
-}
-
-impl Images {
-    /// The next batch; `None` at the end.
-    async fn next(&mut self) -> Result<Option<RecordBatch>> {
-        loop {
-            for change in self.rest.by_ref() {
-                push_change(&self.projection, &change, &mut self.builder)?;
-                if self.builder.rows() >= BATCH_ROWS || self.builder.bytes() >= BATCH_BYTES {
-                    return self.builder.finish().map(Some);
-                }
-            }
-            match self.source.next().await {
-                Some(changes) => self.rest = changes?.into_iter(),
-                None if self.builder.rows() == 0 => return Ok(None),
-                None => return self.builder.finish().map(Some),
-            }
-            // The engine may have all rows at hand: without a pause here nobody would notice that the reader has gone.
-            tokio::task::yield_now().await;
-        }
-    }
 }
 
 /// Makes batches on the pool and hands them out as long as there is a lease and a reader.

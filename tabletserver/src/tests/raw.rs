@@ -36,6 +36,26 @@ async fn rows_are_written_read_scanned_and_followed() {
 }
 
 #[tokio::test]
+async fn readers_of_the_same_changes_each_get_those_of_their_own_columns() {
+    const ROWS: i64 = 6000;
+    let world = World::new().await;
+    let t = table(7, "raw.t", TableKind::Raw);
+    let (server, mut c) = world.serve(&[&t], 1).await;
+    let mut versions = Vec::new();
+    for (rows, added) in [(ROWS, 0), (ROWS + 1, 1)] {
+        let results = write(&mut c, &t, (0..rows).map(|n| set(&t, &format!("{n:04}"), n + added)).collect()).await.unwrap();
+        versions.push(Seq(results.iter().map(|result| result.seq).max().unwrap()));
+    }
+    let of_n: Vec<_> = (0..ROWS).flat_map(|n| [format!("{n} 0"), format!("{} 1", n + 1)]).chain([format!("{} 1", ROWS + 1)]).collect();
+    let (of_key, of_none) = (vec![format!(" {ROWS} 1")], vec!["1".to_owned()]);
+    let readers: [(&[&str], _); 4] = [(&["n"], &of_n), (&["s", "k"], &of_key), (&["n"], &of_n), (&[], &of_none)];
+    for (columns, expected) in readers {
+        assert!(changes(&mut c, &t, columns, versions[0], ReadAt::seq(versions[1])).await.unwrap() == *expected, "{columns:?}");
+    }
+    server.shutdown().await.unwrap();
+}
+
+#[tokio::test]
 async fn packed_rows_are_written_and_damaged_ones_are_refused() {
     let world = World::new().await;
     let t = table(7, "raw.t", TableKind::Raw);

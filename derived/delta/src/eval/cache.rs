@@ -6,8 +6,8 @@ use crate::probe::Probe;
 use crate::rows::{Encoded, pick};
 use crate::tree::{NodeId, Tree};
 use crate::weighted::Weighted;
+use foldhash::{HashMap, HashSet};
 use parking_lot::Mutex;
-use std::collections::{HashMap, HashSet};
 
 /// The rows of a node that have been looked up by keys of the same columns.
 struct Fetched {
@@ -43,7 +43,7 @@ impl<'a> LookupCache<'a> {
         let (schema, rows) = (&self.tree.nodes[node].schema, probe.select(rows)?);
         meter.hold(rows.bytes())?;
         let mut fetched = self.fetched.lock();
-        let empty = || Fetched { keys: HashSet::new(), rows: Weighted::empty(schema.clone()) };
+        let empty = || Fetched { keys: HashSet::default(), rows: Weighted::empty(schema.clone()) };
         let fetched = fetched.entry((node, probe.columns().to_vec())).or_insert_with(empty);
         // A concurrent lookup may have added some of these keys.
         let found = Encoded::keys(&pick(rows.batch(), probe.columns()), rows.len())?;

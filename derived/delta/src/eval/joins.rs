@@ -53,7 +53,7 @@ impl<'a> Joiner<'a> {
     }
 
     /// The changes of the join. They are not consolidated.
-    pub async fn changes(&self) -> Result<Weighted> {
+    pub async fn changes(&self, costs: &Costs<'_>) -> Result<Weighted> {
         let (left, right) = (self.upstream.changes(self.join.left), self.upstream.changes(self.join.right));
         let mut parts = Vec::new();
         if !left.is_empty() {
@@ -67,17 +67,17 @@ impl<'a> Joiner<'a> {
             }
         }
         if !right.is_empty() {
-            parts.extend(self.right_changes(&left, &right).await?);
+            parts.extend(self.right_changes(&left, &right, costs).await?);
         }
         Weighted::concat(self.schema, parts)
     }
 
     /// The effect of the right input's changes on the left rows that have not changed.
-    async fn right_changes(&self, left: &Weighted, right: &Weighted) -> Result<Vec<Weighted>> {
+    async fn right_changes(&self, left: &Weighted, right: &Weighted, costs: &Costs<'_>) -> Result<Vec<Weighted>> {
         let keys = &self.join.right_keys;
-        // If only the existence of a key matters, most changes need no left rows.
-        let relevant =
-            if self.has_pairs() || self.join.filter.is_some() { right.clone() } else { self.flips(Keyed(right, keys), right).await?.0 };
+        // If only the existence of a key matters, either input can rule a change out. The cheaper one is asked first.
+        let starts_left = self.has_pairs() || self.join.filter.is_some() || costs.is_left_cheaper(self.join, right.len() as f64);
+        let relevant = if starts_left { right.clone() } else { self.flips(Keyed(right, keys), right).await?.0 };
         let partners = self.matcher.partners(Keyed(&relevant, keys), &self.join.left_keys)?;
         let unchanged = undo(self.upstream.lookup(self.join.left, &partners).await?, &partners.select(&inserted(left)?)?)?;
         let mut parts = Vec::new();
@@ -98,6 +98,7 @@ impl<'a> Joiner<'a> {
         // A row that both gains and loses a match has one at both versions.
         let candidates: Vec<u32> =
             (0..).take(rows.0.len()).filter(|&row| (gained[row as usize] == 0) != (lost[row as usize] == 0)).collect();
+        let candidates = self.without_other_matches(rows, candidates, &gained).await?;
         let gained: Vec<i128> = candidates.iter().map(|&row| gained[row as usize]).collect();
         let candidates = rows.0.take(&candidates)?;
         let keyed = Keyed(&candidates, rows.1);
@@ -108,6 +109,15 @@ impl<'a> Joiner<'a> {
         }
         let is_matched = now.iter().zip(&gained).filter(|(now, gained)| now == gained).map(|(now, _)| *now > 0).collect();
         Ok((candidates.retain(|row, _| now[row] == gained[row])?, is_matched))
+    }
+
+    /// Drops the `candidates` among `rows` for which a cheap read finds more matches than they have `gained`. One of those is unchanged.
+    async fn without_other_matches(&self, rows: Keyed<'_>, candidates: Vec<u32>, gained: &[i128]) -> Result<Vec<u32>> {
+        let taken = rows.0.take(&candidates)?;
+        let keyed = Keyed(&taken, rows.1);
+        let some = self.upstream.some_matches(self.join.right, &self.matcher.partners(keyed, &self.join.right_keys)?).await?;
+        let found = candidates.into_iter().zip(self.matcher.counts(keyed, &some)?);
+        Ok(found.filter(|(row, found)| *found <= gained[*row as usize]).map(|(row, _)| row).collect())
     }
 
     /// The join of some left rows. `right` must have all their matches.

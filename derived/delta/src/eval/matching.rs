@@ -9,7 +9,8 @@ use crate::tree::Join;
 use crate::weighted::{Weighted, overflow};
 use datafusion::arrow::array::{Array, RecordBatch};
 use datafusion::arrow::buffer::NullBuffer;
-use std::collections::HashMap;
+use foldhash::{HashMap, HashMapExt};
+use std::iter::successors;
 
 /// The number of pairs on which the join's filter is evaluated at once.
 const PAIRS_PER_BATCH: usize = 8192;
@@ -47,13 +48,14 @@ impl Matcher<'_> {
     /// Calls `visit` with batches of the pairs that satisfy the whole condition.
     fn for_pairs(&self, left: Keyed<'_>, right: &Weighted, mut visit: impl FnMut(&Pairs) -> Result<()>) -> Result<()> {
         let (left_keys, right_keys) = (encode(left)?, encode(Keyed(right, &self.join.right_keys))?);
-        let mut by_key: HashMap<&[u8], Vec<u32>> = HashMap::new();
-        for row in self.joinable(Keyed(right, &self.join.right_keys)) {
-            by_key.entry(right_keys.get(row as usize)).or_default().push(row);
+        // The first row of each key, and for each row the next one with its key.
+        let (mut firsts, mut next) = (HashMap::with_capacity(right.len()), vec![None; right.len()]);
+        for row in self.joinable(Keyed(right, &self.join.right_keys)).into_iter().rev() {
+            next[row as usize] = firsts.insert(right_keys.get(row as usize), row);
         }
         let mut pairs = Pairs::default();
         for (row, key) in (0..).zip(left_keys.iter()) {
-            for &partner in by_key.get(key).into_iter().flatten() {
+            for partner in successors(firsts.get(key).copied(), |&partner| next[partner as usize]) {
                 pairs.left.push(row);
                 pairs.right.push(partner);
                 if pairs.left.len() == PAIRS_PER_BATCH {

@@ -82,7 +82,7 @@ impl<'a> Evaluator<'a> {
             Operator::Union(inputs) => {
                 Weighted::concat(&node.schema, inputs.iter().map(|&input| self.changes[input].clone()))?.consolidate()
             }
-            Operator::Join(join) => Joiner::new(self.tree, id, join, self).changes().await?.consolidate(),
+            Operator::Join(join) => Joiner::new(self.tree, id, join, self).changes(&self.costs).await?.consolidate(),
             Operator::Aggregate(aggregate) => self.difference(id, aggregate.input, &aggregate.groups).await,
             Operator::Window(window) => self.difference(id, window.input, &window.partition).await,
             Operator::TopK(top) => self.difference(id, top.input, &[]).await,
@@ -189,6 +189,24 @@ impl Upstream for Evaluator<'_> {
             // A filter returns exactly the selected rows already.
             let is_exact = matches!(self.tree.nodes[node].operator, Operator::Filter { .. });
             if is_exact { Ok(rows) } else { probe.select(&rows) }
+        };
+        crate::stack::grow_polls(lookup.boxed())
+    }
+
+    fn some_matches<'a>(&'a self, id: NodeId, probe: &'a Probe) -> BoxFuture<'a, Result<Weighted>> {
+        let lookup = async move {
+            let node = &self.tree.nodes[id];
+            match &node.operator {
+                Operator::Scan(scan) => self.tables.some_matches(id, scan, probe, &self.meter).await,
+                Operator::Filter { input, predicate } => linear::filter(predicate, &self.some_matches(*input, probe).await?),
+                Operator::Project { input, columns } => {
+                    match linear::input_probes(columns, &self.tree.nodes[*input].schema, probe)?.pop() {
+                        Some(probe) => linear::project(columns, &node.schema, &self.some_matches(*input, &probe).await?),
+                        None => Ok(Weighted::empty(node.schema.clone())),
+                    }
+                }
+                _ => Ok(Weighted::empty(node.schema.clone())),
+            }
         };
         crate::stack::grow_polls(lookup.boxed())
     }

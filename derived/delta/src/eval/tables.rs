@@ -3,11 +3,12 @@
 use super::cache::LookupCache;
 use crate::budget::Meter;
 use crate::error::{Abandoned, Result};
-use crate::inputs::{Inputs, Lookup};
+use crate::inputs::{Inputs, Lookup, Path};
 use crate::probe::Probe;
 use crate::rows::pick;
 use crate::tree::{NodeId, Scan, Tree};
 use crate::weighted::Weighted;
+use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
@@ -15,6 +16,9 @@ use datafusion::physical_plan::execute_stream;
 use datafusion::physical_planner::{DefaultPhysicalPlanner, PhysicalPlanner};
 use futures::TryStreamExt;
 use std::collections::HashMap;
+
+/// With fewer rows for a key, reading some of them first saves nothing.
+const MIN_SAMPLED_ROWS_PER_KEY: f64 = 8.0;
 
 pub(super) struct Tables<'a> {
     tree: &'a Tree,
@@ -65,16 +69,22 @@ impl<'a> Tables<'a> {
         Ok(self.fetched.rows(node, &probe))
     }
 
+    /// Some rows of a scan, with a few for most keys of `probe`. There are none if a full lookup costs about as little.
+    pub async fn some_matches(&self, node: NodeId, scan: &Scan, probe: &Probe, meter: &Meter) -> Result<Weighted> {
+        let schema = &self.tree.nodes[node].schema;
+        let probe = self.fetched.missing(node, &probe.in_column_order(|column| self.tree.is_searchable(node, column))?)?;
+        let columns: Vec<String> = probe.columns().iter().map(|&column| scan.columns[column].clone()).collect();
+        let access = self.inputs.access(&scan.table, &columns);
+        if probe.is_empty() || access.path != Path::Index || access.rows_per_key < MIN_SAMPLED_ROWS_PER_KEY {
+            return Ok(Weighted::empty(schema.clone()));
+        }
+        counted(schema, self.inputs.some_matches(request(scan, &columns, &probe, meter)).await?, meter)
+    }
+
     async fn read(&self, scan: &Scan, schema: &SchemaRef, probe: &Probe, meter: &Meter) -> Result<Weighted> {
         let columns: Vec<String> = probe.columns().iter().map(|&column| scan.columns[column].clone()).collect();
-        let max_rows = meter.rows_left();
-        let (table, keys, output, filters) = (scan.table.as_str(), probe.keys(), scan.columns.as_slice(), scan.filters.as_slice());
-        let batches = self.inputs.lookup(Lookup { table, columns: &columns, keys, output, filters, max_rows }).await?;
-        let parts: Vec<Weighted> =
-            batches.ok_or_else(|| meter.too_many_rows())?.into_iter().map(|batch| Weighted::uniform(batch, 1)).collect();
-        meter.read(parts.iter().map(Weighted::len).sum())?;
-        meter.fits(parts.iter().map(Weighted::bytes).sum())?;
-        Weighted::concat(schema, parts)
+        let batches = self.inputs.lookup(request(scan, &columns, probe, meter)).await?;
+        counted(schema, batches.ok_or_else(|| meter.too_many_rows())?, meter)
     }
 
     /// All rows of a plan that reads no table.
@@ -95,4 +105,16 @@ impl<'a> Tables<'a> {
         self.fetched.add(node, &all, &rows, meter)?;
         Ok(rows)
     }
+}
+
+/// `columns` names those of `probe`.
+fn request<'a>(scan: &'a Scan, columns: &'a [String], probe: &'a Probe, meter: &Meter) -> Lookup<'a> {
+    Lookup { table: &scan.table, columns, keys: probe.keys(), output: &scan.columns, filters: &scan.filters, max_rows: meter.rows_left() }
+}
+
+fn counted(schema: &SchemaRef, batches: Vec<RecordBatch>, meter: &Meter) -> Result<Weighted> {
+    let parts: Vec<Weighted> = batches.into_iter().map(|batch| Weighted::uniform(batch, 1)).collect();
+    meter.read(parts.iter().map(Weighted::len).sum())?;
+    meter.fits(parts.iter().map(Weighted::bytes).sum())?;
+    Weighted::concat(schema, parts)
 }

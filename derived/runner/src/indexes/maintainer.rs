@@ -33,7 +33,7 @@ const MAX_ERROR_CHARS: usize = 500;
 const MAX_BUILDS: usize = 1;
 const MAX_UPDATES: usize = 4;
 /// A changed row costs about as much as the build of this many.
-const CHANGE_COST: u64 = 4;
+const CHANGE_COST: u64 = 8;
 /// Fewer changed rows are always applied.
 const MIN_CHANGES_FOR_REBUILD: u64 = 50_000;
 /// How long an update waits for the end of a bulk ingest.
@@ -155,16 +155,15 @@ impl Maintainer {
         if target == ready.cursor.within(&KeyRange::ALL) {
             return Ok(());
         }
-        // The seqs of a derived table are versions, and say nothing about rows.
-        if base.kind == TableKind::Raw {
-            let writes = writes_between(&ready.cursor, &target);
-            if self.waits_for_ingest(base, writes).await? {
-                return Ok(());
-            }
-            self.waiting_since = None;
-            if self.is_build_cheaper(base, writes).await? {
-                return self.replace(false).await;
-            }
+        // The seqs of a derived table are versions, and a bulk load has only one.
+        let logged = if base.kind == TableKind::Raw { writes_between(&ready.cursor, &target) } else { 0 };
+        let writes = logged.max(cluster.stored_changes(base, &ready.cursor, &target).await?);
+        if self.waits_for_ingest(base, writes).await? {
+            return Ok(());
+        }
+        self.waiting_since = None;
+        if self.is_build_cheaper(base, writes).await? {
+            return self.replace(false).await;
         }
         let _permit = shared.updates.acquire().await;
         let mut batches = cluster.changes(base, IndexLayout::of(&self.index)?.base_columns(base), &ready.cursor, &target);
@@ -177,7 +176,7 @@ impl Maintainer {
         let mut next_check = MIN_CHANGES_FOR_REBUILD;
         while let Some(batch) = next {
             writer.push(&batch, true).await?;
-            if base.kind == TableKind::Derived && writer.entries() >= next_check {
+            if writer.entries() >= next_check {
                 if self.is_build_cheaper(base, writer.entries()).await? {
                     return self.replace(false).await;
                 }

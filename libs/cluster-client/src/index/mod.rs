@@ -14,12 +14,14 @@ pub use probe::IndexProbe;
 pub use status::{IndexState, IndexStatus};
 
 use crate::rows::ranges::merged;
-use crate::{Cluster, with_rows_examined};
-use arrow::array::AsArray;
+use crate::scan::scan;
+use crate::{Cluster, TabletScan, with_rows_examined};
+use arrow::array::{AsArray, BinaryArray, RecordBatch};
+use arrow::compute::partition;
 use common::key::KeyRange;
 use common::row::ReadSpec;
 use common::schema::{IndexLayout, Table};
-use common::value::Value;
+use common::value::{Value, value_at};
 use common::version::VersionMap;
 use common::{Error, Result};
 use futures::TryStreamExt;
@@ -31,6 +33,13 @@ use tokio::sync::OnceCell;
 
 /// The most changed rows between an index and a read. Their entries are held in memory.
 const MAX_LAG_ROWS: u64 = 1 << 17;
+/// The candidates of one value that [`IndexReader::first_candidates`] returns. One may be the row that the caller knows already.
+const FIRST_CANDIDATES: usize = 2;
+/// The entries that it reads in one request, for each value that is left and in all.
+const FIRST_ENTRIES_PER_VALUE: u64 = 32;
+const MAX_FIRST_ENTRIES: u64 = 1 << 17;
+/// Its requests. Each skips the rest of the value in which the previous one has ended.
+const MAX_FIRST_REQUESTS: usize = 64;
 
 /// Why a read scans the base table instead of using an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,10 +116,7 @@ impl IndexReader {
         if entries.is_empty() {
             return Ok(Vec::new());
         }
-        // A read would wait for the failover of an index tablet, although the base table can answer.
-        if !self.cluster.tablets_in(&self.index.table, &entries).is_ok_and(|tablets| tablets.iter().all(|tablet| tablet.open)) {
-            return Err(IndexSkipped::Unavailable);
-        }
+        self.check_open(&entries)?;
         let lag = self.lag.get_or_init(|| async { self.or_skipped(self.read_lag(limit.min(MAX_LAG_ROWS)).await, IndexSkipped::Lagging) });
         let lag = lag.await.as_ref().map_err(|reason| *reason)?;
         let matching = lag.iter().filter(|entry| contains(&entries, entry)).map(|entry| self.base_range(entry));
@@ -119,6 +125,21 @@ impl IndexReader {
         let mut listed = self.or_skipped(self.read_entries(entries, limit).await, IndexSkipped::TooManyRows)?;
         listed.extend(changed);
         Ok(merged(listed))
+    }
+
+    /// The key ranges of a few base rows for each of `entries`, which are prefixes of `width` values. The index's lag is ignored.
+    ///
+    /// # Errors
+    /// If the index cannot be read.
+    pub async fn first_candidates(&self, entries: Vec<KeyRange>, width: usize) -> Result<Vec<KeyRange>, IndexSkipped> {
+        self.check_open(&entries)?;
+        self.or_skipped(self.read_first_entries(entries, width).await.map(Some), IndexSkipped::Unavailable)
+    }
+
+    /// A read would wait for the failover of an index tablet, although the base table can answer.
+    fn check_open(&self, entries: &[KeyRange]) -> Result<(), IndexSkipped> {
+        let is_open = self.cluster.tablets_in(&self.index.table, entries).is_ok_and(|tablets| tablets.iter().all(|tablet| tablet.open));
+        if is_open { Ok(()) } else { Err(IndexSkipped::Unavailable) }
     }
 
     fn or_skipped<T>(&self, read: Result<Option<T>>, over_limit: IndexSkipped) -> Result<T, IndexSkipped> {
@@ -133,16 +154,48 @@ impl IndexReader {
         self.rows_read.fetch_add(rows, Ordering::Relaxed);
     }
 
+    /// At most `row_limit` entries: their first `width` values, and their base key. They are in order if they have values.
+    async fn scan_entries(&self, ranges: Vec<KeyRange>, width: usize, row_limit: u64) -> Result<Vec<RecordBatch>> {
+        let (table, spec) = (self.index.table.clone(), ReadSpec { ranges, row_limit, ..ReadSpec::default() });
+        let columns = table.key.iter().take(width).map(|part| part.name.clone()).chain([IndexLayout::BASE_KEY.to_owned()]).collect();
+        let wanted = TabletScan { columns, spec, any_order: width == 0, ..TabletScan::default() };
+        let batches = scan(self.cluster.clone(), table, &KeyRange::ALL, wanted, Some(VersionMap::whole(self.index.version)));
+        with_rows_examined(batches, |rows| self.count(rows)).try_collect().await
+    }
+
     async fn read_entries(&self, ranges: Vec<KeyRange>, limit: u64) -> Result<Option<Vec<KeyRange>>> {
-        let spec = ReadSpec { ranges, row_limit: limit.saturating_add(1), ..ReadSpec::default() };
-        let (columns, version) = (vec![IndexLayout::BASE_KEY.to_owned()], VersionMap::whole(self.index.version));
-        let mut batches = with_rows_examined(self.cluster.scan(&self.index.table, columns, spec, Some(version)), |rows| self.count(rows));
         let mut found = Vec::new();
-        while let Some(batch) = batches.try_next().await? {
-            let keys = batch.columns().first().and_then(|keys| keys.as_binary_opt::<i32>()).ok_or_else(no_base_key)?;
-            found.extend(keys.iter().flatten().map(IndexLayout::base_range));
+        for batch in self.scan_entries(ranges, 0, limit.saturating_add(1)).await? {
+            found.extend(base_keys(&batch)?.iter().flatten().map(IndexLayout::base_range));
         }
         Ok((found.len() as u64 <= limit).then_some(found))
+    }
+
+    async fn read_first_entries(&self, mut ranges: Vec<KeyRange>, width: usize) -> Result<Vec<KeyRange>> {
+        let (mut found, mut requests) = (Vec::new(), 0);
+        while !ranges.is_empty() && requests < MAX_FIRST_REQUESTS {
+            requests += 1;
+            let limit = (ranges.len() as u64 * FIRST_ENTRIES_PER_VALUE).min(MAX_FIRST_ENTRIES);
+            let batches = self.scan_entries(ranges.clone(), width, limit).await?;
+            for batch in &batches {
+                let values =
+                    partition(&batch.columns()[..width]).map_err(|e| Error::internal(format!("cannot group index entries: {e}")))?;
+                let (keys, rows) = (base_keys(batch)?, values.ranges().into_iter().flat_map(|rows| rows.take(FIRST_CANDIDATES)));
+                found.extend(rows.map(|row| IndexLayout::base_range(keys.value(row))));
+            }
+            let is_cut = batches.iter().map(RecordBatch::num_rows).sum::<usize>() as u64 == limit;
+            let Some(last) = batches.iter().rfind(|batch| is_cut && batch.num_rows() > 0) else { break };
+            let reached = self.last_prefix(last, width)?;
+            ranges.retain(|range| range.start > reached.start);
+        }
+        Ok(found)
+    }
+
+    /// The entries that have the values of a batch's last row.
+    fn last_prefix(&self, batch: &RecordBatch, width: usize) -> Result<KeyRange> {
+        let parts = self.index.table.key.iter().zip(&batch.columns()[..width]);
+        let values = parts.map(|(part, values)| value_at(part.codec.ty, values.as_ref(), batch.num_rows() - 1));
+        IndexLayout::of(&self.index.table)?.prefix(&values.collect::<Result<Vec<_>>>()?)
     }
 
     async fn read_lag(&self, limit: u64) -> Result<Option<Vec<Vec<u8>>>> {
@@ -165,6 +218,10 @@ impl IndexReader {
             _ => Err(no_base_key()),
         }
     }
+}
+
+fn base_keys(entries: &RecordBatch) -> Result<&BinaryArray> {
+    entries.columns().last().and_then(|keys| keys.as_binary_opt::<i32>()).ok_or_else(no_base_key)
 }
 
 fn no_base_key() -> Error {

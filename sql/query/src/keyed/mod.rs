@@ -41,6 +41,8 @@ use std::time::Duration;
 const CONCURRENT_TABLETS: usize = 8;
 /// A lookup scans the table if an index lists more than one row of this many.
 const ROWS_PER_CANDIDATE: u64 = 8;
+/// A lookup of single rows sends no predicates if it reads less than one row of this many.
+const ROWS_PER_UNFILTERED_KEY: u64 = 64;
 /// How long [`KeyedReader::with_sample`] waits for a sample.
 const SAMPLE_WAIT: Duration = Duration::from_secs(5);
 /// Without a sample, a key is assumed to select the number of rows raised to this power.
@@ -135,12 +137,30 @@ impl KeyedReader {
         let mut scan = self.scan(&pushed, output)?;
         let limit = seek_limit(self.table_rows(), ROWS_PER_CANDIDATE).min(max_rows);
         match self.paths.ranges(columns, keys, limit).await? {
-            Some(ranges) => scan.spec.ranges = intersection(ranges, scan.spec.ranges),
+            Some(ranges) => {
+                // A tablet evaluates a predicate on whole blocks, which costs more than it saves on single rows.
+                if ranges.iter().all(is_single_key) && (ranges.len() as u64) < self.table_rows() / ROWS_PER_UNFILTERED_KEY {
+                    scan.predicates.clear();
+                }
+                scan.spec.ranges = intersection(ranges, scan.spec.ranges);
+            }
             // The estimate counts a row once in each SSTable, so it is trusted only with a margin.
             None if !pushed.narrows_scan() && self.table_rows() / 2 > max_rows => return Ok(None),
             None => filter_by_keys(&mut scan, table, columns, keys),
         }
         self.read(scan, stop_at).await
+    }
+
+    /// A few of the rows of each key, if an index finds them. Any row may be missing, and other rows may be among them.
+    ///
+    /// # Errors
+    /// As [`Self::lookup`].
+    pub async fn some_matches(&self, columns: &[String], keys: &[ArrayRef], output: &[String], max_rows: u64) -> Result<Vec<RecordBatch>> {
+        let ranges = self.paths.some_ranges(columns, keys).await?;
+        if ranges.is_empty() {
+            return Ok(Vec::new());
+        }
+        Ok(self.seek(ranges, output, &[], max_rows).await?.unwrap_or_default())
     }
 
     /// As [`Self::lookup`], for the rows in some sorted key ranges of a table that has a version.
@@ -161,7 +181,8 @@ impl KeyedReader {
 
     fn scan(&self, pushed: &PushedFilters, output: &[String]) -> Result<TabletScan> {
         let spec = ReadSpec { ranges: pushed.ranges(&self.paths.table)?, event_time: pushed.event_time(), ..ReadSpec::default() };
-        Ok(TabletScan { columns: output.to_vec(), spec, predicates: pushed.predicates(), ..TabletScan::default() })
+        // An ordered scan would decode all keys of each block that it touches.
+        Ok(TabletScan { columns: output.to_vec(), spec, predicates: pushed.predicates(), any_order: true, ..TabletScan::default() })
     }
 
     async fn read(&self, mut scan: TabletScan, stop_at: u64) -> Result<Option<Vec<RecordBatch>>> {
@@ -193,9 +214,12 @@ impl KeyedReader {
     }
 }
 
+fn is_single_key(range: &KeyRange) -> bool {
+    range.end.as_ref().and_then(|end| end.strip_suffix(b"\0")) == Some(&range.start[..])
+}
+
 /// Makes tablets drop most rows of other keys. A short list of values also lets them skip blocks by their statistics.
 fn filter_by_keys(scan: &mut TabletScan, table: &Table, columns: &[String], keys: &[ArrayRef]) {
-    scan.any_order = true;
     for (column, keys) in columns.iter().zip(keys) {
         if let Some(values) = type_of(table, column)
             .filter(|ty| ty.is_comparable() && keys.len() <= MAX_IN_LIST_VALUES)

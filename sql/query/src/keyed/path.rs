@@ -113,6 +113,14 @@ impl Paths {
         self.key_ranges(&self.key_route(columns), columns, keys)
     }
 
+    /// The key ranges of a few rows for each key. There are none without an index.
+    pub(super) async fn some_ranges(&self, columns: &[String], keys: &[ArrayRef]) -> Result<Vec<KeyRange>> {
+        let route = self.route(columns);
+        let Some(reader) = route.index else { return Ok(Vec::new()) };
+        let entries = self.entries(reader, &route, columns, keys)?.unwrap_or_default();
+        Ok(reader.first_candidates(entries, route.positions.len()).await.unwrap_or_default())
+    }
+
     /// The ranges of the index that hold the keys. `None` if it cannot find all of them.
     fn entries(&self, reader: &IndexReader, route: &Route<'_>, columns: &[String], keys: &[ArrayRef]) -> Result<Option<Vec<KeyRange>>> {
         let (layout, count) = (IndexLayout::of(&reader.index().table)?, key_count(keys));

@@ -1,15 +1,34 @@
-//! Change summary: finds the event-time ranges in which rows changed, without reading any row.
+//! Change summary: finds the event-time ranges in which rows changed, and estimates their number, without reading any row.
 //!
 //! Memtables record event times by the minute. An SSTable covers one time slice, and the manifest has its time and seq bounds.
 
 use crate::event_time::{event_time, time_part};
 use crate::format::SstableRef;
 use crate::memtable::{Batch, Memtable};
+use crate::tablet::Tablet;
 use crate::tablet::state::inner::Inner;
 use common::Result;
 use common::ids::Seq;
 use common::time::Micros;
 use common::version::RangeSet;
+
+impl Tablet {
+    /// Estimates the rows in SSTables that were written in `(from, to]`. Hidden rows, deletes and series do not count.
+    ///
+    /// # Errors
+    /// As for [`Self::read`].
+    pub async fn stored_changes(&self, from: Seq, to: Seq) -> Result<u64> {
+        let (to, _guard, state) = self.inner.snapshot(to, std::slice::from_ref(self.range()))?;
+        let (data, mut rows) = (state.known.table.key_schema().data_range(), 0);
+        for sstable in &state.sstables {
+            let entry = sstable.entry();
+            if from < entry.seqs.1 && entry.seqs.0 <= to && !state.known.has_pages(entry) {
+                rows += sstable.rows_above(from, &data).await?;
+            }
+        }
+        Ok(rows)
+    }
+}
 
 impl Inner {
     /// Notes the times of rows that go into a memtable. Keys are looked into only while somebody follows the table.

@@ -16,8 +16,8 @@ use arc_swap::Guard;
 use common::ids::Seq;
 use common::key::KeyRange;
 use common::partial_aggregate::Grouping;
-use common::row::ReadSpec;
 use common::row::packed::PackedBuilder;
+use common::row::{Columns, ReadSpec};
 use common::time::TimeRange;
 use common::{Error, Result};
 use futures::stream::{self, BoxStream};
@@ -93,7 +93,13 @@ impl Inner {
         Ok(vec![start(whole)?])
     }
 
-    pub(crate) fn changes(&self, from: Seq, to: Seq, range: &KeyRange, wanted: Option<TimeRange>) -> Result<ChangeBatches> {
+    pub(crate) fn changes(
+        &self,
+        (from, to): (Seq, Seq),
+        range: &KeyRange,
+        wanted: Option<TimeRange>,
+        columns: Columns,
+    ) -> Result<ChangeBatches> {
         let (to, guard, state) = self.snapshot(to, std::slice::from_ref(range))?;
         if from >= to {
             return Ok(stream::empty().boxed());
@@ -106,18 +112,19 @@ impl Inner {
             );
             return Err(Error::changes_lost(text));
         }
-        let view = View::whole(self.rules(), self.shared.config.clock.now());
+        let shown = ReadSpec { columns: columns.clone(), keep_empty_rows: true, cells_per_column: 0, ..ReadSpec::default() };
+        let view = View::new(self.rules(), &shown, self.shared.config.clock.now());
         let ranges = normalize(std::slice::from_ref(range), &self.range);
         let table = &state.known.table;
         if state.known.has_series() {
             let (sources, times) = (state.sources_of(None), live_times(table, view.now(), wanted));
             let hidden = series::hidden_rows(&sources, table, &ranges);
-            let hidden = hidden.map(|(sources, ranges)| changes(sources, (from, to), ranges, (self.key_times(None), view), ()));
+            let hidden = hidden.map(|(sources, ranges)| changes(sources, (from, to), ranges, (self.key_times(None), view, columns), ()));
             let data = normalize(&ranges, &table.key_schema().data_range());
             return Ok(stream::iter(hidden).flatten().chain(series::changes(sources, table, (from, to), (data, times), guard)).boxed());
         }
         let times = EventTimes::of(&self.table(), &ranges, wanted);
-        Ok(changes(state.sources_of(times.as_ref()), (from, to), ranges, (self.key_times(wanted), view), guard))
+        Ok(changes(state.sources_of(times.as_ref()), (from, to), ranges, (self.key_times(wanted), view, columns), guard))
     }
 
     fn key_times(&self, wanted: Option<TimeRange>) -> KeyTimes<SstHandle> {

@@ -1,5 +1,6 @@
 //! Input deltas: reads the rows of a run's inputs that changed between its cursors and its pins, as weighted rows.
 
+use crate::refresh::policy::Costs;
 use crate::run_spec::{PinnedInput, RunSpec};
 use cluster_client::Cluster;
 use common::key::KeyRange;
@@ -14,6 +15,9 @@ use protocol::rpc::tablet::{IMAGE_COLUMN, OLD_IMAGE};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// After this many images of an input, its tablets estimate the rest.
+const IMAGES_BEFORE_ESTIMATE: u64 = 16_384;
+
 /// The changes of all inputs of one run.
 #[derive(Default)]
 pub struct InputDeltas {
@@ -25,7 +29,7 @@ pub struct InputDeltas {
 }
 
 impl InputDeltas {
-    /// Reads the `columns` of each table. Returns the reason for a rebuild if changes are lost, or exceed the images or bytes of `limits`.
+    /// Reads the `columns` of each table. Returns the reason for a rebuild if changes are lost, cost too much, or exceed `max_bytes`.
     ///
     /// # Errors
     /// The errors of cluster reads.
@@ -34,13 +38,15 @@ impl InputDeltas {
         cluster: &Arc<Cluster>,
         work: &RunSpec,
         columns: &BTreeMap<String, Vec<String>>,
-        (max_images, max_bytes): (u64, usize),
+        (costs, max_bytes): (Costs, usize),
     ) -> Result<Option<String>> {
+        let mut max_images = costs.max_changes(rows_written(work));
         for (input, since) in changed(work) {
             let name = &input.table.name;
             let Some(columns) = columns.get(name) else { continue };
             let (schema, mut parts) = (schema_of(input, columns)?, Vec::new());
             let mut batches = cluster.changes(&input.table, columns.clone(), since, &input.version);
+            let mut estimate_at = Some(self.images + IMAGES_BEFORE_ESTIMATE);
             loop {
                 let part = match batches.try_next().await {
                     Ok(Some(batch)) => weighted(&schema, &batch)?,
@@ -49,6 +55,9 @@ impl InputDeltas {
                     Err(e) => return Err(e),
                 };
                 (self.images, self.bytes) = (self.images + part.len() as u64, self.bytes + part.bytes());
+                if estimate_at.take_if(|at| self.images >= *at).is_some() {
+                    max_images = max_images.min(costs.max_changes(cluster.stored_changes(&input.table, since, &input.version).await?));
+                }
                 if self.images > max_images {
                     return Ok(Some(format!("so many rows of {name} changed that a rebuild is cheaper")));
                 }
@@ -72,8 +81,7 @@ fn changed(work: &RunSpec) -> impl Iterator<Item = (&PinnedInput, &VersionMap)> 
 }
 
 /// The number of rows that were written to raw inputs since the cursors. Each has a sequence number, except in bulk loads.
-#[must_use]
-pub fn rows_written(work: &RunSpec) -> u64 {
+fn rows_written(work: &RunSpec) -> u64 {
     let written = |(input, since): (&PinnedInput, &VersionMap)| {
         let in_range = |(range, seq): &(KeyRange, common::ids::Seq)| seq.0.saturating_sub(since.lowest(range).0);
         input.version.entries().iter().map(in_range).sum::<u64>()

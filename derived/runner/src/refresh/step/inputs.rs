@@ -103,6 +103,13 @@ impl RunInputs {
         self.outage.lock().take().map_or(Ok(()), Err)
     }
 
+    fn note_outage<T>(&self, found: Result<T>) -> Result<T, Abandoned> {
+        if let Some(error) = found.as_ref().err().filter(|e| matches!(e.kind, ErrorKind::Unavailable | ErrorKind::DeadlineExceeded)) {
+            *self.outage.lock() = Some(error.clone());
+        }
+        Ok(found?)
+    }
+
     fn layout(&self, table: &str, columns: &[String]) -> Option<&InputLayout> {
         self.layouts.get(table).filter(|layout| layout.serves(columns))
     }
@@ -148,9 +155,11 @@ impl Inputs for RunInputs {
             Some(layout) => self.reader(table)?.seek(layout.ranges(columns, keys)?, output, filters, max_rows).await,
             None => self.reader(table)?.lookup(columns, keys, output, filters, max_rows).await,
         };
-        if let Some(error) = found.as_ref().err().filter(|e| matches!(e.kind, ErrorKind::Unavailable | ErrorKind::DeadlineExceeded)) {
-            *self.outage.lock() = Some(error.clone());
-        }
-        Ok(found?)
+        self.note_outage(found)
+    }
+
+    async fn some_matches(&self, lookup: Lookup<'_>) -> Result<Vec<RecordBatch>, Abandoned> {
+        let Lookup { table, columns, keys, output, max_rows, .. } = lookup;
+        self.note_outage(self.reader(table)?.some_matches(columns, keys, output, max_rows).await)
     }
 }

@@ -84,7 +84,7 @@ impl Attempt<'_> {
 
     /// Reads the changes, and returns the reason if a rebuild is the better way to follow them.
     async fn obstacle(&self, inputs: &mut RunInputs, record: &mut RunRecord) -> Result<Option<String>> {
-        let limits = (self.costs.max_changes(changes::rows_written(self.work)), self.max_bytes);
+        let limits = (self.costs, self.max_bytes);
         if let Some(why) = inputs.deltas.read(self.base.cluster, self.work, &self.plan.tables(), limits).await? {
             return Ok(Some(why));
         }

@@ -382,6 +382,9 @@ pub struct ChangesRequest {
     /// Rows whose key has another event time are left out; absent: none are.
     #[prost(message, optional, tag = "6")]
     pub times: Option<WireTimes>,
+    /// Asks for [`ChangedTimes::rows`].
+    #[prost(bool, tag = "7")]
+    pub estimates_rows: bool,
 }
 
 /// Event times among which are those of all rows that a [`ChangesRequest`] would give, whatever its columns, range and times.
@@ -393,6 +396,9 @@ pub struct ChangedTimes {
     /// In order; at most [`Self::MAX_RANGES`].
     #[prost(message, repeated, tag = "2")]
     pub times: Vec<WireTimes>,
+    /// The estimated number of written rows in the tablet's SSTables. It is 0 unless asked for, and from an earlier release.
+    #[prost(uint64, tag = "3")]
+    pub rows: u64,
 }
 
 impl ChangedTimes {
