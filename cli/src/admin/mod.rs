@@ -4,6 +4,7 @@
 //! - `backups`: backups of the cluster.
 //! - `lost_wal`: gives up the WAL on a lost volume.
 //! - `monitor`: the cluster's status, gateways, hot keys, running queries and the change log.
+//! - `rollups`: restores the roll-ups of a metrics table that is replaced.
 //! - `scrub`: verifies stored objects.
 //! - `tables`: snapshots, clones, backups, restores and drop protection.
 //! - `watch`: prints lists, and waits for procedures.
@@ -13,6 +14,7 @@ mod backups;
 mod lost_wal;
 mod monitor;
 mod recovery;
+mod rollups;
 mod scrub;
 mod tables;
 mod watch;
@@ -167,6 +169,8 @@ pub enum AdminCommand {
         /// Replace the existing table of that name atomically. Its derived tables follow.
         #[arg(long, conflicts_with = "no_wait")]
         replace: bool,
+        #[command(flatten)]
+        rollups: rollups::RollupArgs,
     },
     /// Replace a raw table by a restored or cloned copy of it. The copy takes its name, and its derived tables follow.
     Replace {
@@ -174,6 +178,9 @@ pub enum AdminCommand {
         table: String,
         /// The copy, as dataset.name.
         with: String,
+        /// Keep the present roll-ups of a metrics table's expired hours, instead of taking those of the copy.
+        #[arg(long)]
+        keep_rollups: bool,
         #[command(flatten)]
         url: AuditArgs,
     },
@@ -262,11 +269,15 @@ pub async fn run(command: AdminCommand) -> Result<ExitCode> {
         AdminCommand::Clone { source, name, wait } => tables::clone(&source, &name, &wait).await?,
         AdminCommand::Backup(args) => backups::run(args).await?,
         AdminCommand::Resume(args) => backups::resume(&args).await?,
-        AdminCommand::Restore { source, name, wait, selection, replace } => {
+        AdminCommand::Restore { source, name, wait, selection, replace, rollups } => {
             let request = tables::restore_request(&source, &selection)?;
-            if replace { recovery::restore_over(request, &name, &wait).await? } else { tables::restore(request, &name, &wait).await? }
+            if replace {
+                recovery::restore_over(request, &name, &rollups, &wait).await?
+            } else {
+                tables::restore(request, &name, &wait).await?
+            }
         }
-        AdminCommand::Replace { table, with, url } => recovery::replace(&table, &with, &url).await?,
+        AdminCommand::Replace { table, with, keep_rollups, url } => recovery::replace(&table, &with, keep_rollups, &url).await?,
         AdminCommand::Undrop(args) => recovery::undrop(&args).await?,
         AdminCommand::Dropped(command) => recovery::dropped(command).await?,
         AdminCommand::Protect { table, url } => tables::protect(&table, true, &url).await?,

@@ -1,6 +1,7 @@
 //! Admin commands that undo mistakes with raw tables: undrop, purge, and the replacement of a table by its restored copy.
 
 use super::address::AuditArgs;
+use super::rollups::RollupArgs;
 use super::tables;
 use super::watch::{ListArgs, WaitArgs, list, procedures};
 use anyhow::{Context, Result, bail};
@@ -63,51 +64,63 @@ pub async fn undrop(UndropArgs { table, name, id, url }: &UndropArgs) -> Result<
 }
 
 /// Replaces a table by a copy of it.
-pub async fn replace(table: &str, with: &str, url: &AuditArgs) -> Result<()> {
-    swap(table, with, url).await?;
-    println!("{}", replaced(table));
+pub async fn replace(table: &str, with: &str, keep_rollups: bool, url: &AuditArgs) -> Result<()> {
+    println!("{}", swap(table, with, keep_rollups, url).await?);
     Ok(())
 }
 
 /// Restores a table under a temporary name, and then replaces the table by that copy. A refused copy is deleted.
-pub async fn restore_over(mut request: Value, table: &str, wait: &WaitArgs) -> Result<()> {
+pub async fn restore_over(mut request: Value, table: &str, rollups: &RollupArgs, wait: &WaitArgs) -> Result<()> {
     let client = wait.url.client()?;
     let found: Value = client.get(&["tables", table]).await.context("--replace needs an existing table")?;
     if found["kind"] != "raw" {
         bail!("table '{table}' is not a raw table, so it cannot be replaced: restore its inputs, or restore it under another name");
     }
+    rollups.check(&found)?;
     let dataset = table.split_once('.').map_or(table, |(dataset, _)| dataset);
     let copy = format!("{dataset}.restored_{}", SystemClock::shared().now().0);
     request["replaces"] = json!(table);
-    if let Err(e) = tables::restore(request, &copy, wait).await {
-        let goes_on =
-            |procedure: &Value| procedure["error"].is_null() && procedure["what"].as_str().is_some_and(|what| what.contains(&copy));
+    let goes_on = |procedure: &Value| procedure["error"].is_null() && procedure["what"].as_str().is_some_and(|what| what.contains(&copy));
+    let finish = format!("run `stele admin replace {table} {copy}`, or `stele table delete {copy} --purge`");
+    if let Err(e) = tables::restore(request.clone(), &copy, wait).await {
         if procedures(&client).await.is_ok_and(|all| !all.iter().any(goes_on)) {
             return Err(e.context(format!("table '{table}' is unchanged")));
         }
-        let finish = format!("run `stele admin replace {table} {copy}`, or `stele table delete {copy} --purge`");
         return Err(e.context(format!("table '{table}' is unchanged; if '{copy}' appears, {finish}")));
     }
-    if let Err(e) = swap(table, &copy, &wait.url).await {
-        let deleted = client.done(client.request(Method::DELETE, &["tables", &copy]).query(&[("purge", "true")])).await;
-        return Err(e.context(match deleted {
-            Ok(()) => format!("table '{table}' is unchanged, and the restored copy is deleted"),
-            Err(_) => format!("if '{copy}' still exists, table '{table}' is unchanged: run `stele table delete {copy} --purge`"),
-        }));
+    let swapped = async {
+        rollups.restore(&request, &found, &copy, wait).await?;
+        swap(table, &copy, rollups.keep_rollups, &wait.url).await
+    };
+    let error = match swapped.await {
+        Ok(_) if wait.json => return Ok(()),
+        Ok(message) => {
+            println!("{message}");
+            return Ok(());
+        }
+        Err(error) => error,
+    };
+    if procedures(&client).await.is_ok_and(|all| all.iter().any(|procedure| goes_on(procedure) && procedure["ended_at"].is_null())) {
+        return Err(error.context(format!("table '{table}' is unchanged; once the roll-ups of '{copy}' are restored, {finish}")));
     }
-    if !wait.json {
-        println!("{}", replaced(table));
-    }
-    Ok(())
+    let deleted = client.done(client.request(Method::DELETE, &["tables", &copy]).query(&[("purge", "true")])).await;
+    Err(error.context(match deleted {
+        Ok(()) => format!("table '{table}' is unchanged, and the restored copy is deleted"),
+        Err(_) => format!("if '{copy}' still exists, table '{table}' is unchanged: run `stele table delete {copy} --purge`"),
+    }))
 }
 
-async fn swap(table: &str, with: &str, url: &AuditArgs) -> Result<()> {
-    warn(&url.client()?.put_json(Method::POST, &["admin", "tables", table, "replace"], &json!({"with": with})).await?);
-    Ok(())
-}
-
-fn replaced(table: &str) -> String {
-    format!("table {table} is replaced; `stele admin undrop {table} --as NAME` brings the former one back for 7 days")
+/// Returns the message of success.
+async fn swap(table: &str, with: &str, keep_rollups: bool, url: &AuditArgs) -> Result<String> {
+    let request = json!({"with": with, "keep_rollups": keep_rollups});
+    let replaced: Value = url.client()?.put_json(Method::POST, &["admin", "tables", table, "replace"], &request).await?;
+    warn(&replaced);
+    // A table that was dropped with its roll-ups comes back only under its own name.
+    Ok(if keep_rollups || replaced["spec"]["metrics"]["retention"].is_null() {
+        format!("table {table} is replaced; `stele admin undrop {table} --as NAME` brings the former one back for 7 days")
+    } else {
+        format!("table {table} is replaced; `stele admin dropped list` has the former one for 7 days")
+    })
 }
 
 fn warn(table: &Value) {

@@ -68,7 +68,7 @@ pub struct SourceArgs {
 }
 
 /// One table of a cluster backup.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct SelectionArgs {
     /// The table to restore, if the source is a repository of cluster backups. --at is then one of its restorable times.
     #[arg(long)]

@@ -33,6 +33,7 @@ fn definition(spec: &TableSpec, resolution: Resolution, keep: u64) -> (String, S
     };
     let (source, input, tags) = (&spec.name, quoted(&spec.name), tagged_columns(spec));
     let aggregates = ROLLUP_COLUMNS.map(|field| format!("get_field(r, '{field}') AS \"{field}\"")).join(",\n    ");
+    let history = spec.history.as_ref().map(|length| format!("history: {}\n", json!(length))).unwrap_or_default();
     let yaml = format!(
         "name: {name}
 description: {title} roll-ups of {source}, {ROLLUP_MARK}
@@ -40,7 +41,7 @@ sql_version: 2
 window: {{every: {window}}}
 time_column: time
 keep: {keep}s
-repair_interval: 10s
+{history}repair_interval: 10s
 key: {{partition: [name], cluster: [labels, time], unique: [name, labels, time]}}
 columns: {tags}
 sql: |

@@ -68,6 +68,10 @@ impl Procedures {
             return Err(Error::refused(format!("range {:?} does not lie in that of {source}, {:?}", new.range, found.range)));
         }
         let found = match time {
+            // All tablets of a derived table must have one version, so they keep the present one.
+            Some(time) if found.applied.0 > 0 => {
+                Manifest { flushed: found.flushed, applied: found.applied, ..found.capped(&found.version_at(time)?)? }
+            }
             Some(time) => found.capped(&found.version_at(time)?)?,
             None => found,
         };

@@ -86,7 +86,9 @@ impl<R: File, G> Selecting<R, G> {
         let samples = self.cursor.take(limit);
         let composites = samples.times.iter().zip(samples.composites).filter_map(|(time, value)| Some((*time, value.clone()?))).collect();
         let mut rollups = samples.rollups.to_vec();
-        rollups.retain(|rollup| rollup.count > 0);
+        if !samples.composites.is_empty() {
+            rollups.retain(|rollup| rollup.count > 0);
+        }
         Series {
             name: samples.name.into(),
             labels: samples.labels.into(),

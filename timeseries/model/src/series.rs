@@ -85,8 +85,10 @@ pub fn read_composites(bytes: &[u8], series: &mut [Series]) -> Result<()> {
 
 /// Encodes the roll-ups of a response. It is empty for samples.
 pub fn write_rollups(series: &[Series]) -> Vec<u8> {
-    let mut out = Vec::new();
-    for (position, series) in series.iter().enumerate().filter(|(_, series)| !series.rollups.is_empty()) {
+    const HEADER_BYTES: usize = 8;
+    let with_rollups = series.iter().enumerate().filter(|(_, series)| !series.rollups.is_empty());
+    let mut out = Vec::with_capacity(with_rollups.clone().map(|(_, series)| HEADER_BYTES + size_of_val(series.rollups.as_slice())).sum());
+    for (position, series) in with_rollups {
         put_varint(&mut out, position as u64);
         put_varint(&mut out, size_of_val(series.rollups.as_slice()) as u64);
         series.rollups.iter().for_each(|rollup| out.extend_from_slice(&rollup.to_bytes()));

@@ -208,6 +208,10 @@ impl Versions {
 
     /// Reduces sorted versions to the samples that a read at seq `at` sees.
     pub fn keep_visible(&mut self, at: u64) {
+        let are_live = self.seqs.iter().all(|seq| *seq <= at) && !self.deleted.contains(&true);
+        if are_live && self.times.is_sorted_by(|a, b| a < b) {
+            return self.truncate(self.len());
+        }
         let mut previous = None;
         self.retain_versions(|time, seq, deleted| seq <= at && previous.replace(time) != Some(time) && !deleted);
     }

@@ -116,10 +116,44 @@ impl Family {
         previous
     }
 
+    /// Rewrites the `le` of a histogram or the `quantile` of a summary as Prometheus 3 stores it, such as `1` as `1.0`.
+    pub fn normalize(&self, line: &mut Line) {
+        let numeric = match self.kind.as_str() {
+            "histogram" => "le",
+            "summary" => "quantile",
+            _ => return,
+        };
+        for (_, value) in line.labels.iter_mut().filter(|(name, _)| name == numeric) {
+            if let Some(canonical) = canonical_number(value) {
+                *value = canonical;
+            }
+        }
+    }
+
     /// The metadata so far. Its name is empty before the first line.
     pub fn metadata(&self) -> Metadata<'_> {
         Metadata { name: &self.name, kind: &self.kind, help: &self.help, unit: &self.unit }
     }
+}
+
+/// The canonical form of OpenMetrics: Go's shortest `%g`, with `.0` after an integer. `None` if the text is no float.
+fn canonical_number(text: &str) -> Option<String> {
+    let number: f64 = text.parse().ok()?;
+    if number.is_nan() {
+        return Some("NaN".to_owned());
+    }
+    if number.is_infinite() {
+        let has_overflowed = text.contains(|c: char| c.is_ascii_digit());
+        return (!has_overflowed).then(|| if number > 0.0 { "+Inf" } else { "-Inf" }.to_owned());
+    }
+    let scientific = format!("{number:e}");
+    let (digits, exponent) = scientific.split_once('e')?;
+    Some(match exponent.parse::<i32>().ok()? {
+        _ if number == 0.0 => "0.0".to_owned(),
+        -4..6 if number.fract() == 0.0 => format!("{number}.0"),
+        -4..6 => number.to_string(),
+        exponent => format!("{digits}e{exponent:+03}"),
+    })
 }
 
 /// Reads a bare or a quoted name, and returns the text after it.

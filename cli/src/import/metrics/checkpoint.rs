@@ -26,7 +26,8 @@ impl Checkpoint {
         let version = |name| std::fs::metadata(name).ok().map(|file| (file.len(), file.modified().ok()));
         let sources: Vec<_> = args.sources.iter().map(|name| (name, version(name))).collect();
         let selector = args.selector.as_ref().map(|selector| &selector.text);
-        let identity = format!("{:?}", (&args.url.url, sources, selector, args.times(), &args.labels, args.time_unit));
+        let identity =
+            format!("{:?}", (&args.url.url, sources, selector, args.times(), &args.labels, args.time_unit, args.verbatim_labels));
         Self { path: args.checkpoint_dir.join(format!("stele-import-{:016x}.json", series_model::series_hash(&args.table, &identity))) }
     }
 

@@ -31,6 +31,9 @@ pub struct MetricsArgs {
     /// The unit of the timestamps in files. Without it, a file must end with `# EOF` and have seconds.
     #[arg(long, value_name = "UNIT")]
     pub(super) time_unit: Option<TimeUnit>,
+    /// Keep `le` and `quantile` as files spell them, as Prometheus 2 does. By default, `le="1"` becomes `le="1.0"`, as in Prometheus 3.
+    #[arg(long)]
+    pub(super) verbatim_labels: bool,
     /// A file with the bearer token for the servers. For Basic authentication, put the user and password in the URL.
     #[arg(long, value_name = "FILE")]
     pub(super) source_token_file: Option<PathBuf>,

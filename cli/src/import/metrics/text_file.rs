@@ -24,9 +24,11 @@ impl<'a> TextFile<'a> {
     /// Fails unless the whole file is valid.
     pub(super) fn open(path: &'a str, args: &'a MetricsArgs) -> Result<Self> {
         let (file, mut lines, mut is_complete) = (Self { path, args }, Lines::open(path)?, false);
+        let mut family = Family::default();
         while let Some((number, text)) = lines.read()? {
+            family.read(text);
             is_complete = text == END_MARKER || (is_complete && text.is_empty());
-            file.sample(text).with_context(|| format!("'{path}': line {number}"))?;
+            file.sample(text, &family).with_context(|| format!("'{path}': line {number}"))?;
         }
         ensure!(
             is_complete || args.time_unit.is_some(),
@@ -43,7 +45,7 @@ impl<'a> TextFile<'a> {
                 sink.request.add_metadata(&finished.metadata());
             }
             if number > sink.position.lines {
-                if let Some((line, millis)) = self.sample(text).with_context(|| format!("'{}': line {number}", self.path))? {
+                if let Some((line, millis)) = self.sample(text, &family).with_context(|| format!("'{}': line {number}", self.path))? {
                     sink.request.add_sample(&line.name, &line.labels, millis, line.value);
                 }
                 sink.position.lines = number;
@@ -55,11 +57,14 @@ impl<'a> TextFile<'a> {
     }
 
     /// The sample of a line with its time in milliseconds, if it has one that the options select.
-    fn sample(&self, text: &str) -> Result<Option<(Line, i64)>> {
+    fn sample(&self, text: &str, family: &Family) -> Result<Option<(Line, i64)>> {
         if text.is_empty() || text.starts_with('#') {
             return Ok(None);
         }
-        let line = Line::parse(text).context(r#"expected a line such as up{job="api"} 1 1767225600"#)?;
+        let mut line = Line::parse(text).context(r#"expected a line such as up{job="api"} 1 1767225600"#)?;
+        if !self.args.verbatim_labels {
+            family.normalize(&mut line);
+        }
         let has_millis = self.args.time_unit == Some(TimeUnit::Ms);
         let micros = line.time(if has_millis { 1e3 } else { 1e6 }).context(UNIT_ADVICE)?;
         let millis = micros.context("the sample has no timestamp: write one after its value")?.div_euclid(1000);

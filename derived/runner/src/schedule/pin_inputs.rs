@@ -55,9 +55,13 @@ impl RunSpecBuilder<'_> {
         let window = planned.range.and(artifact.window.as_ref());
         let last = self.full_runs.around(artifact, self.last);
         let is_rollup = derived::rollup::is_generated(&artifact.file);
-        // One hour of a roll-up can have millions of rows, so its first run only measures their number.
-        let is_probe = is_rollup && !last.contains_key(&decision.table);
-        let room = |window| if is_probe { 1 } else { next_run::room(window, last.get(&decision.table)) };
+        let is_repair = planned.range.zip(published).is_some_and(|((start, end), published)| published.windows.meets(start, end));
+        let room = |window| match last.get(&decision.table) {
+            // One hour of a roll-up can have millions of rows, so its first run only measures their number.
+            None if is_rollup => 1,
+            Some(run) if is_rollup && !is_repair => next_run::room(window, Some(run)).min(next_run::slow_start(window, run)),
+            run => next_run::room(window, run),
+        };
         let all = window.map(|w| match &ready {
             Some(ready) => delta_windows::last(w, ready, room(w)),
             None => next_run::coalesce(decision, planned, &w.windows, room(w), artifact.rows_move()),

@@ -13,7 +13,7 @@ pub(crate) fn rollups_of(state: &ClusterState, table: &Table) -> Vec<Arc<Table>>
 }
 
 /// The table of this name, if its definition reads `source`.
-pub(super) fn deployed<'a>(state: &'a ClusterState, source: &Table, name: &str) -> Option<&'a Arc<Table>> {
+pub(crate) fn deployed<'a>(state: &'a ClusterState, source: &Table, name: &str) -> Option<&'a Arc<Table>> {
     state.tables.get(&state.definitions.get(name).filter(|definition| definition.inputs.contains(&source.name))?.table)
 }
 
@@ -55,7 +55,7 @@ pub(super) fn copy_version(mut parts: impl Iterator<Item = Seq>) -> Option<Seq> 
 }
 
 /// What the new table of a clone or restore may lack. An older roll-up is accepted, because it may be the only one left.
-pub(super) fn copy_warning(state: &ClusterState, copy: &Table) -> Option<String> {
+pub(crate) fn copy_warning(state: &ClusterState, copy: &Table) -> Option<String> {
     if let Some(boundary) = copy.rollup_boundary() {
         let rollup = copy.spec.rollup_names().join("' and '");
         return Some(format!("the hours before {boundary} are missing until the original's roll-up is copied to '{rollup}'"));
@@ -63,6 +63,11 @@ pub(super) fn copy_warning(state: &ClusterState, copy: &Table) -> Option<String>
     let needed = copy_target(state, copy).ok()?.1.expired_before();
     let from = copy.sample_expiry.map(|expiry| format!("from {} and ", expiry.sealed_before)).unwrap_or_default();
     (copy.sealed_before() < needed).then(|| format!("the roll-up is older than the samples: hours {from}before {needed} may be incomplete"))
+}
+
+/// What a roll-up as of `time` may lack. The samples of a table as of that time have expired as far as the present ones.
+pub(super) fn history_warning(time: Micros) -> String {
+    format!("hours that have expired since {time} lack their native histograms, and the samples that were not rolled up by then")
 }
 
 /// The roll-up that `copy` replaces, and its metrics table.

@@ -98,6 +98,8 @@ pub(crate) fn clone_table(state: &mut ClusterState, source: &TableSource, name: 
     if step == TableStep::Copying {
         choose_tablets(state, id);
         warn_of_snapshot(state, id, snapshot, source);
+    } else if let (TableSource::At { at: time, .. }, Some(procedure)) = (source, state.copies.get_mut(&id).filter(|_| shape.is_rollup())) {
+        Arc::make_mut(procedure).warning = Some(rollups::history_warning(*time));
     }
     Ok(id)
 }
@@ -263,14 +265,15 @@ fn own_snapshot(state: &mut ClusterState, table: Arc<Table>, at: Micros) -> (Pro
     (id, id, table)
 }
 
-/// The raw table whose history has the time of a source. It may be dropped, and then has its former name.
+/// The raw table or roll-up whose history has the time of a source. It may be dropped, and then has its former name.
 ///
 /// # Errors
 /// `FailedPrecondition` if the table has a history without that time, and no snapshot stands in.
 fn in_history(state: &ClusterState, source: &TableSource, now: Micros) -> Result<Option<Arc<Table>>> {
     let TableSource::At { table: name, at: time } = source else { return Ok(None) };
     let had_name = |table: &Table| table.dropped.as_ref().map_or(table.name == *name, |drop| drop.name == *name && *time <= drop.at);
-    let all: Vec<_> = state.tables.values().filter(|t| t.kind == TableKind::Raw && t.history().is_some() && had_name(t)).collect();
+    let all: Vec<_> =
+        state.tables.values().filter(|t| had_name(t) && t.history().is_some() && (t.kind == TableKind::Raw || t.is_rollup())).collect();
     let named = |table: &Table| Arc::new(Table { name: name.clone(), dropped: None, ..table.clone() });
     if let Some(table) = all.iter().rfind(|table| table.check_in_history(*time, now).is_ok()) {
         return Ok(Some(named(table)));

@@ -306,7 +306,7 @@ fn a_copy_replaces_its_origin_under_the_readers() {
     let (mut c, _) = served();
     enable_undo(&mut c);
     c.define(vec![put("core.x", "f", &["raw.a"])]).unwrap();
-    let replace = |with: &str| UndoCommand::Replace { table: "raw.a".into(), with: with.into() }.command();
+    let replace = |with: &str| UndoCommand::Replace { table: "raw.a".into(), with: with.into(), keep_rollups: false }.command();
     let id = clone(&mut c, TableSource::Table { table: "raw.a".into() }, "raw.b").unwrap();
     parts(&mut c, id, "raw.a");
     c.change(Change::TableDone { procedure: id });

@@ -3,9 +3,10 @@
 //! A dropped table keeps its id and its open tablets, so a drop needs no flush, and erasures reach its rows. It has a hidden name,
 //! and lookups skip it. Its roll-up is retired under the same hidden environment.
 
+use super::replaced_rollups;
 use crate::state::derived::{claims, definitions};
 use crate::state::tables::{ddl, readers, rollups, table_procedures};
-use crate::state::{ClusterState, Definition};
+use crate::state::{ClusterState, Definition, TableOperation};
 use common::ids::TableId;
 use common::schema::{Dropped, Table, TableKind, TableSpec};
 use common::time::Micros;
@@ -15,7 +16,7 @@ use protocol::catalog::Record;
 use protocol::catalog::table_state::freshness_key;
 use protocol::environment::undo::{ENABLED, dropped_environment};
 use protocol::environment::{self, name_in};
-use protocol::rpc::master::{Command, UNDO_TTL, UndoCommand};
+use protocol::rpc::master::{Command, TableSource, UNDO_TTL, UndoCommand};
 use std::sync::Arc;
 
 /// The most dropped tables that are kept. Beyond it, the oldest is deleted early.
@@ -31,6 +32,7 @@ pub(crate) fn drop_table(state: &mut ClusterState, name: &str, at: Micros) -> Re
     }
     let table = ddl::droppable(state, name)?;
     for rollup in rollups::rollups_of(state, &table) {
+        readers::check_unread(state, &rollup)?;
         retire_rollup(state, &table, &rollup, at)?;
     }
     readers::check_unread(state, &table)?;
@@ -47,7 +49,9 @@ pub(crate) fn run(state: &mut ClusterState, command: &UndoCommand, at: Micros) -
         UndoCommand::DropForGood(name) => ddl::drop_raw(state, name, at),
         UndoCommand::Purge(tables) => tables.iter().try_for_each(|id| find(state, *id).map(|_| purge(state, *id, at))),
         UndoCommand::Undrop { table, name } => undrop(state, *table, name, at),
-        UndoCommand::Replace { table, with } => replace(state, table, with, at),
+        UndoCommand::Replace { table, with, keep_rollups } => {
+            replace(state, table, with, *keep_rollups, at).map_err(|e| e.context(format!("cannot replace table '{table}' by '{with}'")))
+        }
     }
 }
 
@@ -93,7 +97,6 @@ fn show(state: &mut ClusterState, id: TableId, name: &str) {
 
 fn retire_rollup(state: &mut ClusterState, source: &Table, rollup: &Table, at: Micros) -> Result<()> {
     ddl::check_unprotected(state, rollup.id)?;
-    readers::check_unread(state, rollup)?;
     claims::abort_all(state, rollup.id, at);
     hide(state, rollup, source.id, at);
     if let Some(derived) = state.derived.get_mut(&rollup.id) {
@@ -153,14 +156,20 @@ fn undrop(state: &mut ClusterState, id: TableId, name: &str, at: Micros) -> Resu
     Ok(())
 }
 
-fn replace(state: &mut ClusterState, name: &str, with: &str, at: Micros) -> Result<()> {
-    let context = |e: Error| e.context(format!("cannot replace table '{name}' by '{with}'"));
-    let (old, copy) = (ddl::droppable(state, name).map_err(context)?, ddl::droppable(state, with).map_err(context)?);
-    let table = successor(&old, &copy).map_err(context)?;
-    for rollup in rollups::rollups_of(state, &copy) {
-        ddl::drop_rollup(state, &rollup, at).map_err(context)?;
+fn replace(state: &mut ClusterState, name: &str, with: &str, keep_rollups: bool, at: Micros) -> Result<()> {
+    let (old, copy) = (ddl::droppable(state, name)?, ddl::droppable(state, with)?);
+    let mut table = successor(&old, &copy)?;
+    // Until samples expire, the present roll-ups can be recomputed like any other reader.
+    if !keep_rollups && !old.spec.rollups().is_empty() && old.sample_expiry.or(copy.sample_expiry).is_some() {
+        replace_rollups(state, &old, &copy, at)?;
+        (table.sample_expiry, table.rollups_from) = (copy.sample_expiry, replaced_rollups::starts(&old, &copy, at));
+    } else if copy.expired_before() > old.expired_before() {
+        return Err(Error::refused(format!("the copy lacks the samples before {}: try again later", copy.expired_before())));
     }
-    readers::check_unread(state, &copy).map_err(context)?;
+    for rollup in rollups::rollups_of(state, &copy) {
+        ddl::drop_rollup(state, &rollup, at)?;
+    }
+    readers::check_unread(state, &copy)?;
     hide(state, &old, old.id, at);
     state.tables.insert(table.id, Arc::new(table.clone()));
     if let Some(schedule) = state.schedules.get(&old.id).copied() {
@@ -177,7 +186,23 @@ fn replace(state: &mut ClusterState, name: &str, with: &str, at: Micros) -> Resu
     Ok(())
 }
 
-/// Checks that the table that a restore or a clone would create can replace the table `name`.
+/// Retires the roll-ups of `old`, and gives their definitions and snapshot schedules to those of `copy`.
+fn replace_rollups(state: &mut ClusterState, old: &Table, copy: &Table, at: Micros) -> Result<()> {
+    replaced_rollups::check_complete(state, old, copy, at)?;
+    for name in old.spec.rollup_names() {
+        let present = rollups::deployed(state, old, &name).cloned().zip(state.definitions.get(&name).cloned());
+        let (former, definition) = present.ok_or_else(|| Error::refused(format!("the roll-up '{name}' is not deployed yet: try again")))?;
+        retire_rollup(state, old, &former, at)?;
+        let table = replaced_rollups::successor(state, &former, copy, at)?;
+        state.definitions.insert(name, Definition { table, applied_at: at, ..definition });
+        if let Some(schedule) = state.schedules.get(&former.id).copied() {
+            state.schedules.insert(table, schedule);
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the table that a restore or a clone would create can replace the table `name`, or one of its roll-ups.
 ///
 /// # Errors
 /// Those of `copy`, and those of the replacement.
@@ -191,8 +216,14 @@ pub fn check_replace(state: &ClusterState, name: &str, copy: &Command, at: Micro
         }
         _ => return Err(Error::internal("only a restore or a clone can replace a table")),
     };
-    let planned = trial.copies.get(&procedure).and_then(|procedure| procedure.new_table());
-    successor(&old, planned.ok_or_else(|| Error::internal("the procedure creates no table"))?).map(drop).map_err(context)
+    let planned = trial.copies.get(&procedure).and_then(|planned| Some((&planned.what, planned.new_table()?)));
+    let (operation, table) = planned.ok_or_else(|| Error::internal("the procedure creates no table"))?;
+    match operation {
+        _ if !table.is_rollup() => successor(&old, table).map(drop).map_err(context),
+        // The history does not record how far samples had expired.
+        TableOperation::Clone { source: TableSource::At { .. }, snapshot, .. } if *snapshot == procedure => Ok(()),
+        _ => rollups::copy_warning(state, table).map_or(Ok(()), |gap| Err(context(Error::refused(gap)))),
+    }
 }
 
 /// The copy with the name and the spec of the table that it replaces.
@@ -203,9 +234,6 @@ fn successor(old: &Table, copy: &Table) -> Result<Table> {
     }
     if !environment::of(&old.name).is_empty() || !environment::of(&copy.name).is_empty() {
         return Err(Error::refused("a table of an environment cannot be replaced: use tables of production"));
-    }
-    if copy.expired_before() > old.expired_before() {
-        return Err(Error::refused(format!("the copy lacks the samples before {}: try again later", copy.expired_before())));
     }
     let copy = &copy.with_column_changes_of(old)?;
     let spec = TableSpec { name: old.name.clone(), split_at: old.spec.split_at.clone(), ..copy.spec.clone() };

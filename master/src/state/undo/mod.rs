@@ -1,6 +1,7 @@
 //! Undo: keeps changes reversible, whichever command makes them.
 //!
 //! - `dropped` keeps dropped tables, brings them back, and replaces a table by its copy.
+//! - `replaced_rollups` gives a replaced metrics table the roll-ups of its copy.
 //! - `history` records from when each table can be read as of a time.
 //! - `grace` begins and ends the grace periods of shortened retentions.
 //! - `journal` records what a change to production did, and restores the specs of raw tables for a rollback.
@@ -12,6 +13,7 @@ pub(super) mod dropped;
 mod grace;
 pub(super) mod history;
 mod journal;
+mod replaced_rollups;
 
 use super::ClusterState;
 use common::Result;

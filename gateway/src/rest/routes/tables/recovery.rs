@@ -55,6 +55,9 @@ pub struct UndropRequest {
 pub struct ReplaceRequest {
     /// A restored or cloned copy of the table, as `dataset.name`.
     with: String,
+    /// Whether a metrics table keeps its present roll-ups of expired hours. By default, it takes those of the copy.
+    #[serde(default)]
+    keep_rollups: bool,
 }
 
 /// The dropped tables of a name, newest drop first. There is at least one.
@@ -135,27 +138,28 @@ pub async fn purge_dropped(State(app): State<Arc<App>>, Path(name): Path<String>
 pub async fn replace(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
-    Json(ReplaceRequest { with }): Json<ReplaceRequest>,
+    Json(ReplaceRequest { with, keep_rollups }): Json<ReplaceRequest>,
 ) -> Result<axum::Json<TableInfo>, ApiError> {
     gate::audit_object(&name);
     app.cluster.refresh_catalog().await;
     let (old, copy) = (app.cluster.find_table(&name).await?, app.cluster.find_table(&with).await?);
     let catalog = app.cluster.catalog();
-    let writes = Vec::from_iter(kept_protection(&catalog, old.id, copy.id)?);
-    app.cluster.submit(UndoCommand::Replace { table: name.clone(), with }.command().with_records(writes)).await?;
-    let mut table = describe(&app, &name, catalog.version).await?;
-    if let Some(boundary) = old.rollup_boundary() {
-        let advice = "to read earlier ones, restore the table and its roll-ups under a new name";
-        table.warnings.push(format!("the roll-ups of the hours before {boundary} are not replaced: {advice}"));
-    }
-    Ok(table)
+    let id = |name: String| catalog.table(&name).map(|table| table.id);
+    let rollups = old.spec.rollups().into_keys().filter_map(|of| id(of.table_name(&name)).zip(id(of.table_name(&with))));
+    let successors: Vec<_> = rollups.chain([(old.id, copy.id)]).collect();
+    let writes = Vec::from_iter(kept_protection(&catalog, &successors)?);
+    app.cluster.submit(UndoCommand::Replace { table: name.clone(), with, keep_rollups }.command().with_records(writes)).await?;
+    Ok(describe(&app, &name, catalog.version).await?)
 }
 
-/// The write that gives a successor the row policy and the tags that are kept for the id of the replaced table.
-fn kept_protection(catalog: &Catalog, old: TableId, new: TableId) -> Result<Option<RecordWrite>> {
+/// The write that gives each successor the row policy and the tags that are kept for the id of the table that it replaces.
+fn kept_protection(catalog: &Catalog, successors: &[(TableId, TableId)]) -> Result<Option<RecordWrite>> {
     let Some(record) = catalog.record(access_policy::KEPT_RECORD) else { return Ok(None) };
     let mut kept: access_policy::Kept = record.parse()?;
-    let Some(safeguards) = kept.tables.get(&old).cloned() else { return Ok(None) };
-    kept.tables.insert(new, safeguards);
+    let passed: Vec<_> = successors.iter().filter_map(|(old, new)| Some((*new, kept.tables.get(old)?.clone()))).collect();
+    if passed.is_empty() {
+        return Ok(None);
+    }
+    kept.tables.extend(passed);
     Ok(Some(RecordWrite::put(access_policy::KEPT_RECORD, &kept)?.if_version(record.version)))
 }

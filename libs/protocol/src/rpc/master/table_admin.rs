@@ -98,6 +98,9 @@ pub enum UndoCommand {
         table: String,
         /// The copy's name.
         with: String,
+        /// Whether a metrics table keeps its roll-ups of expired hours. Otherwise it takes those of the copy.
+        #[serde(default)]
+        keep_rollups: bool,
     },
 }
 

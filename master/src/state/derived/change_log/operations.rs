@@ -130,7 +130,9 @@ fn undo(before: &ClusterState, command: &UndoCommand) -> Action {
         UndoCommand::Undrop { table, name } => {
             ("undrop", former(table).into_iter().chain([name.clone()]).collect(), format!("bring dropped table {table} back as {name}"))
         }
-        UndoCommand::Replace { table, with } => ("replace", vec![table.clone(), with.clone()], format!("replace table {table} by {with}")),
+        UndoCommand::Replace { table, with, .. } => {
+            ("replace", vec![table.clone(), with.clone()], format!("replace table {table} by {with}"))
+        }
     };
     Action { kind, tables, detail }
 }
