@@ -43,11 +43,11 @@ pub struct Measure {
 pub enum Function {
     /// How many.
     Count,
-    /// A sum beyond 64 bits is split over several rows of its group.
+    /// It is exact: a sum that one integer or float cannot hold is split over several rows of its group.
     Sum,
     /// The lowest.
     Min,
-    /// The highest.
+    /// The highest. Among floats, every NaN is above infinity, and 0 is above -0.
     Max,
     /// The encoded roll-up of consecutive samples of one series. The time ranges of a series' roll-ups do not overlap.
     /// It is only for the `value` of a metrics table, with `name` and `labels` among the keys.
@@ -78,10 +78,42 @@ impl Function {
             Self::Count => is_groupable(ty),
             Self::Rollup => *ty == DataType::Float64,
             _ if matches!(ty, DataType::Decimal128(..)) => is_groupable(ty),
+            _ if *ty == DataType::Float64 => true,
             Self::Sum => *ty == DataType::Int64,
             Self::Min | Self::Max => matches!(ty, DataType::Int64 | DataType::Timestamp(..) | DataType::Date32),
         }
     }
+}
+
+/// A sum of floats without rounding, in two floats (double-double arithmetic). Its value is `high + low`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct FloatPair {
+    /// The rounded sum.
+    pub high: f64,
+    /// The sum of its rounding errors.
+    pub low: f64,
+}
+
+impl FloatPair {
+    /// Adds a value. Returns false, and changes nothing, if the result would not be exact or not finite.
+    #[inline]
+    #[must_use]
+    pub fn try_add(&mut self, value: f64) -> bool {
+        let (high, error) = two_sum(self.high, value);
+        let (low, lost) = two_sum(self.low, error);
+        if lost == 0.0 {
+            *self = Self { high, low };
+        }
+        lost == 0.0
+    }
+}
+
+/// Knuth's TwoSum: the rounded sum and its exact error, which is not finite after an overflow.
+#[inline]
+fn two_sum(a: f64, b: f64) -> (f64, f64) {
+    let sum = a + b;
+    let of_b = sum - a;
+    (sum, (a - (sum - of_b)) + (b - of_b))
 }
 
 impl Grouping {

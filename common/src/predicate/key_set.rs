@@ -15,10 +15,12 @@ use crate::{Error, Result};
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray};
 use arrow::buffer::{BooleanBuffer, NullBuffer};
 use arrow::datatypes::{DataType, Date32Type, Decimal64Type, Decimal128Type, Int64Type, TimeUnit, TimestampMicrosecondType, UInt32Type};
+use arrow::util::bit_iterator::BitIndexIterator;
 use bloomfilter::Bloom;
 use bytes::Bytes;
 use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
+use std::sync::OnceLock;
 use xxhash_rust::xxh3::xxh3_64;
 
 const BITMAP: u8 = 1;
@@ -29,8 +31,12 @@ const HEADER_BYTES: usize = 2;
 const BITMAP_BYTES_PER_KEY: usize = 32;
 /// A bitmap of this size is always acceptable.
 const SMALL_BITMAP_BYTES: usize = 64 << 10;
+/// A bitmap of up to this size is tested through a table with a byte for each bit, which needs no shifts.
+const MAX_EXPANDED_BYTES: usize = 32 << 10;
 const BLOOM_BYTES_PER_KEY: usize = 2;
 const MIN_BLOOM_BYTES: usize = 64;
+/// A longer part of a bitmap is taken to have a key.
+const MAX_SEARCHED_BYTES: usize = 1 << 10;
 /// Bits that a key sets in its word. About 1 in 200 other keys then passes.
 const BITS_PER_KEY: u32 = 5;
 /// Bounds the work for each row that a received filter can cause.
@@ -56,7 +62,7 @@ pub struct KeySet {
 
 #[derive(Debug)]
 enum Members {
-    Bitmap { first: i64, bits: Bytes },
+    Bitmap { first: i64, bits: Bytes, expanded: OnceLock<Vec<bool>> },
     Bloom(Box<Bloom<Digest>>),
     BlockedBloom(Vec<u64>),
 }
@@ -102,7 +108,11 @@ impl KeySet {
         let members = match *kind {
             BITMAP => {
                 let first = body.first_chunk::<8>().ok_or_else(|| malformed("its bitmap has no first key"))?;
-                Members::Bitmap { first: i64::from_le_bytes(*first), bits: encoded.slice(HEADER_BYTES + first.len()..) }
+                Members::Bitmap {
+                    first: i64::from_le_bytes(*first),
+                    bits: encoded.slice(HEADER_BYTES + first.len()..),
+                    expanded: OnceLock::new(),
+                }
             }
             BLOOM => {
                 let bloom = Bloom::<Digest>::from_slice(body).map_err(malformed)?;
@@ -135,6 +145,21 @@ impl KeySet {
         Some(BooleanArray::new(self.with_nulls(found, array.nulls()), None))
     }
 
+    /// Whether an encoded set of integers is exact. A scan then needs no separate bounds of its keys.
+    #[must_use]
+    pub fn is_exact(encoded: &[u8]) -> bool {
+        encoded.first() == Some(&BITMAP)
+    }
+
+    /// False only if neither null nor an integer from `lowest` to `highest` is in the set.
+    #[must_use]
+    pub fn may_meet(&self, lowest: i64, highest: i64) -> bool {
+        let Members::Bitmap { first, bits, .. } = &self.members else { return true };
+        let byte_of = |key: i64| (i128::from(key) - i128::from(*first)) >> 3;
+        let [from, to] = [byte_of(lowest), byte_of(highest) + 1].map(|at| at.clamp(0, bits.len() as i128) as usize);
+        self.has_null || bits.get(from..to).is_none_or(|bytes| bytes.len() > MAX_SEARCHED_BYTES || bytes.iter().any(|byte| *byte != 0))
+    }
+
     fn with_nulls(&self, found: BooleanBuffer, nulls: Option<&NullBuffer>) -> BooleanBuffer {
         match nulls {
             Some(valid) if self.has_null => &found | &!valid.inner(),
@@ -147,7 +172,12 @@ impl KeySet {
 impl Members {
     fn contain(&self, keys: &[i64]) -> BooleanBuffer {
         match self {
-            Self::Bitmap { first, bits } => {
+            Self::Bitmap { first, bits, expanded } if bits.len() <= MAX_EXPANDED_BYTES => {
+                let (first, table) = (*first, expanded.get_or_init(|| expand(bits)).as_slice());
+                let Some(outside) = table.len().checked_sub(1) else { return BooleanBuffer::new_unset(keys.len()) };
+                test_each(keys, |key| table[key.wrapping_sub(first).cast_unsigned().min(outside as u64) as usize])
+            }
+            Self::Bitmap { first, bits, .. } => {
                 let (first, bits) = (*first, &bits[..]);
                 let Some(last) = bits.len().checked_sub(1) else { return BooleanBuffer::new_unset(keys.len()) };
                 // No branch: whether a key lies within the bitmap is often unpredictable.
@@ -164,6 +194,13 @@ impl Members {
             }),
         }
     }
+}
+
+/// One entry for each bit, and a last one that is false.
+fn expand(bits: &[u8]) -> Vec<bool> {
+    let mut table = vec![false; bits.len() * 8 + 1];
+    BitIndexIterator::new(bits, 0, bits.len() * 8).for_each(|at| table[at] = true);
+    table
 }
 
 /// One digest for each row. That of a null is arbitrary.
@@ -277,5 +314,19 @@ mod tests {
         }
         assert!(KeySet::decode(&Bytes::from_static(&[9, 0])).unwrap().is_none());
         assert!(KeySet::encode(&[Arc::new(Float64Array::from(vec![0.0]))], false).is_none());
+    }
+
+    #[test]
+    fn a_range_with_a_key_meets_the_set() {
+        for keys in [vec![-20, 3, 60], vec![-20, 400_000], vec![i64::MAX], vec![i64::MIN]] {
+            let (set, _) = set_of(Arc::new(Int64Array::from(keys.clone())), false);
+            let ends: Vec<i64> = (-30..70).chain([i64::MIN, 400_000, i64::MAX]).collect();
+            assert_eq!(passed(&set, &Int64Array::from(ends.clone())).len(), keys.len());
+            for (lowest, highest) in ends.iter().flat_map(|lowest| ends.iter().map(move |highest| (*lowest, *highest))) {
+                assert!(set.may_meet(lowest, highest) || !keys.iter().any(|key| (lowest..=highest).contains(key)));
+            }
+            assert!(!set.may_meet(20, 40));
+            assert!(set_of(Arc::new(Int64Array::from(keys)), true).0.may_meet(20, 40));
+        }
     }
 }

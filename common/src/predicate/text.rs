@@ -3,6 +3,9 @@
 use super::Comparison;
 use crate::value::documents::{as_text, member};
 use crate::{Error, Result};
+use arrow::array::{Array, BooleanBufferBuilder, StringArray};
+use arrow::buffer::BooleanBuffer;
+use memchr::memmem::Finder;
 use regex::Regex;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -35,21 +38,67 @@ pub enum TextRule {
 /// A compiled regular expression, which is serialized as its source.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct Pattern(Arc<Regex>);
+pub struct Pattern(Arc<Compiled>);
+
+#[derive(Debug)]
+struct Compiled {
+    regex: Regex,
+    /// Searches for the [`required_literal`].
+    prefilter: Option<Finder<'static>>,
+}
 
 impl Pattern {
     /// The source.
     #[must_use]
     pub fn as_str(&self) -> &str {
-        self.0.as_str()
+        self.0.regex.as_str()
     }
+
+    /// Which texts match, by one search through all their bytes. The results of nulls are arbitrary. `None` without a prefilter.
+    fn search(&self, texts: &StringArray) -> Option<BooleanBuffer> {
+        let (prefilter, offsets) = (self.0.prefilter.as_ref()?, texts.value_offsets());
+        let is_literal = self.as_str().strip_prefix(DOT_ALL).is_some_and(|rest| rest.as_bytes() == prefilter.needle());
+        let (data, mut matches) = (&texts.value_data()[..offsets[texts.len()] as usize], BooleanBufferBuilder::new(texts.len()));
+        matches.append_n(texts.len(), false);
+        let mut row = 0;
+        while let Some(distance) = prefilter.find(&data[offsets[row] as usize..]) {
+            let start = offsets[row] as usize + distance;
+            row += offsets[row + 1..].iter().take_while(|end| **end as usize <= start).count();
+            let is_inside = start + prefilter.needle().len() <= offsets[row + 1] as usize;
+            matches.set_bit(row, is_inside && (is_literal || self.0.regex.is_match(texts.value(row))));
+            row += 1;
+        }
+        Some(matches.finish())
+    }
+}
+
+/// The flag with which the regular expression of a `LIKE` pattern begins.
+const DOT_ALL: &str = "(?s)";
+
+/// The longest text that every match contains. It is never empty. `None` for a regular expression that is more than a `LIKE` pattern.
+fn required_literal(source: &str) -> Option<String> {
+    let (mut chars, mut literals) = (source.strip_prefix(DOT_ALL).unwrap_or(source).chars().peekable(), vec![String::new()]);
+    while let Some(next) = chars.next() {
+        match next {
+            '.' | '^' | '$' => {
+                chars.next_if_eq(&'*');
+                literals.push(String::new());
+            }
+            '\\' => literals.last_mut()?.push(chars.next().filter(|escaped| r"\.+*?()|[]{}^$#&-~".contains(*escaped))?),
+            '+' | '*' | '?' | '(' | ')' | '|' | '[' | ']' | '{' | '}' => return None,
+            _ => literals.last_mut()?.push(next),
+        }
+    }
+    literals.into_iter().max_by_key(String::len).filter(|literal| !literal.is_empty())
 }
 
 impl TryFrom<String> for Pattern {
     type Error = Error;
 
     fn try_from(source: String) -> Result<Self> {
-        Regex::new(&source).map(|regex| Self(Arc::new(regex))).map_err(|e| Error::invalid(format!("invalid regular expression: {e}")))
+        let regex = Regex::new(&source).map_err(|e| Error::invalid(format!("invalid regular expression: {e}")))?;
+        let prefilter = required_literal(&source).map(|literal| Finder::new(&literal).into_owned());
+        Ok(Self(Arc::new(Compiled { regex, prefilter })))
     }
 }
 
@@ -107,6 +156,22 @@ impl TextTest {
         })
     }
 
+    /// One bit for each value of a column: whether it passes.
+    #[must_use]
+    pub fn mask(&self, column: &StringArray) -> BooleanBuffer {
+        let matches = match &self.rule {
+            TextRule::Matches(pattern) if self.member.is_none() => pattern.search(column),
+            _ => None,
+        };
+        let Some(matches) = matches else { return self.passes_each(column.iter()).collect() };
+        let passing = if self.negated { !&matches } else { matches };
+        match column.nulls() {
+            Some(valid) if self.accepts_null => &passing | &!valid.inner(),
+            Some(valid) => &passing & valid.inner(),
+            None => passing,
+        }
+    }
+
     /// Tests a text that is already extracted from its document.
     #[must_use]
     pub fn accepts(&self, text: Option<&str>) -> bool {
@@ -114,7 +179,7 @@ impl TextTest {
         let holds = match &self.rule {
             TextRule::In(texts) => texts.binary_search_by(|other| other.as_str().cmp(text)).is_ok(),
             TextRule::Compare(comparison, other) => comparison.accepts(text.cmp(other)),
-            TextRule::Matches(pattern) => pattern.0.is_match(text),
+            TextRule::Matches(pattern) => pattern.0.regex.is_match(text),
         };
         holds != self.negated
     }
@@ -160,5 +225,19 @@ mod tests {
         assert_eq!(results(TextTest { negated: true, ..equal }), [0, 1, 0, 0, 0, 0]);
         assert_eq!(results(TextTest::null(Some("a".into()), true)), [0, 0, 1, 1, 1, 1]);
         assert_eq!(results(TextTest::null(Some("a".into()), false)), [1, 1, 0, 0, 0, 0]);
+    }
+
+    #[test]
+    fn a_search_of_all_bytes_agrees_with_a_test_of_each_text() {
+        let pieces = ["", "a", "b", "ab", ".", "é", "\n", "A"];
+        let texts = (0..512).map(|n| (n % 11 != 0).then(|| [pieces[n % 8], pieces[n / 8 % 8], pieces[n / 64]].concat()));
+        let column = texts.collect::<StringArray>().slice(3, 500);
+        let tokens = ["", "a", "ab", "é", ".", ".*", r"\.", "^", "$", "b*", "b?", "|", r"\b", "(?i)"];
+        for n in 0..14 * 14 * 14 {
+            let source = [DOT_ALL, tokens[n % 14], tokens[n / 14 % 14], tokens[n / 196]].concat();
+            let rule = TextRule::Matches(Pattern::try_from(source).unwrap());
+            let test = TextTest { member: None, rule, negated: n % 3 == 0, accepts_null: n % 5 == 0 };
+            assert!(test.mask(&column).iter().eq(test.passes_each(column.iter())), "{test}");
+        }
     }
 }

@@ -4,7 +4,7 @@
 //! pushes aggregates and hints down to tablets, and replaces casts from timestamp to date by a division.
 
 use super::residual::restore_filters;
-use super::table::{LargeTables, Usage, push_attributes, push_top_n, used};
+use super::table::{LargeTables, Usage, push_attributes, push_implied_filters, push_top_n, used};
 use crate::bounded_memory::{self, Footprint};
 use crate::day_truncation::DAYS;
 use crate::distributed::is_staged;
@@ -56,12 +56,15 @@ impl Planner {
             // Runs and SQL version 1 keep the key order wherever their values depend on it.
             let may_give_up_order = !fast_path && !is_run && !version.is_v1() && plan.exists(has_ties_or_rounding)?;
             let large = if may_give_up_order { LargeTables::of(&plan).await? } else { LargeTables::default() };
-            if large.have_interleaved_slices() {
+            if !large.is_empty() {
                 plan = make_sums_exact(plan, version)?;
             }
             plan = annotate_scans(plan, Usage { any_order: is_run, counted })?;
             // Few rows are not worth the look.
             if !fast_path {
+                if !version.is_v1() {
+                    plan = push_implied_filters(plan)?;
+                }
                 plan = group_at_tablets(plan, version).await?;
                 plan = push_attributes(push_top_n(plan.transform_up_with_subqueries(count_days)?.data, &large)?)?;
             }

@@ -1,11 +1,13 @@
 //! The table provider for stored tables: a projection, filters and a limit go in, and a scan of the matching tablets comes out.
 
 mod attributes;
+mod implied_filters;
 mod large_tables;
 pub(crate) mod overlay;
 mod top_n;
 
 pub(super) use attributes::push_attributes;
+pub(super) use implied_filters::push_implied_filters;
 pub(super) use large_tables::LargeTables;
 pub(super) use top_n::push_top_n;
 

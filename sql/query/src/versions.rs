@@ -2,8 +2,8 @@
 
 use cluster_client::Cluster;
 use common::Error;
-use common::ids::TableId;
-use common::schema::Table;
+use common::ids::{Seq, TableId};
+use common::schema::{Table, TableKind};
 use common::time::Micros;
 use common::version::VersionMap;
 use parking_lot::Mutex;
@@ -107,6 +107,16 @@ impl Versions {
         if let Some(published) = captured::Versions::of(self.catalog.get_or_init(|| self.cluster.catalog()), &table.name).published {
             return Ok(cell.get_or_init(|| async { published }).await.clone());
         }
+        if let Some(visible) = self.visible_with_sizes(table) {
+            return Ok(cell.get_or_init(|| async { visible }).await.clone());
+        }
         cell.get_or_try_init(|| self.cluster.snapshot(table)).await.cloned()
+    }
+
+    /// The version of a raw table when this session fetched its sizes, which saves a second request to each tablet.
+    fn visible_with_sizes(&self, table: &Table) -> Option<VersionMap> {
+        let sizes = self.sizes.lock().get(&table.id)?.get()?.clone().filter(|_| table.kind == TableKind::Raw)?;
+        let ranges = sizes.iter().map(|(_, status)| Some((status.range.clone()?.into(), Seq(status.visible_seq))));
+        ranges.collect::<Option<Vec<_>>>().map(VersionMap::from_ranges)
     }
 }

@@ -50,13 +50,15 @@ pub(super) struct Shape {
 impl Shape {
     /// Whether [`super::bounds::may_pass`] can be false for a block.
     pub(super) fn skips_blocks(&self) -> bool {
-        !self.filter.columns.is_empty() || self.threshold.is_some()
+        !self.filter.columns.is_empty() || self.threshold.is_some() || self.runtime_filters.iter().any(|filter| filter.column.is_some())
     }
 
     /// The required columns that decide which rows are wanted or, if there are none, those of the output.
     pub(super) fn columns_read_first(&self) -> Vec<usize> {
         if self.skips_blocks() {
-            return self.needs.conditions.iter().copied().chain(self.threshold.as_ref().and_then(Threshold::column)).collect();
+            let hinted =
+                self.runtime_filters.iter().filter_map(|filter| filter.column).chain(self.threshold.as_ref().and_then(Threshold::column));
+            return self.needs.conditions.iter().copied().chain(hinted).collect();
         }
         let shown = self.needs.outputs.iter().enumerate().filter_map(|(place, output)| match output {
             Output::Column(at) if !self.rarely_read.contains(&place) => Some(*at),
@@ -169,7 +171,11 @@ impl BlockState {
         let internal = if filter.key_prefix.is_empty() { 0 } else { self.block.row_at_or_above(&filter.key_prefix) };
         let mut passing = None;
         if internal < rows {
-            let judged: Vec<_> = filter.parts.iter().map(|(_, checks)| !checks.is_empty()).collect();
+            let verdicts: Vec<_> = filter.parts.iter().enumerate().map(|(at, (_, checks))| self.key_verdict(checks, at)).collect();
+            if verdicts.contains(&Some(false)) {
+                return Ok(BooleanBuffer::new_unset(rows));
+            }
+            let judged: Vec<_> = verdicts.iter().map(Option::is_none).collect();
             let forms = key_parts(&self.shape.projection, &self.block, &Rows::Range(internal..rows), &judged)?;
             for (form, (_, checks)) in forms.into_iter().zip(&filter.parts) {
                 let Some(part) = form.map(Column::sound) else { continue };

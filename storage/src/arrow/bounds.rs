@@ -6,10 +6,13 @@ use super::required_columns::Binding;
 use crate::sstable::{IndexEntry, PREFIX_BYTES, ValueBounds};
 use std::cmp::Ordering;
 
-/// Whether some row of a block may pass the conditions on columns and the top-N threshold.
+/// Whether some row of a block may pass the conditions on columns, the runtime filters and the top-N threshold.
 /// The statistics cover all versions in the block, so they hold for whichever of them a scan shows.
 pub(super) fn may_pass(shape: &Shape, binding: &Binding, entry: &IndexEntry) -> bool {
     if shape.threshold.as_ref().is_some_and(|threshold| threshold.excludes(binding, entry)) {
+        return false;
+    }
+    if shape.runtime_filters.iter().any(|filter| filter.excludes(binding, entry)) {
         return false;
     }
     let mut conditions = shape.filter.columns.iter().zip(&shape.needs.conditions);

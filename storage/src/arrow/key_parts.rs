@@ -13,6 +13,7 @@ use arrow_schema::DataType;
 use arrow_select::take::take;
 use common::Result;
 use common::key::{KeyError, PartCodec};
+use common::predicate::test_each;
 use common::time::Micros;
 
 /// If fewer than 1/n of the rows are selected, each is looked up separately. Otherwise the whole range is decoded.
@@ -28,12 +29,21 @@ pub(super) fn key_parts(projection: &Projection, block: &ColumnarBlock, rows: &R
     of_columns(projection, block, rows, wanted).map_or_else(|| of_full_keys(projection, block, rows, wanted), Ok)
 }
 
+/// Inclusive bounds of an integer, time or date part in all rows of a block, which then has no null there. Nothing is decoded.
+pub(super) fn part_limits(projection: &Projection, block: &ColumnarBlock, at: usize) -> Option<(i64, i64)> {
+    let parts = &projection.table().key;
+    let (codec, columns) = (parts[at].codec, block.key_columns().filter(|columns| columns.len() == parts.len())?);
+    let (first, last) = columns[at].word_limits().filter(|_| codec.is_word())?;
+    let (lowest, highest) = if codec.descending { (!last, !first) } else { (first, last) };
+    Some((lowest.cast_signed() ^ i64::MIN, highest.cast_signed() ^ i64::MIN))
+}
+
 /// Which rows of a block [pass](EventTimes::passes) for their event times.
 pub(super) fn within(times: &EventTimes, block: &ColumnarBlock) -> BooleanBuffer {
     let ((at, codec), rows) = (times.part(), block.rows());
     let part = block.key_columns().and_then(|columns| numbers(columns.get(at)?, codec, &Rows::Range(0..rows)));
     match part.as_ref().and_then(|part| part.as_primitive_opt::<TimestampMicrosecondType>()) {
-        Some(instants) => BooleanBuffer::collect_bool(rows, |row| times.wanted.contains(Micros(instants.value(row)))),
+        Some(instants) => test_each(instants.values(), |time| times.wanted.contains(Micros(time))),
         None => BooleanBuffer::collect_bool(rows, |row| times.passes(block.key(row))),
     }
 }

@@ -11,10 +11,14 @@ use common::predicate::{Comparison, test_each};
 use common::value::Value;
 use common::{Error, Result};
 
+/// If fewer than 1/n of the rows are left, even a cheap test is applied only to those.
+const SPARSE_ROWS_DIVISOR: usize = 16;
+
 /// As [`mask_column`], but the results for rows outside `among` are arbitrary.
 pub(super) fn mask_among(check: &Check, column: &Column, rows: usize, among: Option<&BooleanBuffer>) -> Result<BooleanBuffer> {
     let is_costly = check.is_costly() && !matches!(column.form, Form::Dict { .. });
-    let Some(few) = among.filter(|among| is_costly && among.count_set_bits() * 2 < rows).and_then(Rows::marked) else {
+    let divisor = if is_costly { 2 } else { SPARSE_ROWS_DIVISOR };
+    let Some(few) = among.filter(|among| among.count_set_bits() * divisor < rows).and_then(Rows::marked) else {
         return mask_column(check, column, rows);
     };
     Ok(few.spread(&mask_column(check, &Column::sound(column.form.pick(&few)?), few.len())?, rows))
@@ -56,7 +60,7 @@ fn mask(check: &Check, array: &dyn Array) -> Result<BooleanBuffer> {
     let len = array.len();
     let passing = match (check, array.data_type()) {
         (Check::Null(wanted), _) => return Ok(nulls(*wanted, array.nulls(), len)),
-        (Check::Text(test), DataType::Utf8) => return Ok(test.passes_each(array.as_string::<i32>().iter()).collect()),
+        (Check::Text(test), DataType::Utf8) => return Ok(test.mask(array.as_string::<i32>())),
         (Check::Int(c), DataType::Int64) => numbers(c, array.as_primitive::<Int64Type>().values()),
         (Check::Int(c), DataType::Timestamp(..)) => numbers(c, array.as_primitive::<TimestampMicrosecondType>().values()),
         (Check::Int(c), DataType::Date32) => c.mask(array.as_primitive::<Date32Type>().values(), i64::from),

@@ -84,7 +84,7 @@ impl Plan {
             ..Scan::all(ranges, at)
         };
         let needs = if filter.columns.is_empty() { bound.needs.clone() } else { Arc::new(RequiredColumns::new(&projection, &filter)) };
-        let runtime_filters = BoundFilter::all(spec, &projection);
+        let runtime_filters = BoundFilter::all(spec, &projection, &needs);
         let (threshold, attributes, compact) = (Threshold::of(spec, &projection, &needs), spec.attributes.clone(), spec.compact);
         let shape = Shape { projection, filter, runtime_filters, threshold, needs, window, attributes, compact, rarely_read: Vec::new() };
         Ok(Self {

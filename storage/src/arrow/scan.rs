@@ -83,6 +83,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> RowSc
                 continue;
             };
             match run {
+                Run::Skipped => {}
                 Run::Row(row) => self.row(row)?,
                 Run::Rows(rows) => {
                     let Some(CurrentBlock { state, wide }) = self.merge.at() else { break };

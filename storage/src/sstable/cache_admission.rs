@@ -15,6 +15,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 const MAX_SCAN_QUARTERS: u64 = 3;
 /// Every scan caches decoded blocks until it has read 1/n of the cache's capacity, because it may be a short, repeated scan.
 const SHORT_SCAN_DIVISOR: u64 = 128;
+const MAX_SHORT_SCAN_BYTES: u64 = 1 << 20;
+/// A decoded block is charged for all its columns, although a query reads few. So only a scan that takes at most this much in that form
+/// caches all its blocks decoded. Otherwise the tables of one join would evict each other.
+const MAX_DECODED_BYTES: u64 = 64 << 20;
 /// What a decoded block takes beside twice its stored bytes, about: for the key and version of each row, and for each cell.
 const ROW_BYTES: u64 = 56;
 const CELL_BYTES: u64 = 8;
@@ -83,12 +87,12 @@ impl CacheAdmission {
         let (stored, spread) = sstables.fold((0_u64, 0_u64), |sum, s| (sum.0 + s.size, sum.1 + s.rows * ROW_BYTES + s.puts * CELL_BYTES));
         let room = cache / 4 * MAX_SCAN_QUARTERS;
         let rest = match room.checked_sub(stored) {
-            _ if 2 * stored + spread <= room => CacheMode::Decoded,
+            _ if 2 * stored + spread <= room.min(MAX_DECODED_BYTES) => CacheMode::Decoded,
             // A bare block takes more than its stored bytes.
             Some(spare) => CacheMode::Bare(ByteBudget::new(spare.saturating_sub(stored / 2))),
             None => CacheMode::Not,
         };
-        Self { first: ByteBudget::new(cache / SHORT_SCAN_DIVISOR), rest }
+        Self { first: ByteBudget::new(MAX_SHORT_SCAN_BYTES.min(cache / SHORT_SCAN_DIVISOR)), rest }
     }
 
     /// How the scan's next block stays, which has so many stored bytes.

@@ -5,6 +5,7 @@ use super::types::{self, Kind, as_decimal, common_type, greatest_kind, integer_r
 use super::{decimal, float};
 use crate::error::sql_error;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, Float64Array};
+use datafusion::arrow::buffer::NullBuffer;
 use datafusion::arrow::datatypes::{DataType, Decimal128Type, Float64Type, Int64Type, i256};
 use datafusion::common::{DataFusionError, Result};
 use datafusion::logical_expr::{Operator, ScalarUDF};
@@ -120,6 +121,9 @@ fn floats(op: Operator, args: &[ArrayRef], ty: &DataType) -> Result<ArrayRef> {
     let (left, right) = (strict_cast(&args[0], &DataType::Float64)?, strict_cast(&args[1], &DataType::Float64)?);
     let (left, right) = (left.as_primitive::<Float64Type>(), right.as_primitive::<Float64Type>());
     let is_real = *ty == DataType::Float32;
+    if !is_real && let Some(result) = ordinary_floats(op, left, right) {
+        return Ok(Arc::new(result));
+    }
     let check = |a: f64, b: f64, value: f64| {
         let value = if value.is_normal() { value } else { special_result(op, a, b, value)? };
         if is_real { float::to_real(value) } else { Some(value) }
@@ -133,6 +137,22 @@ fn floats(op: Operator, args: &[ArrayRef], ty: &DataType) -> Result<ArrayRef> {
         _ => try_zip(left, right, |a: f64, b: f64| check(a, b, a % b), fail)?,
     });
     strict_cast(&result, ty)
+}
+
+/// The result in loops that are vectorized. `None` if a row, even a null, may need [`special_result`].
+fn ordinary_floats(op: Operator, left: &Float64Array, right: &Float64Array) -> Option<Float64Array> {
+    let pairs = || left.values().iter().zip(right.values().iter());
+    let values: Vec<f64> = match op {
+        Operator::Plus => pairs().map(|(a, b)| a + b).collect(),
+        Operator::Minus => pairs().map(|(a, b)| a - b).collect(),
+        Operator::Multiply => pairs().map(|(a, b)| a * b).collect(),
+        Operator::Divide => pairs().map(|(a, b)| a / b).collect(),
+        _ => return None,
+    };
+    let may_underflow = matches!(op, Operator::Multiply | Operator::Divide);
+    let is_special = |a: f64, b: f64, value: f64| (value * 0.0 != 0.0) | (may_underflow & (value == 0.0) & (a != 0.0) & (b != 0.0));
+    let special: u64 = pairs().zip(&values).map(|((a, b), value)| u64::from(is_special(*a, *b, *value))).sum();
+    (special == 0).then(|| Float64Array::new(values.into(), NullBuffer::union(left.nulls(), right.nulls())))
 }
 
 /// Checks a result that is zero, subnormal, infinite or NaN. `None` for overflow, underflow and division by zero.

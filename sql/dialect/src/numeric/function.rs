@@ -209,13 +209,17 @@ pub(super) fn try_zip<L: ArrowPrimitiveType, R: ArrowPrimitiveType>(
     fail: impl Fn(L::Native, R::Native) -> DataFusionError,
 ) -> Result<PrimitiveArray<L>> {
     let nulls = NullBuffer::union(left.nulls(), right.nulls());
-    let mut values: Vec<L::Native> = Vec::with_capacity(left.len());
-    for (row, (a, b)) in left.values().iter().zip(right.values().iter()).enumerate() {
-        values.push(match op(*a, *b) {
-            Some(value) => value,
-            None if nulls.as_ref().is_some_and(|nulls| nulls.is_null(row)) => *a,
-            None => return Err(fail(*a, *b)),
-        });
+    let (pairs, mut has_failed) = (|| left.values().iter().copied().zip(right.values().iter().copied()), false);
+    let result = |(a, b)| {
+        op(a, b).unwrap_or_else(|| {
+            has_failed = true;
+            a
+        })
+    };
+    let values: Vec<L::Native> = pairs().map(result).collect();
+    let is_valid = |row: usize| nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
+    if has_failed && let Some((_, (a, b))) = pairs().enumerate().find(|(row, (a, b))| is_valid(*row) && op(*a, *b).is_none()) {
+        return Err(fail(a, b));
     }
     Ok(PrimitiveArray::<L>::new(values.into(), nulls))
 }

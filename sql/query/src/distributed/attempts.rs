@@ -25,6 +25,8 @@ use datafusion::physical_plan::{SendableRecordBatchStream, execute_stream};
 const MAX_RESTARTS: usize = 5;
 /// A query that ends its workers must not end all of them in turn.
 const MAX_LOST_WORKERS: usize = 3;
+/// A join finds integer keys within such a range through an array of up to 1 MiB, however few they are. Filtered dimensions have these.
+const MAX_SPARSE_KEY_RANGE: usize = 1 << 18;
 
 /// Where an attempt runs.
 pub(super) enum Route {
@@ -44,7 +46,8 @@ pub(super) struct Attempts {
 }
 
 impl Attempts {
-    pub fn new(session: SessionState, plan: LogicalPlan, optimized: Option<LogicalPlan>) -> Self {
+    pub fn new(mut session: SessionState, plan: LogicalPlan, optimized: Option<LogicalPlan>) -> Self {
+        session.config_mut().options_mut().execution.perfect_hash_join_small_build_threshold = MAX_SPARSE_KEY_RANGE;
         Self { session, plan, optimized, restarts: 0, lost_workers: 0 }
     }
 

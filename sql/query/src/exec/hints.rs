@@ -245,6 +245,8 @@ fn restrict(wanted: &mut TabletScan, table: &Table, column: &str, keys: &JoinKey
     } else if let Some((min, max)) = bounds
         // Blocks have no statistics of key parts, so bounds on those would only add a second test of each row.
         && table.key_part(column).is_none()
+// Tablets skip blocks by an exact set of numbers itself.
+&& (ty == ValueType::String || !KeySet::is_exact(&keys.set))
         && matches!(ty, ValueType::Int64 | ValueType::Date | ValueType::Timestamp | ValueType::String)
     {
         let bound = |comparison, value| Predicate { column: column.to_owned(), test: Test::Compare(comparison, value) };

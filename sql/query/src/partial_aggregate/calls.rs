@@ -30,7 +30,8 @@ pub(super) enum Finish {
     /// It is divided by the result of another merging call.
     Quotient {
         divisor: Box<Expr>,
-        divide: ScalarUDF,
+        /// `None` for floats.
+        divide: Option<ScalarUDF>,
     },
 }
 
@@ -40,6 +41,7 @@ pub(super) fn merged(call: &Expr, schema: &DFSchema, path: &PushdownPath<'_>, ve
     let ([arg], []) = (params.args.as_slice(), params.order_by.as_slice()) else { return Ok(None) };
     let (ty, lowered, rows) = (arg.get_type(schema)?, path.lower(arg)?, ident(Grouping::ROWS));
     let function = function(func.name()).filter(|function| !params.distinct && function.takes(&ty) && is_groupable(&ty));
+    let function = function.filter(|function| *function == Function::Count || !ty.is_floating());
     let measure = function.zip(lowered.try_as_col()).map(|(function, column)| Measure { function, column: column.name.clone() });
     let is_of_set = DUPLICATE_INSENSITIVE.contains(&func.name())
         || (params.distinct && (func.name() == "count" || (func.name() == "sum" && ty == DataType::Int64)));

@@ -32,7 +32,7 @@ pub(super) fn merged_exactly(call: &Expr, schema: &DFSchema) -> Result<Option<Me
             let (Some(sum), Some(count)) = (measure(Function::Sum, arg, &ty), measure(Function::Count, arg, &ty)) else { return Ok(None) };
             // The sum of integers may exceed 64 bits, although their mean does not.
             let partial = if ty.is_decimal() { column_of(&sum) } else { cast(column_of(&sum), INTEGER) };
-            let divide = checked(DIVIDE, &call.get_type(schema)?)?;
+            let divide = Some(checked(DIVIDE, &call.get_type(schema)?)?);
             let finish = Finish::Quotient { divisor: Box::new(over(sum_udaf(), column_of(&count))), divide };
             (over(sum_udaf(), partial), vec![sum, count], finish)
         }
@@ -66,7 +66,7 @@ pub(super) fn merged_exactly(call: &Expr, schema: &DFSchema) -> Result<Option<Me
 }
 
 fn measure(function: Function, arg: &Expr, ty: &DataType) -> Option<Measure> {
-    arg.try_as_col().filter(|_| function.takes(ty)).map(|column| Measure { function, column: column.name.clone() })
+    arg.try_as_col().filter(|_| function.takes(ty) && !ty.is_floating()).map(|column| Measure { function, column: column.name.clone() })
 }
 
 /// The sum of an integer column that `arg` casts to [`INTEGER`], so that its total may exceed 64 bits.

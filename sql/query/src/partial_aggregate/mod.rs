@@ -2,7 +2,7 @@
 //!
 //! Tablets group rows by every column that the query uses below its aggregate: in group keys, filters and joins. Timestamps are
 //! truncated to the precision that the query uses. All expressions therefore stay unchanged, and tablets evaluate none of them.
-//! This is *eager aggregation* (Yan and Larson, VLDB 1995). Float sums and other order-dependent aggregates are not pushed down.
+//! This is *eager aggregation* (Yan and Larson, VLDB 1995). Rounded float sums and other order-dependent aggregates are not pushed down.
 //!
 //! The modules are:
 //!
@@ -10,10 +10,12 @@
 //! - `grain` finds the columns that expressions use, and their time precision.
 //! - `calls` rewrites aggregate calls to merge partial results.
 //! - `exact` does so for `avg` and for decimals, in SQL version 2 and where no join lies between the scan and the aggregate.
+//! - `floats` does so for columns of floats.
 //! - `rollup` does so for the time series aggregates on a metrics table.
 
 mod calls;
 mod exact;
+mod floats;
 mod grain;
 mod pushdown_path;
 mod rollup;
@@ -27,7 +29,7 @@ use common::schema::Table;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result};
-use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, Projection, TableScan, ident, lit, when};
+use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, Projection, TableScan, cast, ident, lit, when};
 use exact::merged_exactly;
 use pushdown_path::PushdownPath;
 use sql_dialect::SqlVersion;
@@ -108,7 +110,11 @@ fn over_groups(
     profiles: Option<&Profiles>,
 ) -> Result<Option<LogicalPlan>> {
     let schema = aggregate.input.schema();
+    let measures_floats = !version.is_v1() && floats::are_measured(input);
     let calls = aggregate.aggr_expr.iter().map(|call| {
+        if measures_floats && let Some(found) = floats::merged_floats(call, schema, path)? {
+            return Ok(Some(found));
+        }
         let found = if exact { merged_exactly(call, schema)? } else { rollup::merged_rollups(call, aggregate, path, &input.table)? };
         if found.is_some() { Ok(found) } else { merged(call, schema, path, version) }
     });
@@ -166,7 +172,10 @@ fn merge(aggregate: &Aggregate, groups: LogicalPlan, calls: &[Merged]) -> Result
             Finish::Quotient { divisor, divide } => {
                 let divisor_name = format!("divisor of {name}");
                 named.push(Expr::clone(divisor).alias(&divisor_name));
-                divide.call(vec![column.clone(), ident(divisor_name)])
+                match divide {
+                    Some(divide) => divide.call(vec![column.clone(), ident(divisor_name)]),
+                    None => column.clone() / cast(ident(divisor_name), DataType::Float64),
+                }
             }
         };
         *column = finished.alias_qualified(relation, name);

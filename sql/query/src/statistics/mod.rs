@@ -48,6 +48,8 @@ const MAX_OPERATORS: usize = 500;
 const SHARED_BUILD_BYTES: usize = 8 << 20;
 /// If no build side is estimated to have more rows, all joins of a plan in one process use a shared hash table.
 const SHARED_BUILD_ROWS: f64 = 500_000.0;
+/// One thread builds a shared table while the others wait. With few threads, the limit is this number divided by theirs.
+const SERIAL_BUILD_ROWS: f64 = 4_000_000.0;
 
 /// The statistics of a plan's tables. `None` if the plan has no use for them.
 pub(crate) async fn profiles_of(plan: &LogicalPlan) -> Result<Option<Profiles>> {
@@ -93,7 +95,8 @@ fn configure_joins(options: &mut ConfigOptions, largest_build: f64, may_share_me
     options.optimizer.hash_join_single_partition_threshold = options.optimizer.hash_join_single_partition_threshold.max(SHARED_BUILD_BYTES);
     if may_share_memory {
         // DataFusion has no estimate for many build sides that are joins themselves, and would then repartition both inputs.
-        options.optimizer.repartition_joins &= largest_build > SHARED_BUILD_ROWS;
+        options.optimizer.repartition_joins &=
+            largest_build > SHARED_BUILD_ROWS.max(SERIAL_BUILD_ROWS / options.execution.target_partitions as f64);
         // The rows of a small input are not spread over threads.
         options.execution.use_row_number_estimates_to_optimize_partitioning = true;
     }

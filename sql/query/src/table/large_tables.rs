@@ -8,6 +8,7 @@ use common::schema::Table;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::{LogicalPlan, TableScan};
+use futures::future::join_all;
 use std::sync::Arc;
 
 /// The fewest rows of a large table.
@@ -21,19 +22,15 @@ impl LargeTables {
     /// Asks the tablets for their sizes. A table under an access restriction is never large, because its size must not shape the plan.
     pub(crate) async fn of(plan: &LogicalPlan) -> Result<Self> {
         let mut candidates: Vec<TabletTable> = Vec::new();
-        plan.apply(|node| {
+        plan.apply_with_subqueries(|node| {
             if let LogicalPlan::TableScan(scan) = node {
                 candidates.extend(without_key_ranges(scan));
             }
             Ok(TreeNodeRecursion::Continue)
         })?;
-        let mut large = Vec::new();
-        for source in candidates {
-            if source.count(|_| true).await >= Some(MIN_ROWS) {
-                large.push(source.table);
-            }
-        }
-        Ok(Self(large))
+        let counts: Vec<_> = candidates.iter().map(count).collect();
+        let counts = join_all(counts).await;
+        Ok(Self(candidates.into_iter().zip(counts).filter(|(_, rows)| *rows >= Some(MIN_ROWS)).map(|(source, _)| source.table).collect()))
     }
 
     /// Whether a scan reads one of them without key ranges.
@@ -41,9 +38,8 @@ impl LargeTables {
         without_key_ranges(scan).is_some_and(|source| self.0.iter().any(|table| table.id == source.table.id))
     }
 
-    /// Whether one of them has time slices whose keys interleave. A scan in key order would merge those row by row.
-    pub(crate) fn have_interleaved_slices(&self) -> bool {
-        self.0.iter().any(|table| table.time_column.as_ref().zip(table.key.first()).is_some_and(|(time, first)| *time != first.name))
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 }
 
@@ -51,4 +47,8 @@ fn without_key_ranges(scan: &TableScan) -> Option<TabletTable> {
     let source = TabletTable::behind(&scan.source)?;
     let has_ranges = !source.pushed(scan.filters.iter()).key_columns().1.is_empty();
     (!has_ranges && scan.fetch.is_none() && !source.table.is_metrics()).then_some(source)
+}
+
+async fn count(table: &TabletTable) -> Option<u64> {
+    table.count(|_| true).await
 }

@@ -4,6 +4,7 @@
 
 use super::BlockState;
 use crate::arrow::check::{Check, total_order, wide};
+use crate::arrow::key_parts::part_limits;
 use crate::arrow::required_columns::Output;
 use crate::sstable::{ColumnBounds, ValueBounds};
 use common::value::{Value, ValueType};
@@ -12,7 +13,7 @@ use common::value::{Value, ValueType};
 #[derive(Clone, Copy, Debug)]
 pub(in crate::arrow) struct Summary {
     pub(in crate::arrow) nulls: usize,
-    /// The lowest and the highest integer, time, day or decimal units. `None` for other types.
+    /// The lowest and the highest integer, time, day, decimal units or float, the last as its bits. `None` for other types.
     pub(in crate::arrow) extremes: Option<(i64, i64)>,
 }
 
@@ -27,6 +28,18 @@ impl BlockState {
         self.value_bounds(at).is_some_and(|bounds| bounds.nulls == 0 && all_pass(check, &bounds.values))
     }
 
+    /// The result of checks on the key part at `at`, if the bounds of that part show it to be the same for all rows.
+    pub(super) fn key_verdict(&self, checks: &[Check], at: usize) -> Option<bool> {
+        if checks.is_empty() {
+            return Some(true);
+        }
+        let (lowest, highest) = part_limits(&self.shape.projection, &self.block, at)?;
+        if checks.iter().any(|check| matches!(check, Check::Int(c) if !c.may_pass(|v| lowest.cmp(v), |v| highest.cmp(v)))) {
+            return Some(false);
+        }
+        checks.iter().all(|check| all_pass(check, &ValueBounds::Int(lowest, highest))).then_some(true)
+    }
+
     /// The summary of an output column, if it is exact. The caller must know that all rows are merge-free and pass the filter.
     pub(in crate::arrow) fn summary(&self, output: usize) -> Option<Summary> {
         let Output::Column(at) = self.shape.needs.outputs[output] else { return None };
@@ -39,7 +52,11 @@ impl BlockState {
             (ValueBounds::Int(lowest, highest), ValueType::Int64 | ValueType::Timestamp) => Some((*lowest, *highest)),
             (ValueBounds::Int(lowest, highest), ValueType::Date) => Some((day(*lowest)?, day(*highest)?)),
             (ValueBounds::Prefix(lowest, highest), ValueType::Decimal { .. }) => Some((units(lowest)?, units(highest)?)),
-            (_, ValueType::Int64 | ValueType::Timestamp | ValueType::Date | ValueType::Decimal { .. }) => return None,
+            // The statistics order a NaN by its sign.
+            (ValueBounds::Float(lowest, highest), ValueType::Float64) if !lowest.is_nan() => {
+                Some((lowest.to_bits().cast_signed(), highest.to_bits().cast_signed()))
+            }
+            (_, ValueType::Int64 | ValueType::Timestamp | ValueType::Date | ValueType::Float64 | ValueType::Decimal { .. }) => return None,
             _ => None,
         };
         Some(Summary { nulls: bounds.nulls as usize, extremes })

@@ -3,7 +3,7 @@
 use super::values::Values;
 use crate::arrow::block::Summary;
 use arrow_buffer::BooleanBuffer;
-use common::partial_aggregate::Function;
+use common::partial_aggregate::{FloatPair, Function};
 
 /// The groups of the rows that are added.
 #[derive(Clone, Copy, Debug)]
@@ -24,16 +24,31 @@ pub(super) struct Accumulator {
     numbers: Vec<(i64, bool)>,
     /// Sums that were set aside because the next value would have overflowed them, with their groups.
     pub(super) carries: Vec<(u32, i64)>,
+    /// Whether the values are the bits of floats. `numbers` then has the bits of a sum, or the [`float_rank`] of an extreme.
+    is_float: bool,
+    /// By group: the rounding error of a sum of floats.
+    errors: Vec<f64>,
 }
 
 impl Accumulator {
-    pub(super) fn new(function: Function, column: usize) -> Self {
-        Self { function, column, numbers: Vec::new(), carries: Vec::new() }
+    pub(super) fn new(function: Function, column: usize, is_float: bool) -> Self {
+        Self { function, column, numbers: Vec::new(), carries: Vec::new(), is_float, errors: Vec::new() }
+    }
+
+    /// Turns the rounding errors into carries, after the last row.
+    pub(super) fn carry_errors(&mut self) {
+        let errors = (0..).zip(self.errors.drain(..)).filter(|(_, error)| *error != 0.0);
+        self.carries.extend(errors.map(|(group, error)| (group, error.to_bits().cast_signed())));
+    }
+
+    fn ranks_floats(&self) -> bool {
+        self.is_float && matches!(self.function, Function::Min | Function::Max)
     }
 
     /// The result for a group of so many rows.
     pub(super) fn result(&self, group: u32, rows: i64) -> Option<i64> {
         let (number, any) = self.numbers[group as usize];
+        let number = if self.ranks_floats() { flip_negative(number) } else { number };
         if self.function == Function::Count { Some(rows - number) } else { any.then_some(number) }
     }
 
@@ -46,7 +61,14 @@ impl Accumulator {
         };
         self.numbers.resize(all + 1, (start, false));
         let carries = self.carries.len();
+        let ranks = self.ranks_floats().then(|| float_ranks(values)).flatten();
+        let values = ranks.as_ref().unwrap_or(values);
         match groups {
+            _ if self.is_float && self.function == Function::Sum => {
+                self.errors.resize(all + 1, 0.0);
+                self.add_floats(values, groups);
+                self.errors.truncate(all);
+            }
             RowGroups::Each(groups) => self.add_each(values, groups),
             RowGroups::One { group, rows, selected } => {
                 let partials = self.reduce(values, rows, selected);
@@ -56,6 +78,33 @@ impl Accumulator {
         self.numbers.truncate(all);
         if self.carries.len() > carries {
             self.carries.retain(|(group, _)| (*group as usize) < all);
+        }
+    }
+
+    fn add_floats(&mut self, values: &Values, groups: RowGroups<'_>) {
+        // In any other form, a summed column has only nulls.
+        let Values::Numbers(floats) = values else { return };
+        let (bits, valid): (&[i64], _) = (floats.values(), values.nulls(floats.len()).map(|nulls| nulls.into_inner()));
+        match (groups, valid) {
+            (RowGroups::Each(groups), None) => self.fold_floats(groups.iter().copied().zip(bits.iter().copied())),
+            (RowGroups::Each(groups), Some(valid)) => self.fold_floats(valid.set_indices().map(|row| (groups[row], bits[row]))),
+            (RowGroups::One { group, selected, .. }, valid) => match valid.into_iter().chain(selected.cloned()).reduce(|a, b| &a & &b) {
+                None => self.fold_floats(bits.iter().map(|bits| (group, *bits))),
+                Some(valid) => self.fold_floats(valid.set_indices().map(|row| (group, bits[row]))),
+            },
+        }
+    }
+
+    /// A value that cannot be added exactly becomes a carry.
+    fn fold_floats(&mut self, floats: impl Iterator<Item = (u32, i64)>) {
+        let (sums, errors) = (self.numbers.as_mut_slice(), self.errors.as_mut_slice());
+        for (group, bits) in floats {
+            let (sum, error) = (&mut sums[group as usize], &mut errors[group as usize]);
+            let mut pair = FloatPair { high: f64::from_bits(sum.0.cast_unsigned()), low: *error };
+            if !pair.try_add(f64::from_bits(bits.cast_unsigned())) {
+                self.carries.push((group, bits));
+            }
+            (*sum, *error) = ((pair.high.to_bits().cast_signed(), true), pair.low);
         }
     }
 
@@ -126,6 +175,28 @@ impl Accumulator {
     }
 }
 
+/// Maps the bits of floats to integers in the same order, and back.
+fn flip_negative(bits: i64) -> i64 {
+    bits ^ ((bits >> 63) & i64::MAX)
+}
+
+/// An integer in the order of [`Function::Max`].
+fn float_rank(bits: i64) -> i64 {
+    if f64::from_bits(bits.cast_unsigned()).is_nan() { f64::NAN.to_bits().cast_signed() } else { flip_negative(bits) }
+}
+
+/// `None` if there are only nulls.
+fn float_ranks(values: &Values) -> Option<Values> {
+    match values {
+        Values::Numbers(bits) => Some(Values::Numbers(bits.unary(float_rank))),
+        Values::Summary(summary) => {
+            let extremes = summary.extremes.map(|(lowest, highest)| (float_rank(lowest), float_rank(highest)));
+            Some(Values::Summary(Summary { extremes, ..*summary }))
+        }
+        Values::Same(_) | Values::Texts { .. } => None,
+    }
+}
+
 /// The exact sum of the `count` valid numbers.
 fn sum(numbers: &[i64], valid: Option<&BooleanBuffer>, count: usize) -> i128 {
     let sum_at = |rows: &BooleanBuffer| rows.set_indices().map(|row| i128::from(numbers[row])).sum::<i128>();
@@ -159,6 +230,9 @@ fn terms(mut sum: i128) -> Vec<i64> {
 fn extreme(numbers: &[i64], valid: Option<&BooleanBuffer>, start: i64, better: impl Fn(i64, i64) -> i64) -> i64 {
     match valid {
         None => numbers.iter().copied().fold(start, better),
+        Some(valid) if valid.count_set_bits() * 16 > numbers.len() * 15 => {
+            valid.set_slices().fold(start, |best, (from, to)| numbers[from..to].iter().copied().fold(best, &better))
+        }
         Some(valid) => valid.set_indices().map(|row| numbers[row]).fold(start, better),
     }
 }

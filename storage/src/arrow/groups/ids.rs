@@ -18,7 +18,9 @@ const UNKNOWN: u32 = u32::MAX;
 pub(super) struct Ids {
     /// In the order of their ids.
     pub(super) numbers: Vec<i64>,
+    /// The first of `numbers`. The others were each the highest so far, and are added only when a lookup needs them.
     all: HashMap<i64, u32>,
+    highest: Option<i64>,
     /// By the low bits of a number: where the last one that had them is listed. A power of two long.
     recent: Vec<u32>,
 }
@@ -43,7 +45,15 @@ impl Ids {
 
     #[inline(never)]
     fn miss(&mut self, number: i64) -> u32 {
-        let id = find(&mut self.all, &mut self.numbers, number);
+        let id = if self.highest < Some(number) {
+            self.highest = Some(number);
+            self.numbers.push(number);
+            self.numbers.len() as u32 - 1
+        } else {
+            let hashed = self.all.len();
+            self.all.extend(self.numbers[hashed..].iter().copied().zip(hashed as u32..));
+            find(&mut self.all, &mut self.numbers, number)
+        };
         if self.recent.is_empty() {
             self.recent.resize(MIN_SLOTS, 0);
         } else if self.recent.len() < self.numbers.len() * SLOTS_PER_ID {

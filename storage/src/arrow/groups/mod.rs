@@ -142,7 +142,7 @@ fn no_groups(plan: &Plan, grouping: &Grouping) -> Groups {
         let (first, last) = (times.wanted.start.0, times.wanted.end.0.saturating_sub(1));
         (first.div_euclid(key.grain) == last.div_euclid(key.grain)).then_some(first)
     });
-    Groups::new(grouping, one)
+    Groups::new(grouping, plan.shape.projection.schema(), one)
 }
 
 impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State<R, G> {
@@ -168,6 +168,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State
                 work += RUN_WORK;
                 match self.scan.merge.next().await? {
                     None => return Ok(false),
+                    Some(Run::Skipped) => {}
                     Some(Run::Row(row)) => self.take_row(row)?,
                     Some(Run::Rows(rows)) => {
                         work += rows.len();

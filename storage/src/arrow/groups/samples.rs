@@ -35,7 +35,8 @@ impl<R: File> SampleScan<R> {
         let mut all = None;
         for _ in 0..MAX_YIELDS_PER_BATCH {
             let Some(columns) = self.next().await? else { break };
-            let (groups, rows) = (all.get_or_insert_with(|| Groups::new(grouping, None)), columns.rows());
+            let (groups, rows) =
+                (all.get_or_insert_with(|| Groups::new(grouping, self.plan.shape.projection.schema(), None)), columns.rows());
             let forms = columns.into_forms(self.plan.shape.projection.schema());
             groups.add(&forms.into_iter().map(Values::of).collect::<Result<Vec<_>>>()?, rows, None);
             if rows == 0 || groups.bytes() >= GROUP_BYTES {

@@ -26,12 +26,12 @@ pub(super) struct Groups {
 }
 
 impl Groups {
-    /// `first` as for [`Keys::new`].
-    pub(super) fn new(grouping: &Grouping, first: Option<i64>) -> Self {
+    /// `input` has the columns of the grouping. `first` as for [`Keys::new`].
+    pub(super) fn new(grouping: &Grouping, input: &SchemaRef, first: Option<i64>) -> Self {
         let columns = grouping.columns();
         let measured = |Measure { function, column }: &Measure| {
             let column = columns.iter().position(|name| name == column).expect("a grouping reads what it measures");
-            Accumulator::new(*function, column)
+            Accumulator::new(*function, column, input.field(column).data_type().is_floating())
         };
         Self {
             keys: Keys::new(grouping.keys.iter().map(|key| key.grain), first),
@@ -80,6 +80,7 @@ impl Groups {
 
     /// All groups, at most `batch_rows` at a time.
     pub(super) fn into_batches(mut self, schema: SchemaRef, batch_rows: usize) -> impl Iterator<Item = Result<RecordBatch>> {
+        self.measures.iter_mut().for_each(Accumulator::carry_errors);
         let (most, mut rest) = ((BATCH_BYTES / self.keys.widest().max(1)).clamp(1, batch_rows), 0..self.rows.len() as u32);
         std::iter::from_fn(move || {
             let groups: Vec<_> = rest.by_ref().filter(|group| self.rows[*group as usize] > 0).take(most).collect();

@@ -21,7 +21,7 @@ pub(super) struct MergeContext {
     /// Range tombstones up to the scan's seq. Empty until the scan starts.
     pub(super) covers: Arc<FragmentedTombstones>,
     pub(super) room: CacheAdmission,
-    /// Keys are needed in full.
+    /// Keys are compared or returned. Those that are not stored by part are then decoded at once.
     pub(super) keys: bool,
     /// Rows may come in any order, as long as each comes once.
     pub(super) any_order: bool,

@@ -21,6 +21,9 @@ use common::{Error, Result};
 use std::ops::Range;
 use std::sync::Arc;
 
+/// Finding the end of a run among encoded keys costs about as much as decoding this many. A block with more runs decodes all its keys.
+const KEYS_PER_SEARCH: usize = 32;
+
 #[derive(Debug)]
 enum Input<R> {
     Source(Source<Handle<R>>),
@@ -57,6 +60,8 @@ pub(super) struct Head<R> {
     replacement: Option<Replacement<R>>,
     /// Its window for which that source has a head already.
     replaced_window: Range<usize>,
+    /// The runs that were taken of it.
+    runs: usize,
 }
 
 impl<R: SstableHandle> Head<R> {
@@ -73,6 +78,7 @@ impl<R: SstableHandle> Head<R> {
             hidden: None,
             replacement: None,
             replaced_window: 0..0,
+            runs: 0,
         })
     }
 
@@ -162,7 +168,7 @@ impl<R: SstableHandle> Head<R> {
         let Input::Source(source) = &self.input else { return Err(unbound()) };
         let (Some(reader), Some(binding)) = (source.sstable().cloned(), self.binding.clone()) else { return Err(unbound()) };
         let wide = Wide::new(reader.clone(), all.scan.fill_cache, source.pages_of(&block));
-        if all.keys {
+        if all.keys && block.key_columns().is_none() {
             block.put_keys_together();
         }
         let BlockOverlap { mut masked, replacement } = match self.rivals.as_ref().filter(|rivals| !rivals.is_empty()) {
@@ -182,7 +188,7 @@ impl<R: SstableHandle> Head<R> {
         let hidden = visibility.hidden.clone();
         let state = BlockState::new(all.shape.clone(), block, binding, visibility, &wide).await?;
         self.at = Some(CurrentBlock { state: Arc::new(state), wide });
-        (self.hidden, self.replacement, self.replaced_window) = (hidden, replacement, 0..0);
+        (self.hidden, self.replacement, self.replaced_window, self.runs) = (hidden, replacement, 0..0, 0);
         Ok(())
     }
 
@@ -244,6 +250,10 @@ impl<R: SstableHandle> Head<R> {
     pub(super) fn pass(&mut self, rows: usize, all: &MergeContext) {
         let (Input::Source(source), Next::Rows(window)) = (&mut self.input, &mut self.next) else { return };
         source.skip(rows);
+        self.runs += 1;
+        if all.keys && self.runs == 2 + window.block.rows() / KEYS_PER_SEARCH {
+            window.block.put_keys_together();
+        }
         window.pass(rows, all.scan.reverse);
         if window.rows.is_empty() { self.next = Next::Unknown } else { self.find_key(all) }
     }

@@ -49,6 +49,8 @@ pub(super) enum Run {
     Row(RawRow),
     /// Rows of [a block](RunMerge::at) that need no MVCC resolution. The scan returns those that are [passing](BlockState::passing).
     Rows(Range<usize>),
+    /// Rows that fail the filter were stepped over. They may lie beyond the next rows of other sources.
+    Skipped,
 }
 
 #[derive(Debug)]
@@ -112,6 +114,10 @@ impl<R: SstableHandle> RunMerge<R> {
             if let Some(replacement) = head.prepare(&self.all, &mut self.resolver).await? {
                 Box::pin(self.add(VecDeque::from([replacement]))).await?;
                 continue;
+            }
+            if let Some(rows) = self.failing_rows() {
+                self.take_rows(&rows, &(rows.end..rows.end));
+                return Ok(Some(Run::Skipped));
             }
             match self.first_rows() {
                 FirstRows::Run(rows) => return Ok(Some(Run::Rows(rows))),
@@ -229,6 +235,15 @@ impl<R: SstableHandle> RunMerge<R> {
         }
         let heads = masked_heads(&sstables, &Arc::new(all.unpruned(all.scan.ranges.clone())));
         self.add(heads).await
+    }
+
+    /// The leading rows of the first head that an ordered scan need not interleave with other sources, because it does not return them.
+    fn failing_rows(&self) -> Option<Range<usize>> {
+        let interleaves = matches!(self.mode, Mode::Masked) && !self.all.any_order && self.heads.len() > 1;
+        let (at, window) = self.heads.front()?.rows().filter(|_| interleaves && self.all.goes_on && !self.all.scan.reverse)?;
+        let passing = at.state.passing.as_ref().filter(|passing| !passing.value(window.start))?;
+        let count = passing.slice(window.start, window.len()).set_indices().next().unwrap_or(window.len());
+        Some(merge_free_prefix(&at.state, window.start..window.start + count, false)).filter(|rows| !rows.is_empty())
     }
 
     /// Decides how the scan takes the next rows of the first head, which is prepared.

@@ -123,6 +123,11 @@ impl KeyColumn {
         self.words().map(|words| rows.iter().map(|row| words.get(self.entry_of(*row as usize))).collect())
     }
 
+    /// Inclusive bounds of those numbers in all rows.
+    pub(crate) fn word_limits(&self) -> Option<(u64, u64)> {
+        self.words().map(Words::limits)
+    }
+
     pub(super) fn words(&self) -> Option<&Words> {
         if let Rest::Words(words) = &self.rest { Some(words) } else { None }
     }

@@ -48,6 +48,11 @@ impl Words {
         self.least.wrapping_add(unpack_one(&self.packed, self.width, at).wrapping_mul(self.unit))
     }
 
+    /// No number is outside these, but the upper one need not occur.
+    pub(super) fn limits(&self) -> (u64, u64) {
+        (self.least, self.least.saturating_add(u64::MAX.unbounded_shr(u64::BITS - self.width).saturating_mul(self.unit)))
+    }
+
     pub(super) fn range(&self, range: Range<usize>) -> Vec<u64> {
         // Every eighth begins with a byte.
         let (from, &Self { least, unit, width, .. }) = (range.start / 8 * 8, self);

@@ -55,7 +55,7 @@ impl Reader {
     }
 
     /// Reads blocks at rising offsets and decodes their columns at `places` of the dictionary, the pages of wide ones
-    /// included; each page is shown to `look` with the number of its place in the list. With `keys`, theirs are put together too. Of
+    /// included; each page is shown to `look` with the number of its place in the list. With `keys`, front-coded keys are decoded too. Of
     /// pages that do not decode nothing is said: whoever asks for them is told. What was read is decoded in one go, for as long as that
     /// takes: were windows decoded in turns, the one that is waited for would be done with the last. Blocks `fill`
     /// the cache on disk, and memory as far as there is `room`.
@@ -73,7 +73,7 @@ impl Reader {
         let mut wide: Vec<(&WidePage, usize)> = Vec::new();
         for block in &blocks {
             let Block::Columnar(block) = block else { continue };
-            if keys {
+            if keys && block.key_columns().is_none() {
                 block.put_keys_together();
             }
             for (i, place) in places.iter().enumerate() {

@@ -3,7 +3,7 @@
 use super::arrow::{Op, Run, key_of, op, rising, scan_spec, table};
 use crate::arrow::ScanSpec;
 use arrow_array::cast::AsArray;
-use arrow_array::types::{Date32Type, Decimal128Type, Int64Type, TimestampMicrosecondType};
+use arrow_array::types::{Date32Type, Decimal128Type, Float64Type, Int64Type, TimestampMicrosecondType};
 use arrow_array::{ArrayRef, RecordBatch};
 use common::ErrorKind;
 use common::ids::Seq;
@@ -24,6 +24,12 @@ fn number(array: &ArrayRef, row: usize) -> Option<i64> {
     array.as_primitive_opt::<Int64Type>().map(|numbers| numbers.value(row)).or(time).or(day).or(units).filter(|_| array.is_valid(row))
 }
 
+/// A measured value as an integer with the same order and sums. The floats of these tests are multiples of 1/2, infinity or NaN.
+fn measured(array: &ArrayRef, row: usize) -> Option<i64> {
+    let Some(floats) = array.as_primitive_opt::<Float64Type>() else { return number(array, row) };
+    floats.is_valid(row).then(|| floats.value(row)).map(|float| if float.is_nan() { 1 << 60 } else { (float * 2.0).min(1e12) as i64 })
+}
+
 /// Of groups, or of rows as groups of one.
 fn totals(grouping: &Grouping, batches: &[RecordBatch], grouped: bool) -> Totals {
     let mut totals = Totals::new();
@@ -33,9 +39,9 @@ fn totals(grouping: &Grouping, batches: &[RecordBatch], grouped: bool) -> Totals
             None => format!("{:?}", batch[&key.column].slice(row, 1)),
         };
         let value = |measure: &Measure| match measure.function {
-            _ if grouped => number(&batch[&measure.to_string()], row),
+            _ if grouped => measured(&batch[&measure.to_string()], row),
             Function::Count => Some(batch[&measure.column].is_valid(row).into()),
-            _ => number(&batch[&measure.column], row),
+            _ => measured(&batch[&measure.column], row),
         };
         let rows = if grouped { number(&batch[Grouping::ROWS], row) } else { Some(1) };
         let values = grouping.measures.iter().map(|measure| (measure.function, value(measure))).chain([(Function::Count, rows)]);
@@ -153,8 +159,8 @@ async fn statistics_and_dense_masks_count_only_visible_values() {
 #[tokio::test]
 async fn what_cannot_be_grouped_is_refused() {
     let run = Run::new().await;
-    let floats = Grouping { keys: Vec::new(), measures: vec![Measure { function: Function::Sum, column: "f".into() }] };
-    for grouping in [by("at", 0), by("n", 2), by("attrs", 1), by("m", 1), by("i", 1), by("none", 1), floats] {
+    let texts = Grouping { keys: Vec::new(), measures: vec![Measure { function: Function::Sum, column: "s".into() }] };
+    for grouping in [by("at", 0), by("n", 2), by("attrs", 1), by("m", 1), by("i", 1), by("none", 1), texts] {
         assert_eq!(run.tablet.scan_groups(ScanSpec::default(), grouping, Seq::MAX).err().unwrap().kind, ErrorKind::InvalidArgument);
     }
 }

@@ -46,6 +46,10 @@ impl Queries<'_> {
             "select sum(m), min(m), count(m) from $ where day >= date '1900-01-01' and id not in (1, 2, 3, 4)",
             "select id, who, m, day from $ where s like '%text-3' and who not like '_'",
             "select id from $ where (j->>'k') = 'a'",
+            "select min(f), max(f), count(f) from $",
+            "select b, min(f), max(f) from $ where id between 20 and 170 group by b",
+            "select id from $ where (who = 'a' and n = 1) or (who in ('b', 'ab') and b) or (n = 2 and who = '')",
+            "select l.id from $ l join (select distinct n from $ where n between 2 and 255) r on l.n = r.n where l.s like '%t-t%-3'",
             "select id, attrs->>'extra' as x, attrs->>'none' as y from $",
         ];
         let (table, key) = (self.table, self.table.key.join(", "));

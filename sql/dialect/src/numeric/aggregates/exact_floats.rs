@@ -4,8 +4,9 @@
 //! where there are none. Distributed plans and incrementally maintained tables therefore use these functions.
 
 use super::accumulators::passes;
-use super::float_sum::ExactFloatSum;
+use super::float_sum::{ExactFloatSum, InlineSum};
 use crate::SqlVersion;
+use datafusion::arrow::array::LargeBinaryBuilder;
 use datafusion::arrow::array::{ArrayRef, AsArray, BooleanArray, Float64Array, LargeBinaryArray};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Float64Type};
 use datafusion::common::tree_node::{Transformed, TreeNode};
@@ -153,9 +154,7 @@ struct Ungrouped {
 
 impl Accumulator for Ungrouped {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        for value in values[0].as_primitive::<Float64Type>().iter().flatten() {
-            self.sum.add(value);
-        }
+        self.sum.add_all(values[0].as_primitive::<Float64Type>().iter().flatten());
         Ok(())
     }
 
@@ -190,7 +189,7 @@ impl Accumulator for Ungrouped {
 #[derive(Debug)]
 struct Grouped {
     kind: Kind,
-    sums: Vec<ExactFloatSum>,
+    sums: Vec<InlineSum>,
 }
 
 /// Each value, or `None` where it is null or fails the filter.
@@ -198,9 +197,24 @@ fn selected<'a>(values: &'a ArrayRef, filter: Option<&'a BooleanArray>) -> impl 
     values.as_primitive::<Float64Type>().iter().enumerate().map(move |(row, value)| value.filter(|_| passes(filter, row)))
 }
 
+fn partial_sums(sums: impl Iterator<Item = InlineSum>) -> Vec<ArrayRef> {
+    let (mut states, mut bytes) = (LargeBinaryBuilder::new(), Vec::new());
+    for sum in sums {
+        bytes.clear();
+        sum.write(&mut bytes);
+        states.append_value(&bytes);
+    }
+    vec![Arc::new(states.finish())]
+}
+
 impl GroupsAccumulator for Grouped {
     fn update_batch(&mut self, values: &[ArrayRef], groups: &[usize], filter: Option<&BooleanArray>, total: usize) -> Result<()> {
-        self.sums.resize_with(total, ExactFloatSum::default);
+        self.sums.resize_with(total, InlineSum::default);
+        if filter.is_none() && values[0].null_count() == 0 {
+            let sums = self.sums.as_mut_slice();
+            values[0].as_primitive::<Float64Type>().values().iter().zip(groups).for_each(|(value, group)| sums[*group].add(*value));
+            return Ok(());
+        }
         for (value, group) in selected(&values[0], filter).zip(groups) {
             if let Some(value) = value {
                 self.sums[*group].add(value);
@@ -210,7 +224,7 @@ impl GroupsAccumulator for Grouped {
     }
 
     fn merge_batch(&mut self, states: &[ArrayRef], groups: &[usize], total: usize) -> Result<()> {
-        self.sums.resize_with(total, ExactFloatSum::default);
+        self.sums.resize_with(total, InlineSum::default);
         for (state, group) in states[0].as_binary::<i64>().iter().zip(groups) {
             if let Some(state) = state {
                 self.sums[*group].merge(state)?;
@@ -220,23 +234,30 @@ impl GroupsAccumulator for Grouped {
     }
 
     fn state(&mut self, emit_to: EmitTo) -> Result<Vec<ArrayRef>> {
-        Ok(vec![Kind::State.results(&emit_to.take_needed(&mut self.sums))?])
+        Ok(partial_sums(emit_to.take_needed(&mut self.sums).into_iter()))
     }
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        let state = |value: f64| {
-            let mut sum = ExactFloatSum::default();
-            sum.add(value);
-            sum.to_bytes()
-        };
-        Ok(vec![Arc::new(selected(&values[0], filter).map(|value| value.map(state)).collect::<LargeBinaryArray>())])
+        Ok(partial_sums(selected(&values[0], filter).map(|value| {
+            let mut sum = InlineSum::default();
+            if let Some(value) = value {
+                sum.add(value);
+            }
+            sum
+        })))
     }
 
     fn evaluate(&mut self, emit_to: EmitTo) -> Result<ArrayRef> {
-        self.kind.results(&emit_to.take_needed(&mut self.sums))
+        let sums = emit_to.take_needed(&mut self.sums).into_iter();
+        Ok(match self.kind {
+            Kind::Rounded { is_mean, checks_overflow } => {
+                Arc::new(Float64Array::from(sums.map(|sum| sum.finish(is_mean, checks_overflow)).collect::<Result<Vec<_>>>()?))
+            }
+            Kind::State => Arc::new(LargeBinaryArray::from_iter_values(sums.map(|sum| sum.into_exact().to_bytes()))),
+        })
     }
 
     fn size(&self) -> usize {
-        self.sums.capacity() * size_of::<ExactFloatSum>() + self.sums.len() * PARTS_BYTES
+        self.sums.capacity() * size_of::<InlineSum>() + self.sums.len() * PARTS_BYTES
     }
 }

@@ -5,6 +5,7 @@
 
 use crate::error::into_datafusion;
 use common::Reason;
+use common::partial_aggregate::FloatPair;
 use datafusion::common::{Result, exec_err};
 
 /// The values that are counted instead of added.
@@ -30,6 +31,20 @@ impl ExactFloatSum {
         } else {
             self.add_times(value, 1);
         }
+    }
+
+    pub(super) fn add_all(&mut self, values: impl Iterator<Item = f64>) {
+        let (mut pair, mut count) = (FloatPair::default(), 0);
+        for value in values {
+            if pair.try_add(value) { count += 1 } else { self.add(value) }
+        }
+        self.add_pair(pair, count);
+    }
+
+    fn add_pair(&mut self, pair: FloatPair, count: i64) {
+        self.count += count;
+        self.add_part(pair.low);
+        self.add_part(pair.high);
     }
 
     /// Adds a value `times` times. A negative number removes it.
@@ -159,6 +174,64 @@ impl ExactFloatSum {
     }
 }
 
+/// An [`ExactFloatSum`] that allocates only for the values that two floats cannot hold. It cannot remove values.
+#[derive(Debug, Default)]
+pub(super) struct InlineSum {
+    pair: FloatPair,
+    /// The values that `rest` does not count.
+    count: i64,
+    rest: Option<Box<ExactFloatSum>>,
+}
+
+impl InlineSum {
+    #[inline]
+    pub(super) fn add(&mut self, value: f64) {
+        if self.pair.try_add(value) { self.count += 1 } else { self.rest().add(value) }
+    }
+
+    #[cold]
+    fn rest(&mut self) -> &mut ExactFloatSum {
+        self.rest.get_or_insert_default()
+    }
+
+    /// As [`ExactFloatSum::merge`].
+    pub(super) fn merge(&mut self, bytes: &[u8]) -> Result<()> {
+        const ZERO: [u8; 8] = [0; 8];
+        let [count, ZERO, ZERO, ZERO, ZERO, parts @ ..] = bytes.as_chunks::<8>().0 else { return self.rest().merge(bytes) };
+        self.count += i64::from_le_bytes(*count);
+        for part in parts.iter().copied().map(f64::from_le_bytes) {
+            if !self.pair.try_add(part) {
+                self.rest().add_part(part);
+            }
+        }
+        Ok(())
+    }
+
+    /// Appends the bytes that [`Self::merge`] takes.
+    pub(super) fn write(self, out: &mut Vec<u8>) {
+        if self.rest.is_some() {
+            return out.extend(self.into_exact().to_bytes());
+        }
+        let words = [self.count.cast_unsigned(), 0, 0, 0, 0, self.pair.low.to_bits(), self.pair.high.to_bits()];
+        out.extend_from_slice(words.map(u64::to_le_bytes).as_flattened());
+    }
+
+    pub(super) fn into_exact(self) -> ExactFloatSum {
+        let mut sum = self.rest.map_or_else(ExactFloatSum::default, |rest| *rest);
+        sum.add_pair(self.pair, self.count);
+        sum
+    }
+
+    /// As [`ExactFloatSum::finish`].
+    pub(super) fn finish(self, is_mean: bool, checks_overflow: bool) -> Result<Option<f64>> {
+        let total = self.pair.high + self.pair.low;
+        if self.rest.is_some() || !total.is_finite() {
+            return self.into_exact().finish(is_mean, checks_overflow);
+        }
+        Ok((self.count > 0).then(|| if is_mean { total / self.count as f64 } else { total }))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -220,5 +293,24 @@ mod tests {
         assert!(!total.is_inconsistent());
         total.add_times(f64::NAN, -1);
         assert!(total.is_inconsistent());
+    }
+
+    #[test]
+    fn inline_sums_equal_exact_sums() {
+        let values = [0.1, -0.0, 1e300, -1e300, 5e-324, 1e16, 1.0, -0.3, f64::NAN, f64::INFINITY];
+        for n in 0..100_000_usize {
+            let chosen = [1, 10, 100, 1000, 10_000].map(|unit| values[n / unit % 10]);
+            let (mut exact, mut batched) = (ExactFloatSum::default(), ExactFloatSum::default());
+            let (mut first, mut second, mut bytes) = (InlineSum::default(), InlineSum::default(), Vec::new());
+            chosen.iter().for_each(|value| exact.add(*value));
+            batched.add_all(chosen.into_iter());
+            chosen[..2].iter().for_each(|value| first.add(*value));
+            chosen[2..].iter().for_each(|value| second.add(*value));
+            second.write(&mut bytes);
+            first.merge(&bytes).unwrap();
+            let means = [exact.finish(true, true), batched.finish(true, true), first.finish(true, true)];
+            let means = means.map(|mean| mean.unwrap().map(f64::to_bits));
+            assert_eq!(means, [means[0]; 3], "{chosen:?}");
+        }
     }
 }
