@@ -1,6 +1,8 @@
 """Derived tables over events that outgrow the memory of a 2 GiB container: in `stele up`, and on three tablet servers."""
 
-from collections.abc import Callable, Iterator
+import hashlib
+import json
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -10,14 +12,16 @@ from maintenance.deployment import Build, Cost, Deployment, process_seconds
 from tpch import report
 from tpch.dataset import literal
 
-from . import server, weeks
+from . import weeks
 from .run import Run
 from .server import GIB
-from .weeks import TABLE, Events
+from .weeks import SPEC, TABLE, Events
 
 SERVERS = 3
 MEMORY_VARIABLE = "STELE_MEMORY_LIMIT_BYTES"
-SPEC = weeks.SPEC | {"columns": {"kind": "string", "cents": "int64"}}
+# The modulus of checksums, and a number for a value of each type that is not one.
+PRIME = 2**31 - 1
+AS_NUMBER = {"VARCHAR": "ascii({0}) * 256 + length({0})", "DATE": "cast(extract(doy from {0}) as bigint)"}
 IN_TIME = 'partition by user_id order by "at"'
 QUERIES = {
     "running_total": f"select user_id, event_id, (sum(cents) over ({IN_TIME}))::bigint as total from {TABLE}",
@@ -60,20 +64,36 @@ class ClusterDeployment(Deployment):
         return sum(process_seconds(role.pid) for role in self.roles)
 
 
-def build_tables(run: Run, deployment: Deployment, events: Events) -> Iterator[tuple[str, Built]]:
-    """Loads the events as the README does, and builds one table after the other. A failed or wrong table ends the measurement."""
+def check(deployment: Deployment, events: Events, name: str) -> None:
+    """Compares the count and a checksum of all rows with DuckDB's, which are kept beside the events."""
+    peer = events.duckdb
+    peer.query(f"set memory_limit = '4GB'; create or replace view {TABLE} as from {literal(events.file)}")
+    values = [AS_NUMBER.get(str(kind), "{0}").format(column) for column, kind, *_ in peer.query(f"describe {QUERIES[name]}")()]
+    terms = " + ".join(f"cast(coalesce({value} + 1, 0) as bigint) * {pow(48_271, at + 3, PRIME)}" for at, value in enumerate(values))
+
+    def checksum(rows: str) -> str:
+        return f"select count(*), cast(sum(h * h % {PRIME}) as bigint) from (select ({terms}) % {PRIME} as h from {rows}) as hashed"
+
+    sql = checksum(f"({QUERIES[name]})")
+    kept = events.file.with_suffix(f".{hashlib.sha256(sql.encode()).hexdigest()[:16]}.json")
+    if not kept.exists():
+        kept.write_text(json.dumps(peer.query(sql)()[0]))
+    [found] = deployment.rest.post("/v1/sql", {"query": checksum(f"app.{name}"), "sql_version": 2})["rows"]
+    if list(map(int, found)) != json.loads(kept.read_text()):
+        raise AssertionError(f"its count and checksum are {found}, and DuckDB's {kept.read_text()}")
+
+
+def build_tables(run: Run, deployment: Deployment, events: Events, names: Iterable[str]) -> Iterator[tuple[str, Built]]:
+    """Builds one table after the other. A failed or wrong table ends the measurement."""
     with deployment.duckdb:
-        deployment.duckdb.execute(f"set memory_limit = '4GB'; create schema raw; create view {TABLE} as from {literal(events.file)}")
-        deployment.rest.post("/v1/tables", SPEC)
         deployment.sources.append(TABLE)
-        deployment.command("ingest", TABLE, events.file)
-        for name in run.tables or QUERIES:
-            deployment.wait_until_idle()
+        for name in names:
             before = process_seconds(deployment.server.pid)
             try:
                 cost = deployment.deploy({f"app.{name}": QUERIES[name]})
                 built = Built(cost, process_seconds(deployment.server.pid) - before)
-                deployment.check(f"app.{name}")
+                report.progress(f"{cost.cpu_seconds:.1f} CPU-s, {built.executions}")
+                check(deployment, events, name)
             except (AssertionError, SystemExit) as error:
                 run.fail(f"{name} of {events.rows} events: {error}")
                 return
@@ -81,9 +101,13 @@ def build_tables(run: Run, deployment: Deployment, events: Events) -> Iterator[t
 
 
 def in_one_process(run: Run, events: Events) -> dict[str, Built]:
-    limited = replace(run, launcher=[*run.launcher, "env", f"{MEMORY_VARIABLE}={2 * GIB}"], reuse=None)
-    with run.scratch() as folder, server.up(limited, f"runs over {events.rows} events") as stele:
-        return dict(build_tables(run, Deployment(Build(run.binary), stele.process, folder), events))
+    """Each table has its own server, which frees its disk space."""
+    tables: dict[str, Built] = {}
+    with run.scratch() as folder:
+        for name in run.tables or QUERIES:
+            with weeks.loaded(replace(run, reuse=run.reuse or folder), events, name) as stele:
+                tables.update(build_tables(run, Deployment(Build(run.binary), stele.process, folder), events, [name]))
+    return tables
 
 
 def on_three_servers(run: Run, events: Events) -> dict[str, Built]:
@@ -93,7 +117,10 @@ def on_three_servers(run: Run, events: Events) -> dict[str, Built]:
         processes.cluster(run.binary, folder, SERVERS, master_count=1, workers=None, automatic=True, variables=limit) as cluster,
     ):
         wait_for(f"{SERVERS} stage workers", lambda: cluster.rest.metric("stele_stage_workers") == SERVERS)
-        tables = dict(build_tables(run, ClusterDeployment(Build(run.binary), cluster, folder), events))
+        deployment = ClusterDeployment(Build(run.binary), cluster, folder)
+        cluster.rest.post("/v1/tables", SPEC)
+        deployment.command("ingest", TABLE, events.file)
+        tables = dict(build_tables(run, deployment, events, run.tables or QUERIES))
         for listed in cluster.rest.get("/v1/admin/servers")["servers"]:
             if failure := listed["stage_worker"].get("last_failure"):
                 run.fail(f"a stage worker was restarted at {events.rows} events: {failure}")
@@ -106,7 +133,7 @@ def on_three_servers(run: Run, events: Events) -> dict[str, Built]:
 
 
 def measure(run: Run, place: str, build: Callable[[Run, Events], dict[str, Built]]) -> None:
-    small, large = (max(int(rows * run.scale), 10_000) for rows in weeks.SIZES_AT_SCALE_1)
+    small, large = weeks.sizes(run)
     sizes = {rows: build(run, Events(run, rows)) for rows in (small, large)}
     lines = [
         [name, rows, built.cost.total("rows_out"), f"{built.seconds:.1f}", f"{built.cost.cpu_seconds:.1f}", "; ".join(built.executions)]

@@ -23,7 +23,7 @@ LATENCY_SECONDS = 0.08
 CLIENTS = 4
 # The cache holds the whole table, whose events take far less than this.
 DISK_CACHE_BYTES_PER_EVENT = 100
-WARM_UP_READS, MAX_WARM_UP_ROUNDS, TIMED_READS, UNCACHED_READS = 5000, 50, 5000, 400
+WARM_UP_READS, MAX_WARM_UP_ROUNDS, TIMED_READS, UNCACHED_READS = 1000, 250, 3000, 200
 # The disk cache is warm once reads make fewer requests than this.
 WARM_REQUESTS_PER_READ = 0.001
 # S3's list price of one GET a second, as in the sizing guide.
@@ -82,7 +82,7 @@ def up(run: Run, folder: Path, store: SlowStore, disk_cache_bytes: int) -> Itera
     """It starts, loads and stops without latency, which would only cost time."""
     store.latency_seconds = 0
     options = [*processes.FREE_PG_PORT, f"--store={store.url}", f"--disk-cache-bytes={disk_cache_bytes}"]
-    variables = store.variables() | {"STELE_MEMORY_LIMIT_BYTES": str(2 * GIB)}
+    variables = store.variables() | weeks.limits(run)
     with processes.up(run.binary, folder, *options, variables=variables) as process:
         process.rest.wait_for_tablets()
         stele = Stele(run.binary, process)
@@ -99,9 +99,7 @@ def measure(run: Run, minio: Path, events: Events) -> dict[str, Reads]:
             stele.rest.post("/v1/tables", weeks.SPEC)
             stele.command("ingest", TABLE, events.file)
             stele.settle()
-            for user in events.random_users(0)[: weeks.CHECKED_USERS]:
-                if [int(row["event_id"]) for row in stele.rest.get(weeks.path(user))["rows"]] != events.week(user):
-                    run.fail(f"the week of user {user} on MinIO differs from DuckDB's")
+            events.check_weeks(run, stele)
             for _ in range(MAX_WARM_UP_ROUNDS):
                 if read_weeks(stele, events, WARM_UP_READS, rng).requests_per_read < WARM_REQUESTS_PER_READ:
                     break
@@ -123,7 +121,7 @@ def remote_weeks(run: Run) -> None:
         run.fail("the part `remote-weeks` needs --minio: install conda-forge's package minio-server")
         return
     lines: list[list[object]] = []
-    for rows in (max(int(rows * run.scale), 10_000) for rows in weeks.SIZES_AT_SCALE_1):
+    for rows in weeks.sizes(run):
         found = measure(run, run.minio, Events(run, rows))
         lines += [[rows, cache, *reads.cells()] for cache, reads in found.items()]
         run.at_most(f"a user's week of {rows} events from the disk cache: p99, ms", found["Disk cache"].p99, 20)

@@ -136,7 +136,10 @@ impl ObjectStore for DurableLocal {
     }
 
     async fn get_ranges(&self, location: &Path, ranges: &[Range<u64>]) -> StoreResult<Vec<Bytes>> {
-        let place = self.inner.path_to_filesystem(location)?;
+        // The general conversion goes through a URL, which takes as long as a read from the page cache.
+        let name: &str = location.as_ref();
+        let is_plain = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'/' | b'-'));
+        let place = if is_plain { self.root.join(name) } else { self.inner.path_to_filesystem(location)? };
         self.reader.read(place, ranges).await.map_err(|e| match e.kind() {
             io::ErrorKind::NotFound => object_store::Error::NotFound { path: location.to_string(), source: e.into() },
             _ => generic(location, e),

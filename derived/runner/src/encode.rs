@@ -59,8 +59,10 @@ pub struct Encoder<'a> {
     key: Vec<u8>,
     prefix: usize,
     cells: Vec<u8>,
-    /// How many rows had the same visible key and the same values: the next one's ordinal.
-    equals: HashMap<[u8; TIE_HASH_BYTES], u32>,
+    /// The input of a hash.
+    hashed: Vec<u8>,
+    /// How many rows had the same visible key and the same values: the next one's ordinal. `None` if all get 0.
+    equals: Option<HashMap<[u8; TIE_HASH_BYTES], u32>>,
     /// Encoded unique key → number of its row.
     seen: HashMap<Vec<u8>, usize>,
     /// Part of what tells equal rows apart, if others of the table may equal them.
@@ -73,8 +75,21 @@ impl<'a> Encoder<'a> {
     pub fn new(table: &'a Table, window: Option<&'a OutputWindow>, unique: &'a [String]) -> Self {
         let is_row_key = table.key_schema().unsalted().iter().all(|part| unique.contains(&part.name));
         let unique = if is_row_key { Vec::new() } else { unique.iter().map(String::as_str).collect() };
-        let (key, output, equals, seen) = (table.key_schema().prefix(), Output::default(), HashMap::new(), HashMap::new());
-        Self { table, window, unique, layout: &[], output, prefix: key.len(), key, cells: Vec::new(), equals, seen, run: None }
+        let (key, output, equals, seen) = (table.key_schema().prefix(), Output::default(), Some(HashMap::new()), HashMap::new());
+        Self {
+            table,
+            window,
+            unique,
+            layout: &[],
+            output,
+            prefix: key.len(),
+            key,
+            cells: Vec::new(),
+            hashed: Vec::new(),
+            equals,
+            seen,
+            run: None,
+        }
     }
 
     /// An encoder of the rows of a run, under the keys that its table stores them by.
@@ -87,6 +102,12 @@ impl<'a> Encoder<'a> {
     #[must_use]
     pub fn unchecked(self) -> Self {
         Self { unique: Vec::new(), ..self }
+    }
+
+    /// The same encoder, for rows that get their ordinals elsewhere. Equal rows have equal keys.
+    #[must_use]
+    pub fn unnumbered(self) -> Self {
+        Self { equals: None, ..self }
     }
 
     /// Tells its rows apart from equal ones of other runs.
@@ -154,19 +175,26 @@ impl<'a> Encoder<'a> {
     /// The hidden part that tells equal keys apart: the [`KeyHash`] if there is a layout, what the row holds, and its number among equal
     /// rows.
     fn tie_break(&mut self, layout: &[TypedColumn], row: usize) -> Value {
-        let mut identity = Sha256::new().chain_update(&self.key).chain_update(hash_of(EditCell::unpack(&self.cells).flatten()));
+        let mut identity =
+            Sha256::new().chain_update(&self.key).chain_update(hash_of(EditCell::unpack(&self.cells).flatten(), &mut self.hashed));
         self.run.iter().for_each(|run| identity.update(run.0.to_be_bytes()));
         let mut hash = [0; TIE_HASH_BYTES];
         hash.copy_from_slice(&identity.finalize()[..TIE_HASH_BYTES]);
-        let mut tie = hash.to_vec();
-        if !layout.is_empty() {
-            tie = [&KeyHash::of_row(layout, row).0[..], &hash[..ROW_HASH_BYTES]].concat();
+        let (key_hash, length) = match layout {
+            [] => (None, TIE_HASH_BYTES),
+            _ => (Some(KeyHash::of_row(layout, row)), ROW_HASH_BYTES),
+        };
+        let start = key_hash.as_ref().map_or(&[][..], |hash| &hash.0[..]);
+        let mut tie = [start, &hash[..length], &0_u32.to_be_bytes()[..]].concat();
+        if key_hash.is_some() {
             // Rows are numbered by what their keys have, so the numbers differ also where the shorter hashes collide.
             hash[ROW_HASH_BYTES..].copy_from_slice(&tie[..TIE_HASH_BYTES - ROW_HASH_BYTES]);
         }
-        let ordinal = self.equals.entry(hash).or_default();
-        tie.extend(ordinal.to_be_bytes());
-        *ordinal += 1;
+        if let Some(equals) = &mut self.equals {
+            let ordinal = equals.entry(hash).or_default();
+            tie[start.len() + length..].copy_from_slice(&ordinal.to_be_bytes());
+            *ordinal += 1;
+        }
         Value::Bytes(tie.into())
     }
 

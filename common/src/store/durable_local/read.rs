@@ -50,10 +50,15 @@ impl RangeReader {
         tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
     }
 
-    /// Starts the device's read and yields before it waits. Concurrent reads of one task then reach the device together.
+    /// Unless the page cache has the ranges, it starts the device's read and yields before it waits. Concurrent reads of one task then
+    /// reach the device together.
     async fn read_inline(&self, path: &Path, ranges: &[Range<u64>]) -> io::Result<Vec<Bytes>> {
         let started = Instant::now();
         let file = File::open(path)?;
+        if let Some(cached) = ranges.iter().map(|range| read_cached(&file, range)).collect() {
+            self.record(started.elapsed());
+            return Ok(cached);
+        }
         start_reading(&file, ranges);
         let blocked = started.elapsed();
         tokio::task::yield_now().await;
@@ -71,6 +76,20 @@ impl RangeReader {
         let (mean, sample) = (self.mean_nanos.load(Ordering::Relaxed), u64::from(took.min(MAX_SAMPLE).subsec_nanos()));
         self.mean_nanos.store((mean * (SMOOTHING - 1) + sample) / SMOOTHING, Ordering::Relaxed);
     }
+}
+
+/// A range, if the page cache has all of it. Errors are left to the ordinary read.
+#[cfg(target_os = "linux")]
+fn read_cached(file: &File, range: &Range<u64>) -> Option<Bytes> {
+    use rustix::io::{ReadWriteFlags, preadv2};
+    let mut out = vec![0; usize::try_from(range.end.checked_sub(range.start)?).ok()?];
+    let read = preadv2(file, &mut [io::IoSliceMut::new(&mut out)], range.start, ReadWriteFlags::NOWAIT).ok()?;
+    (read > 0 && read == out.len()).then(|| out.into())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn read_cached(_: &File, _: &Range<u64>) -> Option<Bytes> {
+    None
 }
 
 /// Asks the kernel to load the ranges into the page cache, without waiting for them.
@@ -124,6 +143,7 @@ mod tests {
             (0..200).for_each(|_| reader.record(took));
             assert_eq!(reader.is_fast(), is_fast);
             assert_eq!(reader.read(file.path().to_owned(), &[1..3, 8..20]).await.unwrap(), ["12", "89"]);
+            assert_eq!(reader.read(file.path().to_owned(), &[1..3, 8..10]).await.unwrap(), ["12", "89"]);
             let missing = reader.read(file.path().with_extension("missing"), &[1..3, 8..20]).await;
             assert_eq!(missing.unwrap_err().kind(), io::ErrorKind::NotFound);
         }

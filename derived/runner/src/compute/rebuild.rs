@@ -138,7 +138,7 @@ impl StateRebuild<'_> {
     /// A sort has taken all its input once it returns a row.
     async fn sorted_entries(&self, record: &mut RunRecord, cost: &mut Cost) -> Result<Queried> {
         let (sender, batches) = mpsc::channel(1);
-        let mut sorted = SortedEntries::of(vec![batches.map(Ok).boxed()], &window_plan::task(self.session))?;
+        let mut sorted = SortedEntries::of(vec![batches.map(Ok).boxed()], &window_plan::task(self.session));
         let ((plan, deferred), chunk) =
             futures::future::try_join(self.queries(sender, record, cost), sorted.next_chunk(CHUNK_BYTES)).await?;
         Ok(Queried { plan, deferred, chunk, sorted })

@@ -40,17 +40,17 @@ impl OutputCell {
     }
 }
 
-/// A digest of cells, the same in every process and release.
-pub(super) fn hash_of<'a>(cells: impl IntoIterator<Item = EditCell<'a>>) -> [u8; 32] {
-    let mut hash = Sha256::new();
+/// A digest of cells, the same in every process and release. It overwrites `scratch`.
+pub(super) fn hash_of<'a>(cells: impl IntoIterator<Item = EditCell<'a>>, scratch: &mut Vec<u8>) -> [u8; 32] {
+    scratch.clear();
     for cell in cells {
-        hash.update(cell.family.0.to_be_bytes());
+        scratch.extend_from_slice(&cell.family.0.to_be_bytes());
         for bytes in [cell.qualifier, cell.value] {
-            hash.update((bytes.len() as u64).to_be_bytes());
-            hash.update(bytes);
+            scratch.extend_from_slice(&(bytes.len() as u64).to_be_bytes());
+            scratch.extend_from_slice(bytes);
         }
     }
-    hash.finalize().into()
+    Sha256::digest(&scratch[..]).into()
 }
 
 /// One row of an [`Output`].
@@ -99,7 +99,7 @@ impl Output {
     }
 
     /// Makes room for so many more rows like those so far: a buffer that grows step by step has the system clear twice its memory.
-    pub(super) fn reserve(&mut self, rows: usize) {
+    pub fn reserve(&mut self, rows: usize) {
         let each = self.data.len() / self.slots.len().max(1);
         self.data.reserve(rows * each.min(MAX_ESTIMATED_ROW_BYTES));
         self.slots.reserve(rows);

@@ -5,12 +5,13 @@
 //! | Operator | Replacement | Module |
 //! |---|---|---|
 //! | Window function that needs its whole partition | One partition at a time, spilled if it is large | `window` |
+//! | Sort or window function over small groups | One batch of groups at a time | `segmented` |
 //! | Hash join | Sort-merge join | `footprint` |
 //! | Nested loop join, cross join | Block nested loop over a spilled build side | `nested_loop` |
 //! | `DISTINCT` aggregate | Sort, and number the duplicates | `distinct` |
 //! | `NOT IN` | Anti join, and a check for nulls | `not_in` |
 //!
-//! The first applies to every plan. The others cost time, so they apply only to a retry with a smaller [`Footprint`].
+//! The first two apply to every plan. The others cost time, so they apply only to a retry with a smaller [`Footprint`].
 //! `spool` is the buffer that spills, and `frames` evaluates the sliding frames of one partition.
 
 mod distinct;
@@ -18,6 +19,7 @@ mod footprint;
 mod frames;
 mod nested_loop;
 mod not_in;
+mod segmented;
 mod spool;
 #[cfg(test)]
 mod tests;
@@ -60,6 +62,7 @@ pub(crate) fn install(plan: Plan, footprint: Footprint) -> Result<Plan> {
 pub(crate) fn remove(plan: Plan) -> Result<Plan> {
     let removed = plan.transform_up(|node| {
         let original = node.downcast_ref::<ReplayExec>().map(|replay| replay.input().clone()).or_else(|| window::original(&node));
+        let original = original.or_else(|| segmented::original(&node));
         Ok(original.map_or_else(|| Transformed::no(node), Transformed::yes))
     });
     Ok(removed?.data)
@@ -67,8 +70,8 @@ pub(crate) fn remove(plan: Plan) -> Result<Plan> {
 
 /// One step of [`install`], for a traversal from the root.
 pub(crate) fn replace(node: Plan, footprint: Footprint) -> Result<Transformed<Plan>> {
-    let replacement = match window::spilling(&node) {
-        Some(window) => Some(window),
+    let replacement = match window::spilling(&node).or_else(|| segmented::replacement(&node)) {
+        Some(replacement) => Some(replacement),
         None => nested_loop::guarded(&node, footprint)?,
     };
     Ok(replacement.map_or_else(|| Transformed::no(node), Transformed::yes))

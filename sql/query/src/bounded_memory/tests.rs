@@ -92,6 +92,27 @@ async fn window_partitions_of_any_size_give_the_same_rows() {
     }
 }
 
+/// The last group of `k` is too large for a segment.
+#[tokio::test]
+async fn segments_give_the_same_rows() {
+    let rows = "select id, k, id / 37 as g, nullif(id % 5, 0) as tied, nullif(id % 3, 1) as v, id / 7e0 as f from d.t";
+    for window in ["k order by id", "k order by tied desc", "g order by tied", "g, v order by tied, id rows unbounded preceding"] {
+        let calls = ["sum(v)", "count(v)", "count(*)", "min(f)", "avg(v)", "rank()", "dense_rank()"];
+        let calls = calls.map(|call| format!("{call} over (partition by {window})")).join(", ");
+        assert_same(&format!("select id, {calls} from ({rows}) r"), Footprint::Normal).await;
+    }
+    for key in ["k", "g"] {
+        let calls = [("row_number()", "tied, id"), ("lag(v)", "v desc, id"), ("lead(id)", "v, id desc")];
+        let calls = calls.map(|(call, order)| format!("{call} over (partition by {key} order by {order})")).join(", ");
+        let (sql, session) = (format!("select id, {calls} from ({rows}) r"), session(POOL_BYTES, Footprint::Normal));
+        assert_same(&sql, Footprint::Normal).await;
+        let plan = session.create_physical_plan(&crate::plan(&session, &sql).await.unwrap()).await.unwrap();
+        for name in ["SortExec", "BoundedWindowAggExec"] {
+            assert!(plan.exists(|node| Ok(node.name() == name && super::segmented::original(node).is_some())).unwrap(), "{name}");
+        }
+    }
+}
+
 #[tokio::test]
 async fn a_window_frame_that_cannot_fit_says_so() {
     let error = run("select percent_rank() over (order by text) from d.t", POOL_BYTES, Footprint::Normal).await.unwrap_err();

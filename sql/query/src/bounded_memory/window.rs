@@ -304,7 +304,7 @@ impl Evaluator {
     }
 }
 
-fn concatenated(parts: &[ArrayRef]) -> Result<ArrayRef> {
+pub(super) fn concatenated(parts: &[ArrayRef]) -> Result<ArrayRef> {
     Ok(concat(&parts.iter().map(AsRef::as_ref).collect::<Vec<&dyn Array>>())?)
 }
 
@@ -329,7 +329,7 @@ fn reserve(reservation: &MemoryReservation, bytes: usize, spool: &Spool) -> Resu
 }
 
 /// A filter has no accessor, and shows only in `Debug`.
-fn has_filter(call: &dyn WindowExpr) -> bool {
+pub(super) fn has_filter(call: &dyn WindowExpr) -> bool {
     format!("{call:?}").contains("filter: Some(")
 }
 

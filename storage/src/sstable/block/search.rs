@@ -36,7 +36,7 @@ impl BlockKeys {
             (Some(keys), _) => count(rows.len(), |i| keys.get(rows.start + i) < limit),
             (None, Coded::Front(keys)) => keys.search(rows, limit).unwrap_or_else(|before| before),
             (None, Coded::Parted(_)) => {
-                let mut key = Vec::with_capacity(limit.len());
+                let mut key = Vec::with_capacity(2 * limit.len());
                 count(rows.len(), |i| self.copy(rows.start + i, &mut key) < limit)
             }
         }
@@ -46,8 +46,12 @@ impl BlockKeys {
         if let Some(keys) = self.if_full() {
             return keys.search(key);
         }
-        let row = self.count_before(&(0..self.len()), key);
-        if row < self.len() && self.copy(row, &mut Vec::new()) == key { Ok(row) } else { Err(row) }
+        let mut found = Vec::with_capacity(2 * key.len());
+        let row = match &*self.coded {
+            Coded::Front(_) => self.count_before(&(0..self.len()), key),
+            Coded::Parted(_) => bisect(0..self.len(), |row| self.copy(row, &mut found) < key),
+        };
+        if row < self.len() && self.copy(row, &mut found) == key { Ok(row) } else { Err(row) }
     }
 
     fn may_meet(&self, other: &Self) -> bool {
@@ -70,7 +74,12 @@ fn gallop(len: usize, mut inside: impl FnMut(usize) -> bool) -> usize {
     while step < len && inside(step - 1) {
         step *= 2;
     }
-    let (mut low, mut high) = (step / 2, step.min(len));
+    bisect(step / 2..step.min(len), inside)
+}
+
+/// The first of some items that is not inside, or their end.
+fn bisect(items: Range<usize>, mut inside: impl FnMut(usize) -> bool) -> usize {
+    let (mut low, mut high) = (items.start, items.end);
     while low < high {
         let middle = low.midpoint(high);
         if inside(middle) { low = middle + 1 } else { high = middle }

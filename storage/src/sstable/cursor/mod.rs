@@ -24,7 +24,7 @@ use super::filter::FilterPartition;
 use super::index::{IndexEntry, PARTITION_ENTRIES};
 use super::meta::Meta;
 use super::reader::{Need, PinnedReads, Reader, Selection, Step, Stop, WantedKeys};
-use crate::raw::{RawRow, Scan};
+use crate::raw::{RawRow, Scan, single_key};
 use common::Result;
 use common::key::KeyRange;
 use futures::FutureExt;
@@ -255,7 +255,10 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
         if cells.is_empty() {
             return Ok(StepOutcome::On);
         }
-        Ok(StepOutcome::Row(RawRow { key: at.block.key_bytes(row), cells, ..RawRow::default() }))
+        // The block would put all of its keys together.
+        let asked = self.scan.range(self.range).filter(|range| single_key(range).is_some());
+        let key = asked.map_or_else(|| at.block.key_bytes(row), |range| range.start.clone());
+        Ok(StepOutcome::Row(RawRow { key, cells, ..RawRow::default() }))
     }
 
     fn read_keyed(&mut self) -> Step<StepOutcome> {

@@ -9,7 +9,7 @@ use std::ops::Range;
 
 const PLAIN: u8 = 0;
 const CONSTANT: u8 = 1;
-const PACKED: u8 = 2;
+pub(super) const PACKED: u8 = 2;
 const STEPS: u8 = 3;
 
 /// Up to so many values are unpacked one by one.

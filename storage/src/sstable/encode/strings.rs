@@ -9,6 +9,8 @@
 //!
 //! Tags 2 and 3 need SSTable version 5.
 
+mod offsets;
+
 use super::choice::{code_width, distinct};
 use super::integers::{decode_codes, decode_ints, encode_codes, encode_ints};
 use super::pack::packed_len;
@@ -16,6 +18,7 @@ use super::symbols::{SYMBOL_BYTES, SymbolTable, Symbols};
 use super::{check_count, take_distinct};
 use crate::codec::{Damaged, Input, Result, put_u64};
 use bytes::Bytes;
+use offsets::Offsets;
 use std::ops::Range;
 
 const PLAIN: u8 = 0;
@@ -27,6 +30,9 @@ const FSST: u8 = 2;
 const MIN_FSST_BYTES: usize = 4 << 10;
 /// FSST must save 1/n of the bytes.
 const MIN_SAVING_DIVISOR: usize = 8;
+
+/// The room for the strings of a range, at first. It spares a few short ones three reallocations.
+const FIRST_BYTES: usize = 64;
 
 /// Byte strings as Arrow lays them out; string *i* is `data[offsets[i]..offsets[i + 1]]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,29 +127,30 @@ pub(in crate::sstable) fn decode_bytes(input: &mut Input<'_>, count: usize) -> R
 pub(in crate::sstable) fn decode_byte_range(input: &mut Input<'_>, count: usize, range: &Range<usize>) -> Result<ByteColumn> {
     let (entries, codes) = Entries::read(input, count, range)?;
     let Some(codes) = codes else {
-        let (offsets, data) = entries.gather(range.clone(), 0)?;
+        let (offsets, data) = entries.gather(range.clone(), FIRST_BYTES)?;
         return Ok(ByteColumn::Plain { offsets, data });
     };
     // It stays a dictionary, so that it is never larger than the whole page when decoded.
     let mut used = codes.clone();
     used.sort_unstable();
     used.dedup();
-    let (offsets, data) = entries.gather(used.iter().map(|code| *code as usize), 0)?;
+    let (offsets, data) = entries.gather(used.iter().map(|code| *code as usize), FIRST_BYTES)?;
     let codes = codes.iter().map(|code| used.partition_point(|other| other < code) as u32).collect();
     Ok(ByteColumn::Dictionary { codes, offsets, data })
 }
 
 /// The values of a page, or the distinct values of its dictionary, as they are stored.
-struct Entries {
-    offsets: Vec<i32>,
+struct Entries<'a> {
+    count: usize,
+    offsets: Offsets<'a>,
     data: Bytes,
     /// With the size of all entries when decoded.
     symbols: Option<(Box<SymbolTable>, u64)>,
 }
 
-impl Entries {
+impl<'a> Entries<'a> {
     /// Reads an encoding of `count` strings. If it is a dictionary, the codes in the range are returned too.
-    fn read(input: &mut Input<'_>, count: usize, range: &Range<usize>) -> Result<(Self, Option<Vec<u32>>)> {
+    fn read(input: &mut Input<'a>, count: usize, range: &Range<usize>) -> Result<(Self, Option<Vec<u32>>)> {
         check_count(count)?;
         let tag = input.u8()?;
         if tag > DICTIONARY + FSST {
@@ -151,27 +158,37 @@ impl Entries {
         }
         let distinct = if tag & DICTIONARY == 0 { None } else { Some(take_distinct(input, count)?) };
         let symbols = if tag & FSST == 0 { None } else { Some((SymbolTable::read(input)?, input.u64()?)) };
-        let (offsets, data) = decode_plain(input, distinct.unwrap_or(count))?;
+        let entries = distinct.unwrap_or(count);
+        let offsets = if range.len() < count { Offsets::read(input, entries)? } else { Offsets::Decoded(take_offsets(input, entries)?) };
+        let data = input.take_bytes(offsets.bytes_of(0..entries))?;
         let codes = distinct.map(|distinct| decode_codes(input, count, distinct, range)).transpose()?;
-        Ok((Self { offsets, data, symbols }, codes))
+        Ok((Self { count: entries, offsets, data, symbols }, codes))
     }
 
     fn all(self) -> Result<(Vec<i32>, Bytes)> {
-        let Some(total) = self.symbols.as_ref().map(|(_, total)| *total) else { return Ok((self.offsets, self.data)) };
+        let Some(total) = self.symbols.as_ref().map(|(_, total)| *total) else {
+            return match self.offsets {
+                Offsets::Decoded(offsets) => Ok((offsets, self.data)),
+                Offsets::Packed { .. } => self.gather(0..self.count, self.data.len()),
+            };
+        };
         let misfit = Damaged("compressed strings do not have their declared length");
         if total > (self.data.len() * SYMBOL_BYTES) as u64 {
             return Err(misfit);
         }
-        let (offsets, data) = self.gather(0..self.offsets.len() - 1, total as usize + SYMBOL_BYTES)?;
+        let (offsets, data) = self.gather(0..self.count, total as usize + SYMBOL_BYTES)?;
         if data.len() as u64 == total { Ok((offsets, data)) } else { Err(misfit) }
     }
 
-    /// Copies or decompresses some entries, which take about `bytes`.
+    /// Copies or decompresses some entries in ascending order, which take about `bytes`.
     fn gather(&self, entries: impl ExactSizeIterator<Item = usize>, bytes: usize) -> Result<(Vec<i32>, Bytes)> {
         let (mut offsets, mut data) = (Vec::with_capacity(entries.len() + 1), Vec::with_capacity(bytes));
         offsets.push(0);
+        let (mut next, mut end) = (0, 0);
         for entry in entries {
-            let stored = &self.data[self.offsets[entry] as usize..self.offsets[entry + 1] as usize];
+            let start = if entry == next { end } else { end + self.offsets.bytes_of(next..entry) };
+            (next, end) = (entry + 1, start + self.offsets.bytes_of(entry..entry + 1));
+            let stored = &self.data[start..end];
             match &self.symbols {
                 Some((table, _)) => table.expand(stored, &mut data)?,
                 None => data.extend_from_slice(stored),

@@ -7,7 +7,8 @@
 //! 3. A new excerpt of the cached stored bytes.
 //! 4. A new excerpt of bytes from the disk cache or the store.
 //!
-//! In the last case only the excerpt is cached. The stored bytes follow when the block misses again. All go to the reserved pool.
+//! In the last case only the excerpt is cached. If the block misses again, its stored bytes are cached instead.
+//! All go to the reserved pool.
 
 use super::Reader;
 use super::speculation::{SpeculativeBytes, indexed_pages, total_bytes};
@@ -168,6 +169,10 @@ impl Reader {
         let Some(stored) = verified.map(Arc::new) else { return Ok(block) };
         if self.admits(key) {
             cache.reserve(key, Rows::Bare(stored.clone()));
+            // A cached excerpt would take the room of other blocks, and save no request.
+            if let Some(cut) = self.plan_cut(selection, &stored).filter(|cut| cut.wide.is_empty() && cache.is_reserved(key)) {
+                return Ok(Block::Columnar(self.excerpt_or_whole(&stored, &cut)));
+            }
         }
         self.select_stored(selection, &stored, speculated).await
     }

@@ -1,13 +1,16 @@
 //! Staging of a run's edits. Small sets become WAL records. Large sets become SSTables, so that server memory does not limit a run's size.
 
+mod columns;
+
 use super::external_sstables::{Builder, ExternalSstables};
-use crate::format::RowsBuilder;
+use crate::format::{RowsBuilder, SliceKey};
 use crate::memtable::Batch;
-use crate::sstable::{UNNUMBERED, Warm};
+use crate::sstable::{Layout, UNNUMBERED, Warm};
 use crate::tablet::state::inner::Inner;
 use crate::tablet::state::staging::Part;
 use crate::tablet::state::validate::{check_rising, is_plain};
 use bytes::Bytes;
+use columns::EditColumns;
 use common::Result;
 use common::edit::{EditCell, RowEdit, mutations};
 use common::ids::RunId;
@@ -20,7 +23,7 @@ const ANY_SLICES: usize = 32;
 /// One row of so many is asked for its slice.
 const SAMPLE: usize = 16;
 /// Rows that are unpacked at a time.
-const BATCH_ROWS: usize = 512;
+const BATCH_ROWS: usize = 1024;
 
 impl Inner {
     pub(crate) async fn stage_edits(self: &Arc<Self>, run: RunId, part: u32, edits: Bytes) -> Result<()> {
@@ -68,12 +71,33 @@ impl Inner {
 
     async fn add_edits(&self, builder: &mut Builder, packed: &Bytes) -> Result<()> {
         let (mut rest, mut before) = (RowEdit::unpack(packed), None);
+        let slicer = &builder.target().slicer;
+        let is_unsliced = !slicer.is_by_key() && slicer.shared_age(slicer.table().families.iter().map(|family| family.id)) == Some(0);
         loop {
             let edits = rest.by_ref().take(BATCH_ROWS).collect::<Result<Vec<_>>>()?;
             let Some(last) = edits.last() else { return Ok(()) };
-            builder.add(self.batch_of(&edits, before, packed)?).await?;
+            let columns = if is_unsliced { self.columns_of(&edits, before, &builder.target().layout) } else { None };
+            match columns {
+                Some(mut columns) => builder.add_columns(SliceKey::default(), &columns.run()).await?,
+                None => builder.add(self.batch_of(&edits, before, packed)?).await?,
+            }
             before = Some(last.key);
         }
+    }
+
+    /// The edits behind the one with the key `before`, if all are valid and only set the cells of a small row.
+    fn columns_of<'a>(&self, edits: &[RowEdit<'a>], mut before: Option<&'a [u8]>, layout: &Layout) -> Option<EditColumns<'a>> {
+        let (table, mut columns, mut sets) = (self.table(), EditColumns::default(), Vec::new());
+        for edit in edits {
+            sets.clear();
+            EditCell::unpack(edit.sets).try_for_each(|cell| cell.map(|cell| sets.push(cell))).ok()?;
+            let is_small = layout.is_small(sets.len(), edit.key.len() + edit.sets.len());
+            if !(is_small && before < Some(edit.key) && is_plain(edit, &sets, &self.range, &table) && columns.push(edit, &sets)) {
+                return None;
+            }
+            before = Some(edit.key);
+        }
+        Some(columns)
     }
 
     /// Checks and encodes edits that lie in `packed`, behind the one with the key `before`. Most are new rows, and need not become mutations.

@@ -35,13 +35,13 @@ impl Chunk {
     ///
     /// # Errors
     /// `Internal` if a stored row was read twice.
-    pub fn of(entries: Vec<Entry>) -> Result<Self> {
-        let (output, mut stored): (Vec<_>, Vec<_>) = entries.into_iter().partition(|entry| entry.kind == Kind::Output);
+    pub fn of(mut entries: Vec<Entry>) -> Result<Self> {
+        let mut stored: Vec<_> = entries.extract_if(.., |entry| entry.kind != Kind::Output).collect();
         stored.sort_by(|a, b| a.key.cmp(&b.key));
         if stored.array_windows().any(|[a, b]| a.key == b.key) {
             return Err(Error::internal("two tasks of the run have read the same stored row"));
         }
-        Ok(Self { output, stored })
+        Ok(Self { output: entries, stored })
     }
 
     /// Compares the output with the stored rows.
@@ -113,6 +113,7 @@ impl Chunk {
     /// The output rows in key order. Identical rows of a table with a tie-break get their ordinals here, where they all meet.
     fn rows(&self, job: &Job) -> Result<Output> {
         let (table, mut rows) = (&job.work.table, Output::default());
+        rows.reserve(self.output.len());
         let keeps_duplicates = has_tie_break(table);
         for group in self.output.chunk_by(|a, b| a.route == b.route) {
             for (ordinal, entry) in (0u32..).zip(group) {

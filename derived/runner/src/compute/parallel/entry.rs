@@ -82,39 +82,43 @@ pub struct Entry {
     pub body: Bytes,
 }
 
-impl Entry {
-    /// The memory that it takes, in bytes.
-    pub fn weight(&self) -> usize {
-        size_of::<Self>() + self.route.len() + self.key.len() + self.body.len()
-    }
+/// The route, kind, key, time and body of an entry, as a batch has them.
+pub type Fields<'a> = (&'a [u8], u8, &'a [u8], i64, &'a [u8]);
 
+impl Entry {
     /// The entries of a batch.
     ///
     /// # Errors
     /// `Internal` for a batch of another schema.
     pub fn all(batch: &RecordBatch) -> Result<Vec<Self>> {
-        Self::read(batch).ok_or_else(|| Error::internal("a stage of the run received rows of an unknown format"))
+        fields(batch)?.map(|fields| Self::of(fields, Bytes::copy_from_slice)).collect()
     }
 
-    fn read(batch: &RecordBatch) -> Option<Vec<Self>> {
-        let [routes, kinds, keys, times, bodies] = batch.columns() else { return None };
-        let (routes, keys, bodies) = (binary(routes)?, binary(keys)?, binary(bodies)?);
-        let (kinds, times) = (kinds.as_primitive_opt::<UInt8Type>()?, times.as_primitive_opt::<Int64Type>()?);
-        let entry = |(row, ((route, key), body)): (usize, ((Bytes, Bytes), Bytes))| {
-            let key = if key.is_empty() { route.clone() } else { key };
-            Some(Self { route, kind: *KINDS.get(usize::from(kinds.value(row)))?, key, time: Micros(times.value(row)), body })
-        };
-        routes.into_iter().zip(keys).zip(bodies).enumerate().map(entry).collect()
+    /// The entry with these fields, whose bytes `keep` copies or shares.
+    ///
+    /// # Errors
+    /// `Internal` for an unknown kind.
+    pub fn of((route, kind, key, time, body): Fields<'_>, keep: impl Fn(&[u8]) -> Bytes) -> Result<Self> {
+        let (kind, key) = (*KINDS.get(usize::from(kind)).ok_or_else(unknown_format)?, if key.is_empty() { route } else { key });
+        Ok(Self { route: keep(route), kind, key: keep(key), time: Micros(time), body: keep(body) })
     }
 }
 
-/// The values of a binary column, as slices of one copy of its data.
-fn binary(array: &ArrayRef) -> Option<Vec<Bytes>> {
-    let array = array.as_binary_opt::<i32>()?;
-    let offsets = array.value_offsets();
-    let (first, last) = (*offsets.first()? as usize, *offsets.last()? as usize);
-    let data = Bytes::copy_from_slice(&array.value_data()[first..last]);
-    Some(offsets.iter().zip(&offsets[1..]).map(|(start, end)| data.slice(*start as usize - first..*end as usize - first)).collect())
+/// The fields of each entry of a batch.
+///
+/// # Errors
+/// `Internal` for a batch of another schema.
+pub fn fields(batch: &RecordBatch) -> Result<impl Iterator<Item = Fields<'_>>> {
+    if !batch.columns().iter().map(|column| column.data_type()).eq(SCHEMA.fields().iter().map(|field| field.data_type())) {
+        return Err(unknown_format());
+    }
+    let [routes, keys, bodies] = [0, 2, 4].map(|at| batch.column(at).as_binary::<i32>());
+    let (kinds, times) = (batch.column(1).as_primitive::<UInt8Type>(), batch.column(3).as_primitive::<Int64Type>());
+    Ok((0..batch.num_rows()).map(move |row| (routes.value(row), kinds.value(row), keys.value(row), times.value(row), bodies.value(row))))
+}
+
+fn unknown_format() -> Error {
+    Error::internal("a stage of the run received rows of an unknown format")
 }
 
 /// Builds a batch of entries.

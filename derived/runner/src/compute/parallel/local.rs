@@ -27,9 +27,9 @@ pub async fn stage_here(results: Results<'_>, base: &TargetSnapshot<'_>, job: Jo
     let of_rows = job.clone();
     let mut inputs = vec![rows.map(move |(queried, batch)| output_rows::encode(&of_rows, queried, batch)).boxed()];
     inputs.extend(StoredScan::plan(base, &job)?.map(|scan| scan.read(base.cluster.clone(), job.clone(), ONLY_SLOT)));
-    let mut output = partition::stage_delta(base.cluster.clone(), job.clone(), ONLY_SLOT, SortedEntries::of(inputs, context)?)?;
+    let mut output = partition::stage_delta(base.cluster.clone(), job.clone(), ONLY_SLOT, SortedEntries::of(inputs, context))?;
     if job.has_claims() {
-        output = unique::check(job, SortedEntries::of(vec![output], context)?);
+        output = unique::check(job, SortedEntries::of(vec![output], context));
     }
     // The sort runs in this task. An error of a query ends both futures, before the sort sees the end of its input.
     let (rows_read, summaries) = try_join(results.send_all(sender), output.try_collect::<Vec<_>>()).await?;

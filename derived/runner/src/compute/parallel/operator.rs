@@ -97,11 +97,11 @@ impl RunOperatorExec {
                 Ok(futures::stream::select_all(inputs).map(move |batch| output_rows::encode(&job, queried, batch?)).boxed())
             }
             Step::Read { scan, .. } => Ok(scan.read(cluster, job, slot)),
-            Step::Delta => partition::stage_delta(cluster, job, slot, SortedEntries::of(inputs, context)?),
-            Step::Check => Ok(unique::check(job, SortedEntries::of(inputs, context)?)),
+            Step::Delta => partition::stage_delta(cluster, job, slot, SortedEntries::of(inputs, context)),
+            Step::Check => Ok(unique::check(job, SortedEntries::of(inputs, context))),
             Step::EncodeState(query) => Ok(state::encode(cluster, job, query.clone(), futures::stream::select_all(inputs).boxed())),
             Step::ReadState { .. } => Ok(state::read(&cluster, &job, slot)),
-            Step::StateDelta => Ok(state::stage_delta(cluster, job, slot, SortedEntries::of(inputs, context)?)),
+            Step::StateDelta => Ok(state::stage_delta(cluster, job, slot, SortedEntries::of(inputs, context))),
         }
     }
 }

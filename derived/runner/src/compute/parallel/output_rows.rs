@@ -2,7 +2,7 @@
 
 use super::entry::{EntryBuilder, Kind};
 use super::job::Job;
-use super::route::route_of;
+use super::route::route_of_unnumbered;
 use crate::compute::evaluate::rows_in_windows;
 use crate::encode::Encoder;
 use crate::materialize::merge_parts::PartsEncoder;
@@ -32,15 +32,16 @@ pub fn encode(job: &Job, queried: Option<(Micros, Micros)>, batch: RecordBatch) 
             entries.push(Kind::Output, &key, &key, window, &values);
         }
     } else {
-        // The unique key is checked after the shuffle, over all partitions.
-        let mut encoder = Encoder::for_run(work).unchecked();
+        // The unique key is checked, and equal rows are numbered, after the shuffle, over all partitions.
+        let mut encoder = Encoder::for_run(work).unchecked().unnumbered();
         if job.appends {
             encoder.tell_apart(job.run);
         }
+        encoder.expect(batches.iter().map(RecordBatch::num_rows).sum());
         batches.iter().try_for_each(|batch| encoder.push(batch, piece))?;
-        let output = encoder.finish()?;
+        let output = encoder.into_unsorted();
         for row in output.rows().filter(|row| job.covers(row.key)) {
-            entries.push(Kind::Output, &route_of(work, row.key)?, row.key, row.time, row.cells);
+            entries.push(Kind::Output, route_of_unnumbered(work, row.key), row.key, row.time, row.cells);
         }
     }
     entries.finish()

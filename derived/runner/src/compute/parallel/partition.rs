@@ -21,7 +21,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 /// Bytes of entries that are compared at a time.
-const CHUNK_BYTES: usize = 2 << 20;
+const CHUNK_BYTES: usize = 512 << 10;
 /// Bytes of edits that are staged at a time. A tablet writes that many as SSTables, and keeps them out of its memory.
 const STAGE_BYTES: usize = 12 << 20;
 

@@ -15,6 +15,11 @@ use common::Result;
 use derived::artifact::Strategy;
 use std::borrow::Cow;
 
+/// The route of a row key whose ordinal is 0, if it has one.
+pub fn route_of_unnumbered<'k>(work: &RunSpec, key: &'k [u8]) -> &'k [u8] {
+    if matches!(work.artifact.strategy, Strategy::Scd2(_)) { entity(key) } else { key }
+}
+
 /// The route of a row key.
 ///
 /// # Errors
