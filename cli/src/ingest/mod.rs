@@ -161,8 +161,9 @@ pub async fn run(mut args: IngestArgs) -> Result<ExitCode> {
         Err(_) => Box::new(source),
     };
     let keeps_originals = args.rejects.is_some();
-    // Only the gateway knows which rows an append-only table rejects.
-    let rows = if keeps_originals && spec.append_only { LISTED_ERRORS.min(args.batch as usize) } else { args.batch as usize };
+    // Only the gateway knows which rows an append-only table or a constraint rejects.
+    let rejects_later = spec.append_only || !spec.constraints.is_empty();
+    let rows = if keeps_originals && rejects_later { LISTED_ERRORS.min(args.batch as usize) } else { args.batch as usize };
     // The guard reads batches as JSON.
     let negotiated = if job.guard.is_none() { packed::encoder(&client, &args.table, mode).await } else { None };
     let (encoder, load_bytes) = negotiated.unzip();

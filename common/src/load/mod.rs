@@ -4,22 +4,33 @@
 #[cfg(test)]
 mod tests;
 
-use crate::row::columnar::{CellColumn, ColumnarRows, Form, MAX_BATCH_COLUMNS, MAX_BATCH_SLOTS, NewColumn};
+use crate::row::columnar::{CellColumn, ColumnarRows, EncodedColumn, Form, MAX_BATCH_COLUMNS, MAX_BATCH_SLOTS, NewColumn};
 use crate::row::packed::{PackedBuilder, PackedColumn, PackedRows, RowHead};
 use crate::row::{Mutation, RowMutation};
-use crate::schema::{KeySchema, Table, TableKind};
+use crate::schema::{Column, KeySchema, Table, TableKind};
 use crate::time::TimeRange;
 use bytes::Bytes;
 use std::collections::HashMap;
 
-/// Whether loads into `table` may skip the WAL. A change stream, an append-only table and constraints must see each row.
+/// Whether loads into `table` may skip the WAL. A change stream and an append-only table must see each row.
 #[must_use]
 pub fn may_load(table: &Table) -> bool {
     table.kind == TableKind::Raw
         && !table.spec.append_only
         && table.spec.change_stream.is_none()
         && !table.is_metrics()
-        && !table.spec.checks_writes()
+        && !table.spec.read_only
+}
+
+/// Whether these batches may skip the WAL: no row needs a default or lacks a required value. It does not read single rows.
+pub fn may_attach<'a>(table: &Table, batches: impl IntoIterator<Item = &'a ColumnarRows>) -> bool {
+    let is_complete = |batch: &ColumnarRows| {
+        table.columns.iter().all(|column| {
+            let rule = table.spec.constraints.get(&column.name).filter(|rule| rule.not_null || rule.has_default());
+            rule.is_none_or(|rule| batch.cells_of(column).is_some_and(|cells| cells.is_dense() || (cells.clears() && !rule.not_null)))
+        })
+    };
+    may_load(table) && batches.into_iter().all(is_complete)
 }
 
 /// A column of some mutations.
@@ -32,6 +43,33 @@ struct Collected {
 }
 
 impl ColumnarRows {
+    fn cells_of(&self, column: &Column) -> Option<&EncodedColumn> {
+        let name = (column.family, column.stored());
+        self.columns().binary_search_by(|cells| cells.name().cmp(&name)).ok().map(|at| &self.columns()[at])
+    }
+
+    /// Whether no string exceeds the maximum length of its column or key part.
+    #[must_use]
+    pub fn fits_lengths(&self, table: &Table) -> bool {
+        // A string has at least as many bytes as characters.
+        let limit_below = |name: &str, bytes: usize| {
+            table.spec.constraints.get(name).filter(|rule| rule.max_length.is_some_and(|most| bytes > most as usize))
+        };
+        let column_fits = |column: &Column| {
+            let Some(cells) = self.cells_of(column) else { return true };
+            let Some(rule) = limit_below(&column.name, cells.longest()) else { return true };
+            (0..self.rows()).all(|row| cells.cell(row, &mut [0; 16]).is_none_or(|cell| rule.check_length(&column.name, cell).is_ok()))
+        };
+        let schema = table.key_schema();
+        let key_fits = |key: &[u8]| {
+            schema
+                .decode(key)
+                .is_ok_and(|values| table.key.iter().zip(values).all(|(part, value)| table.check_value(&part.name, value.as_ref()).is_ok()))
+        };
+        let are_keys_short = table.key.iter().all(|part| limit_below(&part.name, self.longest_key()).is_none());
+        table.columns.iter().all(column_fits) && (are_keys_short || self.keys().all(key_fits))
+    }
+
     /// The mutation of `row` in a table with this key.
     #[must_use]
     pub fn mutation(&self, row: usize, keys: &KeySchema<'_>) -> RowMutation {

@@ -194,7 +194,7 @@ impl EncodedColumn {
         &self.data
     }
 
-    pub(super) fn is_dense(&self) -> bool {
+    pub(crate) fn is_dense(&self) -> bool {
         self.present.is_none()
     }
 

@@ -6,6 +6,7 @@
 //! A tablet *declines* a load that needs the checks or the records of single rows. Its sender then writes the rows in the ordinary way:
 //!
 //! - The table is append-only, or has a change stream.
+//! - A row needs a default or violates a constraint, or the constraints change meanwhile.
 //! - A row lies outside the tablet, or names an unknown family.
 //! - A cell with a lower seq may be newer than a loaded one, so that the timestamp of the loaded one would have to be raised.
 //! - The load deletes cells, and one of its rows is written while it is built.
@@ -33,7 +34,7 @@ use crate::tablet::state::sequencer::Sequencer;
 use crate::tablet::{RequestId, Tablet};
 use common::Result;
 use common::ids::Seq;
-use common::load::may_load;
+use common::load::{may_attach, may_load};
 use common::row::Committed;
 use common::row::columnar::{ColumnarRows, LoadSize};
 use common::schema::Table;
@@ -86,6 +87,8 @@ struct SortedLoad {
     /// The timestamp of rows without an event time.
     timestamp: Micros,
     has_deletes: bool,
+    /// The table whose constraints the rows satisfy.
+    table: Arc<Table>,
 }
 
 impl SortedLoad {
@@ -121,8 +124,13 @@ impl Inner {
         self.wait_visible(last_unrecorded).await?;
         let built = self.shared.load_pool.run(self.clone().build_load(batches, timestamp, concurrent.clone())).await?;
         let Some((made, load)) = built else { return Ok(None) };
-        let is_valid =
-            |numbering: &Sequencer| self.allows_load(numbering, checked) && !load.is_shadowed_by(&concurrent.take(), &self.table());
+        let is_valid = |numbering: &Sequencer| {
+            let table = self.table();
+            let is_checked = table.spec.constraints.is_empty()
+                || (table.spec.constraints == load.table.spec.constraints && table.schema_version == load.table.schema_version);
+            is_checked && self.allows_load(numbering, checked) && !load.is_shadowed_by(&concurrent.take(), &table)
+        };
+        let _existence = self.share_existence().await;
         let committed = self.land_if(made, timestamp, request, is_valid).await?;
         if committed.is_some() {
             // The record has counted as one row.
@@ -168,7 +176,8 @@ impl Inner {
         timestamp: Micros,
         concurrent: Arc<ConcurrentWrites>,
     ) -> Result<Option<(ExternalSstables, SortedLoad)>> {
-        if !self.accepts_load(&batches) || self.is_load_shadowed(&batches, timestamp) {
+        let table = self.table();
+        if !self.accepts_load(&table, &batches) || self.is_load_shadowed(&batches, timestamp) {
             return Ok(None);
         }
         let mut builder = Builder::new(&self, None);
@@ -179,7 +188,7 @@ impl Inner {
             return written.map(|_| None);
         }
         let has_deletes = batches.iter().any(ColumnarRows::has_deletes);
-        let (made, load) = (builder.finish().await?, SortedLoad { batches, sorted, timestamp, has_deletes });
+        let (made, load) = (builder.finish().await?, SortedLoad { batches, sorted, timestamp, has_deletes, table });
         for _ in 0..MAX_UNLOCKED_ROUNDS {
             let rows = concurrent.take();
             if load.is_shadowed_by(&rows, &self.table()) {
@@ -192,12 +201,13 @@ impl Inner {
         Ok(Some((made, load)))
     }
 
-    fn accepts_load(&self, batches: &[ColumnarRows]) -> bool {
-        let table = self.table();
-        batches.iter().all(|batch| {
-            batch.columns().iter().all(|column| table.family_by_id(column.name().0).is_some())
-                && batch.keys().all(|key| self.range.contains(key))
-        })
+    fn accepts_load(&self, table: &Table, batches: &[ColumnarRows]) -> bool {
+        may_attach(table, batches)
+            && batches.iter().all(|batch| {
+                batch.fits_lengths(table)
+                    && batch.columns().iter().all(|column| table.family_by_id(column.name().0).is_some())
+                    && batch.keys().all(|key| self.range.contains(key))
+            })
     }
 
     /// Whether a visible cell may be later than those of the loaded row with its key.

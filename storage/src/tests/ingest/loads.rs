@@ -200,6 +200,25 @@ async fn a_load_that_needs_the_row_path_is_declined() {
     assert_ne!(all(&tablet).await, stored, "the id of a declined load is not recorded");
 }
 
+#[tokio::test]
+async fn a_load_is_attached_only_if_all_rows_satisfy_the_constraints() {
+    // Only `ok` has a value in every row.
+    let cases = [
+        (json!({"ok": {"not_null": true, "default": "true"}, "text": {"max_length": 2_000}}), false, true),
+        (json!({"n": {"not_null": true}}), false, false),
+        (json!({"n": {"not_null": true}}), true, false),
+        (json!({"n": {"default": "1"}}), false, false),
+        (json!({"n": {"default": "1"}}), true, true),
+        (json!({"text": {"max_length": 2}}), false, false),
+    ];
+    for (constraints, clears, is_attached) in cases {
+        let (mut world, rng) = (world(&json!({"constraints": constraints})), &mut StdRng::seed_from_u64(9));
+        let ((_engine, tablet), table) = (world.start().await, world.table());
+        let batches = (0..4).map(|_| batch(rng, &table, Shape { clears, ..PLAIN })).collect();
+        assert_eq!(tablet.load(batches, 1, None).await.unwrap().is_some(), is_attached, "{constraints}, clears: {clears}");
+    }
+}
+
 /// A world whose loads run on the test's thread, so that they advance only while the test waits.
 fn single_threaded() -> World {
     let mut world = world(&json!({}));

@@ -6,7 +6,7 @@ use crate::metrics::ATTACHED_ROWS;
 use crate::rest::App;
 use cluster_client::Loaded;
 use common::Result;
-use common::load::may_load;
+use common::load::may_attach;
 use common::row::columnar::{ColumnarRows, LoadSize};
 use common::schema::Table;
 use common::time::Micros;
@@ -19,7 +19,7 @@ use tokio::time::Instant;
 pub(crate) async fn store(app: &App, table: &Table, batches: &[ColumnarRows], arrived_at: Option<Instant>) -> Result<Loaded> {
     let size = LoadSize::of(batches);
     let _permit = match arrived_at {
-        _ if may_load(table) && size.fills_sstable() => None,
+        _ if may_attach(table, batches) && size.fills_sstable() => None,
         Some(arrived_at) => Some(app.admission.acquire(size.bytes, arrived_at).await?),
         None => Some(app.admission.acquire_waiting(size.bytes).await?),
     };

@@ -341,6 +341,10 @@ impl ColumnSink for LoadEncoder {
         // The table's own method looks up the time column by its name, which a key does not need.
         let (schema, marker) = (KeySchema::new(&table.key, table.kind == TableKind::Derived), table.key.len());
         let count = if inner.takes_fields() { count } else { 0 };
+        if table.spec.has_row_id() {
+            slots[0].cells.resize(first);
+            (0..count).for_each(|_| slots[0].cells.push(&common::schema::new_row_id().to_cell()));
+        }
         for row in first..first + count {
             if !encode_key(&schema, slots, row, key) {
                 break;
