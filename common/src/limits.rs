@@ -20,6 +20,8 @@ pub const MAX_RPC_MESSAGE_BYTES: usize = 128 << 20;
 pub const MAX_INGEST_LINE_BYTES: usize = 64 << 20;
 /// Bytes that a durable record may claim to decode into: guards against corrupt lengths.
 pub const MAX_RECORD_BYTES: usize = 512 << 20;
+/// Read replicas of one tablet. Its owner sends each write to all of them.
+pub const MAX_READ_REPLICAS: u8 = 4;
 
 const _: () = assert!(MAX_CELL_BYTES < MAX_RPC_MESSAGE_BYTES);
 const _: () = assert!(MAX_CELL_BYTES < MAX_ROW_BYTES);

@@ -29,6 +29,7 @@ pub enum Role {
 pub type SqlWriter = for<'a> fn(&'a Arc<App>, SqlWrite<'a>) -> BoxFuture<'a, common::Result<SqlOutcome>>;
 
 /// The state that all handlers share.
+#[derive(Clone)]
 pub struct App {
     /// The role of this process.
     pub role: Role,

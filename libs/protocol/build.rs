@@ -76,6 +76,7 @@ fn main() {
             Rpc("purge", "Purge", "tablet::PurgeRequest", "tablet::PurgeResponse", Neither),
             Rpc("probe", "Probe", "Json", "Json", Neither),
             Rpc("replicate", "Replicate", "Frame", "tablet::Done", Neither),
+            Rpc("follow", "Follow", "tablet::FollowRequest", "tablet::FollowResponse", Neither),
             Rpc("persist", "Persist", "tablet::Target", "tablet::Done", Neither),
             Rpc("survey", "Survey", "tablet::StatusRequest", "tablet::Done", Server),
         ],

@@ -276,6 +276,7 @@ impl Heartbeat {
         self.last_error = None;
         self.acknowledge_telemetry(assignments.answers);
         self.host.replication.follow(&assignments.wal);
+        self.host.read_replicas.follow(assignments.read_replicas.as_ref());
         for &(server, incarnation) in &assignments.wal.prefetch {
             self.host.engine.prefetch_wal(LogName { server, incarnation });
         }

@@ -2,6 +2,7 @@
 
 use crate::heat::Recorder;
 use crate::lease::LeaseGuard;
+use crate::read_replicas::ReadReplicas;
 use crate::registry::Registry;
 use crate::replication::WalReplication;
 use crate::volume::Volume;
@@ -34,6 +35,8 @@ pub struct Host {
     pub volume: Volume,
     /// Its part in replicated WALs.
     pub replication: WalReplication,
+    /// Its copies of other servers' tablets.
+    pub read_replicas: ReadReplicas,
     /// Time.
     pub clock: SharedClock,
     /// It is about to end: the master is asked to give its tablets to others.
@@ -70,6 +73,17 @@ impl Host {
         let tablet = self.tablet(target)?;
         self.confirm_owner(&tablet).await?;
         Ok(tablet)
+    }
+
+    /// As [`Self::readable_tablet`], or the read replica if the target addresses it.
+    ///
+    /// # Errors
+    /// As there; `NotMine` if the replica does not meet the target's conditions.
+    pub async fn tablet_or_replica(&self, target: Option<Target>) -> Result<Tablet> {
+        match target.zip(target.and_then(|target| target.replica)) {
+            Some((target, read)) => Box::pin(self.read_replicas.readable(target, read, &self.clock)).await,
+            None => self.readable_tablet(target).await,
+        }
     }
 
     /// Confirms that no other server had taken `tablet` over when the call began: by the lease, or else through the object store.
@@ -140,6 +154,10 @@ impl Host {
     /// The answer to a client whose request failed so: a tablet that was fenced off is dropped at once
     /// and is somebody else's for the client. So is one that has left, whose next owner may have deleted the SSTables of a read.
     pub fn refuse(&self, tablet: &Tablet, e: Error) -> Error {
+        // A replica that has lost its owner holds no SSTables. Only the owner can tell a deleted one from damage.
+        if tablet.is_replica() && matches!(e.kind, ErrorKind::Corrupt | ErrorKind::NotFound) {
+            return Error::not_mine(format!("the read replica of tablet {} cannot answer: {e}", tablet.id()));
+        }
         if e.kind == ErrorKind::Corrupt && (tablet.has_ended() || !self.lease.holds()) {
             return Error::not_mine(format!("tablet {} has left this server during the read", tablet.id()));
         }

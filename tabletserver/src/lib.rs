@@ -4,6 +4,7 @@
 //! - `bootstrap`, `identity`: check the cluster identity, and keep the server id and incarnation in the data folder.
 //! - `succession`: refuses a data folder that is a copy of another one.
 //! - `replication`: sends the WAL to peers, and holds and seals replicas of theirs.
+//! - `read_replicas`: keeps read-only copies of other servers' tablets current, and feeds the copies of its own.
 //! - `volume`: rejects writes while a local disk is almost full.
 //! - `heartbeat`, `lease`: report to the master leader and receive assignments. Without a lease, it serves for a limited time.
 //! - `reconcile_plan`, `reconciler`: decide and execute the steps that make the local tablets match the assignments.
@@ -31,6 +32,7 @@ mod maintenance;
 mod metrics;
 mod pins;
 mod pool;
+mod read_replicas;
 mod readiness;
 mod reconcile_plan;
 mod reconciler;

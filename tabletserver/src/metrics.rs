@@ -15,6 +15,7 @@ pub fn export(host: Weak<Host>, volumes: Volumes) -> Collector {
         samples.gauge("stele_serving_without_masters", "1 while this server serves without a lease", &[], is_unleased);
         host.engine.export_metrics(samples);
         host.replication.export_metrics(samples);
+        host.read_replicas.export_metrics(samples, host.clock.monotonic());
         for (volume, folder) in [("tabletserver", &volumes.data), ("store", &volumes.store)] {
             if let Some(disk) = folder.as_deref().and_then(DiskSpace::of) {
                 disk.export(volume, samples);

@@ -7,6 +7,7 @@ use crate::heartbeat::{Heartbeat, Mailbox, Masters, Reporter};
 use crate::host::Host;
 use crate::identity::{DataDir, Identity};
 use crate::lease::LeaseGuard;
+use crate::read_replicas::{Followers, ReadReplicas};
 use crate::readiness::ServerReadiness;
 use crate::reconcile_plan::AssignedTablets;
 use crate::reconciler;
@@ -179,6 +180,7 @@ impl TabletServer {
             lease,
             volume,
             replication,
+            read_replicas: ReadReplicas::new(&config),
             clock,
             leaving,
             others,
@@ -303,6 +305,8 @@ impl Parts {
             served.await.map_err(|e| Error::unavailable(format!("rpc listener: {e}")))
         });
         let masters = Arc::new(Masters::new(reporter.net.clone(), reporter.masters.clone()));
+        let followers = Followers::new(reporter.identity.server, host.engine.clone(), host.clock.clone(), reporter.net.clone());
+        tokio::spawn(keep_read_replicas(host.clone(), followers, stop_heartbeat.clone()));
         let heartbeat = Heartbeat::new(host.clone(), reporter, Mailbox::new(desired, progress));
         let heartbeat = heartbeat.spawn(threads, stop_heartbeat.clone())?;
         let monitor = (threads == Threads::Own).then(|| ResourceMonitor::new(volumes.clone()));
@@ -425,6 +429,11 @@ async fn supervise(mut parts: Parts, holder: Option<Holder>, stop: CancellationT
         }
     };
     tell.send_replace(Some(how));
+}
+
+async fn keep_read_replicas(host: Arc<Host>, followers: Arc<Followers>, stop: CancellationToken) {
+    stop.run_until_cancelled(host.read_replicas.run(followers)).await;
+    host.read_replicas.clear();
 }
 
 async fn probe_store(host: Arc<Host>, store: SharedStore, server: ServerId) {

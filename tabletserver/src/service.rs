@@ -26,9 +26,9 @@ use protocol::rpc::Json;
 use protocol::rpc::tablet::cdc::{ChangeLogRequest, ChangeLogResponse, RowDiffRequest, RowDiffResponse};
 use protocol::rpc::tablet::{
     ApplyRequest, ArrowChunk, ChangedTimes, ChangesRequest, ConditionalRequest, ConditionalResponse, DeleteRangeRequest,
-    DeleteRangeResponse, Done, DropStagedRequest, PurgeRequest, PurgeResponse, ReadRequest, ReadResponse, ScanRequest, StageRequest,
-    StatusRequest, StatusResponse, Target, WirePage, WirePageRead, WireSeriesPage, WireSeriesRead, WriteRequest, WriteResponse,
-    WriteSamplesRequest, WriteSamplesResponse,
+    DeleteRangeResponse, Done, DropStagedRequest, FollowRequest, FollowResponse, PurgeRequest, PurgeResponse, ReadRequest, ReadResponse,
+    STALENESS_KEY, ScanRequest, StageRequest, StatusRequest, StatusResponse, Target, WirePage, WirePageRead, WireSeriesPage,
+    WireSeriesRead, WriteRequest, WriteResponse, WriteSamplesRequest, WriteSamplesResponse,
 };
 use protocol::rpc::tablets_service::tablets_server::Tablets;
 use std::sync::Arc;
@@ -106,7 +106,12 @@ impl Tablets for TabletsService {
 
     async fn read(&self, request: Request<ReadRequest>) -> Answer<Self::ReadStream> {
         let span = tablet_span!("tablet.read", request);
-        Ok(Response::new(read::read(self.host.clone(), request.into_inner()).instrument(span).await?))
+        let staleness = self.host.read_replicas.staleness_ms(request.get_ref().target, &self.host.clock);
+        let mut response = Response::new(read::read(self.host.clone(), request.into_inner()).instrument(span).await?);
+        if let Some(milliseconds) = staleness {
+            response.metadata_mut().insert(STALENESS_KEY, milliseconds.into());
+        }
+        Ok(response)
     }
 
     async fn read_page(&self, request: Request<WirePageRead>) -> Answer<WirePage> {
@@ -165,6 +170,13 @@ impl Tablets for TabletsService {
     async fn replicate(&self, request: Request<Frame>) -> Answer<Done> {
         self.host.replication.serve(request.get_ref()).await?;
         Ok(Response::new(Done::default()))
+    }
+
+    async fn follow(&self, request: Request<FollowRequest>) -> Answer<FollowResponse> {
+        let tablet = self.host.tablet(request.get_ref().target)?;
+        let update = self.host.read_replicas.feeds.answer(&tablet, request.get_ref()).await?;
+        self.host.confirm_owner(&tablet).await?;
+        Ok(Response::new(update))
     }
 
     async fn persist(&self, request: Request<Target>) -> Answer<Done> {

@@ -72,6 +72,14 @@ impl Client {
         Ok(Self { http, base, author: author::user() })
     }
 
+    /// Lets read replicas answer its reads.
+    pub fn with_max_staleness(mut self, bound: Option<Duration>) -> Result<Self> {
+        if let Some(bound) = bound {
+            self.author.insert("stele-max-staleness", format!("{}ms", bound.as_millis()).parse()?);
+        }
+        Ok(self)
+    }
+
     /// The gateway's address, without a slash at its end.
     pub fn base(&self) -> &str {
         self.base.as_str().trim_end_matches('/')

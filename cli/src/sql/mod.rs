@@ -47,6 +47,9 @@ pub struct SqlArgs {
     /// Allow DML and DDL, and scripts of several statements. A script stops at its first error. The interactive shell always allows them.
     #[arg(short, long)]
     write: bool,
+    /// Let read replicas answer queries if they are at most so far behind, such as `10s`. A query may then miss earlier writes.
+    #[arg(long, value_name = "TIME", value_parser = common::time::parse_duration, conflicts_with = "write")]
+    max_staleness: Option<std::time::Duration>,
     #[command(flatten)]
     url: UrlArgs,
 }
@@ -64,6 +67,7 @@ pub async fn run(args: SqlArgs) -> Result<ExitCode> {
         expanded: false,
     };
     let (query, client) = (args.text()?.map(|text| text.trim_start_matches('\u{feff}').to_owned()), Client::new(&args.url.url)?);
+    let client = client.with_max_staleness(args.max_staleness)?;
     match (query, &args.output) {
         (Some(query), Some(path)) => output.save(&client, &query, path).await?,
         (Some(script), None) if args.write => run_script(&client, output, &script).await?,

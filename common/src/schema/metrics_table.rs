@@ -67,6 +67,9 @@ impl TableSpec {
         const FREE_KEYS: [&str; 7] = ["description", "notes", "from", "lateness", "split_at", "subject", "history"];
         let Some(metrics) = &self.metrics else { return Ok(()) };
         metrics.check()?;
+        if self.read_replicas.is_some() {
+            return Err("a metrics table cannot have `read_replicas`: remove that setting".into());
+        }
         for name in self.rollup_names() {
             check_table_name(&name).map_err(|e| format!("the roll-up '{name}' would have {e}"))?;
         }

@@ -103,6 +103,9 @@ pub struct TableSpec {
     /// How long earlier states stay readable and restorable, from `1s` to `90d`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<String>,
+    /// The read-only copies of each tablet on other servers, from 0 to 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub read_replicas: Option<u8>,
     /// Secondary indexes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub indexes: Vec<IndexSpec>,
@@ -204,17 +207,8 @@ impl TableSpec {
             let family =
                 |name: String| (name.clone(), FamilySpec { gc: gc(&name), hidden: hidden(&name), value_type: spec.family_type(&name) });
             let families = spec.family_names().into_iter().map(family);
-            let (notes, indexes) = Default::default();
-            Self {
-                description: None,
-                subject: None,
-                history: None,
-                origin: None,
-                notes,
-                indexes,
-                families: families.collect(),
-                ..spec.clone()
-            }
+            let (description, subject, history, read_replicas, origin, notes, indexes) = Default::default();
+            Self { description, subject, history, read_replicas, origin, notes, indexes, families: families.collect(), ..spec.clone() }
         };
         form(self) == form(other)
     }
@@ -307,6 +301,7 @@ impl TableSpec {
             change_stream: None,
             metrics: None,
             history: None,
+            read_replicas: None,
             indexes: Vec::new(),
             origin: None,
             constraints: BTreeMap::new(),
@@ -352,6 +347,9 @@ impl TableSpec {
             stream.parse_retention().map_err(named("change_stream"))?;
         }
         self.parse_history().map_err(named("history"))?;
+        if let Some(count) = self.read_replicas.filter(|count| *count > limits::MAX_READ_REPLICAS) {
+            return Err(named("read_replicas")(format!("{count} is out of range: use 0 to {}", limits::MAX_READ_REPLICAS)));
+        }
         self.check_indexes().map_err(named("indexes"))?;
         self.check_constraints().map_err(at("columns"))?;
         self.check_column_lists(&names).map_err(at("columns"))?;

@@ -114,6 +114,8 @@ pub struct Definition {
     pub keep: Option<String>,
     /// How long earlier versions stay readable with `FOR SYSTEM_TIME AS OF`. From `1s` to `90d`. Default: none.
     pub history: Option<String>,
+    /// The read-only copies of each tablet, for reads that allow staleness. From 0 to 4. Default: 0.
+    pub read_replicas: Option<u8>,
     /// Secondary indexes, as `[customer_id, [region, day]]`. Each is a column, a list of columns, or `{name, columns}`.
     #[serde(default)]
     pub indexes: Vec<IndexSpec>,

@@ -113,7 +113,7 @@ impl Server {
         let _slot = self.admit()?;
         let Login { client, user, database, settings } = login;
         let (frontend, catalogs, cancel) = (self.frontend.clone(), self.catalogs.clone(), self.cancels.register(&user, &database));
-        let backend = Backend { frontend, client, user, database, cancel, catalogs };
+        let backend = Backend { frontend, client, user, database, cancel, catalogs, own_writes: Default::default() };
         let switch = |is_on: bool| if is_on { "on" } else { "off" };
         let max_connections = self.config.pg_max_connections.to_string();
         let facts = [

@@ -31,8 +31,11 @@ pub fn routes() -> Router<Arc<App>> {
 
 fn route<F: Future<Output = Result<Body>> + Send + 'static>(handler: fn(Arc<Sql>, Call) -> F) -> MethodRouter<Arc<App>> {
     post(move |State(app): State<Arc<App>>, body: Bytes| async move {
-        let sql = authorized::sql(&app);
-        match async { handler(sql.clone(), Call::decode(&body)?).await }.await {
+        let (mut sql, call) = (authorized::sql(&app), Call::decode(&body));
+        if let Some(level) = call.as_ref().ok().and_then(|call| call.options.postgres.as_ref()?.read_level.clone()) {
+            sql = sql.relaxed(level);
+        }
+        match async { handler(sql.clone(), call?).await }.await {
             Ok(body) => Response::new(body),
             Err(e) => {
                 sql.log().denied().iter().for_each(|table| gate::audit_object(table));

@@ -3,9 +3,10 @@
 use crate::app::App;
 use crate::gate;
 use access_policy::{Right, TableAccess};
+use cluster_client::VersionToken;
 use cluster_client::rows::json::JsonRows;
 use common::row::{Columns, ReadSpec, Row};
-use common::schema::Table;
+use common::schema::{Table, TableKind};
 use common::version::VersionMap;
 use common::{Error, Result};
 use futures::stream::BoxStream;
@@ -28,6 +29,21 @@ pub fn catalog(app: &App, caller: &Caller) -> Arc<Catalog> {
 /// The SQL engine with the rights of the current request.
 pub fn sql(app: &App) -> Arc<Sql> {
     app.sql.with_caller(caller(app))
+}
+
+/// The part of `written` that a writer may be told: the tables that it can write, among those that its request `concerns`.
+///
+/// Seqs count the writes of hidden rows too, so a writer that cannot read all of these tables gets the strong token.
+pub fn version_token(app: &App, caller: &Caller, mut written: VersionToken, concerns: impl Fn(&Table) -> bool) -> VersionToken {
+    let catalog = app.cluster.catalog();
+    let is_writable =
+        |table: &Table| table.kind == TableKind::Raw && concerns(table) && caller.require_on(Right::Write, &table.name).is_ok();
+    let is_restricted = |table: &Arc<Table>| is_writable(table) && caller.require_unrestricted(&table.name).is_err();
+    if caller.principal().is_some() && catalog.tables.iter().any(is_restricted) {
+        return VersionToken::STRONG;
+    }
+    written.retain(&catalog, is_writable);
+    written
 }
 
 /// Runs a deployment check for the current request.

@@ -41,7 +41,7 @@ pub async fn enforce(State(app): State<Arc<App>>, mut request: Request, next: Ne
     Ok(response)
 }
 
-fn writes_rows(request: &Request) -> bool {
+pub(super) fn writes_rows(request: &Request) -> bool {
     let route = request.extensions().get::<MatchedPath>().and_then(|path| path.as_str().strip_prefix("/v1/tables/{table}/"));
     !request.method().is_safe() && route.is_some_and(|route| WRITE_ROUTES.contains(&route))
 }

@@ -4,6 +4,7 @@
 //! same handlers. Both ways lead through the access gate, unless the connection has the gate's decision on a read by key.
 
 use super::author::{COMMIT_HEADER, MESSAGE_HEADER, USER_HEADER};
+use super::consistency::{MAX_STALENESS_HEADER, VERSION_TOKEN_HEADER};
 use super::deadline::TIMEOUT_HEADER;
 use super::durability::DURABILITY_HEADER;
 use super::origin::Policy;
@@ -31,7 +32,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tower::ServiceExt;
 
 /// Headers that middleware acts on.
-const MIDDLEWARE_HEADERS: [&str; 6] = [TIMEOUT_HEADER, DURABILITY_HEADER, USER_HEADER, MESSAGE_HEADER, COMMIT_HEADER, "content-encoding"];
+const MIDDLEWARE_HEADERS: [&str; 8] = [
+    TIMEOUT_HEADER,
+    MAX_STALENESS_HEADER,
+    VERSION_TOKEN_HEADER,
+    DURABILITY_HEADER,
+    USER_HEADER,
+    MESSAGE_HEADER,
+    COMMIT_HEADER,
+    "content-encoding",
+];
 /// The largest SQL request that is dispatched here. The budget of JSON bodies does not count a body of this size.
 const MAX_SQL_BODY_BYTES: u64 = 16 << 10;
 const ROW: &str = "/v1/tables/{table}/row";

@@ -7,7 +7,7 @@
 //! - `prepared_reads` caches a connection's access decisions for reads by key.
 //! - `origin`, `deadline`, `author` and `parameters` are middleware for origin checks, timeouts, attribution and query
 //!   parameters.
-//! - `durability` makes a write wait for the object store, if it asks for that.
+//! - `durability` makes a write wait for the object store, if it asks for that. `consistency` lets a read use read replicas.
 //! - `gated` passes every request through the access gate, if authentication is on. `authorized` has the handlers' checks.
 //! - `extract`, `json`, `json_limits` and `lines` read requests.
 //! - `row_query` parses the parameters of row reads, and `page` encodes page tokens.
@@ -18,6 +18,7 @@
 
 mod author;
 pub mod authorized;
+mod consistency;
 mod deadline;
 mod durability;
 mod encode;
@@ -66,7 +67,9 @@ use utoipa_swagger_ui::SwaggerUi;
     info(title = "Stele", description = "A wide-column store on object storage that keeps derived tables up to date.\n\n\
         Every error is a problem document (RFC 9457). Responses with status 429 or 503 carry `Retry-After`. The header \
         `stele-timeout: 2.5` sets a deadline in seconds, after which the request fails with 504. With `stele-durability: store`, \
-        a row write or a DML statement is answered only once it is in the object store.\n\n\
+        a row write or a DML statement is answered only once it is in the object store. With `stele-max-staleness: 10s`, a read replica \
+        may answer a row read or a query. A write with `stele-version-token: new` returns a token in that header, and a read with \
+        the token sees the write.\n\n\
         The headers `stele-user`, `stele-message` and `stele-commit` give the author, reason and source version of a change to tables \
         or definitions. `system.changes` records them.\n\n\
         If authentication is on, every route except the health probes and the login relay needs `Authorization: Bearer TOKEN`. The \
@@ -239,6 +242,7 @@ pub(crate) fn api_routes(app: Arc<App>, api: &serde_json::Value) -> Router {
         .route("/readyz", get(health::ready))
         .route("/metrics", get(metrics::scrape))
         .route_layer(from_fn_with_state(app.clone(), durability::enforce))
+        .route_layer(from_fn_with_state(app.clone(), consistency::apply))
         .route_layer(from_fn_with_state(json::budget(), json::prepare))
         .route_layer(from_fn_with_state(Arc::new(api.clone()), parameters::validate))
         .with_state(app)

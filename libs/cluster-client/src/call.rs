@@ -34,19 +34,25 @@ pub(super) type Client = TabletsClient<Peer>;
 pub(super) struct Route {
     table: TableId,
     tablet: TabletId,
-    epoch: Epoch,
+    /// `None` for a read replica, which outlasts owners.
+    epoch: Option<Epoch>,
     server: Option<ServerId>,
 }
 
 impl Route {
     /// The current assignment of `tablet`.
     pub(super) fn of(tablet: &Tablet) -> Self {
-        Self { table: tablet.table, tablet: tablet.id, epoch: tablet.epoch, server: tablet.server }
+        Self { table: tablet.table, tablet: tablet.id, epoch: Some(tablet.epoch), server: tablet.server }
+    }
+
+    pub(super) fn to_replica(target: Target, server: ServerId) -> Self {
+        Self { table: target.table_id(), tablet: target.tablet_id(), epoch: None, server: Some(server) }
     }
 
     /// Whether the tablet has since been moved, split, merged or taken from its owner.
     pub(super) fn is_stale(&self, view: &View) -> bool {
-        view.tablet(self.table, self.tablet).is_none_or(|now| (now.epoch, now.server) != (self.epoch, self.server))
+        let Some(epoch) = self.epoch else { return !self.server_is_live(view) };
+        view.tablet(self.table, self.tablet).is_none_or(|now| (now.epoch, now.server) != (epoch, self.server))
     }
 
     fn server_is_live(&self, view: &View) -> bool {
@@ -71,7 +77,7 @@ impl Cluster {
         let view = self.view();
         let client = self.channels.tablets(view.address(table, tablet)?, spare)?;
         let (epoch, server) = view.tablet(table, tablet).map(|t| (t.epoch, t.server)).unwrap_or_default();
-        Ok((client, Route { table, tablet, epoch, server }))
+        Ok((client, Route { table, tablet, epoch: Some(epoch), server }))
     }
 
     /// Waits for the answer of a tablet's server, until the attempt times out or the tablet has left that server.

@@ -1,6 +1,7 @@
 //! Change data capture (CDC): two versions of a table go in, and the changed rows, or only their event times, come out.
 
 use super::call::Client;
+use super::consistency::Need;
 use super::ipc::BatchReader;
 use super::scan::Batches;
 use super::{Cluster, version};
@@ -11,7 +12,7 @@ use common::time::{Micros, TimeRange};
 use common::version::{RangeSet, VersionMap, cut};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use protocol::catalog::Tablet;
-use protocol::rpc::tablet::{ChangedTimes, ChangesRequest};
+use protocol::rpc::tablet::{ChangedTimes, ChangesRequest, Target};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -103,7 +104,7 @@ async fn rows_of(
         let request = ChangesRequest { target: Some(target), ..request.clone() };
         async move { client.changes(request).await }
     };
-    let (chunks, route) = cluster.call_routed(table.id, moved.0.id, send).await?;
+    let (chunks, route) = cluster.call_any(Target::new(table.id, moved.0.id), Need::Version, send).await?;
     let next = |(mut reader, cluster, table): (BatchReader, Arc<Cluster>, Arc<Table>)| async move {
         let batch = reader.next(&cluster).await.inspect_err(|e| cluster.suspect(&table, e))?;
         Ok(batch.map(|batch| (batch.rows, (reader, cluster, table))))

@@ -112,5 +112,7 @@ fn unknown(e: &Error) -> Error {
 
 async fn send_once(cluster: &Cluster, table: &Table, part: &Part) -> Result<()> {
     let (mut client, route) = cluster.client(table.id, part.tablet)?;
-    cluster.answered(route, client.delete_range(part.request.clone())).await.map(|_| ())
+    let response = cluster.answered(route, client.delete_range(part.request.clone())).await?;
+    cluster.note_write(part.tablet, Some(response.get_ref().seq));
+    Ok(())
 }

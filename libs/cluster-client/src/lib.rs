@@ -12,7 +12,7 @@
 //! - `call` sends one request to a tablet's owner, with timeouts and retries. `hedge` duplicates slow reads.
 //! - `router`, `conditional` and `delete` write rows. `stage` writes the output of runs.
 //! - `stage_workers` finds the stage workers that are reachable, and connects to them.
-//! - `version` takes MVCC snapshots.
+//! - `version` takes MVCC snapshots. `consistency` sends reads that allow it to read replicas.
 //! - `row_stream`, `scan` and `changes` read across tablets, using `remaining_ranges` and `ipc`.
 //! - `index` finds candidate rows through a secondary index, and reports the status of indexes.
 //! - `sample_writes` and `select` write and read the series of metrics tables.
@@ -33,6 +33,7 @@ pub mod cdc;
 mod changes;
 mod channels;
 mod conditional;
+mod consistency;
 mod corruption;
 mod delete;
 pub mod erasure;
@@ -69,6 +70,7 @@ use common::schema::{Table, TableKind};
 use common::time::SharedClock;
 use common::version::VersionMap;
 use common::{Error, Result};
+pub use consistency::{ReadLevel, VersionToken, WriteMark};
 pub use corruption::is_corruption;
 use futures::stream::BoxStream;
 use hedge::Hedge;
@@ -105,6 +107,22 @@ const CATALOG_LAG_TIMEOUT: Duration = Duration::from_secs(10);
 /// A connection to all of a cluster. Cheap to share: hold it in an [`Arc`].
 #[derive(Debug)]
 pub struct Cluster {
+    connection: Arc<Connection>,
+    /// `None`: reads are strongly consistent.
+    relaxed: Option<consistency::Relaxed>,
+}
+
+impl std::ops::Deref for Cluster {
+    type Target = Connection;
+
+    fn deref(&self) -> &Connection {
+        &self.connection
+    }
+}
+
+/// The state that the handles of all consistency levels share.
+#[derive(Debug)]
+pub struct Connection {
     /// `None`: somebody else speaks to the masters.
     master: Option<MasterClient>,
     view: watch::Receiver<Arc<View>>,
@@ -115,6 +133,7 @@ pub struct Cluster {
     last_refresh: LastRefresh,
     clock: SharedClock,
     traffic: Traffic,
+    written: consistency::WrittenSeqs,
     samples: sample::SampleCache,
     series_counts: sample_writes::SeriesCounts,
     sequences: router::sequences::Sequences,
@@ -179,23 +198,9 @@ impl Cluster {
             }
             return Err(Error::unavailable(format!("no master at {} has sent its catalog: is one running?", masters.join(", "))));
         }
-        Ok(Arc::new(Self {
-            master: Some(master),
-            view,
-            contact,
-            channels,
-            hedge: Hedge::new(hedge_after),
-            last_refresh: LastRefresh::default(),
-            links: readiness::LinkState::default(),
-            clock: env.clock.clone(),
-            traffic: Traffic::default(),
-            samples: sample::SampleCache::default(),
-            series_counts: sample_writes::SeriesCounts::default(),
-            sequences: Default::default(),
-            stage_workers: StageWorkers::default(),
-            suspects: watch::Sender::default(),
-            _watcher: Some(watcher),
-        }))
+        let unwatched = Self::connection(Some(master), view, channels, env);
+        let connection = Arc::new(Connection { contact, hedge: Hedge::new(hedge_after), _watcher: Some(watcher), ..unwatched });
+        Ok(Arc::new(Self { connection, relaxed: None }))
     }
 
     /// A way to the tablets of a catalog that somebody else follows: it has no way to the masters.
@@ -233,12 +238,18 @@ impl Cluster {
 
     fn without_watcher(master: Option<MasterClient>, channels: Channels, env: &RuntimeEnv) -> (Arc<Self>, CatalogFeed) {
         let (sender, view) = watch::channel(Arc::new(View::default()));
-        let cluster = Self {
+        let connection = Arc::new(Self::connection(master, view, channels.clone(), env));
+        (Arc::new(Self { connection, relaxed: None }), CatalogFeed(sender, channels))
+    }
+
+    fn connection(master: Option<MasterClient>, view: watch::Receiver<Arc<View>>, channels: Channels, env: &RuntimeEnv) -> Connection {
+        Connection {
             master,
             view,
             contact: watch::channel(MasterContact::default()).1,
-            channels: channels.clone(),
+            channels,
             hedge: Hedge::new(None),
+            written: Default::default(),
             last_refresh: LastRefresh::default(),
             links: readiness::LinkState::default(),
             clock: env.clock.clone(),
@@ -249,8 +260,7 @@ impl Cluster {
             stage_workers: StageWorkers::default(),
             suspects: watch::Sender::default(),
             _watcher: None,
-        };
-        (Arc::new(cluster), CatalogFeed(sender, channels))
+        }
     }
 
     fn view(&self) -> Arc<View> {

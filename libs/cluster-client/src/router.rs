@@ -321,6 +321,7 @@ async fn send_once(cluster: &Cluster, table: &Table, piece: &Piece) -> Result<De
         // Boxed, because a large future costs every write that moves it.
         None => Box::pin(send_remote(cluster, table, piece)).await?,
     };
+    cluster.note_write(piece.tablet, answer.results.iter().map(|row| row.seq).max());
     Ok(Delivered::Answered(Ok(answer)))
 }
 

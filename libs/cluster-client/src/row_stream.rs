@@ -12,6 +12,7 @@ pub use single_tablet::TabletRows;
 
 use super::Cluster;
 use super::call::{Client, Route, is_transient};
+use super::consistency::Need;
 use super::version;
 use crate::remaining_ranges::RemainingRanges;
 use common::Result;
@@ -77,7 +78,7 @@ impl OpenRead {
 
 /// Sends a read of `range` and waits for the first message of the answer.
 async fn begin(cluster: &Cluster, (mut client, route): (Client, Route), range: KeyRange, request: ReadRequest) -> Result<OpenRead> {
-    let mut stream = cluster.answered(route, client.read(request)).await?.into_inner();
+    let mut stream = cluster.read_body(cluster.answered(route, client.read(request)).await?);
     let first = Some(cluster.answered(route, stream.message()).await?);
     Ok(OpenRead { route, range, first, stream })
 }
@@ -127,7 +128,8 @@ impl Cursor {
 
     async fn open_next(&mut self) -> Result<OpenRead> {
         if self.at.is_none() && self.table.kind == TableKind::Derived {
-            self.at = Some(VersionMap::whole(version::published(&self.cluster, &self.table)?));
+            let published = version::published(&self.cluster, &self.table)?;
+            self.at = Some(version::readable(&self.cluster, &self.table, &self.spec.ranges, published).await?);
         }
         let (tablet, range) = self.remaining.next_part(&self.cluster.view(), &self.table, self.at.as_ref())?;
         let at = version::read_at(&self.cluster, &self.table, self.at.as_ref(), &range).await?;
@@ -137,6 +139,12 @@ impl Cursor {
         let (cluster, table) = (&self.cluster, self.table.id);
         let request =
             ReadRequest { target: Some(Target::new(table, tablet)), spec: Some(spec.into()), at: Some(at), accepts_packed: false };
+        if cluster.relaxed.is_some() {
+            let send = |client, route, target| {
+                begin(cluster, (client, route), range.clone(), ReadRequest { target: Some(target), ..request.clone() })
+            };
+            return cluster.read_any(Target::new(table, tablet), Need::of(self.at.is_some()), false, send).await;
+        }
         let again = request.clone();
         let first = begin(cluster, cluster.client(table, tablet)?, range.clone(), request);
         let second = || async move { begin(cluster, cluster.spare_client(table, tablet)?, range, again).await };

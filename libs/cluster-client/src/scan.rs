@@ -9,7 +9,8 @@
 mod text_filter;
 
 use super::Cluster;
-use super::call::is_transient;
+use super::call::{Client, is_transient};
+use super::consistency::Need;
 use super::ipc::{Batch, BatchReader};
 use super::version;
 use crate::remaining_ranges::RemainingRanges;
@@ -216,7 +217,6 @@ impl Cursor {
         let row_limit = if self.left == u64::MAX || self.text_filter.is_some() { 0 } else { self.left };
         let spec = ReadSpec { ranges: self.remaining.within(&range), row_limit, keep_empty_rows: true, ..self.wanted.spec.clone() };
         let request = ScanRequest {
-            target: Some(Target::new(table.id, tablet)),
             spec: Some(spec.into()),
             at: Some(at),
             columns: self.wanted.columns.clone(),
@@ -230,8 +230,12 @@ impl Cursor {
             attributes: self.wanted.attributes.clone(),
             ..ScanRequest::default()
         };
-        let (mut client, route) = cluster.client(table.id, tablet)?;
-        let chunks = cluster.answered(route, client.scan(request)).await?.into_inner();
+        let send = |mut client: Client, route, target| {
+            let request = ScanRequest { target: Some(target), ..request.clone() };
+            async move { Ok((cluster.answered(route, client.scan(request)).await?.into_inner(), route)) }
+        };
+        let (need, resumed) = (Need::of(self.at.is_some()), self.backoff.is_some());
+        let (chunks, route) = cluster.read_any(Target::new(table.id, tablet), need, resumed, send).await?;
         Ok(Part { range, reader: BatchReader::new(route, chunks), progress: Progress::Holding(Vec::new()) })
     }
 }

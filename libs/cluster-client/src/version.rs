@@ -4,6 +4,7 @@
 
 use super::Cluster;
 use super::call::RETRY_TIMEOUT;
+use super::consistency::Need;
 use bytes::Bytes;
 use common::backoff::Backoff;
 use common::ids::Seq;
@@ -15,7 +16,7 @@ use common::{Error, ErrorKind, Result};
 use futures::future::try_join_all;
 use protocol::catalog::{Tablet, erasure};
 use protocol::connectors::captured::{self, Versions};
-use protocol::rpc::tablet::{ReadAt, RunVersion, StatusRequest, StatusResponse, required};
+use protocol::rpc::tablet::{ReadAt, RunVersion, StatusRequest, StatusResponse, Target, required};
 
 /// The maximum number of tablets that are called concurrently.
 pub(super) const MAX_CONCURRENT_CALLS: usize = 16;
@@ -71,7 +72,8 @@ async fn ask(cluster: &Cluster, tablet: &Tablet, as_of: Option<Micros>) -> Resul
     let send = |mut client: super::call::Client, target| async move {
         client.status(StatusRequest { target: Some(target), as_of: as_of.map(|time| time.0), split_parts: 0 }).await
     };
-    let response = cluster.call(tablet.table, tablet.id, send).await?;
+    let (response, _) = cluster.call_any(Target::new(tablet.table, tablet.id), Need::Recent, send).await?;
+    cluster.note_staleness(response.staleness_ms);
     Ok((tablet.clone(), response))
 }
 
@@ -86,7 +88,7 @@ pub(super) async fn snapshot_of(cluster: &Cluster, table: &Table, ranges: &[KeyR
         loop {
             match published(cluster, table) {
                 Err(e) if e.kind == ErrorKind::Unavailable && cluster.wait(&mut backoff, &e).await => {}
-                version => return version.map(VersionMap::whole),
+                version => return readable(cluster, table, ranges, version?).await,
             }
         }
     }
@@ -140,6 +142,16 @@ async fn visible(cluster: &Cluster, table: &Table, ranges: &[KeyRange]) -> Resul
     let tablets = status_of(cluster, table, ranges, None).await?;
     let range = |t: &Tablet, s: StatusResponse| (s.range.map_or_else(|| t.range.clone(), Into::into), Seq(s.visible_seq));
     Ok(VersionMap::from_ranges(tablets.into_iter().map(|(t, s)| range(&t, s)).collect()))
+}
+
+/// The version at which a derived table is read: the `published` one, or the newest that all its answering replicas have.
+pub(super) async fn readable(cluster: &Cluster, table: &Table, ranges: &[KeyRange], published: Seq) -> Result<VersionMap> {
+    if cluster.relaxed.is_none() || table.spec.read_replicas.is_none() {
+        return Ok(VersionMap::whole(published));
+    }
+    let tablets = Box::pin(status_of(cluster, table, ranges, None)).await?;
+    let replicas = tablets.iter().filter(|(_, status)| status.staleness_ms.is_some());
+    Ok(VersionMap::whole(replicas.map(|(_, status)| Seq(status.visible_seq)).fold(published, Seq::min)))
 }
 
 /// The version for reads of the newest rows, while a captured table is stopped or being copied.

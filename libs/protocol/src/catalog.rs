@@ -15,6 +15,7 @@
 //! - [`feed_holds`]: the records that keep history for change feeds.
 //! - [`history`]: the ids that tie cursors and tokens to one history of a table.
 //! - [`indexes`]: the secondary indexes of a table, and the records about them.
+//! - [`read_replicas`]: the records that place the read replicas of tablets.
 //! - [`series_records`]: the metadata and the elected replicas of metrics tables.
 //! - [`table_state`]: the records with the failures and clocks of tables.
 //! - [`CatalogChanges`]: the delta between two catalog versions.
@@ -30,6 +31,7 @@ pub mod history;
 pub mod indexes;
 mod notices;
 mod pod;
+pub mod read_replicas;
 mod records;
 mod refresh_state;
 mod runs;

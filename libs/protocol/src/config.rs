@@ -183,6 +183,8 @@ pub struct TabletServerConfig {
     /// series, and lengthens recovery. With less than 8 GiB of memory, the default is 1/8 of it.
     #[serde(default = "default_series_memtable_bytes")]
     pub series_memtable_bytes: usize,
+    /// Memory in bytes for the memtables of read replicas, in addition to `memtable_bytes`. Default: half of `memtable_bytes`.
+    pub replica_memtable_bytes: Option<usize>,
     /// Memory in bytes for the cache of decoded blocks. More memory means fewer reads from disk and from the object store. With 16 GiB
     /// of memory or more, the default is 1/16 of it, up to 4 GiB.
     #[serde(default = "default_cache_bytes")]
@@ -270,6 +272,7 @@ impl TabletServerConfig {
             zone: None,
             memtable_bytes: default_memtable_bytes(),
             series_memtable_bytes: default_series_memtable_bytes(),
+            replica_memtable_bytes: None,
             cache_bytes: default_cache_bytes(),
             disk_cache_bytes: None,
             cache_dir: None,

@@ -11,6 +11,7 @@
 //! - `links` finds the processes that lack a link which their peers have, and `faults` describes them.
 //! - `sstable_version` decides when tablet servers begin to write the newest SSTable format.
 //! - `wal_replicas` offers peers to replicated WALs, and judges their seals.
+//! - `read_replicas` places the read replicas of tablets.
 //! - `handover` tells a departing server whether to wait for its tablets to move.
 //! - `placement` assigns tablets to servers.
 //! - `balancer` drains servers and evens out load, using the estimates of `carried_load`.
@@ -33,6 +34,7 @@ mod maintenance;
 mod placement;
 mod procedure_steps;
 mod progress;
+pub mod read_replicas;
 mod snapshots;
 mod soft_state;
 mod split_policy;

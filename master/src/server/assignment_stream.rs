@@ -3,6 +3,7 @@
 //! The first reply lists all desired tablets and their tables. Later replies are deltas from the version that the server last
 //! acknowledged.
 
+use crate::policy::read_replicas::SentReplicas;
 use crate::raft::Applied;
 use crate::state::{self, ByTable, ClusterState};
 use crate::timing::LEASE;
@@ -38,6 +39,7 @@ pub(super) struct AssignmentStream {
     has: Option<u64>,
     /// See [`Assignments::assigning`]. Once false it stays so, which bounds the walks over all tablets.
     assigning: bool,
+    read_replicas: SentReplicas,
 }
 
 impl AssignmentStream {
@@ -56,6 +58,7 @@ impl AssignmentStream {
             sent: None,
             has: None,
             assigning: true,
+            read_replicas: SentReplicas::default(),
         };
         for desired in state::desired(state, server, incarnation) {
             *stream.counts.entry(desired.table).or_default() += 1;
@@ -100,6 +103,7 @@ impl AssignmentStream {
             if fenced { (Changes::whole(version, Vec::new()), Changes::whole(version, Vec::new())) } else { self.changes() };
         Assignments {
             wal: Default::default(),
+            read_replicas: self.read_replicas.take(&applied.state, self.server),
             answers: self.answers,
             lease_ms: if fenced { 0 } else { LEASE.as_millis() as u64 },
             term,
@@ -123,7 +127,10 @@ impl AssignmentStream {
     pub(super) fn has_updates(&mut self, applied: &Applied) -> bool {
         self.follow(&applied.state);
         let sent = self.sent.unwrap_or(0);
-        self.is_fenced(applied) || self.list.has_changed_since(sent) || self.tables.has_changed_since(sent)
+        self.is_fenced(applied)
+            || self.list.has_changed_since(sent)
+            || self.tables.has_changed_since(sent)
+            || self.read_replicas.has_updates(&applied.state, self.server)
     }
 
     /// Brings the list to a state; one that is older than what it follows is passed over.

@@ -1,5 +1,6 @@
 pub(super) mod ended_tablets;
 pub(super) mod faults;
+pub(super) mod read_replicas;
 pub(super) mod wal_gc;
 
 use super::node::{Node, stopped};

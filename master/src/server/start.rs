@@ -101,6 +101,7 @@ impl Running {
             tokio::spawn(leader::run(node.clone())),
             tokio::spawn(backups::run(node.clone())),
             tokio::spawn(leader::wal_gc::run(node.clone())),
+            tokio::spawn(leader::read_replicas::run(node.clone())),
             tokio::spawn(leader::ended_tablets::run(node.clone())),
             tokio::spawn(checkpoint_task.run(stopping)),
             tokio::spawn(serve(node.clone(), listening, net, http.clone())),

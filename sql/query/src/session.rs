@@ -185,12 +185,22 @@ impl Sql {
     /// The engine for one request. Its sessions see only what `caller` may read, and it has its own [`Self::log`].
     #[must_use]
     pub fn with_caller(&self, caller: Caller) -> Arc<Self> {
+        self.for_request(self.cluster.clone(), self.distribution(), caller)
+    }
+
+    /// The engine for one request that may read replicas. Its plans are not distributed, because stage workers read from owners.
+    #[must_use]
+    pub fn relaxed(&self, level: cluster_client::ReadLevel) -> Arc<Self> {
+        self.for_request(self.cluster.relaxed(level), Tasks::Local, self.caller.clone())
+    }
+
+    fn for_request(&self, cluster: Arc<Cluster>, tasks: Tasks, caller: Caller) -> Arc<Self> {
         Arc::new(Self {
-            cluster: self.cluster.clone(),
+            cluster,
             template: self.template.clone(),
             compiler: self.compiler.clone(),
             workers: self.workers.clone(),
-            distribution: Mutex::new(self.distribution()),
+            distribution: Mutex::new(tasks),
             authorizer: self.authorizer.clone(),
             plans: self.plans.clone(),
             caller,

@@ -195,6 +195,12 @@ impl Engine {
         Ok(Tablet::new(inner))
     }
 
+    /// An empty read replica of the tablet's owner at `open.epoch`. It shares the caches, and nothing else.
+    #[must_use]
+    pub fn read_replica(&self, open: &TabletOpen) -> crate::ReadReplica {
+        crate::ReadReplica::new(&self.shared, open)
+    }
+
     /// Warms the caches in the background. The tablet serves meanwhile.
     fn start_loading_indexes(&self, inner: Arc<Inner>) {
         let mut tasks = self.tasks.lock();

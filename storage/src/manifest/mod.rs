@@ -61,6 +61,12 @@ impl ManifestStore {
         Ok(this)
     }
 
+    /// A manifest that is in no object store, for a read replica.
+    pub(crate) fn detached(current: Manifest) -> Self {
+        let register = register(std::sync::Arc::new(object_store::memory::InMemory::new()), current.tablet);
+        Self { register, number: 0, current, unsettled: None, trimming: None, confirmed: None }
+    }
+
     /// The number of the last version that this owner has put.
     pub(crate) fn number(&self) -> u64 {
         self.number

@@ -13,7 +13,7 @@ use std::sync::Arc;
 pub(crate) struct Entry {
     pub(crate) seq: Seq,
     place: RowLocation,
-    buffer: Arc<RowBuffer>,
+    pub(super) buffer: Arc<RowBuffer>,
 }
 
 /// Row mutations that enter a memtable together.

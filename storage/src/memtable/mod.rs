@@ -12,6 +12,7 @@
 //! - `cursor`: iterates in key order.
 //! - `recent`: the newest mutations in seq order, for change scans.
 //! - `commits`: the mutations in commit order, for a change stream.
+//! - `journal`: the write batches in seq order, for read replicas.
 //! - `times`: the event times and seqs that were written.
 //! - `columnar_copy`: holds the copy that long scans read.
 //! - `series`: the samples of a metrics table, which go to a head instead of the map.
@@ -20,6 +21,7 @@ mod columnar_copy;
 mod commits;
 mod cursor;
 mod entry;
+mod journal;
 mod key;
 mod recent;
 mod row_map;
@@ -30,6 +32,7 @@ mod versions;
 pub(crate) use commits::{Commit, Commits};
 pub(crate) use cursor::{Flushed, MemtableCursor};
 pub(crate) use entry::{Batch, Entry};
+pub(crate) use journal::JournalEntry;
 pub(crate) use series::HEAD_BYTES_PER_STORED_BYTE;
 pub(crate) use times::WrittenTimes;
 pub(crate) use versions::{Newest, Versions};
@@ -72,6 +75,8 @@ pub(crate) struct Memtable {
     commits: Mutex<Commits>,
     /// Held while a batch is added, or references are copied out.
     recent: Mutex<RecentEntries>,
+    /// Held while one entry is added or found.
+    journal: Mutex<Vec<JournalEntry>>,
     columnar_copy: ColumnarCopy,
     bytes: AtomicUsize,
     count: AtomicUsize,
@@ -96,6 +101,7 @@ impl Memtable {
             times: Mutex::default(),
             commits: Mutex::default(),
             recent: Mutex::default(),
+            journal: Mutex::default(),
             columnar_copy: ColumnarCopy::default(),
             bytes: AtomicUsize::new(0),
             count: AtomicUsize::new(0),
@@ -112,6 +118,7 @@ impl Memtable {
         let Batch { entries, bytes } = batch;
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
         self.widen((first.seq, last.seq), bytes, log_from);
+        self.journal.lock().push(JournalEntry::Rows { first: first.seq, last: last.seq, buffer: first.buffer.clone() });
         self.latest_cell.fetch_max(entries.iter().map(Entry::latest_cell).max().unwrap_or(Micros::MIN).0, Ordering::AcqRel);
         if entries.iter().any(Entry::has_time_range_delete) {
             self.has_time_range_deletes.store(true, Ordering::Release);
@@ -160,6 +167,7 @@ impl Memtable {
     /// Inserts a row-range delete that the log holds from segment `log_from` on.
     pub(crate) fn insert_range_delete(&self, delete: RangeDelete, log_from: u64) {
         self.widen((delete.seq, delete.seq), RangeDelete::weight(&delete.range), log_from);
+        self.journal.lock().push(JournalEntry::Range(Box::new(delete.clone())));
         let mut list = self.range_deletes.write();
         list.push(delete);
         self.ranges.store(list.len(), Ordering::Release);
@@ -180,6 +188,12 @@ impl Memtable {
 
     pub(crate) fn commits(&self) -> MutexGuard<'_, Commits> {
         self.commits.lock()
+    }
+
+    /// The changes that begin in `(after, upto]`, in seq order.
+    pub(crate) fn journal(&self, after: Seq, upto: Seq) -> impl Iterator<Item = JournalEntry> {
+        let start = self.journal.lock().partition_point(|entry| entry.first() <= after);
+        (start..).map_while(move |at| self.journal.lock().get(at).filter(|entry| entry.first() <= upto).cloned())
     }
 
     pub(crate) fn has_range_deletes(&self) -> bool {

@@ -4,12 +4,14 @@
 //! - `write`: the write path.
 //! - `read`: point lookups and scans.
 //! - `maintenance`: flush, compaction and WAL rewrite.
+//! - `replica`: read-only copies on other servers.
 //! - `lifecycle`: open, replay and close.
 
 mod lifecycle;
 mod maintenance;
 mod persist;
 mod read;
+pub(crate) mod replica;
 mod state;
 mod write;
 
@@ -104,6 +106,7 @@ impl TabletStats {
 #[derive(Clone, Debug)]
 pub struct Tablet {
     inner: Arc<Inner>,
+    is_replica: bool,
 }
 
 impl Tablet {
@@ -116,7 +119,7 @@ impl Tablet {
     }
 
     pub(crate) fn new(inner: Arc<Inner>) -> Self {
-        Self { inner }
+        Self { inner, is_replica: false }
     }
 
     #[cfg(test)]

@@ -192,6 +192,7 @@ mod tests {
             sstable_version: 5,
             assessment: Default::default(),
             wal: Default::default(),
+            read_replicas: None,
         }
     }
 

@@ -124,6 +124,10 @@ impl Recorder {
         access: Access,
         rows: impl ExactSizeIterator<Item = (&'a [u8], usize)>,
     ) {
+        // The heat map shows the load on owners.
+        if tablet.is_replica() {
+            return;
+        }
         let sampler = match access {
             Access::Read => &traffic.reads,
             Access::Write => &traffic.writes,
@@ -134,7 +138,7 @@ impl Recorder {
 
     /// Records one batch of a scan.
     pub fn record_scan(&self, tablet: &Tablet, traffic: &Arc<Traffic>, target: &ScanTarget, rows: usize, bytes: usize) {
-        let Some(row_bytes) = bytes.checked_div(rows) else { return };
+        let Some(row_bytes) = bytes.checked_div(rows).filter(|_| !tablet.is_replica()) else { return };
         match target {
             ScanTarget::Key(key) => self.record(tablet, traffic, Access::Read, std::iter::repeat_n((&key[..], row_bytes), rows)),
             ScanTarget::Range(range) => {

@@ -42,6 +42,8 @@ fn start(host: Arc<Host>, request: PurgeRequest) -> Outcome {
 
 async fn run(host: Arc<Host>, request: PurgeRequest) -> Result<Vec<String>> {
     if request.target.is_none() {
+        // Before the disk cache is emptied, which a replica would fill again from old SSTables.
+        host.read_replicas.purge(&host.clock).await;
         return host.replication.purge_with(host.engine.purge()).await;
     }
     let tablet = host.tablet(request.target)?;

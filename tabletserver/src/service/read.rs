@@ -32,7 +32,7 @@ use tracing::{Instrument, Span};
 
 /// Streams rows in key order, one message an engine batch.
 pub async fn read(host: Arc<Host>, request: ReadRequest) -> Result<BoxStream<'static, Result<ReadResponse, Status>>> {
-    let tablet = host.readable_tablet(request.target).await?;
+    let tablet = host.tablet_or_replica(request.target).await?;
     let at = version(&host, &tablet, request.at).await?;
     let mut spec = clip(&tablet, required(request.spec, "spec")?);
     simplify(&mut spec);
@@ -231,7 +231,10 @@ fn record_miss(host: &Host, tablet: &Tablet, meter: &Meter, key: &[u8]) {
 pub async fn status(host: &Host, request: StatusRequest) -> Result<StatusResponse> {
     /// The most parts into which one request cuts a tablet.
     const MAX_SPLIT_PARTS: u32 = 4096;
-    let tablet = host.readable_tablet(request.target).await?;
+    let staleness_ms = host.read_replicas.staleness_ms(request.target, &host.clock);
+    // Only the owner knows the history.
+    let tablet =
+        if request.as_of.is_some() { host.readable_tablet(request.target).await? } else { host.tablet_or_replica(request.target).await? };
     let split_points = match request.split_parts.min(MAX_SPLIT_PARTS) {
         0 | 1 => Vec::new(),
         parts => tablet.split_points(parts as usize).await.map_err(|e| host.refuse(&tablet, e))?,
@@ -245,6 +248,7 @@ pub async fn status(host: &Host, request: StatusRequest) -> Result<StatusRespons
         history_from: earlier.and_then(|found| found.err()).map(|start| start.0),
         visible_seq: tablet.visible().0,
         floor: tablet.floor().0,
+        staleness_ms,
         range: Some(tablet.range().clone().into()),
         stored_bytes: stats.stored_bytes,
         memtable_bytes: stats.memtable_bytes,

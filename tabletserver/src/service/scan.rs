@@ -39,7 +39,7 @@ pub type Chunks = BoxStream<'static, Result<ArrowChunk, Status>>;
 
 /// Scans the asked columns.
 pub async fn scan(host: &Arc<Host>, pool: &ScanPool, request: ScanRequest) -> Result<Chunks> {
-    let tablet = host.readable_tablet(request.target).await?;
+    let tablet = host.tablet_or_replica(request.target).await?;
     let (predicates, grouping, ordered) = (request.predicates()?, request.grouping()?, !request.any_order);
     let at = version(host, &tablet, request.at).await?;
     let clipped = clip(&tablet, required(request.spec, "spec")?);
@@ -87,7 +87,7 @@ fn runtime_filters(requested: &[KeyFilter], grouping: Option<&Grouping>) -> Resu
 
 /// Scans the changes of the asked columns.
 pub async fn changes(host: &Arc<Host>, pool: &ScanPool, cache: &Arc<ChangeCache>, request: ChangesRequest) -> Result<Chunks> {
-    let tablet = host.readable_tablet(request.target).await?;
+    let tablet = host.tablet_or_replica(request.target).await?;
     let to = match version(host, &tablet, request.to).await? {
         Seq::MAX => tablet.visible(),
         seq => seq,

@@ -89,6 +89,7 @@ impl FakeMaster {
             sstable_version: 5,
             assessment: Default::default(),
             wal: Default::default(),
+            read_replicas: None,
         }
     }
 
@@ -176,6 +177,7 @@ impl World {
             masters: vec!["127.0.0.1:1".into(), self.address.clone()],
             memtable_bytes: 64 << 20,
             series_memtable_bytes: 64 << 20,
+            replica_memtable_bytes: None,
             log: self.log,
             cache_bytes: 64 << 20,
             disk_cache_bytes: None,

@@ -109,6 +109,7 @@ async fn a_withdrawn_request_does_not_start() {
         telemetry: Mutex::default(),
         store_probe: Default::default(),
         assessment: Mutex::default(),
+        read_replicas: Default::default(),
         replication,
     });
     let open = TabletOpen { tablet: TabletId(7), range: KeyRange::ALL, epoch: Epoch(1), table: t.clone(), pin: None, log_fence: None };

@@ -68,6 +68,7 @@ async fn tablet_server(world: Arc<World>, n: usize) -> turmoil::Result {
         zone: Some(zone_of(&me).to_string()),
         memtable_bytes: world.plan.memtable_bytes,
         series_memtable_bytes: world.plan.memtable_bytes,
+        replica_memtable_bytes: None,
         cache_bytes: CACHE_BYTES,
         disk_cache_bytes: Some(0),
         cache_dir: None,

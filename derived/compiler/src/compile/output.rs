@@ -100,6 +100,7 @@ pub(super) fn table(definition: &Definition, columns: &[Column]) -> Result<(Tabl
         key: key(definition, columns, merge.as_ref())?,
         undeclared: Some("none".into()),
         history: definition.history.clone(),
+        read_replicas: definition.read_replicas,
         indexes: definition.indexes.clone(),
         ..TableSpec::named(&definition.name)
     };
@@ -131,8 +132,9 @@ pub(super) fn table(definition: &Definition, columns: &[Column]) -> Result<(Tabl
             return Err(("time_column", format!("time_column '{name}' is of type {}: it must be timestamp or date", column.ty)));
         }
     }
-    spec.check()
-        .map_err(|e| (["history", "indexes"].into_iter().find(|key| e.subject.as_deref() == Some(*key)).unwrap_or("key"), e.message))?;
+    spec.check().map_err(|e| {
+        (["history", "read_replicas", "indexes"].into_iter().find(|key| e.subject.as_deref() == Some(*key)).unwrap_or("key"), e.message)
+    })?;
     Ok((spec, merge))
 }
 

@@ -119,6 +119,8 @@ struct CapturedTable {
     subject: Option<SubjectSpec>,
     /// How long earlier states stay readable with `FOR SYSTEM_TIME AS OF`, and restorable. From `1s` to `90d`. Default: none.
     history: Option<String>,
+    /// The read-only copies of each tablet, for reads that allow staleness. From 0 to 4. Default: 0.
+    read_replicas: Option<u8>,
     /// Secondary indexes, as `[customer_id, [region, day]]`. Each is a column, a list of columns, or `{name, columns}`.
     #[serde(default)]
     indexes: Vec<IndexSpec>,
@@ -296,7 +298,8 @@ impl CapturedTable {
         let Self { from, name, key, description, time_column, lateness, split_at, subject, history, indexes, .. } = self.clone();
         let name = name.unwrap_or_else(|| format!("{dataset}.{}", identifier(from.rsplit('.').next().unwrap_or_default())));
         let (subject, undeclared) = (subject.map(Box::new), Some("none".into()));
-        TableSpec { description, key, time_column, lateness, split_at, subject, history, indexes, undeclared, ..TableSpec::named(name) }
+        let named = TableSpec { read_replicas: self.read_replicas, ..TableSpec::named(name) };
+        TableSpec { description, key, time_column, lateness, split_at, subject, history, indexes, undeclared, ..named }
     }
 }
 

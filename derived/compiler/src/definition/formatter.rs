@@ -8,7 +8,7 @@ use super::yaml;
 use serde_yaml_ng::Value;
 
 /// The canonical order of a definition's keys.
-const KEY_ORDER: [&str; 36] = [
+const KEY_ORDER: [&str; 37] = [
     "name",
     "kind",
     "renamed_from",
@@ -33,6 +33,7 @@ const KEY_ORDER: [&str; 36] = [
     "late",
     "keep",
     "history",
+    "read_replicas",
     "key",
     "indexes",
     "inputs",

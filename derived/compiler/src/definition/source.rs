@@ -81,6 +81,8 @@ pub struct SourceFile {
     change_stream: Option<ChangeStreamSpec>,
     /// How long earlier states stay readable with `FOR SYSTEM_TIME AS OF`, and restorable. From `1s` to `90d`. Default: none.
     history: Option<String>,
+    /// The read-only copies of each tablet, for reads that allow staleness. From 0 to 4. Default: 0.
+    read_replicas: Option<u8>,
     /// Secondary indexes, as `[customer_id, [region, day]]`. Each is a column, a list of columns, or `{name, columns}`.
     #[serde(default)]
     indexes: Vec<IndexSpec>,
@@ -156,6 +158,7 @@ impl Source {
             bigtable: declaration.bigtable,
             change_stream: declaration.change_stream,
             history: declaration.history,
+            read_replicas: declaration.read_replicas,
             indexes: declaration.indexes,
             ..implied
         }

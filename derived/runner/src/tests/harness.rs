@@ -93,6 +93,7 @@ impl World {
                 masters: addresses.clone(),
                 memtable_bytes,
                 series_memtable_bytes: memtable_bytes,
+                replica_memtable_bytes: None,
                 log: if nodes == 1 { LogKind::Disk } else { LogKind::Object },
                 cache_bytes: 64 << 20,
                 disk_cache_bytes: None,

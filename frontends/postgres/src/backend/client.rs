@@ -1,11 +1,14 @@
 //! The identity of a session, and name resolution with its rights.
 
+use super::own_writes::OwnWrites;
 use super::relations::CatalogCache;
 use crate::cancel::CancelHandle;
 use crate::error::Result;
+use cluster_client::{Cluster, ReadLevel, VersionToken};
 use common::schema::Table;
 use common::{Error, ErrorKind};
-use gateway::frontend::{Action, Client, Frontend, dml};
+use gateway::frontend::{Action, Client, Frontend, authorized, dml};
+use parking_lot::Mutex;
 use query::authorization::Caller;
 use std::sync::Arc;
 
@@ -16,6 +19,8 @@ pub(crate) struct Backend {
     pub database: String,
     pub cancel: CancelHandle,
     pub catalogs: Arc<CatalogCache>,
+    /// Only the session's task locks it.
+    pub own_writes: Mutex<OwnWrites>,
 }
 
 impl Backend {
@@ -36,6 +41,27 @@ impl Backend {
             Err(error) if error.kind != ErrorKind::ResourceExhausted => Err(error.into()),
             _ => Ok(()),
         }
+    }
+
+    /// Adds the session's writes to a level.
+    pub(crate) fn with_own_writes(&self, mut level: ReadLevel) -> ReadLevel {
+        let cluster = self.frontend.cluster();
+        level.token.merge(self.own_writes.lock().settle(cluster), &cluster.catalog());
+        level
+    }
+
+    /// The text of a token with the writes of `given` and those of the session.
+    pub(crate) fn version_token(&self, given: &str) -> Result<String> {
+        let cluster = self.frontend.cluster();
+        let written = self.own_writes.lock().settle(cluster).clone();
+        let mut token = authorized::version_token(self.frontend.app(), &self.caller()?, written, |_| true);
+        token.merge(&VersionToken::parse(given).unwrap_or_default(), &cluster.catalog());
+        Ok(token.text())
+    }
+
+    pub(super) fn cluster_at(&self, level: Option<ReadLevel>) -> Arc<Cluster> {
+        let cluster = &self.frontend.app().cluster;
+        level.map_or_else(|| cluster.clone(), |level| cluster.relaxed(level))
     }
 
     /// The visible table of a name, which may lack its dataset.

@@ -4,6 +4,7 @@ use super::client::Backend;
 use crate::error::Result;
 use crate::settings::Values;
 use crate::syntax::TableName;
+use cluster_client::ReadLevel;
 use common::schema::{Table, TableKind};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::ScalarValue;
@@ -59,13 +60,20 @@ impl Backend {
         sql: &str,
         settings: &Values,
         arguments: Vec<Argument>,
-        pins: Option<Pins>,
+        (pins, read_level): (Option<Pins>, Option<ReadLevel>),
         inputs: Inputs,
         now_micros: i64,
     ) -> Result<(ResultStream, RequestPermit)> {
         let (inputs, rows) = inputs.into_iter().map(|(input, rows)| (input, Input::pack(rows))).unzip();
         let options = StatementOptions {
-            postgres: Some(PostgresOptions { arguments, pins, inputs, transaction_start: Some(now_micros), ..self.options(settings) }),
+            postgres: Some(PostgresOptions {
+                arguments,
+                pins,
+                read_level,
+                inputs,
+                transaction_start: Some(now_micros),
+                ..self.options(settings)
+            }),
         };
         Ok(Box::pin(self.client.guard(Action::Query, self.frontend.run(&self.statement(sql, &options), rows))).await?)
     }
@@ -73,6 +81,7 @@ impl Backend {
     /// The gateway as DML sees it.
     pub(crate) fn host<'a>(&'a self, settings: &'a Values, transaction_start: Option<i64>) -> Result<SessionHost<'a>> {
         self.caller()?;
+        self.own_writes.lock().begin(self.frontend.cluster());
         Ok(SessionHost {
             app: self.frontend.app(),
             client: Some(&self.client),
@@ -84,6 +93,7 @@ impl Backend {
     }
 
     pub(crate) async fn run_ddl(&self, sql: &str, settings: &Values, now_micros: i64) -> Result<DdlOutcome> {
+        self.own_writes.lock().begin(self.frontend.cluster());
         let options =
             StatementOptions { postgres: Some(PostgresOptions { transaction_start: Some(now_micros), ..self.options(settings) }) };
         let statement = self.statement(sql, &options);
@@ -113,15 +123,20 @@ impl Backend {
     }
 
     /// `None` leaves the statement to [`Self::run`].
-    pub(crate) async fn look_up(&self, lookup: &PreparedLookup, keys: &[ScalarValue]) -> Result<Option<RecordBatch>> {
-        let app = self.frontend.app();
-        let read = async { app.lookups.run_prepared(&app.cluster, &self.frontend.caller(), lookup, keys, authorized::report).await };
+    pub(crate) async fn look_up(
+        &self,
+        lookup: &PreparedLookup,
+        keys: &[ScalarValue],
+        level: Option<ReadLevel>,
+    ) -> Result<Option<RecordBatch>> {
+        let (app, cluster) = (self.frontend.app(), self.cluster_at(level));
+        let read = async { app.lookups.run_prepared(&cluster, &self.frontend.caller(), lookup, keys, authorized::report).await };
         Ok(self.client.guard(Action::Query, std::pin::pin!(read)).await?.0)
     }
 
     /// The current versions of the readable tables. A table that is left out is pinned by the first query that reads it.
-    pub(crate) async fn pin_tables(&self) -> Result<Pins> {
-        let (caller, cluster) = (self.caller()?, self.frontend.cluster());
+    pub(crate) async fn pin_tables(&self, level: Option<ReadLevel>) -> Result<Pins> {
+        let (caller, cluster) = (self.caller()?, self.cluster_at(level));
         let (catalog, mut budget, mut snapshots) = (authorized::catalog(self.frontend.app(), &caller), MAX_PINNED_TABLETS, Vec::new());
         for table in catalog.tables.iter() {
             let cost = if table.kind == TableKind::Derived { 0 } else { catalog.tablets_of(table.id).len() };

@@ -93,6 +93,9 @@ impl Session<'_> {
     }
 
     async fn ready(&mut self) -> Result<()> {
+        if self.settings.current.read_level.is_some() {
+            self.backend.own_writes.lock().settle(self.backend.frontend.cluster());
+        }
         self.report_settings()?;
         self.wire.send(&ReadyForQuery::new(match self.transaction.status {
             Status::Implicit => TransactionStatus::Idle,

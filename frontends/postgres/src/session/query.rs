@@ -6,6 +6,7 @@ use crate::rows::{Formats, Rows, columns_of};
 use crate::settings::spelling;
 use crate::statement::{Arguments, Engine, Lookup, Statement};
 use crate::transaction::Status;
+use cluster_client::ReadLevel;
 use common::Reason;
 use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
 use parking_lot::Mutex;
@@ -24,7 +25,7 @@ impl Session<'_> {
                 if let Some(lookup) = self.current_lookup(statement, slot)? {
                     let values = arguments.typed.iter().zip(lookup.prepared.parameter_types());
                     let keys: Vec<_> = values.map(|((_, datum), ty)| datum.key(*ty, lookup.settings.zone)).collect();
-                    if let Some(batch) = Box::pin(self.backend.look_up(&lookup.prepared, &keys)).await? {
+                    if let Some(batch) = Box::pin(self.backend.look_up(&lookup.prepared, &keys, self.read_level())).await? {
                         return Rows::of_arrays(columns.clone(), batch.columns());
                     }
                 }
@@ -44,6 +45,13 @@ impl Session<'_> {
         let mut rows = Box::pin(self.run_in_worker(sql, arguments)).await?;
         rows.columns = statement.announced(rows.columns)?;
         Ok(rows)
+    }
+
+    /// The level of the next query. It is strong if buffered or later writes of the transaction share the query's snapshot.
+    fn read_level(&self) -> Option<ReadLevel> {
+        let level = self.settings.current.read_level.as_ref()?;
+        let is_strong = self.transaction.writes.has_writes() || (self.is_repeatable() && !self.settings.current.is_read_only);
+        (!is_strong).then(|| self.backend.with_own_writes(level.clone()))
     }
 
     fn is_repeatable(&self) -> bool {
@@ -67,7 +75,7 @@ impl Session<'_> {
     /// A block shows a query its buffered writes. An implicit transaction sends them first, if the query reads their table.
     async fn run_in_worker(&mut self, sql: &str, arguments: &Arguments) -> Result<Rows> {
         if self.is_repeatable() && self.transaction.pins.is_none() {
-            self.transaction.pins = Some(self.backend.pin_tables().await?);
+            self.transaction.pins = Some(self.backend.pin_tables(self.read_level()).await?);
         }
         let now = self.transaction_start();
         loop {
@@ -77,8 +85,8 @@ impl Session<'_> {
             if let Some(pins) = pins.as_mut().filter(|_| is_block && writes.has_writes()) {
                 inputs = writes.overlays(&self.backend.host(settings, None)?, sql, pins).await?;
             }
-            let stream =
-                self.wire.while_connected(self.backend.run(sql, settings, arguments.for_worker(), pins.clone(), inputs, now)).await?;
+            let versions = (pins.clone(), self.read_level());
+            let stream = self.wire.while_connected(self.backend.run(sql, settings, arguments.for_worker(), versions, inputs, now)).await?;
             let schema = stream.0.schema();
             let read = pins_of(&schema);
             match writes.check_overlaid(&read) {
@@ -128,6 +136,9 @@ impl Session<'_> {
     pub(super) fn show(&self, name: Option<&str>) -> Result<Rows> {
         let array = |texts: Vec<String>| Arc::new(StringArray::from(texts)) as ArrayRef;
         let batch = match name.map(spelling).transpose()? {
+            Some(name) if name == "stele.version_token" => {
+                RecordBatch::try_from_iter([(&name, array(vec![self.backend.version_token(self.settings.current.get(&name)?)?]))])?
+            }
             Some(name) => RecordBatch::try_from_iter([(&name, array(vec![self.settings.current.get(&name)?.to_owned()]))])?,
             None => {
                 let (names, values): (Vec<_>, Vec<_>) = self.settings.current.all().into_iter().unzip();

@@ -2,6 +2,7 @@
 
 use crate::error::{PgError, Result};
 use crate::values::parse_bool;
+use cluster_client::{ReadLevel, VersionToken};
 use common::Reason;
 use common::value::text::shown;
 use sql_dialect::client::SessionZone;
@@ -35,6 +36,8 @@ pub(super) enum Rule {
     Bool,
     Duration,
     Zone,
+    Staleness,
+    Token,
     OneOf(&'static [&'static str]),
     /// Only the default is supported. These are its other spellings, without punctuation.
     Fixed(&'static [&'static str]),
@@ -94,6 +97,8 @@ pub(super) const KNOWN: &[(&str, &str, Rule)] = &[
     ("statement_timeout", "0", Rule::Duration),
     ("stele.atomicity", "transaction", Rule::OneOf(&["transaction", "row"])),
     ("stele.durability", "wal", Rule::OneOf(&["wal", "store"])),
+    ("stele.max_staleness", "0", Rule::Staleness),
+    ("stele.version_token", "", Rule::Token),
     ("synchronize_seqscans", "on", Rule::Bool),
     ("synchronous_commit", "on", Rule::Any),
     ("TimeZone", "UTC", Rule::Zone),
@@ -126,6 +131,13 @@ pub(super) fn normalize(name: &str, value: &str) -> Result<String> {
         Rule::Any => return Ok(value.replace('\0', "")),
         Rule::Bool => (parse_bool(value).map(|flag| if flag { "on" } else { "off" }.to_owned()), "on or off".to_owned()),
         Rule::Duration => (milliseconds(value).map(duration_text), "a time such as '30s'".to_owned()),
+        Rule::Staleness => {
+            let bound = milliseconds(value).filter(|bound| Duration::from_millis(*bound) <= ReadLevel::MAX_STALENESS);
+            (bound.map(duration_text), "a time of up to '1h', such as '10s'".to_owned())
+        }
+        Rule::Token => {
+            ((value.is_empty() || VersionToken::parse(value).is_some()).then(|| value.to_owned()), "the token of a write".to_owned())
+        }
         Rule::Zone => (zone_name(value), "a name such as 'Europe/Berlin'".to_owned()),
         Rule::OneOf(choices) => (Some(value.to_ascii_lowercase()).filter(|value| choices.contains(&value.as_str())), choices.join(" or ")),
         Rule::Fixed(spellings) => {

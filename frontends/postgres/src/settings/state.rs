@@ -4,7 +4,7 @@ use super::known::{self, KNOWN, REPORTED};
 use crate::error::{PgError, Result};
 use crate::limits::MAX_SETTINGS_BYTES;
 use crate::values::TextStyle;
-use cluster_client::Durability;
+use cluster_client::{Durability, ReadLevel, VersionToken};
 use sql_dialect::client::SessionZone;
 use sql_dml::Atomicity;
 use std::collections::BTreeMap;
@@ -28,6 +28,8 @@ pub(crate) struct Values {
     pub is_repeatable: bool,
     pub atomicity: Atomicity,
     pub durability: Durability,
+    /// Without the session's own writes. `None`: strong.
+    pub read_level: Option<ReadLevel>,
 }
 
 /// A transaction mode that is not set has the session's default.
@@ -55,6 +57,10 @@ impl Values {
             is_read_only,
             is_repeatable: is_read_only || ["repeatable read", "serializable"].contains(&get("transaction_isolation")),
             durability: Durability::parse(get("stele.durability")).unwrap_or_default(),
+            read_level: ReadLevel::of(
+                changed.get("stele.max_staleness").map(|bound| known::timeout(bound).unwrap_or_default()),
+                changed.get("stele.version_token").and_then(|token| VersionToken::parse(token)),
+            ),
             atomicity: match changed.get("stele.atomicity").map(String::as_str) {
                 None => Atomicity::ByTable,
                 Some("row") => Atomicity::Row,

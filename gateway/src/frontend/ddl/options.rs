@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use sql_dialect::ddl::{Action, alter_spec, new_spec, no_column};
 use std::collections::BTreeMap;
 
-const TABLE_KEYS: [&str; 15] = [
+const TABLE_KEYS: [&str; 16] = [
     "append_only",
     "change_stream",
     "compaction",
@@ -19,6 +19,7 @@ const TABLE_KEYS: [&str; 15] = [
     "indexes",
     "lateness",
     "read_only",
+    "read_replicas",
     "split_at",
     "strict_insert",
     "subject",

@@ -3,6 +3,7 @@
 use crate::gate;
 use crate::rest::App;
 use crate::rest::authorized::TableReader;
+use crate::rest::consistency;
 use crate::rest::extract::{JSON, Json};
 use crate::rest::problem::{ApiError, Problem};
 use axum::extract::State;
@@ -74,6 +75,7 @@ pub struct TableKeys {
     responses((status = 200, body = serde_json::Value, description = "`{tables: [{table, version, as_of, rows}]}`"),
         (status = 400, body = Problem), (status = 404, body = Problem)))]
 pub async fn get(State(app): State<Arc<App>>, Json(batch): Json<Batch>) -> Result<Response, ApiError> {
+    let app = consistency::reader(&app);
     let keys: usize = batch.reads.iter().map(|r| r.keys.len()).sum();
     if keys > MAX_KEYS {
         return Err(Error::invalid(format!("{keys} keys; at most {MAX_KEYS} may be read in one call")).into());

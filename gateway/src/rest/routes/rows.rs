@@ -3,6 +3,7 @@
 
 use crate::rest::App;
 use crate::rest::authorized::TableReader;
+use crate::rest::consistency;
 use crate::rest::extract::{JSON, NDJSON, accepted, streamed};
 use crate::rest::page::PageToken;
 use crate::rest::problem::{ApiError, Problem};
@@ -53,7 +54,7 @@ const MEMBER_BYTES: usize = 24;
     responses((status = 200, body = serde_json::Value, description = "key parts, declared columns, undeclared attributes"),
         (status = 404, body = Problem), (status = 400, body = Problem)))]
 pub async fn one(State(app): State<Arc<App>>, Path(name): Path<String>, RawQuery(query): RawQuery) -> Result<Response, ApiError> {
-    read_one(&app, &name, &query.unwrap_or_default()).await
+    read_one(&consistency::reader(&app), &name, &query.unwrap_or_default()).await
 }
 
 /// [`one`] without extractors.
@@ -139,7 +140,7 @@ pub async fn range(
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    read_range(&app, &name, &query.unwrap_or_default(), &headers).await
+    read_range(&consistency::reader(&app), &name, &query.unwrap_or_default(), &headers).await
 }
 
 /// [`range`] without extractors.

@@ -5,6 +5,7 @@ pub(crate) mod write;
 use crate::queries::SqlPrefix;
 use crate::rest::App;
 use crate::rest::authorized;
+use crate::rest::consistency;
 use crate::rest::encode;
 use crate::rest::extract::{JSON, Json, NDJSON, accepted, streamed};
 use crate::rest::json_limits::{self, Content};
@@ -114,7 +115,7 @@ pub(crate) fn statement_of(body: &[u8]) -> (SqlPrefix, bool) {
         (status = 429, body = Problem, description = "the query needs more memory than is free")))]
 pub async fn run(State(app): State<Arc<App>>, headers: HeaderMap, Json(query): Json<Query>) -> Result<Response, ApiError> {
     let began = app.cluster.clock().monotonic();
-    let sql = authorized::sql(&app);
+    let sql = authorized::sql(&consistency::reader(&app));
     let batches = sql.query(query.sql_version.unwrap_or_default(), &query.query, query.values()?).await;
     let batches = batches.map_err(|e| if e.kind == ErrorKind::InvalidArgument && is_write(&query.query) { write::refusal() } else { e });
     let batches = batches.inspect_err(|_| sql.log().denied().iter().for_each(|table| crate::gate::audit_object(table)))?;

@@ -12,16 +12,20 @@ use common::ids::{ServerId, TableId, TabletId};
 use common::key::KeyRange;
 use common::schema::Table;
 use common::{Error, Result};
-use protocol::catalog::{Catalog, shown_key};
+use futures::future::join_all;
+use protocol::catalog::{Catalog, read_replicas, shown_key};
 use protocol::rpc::master::{Command, Reply, TabletView};
 use serde::Serialize;
 use std::sync::Arc;
+use std::time::Duration;
 use utoipa::ToSchema;
 
 /// The page size of a request without `limit`.
 const DEFAULT_PAGE: u32 = 1_000;
 /// Tablets on a page at most.
 const MAX_PAGE: u32 = 10_000;
+/// The time that read replicas have to report their staleness.
+const REPLICA_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The key range and owner of a tablet.
 #[derive(Debug, Serialize, ToSchema)]
@@ -64,6 +68,19 @@ pub struct TabletStatus {
     end_key: Option<DecodedKey>,
     /// The tablet's LSM tree. Null unless its server has reported it.
     storage: Option<TabletStorageStatus>,
+    /// The tablet's read replicas. Absent if it has none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    replicas: Vec<ReplicaStatus>,
+}
+
+/// A read replica of a tablet.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct ReplicaStatus {
+    /// The id of its server.
+    server: u64,
+    /// An upper bound on its staleness, in milliseconds. Null if it is starting or does not answer.
+    staleness_ms: Option<u32>,
 }
 
 /// The LSM tree of a tablet.
@@ -106,13 +123,14 @@ impl TabletLocation {
 }
 
 impl TabletStatus {
-    fn new(catalog: &Catalog, v: TabletView) -> Self {
+    fn new(catalog: &Catalog, v: TabletView, replicas: Vec<ReplicaStatus>) -> Self {
         // The local catalog may lack a table that was just created or dropped.
         let table = catalog.table_by_id(v.table);
         let decoded = |key: &Bytes| table.map_or_else(|| DecodedKey::undecoded(key), |table| DecodedKey::new(table, key));
         Self {
             place: TabletLocation::new((v.id.0, v.epoch.0), (&v.name, table), &v.range, v.server),
             state: v.state,
+            replicas,
             bytes: v.bytes,
             reads: v.load.reads,
             writes: v.load.writes,
@@ -154,8 +172,9 @@ pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<Respons
             let follows =
                 |last: &TabletView| catalog.tablets_of(last.table).iter().find(|t| Some(&t.range.start) == last.range.end.as_ref());
             let next_tablet = tablets.last().and_then(follows).map(|tablet| tablet.id.0);
+            let replicas = join_all(Vec::from_iter(tablets.iter().map(|tablet| replicas_of(&app, tablet.table, tablet.id)))).await;
             json_off_thread(move || Tablets {
-                tablets: tablets.into_iter().map(|v| TabletStatus::new(&catalog, v)).collect(),
+                tablets: tablets.into_iter().zip(replicas).map(|(v, replicas)| TabletStatus::new(&catalog, v, replicas)).collect(),
                 next,
                 next_tablet,
             })
@@ -163,6 +182,14 @@ pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<Respons
         }
         other => Err(unexpected(&other)),
     }
+}
+
+async fn replicas_of(app: &App, table: TableId, tablet: TabletId) -> Vec<ReplicaStatus> {
+    let ask = |server: ServerId| async move {
+        let answer = tokio::time::timeout(REPLICA_TIMEOUT, app.cluster.replica_staleness_ms(table, tablet, server)).await;
+        ReplicaStatus { server: server.0, staleness_ms: answer.ok().flatten() }
+    };
+    join_all(read_replicas::servers(&app.cluster.catalog(), tablet).into_iter().map(ask)).await
 }
 
 /// The place before the page that has a tablet. `None` is the first page.

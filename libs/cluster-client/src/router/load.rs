@@ -239,6 +239,7 @@ impl Cluster {
                 self.answered_within(BULK_TIMEOUT, route, client.write(stamp(request))).await?.into_inner()
             }
         };
+        self.note_write(tablet, response.results.iter().map(|row| row.seq).max());
         Ok(!response.results.is_empty())
     }
 

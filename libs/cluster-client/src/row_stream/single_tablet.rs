@@ -3,7 +3,8 @@
 //! There are no retries here. A read that does not qualify, or that fails transiently, is left to [`Cluster::read`].
 
 use crate::Cluster;
-use crate::call::{Route, is_transient};
+use crate::call::{Client, Route, is_transient};
+use crate::consistency::Need;
 use crate::version;
 use common::ids::Seq;
 use common::row::packed::PackedRows;
@@ -76,14 +77,14 @@ impl Cluster {
         }
         let (mut published, mut at) = (None, ReadAt::newest());
         if table.kind == TableKind::Derived {
-            published = Some(VersionMap::whole(version::published(self, table)?));
+            published = Some(version::readable(self, table, &spec.ranges, version::published(self, table)?).await?);
             at = Box::pin(version::read_at(self, table, published.as_ref(), range)).await?;
         }
         let request = SmallRead { target: Target::new(table.id, tablet.id), spec, at, max_bytes, accepts_packed };
-        let address = view.address(table.id, tablet.id)?;
-        let reader = self.channels.net().local_services().and_then(|services| services.reader(address));
+        let reader = self.channels.net().local_services().and_then(|services| services.reader(view.address(table.id, tablet.id).ok()?));
         // The rarer paths are boxed, because a large future costs every read that moves it.
         let found = match (reader.as_deref(), self.hedge.is_enabled()) {
+            _ if self.relaxed.is_some() => Box::pin(self.read_relaxed(request, Need::of(published.is_some()))).await?,
             (Some(reader), false) => self.read_local(reader, Route::of(tablet), request).await?,
             (None, false) => Box::pin(self.read_remote(request, false)).await?,
             (_, true) => Box::pin(self.read_hedged(request)).await?,
@@ -107,13 +108,22 @@ impl Cluster {
         self.hedge.read(self.read_remote(request, false), || self.read_remote(again, true)).await
     }
 
+    async fn read_relaxed(&self, request: SmallRead, need: Need) -> Result<SmallRows> {
+        let send = |client, route, target| self.read_from(client, route, SmallRead { target, ..request.clone() });
+        self.read_any(request.target, need, false, send).await
+    }
+
     async fn read_remote(&self, request: SmallRead, spare: bool) -> Result<SmallRows> {
+        let (table, tablet) = (request.target.table_id(), request.target.tablet_id());
+        let (client, route) = if spare { self.spare_client(table, tablet)? } else { self.client(table, tablet)? };
+        self.read_from(client, route, request).await
+    }
+
+    async fn read_from(&self, mut client: Client, route: Route, request: SmallRead) -> Result<SmallRows> {
         let SmallRead { target, spec, at, max_bytes, accepts_packed } = request;
-        let (table, tablet) = (target.table_id(), target.tablet_id());
-        let (mut client, route) = if spare { self.spare_client(table, tablet)? } else { self.client(table, tablet)? };
         let limit = if spec.row_limit == 0 { u64::MAX } else { spec.row_limit };
         let request = ReadRequest { target: Some(target), spec: Some(spec.into()), at: Some(at), accepts_packed };
-        let mut messages = self.answered(route, client.read(request)).await?.into_inner();
+        let mut messages = self.read_body(self.answered(route, client.read(request)).await?);
         let (mut found, mut rows) = (SmallRows::default(), 0);
         while rows < limit && found.bytes <= max_bytes {
             let Some(message) = self.answered(route, messages.message()).await? else { break };

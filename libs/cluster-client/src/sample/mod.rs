@@ -9,6 +9,7 @@ pub use summary::ColumnSummary;
 
 use crate::Cluster;
 use crate::call::Client;
+use crate::consistency::Need;
 use crate::ipc::BatchReader;
 use arrow::array::{Array, RecordBatch};
 use arrow::compute::concat_batches;
@@ -197,7 +198,7 @@ async fn fetch_from(cluster: &Cluster, table: &Table, schema: &SchemaRef, tablet
         let request = ScanRequest { target: Some(target), ..request.clone() };
         async move { client.scan(request).await }
     };
-    let (chunks, route) = cluster.call_routed(table.id, tablet, send).await?;
+    let (chunks, route) = cluster.call_any(Target::new(table.id, tablet), Need::Recent, send).await?;
     let (mut reader, mut runs, mut bytes) = (BatchReader::new(route, chunks), Vec::new(), 0_usize);
     while let Some(batch) = reader.next(cluster).await? {
         bytes += batch.rows.columns().iter().map(|column| column.to_data().get_slice_memory_size().unwrap_or_default()).sum::<usize>();

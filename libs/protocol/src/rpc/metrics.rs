@@ -37,7 +37,7 @@ enum Traced {
 }
 
 /// The path of each method. The last entry stands for all unknown paths.
-const METHODS: [(&str, Shape, Traced); 31] = [
+const METHODS: [(&str, Shape, Traced); 32] = [
     ("/stele.v1.Tablets/Read", Shape::Stream, Traced::Always),
     ("/stele.v1.Tablets/Select", Shape::Stream, Traced::Always),
     ("/stele.v1.Tablets/WriteSamples", Shape::Unary, Traced::Always),
@@ -58,6 +58,7 @@ const METHODS: [(&str, Shape, Traced); 31] = [
     ("/stele.v1.Tablets/Survey", Shape::Stream, Traced::WithParent),
     ("/stele.v1.Tablets/Probe", Shape::Unary, Traced::Never),
     ("/stele.v1.Tablets/Replicate", Shape::Unary, Traced::Never),
+    ("/stele.v1.Tablets/Follow", Shape::Session, Traced::Never),
     ("/stele.v1.Tablets/Persist", Shape::Unary, Traced::WithParent),
     ("/stele.v1.Master/Submit", Shape::Unary, Traced::WithParent),
     ("/stele.v1.Master/Heartbeat", Shape::Session, Traced::Never),

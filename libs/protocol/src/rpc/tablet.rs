@@ -9,6 +9,7 @@
 //! - `samples`, `select`: writes and reads of metrics tables.
 //! - [`cdc`]: change streams and change feeds.
 //! - `purge`: the physical removal of deleted data.
+//! - `replicas`: updates and reads of read replicas.
 //! - `runs`: the output of runs of derived tables.
 
 pub mod cdc;
@@ -16,6 +17,7 @@ mod conditional;
 mod filtered;
 mod purge;
 mod read;
+mod replicas;
 mod runs;
 mod samples;
 mod select;
@@ -28,6 +30,7 @@ pub use read::{
     ArrowChunk, ChangedTimes, ChangesRequest, IMAGE_COLUMN, KeyFilter, NEW_IMAGE, OLD_IMAGE, ReadRequest, ReadResponse, ScanRequest,
     WireCell, WireColumn, WireReadSpec, WireRow, WireTopN,
 };
+pub use replicas::{FollowRequest, FollowResponse, STALENESS_KEY};
 pub use runs::{ApplyRequest, DropStagedRequest, StageRequest};
 pub use samples::*;
 pub use select::{SeriesPage, SeriesPages, SeriesRead, WireSeriesPage, WireSeriesRead};
@@ -48,13 +51,30 @@ pub struct Target {
     /// [`TabletId`].
     #[prost(uint64, tag = "2")]
     pub tablet: u64,
+    /// Addresses the server's read replica of the tablet. Only `Read`, `Scan`, `Changes` and `Status` look at it.
+    #[prost(message, optional, tag = "3")]
+    pub replica: Option<ReplicaRead>,
+}
+
+/// The conditions under which a read replica may answer. Otherwise it returns `NotMine`.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct ReplicaRead {
+    /// It has every write that was acknowledged this many milliseconds ago.
+    #[prost(uint32, tag = "1")]
+    pub max_staleness_ms: u32,
+    /// It has reached this [`Seq`].
+    #[prost(uint64, tag = "2")]
+    pub min_seq: u64,
+    /// It knows this version of the table's schema.
+    #[prost(uint64, tag = "3")]
+    pub schema_version: u64,
 }
 
 impl Target {
     /// This tablet of this table.
     #[must_use]
     pub fn new(table: TableId, tablet: TabletId) -> Self {
-        Self { table: table.0, tablet: tablet.0 }
+        Self { table: table.0, tablet: tablet.0, replica: None }
     }
 
     /// The table.
@@ -236,4 +256,7 @@ pub struct StatusResponse {
     /// The ascending keys for [`StatusRequest::split_parts`]. A small tablet has fewer.
     #[prost(bytes = "bytes", repeated, tag = "40")]
     pub split_keys: Vec<Bytes>,
+    /// Present if a read replica answers: its staleness in milliseconds.
+    #[prost(uint32, optional, tag = "51")]
+    pub staleness_ms: Option<u32>,
 }

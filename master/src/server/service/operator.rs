@@ -61,6 +61,9 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
     if is_ddl || declared_specs(&mut command).iter().any(|spec| spec.uses_ddl_settings()) {
         check_ddl(node).await?;
     }
+    if declared_specs(&mut command).iter().any(|spec| spec.read_replicas.is_some()) {
+        check_read_replicas(node).await?;
+    }
     if uses_indexes(&mut command) {
         check_indexes(node).await?;
     }
@@ -110,6 +113,9 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
             }
             if contents.table.spec.uses_ddl_settings() || !contents.table.former_columns.is_empty() {
                 check_ddl(node).await?;
+            }
+            if contents.table.spec.read_replicas.is_some() {
+                check_read_replicas(node).await?;
             }
             if !contents.table.spec.indexes.is_empty() {
                 check_indexes(node).await?;
@@ -201,6 +207,16 @@ async fn check_history(node: &Node) -> Result<()> {
 /// Rejects DDL and its table settings while a master or a live tablet server could not decode them. They came with histories.
 async fn check_ddl(node: &Node) -> Result<()> {
     const ACTION: &str = "use SQL DDL, a project name, constraints, or column drops and renames";
+    check_format(node, UNDO_FORMAT, ACTION).await?;
+    match server_without(node, |report| report.keeps_history) {
+        Some(address) => Err(Error::refused(format!("cannot {ACTION}: the tablet server at {address} runs an older release: upgrade it"))),
+        None => Ok(()),
+    }
+}
+
+/// Rejects `read_replicas` while a master or a live tablet server could not decode it. It came with histories.
+async fn check_read_replicas(node: &Node) -> Result<()> {
+    const ACTION: &str = "set read_replicas";
     check_format(node, UNDO_FORMAT, ACTION).await?;
     match server_without(node, |report| report.keeps_history) {
         Some(address) => Err(Error::refused(format!("cannot {ACTION}: the tablet server at {address} runs an older release: upgrade it"))),

@@ -43,6 +43,8 @@ pub struct PostgresOptions {
     pub transaction_start: Option<i64>,
     /// The versions that a transaction has pinned. If present, the result reports those of other tables: see [`pins_of`].
     pub pins: Option<Pins>,
+    /// The consistency level of a query. `None`: strong.
+    pub read_level: Option<cluster_client::ReadLevel>,
     /// For a description: the types that the client has declared for the first parameters.
     pub declared: Vec<Option<PgType>>,
     /// For an execution: the values of all parameters.

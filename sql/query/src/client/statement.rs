@@ -188,8 +188,13 @@ impl<'a> Planner<'a> {
     /// The cache for the statement as the client has written it.
     fn cached<'b>(&'b self, engine: &'b Sql, sql: &str, parameters: Vec<Parameter>) -> CachedStatement<'b> {
         // Only `now()` and physical planning read what is left out.
-        let settings =
-            self.postgres.map(|all| PostgresOptions { transaction_start: None, pins: None, arguments: Vec::new(), ..all.clone() });
+        let settings = self.postgres.map(|all| PostgresOptions {
+            transaction_start: None,
+            pins: None,
+            read_level: None,
+            arguments: Vec::new(),
+            ..all.clone()
+        });
         let is_utc = self.postgres.is_none_or(|all| SessionZone::parse(&all.time_zone).is_ok_and(|zone| zone == SessionZone::UTC));
         engine.plans().statement(&self.session, sql, &format!("{:?} {settings:?}", engine.session_values()), parameters, is_utc)
     }

@@ -120,7 +120,7 @@ impl Rows {
         (RowBuffer { columns: self.columns, data: self.data, given }, self.places)
     }
 
-    fn decode(columns: Bytes, data: Bytes) -> Result<Self> {
+    pub(crate) fn decode(columns: Bytes, data: Bytes) -> Result<Self> {
         let columns = Columns::decode(columns)?;
         let (mut places, mut walk) = (Vec::new(), Walk::new(&data));
         while !walk.is_done() {
@@ -177,6 +177,11 @@ pub(crate) struct RowBuffer {
 }
 
 impl RowBuffer {
+    /// The encoded columns and rows, as [`Rows::decode`] takes them, and the timestamp of their record.
+    pub(crate) fn parts(&self) -> (&[u8], &Bytes, Micros) {
+        (self.columns.encoded(), &self.data, self.given)
+    }
+
     /// A row of it.
     pub(crate) fn row(&self, place: RowLocation) -> RowRef<'_> {
         RowRef::new(&self.columns, &self.data, place, self.given)

@@ -1,5 +1,6 @@
 //! Heartbeat messages. A tablet server sends a [`Report`], and the master leader sends [`Assignments`] with a lease.
 
+use super::read_replicas::ReplicaOrders;
 use super::telemetry::{Load, ServerTelemetry, TabletStorage};
 use super::wal::{WalOrders, WalReport};
 use crate::catalog::StageWorkerReport;
@@ -175,6 +176,9 @@ pub struct Assignments {
     /// Peers for its WAL, and replicas to seal.
     #[serde(default)]
     pub wal: WalOrders,
+    /// The read replicas that it should hold. `None`: as in the stream's last message.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub read_replicas: Option<ReplicaOrders>,
 }
 
 /// The part of [`Assignments`] about links and clocks.

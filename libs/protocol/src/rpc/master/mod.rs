@@ -20,6 +20,7 @@ mod backups;
 mod command;
 mod copies;
 mod heartbeat;
+pub mod read_replicas;
 mod reply;
 mod reports;
 mod retention;

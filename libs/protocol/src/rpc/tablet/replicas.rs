@@ -1,0 +1,32 @@
+//! Read replica messages: the long poll with which a replica follows its tablet's owner.
+
+use super::Target;
+use bytes::Bytes;
+
+/// The metadata of a `Read` response from a replica, with its staleness in milliseconds.
+pub const STALENESS_KEY: &str = "stele-staleness-ms";
+
+/// Asks for the next update. The owner answers at its next commit, or after a short time.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct FollowRequest {
+    /// The tablet.
+    #[prost(message, optional, tag = "1")]
+    pub target: Option<Target>,
+    /// The id of the replica's server.
+    #[prost(uint64, tag = "2")]
+    pub server: u64,
+    /// The storage engine's cursor.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub cursor: Bytes,
+}
+
+/// One update.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct FollowResponse {
+    /// The storage engine's update.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub update: Bytes,
+    /// Microseconds from the arrival of the request until the update was cut.
+    #[prost(uint64, tag = "2")]
+    pub waited_us: u64,
+}
