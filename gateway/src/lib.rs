@@ -10,7 +10,7 @@
 //! - `app` is the state that the REST handlers share. `row_codecs` is its cache of JSON row codecs.
 //! - [`api`] exports the REST response types that clients deserialize.
 //! - `gate` authenticates, authorizes and audits requests, and applies quotas.
-//! - `sql_write` has the requests and results of DML and DDL.
+//! - `sql_write` has the requests and results of DML and DDL. `planning_lock` orders DDL and applies.
 //! - `admission` is admission control for writes.
 //! - `observe` measures and traces requests, and `metrics` declares the metrics.
 //! - `telemetry` reports to the master leader and queries it. `queries` tracks running queries.
@@ -28,6 +28,7 @@ mod gate;
 pub mod grpc;
 mod metrics;
 mod observe;
+mod planning_lock;
 mod queries;
 pub mod query_worker;
 pub mod rest;

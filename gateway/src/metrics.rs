@@ -162,6 +162,7 @@ fn status_label(status: StatusCode) -> &'static str {
 /// Creates the known series with the value 0.
 pub fn register() {
     cluster_client::cdc::register_metrics();
+    sql_dml::metrics::register();
     LazyLock::force(&IN_FLIGHT);
     LazyLock::force(&QUERIES_RUNNING);
     LazyLock::force(&QUERY_CANCELLATIONS);

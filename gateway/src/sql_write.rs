@@ -6,13 +6,35 @@ use common::Error;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::ScalarValue;
 use futures::future::BoxFuture;
-use sql_dml::syntax::{Cursor, is_dml};
+use sql_dml::syntax::{Cursor, is_dml, tokens};
 use std::net::IpAddr;
 use std::time::Duration;
 
 /// Whether a statement is DDL, valid or not.
 pub fn is_ddl(sql: &str) -> bool {
-    Cursor::new(sql).sees(&["create", "alter", "drop", "comment", "refresh", "truncate"])
+    Cursor::new(sql).sees(&["create", "alter", "drop", "comment", "refresh", "truncate"]) || is_analyze(sql) || is_select_into(sql)
+}
+
+/// Whether a statement is `ANALYZE`, which runs as DDL but changes nothing.
+pub fn is_analyze(sql: &str) -> bool {
+    Cursor::new(sql).sees(&["analyze", "analyse"])
+}
+
+fn is_select_into(sql: &str) -> bool {
+    if !Cursor::new(sql).sees(&["select", "with"]) || !sql.as_bytes().windows(4).any(|word| word.eq_ignore_ascii_case(b"into")) {
+        return false;
+    }
+    // Where a value or an alias can begin, `into` is the name of a column.
+    let (mut depth, mut is_name) = (0_i32, false);
+    for token in tokens(sql) {
+        let is = |word: &str| token.text.eq_ignore_ascii_case(word);
+        depth += i32::from(is("(")) - i32::from(is(")"));
+        if depth == 0 && !is_name && (is("into") || is("from")) {
+            return is("into");
+        }
+        is_name = ["as", ".", ",", "select", "distinct", "insert", "merge"].into_iter().any(is);
+    }
+    false
 }
 
 /// Whether a statement is DML or DDL.

@@ -17,6 +17,7 @@ pub use crate::ops::table_diff::{Differences, Example, diff, tables_apart};
 pub use crate::ops::verify::{Repair, Verified};
 pub use crate::states::{DiffSide, SeedStatus, TableState, VerifyState};
 pub use crate::status::backfill_progress::BackfillStatus;
+pub use crate::status::catch_up::CatchUp;
 pub use crate::status::pod::PodStatus;
 pub use crate::status::report::{FailureStatus, RunStatus, RunningStatus, Status, TableStatus, WaitStatus};
 

@@ -15,6 +15,7 @@ use crate::execute::executor::Executor;
 use crate::run_spec::RunSpec;
 use crate::schedule::peers::Scope;
 use crate::schedule::scheduler::Scheduler;
+use crate::status::catch_up::CatchUp;
 use crate::status::report::{Status, StatusSnapshot, StatusView, TableStatus};
 use crate::status::shared_state::SharedState;
 use cluster_client::Cluster;
@@ -154,6 +155,26 @@ impl Runner {
         let seen = self.shared.seen.borrow();
         let lags = |t: &&Arc<TableStatus>| !(t.has_followed_inputs() || (t.lag_ms.is_some() && seen.has_followed(&t.table, now)));
         status.tables.iter().filter(|t| tables.contains(&t.table.as_str())).filter(lags).cloned().collect()
+    }
+
+    /// Continues a wait until it ends, no further progress is possible, or `wait` has passed without progress.
+    /// Returns the pending tables that lag behind their own inputs.
+    pub async fn catch_up(&self, goal: &mut CatchUp, wait: Duration) -> Vec<Arc<TableStatus>> {
+        while goal.pending().next().is_some() {
+            let before = goal.pending().len();
+            let status =
+                self.followed(wait, |seen| seen.settled() || goal.next().any(|(name, until)| seen.has_followed(name, until))).await;
+            let seen = self.shared.seen.borrow().clone();
+            let table = |name: &str| status.tables.iter().find(|t| t.table == name);
+            goal.advance(&self.cluster.catalog(), self.cluster.clock().monotonic(), |name, until| {
+                status.as_of >= until
+                    && table(name).is_some_and(|t| t.has_followed_inputs() || (t.lag_ms.is_some() && seen.has_followed(name, until)))
+            });
+            if goal.pending().len() >= before {
+                return goal.pending().filter_map(|name| table(name)).filter(|t| !t.has_followed_inputs()).cloned().collect();
+            }
+        }
+        Vec::new()
     }
 
     async fn followed(&self, wait: Duration, is_enough: impl Fn(&StatusSnapshot) -> bool) -> Arc<Status> {

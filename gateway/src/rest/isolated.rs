@@ -6,8 +6,8 @@ use super::problem::ApiError;
 use super::routes::{definitions, derived, sql};
 use super::{App, author, deadline, extract};
 use crate::admission::offload;
-use crate::gate;
 use crate::queries::Registration;
+use crate::{gate, planning_lock};
 use axum::Router;
 use axum::body::HttpBody;
 use axum::extract::{Request, State};
@@ -25,6 +25,7 @@ use std::time::Duration;
 
 /// The route whose requests are listed as running queries.
 pub(super) const SQL_ROUTE: &str = "/v1/sql";
+const APPLY_ROUTE: &str = "/v1/derived/apply";
 /// The response header with the id of a query.
 const QUERY_ID_HEADER: &str = "stele-query-id";
 
@@ -35,7 +36,7 @@ fn handlers() -> [(&'static str, Workload, MethodRouter<Arc<App>>); 9] {
         ("/v1/derived/validate", Workload::Compilation, post(derived::validate)),
         ("/v1/derived/plan", Workload::Compilation, post(derived::plan)),
         ("/v1/derived/preview", Workload::Compilation, post(derived::preview)),
-        ("/v1/derived/apply", Workload::Compilation, post(derived::apply)),
+        (APPLY_ROUTE, Workload::Compilation, post(derived::apply)),
         ("/v1/derived/lint", Workload::Compilation, post(definitions::lint)),
         ("/v1/derived/bounds", Workload::Compilation, post(definitions::bounds)),
         ("/v1/derived/test", Workload::Compilation, post(definitions::unit_tests)),
@@ -106,9 +107,12 @@ async fn answer_sql(app: &Arc<App>, request: Request, registration: &Registratio
 async fn forward(app: Arc<App>, request: Request, workload: Workload) -> Result<Response, ApiError> {
     let (head, body, timeout) = receive(request).await?;
     if workload == Workload::Compilation {
-        // A plan must see what was just applied or created through another gateway.
-        app.cluster.refresh_catalog().await;
-        return Ok(call_worker(&app, &head, &body, workload, timeout).await?);
+        let compile = Box::pin(async {
+            // A plan must see what was just applied or created through another gateway.
+            app.cluster.refresh_catalog().await;
+            call_worker(&app, &head, &body, workload, timeout).await
+        });
+        return Ok(if head.uri.path() == APPLY_ROUTE { planning_lock::with_apply(compile).await? } else { compile.await? });
     }
     Ok(query::metrics::count_query(query_in_worker(&app, &head, &body, timeout)).await?)
 }

@@ -109,6 +109,24 @@ async fn a_conditional_write_whose_tablet_was_split_before_its_answer_came_is_de
     assert_eq!(answer.seq, Some(1), "its new tablet knows of it");
 }
 
+/// The fake server, like one of release 0.2.0, writes only the first row of a batch.
+#[tokio::test]
+async fn each_row_of_a_conditional_batch_is_decided_once() {
+    for faults in [vec![], vec![Fault::Lost], vec![Fault::NotMine]] {
+        let setup = setup().await;
+        setup.fake.state.lock().faults = faults;
+        let check = |key: &'static str| CheckAndMutate {
+            key: key.into(),
+            predicate: Predicate::All(vec![]),
+            then: set(key, "1").mutations,
+            otherwise: vec![],
+        };
+        let rows = ["a", "z", "b", "d"].map(check).map(Conditional::Check);
+        let results = setup.cluster.write_each_conditionally(&setup.table, &rows).await;
+        assert_eq!((results.iter().flatten().count(), setup.fake.state.lock().decided), (4, 4));
+    }
+}
+
 #[tokio::test]
 async fn a_range_is_deleted_in_all_its_tablets() {
     let setup = setup().await;

@@ -8,11 +8,12 @@
 //! - `host` is the interface to the gateway, which checks all rights.
 //! - `transaction` buffers and commits writes, and `progress` counts those that were applied.
 //! - `execute` describes and runs statements.
-//! - [`limits`] has the limits.
+//! - [`limits`] has the limits, and [`metrics`] the metrics.
 
 mod execute;
 mod host;
 pub mod limits;
+pub mod metrics;
 mod progress;
 mod rows;
 pub mod syntax;

@@ -8,10 +8,25 @@ use common::conditional::{CheckAndMutate, ReadModifyWrite};
 use common::row::{Mutation, RowMutation};
 use common::schema::Table;
 use common::{Error, ids::FamilyId};
-use protocol::rpc::tablet::{Conditional, ConditionalRequest, ConditionalResponse};
+use futures::future::join_all;
+use protocol::rpc::tablet::{Conditional, ConditionalRequest, ConditionalResponse, RowResult};
 
-/// Decides and writes one row.
-pub async fn conditional(host: &Host, request: ConditionalRequest) -> Result<ConditionalResponse> {
+/// Decides and writes each row of a request. They are in flight together, so they share their WAL writes.
+pub async fn conditional(host: &Host, mut request: ConditionalRequest) -> Result<ConditionalResponse> {
+    let (others, target) = (std::mem::take(&mut request.others), request.target);
+    if others.is_empty() {
+        return write_row(host, request).await;
+    }
+    let writes: Vec<_> =
+        std::iter::once(request).chain(others).map(|row| Box::pin(write_row(host, ConditionalRequest { target, ..row }))).collect();
+    let results = join_all(writes).await;
+    let refused = |error: Error| ConditionalResponse { refusal: Some(RowResult::refused(&error)), ..Default::default() };
+    let mut responses = results.into_iter().map(|result| result.unwrap_or_else(refused));
+    let first = responses.next().unwrap_or_default();
+    Ok(ConditionalResponse { others: responses.collect(), ..first })
+}
+
+async fn write_row(host: &Host, request: ConditionalRequest) -> Result<ConditionalResponse> {
     let tablet = host.writable_tablet(request.target)?;
     let table = tablet.table();
     check_writer(&table, false)?;
@@ -27,13 +42,13 @@ pub async fn conditional(host: &Host, request: ConditionalRequest) -> Result<Con
             tablet.supersede_branches(&mut check).await.map_err(|e| host.refuse(&tablet, e))?;
             let done = tablet.check_and_mutate(check, id).await.map_err(|e| host.refuse(&tablet, e))?;
             let (seq, timestamp) = done.committed.map_or((None, 0), |c| (Some(c.seq.0), c.timestamp.0));
-            ConditionalResponse { matched: done.matched, seq, timestamp, row: None }
+            ConditionalResponse { matched: done.matched, seq, timestamp, ..Default::default() }
         }
         Conditional::Modify(modify) => {
             check_rules(&modify, &table, &hidden)?;
             let done = tablet.read_modify_write(modify, id).await.map_err(|e| host.refuse(&tablet, e))?;
             let (seq, timestamp) = (Some(done.committed.seq.0), done.committed.timestamp.0);
-            ConditionalResponse { matched: true, seq, timestamp, row: Some(done.row.into()) }
+            ConditionalResponse { matched: true, seq, timestamp, row: Some(done.row.into()), ..Default::default() }
         }
     };
     // An answer that nothing was written says how the row is: it is a read.

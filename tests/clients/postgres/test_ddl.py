@@ -46,6 +46,23 @@ SCRIPTS = {
         refresh materialized view joined;
         select * from joined; select * from stacked; select * from nested; select * from product; select * from grouped;
         create view gone as select e from p natural join r; alter table p drop e cascade, add f int; select * from gone""",
+    "subqueries": """
+        create table p (a int, b int, spare int); create table r (a int, b int, c int); insert into p values (1, 2), (2, 3);
+        insert into r values (1, 5, 6); create view v as select b from p where exists (select 1 from r where r.a = p.a);
+        create materialized view m as select (select max(c) from r where r.a = p.a) as c from p; alter table r drop b cascade;
+        alter table p drop spare; alter table r drop a; alter table r drop c; insert into r values (2, 7); refresh materialized view m;
+        select * from v; select * from m; alter table r drop c cascade; select * from v; select * from m""",
+    "aliases": """
+        create table t (k int primary key, s text); create table s (k int, t text); insert into s values (1, 'a'), (2, 'b');
+        insert into t values (1, 'x'); select * from s where exists (select from t where t.k = s.k);
+        merge into t using s on t.k = s.k when matched then update set s = s.t || t.s when not matched then insert values (s.k, s.t);
+        update t set s = (select s.t || t.s from s where s.k = t.k) returning *; delete from s where t < (select s from t where k = s.k - 1)""",
+    "into": """
+        select 1 as a, 'x' as b into t; select * into t from t; with c as (select a + 1 as a from t) select * into unlogged table u from c;
+        select a, count(*) into w from t group by a union all select a, 5 from u order by 1; select * from w; select 1 as into;
+        select x into nothing from t; select 1 into nowhere.t; select 1 into; select a is distinct from 1 as d into d from t; table d;
+        analyze; analyse verbose t, u (a); analyze (verbose false, skip_locked) t; analyze missing; analyze t (x); analyze (fast) t;
+        begin; insert into t values (2); analyze t; rollback; begin read only; analyze t; commit; select * from t""",
     "views": """
         create table t (id int, kind text, n int, spare int); insert into t values (1, 'a', 1), (2, 'a', 2), (3, '{{ b }}', 4);
         create view v (k) as with t as (select kind, n from t) select * from t where kind <> '{% x %}'; create view v as select 1;
@@ -74,6 +91,7 @@ REFUSED = [
     "create index on refused (a) where a > 0",
     "create materialized view refused as select random() as x",
     "create sequence refused",
+    "select 1 as a into temp refused",
 ]
 
 
@@ -105,6 +123,33 @@ def test_new_columns_rewrite_a_view_once_and_only_if_needed(db: Connection) -> N
     assert db.execute("select pg_get_viewdef('grown_join'::regclass)").fetchone() == rewritten
     assert db.execute("table grown_join").fetchall() == [(1,)]
     assert db.execute("table grown_all").fetchall() == [(1, None, None)]
+
+
+def test_a_wildcard_in_exists_blocks_no_column_drop(db: Connection) -> None:
+    db.execute("select 1 as a, 2 as spare into probed")
+    db.execute("create view probing as select a from probed p where exists (select * from probed where a = p.a) and exists (select * from probed)")
+    db.execute("alter table probed drop spare")
+    assert db.execute("table probing").fetchall() == [(1,)]
+
+
+def test_refresh_waits_for_all_ancestors(db: Connection) -> None:
+    db.execute("create table chain0 (n int)")
+    for level in range(4):
+        db.execute(f"create materialized view chain{level + 1} as select max(n) + 1 as n from chain{level}")
+    for n in range(5):
+        db.execute(f"insert into chain0 values ({n}); refresh materialized view chain4")
+        assert db.execute("table chain4").fetchall() == [(n + 4,)]
+
+
+def test_statements_have_metrics(stele: Stele, db: Connection) -> None:
+    outcomes = [("CREATE", "ok"), ("CREATE", "error"), ("INSERT", "ok"), ("UPDATE", "ok"), ("DELETE", "error")]
+    names = [f'stele_sql_statements_total{{command="{command}",outcome="{outcome}"}}' for command, outcome in outcomes]
+    names += ['stele_sql_statement_duration_seconds_count{command="CREATE"}', "stele_sql_written_rows_total"]
+    before = [stele.rest.metric(name) for name in names]
+    for statement in ["create table metered (n int)"] * 2 + ["insert into metered values (1), (2)", "delete from metered where x"]:
+        failure(db, statement)
+    stele.rest.post("/v1/sql", {"query": "update metered set n = 3", "write": True})
+    assert [stele.rest.metric(name) - old for name, old in zip(names, before, strict=True)] == [1, 1, 1, 1, 1, 2, 4]
 
 
 def test_unenforced_constraints_and_unknown_clauses_are_refused(db: Connection) -> None:

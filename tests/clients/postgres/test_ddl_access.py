@@ -27,7 +27,8 @@ row_policies:
 DENIED = {
     "reader": """create schema mine; create table bank.x (a int); create view bank.x as select 1 a; drop table bank.plain; truncate bank.plain;
         alter table bank.plain add x int; comment on table bank.plain is 'x'; create index on bank.plain (id); drop schema bank cascade;
-        drop view if exists vault.hidden; drop view if exists vault.missing; refresh materialized view vault.missing""",
+        drop view if exists vault.hidden; drop view if exists vault.missing; refresh materialized view vault.missing;
+        select 1 as a into bank.x; analyze vault.hidden; analyze vault.missing""",
     "masked": """create materialized view lab.x as select card from bank.cards; create view lab.x as select id from bank.staff;
         create materialized view lab.x as select id from bank.cards where card like '4%'; alter table bank.cards rename card to c;
         alter table bank.cards alter card type varchar(3); alter table bank.cards set schema lab; drop table bank.cards; truncate bank.staff;

@@ -1,6 +1,8 @@
 """Projects and SQL objects in one cluster: each side reads the other's tables, and changes only its own."""
 
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from threading import Event
 from typing import Any
 
 import psycopg
@@ -8,7 +10,21 @@ import pytest
 from harness.rest import RestError
 from support import servers
 from support.servers import Stele
-from wire_tables import Connection, failure
+from wire_tables import Connection, connect, failure
+
+# The columns `b`, `d` and `e` will arrive in `r`.
+CAPTURING = [
+    "select b, c from p natural join r",
+    "select b, c from p NATURAL LEFT JOIN (select * from r) /* é */ q -- note\n natural join (values (0)) v (z)",
+    "select b from (p natural full join r) where c = 3",
+    "select b from p where exists (select from r where B = 2)",
+    "select (select max(c + b) from r) from p join p other using (a, b)",
+    "select x from p, lateral (select b as x from r) q",
+    "select b, sum(c) over w from p, r window w as (order by b)",
+    "select a + 1 as e, count(*) from r group by e",
+    "select count(*) from (select distinct r.* from r) q",
+    "(select * from r) union all select 7, 8",
+]
 
 
 @pytest.fixture(scope="module")
@@ -91,3 +107,63 @@ def test_project_files_drop_and_rename_columns(stele: Stele) -> None:
     stele.rest.ingest("cols.t", [{"id": 3}])
     assert stele.rest.sql("select id, c, b from cols.t order by id") == [[1, 2, None], [2, None, None], [3, None, 9]]
     assert [row.get("b") for row in stele.rest.get("/v1/tables/cols.t/rows")["rows"]] == [None, None, 9]
+
+
+@pytest.mark.parametrize("way", ["apply", "rest", "wildcard"])
+def test_new_columns_leave_the_rows_of_views_alone(stele: Stele, db: Connection, way: str) -> None:
+    def declare(columns: str, method: str, path: str) -> None:
+        spec = {"name": f"{way}.r", "key": [{"a": "int64"}], "columns": dict.fromkeys(columns, "int64"), "undeclared": "none"}
+        if way == "rest":
+            stele.rest.call(method, path, spec)
+        elif way == "apply":
+            deploy(stele, {"stele.yaml": "name: grown", "sources/r.yaml": str(spec)})
+        else:
+            db.execute("create table if not exists base (a int); create or replace view r as select * from base")
+            db.execute("alter table base " + ", ".join(f"add if not exists {column} int" for column in columns))
+
+    table = "base" if way == "wildcard" else "r"
+    db.execute(f"create schema {way}; set search_path = {way}; select 1 as a, 2 as b into p")
+    declare("c", "POST", "/v1/tables")
+    db.execute(f"insert into {table} values (1, 3)")
+    expected = [sorted(db.execute(query)) for query in CAPTURING]
+    for at, query in enumerate(CAPTURING):
+        db.execute(f"create view v{at} as {query}")
+    db.execute(f"create materialized view m as {CAPTURING[0]}")
+    declare("cbde", "PUT", f"/v1/tables/{way}.r")
+    assert db.execute(CAPTURING[0]).fetchall() == []
+    assert [sorted(db.execute(f"table v{at}")) for at in range(len(CAPTURING))] == expected
+    db.execute(f"update {table} set c = 4; refresh materialized view m")
+    assert db.execute("table m").fetchall() == [(2, 4)]
+
+
+def test_apply_and_adopt_succeed_beside_unrelated_ddl(stele: Stele, db: Connection) -> None:
+    def churn() -> None:
+        with connect(stele.pg) as other:
+            while not stop.is_set():
+                other.execute("create view churn as select 1 as a; drop view churn")
+
+    stop, folder = Event(), stele.folder / "busy"
+    folder.mkdir()
+    (folder / "stele.yaml").write_text("name: busy")
+    db.execute("create schema busy; select 1 as a into busy.t; create view busy.v as select a from busy.t")
+    with ThreadPoolExecutor(1) as pool:
+        churning = pool.submit(churn)
+        try:
+            stele.cli("derived", "adopt", folder, "--select", "busy.*")
+            for n in range(3):
+                (folder / "derived/busy/v.yaml").write_text(f"{{name: busy.v, kind: view, sql: select a + {n} as a from busy.t}}")
+                stele.cli("derived", "apply", folder, "--yes")
+        finally:
+            stop.set()
+        churning.result()
+    assert stele.rest.sql("select a from busy.v") == [[3]]
+
+
+def test_an_apply_makes_only_the_changes_of_its_plan(stele: Stele, db: Connection) -> None:
+    request = {"files": {"stele.yaml": "name: late", "derived/v.yaml": "{name: public.late, kind: view, sql: select 1 as a}"}, "adopt": True}
+    planned = request | {"plan": stele.rest.post("/v1/derived/plan", request)}
+    db.execute("create view late as select 2 as b")
+    with pytest.raises(RestError, match="other changes"):
+        stele.rest.post("/v1/derived/apply", planned)
+    db.execute("drop view late")
+    assert stele.rest.post("/v1/derived/apply", planned)["tables"][0]["status"] == "created"

@@ -39,6 +39,21 @@ def test_each_increment_returns_another_number(stele: Stele, db: Connection, for
     assert db.execute(f"select distinct n from {table}").fetchall() == [(CLIENTS * ROUNDS,)]
 
 
+def test_checked_rows_share_their_requests(stele: Stele, db: Connection) -> None:
+    def requests() -> float:
+        lines = stele.rest.text("GET", "/metrics").splitlines()
+        return sum(float(line.split()[-1]) for line in lines if line.startswith("stele_rpc_requests_total") and "Conditional" in line)
+
+    db.execute("create table batched (id int primary key, n int) with (split_at = '[[100]]')")
+    stele.rest.wait_for_tablets()
+    before = requests()
+    db.execute("insert into batched select k, 0 from generate_series(1, 300) s (k)")
+    db.execute("update batched set n = id; alter table batched add one int default 1")
+    db.execute("insert into batched select id, 0 from batched on conflict (id) do update set n = batched.n + 1")
+    assert db.execute("select count(*) from batched where n = id + one").fetchone() == (300,)
+    assert 0 < requests() - before < 30
+
+
 def test_the_condition_is_checked_again(stele: Stele, db: Connection) -> None:
     db.execute("create table seats (free int); insert into seats values (5)")
     assert sum(concurrently(stele, lambda client: client.execute("update seats set free = free - 1 where free > 0").rowcount)) == 5

@@ -1,5 +1,6 @@
 """Random DDL and DML have the same rows, command tags and SQLSTATEs as in PostgreSQL."""
 
+import os
 from random import Random
 
 import pytest
@@ -8,9 +9,10 @@ from support import LONG
 from wire_tables import Twins, connect, outcome
 
 SEEDS, STEPS = 30 if LONG else 2, 50
+FIRST_SEED = int(os.environ.get("STELE_TEST_SEED", "0"))
 
 
-@pytest.mark.parametrize("seed", range(SEEDS))
+@pytest.mark.parametrize("seed", range(FIRST_SEED, FIRST_SEED + SEEDS))
 def test_random_statements(twins: Twins, seed: int) -> None:
     random, history = Random(seed), []
     with connect(twins.postgres, prepare_threshold=None) as postgres, connect(twins.stele.pg, prepare_threshold=None) as stele:

@@ -167,3 +167,15 @@ select distinct s, count(*) over (partition by s) from a limit 100
 
 -- Bracket expressions
 select id, s ~ '[[:<:]]a', s ~ '[[.b.]]', s ~ '[--1]' from a
+
+-- An outer table with the name of an inner column
+select y.id, (select max(b.id) from b where b.k = y.k) from a y
+select * from a y where exists (select from b where exists (select from c where c.k = y.k and c.id = b.id))
+select y.id, q.id from a y, lateral (select id from b where b.k = y.k) q
+select m.id from a m where exists (select count(*) as m from b having count(*) > m.k)
+with y as (select * from a) select id from y where k in (select k from b where b.id <> y.id)
+
+-- Multiset operations on wide rows
+select a.*, 1.5 from a, b except all select a.*, 1.5 from a, c where c.k > a.k
+select n, t, c.k, array[x], b.s from c, b intersect all select n, t, c.k, array[c.x], a.s from c, a
+select 0.0::float8 * x, null::text, true, 'a' from a except all select 0.0::float8, null, true, 'a' from b where id > 2

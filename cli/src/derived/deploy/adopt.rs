@@ -110,6 +110,6 @@ async fn take_over(client: &Client, dir: &Path, names: &[String], new: &Definiti
         let written = std::fs::create_dir_all(path.parent().unwrap_or(dir)).and_then(|()| std::fs::write(&path, text));
         written.with_context(|| format!("cannot write '{}'", path.display()))?;
     }
-    let applied = upload::send(client, "apply", &DeployRequest { base: plan["base"].as_u64(), ..request }).await;
+    let applied = upload::apply_planned(client, request, plan).await;
     applied.context("the files are written, but not applied: run this command again")?.check()
 }

@@ -1,6 +1,6 @@
 //! `plan` and `apply`: compare a project with the deployed definitions, and deploy the changes.
 //!
-//! An apply sends the plan's base, so it fails if the deployed definitions changed after the plan was made.
+//! An apply makes only the changes of its plan. A saved plan fails if any deployed definition changed after it was made.
 
 use crate::client::{ChangeArgs, Client, UrlArgs};
 use crate::confirm;
@@ -139,7 +139,10 @@ pub async fn run(command: ApplyCommand) -> Result<ExitCode> {
                 confirm::ask(&plan.render())?;
             }
             connector::refuse_hazards(sent.files.iter(), &plan.deployed_connectors(), secrets).await?;
-            let found = upload::send(&client, "apply", &DeployRequest { base: Some(plan.base), ..sent }).await?;
+            let found = match from.is_file() {
+                true => upload::send(&client, "apply", &DeployRequest { base: Some(plan.base), ..sent }).await?,
+                false => upload::apply_planned(&client, sent, serde_json::to_value(&plan)?).await?,
+            };
             match json {
                 true => println!("{}", serde_json::to_string_pretty(&found)?),
                 false => report(&found),

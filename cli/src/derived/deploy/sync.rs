@@ -140,7 +140,7 @@ async fn follow(args: &SyncArgs, policy: &Policy, revision: &Revision) -> Result
         let said = format!("{} waits: {}; {how}\n{}", revision.name(), violations.join("; "), plan.render().trim_end());
         return Ok((said, SyncOutcome::Waits));
     }
-    let found = upload::send(&client, "apply", &DeployRequest { base: Some(plan.base), ..sent }).await?;
+    let found = upload::apply_planned(&client, sent, serde_json::to_value(&plan)?).await?;
     if !args.json {
         report(&found);
     }

@@ -103,6 +103,28 @@ pub async fn send(client: &Client, verb: &str, sent: &DeployRequest) -> Result<F
     client.put_json(Method::POST, &["derived", verb], sent).await
 }
 
+/// Applies the request of a plan. If other definitions have changed since, it still does, provided that it makes the same changes.
+pub async fn apply_planned(client: &Client, sent: DeployRequest, plan: serde_json::Value) -> Result<Findings> {
+    const MAX_RETRIES: u64 = 10;
+    let is_outdated = |error: &anyhow::Error| format!("{error:#}").contains("definitions have changed since this was planned");
+    let mut retry = serde_json::to_value(&sent)?;
+    let outdated = match send(client, "apply", &DeployRequest { base: plan["base"].as_u64(), ..sent }).await {
+        Err(error) if is_outdated(&error) => error,
+        done => return done,
+    };
+    retry["plan"] = plan;
+    for attempt in 0..MAX_RETRIES {
+        tokio::time::sleep(std::time::Duration::from_millis(50 * attempt)).await;
+        match client.put_json(Method::POST, &["derived", "apply"], &retry).await {
+            Err(error) if is_outdated(&error) => {}
+            // A gateway of release 0.2.0.
+            Err(error) if format!("{error:#}").contains("unknown field `plan`") => break,
+            done => return done,
+        }
+    }
+    Err(outdated)
+}
+
 /// Applies definitions; gives the names of their tables.
 pub async fn apply(client: &Client, files: &Definitions) -> Result<Vec<String>> {
     let sent = DeployRequest { files: files.clone(), ..DeployRequest::default() };

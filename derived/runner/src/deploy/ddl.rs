@@ -18,8 +18,10 @@ use protocol::rpc::master::{Command, DdlChange, TableAdminCommand};
 use query::Sql;
 use query::authorization::{Caller, stored_policy};
 use serde::{Deserialize, Serialize};
+use sql_dialect::SqlVersion;
 use sql_dialect::ddl::{Name, Replacement, replace_tables, with_aliases};
-use std::collections::BTreeMap;
+use sql_dialect::resolve::with_explicit_names;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 /// The changes of one statement.
@@ -35,6 +37,8 @@ pub struct Changes {
     pub search_path: Vec<String>,
     /// Committed in the same Raft entry.
     pub records: Vec<RecordWrite>,
+    /// Whether the queries of `definitions` are as their author has written them, and not stored ones.
+    pub has_new_queries: bool,
     /// Whether SQL objects that read the changed ones may become invalid. They then serve their last version.
     pub may_break_readers: bool,
     /// Whether the statement itself says that it removes protection.
@@ -183,10 +187,19 @@ impl Planner {
             };
             let mut document = document.clone();
             let sql = replace_tables(document.get("sql").and_then(|sql| sql.as_str()).unwrap_or_default(), &mut replace)?;
-            document.insert("sql".into(), with_aliases(sql)?.into());
+            let sql = with_aliases(sql)?;
+            document.insert("sql".into(), if changes.has_new_queries { self.explicit(sql)? } else { sql }.into());
             project.add_sql_object(name, &document);
         }
         Ok(project)
+    }
+
+    /// A stored query is resolved again at each use, when its tables may have more columns. The compiler reports an invalid one.
+    fn explicit(&self, query: String) -> Result<String> {
+        // No row is read, so the session gets a read log of its own.
+        let session = self.sql.with_caller(self.caller.clone()).session(SqlVersion::V2, HashMap::new())?;
+        let explicit = tokio::runtime::Handle::current().block_on(with_explicit_names(&session, &query));
+        Ok(explicit.unwrap_or(query))
     }
 
     fn plan(&self, project: &Project, changes: &Changes) -> Result<(Compiled, Plan)> {

@@ -5,6 +5,7 @@ use super::seeds::SeedFinding;
 use access_policy::{PolicyChange, Widening};
 use derived::deploy::plan::{Change, Entry, SourceChange};
 use serde::Serialize;
+use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 /// The effect of an apply on one definition.
@@ -111,4 +112,27 @@ pub struct PlanView {
     /// The sources and exports that change.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub connectors: Vec<ConnectorChange>,
+}
+
+impl PlanView {
+    /// Whether an earlier response lists the same changes. Estimates, warnings and the base do not count.
+    #[must_use]
+    pub fn has_changes_of(&self, earlier: &Value) -> bool {
+        changes_of(&json!(self)) == changes_of(earlier)
+    }
+}
+
+/// The deciding fields of each entry of a plan. A client may omit an empty list.
+fn changes_of(plan: &Value) -> Vec<(&'static str, Vec<&Value>)> {
+    const LISTS: [&str; 8] = ["create", "change", "tables", "seeds", "problems", "access", "widens", "connectors"];
+    const FIELDS: [&str; 10] =
+        ["name", "change", "keys", "renamed_from", "columns_added", "columns_lost", "status", "added", "statement", "effect"];
+    let mut changes = Vec::new();
+    for list in LISTS {
+        for entry in plan[list].as_array().into_iter().flatten() {
+            let fields = FIELDS.iter().map(|field| &entry[*field]).filter(|value| !value.is_null() && **value != json!([]));
+            changes.push((list, if entry.is_object() { fields.collect() } else { vec![entry] }));
+        }
+    }
+    changes
 }

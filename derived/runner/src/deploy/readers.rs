@@ -22,9 +22,17 @@ pub fn of(catalog: &Catalog, name: &str) -> Vec<(String, Artifact)> {
 }
 
 /// Whether a definition reads this column of an input.
-#[must_use]
-pub fn reads_column(reader: &Artifact, table: &str, column: &str) -> bool {
+fn reads_column(reader: &Artifact, table: &str, column: &str) -> bool {
     reader.input(table).is_some_and(|input| input.columns.as_ref().is_none_or(|read| read.iter().any(|name| name == column)))
+}
+
+/// Whether a definition cannot do without this column of an input.
+///
+/// A subquery counts as reading all columns of its tables. A SQL object is compiled again with the change, so its lineage can decide.
+#[must_use]
+pub fn needs_column(reader: &Artifact, table: &str, column: &str) -> bool {
+    let mut sources = reader.columns.iter().flat_map(|output| &output.from).chain(&reader.conditions);
+    reads_column(reader, table, column) && (!reader.spec.is_from_sql() || sources.any(|from| from.table == table && from.column == column))
 }
 
 /// The newest definition of a table in production: the one that is being built, or else the one that serves.

@@ -7,6 +7,7 @@
 //! - `failures` changes the failures in that state, and `failure_cause` says what could repair one.
 //! - `failure_bisect` isolates the failing windows of a run.
 //! - `lags` measures how long tables have lacked changes of their sources.
+//! - `catch_up` tracks a wait for tables and their ancestors.
 //! - `source_freshness` watches sources for silence.
 //! - `wait_reasons` remembers why windows were blocked.
 //! - `backfill_progress` reports the progress of backfills.
@@ -17,6 +18,7 @@
 
 pub(crate) mod alerts;
 pub(crate) mod backfill_progress;
+pub(crate) mod catch_up;
 mod connector_alerts;
 pub(crate) mod exchange;
 pub(crate) mod failure_bisect;

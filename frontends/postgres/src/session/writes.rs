@@ -8,6 +8,7 @@ use crate::transaction::Status;
 use crate::values::{oid_of, type_of};
 use common::Reason;
 use common::time::Micros;
+use gateway::frontend::dml::is_analyze;
 use pgwire::messages::response::NoticeResponse;
 use query::client::PgType;
 use sql_dml::syntax::{Dml, Operand};
@@ -78,8 +79,10 @@ impl Session<'_> {
 
     /// DDL applies at once, also in a block. It may read or replace the buffered rows, so those are sent first. Returns the command tag.
     pub(super) async fn run_ddl(&mut self, sql: &str) -> Result<String> {
-        self.check_writable("DDL")?;
-        self.send_writes().await?;
+        if !is_analyze(sql) {
+            self.check_writable("DDL")?;
+            self.send_writes().await?;
+        }
         let now = self.transaction_start();
         let progress = &mut self.transaction.writes.progress;
         progress.open_definitions += 1;

@@ -114,7 +114,7 @@ pub(crate) fn parse(sql: &str) -> Result<Command> {
 fn refusal(verb: &str) -> Option<Error> {
     let advice = match verb {
         "grant" | "revoke" => "define access in the project's access files",
-        "analyze" | "call" | "checkpoint" | "cluster" | "do" | "listen" | "load" | "notify" | "reindex" | "vacuum" => {
+        "call" | "checkpoint" | "cluster" | "do" | "listen" | "load" | "notify" | "reindex" | "vacuum" => {
             "Stele runs queries, DML, DDL and COPY"
         }
         _ => return None,

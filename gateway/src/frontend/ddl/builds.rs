@@ -5,15 +5,16 @@ use crate::rest::authorized;
 use crate::telemetry::derived_status;
 use common::time::Micros;
 use common::{Error, Reason};
-use protocol::catalog::Catalog;
 use protocol::environment::{NEXT, name_in, split};
-use runner::api::{FailureStatus, TableState, TableStatus};
+use runner::api::{CatchUp, FailureStatus, TableState, TableStatus};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The first wait for the runner. It doubles, because a table under steady writes only ever catches up with an earlier time.
+/// The first wait for the runner. It doubles up to [`LONGEST_WAIT`], because a busy runner can take longer for one status.
 const FIRST_WAIT: Duration = Duration::from_millis(500);
+const LONGEST_WAIT: Duration = Duration::from_secs(30);
 /// The pause between two looks.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How much older than its report the status of another gateway's runner may be.
@@ -37,7 +38,7 @@ pub(super) async fn cutover(app: &App, names: &[String]) -> Result<(), Stall> {
         if rebuilt.is_empty() {
             return Ok(());
         }
-        followed(app, &rebuilt).await?;
+        current(app, &rebuilt).await?;
         if built_at.get_or_insert_with(Instant::now).elapsed() > CUTOVER_TIMEOUT {
             return Err(Stall {
                 error: Error::refused("the new version is built, but does not serve yet: see `stele derived status`"),
@@ -48,70 +49,53 @@ pub(super) async fn cutover(app: &App, names: &[String]) -> Result<(), Stall> {
     }
 }
 
-/// Waits until a table reflects all writes that were acknowledged before the call.
-pub(super) async fn current(app: &App, name: &str) -> Result<(), Stall> {
-    let names = [name.to_owned()];
-    followed(app, &names).await?;
-    // A table can look fresh while a change of an ancestor is still on its way, so it takes a second wait.
-    if with_ancestors(&app.cluster.catalog(), &names).len() > 1 { followed(app, &names).await } else { Ok(()) }
-}
-
-/// Those of the tables that still exist, and the derived tables upstream of the stored ones.
-fn with_ancestors(catalog: &Catalog, names: &[String]) -> Vec<String> {
-    let (mut pending, mut found) = (names.iter().filter_map(|name| catalog.table(name)).collect::<Vec<_>>(), Vec::new());
-    while let Some(table) = pending.pop() {
-        if catalog.definition(&table.name).is_some() && !found.contains(&table.name) {
-            found.push(table.name.clone());
-            let inputs = catalog.published(table.id).filter(|_| !table.spec.is_view()).into_iter().flat_map(|state| &state.inputs);
-            pending.extend(inputs.filter_map(|followed| catalog.table_by_id(followed.input)));
-        }
-    }
-    found
-}
-
-async fn followed(app: &App, names: &[String]) -> Result<(), Stall> {
-    let (began, since, mut wait) = (Instant::now(), app.cluster.clock().now(), FIRST_WAIT);
+/// Waits until the tables reflect all writes that were acknowledged before the call.
+pub(super) async fn current(app: &App, names: &[String]) -> Result<(), Stall> {
+    let mut goal = CatchUp::new(names, &app.cluster.catalog(), app.cluster.clock().monotonic());
+    let (since, mut wait) = (app.cluster.clock().now(), FIRST_WAIT);
     loop {
-        let (tables, asked) = (with_ancestors(&app.cluster.catalog(), names), Instant::now());
-        let mut lagging = lagging(app, &tables, began, wait).await?;
-        lagging.retain(|status| app.cluster.catalog().definition(&status.table).is_some());
-        if lagging.is_empty() {
+        let asked = Instant::now();
+        let lagging = match &app.runner {
+            Some(runner) => runner.catch_up(&mut goal, wait).await,
+            None => catch_up_by_reports(app, &mut goal).await.map_err(|error| Stall { error, failed: None })?,
+        };
+        if goal.pending().len() == 0 {
             return Ok(());
         }
         if let Some(stall) = stall(app, &lagging, since) {
             return Err(stall);
         }
         if asked.elapsed() >= wait {
-            wait = wait.saturating_mul(2);
+            wait = LONGEST_WAIT.min(wait * 2);
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep_until(asked + POLL_INTERVAL).await;
     }
 }
 
-async fn lagging(app: &App, tables: &[String], began: Instant, wait: Duration) -> Result<Vec<Arc<TableStatus>>, Stall> {
-    if let Some(runner) = &app.runner {
-        let names: Vec<&str> = tables.iter().map(String::as_str).collect();
-        return Ok(runner.lagging(&names, wait).await);
-    }
-    tokio::time::sleep_until(began + REPORT_MARGIN).await;
-    let mut lagging = Vec::new();
-    for table in tables {
-        let reported = derived_status(app, table).await.map_err(|error| Stall { error, failed: None })?;
-        let Some((status, age_ms)) = reported else {
-            if app.cluster.catalog().definition(table).is_none() {
-                continue;
-            }
-            return Err(Stall {
-                error: Error::unavailable("no gateway has reported on the table: start one that runs derived tables"),
-                failed: None,
-            });
-        };
-        let covers = |lag_ms: u64| Duration::from_millis(age_ms.saturating_add(lag_ms)) + REPORT_MARGIN <= began.elapsed();
-        if !status.has_followed_inputs().then_some(0).or(status.lag_ms).is_some_and(covers) {
-            lagging.push(Arc::new(TableStatus { settled: status.settled && covers(0), ..status }));
+/// As [`runner::Runner::catch_up`], with the statuses that the runner of another gateway reports.
+async fn catch_up_by_reports(app: &App, goal: &mut CatchUp) -> Result<Vec<Arc<TableStatus>>, Error> {
+    tokio::time::sleep((goal.began() + REPORT_MARGIN).saturating_sub(app.cluster.clock().monotonic())).await;
+    let (asked, mut reports) = (app.cluster.clock().monotonic(), HashMap::new());
+    let pending: Vec<String> = goal.pending().cloned().collect();
+    for table in pending {
+        if let Some((status, age_ms)) = derived_status(app, &table).await? {
+            reports.insert(table, (status, asked.saturating_sub(Duration::from_millis(age_ms) + REPORT_MARGIN)));
+        } else if app.cluster.catalog().definition(&table).is_some() {
+            return Err(Error::unavailable("no gateway has reported on the table: start one that runs derived tables"));
         }
     }
-    Ok(lagging)
+    app.cluster.refresh_catalog().await;
+    goal.advance(&app.cluster.catalog(), app.cluster.clock().monotonic(), |table, until| {
+        reports.get(table).is_some_and(|(status, as_of)| {
+            status
+                .has_followed_inputs()
+                .then_some(0)
+                .or(status.lag_ms)
+                .is_some_and(|lag_ms| until + Duration::from_millis(lag_ms) <= *as_of)
+        })
+    });
+    let lagging = goal.pending().filter_map(|table| reports.remove(table)).filter(|(status, _)| !status.has_followed_inputs());
+    Ok(lagging.map(|(status, as_of)| Arc::new(TableStatus { settled: status.settled && as_of >= goal.began(), ..status })).collect())
 }
 
 /// A first failure may be transient, and one from before the wait may have been repaired.

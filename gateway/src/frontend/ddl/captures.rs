@@ -1,6 +1,7 @@
 //! Name capture: finds the stored queries whose meaning a new column can change.
 //!
-//! A view is stored as text, so its names are resolved again after `ALTER TABLE`. Only tokens are read, because this runs in the gateway.
+//! A stored query has explicit names, except for columns that cannot be qualified, such as those of a subquery without an alias. This
+//! covers them for `ALTER TABLE`. Only tokens are read, because it runs in the gateway.
 
 use super::scope::halves;
 use sql_dml::syntax::{Token, tokens};

@@ -12,7 +12,7 @@ use common::row::{Mutation, ReadSpec};
 use common::schema::{Column, ColumnConstraints, Generated, Table, TableSpec};
 use common::value::Value;
 use common::{Error, Result};
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::TryStreamExt;
 use protocol::catalog::Author;
 use protocol::rpc::master::{Command, TableAdminCommand, TableAlteration};
 use protocol::rpc::tablet::Conditional;
@@ -20,7 +20,7 @@ use runner::deploy::column_changes::{check_rows, tightened, wait_for_tablets};
 use std::sync::Arc;
 
 /// Conditional writes in flight.
-const CONCURRENT_WRITES: usize = 128;
+const CONCURRENT_WRITES: usize = 1024;
 
 pub(super) struct Work {
     old: Arc<Table>,
@@ -92,19 +92,21 @@ async fn fill(cluster: &Arc<Cluster>, table: &Arc<Table>, column: &Column, rule:
         let mut writes = Vec::with_capacity(rows.len());
         for row in rows {
             if let Some(value) = rule.default_value(column.ty, now)?.or(serials.next().map(Value::Int64)) {
-                writes.push(set_if_null(cluster, table, column, row.key, value));
+                writes.push(set_if_null(table, column, row.key, value));
             }
         }
-        stream::iter(writes).buffer_unordered(CONCURRENT_WRITES).try_collect::<()>().await?;
+        for batch in writes.chunks(CONCURRENT_WRITES) {
+            cluster.write_each_conditionally(table, batch).await.into_iter().try_for_each(|result| result.map(drop))?;
+        }
     }
     Ok(())
 }
 
 /// A row that was deleted or updated since the scan stays as it is.
-async fn set_if_null(cluster: &Cluster, table: &Table, column: &Column, key: Bytes, value: Value) -> Result<()> {
+fn set_if_null(table: &Table, column: &Column, key: Bytes, value: Value) -> Conditional {
     let has_value = Predicate::Cell(CellTest::newest(column.family, column.stored(), ValueTest::Any));
     let predicate = Predicate::All(vec![Predicate::Cell(CellTest::exists()), Predicate::Not(Box::new(has_value))]);
     let timestamp = table.key_schema().event_time(&key);
     let then = vec![Mutation::Set { family: column.family, qualifier: column.stored(), timestamp, value: value.to_cell() }];
-    cluster.write_conditionally(table, &Conditional::Check(CheckAndMutate { key, predicate, then, otherwise: Vec::new() })).await.map(drop)
+    Conditional::Check(CheckAndMutate { key, predicate, then, otherwise: Vec::new() })
 }

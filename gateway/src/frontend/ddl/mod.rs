@@ -35,6 +35,7 @@ use futures::future::BoxFuture;
 use protocol::catalog::Author;
 use session::Session;
 use sql_dialect::ddl::{Ddl, ObjectKind, parse};
+use sql_dml::metrics::StatementMeter;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,6 +52,7 @@ const MAX_OBJECT_BYTES: usize = 256;
 pub async fn execute(app: &Arc<App>, statement: &Statement<'_>, peer: Option<IpAddr>) -> Result<DdlOutcome> {
     let text = statement.sql.to_owned();
     let ddl = offload(text.len(), move || parse(&text)).await?;
+    let meter = StatementMeter::start(ddl.verb());
     let (tag, objects) = (ddl.tag(), truncate_middle(&ddl.objects(), MAX_OBJECT_BYTES));
     let who = gate::principal().map_or_else(|| statement.user.to_owned(), |principal| principal.name.clone());
     let id_suffix = statement.protocol.id_suffix(statement.session, statement.tag);
@@ -66,7 +68,7 @@ pub async fn execute(app: &Arc<App>, statement: &Statement<'_>, peer: Option<IpA
     };
     let result = gate::admin_action(&tag, &objects, peer, cluster_client::with_author(author, work)).await;
     registration.answered(result.is_ok());
-    match result {
+    match meter.finish(result) {
         Err(e) if session.outcome.has_changed => Err(Error { message: format!("{e} (the change of the catalog stays in effect)"), ..e }),
         result => result.map(|()| session.outcome),
     }
@@ -103,5 +105,6 @@ fn run<'a>(session: &'a mut Session<'_>, ddl: Ddl) -> BoxFuture<'a, Result<()>> 
         }
         Ddl::Truncate { names, restart_identity } => tables::truncate(session, names, restart_identity).boxed(),
         Ddl::Refresh(name) => views::refresh(session, name).boxed(),
+        Ddl::Analyze(names) => std::future::ready(tables::analyze(&session.scope(), &names)).boxed(),
     }
 }

@@ -52,7 +52,7 @@ fn uses(reader: &Artifact, table: &Table, column: &str) -> bool {
     let (text, is_letter) = (reader.source.to_lowercase(), |c: char| c.is_alphanumeric() || c == '_');
     let is_word = |(at, found): (usize, &str)| !text[..at].ends_with(is_letter) && !text[at + found.len()..].starts_with(is_letter);
     let is_named = reader.spec.is_from_sql() && text.match_indices(&column.to_lowercase()).any(is_word);
-    is_named || readers::reads_column(reader, &table.name, column)
+    is_named || readers::needs_column(reader, &table.name, column)
 }
 
 /// A subquery of the columns that a reader uses. `item` gives the SQL of each, or `None` to omit it.

@@ -7,6 +7,7 @@ use crate::app::App;
 use crate::frontend::results::ResultStream;
 use crate::frontend::statements::Statement;
 use crate::frontend::wire;
+use crate::planning_lock;
 use crate::rest::authorized;
 
 use common::value::{Value, ValueType, arrow_type, value_at};
@@ -22,13 +23,9 @@ use protocol::rpc::master::DdlChange;
 use runner::deploy::column_changes::wait_for_tablets;
 use runner::deploy::ddl::{Changes, Committed};
 use std::sync::Arc;
-use tokio::sync::Mutex;
 
 /// How often a statement is planned while other gateways and runners change definitions.
 const MAX_ATTEMPTS: usize = 50;
-
-/// Held from the resolution of a statement until its commit, so that the statements of one gateway do not outdate each other's plans.
-static PLANNING: Mutex<()> = Mutex::const_new(());
 
 /// The result of a DDL statement.
 #[derive(Clone, Debug, Default)]
@@ -79,7 +76,7 @@ impl Session<'_> {
     }
 
     async fn submit(&self, resolve: Resolve<'_>) -> Result<(Scope, Committed)> {
-        let _planning = PLANNING.lock().await;
+        let _planning = planning_lock::for_statement().await;
         for _ in 0..MAX_ATTEMPTS {
             let mut scope = self.scope();
             let unchanged = scope.changes.tables.clone();

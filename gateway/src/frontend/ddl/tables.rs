@@ -1,4 +1,4 @@
-//! `CREATE TABLE`, `ALTER TABLE` and `TRUNCATE`.
+//! `CREATE TABLE`, `ALTER TABLE`, `TRUNCATE` and `ANALYZE`.
 
 use super::scope::{Scope, check_kind};
 use super::session::Session;
@@ -111,7 +111,7 @@ fn change(scope: &mut Scope, table: &Table, actions: &[Action]) -> Result<()> {
     actions.iter().try_for_each(|action| match action {
         Action::RenameColumn { from, to } => renames::rename_column(scope, table, from, to),
         Action::DropColumn { name, cascade, .. } if table.column(name).is_some() => {
-            let readers = all.iter().filter(|(_, reader)| readers::reads_column(reader, &table.name, name)).cloned().collect();
+            let readers = all.iter().filter(|(_, reader)| readers::needs_column(reader, &table.name, name)).cloned().collect();
             drops::drop_readers(scope, &format!("column {name} of table {}", table.name), readers, *cascade)
         }
         _ => Ok(()),
@@ -154,5 +154,18 @@ pub(super) async fn truncate(session: &mut Session<'_>, names: Vec<Name>, restar
         }
     }
     session.outcome.has_changed = true;
+    Ok(())
+}
+
+/// Tablets keep their statistics current, so this only checks the names.
+pub(super) fn analyze(scope: &Scope, tables: &[(Name, Vec<String>)]) -> Result<()> {
+    for (name, columns) in tables {
+        let visible = scope.caller.redacted(&scope.find(name, Right::Read)?);
+        if let Some(column) =
+            columns.iter().find(|column| visible.as_ref().is_none_or(|table| table.arrow_schema().index_of(column).is_err()))
+        {
+            return Err(Reason::UndefinedColumn.error(format!("column \"{column}\" of relation \"{name}\" does not exist")));
+        }
+    }
     Ok(())
 }

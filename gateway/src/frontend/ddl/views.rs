@@ -31,7 +31,7 @@ pub(super) async fn create(session: &mut Session<'_>, object: QueryObject) -> Re
     let mut built = builds::cutover(session.app, &[submitted.as_slice(), std::slice::from_ref(&name)].concat()).await;
     let is_stored = object.kind == ObjectKind::MaterializedView;
     if built.is_ok() && is_stored {
-        built = builds::current(session.app, &name).await;
+        built = builds::current(session.app, std::slice::from_ref(&name)).await;
     }
     match built {
         Err(Stall { error, failed: Some(failed) }) if failed == name || submitted.contains(&failed) => {
@@ -74,6 +74,7 @@ fn define(scope: &mut Scope, object: &QueryObject, columns: Option<&Schema>) -> 
         None => {}
     }
     (scope.changes.may_break_readers, scope.changes.may_widen) = (true, options::concerns_privacy(&given));
+    scope.changes.has_new_queries = true;
     scope.changes.definitions.insert(name, document);
     Ok(())
 }
@@ -139,5 +140,5 @@ pub(super) async fn refresh(session: &mut Session<'_>, name: Name) -> Result<()>
     let table = session.scope().find(&name, Right::Read)?;
     check_kind(&table, ObjectKind::MaterializedView)
         .map_err(|e| if table.spec.is_view() { e } else { e.with_reason(Reason::FeatureNotSupported) })?;
-    builds::current(session.app, &table.name).await.map_err(|stall| stall.error)
+    builds::current(session.app, std::slice::from_ref(&table.name)).await.map_err(|stall| stall.error)
 }

@@ -7,6 +7,6 @@ mod autocommit;
 mod host;
 mod writer;
 
-pub use crate::sql_write::{SqlOutcome, SqlWrite, is_ddl, is_write};
+pub use crate::sql_write::{SqlOutcome, SqlWrite, is_analyze, is_ddl, is_write};
 pub use autocommit::{describe, execute, returns_rows};
 pub use host::{SessionHost, resolve};

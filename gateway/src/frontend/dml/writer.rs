@@ -12,7 +12,6 @@ use common::row::RowMutation;
 use common::row::columnar::ColumnarRows;
 use common::schema::Table;
 use common::{Error, Result};
-use futures::future::join_all;
 use protocol::rpc::tablet::Conditional;
 use sql_dml::{Progress, TableWrites};
 use std::time::Duration;
@@ -27,8 +26,8 @@ const LOAD_BATCH_ROWS: usize = 1_000;
 /// How long one batch is retried.
 const RETRY_TIME: Duration = Duration::from_secs(30);
 const DEFAULT_RETRY_DELAY: Duration = Duration::from_millis(100);
-/// The conditional writes that are in flight together, and so share their WAL writes.
-const CONCURRENT_CONDITIONALS: usize = 512;
+/// The conditional writes that are in flight together, and so share their requests and WAL writes.
+const CONCURRENT_CONDITIONALS: usize = 1024;
 
 /// See [`sql_dml::Host::write`]. `progress` is right also if this fails or is dropped. Blind writes come last, as they cannot conflict.
 pub(super) async fn write(
@@ -113,11 +112,9 @@ async fn write_conditionally(app: &App, table: &Table, rows: Vec<CheckAndMutate>
     let (mut rows, mut conflicts): (Vec<_>, _) = (rows.into_iter().map(Conditional::Check).collect(), Vec::new());
     loop {
         progress.begin(rows.len());
-        let attempts: Vec<_> = rows.iter().map(|row| Box::pin(app.cluster.write_conditionally(table, row))).collect();
-        let attempts = join_all(attempts);
         let results = async {
             let _permit = app.admission.acquire(bytes, Instant::now()).await?;
-            Ok(attempts.await)
+            Ok(app.cluster.write_each_conditionally(table, &rows).await)
         };
         let results = results.await.unwrap_or_else(|error: Error| vec![Err(error); rows.len()]);
         for (row, _) in rows.iter().zip(&results).filter(|(_, result)| result.as_ref().is_ok_and(|response| !response.matched)) {

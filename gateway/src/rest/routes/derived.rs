@@ -59,6 +59,10 @@ pub struct Files {
     /// The `base` of an earlier plan. The request fails if the applied definitions have changed since that plan.
     #[serde(default)]
     base: Option<u64>,
+    /// The response of an earlier plan of this request. An apply fails if it would now make other changes than that plan lists.
+    #[serde(default)]
+    #[schema(value_type = Option<Object>)]
+    plan: Option<Value>,
     /// Whether to `keep` or `drop` frozen windows. These cannot be recomputed, because an input no longer holds all the rows that
     /// they read.
     #[serde(default)]
@@ -258,10 +262,18 @@ pub async fn preview(State(app): State<Arc<App>>, headers: HeaderMap, Json(body)
 /// built next to the serving table, and replaces it once it has caught up.
 #[utoipa::path(post, path = "/v1/derived/apply", tag = "derived", request_body = Files,
     responses((status = 200, body = Findings), (status = 400, body = Problem, description = "all errors, with file and line")))]
-pub async fn apply(State(app): State<Arc<App>>, Json(body): Json<Files>) -> Result<axum::Json<Findings>, ApiError> {
+pub async fn apply(State(app): State<Arc<App>>, Json(mut body): Json<Files>) -> Result<axum::Json<Findings>, ApiError> {
     gate::audit_object(if body.environment.is_empty() { PRODUCTION } else { &body.environment });
     let has_policy = body.files.keys().any(|path| path.starts_with("access/"));
-    let mut found = api::apply(&app.cluster, &authorized::sql(&app), &body.into()).await?;
+    let (sql, expected, mut options) = (authorized::sql(&app), body.plan.take(), ApplyOptions::from(body));
+    if let Some(expected) = expected {
+        let plan = api::show_plan(&app.cluster, &sql, &options).await?;
+        if !plan.has_changes_of(&expected) {
+            return Err(Error::refused("this apply would now make other changes than its plan lists: plan again").into());
+        }
+        options.base.get_or_insert(plan.base);
+    }
+    let mut found = api::apply(&app.cluster, &sql, &options).await?;
     if has_policy && gate::principal().is_none() && app.cluster.catalog().record(access_policy::POLICY_RECORD).is_some() {
         found.warnings.push("access: authentication is off, so the policy protects nothing: turn authentication on".into());
     }

@@ -18,8 +18,9 @@ mod tables;
 mod tests;
 mod types;
 
+pub use crate::grammar::quoted;
 pub use column_names::with_aliases;
-pub use references::{Replacement, quoted, replace_tables};
+pub use references::{Replacement, replace_tables};
 pub use spec::{alter_spec, new_spec, no_column, visible_columns};
 pub use statements::{index_name, parse};
 pub use syntax::{Action, ColumnDefinition, ColumnType, Ddl, DefaultValue, Name, ObjectKind, Options, QueryObject};

@@ -2,11 +2,11 @@
 
 use super::syntax::Name;
 use crate::SqlVersion;
+use crate::grammar::quoted;
 use crate::parse::offset_of;
 use crate::traversal::Visit;
 use common::{Error, Reason, Result};
 use datafusion::sql::sqlparser::ast::{Expr, Ident, ObjectNamePart, Query, TableFactor, Visitor};
-use datafusion::sql::sqlparser::keywords::ALL_KEYWORDS;
 use datafusion::sql::sqlparser::tokenizer::Span;
 use std::ops::ControlFlow;
 
@@ -17,15 +17,6 @@ pub enum Replacement {
     Schema(String),
     /// Another table or a subquery. It takes the old name as its alias.
     Relation(String),
-}
-
-/// An identifier as SQL, with quotes if it may need them.
-#[must_use]
-pub fn quoted(name: &str) -> String {
-    let is_word = name.starts_with(|c: char| c.is_ascii_lowercase())
-        && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_');
-    let is_keyword = name != "public" && ALL_KEYWORDS.contains(&name.to_ascii_uppercase().as_str());
-    if is_word && !is_keyword { name.to_owned() } else { format!("\"{}\"", name.replace('"', "\"\"")) }
 }
 
 /// Replaces references to tables. Those to common table expressions and to functions are not offered.

@@ -1,9 +1,9 @@
 //! The grammar of DDL statements, except for columns and constraints.
 
 use super::cursor::{Cursor, unsupported};
-use super::references::quoted;
 use super::syntax::{Action, Ddl, Name, ObjectKind, QueryObject};
 use super::tables;
+use crate::grammar::quoted;
 use common::Result;
 
 /// PostgreSQL cuts names to this length.
@@ -25,7 +25,9 @@ pub fn parse(sql: &str) -> Result<Ddl> {
         "comment" => comment(c)?,
         "truncate" => truncate(c)?,
         "refresh" => refresh(c)?,
-        _ => return Err(c.unexpected("CREATE, ALTER, DROP, COMMENT, TRUNCATE or REFRESH before it")),
+        "analyze" | "analyse" => analyze(c)?,
+        "select" | "with" => select_into(c)?,
+        _ => return Err(c.unexpected("CREATE, ALTER, DROP, COMMENT, TRUNCATE, REFRESH or ANALYZE before it")),
     };
     c.refuse(
         &["INHERITS", "PARTITION", "TABLESPACE", "ON COMMIT", "USING", "WHERE", "INCLUDE", "WITH", "AUTHORIZATION"],
@@ -60,9 +62,13 @@ fn object_name(c: &mut Cursor<'_>, kind: ObjectKind) -> Result<Name> {
     }
 }
 
+fn refuse_temporary(c: &Cursor<'_>) -> Result<()> {
+    c.refuse(&["TEMP", "TEMPORARY", "GLOBAL", "LOCAL"], "create an ordinary table or view, and drop it afterwards")
+}
+
 fn create(c: &mut Cursor<'_>) -> Result<Ddl> {
     let or_replace = c.eat("OR REPLACE");
-    c.refuse(&["TEMP", "TEMPORARY", "GLOBAL", "LOCAL"], "create an ordinary table or view, and drop it afterwards")?;
+    refuse_temporary(c)?;
     c.refuse(&["UNIQUE INDEX"], "only a primary key enforces uniqueness; remove UNIQUE")?;
     if or_replace && c.is_any(&["SCHEMA", "TABLE", "INDEX", "UNLOGGED"]) {
         return Err(c.unexpected("VIEW or MATERIALIZED VIEW"));
@@ -89,6 +95,20 @@ fn create(c: &mut Cursor<'_>) -> Result<Ddl> {
     c.require("AS")?;
     let with_data = kind == ObjectKind::View || c.eat_last("WITH DATA") || !c.eat_last("WITH NO DATA");
     Ok(Ddl::CreateFromQuery(QueryObject { kind, name, or_replace, if_not_exists, options, query: query(c, &columns)?, with_data }))
+}
+
+/// `SELECT … INTO t …` is `CREATE TABLE t AS SELECT … …`.
+fn select_into(c: &mut Cursor<'_>) -> Result<Ddl> {
+    c.at = 0;
+    let head = c.text_until(&["INTO"])?;
+    c.require("INTO")?;
+    refuse_temporary(c)?;
+    c.eat("UNLOGGED");
+    c.eat("TABLE");
+    let name = c.name()?;
+    let query = if c.peek().is_some() { format!("{head} {}", c.text_until(&[])?) } else { head.to_owned() };
+    let (kind, options) = (ObjectKind::Table, Vec::new());
+    Ok(Ddl::CreateFromQuery(QueryObject { kind, name, or_replace: false, if_not_exists: false, options, query, with_data: true }))
 }
 
 fn query(c: &mut Cursor<'_>, columns: &[String]) -> Result<String> {
@@ -185,4 +205,17 @@ fn refresh(c: &mut Cursor<'_>) -> Result<Ddl> {
     c.eat("WITH DATA");
     c.refuse(&["WITH NO DATA"], "Stele keeps a materialized view current; drop it, or pause it")?;
     Ok(Ddl::Refresh(name))
+}
+
+fn analyze(c: &mut Cursor<'_>) -> Result<Ddl> {
+    if !c.eat("VERBOSE") && c.is("(") {
+        c.list(|c| match c.eat_any(&["VERBOSE", "SKIP_LOCKED"]) {
+            true => Ok(c.eat_any(&["TRUE", "FALSE", "ON", "OFF", "1", "0"])),
+            false => Err(c.unexpected("VERBOSE or SKIP_LOCKED")),
+        })?;
+    }
+    if c.peek().is_none() {
+        return Ok(Ddl::Analyze(Vec::new()));
+    }
+    c.separated(",", |c| Ok((c.name()?, if c.is("(") { c.list(Cursor::identifier)? } else { Vec::new() }))).map(Ddl::Analyze)
 }

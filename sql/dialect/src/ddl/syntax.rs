@@ -78,6 +78,8 @@ pub enum Ddl {
         restart_identity: bool,
     },
     Refresh(Name),
+    /// Each table, with its listed columns.
+    Analyze(Vec<(Name, Vec<String>)>),
 }
 
 /// A view, a materialized view, or the table of `CREATE TABLE AS`.
@@ -174,22 +176,35 @@ impl std::fmt::Display for Name {
 }
 
 impl Ddl {
+    /// The first word of its command tag.
+    #[must_use]
+    pub fn verb(&self) -> &'static str {
+        self.verb_and_kind().0
+    }
+
+    fn verb_and_kind(&self) -> (&'static str, Option<ObjectKind>) {
+        match self {
+            Self::CreateSchema { .. } => ("CREATE", Some(ObjectKind::Schema)),
+            Self::CreateTable { .. } => ("CREATE", Some(ObjectKind::Table)),
+            Self::CreateFromQuery(object) => ("CREATE", Some(object.kind)),
+            Self::CreateIndex { .. } => ("CREATE", Some(ObjectKind::Index)),
+            Self::Alter { kind, .. } | Self::Rename { kind, .. } | Self::ChangeOwner { kind, .. } => ("ALTER", Some(*kind)),
+            Self::Drop { kind, .. } => ("DROP", Some(*kind)),
+            Self::Comment { .. } => ("COMMENT", None),
+            Self::Truncate { .. } => ("TRUNCATE", Some(ObjectKind::Table)),
+            Self::Refresh(_) => ("REFRESH", Some(ObjectKind::MaterializedView)),
+            Self::Analyze(_) => ("ANALYZE", None),
+        }
+    }
+
     /// PostgreSQL's command tag, if the statement stores no rows.
     #[must_use]
     pub fn tag(&self) -> String {
-        let (verb, kind) = match self {
-            Self::CreateSchema { .. } => ("CREATE", ObjectKind::Schema),
-            Self::CreateTable { .. } => ("CREATE", ObjectKind::Table),
-            Self::CreateFromQuery(object) if object.kind == ObjectKind::Table => return "CREATE TABLE AS".into(),
-            Self::CreateFromQuery(object) => ("CREATE", object.kind),
-            Self::CreateIndex { .. } => ("CREATE", ObjectKind::Index),
-            Self::Alter { kind, .. } | Self::Rename { kind, .. } | Self::ChangeOwner { kind, .. } => ("ALTER", *kind),
-            Self::Drop { kind, .. } => ("DROP", *kind),
-            Self::Comment { .. } => return "COMMENT".into(),
-            Self::Truncate { .. } => ("TRUNCATE", ObjectKind::Table),
-            Self::Refresh(_) => ("REFRESH", ObjectKind::MaterializedView),
-        };
-        format!("{verb} {}", kind.noun().to_uppercase())
+        match self.verb_and_kind() {
+            (_, Some(ObjectKind::Table)) if matches!(self, Self::CreateFromQuery(_)) => "CREATE TABLE AS".into(),
+            (verb, Some(kind)) => format!("{verb} {}", kind.noun().to_uppercase()),
+            (verb, None) => verb.into(),
+        }
     }
 
     /// The names of its objects, as written.
@@ -205,6 +220,7 @@ impl Ddl {
             | Self::ChangeOwner { name, .. }
             | Self::Comment { name, .. }
             | Self::Refresh(name) => name.to_string(),
+            Self::Analyze(tables) => tables.iter().map(|(name, _)| name.to_string()).collect::<Vec<_>>().join(", "),
             Self::Drop { names, .. } | Self::Truncate { names, .. } => names.iter().map(Name::to_string).collect::<Vec<_>>().join(", "),
         }
     }

@@ -23,12 +23,22 @@ mod tokens;
 use crate::traversal::VisitMut;
 use crate::version::SqlVersion;
 use datafusion::sql::sqlparser::ast::Statement;
+use datafusion::sql::sqlparser::keywords::ALL_KEYWORDS;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{TokenWithSpan, Tokenizer};
 pub use dialect::WarehouseDialect;
 pub(crate) use grouping::{distinct_sets, flatten_sets, sets_of};
 pub use system_time::take_system_times;
 pub(crate) use tokens::{ASOF_KIND, BREADTH_FIRST, CYCLE, DEPTH_FIRST, EXCLUDED_GROUP, EXCLUDED_ROW, EXCLUDED_TIES, JOIN_ALIAS, WITH_TIES};
+
+/// An identifier as SQL, with quotes if it may need them.
+#[must_use]
+pub fn quoted(name: &str) -> String {
+    let is_word = name.starts_with(|c: char| c.is_ascii_lowercase())
+        && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_');
+    let is_keyword = name != "public" && ALL_KEYWORDS.contains(&name.to_ascii_uppercase().as_str());
+    if is_word && !is_keyword { name.to_owned() } else { format!("\"{}\"", name.replace('"', "\"\"")) }
+}
 
 /// The tokens for a parser of this dialect.
 pub(crate) fn tokenize(dialect: &WarehouseDialect, sql: &str) -> Result<Vec<TokenWithSpan>, ParserError> {

@@ -1,5 +1,6 @@
 //! The state of the binder. Its methods are in the modules of the constructs that they bind.
 
+use super::edits::Edits;
 use super::nodes::{as_reference, unique};
 use super::provider::Provider;
 use super::repair::Repair;
@@ -35,6 +36,10 @@ pub(super) struct Binder<'a> {
     pub reads_positions: bool,
     /// Whether the caller reads `repairs`. Some of them cost type lookups that planning does not need.
     pub finds_repairs: bool,
+    /// The planned names of the relations that a column of a subquery shadows.
+    pub shadowed: BTreeSet<String>,
+    /// The edits that make the names of the query explicit, if the caller reads them.
+    pub edits: Option<Edits>,
 }
 
 impl<'a> Binder<'a> {
@@ -55,6 +60,8 @@ impl<'a> Binder<'a> {
             lists_merged_columns: false,
             reads_positions: false,
             finds_repairs: false,
+            shadowed: BTreeSet::new(),
+            edits: None,
         }
     }
 

@@ -9,10 +9,11 @@
 //! - A quoted literal or a parameter has a cast to the type of its context.
 //!
 //! `binder` holds the state, and `scope` the visible names. `clauses` walks queries, `names` walks expressions and resolves references,
-//! and `types` converts operands. `provider` gives the planner its tables, and `nodes` constructs syntax.
+//! and `types` converts operands. `provider` gives the planner its tables, `nodes` constructs syntax, and `edits` changes text.
 
 mod binder;
 mod clauses;
+mod edits;
 mod names;
 mod nodes;
 mod provider;
@@ -33,6 +34,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 use datafusion::sql::parser::Statement;
 use datafusion::sql::planner::SqlToRel;
 use datafusion::sql::sqlparser::ast::{Query, Statement as SqlStatement};
+use edits::Edits;
 use provider::Provider;
 pub use provider::table_references;
 use scope::Output;
@@ -93,6 +95,25 @@ pub async fn repairs(state: &SessionState, sql: &str) -> common::Result<BTreeSet
     let analyzed = SqlToRel::new(&provider).statement_to_plan(statement).and_then(analyze).map_err(|e| refusal(&e))?;
     let bound = binder.repairs.into_iter().map(repair::Repair::phrase).chain(crate::functions::list_correction(&analyzed));
     Ok(bound.chain(crate::relational::unguarded(&analyzed)).chain(crate::functions::json_search_repair(&analyzed)).collect())
+}
+
+/// A version 2 query in a form whose meaning no new column of its tables changes. `None` if it does not resolve, or has no such form.
+///
+/// Columns get the names of their tables, natural joins list their keys, and wildcards that decide which rows are equal list their columns.
+pub async fn with_explicit_names(state: &SessionState, sql: &str) -> Option<String> {
+    let statement = parse(state, sql).ok()?;
+    let provider = Provider::load(state, &statement).await.ok()?;
+    let bound = |mut statement: Statement| {
+        let mut binder = Binder { edits: Some(Edits::default()), ..Binder::new(&provider, &[]) };
+        binder.statement(query_of(&mut statement)?).ok()?;
+        Some((statement, binder.edits?))
+    };
+    let (original, edits) = bound(statement)?;
+    let means_the_same =
+        |text: &String| text == sql || parse(state, text).ok().and_then(bound).is_some_and(|(edited, _)| edited == original);
+    let edited = |edits: &Edits| edits.apply(sql).filter(means_the_same);
+    // A list cannot stand for a wildcard whose columns share a name.
+    edited(&edits).or_else(|| edited(&Edits { wildcards: Default::default(), ..edits }))
 }
 
 fn bind(binder: &mut Binder<'_>, statement: &mut Statement) -> common::Result<Vec<Output>> {

@@ -132,6 +132,8 @@ pub(super) struct Level {
     /// Whether the subquery that is being bound contains a lateral item. The planner lets such an item see the hidden relations of
     /// enclosing levels, and prefers them to nearer ones.
     pub exposes_hidden: bool,
+    /// Whether the next level is an operand of a set operation.
+    pub binds_operands: bool,
     pub clause: Clause,
     /// The select list, once it is bound.
     pub items: Vec<Item>,

@@ -3,6 +3,7 @@
 use super::relation::Relation;
 use super::returning::Returning;
 use super::state::Executor;
+use crate::metrics::StatementMeter;
 use crate::syntax::{Body, Dml, tokens};
 use crate::values::Datum;
 use common::Result;
@@ -27,7 +28,12 @@ impl Executor<'_> {
     /// Runs a statement. Its writes may still be in the transaction's buffer.
     ///
     /// If the caller has run [`Dml::source_query`] itself, `source` has the width and the rows of its result.
-    pub async fn run(mut self, dml: &Dml, source: Option<(usize, Vec<Vec<Datum>>)>) -> Result<Outcome> {
+    pub async fn run(self, dml: &Dml, source: Option<(usize, Vec<Vec<Datum>>)>) -> Result<Outcome> {
+        let meter = StatementMeter::start(dml.verb.name());
+        meter.finish(self.run_body(dml, source).await)
+    }
+
+    async fn run_body(mut self, dml: &Dml, source: Option<(usize, Vec<Vec<Datum>>)>) -> Result<Outcome> {
         let table = self.host.writable(&dml.table).await?;
         let (relation, by_key) = (Relation { dml, table: &table }, self.key_delete(dml, &table));
         if self.transaction.has_writes() && (by_key.is_some() || matches!(dml.body, Body::Insert(_))) {

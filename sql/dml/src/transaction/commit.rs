@@ -4,6 +4,7 @@ use super::pending::{Base, Change};
 use super::reads::read_stored;
 use super::state::Transaction;
 use crate::host::{Host, TableWrites};
+use crate::metrics::{COMMIT, StatementMeter, WRITTEN_ROWS};
 use crate::rows::{Target, is_relational, unchanged};
 use bytes::Bytes;
 use common::conditional::CheckAndMutate;
@@ -34,8 +35,9 @@ impl Transaction {
         if !self.has_writes() {
             return Ok(());
         }
+        let meter = StatementMeter::start(COMMIT);
         let _latches = self.latch().await;
-        self.send(host, true).await.map(drop)
+        meter.finish(self.send(host, true).await.map(drop))
     }
 
     /// Sends the buffered writes, and returns the keys of those whose rows have changed. With `fails_at_conflict`, those are an error.
@@ -58,7 +60,10 @@ impl Transaction {
             writes.push(writes_of(table, changes));
         }
         let tables: Vec<_> = writes.iter().map(|writes| writes.table.clone()).collect();
-        let conflicts = host.write(writes, fails_at_conflict, &mut self.progress).await?;
+        let before = self.progress.rows;
+        let written = host.write(writes, fails_at_conflict, &mut self.progress).await;
+        WRITTEN_ROWS.inc_by(self.progress.rows.saturating_sub(before) as u64);
+        let conflicts = written?;
         if let Some(row) = conflicts.first().filter(|_| fails_at_conflict)
             && let Some(table) = tables.iter().find(|table| table.id == row.0)
         {

@@ -8,7 +8,9 @@
 //! - `get` extracts a member or an element, and `operators` plans `->` and `->>` as calls to it.
 //! - `lists` returns the keys, the length or the elements of a document.
 //! - `strftime` formats times.
+//! - `copy_numbers` has the internal functions of a wide `EXCEPT ALL`, and the rewrite that uses them.
 
+pub(crate) mod copy_numbers;
 mod get;
 mod lists;
 mod operators;

@@ -235,7 +235,7 @@ impl Tablets for Fake {
         if matches!(fault, Some(Fault::Lost | Fault::LostAndSplit)) {
             return Err(Status::unavailable("connection lost"));
         }
-        Ok(Response::new(ConditionalResponse { matched: true, seq, timestamp: 5, row: None }))
+        Ok(Response::new(ConditionalResponse { matched: true, seq, timestamp: 5, ..Default::default() }))
     }
 
     async fn read(&self, request: Request<ReadRequest>) -> Answer<Self::ReadStream> {

@@ -1,6 +1,6 @@
 //! Conditional write messages: check-and-mutate and read-modify-write of one row.
 
-use super::{Target, WireRow};
+use super::{RowResult, Target, WireRow};
 use bytes::Bytes;
 use common::conditional::{CheckAndMutate, ReadModifyWrite};
 use common::{Result, envelope};
@@ -18,6 +18,9 @@ pub struct ConditionalRequest {
     /// A [`Conditional`] in its envelope.
     #[prost(bytes = "bytes", tag = "3")]
     pub record: Bytes,
+    /// Further, independent writes of the same tablet. Releases up to 0.2.0 ignore them.
+    #[prost(message, repeated, tag = "4")]
+    pub others: Vec<ConditionalRequest>,
 }
 
 /// What a [`ConditionalRequest`] asks for.
@@ -75,4 +78,10 @@ pub struct ConditionalResponse {
     /// Of a read-modify-write: the changed columns with their new cells.
     #[prost(message, optional, tag = "4")]
     pub row: Option<WireRow>,
+    /// One for each of [`ConditionalRequest::others`].
+    #[prost(message, repeated, tag = "5")]
+    pub others: Vec<ConditionalResponse>,
+    /// The error of this write, if the request has several.
+    #[prost(message, optional, tag = "6")]
+    pub refusal: Option<RowResult>,
 }

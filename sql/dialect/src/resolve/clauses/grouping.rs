@@ -55,6 +55,7 @@ impl Binder<'_> {
         let value = match if is_input { None } else { self.selected_item(key, "GROUP BY")? } {
             Some(at) => {
                 let value = self.item_value(at)?;
+                self.number_group_key(key, at);
                 *key = if takes_positions { position(at) } else { value.clone() };
                 value
             }

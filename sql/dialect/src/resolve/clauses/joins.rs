@@ -9,7 +9,7 @@ use crate::resolve::repair::Repair;
 use crate::resolve::scope::{Column, Namespace, Origin, Output, Relation, named};
 use crate::resolve::value_type::Type;
 use common::{Reason, Result};
-use datafusion::sql::sqlparser::ast::{BinaryOperator, Join, JoinConstraint, JoinOperator, ObjectName, TableWithJoins};
+use datafusion::sql::sqlparser::ast::{BinaryOperator, Join, JoinConstraint, JoinOperator, ObjectName, Spanned, TableWithJoins};
 use std::rc::Rc;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -50,6 +50,7 @@ impl Binder<'_> {
         let mut asof = Asof::take(&mut join.join_operator)?;
         let (kind, constraint) = parts(&mut join.join_operator)?;
         let (start, left_side) = (self.references.len(), Origin { level: self.depth(), namespace: self.level().namespaces.len() - 1 });
+        let natural = (*constraint == JoinConstraint::Natural).then(|| join.relation.span());
         self.table(&mut join.relation)?;
         if matches!(kind, Kind::Right | Kind::Full) {
             if self.references[start..].contains(&left_side) {
@@ -68,7 +69,7 @@ impl Binder<'_> {
         let (right, left) = (namespaces.pop().unwrap_or_default(), namespaces.pop().unwrap_or_default());
         let alias = take_alias(constraint);
         let keys = keys(constraint, &left, &right)?;
-        let is_natural = *constraint == JoinConstraint::Natural;
+        let is_natural = natural.inspect(|right| self.list_join_keys(*right, &keys)).is_some();
         self.repair_if(is_natural && keys.iter().any(|[a, b]| a.output.planned != b.output.planned), Repair::ImplicitName);
         self.repair_if(is_natural && keys.is_empty() && kind == Kind::Left, Repair::MergedColumn);
         let are_keys_first = keys.iter().zip(&left.columns).all(|([key, _], column)| Rc::ptr_eq(key, column));

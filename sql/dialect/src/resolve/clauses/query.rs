@@ -11,7 +11,7 @@ use datafusion::sql::sqlparser::ast::{Expr, Query, SetExpr, SetQuantifier, Value
 impl Binder<'_> {
     /// Binds the outermost query.
     pub(in crate::resolve) fn statement(&mut self, query: &mut Query) -> Result<Vec<Output>> {
-        self.query(query, true)
+        self.query(query, true).inspect(|_| self.rename_shadowed(query))
     }
 
     /// Binds a query whose columns another one reads.
@@ -79,6 +79,7 @@ impl Binder<'_> {
     fn set_operation(&mut self, body: &mut SetExpr) -> Result<Vec<Output>> {
         let (mut pending, mut operands) = (vec![(body, false)], Vec::new());
         let mut by_name = Vec::new();
+        let is_operand = std::mem::replace(&mut self.level_mut().binds_operands, true);
         while let Some((body, is_by_name)) = pending.pop() {
             if let SetExpr::SetOperation { left, right, set_quantifier, .. } = body {
                 use SetQuantifier::{AllByName, ByName, DistinctByName};
@@ -90,6 +91,7 @@ impl Binder<'_> {
                 operands.extend(by_name.is_empty().then_some((body, outputs)));
             }
         }
+        self.level_mut().binds_operands = is_operand;
         let mut outputs = self.unite(&mut operands)?;
         for added in by_name {
             match outputs.iter_mut().find(|output| output.planned == added.planned) {

@@ -17,7 +17,7 @@ impl Binder<'_> {
     fn select_clauses(&mut self, select: &mut Select, order_by: &mut Option<OrderBy>, is_result: bool) -> Result<Vec<Output>> {
         select.from.iter_mut().try_for_each(|from| self.joins(from))?;
         self.define_windows(std::mem::take(&mut select.named_window))?;
-        let is_whole_table = self.level().relations.len() == 1 && select.projection == [wildcard()];
+        let is_whole_table = self.level().relations.len() == 1 && select.projection == [wildcard()] && self.edits.is_none();
         self.level_mut().clause = Clause::Output;
         let items = self.select_list(select, order_by.as_ref(), is_result)?;
         self.level_mut().items = items;

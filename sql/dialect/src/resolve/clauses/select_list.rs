@@ -8,7 +8,8 @@ use crate::resolve::value_type::Type;
 use common::{Reason, Result};
 use datafusion::arrow::datatypes::{DataType, FieldRef, Fields};
 use datafusion::sql::sqlparser::ast::{
-    ExcludeSelectItem, Expr, Ident, OrderBy, Select, SelectItem, SelectItemQualifiedWildcardKind as Wildcard, WildcardAdditionalOptions,
+    Distinct, ExcludeSelectItem, Expr, Ident, OrderBy, Select, SelectItem, SelectItemQualifiedWildcardKind as Wildcard,
+    WildcardAdditionalOptions,
 };
 use std::collections::HashSet;
 use std::rc::Rc;
@@ -19,14 +20,25 @@ impl Binder<'_> {
         repeated_names::name_repeated_columns(select);
         repeated_names::name_sorted_casts(select, order_by);
         let mut items = Vec::new();
+        let compares_rows = select.distinct == Some(Distinct::Distinct) || self.levels[self.depth() - 1].binds_operands;
         for (item, name) in std::mem::take(&mut select.projection).into_iter().zip(names) {
             let name = name.unwrap_or_default();
             match item {
                 SelectItem::UnnamedExpr(expr) => items.extend(self.item(expr, &name, None, true).map(|item| self.unnest_struct(item))?),
                 SelectItem::ExprWithAlias { expr, alias } => items.push(self.item(expr, &name, Some(normalized(&alias)), !is_result)?),
-                SelectItem::Wildcard(options) => items.extend(self.wildcard(self.all_columns()?, options)?),
+                SelectItem::Wildcard(options) => {
+                    let columns = self.all_columns()?;
+                    if compares_rows {
+                        self.list_wildcard(None, &options, &columns);
+                    }
+                    items.extend(self.wildcard(columns, options)?);
+                }
                 SelectItem::QualifiedWildcard(Wildcard::ObjectName(name), options) => {
-                    items.extend(self.wildcard(self.columns_of(&name)?, options)?);
+                    let columns = self.columns_of(&name)?;
+                    if compares_rows {
+                        self.list_wildcard(name.0.first().and_then(|part| part.as_ident()), &options, &columns);
+                    }
+                    items.extend(self.wildcard(columns, options)?);
                 }
                 SelectItem::QualifiedWildcard(Wildcard::Expr(_), _) | SelectItem::ExprWithAliases { .. } => {
                     return Err(Reason::FeatureNotSupported.error("a select item with several columns is not supported: select each field"));

@@ -100,6 +100,7 @@ impl Binder<'_> {
     /// Records a reference to a column, and returns its value.
     pub(in crate::resolve) fn read(&mut self, origin: Origin, column: &Rc<Column>) -> Expr {
         self.references.push(origin);
+        self.note_shadowed(origin, &column.value);
         if origin.level < self.depth() && self.levels[origin.level].clause.follows_grouping() {
             self.levels[origin.level].correlated.push(column.clone());
         }
@@ -121,7 +122,7 @@ impl Binder<'_> {
                 return Ok(field(value, &path[length + 1..]));
             }
         }
-        if let Some(value) = self.unqualified(&path)? {
+        if let Some(value) = self.unqualified(&parts[0], &path)? {
             return Ok(field(value, &path[1..]));
         }
         if let Some((origin, column)) = self.column_inside_subquery(&path).filter(|_| !has_relation) {
@@ -139,13 +140,14 @@ impl Binder<'_> {
     }
 
     /// The value that the first part of a path means without a qualifier.
-    fn unqualified(&mut self, path: &[String]) -> Result<Option<Expr>> {
+    fn unqualified(&mut self, written: &Ident, path: &[String]) -> Result<Option<Expr>> {
         let name = &path[0];
         let has_fields = |column: &Column| matches!(column.output.ty, Type::Other(_) | Type::Json | Type::Undetermined);
         if let Some((origin, column)) = self.find_column(name)?.filter(|(_, column)| path.len() == 1 || has_fields(column)) {
             if (column.is_merged || column.output.planned != *name) && (0..origin.level).any(|level| self.has_column(level, name)) {
                 self.repairs.insert(if column.is_merged { Repair::MergedColumn } else { Repair::ImplicitName });
             }
+            self.qualify(written, origin, &column);
             return Ok(Some(self.read(origin, &column)));
         }
         if let Some(at) = self.find_alias(name)? {

@@ -35,7 +35,9 @@ impl Binder<'_> {
         self.has_renamed = true;
         let relation = &mut self.levels[found.origin.level].relations[found.index];
         relation.needs_presence = true;
-        reference(&relation.planned, PRESENCE)
+        let value = reference(&relation.planned, PRESENCE);
+        self.note_shadowed(found.origin, &value);
+        value
     }
 
     /// The row as one value. `constructor` takes names and values in turn.

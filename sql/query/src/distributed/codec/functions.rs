@@ -18,6 +18,7 @@ static FUNCTIONS: LazyLock<Inventory> = LazyLock::new(|| {
     // A session registers these variants in the place of the originals.
     let configured: Vec<ScalarUDF> = all.scalar.iter().filter_map(|function| function.inner().with_updated_config(&options)).collect();
     all.scalar.extend(configured.into_iter().chain(crate::functions::all()).chain([ScalarUDF::clone(&DAYS)]).map(Arc::new));
+    all.scalar.extend(crate::functions::copy_numbers::FUNCTIONS.clone().map(Arc::new));
     all
 });
 

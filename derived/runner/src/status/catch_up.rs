@@ -1,0 +1,90 @@
+//! The progress of a wait until some tables reflect all earlier writes, including those that must first pass through their ancestors.
+//!
+//! A table's status covers only its direct inputs. It therefore counts from the time at which the last of them had caught up.
+
+use common::ids::TableId;
+use protocol::catalog::Catalog;
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// One such wait. Its times are those of the monotonic clock.
+#[derive(Debug)]
+pub struct CatchUp {
+    tables: Vec<String>,
+    began: Duration,
+    /// From before `began`.
+    first_catalog: Arc<Catalog>,
+    /// The tables that have caught up, each with a time by which it had published the writes.
+    done: HashMap<TableId, Duration>,
+    /// The other tables. Each has the time that it must reach, once its inputs are done.
+    pending: HashMap<String, Option<Duration>>,
+}
+
+impl CatchUp {
+    /// A wait for the writes before `now`.
+    #[must_use]
+    pub fn new(tables: &[String], catalog: &Arc<Catalog>, now: Duration) -> Self {
+        let mut wait =
+            Self { tables: tables.to_vec(), began: now, first_catalog: catalog.clone(), done: HashMap::new(), pending: HashMap::new() };
+        wait.advance(catalog, now, |_, _| false);
+        wait
+    }
+
+    /// The start of the wait.
+    #[must_use]
+    pub fn began(&self) -> Duration {
+        self.began
+    }
+
+    /// The tables and ancestors that still exist, and have not caught up.
+    pub fn pending(&self) -> impl ExactSizeIterator<Item = &String> {
+        self.pending.keys()
+    }
+
+    /// The pending tables that wait for no input, each with the time that it must reach.
+    pub(crate) fn next(&self) -> impl Iterator<Item = (&String, Duration)> {
+        self.pending.iter().filter_map(|(name, until)| Some((name, (*until)?)))
+    }
+
+    /// Takes in whether each table has the changes of its inputs up to a time. `catalog` must be at least as new as that knowledge.
+    pub fn advance(&mut self, catalog: &Catalog, now: Duration, has_followed: impl Fn(&str, Duration) -> bool) {
+        self.pending.clear();
+        let mut earlier = HashSet::new();
+        for table in ancestors_first(catalog, &self.tables).into_iter().filter_map(|id| catalog.table_by_id(id)) {
+            let until = inputs(catalog, table.id)
+                .filter(|input| earlier.contains(input))
+                .try_fold(self.began, |until, input| Some(until.max(*self.done.get(&input)?)));
+            earlier.insert(table.id);
+            if self.done.contains_key(&table.id) {
+                continue;
+            }
+            if until.is_some_and(|until| has_followed(&table.name, until)) {
+                let version = |catalog: &Catalog| catalog.published(table.id).map(|state| state.version);
+                self.done.insert(table.id, if version(catalog) == version(&self.first_catalog) { self.began } else { now });
+            } else {
+                self.pending.insert(table.name.clone(), until);
+            }
+        }
+    }
+}
+
+fn inputs(catalog: &Catalog, table: TableId) -> impl Iterator<Item = TableId> {
+    let is_stored = catalog.table_by_id(table).is_some_and(|table| !table.spec.is_view());
+    catalog.published(table).filter(|_| is_stored).into_iter().flat_map(|state| &state.inputs).map(|followed| followed.input)
+}
+
+/// The derived ones among the tables and their ancestors, each after its inputs.
+fn ancestors_first(catalog: &Catalog, names: &[String]) -> Vec<TableId> {
+    let mut stack: Vec<_> = names.iter().filter_map(|name| Some((catalog.table(name)?.id, false))).collect();
+    let (mut seen, mut ordered) = (HashSet::new(), Vec::new());
+    while let Some((id, is_expanded)) = stack.pop() {
+        if is_expanded {
+            ordered.push(id);
+        } else if catalog.table_by_id(id).is_some_and(|table| catalog.definition(&table.name).is_some()) && seen.insert(id) {
+            stack.push((id, true));
+            stack.extend(inputs(catalog, id).map(|input| (input, false)));
+        }
+    }
+    ordered
+}
