@@ -4,7 +4,7 @@
 
 use super::problem::ApiError;
 use super::routes::{definitions, derived, sql};
-use super::{App, author, deadline, extract};
+use super::{App, author, consistency, deadline, extract};
 use crate::admission::offload;
 use crate::queries::Registration;
 use crate::{gate, planning_lock};
@@ -13,7 +13,7 @@ use axum::body::HttpBody;
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode};
-use axum::middleware::{from_fn, map_request};
+use axum::middleware::{from_fn, from_fn_with_state, map_request};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, post};
 use bytes::Bytes;
@@ -54,6 +54,7 @@ pub fn forwarding() -> Router<Arc<App>> {
 /// These routes as a query worker serves them, together with the `internal` ones that no client can call.
 pub fn in_worker(app: Arc<App>, internal: Router<Arc<App>>) -> Router {
     let router = handlers().into_iter().fold(internal, |router, (path, _, handler)| router.route(path, handler));
+    let router = router.layer(from_fn_with_state(app.clone(), consistency::apply));
     router.with_state(app).layer(from_fn(author::with_author)).layer(from_fn(gate::worker::adopt)).layer(map_request(join_trace))
 }
 
@@ -90,11 +91,13 @@ async fn answer_sql(app: &Arc<App>, request: Request, registration: &Registratio
     };
     registration.set_sql(listed);
     if is_write {
-        return Box::pin(sql::write::run(app, &head, body, registration)).await;
+        let mut response = Box::pin(sql::write::run(app, &head, body, registration)).await.into_response();
+        response.extensions_mut().insert(consistency::SqlWritten);
+        return Ok(response);
     }
     let answer = async {
         if let Some(query) = &query
-            && let Some(response) = sql::look_up(app, &head.headers, query, timeout.or(app.query_timeout)).await?
+            && let Some(response) = sql::look_up(&consistency::reader(app), &head.headers, query, timeout.or(app.query_timeout)).await?
         {
             return Ok(response);
         }

@@ -120,5 +120,7 @@ async fn send_once(cluster: &Cluster, table: &Table, wanted: &Conditional, reque
 async fn send_to(cluster: &Cluster, table: &Table, tablet: TabletId, mut request: ConditionalRequest) -> Result<ConditionalResponse> {
     request.target = Some(Target::new(table.id, tablet));
     let (mut client, route) = cluster.client(table.id, tablet)?;
-    cluster.answered(route, client.conditional(request)).await.map(tonic::Response::into_inner)
+    let response = cluster.answered(route, client.conditional(request)).await?.into_inner();
+    cluster.note_write(tablet, response.others.iter().filter_map(|other| other.seq).chain(response.seq).max());
+    Ok(response)
 }

@@ -131,6 +131,13 @@ impl Tablets for Fake {
         Err(Status::unimplemented("replicate"))
     }
 
+    async fn follow(
+        &self,
+        _: Request<protocol::rpc::tablet::FollowRequest>,
+    ) -> Result<Response<protocol::rpc::tablet::FollowResponse>, Status> {
+        Err(Status::unimplemented("follow"))
+    }
+
     async fn persist(&self, _: Request<protocol::rpc::tablet::Target>) -> Result<Response<Done>, Status> {
         Err(Status::unimplemented("persist"))
     }
