@@ -59,3 +59,23 @@ fn a_large_request_body_continues_as_a_load_in_the_order_of_its_rows() {
     assert_eq!(loader.rows("select name, n from raw.t where id < 3 order by id"), "name 0,5;name 1,1;last,2");
     assert_eq!(loader.rows("select count(*) from raw.t"), "24000");
 }
+
+#[test]
+fn a_table_with_constraints_and_row_ids_skips_the_wal_unless_a_row_is_rejected() {
+    let loader = Loader::new();
+    loader.write("create.sql", "create table raw.checked (id bigint not null, name varchar(10), n bigint)");
+    loader.run("sql --write --file create.sql").ok();
+    loader.write("good.csv", format!("id,name,n\n{}-1,éééééééééé,\n", lines()));
+    loader.run("ingest raw.checked good.csv --batch 30000").ok();
+    assert_eq!(attached_rows(&loader), ROWS + 1);
+    loader.write("long.csv", format!("id,name,n\n{}-2,eleven long,\n", lines()));
+    loader.run("ingest raw.checked long.csv --batch 30000").fails_with(&["long.csv:24002: "]);
+    assert_eq!(attached_rows(&loader), ROWS + 1);
+    assert_eq!(loader.rows("select count(*), min(id) from raw.checked"), "48001,-1");
+
+    // A response lists only 100 errors.
+    let nulls = format!("id,name,n\n{}", ",x,1\n".repeat(150));
+    loader.write("nulls.csv", &nulls);
+    loader.run("ingest raw.checked nulls.csv --rejects rejects.csv").fails_with(&["not-null"]);
+    assert_eq!(std::fs::read_to_string(loader.dir.path().join("rejects.csv")).unwrap(), nulls);
+}
