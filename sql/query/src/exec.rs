@@ -13,7 +13,8 @@ pub(crate) use policy_scan::{PolicyScan, PolicyScanExec};
 use super::error::into_datafusion;
 use crate::fast_path::is_fast_path;
 use crate::keyed::JoinLookup;
-use cluster_client::{Cluster, TabletScan, with_rows_examined, with_tablet_cpu};
+use cluster_client::{Cluster, TableSample, TabletScan, with_rows_examined, with_tablet_cpu};
+use common::ids::TableId;
 use common::partial_aggregate::Grouping;
 use common::schema::Table;
 use common::time::Micros;
@@ -117,6 +118,16 @@ impl TabletScanExec {
     /// The same scan with these statistics and runtime filters.
     pub(super) fn with_hints(self, hints: ScanHints) -> Self {
         Self { hints, ..self }
+    }
+
+    /// A copy for another execution, which reads the version `at` if there is one. `None` if planning has looked its rows up in an index.
+    pub(super) fn renewed(&self, at: Option<&VersionMap>, sample: Option<Arc<TableSample>>) -> Option<Self> {
+        let (at, hints) = (at.unwrap_or(&self.at).clone(), self.hints.renewed(sample)?);
+        Some(Self { at, hints, metrics: ExecutionPlanMetricsSet::new(), ..self.clone() })
+    }
+
+    pub(super) fn table_id(&self) -> TableId {
+        self.table.id
     }
 
     pub(super) fn hints(&self) -> &ScanHints {

@@ -3,6 +3,10 @@
 //! It restores residual filters and tells each scan whether row order and row counts matter. Except on the fast path, it also
 //! pushes aggregates and hints down to tablets, and replaces casts from timestamp to date by a division.
 
+mod template;
+
+pub(crate) use template::Optimized;
+
 use super::residual::restore_filters;
 use super::table::{LargeTables, Usage, push_attributes, push_implied_filters, push_top_n, used};
 use crate::bounded_memory::{self, Footprint};
@@ -23,6 +27,8 @@ use datafusion::physical_plan::ExecutionPlan;
 use futures::future::BoxFuture;
 use sql_dialect::{SqlVersion, is_exact_sum, make_sums_exact};
 use std::sync::Arc;
+
+type Plan = Arc<dyn ExecutionPlan>;
 
 /// Aggregate functions whose result is bit-identical for any row order, unless they add floats.
 const ORDER_INSENSITIVE: [&str; 12] =
@@ -47,36 +53,43 @@ pub(super) struct Planner;
 
 impl Planner {
     fn plan<'a>(&'a self, plan: &'a LogicalPlan, session: &'a dyn Session) -> BoxFuture<'a, Result<Arc<dyn ExecutionPlan>>> {
-        Box::pin(async move {
-            let fast_path = is_fast_path(session.config_options());
-            let counted = !fast_path && plan.exists(|node| Ok(matches!(node, LogicalPlan::Join(_))))?;
-            let is_run = session.config().get_extension::<Unsorted>().is_some();
-            let plan = if fast_path { find_join_keys(plan.clone(), session)? } else { plan.clone() };
-            let (mut plan, version) = (restore_filters(plan)?, SqlVersion::of(session.config_options()));
-            // Runs and SQL version 1 keep the key order wherever their values depend on it.
-            let may_give_up_order = !fast_path && !is_run && !version.is_v1() && plan.exists(has_ties_or_rounding)?;
-            let large = if may_give_up_order { LargeTables::of(&plan).await? } else { LargeTables::default() };
-            if !large.is_empty() {
-                plan = make_sums_exact(plan, version)?;
-            }
-            plan = annotate_scans(plan, Usage { any_order: is_run, counted })?;
-            // Few rows are not worth the look.
-            if !fast_path {
-                if !version.is_v1() {
-                    plan = push_implied_filters(plan)?;
-                }
-                plan = group_at_tablets(plan, version).await?;
-                plan = push_attributes(push_top_n(plan.transform_up_with_subqueries(count_days)?.data, &large)?)?;
-            }
-            let footprint = Footprint::of(session.config());
-            let physical = statistics::plan_physical(bounded_memory::rewrite(plan, footprint)?, session).await?;
-            if is_staged(session.config()) {
-                return Ok(physical);
-            }
-            let physical = bounded_memory::install(physical, footprint)?;
-            if fast_path { Ok(physical) } else { runtime_filter::install(physical) }
-        })
+        Box::pin(async move { for_execution(plan_portably(plan, session).await?, session) })
     }
+}
+
+/// The physical plan without the operators and channels that belong to one execution in this process.
+fn plan_portably<'a>(plan: &'a LogicalPlan, session: &'a dyn Session) -> BoxFuture<'a, Result<Plan>> {
+    Box::pin(async move {
+        let fast_path = is_fast_path(session.config_options());
+        let counted = !fast_path && plan.exists(|node| Ok(matches!(node, LogicalPlan::Join(_))))?;
+        let is_run = session.config().get_extension::<Unsorted>().is_some();
+        let plan = if fast_path { find_join_keys(plan.clone(), session)? } else { plan.clone() };
+        let (mut plan, version) = (restore_filters(plan)?, SqlVersion::of(session.config_options()));
+        // Runs and SQL version 1 keep the key order wherever their values depend on it.
+        let may_give_up_order = !fast_path && !is_run && !version.is_v1() && plan.exists(has_ties_or_rounding)?;
+        let large = if may_give_up_order { LargeTables::of(&plan).await? } else { LargeTables::default() };
+        if !large.is_empty() {
+            plan = make_sums_exact(plan, version)?;
+        }
+        plan = annotate_scans(plan, Usage { any_order: is_run, counted })?;
+        // Few rows are not worth the look.
+        if !fast_path {
+            if !version.is_v1() {
+                plan = push_implied_filters(plan)?;
+            }
+            plan = group_at_tablets(plan, version).await?;
+            plan = push_attributes(push_top_n(plan.transform_up_with_subqueries(count_days)?.data, &large)?)?;
+        }
+        statistics::plan_physical(bounded_memory::rewrite(plan, Footprint::of(session.config()))?, session).await
+    })
+}
+
+fn for_execution(plan: Plan, session: &dyn Session) -> Result<Plan> {
+    if is_staged(session.config()) {
+        return Ok(plan);
+    }
+    let plan = bounded_memory::install(plan, Footprint::of(session.config()))?;
+    if is_fast_path(session.config_options()) { Ok(plan) } else { runtime_filter::install(plan) }
 }
 
 impl QueryPlanner for Planner {

@@ -17,6 +17,7 @@ use crate::error::from_datafusion;
 use crate::isolation::{Limits, QueryWorkers};
 use crate::memory::AdjustablePool;
 use crate::plan_cache::{Parameter, PlanCache, Resolved, compared_parameters, table_names, with_arguments};
+use crate::planner::Optimized;
 use crate::process::threads_for;
 use crate::stored_view::ViewPlanner;
 use crate::versions::Versions;
@@ -409,8 +410,8 @@ pub(super) async fn plan_bundled(session: &SessionState, statement: &Statement, 
     Some((DataFrame::new(narrow, planned), schema))
 }
 
-pub(super) async fn execute(session: SessionState, plan: LogicalPlan, optimized: Option<LogicalPlan>) -> Result<SendableRecordBatchStream> {
-    distributed::execute(session, plan, optimized).await.map_err(|e| from_datafusion(&e))
+pub(super) async fn execute(session: SessionState, plan: LogicalPlan, optimized: Option<Optimized>) -> Result<SendableRecordBatchStream> {
+    distributed::execute(session, plan, optimized.map(|plan| Box::new(plan) as _)).await.map_err(|e| from_datafusion(&e))
 }
 
 /// Plans one statement, as definitions are read too.

@@ -31,7 +31,7 @@ use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::{Statistics, project_schema};
 use datafusion::datasource::{provider_as_source, source_as_provider};
 use datafusion::error::Result;
-use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableSource, TableType};
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableScan, TableSource, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::prelude::SessionConfig;
@@ -119,6 +119,15 @@ impl TabletTable {
     async fn version(&self) -> Result<Option<VersionMap>> {
         let at = self.versions.of(&self.table).await.map_err(into_datafusion)?;
         Ok((self.table.kind != TableKind::Derived || at.single() != Some(Seq::ZERO)).then_some(at))
+    }
+
+    /// Logs a scan whose physical plan is reused, and returns the version to read. `None` if it must be planned again.
+    pub(super) async fn read_again(&self, scan: &TableScan) -> Result<Option<VersionMap>> {
+        if self.table.retypings() > 0 {
+            return Ok(None);
+        }
+        self.log_read(&self.read_columns(scan.projected_schema.inner(), &scan.filters));
+        self.version().await
     }
 
     /// The one that a plan scans, if it is one.

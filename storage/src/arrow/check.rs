@@ -30,6 +30,8 @@ pub(super) enum Condition<T> {
     Compare(Comparison, T),
     /// Sorted.
     In(Vec<T>),
+    /// Two comparisons, such as the ends of a range.
+    Both([(Comparison, T); 2]),
 }
 
 /// Integers that sort as floats do in IEEE 754's total order, except that -0 equals 0, as in SQL.
@@ -59,6 +61,7 @@ impl<T: Ord> Condition<T> {
     /// Whether a value with this order against a given one passes.
     pub(super) fn accepts_by(&self, order: impl Fn(&T) -> Ordering) -> bool {
         match self {
+            Self::Both(both) => both.iter().all(|(comparison, v)| comparison.accepts(order(v))),
             Self::Compare(comparison, v) => comparison.accepts(order(v)),
             // The list is sorted; the order of the value against its items is the reverse of theirs against it.
             Self::In(list) => list.binary_search_by(|v| order(v).reverse()).is_ok(),
@@ -68,14 +71,16 @@ impl<T: Ord> Condition<T> {
     /// Whether some value of `[lowest, highest]`, given by their orders, may pass.
     pub(super) fn may_pass(&self, lowest: impl Fn(&T) -> Ordering, highest: impl Fn(&T) -> Ordering) -> bool {
         let inside = |v: &T| lowest(v) != Ordering::Greater && highest(v) != Ordering::Less;
+        let may_hold = |comparison: Comparison, v: &T| match comparison {
+            Comparison::Eq => inside(v),
+            Comparison::NotEq => lowest(v) != Ordering::Equal || highest(v) != Ordering::Equal,
+            Comparison::Lt | Comparison::LtEq => comparison.accepts(lowest(v)),
+            Comparison::Gt | Comparison::GtEq => comparison.accepts(highest(v)),
+        };
         match self {
             Self::In(list) => list.iter().any(inside),
-            Self::Compare(Comparison::Eq, v) => inside(v),
-            Self::Compare(Comparison::NotEq, v) => lowest(v) != Ordering::Equal || highest(v) != Ordering::Equal,
-            Self::Compare(Comparison::Lt, v) => lowest(v) == Ordering::Less,
-            Self::Compare(Comparison::LtEq, v) => lowest(v) != Ordering::Greater,
-            Self::Compare(Comparison::Gt, v) => highest(v) == Ordering::Greater,
-            Self::Compare(Comparison::GtEq, v) => highest(v) != Ordering::Less,
+            Self::Compare(comparison, v) => may_hold(*comparison, v),
+            Self::Both(both) => both.iter().all(|(comparison, v)| may_hold(*comparison, v)),
         }
     }
 }
@@ -87,8 +92,14 @@ impl<T: Ord + Copy> Condition<T> {
         match self {
             Self::In(_) => lowest == highest && passes(lowest),
             Self::Compare(Comparison::NotEq, v) => v < lowest || highest < v,
+            Self::Both(both) => both.iter().all(|(comparison, v)| Self::Compare(*comparison, *v).all_pass(lowest, highest)),
             Self::Compare(..) => passes(lowest) && passes(highest),
         }
+    }
+
+    fn and(&self, other: &Self) -> Option<Self> {
+        let (&Self::Compare(first, a), &Self::Compare(second, b)) = (self, other) else { return None };
+        Some(Self::Both([(first, a), (second, b)]))
     }
 
     /// Which values pass, by their keys.
@@ -100,9 +111,36 @@ impl<T: Ord + Copy> Condition<T> {
             Self::Compare(Comparison::LtEq, v) => test_each(values, |value| key(value) <= v),
             Self::Compare(Comparison::Gt, v) => test_each(values, |value| key(value) > v),
             Self::Compare(Comparison::GtEq, v) => test_each(values, |value| key(value) >= v),
+            Self::Both(_) => test_each(values, |value| self.accepts_by(|v| key(value).cmp(v))),
             Self::In(ref list) => test_each(values, |value| list.binary_search(&key(value)).is_ok()),
         }
     }
+}
+
+impl Condition<i64> {
+    /// As [`Self::mask`]. A range takes one unsigned comparison, which is twice as fast as a single signed one on baseline x86-64.
+    pub(super) fn mask_integers<V: Copy>(&self, values: &[V], key: impl Fn(V) -> i64) -> BooleanBuffer {
+        let range = match *self {
+            Self::Compare(comparison, v) => passing_range((comparison, v)),
+            Self::Both([a, b]) => passing_range(a).zip(passing_range(b)).map(|(a, b)| (a.0.max(b.0), a.1.min(b.1))),
+            Self::In(_) => None,
+        };
+        let Some((lowest, highest)) = range.filter(|(lowest, highest)| lowest <= highest) else { return self.mask(values, key) };
+        let span = highest.abs_diff(lowest);
+        test_each(values, |value| key(value).wrapping_sub(lowest).cast_unsigned() <= span)
+    }
+}
+
+/// The lowest and the highest integer that pass, if all between them do.
+fn passing_range((comparison, v): (Comparison, i64)) -> Option<(i64, i64)> {
+    Some(match comparison {
+        Comparison::Eq => (v, v),
+        Comparison::NotEq => return None,
+        Comparison::Lt => (i64::MIN, v.checked_sub(1)?),
+        Comparison::LtEq => (i64::MIN, v),
+        Comparison::Gt => (v.checked_add(1)?, i64::MAX),
+        Comparison::GtEq => (v, i64::MAX),
+    })
 }
 
 impl Condition<u128> {
@@ -111,6 +149,7 @@ impl Condition<u128> {
         let units = |cell: &u128| i64::try_from(Value::decimal_units(cell.to_be_bytes())).ok();
         Some(match self {
             Self::Compare(comparison, cell) => Condition::Compare(*comparison, units(cell)?),
+            Self::Both([(first, a), (second, b)]) => Condition::Both([(*first, units(a)?), (*second, units(b)?)]),
             Self::In(list) => Condition::In(list.iter().map(units).collect::<Option<_>>()?),
         })
     }
@@ -141,6 +180,16 @@ impl Check {
             }
         };
         check.ok_or_else(|| Error::invalid(format!("its type is {ty}, but {test:?} compares it with a value of another type")))
+    }
+
+    /// One check for two of the same column, if it takes only one pass over the values.
+    pub(super) fn and(&self, other: &Self) -> Option<Self> {
+        match (self, other) {
+            (Self::Int(a), Self::Int(b)) => a.and(b).map(Self::Int),
+            (Self::Float(a), Self::Float(b)) => a.and(b).map(Self::Float),
+            (Self::Wide(a), Self::Wide(b)) => a.and(b).map(Self::Wide),
+            _ => None,
+        }
     }
 
     /// Whether testing a value costs much more than copying it.

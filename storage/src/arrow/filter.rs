@@ -57,6 +57,12 @@ impl Filter {
             self.parts[at].1.push(Check::new(test, part.codec.ty)?);
         } else if let Some(c) = table.column(name) {
             let check = Check::new(test, c.ty)?;
+            if let Some(earlier) = self.columns.iter_mut().rfind(|earlier| earlier.name == *name)
+                && let Some(both) = earlier.check.and(&check)
+            {
+                earlier.check = both;
+                return Ok(());
+            }
             self.columns.push(ColumnFilter { name: name.clone(), family: c.family, qualifier: c.stored(), ty: c.ty, check });
         } else if table.key.is_empty() && name == Table::ROW_KEY {
             self.raw_key.push(Check::new(test, ValueType::Bytes)?);

@@ -117,7 +117,7 @@ fn eights(check: &Check, values: &Buffer, nulls: Option<&NullBuffer>) -> Result<
     let passing = match check {
         Check::Null(wanted) => return Ok(self::nulls(*wanted, nulls, values.typed_data::<i64>().len())),
         Check::Int(c) => numbers(c, values.typed_data()),
-        Check::Float(c) => c.mask(values.typed_data::<f64>(), total_order),
+        Check::Float(c) => c.mask_integers(values.typed_data::<f64>(), total_order),
         Check::Wide(c) => match c.on_units() {
             Some(c) => numbers(&c, values.typed_data()),
             None => c.mask(values.typed_data::<i64>(), |units| decimal_number(i128::from(units))),
@@ -128,7 +128,7 @@ fn eights(check: &Check, values: &Buffer, nulls: Option<&NullBuffer>) -> Result<
 }
 
 fn numbers(condition: &Condition<i64>, values: &[i64]) -> BooleanBuffer {
-    condition.mask(values, |value| value)
+    condition.mask_integers(values, |value| value)
 }
 
 /// Null passes no test but the one for it.

@@ -20,6 +20,7 @@ use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::{SendableRecordBatchStream, execute_stream};
+use futures::future::BoxFuture;
 
 /// Enough for a query that outlives the rolling restart of a few servers.
 const MAX_RESTARTS: usize = 5;
@@ -27,6 +28,12 @@ const MAX_RESTARTS: usize = 5;
 const MAX_LOST_WORKERS: usize = 3;
 /// A join finds integer keys within such a range through an array of up to 1 MiB, however few they are. Filtered dimensions have these.
 const MAX_SPARSE_KEY_RANGE: usize = 1 << 18;
+
+/// A query whose logical optimization is done.
+pub(crate) trait Prepared: Send + Sync {
+    /// The physical plan for one execution in this process.
+    fn physical_plan<'a>(&'a self, session: &'a SessionState) -> BoxFuture<'a, Result<Plan>>;
+}
 
 /// Where an attempt runs.
 pub(super) enum Route {
@@ -40,13 +47,13 @@ pub(super) struct Attempts {
     pub session: SessionState,
     plan: LogicalPlan,
     /// The result of optimizing `plan` in `session`, if the caller has it.
-    optimized: Option<LogicalPlan>,
+    optimized: Option<Box<dyn Prepared>>,
     restarts: usize,
     lost_workers: usize,
 }
 
 impl Attempts {
-    pub fn new(mut session: SessionState, plan: LogicalPlan, optimized: Option<LogicalPlan>) -> Self {
+    pub fn new(mut session: SessionState, plan: LogicalPlan, optimized: Option<Box<dyn Prepared>>) -> Self {
         session.config_mut().options_mut().execution.perfect_hash_join_small_build_threshold = MAX_SPARSE_KEY_RANGE;
         Self { session, plan, optimized, restarts: 0, lost_workers: 0 }
     }
@@ -54,7 +61,7 @@ impl Attempts {
     /// Plans the next attempt.
     pub async fn route(&self) -> Result<Route> {
         let local = match &self.optimized {
-            Some(optimized) => self.session.query_planner().create_physical_plan(optimized, &self.session).await?,
+            Some(optimized) => optimized.physical_plan(&self.session).await?,
             None => self.session.create_physical_plan(&self.plan).await?,
         };
         if self.lost_workers >= MAX_LOST_WORKERS || matches!(self.plan, LogicalPlan::Explain(_) | LogicalPlan::Analyze(_)) {

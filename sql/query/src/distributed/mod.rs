@@ -30,6 +30,7 @@ mod transport;
 mod verify;
 mod worker;
 
+pub(crate) use attempts::Prepared;
 pub use codec::CodecFactory;
 pub use coordinator::{Coordinator, Execution};
 use datafusion::physical_plan::ExecutionPlan;

@@ -3,7 +3,7 @@
 //! A query that has returned no row is started again after a failure that `attempts` knows. After its first row, any failure ends the
 //! stream with an error, so a partial result never looks complete.
 
-use super::attempts::{Attempts, Route};
+use super::attempts::{Attempts, Prepared, Route};
 use super::explain;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::error::{DataFusionError, Result};
@@ -18,7 +18,11 @@ use std::sync::Arc;
 ///
 /// # Errors
 /// Those of physical planning.
-pub(crate) async fn execute(session: SessionState, plan: LogicalPlan, optimized: Option<LogicalPlan>) -> Result<SendableRecordBatchStream> {
+pub(crate) async fn execute(
+    session: SessionState,
+    plan: LogicalPlan,
+    optimized: Option<Box<dyn Prepared>>,
+) -> Result<SendableRecordBatchStream> {
     let (inner, analyzes) = match &plan {
         LogicalPlan::Explain(explain) => (explain.plan.as_ref().clone(), false),
         LogicalPlan::Analyze(analyze) => (analyze.input.as_ref().clone(), true),

@@ -134,6 +134,11 @@ impl ScanHints {
         Self { index: Some(index), ..self }
     }
 
+    /// The same estimates with another sample. `None` for a scan whose filters were looked up in an index.
+    pub(crate) fn renewed(&self, sample: Option<Arc<TableSample>>) -> Option<Self> {
+        self.index.is_none().then(|| Self::estimated(self.estimated.clone(), sample))
+    }
+
     /// The rows that planning has read from the index.
     pub(crate) fn index_rows_read(&self) -> u64 {
         self.index.as_ref().map_or(0, |index| index.rows_read)

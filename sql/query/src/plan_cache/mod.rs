@@ -1,8 +1,8 @@
 //! The plan cache: keeps the optimized logical plans of queries of SQL version 2, and the descriptions of prepared statements.
 //!
 //! The key is the SQL text, the user, the session's settings and the arguments. A statement that comes again with other arguments gets a
-//! *generic plan*, which serves all values of the parameters that it only compares with columns. Statistics, join order, the choice of
-//! indexes and physical planning still run for each execution.
+//! *generic plan*, which serves all values of the parameters that it only compares with columns. A plan for given arguments also
+//! keeps the template of its physical plan.
 //!
 //! - `store` holds the entries.
 //! - `inputs` checks at each use that the statement's names stand for the same tables, and that the caller may read them.
@@ -18,6 +18,7 @@ mod tests;
 use crate::error::from_datafusion;
 use crate::memory::AdjustablePool;
 use crate::metrics::{PlanSource, count_plan};
+use crate::planner::Optimized;
 use common::Result;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{ParamValues, ScalarValue, TableReference};
@@ -63,13 +64,14 @@ pub(crate) struct Plans<L> {
     /// Before analysis.
     pub(crate) plan: LogicalPlan,
     /// `None` for a statement that cannot be cached.
-    pub(crate) optimized: Option<LogicalPlan>,
+    pub(crate) optimized: Option<Optimized>,
     pub(crate) labels: L,
 }
 
 impl<L> Plans<L> {
     fn map(self, change: &dyn Fn(LogicalPlan) -> Option<LogicalPlan>) -> Option<Self> {
-        Some(Self { plan: change(self.plan)?, optimized: Some(change(self.optimized?)?), labels: self.labels })
+        let Optimized { plan, template } = self.optimized?;
+        Some(Self { plan: change(self.plan)?, optimized: Some(Optimized { plan: change(plan)?, template }), labels: self.labels })
     }
 }
 
@@ -138,7 +140,7 @@ impl CachedStatement<'_> {
             }
         };
         let plans = plans.map(&|plan| generic::with_values(plan, &self.parameters).ok())?;
-        let optimized = Some(generic::push_into_scans(plans.optimized?).ok()?);
+        let optimized = Some(Optimized { plan: generic::push_into_scans(plans.optimized?.plan).ok()?, template: None });
         count_plan(source);
         Some(Plans { plan: plans.plan, optimized, labels: plans.labels })
     }
@@ -158,7 +160,8 @@ impl CachedStatement<'_> {
         let Some((key, inputs)) = self.key(Purpose::Plan, &[]).zip(self.inputs(tables, &plan).await) else {
             return Ok(Plans { plan, optimized: None, labels });
         };
-        let plans = Plans { optimized: Some(self.session.optimize(&plan).map_err(|e| from_datafusion(&e))?), plan, labels };
+        let optimized = Optimized { plan: self.session.optimize(&plan).map_err(|e| from_datafusion(&e))?, template: Some(Arc::default()) };
+        let plans = Plans { optimized: Some(optimized), plan, labels };
         let open: Vec<bool> =
             self.parameters.iter().zip(0..).map(|(parameter, at)| parameter.kind.is_some() && compared.contains(&at)).collect();
         let is_new = || self.open_key().is_some_and(|key| self.cache.get::<Vec<bool>>(&key).is_none());
@@ -225,7 +228,15 @@ impl CachedStatement<'_> {
     /// Returns false for a plan that scans anything but stored tables.
     fn store<L: Send + Sync + 'static>(&self, key: Key, inputs: Inputs, plans: Plans<L>) -> bool {
         let Some(value) = plans.map(&unbind) else { return false };
-        let bytes = value.optimized.iter().chain([&value.plan]).chain(inputs.views()).map(estimated_bytes).sum();
+        // The optimized plan counts twice, for its physical template.
+        let bytes = value
+            .optimized
+            .iter()
+            .flat_map(|optimized| [&optimized.plan; 2])
+            .chain([&value.plan])
+            .chain(inputs.views())
+            .map(estimated_bytes)
+            .sum();
         self.cache.put(key, Cached { inputs, value }, bytes, self.max_bytes());
         true
     }
@@ -257,7 +268,7 @@ impl CachedStatement<'_> {
         let plan = unfit.is_empty().then(|| with_arguments(plan, resolved.values))?.ok()?;
         let optimized = self.session.optimize(&plan).ok()?;
         unfit.extend(generic::misplaced_variables(&optimized).ok()?);
-        unfit.is_empty().then_some(Plans { plan, optimized: Some(optimized), labels: resolved.labels })
+        unfit.is_empty().then_some(Plans { plan, optimized: Some(Optimized { plan: optimized, template: None }), labels: resolved.labels })
     }
 }
 

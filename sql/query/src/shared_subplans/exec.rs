@@ -19,6 +19,7 @@ use futures::future::{BoxFuture, Shared, try_join_all};
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
 use parking_lot::Mutex;
+use std::collections::HashMap;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
@@ -32,6 +33,19 @@ const MAX_BYTES: usize = 128 << 20;
 /// The state that all copies of one subplan share.
 #[derive(Default)]
 pub(super) struct SharedResult(OnceLock<Evaluation>);
+
+/// The results of the shared subplans in a copy of a plan, by the address of those in the original.
+#[derive(Default)]
+pub(crate) struct NewResults(HashMap<usize, Arc<SharedResult>>);
+
+impl NewResults {
+    /// The operator with its new result. `None` unless it is that of a shared subplan.
+    pub(crate) fn assign(&mut self, operator: &Plan) -> Option<Plan> {
+        let shared = operator.downcast_ref::<SharedSubplanExec>()?;
+        let result = Arc::clone(self.0.entry(Arc::as_ptr(&shared.result).addr()).or_default());
+        Some(Arc::new(SharedSubplanExec { result, ..shared.clone() }))
+    }
+}
 
 enum Outcome {
     Complete(Vec<Buffer>),
@@ -169,7 +183,12 @@ impl ExecutionPlan for SharedSubplanExec {
     }
 
     fn with_new_children(self: Arc<Self>, mut children: Vec<Plan>) -> Result<Plan> {
-        Ok(Arc::new(Self::new(self.id, self.copy, children.swap_remove(0), Arc::clone(&self.result))))
+        let mut new = Self::new(self.id, self.copy, children.swap_remove(0), Arc::clone(&self.result));
+        // The operators above then need not compute their properties again.
+        if Arc::ptr_eq(new.input.properties(), self.input.properties()) {
+            new.properties = Arc::clone(&self.properties);
+        }
+        Ok(Arc::new(new))
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {

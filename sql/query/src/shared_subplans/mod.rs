@@ -21,6 +21,7 @@ use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::logical_expr::{Expr, Extension, Join, LogicalPlan, Subquery};
 use datafusion::physical_plan::ExecutionPlan;
+pub(crate) use exec::NewResults;
 use exec::SharedSubplanExec;
 use node::SharedSubplan;
 pub(crate) use node::physical_planner;

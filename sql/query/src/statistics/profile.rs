@@ -147,7 +147,7 @@ impl Profiles {
         Some(self.0.get(&table.table.id)?.estimate(scan, above, table.grouping().map(|grouping| grouping.keys.as_slice()), session))
     }
 
-    pub(super) fn sample(&self, table: TableId) -> Option<Arc<TableSample>> {
+    pub(crate) fn sample(&self, table: TableId) -> Option<Arc<TableSample>> {
         self.0.get(&table)?.sample.clone()
     }
 

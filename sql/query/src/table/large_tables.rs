@@ -6,7 +6,7 @@
 use super::TabletTable;
 use common::schema::Table;
 use datafusion::common::Result;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{LogicalPlan, TableScan};
 use futures::future::join_all;
 use std::sync::Arc;

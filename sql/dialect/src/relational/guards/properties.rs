@@ -135,7 +135,10 @@ impl ExecutionPlan for HidePropertiesExec {
     }
 
     fn with_new_children(self: Arc<Self>, mut children: Vec<Plan>) -> Result<Plan> {
-        Ok(Arc::new(Self::new(children.swap_remove(0))))
+        let input = children.swap_remove(0);
+        // With the same properties, the operators above need not compute theirs again.
+        let is_same = Arc::ptr_eq(input.properties(), self.input.properties());
+        Ok(Arc::new(if is_same { Self { input, properties: Arc::clone(&self.properties) } } else { Self::new(input) }))
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
