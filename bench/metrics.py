@@ -2,7 +2,7 @@
 """Compares a metrics table with VictoriaMetrics: remote write throughput, CPU, memory, stored bytes and PromQL latency.
 
 Both servers get the same requests, one server after the other. bench/metrics.md describes the method.
-It needs Debian's `victoria-metrics`, and the packages of tests/clients/requirements.txt.
+It needs `victoria-metrics`, and the packages of tests/clients/requirements.txt.
 """
 
 import argparse
@@ -95,6 +95,9 @@ def measure(server: Server, workload: Workload, scrapes: list[list[bytes]]) -> R
     server.wait_until_idle()
     cpu = -server.cpu_seconds()
     results.add("Samples/s", (samples - workload.series) / write(server, scrapes[1:]))
+    if isinstance(server, VictoriaMetrics):
+        # Its queries miss the samples that are still buffered.
+        server.flush()
     server.wait_until_idle()
     cpu += server.cpu_seconds()
     results.add("Peak memory, MiB", server.peak_memory() / 2**20)
@@ -103,8 +106,8 @@ def measure(server: Server, workload: Workload, scrapes: list[list[bytes]]) -> R
     server.flush()
     server.wait_until_idle()
     results.add("Samples per CPU-second", (samples - workload.series) / (cpu + server.cpu_seconds()))
-    results.add("Bytes per sample, flushed", server.stored_bytes() / samples)
     server.stop()
+    results.add("Bytes per sample, flushed", server.stored_bytes() / samples)
     server.start()
     server.compact()
     server.wait_until_idle()
@@ -117,12 +120,8 @@ def measure(server: Server, workload: Workload, scrapes: list[list[bytes]]) -> R
 
 
 def run(kind: type[Server], binary: str, workload: Workload, scrapes: list[list[bytes]]) -> Results:
-    with tempfile.TemporaryDirectory() as folder:
-        server = kind(binary, Path(folder, "data"))
-        try:
-            return measure(server, workload, scrapes)
-        finally:
-            server.stop()
+    with tempfile.TemporaryDirectory() as folder, kind(binary, Path(folder, "data")) as server:
+        return measure(server, workload, scrapes)
 
 
 def report(ours: Results, theirs: Results) -> None:
@@ -145,7 +144,7 @@ def main() -> None:
     if min(options.hosts, options.batch) < 1 or not 6 <= options.scrapes <= 8640:
         parser.error("--hosts and --batch must be positive, and --scrapes from 6 to 8640")
     if not (peer := shutil.which("victoria-metrics")):
-        parser.error("VictoriaMetrics was not found: install the package victoria-metrics")
+        parser.error("victoria-metrics was not found: install it as bench/metrics.md describes")
     # VictoriaMetrics treats the samples of the last 30 s specially in queries, so the workload ends before them.
     start = (int(time.time()) - options.scrapes * 10) // 60 * 60 - 60
     workload = Workload(options.hosts, options.scrapes, options.batch, options.shuffled, start * 1000)

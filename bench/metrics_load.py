@@ -65,6 +65,12 @@ def values(hosts: int, random: np.random.Generator) -> Iterator[NDArray[np.float
         yield np.hstack([totals / [1, 1, 1, 100], gauges * [1, 1, 4096, 1] / [10, 100, 1, 1], constants]).ravel()
 
 
+def time_words(times: NDArray[np.int64]) -> NDArray[np.int64]:
+    """The last 8 bytes of the Sample message of each time. The first of them belongs to the value."""
+    varints = sum((times >> 7 * place & 127) << 8 * place for place in range(6)) | 0x80_8080_8080
+    return np.asarray(varints << 16 | 0x1000)
+
+
 def requests(workload: Workload) -> Iterator[list[bytes]]:
     """The compressed request bodies of each scrape. Each host has its own offset in the scrape interval."""
     random = np.random.default_rng(1)
@@ -79,8 +85,6 @@ def requests(workload: Workload) -> Iterator[list[bytes]]:
     words: NDArray[np.int64] = np.ndarray(len(buffer) - 7, "<i8", buffer.data, strides=(1,))
     offsets = np.repeat(random.integers(1, INTERVAL_MS, workload.hosts), len(names))[order]
     for scrape, scraped in zip(range(workload.scrapes), values(workload.hosts, random), strict=False):
-        times = workload.start_ms + scrape * INTERVAL_MS + offsets
-        varints = sum((times >> 7 * place & 127) << 8 * place for place in range(6)) | 0x80_8080_8080
-        words[ends - 8] = varints << 16 | 0x1000
+        words[ends - 8] = time_words(workload.start_ms + scrape * INTERVAL_MS + offsets)
         words[ends - 15] = scraped[order].view(np.int64)
         yield [pyarrow.compress(body, "snappy", asbytes=True) for body in bodies]

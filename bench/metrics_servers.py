@@ -9,6 +9,7 @@ import time
 from abc import ABC, abstractmethod
 from contextlib import suppress
 from pathlib import Path
+from typing import Self
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
 
@@ -51,6 +52,12 @@ class Server(ABC):
     def stop(self) -> None:
         self.process.stop()
 
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stop()
+
     def connect(self) -> http.client.HTTPConnection:
         return http.client.HTTPConnection(self.address)
 
@@ -73,9 +80,9 @@ class Server(ABC):
 
     def wait_until_idle(self) -> None:
         before = -1.0
-        while (used := self.cpu_seconds()) - before > 0.2:
+        while (used := self.cpu_seconds()) - before > 0.1:
             before = used
-            time.sleep(2)
+            time.sleep(1)
 
     def size_of(self, pattern: str) -> int:
         return sum(path.stat().st_size for path in self.folder.glob(pattern) if path.is_file())
@@ -95,7 +102,8 @@ class Stele(Server):
         return sum(int(tablet["bytes"]) for tablet in self.rest.get(f"/v1/admin/tablets?table={table}")["tablets"])
 
     def admin(self, command: str, table: str = TABLE) -> None:
-        subprocess.run([self.binary, "admin", command, table, "--url", f"http://{self.address}"], check=True, stdout=subprocess.DEVNULL)
+        options = ["--url", f"http://{self.address}", "--timeout", "3600"]
+        subprocess.run([self.binary, "admin", command, table, *options], check=True, stdout=subprocess.DEVNULL)
 
     def flush(self) -> None:
         self.admin("flush")

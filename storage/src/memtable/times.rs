@@ -38,8 +38,14 @@ impl WrittenTimes {
         let (first, last) = times.iter().fold((i64::MAX, i64::MIN), |span, time| joined(span, (*time, *time)));
         let ends = [first, last];
         let distinct = if last.abs_diff(first) < MINUTE_MICROS as u64 { &ends } else { times };
+        // The series of a batch mostly repeat the same minutes. A prime number of slots suits any scrape interval.
+        let mut recorded = [i64::MIN; 1021];
         for run in distinct.chunk_by(|a, b| a.div_euclid(MINUTE_MICROS) == b.div_euclid(MINUTE_MICROS)) {
             let number = run[0].div_euclid(MINUTE_MICROS);
+            let slot = number.unsigned_abs() as usize % recorded.len();
+            if std::mem::replace(&mut recorded[slot], number) == number {
+                continue;
+            }
             if self.minutes.len() >= MAX_SAMPLE_MINUTES && !self.minutes.contains_key(&number) {
                 return self.add_untold((seq, seq));
             }

@@ -62,10 +62,12 @@ impl<R: File> FileCursor<R> {
         let start = if range.start <= *first || range.start <= named.start { Bytes::new() } else { range.start };
         let end = range.end.filter(|end| end <= last && named.end.is_none_or(|named| *end < named));
         let keys = key_bounds(&KeyRange { start, end });
+        // The pages of a staged SSTable have a placeholder for the seq that its entry gives them.
+        let min_seq = if entry.given.is_some() { 0 } else { selection.min_seq };
         Some(Self {
             file: file.clone(),
             cap,
-            selection: Selection { keys, matchers: selection.matchers.clone(), ..*selection },
+            selection: Selection { keys, matchers: selection.matchers.clone(), min_seq, ..*selection },
             reverse,
             unread: None,
             ahead: VecDeque::new(),
@@ -129,11 +131,19 @@ impl<R: File> FileCursor<R> {
     pub(super) fn read(&self, out: &mut Versions) -> Result<()> {
         let Some(block) = &self.block else { return Ok(()) };
         let times = self.selection.times_of(&self.name, &self.labels);
+        let read_into = |out: &mut Versions| -> Result<()> {
+            let start = out.len();
+            block.read(self.entry, times, out).map_err(|e| self.file.damaged_page(&e))?;
+            if let Some(seq) = self.file.entry().given {
+                out.seqs[start..].fill(seq.0);
+            }
+            Ok(())
+        };
         if self.cap == Seq::MAX {
-            return block.read(self.entry, times, out).map_err(|e| self.file.damaged_page(&e));
+            return read_into(out);
         }
         let mut versions = Versions::default();
-        block.read(self.entry, times, &mut versions).map_err(|e| self.file.damaged_page(&e))?;
+        read_into(&mut versions)?;
         versions.retain(|_, seq| seq <= self.cap.0);
         out.extend_from(&versions, 0..versions.len());
         Ok(())

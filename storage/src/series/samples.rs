@@ -149,6 +149,11 @@ impl<R: File> SampleCursor<R> {
         self.piece.end_within(self.rest.clone(), bytes) - self.rest.start
     }
 
+    /// Moves the roll-ups out if [`Self::take`] is about to take the whole piece, which then has none.
+    pub(super) fn take_all_rollups(&mut self, limit: usize) -> Option<Vec<Rollup>> {
+        (self.rest.len().min(limit) == self.piece.len()).then(|| std::mem::take(&mut self.piece.rollups))
+    }
+
     /// Takes the next decoded samples in scan order, at most `limit`.
     pub(crate) fn take(&mut self, limit: usize) -> Samples<'_> {
         let (Range { start, end }, count) = (self.rest.clone(), limit.min(self.rest.len()));

@@ -83,9 +83,10 @@ impl<R: File, G> Selecting<R, G> {
     }
 
     fn take(&mut self, limit: usize) -> Series {
+        let moved = self.cursor.take_all_rollups(limit);
         let samples = self.cursor.take(limit);
         let composites = samples.times.iter().zip(samples.composites).filter_map(|(time, value)| Some((*time, value.clone()?))).collect();
-        let mut rollups = samples.rollups.to_vec();
+        let mut rollups = moved.unwrap_or_else(|| samples.rollups.to_vec());
         if !samples.composites.is_empty() {
             rollups.retain(|rollup| rollup.count > 0);
         }

@@ -44,6 +44,7 @@ impl Budget {
     }
 
     /// Fails if the query was cancelled.
+    #[inline]
     pub(crate) fn check(&self) -> Result<()> {
         if self.is_cancelled.load(Relaxed) { Err(Error::Cancelled) } else { Ok(()) }
     }

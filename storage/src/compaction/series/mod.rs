@@ -54,6 +54,19 @@ pub(super) async fn flush(table: &Memtable, target: Target) -> Result<Vec<Output
     outputs.conclude(copied, RangeDeletes::new(table.range_deletes(Seq::MAX)).keep(None)).await
 }
 
+/// Writes the roll-ups of a run: each name and label set with its versions, in key order.
+pub(crate) async fn write_rollups(series: &[(&str, &str, Versions)], target: Target) -> Result<Vec<Output>> {
+    let slices = Slices::of_rollups(&target.slicer);
+    let (mut outputs, mut added) = (SeriesOutputs::new(target, slices), Ok(()));
+    for (name, labels, versions) in series {
+        added = outputs.add(name, labels, versions).await;
+        if added.is_err() {
+            break;
+        }
+    }
+    outputs.conclude(added, Vec::new()).await
+}
+
 /// Merges SSTables. The two rules decide which range deletes and which samples stay. The ages of roll-ups are as of `removal`.
 pub(crate) async fn merge(
     sources: Sources<impl File>,

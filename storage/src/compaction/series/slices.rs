@@ -34,6 +34,11 @@ impl Slices {
         Self { hours_start: slicer.hours_start(), months: months.collect(), is_rollup: !slicer.table().is_metrics() }
     }
 
+    /// For the roll-ups that a run stages.
+    pub(super) fn of_rollups(slicer: &Slicer) -> Self {
+        Self { hours_start: slicer.hours_start(), months: BTreeSet::new(), is_rollup: true }
+    }
+
     pub(super) fn at(&self, time: Micros) -> Slice {
         match self.months.get(&Slice::month(time)) {
             Some(month) => *month,

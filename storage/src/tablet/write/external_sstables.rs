@@ -4,7 +4,7 @@
 //! Afterwards the record owns them, even if the append fails, because the WAL may hold the record.
 //! The next owner collects the objects that a crashed one left, after it has recovered the WAL.
 
-use crate::compaction::{Names, Outputs, Target};
+use crate::compaction::{Names, Output, Outputs, Target, series};
 use crate::format::{RowsBuilder, SliceKey, SstableName, SstableRef};
 use crate::memtable::Batch;
 use crate::sstable::{ColumnRun, UNNUMBERED, Warm};
@@ -14,6 +14,7 @@ use common::Result;
 use common::row::RowMutation;
 use common::time::Micros;
 use parking_lot::Mutex;
+use series_store::Versions;
 use std::sync::Arc;
 
 /// Bytes at which an SSTable is closed and the next begun: an upload holds at most 160 GiB.
@@ -23,6 +24,8 @@ const FILE_BYTES: u64 = 32 << 30;
 pub(crate) struct Builder {
     inner: Arc<Inner>,
     outputs: Outputs,
+    /// Finished SSTables of series pages.
+    paged: Vec<Output>,
     names: AllocatedNames,
 }
 
@@ -62,7 +65,12 @@ impl Builder {
             name
         });
         let target = Target { names: named, ..inner.target(FILE_BYTES, warm) };
-        Self { inner: inner.clone(), outputs: Outputs::new(target), names: AllocatedNames { inner: inner.clone(), names } }
+        Self {
+            inner: inner.clone(),
+            outputs: Outputs::new(target),
+            paged: Vec::new(),
+            names: AllocatedNames { inner: inner.clone(), names },
+        }
     }
 
     /// Adds [rows](Inner::unnumbered) whose keys rise.
@@ -84,11 +92,22 @@ impl Builder {
         self.outputs.hold_at_most(self.inner.shared.config.ingest_bytes).await
     }
 
+    /// See [`series::write_rollups`].
+    pub(crate) async fn add_rollups(&mut self, rollups: &[(&str, &str, Versions)]) -> Result<()> {
+        let _building = self.inner.building.read().await;
+        self.inner.check_open()?;
+        let target = Target { warm: None, ..self.outputs.target().clone() };
+        let written = series::write_rollups(rollups, target).await?;
+        self.paged.extend(written);
+        Ok(())
+    }
+
     pub(crate) async fn finish(self) -> Result<ExternalSstables> {
-        let Self { inner, outputs, names } = self;
+        let Self { inner, outputs, paged, names } = self;
         let _building = inner.building.read().await;
         inner.check_open()?;
-        let made = outputs.finish().await?;
+        let mut made = outputs.finish().await?;
+        made.extend(paged);
         let files: Vec<_> = made.iter().map(|output| reference(output, 0, &inner.range)).collect();
         let bytes = files.iter().map(|f| f.size).sum();
         inner.shared.metrics.sstable_bytes_written.add(bytes);

@@ -1,6 +1,7 @@
 //! Staging of a run's edits. Small sets become WAL records. Large sets become SSTables, so that server memory does not limit a run's size.
 
 mod columns;
+mod rollups;
 
 use super::external_sstables::{Builder, ExternalSstables};
 use crate::format::{RowsBuilder, SliceKey};
@@ -15,6 +16,7 @@ use common::Result;
 use common::edit::{EditCell, RowEdit, mutations};
 use common::ids::RunId;
 use common::time::Micros;
+use rollups::RollupEdits;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -48,7 +50,7 @@ impl Inner {
     /// Whether they are worth an object for each slice that they lie in.
     fn fill_sstables(&self, edits: &[u8]) -> bool {
         let filled = edits.len() / self.shared.config.staged_sstable_bytes.max(1);
-        if filled == 0 || filled >= ANY_SLICES {
+        if filled == 0 || filled >= ANY_SLICES || self.converts_rollups() {
             return filled > 0;
         }
         let slicer = self.slicer();
@@ -70,6 +72,15 @@ impl Inner {
     }
 
     async fn add_edits(&self, builder: &mut Builder, packed: &Bytes) -> Result<()> {
+        if !self.converts_rollups() {
+            return self.add_row_edits(builder, packed).await;
+        }
+        let RollupEdits { series, others } = RollupEdits::of(packed, &self.range)?;
+        builder.add_rollups(&series).await?;
+        self.add_row_edits(builder, &others).await
+    }
+
+    async fn add_row_edits(&self, builder: &mut Builder, packed: &Bytes) -> Result<()> {
         let (mut rest, mut before) = (RowEdit::unpack(packed), None);
         let slicer = &builder.target().slicer;
         let is_unsliced = !slicer.is_by_key() && slicer.shared_age(slicer.table().families.iter().map(|family| family.id)) == Some(0);

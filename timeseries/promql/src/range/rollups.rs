@@ -18,8 +18,18 @@ pub(super) struct Outcome {
 #[inline]
 pub(super) fn evaluate(function: RangeFunction, rollups: &[Rollup], raw: &Frame<'_>) -> Option<Outcome> {
     let is_exact = is_exact(function, rollups.first()?, rollups.last()?, raw.at.bounds)?;
-    let parts = rollups.iter().filter_map(|rollup| clip(rollup, raw.at.bounds, function.needs_two_samples()));
-    Some(match parts.chain(Rollup::of(raw.times, raw.values)).reduce(concatenate) {
+    let mut total: Option<Rollup> = None;
+    // In place, because a fold copies the total for each part.
+    let mut add = |part: Option<Rollup>| match (&mut total, &part) {
+        (Some(total), Some(part)) => total.append(part),
+        (Some(_), None) => {}
+        (total, _) => *total = part,
+    };
+    rollups.iter().for_each(|rollup| add(clip(rollup, raw.at.bounds, function.needs_two_samples())));
+    if !raw.times.is_empty() {
+        add(Rollup::of(raw.times, raw.values));
+    }
+    Some(match total {
         Some(total) if total.count > 1 || !function.needs_two_samples() => {
             // The raw result can be finite although a sample in between is not.
             let is_lost = matches!(function, RangeFunction::Rate | RangeFunction::Increase) && !total.increase.is_finite();
@@ -27,6 +37,29 @@ pub(super) fn evaluate(function: RangeFunction, rollups: &[Rollup], raw: &Frame<
         }
         _ => Outcome { value: ABSENT, is_exact },
     })
+}
+
+/// The exact result for a window that has no raw samples, and cuts no roll-up. `None` leaves the window to [`evaluate`].
+#[inline]
+pub(super) fn of_whole(function: RangeFunction, rollups: &[Rollup], at: Position) -> Option<f64> {
+    use RangeFunction::*;
+    let (oldest, later) = rollups.split_first()?;
+    if oldest.first_time < at.bounds.0 || later.last().unwrap_or(oldest).last_time > at.bounds.1 {
+        return None;
+    }
+    let sum = || later.iter().fold(oldest.sum, |sum, rollup| sum + rollup.sum);
+    let count = || later.iter().fold(oldest.count, |count, rollup| count + rollup.count) as f64;
+    match function {
+        Sum => Some(sum()),
+        Count => Some(count()),
+        Avg => Some(sum() / count()),
+        Min | Max | Rate | Increase | Delta => {
+            let mut total = *oldest;
+            later.iter().for_each(|rollup| total.append(rollup));
+            if total.count > 1 && total.increase.is_finite() { value_of(function, &total, at) } else { None }
+        }
+        _ => None,
+    }
 }
 
 /// Whether the result equals that on the samples, given the roll-ups at the ends of the window. `None` if there is no result.

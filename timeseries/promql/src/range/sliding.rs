@@ -118,6 +118,7 @@ impl SlidingWindow {
         let (resets, deciding) = (series.resets(function), function.deciding_samples().unwrap_or(usize::MAX));
         let has_only_floats = series.histograms.is_empty() && series.histogram_rollups.is_empty();
         let [mut in_floats, mut in_rollups, mut in_histograms, mut in_histogram_rollups] = <[Cursors; 4]>::default();
+        let steps = if has_only_floats { self.evaluate_rollups(series, steps, out, context)? } else { steps };
         for step in steps {
             context.budget.check()?;
             let now = self.grid.time(step);
@@ -138,6 +139,27 @@ impl SlidingWindow {
             out.push(step, frame.evaluate(function, of_floats, &mut context.notes)?, &mut context.budget)?;
         }
         Ok(())
+    }
+
+    /// Evaluates the steps whose windows end before the first raw sample, and returns the others.
+    fn evaluate_rollups(&mut self, series: &Timeline, steps: Range<usize>, out: &mut Points, context: &Context) -> Result<Range<usize>> {
+        let (RangeCall { function, window, .. }, grid) = (self.call, self.grid);
+        let (first_sample, mut cursors) = (series.times.first().copied().unwrap_or(i64::MAX), Cursors::default());
+        for step in steps.clone() {
+            context.budget.check()?;
+            let now = grid.time(step);
+            let at = Position { bounds: window.bounds(now), now, version: window.version };
+            if at.bounds.1 >= first_sample {
+                return Ok(step..steps.end);
+            }
+            let overlapping = cursors.advance(&series.rollups, at, |r| (r.first_time, r.last_time));
+            let value = match rollups::of_whole(function, overlapping, at) {
+                Some(value) => value,
+                None => self.of_floats(&Frame { times: &[], values: &[], resets: &[], at }, overlapping, step)?,
+            };
+            out.push_float(step, value);
+        }
+        Ok(steps.end..steps.end)
     }
 
     #[inline]

@@ -70,11 +70,38 @@ pub(super) fn decode(reader: &mut Reader, center: i64, low_bits: u32, out: &mut 
     let lows = reader.0;
     reader.take(bits::packed_bytes(out.len(), low_bits))?;
     decode_unary(reader, out)?;
-    for (index, value) in out.iter_mut().enumerate() {
-        let quotient = if (*value as u64) < ESCAPE { *value as u64 } else { reader.varint()? };
-        *value = center.wrapping_add(unzigzag(quotient << low_bits | bits::get(lows, low_bits, index)));
+    if out.iter().fold(0, |all, quotient| all | *quotient as u64) >= ESCAPE {
+        for quotient in out.iter_mut().filter(|quotient| **quotient as u64 >= ESCAPE) {
+            *quotient = reader.varint()? as i64;
+        }
     }
+    macro_rules! by_width {
+        ($($width:literal)*) => {
+            match low_bits {
+                $($width => append_lows::<$width>(lows, out),)*
+                _ => 0,
+            }
+        };
+    }
+    let done = by_width!(0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24);
+    for (index, value) in (done..).zip(&mut out[done..]) {
+        *value = *value << low_bits | bits::get(lows, low_bits, index) as i64;
+    }
+    out.iter_mut().for_each(|value| *value = center.wrapping_add(unzigzag(*value as u64)));
     Ok(())
+}
+
+/// Appends the low bits to groups of eight quotients, with constant shifts. Returns the number of values that are done.
+fn append_lows<const WIDTH: usize>(lows: &[u8], out: &mut [i64]) -> usize {
+    let mut done = 0;
+    for group in out.as_chunks_mut::<8>().0 {
+        let Some(bytes) = lows.get(done / 8 * WIDTH..).and_then(<[u8]>::first_chunk::<32>) else { break };
+        for (index, value) in group.iter_mut().enumerate() {
+            *value = *value << WIDTH | bits::get(bytes, WIDTH as u32, index) as i64;
+        }
+        done += 8;
+    }
+    done
 }
 
 fn decode_unary(reader: &mut Reader, out: &mut [i64]) -> Result<()> {
