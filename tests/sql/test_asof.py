@@ -50,6 +50,8 @@ QUERIES = [
         for condition in ["b.v > 1", "b.id is null", "a.t > 5", "b.t < 5", "a.k = 1", "b.k = 1", "a.v = b.v", "a.t = b.t or a.s = 'x'"]
     ),
     f"select a.id from {JOINED}",
+    "select a.id, b.s from q.a a asof left join (select * from q.b where v > 9) b on a.t >= b.t",
+    "select count(*), sum(b.t) from generate_series(1, 40000) a (t) asof join generate_series(5, 30000, 3) b (t) on a.t < b.t",
     f"select count(*) from q.a a asof join q.b b {ON}",
     f"select a.id, b.v from {JOINED} order by a.id limit 5",
     f"select b.s, sum(a.v * b.v) from {JOINED} group by 1",

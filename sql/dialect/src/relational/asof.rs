@@ -15,8 +15,8 @@ use crate::parts::Parts;
 pub(crate) use condition::MARKER;
 pub use condition::is_asof_join;
 use datafusion::logical_expr::{Join, JoinType};
-pub use function::ASOF_ROW;
 pub(crate) use function::row_function;
+pub use function::{ASOF_ROW, AsofIndex};
 pub(super) use rules::push_into_left;
 use std::sync::Arc;
 

@@ -28,7 +28,7 @@ mod tests;
 mod unguarded;
 
 use crate::parts::Parts;
-pub use asof::{ASOF_ROW, dependency_join_type, is_asof_join};
+pub use asof::{ASOF_ROW, AsofIndex, dependency_join_type, is_asof_join};
 pub(crate) use asof::{MARKER as ASOF_MARKER, row_function as asof_function};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::Statement;

@@ -13,7 +13,9 @@
 //!
 //! The first two apply to every plan. The others cost time, so they apply only to a retry with a smaller [`Footprint`].
 //! `spool` is the buffer that spills, and `frames` evaluates the sliding frames of one partition.
+//! `asof` streams the left rows of an `ASOF JOIN` without keys.
 
+mod asof;
 mod distinct;
 mod footprint;
 mod frames;

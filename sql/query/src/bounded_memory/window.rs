@@ -5,6 +5,7 @@
 //! columns that it reads.
 
 use super::Plan;
+use super::asof::KeylessAsof;
 use super::frames::SlidingFrames;
 use super::spool::{Batches, Spool, batch_bytes};
 use crate::error::{into_datafusion, out_of_memory};
@@ -112,8 +113,13 @@ impl ExecutionPlan for SpillingWindowExec {
             spills: SpillMetrics::new(&self.metrics, partition),
             compute: metrics.elapsed_compute().clone(),
         };
-        let partitions = Partitions { input, open: Some(evaluator.spool()), last_key: None, evaluator };
-        let batches = stream::try_unfold(partitions, Partitions::advance).try_flatten();
+        let batches = if let Some(join) = KeylessAsof::of(&self.window) {
+            let reservation = MemoryConsumer::new(CONSUMER).register(evaluator.context.memory_pool());
+            stream::once(join.run(input, evaluator.spool(), reservation)).try_flatten().boxed()
+        } else {
+            let partitions = Partitions { input, open: Some(evaluator.spool()), last_key: None, evaluator };
+            stream::try_unfold(partitions, Partitions::advance).try_flatten().boxed()
+        };
         let counted = batches.inspect_ok(move |batch| metrics.record_output(batch.num_rows()));
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), counted)))
     }

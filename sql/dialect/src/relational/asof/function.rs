@@ -3,7 +3,9 @@
 //! The rows of a key arrive in any order. Only the right rows are sorted, and each left row is a binary search among them.
 //! Of right rows with equal times, the one with the greatest values matches, so the result never depends on the order of arrival.
 
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, DynComparator, StructArray, UInt64Array, make_comparator};
+use datafusion::arrow::array::{
+    Array, ArrayRef, AsArray, BooleanArray, DynComparator, Int64Array, RecordBatch, StructArray, UInt64Array, make_comparator,
+};
 use datafusion::arrow::buffer::NullBuffer;
 use datafusion::arrow::compute::{SortOptions, cast, take_arrays};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Fields, Int64Type};
@@ -12,7 +14,9 @@ use datafusion::common::utils::normalize_float_zero;
 use datafusion::common::{Result, internal_datafusion_err, internal_err};
 use datafusion::logical_expr::function::{PartitionEvaluatorArgs, WindowUDFFieldArgs};
 use datafusion::logical_expr::{PartitionEvaluator, Signature, Volatility, WindowUDF, WindowUDFImpl};
+use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Literal;
+use datafusion::physical_plan::WindowExpr;
 use std::cmp::{Ordering, Reverse};
 use std::sync::Arc;
 
@@ -76,15 +80,14 @@ impl WindowUDFImpl for Asof {
     }
 
     fn partition_evaluator(&self, args: PartitionEvaluatorArgs) -> Result<Box<dyn PartitionEvaluator>> {
-        let ([operator, ..], _) = split(args.input_exprs())?;
-        let operator = operator.downcast_ref::<Literal>().and_then(|literal| literal.value().try_as_str().flatten());
-        let (ASOF_ROW, Some(operator)) = (self.name, operator) else { return internal_err!("an ASOF JOIN was not lowered completely") };
-        let fields = result_fields(args.input_fields())?;
-        Ok(Box::new(Evaluator { looks_back: operator.starts_with('>'), allows_equal: operator.ends_with('='), fields }))
+        if self.name != ASOF_ROW {
+            return internal_err!("an ASOF JOIN was not lowered completely");
+        }
+        Ok(Box::new(Evaluator::new(args.input_exprs(), result_fields(args.input_fields())?)?))
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Evaluator {
     looks_back: bool,
     allows_equal: bool,
@@ -94,49 +97,127 @@ struct Evaluator {
 impl PartitionEvaluator for Evaluator {
     fn evaluate_all(&mut self, arguments: &[ArrayRef], _: usize) -> Result<ArrayRef> {
         let ([_, is_left, times], values) = split(arguments)?;
-        let ties = values.iter().filter(|column| !column.data_type().is_null());
-        let ties = ties.map(|column| make_comparator(column, column, SortOptions::default())).collect::<Result<_, _>>()?;
-        let rows = Partition { is_left: is_left.as_boolean(), has_time: times.logical_nulls(), ties };
-        let matches = if matches!(times.data_type(), DataType::Timestamp(..) | DataType::Date32 | DataType::Int32 | DataType::Int64) {
-            let times = cast(times, &DataType::Int64)?;
-            let times = times.as_primitive::<Int64Type>().values();
-            self.search(&rows, |row| times[row])
-        } else {
-            let times =
-                RowConverter::new(vec![SortField::new(times.data_type().clone())])?.convert_columns(&[normalize_float_zero(times)])?;
-            self.search(&rows, |row| times.row(row))
+        if AsofIndex::supports(times.data_type()) {
+            return self.clone().index(arguments)?.probe(is_left.as_boolean(), times);
+        }
+        let rows = Partition::of(arguments)?;
+        let times = RowConverter::new(vec![SortField::new(times.data_type().clone())])?.convert_columns(&[normalize_float_zero(times)])?;
+        let matches = match self.looks_back {
+            true => rows.latest(|row| times.row(row), self.allows_equal),
+            false => rows.latest(|row| Reverse(times.row(row)), self.allows_equal),
         };
-        Ok(Arc::new(StructArray::try_new(self.fields.clone(), take_arrays(values, &matches, None)?, None)?))
+        self.results(values, &matches)
     }
 }
 
 impl Evaluator {
-    fn search<T: Ord>(&self, rows: &Partition<'_>, time: impl Fn(usize) -> T) -> UInt64Array {
-        if self.looks_back { rows.latest(time, self.allows_equal) } else { rows.latest(|row| Reverse(time(row)), self.allows_equal) }
+    fn new(arguments: &[Arc<dyn PhysicalExpr>], fields: Fields) -> Result<Self> {
+        let ([operator, ..], _) = split(arguments)?;
+        let operator = operator.downcast_ref::<Literal>().and_then(|literal| literal.value().try_as_str().flatten());
+        let Some(operator) = operator else { return internal_err!("an ASOF JOIN has lost its operator") };
+        Ok(Self { looks_back: operator.starts_with('>'), allows_equal: operator.ends_with('='), fields })
+    }
+
+    /// The times as numbers that rise towards a left row.
+    fn numbers(&self, times: &ArrayRef) -> Result<Int64Array> {
+        let times = cast(times, &DataType::Int64)?.as_primitive::<Int64Type>().clone();
+        Ok(if self.looks_back { times } else { times.unary(|time| !time) })
+    }
+
+    fn index(self, arguments: &[ArrayRef]) -> Result<AsofIndex> {
+        let ([_, _, times], values) = split(arguments)?;
+        let times = self.numbers(times)?;
+        Ok(AsofIndex { right: Partition::of(arguments)?.sorted_right(|row| times.value(row)), values: values.to_vec(), evaluator: self })
+    }
+
+    fn results(&self, values: &[ArrayRef], matches: &UInt64Array) -> Result<ArrayRef> {
+        Ok(Arc::new(StructArray::try_new(self.fields.clone(), take_arrays(values, matches, None)?, None)?))
+    }
+}
+
+/// The right rows of one key, in which any number of left rows can be looked up.
+#[derive(Debug)]
+pub struct AsofIndex {
+    evaluator: Evaluator,
+    /// Each time, with its position in `values`.
+    right: Vec<(i64, usize)>,
+    values: Vec<ArrayRef>,
+}
+
+impl AsofIndex {
+    /// Whether times of this type can be indexed.
+    #[must_use]
+    pub fn supports(time: &DataType) -> bool {
+        matches!(time, DataType::Timestamp(..) | DataType::Date32 | DataType::Int32 | DataType::Int64)
+    }
+
+    /// Indexes the right ones among `rows` for a call of [`ASOF_ROW`].
+    ///
+    /// # Errors
+    /// It is another call.
+    pub fn new(call: &dyn WindowExpr, rows: &RecordBatch) -> Result<Self> {
+        let DataType::Struct(fields) = call.field()?.data_type().clone() else { return internal_err!("{ASOF_ROW} returns a struct") };
+        Evaluator::new(&call.expressions(), fields)?.index(&call.evaluate_args(rows)?)
+    }
+
+    /// The results of the call for rows of these sides and times.
+    ///
+    /// # Errors
+    /// The times have another type.
+    pub fn probe(&self, is_left: &BooleanArray, times: &ArrayRef) -> Result<ArrayRef> {
+        let (times, mut earlier) = (self.evaluator.numbers(times)?, 0_usize);
+        let (mut positions, mut found) = (vec![0_u64; times.len()], vec![false; times.len()]);
+        for row in is_left.values().set_indices().filter(|row| times.is_valid(*row)) {
+            let Some(limit) = times.value(row).checked_sub(i64::from(!self.evaluator.allows_equal)) else { continue };
+            // Left rows often arrive in the order of their times, and then share their match.
+            let is_same = self.right[..earlier].last().is_none_or(|last| last.0 <= limit)
+                && self.right.get(earlier).is_none_or(|next| next.0 > limit);
+            if !is_same {
+                earlier = self.right.partition_point(|(time, _)| *time <= limit);
+            }
+            if let Some((_, position)) = self.right[..earlier].last() {
+                (positions[row], found[row]) = (*position as u64, true);
+            }
+        }
+        self.evaluator.results(&self.values, &UInt64Array::new(positions.into(), Some(NullBuffer::from(found))))
     }
 }
 
 /// The left and right rows of one key.
 struct Partition<'a> {
     is_left: &'a BooleanArray,
-    has_time: Option<NullBuffer>,
+    valid_times: Option<NullBuffer>,
     ties: Vec<DynComparator>,
 }
 
-impl Partition<'_> {
+impl<'a> Partition<'a> {
+    fn of(arguments: &'a [ArrayRef]) -> Result<Self> {
+        let ([_, is_left, times], values) = split(arguments)?;
+        let ties = values.iter().filter(|column| !column.data_type().is_null());
+        let ties = ties.map(|column| make_comparator(column, column, SortOptions::default())).collect::<Result<_, _>>()?;
+        Ok(Self { is_left: is_left.as_boolean(), valid_times: times.logical_nulls(), ties })
+    }
+
+    fn has_time(&self, row: usize) -> bool {
+        self.valid_times.as_ref().is_none_or(|valid| valid.is_valid(row))
+    }
+
+    fn sorted_right<T: Ord>(&self, time: impl Fn(usize) -> T) -> Vec<(T, usize)> {
+        let rows = (0..self.is_left.len()).filter(|row| !self.is_left.value(*row) && self.has_time(*row));
+        let mut right: Vec<_> = rows.map(|row| (time(row), row)).collect();
+        right.sort_unstable_by(|a, b| a.0.cmp(&b.0).then_with(|| self.compare_values(a.1, b.1)));
+        right
+    }
+
     /// For each left row, the position of the latest right row before it. All other rows get a null.
     fn latest<T: Ord>(&self, time: impl Fn(usize) -> T, allows_equal: bool) -> UInt64Array {
-        let rows = 0..self.is_left.len();
-        let has_time = |row: usize| self.has_time.as_ref().is_none_or(|valid| valid.is_valid(row));
-        let mut right: Vec<_> =
-            rows.clone().filter(|row| !self.is_left.value(*row) && has_time(*row)).map(|row| (time(row), row)).collect();
-        right.sort_unstable_by(|a, b| a.0.cmp(&b.0).then_with(|| self.compare_values(a.1, b.1)));
+        let right = self.sorted_right(&time);
         let find = |row: usize| {
-            let limit = (self.is_left.value(row) && has_time(row)).then(|| time(row))?;
+            let limit = (self.is_left.value(row) && self.has_time(row)).then(|| time(row))?;
             let earlier = right.partition_point(|(time, _)| if allows_equal { *time <= limit } else { *time < limit });
             Some(right[earlier.checked_sub(1)?].1 as u64)
         };
-        rows.map(find).collect()
+        (0..self.is_left.len()).map(find).collect()
     }
 
     fn compare_values(&self, a: usize, b: usize) -> Ordering {
