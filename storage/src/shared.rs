@@ -126,7 +126,7 @@ impl Budget {
         tokio::time::timeout(max_wait, admitted).await.map_err(|_| {
             let text =
                 format!("{} hold {} of {} bytes: the object store cannot keep up with the writes", self.what, self.used(), self.limit);
-            Error::exhausted(text, max_wait)
+            Error::exhausted(text, max_wait.min(Duration::from_secs(1)))
         })
     }
 

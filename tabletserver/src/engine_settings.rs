@@ -12,6 +12,9 @@ use std::time::Duration;
 use storage::format::{SstableVersion, WriteVersion};
 use storage::{CompactionConfig, DiskCacheConfig, EngineConfig, ScrubConfig};
 
+/// In a spike, a write waits this long for a flush to free memory. The gateways' write buffers bound the bytes that wait.
+const WRITE_STALL_TIMEOUT: Duration = Duration::from_secs(4);
+
 /// The settings of one incarnation, without WAL replication.
 pub fn engine_settings(
     config: &TabletServerConfig,
@@ -46,6 +49,7 @@ pub fn engine_settings(
         cache_bytes,
         disk_cache,
         pins,
+        write_stall_timeout: WRITE_STALL_TIMEOUT,
         compaction,
         scrub: ScrubConfig { interval, bytes_per_second: config.scrub_bytes_per_second },
         threads,

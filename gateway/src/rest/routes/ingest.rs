@@ -231,6 +231,8 @@ struct Ingest<'a> {
     writing: FuturesUnordered<BoxFuture<'a, Written>>,
     /// Row keys in `writing`: of two rows with one key the later must win, so it waits.
     keys: HashSet<Bytes>,
+    /// Whether `batch` is the last one.
+    is_read: bool,
     done: Ingested,
     counters: IngestCounters,
 }
@@ -249,6 +251,7 @@ impl<'a> Ingest<'a> {
             batch: Batch::new(rows.clone()),
             writing: FuturesUnordered::new(),
             keys: HashSet::new(),
+            is_read: false,
             done: Ingested::default(),
             counters: IngestCounters::of(file_reader::Format::Ndjson),
         }
@@ -276,6 +279,7 @@ impl<'a> Ingest<'a> {
                 self.take_line(number, line).await?;
             }
         }
+        self.is_read = true;
         self.send().await?;
         self.settle_all().await?;
         if let Some(error) = unreadable {
@@ -376,7 +380,9 @@ impl<'a> Ingest<'a> {
             return Ok(());
         }
         self.done.ahead += count_ahead(&rows, self.app.cluster.clock().now());
-        let keys: Vec<_> = (0..rows.len()).map(|at| rows.key(at)).collect();
+        // Most requests are one batch, which has no other to be ordered with.
+        let is_alone = self.is_read && self.writing.is_empty();
+        let keys: Vec<_> = if is_alone { Vec::new() } else { (0..rows.len()).map(|at| rows.key(at)).collect() };
         while self.writing.len() >= MAX_IN_FLIGHT_BATCHES || (!self.writing.is_empty() && keys.iter().any(|key| self.keys.contains(key))) {
             let Some(written) = self.writing.next().await else { break };
             self.settle(written)?;
