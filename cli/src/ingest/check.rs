@@ -17,6 +17,8 @@ use std::sync::Arc;
 
 /// Keys that are remembered. Their hashes take about 140 MB, and briefly twice that if a long sorted input becomes unsorted.
 const MAX_KEYS: usize = 7_000_000;
+/// Keys that are looked up together before they are recorded.
+const PREFETCHED_KEYS: usize = 256;
 /// The weight at which the encoded copies of validated JSON rows are dropped.
 const MAX_VALIDATED_BYTES: usize = 1 << 20;
 
@@ -46,34 +48,42 @@ struct Keys {
 }
 
 impl Keys {
-    /// Counts a row if its key has occurred, and returns whether it overwrites other values. `origin` gives its file and line.
-    fn count(&mut self, encoded: &[u8], values: u64, origin: impl FnOnce() -> String) -> bool {
-        let Some(differs) = self.record(encoded, values) else { return false };
-        self.repeated += 1;
-        self.first.get_or_insert_with(origin);
-        differs
-    }
-
-    /// Records a row with the hash of its values. If its key has occurred, returns whether the values differ from the earlier ones.
-    fn record(&mut self, encoded: &[u8], values: u64) -> Option<bool> {
-        let key = self.hasher.hash_one(encoded);
-        let has_room = self.seen.len() + self.ascending.len() < MAX_KEYS;
-        if self.seen.is_empty() && self.last_key.as_slice() < encoded {
-            encoded.clone_into(&mut self.last_key);
-            self.ascending.extend(has_room.then_some((key, values)));
-        } else {
-            if !self.ascending.is_empty() {
-                self.seen.extend(std::mem::take(&mut self.ascending));
-            }
-            if let Some(earlier) = self.seen.get_mut(&key) {
-                return Some(std::mem::replace(earlier, values) != values);
-            }
-            if has_room {
-                self.seen.insert(key, values);
+    /// Counts the rows whose key has occurred, and returns how many of them overwrite other values. `values` has the hash of each row's
+    /// values, and `origin` gives its file and line.
+    fn count<'k>(&mut self, key_of: impl Fn(usize) -> &'k [u8], values: &[u64], origin: &dyn Fn(usize) -> String) -> u64 {
+        let Some(last) = values.len().checked_sub(1) else { return 0 };
+        let hashes: Vec<(u64, u64)> = values.iter().enumerate().map(|(row, values)| (self.hasher.hash_one(key_of(row)), *values)).collect();
+        if self.seen.is_empty() && self.last_key.as_slice() < key_of(0) && (0..last).all(|row| key_of(row) < key_of(row + 1)) {
+            key_of(last).clone_into(&mut self.last_key);
+            let room = MAX_KEYS - self.ascending.len();
+            self.is_full |= hashes.len() > room;
+            self.ascending.extend(hashes.into_iter().take(room));
+            return 0;
+        }
+        self.seen.extend(std::mem::take(&mut self.ascending));
+        let mut overwritten = 0;
+        for (number, chunk) in hashes.chunks(PREFETCHED_KEYS).enumerate() {
+            // These lookups are independent, so their cache misses overlap.
+            std::hint::black_box(chunk.iter().filter(|(key, _)| self.seen.contains_key(key)).count());
+            for (at, &(key, values)) in chunk.iter().enumerate() {
+                let Some(earlier) = self.record(key, values) else { continue };
+                self.repeated += 1;
+                self.first.get_or_insert_with(|| origin(number * PREFETCHED_KEYS + at));
+                overwritten += u64::from(earlier != values);
             }
         }
-        self.is_full |= !has_room;
-        None
+        overwritten
+    }
+
+    /// Records the hashes of a row. If its key has occurred, returns the hash of the earlier values.
+    #[inline]
+    fn record(&mut self, key: u64, values: u64) -> Option<u64> {
+        if self.seen.len() < MAX_KEYS {
+            return self.seen.insert(key, values);
+        }
+        let earlier = self.seen.get_mut(&key).map(|earlier| std::mem::replace(earlier, values));
+        self.is_full |= earlier.is_none();
+        earlier
     }
 
     /// The hash of a cell in the column with the hash `column`. That of a row's values is the sum over its cells.
@@ -130,7 +140,7 @@ impl<S: RowSource> Checked<S> {
     fn record_last(&mut self, line: u64) {
         let (Some(keys), Some(row)) = (&mut self.keys, self.encoder.batch().last()) else { return };
         let values = keys.row_hash(&row, self.encoder.batch().columns());
-        self.overwritten += u64::from(keys.count(row.head.key, values, || format!("{}:{line}", self.source.name())));
+        self.overwritten += keys.count(|_| row.head.key, &[values], &|_| format!("{}:{line}", self.source.name()));
     }
 
     fn report(&mut self, warnings: &mut Vec<String>) {
@@ -183,13 +193,11 @@ impl<S: RowSource> RowSource for Checked<S> {
 
     fn see_batch(&mut self, rows: &EncodedRows, origin: &dyn Fn(usize) -> String) {
         let Some(keys) = &mut self.keys else { return };
-        for (row, values) in keys.row_hashes(rows).into_iter().enumerate() {
-            let key = match rows {
-                EncodedRows::Packed(rows) => rows.row(row).head.key,
-                EncodedRows::Columnar(rows) => rows.key(row),
-            };
-            self.overwritten += u64::from(keys.count(key, values, || origin(row)));
-        }
+        let values = keys.row_hashes(rows);
+        self.overwritten += match rows {
+            EncodedRows::Packed(rows) => keys.count(|row| rows.row(row).head.key, &values, origin),
+            EncodedRows::Columnar(rows) => keys.count(|row| rows.key(row), &values, origin),
+        };
     }
 
     fn name(&self) -> &str {

@@ -137,7 +137,7 @@ impl Layout {
 
     /// Bytes of a key before its event time, if it has one.
     pub(super) fn prefix_len(&self, key: &[u8]) -> Option<usize> {
-        self.keys.schema().prefix_len(key)
+        self.keys.time.and_then(|_| self.keys.schema().prefix_len(key))
     }
 
     /// See [`KeySchema::cut`]; `None` also for more parts than a block keeps apart.

@@ -20,6 +20,8 @@ use std::ops::Range;
 const CELL_BYTES: usize = 2;
 /// Bytes that a decimal takes when it is packed, about.
 const PACKED_DECIMAL_BYTES: usize = 3;
+/// The values of a long column from which its packed size is estimated, about.
+const SAMPLED_VALUES: usize = 1_024;
 const NO_COLUMN: u32 = u32::MAX;
 
 /// Rows buffered column by column until they are written as blocks.
@@ -284,7 +286,8 @@ impl StripeColumn {
         self.cells.rows.first()?;
         let packed = match values {
             CellValues::Fixed8(list) => {
-                let (least, greatest) = list.iter().fold((i64::MAX, i64::MIN), |(least, greatest), n| (least.min(*n), greatest.max(*n)));
+                let sample = list.iter().step_by((list.len() / SAMPLED_VALUES) | 1);
+                let (least, greatest) = sample.fold((i64::MAX, i64::MIN), |(least, greatest), n| (least.min(*n), greatest.max(*n)));
                 (greatest.abs_diff(least).max(1).ilog2() / 8 + 1) as usize
             }
             CellValues::Bool(_) => 1,

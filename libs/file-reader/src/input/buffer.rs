@@ -5,6 +5,8 @@ use std::io::{self, Read};
 
 /// The size of one read.
 const CHUNK_BYTES: usize = 64 << 10;
+/// A sample leaves a large buffer behind. Filling all of it would push the text out of the processor's cache before it is parsed.
+const MAX_READ_BYTES: usize = 256 << 10;
 /// The most that one [`Buffer::fill`] adds. It bounds the overshoot beyond a record size limit.
 const MAX_GROWTH_BYTES: usize = 8 << 20;
 
@@ -51,7 +53,8 @@ impl Buffer {
         // The margin guarantees that every read has room for a whole character.
         self.make_room(growth + CHUNK_BYTES);
         while self.pending().len() < before + growth && !self.has_ended && self.failure.is_none() {
-            match self.stream.read(&mut self.data[self.end..]) {
+            let limit = self.data.len().min(self.end + MAX_READ_BYTES);
+            match self.stream.read(&mut self.data[self.end..limit]) {
                 Ok(0) => self.has_ended = true,
                 Ok(read) => self.end += read,
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}

@@ -42,6 +42,7 @@ impl PickedRows {
             pages.resize(self.blocks.len(), None);
             pages.push(block.page(slot)?.cloned());
         }
+        block.put_keys_together();
         self.blocks.push(block.clone());
         Ok(Some(self.blocks.len() - 1))
     }

@@ -19,9 +19,10 @@
 //! The loads of one tablet run one at a time. A retry therefore waits for its first attempt, and cannot be declined while that
 //! attempt may still succeed.
 //!
-//! `sort` orders the rows, `output` writes them, and `tombstones` their deletes.
+//! `sort` orders the rows, `output` and `scatter` write them, and `tombstones` their deletes.
 
 mod output;
+mod scatter;
 mod sort;
 mod tombstones;
 

@@ -83,7 +83,8 @@ async fn a_load_equals_a_write_of_its_rows() {
         let (mut ours, mut theirs, rng) = (world(extra), world(extra), &mut StdRng::seed_from_u64(seed as u64));
         let ((_ours, loaded), (_theirs, written), table) = (ours.start().await, theirs.start().await, ours.table());
         for round in 0..crate::tests::sized(6, 200) {
-            let shape = Shape { replaces: round % 6 == 2, clears: round % 6 == 4, ..PLAIN };
+            let shape =
+                Shape { replaces: round % 6 == 2, clears: round % 6 == 4, ids: if round % 4 == 3 { 1 << 40 } else { 100 }, ..PLAIN };
             let batches: Vec<_> = (0..3).map(|_| batch(rng, &table, shape)).collect();
             let before = (loaded.visible(), written.visible());
             write(&written, &batches).await;

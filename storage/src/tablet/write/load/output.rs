@@ -3,6 +3,7 @@
 //! The usual load is gathered column by column, one time slice after the other. A load goes through mutations instead if a row
 //! may be too large for a columnar block, or if its families lie in different SSTables.
 
+use super::scatter::Scatter;
 use super::sort::SortedRows;
 use super::tombstones;
 use crate::compaction::MAX_SLICES;
@@ -119,7 +120,11 @@ impl<'a> Load<'a> {
         let groups = numbers.iter().map(|number| self.sorted.rows_of(*number));
         let mut chosen: Vec<RowAt> = groups.clone().map(|rows| rows[0]).collect();
         let repeated: Vec<(usize, &[RowAt])> = groups.enumerate().filter(|(_, rows)| rows.len() > 1).collect();
+        let mut scatter = if repeated.is_empty() { Scatter::of(&chosen, self.batches.len(), columns.len()) } else { None };
         for ((_, cells), sources) in columns.iter_mut().zip(sources) {
+            if scatter.as_mut().is_some_and(|scatter| scatter.fill(sources, cells)) {
+                continue;
+            }
             let is_written = |at: &RowAt| {
                 self.batches[at.batch as usize].replaces()
                     || sources[at.batch as usize].is_some_and(|source| source.clears() || source.has(at.row as usize))
