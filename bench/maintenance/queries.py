@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from statistics import median
 
 from tpch import report
 from tpch.dataset import KEYS, Dataset, literal
@@ -31,6 +32,8 @@ class Measured:
     build: Cost
     changes: dict[str, Change]
     duckdb_seconds: dict[str, float]
+    # The CPU that resuming a table and waiting for it costs without any change.
+    resume_seconds: float = 0
 
 
 def change(stele: Deployment, dataset: Dataset, kind: str) -> Change:
@@ -59,6 +62,7 @@ def measure(build: Build, parent: Path | None, dataset: Dataset, queries: dict[s
             report.progress(f"{TITLES[kind]}, refresh: {build.refresh or 'default'}")
             found.changes[kind] = change(stele, dataset, kind)
             found.duckdb_seconds = {table: stele.check(table) for table in queries} if check else {}
+        found.resume_seconds = median(cost.cpu_seconds for cost in stele.change(lambda: None).tables.values())
         return found
 
 
@@ -76,6 +80,7 @@ def show(kind: str, found: Measured, baseline: Measured) -> list[Target]:
     header = ["Query", "Rows read", "% of a rebuild", "CPU, ms", "Rebuild, ms", "DuckDB's rebuild, ms", "CPU ÷ rebuild", "Path"]
     report.table(f"{TITLES[kind]} changed, with their lines", header, lines)
     print(f"\nThe write and the indexes took {own.shared.cpu_seconds:.2f} s, and the baseline's write {rebuilt.shared.cpu_seconds:.2f} s.")
+    print(f"Each CPU time includes {1000 * found.resume_seconds:.0f} ms for resuming the table and waiting for it.")
     if kind == "ten":
         return [("TPC-H, 10 orders: queries that read 2% of a rebuild's rows or more", sum(share >= 2 for share in rows.values()), 2)]
     return [(f"TPC-H, {TITLES[kind].lower()}: CPU ÷ rebuild, geometric mean", mean(list(cpu.values())), 0.05 if kind == "some" else 1.3)]

@@ -17,6 +17,10 @@ use std::ops::Range;
 const CHUNK_BYTES: usize = 48 << 20;
 /// A chunk with more entries is sorted on a blocking thread.
 const MAX_INLINE_ENTRIES: usize = 4_096;
+/// The leading bytes of a key from which its head is taken.
+const HEAD_SOURCE_BYTES: usize = 64;
+/// The sorted keys that are fetched from memory together, so that their cache misses overlap.
+const PREFETCHED_KEYS: usize = 64;
 
 /// Stages the entries of one run.
 pub(super) struct EntryWriter<'a> {
@@ -85,7 +89,7 @@ struct Chunk {
 }
 
 struct Slot {
-    /// The first bytes of the key, padded with zeros. Most comparisons need no more.
+    /// The key's bytes at the first positions in which the chunk's keys differ. Most comparisons need no more.
     head: u128,
     start: usize,
     length: u32,
@@ -94,10 +98,7 @@ struct Slot {
 
 impl Chunk {
     fn push(&mut self, key: &[u8], is_delete: bool) {
-        let mut head = [0; size_of::<u128>()];
-        let known = key.len().min(head.len());
-        head[..known].copy_from_slice(&key[..known]);
-        self.slots.push(Slot { head: u128::from_be_bytes(head), start: self.keys.len(), length: key.len() as u32, is_delete });
+        self.slots.push(Slot { head: 0, start: self.keys.len(), length: key.len() as u32, is_delete });
         self.keys.extend_from_slice(key);
     }
 
@@ -109,16 +110,38 @@ impl Chunk {
     fn into_edits(self, marker: &[u8], timestamp: Micros) -> Vec<u8> {
         let Self { keys, mut slots } = self;
         let key = |slot: &Slot| &keys[slot.start..][..slot.length as usize];
+        let positions = varying_positions(slots.iter().map(key));
+        for slot in &mut slots {
+            let bytes = key(slot);
+            slot.head = positions.iter().fold(0, |head, at| (head << 8) | u128::from(bytes.get(*at).copied().unwrap_or(0)));
+        }
         slots.sort_unstable_by(|a, b| a.head.cmp(&b.head).then_with(|| (key(a), a.is_delete).cmp(&(key(b), b.is_delete))));
         slots.dedup_by(|later, first| later.head == first.head && key(later) == key(first));
         let mut edits = Vec::with_capacity(keys.len() + slots.len() * (marker.len() + size_of::<u128>()));
-        for slot in &slots {
-            let insert = RowEdit { key: key(slot), sets: marker, timestamp, ..RowEdit::default() };
-            let edit = if slot.is_delete { RowEdit::delete(insert.key) } else { insert };
-            edit.pack(&mut edits);
+        for group in slots.chunks(PREFETCHED_KEYS) {
+            let ends = group.iter().map(key).flat_map(|bytes| [bytes.first(), bytes.last()]);
+            std::hint::black_box(ends.flatten().fold(0_u8, |sum, byte| sum ^ byte));
+            for slot in group {
+                let insert = RowEdit { key: key(slot), sets: marker, timestamp, ..RowEdit::default() };
+                let edit = if slot.is_delete { RowEdit::delete(insert.key) } else { insert };
+                edit.pack(&mut edits);
+            }
         }
         edits
     }
+}
+
+/// The first positions at which some of the keys differ, if they are padded with zeros. Their bytes fit a head.
+fn varying_positions<'k>(keys: impl Iterator<Item = &'k [u8]>) -> Vec<usize> {
+    let (mut any, mut all) = ([0_u8; HEAD_SOURCE_BYTES], [u8::MAX; HEAD_SOURCE_BYTES]);
+    for key in keys {
+        let (mut padded, known) = ([0_u8; HEAD_SOURCE_BYTES], key.len().min(HEAD_SOURCE_BYTES));
+        padded[..known].copy_from_slice(&key[..known]);
+        for ((any, all), byte) in any.iter_mut().zip(&mut all).zip(&padded) {
+            (*any, *all) = (*any | byte, *all & byte);
+        }
+    }
+    (0..HEAD_SOURCE_BYTES).filter(|at| any[*at] != all[*at]).take(size_of::<u128>()).collect()
 }
 
 #[cfg(test)]

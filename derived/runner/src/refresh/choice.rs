@@ -12,7 +12,7 @@ use super::appended::NewRows;
 use super::inferred_keys::InferredKeys;
 use super::keys::DirtyKeys;
 use super::method::Refresh;
-use super::policy::{Costs, Mode};
+use super::policy::{Costs, MIN_DISCOUNTED_COST, Mode};
 use super::prefixes::DirtyPrefixes;
 use super::step::{Attempt, DeltaPlans, RunInputs, Stepped, stamp_of};
 use super::whole::Whole;
@@ -119,6 +119,7 @@ impl Chooser<'_> {
                 costs.of_windows(window_policy::rebuild_rows(work, &inputs).max(delta.rebuild_rows.unwrap_or_default()))
             });
             if let Some(plan) = self.plans.cached(self.session, work, lookback).await?.ok().filter(|plan| stamp_of(plan) == last.stamp) {
+                let costs = self.with_stored_rows(costs).await?;
                 let attempt = Attempt { base: self.base, work, lookback, plan: &plan, costs, max_bytes: self.max_delta_bytes };
                 match attempt.run(self.session, &mut inputs, record).await? {
                     Ok(stepped) => {
@@ -154,6 +155,15 @@ impl Chooser<'_> {
                 self.without_state(costs.mode, unsupported.0, true).await
             }
         }
+    }
+
+    /// Asks the table's tablets for its size, if that can change the costs.
+    async fn with_stored_rows(&self, costs: Costs) -> Result<Costs> {
+        if costs.mode != Mode::Cost || costs.rebuild_rows <= MIN_DISCOUNTED_COST {
+            return Ok(costs);
+        }
+        let tablets = self.base.cluster.status(&self.work.table).await?;
+        Ok(costs.with_stored_rows(tablets.iter().map(|(_, status)| status.row_estimate).sum()))
     }
 
     /// Why a run without cursors computes all its rows. A run of windows gives no reason for that.

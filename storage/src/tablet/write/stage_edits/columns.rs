@@ -39,6 +39,10 @@ impl<'a> EditColumns<'a> {
     /// The position of a cell's column, which is not before `at`. A missing column is inserted.
     fn column_of(&mut self, cell: &EditCell<'_>, mut at: usize) -> usize {
         while let Some(((family, qualifier), _)) = self.columns.get(at) {
+            // Row markers are not compared: `memcmp` at the address of an empty `Bytes` costs as much as a cache miss.
+            if *family == cell.family && qualifier.is_empty() && cell.qualifier.is_empty() {
+                return at;
+            }
             match (*family, &qualifier[..]).cmp(&(cell.family, cell.qualifier)) {
                 Ordering::Less => at += 1,
                 Ordering::Equal => return at,
