@@ -21,7 +21,7 @@ COLUMNS = {"v": "int64", "f": "float64", "m": "decimal(9,2)", "s": "string"}
 ROWS = """select case when i % 5 < 2 then 150 else (hash(i) % 300)::bigint end as u,
     timestamp '2024-01-01' + to_hours((hash(i + 1) % 70)::bigint) as t, i as id, nullif((hash(i + 2) % 4)::bigint, 0) as v, v / 4 as f,
     (v / 100)::decimal(9,2) as m, 'a rather long text ' || nullif(hash(i + 3) % 9, 0) as s from range(24000) ids(i)"""
-AGGREGATES = ["sum(v)", "count(s)", "count(*)", "sum(f)", "sum(m)", "min(v)", "max(t)", "rank()", "dense_rank()"]
+AGGREGATES = ["sum(v)", "count(s)", "count(*)", "sum(f)", "sum(m)", "min(v)", "max(id)", "rank()", "dense_rank()"]
 POSITIONS = ["row_number()", "lag(s)", "lead(v)", "sum(v)"]
 WINDOWS = {
     "u order by t": AGGREGATES,

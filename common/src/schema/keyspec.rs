@@ -76,14 +76,18 @@ impl<'a> KeySchema<'a> {
 
     fn narrow(&self, range: &KeyRange) -> Option<TimeRange> {
         let codec = self.parts.get(self.time?)?.codec;
-        let mut first = self.time_bytes(&range.start)?;
+        let first = self.time_bytes(&range.start)?;
         let prefix = &range.start[..range.start.len() - first.len()];
         if !KeyRange::prefix(prefix).covers(range) {
             return None;
         }
-        // Where an end is cut short, or is null, that side is open.
-        let first = codec.read_time(&mut first);
-        let last = range.end.as_ref().and_then(|end| codec.read_time(&mut end.strip_prefix(prefix)?));
+        // A side without a time is open. A time may be cut short: the successor of a descending round time lacks its last bytes.
+        // Padded with zeros, it bounds the same keys.
+        let time_of = |bytes: &[u8]| {
+            let padded: [u8; 9] = std::array::from_fn(|at| bytes.get(at).copied().unwrap_or(0));
+            codec.read_time(&mut &padded[..]).filter(|_| bytes.len() > usize::from(codec.nullable))
+        };
+        let (first, last) = (time_of(first), range.end.as_ref().and_then(|end| time_of(end.strip_prefix(prefix)?)));
         let (low, high) = if codec.descending { (last, first) } else { (first, last) };
         Some(TimeRange { start: low.unwrap_or(Micros::MIN), end: high.map_or(Micros::MAX, |t| Micros(t.0.saturating_add(1))) })
     }
@@ -294,6 +298,7 @@ mod tests {
                 KeyRange::single(&key),
                 KeyRange::new(start.clone(), whole.end.clone()),
                 KeyRange::new(whole.start.clone(), Some(start.clone())),
+                KeyRange::new(whole.start.clone(), Some(Bytes::copy_from_slice(&start[..cut.min(start.len())]))),
                 KeyRange::new(start[..cut.min(start.len())].to_vec(), Some(start)),
                 KeyRange::ALL,
                 whole,
@@ -314,6 +319,20 @@ mod tests {
             }
             let over = KeyRange::new(key, KeyRange::single(&end).end);
             prop_assert_eq!(keys.common_prefix(&over), None);
+        }
+    }
+
+    #[test]
+    fn a_bound_at_midnight_narrows_the_times_of_a_descending_key() {
+        const MIDNIGHT: i64 = 20_000 * 86_400_000_000;
+        for nullable in [false, true] {
+            let parts = [part("user", ValueType::Int64, false, false), part("at", ValueType::Timestamp, true, nullable)];
+            let keys = KeySchema::new(&parts, false).with_time(Some(1));
+            let values = [Some(Value::Int64(7)), Some(Value::Timestamp(Micros(MIDNIGHT)))];
+            let user = KeyRange::prefix(&keys.encode_prefix(&values[..1]).unwrap());
+            let cut = KeyRange::prefix(&keys.encode(&values).unwrap()).end.unwrap();
+            assert_eq!(keys.event_times(&KeyRange::new(user.start, Some(cut.clone()))).start, Micros(MIDNIGHT - 1));
+            assert_eq!(keys.event_times(&KeyRange::new(cut, user.end)).end, Micros(MIDNIGHT));
         }
     }
 

@@ -66,7 +66,10 @@ impl ColumnarBlock {
     }
 
     fn keys_of(&self, rows: &Range<usize>) -> BlockKeys {
-        let (mut key, mut data, mut offsets) = (Vec::new(), Vec::new(), vec![0_i32]);
+        let usual = self.keys.full_weight() / self.rows().max(1);
+        let (mut key, mut data, mut offsets) =
+            (Vec::with_capacity(usual), Vec::with_capacity(usual * rows.len()), Vec::with_capacity(rows.len() + 1));
+        offsets.push(0_i32);
         for row in rows.clone() {
             self.copy_key(row, &mut key);
             data.extend_from_slice(&key);

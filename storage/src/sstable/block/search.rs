@@ -2,6 +2,7 @@
 
 use super::columnar::ColumnarBlock;
 use super::keys::{BlockKeys, Coded};
+use crate::sstable::encode::ColumnarKeys;
 use std::ops::Range;
 
 impl ColumnarBlock {
@@ -46,12 +47,11 @@ impl BlockKeys {
         if let Some(keys) = self.if_full() {
             return keys.search(key);
         }
-        let mut found = Vec::with_capacity(2 * key.len());
-        let row = match &*self.coded {
-            Coded::Front(_) => self.count_before(&(0..self.len()), key),
-            Coded::Parted(_) => bisect(0..self.len(), |row| self.copy(row, &mut found) < key),
-        };
-        if row < self.len() && self.copy(row, &mut found) == key { Ok(row) } else { Err(row) }
+        if let Coded::Parted(keys) = &*self.coded {
+            return search_by_parts(keys, key);
+        }
+        let row = self.count_before(&(0..self.len()), key);
+        if row < self.len() && self.copy(row, &mut Vec::new()) == key { Ok(row) } else { Err(row) }
     }
 
     fn may_meet(&self, other: &Self) -> bool {
@@ -60,6 +60,34 @@ impl BlockKeys {
             _ => true,
         }
     }
+}
+
+/// Narrows the rows by one part after the other, so that most steps touch the memory of the first part only.
+/// No value of a part is a prefix of another.
+fn search_by_parts(keys: &ColumnarKeys, mut rest: &[u8]) -> Result<usize, usize> {
+    let (mut rows, mut value) = (0..keys.len(), Vec::with_capacity(rest.len()));
+    for part in &keys.columns {
+        let entries = if rows.len() == keys.len() { 0..part.entries(keys.len()) } else { part.entries_of(&rows) };
+        let mut matched = 0;
+        let mut order = |entry: usize| {
+            value.clear();
+            part.put(entry, &mut value);
+            let order = value[..].cmp(&rest[..value.len().min(rest.len())]);
+            if order.is_eq() {
+                matched = value.len();
+            }
+            order
+        };
+        let first = bisect(entries.clone(), |entry| order(entry).is_lt());
+        let end = first + gallop(entries.end - first, |after| order(first + after).is_eq());
+        let row_of = |entry: usize| part.rows_before(entry).clamp(rows.start, rows.end);
+        rows = row_of(first)..row_of(end);
+        if rows.is_empty() {
+            return Err(rows.start);
+        }
+        rest = &rest[matched..];
+    }
+    if rest.is_empty() && !rows.is_empty() { Ok(rows.start) } else { Err(rows.end) }
 }
 
 /// How many of the first of `len` items are inside, where nothing is inside behind what is not. Looks at the last first,
@@ -91,7 +119,7 @@ fn bisect(items: Range<usize>, mut inside: impl FnMut(usize) -> bool) -> usize {
 mod tests {
     use super::super::keys::KeyCoding;
     use super::*;
-    use crate::sstable::encode::{ColumnarKeys, encode_keys};
+    use crate::sstable::encode::encode_keys;
     use proptest::prelude::*;
     use std::collections::BTreeSet;
 
@@ -135,6 +163,9 @@ mod tests {
             let (others, other) = coded(&theirs, if mixed { KeyCoding::Front } else { KeyCoding::Parted });
             for key in all.iter().chain(&others) {
                 prop_assert_eq!(keys.search(key), all.binary_search(key));
+                for bound in [key[..key.len() / 2].to_vec(), key[..key.len() - 1].to_vec(), [&key[..], &[0_u8][..]].concat()] {
+                    prop_assert_eq!(keys.search(&bound), all.binary_search(&bound));
+                }
             }
             prop_assert!(keys.may_meet(&other) || mine.is_disjoint(&theirs));
             prop_assert!((0..all.len()).map(|row| keys.full().get(row)).eq(&all));

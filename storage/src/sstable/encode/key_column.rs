@@ -91,6 +91,16 @@ impl KeyColumn {
         if rows.is_empty() { 0..0 } else { self.entry_of(rows.start)..self.entry_of(rows.end - 1) + 1 }
     }
 
+    /// The number of entries, in a block of so many rows.
+    pub(in crate::sstable) fn entries(&self, rows: usize) -> usize {
+        self.ends.as_ref().map_or(rows, Vec::len)
+    }
+
+    /// The number of rows before an entry, which may be the one after the last.
+    pub(in crate::sstable) fn rows_before(&self, entry: usize) -> usize {
+        self.ends.as_ref().zip(entry.checked_sub(1)).map_or(entry, |(ends, before)| ends[before] as usize)
+    }
+
     /// From a value for each of [their entries](Self::entries_of) to one for each of these rows.
     pub(crate) fn spread<T: Copy>(&self, rows: &Range<usize>, of_entries: Vec<T>) -> Vec<T> {
         let Some(ends) = &self.ends else { return of_entries };

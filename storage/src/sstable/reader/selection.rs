@@ -99,7 +99,7 @@ impl<'a> Selection<'a> {
             WantedKeys::One(key) => block.search(key).map_or_else(|before| before..before, |row| row..row + 1),
             WantedKeys::Range(range) => {
                 let from = block.row_at_or_above(&range.start);
-                from..from + block.count_before(&(from..block.rows()), range.end.as_deref(), false)
+                from..range.end.as_deref().map_or(block.rows(), |end| block.row_at_or_above(end).max(from))
             }
         }
     }
