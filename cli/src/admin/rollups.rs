@@ -43,6 +43,9 @@ impl RollupArgs {
             let advice = || format!("cannot restore the {resolution} roll-up (pass --rollup {resolution}=SOURCE, or --keep-rollups)");
             let request = self.request(samples, resolution).with_context(advice)?;
             tables::restore(request, &resolution.table_name(copy), wait).await.with_context(advice)?;
+            if !wait.json {
+                println!("the {resolution} roll-up is restored too");
+            }
         }
         Ok(())
     }

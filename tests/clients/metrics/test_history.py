@@ -201,7 +201,7 @@ def test_sql_statements_and_replacement_account_for_rollups(stele):
     stele.cli("derived", "resume", f"{table}_hourly")
     execute(f"truncate {table}")
     assert metrics.get("label/__name__/values") == []
-    assert "are not replaced" in stele.rest.post(f"/v1/admin/tables/{table}/replace", {"with": "history.before"})["warnings"][-1]
+    stele.cli("admin", "replace", table, "history.before", "--keep-rollups")
     assert metrics.get("label/__name__/values") == ["m"]
 
 

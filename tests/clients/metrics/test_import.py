@@ -5,9 +5,15 @@ import os
 import subprocess
 import threading
 from contextlib import contextmanager
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from functools import partial
+from http.server import (
+    BaseHTTPRequestHandler,
+    SimpleHTTPRequestHandler,
+    ThreadingHTTPServer,
+)
 
 import pytest
+from harness.rest import wait_for
 from support.histograms import Histogram, read_mixed, write_mixed
 from support.metrics import Metrics
 from support.prometheus import PROMETHEUS_3, needs_prometheus_3, prometheus
@@ -24,6 +30,9 @@ SERIES = [
     ({"__name__": "cpu.load", "host.name": "a"}, [(T + 60_000, float("inf"))]),
     ({"__name__": "jobs_total", "path": "C:\\é,}#"}, [(T, 1), (T + 123, 2.5)]),
 ]
+# The spelling of a bound in a file, and in Prometheus 3.
+BOUNDS = {"1": "1.0", "-0": "0.0", ".250": "0.25", "-2e1": "-20.0", "999999": "999999.0", "1048576": "1.048576e+06", "1e100": "1e+100"}
+BOUNDS |= {"1e-4": "0.0001", "0.00001": "1e-05", "inf": "+Inf", "-Infinity": "-Inf", "nan": "NaN", "1e999": "1e999", "big": "big"}
 
 
 @pytest.fixture
@@ -73,6 +82,47 @@ def test_files_in_every_encoding(stele, run, tmp_path):
         metrics, "a.om", "--match", "jobs_total", "--start", "2026-01-01T00:00:00.001Z"
     )
     assert [path.name for path in tmp_path.iterdir()] == ["a.om"]
+
+
+def bounds_text(timestamp):
+    lines = []
+    for kind, suffix in [("histogram", "_bucket"), ("summary", ""), ("gauge", ""), ("gaugehistogram", "_bucket")]:
+        lines += [f"# TYPE {kind} {kind}", f"# HELP {kind} Text"]
+        lines += [f'{kind}{suffix}{{written="{bound}",le="{bound}",quantile="{bound}"}} 1{timestamp}' for bound in BOUNDS]
+    return "\n".join([*lines, "# EOF\n"])
+
+
+def rewritten_bounds(metrics):
+    found = [labels for labels, _ in metrics.read([("written", "=~", ".+")])]
+    assert len(found) == 4 * len(BOUNDS)
+    return {(s["__name__"], name, s["written"], s[name]) for s in found for name in ("le", "quantile") if s[name] != s["written"]}
+
+
+def expected_bounds():
+    labels = [("histogram_bucket", "le"), ("summary", "quantile")]
+    return {(*label, written, stored) for label in labels for written, stored in BOUNDS.items() if written != stored}
+
+
+def test_bounds_are_normalized_unless_they_are_wanted_verbatim(stele, run, tmp_path):
+    (tmp_path / "a.om").write_text(bounds_text(f" {T // 1000}"))
+    normalized, verbatim = Metrics.create(stele, "imported.normalized"), Metrics.create(stele, "imported.verbatim")
+    run(normalized, "a.om")
+    run(verbatim, "a.om", "--verbatim-labels")
+    assert (rewritten_bounds(normalized), rewritten_bounds(verbatim)) == (expected_bounds(), set())
+
+
+@needs_prometheus_3
+def test_a_real_prometheus_normalizes_the_same_bounds(tmp_path):
+    (tmp_path / "metrics").write_text(bounds_text(""))
+    with ThreadingHTTPServer(("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=tmp_path)) as target:
+        threading.Thread(target=target.serve_forever, daemon=True).start()
+        job = {"job_name": "file", "scrape_interval": "1s", "fallback_scrape_protocol": "OpenMetricsText1.0.0"}
+        job["static_configs"] = [{"targets": [f"127.0.0.1:{target.server_port}"]}]
+        with prometheus(tmp_path / "real", {"scrape_configs": [job]}, program=PROMETHEUS_3) as real:
+            wait_for("a scrape", lambda: real.read([("__name__", "=", "up")]))
+            found = rewritten_bounds(real)
+        target.shutdown()
+    assert found == expected_bounds()
 
 
 def test_a_bad_file_stops_the_import_before_any_write(stele, run, tmp_path):

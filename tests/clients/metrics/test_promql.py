@@ -165,3 +165,17 @@ def test_other_routes(pair):
     assert ours["headStats"].items() <= theirs["headStats"].items()
     for ranking in ["seriesCountByMetricName", "labelValueCountByLabelName"]:
         assert sorted(map(str, ours[ranking])) == sorted(map(str, theirs[ranking]))
+
+
+def test_names_are_dropped_at_once_with_an_info(pair, version):
+    """Prometheus answers these differently only with the experimental flag promql-delayed-name-removal."""
+    typed = 'label_replace(up, "__type__", "gauge", "", "")'
+    queries = [
+        'label_replace(-up, "source", "$1", "__name__", "(.+)")',
+        'count by (__name__) (up or label_replace(-up, "sign", "minus", "", ""))',
+        f"({typed} * 2) and {typed}",
+        f"({typed} * 2) or {typed}",
+    ]
+    assert compare(pair, [("query", {"query": query, "time": NOW}) for query in queries]) >= 3
+    for query in queries:
+        assert ("infos" in pair[0].request("GET", "/api/v1/query?" + urlencode({"query": query, "time": NOW})).json) == (version == 3)

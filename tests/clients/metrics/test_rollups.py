@@ -181,6 +181,24 @@ def test_a_run_after_empty_hours_still_has_the_tablets_roll_up(stele):
     assert wait_for("the run's record", lambda: stele.rest.sql(runs))[0][0] < 8 * len(data["a"])
 
 
+def test_large_runs_overwrite_each_other_and_reach_their_readers(stele):
+    """Tablets stage runs of this size as series pages."""
+    table = "rollups.wide"
+    metrics = Metrics.create(stele, table, retention=KEEP)
+    stele.cli("sql", "--write", f"create materialized view {table}_total as select sum(sum) as total from {table}_hourly")
+    for factor in (1.0, 2.0):
+        data = {f"h{n}": {START + half * HOUR // 2: factor * (n + half) for half in range(4)} for n in range(3000)}
+        if factor > 1:
+            data["h7"] = dict.fromkeys(data["h7"], STALE)
+        metrics.write(series(data))
+        total = sum(value for samples in data.values() for _, value in live(samples))
+        wait_for("the reader", lambda total=total: stele.rest.sql(f"select total from {table}_total") == [[total]])
+        assert rolled_up(stele, table) == expected(data)
+    for command in ("derived verify", "admin scrub", "admin compact"):
+        stele.cli(*command.split(), f"{table}_hourly")
+    assert rolled_up(stele, table) == expected(data)
+
+
 def test_raw_alone_expires_samples_without_a_rollup(stele):
     table = "rollups.none"
     metrics = Metrics.create(stele, table, retention=KEEP)

@@ -63,6 +63,10 @@ pub(super) fn successor(state: &mut ClusterState, former: &Table, copy: &Table, 
     ddl::check_unprotected(state, rollup.id)?;
     readers::check_unread(state, &rollup)?;
     claims::abort_all(state, rollup.id, at);
+    // It reads the copy again once that has its new name.
+    if let Some(derived) = state.derived.get_mut(&rollup.id) {
+        derived.inputs.clear();
+    }
     state.definitions.remove(&rollup.name);
     state.tables.insert(rollup.id, Arc::new(Table { name: former.name.clone(), ..rollup.respecified(former.spec.clone()) }));
     Ok(rollup.id)
