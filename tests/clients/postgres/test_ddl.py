@@ -141,6 +141,12 @@ def test_refresh_waits_for_all_ancestors(db: Connection) -> None:
         assert db.execute("table chain4").fetchall() == [(n + 4,)]
 
 
+def test_ddl_over_rest_asks_for_the_write_flag(stele: Stele) -> None:
+    for statement in "create table nowhere.t (a int)", "select 1 as a into unflagged":
+        with pytest.raises(RestError, match="--write"):
+            stele.rest.sql(statement)
+
+
 def test_statements_have_metrics(stele: Stele, db: Connection) -> None:
     outcomes = [("CREATE", "ok"), ("CREATE", "error"), ("INSERT", "ok"), ("UPDATE", "ok"), ("DELETE", "error")]
     names = [f'stele_sql_statements_total{{command="{command}",outcome="{outcome}"}}' for command, outcome in outcomes]

@@ -117,7 +117,11 @@ pub async fn run(State(app): State<Arc<App>>, headers: HeaderMap, Json(query): J
     let began = app.cluster.clock().monotonic();
     let sql = authorized::sql(&consistency::reader(&app));
     let batches = sql.query(query.sql_version.unwrap_or_default(), &query.query, query.values()?).await;
-    let batches = batches.map_err(|e| if e.kind == ErrorKind::InvalidArgument && is_write(&query.query) { write::refusal() } else { e });
+    let batches = batches.map_err(|e| match e.kind {
+        ErrorKind::InvalidArgument if is_write(&query.query) => write::refusal(),
+        ErrorKind::NotFound if is_write(&query.query) => e.context(write::refusal().message),
+        _ => e,
+    });
     let batches = batches.inspect_err(|_| sql.log().denied().iter().for_each(|table| crate::gate::audit_object(table)))?;
     authorized::report(sql.log())?;
     let schema = batches.schema();
