@@ -25,7 +25,7 @@ CHANGES = [
     "update q.dims set a = a + 1 where d % 3 = 0",
 ]
 QUERIES = [
-    "select count(*), min(f), max(f), sum(f), avg(f), count(f), min(t), max(t), max(id) from q.facts",
+    "select count(*), min(f), max(f), sum(f), avg(f), count(f), min(t)::timestamp, max(t)::timestamp, max(id) from q.facts",
     "select min(f), max(f), min(wild), max(wild) from q.facts",
     "select kind, sum(f), avg(f), min(f), sum(m), avg(d), sum(f) filter (where d < 9) from q.facts group by 1",
     "select u, sum(f), max(f), count(*) from q.facts group by 1",
@@ -77,9 +77,11 @@ DIMS = f"select i as d, {draw('a', 12)} as a from range(5, 600) ids(i)"
 
 def problems(stele, peer):
     for query in QUERIES:
-        expected, found = bag(peer.sql(query).fetchall()), bag(stele.execute(query).fetchall())
-        if found != expected:
-            yield f"{query}\n    {difference(expected, found)}"
+        expected = bag(peer.sql(query).fetchall())
+        # The second execution reuses the physical plan of the first.
+        for found in [bag(stele.execute(query).fetchall()) for _ in range(2)]:
+            if found != expected:
+                yield f"{query}\n    {difference(expected, found)}"
     values = defaultdict(list)
     for kind, value in peer.sql("select kind, wild from q.facts where wild is not null").fetchall():
         values[kind].append(value)

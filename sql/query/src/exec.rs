@@ -120,10 +120,14 @@ impl TabletScanExec {
         Self { hints, ..self }
     }
 
-    /// A copy for another execution, which reads the version `at` if there is one. `None` if planning has looked its rows up in an index.
-    pub(super) fn renewed(&self, at: Option<&VersionMap>, sample: Option<Arc<TableSample>>) -> Option<Self> {
-        let (at, hints) = (at.unwrap_or(&self.at).clone(), self.hints.renewed(sample)?);
-        Some(Self { at, hints, metrics: ExecutionPlanMetricsSet::new(), ..self.clone() })
+    /// A copy with this sample, for another execution. `None` if planning has looked its rows up in an index.
+    pub(super) fn renewed(&self, sample: Option<Arc<TableSample>>) -> Option<Self> {
+        Some(Self { hints: self.hints.renewed(sample)?, metrics: ExecutionPlanMetricsSet::new(), ..self.clone() })
+    }
+
+    /// The same scan of another version. The client carries the read level of its request.
+    pub(super) fn reading(self, cluster: Arc<Cluster>, at: VersionMap) -> Self {
+        Self { cluster, at, ..self }
     }
 
     pub(super) fn table_id(&self) -> TableId {

@@ -13,6 +13,7 @@ use crate::bounded_memory::{self, Footprint};
 use crate::day_truncation::DAYS;
 use crate::distributed::is_staged;
 use crate::fast_path::{find_join_keys, is_fast_path};
+use crate::functions::copy_numbers::number_by_image;
 use crate::partial_aggregate::group_at_tablets;
 use crate::{runtime_filter, statistics};
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
@@ -77,6 +78,7 @@ fn plan_portably<'a>(plan: &'a LogicalPlan, session: &'a dyn Session) -> BoxFutu
             if !version.is_v1() {
                 plan = push_implied_filters(plan)?;
             }
+            plan = plan.transform_up_with_subqueries(number_by_image)?.data;
             plan = group_at_tablets(plan, version).await?;
             plan = push_attributes(push_top_n(plan.transform_up_with_subqueries(count_days)?.data, &large)?)?;
         }

@@ -10,6 +10,7 @@ use arrow_schema::{FieldRef, Schema, SchemaRef};
 use arrow_select::take::take;
 use common::row::Row;
 use common::{Error, Result};
+use foldhash::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -37,6 +38,8 @@ pub(super) struct Assembly<W> {
     ordered: bool,
     reverse: bool,
     parts: Vec<Part<W>>,
+    /// The position of each part, by the address of its block's state.
+    places: HashMap<usize, usize>,
     /// The rows that were judged cell by cell; `None`: there were none yet.
     built: Option<BatchBuilder>,
     /// Where the next rows come from, in the output's order: rows of a part's block, or rows built.
@@ -88,7 +91,7 @@ fn count_runs(bits: &BooleanBuffer) -> usize {
 
 impl<W: ReadWide + Clone> Assembly<W> {
     pub(super) fn new(shape: Arc<Shape>, batch_rows: usize, ordered: bool, reverse: bool) -> Self {
-        Self { shape, batch_rows, ordered, reverse, parts: Vec::new(), built: None, order: Vec::new(), rows: 0 }
+        Self { shape, batch_rows, ordered, reverse, parts: Vec::new(), places: HashMap::default(), built: None, order: Vec::new(), rows: 0 }
     }
 
     pub(super) fn rows(&self) -> usize {
@@ -211,9 +214,9 @@ impl<W: ReadWide + Clone> Assembly<W> {
         self.note(Origin::Part(part), rows);
     }
 
-    /// The block's place among the parts: likely the last.
+    /// The block's place among the parts.
     fn part(&mut self, state: &Arc<BlockState>, wide: &W) -> usize {
-        self.parts.iter().rposition(|p| Arc::ptr_eq(&p.state, state)).unwrap_or_else(|| {
+        *self.places.entry(Arc::as_ptr(state).addr()).or_insert_with(|| {
             self.parts.push(Part { state: state.clone(), wide: wide.clone(), runs: Vec::new(), picked: Vec::new() });
             self.parts.len() - 1
         })
@@ -236,6 +239,7 @@ impl<W: ReadWide + Clone> Assembly<W> {
         if self.rows == 0 {
             return Ok(None);
         }
+        self.places.clear();
         let (mut parts, mut order, rows) =
             (std::mem::take(&mut self.parts), std::mem::take(&mut self.order), std::mem::take(&mut self.rows));
         let built = self.built.as_mut().filter(|built| built.rows() > 0).map(BatchBuilder::finish).transpose()?;

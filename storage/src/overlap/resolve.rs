@@ -121,15 +121,22 @@ impl Resolver {
     }
 
     async fn shares<R: SstableHandle>(&mut self, rivals: &Rivals<R>, block: &ColumnarBlock) -> Result<Shares<R>> {
-        let (first, last) = key_span(block);
+        let (id, mut span) = (BlockId::of(&rivals.own, block), None);
         let (mut lost, mut owners, mut contested, mut inputs) = (None, Vec::new(), None, Vec::new());
         // The rows that the last newer SSTable owns. Its tombstones follow its cells in the list.
         let mut owned: Option<(u64, BooleanBuffer)> = None;
         for rival in &rivals.list {
-            if !rival.may_have(&first, &last) {
-                continue;
-            }
-            let shared = self.intersector.shared_rows((&rivals.own, block), (&first[..], &last[..]), rival).await?;
+            // A repeated scan finds all results in the cache, and then decodes no key.
+            let cached = if span.is_none() { self.cache.shared_rows(id, rival.id()) } else { None };
+            let shared = if let Some(shared) = cached {
+                shared
+            } else {
+                let (first, last) = &*span.get_or_insert_with(|| key_span(block));
+                if !rival.may_have(first, last) {
+                    continue;
+                }
+                self.intersector.shared_rows((&rivals.own, block), (&first[..], &last[..]), rival).await?
+            };
             let Some(rows) = shared.rows else { continue };
             if rival.has_newer_cells() {
                 lost = union(lost, Some(&rows));

@@ -38,6 +38,11 @@ const MAX_KEYS_PERCENT: usize = 90;
 const MAX_RANGE_PAIRS: usize = 1 << 16;
 /// The most ranges that a list of keys may become. A salted key can multiply them.
 const MAX_RANGES: usize = 4096;
+/// In a table of at least so many rows, a key range costs about as much as filtering [`ROWS_PER_RANGE`] rows by a key set.
+const LARGE_TABLE_ROWS: u64 = 1 << 19;
+const ROWS_PER_RANGE: u64 = 8192;
+/// Keys that are fewer than one in so many of the column's values are looked up anyway, because a scan would examine mostly other rows.
+const VALUES_PER_SPARSE_KEY: f64 = 256.0;
 
 /// The values of one key column on the build side of a join.
 #[derive(Debug)]
@@ -76,7 +81,7 @@ impl Publisher {
 
     /// A receiver for the scan column at `index`.
     pub(crate) fn subscribe(&self, index: usize, column: &str) -> Subscription {
-        Subscription { id: self.id, index, column: column.to_owned(), state: self.state.subscribe(), lookup: None }
+        Subscription { id: self.id, index, column: column.to_owned(), state: self.state.subscribe(), lookup: None, table_rows: 0 }
     }
 
     /// Releases the waiting scans, with keys or without a filter.
@@ -93,12 +98,14 @@ pub(crate) struct Subscription {
     column: String,
     state: watch::Receiver<State>,
     lookup: Option<Arc<JoinLookup>>,
+    /// Of the scanned tablets; 0 if that is unknown.
+    table_rows: u64,
 }
 
 impl Subscription {
     /// The same filter, whose keys the scan looks up if they are few.
-    pub(crate) fn with_lookup(self, lookup: Option<JoinLookup>) -> Self {
-        Self { lookup: lookup.map(Arc::new), ..self }
+    pub(crate) fn with_lookup(self, lookup: Option<JoinLookup>, table_rows: u64) -> Self {
+        Self { lookup: lookup.map(Arc::new), table_rows, ..self }
     }
 
     /// The ranges of the rows with these keys, unless a scan costs less, or [`restrict`] finds them without a request.
@@ -186,9 +193,10 @@ impl ScanHints {
             for mut filter in hints.filters.clone() {
                 let keys = filter.receive(start + MAX_WAIT).await;
                 if let Some(keys) = keys.filter(|keys| hints.is_selective(&filter, keys)) {
-                    restrict(&mut wanted, &table, &filter.column, &keys);
+                    let seeks = !hints.are_dense(&filter, &keys);
+                    restrict(&mut wanted, &table, &filter.column, &keys, seeks);
                     applied.add(1);
-                    if let Some(found) = filter.look_up(&keys, |rows| examined.add(rows as usize)).await {
+                    if seeks && let Some(found) = filter.look_up(&keys, |rows| examined.add(rows as usize)).await {
                         wanted.spec.ranges = ranges::intersection(found.to_vec(), wanted.spec.ranges);
                         looked_up.add(1);
                     }
@@ -198,6 +206,14 @@ impl ScanHints {
             wanted
         }
         .boxed()
+    }
+
+    /// Whether values of the leading key part touch so many blocks that one range with a key set costs less than a range for each.
+    fn are_dense(&self, filter: &Subscription, keys: &JoinKeys) -> bool {
+        let column = self.sample.as_ref().and_then(|sample| sample.column(&filter.column));
+        filter.lookup.as_ref().is_some_and(|lookup| lookup.index().is_none())
+            && (LARGE_TABLE_ROWS..keys.distinct as u64 * ROWS_PER_RANGE).contains(&filter.table_rows)
+            && column.is_some_and(|column| keys.distinct as f64 * VALUES_PER_SPARSE_KEY > column.distinct)
     }
 
     /// A build side can have more keys than the column has values, and still match few rows, as one month of every year does.
@@ -228,7 +244,8 @@ impl fmt::Display for ScanHints {
     }
 }
 
-fn restrict(wanted: &mut TabletScan, table: &Table, column: &str, keys: &JoinKeys) {
+/// With `seeks`, each listed value of the leading key part becomes a key range.
+fn restrict(wanted: &mut TabletScan, table: &Table, column: &str, keys: &JoinKeys, seeks: bool) {
     if keys.values.as_ref().is_some_and(Vec::is_empty) {
         return wanted.spec.ranges.clear();
     }
@@ -241,7 +258,11 @@ fn restrict(wanted: &mut TabletScan, table: &Table, column: &str, keys: &JoinKey
         restrict_times(wanted, TimeRange { start: *min, end: Micros(max.0.saturating_add(1)) });
     }
     if table.key_schema().unsalted().first().is_some_and(|part| part.name == column) {
-        let listed = keys.values.as_ref().and_then(|values| values.iter().map(|v| value(v, ty).map(Some)).collect::<Option<Vec<_>>>());
+        let listed = keys
+            .values
+            .as_ref()
+            .filter(|_| seeks)
+            .and_then(|values| values.iter().map(|v| value(v, ty).map(Some)).collect::<Option<Vec<_>>>());
         let between = bounds.map(|(min, max)| KeyPartConstraint::Between(Bound::Included(min), Bound::Included(max)));
         let mut constraints = listed.map(KeyPartConstraint::OneOf).into_iter().chain(between);
         if let Some(ranges) = constraints.find_map(|constraint| intersection(table, &wanted.spec.ranges, constraint)) {

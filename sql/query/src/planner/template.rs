@@ -95,7 +95,7 @@ impl Optimized {
             return Ok(plan);
         }
         let plan = plan_portably(&self.plan, session).await?;
-        let blank = copy(&plan, &|scan| scan.renewed(None, None), &mut NewResults::default(), 0);
+        let blank = copy(&plan, &|scan| scan.renewed(None), &mut NewResults::default(), 0);
         *slot.0.lock() = blank.map(|plan| Arc::new(Template { plan, catalog_version, samples }));
         Ok(plan)
     }
@@ -106,9 +106,12 @@ impl Template {
         let mut versions: HashMap<TableId, _> = HashMap::new();
         for (source, scan) in scans {
             let Some(version) = source.read_again(scan).await? else { return Ok(None) };
-            versions.insert(source.table.id, version);
+            versions.insert(source.table.id, (source.cluster().clone(), version));
         }
-        let bind = |scan: &TabletScanExec| scan.renewed(Some(versions.get(&scan.table_id())?), profiles.sample(scan.table_id()));
+        let bind = |scan: &TabletScanExec| {
+            let (cluster, at) = versions.get(&scan.table_id())?.clone();
+            Some(scan.renewed(profiles.sample(scan.table_id()))?.reading(cluster, at))
+        };
         Ok(copy(&self.plan, &bind, &mut NewResults::default(), 0))
     }
 }

@@ -57,7 +57,7 @@ fn subscribe_scan(scan: &TabletScanExec, column: usize, publisher: &Publisher) -
     if is_small || !is_stored {
         return Ok(None);
     }
-    let hints = scan.hints().with_filter(publisher.subscribe(column, name).with_lookup(lookup));
+    let hints = scan.hints().with_filter(publisher.subscribe(column, name).with_lookup(lookup, scan.stored_rows().unwrap_or(0)));
     Ok(hints.map(|hints| Arc::new(scan.clone().with_hints(hints)) as Plan))
 }
 

@@ -7,6 +7,7 @@ use arrow_array::{Array, ArrayRef, DictionaryArray, UInt32Array};
 use arrow_schema::{DECIMAL64_MAX_PRECISION, DataType};
 use arrow_select::concat::concat;
 use common::Result;
+use foldhash::HashMap;
 use std::sync::Arc;
 
 /// A dictionary is kept if it has at least this many rows for each entry.
@@ -32,23 +33,24 @@ pub(in crate::arrow) fn gather_compact(ty: &DataType, pieces: &[Piece<'_>], rows
 
 /// The concatenated entries of several pages.
 #[derive(Default)]
-struct Entries<'a> {
+struct Entries {
     arrays: Vec<ArrayRef>,
     count: usize,
-    /// The dictionary columns that were added, each with the position of its first entry.
-    added: Vec<(&'a Column, usize)>,
+    /// The position of the first entry of each dictionary, by the address of its column.
+    added: HashMap<usize, usize>,
 }
 
-impl<'a> Entries<'a> {
+impl Entries {
     /// The position of the first entry of a piece. Each row of a piece without a dictionary becomes an entry.
-    fn add(&mut self, piece: &Piece<'a>) -> Result<usize> {
+    fn add(&mut self, piece: &Piece<'_>) -> Result<usize> {
         let (first, from, rows) = (self.count, piece.rows.start, piece.rows.len());
         let array: ArrayRef = match &piece.column.form {
             Form::Dict { entries, .. } => {
-                if let Some((_, known)) = self.added.iter().rfind(|(column, _)| std::ptr::eq(*column, piece.column)) {
+                let address = std::ptr::from_ref::<Column>(piece.column).addr();
+                if let Some(known) = self.added.get(&address) {
                     return Ok(*known);
                 }
-                self.added.push((piece.column, first));
+                self.added.insert(address, first);
                 entries.clone()
             }
             Form::Text(array) => Arc::new(array.slice(from, rows)),

@@ -227,7 +227,17 @@ impl<R: SstableHandle> Head<R> {
     fn find_key(&mut self, all: &MergeContext) {
         if let Next::Rows(Window { block, rows, .. }) = &self.next {
             let by_last_row = all.scan.reverse || (all.any_order && self.rivals.is_some());
-            block.copy_key(if by_last_row { rows.end - 1 } else { rows.start }, &mut self.window_key);
+            // Any order of such windows is right, and the index has a key that is nearly as good and need not be decoded.
+            let following = match &self.input {
+                Input::Source(Source::Sstable(cursor)) if by_last_row && all.any_order && rows.end == block.rows() => {
+                    cursor.next_block_key()
+                }
+                _ => None,
+            };
+            match following {
+                Some(key) => key.clone_into(&mut self.window_key),
+                None => block.copy_key(if by_last_row { rows.end - 1 } else { rows.start }, &mut self.window_key),
+            }
         }
     }
 

@@ -36,6 +36,7 @@ use common::{Error, Result};
 use context::MergeContext;
 use futures::future::try_join_all;
 use head::Head;
+use std::cmp::Ordering;
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
@@ -164,7 +165,9 @@ impl<R: SstableHandle> RunMerge<R> {
             head.announce(&mut self.resolver);
             if has_rows {
                 let reverse = self.all.scan.reverse;
-                let place = self.heads.partition_point(|other| if reverse { other.key() > head.key() } else { other.key() < head.key() });
+                let key = head.key().unwrap_or_default();
+                let before = if reverse { Ordering::Greater } else { Ordering::Less };
+                let place = self.heads.partition_point(|other| compare_keys(other.key().unwrap_or_default(), key) == before);
                 self.heads.insert(place, head);
             }
         }
@@ -303,6 +306,14 @@ enum FirstRows {
     Single,
     /// One row that is stepped over.
     Hidden,
+}
+
+/// Most keys differ in their first 16 bytes, which are compared without a call.
+fn compare_keys(a: &[u8], b: &[u8]) -> Ordering {
+    match a.first_chunk().zip(b.first_chunk()) {
+        Some((a, b)) if a != b => u128::from_be_bytes(*a).cmp(&u128::from_be_bytes(*b)),
+        _ => a.cmp(b),
+    }
 }
 
 fn has_cells(sstable: &SstableRef, scan: &Scan) -> bool {

@@ -211,6 +211,8 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
     fn open(&mut self, number: usize, fresh: bool) -> Step<()> {
         let block = self.block(number)?;
         let Some(range) = self.scan.range(self.range) else { return Ok(()) };
+        let all = KeyRange::ALL;
+        let range = if !fresh && self.is_within(number, range) { &all } else { range };
         self.position = Some(match block {
             Block::Columnar(block) => Position::Columnar(Columnar::new(number, block, range, self.scan.reverse, self.position.take())),
             Block::Keyed(block) => {

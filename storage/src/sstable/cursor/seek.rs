@@ -158,6 +158,13 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
         Ok(())
     }
 
+    /// Whether the index at hand proves that all rows of a block are in `range`. Its keys then need not be searched.
+    pub(super) fn is_within(&self, number: usize, range: &KeyRange) -> bool {
+        let held = self.partitions.iter().find(|(held, _)| *held == number / PARTITION_ENTRIES);
+        let Some([entry, next, ..]) = held.and_then(|(_, partition)| partition.get(number % PARTITION_ENTRIES..)) else { return false };
+        entry.first_key >= range.start && range.end.as_ref().is_none_or(|end| next.first_key < *end)
+    }
+
     /// Whether a block, and all behind it, lies outside the range.
     fn past(&mut self, meta: &Meta, number: usize, range: &KeyRange) -> Step<bool> {
         if !self.scan.reverse {

@@ -4,6 +4,7 @@ use super::position::Position;
 use super::{BlockCursor, State};
 use crate::sstable::block::columnar::ColumnarBlock;
 use crate::sstable::index::Bounds;
+use crate::sstable::index::PARTITION_ENTRIES;
 use crate::sstable::reader::{Reader, Step, Stop};
 use common::Result;
 use std::ops::{Deref, Range};
@@ -31,6 +32,13 @@ impl Window {
 }
 
 impl<R: Deref<Target = Reader>> BlockCursor<R> {
+    /// The first key of the block after that of the last [window](Self::window), if the index at hand has it.
+    pub(crate) fn next_block_key(&self) -> Option<&[u8]> {
+        let Some(Position::Columnar(at)) = &self.position else { return None };
+        let (_, partition) = self.partitions.iter().find(|(held, _)| *held == at.number / PARTITION_ENTRIES)?;
+        partition.get(at.number % PARTITION_ENTRIES + 1).map(|next| &next.first_key[..])
+    }
+
     pub(crate) fn reader(&self) -> &R {
         &self.reader
     }
