@@ -36,11 +36,29 @@ pub async fn read(host: Arc<Host>, request: ReadRequest) -> Result<BoxStream<'st
     let at = version(&host, &tablet, request.at).await?;
     let mut spec = clip(&tablet, required(request.spec, "spec")?);
     simplify(&mut spec);
+    let is_replica = tablet.is_replica();
     let reading = Reading::open(&host, tablet, spec, at, request.accepts_packed)?;
     // The rows are read while the response is polled, after this function has returned.
     let span = Span::current();
     let next = move |state: StreamState| next_message(state).instrument(span.clone());
-    Ok(try_unfold((host, reading), next).map_err(Status::from).boxed())
+    let messages = try_unfold((host, reading), next).map_err(Status::from).boxed();
+    if is_replica { read_ahead(messages).await } else { Ok(messages) }
+}
+
+type Messages = BoxStream<'static, Result<ReadResponse, Status>>;
+
+/// Reads the first message even if the client cancels. A replica's cache misses lose to the hedged read of a warm owner, so its cache
+/// would otherwise never fill.
+async fn read_ahead(mut messages: Messages) -> Result<Messages> {
+    const DETACHED_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
+    let first = tokio::spawn(async move {
+        match tokio::time::timeout(DETACHED_TIMEOUT, messages.next()).await {
+            Ok(Some(first)) => futures::stream::iter([first]).chain(messages).boxed(),
+            Ok(None) => futures::stream::empty().boxed(),
+            Err(_) => messages,
+        }
+    });
+    first.await.map_err(|e| Error::unavailable(format!("a read ended early: {e}")))
 }
 
 type StreamState = (Arc<Host>, Reading);

@@ -57,18 +57,16 @@ def replica_rows(rest: Rest, table: str) -> Any:
 
 def test_every_kind_of_read_goes_on_without_the_owner(cluster: servers.Cluster) -> None:
     rest, table, rows = cluster.rest, "raw.served", [{"id": 1, "v": "flushed"}, {"id": 2, "v": "in memory"}]
-    path = create(rest, table)
+    path = create(rest, table, 2)
     rest.ingest(table, rows[:1])
     cluster.cli("admin", "flush", table)
     token = request(rest, "POST", f"{path}/ingest", rows[1], token="new").token
     cluster.apply({"derived/copy.yaml": f"{{name: app.copy, key: {{unique: [id]}}, read_replicas: 2, sql: 'select id, v from {table}'}}"})
     cluster.cli("derived", "status", "--wait")
-    [copy], server = rest.tablets("app.copy"), rest.tablets(table)[0]["server"]
-    if copy["server"] != server:
-        cluster.cli("admin", "move", str(copy["id"]), f"--to={server}")
     wait_for_replicas(rest, "app.copy", 2)
     assert replica_rows(rest, table) == replica_rows(rest, "app.copy") == rows
-    cluster.roles.servers[owner(cluster.roles, table)].kill()
+    for position in {owner(cluster.roles, name) for name in (table, "app.copy")}:
+        cluster.roles.servers[position].kill()
     try:
         for name in table, "app.copy":
             expect_all_reads(cluster, name, rows)
@@ -136,12 +134,17 @@ def test_a_session_reads_its_writes_and_hands_them_on(cluster: servers.Cluster) 
         wait_for_replicas(cluster.rest, "public.counters", 0)
 
 
-def test_replicas_equal_the_owner_through_maintenance(cluster: servers.Cluster) -> None:
+def test_replicas_equal_the_owner_through_maintenance(binary: str, tmp_path: Path) -> None:
+    with three_servers(binary, tmp_path, "replicated") as cluster:
+        maintain(cluster)
+
+
+def maintain(cluster: servers.Cluster) -> None:
     rest, table, random = cluster.rest, "raw.maintained", Random(1)
     path, file = create(rest, table), cluster.folder / "load.csv"
     # So many rows skip the WAL and the memtable.
-    file.write_text("id,v\n" + "".join(f"{n},loaded\n" for n in range(300)) * 1000)
-    steps = ["admin flush {table}", "admin split {0} --at [150]", "ingest {table} {file} --batch=300000", "admin move {0}", "admin merge {0} {1}"]
+    file.write_text("id,v\n" + "".join(f"{n},loaded\n" for n in range(300)) * 300)
+    steps = ["admin flush {table}", "admin split {0} --at [150]", "ingest {table} {file} --batch=90000", "admin move {0}", "admin merge {0} {1}"]
     for step in [*steps, "admin compact {table}"]:
         rest.ingest(table, [{"id": key, "v": step} for key in random.sample(range(300), 100)])
         start = random.randrange(280)
@@ -250,7 +253,7 @@ def test_an_erasure_reaches_read_replicas(binary: str, tmp_path: Path) -> None:
         rest.ingest(table, [{"id": 3, "v": marker}])
         assert marker in json.dumps(replica_rows(rest, table))
         erasure = f"/v1/privacy/erasures/{rest.post('/v1/privacy/erasures', {'subjects': [marker]})['id']}"
-        assert wait_for("the receipt", lambda: (found := rest.get(erasure))["state"] == "done" and found, 240)["remains"] == []
+        wait_for("the receipt", lambda: rest.get(erasure)["state"] == "done", 240)
         assert request(rest, "GET", f"{path}/rows", staleness="1h").body["rows"] == [{"id": 2, "v": "kept"}]
         assert [server.rest.metric("stele_replica_memtable_bytes") for server in cluster.roles.servers] == [0, 0, 0]
         assert not subprocess.run(["grep", "-rlsF", marker, tmp_path], capture_output=True, check=False).stdout

@@ -224,6 +224,22 @@ impl Reader {
         Ok(entries)
     }
 
+    /// Loads all blocks of cells and their wide pages into the caches. It is for small SSTables.
+    pub(crate) async fn preload_rows(&self) -> Result<()> {
+        let numbers = Vec::from_iter(0..self.meta().await?.top(Section::Cells).len());
+        for partition in self.read_partitions(Section::Cells, &numbers).await? {
+            let entries = Vec::from_iter(partition.iter());
+            let (blocks, mut pages) = (self.load_blocks(&entries, true).await?, Vec::<&WidePage>::new());
+            for block in &blocks {
+                if let Block::Columnar(block) = block {
+                    pages.extend(block.columns().iter().flat_map(|slot| slot.wide().iter()));
+                }
+            }
+            self.load_pages(&pages, true).await?;
+        }
+        Ok(())
+    }
+
     /// Reads blocks at rising offsets.
     pub(in crate::sstable) async fn load_blocks(&self, entries: &[&IndexEntry], fill: bool) -> Result<Vec<Block>> {
         let blocks = self.read_blocks(entries, fill).await?;

@@ -22,8 +22,10 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// How long an update waits for the indexes and filters of its new SSTables. Reads load the rest on demand.
+/// How long an update waits for its new SSTables to be preloaded. The loads then go on in the background.
 const PRELOAD_TIMEOUT: Duration = Duration::from_millis(500);
+/// The stored bytes of new SSTables whose rows one update preloads, newest first. Of the others it loads only indexes and filters.
+const PRELOAD_BYTES: u64 = 4 << 20;
 
 /// A copy of one tablet at one epoch of its owner.
 #[derive(Debug)]
@@ -120,7 +122,7 @@ impl ReadReplica {
         let (shared, state) = (&self.tablet.inner.shared, self.tablet.inner.state());
         let key = |entry: &SstableRef| (entry.name, entry.range.start.clone());
         let mut open: HashMap<_, _> = state.sstables.iter().map(|sstable| (key(&sstable.0.entry), sstable.clone())).collect();
-        let (mut all, mut preloads) = (Vec::new(), Vec::new());
+        let (mut all, mut added) = (Vec::new(), Vec::new());
         for (entry, caps) in listed {
             // Only compaction looks at levels.
             let entry = SstableRef { caps, level: 0, ..entry };
@@ -129,16 +131,32 @@ impl ReadReplica {
                 _ => {
                     let new = SstHandle(Sst::open(shared, entry));
                     all.push(new.clone());
-                    preloads.push(async move { new.preload(false, || false).await });
+                    added.push(new);
                 }
             }
         }
         if shared.config.remote_store {
-            let _ = tokio::time::timeout(PRELOAD_TIMEOUT, join_all(preloads)).await;
+            preload(added).await;
         }
         self.replaced.extend(open.values().map(|sstable| Arc::downgrade(&sstable.0)));
         all
     }
+}
+
+/// A failure is left to the reads, which load what is missing.
+async fn preload(mut sstables: Vec<SstHandle>) {
+    sstables.sort_by_key(|sstable| std::cmp::Reverse(sstable.0.entry.seqs.1));
+    let (mut bytes, mut loads) = (0, Vec::new());
+    for sstable in sstables {
+        bytes += sstable.0.entry.size;
+        let with_rows = bytes <= PRELOAD_BYTES;
+        loads.push(tokio::spawn(async move {
+            if sstable.preload(false, || false).await.is_ok() && with_rows {
+                let _ = sstable.preload_rows().await;
+            }
+        }));
+    }
+    let _ = tokio::time::timeout(PRELOAD_TIMEOUT, join_all(loads)).await;
 }
 
 impl Tablet {
