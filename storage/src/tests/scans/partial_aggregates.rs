@@ -2,6 +2,7 @@
 
 use super::arrow::{Op, Run, key_of, op, rising, scan_spec, table};
 use crate::arrow::ScanSpec;
+use arrow_array::Array;
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Date32Type, Decimal128Type, Float64Type, Int64Type, TimestampMicrosecondType};
 use arrow_array::{ArrayRef, RecordBatch};
