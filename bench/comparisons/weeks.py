@@ -29,8 +29,8 @@ SIZES_AT_SCALE_1 = (5_000_000, 50_000_000)
 EVENTS_PER_USER, DAYS, HOT_USERS, CHECKED_USERS = 50, 30, 10, 20
 # The block cache of `stele up` with 2 GiB.
 CACHE_BYTES = 128 << 20
-FROM = "2026-01-24T00:00:00Z"
-IN_WEEK = f""""at" >= '{FROM[:10]}'"""
+FROM = "2026-01-24T00:00:01Z"
+IN_WEEK = f""""at" >= '{FROM[:-1]}'"""
 TABLE = "raw.events"
 # The other columns of the file become undeclared attributes.
 SPEC = {

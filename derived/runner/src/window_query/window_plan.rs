@@ -151,7 +151,7 @@ pub async fn start(session: &SessionState, plan: &LogicalPlan) -> Result<(Arc<dy
 /// What operators ask for while they run. Each has its functions with it: those of the session, which are hundreds, stay there.
 #[must_use]
 pub fn task(session: &SessionState) -> TaskContext {
-    let (id, config, runtime) = (session.session_id().to_owned(), session.config().clone(), session.runtime_env().clone());
+    let (id, config, runtime) = (session.session_id().to_owned(), session.config().clone(), query::Footprint::runtime(session));
     TaskContext::new(None, id, config, HashMap::new(), HashMap::new(), HashMap::new(), HashMap::new(), runtime)
 }
 

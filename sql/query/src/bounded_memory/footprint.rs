@@ -1,5 +1,7 @@
 //! The memory footprint of a session: how much speed its plans give up in order to use less memory.
 
+use super::early_spill::EarlySpillPool;
+use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::execution::session_state::SessionState;
 use datafusion::prelude::SessionConfig;
 use serde::{Deserialize, Serialize};
@@ -11,6 +13,8 @@ const MIN_BATCH_ROWS: usize = 16;
 const BATCH_DIVISOR: usize = 8;
 /// DataFusion plans a sort-merge join only for two or more partitions.
 const JOIN_PARTITIONS: usize = 2;
+/// A hash aggregate's share, in [merge reservations](crate::fit_merge_reservation): an eighth of the process's memory, up to 160 MiB.
+const AGGREGATE_SHARE: usize = 16;
 
 /// Each level follows an attempt that ran out of memory at the level before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +53,19 @@ impl Footprint {
         optimizer.prefer_hash_join = false;
         optimizer.enable_round_robin_repartition = false;
         (optimizer.repartition_aggregations, optimizer.repartition_windows, optimizer.repartition_sorts) = (false, false, false);
+    }
+
+    /// The runtime for the plans of a session in a process with a hard memory limit.
+    #[must_use]
+    pub fn runtime(session: &SessionState) -> Arc<RuntimeEnv> {
+        let runtime = session.runtime_env();
+        // The last level is for large values, and one of them may need the whole pool.
+        if Self::of(session.config()) != Self::Reduced {
+            return runtime.clone();
+        }
+        let share_bytes = AGGREGATE_SHARE * session.config_options().execution.sort_spill_reservation_bytes;
+        let memory_pool = Arc::new(EarlySpillPool { pool: runtime.memory_pool.clone(), share_bytes });
+        Arc::new(RuntimeEnv { memory_pool, ..RuntimeEnv::clone(runtime) })
     }
 
     pub(crate) fn of(config: &SessionConfig) -> Self {

@@ -6,6 +6,7 @@
 //! |---|---|---|
 //! | Window function that needs its whole partition | One partition at a time, spilled if it is large | `window` |
 //! | Sort or window function over small groups | One batch of groups at a time | `segmented` |
+//! | Hash aggregate of a run | The same, with a small share of the pool | `early_spill` |
 //! | Hash join | Sort-merge join | `footprint` |
 //! | Nested loop join, cross join | Block nested loop over a spilled build side | `nested_loop` |
 //! | `DISTINCT` aggregate | Sort, and number the duplicates | `distinct` |
@@ -17,6 +18,7 @@
 
 mod asof;
 mod distinct;
+mod early_spill;
 mod footprint;
 mod frames;
 mod nested_loop;

@@ -145,6 +145,19 @@ async fn distinct_aggregates_over_grouping_sets_finish_with_a_smaller_footprint(
 }
 
 #[tokio::test]
+async fn a_reduced_footprint_spills_groups_long_before_the_pool_is_full() {
+    let sql = "select text, count(*) from d.t group by 1";
+    for (footprint, spills) in [(Footprint::Normal, false), (Footprint::Reduced, true)] {
+        let session = session(1 << 30, footprint);
+        let plan = session.create_physical_plan(&crate::plan(&session, sql).await.unwrap()).await.unwrap();
+        let runtime = Footprint::runtime(&session);
+        let session = SessionStateBuilder::new_from_existing(session).with_runtime_env(runtime).build();
+        assert!(sorted_rows(plan.clone(), &session).await.unwrap() == expected(sql).await);
+        assert_eq!(plan.exists(|node| Ok(node.metrics().and_then(|metrics| metrics.spill_count()) > Some(0))).unwrap(), spills);
+    }
+}
+
+#[tokio::test]
 async fn not_in_keeps_its_nulls_with_a_smaller_footprint() {
     for listed in ["id < 0", "id < 20", "id between 10 and 20"] {
         assert_same(&format!("select id from d.t where k not in (select k from d.t where {listed})"), Footprint::Reduced).await;

@@ -22,7 +22,7 @@ use datafusion::common::{Result, Statistics};
 use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::physical_expr::expressions::{CastExpr, Column, Literal};
-use datafusion::physical_expr::{OrderingRequirements, PhysicalExpr};
+use datafusion::physical_expr::{OrderingRequirements, PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet};
 use datafusion::physical_plan::statistics::{ChildStats, StatisticsArgs};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -43,6 +43,8 @@ const MAX_GROUP_BATCHES: usize = 16;
 const MAX_GROUP_BYTES: usize = 8 << 20;
 /// The rows of a segment are in memory as input batches, as one batch, and as a result.
 const COPIES: usize = 3;
+/// The functions that put times into buckets, as partition keys often do.
+const TIME_BUCKETS: [&str; 3] = ["date_bin", "date_trunc", "day_of"];
 
 type Expr = Arc<dyn PhysicalExpr>;
 
@@ -72,6 +74,9 @@ fn is_cheap(expr: &Expr) -> bool {
     expr.downcast_ref::<Column>().is_some()
         || expr.downcast_ref::<Literal>().is_some()
         || expr.downcast_ref::<CastExpr>().is_some_and(|cast| is_cheap(cast.expr()))
+        || expr
+            .downcast_ref::<ScalarFunctionExpr>()
+            .is_some_and(|call| TIME_BUCKETS.contains(&call.name()) && call.args().iter().all(is_cheap))
 }
 
 /// Whether a key is cheap, and all of Arrow's and DataFusion's comparisons agree on which of its values are equal.
