@@ -63,7 +63,8 @@ fn a_large_request_body_continues_as_a_load_in_the_order_of_its_rows() {
 #[test]
 fn a_table_with_constraints_and_row_ids_skips_the_wal_unless_a_row_is_rejected() {
     let loader = Loader::new();
-    loader.rows("create table raw.checked (id bigint not null, name varchar(10), n bigint)");
+    loader.write("create.sql", "create table raw.checked (id bigint not null, name varchar(10), n bigint)");
+    loader.run("sql --write --file create.sql").ok();
     loader.write("good.csv", format!("id,name,n\n{}-1,éééééééééé,\n", lines()));
     loader.run("ingest raw.checked good.csv --batch 30000").ok();
     assert_eq!(attached_rows(&loader), ROWS + 1);
