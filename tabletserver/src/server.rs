@@ -72,6 +72,8 @@ const _: () = {
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Bytes that all writes of one connection may have in flight.
 const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
+/// Calls that a client may cancel before they are accepted, as hedged reads do during a pause. More close its connection.
+const MAX_CANCELLED_CALLS: usize = 4096;
 /// How often a shutdown checks whether other servers have taken over the tablets.
 const HANDOVER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How often the WAL is checked for a failure.
@@ -295,6 +297,7 @@ impl Parts {
                 .http2_keepalive_timeout(Some(STAGE_KEEP_ALIVE_TIMEOUT))
                 .max_frame_size(MAX_FRAME_BYTES)
                 .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+                .http2_max_pending_accept_reset_streams(Some(MAX_CANCELLED_CALLS))
                 .accept_http1(true)
                 .layer(ingress);
             let served = server.add_service(service).serve_with_incoming_shutdown(listening.incoming, async {
