@@ -59,7 +59,7 @@ impl RunSpecBuilder<'_> {
         let room = |window| match last.get(&decision.table) {
             // One hour of a roll-up can have millions of rows, so its first run only measures their number.
             None if is_rollup => 1,
-            Some(run) if is_rollup && !is_repair => next_run::room(window, Some(run)).min(next_run::slow_start(window, run)),
+            Some(run) if is_rollup && !is_repair => next_run::slow_start(window, run),
             run => next_run::room(window, run),
         };
         let all = window.map(|w| match &ready {
