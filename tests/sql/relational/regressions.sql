@@ -179,3 +179,4 @@ with y as (select * from a) select id from y where k in (select k from b where b
 select a.*, 1.5 from a, b except all select a.*, 1.5 from a, c where c.k > a.k
 select n, t, c.k, array[x], b.s from c, b intersect all select n, t, c.k, array[c.x], a.s from c, a
 select 0.0::float8 * x, null::text, true, 'a' from a except all select 0.0::float8, null, true, 'a' from b where id > 2
+select count(*), sum(w) from (select i % 2 as w, i % 3 as x, 'a' as y, i < 0 as z from generate_series(1, 20000) g(i) except all select i % 2, 1, 'a', false from generate_series(1, 999) g(i)) q
