@@ -30,6 +30,8 @@ pub(crate) enum CacheMode {
     Decoded,
     /// [Bare](super::ColumnarBlock::bare): each scan decodes what it needs, and caches those pages within its budget.
     Bare(ByteBudget),
+    /// The same, but a block with an overflow page stays decoded. Each scan would otherwise decode that page and the versions again.
+    MostlyBare(ByteBudget),
     Not,
 }
 
@@ -88,6 +90,7 @@ impl CacheAdmission {
         let room = cache / 4 * MAX_SCAN_QUARTERS;
         let rest = match room.checked_sub(stored) {
             _ if 2 * stored + spread <= room.min(MAX_DECODED_BYTES) => CacheMode::Decoded,
+            Some(spare) if 2 * stored + spread <= room => CacheMode::MostlyBare(ByteBudget::new(spare.saturating_sub(stored / 2))),
             // A bare block takes more than its stored bytes.
             Some(spare) => CacheMode::Bare(ByteBudget::new(spare.saturating_sub(stored / 2))),
             None => CacheMode::Not,

@@ -249,7 +249,7 @@ impl Reader {
     pub(super) fn block_kept(&self, entry: &IndexEntry, keep: impl FnOnce() -> CacheMode) -> Option<Block> {
         let (block, keep) = match (self.context.cache.rows((self.number, entry.offset))?, keep()) {
             (Rows::Block(block), _) => (block, CacheMode::Not),
-            (Rows::Bare(block), CacheMode::Bare(budget)) => {
+            (Rows::Bare(block), CacheMode::Bare(budget) | CacheMode::MostlyBare(budget)) => {
                 let block = block.bare();
                 self.share_pages(&block, budget);
                 (Block::Columnar(Arc::new(block)), CacheMode::Not)
@@ -270,7 +270,10 @@ impl Reader {
     fn keep_block(&self, entry: &IndexEntry, block: &Block, keep: CacheMode) {
         match (keep, block) {
             (CacheMode::Not, _) => {}
-            (CacheMode::Bare(budget), Block::Columnar(block)) => {
+            (CacheMode::MostlyBare(_), Block::Columnar(columnar)) if columnar.has_overflow() => {
+                self.keep_rows(entry.offset, Rows::Block(block.clone()))
+            }
+            (CacheMode::Bare(budget) | CacheMode::MostlyBare(budget), Block::Columnar(block)) => {
                 self.keep_rows(entry.offset, Rows::Bare(Arc::new(block.bare())));
                 self.share_pages(block, budget);
             }
