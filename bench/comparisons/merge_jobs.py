@@ -92,7 +92,7 @@ def build_tables(run: Run, deployment: Deployment, events: Events, names: Iterab
             try:
                 cost = deployment.deploy({f"app.{name}": QUERIES[name]})
                 built = Built(cost, process_seconds(deployment.server.pid) - before)
-                report.progress(f"{cost.cpu_seconds:.1f} CPU-s, {built.gateway_seconds:.1f} in the gateway, {built.executions}")
+                report.progress(f"{cost.cpu_seconds:.2f} CPU-s, {built.gateway_seconds:.2f} in the gateway, {built.executions}")
                 check(deployment, events, name)
             except (AssertionError, SystemExit) as error:
                 run.fail(f"{name} of {events.rows} events: {error}")
