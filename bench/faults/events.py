@@ -81,6 +81,7 @@ class Load:
         bodies = ("".join(_line(self._random, n) for n in range(shape.batch)) for _ in range(0 if shape.is_random else BODIES))
         self._bodies = [body.encode().split(b"#") for body in bodies]
         self._idle: list[tuple[asyncio.StreamReader, asyncio.StreamWriter]] = []
+        self.stored_events = 0
         rest.wait_for_tablets()
 
     async def offer(self, seconds: float) -> list[Sent]:
@@ -130,5 +131,6 @@ class Load:
         if json.loads(answer).get("rows") != self.shape.batch:
             writer.close()
             return answer.decode()
+        self.stored_events += self.shape.batch
         self._idle.append((reader, writer))
         return ""

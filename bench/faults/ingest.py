@@ -41,7 +41,7 @@ class CpuMeter:
         return {role: sum(cpu_seconds({one.address: one.pid for one in processes}).values()) for role, processes in self._roles.items()}
 
     def micros_per_event(self, events: int) -> float:
-        micros = {role: (now - self._before[role]) * 1e6 / events for role, now in self._seconds().items()}
+        micros = {role: (now - self._before[role]) * 1e6 / max(events, 1) for role, now in self._seconds().items()}
         print("  CPU per event:", ", ".join(f"{role} {value:.1f} µs" for role, value in micros.items()))
         return sum(micros.values())
 
@@ -53,7 +53,7 @@ def run(name: str, cluster: Cluster, load: Load, log: str, seconds: int) -> bool
     if name == "frozen":
         peer.signal(signal.SIGSTOP)
     sent = asyncio.run(load.offer(seconds))
-    meter.micros_per_event(load.shape.rate * seconds)
+    meter.micros_per_event(load.stored_events)
     if name == "frozen":
         peer.kill()
     p50, p99 = percentiles(sent)
@@ -72,7 +72,7 @@ def _kill(cluster: Cluster, load: Load, log: str, seconds: int) -> bool:
     with ThreadPoolExecutor(1) as pool:
         sending = pool.submit(lambda: asyncio.run(load.offer(seconds + MAX_RECOVERY_SECONDS + STABLE_SECONDS)))
         time.sleep(seconds)
-        micros, unflushed = meter.micros_per_event(load.shape.rate * seconds), victim.rest.metric("stele_memtable_bytes")
+        micros, unflushed = meter.micros_per_event(load.stored_events), victim.rest.metric("stele_memtable_bytes")
         killed = time.monotonic()
         victim.kill()
         wait_for("the failover", lambda: all(t["open"] and t["server"] != server for t in cluster.rest.get("/v1/cluster")["tablets"]))
