@@ -1,10 +1,13 @@
 """DDL statements give PostgreSQL's rows, command tags and SQLSTATEs, and their constraints hold for every writer."""
 
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import psycopg
 import pytest
+from harness import processes
 from harness.rest import RestError, wait_for
+from support import LONG
 from support.postgres import Postgres
 from support.servers import Stele
 from wire_tables import Connection, connect, failure
@@ -139,6 +142,18 @@ def test_refresh_waits_for_all_ancestors(db: Connection) -> None:
     for n in range(5):
         db.execute(f"insert into chain0 values ({n}); refresh materialized view chain4")
         assert db.execute("table chain4").fetchall() == [(n + 4,)]
+
+
+@pytest.mark.skipif(not LONG, reason="each wait for a report takes seconds: set STELE_TEST_LONG=1")
+def test_refresh_waits_for_the_runner_of_another_gateway(binary: str, tmp_path: Path) -> None:
+    with processes.cluster(binary, tmp_path, servers=1, master_count=1) as cluster:
+        for query in "create table t (n int)", "create materialized view a as table t", "create materialized view b as table a":
+            cluster.rest.post("/v1/sql", {"query": query, "write": True})
+        with processes.Process([binary, "gateway", "--runs=false", "--masters", cluster.masters[0].address], tmp_path / "idle.log") as idle:
+            processes.wait_until_ready(idle)
+            for query in "insert into t values (1)", "refresh materialized view b":
+                idle.rest.post("/v1/sql", {"query": query, "write": True})
+            assert idle.rest.sql("select n from b") == [[1]]
 
 
 def test_ddl_over_rest_asks_for_the_write_flag(stele: Stele) -> None:

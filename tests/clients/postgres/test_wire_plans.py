@@ -34,3 +34,10 @@ def test_a_cached_plan_follows_the_search_path(twins: Twins) -> None:
         for path, count in [("wire", 0), ("wire", 0), ("other, wire", 1), ("wire, other", 0)]:
             connection.execute(f"set search_path = {path}")
             assert connection.execute("select count(*) from plans").fetchall() == [(count,)]
+
+
+def test_a_wide_except_all_sorts_by_one_key(db: Connection) -> None:
+    db.execute(f"create table broad ({', '.join(f'c{at} int' for at in range(100))}); insert into broad values (1), (1), (2)")
+    query = "select * from broad except all select distinct * from broad"
+    assert "row_image" in str(db.execute(f"explain {query}").fetchall())
+    assert [row[0] for row in db.execute(query)] == [1]
