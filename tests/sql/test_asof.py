@@ -51,7 +51,6 @@ QUERIES = [
     ),
     f"select a.id from {JOINED}",
     "select a.id, b.s from q.a a asof left join (select * from q.b where v > 9) b on a.t >= b.t",
-    "select count(*), sum(b.t) from generate_series(1, 40000) a (t) asof join generate_series(5, 30000, 3) b (t) on a.t < b.t",
     f"select count(*) from q.a a asof join q.b b {ON}",
     f"select a.id, b.v from {JOINED} order by a.id limit 5",
     f"select b.s, sum(a.v * b.v) from {JOINED} group by 1",
@@ -127,6 +126,10 @@ def test_queries_equal_duckdb(binary, tmp_path, start):
             expected, found = bag(peer.sql(meaning).fetchall()), stele.run(query)
             if isinstance(found, engines.Failure) or bag(found) != expected:
                 problems.append(f"{query}\n    {found if isinstance(found, engines.Failure) else difference(expected, bag(found))}")
+        # Several batches without a key. DuckDB refuses integer times here.
+        keyless = "select count(*), sum(b.t) from generate_series(1, 40000) a (t) asof join generate_series(5, 30000, 3) b (t) on a.t < b.t"
+        matches = [max(5, t + 3 - (t - 5) % 3) for t in range(1, 29999)]
+        assert bag(stele.run(keyless)) == bag([(len(matches), sum(matches))])
         for join, message in REFUSED.items():
             found = stele.run(f"select a.id from q.a a {join}")
             if not isinstance(found, engines.Failure) or found.status != 400 or message not in found.message:

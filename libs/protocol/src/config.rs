@@ -184,6 +184,7 @@ pub struct TabletServerConfig {
     #[serde(default = "default_series_memtable_bytes")]
     pub series_memtable_bytes: usize,
     /// Memory in bytes for the memtables of read replicas, in addition to `memtable_bytes`. Default: half of `memtable_bytes`.
+    #[schemars(example = 1_u64 << 27)]
     pub replica_memtable_bytes: Option<usize>,
     /// Memory in bytes for the cache of decoded blocks. More memory means fewer reads from disk and from the object store. With 16 GiB
     /// of memory or more, the default is 1/16 of it, up to 4 GiB.

@@ -224,7 +224,7 @@ async fn history_ends_with_its_length_and_at_a_purge() {
 }
 
 #[tokio::test]
-async fn a_capped_derived_tablet_continues_from_its_cap() {
+async fn a_capped_derived_tablet_has_its_old_rows_at_the_present_version() {
     let mut timeline = Timeline::new(TableKind::Derived, "1h").await;
     let mut times = Vec::new();
     for (n, key) in (1..).zip(["a", "b", "c"]) {
@@ -238,7 +238,7 @@ async fn a_capped_derived_tablet_continues_from_its_cap() {
     timeline.restore(1).await;
     let tablet = timeline.tablets[0].clone();
     tablet.stage(RunId(9), 0, vec![set("d", "new")]).await.unwrap();
-    tablet.apply(&[(RunId(9), Seq(2))]).await.unwrap();
+    tablet.apply(&[(RunId(9), Seq(4))]).await.unwrap();
     assert_eq!(values(&tablet, Seq::MAX).await, ["a=old", "d=new"]);
     tablet.compact().await.unwrap();
     assert_eq!(values(&tablet, Seq::MAX).await, ["a=old", "d=new"]);
