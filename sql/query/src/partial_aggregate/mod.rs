@@ -36,6 +36,9 @@ use sql_dialect::SqlVersion;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+/// Rows seldom agree in more columns than this, and a grouped scan would keep the query from being distributed.
+const MAX_GROUP_KEYS: usize = 32;
+
 /// Has tablets group the largest input of each aggregate, where that changes no answer.
 pub(super) async fn group_at_tablets(plan: LogicalPlan, version: SqlVersion) -> Result<LogicalPlan> {
     let (candidates, mut rows) = (candidate_tables(&plan)?, HashMap::new());
@@ -156,7 +159,7 @@ fn keys(table: &Table, uses: &[Expr], with_decimals: bool) -> Result<Option<Vec<
     }
     keys.sort_by_key(|(rank, _)| *rank);
     let is_row_key = table.key.iter().all(|part| keys.iter().any(|(_, key)| key.column == part.name && key.grain == 1));
-    Ok((!is_row_key).then(|| keys.into_iter().map(|(_, key)| key).collect()))
+    Ok((!is_row_key && keys.len() <= MAX_GROUP_KEYS).then(|| keys.into_iter().map(|(_, key)| key).collect()))
 }
 
 /// The second stage, with the columns of the aggregate whose place it takes.
