@@ -1,10 +1,11 @@
 """The same tables and definitions in Stele and in DuckDB. Each definition is deployed once for each refresh mode."""
 
 import json
+import re
 import tempfile
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from datetime import date
 from decimal import Decimal
@@ -173,7 +174,16 @@ class Mirror:
     @contextmanager
     def one_run(self) -> Iterator[None]:
         """Each table gets all writes of the block in one run, so that `compare` sees every publish."""
-        with derived.paused(self.rest, self.refresh):
+        depths: dict[str, int] = {}
+        for one in self.definitions:
+            inputs = depths.keys() & re.findall(rf"{re.escape(OWN)}(\w+)", one.sql)
+            depths[one.name] = max((depths[name] + 1 for name in inputs), default=0)
+        with ExitStack() as stack:
+            for depth in sorted(set(depths.values()), reverse=True):
+                stack.enter_context(derived.paused(self.rest, [name for name in self.refresh if depths[name.partition(".")[2]] == depth]))
+                if depth:
+                    # A table that was due before its input would overtake it, and run again afterwards.
+                    stack.callback(derived.settle, self.rest)
             yield
 
     def stored(self, table: str, columns: Sequence[str]) -> list[list[Any]]:
