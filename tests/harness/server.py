@@ -63,6 +63,14 @@ class Server:
         """Replaces the argument after `option`, from the next start on."""
         self._command[self._command.index(option) + 1] = value
 
+    def set_program(self, program: str | Path) -> None:
+        """Replaces the program, from the next start on."""
+        self._command[0] = program
+
+    def set_variables(self, variables: Mapping[str, str]) -> None:
+        """Adds to the environment, from the next start on."""
+        self._options["env"] |= variables
+
     def _is_ready(self) -> object:
         if not self.is_running():
             raise AssertionError(f"{self._command} has exited:\n{self.output()}")

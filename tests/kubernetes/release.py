@@ -85,10 +85,10 @@ class Release:
     def helm(self, *arguments, stdin=None):
         return run("helm", "--namespace", self.namespace, *arguments, stdin=stdin)
 
-    def deploy(self, changes=None, wait=True):
+    def deploy(self, changes=None, wait=True, chart=CHART):
         self.values = merged(self.values, changes or {})
         flags = ["--wait", "--timeout", "6m"] if wait else []
-        notes = self.helm("upgrade", "--install", "stele", CHART, "--values", "-", *flags, stdin=json.dumps(self.values))
+        notes = self.helm("upgrade", "--install", "stele", chart, "--values", "-", *flags, stdin=json.dumps(self.values))
         self.read_credentials()
         return notes
 

@@ -1,15 +1,18 @@
-"""A rolling upgrade from release 0.1.0 (commit 1374b53), which needs `master init` and has no HTTP probes on most roles."""
+"""Rolling upgrades from the release in STELE_TEST_PREVIOUS_BINARY."""
 
 import os
 
 import pytest
+import yaml
 from conftest import ENDPOINT
-from release import run, sql, wait_for
+from release import ROOT, merged, run, sql, wait_for
 from traffic import TABLE, Traffic
 
 PROBES = ("startupProbe", "livenessProbe", "readinessProbe")
 TCP_PROBES = {probe: {"tcpSocket": {"port": "http"}, "periodSeconds": 2, "failureThreshold": 90} for probe in PROBES}
 PREVIOUS = os.environ.get("STELE_TEST_PREVIOUS_BINARY")
+# Releases 0.1.0 and 0.2.0 print the same version, but only the second has `stele certs`.
+RELEASE = PREVIOUS and ("0.2.0" if "certs" in run(PREVIOUS, "--help") else "0.1.0")
 INIT = {
     "name": "init",
     "image": "localhost/stele:previous",
@@ -21,8 +24,27 @@ INIT = {
 COUNTS = f"{{name: app.counts, key: {{partition: [shard]}}, sql: 'select shard, count(*) as n from {TABLE} group by 1'}}"
 
 
-@pytest.mark.skipif(not PREVIOUS, reason="STELE_TEST_PREVIOUS_BINARY is not set")
-def test_a_rolling_upgrade_from_the_previous_release_loses_nothing(cluster_release, tmp_path):
+@pytest.mark.skipif(RELEASE != "0.2.0", reason="STELE_TEST_PREVIOUS_BINARY does not name release 0.2.0")
+def test_an_upgrade_with_the_previous_values_file_fails_no_request(cluster_release, tmp_path):
+    run("git", "archive", f"--output={tmp_path}/chart.tar", "ce691201", "helm/stele", cwd=ROOT)
+    run("tar", "--extract", "--file=chart.tar", cwd=tmp_path)
+    chart, project = tmp_path / "helm/stele", tmp_path / "project"
+    (project / "derived").mkdir(parents=True)
+    (project / "derived/counts.yaml").write_text(COUNTS)
+    with cluster_release("upgrade", {"image": {"tag": "previous"}}) as stele:
+        stele.values = merged(yaml.safe_load((chart / "values.yaml").read_text()), stele.values)
+        stele.deploy(chart=chart)
+        with Traffic(stele.url) as traffic:
+            stele.stele("derived", "apply", "--yes", cwd=project)
+            stele.deploy({"image": {"tag": "test"}})
+            stele.settle()
+        assert not traffic.failures
+        expect_upgraded(stele, project)
+
+
+@pytest.mark.skipif(RELEASE != "0.1.0", reason="STELE_TEST_PREVIOUS_BINARY does not name release 0.1.0")
+def test_a_rolling_upgrade_from_the_first_release_loses_nothing(cluster_release, tmp_path):
+    """That release needs `master init`, and has no HTTP probes on most roles."""
     with cluster_release("upgrade", {"auth": {"enabled": False}, "tls": {"server": {"enabled": False}}}) as stele:
         current = stele.values
         first_master = TCP_PROBES | {"replicas": 1, "initContainers": [INIT]}
@@ -38,6 +60,10 @@ def test_a_rolling_upgrade_from_the_previous_release_loses_nothing(cluster_relea
             stele.settle()
         # The gateways of that release close their port at SIGTERM, so some requests may fail.
         print(*traffic.failures, sep="\n")
-        assert {pod["spec"]["containers"][0]["image"] for pod in stele.pods()} == {"localhost/stele:test"}
-        stele.stele("derived", "status", "--wait", cwd=tmp_path)
-        assert sql(stele.url, "select sum(n) as n from app.counts") == sql(stele.url, f"select count(*) as n from {TABLE}")
+        expect_upgraded(stele, tmp_path)
+
+
+def expect_upgraded(stele, project):
+    assert {pod["spec"]["containers"][0]["image"] for pod in stele.pods()} == {"localhost/stele:test"}
+    stele.stele("derived", "status", "--wait", cwd=project)
+    assert sql(stele.url, "select sum(n) as n from app.counts") == sql(stele.url, f"select count(*) as n from {TABLE}")
