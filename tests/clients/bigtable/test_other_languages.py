@@ -23,7 +23,7 @@ SCENARIO = [
 
 @pytest.mark.parametrize("heading", ["Java", "Go", "Node.js", "cbt"])
 def test_the_docs_example(stele: Stele, heading: str) -> None:
-    assert "Ada" in run_examples(stele, "guides/bigtable-examples.md", heading)
+    assert "Ada" in run_examples(stele, "guides/bigtable-clients.md", heading)
 
 
 @pytest.mark.parametrize(

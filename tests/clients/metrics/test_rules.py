@@ -35,7 +35,7 @@ def alertmanager():
 
 
 def start(evaluator, table, receiver, folder):
-    ((_, text),) = blocks("guides/metrics-rules.md", evaluator)
+    ((_, text),) = blocks("guides/metrics.md", evaluator)
     addresses = {"http://127.0.0.1:8080": table.url, "127.0.0.1:9093": receiver, "127.0.0.1:8880": "127.0.0.1:0"}
     for old, new in {"1m": "1s", "\\\n": "", "examples/": f"{ROOT}/examples/", **addresses}.items():
         text = text.replace(old, new)
