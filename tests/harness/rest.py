@@ -4,7 +4,8 @@ import http.client
 import json
 import ssl
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeVar
@@ -48,20 +49,23 @@ class Rest:
     ca_file: Path | None = None
     headers: tuple[tuple[str, str], ...] = ()
 
-    def text(self, method: str, path: str, body: str | None = None) -> str:
+    @contextmanager
+    def _connection(self) -> Iterator[http.client.HTTPConnection]:
         connection = http.client.HTTPConnection(self.address, timeout=REQUEST_TIMEOUT_SECONDS)
         if self.ca_file:
             context = ssl.create_default_context(cafile=self.ca_file)
             connection = http.client.HTTPSConnection(self.address, timeout=REQUEST_TIMEOUT_SECONDS, context=context)
-        try:
+        with closing(connection):
+            yield connection
+
+    def text(self, method: str, path: str, body: str | None = None) -> str:
+        with self._connection() as connection:
             credentials = {"authorization": f"Bearer {self.token}"} if self.token else {}
             connection.request(method, path, body and body.encode(), credentials | dict(self.headers))
             response = connection.getresponse()
             text = response.read().decode()
-        finally:
-            connection.close()
-        if response.status >= 400:
-            raise RestError(f"{method} {path} returned {response.status}: {text}", response.status)
+            if response.status >= 400:
+                raise RestError(f"{method} {path} returned {response.status}: {text}", response.status)
         return text
 
     def call(self, method: str, path: str, body: object = None) -> Any:

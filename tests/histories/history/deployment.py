@@ -9,7 +9,9 @@ from harness.processes import FREE_PG_PORT, Process
 from harness.rest import DEADLINE_SECONDS, Rest, wait_for
 from harness.server import Server, environment
 from support.programs import run
-from support.servers import ADMIN_TOKEN, Stele
+from support.servers import ADMIN_TOKEN
+
+from .gateway import Gateway
 
 # The usual one, under which a file is readable by all unless its creator prevents that.
 UMASK = 0o022
@@ -37,7 +39,9 @@ class Deployment:
         # One gateway executes runs in worker processes. The other does so itself, which is cheaper.
         workers = {"gateway0": 4, "gateway1": 0}
         gateways = [self._start(name, "gateway", f"--name={name}", f"--workers={n}", auth, *FREE_PG_PORT) for name, n in workers.items()]
-        self.gateways = [Stele(binary, folder, process, ADMIN_TOKEN) for process in gateways]
+        self.gateways = [Gateway(binary, folder, process, ADMIN_TOKEN) for process in gateways]
+        for gateway in self.gateways:
+            stack.callback(gateway.connection.close)
         self.wait_until_serving()
 
     def _start(self, name: str, *arguments: str) -> Process:

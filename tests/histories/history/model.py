@@ -6,6 +6,7 @@ import sqlite3
 from collections.abc import Iterable, Mapping
 from contextlib import closing
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Any
 
 Row = dict[str, Any]
@@ -151,12 +152,8 @@ class Model:
             return list(self.tables[name].rows.values())
         definition = self.definitions[name]
         columns = self.tables[definition.input].columns if definition.input in self.tables else self.definitions[definition.input].columns
-        with closing(sqlite3.connect(":memory:")) as database:
-            database.execute(f"attach ':memory:' as {definition.input.partition('.')[0]}")
-            database.execute(f"create table {definition.input} ({', '.join(columns)})")
-            values = [[row.get(column) for column in columns] for row in self.rows(definition.input)]
-            database.executemany(f"insert into {definition.input} values ({', '.join('?' * len(columns))})", values)
-            found = database.execute(f"select * from ({definition.sql}) where {where}").fetchall()
+        values = tuple(tuple(row.get(column) for column in columns) for row in self.rows(definition.input))
+        found = _evaluate(f"select * from ({definition.sql}) where {where}", definition.input, tuple(columns), values)
         return [without_nulls(dict(zip(definition.columns, row, strict=True))) for row in found]
 
     def view(self, name: str, principal: str) -> list[Row]:
@@ -176,6 +173,15 @@ class Model:
 
     def names(self) -> list[str]:
         return [*self.tables, *self.definitions]
+
+
+@lru_cache(maxsize=1024)
+def _evaluate(query: str, table: str, columns: tuple[str, ...], rows: tuple[tuple[Any, ...], ...]) -> tuple[tuple[Any, ...], ...]:
+    with closing(sqlite3.connect(":memory:")) as database:
+        database.execute(f"attach ':memory:' as {table.partition('.')[0]}")
+        database.execute(f"create table {table} ({', '.join(columns)})")
+        database.executemany(f"insert into {table} values ({', '.join('?' * len(columns))})", rows)
+        return tuple(database.execute(query))
 
 
 def without_nulls(row: Mapping[str, Any]) -> Row:

@@ -26,6 +26,7 @@ PRINCIPALS = ("admin", "reader")
 COMMAND_SECONDS = 300
 # Stele tells a client to repeat a request with these.
 TRANSIENT = (429, 503, 504)
+ROW_ENCODER = json.JSONEncoder(sort_keys=True)
 
 
 @dataclass(frozen=True)
@@ -38,7 +39,7 @@ class Outcome:
 
 def expect_rows(what: str, found: Iterable[Row], expected: Iterable[Row]) -> None:
     """Compares rows in any order. A null equals a missing column."""
-    got, wanted = (Counter(json.dumps(without_nulls(row), sort_keys=True) for row in rows) for rows in (found, expected))
+    got, wanted = (Counter(ROW_ENCODER.encode(without_nulls(row)) for row in rows) for rows in (found, expected))
     differences = [*(f"unexpected {row}" for row in got - wanted), *(f"missing    {row}" for row in wanted - got)]
     assert not differences, "\n  ".join([f"{what} differs:", *differences])
 
@@ -48,6 +49,9 @@ class World:
         self.deployment, self.database, self.stack, self.patience = deployment, database, stack, patience
         self.folder, self.project = deployment.folder, deployment.folder / "project"
         self.model = Model()
+        # For checks after each step, which would otherwise start a PostgreSQL process each time.
+        self.upstream = stack.enter_context(database.connect())
+        self.upstream.prepare_threshold = None
         # The gateway of the current step.
         self.gateway: Stele = deployment.gateways[0]
         self.tokens = {"admin": str(self.gateway.admin_token)}
@@ -152,6 +156,9 @@ class World:
         """Applies a model as the project. It becomes the expected state if the command succeeds."""
         project.write(draft, self.project)
         outcome = self.try_cli("derived", "apply", *options)
+        # A source adds the new columns of its upstream by itself, which may happen between the plan and the apply.
+        if outcome.code and "other changes than its plan lists" in outcome.output:
+            outcome = self.try_cli("derived", "apply", *options)
         if outcome.code == 0:
             self.adopt(draft)
         return outcome

@@ -37,8 +37,8 @@ def the_target_equals_its_table(world: World) -> None:
     retirement.has_happened |= not name
 
     def check() -> None:
-        assert world.database.sql("select to_regclass('served') as found")[0]["found"], "the export has not created its table"
-        expect_rows(f"the export of {name}", world.database.sql("select * from served"), world.read(str(name), "reader"))
+        assert world.upstream.execute("select 1 where to_regclass('served') is not null").rowcount, "the export has not created its table"
+        expect_rows(f"the export of {name}", world.upstream.execute("select * from served"), world.read(str(name), "reader"))
 
     if name and (not retirement.has_happened or _running(world)):
         world.eventually(check)

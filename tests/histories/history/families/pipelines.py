@@ -5,6 +5,7 @@ from harness.rest import Rest
 from ..family import Family, require
 from ..model import IDS, VISITS, Definition
 from ..world import World, expect_rows
+from .wal import Wal
 from .writes import store, values
 
 family = Family("pipelines")
@@ -90,13 +91,16 @@ def the_master_reports_the_same_states(world: World) -> None:
 @family.step(1)
 def admin_status(world: World) -> None:
     has_failed = world.model.fails(CHECKED.name) and CHECKED.name not in world.model.paused
+    # The server of a lost WAL never returns, and is reported for an hour.
+    expected = ["is dead. No tablet depends on it"]
+    if world.state(Wal).kind == "replicated":
+        expected += ["has 2 of 3 WAL replicas", "share a zone or have none"]
 
     def check() -> None:
         outcome = world.try_cli("admin", "status")
-        # The server of a lost WAL never returns, and is reported for an hour.
         problems = [line for line in outcome.output.splitlines() if line.startswith(("warning", "critical"))]
-        only_lost_servers = bool(problems) and all("is dead. No tablet depends on it" in line for line in problems)
-        assert outcome.code == (2 if has_failed or only_lost_servers else 0), f"`admin status` exited with {outcome.code}:\n{outcome.output}"
+        only_expected = bool(problems) and all(any(text in line for text in expected) for line in problems)
+        assert outcome.code == (2 if has_failed or only_expected else 0), f"`admin status` exited with {outcome.code}:\n{outcome.output}"
 
     require(has_failed or not world.model.is_held(BELOW.name))
     world.eventually(check)

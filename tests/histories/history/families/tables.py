@@ -143,3 +143,11 @@ def catalog_equals_the_model(world: World) -> None:
 def processes_run(world: World) -> None:
     for name, process in world.deployment.processes.items():
         assert process.is_running(), f"{name} has exited:\n{process.output()[-2000:]}"
+
+
+@family.ending
+def no_task_has_panicked(world: World) -> None:
+    """A process outlives the panic of a task, and a retry may hide it."""
+    for log in world.folder.glob("*.log"):
+        _, panic, message = log.read_text(errors="replace").partition("panicked")
+        assert not panic, f"{log.name}: {panic}{message[:2000]}"
