@@ -1,5 +1,6 @@
 mod alerts;
 mod delta_state;
+mod opening;
 
 use super::node::Node;
 use super::{admin, backups, members};
@@ -94,6 +95,9 @@ async fn seen(node: &Arc<Node>, look: fn(&Node) -> Reply) -> Result<Reply> {
 async fn commit(node: &Node, mut command: Command) -> Result<Reply> {
     if let Command::BackupTable { location, .. } = command.plain() {
         check_backup(node, location).await?;
+    }
+    if let Command::Begin { procedure } = command.plain() {
+        opening::wait(node, procedure).await?;
     }
     let is_progress = |write: &RecordWrite| {
         [PROGRESS, series_records::PREFIX, table_state::PREFIX, ClusterState::TEST_RESULTS_PREFIX]
