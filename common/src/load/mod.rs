@@ -35,11 +35,18 @@ pub fn may_attach<'a>(table: &Table, batches: impl IntoIterator<Item = &'a Colum
 
 /// A column of some mutations.
 struct Collected {
+    name: PackedColumn,
     cells: CellColumn,
     /// The rows that delete it.
     clears: usize,
     /// The number of rows up to the last one that names it.
     named_until: usize,
+}
+
+impl Collected {
+    fn new(name: PackedColumn, form: Form) -> Self {
+        Self { name, cells: CellColumn::new(form), clears: 0, named_until: 0 }
+    }
 }
 
 impl ColumnarRows {
@@ -117,28 +124,31 @@ impl ColumnarRows {
     #[must_use]
     pub fn of_mutations(table: &Table, rows: &[RowMutation]) -> Option<Self> {
         let (schema, mut keys) = (table.key_schema(), CellColumn::default());
-        let mut columns: HashMap<PackedColumn, Collected> = HashMap::new();
-        for column in &table.columns {
-            let collected = Collected { cells: CellColumn::new(Form::of(column.ty)), clears: 0, named_until: 0 };
-            columns.insert((column.family, column.stored()), collected);
-        }
+        let mut columns: Vec<_> =
+            table.columns.iter().map(|column| Collected::new((column.family, column.stored()), Form::of(column.ty))).collect();
+        let mut positions: HashMap<PackedColumn, usize> = columns.iter().map(|column| column.name.clone()).zip(0..).collect();
         for (at, row) in rows.iter().enumerate() {
             keys.push(&row.key);
             let implicit = schema.event_time(&row.key);
+            // Most cells come in the order of the columns.
+            let mut position = 0;
             for mutation in &row.mutations {
-                let (name, value) = match mutation {
-                    Mutation::Set { family, qualifier, timestamp, value } if *timestamp == implicit => {
-                        ((*family, qualifier.clone()), Some(value))
-                    }
-                    Mutation::DeleteColumn { family, qualifier, timestamps } if *timestamps == TimeRange::ALL => {
-                        ((*family, qualifier.clone()), None)
-                    }
+                let (family, qualifier, value) = match mutation {
+                    Mutation::Set { family, qualifier, timestamp, value } if *timestamp == implicit => (*family, qualifier, Some(value)),
+                    Mutation::DeleteColumn { family, qualifier, timestamps } if *timestamps == TimeRange::ALL => (*family, qualifier, None),
                     _ => return None,
                 };
                 if columns.len() > MAX_BATCH_COLUMNS || columns.len() * rows.len() > MAX_BATCH_SLOTS {
                     return None;
                 }
-                let column = columns.entry(name).or_insert_with(|| Collected { cells: CellColumn::default(), clears: 0, named_until: 0 });
+                if columns.get(position).is_none_or(|column| column.name.0 != family || column.name.1 != *qualifier) {
+                    position = *positions.entry((family, qualifier.clone())).or_insert_with_key(|name| {
+                        columns.push(Collected::new(name.clone(), Form::Bytes));
+                        columns.len() - 1
+                    });
+                }
+                let column = &mut columns[position];
+                position += 1;
                 if std::mem::replace(&mut column.named_until, at + 1) > at {
                     return None;
                 }
@@ -149,12 +159,12 @@ impl ColumnarRows {
                 }
             }
         }
-        columns.values_mut().for_each(|column| column.cells.resize(rows.len()));
+        columns.iter_mut().for_each(|column| column.cells.resize(rows.len()));
         let nulls = |column: &Collected| column.cells.present().iter().filter(|is_present| !**is_present).count();
-        if columns.values().any(|column| column.clears > 0 && column.clears != nulls(column)) {
+        if columns.iter().any(|column| column.clears > 0 && column.clears != nulls(column)) {
             return None;
         }
-        let columns = columns.iter().map(|(name, column)| NewColumn { name, cells: &column.cells, clears: column.clears > 0 });
+        let columns = columns.iter().map(|column| NewColumn { name: &column.name, cells: &column.cells, clears: column.clears > 0 });
         Self::encode(&keys, columns.collect(), false).ok()
     }
 }

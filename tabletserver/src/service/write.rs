@@ -48,8 +48,9 @@ async fn write_admitted(host: &Host, request: WriteRequest) -> Result<WriteRespo
     if request.load_fence > 0 {
         Box::pin(tablet.fence_loads(request.load_fence)).await.map_err(|e| host.refuse(&tablet, e))?;
     }
-    if !request.columnar.is_empty() {
-        if !request.rows.is_empty() || !request.packed.is_empty() {
+    let (overwrites, inserts) = (!request.columnar.is_empty(), !request.new_columnar.is_empty());
+    if overwrites || inserts {
+        if !request.rows.is_empty() || !request.packed.is_empty() || (overwrites && inserts) {
             return Err(Error::invalid("a write request has both columnar and other rows: send one of them"));
         }
         let stored = Box::pin(load::load(host, &tablet, &request, &hidden, request_id)).await?;

@@ -2,10 +2,10 @@
 
 use crate::admission::write_each;
 use crate::app::App;
-use crate::metrics::WRITE_CONFLICTS;
+use crate::metrics::{ATTACHED_ROWS, WRITE_CONFLICTS};
 use crate::rest::routes::ingest::load::store;
 use bytes::Bytes;
-use common::conditional::CheckAndMutate;
+use common::conditional::{CellTest, CheckAndMutate, Predicate};
 use common::ids::TableId;
 use common::load::may_load;
 use common::row::RowMutation;
@@ -21,6 +21,8 @@ use tokio::time::Instant;
 const BATCH_BYTES: usize = 1 << 20;
 /// The rows of one table become a bulk load from this many mutations on. A full write buffer has more than twice as many.
 const MIN_LOAD_MUTATIONS: usize = 1 << 17;
+/// The same for rows that must be new, whose ordinary writes cost far more.
+const MIN_NEW_LOAD_MUTATIONS: usize = 1 << 15;
 /// The rows of each batch of a load.
 const LOAD_BATCH_ROWS: usize = 1_000;
 /// How long one batch is retried.
@@ -38,6 +40,9 @@ pub(super) async fn write(
 ) -> Result<Vec<(TableId, Bytes)>> {
     let mut conflicts = Vec::new();
     for TableWrites { table, conditional, .. } in &mut tables {
+        if conditional.iter().map(|row| row.then.len()).sum::<usize>() >= MIN_NEW_LOAD_MUTATIONS {
+            *conditional = Box::pin(load_new(app, table, std::mem::take(conditional), progress)).await?;
+        }
         let mut rows = std::mem::take(conditional).into_iter();
         while let Some(batch) = next_batch(&mut rows.by_ref().take(CONCURRENT_CONDITIONALS), conditional_weight) {
             let unmatched = Box::pin(write_conditionally(app, table, batch, progress)).await?;
@@ -48,7 +53,9 @@ pub(super) async fn write(
         }
     }
     for TableWrites { table, blind, .. } in tables {
-        if let Some(batches) = columnar(&table, &blind).await {
+        if blind.iter().map(|row| row.mutations.len()).sum::<usize>() >= MIN_LOAD_MUTATIONS
+            && let Some(batches) = columnar(&table, &blind).await
+        {
             Box::pin(load(app, &table, &batches, blind.len(), progress)).await?;
             continue;
         }
@@ -82,6 +89,31 @@ async fn load(app: &App, table: &Table, batches: &[ColumnarRows], rows: usize, p
             Err(error) => pause(error, deadline).await?,
         }
     }
+}
+
+/// Stores `checks` as a bulk load, if each only requires that its row is new. Returns those that must still be written one by one.
+async fn load_new(app: &App, table: &Table, checks: Vec<CheckAndMutate>, progress: &mut Progress) -> Result<Vec<CheckAndMutate>> {
+    let is_new = Predicate::Not(Box::new(Predicate::Cell(CellTest::exists())));
+    if !checks.iter().all(|check| check.predicate == is_new && check.otherwise.is_empty()) {
+        return Ok(checks);
+    }
+    let mut rows: Vec<_> = checks.into_iter().map(|check| RowMutation { key: check.key, mutations: check.then }).collect();
+    if let Some(batches) = columnar(table, &rows).await {
+        progress.begin(rows.len());
+        let loaded = app.cluster.load_new(table, &batches).await?;
+        ATTACHED_ROWS.inc_by(loaded.attached);
+        progress.rows -= loaded.declined.len();
+        if let Some(error) = progress.settle(loaded.rejected.into_iter().map(|(_, error)| error).collect()) {
+            return Err(error);
+        }
+        let mut is_declined = vec![false; rows.len()];
+        loaded.declined.iter().for_each(|at| is_declined[at.batch as usize * LOAD_BATCH_ROWS + at.row as usize] = true);
+        rows = rows.into_iter().zip(is_declined).filter_map(|(row, is_declined)| is_declined.then_some(row)).collect();
+    }
+    Ok(rows
+        .into_iter()
+        .map(|row| CheckAndMutate { key: row.key, predicate: is_new.clone(), then: row.mutations, otherwise: Vec::new() })
+        .collect())
 }
 
 /// Keeps the rows that have failed, and returns their errors.
@@ -127,9 +159,9 @@ async fn write_conditionally(app: &App, table: &Table, rows: Vec<CheckAndMutate>
     }
 }
 
-/// The rows as a bulk load, if they are many and have a columnar form. Those of a large `COPY` or `INSERT` have.
+/// The rows as a bulk load, if they have a columnar form. Those of a large `COPY` or `INSERT` have.
 async fn columnar(table: &Table, rows: &[RowMutation]) -> Option<Vec<ColumnarRows>> {
-    if !may_load(table) || rows.iter().map(|row| row.mutations.len()).sum::<usize>() < MIN_LOAD_MUTATIONS {
+    if !may_load(table) {
         return None;
     }
     let mut batches = Vec::new();

@@ -2,7 +2,7 @@
 
 use super::image::named_cells;
 use crate::values::{Datum, assign};
-use cluster_client::rows::json::JsonRows;
+use cluster_client::rows::json::{JsonRows, ValueLayout};
 use common::row::{Mutation, Row, RowMutation};
 use common::schema::{ColumnConstraints, Generated, Table};
 use common::time::{Micros, TimeRange};
@@ -13,7 +13,7 @@ use query::client::PgType;
 use serde_json::value::RawValue;
 use sql_dialect::client::SessionZone;
 use std::collections::{BTreeMap, HashSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// The values of a row, in the order of a target's columns.
 pub(crate) type Values = Vec<Option<Value>>;
@@ -47,6 +47,8 @@ struct TargetColumn {
 /// A table with the columns that a statement writes.
 pub struct Target {
     codec: JsonRows,
+    /// Of `names`, once they are complete.
+    layout: OnceLock<ValueLayout>,
     names: Vec<String>,
     columns: Vec<TargetColumn>,
     /// The number of columns that the statement lists. An insert adds those with constraints, key parts first.
@@ -80,7 +82,7 @@ impl Target {
             return Err(Reason::DuplicateColumn.error(format!("column \"{name}\" specified more than once")));
         }
         let columns = names.iter().map(|name| TargetColumn::of(&table, name)).collect::<Result<_>>()?;
-        Ok(Self { codec: JsonRows::new(table), listed: names.len(), names, columns })
+        Ok(Self { codec: JsonRows::new(table), layout: OnceLock::new(), listed: names.len(), names, columns })
     }
 
     /// The target of new rows that have `width` values, or one for each column.
@@ -168,7 +170,11 @@ impl Target {
 
     /// The mutation that sets the first columns to `values`.
     pub(crate) fn row(&self, values: &[Option<Value>]) -> Result<RowMutation> {
-        self.encode(String::from("{"), values)
+        let Some(mut row) = self.codec.read_values(self.layout.get_or_init(|| self.codec.layout(&self.names)), values) else {
+            return self.encode(String::from("{"), values);
+        };
+        row.mutations.splice(..0, self.check(values)?);
+        Ok(row)
     }
 
     /// The mutation that assigns `values` to an existing row. It replaces maps, which [`Self::row`] merges.
@@ -207,10 +213,11 @@ impl Target {
         Ok(object)
     }
 
-    fn encode(&self, mut object: String, values: &[Option<Value>]) -> Result<RowMutation> {
+    /// Checks the constraints, and returns the mutations that clear the null columns.
+    fn check(&self, values: &[Option<Value>]) -> Result<Vec<Mutation>> {
         let (table, mut cleared) = (self.table(), Vec::new());
         for ((name, column), value) in self.names.iter().zip(&self.columns).zip(values) {
-            if column.constraints.is_some() {
+            if column.constraints.as_ref().is_some_and(|rules| value.is_none() || rules.max_length.is_some()) {
                 table.check_value(name, value.as_ref())?;
             }
             match (value, &column.role) {
@@ -218,6 +225,16 @@ impl Target {
                 (None, Role::KeyPart { is_nullable: false }) if !table.spec.from.contains_key(name) => {
                     return Err(Reason::NotNullViolation.error(format!("key part '{name}' of '{}' is missing or null", table.name)));
                 }
+                _ => {}
+            }
+        }
+        Ok(cleared)
+    }
+
+    fn encode(&self, mut object: String, values: &[Option<Value>]) -> Result<RowMutation> {
+        let cleared = self.check(values)?;
+        for ((name, column), value) in self.names.iter().zip(&self.columns).zip(values) {
+            match (value, &column.role) {
                 (None, _) => {}
                 (Some(value), Role::Attributes) => self.write_attributes(name, &value.to_text(), &mut object)?,
                 (Some(value), Role::RowKey) => write_row_key(value, &mut object),

@@ -12,7 +12,6 @@ use common::schema::Table;
 use common::value::Value;
 use common::value::text::shown;
 use common::{Error, Reason, Result};
-use std::collections::HashSet;
 use std::sync::Arc;
 
 pub(crate) fn duplicate_key(table: &Table, key: &Bytes) -> Error {
@@ -47,7 +46,7 @@ impl Transaction {
         }
         let mut pending = std::mem::take(&mut self.pending);
         self.flushes += 1;
-        let (is_validated, mut writes, mut vacant) = (fails_at_conflict && pending.rows() > 1, Vec::new(), HashSet::new());
+        let (is_validated, mut writes, mut vacant) = (fails_at_conflict && pending.rows() > 1, Vec::new(), Vec::new());
         for (table, changes) in pending.drain() {
             // The host refuses all writes if a table is gone, and knows whether it was dropped or rewritten.
             if is_validated && host.cluster().catalog().table_by_id(table.id).is_some() {

@@ -2,7 +2,7 @@
 
 use super::datum::{Datum, MICROS_PER_DAY};
 use super::numeric;
-use bigdecimal::{RoundingMode, ToPrimitive};
+use bigdecimal::{BigDecimal, RoundingMode, ToPrimitive};
 use common::time::Micros;
 use common::value::text::shown;
 use common::value::{Value, ValueType};
@@ -31,8 +31,16 @@ pub(crate) fn assign(datum: Datum, ty: ValueType, zone: SessionZone) -> Result<O
         (Datum::Array(elements), ValueType::List(element)) => {
             Value::List(ty, elements.into_iter().map(|datum| assign(datum, *element, zone)).collect::<Result<_>>()?)
         }
+        (Datum::Numeric(number), ValueType::Decimal { scale, .. }) if let Some(value) = exact_decimal(&number, scale, ty) => value,
         (datum, _) => convert(&datum, ty, zone)?,
     }))
+}
+
+/// A number that fits a decimal type of this scale without rounding.
+fn exact_decimal(number: &BigDecimal, scale: u8, ty: ValueType) -> Option<Value> {
+    let (digits, places) = number.as_bigint_and_scale();
+    let factor = 10_i128.checked_pow(u32::try_from(i64::from(scale) - places).ok()?)?;
+    Value::from_slice(ty, &Value::decimal_cell(digits.to_i128()?.checked_mul(factor)?)).ok()
 }
 
 fn convert(datum: &Datum, ty: ValueType, zone: SessionZone) -> Result<Value> {

@@ -77,6 +77,16 @@ async fn read_sample(state: &State, key: &[u8], scan: &Scan, view: &View) -> Res
     SampleRows::new(state.sources_of(None), table, scan, view.clone()).next().await
 }
 
+/// False if no source has a row from the first to the last of the sorted `keys`, as when new rows come in key order.
+fn may_have_any(state: &State, keys: &[KeyRange]) -> bool {
+    let Some((lowest, highest)) = keys.first().zip(keys.last()) else { return false };
+    let span = KeyRange { start: lowest.start.clone(), end: highest.end.clone() };
+    let mut bounds = state.sstables.iter().filter_map(|sstable| sstable.0.entry.keys.as_ref());
+    state.known.has_series()
+        || bounds.any(|(first, last)| *first <= highest.start && lowest.start <= *last)
+        || state.memtables().any(|memtable| memtable.meets(&span))
+}
+
 struct KeysRead {
     state: Arc<State>,
     scan: Scan,
@@ -149,6 +159,9 @@ impl Inner {
     /// Single rows, in key order: each looked up, some at a time.
     pub(crate) fn read_keys(self: &Arc<Self>, mut keys: Vec<KeyRange>, spec: ReadSpec, at: Seq) -> Result<RowBatches> {
         let (at, guard, state) = self.snapshot(at, &keys)?;
+        if keys.len() > CONCURRENT_LOOKUPS && !may_have_any(&state, &keys) {
+            keys.clear();
+        }
         if !spec.reverse {
             keys.reverse();
         }

@@ -10,6 +10,7 @@
 //! - A row lies outside the tablet, or names an unknown family.
 //! - A cell with a lower seq may be newer than a loaded one, so that the timestamp of the loaded one would have to be raised.
 //! - The load deletes cells, and one of its rows is written while it is built.
+//! - The rows must be [new](Tablet::load_new), and one of them exists, comes twice, or is written while the load is built.
 //! - A small load would become many SSTables, because it spans many time slices.
 //! - The rows were checked against an erasure ledger from before the [fence](Tablet::fence_loads).
 //!
@@ -35,11 +36,13 @@ use crate::tablet::state::sequencer::Sequencer;
 use crate::tablet::{RequestId, Tablet};
 use common::Result;
 use common::ids::Seq;
+use common::key::KeyRange;
 use common::load::{may_attach, may_load};
-use common::row::Committed;
 use common::row::columnar::{ColumnarRows, LoadSize};
+use common::row::{Committed, ReadSpec};
 use common::schema::Table;
 use common::time::Micros;
+use futures::TryStreamExt;
 use sort::SortedRows;
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,6 +55,8 @@ const SORT_BYTES_PER_ROW: usize = 32;
 /// Concurrent writes are examined without a lock until a round has this few rows, so that the last round delays writers only briefly.
 const FEW_WRITTEN_ROWS: usize = 256;
 const MAX_UNLOCKED_ROUNDS: usize = 8;
+/// The keys of new rows that are looked up in one read.
+const PROBED_KEYS: usize = 1024;
 
 impl Tablet {
     /// Stores all rows of `batches` at one seq, as SSTables. Of two rows with one key, the later one is applied last.
@@ -63,7 +68,20 @@ impl Tablet {
     /// # Errors
     /// `InvalidArgument` above the limits of [`LoadSize::check`], and as for [`Self::write`].
     pub async fn load(&self, batches: Vec<ColumnarRows>, checked_version: u64, request_id: Option<RequestId>) -> Result<Option<Committed>> {
-        self.inner.load(batches, checked_version, request_id).await
+        self.inner.load(batches, false, checked_version, request_id).await
+    }
+
+    /// [`Self::load`] on the condition that none of the rows exists. Otherwise the tablet declines.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn load_new(
+        &self,
+        batches: Vec<ColumnarRows>,
+        checked_version: u64,
+        request_id: Option<RequestId>,
+    ) -> Result<Option<Committed>> {
+        self.inner.load(batches, true, checked_version, request_id).await
     }
 
     /// Returns once every load with a `checked_version` below `version` is either visible or certain to be declined.
@@ -87,23 +105,31 @@ struct SortedLoad {
     sorted: SortedRows,
     /// The timestamp of rows without an event time.
     timestamp: Micros,
-    has_deletes: bool,
+    /// Whether any write of a loaded key invalidates the load: it may then lack a tombstone, or its row is no longer new.
+    excludes_writes: bool,
     /// The table whose constraints the rows satisfy.
     table: Arc<Table>,
 }
 
 impl SortedLoad {
-    /// Whether a loaded row may fail to supersede a written one: that has a later cell, or the load may lack a tombstone for it.
+    /// Whether a written row has a loaded key, and either has a later cell or is excluded.
     fn is_shadowed_by(&self, written: &WrittenRows, table: &Table) -> bool {
         let keys = table.key_schema();
         written.may_have(|key, latest| {
-            (self.has_deletes || latest > keys.event_time(key).unwrap_or(self.timestamp)) && self.sorted.find(&self.batches, key).is_some()
+            (self.excludes_writes || latest > keys.event_time(key).unwrap_or(self.timestamp))
+                && self.sorted.find(&self.batches, key).is_some()
         })
     }
 }
 
 impl Inner {
-    async fn load(self: &Arc<Self>, batches: Vec<ColumnarRows>, checked: u64, request: Option<RequestId>) -> Result<Option<Committed>> {
+    async fn load(
+        self: &Arc<Self>,
+        batches: Vec<ColumnarRows>,
+        only_new: bool,
+        checked: u64,
+        request: Option<RequestId>,
+    ) -> Result<Option<Committed>> {
         let size = LoadSize::of(&batches);
         size.check()?;
         self.check_open()?;
@@ -123,7 +149,7 @@ impl Inner {
         let concurrent: Arc<ConcurrentWrites> = Arc::default();
         let (timestamp, last_unrecorded) = self.begin_recording(&concurrent);
         self.wait_visible(last_unrecorded).await?;
-        let built = self.shared.load_pool.run(self.clone().build_load(batches, timestamp, concurrent.clone())).await?;
+        let built = self.shared.load_pool.run(self.clone().build_load(batches, only_new, timestamp, concurrent.clone())).await?;
         let Some((made, load)) = built else { return Ok(None) };
         let is_valid = |numbering: &Sequencer| {
             let table = self.table();
@@ -174,6 +200,7 @@ impl Inner {
     async fn build_load(
         self: Arc<Self>,
         batches: Vec<ColumnarRows>,
+        only_new: bool,
         timestamp: Micros,
         concurrent: Arc<ConcurrentWrites>,
     ) -> Result<Option<(ExternalSstables, SortedLoad)>> {
@@ -181,15 +208,21 @@ impl Inner {
         if !self.accepts_load(&table, &batches) || self.is_load_shadowed(&batches, timestamp) {
             return Ok(None);
         }
-        let mut builder = Builder::new(&self, None);
         let sorted = SortedRows::of(&batches);
-        let written = output::write(&self, &batches, &sorted, timestamp, &mut builder).await;
+        if only_new && !self.are_new(&batches, &sorted).await? {
+            return Ok(None);
+        }
+        let has_deletes = batches.iter().any(ColumnarRows::has_deletes);
+        // A new row has nothing to delete, except expired cells, which a longer retention would show again.
+        let needs_tombstones = has_deletes && (!only_new || self.state().known.ages);
+        let mut builder = Builder::new(&self, None);
+        let written = output::write(&self, &batches, &sorted, timestamp, needs_tombstones, &mut builder).await;
         if !matches!(written, Ok(true)) {
             builder.abort().await;
             return written.map(|_| None);
         }
-        let has_deletes = batches.iter().any(ColumnarRows::has_deletes);
-        let (made, load) = (builder.finish().await?, SortedLoad { batches, sorted, timestamp, has_deletes, table });
+        let (made, load) =
+            (builder.finish().await?, SortedLoad { batches, sorted, timestamp, excludes_writes: has_deletes || only_new, table });
         for _ in 0..MAX_UNLOCKED_ROUNDS {
             let rows = concurrent.take();
             if load.is_shadowed_by(&rows, &self.table()) {
@@ -200,6 +233,22 @@ impl Inner {
             }
         }
         Ok(Some((made, load)))
+    }
+
+    /// Whether all keys are distinct, and none has a visible row.
+    async fn are_new(self: &Arc<Self>, batches: &[ColumnarRows], sorted: &SortedRows) -> Result<bool> {
+        let mut ranges = Vec::new();
+        for number in 0..sorted.keys() {
+            let [at] = sorted.rows_of(number) else { return Ok(false) };
+            ranges.push(KeyRange::single(batches[at.batch as usize].key(at.row as usize)));
+            if ranges.len() == PROBED_KEYS || number + 1 == sorted.keys() {
+                let mut stored = self.read_keys(std::mem::take(&mut ranges), ReadSpec::default(), Seq::MAX)?;
+                if stored.try_next().await?.is_some() {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
     }
 
     fn accepts_load(&self, table: &Table, batches: &[ColumnarRows]) -> bool {

@@ -267,6 +267,46 @@ async fn a_load_supersedes_every_concurrent_write_or_is_declined() {
     }
 }
 
+/// A row for each of `ids`.
+fn rows_with(table: &Table, ids: impl IntoIterator<Item = i64>) -> Vec<ColumnarRows> {
+    let column = table.column("ok").unwrap();
+    let set = Mutation::Set { family: column.family, qualifier: column.stored(), timestamp: None, value: vec![1].into() };
+    let rows: Vec<_> = ids.into_iter().map(|id| RowMutation { key: key(table, id, 3), mutations: vec![set.clone()] }).collect();
+    vec![ColumnarRows::of_mutations(table, &rows).unwrap()]
+}
+
+#[tokio::test]
+async fn a_load_of_new_rows_is_declined_if_one_exists() {
+    let mut world = world(&json!({}));
+    let ((_engine, tablet), table) = (world.start().await, world.table());
+    let committed = tablet.load_new(rows_with(&table, 0..50), 1, Some([1; 16])).await.unwrap().unwrap();
+    assert_eq!(tablet.load_new(rows_with(&table, 0..50), 1, Some([1; 16])).await.unwrap(), Some(committed), "a retry learns the result");
+    write(&tablet, &rows_with(&table, [2000])).await;
+    for ids in [-50..1, 49..100, 50..2001, 2000..2050] {
+        assert_eq!(tablet.load_new(rows_with(&table, ids.clone()), 1, None).await.unwrap(), None, "{ids:?}");
+    }
+    assert_eq!(tablet.load_new(rows_with(&table, [60, 61, 60]), 1, None).await.unwrap(), None, "a key comes twice");
+    tablet.write(vec![RowMutation { key: key(&table, 49, 3), mutations: vec![Mutation::DeleteRow] }], None).await.unwrap();
+    assert!(tablet.load_new(rows_with(&table, 49..100), 1, None).await.unwrap().is_some());
+    assert_eq!(all(&tablet).await.len(), 101);
+}
+
+#[tokio::test]
+async fn a_load_of_new_rows_is_declined_if_one_is_written_meanwhile() {
+    for (id, is_attached) in [(7, false), (70, true)] {
+        let mut world = single_threaded();
+        let ((_engine, tablet), table) = (world.start().await, world.table());
+        let building = tablet.inner_for_tests().building.write().await;
+        let meanwhile = async {
+            pause().await;
+            write(&tablet, &rows_with(&table, [id])).await;
+            drop(building);
+        };
+        let loaded = tokio::join!(tablet.load_new(rows_with(&table, 0..50), 1, None), meanwhile).0.unwrap();
+        assert_eq!(loaded.is_some(), is_attached, "row {id}");
+    }
+}
+
 #[tokio::test]
 async fn a_load_waits_for_an_earlier_write_that_is_not_durable_yet() {
     let (mut world, rng) = (single_threaded(), &mut StdRng::seed_from_u64(5));

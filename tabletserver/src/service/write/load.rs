@@ -19,7 +19,7 @@ pub(super) async fn load(
     request_id: Option<[u8; 16]>,
 ) -> Result<Option<Committed>> {
     let (mut batches, mut size) = (Vec::new(), LoadSize::default());
-    for bytes in &request.columnar {
+    for bytes in request.columnar.iter().chain(&request.new_columnar) {
         let batch = ColumnarRows::decode(bytes)?;
         size.add(&batch);
         size.check()?;
@@ -30,7 +30,11 @@ pub(super) async fn load(
         // A whole load would hold up the row reads of this thread.
         tokio::task::yield_now().await;
     }
-    let loaded = tablet.load(batches.clone(), request.checked_version, request_id).await;
+    let loaded = if request.new_columnar.is_empty() {
+        tablet.load(batches.clone(), request.checked_version, request_id).await
+    } else {
+        tablet.load_new(batches.clone(), request.checked_version, request_id).await
+    };
     let Some(committed) = loaded.map_err(|e| host.refuse(tablet, e))? else { return Ok(None) };
     let meter = host.registry.meter(tablet.id());
     for batch in &batches {

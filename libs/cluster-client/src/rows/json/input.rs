@@ -114,11 +114,14 @@ impl JsonRows {
         if self.table.key.is_empty() {
             return self.set_raw(object);
         }
-        let mut typed = self.typed(object)?;
-        self.fill_key(&mut typed.parts)?;
-        let key = self.encode_key(&typed.parts)?;
-        let timestamp = self.event_time(&typed.parts);
-        Ok(RowMutation { key, mutations: self.cells(typed.sets, timestamp) })
+        let typed = self.typed(object)?;
+        self.mutation(typed.parts, typed.sets)
+    }
+
+    /// The mutation that sets these cells in the row with these key parts.
+    pub(super) fn mutation(&self, mut parts: Vec<Option<Value>>, sets: Vec<(FamilyId, Bytes, Bytes)>) -> Result<RowMutation> {
+        self.fill_key(&mut parts)?;
+        Ok(RowMutation { key: self.encode_key(&parts)?, mutations: self.cells(sets, self.event_time(&parts)) })
     }
 
     /// Generates the row id, and the defaults of missing key parts. Tablets add the defaults of columns.

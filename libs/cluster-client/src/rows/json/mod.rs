@@ -8,7 +8,7 @@
 //!
 //! The modules are:
 //!
-//! - `input` parses rows, and `output` formats them.
+//! - `input` parses rows, and `output` formats them. `typed` takes rows whose values are parsed already.
 //! - `change` parses sets and deletes, and `conditional` parses conditional writes.
 //! - `lookup` parses the keys of point lookups.
 //! - `encoder` turns fields and objects into packed rows. `packed` checks such rows, and `packed_output` formats them.
@@ -28,6 +28,7 @@ mod packed;
 mod packed_output;
 #[cfg(test)]
 mod tests;
+mod typed;
 
 pub use change::Change;
 pub use conditional::{Check, ModifyRow};
@@ -35,6 +36,7 @@ pub use encoder::RowEncoder;
 pub use load_encoder::{EncodedRows, LoadEncoder};
 pub use output::Shape;
 pub use packed_output::PackedWriter;
+pub use typed::ValueLayout;
 
 use crate::near;
 use crate::rows::values::shown;

@@ -144,6 +144,9 @@ pub struct WriteRequest {
     /// Unless 0, the tablet declines all loads with a lower `checked_version` from now on, and waits for those that it has accepted.
     #[prost(uint64, tag = "10")]
     pub load_fence: u64,
+    /// As `columnar`, but the tablet also declines if one of the rows exists. A flag would let an earlier release overwrite that row.
+    #[prost(bytes = "bytes", repeated, tag = "11")]
+    pub new_columnar: Vec<Bytes>,
 }
 
 /// One result a row, in the order of the request.

@@ -43,6 +43,7 @@ pub(super) async fn write(
     batches: &[ColumnarRows],
     sorted: &SortedRows,
     timestamp: Micros,
+    needs_tombstones: bool,
     builder: &mut Builder,
 ) -> Result<bool> {
     let (table, target) = (inner.table(), builder.target().clone());
@@ -75,7 +76,7 @@ pub(super) async fn write(
             builder.add_columns(*slice, &ColumnRun { keys: &keys, timestamps: &timestamps, seqs: &seqs, columns: &columns }).await?;
         }
     }
-    if batches.iter().any(ColumnarRows::has_deletes) {
+    if needs_tombstones {
         tombstones::write(inner, batches, sorted, timestamp, builder).await?;
     }
     Ok(true)
