@@ -1,10 +1,10 @@
 //! New tablets over the SSTables of others.
 
-use super::{Procedures, Referrer};
+use super::{NO_WAL, Procedures, Referrer};
 use crate::compaction::SnapshotList;
-use crate::format::{LogName, Manifest, NO_SEGMENT, SstableName, SstableRef, StagedRef};
+use crate::format::{Manifest, NO_SEGMENT, SstableName, SstableRef, StagedRef};
 use crate::manifest::ManifestStore;
-use common::ids::{Epoch, Incarnation, Seq, ServerId, TableId, TabletId};
+use common::ids::{Epoch, Seq, TableId, TabletId};
 use common::key::KeyRange;
 use common::time::Micros;
 use common::version::VersionMap;
@@ -101,8 +101,7 @@ impl Procedures {
         let own = manifest.sstables.iter().filter(|s| s.name.home == new.tablet).map(|s| s.name.number);
         manifest.next_sstable = own.max().map_or(1, |last| last + 1);
         // No log of this cluster has anything of it.
-        let nobody = LogName { server: ServerId(0), incarnation: Incarnation(0) };
-        (manifest.owner, manifest.log) = (nobody, nobody);
+        (manifest.owner, manifest.log) = (NO_WAL, NO_WAL);
         self.narrow(&Referrer::Tablet(new.tablet), &manifest).await?;
         self.begin(manifest).await
     }

@@ -1,7 +1,7 @@
 //! The end of a tablet, and looking for objects that nobody names.
 
-use super::{Procedures, Referrer};
-use crate::format::{Manifest, SstableName, names};
+use super::{NO_WAL, Procedures, Referrer};
+use crate::format::{Manifest, NO_SEGMENT, SstableName, names};
 use crate::manifest::ManifestStore;
 use crate::wal::saved_requests;
 use common::ids::{Epoch, TabletId};
@@ -30,8 +30,10 @@ impl Procedures {
         if found.epoch > epoch {
             return Err(Error::fenced(format!("tablet {tablet}: epoch {epoch} is not above {}", found.epoch)));
         }
-        if found.named().next().is_some() || found.epoch < epoch {
+        if found.named().next().is_some() || found.epoch < epoch || found.log != NO_WAL {
             let empty = Manifest { epoch, sstables: Vec::new(), staged: Vec::new(), change_log: None, ..found };
+            // Pins can keep this manifest for years. A WAL that it named would stay as long, with the rows of other tables.
+            let empty = Manifest { log: NO_WAL, log_from: NO_SEGMENT, requests_from: Vec::new(), ..empty };
             ManifestStore::take(self.store.clone(), number, empty).await?;
         }
         self.pins.narrow(&Referrer::Tablet(tablet), &[]).await?;

@@ -26,9 +26,9 @@ pub use common::objects::Referrer;
 pub use derive::{NewTablet, Source};
 pub(crate) use end::list_sstables;
 
-use crate::format::{Manifest, SstableName};
+use crate::format::{LogName, Manifest, SstableName};
 use crate::manifest::ManifestStore;
-use common::ids::TabletId;
+use common::ids::{Incarnation, ServerId, TabletId};
 use common::store::SharedStore;
 use common::{Error, Result};
 use std::collections::BTreeSet;
@@ -36,6 +36,8 @@ use std::sync::Arc;
 
 /// Maximum attempts to pin a source while the set of tablets that own its SSTables keeps changing.
 const MAX_PIN_ATTEMPTS: usize = 8;
+/// In a manifest that needs no WAL. No server has this id.
+const NO_WAL: LogName = LogName { server: ServerId(0), incarnation: Incarnation(0) };
 
 /// The procedures over one store.
 #[derive(Clone, Debug)]

@@ -209,6 +209,20 @@ async fn request_ids_follow_a_closed_tablet_to_servers_with_other_disks() {
 }
 
 #[tokio::test]
+async fn an_ended_tablet_that_a_snapshot_pins_keeps_no_wal() {
+    let mut world = World::new();
+    world.tune = object_log;
+    let (stopped, t) = world.start().await;
+    write(&t, set("a", "1")).await;
+    stopped.close_tablet(t.id()).await.unwrap();
+    stopped.procedures().take_snapshot("kept", t.id()).await.unwrap();
+    assert!(stopped.procedures().end_tablet(t.id(), world.epoch().next()).await.unwrap() > 0);
+    stopped.shutdown().await.unwrap();
+    let last = [LogName { server: ServerId(1), incarnation: Incarnation(1) }];
+    assert_eq!(crate::remove_dead_wals(&world.store, &last).await.unwrap(), last);
+}
+
+#[tokio::test]
 async fn the_wal_of_a_stopped_server_is_deleted_once_no_manifest_references_it() {
     let mut world = World::new();
     world.tune = object_log;
