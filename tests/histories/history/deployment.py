@@ -18,6 +18,8 @@ UMASK = 0o022
 DATA_FOLDERS = ("master", "server0", "server1", "bucket")
 # Tables this small would keep no state. With this, each run of a table with `refresh: auto` takes a random path.
 RANDOM_PATHS = {"STELE_TEST_REFRESH_PATH": "random"}
+# After a restore, gateways wait up to a minute for an erasure that a paused or failed table holds up.
+READY_SECONDS = 60 + 2 * DEADLINE_SECONDS
 
 
 class Deployment:
@@ -87,7 +89,7 @@ class Deployment:
 
     @staticmethod
     def _wait_until_ready(process: Process) -> None:
-        wait_for(f"{process.address} to be ready", lambda: Rest(process.address).text("GET", "/readyz") is not None)
+        wait_for(f"{process.address} to be ready", lambda: Rest(process.address).text("GET", "/readyz") is not None, READY_SECONDS)
 
     def synchronize(self) -> None:
         """Waits until both gateways have every catalog change so far. Stele promises this only after some milliseconds."""

@@ -15,11 +15,17 @@ family = Family("erasures")
 
 # An erasure waits a minute for old WAL segments, and a queued one waits for its predecessor too.
 PURGE_SECONDS = 240
+WAL_GC_SECONDS = 120
+WALS = ("bucket", "log")
 SYSTEM_COLUMNS = {"system.statistics": "min_value, max_value", "system.changes": "detail", "system.runs": "error"}
 
 
 class Promises(dict[int, dict[str, str]]):
     """For each erasure whose receipt is not checked yet: the markers that must be gone, each with the table that it came from."""
+
+
+class DeadWals(set[Path]):
+    """Segments in the bucket that have erased markers. A receipt lists their stopped server, and the master must delete them."""
 
 
 def _is_covered(world: World, origin: str) -> bool:
@@ -69,8 +75,11 @@ def _lists_file(remains: list[Any], path: Path, origin: str) -> bool:
         return lists("backup", "/".join(path.parts[:2]))
     if path.parts[0] == "master" or "checkpoint" in str(path):
         return lists("tablet_bounds") or any("master" in str(entry) for entry in remains)
-    is_manifest = "manifest" in str(path)
-    return lists("file", path.name) or (lists("snapshot", origin) and "wal" not in path.parts) or (is_manifest and lists("tablet_bounds"))
+    if path.parts[:2] == WALS:
+        return any(entry["kind"] == "server" and entry["name"] == path.parts[2] for entry in remains)
+    if "manifest" in str(path) and lists("tablet_bounds"):
+        return True
+    return lists("file", path.name) or (lists("snapshot", origin) and not {"wal", "replicas"} & {*path.parts})
 
 
 def _expect_gone(world: World, markers: dict[str, str], remains: list[Any]) -> None:
@@ -83,6 +92,8 @@ def _expect_gone(world: World, markers: dict[str, str], remains: list[Any]) -> N
     for path, content in _files(world):
         present = [(marker, origin) for marker, origin in markers.items() if marker.encode() in content]
         found += [f"{marker} of {origin} in the file {path}" for marker, origin in present if not _lists_file(remains, path, origin)]
+        if present and path.parts[:2] == WALS:
+            world.state(DeadWals).add(world.folder / path)
     listed = [f"{entry['kind']} {entry['name']}" for entry in remains]
     assert not found, "\n  ".join([f"erased markers are in places that the receipts omit. They list {listed}", *found])
 
@@ -105,6 +116,13 @@ def _expect_done(world: World) -> None:
     assert not unfinished, f"erasures do not finish: {unfinished}"
 
 
+def _expect_no_dead_wals(world: World) -> None:
+    left = sorted(str(path) for path in world.state(DeadWals) if path.exists())
+    assert not left, f"the WALs of stopped servers keep erased markers: {left}"
+
+
 @family.ending
 def finish(world: World) -> None:
     world.eventually(lambda: _expect_done(world), PURGE_SECONDS)
+    receipts_are_true(world)
+    world.eventually(lambda: _expect_no_dead_wals(world), WAL_GC_SECONDS)
