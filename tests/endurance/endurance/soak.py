@@ -85,6 +85,7 @@ class Soak:
     def steps(self) -> Iterator[Step]:
         """The load and the sampler run from the first step to the last."""
         self._start_background()
+        self._world.is_under_load = True
         random = candidates(self._seed, [FAMILIES[name] for name in RANDOM_FAMILIES])
         period = min(MAX_PERIOD_SECONDS, self._seconds / MIN_PERIODS)
         yield Step("declarations.subject", {"table": ORDERS, "route": "apply"})
@@ -94,6 +95,7 @@ class Soak:
                 self.workload.raise_failure()
                 yield next(random)
         self._background.close()
+        self._world.is_under_load = False
 
     def _periodic_steps(self, number: int) -> Iterator[Step]:
         victims = SURVIVORS + VICTIMS if self._elapsed() < self._seconds / 6 else VICTIMS

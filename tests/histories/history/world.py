@@ -59,6 +59,8 @@ class World:
         self.applies = 0
         # The outcome of the last command.
         self.last = Outcome(0, "")
+        # Under a steady load only the model's derived tables settle, and never the whole cluster.
+        self.is_under_load = False
         self._serial = 0
         self._states: dict[type, object] = {}
 

@@ -90,9 +90,10 @@ def settled_states(world: World) -> dict[str, str]:
     """The state of each derived table, once both gateways have nothing left to do and agree."""
     reports = []
     for gateway in world.deployment.gateways:
-        status = world.retried(partial(gateway.rest.get, "/v1/derived?wait=2s"))
+        status = world.retried(partial(gateway.rest.get, f"/v1/derived?wait={'500ms' if world.is_under_load else '2s'}"))
         states = {table["table"]: table["state"] for table in status["tables"] if table["table"].startswith("app")}
-        assert status["settled"] and not status.get("promoting"), f"{gateway.address} does not settle: {status}"
+        awaited = [table for table in status["tables"] if table["table"] in states] if world.is_under_load else [status]
+        assert all(one["settled"] for one in awaited) and not status.get("promoting"), f"{gateway.address} does not settle: {status}"
         assert states.keys() == world.model.definitions.keys(), f"{gateway.address} runs {states}, not {list(world.model.definitions)}"
         for table in status["tables"]:
             if table["table"] in states:
