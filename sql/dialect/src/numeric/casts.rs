@@ -6,6 +6,7 @@ use super::function::{Function, Notation, Typing, out_of_range, strict_cast};
 use super::types::{Kind, UNCONSTRAINED, as_decimal, integer_range, is_decimal, is_text, kind, scale, sql_name};
 use crate::error::sql_error;
 use datafusion::arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, PrimitiveArray, PrimitiveBuilder, StringArray};
+use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, Int64Type};
 use datafusion::common::{DataFusionError, Result};
 use datafusion::logical_expr::ScalarUDF;
@@ -21,6 +22,8 @@ pub(super) fn checked(from: &DataType, to: &DataType, is_try: bool) -> Option<Fu
     let to_number = to.is_signed_integer() || kind(to) > Some(Kind::Integer);
     let differs = match kind(from) {
         Some(Kind::Float) => is_text(to) || (to_number && *to != DataType::Float64 && to != from),
+        // DataFusion would drop the cast from a comparison, and with it the nulls for values that are out of range.
+        Some(Kind::Integer | Kind::Decimal) if is_try => to_number && to != from,
         // A widening cast stays, so that DataFusion can move it from a column to the literal of a comparison.
         Some(Kind::Decimal) => to_number && !(is_decimal(to) && scale(to) >= scale(from)),
         _ => is_text(from) && to_number,
@@ -69,6 +72,7 @@ fn convert(array: &ArrayRef, to: &DataType, is_try: bool) -> Result<ArrayRef> {
             let texts = strict_cast(array, &DataType::Utf8)?;
             build(texts.as_string::<i32>().iter().map(|text| text.map(Source::Text)), to, is_try)
         }
+        _ if is_try => Ok(cast(array, to)?),
         _ => strict_cast(array, to),
     }
 }

@@ -197,6 +197,17 @@ async fn deviations() {
 }
 
 #[tokio::test]
+async fn a_comparison_sees_the_null_of_a_failed_try_cast() {
+    check(&[
+        ("select x from (values (2), (4000000000)) t(x) where try_cast(x as int) > 1", "2"),
+        ("select x from (values (2), (40000)) t(x) where try_cast(x as smallint) not in (3, 4, 5, 6)", "2"),
+        ("select x from (values (2), (400)) t(x) where try_cast(x as numeric(3,1)) > 1", "2"),
+        ("select x from (values (2.5), (400.5)) t(x) where try_cast(x as numeric(3,1)) > 1", "2.5"),
+    ])
+    .await;
+}
+
+#[tokio::test]
 async fn old_plans_report_corrected_constructs() {
     let cases: [(&str, &[&str]); 7] = [
         ("n + 1, f * 1.5, n / 2", &[]),
