@@ -68,6 +68,7 @@ def test_a_write_with_store_durability_is_in_the_bucket_when_it_is_answered(shar
             "by-check": lambda v: rest.post(f"/v1/tables/{TABLE}/row/check", {"key": key, "if": {"v": "by-rows"}, "then": {"set": {"v": v}}}),
             "by-sql": lambda v: rest.post("/v1/sql", {"query": f"update {TABLE} set v = '{v}' where id = -1", "write": True}),
             "by-postgres": lambda v: session.execute(f"insert into {TABLE} (id, v) values (-2, '{v}')"),
+            "by-ddl": lambda v: session.execute(f"create table copied as select reverse('{v[::-1]}') as v"),
         }
         for marker, write in writes.items():
             write(marker)

@@ -180,7 +180,7 @@ impl Drop for Staged {
     }
 }
 
-/// Writes all rows, and returns their number.
+/// Writes all rows to the object store, so that a copy is as durable as the table that it replaces. Returns their number.
 async fn load(app: &App, table: &Arc<Table>, mut batches: BoxStream<'static, Result<RecordBatch>>) -> Result<u64> {
     let (step, mut count) = ((MAX_MUTATIONS_PER_REQUEST / (table.columns.len() + 1)).max(1), 0);
     // Errors name the table as the user knows it.
@@ -193,6 +193,7 @@ async fn load(app: &App, table: &Arc<Table>, mut batches: BoxStream<'static, Res
             write(app, table, rows).await?;
         }
     }
+    Box::pin(app.cluster.persist(table.id)).await?;
     Ok(count)
 }
 

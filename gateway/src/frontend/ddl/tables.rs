@@ -142,6 +142,7 @@ pub(super) async fn truncate(session: &mut Session<'_>, names: Vec<Name>, restar
     for (done, table) in tables.iter().enumerate() {
         let partly = |e: Error| e.context(format!("{done} tables are empty, and {} may have lost some rows", table.name));
         cluster.delete(table, vec![KeyRange::ALL]).await.map_err(partly)?;
+        Box::pin(cluster.persist(table.id)).await.map_err(partly)?;
         // More hours may have been sealed since the check.
         let current = cluster.catalog().table_by_id(table.id).unwrap_or(table).clone();
         for rollup in RollupDeletion::whole(cluster, &current).map_err(partly)? {
