@@ -117,7 +117,9 @@ def test_a_token_covers_every_kind_of_write(cluster: servers.Cluster) -> None:
 
 def test_a_session_reads_its_writes_and_hands_them_on(cluster: servers.Cluster) -> None:
     with psycopg.connect(cluster.pg.url, autocommit=True) as writer, psycopg.connect(cluster.pg.url, autocommit=True) as reader:
-        writer.execute("create table counters (id bigint primary key, n bigint) with (read_replicas = 1)")
+        # The queries of a session are strong for a while after its DDL.
+        with psycopg.connect(cluster.pg.url, autocommit=True) as creator:
+            creator.execute("create table counters (id bigint primary key, n bigint) with (read_replicas = 1)")
         wait_for_replicas(cluster.rest, "public.counters", 1)
         writer.execute("insert into counters values (1, 0)")
         writer.execute("set stele.max_staleness = '1h'")
@@ -132,6 +134,24 @@ def test_a_session_reads_its_writes_and_hands_them_on(cluster: servers.Cluster) 
         assert writer.execute("select total from counters").fetchall() == []
         writer.execute("alter table counters reset (read_replicas)")
         wait_for_replicas(cluster.rest, "public.counters", 0)
+
+
+def test_a_locking_query_uses_no_replica_and_a_session_sees_its_refresh(cluster: servers.Cluster) -> None:
+    def by_replicas(query: str) -> float:
+        before = sum(server.rest.metric("stele_replica_reads_total") for server in cluster.roles.servers)
+        assert session.execute(query).fetchall() == [(1,)]
+        return sum(server.rest.metric("stele_replica_reads_total") for server in cluster.roles.servers) - before
+
+    create(cluster.rest, "raw.locked")
+    cluster.rest.ingest("raw.locked", [{"id": 1}])
+    with psycopg.connect(cluster.pg.url, autocommit=True, options="-c stele.max_staleness=1h") as session:
+        assert by_replicas("select id from raw.locked for update") == 0
+        wait_for("a read by the replica", lambda: by_replicas("select 1 + 0 * count(v) from raw.locked"))
+        session.execute("create materialized view sizes with (read_replicas = 2) as select count(*) as n from raw.locked")
+        for size in range(2, 6):
+            cluster.rest.ingest("raw.locked", [{"id": size}])
+            session.execute("refresh materialized view sizes")
+            assert session.execute("select n from sizes").fetchall() == [(size,)]
 
 
 def test_replicas_equal_the_owner_through_maintenance(binary: str, tmp_path: Path) -> None:

@@ -43,11 +43,11 @@ impl Backend {
         }
     }
 
-    /// Adds the session's writes to a level.
-    pub(crate) fn with_own_writes(&self, mut level: ReadLevel) -> ReadLevel {
-        let cluster = self.frontend.cluster();
-        level.token.merge(self.own_writes.lock().settle(cluster), &cluster.catalog());
-        level
+    /// Adds the session's writes to a level. `None` if only a strong read sees them.
+    pub(crate) fn with_own_writes(&self, mut level: ReadLevel) -> Option<ReadLevel> {
+        let (cluster, mut own_writes) = (self.frontend.cluster(), self.own_writes.lock());
+        level.token.merge(own_writes.settle(cluster), &cluster.catalog());
+        ReadLevel::of(Some(level.max_staleness.min(own_writes.max_staleness())), Some(level.token))
     }
 
     /// The text of a token with the writes of `given` and those of the session.

@@ -97,7 +97,10 @@ impl Backend {
         let options =
             StatementOptions { postgres: Some(PostgresOptions { transaction_start: Some(now_micros), ..self.options(settings) }) };
         let statement = self.statement(sql, &options);
-        Ok(self.client.guard(Action::Write, Box::pin(ddl::execute(self.frontend.app(), &statement, Some(self.client.peer())))).await?.0)
+        let executed = Box::pin(ddl::execute(self.frontend.app(), &statement, Some(self.client.peer())));
+        let outcome = self.client.guard(Action::Write, executed).await?.0;
+        self.own_writes.lock().end_ddl();
+        Ok(outcome)
     }
 
     pub(crate) fn prepare_lookup(&self, sql: &str, settings: &Values) -> Result<Option<PreparedLookup>> {

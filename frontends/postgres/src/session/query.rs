@@ -12,6 +12,7 @@ use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
 use parking_lot::Mutex;
 use pgwire::messages::data::MESSAGE_TYPE_BYTE_DATA_ROW;
 use query::client::pins_of;
+use sql_dml::syntax::has_row_lock;
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -25,7 +26,7 @@ impl Session<'_> {
                 if let Some(lookup) = self.current_lookup(statement, slot)? {
                     let values = arguments.typed.iter().zip(lookup.prepared.parameter_types());
                     let keys: Vec<_> = values.map(|((_, datum), ty)| datum.key(*ty, lookup.settings.zone)).collect();
-                    if let Some(batch) = Box::pin(self.backend.look_up(&lookup.prepared, &keys, self.read_level())).await? {
+                    if let Some(batch) = Box::pin(self.backend.look_up(&lookup.prepared, &keys, self.read_level(sql))).await? {
                         return Rows::of_arrays(columns.clone(), batch.columns());
                     }
                 }
@@ -47,11 +48,11 @@ impl Session<'_> {
         Ok(rows)
     }
 
-    /// The level of the next query. It is strong if buffered or later writes of the transaction share the query's snapshot.
-    fn read_level(&self) -> Option<ReadLevel> {
+    /// The level of a query. It is strong if buffered or later writes of the transaction share its snapshot, or if it announces a write.
+    fn read_level(&self, sql: &str) -> Option<ReadLevel> {
         let level = self.settings.current.read_level.as_ref()?;
         let is_strong = self.transaction.writes.has_writes() || (self.is_repeatable() && !self.settings.current.is_read_only);
-        (!is_strong).then(|| self.backend.with_own_writes(level.clone()))
+        if is_strong || has_row_lock(sql) { None } else { self.backend.with_own_writes(level.clone()) }
     }
 
     fn is_repeatable(&self) -> bool {
@@ -75,7 +76,7 @@ impl Session<'_> {
     /// A block shows a query its buffered writes. An implicit transaction sends them first, if the query reads their table.
     async fn run_in_worker(&mut self, sql: &str, arguments: &Arguments) -> Result<Rows> {
         if self.is_repeatable() && self.transaction.pins.is_none() {
-            self.transaction.pins = Some(self.backend.pin_tables(self.read_level()).await?);
+            self.transaction.pins = Some(self.backend.pin_tables(self.read_level(sql)).await?);
         }
         let now = self.transaction_start();
         loop {
@@ -85,7 +86,7 @@ impl Session<'_> {
             if let Some(pins) = pins.as_mut().filter(|_| is_block && writes.has_writes()) {
                 inputs = writes.overlays(&self.backend.host(settings, None)?, sql, pins).await?;
             }
-            let versions = (pins.clone(), self.read_level());
+            let versions = (pins.clone(), self.read_level(sql));
             let stream = self.wire.while_connected(self.backend.run(sql, settings, arguments.for_worker(), versions, inputs, now)).await?;
             let schema = stream.0.schema();
             let read = pins_of(&schema);

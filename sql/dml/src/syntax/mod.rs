@@ -18,6 +18,6 @@ pub(crate) use key_condition::Equality;
 pub use lexer::{Kind, Token, parameter_count, quoted_name, statements, tokens};
 pub use operand::Operand;
 pub(crate) use operand::Term;
-pub use parser::is_dml;
+pub use parser::{has_row_lock, is_dml};
 pub(crate) use tree::{Action, Body, Clause, ConflictTarget, Insert, Modify, Scope, Source};
 pub use tree::{Dml, Verb};

@@ -19,6 +19,11 @@ pub fn is_dml(sql: &str) -> bool {
     with_clause(&mut Cursor::new(sql)).is_some()
 }
 
+/// Whether a statement has a clause such as `FOR UPDATE`.
+pub fn has_row_lock(sql: &str) -> bool {
+    contains(sql, &ROW_LOCKS)
+}
+
 /// Consumes the text before the verb. `None` if the statement is not DML.
 fn with_clause(cursor: &mut Cursor<'_>) -> Option<String> {
     let mut with = String::new();
@@ -60,7 +65,7 @@ impl Dml {
         if !cursor.is_at_end() {
             return Err(cursor.error());
         }
-        if verb != Verb::Insert && contains(sql, &ROW_LOCKS) {
+        if verb != Verb::Insert && has_row_lock(sql) {
             let advice = "repeat the subquery's condition in WHERE, which is checked again if another writer changes the row";
             return Err(Reason::FeatureNotSupported.error(format!("row locks are not supported: {advice}")));
         }
