@@ -34,6 +34,15 @@ impl Backend {
         }
     }
 
+    /// The memory limit in bytes of a run whose definition sets none.
+    #[must_use]
+    pub fn run_memory(&self) -> Option<u64> {
+        match self {
+            Self::InProcess(_) => None,
+            Self::Workers(workers) => Some(workers.run_memory()),
+        }
+    }
+
     /// Like [`RunPipeline::execute`], under the definition's timeout.
     ///
     /// # Errors

@@ -34,15 +34,22 @@ pub fn room(window: &OutputWindow, last: Option<&RunRecord>) -> u64 {
     (had.saturating_mul(TARGET_RUN_ROWS) / last.rows_out.max(1)).clamp(1, most)
 }
 
-/// The limit on the windows of a roll-up's backfill. Its last run may have covered a gap, which says nothing of the hours before.
+/// As [`room`], for a roll-up whose runs have `memory` bytes. Each of its groups holds the labels and all aggregates.
+#[must_use]
+pub fn rollup_room(window: &OutputWindow, last: &RunRecord, memory: Option<u64>) -> u64 {
+    const MAX_ROWS: u64 = TARGET_RUN_ROWS / 4;
+    /// A row takes about 400 bytes, and a result is compared in memory up to a tenth of the limit.
+    const MEMORY_PER_ROW: u64 = 4 << 10;
+    let rows = memory.map_or(MAX_ROWS, |bytes| MAX_ROWS.min(bytes / MEMORY_PER_ROW));
+    (room(window, Some(last)) * rows / TARGET_RUN_ROWS).max(1)
+}
+
+/// A further limit on the windows of a roll-up's backfill. Its last run may have covered a gap, which says nothing of the hours before.
 #[must_use]
 pub fn slow_start(window: &OutputWindow, last: &RunRecord) -> u64 {
     const GROWTH: u64 = 4;
     const MIN_WINDOWS: u64 = 24;
-    /// Each group holds its labels and all aggregates, so a run takes this much fewer rows than others.
-    const ROW_WEIGHT: u64 = 4;
-    let grown = window.windows.rough_total(&last.windows).saturating_mul(GROWTH).max(MIN_WINDOWS);
-    grown.min(room(window, Some(last)).div_ceil(ROW_WEIGHT))
+    window.windows.rough_total(&last.windows).saturating_mul(GROWTH).max(MIN_WINDOWS)
 }
 
 /// The newest windows of `planned`, plus those of compatible planned runs, up to `room` windows.
@@ -116,7 +123,9 @@ mod tests {
         };
         let ran = |rows_out| RunRecord { rows_out, windows: [days(0, 10)].into_iter().collect(), ..RunRecord::default() };
         assert_eq!([0, TARGET_RUN_ROWS / 2, TARGET_RUN_ROWS * 50].map(|rows| room(&daily, Some(&ran(rows)))), [TARGET_RUN_ROWS, 20, 1]);
-        assert_eq!([0, TARGET_RUN_ROWS / 2].map(|rows| slow_start(&daily, &ran(rows))), [40, 5]);
+        assert_eq!(slow_start(&daily, &ran(0)), 40);
+        let limits = [None, Some(64 << 30), Some(346 << 20), Some(1 << 20)];
+        assert_eq!(limits.map(|memory| rollup_room(&daily, &ran(100_000), memory)), [50, 50, 8, 1]);
         assert_eq!(room(&daily, None), MAX_PLANNED_WINDOWS as u64);
         let due = decision(&[(10, 100, "backfill"), (0, 1, "backfill")]);
         assert_eq!(coalesce(&due, &due.runs[0], &daily.windows, 20, false), [days(80, 100)].into_iter().collect());

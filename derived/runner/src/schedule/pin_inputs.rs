@@ -35,6 +35,8 @@ pub struct RunSpecBuilder<'a> {
     pub full_runs: &'a FullRuns,
     /// What windows have waited for.
     pub waited: &'a WaitReasons,
+    /// The default memory limit of a run, in bytes.
+    pub run_memory: Option<u64>,
 }
 
 impl RunSpecBuilder<'_> {
@@ -59,7 +61,8 @@ impl RunSpecBuilder<'_> {
         let room = |window| match last.get(&decision.table) {
             // One hour of a roll-up can have millions of rows, so its first run only measures their number.
             None if is_rollup => 1,
-            Some(run) if is_rollup && !is_repair => next_run::slow_start(window, run),
+            Some(run) if is_rollup && is_repair => next_run::rollup_room(window, run, self.run_memory),
+            Some(run) if is_rollup => next_run::rollup_room(window, run, self.run_memory).min(next_run::slow_start(window, run)),
             run => next_run::room(window, run),
         };
         let all = window.map(|w| match &ready {

@@ -66,6 +66,12 @@ impl Workers {
         self.count
     }
 
+    /// The memory limit in bytes of a run whose definition sets none.
+    #[must_use]
+    pub fn run_memory(&self) -> u64 {
+        self.memory
+    }
+
     /// Executes a task in a worker, and calls `begin` once it has its memory. Returns `None` if it then takes longer than `limit`.
     /// A worker that has not answered, for whatever reason, is killed.
     pub(crate) async fn execute(&self, task: Task<'_>, limit: Duration, begin: impl FnOnce()) -> Option<Result<RunResponse>> {

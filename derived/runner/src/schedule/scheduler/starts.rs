@@ -122,7 +122,8 @@ impl Scheduler {
     fn work(&self, tick: &Tick, name: &str, load: &Load) -> Option<RunSpec> {
         let Tick { now, catalog, .. } = tick;
         let Self { tracker, retries, last, full_runs, waited, .. } = self;
-        let builder = RunSpecBuilder { now: *now, catalog, tracker, suspects: retries.suspects(), last, full_runs, waited };
+        let run_memory = self.executor.backend.run_memory();
+        let builder = RunSpecBuilder { now: *now, catalog, tracker, suspects: retries.suspects(), last, full_runs, waited, run_memory };
         builder.work(self.decider.of(name)?, self.begun.get(name), self.may_be_large(name, load))
     }
 }
