@@ -132,7 +132,9 @@ fn needs_mvcc(block: &ColumnarBlock, binding: &Binding, window: &Window, bounds:
     }
     let mut out = if plain { None } else { Some(by_version(block, binding, window)?) };
     if let Some(overflow) = block.overflow()? {
-        let mut checker = OverflowChecker { block, overflow, window, binding, standings: Vec::new() };
+        let has_exact_distances =
+            bounds.timestamps.1.0.checked_sub(bounds.timestamps.0.0).is_some() && i64::try_from(bounds.seqs.1.0).is_ok();
+        let mut checker = OverflowChecker { block, overflow, window, binding, has_exact_distances, standings: Vec::new() };
         for (i, row) in overflow.rows.iter().enumerate().filter(|(_, row)| (**row as usize) < rows) {
             if !plain || !checker.adds_only(*row as usize, overflow.at(i))? {
                 out.get_or_insert_with(|| unset(rows)).set_bit(*row as usize, true);
@@ -189,6 +191,8 @@ struct OverflowChecker<'b> {
     overflow: &'b Overflow,
     window: &'b Window,
     binding: &'b Binding,
+    /// Whether the distance between any two versions of the block fits signed integers.
+    has_exact_distances: bool,
     /// By place in the dictionary.
     standings: Vec<Option<PageCoverage>>,
 }
@@ -203,13 +207,13 @@ impl OverflowChecker<'_> {
                     self.overflow.names.get(at as usize).is_some_and(|(family, name)| !self.window.wanted.wants(*family, name))
                 }
                 OverflowColumn::Listed(place) => {
-                    let block = self.block;
+                    let (block, has_exact_distances) = (self.block, self.has_exact_distances);
                     match self.standing(place)? {
                         PageCoverage::Unwanted => true,
                         PageCoverage::Nothing => plain,
                         PageCoverage::Wide => false,
                         // An older version decides nothing where the newer one is shown.
-                        PageCoverage::Page(page) => plain && is_older(block, page, row, cell)?,
+                        PageCoverage::Page(page) => plain && is_older(block, page, row, cell, has_exact_distances)?,
                     }
                 }
             };
@@ -236,7 +240,12 @@ impl OverflowChecker<'_> {
 }
 
 /// Whether a row's cell in a page is newer than this one of its overflow.
-fn is_older(block: &ColumnarBlock, page: &ColumnPage, row: usize, cell: &OverflowCell) -> Result<bool> {
+fn is_older(block: &ColumnarBlock, page: &ColumnPage, row: usize, cell: &OverflowCell, has_exact_distances: bool) -> Result<bool> {
+    // An overflow cell has its distance from the row's version, so the versions of the block need not be decoded.
+    if has_exact_distances && page.exception(row).is_none() {
+        let (timestamp, seq) = cell.version((0, 0));
+        return Ok(page.is_present(row) && (timestamp, seq.cast_signed()) < (0, 0));
+    }
     let own = block.versions()?.of(row);
     Ok(page.is_present(row) && page.exception(row).unwrap_or(own) > cell.version(own))
 }

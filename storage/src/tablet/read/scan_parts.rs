@@ -15,6 +15,9 @@ const MIN_PARTITIONS_PER_PART: usize = 2;
 const MAX_PARTITIONS_FOR_BLOCKS: usize = 32;
 /// A part then has at least this many rows.
 const MIN_ROWS_PER_PART: u64 = 32 << 10;
+/// Of more SSTables, at most this many decide the parts. A part then has at least [`MIN_ROWS_PER_SEEK`] rows of an average SSTable.
+const SAMPLED_SSTABLES: usize = 8;
+const MIN_ROWS_PER_SEEK: u64 = 8 << 10;
 /// In a metrics table, this many blocks count as one partition.
 const SERIES_BLOCKS_PER_PARTITION: usize = 16;
 
@@ -41,6 +44,9 @@ pub(super) fn part_ranges(table: &Table, sstables: &[Sstable], wanted: &[KeyRang
         let finer = ends_at_blocks(&read, wanted, max_parts);
         if finer.len() >= ends.len() {
             ends = finer;
+        }
+        if ends.is_empty() {
+            ends = ends_of_sample(&read, wanted, max_parts);
         }
     }
     let (mut ranges, mut start) = (Vec::new(), tablet.start.clone());
@@ -71,6 +77,16 @@ fn ends_at_blocks(read: &[&Sstable], wanted: &[KeyRange], max_parts: usize) -> V
         before += u64::from(count);
     }
     ends
+}
+
+/// [`ends_at_blocks`] of some of many SSTables, such as time slices.
+fn ends_of_sample(read: &[&Sstable], wanted: &[KeyRange], max_parts: usize) -> Vec<Bytes> {
+    if read.len() <= SAMPLED_SSTABLES {
+        return Vec::new();
+    }
+    let mean_rows = read.iter().map(|s| s.entry().rows).sum::<u64>() / read.len() as u64;
+    let sample: Vec<&Sstable> = read.iter().copied().step_by(read.len().div_ceil(SAMPLED_SSTABLES)).collect();
+    ends_at_blocks(&sample, wanted, max_parts.min((mean_rows / MIN_ROWS_PER_SEEK) as usize))
 }
 
 fn series_boundaries(file: &Sstable) -> Vec<Bytes> {
