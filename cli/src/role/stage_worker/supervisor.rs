@@ -30,9 +30,6 @@ const STABLE_AFTER: Duration = Duration::from_secs(10);
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The length of a failure's reason in heartbeats.
 const MAX_REASON_CHARS: usize = 400;
-/// jemalloc keeps the address space of each arena's peak, and `RLIMIT_DATA` counts it. With an arena for each thread, the peaks of a
-/// long-lived process would add up to the limit.
-const ALLOCATOR_SETTING: (&str, &str) = ("_RJEM_MALLOC_CONF", "narenas:1");
 
 /// Keeps one stage worker running. Dropping it kills the worker.
 pub struct Supervisor {
@@ -94,7 +91,7 @@ async fn supervise(setup: Setup, host: String, report: watch::Sender<StageWorker
 
 /// Runs one process until it fails. The process is killed on return.
 async fn run_worker(setup: &Setup, host: &str, report: &watch::Sender<StageWorkerReport>) -> Result<Infallible> {
-    let mut child = Child::spawn_with(SUBCOMMAND, threads_for(setup.memory_bytes), &[ALLOCATOR_SETTING])?;
+    let mut child = Child::spawn_with(SUBCOMMAND, threads_for(setup.memory_bytes), &[Child::ONE_ARENA])?;
     let message = pipe::encode(setup)?;
     // This fails only if the process has exited, and its exit gives the better reason.
     let _ = child.input.send(message).await;

@@ -56,6 +56,10 @@ pub enum ExitCause {
 }
 
 impl Child {
+    /// A variable for [`Self::spawn_with`]. jemalloc keeps the address space of each arena's peak, and `RLIMIT_DATA` counts it. With an
+    /// arena for each thread, the peaks of a long run would add up to the limit.
+    pub const ONE_ARENA: (&str, &str) = ("_RJEM_MALLOC_CONF", "narenas:1");
+
     /// Starts `stele SUBCOMMAND` with a runtime of `threads` threads. It inherits the spill settings and the cluster certificate.
     ///
     /// # Errors

@@ -28,7 +28,7 @@ impl Worker {
     /// # Errors
     /// `Unavailable` if the system gives none.
     pub fn start(small: bool, memory: u64) -> Result<Self> {
-        Ok(Self { child: Child::spawn(COMMAND, if small { 1 } else { threads_for(memory) })? })
+        Ok(Self { child: Child::spawn_with(COMMAND, if small { 1 } else { threads_for(memory) }, &[Child::ONE_ARENA])? })
     }
 
     /// Whether the process runs, as far as one knows.
