@@ -3,7 +3,7 @@
 # Usage: bench/all.sh FOLDER [PART...]. Without parts, it runs those that have no result yet. See README.md.
 set -euo pipefail
 
-speed_parts=(events live tpcds tpch-float tpch-decimal asof rows latency growth weeks remote-weeks runs cluster-runs)
+speed_parts=(events live tpcds tpch-float tpch-decimal asof rows latency growth copy weeks remote-weeks runs cluster-runs)
 all_parts=(
   "${speed_parts[@]}" small-reads cassandra scaling-1 scaling-10 access bigtable pgbench flight connectors metrics metrics-history
   incremental-{ordinary,tpch,small,stream} wal wal-{object,spike,random} partitions backups console

@@ -53,6 +53,7 @@ PARTS: dict[str, Callable[[Run], None]] = {
     **DEFAULT_PARTS,
     **LARGE_PARTS,
     "growth": warehouse.growth,
+    "copy": warehouse.copy,
     "engine": delegated.engine,
     "metrics": delegated.metrics,
     "cassandra": delegated.cassandra,

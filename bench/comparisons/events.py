@@ -131,7 +131,7 @@ def streaming(run: Run, stele: Stele, events: Events) -> Iterator[None]:
 
 
 def live(run: Run) -> None:
-    """Each state is compared with the same rows after a compaction, which is also where the next state starts."""
+    """The baseline is the compacted table before any change. A later compaction keeps overwritten versions for snapshots."""
     if run.reuse:
         run.fail("the part `live` changes its table: run it without --reuse")
         return
@@ -142,8 +142,7 @@ def live(run: Run) -> None:
             return timing.measure(run, state, {STELE: stele}, SCANS, events.duckdb)[STELE]
 
         def compare(state: str, times: timing.Times) -> None:
-            stele.compact(TABLE)
-            ours, compacted = times.medians(), scan(f"{state}, compacted").medians()
+            ours = times.medians()
             over = timing.ratios(ours, compacted)
             rows = [[name, *(timing.milliseconds(own[name]) for own in (ours, compacted)), f"{ratio:.2f}"] for name, ratio in over.items()]
             report.table(f"Scans {state}, milliseconds", ["Scan", "Live", "Compacted", "Ratio"], rows)
@@ -152,13 +151,18 @@ def live(run: Run) -> None:
 
         events.load(stele)
         stele.compact(TABLE)
+        compacted = scan("compacted").medians()
         write(stele, events.bodies(events.select(events.rows, events.rows + events.rows // 100)))
         events.append(events.rows // 100)
         compare("with 1% unflushed", scan("1% unflushed"))
 
+        stele.compact(TABLE)
         events.duckdb.query("update events set seconds = seconds + 1, country = 'c0' where hash(event_id) % 100 = 0")
         write(stele, events.bodies("from events where hash(event_id) % 100 = 0"))
         compare("with 1% overwritten", scan("1% overwritten"))
+
+        stele.compact(TABLE)
+        compare("with 1% overwritten, after a compaction", scan("1% overwritten, compacted"))
 
         during = {STELE: timing.Times(first=dict.fromkeys(SCANS, 0))}
         with streaming(run, stele, events):

@@ -95,6 +95,15 @@ def rate_ratio(ours: list[Turn], theirs: list[Turn]) -> float:
     return statistics.median(one.rate / other.rate for one, other in zip(ours, theirs, strict=True))
 
 
+def cpu_ratio(ours: list[Turn], theirs: list[Turn]) -> float:
+    """The same for the CPU time of a request, without the generator's."""
+
+    def micros(turn: Turn) -> float:
+        return sum(turn.cores[:2]) / turn.rate * 1e6 - turn.generator_micros
+
+    return statistics.median(micros(one) / micros(other) for one, other in zip(ours, theirs, strict=True))
+
+
 def load(rest: Rest, rows: list[list[object]]) -> None:
     rest.post("/v1/tables", SPEC)
     for first in range(0, len(rows), 10_000):
@@ -135,6 +144,7 @@ def compare_reads(run: Run, folder: Path, ours: Address, theirs: Address, rows: 
         turns = take_turns(run, folder, BY_KEY, sides)
     run.at_least("row by key: rate ÷ PostgreSQL", rate_ratio(turns["Stele"], turns["PostgreSQL"]), 1.5)
     run.at_most("row by key: time that a token adds, %", (rate_ratio(turns["Stele"], turns["Stele, token"]) - 1) * 100, 5)
+    run.at_most("row by key: CPU time that a token adds, %", (cpu_ratio(turns["Stele, token"], turns["Stele"]) - 1) * 100, 5)
 
 
 def new_rows(turn: int) -> Iterator[list[object]]:

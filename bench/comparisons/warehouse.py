@@ -18,6 +18,7 @@ from .server import Load, Stele
 from .timing import DATAFUSION, DUCKDB, STELE, Engine
 
 GROWTH = 10
+COPY_CHUNK_BYTES = 64 << 10
 READ_RATE = 500
 READ_ROWS = 20_000
 # Processes count CPU time in steps of 10 ms, so a short query is repeated for this long.
@@ -132,6 +133,30 @@ def tpch(run: Run, as_floats: bool) -> None:
         engines: dict[str, Engine] = {STELE: stele, DATAFUSION: DataFusion(dataset.name, files), DUCKDB: duckdb}
         compare_loads(run, f"{title}, load from CSV", load_stele(stele, dataset, "csv", as_floats), theirs, 2)
         timing.compare(run, title, engines, queries_of(run, dataset), {DATAFUSION: 0.7, DUCKDB: 2})
+
+
+def copy(run: Run) -> None:
+    """Both tables are created in SQL with a primary key. `COPY` must refuse an existing key, and `stele ingest` overwrites it."""
+    dataset = dataset_of(run, "tpch", run.scale)
+    [table] = [table for table in dataset.tables if table.name == "lineitem"]
+    columns = ", ".join(f"{column} {kind} not null" for column, kind in table.columns.items())
+    file, key = dataset.file(table, "csv"), ", ".join(PRIMARY_KEYS[dataset.name][table.name])
+    with server.up(run, "COPY") as stele:
+
+        def send() -> None:
+            with file.open("rb") as source, stele.connection.cursor().copy("copy copied from stdin (format csv, header)") as sink:
+                while chunk := source.read(COPY_CHUNK_BYTES):
+                    sink.write(chunk)
+
+        for name in ("ingested", "copied"):
+            stele.query(f"create table {name} ({columns}, primary key ({key}))")
+        loads = {"stele ingest": stele.timed_load(lambda: stele.command("ingest", "public.ingested", file))}
+        stele.settle()
+        loads["COPY"] = stele.timed_load(send)
+        rows = [[name, f"{load.seconds:.2f}", f"{load.cpu_seconds:.2f}"] for name, load in loads.items()]
+        report.table(f"{table.rows} rows into a table with a primary key", ["Load", "Seconds", "CPU seconds"], rows)
+        if stele.query(f"select count(*) from ingested join copied using ({', '.join(table.columns)})")() != [(table.rows,)]:
+            run.fail("COPY and `stele ingest` have stored different rows")
 
 
 def measure_size(run: Run, scale: float) -> tuple[Load | None, dict[str, float]]:
