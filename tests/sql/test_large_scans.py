@@ -2,6 +2,7 @@
 
 import math
 import os
+import re
 import subprocess
 from collections import defaultdict
 from pathlib import Path
@@ -10,7 +11,10 @@ import duckdb
 import psycopg
 import pytest
 from harness import processes
+from harness.rest import wait_for
 from incremental.mirror import bag, difference
+
+pytestmark = pytest.mark.skipif("STELE" not in os.environ or os.environ.get("STELE_TEST_LONG") != "1", reason="needs STELE and STELE_TEST_LONG=1")
 
 SEED = int(os.environ.get("STELE_SQL_SEED", "1"))
 KEYS = {
@@ -92,7 +96,6 @@ def problems(stele, peer):
             yield f"{query}\n    is not rounded once"
 
 
-@pytest.mark.skipif("STELE" not in os.environ or os.environ.get("STELE_TEST_LONG") != "1", reason="needs STELE and STELE_TEST_LONG=1")
 @pytest.mark.parametrize("layout", KEYS)
 def test_a_large_live_table_equals_duckdb(tmp_path, layout):
     binary, peer = Path(os.environ["STELE"]).resolve(), duckdb.connect(config={"threads": 1, "autoinstall_known_extensions": False})
@@ -123,3 +126,29 @@ def test_a_large_live_table_equals_duckdb(tmp_path, layout):
         for step in ("flush", "compact"):
             command("admin", step, "q.facts")
             check(f"after the {step}")
+
+def test_dense_join_keys_are_scanned_in_one_range_and_sparse_ones_looked_up(tmp_path):
+    binary, file, users, rows_per_user = Path(os.environ["STELE"]).resolve(), tmp_path / "facts.csv", 6000, 100
+    file.write_text("u,n,v\n" + "".join(f"{u},{n},{u}\n" for u in range(users) for n in range(rows_per_user)))
+    with (
+        processes.up(binary, tmp_path, *processes.FREE_PG_PORT) as server,
+        psycopg.connect(f"postgresql://stele@127.0.0.1:{server.pg_port}/stele", autocommit=True) as stele,
+    ):
+        subprocess.run([binary, "ingest", "q.facts", file, "--create", "--key", "u,n", "--url", f"http://{server.address}"], check=True)
+
+        def check(name, keys, is_one_range):
+            server.rest.post("/v1/tables", {"name": name, "key": [{"u": "int64"}]})
+            server.rest.ingest(name, ({"u": u} for u in keys))
+            query = f"select u, n, v from q.facts join {name} using (u)"
+
+            def has_expected_scan():
+                plan = "\n".join(row[-1] for row in stele.execute(f"explain analyze {query}"))
+                number, unit = re.search(r"table=q\.facts.*rows_examined=([\d.]+)( K)?", plan).groups()
+                return (float(number) * (1000 if unit else 1) > 2 * len(keys) * rows_per_user) == is_one_range
+
+            # The first plans may lack the table's sample.
+            wait_for(f"the scan for {name}", has_expected_scan)
+            assert sorted(stele.execute(query)) == [(u, n, u) for u in keys for n in range(rows_per_user)]
+
+        check("q.dense", range(1000, 5001, 10), is_one_range=True)
+        check("q.sparse", range(1000, 5001, 1000), is_one_range=False)

@@ -2,7 +2,8 @@
 
 from datetime import UTC, date, datetime
 
-from wire_tables import Connection, Twins, connect
+from support.servers import Stele
+from wire_tables import Connection, Twins, connect, create
 
 ARGUMENTS: dict[str, list[list[object]]] = {
     "n > %s and id <> %s": [[0, 4], [7, 2], [-1, 1], [100, 1], [None, 1]],
@@ -41,3 +42,31 @@ def test_a_wide_except_all_sorts_by_one_key(db: Connection) -> None:
     query = "select * from broad except all select distinct * from broad"
     assert "row_image" in str(db.execute(f"explain {query}").fetchall())
     assert [row[0] for row in db.execute(query)] == [1]
+
+def test_tablets_group_by_at_most_32_columns(db: Connection) -> None:
+    columns = [f"c{at}" for at in range(33)]
+    db.execute(f"create table grouped ({', '.join(f'{column} int' for column in columns)})")
+    db.execute("insert into grouped (c0, c32) values (1, 1), (1, 1), (1, 2), (2, null)")
+    for width, is_pushed_down, counts in [(32, True, [1, 3]), (33, False, [1, 1, 2])]:
+        query = f"select count(*) from grouped group by {', '.join(columns[:width])}"
+        assert ("partial " in str(db.execute(f"explain {query}").fetchall())) == is_pushed_down
+        assert sorted(count for (count,) in db.execute(query)) == counts
+
+
+def test_a_reused_join_plan_reads_the_current_rows_and_tables(stele: Stele, db: Connection) -> None:
+    """From 10,000 rows on, a join has statistics and keeps its physical plan, with a runtime filter and a shared subplan."""
+    facts, chosen = create(stele, columns={"n": "int64"}), create(stele, columns={"n": "int64"})
+    stele.rest.ingest(facts, ({"id": key, "n": key % 100} for key in range(12_000)))
+    counts = f"select f.n, count(*) as total from {facts} f join {chosen} c on f.n = c.n group by 1"
+    query = f"with counts as ({counts}) select a.n, b.total from counts a join counts b using (n) order by 1"
+
+    def check(change: str, expected: list[tuple[int, int]]) -> None:
+        db.execute(change)
+        assert [db.execute(query).fetchall() for _ in range(3)] == [expected] * 3, change
+
+    check(f"insert into {chosen} values (1, 7), (2, 8)", [(7, 120), (8, 120)])
+    check(f"insert into {chosen} values (2, 90)", [(7, 120), (90, 120)])
+    check(f"delete from {facts} where id = 7", [(7, 119), (90, 120)])
+    stele.rest.call("DELETE", f"/v1/tables/{chosen}")
+    create(stele, name=chosen, columns={"n": "int64"})
+    check(f"insert into {chosen} values (1, 3), (2, 3)", [(3, 240)])
