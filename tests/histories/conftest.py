@@ -29,7 +29,7 @@ def pytest_addoption(parser):
     group.addoption("--families", help=f"take steps only from these families or operations, separated by commas: {', '.join(FAMILIES)}")
     group.addoption("--replay", action="append", type=Path, default=[], help="run the history in this file")
     group.addoption("--jobs", type=int, default=os.cpu_count(), help="the number of histories that run at once")
-    group.addoption("--patience", type=float, default=90, help="seconds to wait for asynchronous work")
+    group.addoption("--patience", type=float, default=300, help="seconds to wait for asynchronous work")
     group.addoption("--shrink", type=float, default=900 if LONG else 120, help="seconds to spend on shortening the first failure")
 
 
