@@ -7,7 +7,9 @@ import subprocess
 import sys
 import time
 from abc import ABC, abstractmethod
+from collections.abc import Iterator
 from contextlib import suppress
+from glob import glob
 from pathlib import Path
 from typing import Self
 
@@ -21,15 +23,22 @@ TABLE = "metrics.samples"
 
 def process_tree(pid: int) -> list[Path]:
     tree = [Path(f"/proc/{pid}")]
-    for thread in tree[0].glob("task/*/children"):
+    for thread in map(Path, glob(f"/proc/{pid}/task/*/children")):
         with suppress(FileNotFoundError, ProcessLookupError):
             tree += [process for child in thread.read_text().split() for process in process_tree(int(child))]
     return tree
 
 
+def process_files(pid: int, name: str) -> Iterator[str]:
+    """One file of each process of a tree. A worker can exit at any time."""
+    for process in process_tree(pid):
+        with suppress(FileNotFoundError, ProcessLookupError):
+            yield (process / name).read_text()
+
+
 class Server(ABC):
-    def __init__(self, binary: str, folder: Path) -> None:
-        self.binary, self.folder = binary, folder
+    def __init__(self, binary: str, folder: Path, variables: dict[str, str] | None = None) -> None:
+        self.binary, self.folder, self.variables = binary, folder, variables
         self.address = f"127.0.0.1:{server.free_port()}"
         self.start()
 
@@ -47,7 +56,8 @@ class Server(ABC):
         """The size of the samples and their index, without logs and caches."""
 
     def start(self) -> None:
-        self.process = server.Server([self.binary, *self.arguments()], self.folder.with_suffix(".log"), lambda: self.get("/metrics"))
+        command, log = [self.binary, *self.arguments()], self.folder.with_suffix(".log")
+        self.process = server.Server(command, log, lambda: self.get("/metrics"), variables=self.variables)
 
     def stop(self) -> None:
         self.process.stop()
@@ -71,11 +81,11 @@ class Server(ABC):
         return body
 
     def cpu_seconds(self) -> float:
-        stats = [(process / "stat").read_text().rsplit(")", 1)[1].split() for process in process_tree(self.process.pid)]
+        stats = [stat.rsplit(")", 1)[1].split() for stat in process_files(self.process.pid, "stat")]
         return sum(int(ticks) for stat in stats for ticks in stat[11:15]) / os.sysconf("SC_CLK_TCK")
 
     def peak_memory(self) -> int:
-        statuses = "".join((process / "status").read_text() for process in process_tree(self.process.pid))
+        statuses = "".join(process_files(self.process.pid, "status"))
         return sum(int(kib) << 10 for kib in re.findall(r"VmHWM:\s+(\d+)", statuses))
 
     def wait_until_idle(self) -> None:
