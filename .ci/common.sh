@@ -108,7 +108,7 @@ test_keycloak() {
 # Drives clusters through random histories of changes. Without PostgreSQL, pytest reports them as skipped.
 test_histories() {
   if [ "$(id -u)" -eq 0 ]; then debian_packages postgresql || true; fi
-  tests/histories/run.sh "$1"
+  tests/histories/run.sh "$@"
 }
 
 summary() {
