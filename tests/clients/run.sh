@@ -8,5 +8,7 @@ source .ci/tools.sh
 client_tools python
 export STELE_TEST_BINARY STELE_TEST_TOOLS="$tools" PYTHONPYCACHEPREFIX="$tools/clients/pycache"
 unset PYTHONDONTWRITEBYTECODE
+# Otherwise gRPC restarts its threads in each forked child, and they abort it when it closes its files before exec.
+export GRPC_ENABLE_FORK_SUPPORT=0
 cd "tests/${STELE_TEST_SUITE:-clients}"
 exec "$tools/clients/python/bin/python" -m pytest "${@:2}"
