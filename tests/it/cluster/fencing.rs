@@ -86,7 +86,9 @@ fn a_tablet_server_that_slept_beyond_its_lease_neither_acknowledges_nor_reads() 
     sleeper.resume();
 
     for write in writes {
-        assert_eq!(server.end(write).map_err(|e| e.kind), Err(ErrorKind::NotMine));
+        // If the pause has interrupted a put of the WAL, the store looks slow until that put returns.
+        let refusal = server.end(write).unwrap_err();
+        assert!(matches!(refusal.kind, ErrorKind::NotMine | ErrorKind::ResourceExhausted), "{refusal:?}");
     }
     for read in reads {
         assert_eq!(server.end(read).map_err(|e| e.kind), Err(ErrorKind::NotMine));
