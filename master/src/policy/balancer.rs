@@ -61,7 +61,7 @@ pub(super) fn balance_move(state: &ClusterState, soft_state: &SoftState, policy:
     if from == to || gap * candidates.len() as f64 <= MIN_IMBALANCE || !movable(state, soft_state, *from) {
         return None;
     }
-    let rested = |t: &Tablet| now.wall > t.assigned_at.after(MOVE_COOLDOWN);
+    let rested = |t: &Tablet| now.has_waited(t.assigned_at, MOVE_COOLDOWN);
     let of_from = state.tablets.iter().filter(|(_, t)| may_move(t) && rested(t) && t.owner.is_some_and(|(server, _)| server == *from));
     let weights = of_from.map(|(id, t)| (*id, soft_state.load_of(*id, t))).map(|(id, load)| (id, total.weigh(load.bytes, load.rows, 1)));
     // The best move leaves both as even as can be.
@@ -140,7 +140,6 @@ const MIN_TOTAL_ROWS_PER_SECOND: u64 = 500;
 
 /// Moves for balance that began within the last minute.
 fn recent_moves(state: &ClusterState, now: Now) -> usize {
-    let minute_ago = now.wall.before(Duration::from_secs(60));
     let all = state.procedures.values().chain(state.past.iter().map(|p| &p.was));
-    all.filter(|p| p.why == "balance" && p.begun_at > minute_ago).count()
+    all.filter(|p| p.why == "balance" && !now.has_waited(p.begun_at, Duration::from_secs(60))).count()
 }

@@ -73,6 +73,14 @@ pub struct Now {
     pub wall: Micros,
 }
 
+impl Now {
+    /// Whether a timeout or cooldown that began at `start` is over. A start that far in the future counts too: a leader with a fast
+    /// clock has stamped it, and the wait would last as long as that clock's error. Nothing that deletes data may use this.
+    fn has_waited(self, start: Micros, wait: Duration) -> bool {
+        Duration::from_micros(self.wall.0.abs_diff(start.0)) > wait
+    }
+}
+
 /// Procedures that nobody asked for: they empty servers, even out, cut what is large or hot, join what is small and cold.
 fn begin(state: &ClusterState, soft_state: &SoftState, policy: &MasterConfig, now: Now) -> Vec<Change> {
     let mut budget = policy.procedures_at_once.saturating_sub(state.procedures.len());

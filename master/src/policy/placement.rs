@@ -108,7 +108,7 @@ fn needs_reopen(id: TabletId, tablet: &Tablet, soft_state: &SoftState, now: Now)
     }
     let report = soft_state.report_on(id, tablet).filter(|_| tablet.procedure.is_none());
     let given_up = report.is_some_and(|t| matches!(t.state, TabletState::Failed { .. } | TabletState::Closed));
-    given_up && now.wall > tablet.assigned_at.after(REOPEN_DELAY)
+    given_up && now.has_waited(tablet.assigned_at, REOPEN_DELAY)
 }
 
 /// The servers that receive tablets: of those that nobody wants empty, the ones with the best links and clocks.

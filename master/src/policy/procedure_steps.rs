@@ -48,7 +48,7 @@ pub(super) fn chosen(state: &ClusterState, soft_state: &SoftState) -> Vec<Change
 /// Procedures whose tablets are not closed in time: a server that cannot flush keeps serving them.
 pub(super) fn overdue(state: &ClusterState, now: Now) -> Vec<Change> {
     let waiting = state.procedures.iter().filter(|(_, p)| p.step != Step::Deriving);
-    let overdue = waiting.filter(|(_, p)| now.wall > p.begun_at.after(PROCEDURE_TIMEOUT));
+    let overdue = waiting.filter(|(_, p)| now.has_waited(p.begun_at, PROCEDURE_TIMEOUT));
     overdue
         .map(|(id, p)| Change::GiveUp {
             procedure: *id,

@@ -24,7 +24,7 @@ pub(super) fn outlived(state: &ClusterState, now: Now) -> Option<Change> {
 /// Procedures whose tablets are not flushed in time.
 pub(super) fn overdue(state: &ClusterState, now: Now) -> Vec<Change> {
     let waiting = state.copies.iter().filter(|(_, p)| p.is_under_way() && p.step == TableStep::Flushing);
-    let overdue = waiting.filter(|(_, p)| now.wall > p.begun_at.after(SNAPSHOT_FLUSH_TIMEOUT));
+    let overdue = waiting.filter(|(_, p)| now.has_waited(p.begun_at, SNAPSHOT_FLUSH_TIMEOUT));
     overdue
         .map(|(id, _)| Change::TableFailed {
             procedure: *id,

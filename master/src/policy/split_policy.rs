@@ -44,11 +44,11 @@ fn split_bytes(tablets: u64, policy: &MasterConfig) -> u64 {
 }
 
 fn is_settled(tablet: &Tablet, now: Now, since: Duration) -> bool {
-    tablet.open && tablet.procedure.is_none() && now.wall > tablet.assigned_at.after(since)
+    tablet.open && tablet.procedure.is_none() && now.has_waited(tablet.assigned_at, since)
 }
 
 fn failed_recently(state: &ClusterState, tablet: TabletId, now: Now) -> bool {
-    let failed = state.past.iter().filter(|p| p.error.is_some() && now.wall < p.ended_at.after(FAILURE_COOLDOWN));
+    let failed = state.past.iter().filter(|p| p.error.is_some() && !now.has_waited(p.ended_at, FAILURE_COOLDOWN));
     failed.flat_map(|p| p.was.tablets()).any(|t| t == tablet)
 }
 

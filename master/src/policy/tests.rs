@@ -288,6 +288,16 @@ fn a_tablet_that_did_not_open_is_tried_again_with_a_higher_epoch() {
 }
 
 #[test]
+fn a_closed_tablet_reopens_although_a_fast_clock_has_stamped_its_assignment() {
+    let (mut leader, server) = serving();
+    let closed = leader.tablets(&TabletState::Closed, 0);
+    leader.report(server, 1, closed);
+    let corrected = Now { wall: leader.now().wall.before(Duration::from_secs(300)), ..leader.now() };
+    let changes = decide(&leader.state, &leader.soft_state, &leader.policy, corrected);
+    assert!(matches!(&changes[..], [Change::Assign(all)] if all.len() == leader.state.tablets.len()), "{changes:?}");
+}
+
+#[test]
 fn an_older_report_or_life_does_not_replace_a_newer() {
     let (mut leader, server) = serving();
     leader.report(server, 2, Vec::new());
