@@ -5,10 +5,13 @@
 use crate::raft::Raft;
 use common::{Error, Result};
 use openraft::error::{CheckIsLeaderError, RaftError};
+use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
 /// Quorum rounds before a confirmation fails. openraft gives each 100 ms, which a follower that is writing to its disk can miss.
 const MAX_ATTEMPTS: usize = 3;
+/// The time for a restarted leader to commit the end of its log again.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Waiter = oneshot::Sender<Result<()>>;
 
@@ -39,16 +42,29 @@ impl ReadIndex {
 }
 
 async fn serve(raft: Raft, mut asked: mpsc::UnboundedReceiver<Waiter>) {
+    let mut has_caught_up = false;
     while let Some(first) = asked.recv().await {
         let mut waiters = vec![first];
         while let Ok(more) = asked.try_recv() {
             waiters.push(more);
         }
-        let answer = confirm(&raft).await;
+        let mut answer = confirm(&raft).await;
+        if answer.is_ok() && !has_caught_up {
+            answer = catch_up(&raft).await;
+            has_caught_up = answer.is_ok();
+        }
         for waiter in waiters {
             let _ = waiter.send(answer.clone());
         }
     }
+}
+
+/// Waits until the whole log is applied. After a restart, openraft resumes a leader's term without a new entry, and confirms reads at
+/// the stored commit index, which can lack the last commands that were acknowledged.
+async fn catch_up(raft: &Raft) -> Result<()> {
+    let last = raft.metrics().borrow().last_log_index;
+    let applied = raft.wait(Some(CATCH_UP_TIMEOUT)).applied_index_at_least(last, "first read").await;
+    applied.map(drop).map_err(|_| Error::unavailable("this master has restarted, and has not applied its whole log yet: retry"))
 }
 
 fn no_quorum(raft: &Raft) -> Error {
