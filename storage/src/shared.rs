@@ -1,13 +1,14 @@
 //! What all tablets of an engine share.
 
 use crate::EngineConfig;
-use crate::compaction::{Pool, RateLimiter};
+use crate::compaction::{AGE_SLACK, Pool, RateLimiter};
 use crate::format::SstableName;
 use crate::metrics::Metrics;
 use crate::overlap::OverlapCache;
 use crate::sstable::ReaderContext;
 use crate::wal::Log;
 use common::ids::{Epoch, TabletId};
+use common::schema::Table;
 use common::time::Micros;
 use common::{Error, Result};
 use std::sync::Arc;
@@ -67,6 +68,11 @@ impl Shared {
     /// ahead removes nothing early.
     pub(crate) fn removal_time(&self) -> Micros {
         self.config.clock.now().min(Micros(self.master_time.load(Ordering::Acquire)))
+    }
+
+    /// The table with the retention that decides what is removed. During a grace period, that is longer than the one of reads.
+    pub(crate) fn as_stored(&self, table: Arc<Table>) -> Arc<Table> {
+        table.as_stored(self.removal_time().before(AGE_SLACK))
     }
 }
 

@@ -81,6 +81,17 @@ def test_history_in_any_order_gives_exact_rollups(request, deployment):
     assert total["value"][1] == str(len(samples))
 
 
+def test_a_load_keeps_its_unflushed_samples_through_a_crash(cluster):
+    table, samples = "history.crashed", [(("a", START + n * MINUTE), n) for n in (1, 9, 5)]
+    metrics = expire(cluster, Metrics.create(cluster, table, retention={"raw": "1s", "hourly": "1y"}))
+    metrics.write(as_series(samples[:2]))
+    for server in cluster.roles.servers:
+        server.kill()
+    cluster.roles.recover()
+    wait_for("the sample between the others", lambda: metrics.send(as_series(samples[2:])).status != 503)
+    check_rollups(cluster, table, dict(samples), ["hourly"])
+
+
 def test_an_import_resumes_after_its_samples_are_gone(stele, tmp_path):
     table, samples = "history.resumed", [(("a", START + n * 10 * MINUTE), n) for n in range(18)]
     metrics = Metrics.create(stele, table, retention={"raw": "1s", "hourly": "1y"})

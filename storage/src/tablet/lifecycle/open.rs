@@ -357,7 +357,7 @@ fn target(shared: &Shared, open: &TabletOpen, next: &Manifest, numbers: &Arc<Ato
     let (home, epoch, counter) = (open.tablet, open.epoch, numbers.clone());
     let names: Names = Arc::new(move || SstableName { home, epoch, number: counter.fetch_add(1, Ordering::AcqRel) });
     let days_from = compaction::months_until(next.sstables.iter().map(|s| &s.slice));
-    let slicer = Slicer::new(&open.table, shared.config.clock.now(), days_from);
+    let slicer = Slicer::new(&shared.as_stored(open.table.clone()), shared.config.clock.now(), days_from);
     let (store, layout) = (shared.config.store.clone(), Arc::new(Layout::new(&shared.config, &open.table)));
     Target { store, layout, names, slicer, file_bytes: u64::MAX, warm: None }
 }

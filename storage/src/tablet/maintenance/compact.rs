@@ -187,9 +187,8 @@ impl Inner {
         self.compact(merging, self.stored_table(), points, self.permit().await?).await
     }
 
-    /// The table with the retention that decides what is removed. During a grace period, that is longer than the one of reads.
     fn stored_table(&self) -> Arc<Table> {
-        self.table().as_stored(self.shared.removal_time().before(AGE_SLACK))
+        self.shared.as_stored(self.table())
     }
 
     fn strategy(&self) -> Strategy {
