@@ -208,6 +208,8 @@ def test_rejected_points_are_reported(stele):
         ),
         ({"gauge": {"dataPoints": [at]}}, "no value"),
         ({"gauge": {"dataPoints": [{"asDouble": 1}]}}, "no time"),
+        ({"name": "温度", "unit": "Cel", "gauge": {"dataPoints": [at | {"asDouble": 1}]}}, "keep_names"),
+        ({"gauge": {"dataPoints": [at | {"asDouble": 1, "attributes": [{"key": "温度", "value": {"intValue": 1}}]}]}}, "keep_names"),
         (
             {
                 "histogram": {

@@ -36,8 +36,8 @@ impl<'a> Resource<'a> {
         let job = name.map(|name| if let Some(namespace) = namespace { format!("{namespace}/{name}").into() } else { name });
         let identity = [("job", job), ("instance", instance)].into_iter();
         let identity: Labels = identity.filter_map(|(label, value)| Some((label.into(), value.filter(|text| !text.is_empty())?))).collect();
-        let promoted = labels(all.iter().filter(|(key, _)| options.promoted.iter().any(|promoted| promoted == key)).cloned(), options);
-        let mut info = labels(all.into_iter().filter(|(key, _)| !IDENTIFYING.contains(key)), options);
+        let promoted = labels(all.iter().filter(|(key, _)| options.promoted.iter().any(|promoted| promoted == key)).cloned(), options)?;
+        let mut info = labels(all.into_iter().filter(|(key, _)| !IDENTIFYING.contains(key)), options)?;
         let has_details = !info.is_empty();
         info.extend(identity.clone());
         let is_useful = has_details && (info.contains_key("job") || info.contains_key("instance"));
@@ -51,7 +51,7 @@ impl<'a> Resource<'a> {
 
     /// The labels of a data point that has its attributes in `field`.
     pub fn labels_of<'p>(&'p self, point: Message<'p>, field: u64, options: Options<'_>) -> Checked<Labels<'p>> {
-        let mut all = labels(attributes(point, field)?.into_iter(), options);
+        let mut all = labels(attributes(point, field)?.into_iter(), options)?;
         for (name, value) in &self.promoted {
             all.entry(Cow::Borrowed(name)).or_insert(Cow::Borrowed(value));
         }
@@ -61,13 +61,18 @@ impl<'a> Resource<'a> {
 }
 
 /// Attributes that get the same label have their values joined by semicolons.
-fn labels<'a>(attributes: impl Iterator<Item = Attribute<'a>>, options: Options<'_>) -> Labels<'a> {
+fn labels<'a>(attributes: impl Iterator<Item = Attribute<'a>>, options: Options<'_>) -> Checked<Labels<'a>> {
     let mut labels = Labels::new();
     for (key, value) in attributes.filter(|(key, value)| *key != NAME_LABEL && !value.is_empty()) {
-        let name = if options.keep_names { key.into() } else { names::label(key) };
+        let name = if options.keep_names {
+            key.into()
+        } else {
+            names::check_translatable(key)?;
+            names::label(key)
+        };
         labels.entry(name).and_modify(|known| known.to_mut().extend([";", &*value])).or_insert(value);
     }
-    labels
+    Ok(labels)
 }
 
 /// The `KeyValue` messages of a field, sorted by key.

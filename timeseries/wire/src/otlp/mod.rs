@@ -124,9 +124,13 @@ impl<'a> Metric<'a> {
         if self.unit.len() > series_model::MAX_SERIES_BYTES {
             return Err(invalid("the unit is longer than a series may be; shorten it"));
         }
+        if options.keep_names {
+            return Ok(self.name.to_owned());
+        }
+        names::check_translatable(self.name)?;
         let is_ratio = self.shape == Shape::Gauge && self.unit == "1";
         let suffix = if self.kind == "counter" { Some("total") } else { is_ratio.then_some("ratio") };
-        Ok(if options.keep_names { self.name.to_owned() } else { names::metric(self.name, self.unit, suffix) })
+        Ok(names::metric(self.name, self.unit, suffix))
     }
 }
 
