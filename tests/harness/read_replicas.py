@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import time
 from contextlib import closing
 from dataclasses import dataclass
 from typing import Any
@@ -32,11 +33,16 @@ def request(rest: Rest, method: str, path: str, body: object = None, *, stalenes
 
 
 def wait_for_replicas(rest: Rest, table: str, count: int) -> None:
-    """Waits until each tablet has exactly `count` replicas, which follow its present owner."""
+    """Waits until each tablet has exactly `count` replicas, which follow its present owner and have every write before this call."""
+    began = time.monotonic()
 
-    def is_ready(tablet: Any) -> bool:
+    def is_ready(tablet: Any, limit_ms: float) -> bool:
         replicas = tablet.get("replicas", [])
-        current = [one for one in replicas if one["server"] != tablet["server"] and 0 < (one["staleness_ms"] or 0) < 1000]
+        current = [one for one in replicas if one["server"] != tablet["server"] and 0 < (one["staleness_ms"] or 0) < limit_ms]
         return bool(tablet["state"] == "open" and len(replicas) == len(current) == count)
 
-    wait_for(f"{count} read replicas of {table}", lambda: all(map(is_ready, rest.tablets(table))))
+    def are_ready() -> bool:
+        limit_ms = 1000 * min(1.0, time.monotonic() - began)
+        return all(is_ready(tablet, limit_ms) for tablet in rest.tablets(table))
+
+    wait_for(f"{count} read replicas of {table}", are_ready)

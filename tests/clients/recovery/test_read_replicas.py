@@ -63,7 +63,8 @@ def test_every_kind_of_read_goes_on_without_the_owner(cluster: servers.Cluster) 
     token = request(rest, "POST", f"{path}/ingest", rows[1], token="new").token
     cluster.apply({"derived/copy.yaml": f"{{name: app.copy, key: {{unique: [id]}}, read_replicas: 2, sql: 'select id, v from {table}'}}"})
     cluster.cli("derived", "status", "--wait")
-    wait_for_replicas(rest, "app.copy", 2)
+    for name in table, "app.copy":
+        wait_for_replicas(rest, name, 2)
     assert replica_rows(rest, table) == replica_rows(rest, "app.copy") == rows
     for position in {owner(cluster.roles, name) for name in (table, "app.copy")}:
         cluster.roles.servers[position].kill()
