@@ -2,6 +2,9 @@
 
 import hmac
 import json
+import os
+from contextlib import suppress
+from pathlib import Path
 
 import pytest
 from harness.rest import wait_for
@@ -30,7 +33,10 @@ def test_private_values_never_land(stele, db):
 
     db.sql("alter table t rename ssn to tax_id; update t set n = '2'")
     source.wait_for_state("paused", "`exclude` has 'ssn'")
-    assert not [path for path in (stele.folder / "data").rglob("*") if path.is_file() and b"PRIVATE" in path.read_bytes()]
+    # The running server renames and deletes files. `os.walk` passes over a folder that has gone.
+    for path in (Path(folder, name) for folder, _, names in os.walk(stele.folder / "data") for name in names):
+        with suppress(FileNotFoundError):
+            assert not (path.is_file() and path.read_bytes().count(b"PRIVATE")), path
 
 
 @pytest.mark.long

@@ -4,6 +4,7 @@ import json
 import time
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from .rest import Rest
@@ -12,6 +13,9 @@ Spec = Mapping[str, Any]
 
 # The start of `path` in a run's record. The reason follows it.
 DELTA, BY_KEY, BY_PREFIX, WHOLE = "delta", "by key", "by key prefix", "whole"
+MIDNIGHT = datetime(2024, 1, 1, tzinfo=UTC)
+# A test that counts the runs of tables with windows ends within this time.
+BOUNDARY_MARGIN = timedelta(minutes=3)
 
 
 def files(definitions: Iterable[Spec], sources: Iterable[Spec] = ()) -> dict[str, str]:
@@ -55,6 +59,12 @@ def paused(rest: Rest, tables: Iterable[str]) -> Iterator[None]:
     yield
     for name in names:
         rest.post(f"/v1/derived/{name}/resume")
+
+
+def avoid_window_boundary(days: int = 1, origin: datetime = MIDNIGHT) -> None:
+    """Waits for the next window if it begins soon, because that causes runs without a write. One window begins at `origin`."""
+    while (left := (origin - datetime.now(UTC)) % timedelta(days=days)) < BOUNDARY_MARGIN:
+        time.sleep(left.total_seconds())
 
 
 def path_of(run: Spec) -> str:

@@ -258,6 +258,7 @@ def test_windowed_and_merge_tables_take_deltas(rest):
     mirror = Mirror(rest, "windows", {"delta": "incremental"})
     mirror.create("users", INTS)
     mirror.create("events", INTS | {"at": "timestamp"}, time_column="at")
+    derived.avoid_window_boundary()
     today = datetime.now(UTC).date()
 
     def event(key, user, x, days_ago):

@@ -10,13 +10,14 @@ import pytest
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 
-from harness.derived import DELTA
+from harness.derived import DELTA, avoid_window_boundary
 from incremental.mirror import Definition, Mirror, server
 
 LONG = os.environ.get("STELE_TEST_LONG") == "1"
 SEED = int(os.environ.get("STELE_SQL_SEED", "1"))
 STEPS = 25 if LONG else 3
 DAYS = 6
+MONDAY_IN_TOKYO = datetime.fromisoformat("2024-01-01T00:00+09:00")
 # The tables of the short form.
 SHORT = {"w_hidden", "w_shares", "w_rejoined", "weekly", "m_grouped", "m_extremes", "unwindowed"}
 EVENTS, JOINED = "<raw>.events e", "<raw>.events e join <raw>.users u on u.id = e.who"
@@ -77,6 +78,8 @@ def check(problems):
 
 @pytest.mark.parametrize("auto", ["delta", "random"] if LONG else ["delta"])
 def test_windows_and_merges_equal_duckdb_after_any_changes(binary, auto):
+    avoid_window_boundary()
+    avoid_window_boundary(7, MONDAY_IN_TOKYO)
     rng, today = random.Random(SEED), datetime.now(UTC).date()
 
     def event(key, days_ago=None):
