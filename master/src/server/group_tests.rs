@@ -40,11 +40,22 @@ async fn submit(address: SocketAddr, command: Command) -> Result<Reply> {
     reply.into_inner().parse()
 }
 
-/// Repeats what may meet a group without a leader.
+/// The catalog in the first message of a watch.
+async fn watch(address: SocketAddr) -> Result<Catalog> {
+    let request = Json::of(&WatchRequest { known: 0, only: None, keepalive: false })?;
+    let mut stream = client(address).await?.watch(request).await?.into_inner();
+    Ok(Catalog::default().after(stream.message().await?.unwrap().parse()?).unwrap())
+}
+
 async fn insist(address: SocketAddr, command: Command) -> Result<Reply> {
+    until_available(|| submit(address, command.clone())).await
+}
+
+/// Repeats a call that may meet a group without a leader, or a failed leadership check.
+async fn until_available<T, F: Future<Output = Result<T>>>(call: impl Fn() -> F) -> Result<T> {
     let asking = async {
         loop {
-            match submit(address, command.clone()).await {
+            match call().await {
                 Err(e) if matches!(e.kind, ErrorKind::Unavailable | ErrorKind::DeadlineExceeded) => {
                     tokio::time::sleep(Duration::from_millis(50)).await
                 }
@@ -104,9 +115,7 @@ async fn any_master_takes_commands_and_shows_the_catalog() {
     }
     for at in &group {
         assert_eq!(tables(at.local_addr()).await, ["raw.a", "raw.b", "raw.c"]);
-        let request = Json::of(&WatchRequest { known: 0, only: None, keepalive: false }).unwrap();
-        let mut watch = client(at.local_addr()).await.unwrap().watch(request).await.unwrap().into_inner();
-        let seen = Catalog::default().after(watch.message().await.unwrap().unwrap().parse().unwrap()).unwrap();
+        let seen = until_available(|| watch(at.local_addr())).await.unwrap();
         assert!(seen.table("raw.c").is_some());
     }
     for master in group {

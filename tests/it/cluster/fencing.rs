@@ -133,21 +133,25 @@ fn report(server: ServerId, sequence: u64) -> Report {
 fn a_leading_master_that_slept_through_an_election_decides_nothing() {
     let cluster = Many::start(3, 1);
     let http = cluster.http();
-    let sleeper = Direct::to(&cluster.masters[0].address);
-    let leads = |nodes: Vec<protocol::rpc::master::MasterNode>| nodes.into_iter().find(|n| n.leads).map(|n| n.address);
-    assert_eq!(sleeper.masters().ok().and_then(leads), Some(cluster.masters[0].address.clone()), "the founder leads until it is lost");
-    let Ok(Reply::Registered { server }) = sleeper.call(sleeper.submit(&Command::RegisterServer)) else { panic!("no server id") };
-    let (reports, mut orders) = sleeper.heartbeat();
-    reports.send(report(server, 1)).unwrap();
-    let before = sleeper.wait(orders.recv()).unwrap();
+    // A stall can cause an election, or fail a single leadership check.
+    let (leader, sleeper, server, (reports, mut orders), before) = wait_for("a lease from the leader", || {
+        let node = Direct::to(&cluster.masters[0].address).masters().ok()?.into_iter().find(|node| node.leads)?;
+        let leader = cluster.masters.iter().find(|master| master.address == node.address)?;
+        let sleeper = Direct::to(&leader.address);
+        let Reply::Registered { server } = sleeper.call(sleeper.submit(&Command::RegisterServer)).ok()? else { panic!("no server id") };
+        let (reports, mut orders) = sleeper.heartbeat();
+        reports.send(report(server, 1)).ok()?;
+        let before = sleeper.wait(orders.recv()).filter(|lease| lease.term == node.term)?;
+        Some((leader, sleeper, server, (reports, orders), before))
+    });
     assert_eq!(before.answers, 1);
 
-    cluster.masters[0].pause();
+    leader.pause();
     let catalog = sleeper.begin(sleeper.catalog());
     let created = sleeper.begin(sleeper.submit(&Command::CreateTable { spec: TableSpec::named("raw.late") }));
     reports.send(report(server, 2)).unwrap();
     wait_for("a new leader's decision", || http.post("/v1/tables", &Place::spec(TABLE)).ok().filter(|(status, _)| *status < 300));
-    cluster.masters[0].resume();
+    leader.resume();
 
     // Answers may come by way of the new leader, but then they are its answers.
     if let Ok(catalog) = sleeper.end(catalog) {
