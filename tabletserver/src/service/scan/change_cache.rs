@@ -93,18 +93,19 @@ impl ChangeCache {
         read: impl FnOnce(Arc<Projection>) -> F,
     ) -> Result<Arc<Chunk>> {
         let entry = self.entry(key, asked)?;
-        if let Some((chunk, _)) = entry.chunk.get() {
-            HITS.inc();
-            return Ok(chunk.clone());
-        }
-        let reading = read(entry.projection.clone());
-        let sized = async move {
-            let chunk = reading.await?;
+        let mut is_hit = true;
+        let sized = async {
+            is_hit = false;
+            let chunk = read(entry.projection.clone()).await?;
             let bytes = chunk.bytes();
             Result::<_>::Ok((Arc::new(chunk), bytes))
         };
         let chunk = entry.chunk.get_or_try_init(|| sized).await.map(|(chunk, _)| chunk.clone());
-        self.evict();
+        if is_hit {
+            HITS.inc();
+        } else {
+            self.evict();
+        }
         chunk
     }
 
