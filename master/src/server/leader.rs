@@ -20,6 +20,7 @@ use tokio::time::timeout;
 const MAX_ROUNDS: usize = 8;
 /// Before a leadership transfer, the time to confirm that a quorum exists.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
+const QUORUM_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Before a leadership transfer, the time to write a checkpoint.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Before a leadership transfer, the time for commands in flight to finish. Leases are still renewed meanwhile.
@@ -52,7 +53,12 @@ pub(super) async fn hand_over(node: &Node) {
     if node.leads_in().is_none() || !node.control.has_other_voters() {
         return;
     }
-    if !matches!(timeout(QUORUM_TIMEOUT, node.read_index.confirm_leadership()).await, Ok(Ok(()))) {
+    let confirmed = async {
+        while node.read_index.confirm_leadership().await.is_err() {
+            tokio::time::sleep(QUORUM_RETRY_DELAY).await;
+        }
+    };
+    if timeout(QUORUM_TIMEOUT, confirmed).await.is_err() {
         return;
     }
     // Only a leader writes checkpoints, and the next one may be stopping too.
