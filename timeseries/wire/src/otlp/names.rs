@@ -4,9 +4,9 @@ use crate::collector::{Checked, invalid};
 use crate::error::quoted;
 use std::borrow::Cow;
 
-/// Refuses a name with a word that has no ASCII character. The word would be lost, and different series would become one.
+/// Refuses a name with a word in another script. The word would be lost, and different series would become one.
 pub fn check_translatable(name: &str) -> Checked<()> {
-    let is_lost = |word: &str| !word.is_empty() && !word.contains(|character: char| character.is_ascii());
+    let is_lost = |word: &str| !word.is_ascii() && !word.contains(|character: char| character.is_ascii_alphabetic());
     let is_separator = |character: char| character.is_ascii() && !character.is_ascii_alphanumeric();
     if !name.is_ascii() && name.split(is_separator).any(is_lost) {
         return Err(invalid(format!("the name {} has no ASCII form; set `metrics.otlp.keep_names`", quoted(name.as_bytes()))));
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn a_name_that_would_lose_a_word_is_refused() {
-        assert_eq!(["a.b", "région", "温度", "room.温度"].map(|name| check_translatable(name).is_ok()), [true, true, false, false]);
+        assert_eq!(["a.b", "région", "温度", "room.温度1"].map(|name| check_translatable(name).is_ok()), [true, true, false, false]);
     }
 
     #[test]
