@@ -1,5 +1,6 @@
 //! Gateways and masters serve the console's files. Masters also serve the control-plane routes, without gateways or a quorum.
 
+use crate::support::tools::lasting_address;
 use crate::support::{Cluster, DEADLINE, Finished, Http, Many, Running, stele, wait_for};
 use reqwest::header::HeaderMap;
 use reqwest::{Client, Method, redirect};
@@ -269,7 +270,8 @@ fn up_prints_the_console_url_and_survives_a_closed_stdout() {
 
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
-    let mut second = up(&dir.path().join("second"), address, writer.into());
+    let address = lasting_address();
+    let mut second = up(&dir.path().join("second"), &address, writer.into());
     let http = Http::new(&format!("http://{address}"));
     wait_for("an answer to SQL", || {
         assert!(second.0.try_wait().unwrap().is_none(), "`stele up` has exited");

@@ -59,6 +59,10 @@ fn a_shadow_run_of_the_whole_dag_leaves_every_object_of_production_as_it_is() {
     project.cluster.restart(Role::TabletServer);
     project.cluster.wait_ready();
     project.fresh();
+    // The tablets of the other system tables also write a manifest when they open.
+    for table in ["system.changes", "system.run_stages"] {
+        wait_for(table, || project.cluster.http().try_sql(&format!("select count(*) from {table}")).ok());
+    }
     let before = project.objects();
     assert!(before.keys().filter(|path| path.parent().unwrap().ends_with("sst")).count() >= 3, "{:?}", before.keys());
     project.write("derived/daily.yaml", &DAILY.replace("count(*)", "count(*) * 2"));

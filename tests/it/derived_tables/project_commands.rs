@@ -33,7 +33,10 @@ impl Project {
     fn edit(&self, name: &str, from: &str, to: &str) {
         let text = fs::read_to_string(self.path(name)).unwrap();
         assert!(text.contains(from), "{name} has no '{from}':\n{text}");
-        fs::write(self.path(name), text.replacen(from, to, 1)).unwrap();
+        // By a rename, so that `validate --watch` never sees a truncated file.
+        let edited = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&edited, text.replacen(from, to, 1)).unwrap();
+        edited.persist(self.path(name)).unwrap();
     }
 
     /// `stele derived VERB … FOLDER`, with no gateway to be found.

@@ -115,6 +115,8 @@ fn runtime_filters_pass_windows_and_come_from_computed_keys() {
 fn a_repeated_cte_is_evaluated_once_unless_few_of_its_rows_are_wanted() {
     let cluster = Cluster::up();
     let http = load(&cluster);
+    // Only a sample shows that a join wants few rows, and planning waits at most 1 s for one.
+    wait_for("a sample", || http.sql("select * from system.statistics where table_name = 'raw.facts' and column_name = 'd'").pop());
     let with = |query: &str| format!("with s as (select d, sum(k) as n from raw.facts group by d) {query}");
     let copies = |sql: &str| plan(&http, &format!("explain {sql}")).iter().filter(|line| line.contains("SharedSubplanExec")).count();
     let shared = with("select d from s where n = (select max(n) from s where n < 150000)");
