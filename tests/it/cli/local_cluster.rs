@@ -108,6 +108,21 @@ fn a_local_cluster_starts_ends_and_goes_on() {
 }
 
 #[test]
+fn a_replicated_local_cluster_keeps_the_rows_of_a_killed_server() {
+    cpu::normal();
+    let dir = tempfile::tempdir().unwrap();
+    let _local = Local::start_with(dir.path(), &["--masters", "1", "--tabletservers", "3", "--log", "replicated"]);
+    let started = layout(dir.path());
+    let http = Http::new(&gateway(&started, 0));
+    create_table(&http);
+    let writers = Writers::start(&gateway(&started, 0));
+    writers.wait_for_more(400);
+    signal(started["tabletservers"][0]["pid"].as_u64().unwrap() as u32, "KILL");
+    writers.wait_for_more(400);
+    check(&http, &writers.stop());
+}
+
+#[test]
 fn processes_of_a_killed_local_cluster_end_too() {
     cpu::normal();
     let dir = tempfile::tempdir().unwrap();
