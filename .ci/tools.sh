@@ -36,6 +36,21 @@ postgres_version() {
   conda_packages "postgresql-$1" "postgresql=$1" >&2 && echo "$tools/postgresql-$1/bin"
 }
 
+# Builds Prometheus 3 from its Go module, and prints its path. Debian 12 and conda-forge have only version 2.
+prometheus_3() {
+  local module=github.com/prometheus/prometheus version=14.0
+  local prefix="$tools/prometheus-3.$version"
+  if [ ! -x "$prefix/prometheus" ]; then
+    mkdir -p "$prefix"
+    echo 'module prometheus' >"$prefix/go.mod"
+    go -C "$prefix" get "$module@v0.3$version" || return
+    # Optimisation and service discovery would take most of the build time.
+    CGO_ENABLED=0 go -C "$prefix" build -mod=mod -tags remove_all_sd -gcflags 'all=-N -l -dwarf=false' \
+      -ldflags "-s -w -X github.com/prometheus/common/version.Version=3.$version" "$module/cmd/prometheus" || return
+  fi
+  echo "$prefix/prometheus"
+}
+
 # Installs the console's linters and type checker, at the versions of its lock file.
 node_packages() {
   local prefix="$tools/console"
