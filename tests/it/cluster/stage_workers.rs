@@ -69,6 +69,8 @@ fn a_worker_has_a_memory_limit_and_a_low_priority() {
     // The limit also covers the address space of thread stacks.
     assert!(data.split_whitespace().next().unwrap().parse::<u64>().is_ok_and(|bytes| bytes >= LIMIT), "{data}");
     assert!(nice_value(worker) >= 9);
+    let variables = std::fs::read(format!("/proc/{worker}/environ")).unwrap();
+    assert!(String::from_utf8_lossy(&variables).contains("narenas:1,retain:false"), "freed memory counts towards the limit");
 }
 
 #[test]

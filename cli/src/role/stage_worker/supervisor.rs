@@ -30,6 +30,8 @@ const STABLE_AFTER: Duration = Duration::from_secs(10);
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The length of a failure's reason in heartbeats.
 const MAX_REASON_CHARS: usize = 400;
+/// A larger worker that unmaps freed memory could reach Linux's default limit of 65,530 mappings.
+const MAX_UNMAPPING_BYTES: u64 = 4 << 30;
 
 /// Keeps one stage worker running. Dropping it kills the worker.
 pub struct Supervisor {
@@ -91,7 +93,8 @@ async fn supervise(setup: Setup, host: String, report: watch::Sender<StageWorker
 
 /// Runs one process until it fails. The process is killed on return.
 async fn run_worker(setup: &Setup, host: &str, report: &watch::Sender<StageWorkerReport>) -> Result<Infallible> {
-    let mut child = Child::spawn_with(SUBCOMMAND, threads_for(setup.memory_bytes), &[Child::ONE_ARENA])?;
+    let allocator = if setup.memory_bytes <= MAX_UNMAPPING_BYTES { Child::ONE_UNMAPPING_ARENA } else { Child::ONE_ARENA };
+    let mut child = Child::spawn_with(SUBCOMMAND, threads_for(setup.memory_bytes), &[allocator])?;
     let message = pipe::encode(setup)?;
     // This fails only if the process has exited, and its exit gives the better reason.
     let _ = child.input.send(message).await;

@@ -59,6 +59,9 @@ impl Child {
     /// A variable for [`Self::spawn_with`]. jemalloc keeps the address space of each arena's peak, and `RLIMIT_DATA` counts it. With an
     /// arena for each thread, the peaks of a long run would add up to the limit.
     pub const ONE_ARENA: (&str, &str) = ("_RJEM_MALLOC_CONF", "narenas:1");
+    /// The same, and freed memory is unmapped. Otherwise the address space of a finished sort is lost to the large tables of an
+    /// aggregate. The process then has about 6,000 mappings for each GiB.
+    pub const ONE_UNMAPPING_ARENA: (&str, &str) = ("_RJEM_MALLOC_CONF", "narenas:1,retain:false");
 
     /// Starts `stele SUBCOMMAND` with a runtime of `threads` threads. It inherits the spill settings and the cluster certificate.
     ///
