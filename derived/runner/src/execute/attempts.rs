@@ -27,15 +27,14 @@ const REMEMBERED_FOR: Duration = Duration::from_secs(3600);
 /// The attempt that follows a failed one, if any does.
 #[must_use]
 pub fn next(failed: Attempt, error: &Error, was_distributed: bool) -> Option<Attempt> {
-    let smaller = failed.footprint.smaller();
     match error.reason? {
         Reason::WorkerLost if !failed.is_local => {
             let lost_workers = failed.lost_workers + 1;
             let is_local = lost_workers >= MAX_LOST_WORKERS;
-            let footprint = if is_local { Footprint::Reduced } else { smaller.unwrap_or(failed.footprint) };
-            Some(Attempt { footprint, is_local, lost_workers })
+            // A loss does not show that rows are wide, and narrow rows need far more time and memory in minimal batches.
+            Some(Attempt { footprint: Footprint::Reduced, is_local, lost_workers })
         }
-        Reason::OutOfMemory => match smaller {
+        Reason::OutOfMemory => match failed.footprint.smaller() {
             Some(footprint) => Some(Attempt { footprint, ..failed }),
             None => (was_distributed && !failed.is_local).then_some(Attempt { is_local: true, ..failed }),
         },
@@ -118,6 +117,6 @@ mod tests {
         assert_eq!(ladder(&out_of_memory, false), [(Reduced, false), (Minimal, false)]);
         assert_eq!(ladder(&out_of_memory, true), [(Reduced, false), (Minimal, false), (Minimal, true)]);
         let lost = Error::unavailable("lost").with_reason(Reason::WorkerLost);
-        assert_eq!(ladder(&lost, true), [(Reduced, false), (Minimal, false), (Reduced, true)]);
+        assert_eq!(ladder(&lost, true), [(Reduced, false), (Reduced, false), (Reduced, true)]);
     }
 }
