@@ -7,7 +7,8 @@
 //! - Planning: `tasks` is the session setting, and `placement` picks the workers. `prepare` plans for them, with exact float sums.
 //!   `pieces` cuts large tablets, `split` cuts a plan into the nodes of `stage`, and `verify` checks that each stage survives `codec`.
 //! - Execution: `transport` connects the processes, `worker` is the gRPC service, and `task` runs a plan inside it.
-//!   `batch_size` fits their batches to the width of the rows, and `preemption` makes their operators yield.
+//!   `batch_size` fits their batches to the width of the rows, `sort_input` enlarges them for sorts, and `preemption` makes
+//!   their operators yield.
 //! - `failure` recognizes the errors that a retry may overcome, and `report` sums up what the tasks did.
 
 mod attempts;
@@ -21,6 +22,7 @@ mod placement;
 mod preemption;
 mod prepare;
 mod report;
+mod sort_input;
 mod split;
 mod stage;
 mod statement;

@@ -8,8 +8,8 @@
 //! - One probe row can still meet a whole build side. A join filter therefore works in slices too, and fails once the query has ended.
 //!   Its thread hands all other tasks over if it cannot yield for long.
 
-use super::Plan;
 use super::failure::query_ended;
+use super::{Plan, sort_input};
 use crate::error::carry;
 use datafusion::arrow::array::{Array, ArrayRef, RecordBatch};
 use datafusion::arrow::compute::concat;
@@ -69,16 +69,19 @@ pub(super) fn watch_filters(plan: Plan, ended: &CancellationToken) -> Result<Pla
 
 /// Puts a [`YieldExec`] above every operator of a finished plan.
 pub(super) fn add_yield_points(plan: Plan) -> Result<Plan> {
-    yielding(plan, None)
+    Ok(Arc::new(yielding(plan)?))
 }
 
-fn yielding(node: Plan, consumer: Option<Arc<Pace>>) -> Result<Plan> {
+fn yielding(node: Plan) -> Result<YieldExec> {
     let own = Pace::of(&node).map(Arc::new);
     let pace_of = |side: usize| own.clone().filter(|pace| pace.side == side);
-    let children = node.children().into_iter().enumerate().map(|(side, child)| yielding(child.clone(), pace_of(side)));
-    let children = children.collect::<Result<Vec<_>>>()?;
+    let feeds_sort = node.is::<SortExec>() && node.fetch().is_none();
+    let mut children: Vec<Plan> = Vec::new();
+    for (side, child) in node.children().into_iter().enumerate() {
+        children.push(Arc::new(YieldExec { consumer: pace_of(side), feeds_sort, ..yielding(child.clone())? }));
+    }
     let input = if children.is_empty() { node } else { replace_children_if_necessary(node, children)? };
-    Ok(Arc::new(YieldExec { input, own, consumer }))
+    Ok(YieldExec { input, own, consumer: None, feeds_sort: false })
 }
 
 fn filter_of(node: &Plan) -> Option<&JoinFilter> {
@@ -237,6 +240,8 @@ pub(super) struct YieldExec {
     own: Option<Arc<Pace>>,
     /// That of the operator above, if it gets these rows in slices.
     consumer: Option<Arc<Pace>>,
+    /// Whether the operator above is a full sort.
+    feeds_sort: bool,
 }
 
 impl DisplayAs for YieldExec {
@@ -264,13 +269,15 @@ impl ExecutionPlan for YieldExec {
 
     fn with_new_children(self: Arc<Self>, children: Vec<Plan>) -> Result<Plan> {
         let [input] = children.as_slice() else { return internal_err!("a yield point has one input") };
-        Ok(Arc::new(Self { input: input.clone(), own: self.own.clone(), consumer: self.consumer.clone() }))
+        Ok(Arc::new(Self { input: input.clone(), own: self.own.clone(), consumer: self.consumer.clone(), feeds_sort: self.feeds_sort }))
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let (batches, own, consumer) = (self.input.execute(partition, context)?, self.own.clone(), self.consumer.clone());
         let mut point = YieldPoint { batches, partition, own, consumer, resumed: None, limit: 1, last_rows: 0, rest: None };
-        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream::poll_fn(move |cx| point.poll_rows(cx)))))
+        let output: SendableRecordBatchStream =
+            Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream::poll_fn(move |cx| point.poll_rows(cx))));
+        Ok(if self.feeds_sort { sort_input::coalesced(output) } else { output })
     }
 }
 
@@ -375,6 +382,18 @@ mod tests {
         let plan = preemptible(&session, "select value * 2 from range(1000)", &CancellationToken::new()).await;
         let sizes: Vec<usize> = collect(plan, session.task_ctx()).await.unwrap().iter().map(RecordBatch::num_rows).collect();
         assert_eq!((sizes[0], sizes.iter().sum::<usize>()), (1, 1000));
+    }
+
+    #[tokio::test]
+    async fn a_sort_gets_few_large_batches_and_returns_the_same_rows() {
+        let session = SessionContext::new_with_config(SessionConfig::new().with_target_partitions(1).with_batch_size(16));
+        let (sql, ended) = ("select value from range(10000) order by value % 7, value", CancellationToken::new());
+        let plan = preemptible(&session, sql, &ended).await;
+        let input = plan.children()[0].children()[0].clone();
+        let sizes: Vec<usize> = collect(input, session.task_ctx()).await.unwrap().iter().map(RecordBatch::num_rows).collect();
+        assert_eq!(sizes, [4096, 4096, 1808]);
+        let sorted = collect(preemptible(&session, sql, &ended).await, session.task_ctx()).await.unwrap();
+        assert_eq!(sorted, session.sql(sql).await.unwrap().collect().await.unwrap());
     }
 
     #[tokio::test]
