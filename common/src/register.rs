@@ -87,9 +87,14 @@ impl Register {
     pub async fn newest(&self) -> Result<Option<Version>> {
         // Between listing and reading, an owner may have moved on and deleted; then list again.
         for _ in 0..MAX_ATTEMPTS {
-            let Some(number) = self.numbers().await?.into_iter().max() else {
+            let mut number = self.numbers().await?.into_iter().max().unwrap_or(0);
+            // The listing may be stale. If `number` can still be read after this, its successor was not deleted but never written.
+            while self.exists(number + 1).await? {
+                number += 1;
+            }
+            if number == 0 {
                 return Ok(None);
-            };
+            }
             if let Some(version) = self.read(number).await? {
                 return Ok(Some(version));
             }
@@ -157,14 +162,15 @@ impl Register {
     }
 
     async fn follows_its_predecessor(&self, number: u64) -> Result<bool> {
-        if number <= 1 {
-            return Ok(true);
-        }
-        let before = self.path(number - 1);
-        match self.store.head(&before).await {
+        Ok(number <= 1 || self.exists(number - 1).await?)
+    }
+
+    async fn exists(&self, number: u64) -> Result<bool> {
+        let path = self.path(number);
+        match self.store.head(&path).await {
             Ok(_) => Ok(true),
             Err(object_store::Error::NotFound { .. }) => Ok(false),
-            Err(e) => Err(failed("look up", &before, &e)),
+            Err(e) => Err(failed("look up", &path, &e)),
         }
     }
 
@@ -202,6 +208,21 @@ mod tests {
         assert!(b.put(2, 2, b"b").await.unwrap());
         let newest = a.newest().await.unwrap().unwrap();
         assert_eq!((newest.number, newest.epoch, newest.content.as_ref()), (2, 2, b"b".as_slice()));
+    }
+
+    #[tokio::test]
+    async fn a_stale_listing_hides_no_newer_version() {
+        for listed in [0, 1] {
+            let store = FaultyStore::new(Arc::new(InMemory::new()), Faults { stale_list: 1.0, ..Faults::default() }, 1);
+            let r = Register::new(store, Path::from("r"));
+            for n in 1..=3 {
+                if n > listed {
+                    assert_eq!(r.numbers().await.unwrap().len() as u64, listed);
+                }
+                assert!(r.put(n, 1, b"x").await.unwrap());
+            }
+            assert_eq!(r.newest().await.unwrap().map(|version| version.number), Some(3));
+        }
     }
 
     #[tokio::test]
