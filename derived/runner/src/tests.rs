@@ -14,6 +14,7 @@ pub(super) mod gates;
 mod grammar;
 mod harness;
 mod indexes;
+mod input_tracking;
 mod keys;
 mod lifecycle;
 mod merges;

@@ -41,6 +41,16 @@ struct Scan {
     late_rows: u64,
 }
 
+impl Scan {
+    /// Whether its windows are part of those between `cursor` and `pin`.
+    ///
+    /// The pin of a captured table is empty until this runner polls its first checkpoint, which another runner may have read already.
+    /// Windows that stayed pending at the cursor would be due for ever, because no run moves that cursor.
+    fn leads_to(&self, cursor: &VersionMap, pin: &VersionMap) -> bool {
+        self.from == *cursor && pin != cursor && self.to.is_empty() == pin.is_empty()
+    }
+}
+
 /// The dependency of one derived table on one input.
 struct InputEdge<'a> {
     key: (TableId, TableId),
@@ -383,7 +393,7 @@ impl InputTracker {
         scans: &mut SharedScans,
     ) -> Result<Scanned> {
         let InputEdge { key, compiled, input, table, cursor, decision } = *edge;
-        let known = self.scans.get(&key).filter(|scan| scan.from == cursor.cursor).cloned();
+        let known = self.scans.get(&key).filter(|scan| scan.leads_to(&cursor.cursor, &to)).cloned();
         let blank = || Scan { from: cursor.cursor.clone(), to: cursor.cursor.clone(), windows: RangeSet::empty(), late_rows: 0 };
         let mut scanned = Scanned { scan: known.unwrap_or_else(blank), new: RangeSet::empty(), lookups: false };
         if scanned.scan.to == to {
