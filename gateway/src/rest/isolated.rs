@@ -140,7 +140,8 @@ pub async fn query_in_worker(app: &App, head: &Parts, body: &Bytes, timeout: Opt
     if app.cluster.catalog().version == version { Ok(response) } else { call_worker(app, head, body, Workload::Query, timeout).await }
 }
 
-async fn call_worker(app: &App, head: &Parts, body: &Bytes, workload: Workload, timeout: Option<Duration>) -> Result<Response> {
+/// Has a query worker serve a request, with the rights of its caller.
+pub async fn call_worker(app: &App, head: &Parts, body: &Bytes, workload: Workload, timeout: Option<Duration>) -> Result<Response> {
     let workers = app.sql.workers().ok_or_else(|| Error::internal("this gateway has no query workers"))?;
     gate::worker::delegate(Request::from_parts(head.clone(), body.clone()), |request| workers.call(request, workload, timeout)).await
 }

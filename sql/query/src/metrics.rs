@@ -4,12 +4,14 @@ use axum::body::Body;
 use axum::http::Response;
 use axum::http::header::CONTENT_LENGTH;
 use common::Result;
-use common::metrics::{Counter, Gauge, counters, gauge};
+use common::metrics::{Counter, Gauge, counter, counters, gauge};
 use futures::{StreamExt, stream};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 static WORKERS_BUSY: LazyLock<Gauge> = LazyLock::new(|| gauge("stele_query_workers_busy", "Query workers that serve a request"));
+static LOW_MEMORY_ATTEMPTS: LazyLock<Counter> =
+    LazyLock::new(|| counter("stele_query_low_memory_attempts", "Queries that started again because their worker ran out of memory"));
 static QUERIES: LazyLock<Outcomes> = LazyLock::new(|| {
     let family = counters::<1>("stele_queries", "SQL queries that have ended");
     let of = |outcome: &'static str| family.get_or_create_owned(&[("outcome", outcome)]);
@@ -57,6 +59,11 @@ pub(crate) fn register() {
     LazyLock::force(&WORKERS_BUSY);
     LazyLock::force(&QUERIES);
     LazyLock::force(&PLANS);
+    LazyLock::force(&LOW_MEMORY_ATTEMPTS);
+}
+
+pub(crate) fn count_low_memory_attempt() {
+    LOW_MEMORY_ATTEMPTS.inc();
 }
 
 /// Counts one worker as busy until it is dropped.

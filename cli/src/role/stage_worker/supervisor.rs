@@ -12,7 +12,7 @@ use common::{Error, Result};
 use futures::{SinkExt, StreamExt};
 use protocol::catalog::{StageWorkerReport, StageWorkerStatus};
 use protocol::rpc::stage_access::build_id;
-use query::process::{Child, Exit, ExitCause, pipe, threads_for};
+use query::process::{Allocator, Child, Exit, ExitCause, pipe, threads_for};
 use std::convert::Infallible;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -30,8 +30,6 @@ const STABLE_AFTER: Duration = Duration::from_secs(10);
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The length of a failure's reason in heartbeats.
 const MAX_REASON_CHARS: usize = 400;
-/// A larger worker that unmaps freed memory could reach Linux's default limit of 65,530 mappings.
-const MAX_UNMAPPING_BYTES: u64 = 4 << 30;
 
 /// Keeps one stage worker running. Dropping it kills the worker.
 pub struct Supervisor {
@@ -93,8 +91,7 @@ async fn supervise(setup: Setup, host: String, report: watch::Sender<StageWorker
 
 /// Runs one process until it fails. The process is killed on return.
 async fn run_worker(setup: &Setup, host: &str, report: &watch::Sender<StageWorkerReport>) -> Result<Infallible> {
-    let allocator = if setup.memory_bytes <= MAX_UNMAPPING_BYTES { Child::ONE_UNMAPPING_ARENA } else { Child::ONE_ARENA };
-    let mut child = Child::spawn_with(SUBCOMMAND, threads_for(setup.memory_bytes), &[allocator])?;
+    let mut child = Child::spawn(SUBCOMMAND, threads_for(setup.memory_bytes), Allocator::smallest(setup.memory_bytes))?;
     let message = pipe::encode(setup)?;
     // This fails only if the process has exited, and its exit gives the better reason.
     let _ = child.input.send(message).await;

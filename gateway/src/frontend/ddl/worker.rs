@@ -3,7 +3,7 @@
 use crate::app::App;
 use crate::frontend::wire::{self, broken};
 use crate::rest::authorized;
-use crate::rest::isolated::query_in_worker;
+use crate::rest::isolated::call_worker;
 use axum::Router;
 use axum::extract::State;
 use axum::http::{Request, StatusCode};
@@ -13,7 +13,7 @@ use common::Result;
 use common::schema::TableSpec;
 use protocol::catalog::Author;
 use protocol::rpc::trace_context;
-use query::isolation::body_error;
+use query::isolation::{Workload, body_error};
 use runner::deploy::ddl::{self, Changes};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -54,7 +54,7 @@ impl Step {
         let body = serde_json::to_vec(self).map_err(broken)?;
         let (mut head, body) = Request::post(ROUTE).body(Bytes::from(body)).map_err(broken)?.into_parts();
         trace_context::inject(&mut head.headers);
-        let (head, body) = Box::pin(query_in_worker(app, &head, &body, None)).await?.into_parts();
+        let (head, body) = Box::pin(call_worker(app, &head, &body, Workload::Ddl, None)).await?.into_parts();
         let body = axum::body::to_bytes(body, usize::MAX).await.map_err(|e| body_error(&e))?;
         if head.status.is_success() {
             return serde_json::from_slice(&body).map_err(broken);

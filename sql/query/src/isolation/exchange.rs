@@ -33,6 +33,13 @@ pub enum Piece {
     Chunk(Bytes),
 }
 
+/// Why a request did not complete.
+pub enum Failure {
+    /// The worker reached the memory limit before its response began, so another worker can answer.
+    OutOfMemory(Error),
+    Other(Error),
+}
+
 /// What supervises a request.
 pub struct Exchange<'a> {
     pub cluster: &'a Cluster,
@@ -45,7 +52,7 @@ pub struct Exchange<'a> {
 
 impl Exchange<'_> {
     /// Relays the response to the request that `worker` has been sent. After an error the worker must not be used again.
-    pub async fn relay(&self, worker: &mut Worker, pieces: &mpsc::Sender<Piece>) -> Result<()> {
+    pub async fn relay(&self, worker: &mut Worker, pieces: &mpsc::Sender<Piece>) -> Result<(), Failure> {
         let Worker { child, account, sent, .. } = worker;
         let interval =
             Duration::from_millis(self.memory_bytes / LIMIT_BYTES_PER_MILLISECOND).clamp(MIN_SAMPLE_INTERVAL, MAX_SAMPLE_INTERVAL);
@@ -56,21 +63,30 @@ impl Exchange<'_> {
                     _ = self.cluster.catalog_after(sent.catalog_version()) => {}
                 }
                 if let Err(e) = self.quotas.charge(account.sample()) {
-                    return e;
+                    return Failure::Other(e);
                 }
                 if (self.must_stop)(account) {
-                    return self.out_of_memory();
+                    return Failure::OutOfMemory(self.out_of_memory());
                 }
                 // A worker that cannot be written to has exited, which the other branch reports with its cause.
                 let _ = sent.update(&mut child.input, self.cluster.catalog(), self.quotas.spill_threshold(account)).await;
                 let _ = SinkExt::<Bytes>::flush(&mut child.input).await;
             }
         };
+        let mut has_begun = false;
         let completed = tokio::select! {
-            completed = self.copy(&mut child.output, pieces) => completed?,
-            error = supervise => return Err(error),
+            completed = self.copy(&mut child.output, pieces, &mut has_begun) => completed.map_err(Failure::Other),
+            failure = supervise => Err(failure),
         };
-        if completed { Ok(()) } else { Err(self.explain(&child.exit().await)) }
+        let failure = match completed {
+            Ok(true) => return Ok(()),
+            Ok(false) => self.explain(&child.exit().await),
+            Err(failure) => failure,
+        };
+        Err(match failure {
+            Failure::OutOfMemory(error) if has_begun => Failure::Other(error),
+            failure => failure,
+        })
     }
 
     /// Copies a response to `pieces`; `false` if the worker exits before its end.
@@ -78,6 +94,7 @@ impl Exchange<'_> {
         &self,
         output: &mut (impl Stream<Item = std::io::Result<M>> + Unpin),
         pieces: &mpsc::Sender<Piece>,
+        has_begun: &mut bool,
     ) -> Result<bool> {
         while let Some(Ok(message)) = output.next().await {
             let piece = match decode(&message.into())? {
@@ -97,14 +114,15 @@ impl Exchange<'_> {
                     return error.map_or(Ok(true), Err);
                 }
             };
+            *has_begun = true;
             pieces.send(piece).await.map_err(|_| Error::unavailable("the client has disconnected"))?;
         }
         Ok(false)
     }
 
-    fn explain(&self, exit: &Exit) -> Error {
-        match exit.cause() {
-            ExitCause::OutOfMemory => self.out_of_memory(),
+    fn explain(&self, exit: &Exit) -> Failure {
+        Failure::Other(match exit.cause() {
+            ExitCause::OutOfMemory => return Failure::OutOfMemory(self.out_of_memory()),
             ExitCause::Killed => Error::exhausted(
                 "the query worker was killed, probably because the machine or its container ran out of memory: retry, or lower \
                  query_memory_bytes",
@@ -113,7 +131,7 @@ impl Exchange<'_> {
             ExitCause::StackOverflow => Reason::StatementTooComplex
                 .error("the SQL or its template is nested too deeply: split it into several queries or derived tables"),
             ExitCause::Finished | ExitCause::Crashed => Error::internal(format!("the query worker exited {exit}")),
-        }
+        })
     }
 
     fn out_of_memory(&self) -> Error {

@@ -1,10 +1,10 @@
 //! The pool of query workers: admission, worker reuse and cancellation.
 
-use super::exchange::{Exchange, Piece};
+use super::exchange::{Exchange, Failure, Piece};
 use super::memory::{Account, Budget};
 use super::quota::{MemoryQuota, QuotaAccounts, QuotaBudgets};
 use super::wire::Setup;
-use super::worker::Worker;
+use super::worker::{Mode, Worker};
 use axum::body::Body;
 use axum::http::{Request, Response};
 use bytes::Bytes;
@@ -39,11 +39,13 @@ pub struct Limits {
     pub timeout: Option<Duration>,
 }
 
-/// What a request does, which decides the worker that it prefers.
+/// What a request does, which decides the worker that it prefers, and whether it may be repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Workload {
-    /// It runs a query.
+    /// It runs a query, which gets a second attempt if its worker runs out of memory.
     Query,
+    /// It may change the catalog.
+    Ddl,
     /// It compiles a project, which is incremental on the worker that compiled the previous version.
     Compilation,
 }
@@ -114,24 +116,34 @@ impl QueryWorkers {
     async fn serve(&self, request: Request<Bytes>, workload: Workload, pieces: &mpsc::Sender<Piece>) -> Result<()> {
         let _slot = tokio::time::timeout(MAX_QUEUE_TIME, self.slots.acquire()).await.map_err(|_| self.saturated())?;
         let _busy = crate::metrics::BusyWorker::start();
-        let (mut worker, quotas) = self.dispatch(&request, workload).await?;
-        drop(request);
+        let mut outcome = self.attempt(&request, workload, Mode::Fast, pieces).await;
+        if workload == Workload::Query && matches!(outcome, Err(Failure::OutOfMemory(_))) {
+            crate::metrics::count_low_memory_attempt();
+            outcome = self.attempt(&request, workload, Mode::LowMemory, pieces).await;
+        }
+        outcome.map_err(|(Failure::OutOfMemory(error) | Failure::Other(error))| error)
+    }
+
+    async fn attempt(&self, request: &Request<Bytes>, workload: Workload, mode: Mode, pieces: &mpsc::Sender<Piece>) -> Result<(), Failure> {
+        let (mut worker, quotas) = self.dispatch(request, workload, mode).await.map_err(Failure::Other)?;
         let must_stop = |account: &Account| self.must_stop(account);
         let exchange = Exchange { cluster: &self.cluster, memory_bytes: self.limits.memory_bytes, must_stop: &must_stop, quotas };
         exchange.relay(&mut worker, pieces).await?;
         // Closes the quota accounts before another request can take the worker.
         drop(exchange);
         worker.has_compiled |= workload == Workload::Compilation;
-        if worker.account.sample() <= self.limits.memory_bytes / RETAINED_SHARE {
+        if mode == Mode::Fast && worker.account.sample() <= self.limits.memory_bytes / RETAINED_SHARE {
             self.idle().push((Instant::now(), worker));
         }
         Ok(())
     }
 
     /// Sends the request to an idle worker, or else to a new one.
-    async fn dispatch(&self, request: &Request<Bytes>, workload: Workload) -> Result<(Worker, QuotaAccounts)> {
+    async fn dispatch(&self, request: &Request<Bytes>, workload: Workload, mode: Mode) -> Result<(Worker, QuotaAccounts)> {
         let quotas = request.extensions().get::<Vec<MemoryQuota>>().map_or(&[][..], Vec::as_slice);
-        while let Some(mut worker) = self.take_idle(workload) {
+        while mode == Mode::Fast
+            && let Some(mut worker) = self.take_idle(workload)
+        {
             // The heap that earlier requests have left would count against the quota.
             if quotas.iter().any(|quota| worker.account.sample() > quota.bytes / 2) {
                 continue;
@@ -143,7 +155,7 @@ impl QueryWorkers {
             }
         }
         let setup = Setup { masters: self.cluster.masters(), memory_bytes: self.limits.memory_bytes };
-        let mut worker = Worker::start(setup, &self.budget).await?;
+        let mut worker = Worker::start(setup, mode, &self.budget).await?;
         let accounts = self.quotas.open(quotas, worker.child.pid);
         // If it has exited already, reading its response reports why.
         let _ = worker.send(self.cluster.catalog(), request, &accounts).await;

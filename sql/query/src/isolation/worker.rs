@@ -5,7 +5,7 @@ use super::memory::{Account, Budget};
 use super::quota::QuotaAccounts;
 use super::wire::{Headers, Setup, ToWorker};
 use crate::process::pipe::encode;
-use crate::process::{Child, threads_for};
+use crate::process::{Allocator, Child, threads_for};
 use axum::http::Request;
 use bytes::Bytes;
 use common::{Error, Result};
@@ -18,6 +18,15 @@ use tokio_util::codec::{FramedWrite, LengthDelimitedCodec};
 /// The hidden subcommand that runs a query worker.
 const SUBCOMMAND: &str = "query-worker";
 
+/// How a worker trades speed for memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    Fast,
+    /// For the second attempt of one query. An aggregate doubles its tables before it reserves them, so operators spill at half the
+    /// usual threshold.
+    LowMemory,
+}
+
 /// A query worker. Dropping it kills the process, which frees its spill files.
 #[derive(Debug)]
 pub struct Worker {
@@ -29,8 +38,9 @@ pub struct Worker {
 }
 
 /// The state that has been sent to a worker.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Sent {
+    mode: Mode,
     catalog: Arc<Catalog>,
     spill_at: u64,
 }
@@ -38,10 +48,11 @@ pub struct Sent {
 type Input = FramedWrite<ChildStdin, LengthDelimitedCodec>;
 
 impl Worker {
-    pub async fn start(setup: Setup, budget: &Arc<Budget>) -> Result<Self> {
-        let mut child = Child::spawn(SUBCOMMAND, threads_for(setup.memory_bytes))?;
+    pub async fn start(setup: Setup, mode: Mode, budget: &Arc<Budget>) -> Result<Self> {
+        let allocator = if mode == Mode::Fast { Allocator::PerThread } else { Allocator::smallest(setup.memory_bytes) };
+        let mut child = Child::spawn(SUBCOMMAND, threads_for(setup.memory_bytes), allocator)?;
         enqueue(&mut child.input, &ToWorker::Setup(setup)).await?;
-        Ok(Self { account: budget.open(child.pid), child, sent: Sent::default(), has_compiled: false })
+        Ok(Self { account: budget.open(child.pid), child, sent: Sent { mode, catalog: Arc::default(), spill_at: 0 }, has_compiled: false })
     }
 
     /// Sends the current catalog and a request.
@@ -65,6 +76,7 @@ impl Sent {
             enqueue(input, &ToWorker::Catalog(Box::new(diff(&self.catalog, &catalog)))).await?;
             self.catalog = catalog;
         }
+        let spill_at = if self.mode == Mode::Fast { spill_at } else { spill_at / 2 };
         if spill_at != self.spill_at {
             enqueue(input, &ToWorker::SpillAt(spill_at)).await?;
             self.spill_at = spill_at;

@@ -1,5 +1,6 @@
 //! Child processes: starts this binary as a worker, exposes its pipes, and classifies its exit.
 
+use super::allocator::Allocator;
 use super::pipe::codec;
 use crate::spill;
 use common::{Error, Result};
@@ -56,30 +57,15 @@ pub enum ExitCause {
 }
 
 impl Child {
-    /// A variable for [`Self::spawn_with`]. jemalloc keeps the address space of each arena's peak, and `RLIMIT_DATA` counts it. With an
-    /// arena for each thread, the peaks of a long run would add up to the limit.
-    pub const ONE_ARENA: (&str, &str) = ("_RJEM_MALLOC_CONF", "narenas:1");
-    /// The same, and freed memory is unmapped. Otherwise the address space of a finished sort is lost to the large tables of an
-    /// aggregate. The process then has about 6,000 mappings for each GiB.
-    pub const ONE_UNMAPPING_ARENA: (&str, &str) = ("_RJEM_MALLOC_CONF", "narenas:1,retain:false");
-
     /// Starts `stele SUBCOMMAND` with a runtime of `threads` threads. It inherits the spill settings and the cluster certificate.
     ///
     /// # Errors
     /// `Unavailable` if the system cannot start a process.
-    pub fn spawn(subcommand: &str, threads: usize) -> Result<Self> {
-        Self::spawn_with(subcommand, threads, &[])
-    }
-
-    /// As [`Self::spawn`], with more environment variables.
-    ///
-    /// # Errors
-    /// As [`Self::spawn`].
-    pub fn spawn_with(subcommand: &str, threads: usize, variables: &[(&str, &str)]) -> Result<Self> {
+    pub fn spawn(subcommand: &str, threads: usize, allocator: Allocator) -> Result<Self> {
         let failed = |e: std::io::Error| Error::unavailable(format!("cannot start a worker process: {e}"));
         let mut command = Command::new(binary().map_err(failed)?);
         command.arg0("stele").arg(subcommand).env(THREADS_VARIABLE, threads.to_string()).envs(spill::variables()).kill_on_drop(true);
-        command.envs(variables.iter().copied()).envs(tls::worker_variable());
+        command.envs(allocator.variable()).envs(tls::worker_variable());
         // Ctrl-C at the gateway's terminal must not reach the child, which exits when its stdin closes.
         command.process_group(0);
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().map_err(failed)?;

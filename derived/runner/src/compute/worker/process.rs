@@ -7,7 +7,7 @@ use common::{Error, Reason, Result};
 use futures::{SinkExt, StreamExt};
 use protocol::catalog::Catalog;
 use query::process::pipe::{decode, encode};
-use query::process::{Child, Exit, ExitCause, threads_for};
+use query::process::{Allocator, Child, Exit, ExitCause, threads_for};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ impl Worker {
     /// # Errors
     /// `Unavailable` if the system gives none.
     pub fn start(small: bool, memory: u64) -> Result<Self> {
-        Ok(Self { child: Child::spawn_with(COMMAND, if small { 1 } else { threads_for(memory) }, &[Child::ONE_ARENA])? })
+        Ok(Self { child: Child::spawn(COMMAND, if small { 1 } else { threads_for(memory) }, Allocator::OneArena)? })
     }
 
     /// Whether the process runs, as far as one knows.
