@@ -141,6 +141,10 @@ impl Comparison<'_> {
 
     /// Whether a clone or restored table has no policy of its own, and its origin or the policy of that is gone.
     fn is_detached_copy(&self, table: &Table, new: &Safeguards) -> bool {
+        // An undropped table, or one that was restored in place, is the table that the policy names.
+        if table.origins.contains(&table.name) && has_own_policy(&self.before, table) {
+            return false;
+        }
         let is_gone = |origin: &String| self.before.catalog.table(origin).is_none_or(|found| found.id == table.id);
         !table.origins.is_empty() && !has_own_policy(&self.after, table) && (new.rows.is_none() || table.origins.iter().any(is_gone))
     }
