@@ -41,16 +41,6 @@ struct Scan {
     late_rows: u64,
 }
 
-impl Scan {
-    /// Whether its windows are part of those between `cursor` and `pin`.
-    ///
-    /// The pin of a captured table is empty until this runner polls its first checkpoint, which another runner may have read already.
-    /// Windows that stayed pending at the cursor would be due for ever, because no run moves that cursor.
-    fn leads_to(&self, cursor: &VersionMap, pin: &VersionMap) -> bool {
-        self.from == *cursor && pin != cursor && self.to.is_empty() == pin.is_empty()
-    }
-}
-
 /// The dependency of one derived table on one input.
 struct InputEdge<'a> {
     key: (TableId, TableId),
@@ -342,8 +332,9 @@ impl InputTracker {
                 (Some(cursor), Some(scan)) if busy && scan.from == cursor.cursor => scan.to.clone(),
                 // Its run has just been published: what came since is looked at when it has ended here too.
                 (Some(cursor), _) if busy => cursor.cursor.clone(),
-                // It still waits for the clone whose rows its reader, a clone too, has followed already.
-                (Some(cursor), _) if is_older(&newest, &cursor.cursor) => cursor.cursor.clone(),
+                // Another runner has polled later, or the input is a clone that is not there yet. A captured table has the empty version
+                // until its first checkpoint is polled.
+                (Some(cursor), _) if newest.is_empty() || is_older(&newest, &cursor.cursor) => cursor.cursor.clone(),
                 _ => newest,
             };
             self.pins.insert(key, to.clone());
@@ -393,7 +384,8 @@ impl InputTracker {
         scans: &mut SharedScans,
     ) -> Result<Scanned> {
         let InputEdge { key, compiled, input, table, cursor, decision } = *edge;
-        let known = self.scans.get(&key).filter(|scan| scan.leads_to(&cursor.cursor, &to)).cloned();
+        // Windows that stayed pending at the cursor would be due for ever, because no run would move that cursor.
+        let known = self.scans.get(&key).filter(|scan| scan.from == cursor.cursor && to != cursor.cursor).cloned();
         let blank = || Scan { from: cursor.cursor.clone(), to: cursor.cursor.clone(), windows: RangeSet::empty(), late_rows: 0 };
         let mut scanned = Scanned { scan: known.unwrap_or_else(blank), new: RangeSet::empty(), lookups: false };
         if scanned.scan.to == to {

@@ -27,10 +27,10 @@ async fn nothing_is_pending_once_the_first_checkpoint_is_found_at_the_cursor() {
     let owner = RecordWrite::put(Owner::key("raw.events"), &Owner { source: "crm".into(), epoch: 1 });
     let checkpoint = RecordWrite::put(Versions::key("raw.events"), &Versions { published: Some(cursor.clone()), ..Versions::default() });
     let mut tracker = InputTracker::new(world.cluster.clone(), world.sql.clone(), false);
-    for (write, is_pending) in [(owner, true), (checkpoint, false)] {
+    for write in [owner, checkpoint] {
         world.cluster.submit(Command::write_records(vec![write.unwrap()])).await.unwrap();
         tracker.collect(&BTreeSet::new(), true, &Decider::default()).await;
-        assert_eq!(!tracker.pending()[&(reader, input)].is_empty(), is_pending);
+        assert!(tracker.pending()[&(reader, input)].is_empty());
+        assert_eq!(tracker.pin(reader, input), Some(&cursor));
     }
-    assert_eq!(tracker.pin(reader, input), Some(&cursor));
 }
