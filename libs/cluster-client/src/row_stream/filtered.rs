@@ -64,10 +64,11 @@ impl FilteredRead {
     }
 
     async fn attempt(&mut self, cluster: &Cluster) -> Result<Page> {
-        let (tablet, part) = self.remaining.next_part(&cluster.view(), &self.table, None)?;
+        let served = version::served(cluster, &self.table);
+        let (tablet, part) = self.remaining.next_part(&cluster.view(), &self.table, served.as_ref())?;
         let at = match self.table.kind {
             TableKind::Derived => Box::pin(self.published(cluster, &part)).await?,
-            _ => version::served(cluster, &self.table).map_or_else(ReadAt::newest, |at| ReadAt::seq(at.lowest(&part))),
+            _ => served.map_or_else(ReadAt::newest, |at| ReadAt::seq(at.lowest(&part))),
         };
         let request = PageRead {
             target: Target::new(self.table.id, tablet),

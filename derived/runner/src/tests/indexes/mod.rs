@@ -64,7 +64,7 @@ impl World {
         index.stored
     }
 
-    async fn recut_events(&self, procedure: Procedure, tablets: usize) {
+    pub(super) async fn recut_events(&self, procedure: Procedure, tablets: usize) {
         self.cluster.submit(Command::Begin { procedure }).await.unwrap();
         let is_done = async || {
             let catalog = self.cluster.catalog();
