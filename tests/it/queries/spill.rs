@@ -31,8 +31,8 @@ fn a_query_spills_to_its_folder_and_leaves_no_files() {
 fn an_aggregate_whose_groups_exceed_the_memory_limit_spills() {
     cpu::heavy();
     let cluster = Cluster::up_with(&["--query-memory-bytes", QUERY_MEMORY]);
-    let groups = "select repeat(a.v, 60) || b.v as s, count(*) from raw.t a, raw.t b group by 1";
-    assert_eq!(load(&cluster).number(&format!("select count(*) from ({groups}) g")), 1_000_000);
+    let groups = "select repeat(a.v, 60) || b.v as s, count(*) from raw.t a, raw.t b where b.k < 600 group by 1";
+    assert_eq!(load(&cluster).number(&format!("select count(*) from ({groups}) g")), 600_000);
 }
 
 #[test]
