@@ -126,7 +126,7 @@ pub enum AdminCommand {
         #[command(flatten)]
         wait: WaitArgs,
     },
-    /// Give up the WAL of a stopped `log: disk` server whose volume is lost, and reopen its tablets from their flushed data.
+    /// Give up the WAL of a stopped server whose volume is lost, and reopen its tablets from their flushed data.
     ///
     /// Writes that the server has not flushed are lost for good. The command lists them by tablet, and asks for confirmation.
     ///

@@ -70,7 +70,9 @@ pub(super) async fn list(cluster: &Arc<Cluster>, scope: &Scope, leftovers: &Left
     all.extend(super::exports::topics(&catalog, scope));
     all.extend(tables.iter().flat_map(|table| in_storage(table, &catalog)));
     all.extend(leftovers.files.iter().map(|path| entry("file", path, "it could not be deleted", "an erasure after its server restarts")));
-    let server = |id| entry("server", id, "its WAL and disk cache: it was not running", "its volume is deleted, or an erasure reaches it");
+    let server = |id| {
+        entry("server", id, "its WAL, WAL replicas and disk cache: it was not running", "its volume is deleted, or an erasure reaches it")
+    };
     all.extend(leftovers.missed_servers.iter().map(server));
     all.push(entry(
         "master",
