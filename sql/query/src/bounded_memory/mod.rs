@@ -10,6 +10,7 @@
 //! | Hash join | Sort-merge join | `footprint` |
 //! | Nested loop join, cross join | Block nested loop over a spilled build side | `nested_loop` |
 //! | `DISTINCT` aggregate | Sort, and number the duplicates | `distinct` |
+//! | Large top-k | Full sort | `top_k` |
 //! | `NOT IN` | Anti join, and a check for nulls | `not_in` |
 //!
 //! The first two apply to every plan. The others cost time, so they apply only to a retry with a smaller [`Footprint`].
@@ -27,6 +28,7 @@ mod segmented;
 mod spool;
 #[cfg(test)]
 mod tests;
+mod top_k;
 mod window;
 
 use datafusion::common::Result;
@@ -74,9 +76,10 @@ pub(crate) fn remove(plan: Plan) -> Result<Plan> {
 
 /// One step of [`install`], for a traversal from the root.
 pub(crate) fn replace(node: Plan, footprint: Footprint) -> Result<Transformed<Plan>> {
-    let replacement = match window::spilling(&node).or_else(|| segmented::replacement(&node)) {
-        Some(replacement) => Some(replacement),
-        None => nested_loop::guarded(&node, footprint)?,
-    };
+    let replacement =
+        match window::spilling(&node).or_else(|| segmented::replacement(&node)).or_else(|| top_k::by_sorting(&node, footprint)) {
+            Some(replacement) => Some(replacement),
+            None => nested_loop::guarded(&node, footprint)?,
+        };
     Ok(replacement.map_or_else(|| Transformed::no(node), Transformed::yes))
 }

@@ -123,6 +123,7 @@ async fn a_window_frame_that_cannot_fit_says_so() {
 async fn plans_that_run_out_of_memory_finish_with_a_smaller_footprint() {
     for sql in [
         "select count(distinct text), count(distinct k) filter (where id > 100), sum(distinct k), count(*) from d.t",
+        "select id from d.t order by text, id limit 2 offset 3900",
         "select count(*), max(a.id - b.id) from d.t a join d.t b on a.text = b.text",
         "select count(*), count(b.id), max(a.text) from d.t a left join (select * from d.t where id < 3) b on a.text < b.text",
     ] {
