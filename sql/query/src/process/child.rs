@@ -7,7 +7,7 @@ use common::{Error, Result};
 use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
-use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 use tokio::process::{ChildStderr, ChildStdin, ChildStdout, Command};
 use tokio_util::codec::{FramedRead, FramedWrite, LengthDelimitedCodec};
 use tokio_util::task::AbortOnDropHandle;
@@ -121,13 +121,31 @@ fn binary() -> std::io::Result<PathBuf> {
 
 /// Copies the child's stderr to ours, and waits for its exit.
 async fn watch(mut child: tokio::process::Child, stderr: ChildStderr) -> Exit {
+    let last_line = relay(stderr).await;
+    Exit { status: child.wait().await.ok(), last_line }
+}
+
+/// Returns the line that explains the exit. Other threads can still write after a failed allocation, so that line is final.
+async fn relay(stderr: impl AsyncRead + Unpin) -> String {
     let (mut lines, mut last_line, mut in_backtrace) = (BufReader::new(stderr).lines(), String::new(), false);
     while let Ok(Some(line)) = lines.next_line().await {
         eprintln!("{line}");
         in_backtrace |= line == "stack backtrace:";
-        if !in_backtrace && !line.starts_with("note: ") {
+        if !in_backtrace && !line.starts_with("note: ") && !last_line.starts_with(ALLOCATION_FAILED) {
             last_line = line;
         }
     }
-    Exit { status: child.wait().await.ok(), last_line }
+    last_line
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn failed_allocations_of_two_threads_are_no_crash() {
+        let stderr = "memory allocation of 8 bytes failed\nmemory allocation of 9 bytes failed\nskipping backtrace printing\n";
+        let exit = Exit { status: None, last_line: relay(stderr.as_bytes()).await };
+        assert!(matches!(exit.cause(), ExitCause::OutOfMemory), "{exit}");
+    }
 }
