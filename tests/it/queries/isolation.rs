@@ -66,6 +66,17 @@ fn workers_are_replaced_when_killed_and_exit_with_their_gateway() {
 }
 
 #[test]
+fn a_run_worker_unmaps_freed_memory() {
+    let mut cluster = Cluster::up();
+    assert_eq!(load(&cluster).post("/v1/derived/apply", &project("select k as n from raw.t")).unwrap().0, 200);
+    let variables = wait_for("a run worker", || {
+        let worker = *cluster.workers(Role::Gateway).first()?;
+        std::fs::read(format!("/proc/{worker}/environ")).ok().filter(|variables| !variables.is_empty())
+    });
+    assert!(String::from_utf8_lossy(&variables).contains("retain:false"), "freed memory counts towards the limit");
+}
+
+#[test]
 fn memory_outside_operators_is_limited_in_queries_and_in_compilation() {
     let cluster = Cluster::up_with(&SMALL_MEMORY);
     let http = load(&cluster);

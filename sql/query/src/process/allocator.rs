@@ -5,7 +5,7 @@ const VARIABLE: &str = "_RJEM_MALLOC_CONF";
 const MAX_UNMAPPING_BYTES: u64 = 4 << 30;
 
 /// From the fastest to the one with the least address space.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Allocator {
     /// An arena for each thread. Each retains its peak, so a growing hash table can fail at a third of the limit.
     PerThread,

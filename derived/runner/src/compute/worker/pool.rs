@@ -9,7 +9,7 @@ use common::Result;
 use common::ids::Seq;
 use parking_lot::Mutex;
 use protocol::catalog::RunRecord;
-use query::process::Cgroup;
+use query::process::{Allocator, Cgroup};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -118,7 +118,8 @@ impl Workers {
 /// The one of its kind that worked last, so that others may end. None that was allowed more than `memory`: what it still holds of that
 /// counts.
 fn take<T>(idle: &mut Vec<Idle<T>>, memory: u64, small: bool) -> Option<T> {
-    let at = idle.iter().rposition(|one| one.small == small && one.memory <= memory)?;
+    let allocator = Allocator::smallest(memory);
+    let at = idle.iter().rposition(|one| one.small == small && one.memory <= memory && Allocator::smallest(one.memory) == allocator)?;
     Some(idle.remove(at).worker)
 }
 
@@ -149,6 +150,7 @@ mod tests {
         assert_eq!(take(&mut idle, 2, true), Some("second"));
         assert_eq!(take(&mut idle, 8, true), Some("third"));
         assert_eq!((take(&mut idle, 0, true), take(&mut idle, 2, true), take(&mut idle, 2, true)), (None, Some("first"), None));
+        assert_eq!(take(&mut idle, 64 << 30, false), None, "its allocator would run out of mappings");
         assert_eq!(take(&mut idle, 2, false), Some("many threads"));
     }
 }

@@ -28,7 +28,7 @@ impl Worker {
     /// # Errors
     /// `Unavailable` if the system gives none.
     pub fn start(small: bool, memory: u64) -> Result<Self> {
-        Ok(Self { child: Child::spawn(COMMAND, if small { 1 } else { threads_for(memory) }, Allocator::OneArena)? })
+        Ok(Self { child: Child::spawn(COMMAND, if small { 1 } else { threads_for(memory) }, Allocator::smallest(memory))? })
     }
 
     /// Whether the process runs, as far as one knows.
