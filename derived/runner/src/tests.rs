@@ -6,7 +6,6 @@ mod added_columns;
 mod append;
 mod atomic_publish;
 mod backfills;
-mod captured;
 mod data_tests;
 mod distributed;
 mod environments;

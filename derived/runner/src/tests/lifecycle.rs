@@ -1,5 +1,6 @@
 //! Lifecycle: failure isolation, changed definitions, and runners that stop, start and run concurrently.
 
+mod captured;
 mod hidden_state;
 
 use super::super::Runner;

@@ -1,7 +1,7 @@
 //! Readers of a captured table. The tests write the records of its source.
 
-use super::harness::{World, days};
 use crate::detect::input_tracker::InputTracker;
+use crate::tests::harness::{World, days};
 use cluster_client::FilteredRead;
 use common::cell_filter::Filter;
 use common::key::KeyRange;
