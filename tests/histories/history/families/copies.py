@@ -6,6 +6,7 @@ from dataclasses import replace
 from ..family import Family, require
 from ..model import COPIES, NOTES, ORDERS, VISITS, Table
 from ..world import World
+from .tables import expect_no_erased, expect_no_leak
 
 family = Family("copies")
 
@@ -88,5 +89,8 @@ def lose_table(world: World, kind: str | None) -> None:
     if kind:
         source, content = world.state(Saved)[NOTES, kind]
         world.cli("admin", "restore", source, NOTES)
+        # The apply would declare the subject and the tags again.
+        expect_no_erased(world, NOTES)
+        expect_no_leak(NOTES, world.read_if_present(NOTES, "reader"), model.regions(NOTES), model.masked(NOTES))
         lost.rows = {key: dict(row) for key, row in content.rows.items() if not (content.has_subject and row["user_id"] in model.erased)}
     world.apply("--yes")

@@ -7,7 +7,7 @@ from .. import project
 from ..family import Family, require
 from ..model import MARKER_COLUMNS, NOTES, ORDERS, PEOPLE, VISITS, Table
 from ..world import World
-from .tables import REPORT
+from .tables import REPORT, expect_no_erased
 
 family = Family("declarations")
 
@@ -61,6 +61,9 @@ def subject(world: World, table: str, route: str) -> None:
     require(table in world.model.tables and not world.model.has_subject(table))
     with _changing(world, table, route) as changed:
         changed.has_subject = True
+    # A captured table shows deletes only with its source's next checkpoint.
+    if table != PEOPLE and "stay readable" not in world.last.output:
+        expect_no_erased(world, table)
 
 
 @family.step(3, table=[*DECLARED, REPORT.name, REPORT.name], regions=REGION_SETS)

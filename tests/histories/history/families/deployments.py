@@ -32,6 +32,8 @@ class Deployments:
     undo: dict[str, tuple[Undo, int]] = field(default_factory=dict)
     # The number of applies when the environment `dev` was applied.
     dev_applied_at: int = 0
+    # The number of applies when a removal last took a row policy with it.
+    policy_pruned_at: int | None = None
     # The report's last policy of its own, and all that it has had during the life of each table outside production.
     last_policy: frozenset[str] | None = None
     policies: dict[str, set[frozenset[str] | None]] = field(default_factory=dict)
@@ -115,9 +117,12 @@ def rename(world: World, wide: bool) -> None:
 def prune(world: World) -> None:
     name = _serving(world).name
     require(not _dev_name(world))
+    has_policy = name in world.model.policies and name not in world.model.swapped
     with undoable(world, _restorer(world, name)), world.applying("--yes", "--prune") as draft:
         del draft.definitions[name]
         draft.policies.pop(name, None)
+    if has_policy:
+        world.state(Deployments).policy_pruned_at = world.applies
 
 
 @family.step(5, name=NAMES, wide=WIDE)
@@ -170,6 +175,8 @@ def rollback(world: World) -> None:
     # An erasure may drop the newest environment at any moment, and the command would then take an older one.
     command = ["derived", "rollback", *(environments[-1:] if world.model.erased else [])]
     outcome = world.try_confirmed(*command)
+    if world.state(Deployments).policy_pruned_at == applies == world.applies and not world.model.erased:
+        assert outcome.code and "access policy" in outcome.output, f"the rollback does not say what remains:\n{outcome.output}"
     # A removal takes an export or a row policy with it, which no rollback restores.
     if outcome.code and "--partial" in outcome.output and world.applies == applies:
         outcome = world.try_confirmed(*command, "--partial")

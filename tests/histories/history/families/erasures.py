@@ -1,5 +1,6 @@
 """Erasures. They go on in the background during later steps, and each receipt is checked once it is final."""
 
+import itertools
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -16,6 +17,7 @@ family = Family("erasures")
 # An erasure waits a minute for old WAL segments, and a queued one waits for its predecessor too.
 PURGE_SECONDS = 240
 WAL_GC_SECONDS = 120
+ATTEMPTS_PER_QUERY = 20
 WALS = ("bucket", "log")
 SYSTEM_COLUMNS = {"system.statistics": "min_value, max_value", "system.changes": "detail", "system.runs": "error"}
 
@@ -111,7 +113,10 @@ def receipts_are_true(world: World) -> None:
             _expect_gone(world, promises.pop(number), remains)
 
 
-def _expect_done(world: World) -> None:
+def _expect_done(world: World, attempt: int) -> None:
+    # An idle query worker would exit before the erasure ends, and take its cache with it.
+    if attempt % ATTEMPTS_PER_QUERY == 0 and world.state(Promises):
+        sample_statistics(world)
     unfinished = [receipt for receipt in _receipts(world) if receipt["state"] != "done"]
     assert not unfinished, f"erasures do not finish: {unfinished}"
 
@@ -123,6 +128,7 @@ def _expect_no_dead_wals(world: World) -> None:
 
 @family.ending
 def finish(world: World) -> None:
-    world.eventually(lambda: _expect_done(world), PURGE_SECONDS)
+    attempts = itertools.count()
+    world.eventually(lambda: _expect_done(world, next(attempts)), PURGE_SECONDS)
     receipts_are_true(world)
     world.eventually(lambda: _expect_no_dead_wals(world), WAL_GC_SECONDS)

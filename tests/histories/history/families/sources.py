@@ -29,20 +29,24 @@ def declare(world: World) -> None:
     _upsert(world, [list(row) for row in FIRST_ROWS])
 
 
-def _upsert(world: World, rows: list[list[int]]) -> None:
+def _upsert(world: World, rows: list[list[int]]) -> list[Row]:
     columns, written = world.model.tables[PEOPLE].columns, world.new_rows(PEOPLE, rows)
     tuples = ", ".join(str(tuple(row[column] for column in columns)) for row in written)
     assignments = ", ".join(f"{column} = excluded.{column}" for column in columns if column != "id")
     world.database.sql(f"insert into people ({', '.join(columns)}) values {tuples} on conflict (id) do update set {assignments}")
     world.model.store(PEOPLE, written)
+    return written
 
 
 @family.step(6, rows=values)
 def write(world: World, rows: list[list[int]]) -> None:
-    _upsert(world, rows)
+    refused = {row["email"] for row in _upsert(world, rows) if not world.model.accepts(PEOPLE, row)}
     # Only then does the absence of a row show that the source has left it out.
     if world.model.erased:
         Connector(world.gateway, "crm").catch_up()
+        # The invariants wait, and an open erasure would delete such a row meanwhile.
+        stored = [row for row in world.read(PEOPLE) if row.get("email") in refused]
+        assert not stored, f"the source has stored rows of erased subjects: {stored}"
 
 
 @family.step(1, key=IDS)

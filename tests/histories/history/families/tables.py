@@ -23,6 +23,12 @@ def expect_no_leak(what: str, rows: Iterable[Row], regions: frozenset[str], mask
         assert not any(f".{column}." in str(row) for column in masked), f"{what} shows a value of the masked {sorted(masked)}: {row}"
 
 
+def expect_no_erased(world: World, name: str) -> None:
+    """For a command that applies the ledger before it returns. The invariants wait, and an open erasure would cover for it."""
+    found = [row for row in world.read(name) if not world.model.accepts(name, row)]
+    assert not found, f"{name} has rows of erased subjects: {found}"
+
+
 def listed_tables(world: World) -> dict[str, Any]:
     """The tables of the model's datasets, in all environments."""
     tables = world.get("/v1/tables")["tables"]

@@ -45,7 +45,7 @@ def more_rows(world: World, table: str, how: str, route: str, confirm: bool) -> 
     else:
         draft.policies[name] |= set(REGIONS[:2])
     require(draft.regions(name) > world.model.regions(name))
-    _attempt(world, draft, route, confirm, "reader", name)
+    _attempt(world, draft, route, confirm, "reader gains", f"rows of {name}")
 
 
 @family.step(2, table=[ORDERS, VISITS, NOTES], column=MARKER_COLUMNS, route=[*ROUTES, "table change"], confirm=CONSENT)
