@@ -141,9 +141,9 @@ class Model:
                 self.tables[name].rows.setdefault(row["id"], {}).update(row)
 
     def apply_ledger(self) -> None:
-        """Passes each subject on to the table's copies, and removes the rows of erased users."""
+        """Passes each subject on to the copies of all tables of that name, and removes the rows of erased users."""
         for table in self.tables.values():
-            table.has_subject |= table.follows and self.tables[table.origin].has_subject
+            table.has_subject |= table.is_copy and self.tables[table.origin].has_subject
             table.rows = {key: row for key, row in table.rows.items() if self.accepts(table.name, row)}
 
     def rows(self, name: str, where: str = "true") -> list[Row]:
