@@ -19,7 +19,7 @@ impl Warehouse {
     /// The warehouse of a manifest's `adapter_type`.
     pub fn of_adapter(adapter: &str) -> Self {
         match adapter {
-            "postgres" | "alloydb" => Self::Postgres,
+            "postgres" | "alloydb" | "stele" => Self::Postgres,
             "redshift" => Self::Redshift,
             "duckdb" => Self::DuckDb,
             "snowflake" => Self::Snowflake,
