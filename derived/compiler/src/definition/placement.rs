@@ -101,7 +101,7 @@ impl Defaults {
         for (folder, placement) in &self.0 {
             let path = ["defaults", folder.as_str(), "resources"];
             if folder != "derived" && !definitions.iter().any(|definition| is_in(definition, folder)) {
-                let message = format!("defaults: no definition is in a folder '{folder}': write `derived`, or a path such as `derived/ml`");
+                let message = format!("defaults: no definition is in a folder '{folder}': write `derived`, or one of its subfolders");
                 return Err(Problem::at_path(file, yaml, &path[..2], message));
             }
             let Some(resources) = &placement.resources else { continue };
