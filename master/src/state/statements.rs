@@ -2,7 +2,7 @@
 
 use super::ClusterState;
 use super::derived::definitions::{self, ApplyRequest};
-use super::tables::{ddl, dropped_origins, subjects, table_procedures};
+use super::tables::{ddl, dropped_origins, renames, subjects, table_procedures};
 use super::undo::dropped;
 use common::ids::TableId;
 use common::schema::{Table, TableSpec};
@@ -55,26 +55,24 @@ fn replace(state: &mut ClusterState, old: TableId, new: TableId, at: Micros) -> 
     if let Some(watermark) = state.watermarks.get(&old.id).copied() {
         state.watermarks.insert(new, watermark);
     }
+    renames::remember(state, (old.id, &old.name), (new, &old.name), at);
     dropped::hide(state, &old, old.id, at);
     Ok(())
 }
 
-/// Renames a raw table. Its snapshots and copies follow it, so that they keep getting its tags and its subject.
+/// Renames a raw table. Its snapshots, backups and copies follow it, so that they keep getting its tags and its subject.
 fn rename(state: &mut ClusterState, id: TableId, name: &str, at: Micros) -> Result<()> {
     let table = movable(state, id)?;
     table_procedures::check_new(state, name)?;
     TableSpec { name: name.to_owned(), ..table.spec.clone() }.check_consistency()?;
     dropped_origins::pass_on(state, &table, at);
     ddl::rename(state, id, name);
+    renames::remember(state, (id, &table.name), (id, name), at);
     // A subject may have been erased while the table was loaded.
     if state.seeds.remove(&id).is_some() && table.spec.subject.is_some() {
         subjects::request_check(state, id, at)?;
     }
-    let follows = |copy: &&Arc<Table>| copy.origins.contains(&table.name) && copy.origins.iter().all(|origin| origin != name);
-    for mut copy in state.tables.values().filter(follows).cloned().collect::<Vec<_>>() {
-        Arc::make_mut(&mut copy).origins.push(name.to_owned());
-        state.tables.insert(copy.id, copy);
-    }
+    renames::pass_on(state, &table.name, name);
     let snapshots = state.snapshots.iter().filter(|(_, snapshot)| snapshot.table.id == id);
     for (procedure, mut snapshot) in snapshots.map(|(id, snapshot)| (*id, snapshot.clone())).collect::<Vec<_>>() {
         let taken = Arc::make_mut(&mut Arc::make_mut(&mut snapshot).table);

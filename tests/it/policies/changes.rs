@@ -118,8 +118,7 @@ fn copies_of_a_dropped_table_keep_its_policy_and_its_later_tags() {
     let files = Files::example().without("derived/");
     let shop = Shop::empty(&files.edited(ORDERS, ", tags: [personal]", ""));
     load(&shop.admin, "shop.orders", orders());
-    let location = format!("file://{}/backup", shop.cluster.dir().display());
-    shop.procedure(&json!({"procedure": "backup", "table": "shop.orders", "location": location}));
+    let location = back_up(&shop, "shop.orders");
     shop.procedure(&json!({"procedure": "clone", "table": "shop.orders", "name": "shop.clone"}));
     files.apply(&shop.admin);
     assert_eq!(shop.admin.delete("/v1/tables/shop.orders"), 204);
@@ -130,6 +129,49 @@ fn copies_of_a_dropped_table_keep_its_policy_and_its_later_tags() {
     ["shop.clone", "shop.restored"].iter().for_each(|table| assert_eu_only(&shop, table));
     without.with(ROWS, "row_policies: {shop.restored: {eu_analyst: true}}").apply(&shop.admin);
     assert_eq!(shop.analyst.number("select count(*) from shop.restored"), 6);
+}
+
+fn back_up(shop: &Shop, table: &str) -> String {
+    let location = format!("file://{}/backup", shop.cluster.dir().display());
+    shop.procedure(&json!({"procedure": "backup", "table": table, "location": location}));
+    location
+}
+
+#[test]
+fn a_backup_follows_the_renames_of_its_table() {
+    let files = Files::example().without("derived/");
+    let shop = Shop::empty(&files);
+    let run = |arguments: &[&str]| drop(Finished::of(&mut shop.cluster.stele(ADMIN_TOKEN, arguments)).ok());
+    let ddl = |sql: &str| assert_eq!(shop.admin.post("/v1/sql", &json!({"query": sql, "write": true})).unwrap().0, 200, "{sql}");
+    ddl("create table shop.a (id int primary key, region text, email text)");
+    load(&shop.admin, "shop.a", orders().map(|order| json!({"id": order["id"], "region": order["region"], "email": order["email"]})));
+    let location = back_up(&shop, "shop.a");
+    ddl("alter table shop.a rename to b");
+    ddl("alter table shop.b rename to c");
+    ddl("alter table shop.c set (column_tags = '{email: [personal]}')");
+    ddl("create table shop.a (id int primary key)");
+    files.with(ROWS, &format!("  shop.a: {{eu_analyst: true}}\n  shop.c: {EU_ONLY}")).apply(&shop.admin);
+    run(&["admin", "restore", &location, "shop.restored"]);
+    assert_eu_only(&shop, "shop.restored");
+    ddl("truncate shop.c");
+    run(&["admin", "restore", &location, "shop.c", "--replace"]);
+    assert_eu_only(&shop, "shop.c");
+}
+
+#[test]
+fn the_backup_of_a_renamed_or_removed_definition_keeps_its_policy() {
+    let renamed = |columns| with_notes("memos", "renamed_from: shop.notes", columns).with(ROWS, &format!("  shop.memos: {EU_ONLY}"));
+    let removed = with_notes("other", "", "amount");
+    for (later, is_left_first) in [(renamed("region, note"), false), (renamed("region, note, 1 as n"), true), (removed, false)] {
+        let shop = Shop::of(&with_notes("notes", "", "region, note").with(ROWS, &format!("  shop.notes: {EU_ONLY}")));
+        let location = back_up(&shop, "shop.notes");
+        if is_left_first {
+            later.apply(&shop.admin);
+        }
+        prune(&shop, &later);
+        shop.procedure(&json!({"procedure": "restore", "location": location, "name": "shop.notes"}));
+        assert_eu_only(&shop, "shop.notes");
+    }
 }
 
 #[test]

@@ -91,6 +91,35 @@ fn a_declaration_and_the_restore_of_a_dropped_table_apply_the_ledger() {
     assert_eq!(project.http.sql("select id from raw.orders"), [json!({ "id": 2 })]);
 }
 
+#[test]
+fn copies_find_a_subject_whose_column_was_renamed() {
+    let project = Project::deploy(&[], &[ONE]);
+    let ddl = |sql: &str| assert_eq!(project.http.post("/v1/sql", &json!({"query": sql, "write": true})).unwrap().0, 200, "{sql}");
+    let [backup, repository] = ["backup", "repository"].map(|name| format!("file://{}", project.path(name).display()));
+    ddl("create table t (id int not null, user_id text, who text)");
+    project.ingest("public.t", ann_and_bob());
+    project.run(&format!("admin backup public.t {backup}")).ok();
+    project.run(&format!("admin backup create {repository}")).ok();
+    project.run("admin clone public.t public.cloned").ok();
+    // In the copies, the subject column's new name belongs to another column.
+    ddl("alter table t rename who to seller");
+    ddl("alter table t rename user_id to who");
+    ddl("alter table t add primary key (id)");
+    ddl("alter table t rename to u");
+    ddl("alter table u set (subject = '{column: who}')");
+    project.run("privacy erase ann --no-wait").ok();
+    wait_for_ids(&project, "public.cloned", &[2]);
+
+    let restore = |source: &str, name: &str| {
+        project.run(&format!("admin restore {source} {name}")).ok();
+        assert_eq!(project.http.sql(&format!("select id from {name}")), [json!({ "id": 2 })], "{name}");
+    };
+    restore(&backup, "public.restored");
+    restore(&format!("--table public.t {repository}"), "public.selected");
+    ddl("drop table u");
+    restore(&backup, "public.orphan");
+}
+
 fn project_with_history(declaration: &str) -> Project {
     let (users, history) = (format!("{USERS}{SUBJECT}"), format!("{HISTORY}{declaration}"));
     let project = Project::deploy(&[], &[("sources/users.yaml", &users), ("derived/history.yaml", &history)]);

@@ -1,10 +1,11 @@
 //! Column drops and renames. Both change only metadata, because files hold the ids of columns.
 //!
-//! A table logs them. Its clones, backups and retired readers still use the old names, and get their privacy tags through that log.
+//! A table logs them. Its clones, backups and retired readers still use the old names, and get tags and subjects through that log.
 
 use crate::schema::key_role::PartRole;
 use crate::schema::spec::TableSpec;
 use crate::schema::table::{FormerColumn, Table};
+use crate::value::ValueType;
 use crate::{Error, Reason, Result};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -127,6 +128,28 @@ impl Table {
         let mut table = self.clone();
         later.iter().for_each(|change| table.change_column(change.clone()));
         Ok(table)
+    }
+
+    /// This copy's name for a column of its origin, if it has that column with the type `ty`. `changes` is the origin's log.
+    #[must_use]
+    pub fn column_of_origin(&self, column: &str, ty: ValueType, changes: &[FormerColumn]) -> Option<String> {
+        let is_same = |(a, b): &(&FormerColumn, &FormerColumn)| (&a.name, &a.renamed_to) == (&b.name, &b.renamed_to);
+        let shared = changes.iter().zip(&self.former_columns).take_while(is_same).count();
+        let mut renamed = column;
+        for change in changes[shared..].iter().rev() {
+            match change.renamed_to.as_deref() {
+                Some(new) if new == renamed => renamed = &change.name,
+                // The column was added after another one had given up its name.
+                Some(_) if change.name == renamed => return None,
+                None if change.name == renamed => break,
+                _ => {}
+            }
+        }
+        for change in &self.former_columns[shared..] {
+            renamed = change.renamed_to.as_deref().filter(|_| change.name == renamed).unwrap_or(renamed);
+        }
+        // The origin may be a later table of the same name, with an unrelated log.
+        [renamed, column].into_iter().find(|name| self.spec.type_of(name) == Some(ty)).map(str::to_owned)
     }
 
     /// The privacy tags under each name that a column no longer has. A renamed column has those of its successor.

@@ -112,13 +112,13 @@ impl PolicyPlan {
         let after = forecast::after_apply(catalog, plan, &seeds, environment, renamed)?;
         let policy = self.declared.clone().filter(|_| self.write.is_some()).unwrap_or_else(|| old.policy.clone());
         let mut new = StoredPolicy { policy, ..old.clone() };
-        keep_for_copies(&old.policy, &mut new, catalog);
-        if has_files && caller.is_admin() && environment.is_empty() && plan.problems.is_empty() {
-            self.release(&mut new, compiled, &after);
-        }
         let is_left = |old: &&String| after.definition(old).is_some() && !compiled.nodes.iter().any(|node| node.name == **old);
         let superseded: BTreeSet<_> =
             compiled.artifacts().filter_map(|artifact| artifact.renamed_from.as_ref()).filter(is_left).cloned().collect();
+        keep_for_copies(&old.policy, &mut new, |name| superseded.contains(name) || is_gone(name, catalog, &after));
+        if has_files && caller.is_admin() && environment.is_empty() && plan.problems.is_empty() {
+            self.release(&mut new, compiled, &after);
+        }
         let (gains, old) = (old.policy.gains(&new.policy), Arc::new(old));
         let (before, after) = (State { catalog, stored: old.clone() }, State { catalog: &after, stored: Arc::new(new) });
         let Compared { kept, effects } = Comparison { before, after, superseded: &superseded }.run()?;
@@ -193,11 +193,16 @@ fn subject_losses(old: &Table, new: &TableSpec) -> Vec<String> {
     if is_lost && !new.is_view() { spec_losses(&old.spec, new) } else { Vec::new() }
 }
 
-/// Keeps the removed row policy of a dropped raw table, because a snapshot or backup of it may be restored.
-fn keep_for_copies(old: &Policy, new: &mut StoredPolicy, catalog: &Catalog) {
+/// Whether a table is no longer in production, under any name.
+fn is_gone(name: &str, before: &Catalog, after: &Catalog) -> bool {
+    let same = before.table(name).and_then(|table| after.table_by_id(table.id));
+    after.table(name).is_none() && same.is_none_or(|table| !split(&table.name).0.is_empty())
+}
+
+/// Keeps the removed row policy of a dropped or retired table, because a snapshot or backup of it may be restored.
+fn keep_for_copies(old: &Policy, new: &mut StoredPolicy, is_dropped: impl Fn(&str) -> bool) {
     let (declared, origins) = (&new.policy.row_policies, &mut new.kept.origins);
     origins.retain(|(name, _)| !declared.contains_key(name));
-    let is_dropped = |name: &String| !catalog.tables.iter().any(|table| split(&table.name).1 == *name);
     for (name, rules) in old.row_policies.iter().filter(|(name, _)| !declared.contains_key(*name) && is_dropped(name)) {
         origins.push((name.clone(), rules.iter().map(|(role, rule)| (role.clone(), rule.condition.clone())).collect()));
     }

@@ -3,7 +3,7 @@
 //! A record belongs to the undo environment of its change. That environment may have no tables.
 
 use common::ids::TableId;
-use common::schema::{SubjectSpec, TableSpec};
+use common::schema::{FormerColumn, SubjectSpec, TableSpec};
 use common::value::ValueType;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +34,9 @@ pub struct DroppedOrigin {
     pub tags: BTreeMap<String, BTreeSet<String>>,
     /// The subject, and the type of its column.
     pub subject: Option<(Box<SubjectSpec>, ValueType)>,
+    /// The column drops and renames of the table that had this subject.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_columns: Vec<FormerColumn>,
 }
 
 impl DroppedOrigin {

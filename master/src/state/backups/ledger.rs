@@ -1,8 +1,9 @@
 //! The ledger of a repository: the records that no restore may turn back. They say who is erased, and which tokens are valid.
 
+use crate::state::tables::renames;
 use crate::state::{ClusterState, differences, retain};
 use common::ids::TableId;
-use common::schema::{SubjectSpec, Table, TableSpec};
+use common::schema::{FormerColumn, SubjectSpec, Table, TableSpec};
 use common::value::ValueType;
 use protocol::catalog::Record;
 use protocol::catalog::erasure::{DONE, LEDGER, LEDGER_KEY, OPEN, UNCHECKED};
@@ -31,6 +32,9 @@ pub struct Ledger {
     pub records: Vec<Record>,
     /// By table id. A backup can be older than the declaration of a subject, and the table may have been dropped since.
     subjects: Vec<Declaration>,
+    /// The former and the last id of the tables that were rewritten or replaced.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    replacements: Vec<(TableId, TableId)>,
 }
 
 /// The subject of a table.
@@ -40,12 +44,15 @@ struct Declaration {
     name: String,
     subject: SubjectSpec,
     ty: ValueType,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    former_columns: Vec<FormerColumn>,
 }
 
 impl Declaration {
     fn of(table: &Table) -> Option<Self> {
         let subject = table.spec.subject.as_deref()?.clone();
-        Some(Self { table: table.id, name: table.name.clone(), ty: table.spec.type_of(&subject.column)?, subject })
+        let ty = table.spec.type_of(&subject.column)?;
+        Some(Self { table: table.id, name: table.name.clone(), subject, ty, former_columns: table.former_columns.clone() })
     }
 }
 
@@ -57,7 +64,7 @@ impl Ledger {
         let dropped = self.subjects.iter().rev().filter(|known| !state.tables.contains_key(&known.table)).take(MAX_DROPPED_SUBJECTS);
         let mut subjects: Vec<_> = dropped.cloned().chain(state.tables.values().filter_map(|table| Declaration::of(table))).collect();
         subjects.sort_by_key(|declaration| declaration.table);
-        Self { cluster: cluster.to_owned(), version: state.version, records, subjects }
+        Self { cluster: cluster.to_owned(), version: state.version, records, subjects, replacements: renames::replacements(state) }
     }
 
     /// Whether both say the same.
@@ -91,15 +98,17 @@ impl Ledger {
     #[must_use]
     pub fn with_newest_subject(&self, table: &Table) -> Option<Table> {
         let successor = || self.subjects.iter().rfind(|declaration| declaration.name == table.name && declaration.table > table.id);
-        let newest = self.subjects.iter().find(|declaration| declaration.table == table.id).or_else(successor)?;
+        let of = |id: TableId| self.subjects.iter().find(|declaration| declaration.table == id);
+        let replacement = self.replacements.iter().find(|(former, _)| *former == table.id).and_then(|(_, id)| of(*id));
+        let newest = replacement.or_else(|| of(table.id)).or_else(successor)?;
         let (old, new) = (table.spec.subject.as_deref(), &newest.subject);
-        if old.is_some_and(|old| (&old.column, &old.kind) == (&new.column, &new.kind)) || table.spec.type_of(&new.column) != Some(newest.ty)
-        {
+        let column = table.column_of_origin(&new.column, newest.ty, &newest.former_columns)?;
+        if old.is_some_and(|old| (&old.column, &old.kind) == (&column, &new.kind)) {
             return None;
         }
         // The SQL of the table's readers was compiled with the old opt-out.
         let (opt_out, exempt) = old.map(|old| (old.opt_out.clone(), old.exempt.clone())).unwrap_or_default();
-        let spec = TableSpec { subject: Some(Box::new(SubjectSpec { opt_out, exempt, ..new.clone() })), ..table.spec.clone() };
+        let spec = TableSpec { subject: Some(Box::new(SubjectSpec { column, opt_out, exempt, ..new.clone() })), ..table.spec.clone() };
         Some(Table { spec, schema_version: table.schema_version.next(), ..table.clone() })
     }
 

@@ -5,7 +5,7 @@
 use super::{claims, initial_clone, retirement, seeds};
 use crate::state::model::graph::{Graph, check_acyclic};
 use crate::state::model::names;
-use crate::state::tables::{ddl, system};
+use crate::state::tables::{ddl, renames, system};
 use crate::state::{ClusterState, Definition, DerivedState};
 use common::ids::TableId;
 use common::schema::{TableKind, TableSpec};
@@ -83,7 +83,7 @@ fn apply(state: &mut ClusterState, put: &[PutDefinition], remove: &[String], at:
     }
     // Before any put: a definition may be given the name that another one leaves.
     for (old, new) in renamed(state, put) {
-        rename_definition(state, &old, &new);
+        rename_definition(state, &old, &new, at);
     }
     for one in put {
         put_one(state, one, at)?;
@@ -280,8 +280,9 @@ fn renamed(state: &ClusterState, put: &[PutDefinition]) -> Vec<(String, String)>
 }
 
 /// Renames a definition and its table.
-fn rename_definition(state: &mut ClusterState, old: &str, new: &str) {
+fn rename_definition(state: &mut ClusterState, old: &str, new: &str, at: Micros) {
     let Some(definition) = state.definitions.remove(old) else { return };
     ddl::rename(state, definition.table, new);
+    renames::remember(state, (definition.table, old), (definition.table, new), at);
     state.definitions.insert(new.to_owned(), definition);
 }

@@ -33,7 +33,9 @@ pub(crate) fn pass_on(state: &mut ClusterState, origin: &Table, at: Micros) {
     if (subject.is_some() || !tags.is_empty()) && environment::of(&origin.name).is_empty() && state.records.contains_key(ENABLED) {
         let mut all = remembered(state, &origin.name);
         tags.into_iter().for_each(|(column, more)| all.tags.entry(column).or_default().extend(more));
-        all.subject = subject.or(all.subject);
+        if subject.is_some() {
+            (all.subject, all.former_columns) = (subject, origin.former_columns.clone());
+        }
         store(state, &origin.name, &all, at);
     }
 }

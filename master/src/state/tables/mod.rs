@@ -9,6 +9,7 @@
 //! - `quarantine` withholds restored and cloned tables until the erasure ledger is applied.
 //! - `subjects` passes a new subject to a table's copies, and has the erasure ledger applied to their rows.
 //! - `dropped_origins` passes the privacy tags and the subject of a dropped table to its copies.
+//! - `renames` lets copies and backups follow a table to its new name or id.
 //! - `maintenance` runs the flushes and compactions that operators request.
 //! - `environment_clones` completes the clone of a production table for an environment.
 //! - `retention` expires the samples of metrics tables and guards their roll-ups.
@@ -26,6 +27,7 @@ pub(super) mod maintenance;
 pub(super) mod managed_backups;
 pub(super) mod quarantine;
 pub(super) mod readers;
+pub(super) mod renames;
 pub(super) mod retention;
 mod rollup_copies;
 pub(super) mod rollups;

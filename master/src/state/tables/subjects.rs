@@ -42,20 +42,29 @@ fn declared(state: &mut ClusterState, old: Option<&Arc<Table>>, table: &Table, a
         request_check(state, table.id, at)?;
     }
     // A copy that was given another subject keeps it.
-    let follows = |copy: &Table| identity(copy).is_none() || identity(copy) == old.and_then(|old| identity(old));
-    let fits = |copy: &Table| copy.spec.type_of(&subject.column) == table.spec.type_of(&subject.column);
-    let copies: Vec<_> = state.tables.values().filter(|copy| is_copy(state, copy, table) && follows(copy) && fits(copy)).cloned().collect();
+    let follows = |copy: &Table| {
+        let inherited = old.and_then(|old| for_copy(old, copy));
+        identity(copy).is_none() || identity(copy) == inherited.as_ref().map(|old| (old.column.as_str(), old.kind.as_str()))
+    };
+    let copies: Vec<_> = state.tables.values().filter(|copy| is_copy(state, copy, table) && follows(copy)).cloned().collect();
     for copy in copies {
+        let Some(inherited) = for_copy(table, &copy) else { continue };
         // The SQL of a copy's readers was compiled without an opt-out.
         let takes_opt_out = readers::check_unread(state, &copy).is_ok();
         let rest = copy.spec.subject.as_deref().or(takes_opt_out.then_some(subject));
         let (opt_out, exempt) = rest.map(|rest| (rest.opt_out.clone(), rest.exempt.clone())).unwrap_or_default();
-        let subject = Some(Box::new(SubjectSpec { opt_out, exempt, ..subject.clone() }));
+        let subject = Some(Box::new(SubjectSpec { opt_out, exempt, ..inherited }));
         let spec = TableSpec { subject, ..copy.spec.clone() };
         state.tables.insert(copy.id, Arc::new(Table { spec, schema_version: copy.schema_version.next(), ..Table::clone(&copy) }));
         request_check(state, copy.id, at)?;
     }
     Ok(())
+}
+
+/// The subject of `origin`, with the name that its column has in `copy`.
+fn for_copy(origin: &Table, copy: &Table) -> Option<SubjectSpec> {
+    let (subject, ty) = dropped_origins::declared_subject(origin)?;
+    Some(SubjectSpec { column: copy.column_of_origin(&subject.column, ty, &origin.former_columns)?, ..*subject })
 }
 
 /// Whether `copy` is a clone, a restore or a dropped namesake of a raw table, or an environment's table with the SQL of a production table.
@@ -84,9 +93,11 @@ pub(crate) fn request_check(state: &mut ClusterState, table: TableId, at: Micros
 pub(super) fn of_origin(state: &ClusterState, copy: &Table, restored: bool) -> Option<Box<SubjectSpec>> {
     // In release 0.2.0, a copy under its original name is its own origin.
     let is_other = |origin: &&Arc<Table>| origin.id != copy.id || !state.records.contains_key(ENABLED);
-    copy.origins.iter().find_map(|name| {
-        let current = state.table_named(name).filter(is_other).and_then(|origin| dropped_origins::declared_subject(origin));
-        let (subject, ty) = current.or_else(|| dropped_origins::remembered(state, name).subject.filter(|_| restored))?;
-        (copy.spec.type_of(&subject.column) == Some(ty)).then_some(subject)
-    })
+    let current = |name: &str| state.table_named(name).filter(is_other).filter(|origin| origin.spec.subject.is_some());
+    let remembered = |name: &str| {
+        let dropped = dropped_origins::remembered(state, name);
+        let (subject, ty) = dropped.subject.filter(|_| restored)?;
+        Some(SubjectSpec { column: copy.column_of_origin(&subject.column, ty, &dropped.former_columns)?, ..*subject })
+    };
+    copy.origins.iter().find_map(|name| current(name).map_or_else(|| remembered(name), |origin| for_copy(origin, copy))).map(Box::new)
 }

@@ -10,7 +10,7 @@
 //! the entry that ends the procedure.
 
 use super::snapshots::{self, WHY_SCHEDULE};
-use super::{dropped_origins, environment_clones, rollups, subjects};
+use super::{dropped_origins, environment_clones, renames, rollups, subjects};
 use crate::state::model::names::check_dataset;
 use crate::state::tablets::tablet_gc;
 use crate::state::{ClusterState, PlannedTablet, TableOperation, TableProcedure, TableStep, Tablet};
@@ -90,7 +90,7 @@ pub(crate) fn clone_table(state: &mut ClusterState, source: &TableSource, name: 
         None => find_source(state, source, at)?,
     };
     let table = copy_of(&shape, state.ids.table(), name)?;
-    let table = Arc::new(dropped_origins::take_over(state, table));
+    let table = Arc::new(dropped_origins::take_over(state, renames::follow(state, &shape, table)));
     check_copy(state, &table)?;
     let step = if snapshot == id { TableStep::Flushing } else { TableStep::Copying };
     let what = TableOperation::Clone { source: source.clone(), snapshot, table, makes: Vec::new(), begins: None };
@@ -153,7 +153,7 @@ pub(crate) fn restore_table(
     check_copy_name(state, name)?;
     let id = state.ids.procedure();
     let table = copy_of(&contents.table, state.ids.table(), name)?;
-    let table = Arc::new(dropped_origins::take_over(state, table));
+    let table = Arc::new(dropped_origins::take_over(state, renames::follow(state, &contents.table, table)));
     match &contents.definition {
         Some(definition) => check_derived_copy(state, &table, &contents.table, &definition.inputs)?,
         None => check_copy(state, &table)?,

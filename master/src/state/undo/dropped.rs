@@ -5,7 +5,7 @@
 
 use super::replaced_rollups;
 use crate::state::derived::{claims, definitions};
-use crate::state::tables::{ddl, readers, rollups, table_procedures};
+use crate::state::tables::{ddl, readers, renames, rollups, table_procedures};
 use crate::state::{ClusterState, Definition, TableOperation};
 use common::ids::TableId;
 use common::schema::{Dropped, Table, TableKind, TableSpec};
@@ -136,6 +136,11 @@ fn undrop(state: &mut ClusterState, id: TableId, name: &str, at: Micros) -> Resu
     let table = Table { name: name.to_owned(), spec, origins, dropped: None, ..Table::clone(&table) };
     rollups::check_rollup_name(state, &table)?;
     state.tables.insert(id, Arc::new(table.clone()));
+    // The copies of a table that was replaced stay with its successor.
+    if state.table_named(&former).is_none() {
+        renames::remember(state, (id, &former), (id, name), at);
+        renames::pass_on(state, &former, name);
+    }
     let retired = retired_rollups(state, id);
     if retired.is_empty() {
         return Ok(());
@@ -170,6 +175,9 @@ fn replace(state: &mut ClusterState, name: &str, with: &str, keep_rollups: bool,
         ddl::drop_rollup(state, &rollup, at)?;
     }
     readers::check_unread(state, &copy)?;
+    for former in [&old, &copy] {
+        renames::remember(state, (former.id, &former.name), (table.id, name), at);
+    }
     hide(state, &old, old.id, at);
     state.tables.insert(table.id, Arc::new(table.clone()));
     if let Some(schedule) = state.schedules.get(&old.id).copied() {

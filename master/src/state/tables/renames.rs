@@ -1,0 +1,88 @@
+//! Renames and replacements of tables. A backup has the name and the id of its time, and must get its table's present protection.
+
+use crate::state::{ClusterState, TableOperation};
+use common::ids::TableId;
+use common::schema::Table;
+use common::time::Micros;
+use protocol::catalog::{Record, RecordWrite};
+use protocol::environment::{self, undo::ENABLED};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// The key prefix of the records. A former name and id follow.
+const RECORDS: &str = "renamed/";
+/// The number of records. Those of dropped tables are forgotten first, and then the oldest.
+const MAX_RECORDS: usize = 2_000;
+
+/// The last id and name of the table that had the id `former`.
+#[derive(Serialize, Deserialize)]
+struct Successor {
+    former: TableId,
+    id: TableId,
+    name: String,
+}
+
+fn key(id: TableId, name: &str) -> String {
+    format!("{RECORDS}{name}/{id}")
+}
+
+fn all(state: &ClusterState) -> impl Iterator<Item = (&Record, Successor)> {
+    state.records_under(RECORDS).filter_map(|record| Some((record, record.parse().ok()?)))
+}
+
+/// Records that a table of production continues under another id or name.
+pub(crate) fn remember(state: &mut ClusterState, (old_id, old_name): (TableId, &str), (id, name): (TableId, &str), at: Micros) {
+    // Masters of an earlier release keep no such record, and replicas must not diverge.
+    if !environment::of(old_name).is_empty() || !state.records.contains_key(ENABLED) {
+        return;
+    }
+    let earlier = all(state).filter(|(_, successor)| successor.id == old_id);
+    let mut moved: Vec<_> = earlier.map(|(record, successor)| (record.key.clone(), successor.former, record.written_at)).collect();
+    moved.push((key(old_id, old_name), old_id, at));
+    for (key, former, written_at) in moved {
+        if let Ok(RecordWrite { key, value: Some(value), .. }) = RecordWrite::put(key, &Successor { former, id, name: name.to_owned() }) {
+            state.records.insert(key.clone(), Record { key, value, version: state.version + 1, written_at });
+        }
+    }
+    if state.records_under(RECORDS).count() > MAX_RECORDS {
+        let least_needed = all(state).min_by_key(|(record, successor)| (state.live_table(successor.id).is_some(), record.written_at));
+        if let Some(key) = least_needed.map(|(record, _)| record.key.clone()) {
+            state.records.remove(&key);
+        }
+    }
+}
+
+/// Adds a table's new name to the origins of its copies, including those that are still being made.
+pub(crate) fn pass_on(state: &mut ClusterState, old: &str, new: &str) {
+    let follows = |copy: &Table| copy.origins.iter().any(|origin| origin == old) && copy.origins.iter().all(|origin| origin != new);
+    for mut copy in state.tables.values().filter(|copy| follows(copy)).cloned().collect::<Vec<_>>() {
+        Arc::make_mut(&mut copy).origins.push(new.to_owned());
+        state.tables.insert(copy.id, copy);
+    }
+    let running = state.copies.iter().filter(|(_, p)| p.is_under_way() && p.new_table().is_some_and(|copy| follows(copy)));
+    for (id, mut procedure) in running.map(|(id, procedure)| (*id, procedure.clone())).collect::<Vec<_>>() {
+        if let TableOperation::Clone { table, .. } | TableOperation::Restore { table, .. } = &mut Arc::make_mut(&mut procedure).what {
+            Arc::make_mut(table).origins.push(new.to_owned());
+        }
+        state.copies.insert(id, procedure);
+    }
+}
+
+/// A new copy of `source`, with the name and the origins that this table has now.
+///
+/// That name comes first, because another table may have taken the old one.
+pub(super) fn follow(state: &ClusterState, source: &Table, mut copy: Table) -> Table {
+    let successor = state.records.get(&key(source.id, &source.name)).and_then(|record| record.parse::<Successor>().ok());
+    let (id, name) = successor.map_or((source.id, source.name.clone()), |successor| (successor.id, successor.name));
+    let present = state.tables.get(&id).filter(|table| table.name == name && state.records.contains_key(ENABLED));
+    let later: Vec<_> = present.iter().flat_map(|table| &table.origins).filter(|origin| !copy.origins.contains(origin)).cloned().collect();
+    copy.origins.extend(later);
+    copy.origins.retain(|origin| *origin != name);
+    copy.origins.insert(0, name);
+    copy
+}
+
+/// The former and the last id of each table that was rewritten or replaced.
+pub(crate) fn replacements(state: &ClusterState) -> Vec<(TableId, TableId)> {
+    all(state).map(|(_, successor)| (successor.former, successor.id)).filter(|(former, id)| former != id).collect()
+}
