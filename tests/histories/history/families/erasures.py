@@ -65,6 +65,11 @@ def _files(world: World) -> Iterator[tuple[Path, bytes]]:
                 yield path.relative_to(world.folder), path.read_bytes()
 
 
+def _contains(content: bytes, marker: str) -> bool:
+    """The master writes row keys as JSON arrays of bytes."""
+    return marker.encode() in content or ",".join(map(str, marker.encode())).encode() in content
+
+
 def _lists_file(remains: list[Any], path: Path, origin: str) -> bool:
     def lists(kind: str, text: str = "") -> bool:
         return any(entry["kind"] == kind and text in f"{entry['name']} {entry['detail']}" for entry in remains)
@@ -92,7 +97,7 @@ def _expect_gone(world: World, markers: dict[str, str], remains: list[Any]) -> N
             texts[name] = str(query_rest(world, "admin", f"select {columns} from {name}"))
     found = [f"{marker} of {origin} in {name}" for marker, origin in markers.items() for name, text in texts.items() if marker in text]
     for path, content in _files(world):
-        present = [(marker, origin) for marker, origin in markers.items() if marker.encode() in content]
+        present = [(marker, origin) for marker, origin in markers.items() if _contains(content, marker)]
         found += [f"{marker} of {origin} in the file {path}" for marker, origin in present if not _lists_file(remains, path, origin)]
         if present and path.parts[:2] == WALS:
             world.state(DeadWals).add(world.folder / path)

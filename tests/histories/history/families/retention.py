@@ -75,6 +75,9 @@ def keep_roll_ups(world: World, days: int, route: str) -> None:
 def keep_events(world: World, days: int) -> None:
     require(days != world.state(Retentions).days[EVENTS])
     world.cli("table", "change", world.file(_events_spec(days)))
+    # This table is too small for a background compaction, which would show a missing grace period.
+    if days < world.state(Retentions).days[EVENTS]:
+        assert world.get(f"/v1/tables/{EVENTS}").get("grace_until"), f"the shorter retention of {EVENTS} has no grace period"
     world.state(Retentions).days[EVENTS] = days
 
 
