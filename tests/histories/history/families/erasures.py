@@ -19,6 +19,7 @@ PURGE_SECONDS = 240
 WAL_GC_SECONDS = 120
 ATTEMPTS_PER_QUERY = 20
 WALS = ("bucket", "log")
+CHECKPOINTS = ("bucket", "cluster", "raft")
 SYSTEM_COLUMNS = {"system.statistics": "min_value, max_value", "system.changes": "detail", "system.runs": "error"}
 
 
@@ -80,8 +81,8 @@ def _lists_file(remains: list[Any], path: Path, origin: str) -> bool:
         return is_copy or lists("cluster_backup", "backups/cluster") or lists("backup_ledger", "backups/cluster")
     if path.parts[0] == "backups":
         return lists("backup", "/".join(path.parts[:2]))
-    if path.parts[0] == "master" or "checkpoint" in str(path):
-        return lists("tablet_bounds") or any("master" in str(entry) for entry in remains)
+    if path.parts[0] == "master" or path.parts[:3] == CHECKPOINTS:
+        return lists("master")
     if path.parts[:2] == WALS:
         return any(entry["kind"] == "server" and entry["name"] == path.parts[2] for entry in remains)
     if "manifest" in str(path) and lists("tablet_bounds"):
