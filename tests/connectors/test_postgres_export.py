@@ -137,6 +137,15 @@ def test_two_exports_do_not_fight_over_a_table(export, stele, db, tmp_path):
     other.wait_equal()
 
 
+def test_the_late_clean_up_of_a_removed_export_does_not_pause_its_successor(stele, db, tmp_path):
+    export = Exported(stele, tmp_path, PostgresTarget(db), db.name, overwrite=True)
+    export.put(numbered([1]))
+    export.wait_equal()
+    assert db.sql("update _stele_exports set owner = 'gone.t.out@' || split_part(owner, '@', 2), checkpoint = null returning 1")
+    export.put(numbered([2]))
+    export.wait_equal()
+
+
 @pytest.mark.long
 def test_an_emptied_table_is_refilled_but_a_replaced_one_is_left_alone(export, db):
     for statement in ("truncate", "drop table"):

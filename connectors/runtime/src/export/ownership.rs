@@ -69,7 +69,7 @@ impl<'a> Ownership<'a> {
             Occupant::Export(owner) if owner == self.owner() || self.succeeds(&owner, settings)? => None,
             Occupant::Export(owner) if !settings.overwrite => Some(format!("belongs to the export {owner}: {advice}")),
             // Otherwise two exports with `overwrite` would take turns for ever.
-            Occupant::Export(owner) if self.state.acquired == acquired => {
+            Occupant::Export(owner) if self.state.acquired == acquired && !self.is_removed(&owner) => {
                 Some(format!("was taken over by the export {owner}: give one another `to`, or resume this one to take it back"))
             }
             Occupant::Unknown if !settings.overwrite => Some(format!("has data that this export has not written: {advice}")),
@@ -80,6 +80,13 @@ impl<'a> Ownership<'a> {
         }
         within(CALL_TIMEOUT, target.acquire()).await?;
         Ok(claim.commit(vec![claim.put(STATE, &State { acquired, key: schema.key().to_vec(), ..self.state })?]).await?)
+    }
+
+    /// Whether `owner` is a removed export of this cluster. Its clean-up acquires the target, possibly just after its successor.
+    fn is_removed(&self, owner: &str) -> bool {
+        let Some(name) = owner.strip_suffix(&self.owner_named("")) else { return false };
+        let id = ConnectorId { name: name.to_owned(), ..self.context.connector.id };
+        Connector::find(&self.context.cluster.catalog(), &id).ok().is_none_or(|old| old.removed)
     }
 
     /// Whether `owner` is this export before its table was renamed. It fails until that one has released the target.
