@@ -193,7 +193,9 @@ impl Scheduler {
             decided.extend(self.note_queued(&tick));
         }
         let is_urgent = self.states.has_urgent_changes();
-        if may_have_moved || all || is_urgent {
+        // A table can catch up between two polls. With its old holders, it would seem to have settled as `waiting`.
+        let was_held = |name: &String| self.lags.tables().get(name).is_some_and(|lag| !lag.held_by.is_empty());
+        if may_have_moved || all || is_urgent || decided.iter().any(was_held) {
             decided.extend(self.update_lags(&tick, all));
         }
         if all || is_urgent {
