@@ -6,6 +6,7 @@ from ..family import Family, require
 from ..model import COPIES, IDS, NOTES, ORDERS, REGIONS, USERS, VISITS, Row, user
 from ..protocols import ERRORS, WRITERS, mutate, write_command
 from ..world import World
+from .erasures import Promises
 
 family = Family("writes")
 
@@ -63,3 +64,6 @@ def delete_range(world: World, table: str, number: int) -> None:
     owner, stored = user(table, number), world.model.tables[table]
     world.retried(lambda: world.rest().call("DELETE", f"/v1/tables/{table}/rows?user_id={owner}"))
     stored.rows = {key: row for key, row in stored.rows.items() if row["user_id"] != owner}
+    # A documented limit: the tombstone stores the id of an erased user again.
+    for markers in world.state(Promises).values():
+        markers.pop(owner, None)
