@@ -14,7 +14,7 @@ use super::runnable::RunnableWindows;
 use crate::artifact::Artifact;
 use common::version::RangeSet;
 use protocol::catalog::Catalog;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -122,7 +122,7 @@ impl LaggingTable {
         waiting.into_iter().filter(|(_, since)| is_passed(*since)).fold(RangeSet::empty(), |all, (windows, _)| all.union(windows))
     }
 
-    /// Forgets the frontier over all windows, because the table's rows may stem from an ancestor's old definition.
+    /// Forgets the frontier over all windows, because the table's rows may stem from an ancestor's old definition or version.
     fn invalidate_frontier(&mut self) {
         self.own.all = None;
         self.round.iter_mut().for_each(|round| round.leads_to.all = None);
@@ -136,6 +136,8 @@ struct LastUpdate {
     /// How many tables could be decided on.
     tables: usize,
     as_of: Option<Duration>,
+    /// The tables whose changes an ancestor held up.
+    held: HashSet<String>,
 }
 
 /// The frontiers of all tables that are behind, by the runs of one runner.
@@ -185,7 +187,8 @@ impl Progress {
     /// Moves frontiers on; the tables that overtake with other windows than before, which are to be decided on anew.
     pub fn look(&mut self, at: &ProgressInputs<'_>) -> Vec<String> {
         let (mut known, overtook) = (std::mem::take(&mut self.tables), std::mem::take(&mut self.overtaking));
-        let looked = LastUpdate { catalog: at.catalog.clone(), tables: at.artifacts.len(), as_of: Some(at.as_of) };
+        let held = at.decisions.decisions().filter(|d| !d.held_by.is_empty()).map(|d| d.table.clone()).collect();
+        let looked = LastUpdate { catalog: at.catalog.clone(), tables: at.artifacts.len(), as_of: Some(at.as_of), held };
         let mut before = std::mem::replace(&mut self.before, looked);
         if (before.catalog.definitions_version, before.tables) != (at.catalog.definitions_version, at.artifacts.len()) {
             let applied = |catalog: &Catalog, name: &str| catalog.definition(name).map(|d| (d.table, d.applied_at));
@@ -198,6 +201,10 @@ impl Progress {
             let name = &decision.table;
             // One that was not behind at the last look had all there was then.
             let mut table = known.remove(name).unwrap_or_else(|| LaggingTable::new(Frontier { routine: at.now, all: before.as_of }));
+            // Its frontier has passed over the ancestor that was stuck, whose changes arrive only now.
+            if decision.held_by.is_empty() && before.held.contains(name) {
+                table.invalidate_frontier();
+            }
             table.follow(decision, self.earliest_input(at, name), (at.is_running)(name), at.now);
             let overtaking = table.overtaking(&decision.soon, at.now);
             if !overtaking.is_empty() && self.inputs(at, name).any(|input| input.moves) {

@@ -174,10 +174,13 @@ impl Scheduler {
         self.load_states(&tick, all);
         let changed = std::mem::take(&mut self.touched);
         let touched = tick.touched.as_ref().map(|t| t.union(&changed).cloned().collect::<BTreeSet<_>>());
-        let may_have_moved = inputs || touched.is_none();
+        let has_polled = inputs || touched.is_none();
         let mut decided = self.decide(&tick, touched, all);
         let pruned = self.prune_failures(&tick, &decided, all);
         decided.extend(self.decide(&tick, Some(pruned), false));
+        // A table can catch up between two polls. With its old holders, it would seem to have settled as `waiting`.
+        let was_held = |name: &String| self.lags.tables().get(name).is_some_and(|lag| !lag.held_by.is_empty());
+        let may_have_moved = has_polled || decided.iter().any(was_held);
         if may_have_moved {
             let others = self.look_at_progress(&tick, clock);
             decided.extend(self.decide(&tick, Some(others), false));
@@ -193,9 +196,7 @@ impl Scheduler {
             decided.extend(self.note_queued(&tick));
         }
         let is_urgent = self.states.has_urgent_changes();
-        // A table can catch up between two polls. With its old holders, it would seem to have settled as `waiting`.
-        let was_held = |name: &String| self.lags.tables().get(name).is_some_and(|lag| !lag.held_by.is_empty());
-        if may_have_moved || all || is_urgent || decided.iter().any(was_held) {
+        if may_have_moved || all || is_urgent {
             decided.extend(self.update_lags(&tick, all));
         }
         if all || is_urgent {

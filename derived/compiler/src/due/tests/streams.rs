@@ -114,6 +114,21 @@ fn a_table_that_has_failed_for_a_window_does_not_hold_its_readers_but_falls_behi
 }
 
 #[test]
+fn readers_lack_the_held_changes_of_a_repaired_table_until_they_have_run() {
+    let mut stream = Stream::new();
+    stream.w.change("a", EVENTS_ID, days(2, 3));
+    stream.w.fail("a", days(2, 3), 9);
+    (0..20).for_each(|_| stream.step(false));
+    stream.w.failures.clear();
+    for _ in 0..2 {
+        stream.step(false);
+        assert!(stream.runs_of("c") == 0 && stream.lag("g.c").is_none_or(|lag| lag >= STEP * 20), "{:?}", stream.lag("g.c"));
+    }
+    stream.step(false);
+    assert_eq!(stream.runs_of("c"), 1);
+}
+
+#[test]
 fn what_is_due_by_force_runs_once_the_changes_before_it_have_come_through() {
     let mut stream = Stream::new();
     (0..20).for_each(|_| stream.step(true));
