@@ -7,7 +7,7 @@ from harness.rest import wait_for
 from support.docs import blocks, run_examples
 from support.servers import Stele
 
-PAGE = "guides/bigtable-admin.md"
+PAGE = "guides/bigtable-clients.md"
 TABLE = "bt_my_shop_eu.user_profiles"
 
 

@@ -75,4 +75,4 @@ def test_oids_survive_a_restart(shop: Stele) -> None:
 
 
 def test_the_docs_example(shop: Stele) -> None:
-    assert "orders_pkey" in run_examples(shop, "guides/bi-tools.md", "Check what a tool will see")
+    assert "orders_pkey" in run_examples(shop, "guides/postgres-clients.md", "Check what a tool will see")
