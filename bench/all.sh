@@ -5,8 +5,8 @@ set -euo pipefail
 
 speed_parts=(events live tpcds tpch-float tpch-decimal asof rows latency growth copy weeks remote-weeks runs cluster-runs)
 all_parts=(
-  "${speed_parts[@]}" small-reads cassandra scaling-1 scaling-10 access bigtable pgbench flight connectors metrics metrics-history
-  incremental-{ordinary,tpch,small,stream} wal wal-{object,spike,random} partitions backups console
+  "${speed_parts[@]}" small-reads cassandra scaling-1 scaling-10 access bigtable pgbench flight connectors metrics metrics-{history,month}
+  incremental-{ordinary,tpch,rewrite,small,stream} wal wal-{object,spike,random} partitions backups console
   ingest-{grpc,rest}-{folder,s3} overload-{folder,s3} failover-{small,large} many-tablets
   engine-{compare,cold-reads,amplification,latency,history,increments,reopen,slices}
   derived-{large,updater,repair,changes,endless,failing}
@@ -24,9 +24,10 @@ given="${STELE_TEST_BINARY:+$(realpath --canonicalize-existing "$STELE_TEST_BINA
 stele="$out/stele"
 data="$out/data"
 cd "$(dirname "$0")/.."
-# shellcheck source=.ci/tools.sh
-source .ci/tools.sh
+# shellcheck source=.ci/common.sh
+source .ci/common.sh
 export STELE_TEST_BINARY="$stele" PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1
+read -ra more_options <<<"${STELE_BENCH_OPTIONS:-}"
 
 checkout() { git describe --always --dirty --abbrev=8; }
 
@@ -42,7 +43,7 @@ pin_binary() {
   else
     origin="dist build of $(checkout)"
     cargo build --locked --profile dist
-    given="${CARGO_TARGET_DIR:-target}/dist/stele"
+    given="$CARGO_TARGET_DIR/dist/stele"
   fi
   mkdir -p "$data"
   echo "$("$given" --version), $origin, SHA-256 $(sha256sum <"$given" | cut -c 1-16)" >"$out/build.txt"
@@ -50,13 +51,27 @@ pin_binary() {
   mv "$stele.partial" "$stele"
 }
 
+# The Helm chart's defaults: clients send a token without TLS, and the roles use mutual TLS.
+# The harnesses drop all settings from the environment, except those that STELE_TEST_INHERIT lists.
+authenticate() {
+  local folder="$out/credentials" settings
+  "$stele" certs create --dir "$folder" >/dev/null
+  (umask 077 && python3 -c 'import secrets; print(secrets.token_hex(24))' >"$folder/token")
+  settings=(
+    STELE_AUTH=true "STELE_TOKEN=$(<"$folder/token")" STELE_{ADMIN,METRICS}_TOKEN_FILE="$folder/token"
+    "STELE_CLUSTER_CA_FILE=$folder/ca.crt" "STELE_CLUSTER_CERT_FILE=$folder/cluster.crt" "STELE_CLUSTER_KEY_FILE=$folder/cluster.key"
+  )
+  export "${settings[@]}" STELE_TEST_INHERIT="${settings[*]%%=*}"
+  echo "Authentication with the admin token, and mutual TLS between the roles"
+}
+
 # Each of these functions installs a tool or a peer, and prints its version.
 
 # The newest DuckDB and DataFusion when the folder was first used.
 peers() {
+  [ -f "$out/peers/installed" ] || python3 -m venv "$out/peers"
   PATH="$out/peers/bin:$PATH"
   if [ ! -f "$out/peers/installed" ]; then
-    python3 -m venv "$out/peers"
     pip install --quiet --requirement bench/requirements.txt >&2
     pip install --quiet --upgrade --target "$data/tpch-generator" duckdb-extension-tpch >&2
     touch "$out/peers/installed"
@@ -84,22 +99,32 @@ store() {
 
 checker() { go build -C bench/faults/checker -o "$out/checker" .; }
 
-# metrics.md says how to install a current release. Debian's is years older.
+# Another release on the PATH is not used: Debian's is years older. Later releases need Go 1.27.
 victoria() {
-  local program
-  program="$(command -v victoria-metrics)" || fail "victoria-metrics was not found: install it as bench/metrics.md describes"
-  echo "$program $("$program" --version 2>&1) $(go version -m "$program" 2>/dev/null | awk '$1 == "mod" { print $3 }')"
+  local module=github.com/VictoriaMetrics/VictoriaMetrics version=v1.151.0
+  local prefix="$tools/victoria-metrics-$version"
+  PATH="$prefix:$PATH"
+  if [ "$(go version -m "$(command -v victoria-metrics)" 2>/dev/null | awk '$1 == "mod" { print $3 }')" != "$version" ]; then
+    CGO_ENABLED=0 GOBIN="$prefix" go install "$module/app/victoria-metrics@$version"
+  fi
+  echo "VictoriaMetrics $version"
 }
 
-# Runs the command of a part, and records its exit code.
+# tpch_data SCALE: speed.py shares these folders.
+tpch_data() { [ -f "$data/tpch-$1/manifest.json" ] || python3 bench/tpch_data.py "$data/tpch-$1" --scale "$1" --no-csv; }
+
+# Runs the command of a part, and records its duration and exit code.
 measure() {
-  local status=0
+  local status=0 set_up="$SECONDS"
+  set -- "$@" "${more_options[@]}"
   printf '\n    %s\n\n' "$*"
   "$@" 2>&1 || status=$?
-  printf '\nExit code %d\n' "$status"
+  printf '\nExit code %d after %d s, and %d s of set-up\n' "$status" $((SECONDS - set_up)) "$set_up"
 }
 
 script() { measure python3 "bench/$1.py" "$stele" "${@:2}"; }
+
+speed() { peers; script speed "$data" --parts "$@"; }
 
 faults() {
   store
@@ -109,45 +134,58 @@ faults() {
 
 # cluster_test TARGET FILTER VARIABLE=VALUE...
 cluster_test() {
-  cargo test --locked --workspace --test "$1" --no-run
-  measure env "${@:3}" cargo test --locked --workspace --test "$1" "$2" -- --nocapture --test-threads 1
+  cargo test "${everything[@]}" --test "$1" --no-run
+  measure env "${@:3}" cargo test "${everything[@]}" --test "$1" "$2" -- --nocapture --test-threads 1
 }
 
-# The `bench` binary links the storage engine of the checkout.
-bench() {
+# These commands of `bench` only drive `stele`, and measure its processes, so a debug build is enough.
+# With a test among the targets, Cargo reuses the dependencies that the tests have built.
+driver() {
+  cargo build "${everything[@]}" --bin bench --test load
+  measure "$CARGO_TARGET_DIR/debug/bench" "$@" --stele "$stele"
+}
+
+# These commands measure the storage engine of the checkout, which `bench` links.
+engine() {
   debian_packages g++ libclang-dev
   cargo build --locked --profile dist -p bench --features peers
   cargo tree --locked -p bench --features peers --prefix none | grep -oE '^(librocksdb-sys|fjall|slatedb|parquet) \S+' | sort -u
-  measure "${CARGO_TARGET_DIR:-target}/dist/bench" "$@"
+  if [ -n "${ROCKSDB_LIB_DIR:-}" ]; then realpath "$ROCKSDB_LIB_DIR/librocksdb.so"; fi
+  measure "$CARGO_TARGET_DIR/dist/bench" "$@"
 }
 
 run_part() {
   local variant="${1#*-}" s3=()
   if [[ "$1" == *-s3 ]]; then s3=(STELE_LOAD_S3=1); fi
+  # `rows` and `access` start servers with and without authentication. The engine has no server.
+  [[ "$1" =~ ^(rows|access|engine-.*)$ ]] || authenticate
   case "$1" in
-    rows | weeks) peers; postgres; script speed "$data" --parts "$1" ;;
-    remote-weeks) peers; store; script speed "$data" --parts "$1" --minio "$tools/minio/bin/minio" ;;
-    small-reads) postgres; script postgres_reads ;;
-    cassandra) grep -A 1 'cassandra-all' bench/cassandra/pom.xml; measure bench/cassandra/run.sh "$stele" ;;
-    scaling-*)
-      clients
-      if [ ! -d "$data/sf$variant" ]; then
-        python3 bench/tpch_data.py "$data/partial" --scale "$variant" --no-csv
-        mv "$data/partial" "$data/sf$variant"
-      fi
-      if [ "$variant" = 1 ]; then script tpch_scaling "$data/sf1"; return; fi
-      script tpch_scaling "$data/sf10" --servers 4 --stage-memory-bytes $((3 << 30))
+    tpcds | asof) speed "$1" --rounds 1 ;;
+    growth)
+      [ -d /run/systemd/system ] || : "${STELE_BENCH_LAUNCHER:?name a command that starts a program with a memory limit of 4 GiB}"
+      speed growth --rounds 2 --launcher "${STELE_BENCH_LAUNCHER:-systemd-run --scope -p MemoryMax=4G}"
       ;;
-    access) script access_cost ;;
+    rows) postgres; speed rows --rounds 5 --seconds 1.2 ;;
+    weeks) postgres; speed weeks ;;
+    remote-weeks) store; speed "$1" --minio "$tools/minio/bin/minio" ;;
+    small-reads) postgres; script postgres_reads --rounds 5 --seconds 1.5 ;;
+    cassandra) grep -A 1 'cassandra-all' bench/cassandra/pom.xml; measure bench/cassandra/run.sh "$stele" rounds=3 rows=500000 reads=15000 ;;
+    scaling-1) clients; tpch_data 1; script tpch_scaling "$data/tpch-1" ;;
+    scaling-10) clients; tpch_data 10; script tpch_scaling "$data/tpch-10" --servers 4 --stage-memory-bytes $((3 << 30)) ;;
+    access) script access_cost --rounds 30 ;;
     bigtable) script bigtable_reads ;;
     pgbench) postgres; script pgbench ;;
-    flight) clients; postgres; script flight_pandas ;;
+    flight) clients; postgres; script flight_pandas --rounds 2 ;;
     connectors) clients; postgres; script connectors ;;
-    metrics) clients; victoria; script metrics --shuffled ;;
-    metrics-history) clients; victoria; script metrics_history ;;
+    metrics) clients; victoria; script metrics --shuffled --scrapes 20 ;;
+    metrics-history) clients; victoria; script metrics_history --thin-peer ;;
+    metrics-month) clients; victoria; script metrics_history --days 30 ;;
+    incremental-tpch) clients; tpch_data 1; script incremental --parts tpch --data "$data/tpch-1" --changes ten some ;;
+    incremental-rewrite) clients; script incremental --parts tpch --scale 0.2 --changes all ;;
+    incremental-stream) clients; script incremental --parts stream --seconds 30 ;;
     incremental-*) clients; script incremental --parts "$variant" ;;
-    wal) faults wal ;;
-    wal-object) faults wal --case kill --log object ;;
+    wal) faults wal --seconds 15 ;;
+    wal-object) faults wal --case kill --log object --seconds 15 ;;
     wal-spike) faults wal --case spike --log object --servers 1 --seconds 30 ;;
     wal-random) faults wal --case random --log object --servers 1 --seconds 600 ;;
     partitions) debian_packages iproute2 nftables libfaketime; faults partitions --skew 300 ;;
@@ -156,15 +194,17 @@ run_part() {
     ingest-*) cluster_test load under_load STELE_LOAD_SECONDS=300 "STELE_LOAD_API=${variant%-*}" "${s3[@]}" ;;
     overload-*) cluster_test load under_load STELE_LOAD_SECONDS=30 STELE_LOAD_OPEN=1600 "${s3[@]}" ;;
     failover-small) cluster_test it kill_rounds STELE_KILL_ROUNDS=20 STELE_KILL_TABLETS=100 ;;
-    failover-large) cluster_test it kill_rounds STELE_KILL_ROUNDS=20 STELE_KILL_TABLETS=100 STELE_KILL_FILL=75000 ;;
+    failover-large) cluster_test it kill_rounds::kills STELE_KILL_ROUNDS=20 STELE_KILL_TABLETS=100 STELE_KILL_FILL=75000 ;;
     many-tablets) cluster_test load scale STELE_SCALE_TABLETS=10000 STELE_SCALE_IDLE=60 ;;
-    engine-slices) bench slices --rows-a-day 5000 ;;
-    engine-*) bench "$variant" ;;
+    engine-compare) engine compare --rounds 3 ;;
+    engine-slices) engine slices --rows-a-day 5000 ;;
+    engine-*) engine "$variant" ;;
     derived-endless) script endless_neighbours ;;
     derived-failing) script failing_tables ;;
-    derived-large) peers; bench large --stele "$stele" ;;
-    derived-*) bench "$variant" --stele "$stele" ;;
-    *) peers; script speed "$data" --parts "$1" ;;
+    derived-large) peers; driver large ;;
+    derived-repair) driver repair --repairs 8 ;;
+    derived-*) driver "$variant" ;;
+    *) speed "$1" ;;
   esac
 }
 
@@ -180,6 +220,7 @@ for part in "${parts[@]}"; do
   rm -f "$out/$part.md"
   (
     set -e
+    SECONDS=0
     printf '## %s\n\n%s\nBenchmarks of %s, %s\n' "$part" "$(cat "$out/build.txt")" "$(checkout)" "$(date --utc --iso-8601=minutes)"
     echo "$(nproc) cores of$(grep -m 1 'model name' /proc/cpuinfo | cut -d : -f 2), load average $(cut -d ' ' -f 1 /proc/loadavg)"
     grep MemTotal /proc/meminfo
@@ -194,6 +235,6 @@ echo
 for part in "${parts[@]}"; do
   result="$(tail -1 "$out/$part.md" 2>/dev/null || echo 'Set-up failed')"
   printf '%-24s%s\n' "$part" "$result"
-  [ "$result" = 'Exit code 0' ] || failed=1
+  [[ "$result" == 'Exit code 0 '* ]] || failed=1
 done
 exit "$failed"

@@ -19,7 +19,10 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
+
 import postgres_reads as rest
+from harness.server import AUTH_HEADERS
 
 DATA, HEADERS, SETTINGS, WINDOW_UPDATE = 0, 1, 4, 8
 END_STREAM, ACK, END_HEADERS = 1, 1, 4
@@ -33,6 +36,7 @@ CALL_HEADERS = {
     b"content-type": b"application/grpc",
     b"te": b"trailers",
     b"grpc-timeout": b"20S",
+    **{name.encode(): value.encode() for name, value in AUTH_HEADERS.items()},
 }
 # HPACK: the first call of a connection adds the headers to the dynamic table, and later calls refer to them.
 LITERAL_HEADERS = b"".join(bytes([0x40, len(name), *name, len(value), *value]) for name, value in CALL_HEADERS.items())

@@ -5,6 +5,7 @@ Needs Linux, Playwright for Python, and `chromium` on the PATH.
 """
 
 import argparse
+import json
 import os
 import statistics
 import sys
@@ -72,9 +73,17 @@ def all_views(table: str) -> list[View]:
     ]
 
 
+def logged_in(browser: Browser, process: Process, width: int = 1280) -> Console:
+    """The token goes straight into the tab's storage, because the login form would fill the browser's cache."""
+    console = Console(browser, f"http://{process.address}", width)
+    if token := process.rest.token:
+        console.page.add_init_script(f"if (location.host) sessionStorage.setItem('stele.token /', {json.dumps(token)})")
+    return console
+
+
 def measure(browser: Browser, process: Process, view: View, repeats: int) -> tuple[list[float], int]:
     """Returns the milliseconds of each load and the number of REST requests. The first load has an empty browser cache."""
-    console = Console(browser, f"http://{process.address}", 1440)
+    console = logged_in(browser, process, 1440)
     times = [console.show(view) for _ in range(1 + repeats)]
     requests = len(console.api_urls())
     console.close()
@@ -117,7 +126,7 @@ def load_all_tablets(cluster: Cluster, tablets: int, seconds: int) -> None:
 
 def measure_hot_user(browser: Browser, cluster: Cluster) -> None:
     data.create_table(cluster.rest, "raw.hot")
-    console = Console(browser, f"http://{cluster.gateway.address}")
+    console = logged_in(browser, cluster.gateway)
     console.open("heatmap?table=raw.hot")
     started = time.monotonic()
     for round_number in range(3):

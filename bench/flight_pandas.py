@@ -25,6 +25,7 @@ import pandas as pd
 import psycopg
 import pyarrow as pa
 from adbc_driver_flightsql import dbapi
+from harness.server import TOKEN
 from pyarrow import csv
 from support import servers
 from support.postgres import real_postgres
@@ -82,11 +83,12 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3)
     options = parser.parse_args()
     table = make_table(options.rows)
+    credentials = {"adbc.flight.sql.authorization_header": f"Bearer {TOKEN}"} if TOKEN else {}
     gc.disable()
     with (
         tempfile.TemporaryDirectory() as folder,
         servers.up(str(options.binary.resolve()), Path(folder)) as stele,
-        dbapi.connect(f"grpc://{stele.address}", autocommit=True) as adbc,
+        dbapi.connect(f"grpc://{stele.address}", db_kwargs=credentials, autocommit=True) as adbc,
         real_postgres() as postgres,
         psycopg.connect(postgres.url) as connection,
     ):

@@ -49,7 +49,7 @@ def send(server: Server, bodies: list[bytes]) -> None:
     connection = server.connect()
     for body in bodies:
         while True:
-            connection.request("POST", "/api/v1/write", body, HEADERS)
+            connection.request("POST", "/api/v1/write", body, HEADERS | server.headers)
             response = connection.getresponse()
             answer = response.read()
             if response.status != 503:

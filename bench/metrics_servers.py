@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from glob import glob
 from pathlib import Path
-from typing import Self
+from typing import ClassVar, Self
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
 
@@ -37,6 +37,8 @@ def process_files(pid: int, name: str) -> Iterator[str]:
 
 
 class Server(ABC):
+    headers: ClassVar[dict[str, str]] = {}
+
     def __init__(self, binary: str, folder: Path, variables: dict[str, str] | None = None) -> None:
         self.binary, self.folder, self.variables = binary, folder, variables
         self.address = f"127.0.0.1:{server.free_port()}"
@@ -73,7 +75,7 @@ class Server(ABC):
 
     def get(self, path: str, connection: http.client.HTTPConnection | None = None) -> bytes:
         connection = connection or self.connect()
-        connection.request("GET", path)
+        connection.request("GET", path, headers=self.headers)
         response = connection.getresponse()
         body = response.read()
         if response.status != 200:
@@ -99,12 +101,14 @@ class Server(ABC):
 
 
 class Stele(Server):
+    headers = server.AUTH_HEADERS
+
     def arguments(self) -> list[str]:
         return ["up", "--dir", str(self.folder), "--listen", self.address]
 
     @property
     def rest(self) -> Rest:
-        return Rest(self.address)
+        return Rest(self.address, server.TOKEN)
 
     def table_bytes(self, table: str) -> int:
         # Sizes come with heartbeats.

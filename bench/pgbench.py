@@ -16,6 +16,7 @@ from pathlib import Path
 sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
 
 from harness.postgres import postgres_programs
+from harness.server import TOKEN, environment
 from postgres_reads import (
     ROWS_PER_USER,
     SELECT,
@@ -30,7 +31,8 @@ TARGET = 0.8
 
 def run(program: Path, address: Address, *arguments: object) -> str:
     command = [program, "-h", address[0], "-p", address[1], "-U", "postgres", *arguments, "postgres"]
-    return subprocess.run(list(map(str, command)), check=True, stdout=subprocess.PIPE, text=True).stdout
+    variables = environment() | {"PGPASSWORD": TOKEN or ""}
+    return subprocess.run(list(map(str, command)), env=variables, check=True, stdout=subprocess.PIPE, text=True).stdout
 
 
 def compare(programs: Path, script: Path, servers: list[Address], options: argparse.Namespace) -> str:

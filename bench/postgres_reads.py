@@ -29,7 +29,8 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
 
 from harness import processes
 from harness.postgres import postgres_programs, postgres_server
-from harness.server import free_port
+from harness.rest import Rest
+from harness.server import AUTH_LINE, free_port
 
 CLIENTS, ROWS_PER_USER, REQUESTS, NOTE_BYTES = 16, 100, 100_000, 40
 COLUMNS = ["user_id", "n", "at", "kind", "amount", "note"]
@@ -66,9 +67,9 @@ def make_rows(users: int) -> Iterator[list[Any]]:
 def stele_request(workload: Workload, user: int, n: int) -> bytes:
     if workload.statement is None:
         body = json.dumps({"query": f"{SELECT}{user} and n = {n}"})
-        return f"POST /v1/sql HTTP/1.1\r\nhost: localhost\r\ncontent-length: {len(body)}\r\n\r\n{body}".encode()
+        return f"POST /v1/sql HTTP/1.1\r\nhost: localhost\r\n{AUTH_LINE}content-length: {len(body)}\r\n\r\n{body}".encode()
     target = f"row?user_id={user}&n={n}" if workload.rows == 1 else f"rows?user_id={user}&limit={workload.rows}"
-    return f"GET /v1/tables/raw.events/{target} HTTP/1.1\r\nhost: localhost\r\n\r\n".encode()
+    return f"GET /v1/tables/raw.events/{target} HTTP/1.1\r\nhost: localhost\r\n{AUTH_LINE}\r\n".encode()
 
 
 def message(kind: bytes, body: bytes) -> bytes:
@@ -137,7 +138,7 @@ def connect_postgres(address: Address) -> socket.socket:
 @contextmanager
 def stele(binary: str, folder: Path, rows: list[list[Any]]) -> Iterator[processes.Process]:
     with processes.up(binary, folder, *processes.FREE_PG_PORT) as process:
-        load_stele(("127.0.0.1", process.port), rows)
+        load_stele(process.rest, rows)
         # The restart flushes the rows, so that they are read from SSTables.
         process.stop()
         process.start()
@@ -145,22 +146,11 @@ def stele(binary: str, folder: Path, rows: list[list[Any]]) -> Iterator[processe
         yield process
 
 
-def load_stele(address: Address, rows: list[list[Any]]) -> None:
-    connection = http.client.HTTPConnection(*address)
-
-    def post(path: str, body: str) -> None:
-        connection.request("POST", path, body)
-        response = connection.getresponse()
-        answer = response.read()
-        if response.status >= 300:
-            sys.exit(f"POST {path} returned {response.status}: {answer!r}")
-
+def load_stele(rest: Rest, rows: list[list[Any]]) -> None:
     columns = {"at": "timestamp", "kind": "string", "amount": "int64", "note": "string"}
-    post("/v1/tables", json.dumps({"name": "raw.events", "key": [{"user_id": "int64"}, {"n": "int64"}], "columns": columns}))
+    rest.post("/v1/tables", {"name": "raw.events", "key": [{"user_id": "int64"}, {"n": "int64"}], "columns": columns})
     for first in range(0, len(rows), 10_000):
-        lines = (json.dumps(dict(zip(COLUMNS, row, strict=True))) for row in rows[first : first + 10_000])
-        post("/v1/tables/raw.events/ingest", "\n".join(lines))
-    connection.close()
+        rest.ingest("raw.events", (dict(zip(COLUMNS, row, strict=True)) for row in rows[first : first + 10_000]))
 
 
 @contextmanager

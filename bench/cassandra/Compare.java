@@ -47,6 +47,9 @@ public final class Compare {
     static final Instant START = Instant.now().truncatedTo(ChronoUnit.DAYS);
     static final String[] KINDS = {"view", "click", "search", "cart", "buy"};
     static final String[] COUNTRIES = {"US", "DE", "BR", "IN", "JP", "FR"};
+    /** The settings that Stele inherits. bench/all.sh turns authentication on in this way. */
+    static final List<String> INHERITED = List.of(System.getenv().getOrDefault("STELE_TEST_INHERIT", "").split(" "));
+    static final String TOKEN = INHERITED.contains("STELE_TOKEN") ? System.getenv("STELE_TOKEN") : null;
     static final List<Process> PROCESSES = new CopyOnWriteArrayList<>();
 
     /** About 400 bytes as JSON. The same id always gives the same event. */
@@ -111,6 +114,9 @@ public final class Compare {
 
         /** Retries after backpressure. The rejected attempts count as server CPU. */
         String send(HttpRequest.Builder builder) throws Exception {
+            if (TOKEN != null) {
+                builder.header("authorization", "Bearer " + TOKEN);
+            }
             HttpRequest request = builder.timeout(TIMEOUT).build();
             for (Instant deadline = Instant.now().plus(TIMEOUT); ; Thread.sleep(200)) {
                 HttpResponse<String> response = http.send(request, HttpResponse.BodyHandlers.ofString());
@@ -276,7 +282,7 @@ public final class Compare {
     /** Starts a server, and waits until it accepts connections on the port. */
     static Process start(List<String> command, Path log, int port) throws Exception {
         ProcessBuilder builder = new ProcessBuilder(command).redirectErrorStream(true).redirectOutput(log.toFile());
-        builder.environment().keySet().removeIf(name -> name.startsWith("STELE_") || name.startsWith("OTEL_"));
+        builder.environment().keySet().removeIf(name -> (name.startsWith("STELE_") && !INHERITED.contains(name)) || name.startsWith("OTEL_"));
         Process process = builder.start();
         PROCESSES.add(process);
         for (Instant deadline = Instant.now().plus(TIMEOUT); process.isAlive() && Instant.now().isBefore(deadline); Thread.sleep(200)) {

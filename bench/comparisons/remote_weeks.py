@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from harness import processes
+from harness.server import AUTH_HEADERS
 from tpch import report
 
 from . import slow_store, weeks
@@ -62,7 +63,7 @@ def read_weeks(stele: Stele, events: Events, count: int, rng: random.Random) -> 
         with closing(http.client.HTTPConnection(stele.process.address)) as connection:
             for user in users:
                 started = time.perf_counter()
-                connection.request("GET", weeks.path(user))
+                connection.request("GET", weeks.path(user), headers=AUTH_HEADERS)
                 response = connection.getresponse()
                 body = response.read()
                 millis.append((time.perf_counter() - started) * 1000)

@@ -18,6 +18,7 @@ import postgres_reads as reads
 from harness import processes
 from harness.postgres import postgres_programs
 from harness.rest import Rest
+from harness.server import TOKEN
 from postgres_reads import CLIENTS, COLUMNS, ROWS_PER_USER, Address
 from tpch import report, usage
 
@@ -31,11 +32,6 @@ TURNS_PER_ROUND = 4
 MAX_GENERATOR_LOAD = 0.9
 BY_KEY = reads.WORKLOADS[0]
 WRITE = reads.Workload("Write", None, 0, 1.0)
-SPEC = {
-    "name": "raw.events",
-    "key": [{"user_id": "int64"}, {"n": "int64"}],
-    "columns": {"at": "timestamp", "kind": "string", "amount": "int64", "note": "string"},
-}
 # The generator starts its requests again when they run out, so a key may be written twice.
 UPSERT = "insert into raw.events values ($1, $2, $3, $4, $5, $6) on conflict (user_id, n) do update set amount = excluded.amount"
 
@@ -46,6 +42,18 @@ class Side:
     connect: Callable[[], socket.socket]
     # The requests of a turn, by its number.
     requests: Callable[[int], list[bytes]]
+
+
+@dataclass
+class Guarded:
+    """A server with authentication, and the token of a role that may only read and write the table."""
+
+    address: Address
+    admin: Rest
+    token: str
+
+    def authorize(self, request: bytes) -> bytes:
+        return request.replace(b"\r\n", f"\r\nauthorization: Bearer {self.token}\r\n".encode(), 1)
 
 
 @dataclass
@@ -104,22 +112,16 @@ def cpu_ratio(ours: list[Turn], theirs: list[Turn]) -> float:
     return statistics.median(micros(one) / micros(other) for one, other in zip(ours, theirs, strict=True))
 
 
-def load(rest: Rest, rows: list[list[object]]) -> None:
-    rest.post("/v1/tables", SPEC)
-    for first in range(0, len(rows), 10_000):
-        rest.ingest("raw.events", (dict(zip(COLUMNS, row, strict=True)) for row in rows[first : first + 10_000]))
-
-
 @contextmanager
-def with_token(run: Run, rows: list[list[object]]) -> Iterator[tuple[Address, str]]:
-    """A server with authentication, and the token of a role that may only read the table."""
+def with_token(run: Run, rows: list[list[object]]) -> Iterator[Guarded]:
     admin_token = secrets.token_hex(24)
     with run.scratch() as folder, processes.up(run.binary, folder, *processes.FREE_PG_PORT, token=admin_token) as process:
         admin = Rest(process.address, admin_token)
-        load(admin, rows)
-        roles = {"roles": {"reader": {"grants": [{"on": "raw.events", "rights": ["read"]}]}}}
+        reads.load_stele(admin, rows)
+        roles = {"roles": {"app": {"grants": [{"on": "raw.events", "rights": ["read", "write"]}]}}}
         admin.post("/v1/derived/apply", {"files": {"access/roles.yaml": json.dumps(roles)}})
-        yield ("127.0.0.1", process.port), admin.post("/v1/auth/tokens", {"principal": "reader", "roles": ["reader"]})["token"]
+        token = admin.post("/v1/auth/tokens", {"principal": "app", "roles": ["app"]})["token"]
+        yield Guarded(("127.0.0.1", process.port), admin, token)
 
 
 def shuffled(requests: list[bytes], turn: int) -> list[bytes]:
@@ -127,22 +129,20 @@ def shuffled(requests: list[bytes], turn: int) -> list[bytes]:
     return random.Random(turn).sample(requests, len(requests))
 
 
-def compare_reads(run: Run, folder: Path, ours: Address, theirs: Address, rows: list[list[object]]) -> None:
+def compare_reads(run: Run, folder: Path, ours: Address, guarded: Guarded, theirs: Address, rows: list[list[object]]) -> None:
     rng = random.Random(2)
     keys = [(rng.randrange(len(rows) // ROWS_PER_USER), rng.randrange(ROWS_PER_USER)) for _ in range(reads.REQUESTS)]
     plain, prepared = ([encode(BY_KEY, *key) for key in keys] for encode in (reads.stele_request, reads.postgres_request))
     with reads.connect(ours) as to_stele, reads.connect_postgres(theirs) as to_postgres:
         if any(reads.stele_call(to_stele, plain[at]) != reads.postgres_call(to_postgres, prepared[at]) for at in range(100)):
             run.fail("Stele and PostgreSQL return different rows by key")
-    with with_token(run, rows) as (guarded, token):
-        authorized = [request.replace(b"\r\n\r\n", f"\r\nauthorization: Bearer {token}\r\n\r\n".encode()) for request in plain]
-        sides = {
-            "Stele": Side("http", partial(reads.connect, ours), partial(shuffled, plain)),
-            "Stele, token": Side("http", partial(reads.connect, guarded), partial(shuffled, authorized)),
-            "PostgreSQL": Side("postgres", partial(reads.connect_postgres, theirs), partial(shuffled, prepared)),
-        }
-        turns = take_turns(run, folder, BY_KEY, sides)
-    run.at_least("row by key: rate ÷ PostgreSQL", rate_ratio(turns["Stele"], turns["PostgreSQL"]), 1.5)
+    sides = {
+        "Stele": Side("http", partial(reads.connect, ours), partial(shuffled, plain)),
+        "Stele, token": Side("http", partial(reads.connect, guarded.address), partial(shuffled, list(map(guarded.authorize, plain)))),
+        "PostgreSQL": Side("postgres", partial(reads.connect_postgres, theirs), partial(shuffled, prepared)),
+    }
+    turns = take_turns(run, folder, BY_KEY, sides)
+    run.at_least("row by key, with a token: rate ÷ PostgreSQL", rate_ratio(turns["Stele, token"], turns["PostgreSQL"]), 1.5)
     run.at_most("row by key: time that a token adds, %", (rate_ratio(turns["Stele"], turns["Stele, token"]) - 1) * 100, 5)
     run.at_most("row by key: CPU time that a token adds, %", (cpu_ratio(turns["Stele, token"], turns["Stele"]) - 1) * 100, 5)
 
@@ -172,14 +172,16 @@ def wal_totals(rest: Rest) -> list[float]:
     return [float(samples[name]) for name in ('stele_rpc_requests_total{method="Write",code="ok"}', f"{commits}_count", f"{commits}_sum")]
 
 
-def compare_writes(run: Run, folder: Path, rest: Rest, ours: Address, theirs: Address) -> None:
+def compare_writes(run: Run, folder: Path, guarded: Guarded, theirs: Address) -> None:
+    rest, ours = guarded.admin, guarded.address
+
     def connect_postgres() -> socket.socket:
         connection = reads.connect_postgres(theirs)
         reads.postgres_call(connection, reads.message(b"P", f"write\0{UPSERT}\0".encode() + bytes(2)) + reads.message(b"S", b""))
         return connection
 
     sides = {
-        "Stele": Side("http", partial(reads.connect, ours), lambda turn: list(map(stele_write, new_rows(turn)))),
+        "Stele": Side("http", partial(reads.connect, ours), lambda turn: [guarded.authorize(stele_write(row)) for row in new_rows(turn)]),
         "PostgreSQL": Side("postgres", connect_postgres, lambda turn: list(map(postgres_write, new_rows(turn)))),
     }
     before = wal_totals(rest)
@@ -189,22 +191,25 @@ def compare_writes(run: Run, folder: Path, rest: Rest, ours: Address, theirs: Ad
     user, n = (int(str(value)) for value in next(new_rows(run.rounds))[:2])
     with reads.connect(ours) as to_stele, reads.connect_postgres(theirs) as to_postgres:
         expected = reads.postgres_call(to_postgres, reads.postgres_request(BY_KEY, user, n))
-        if reads.stele_call(to_stele, reads.stele_request(BY_KEY, user, n)) != expected:
+        if reads.stele_call(to_stele, guarded.authorize(reads.stele_request(BY_KEY, user, n))) != expected:
             run.fail("Stele and PostgreSQL return different rows after the writes")
-    run.at_least("single-row durable writes: rate ÷ PostgreSQL", rate_ratio(turns["Stele"], turns["PostgreSQL"]), 1)
+    run.at_least("single-row durable writes, with a token: rate ÷ PostgreSQL", rate_ratio(turns["Stele"], turns["PostgreSQL"]), 1)
 
 
 def single_rows(run: Run) -> None:
+    if TOKEN:
+        run.fail("the part `rows` needs one server without authentication: unset STELE_TEST_INHERIT")
+        return
     programs = postgres_programs()
     if programs is None:
         run.fail("the part `rows` needs PostgreSQL: install Debian's package postgresql")
         return
     rows = list(reads.make_rows(max(int(USERS_AT_SCALE_1 * run.scale), 1)))
-    with run.scratch() as folder, run.scratch() as peer, server.up(run, "single rows") as stele:
+    with run.scratch() as folder, run.scratch() as peer, server.up(run, "single rows") as stele, with_token(run, rows) as guarded:
         subprocess.run(["cc", "-O2", "-o", folder / "replay", Path(reads.__file__).with_name("replay.c")], check=True)
-        load(stele.rest, rows)
+        reads.load_stele(stele.rest, rows)
         stele.settle()
         with reads.postgres(programs, peer, rows, "fsync=on") as theirs:
             ours = ("127.0.0.1", stele.process.port)
-            compare_reads(run, folder, ours, theirs, rows)
-            compare_writes(run, folder, stele.rest, ours, theirs)
+            compare_reads(run, folder, ours, guarded, theirs, rows)
+            compare_writes(run, folder, guarded, theirs)

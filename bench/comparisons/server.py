@@ -47,7 +47,7 @@ class Stele:
     def __init__(self, binary: Path, process: processes.Process) -> None:
         self.binary, self.process, self.rest = binary, process, process.rest
         self.url = f"postgresql://stele@127.0.0.1:{process.pg_port}/stele"
-        self.connection = psycopg.connect(self.url, autocommit=True, prepare_threshold=None)
+        self.connection = psycopg.connect(self.url, password=self.rest.token, autocommit=True, prepare_threshold=None)
         self.peak_bytes = 0
 
     def command(self, *arguments: str | Path) -> None:

@@ -15,6 +15,7 @@ from pathlib import Path
 import postgres_reads as reads
 import psycopg
 from harness.postgres import postgres_programs
+from harness.server import AUTH_LINE
 from postgres_reads import CLIENTS, Address
 from tpch import report
 from tpch.dataset import literal
@@ -120,7 +121,7 @@ def path(user: int) -> str:
 
 
 def stele_request(user: int) -> bytes:
-    return f"GET {path(user)} HTTP/1.1\r\nhost: localhost\r\n\r\n".encode()
+    return f"GET {path(user)} HTTP/1.1\r\nhost: localhost\r\n{AUTH_LINE}\r\n".encode()
 
 
 def postgres_request(user: int) -> bytes:

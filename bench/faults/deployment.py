@@ -9,7 +9,7 @@ from typing import Any
 
 from harness.processes import LISTENING
 from harness.rest import Rest, wait_for
-from harness.server import Server, environment
+from harness.server import TOKEN, Server, environment
 
 from .network import Network
 
@@ -98,7 +98,7 @@ class Deployment:
         self._cli("derived", "apply", definitions.parent)
 
     def rest(self, host: str = GATEWAYS[0]) -> Rest:
-        return Rest(self.network.address(host))
+        return Rest(self.network.address(host), None if host == STORE else TOKEN)
 
     def servers(self) -> Any:
         return wait_for("the list of servers", lambda: self.rest().get("/v1/admin/servers")["servers"])

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from random import Random
 
 from harness.rest import Rest
+from harness.server import AUTH_LINE
 
 USERS = 100_000
 WORDS = ["match", "ranked", "lobby", "player", "left", "joined", "while", "the", "server", "restarted", "inventory", "purchase"]
@@ -122,7 +123,7 @@ class Load:
             self._idle.pop()[1].close()
         host, _, port = self._rest.address.rpartition(":")
         reader, writer = self._idle.pop() if self._idle else await asyncio.open_connection(host, port)
-        head = f"POST /v1/tables/{self.table}/ingest HTTP/1.1\r\nhost: {self._rest.address}\r\ncontent-length: {len(body)}\r\n\r\n"
+        head = f"POST /v1/tables/{self.table}/ingest HTTP/1.1\r\nhost: {self._rest.address}\r\n{AUTH_LINE}content-length: {len(body)}\r\n\r\n"
         writer.write(head.encode() + body)
         headers = await reader.readuntil(b"\r\n\r\n")
         length = re.search(rb"content-length: (\d+)", headers)

@@ -7,3 +7,8 @@
 - `projection` extrapolates measurements to a larger cluster.
 - `report` prints Markdown.
 """
+
+import sys
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "tests"))

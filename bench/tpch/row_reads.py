@@ -11,6 +11,8 @@ from dataclasses import dataclass
 from multiprocessing.connection import Connection
 from multiprocessing.synchronize import Event
 
+from harness.server import AUTH_HEADERS
+
 CONNECTIONS = 32
 TIMEOUT_SECONDS = 30
 CUSTOMER = "/v1/tables/tpch.customer/row?c_custkey="
@@ -30,7 +32,7 @@ class Latencies:
 
 def read_row(connection: http.client.HTTPConnection, path: str) -> bool:
     try:
-        connection.request("GET", path)
+        connection.request("GET", path, headers=AUTH_HEADERS)
         response = connection.getresponse()
         response.read()
     except (OSError, http.client.HTTPException):

@@ -9,11 +9,9 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[2] / "tests"))
-
 from harness import processes
 from harness.rest import wait_for
-from harness.server import environment
+from harness.server import AUTH_HEADERS, environment
 
 from tpch import usage
 from tpch.dataset import KEYS, Dataset, Rows, Table
@@ -40,7 +38,8 @@ class Stele:
     def request(self, method: str, path: str, body: object = None) -> bytes:
         connection = http.client.HTTPConnection(self.address, timeout=TIMEOUT_SECONDS)
         try:
-            connection.request(method, path, None if body is None else json.dumps(body), {"content-type": "application/json"})
+            headers = {"content-type": "application/json", **AUTH_HEADERS}
+            connection.request(method, path, None if body is None else json.dumps(body), headers)
             response = connection.getresponse()
             answer = response.read()
         finally:

@@ -88,7 +88,7 @@ def views(table: str, derived: str) -> list[View]:
         View("queries", "data?tab=queries", "[aria-label='Running queries']"),
         View("clients", "data?tab=clients", "[aria-label='Traffic by protocol'] tbody tr", needs_gateway=True),
         View("changes", "changes", "[aria-label='Change log'] tbody tr", reads_tables=True),
-        View("access", "access", "[aria-label='Access']"),
+        View("access", "access", "[aria-label='Access'], [aria-label='Tokens']"),
         View("erasures", "erasures", "[aria-label='Erasures']", needs_gateway=True),
     ]
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from .rest import DEADLINE_SECONDS, Rest, wait_for
-from .server import Server, environment
+from .server import TOKEN, Server, environment
 
 LISTENING = r"listening on (\S+)\n"
 FREE_PG_PORT = ("--pg-listen", "127.0.0.1:0")
@@ -40,11 +40,11 @@ class Process(Server):
 
     @property
     def rest(self) -> Rest:
-        return Rest(self.address)
+        return Rest(self.address, TOKEN)
 
 
 def wait_until_ready(gateway: Process, token: str | None = None, ca_file: Path | None = None) -> None:
-    wait_for("an answer to SQL", lambda: Rest(gateway.address, token, ca_file).sql("select count(*) from system.runs"))
+    wait_for("an answer to SQL", lambda: Rest(gateway.address, token or TOKEN, ca_file).sql("select count(*) from system.runs"))
 
 
 @contextmanager

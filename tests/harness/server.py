@@ -17,11 +17,18 @@ if TYPE_CHECKING:
 
 # Stele's shutdown takes up to 30 s.
 STOP_SECONDS = 40
+# The settings that every process inherits. bench/all.sh turns authentication on in this way.
+INHERITED = {name: os.environ[name] for name in os.environ.get("STELE_TEST_INHERIT", "").split() if name in os.environ}
+# The clients' token in that case: alone, as HTTP headers, and as a line of a raw HTTP request.
+TOKEN = INHERITED.get("STELE_TOKEN")
+AUTH_HEADERS = {"authorization": f"Bearer {TOKEN}"} if TOKEN else {}
+AUTH_LINE = f"authorization: Bearer {TOKEN}\r\n" if TOKEN else ""
 
 
 def environment() -> dict[str, str]:
-    """This process's environment without Stele's settings and without HTTP proxies."""
-    return {name: value for name, value in os.environ.items() if not name.startswith("STELE_") and not name.lower().endswith("_proxy")}
+    """This process's environment without HTTP proxies, and with only the inherited settings of Stele."""
+    others = {name: value for name, value in os.environ.items() if not name.startswith("STELE_") and not name.lower().endswith("_proxy")}
+    return others | INHERITED
 
 
 def free_port() -> int:

@@ -2,10 +2,12 @@
 
 use crate::driver::End;
 use crate::events::{Api, TABLE};
+use crate::support::inherited;
 use bigtable_frontend::rpc::{RetryInfo, Status as RpcStatus};
 use bigtable_frontend::v2::MutateRowsResponse;
 use bytes::{BufMut, Bytes};
 use prost::Message;
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tonic::client::Grpc;
@@ -17,6 +19,9 @@ use tonic_prost::ProstDecoder;
 /// A request without an answer for so long has failed.
 const PATIENCE: Duration = Duration::from_secs(60);
 const MUTATE_ROWS: &str = "/google.bigtable.v2.Bigtable/MutateRows";
+
+/// The `authorization` header, if the cluster authenticates.
+static BEARER: LazyLock<Option<String>> = LazyLock::new(|| inherited("STELE_TOKEN").map(|token| format!("Bearer {token}")));
 
 /// Sends requests to one gateway.
 pub enum Client {
@@ -55,7 +60,10 @@ impl Client {
 }
 
 async fn rest(client: &reqwest::Client, url: &str, body: Vec<u8>) -> End {
-    let request = client.post(url).header("content-type", "application/x-ndjson").body(body);
+    let mut request = client.post(url).header("content-type", "application/x-ndjson").body(body);
+    if let Some(bearer) = BEARER.as_deref() {
+        request = request.header("authorization", bearer);
+    }
     let Ok(answer) = request.send().await else { return End::Failed(0) };
     let status = answer.status().as_u16();
     let again = answer.headers().get("retry-after").and_then(|seconds| seconds.to_str().ok()?.parse().ok());
@@ -71,7 +79,11 @@ async fn rest(client: &reqwest::Client, url: &str, body: Vec<u8>) -> End {
 async fn mutate_rows(channel: Channel, body: Vec<u8>) -> Result<End, Status> {
     let mut grpc = Grpc::new(channel);
     grpc.ready().await.map_err(|e| Status::unknown(e.to_string()))?;
-    let mut answer = grpc.server_streaming(Request::new(body.into()), MUTATE_ROWS.parse().unwrap(), Encoded).await?.into_inner();
+    let mut request = Request::new(Bytes::from(body));
+    if let Some(bearer) = BEARER.as_deref() {
+        request.metadata_mut().insert("authorization", bearer.parse().unwrap());
+    }
+    let mut answer = grpc.server_streaming(request, MUTATE_ROWS.parse().unwrap(), Encoded).await?.into_inner();
     let mut end = End::Stored;
     while let Some(message) = answer.message().await? {
         let statuses = message.entries.into_iter().map(|entry| entry.status.unwrap_or_default());

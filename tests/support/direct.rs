@@ -1,6 +1,6 @@
 //! Calls to one process past the gateway, over a connection that stays while that process is paused.
 
-use super::DEADLINE;
+use super::{DEADLINE, inherited};
 use common::row::{Mutation, ReadSpec, RowMutation};
 use common::schema::Table;
 use common::value::Value;
@@ -12,6 +12,8 @@ use protocol::rpc::master_service::master_client::MasterClient;
 use protocol::rpc::tablet::{ReadAt, ReadRequest, StatusRequest, Target, WriteRequest};
 use protocol::rpc::tablets_service::tablets_client::TabletsClient;
 use serde_json::json;
+use std::path::PathBuf;
+use std::sync::Once;
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -33,12 +35,29 @@ pub struct Place {
     pub address: String,
 }
 
+/// With an [`inherited`] cluster certificate, this connects as a role does: with mutual TLS, and with pings.
+async fn connect(address: &str) -> Channel {
+    static INSTALL: Once = Once::new();
+    let file = |name: &str| inherited(name).map(PathBuf::from);
+    let settings = tls::TlsSettings {
+        cluster_ca_file: file("STELE_CLUSTER_CA_FILE"),
+        cluster_cert_file: file("STELE_CLUSTER_CERT_FILE"),
+        cluster_key_file: file("STELE_CLUSTER_KEY_FILE"),
+        ..tls::TlsSettings::default()
+    };
+    if settings.cluster_ca_file.is_none() {
+        let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
+        return endpoint.connect().await.unwrap();
+    }
+    INSTALL.call_once(|| tls::install(&settings, tls::Authentication::On).unwrap());
+    protocol::rpc::channel::connect(&protocol::rpc::net::Tcp::shared(), address).await.unwrap()
+}
+
 impl Direct {
     /// To the process that listens at `address`.
     pub fn to(address: &str) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
-        let channel = runtime.block_on(endpoint.connect()).unwrap();
+        let channel = runtime.block_on(connect(address));
         Self { runtime, address: address.to_owned(), channel }
     }
 

@@ -1,4 +1,4 @@
-use super::process::REQUEST_TIMEOUT;
+use super::process::{REQUEST_TIMEOUT, inherited};
 use reqwest::Method;
 use reqwest::header::{AUTHORIZATION, HeaderMap};
 use serde_json::Value;
@@ -12,9 +12,9 @@ pub struct Http {
 }
 
 impl Http {
-    /// A client of the gateway at `base`.
+    /// A client of the gateway at `base`. It sends a token only if one is [`inherited`].
     pub fn new(base: &str) -> Self {
-        Self::with_client(base, reqwest::Client::builder(), None)
+        Self::with_client(base, reqwest::Client::builder(), inherited("STELE_TOKEN").as_deref())
     }
 
     /// The same, with a bearer token in each request.

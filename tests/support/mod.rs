@@ -34,7 +34,7 @@ pub use many::Many;
 pub use minio::Minio;
 pub use ministack::{Bucket, Ministack};
 pub use open_bucket::OpenBucket;
-pub use process::{Finished, Running, children, children_running, signal, stele};
+pub use process::{Finished, Running, children, children_running, inherited, signal, stele};
 pub use proxy::{CarelessS3, Mood, Proxy, serve};
 pub use usage::Usage;
 

@@ -6,11 +6,17 @@ use std::time::Duration;
 
 use super::DEADLINE;
 
-/// The built binary, or the one that `STELE_TEST_BINARY` names, without any setting of the caller's environment.
+/// The value of a variable, if `STELE_TEST_INHERIT` lists its name. `bench/all.sh` turns authentication on in this way.
+pub fn inherited(name: &str) -> Option<String> {
+    let names = std::env::var("STELE_TEST_INHERIT").ok()?;
+    std::env::var(names.split_whitespace().find(|listed| *listed == name)?).ok()
+}
+
+/// The built binary, or the one that `STELE_TEST_BINARY` names, with only the [`inherited`] settings of the caller's environment.
 pub fn stele() -> Command {
     let binary = std::env::var_os("STELE_TEST_BINARY").unwrap_or_else(|| env!("CARGO_BIN_EXE_stele").into());
     let mut command = Command::new(binary);
-    for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("STELE_")) {
+    for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("STELE_") && inherited(name).is_none()) {
         command.env_remove(name);
     }
     command.stdin(Stdio::null());

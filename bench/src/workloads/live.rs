@@ -4,7 +4,7 @@
 use super::build::events;
 use super::clicks::{self, CHAIN, click};
 use super::dag::Dag;
-use super::served::Server;
+use super::served::{Server, http_client};
 use crate::arguments::WithDag;
 use crate::machine;
 use anyhow::{Context, Result, ensure};
@@ -67,7 +67,7 @@ pub fn run(dir: &Path, means: &Means, runtime: &Runtime) -> Result<()> {
     let (stele, data) = (&means.with.binary.stele, dir.join("data"));
     let server = if means.object_log { Server::in_roles(stele, &data, &["--log", "object"], &[])? } else { Server::start(stele, &data)? };
     server.run(&["derived", "apply", &project.display().to_string(), "--yes"])?;
-    let client = Client::new();
+    let client = http_client()?;
     // Tables without a version are never fresh, and so is what reads them.
     runtime.block_on(click(&server, &client, means.rows))?;
     load_and_wait(&server, dir, 1)?;

@@ -2,6 +2,8 @@
 
 use crate::machine;
 use anyhow::{Context, Result, bail, ensure};
+use reqwest::Client;
+use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 use serde_json::Value;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -29,6 +31,18 @@ const FRESH_WITHIN: Duration = Duration::from_secs(1800);
 const REST_WITHIN: Duration = Duration::from_secs(900);
 /// A server rests that has used no more of a core than this, for so long.
 const RESTING: (f64, Duration) = (0.05, Duration::from_secs(5));
+
+/// An HTTP client that sends `STELE_TOKEN`, if that is set. Servers and commands also take their credentials from the environment.
+///
+/// # Errors
+/// If the token is not a valid header value.
+pub fn http_client() -> Result<Client> {
+    let mut headers = HeaderMap::new();
+    if let Ok(token) = std::env::var("STELE_TOKEN") {
+        headers.insert(AUTHORIZATION, HeaderValue::from_str(&format!("Bearer {token}")).context("read STELE_TOKEN")?);
+    }
+    Ok(Client::builder().default_headers(headers).build()?)
+}
 
 /// A process that serves; killed when dropped.
 struct Role {

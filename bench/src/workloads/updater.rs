@@ -1,13 +1,12 @@
 //! Updater startup latency: the time from starting a `stele updater` process until it has claimed the due windows.
 
 use super::clicks::{self, click};
-use super::served::Server;
+use super::served::{Server, http_client};
 use crate::arguments::Binary;
 use crate::machine;
 use crate::report::Spread;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use reqwest::Client;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -37,7 +36,7 @@ pub struct Means {
 /// # Errors
 /// If an updater fails or claims nothing, and a missed bar.
 pub fn run(dir: &Path, means: &Means, runtime: &Runtime) -> Result<()> {
-    let (stele, project, client) = (&means.binary.stele, dir.join("project"), Client::new());
+    let (stele, project, client) = (&means.binary.stele, dir.join("project"), http_client()?);
     clicks::write(&project, TABLE.1)?;
     println!("{}", machine::describe());
     let server = Server::without_runs(stele, dir)?;

@@ -8,6 +8,7 @@ from pathlib import Path
 from harness import processes
 from harness.processes import FREE_PG_PORT
 from harness.rest import Rest
+from harness.server import TOKEN
 
 from .postgres import Postgres
 from .programs import run
@@ -79,7 +80,7 @@ class Cluster(Stele):
 
 @contextmanager
 def up(binary: str, folder: Path, *options: str, auth: bool = False, tls: bool = False) -> Iterator[Stele]:
-    token, ca_file = ADMIN_TOKEN if auth else None, folder / "ca.crt" if tls else None
+    token, ca_file = ADMIN_TOKEN if auth else TOKEN, folder / "ca.crt" if tls else None
     if tls:
         run(binary, "certs", "create", "--dir", folder)
         options += (f"--tls-cert-file={folder}/server.crt", f"--tls-key-file={folder}/server.key")
