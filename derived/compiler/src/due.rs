@@ -30,7 +30,7 @@ mod table;
 
 use crate::artifact::{Artifact, Input};
 use common::ids::TableId;
-use common::time::Micros;
+use common::time::{Micros, TimeRange};
 use common::version::RangeSet;
 use protocol::catalog::Catalog;
 use std::collections::BTreeMap;
@@ -155,8 +155,10 @@ pub struct Decision {
     pub rests: bool,
     /// Nothing before it is computed; `None`: no input row yet, or no windows.
     pub start: Option<Micros>,
-    /// The begin of the window that has not ended, if the table need not have it before then; `None`: it is eager, or has no windows.
+    /// The start of the first window that the clock does not allow yet; `None` for a table without windows.
     pub open: Option<Micros>,
+    /// The first of the windows that wait for an input's watermark. All later ones wait too.
+    pub beyond_watermark: Option<TimeRange>,
     /// The end of the gap-free complete part; `None`: there is none.
     pub watermark: Option<Micros>,
     /// Windows that are never computed again: an input no longer holds all that they read, or they keep rows of an earlier definition.

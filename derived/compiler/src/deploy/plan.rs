@@ -349,9 +349,10 @@ impl<'a> PlanBuilder<'a> {
     /// Windows that have been published, and so are computed anew.
     fn windows(&self, artifact: &Artifact, serving: &Definition) -> u64 {
         let Some(published) = self.catalog.published(serving.table) else { return 0 };
-        let sampled = published.windows.intersect(&RangeSet::of(self.sample.from(artifact).unwrap_or(Micros::MIN), Micros::MAX));
+        let sampled =
+            self.served(artifact, published).intersect(&RangeSet::of(self.sample.from(artifact).unwrap_or(Micros::MIN), Micros::MAX));
         match &artifact.window {
-            Some(w) => sampled.ranges().iter().map(|(start, end)| w.windows.count(*start, *end)).sum(),
+            Some(_) => frozen::count(artifact, &sampled),
             None => u64::from(published.version.0 > 0),
         }
     }

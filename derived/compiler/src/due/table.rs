@@ -139,7 +139,8 @@ impl TableDecider<'_> {
             waits: walked.waits.into_iter().map(|(why, windows)| Wait { windows, why }).collect(),
             rests: !walked.resting.is_empty(),
             start,
-            open: (!self.artifact.timing.eager).then(|| window.windows.floor(self.facts.now)),
+            open: Some(self.open(window)),
+            beyond_watermark: walked.beyond_watermark,
             watermark,
             closed: if self.ignores_late() { frozen.union(&self.published.windows) } else { frozen.clone() },
             frozen,
@@ -189,6 +190,7 @@ impl TableDecider<'_> {
                     if let Some(input) = self.inputs.incomplete(window, s, e) {
                         walked.waits.entry(format!("{input} is not complete up to its end yet")).or_default().insert(s, e);
                     }
+                    walked.beyond_watermark = Some(TimeRange { start: s, end: e });
                     return walked;
                 }
                 next = self.alike(window, sets, waiting, mixed, (s, e), to);
@@ -237,8 +239,12 @@ impl TableDecider<'_> {
 
     /// Windows that could run now if they were due. Ancestors may be busy for ever with later ones.
     fn computable(&self, window: &OutputWindow) -> RangeSet {
-        let end = if self.artifact.timing.eager { window.windows.next(self.facts.now) } else { window.windows.floor(self.facts.now) };
-        self.published.windows.union(&RangeSet::of(Micros::MIN, end))
+        self.published.windows.union(&RangeSet::of(Micros::MIN, self.open(window)))
+    }
+
+    /// See [`Decision::open`].
+    fn open(&self, window: &OutputWindow) -> Micros {
+        if self.artifact.timing.eager { window.windows.next(self.facts.now) } else { window.windows.floor(self.facts.now) }
     }
 
     /// See [`Decision::awaited`]; nothing gets through a table that rests.

@@ -2,10 +2,10 @@
 //!
 //! Rebuilt tables that read each other are promoted together. A failing table blocks only that group.
 
-use common::time::Micros;
+use common::time::{Micros, TimeRange};
 use common::version::RangeSet;
 use derived::due::{Decider, Decision};
-use protocol::catalog::{Catalog, Definition};
+use protocol::catalog::{Catalog, Definition, RefreshState};
 use protocol::environment::{NEXT, split};
 
 /// The changes under construction that are to go into production now; `None` if there are none, or they have not caught up. Seeds
@@ -47,16 +47,28 @@ fn has_caught_up(catalog: &Catalog, decision: Option<&Decision>, new: &Definitio
     // Nothing becomes of others, due or not.
     let computed = RangeSet::of(decision.start.unwrap_or(Micros::MIN), Micros::MAX).subtract(&decision.frozen);
     let (missing, stale) = (serving.windows.subtract(&published.windows), published.windows.intersect(&published.forced));
-    // What serves may always be one window ahead.
-    let awaited = RangeSet::of(Micros::MIN, decision.open.unwrap_or(Micros::MAX)).union(&decision.due);
+    let awaited = RangeSet::of(Micros::MIN, awaited_until(catalog, decision, serving)).union(&decision.due);
     missing.intersect(&awaited).union(&stale).intersect(&computed).is_empty()
+}
+
+/// The end of the windows that a rebuilt table must have. The serving table may always be ahead of it, if it is eager, or has
+/// shorter windows or none.
+fn awaited_until(catalog: &Catalog, decision: &Decision, serving: &RefreshState) -> Micros {
+    let is_excused = |window: &TimeRange| {
+        if serving.windows.covers(window.start, Micros::MAX) {
+            // A table without windows does not show where the watermark is, so nothing may be holding the inputs back.
+            return catalog.ingesting.is_empty() && decision.held_by.is_empty() && decision.awaited.is_empty();
+        }
+        serving.complete.ranges().last().is_none_or(|complete| complete.1 < window.end)
+    };
+    let watermark = decision.beyond_watermark.filter(is_excused).map(|window| window.start);
+    decision.open.into_iter().chain(watermark).min().unwrap_or(Micros::MAX)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use common::ids::{Seq, TableId};
-    use protocol::catalog::RefreshState;
     use std::sync::Arc;
 
     const OLD: TableId = TableId(1);
@@ -111,6 +123,19 @@ mod tests {
             let decision = Decision { open: Some(Micros(9)), due, ..Decision::default() };
             assert_eq!(ready_by(&catalog, |_| Some(&decision)).is_some(), is_ready);
         }
+    }
+
+    #[test]
+    fn windows_beyond_the_watermark_are_awaited_only_if_the_serving_table_has_them_complete() {
+        let beyond_watermark = Some(TimeRange { start: Micros(10), end: Micros(20) });
+        let decision = Decision { open: Some(Micros(90)), beyond_watermark, ..Decision::default() };
+        let until = |decision: &Decision, windows: RangeSet| {
+            awaited_until(&Catalog::default(), decision, &RefreshState { complete: windows.clone(), windows, ..RefreshState::default() }).0
+        };
+        assert_eq!(until(&decision, RangeSet::of(Micros(0), Micros(19))), 10);
+        assert_eq!(until(&decision, RangeSet::of(Micros(0), Micros(20))), 90);
+        assert_eq!(until(&decision, RangeSet::all()), 10);
+        assert_eq!(until(&Decision { awaited: RangeSet::all(), ..decision }, RangeSet::all()), 90, "an input is still being built");
     }
 
     #[test]

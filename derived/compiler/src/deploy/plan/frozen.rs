@@ -10,7 +10,7 @@ use crate::definition::problem::Problem;
 use crate::due;
 use common::time::Micros;
 use common::version::RangeSet;
-use protocol::catalog::Definition;
+use protocol::catalog::{Definition, RefreshState};
 
 /// What happens to the existing windows of one changed definition.
 #[derive(Default)]
@@ -51,7 +51,7 @@ impl PlanBuilder<'_> {
             Retention::default()
         };
         if !undecided.is_empty() && self.options.frozen.is_none() {
-            let n = count(artifact, &undecided);
+            let n = if has_no_start(&undecided) { "the oldest".to_owned() } else { count(artifact, &undecided).to_string() };
             return refuse(format!(
                 "{n} windows cannot be recomputed, because an input no longer holds all the rows that they read: choose --keep-frozen (their rows stay, new columns are null) or --drop-frozen"
             ));
@@ -61,6 +61,11 @@ impl PlanBuilder<'_> {
         let table = self.catalog.table_by_id(serving.table).filter(|_| !kept.is_empty());
         // An environment's table of the same form begins as a clone, with all rows.
         let beside = if is_dev { entry.change != Change::Changed } else { self.is_beside(artifact, entry, dropped) };
+        if beside && has_no_start(&kept) {
+            return refuse(
+                "cannot keep the rows of earlier windows: the serving table has no windows, so set `start` to the first one".into(),
+            );
+        }
         let columns: Vec<&str> = artifact.columns.iter().map(|c| c.name.as_str()).collect();
         match table.map(|old| RetainedHistory::of(&artifact.spec, &columns, old, kept, beside)).transpose() {
             Ok(earlier) => Retention { earlier, dropped },
@@ -81,10 +86,21 @@ impl PlanBuilder<'_> {
         let (Some(window), Some(published)) = (&artifact.window, self.catalog.published(serving.table)) else { return Default::default() };
         let whole = |set: RangeSet| RangeSet::all().subtract(&window.windows.align_out(&RangeSet::all().subtract(&set)));
         let before = |at: Micros| RangeSet::of(Micros::MIN, window.windows.floor(at));
-        let frozen = due::frozen(artifact, self.catalog, self.options.now).intersect(&published.windows);
-        let later = self.options.forward_only.map_or_else(RangeSet::empty, before).intersect(&published.windows);
+        let served = self.served(artifact, published);
+        let frozen = due::frozen(artifact, self.catalog, self.options.now).intersect(&served);
+        let later = self.options.forward_only.map_or_else(RangeSet::empty, before).intersect(&served);
         (whole(frozen), whole(later))
     }
+
+    /// The times that the serving table has. One without windows has all, of which those from the new `start` until now count.
+    pub(super) fn served(&self, artifact: &Artifact, published: &RefreshState) -> RangeSet {
+        let Some(window) = artifact.window.as_ref().filter(|_| has_no_start(&published.windows)) else { return published.windows.clone() };
+        RangeSet::of(window.start.map_or(Micros::MIN, |start| window.windows.floor(start)), window.windows.next(self.options.now))
+    }
+}
+
+fn has_no_start(windows: &RangeSet) -> bool {
+    windows.ranges().first().is_some_and(|range| range.0 == Micros::MIN)
 }
 
 fn earlier_of(definition: &Definition) -> Option<RetainedHistory> {
@@ -95,7 +111,8 @@ fn earlier_of(definition: &Definition) -> Option<RetainedHistory> {
     Artifact::from_document(&definition.document).ok()?.earlier
 }
 
-fn count(artifact: &Artifact, windows: &RangeSet) -> u64 {
+/// A range without a start counts as one window, like the table without windows that it comes from.
+pub(super) fn count(artifact: &Artifact, windows: &RangeSet) -> u64 {
     let Some(window) = &artifact.window else { return 0 };
-    windows.ranges().iter().map(|(start, end)| window.windows.count(*start, *end)).sum()
+    windows.ranges().iter().map(|&(start, end)| if start == Micros::MIN { 1 } else { window.windows.count(start, end) }).sum()
 }

@@ -13,7 +13,8 @@ impl PlanBuilder<'_> {
         let Ok(old) = Artifact::from_document(&serving.document) else { return false };
         // A clone has all windows: those that no run computes must be meant to stay.
         let (frozen, _) = self.left(new, serving);
-        let stay = frozen.subtract(&new.kept(&RangeSet::all())).is_empty();
+        // Unless it is eager, the new table would not fill in the incomplete windows either.
+        let stay = frozen.subtract(&new.kept(&RangeSet::all())).is_empty() && (new.timing.eager || !old.timing.eager);
         let same_functions = old.functions.iter().all(|(name, version)| new.functions.get(name) == Some(version));
         // What is read decides the rows where the author has narrowed it.
         let same_reads = old.inputs.iter().all(|input| new.input(&input.name).is_some_and(|same| same.reach == input.reach));

@@ -2,7 +2,7 @@
 
 use crate::due::group::DueRange;
 use crate::time::window::Windows;
-use common::time::Micros;
+use common::time::{Micros, TimeRange};
 use common::version::RangeSet;
 use std::collections::BTreeMap;
 
@@ -32,6 +32,8 @@ pub(super) struct WindowScan {
     pub(super) resting: RangeSet,
     /// See [`Decision::blocked`](crate::due::Decision::blocked).
     pub(super) blocked: RangeSet,
+    /// See [`Decision::beyond_watermark`](crate::due::Decision::beyond_watermark).
+    pub(super) beyond_watermark: Option<TimeRange>,
     pub(super) waits: BTreeMap<String, RangeSet>,
 }
 
