@@ -30,6 +30,8 @@ VICTIMS = ("server1", "gateway1", "updater")
 # Small enough to fill during the warm-up.
 SERVER_MEMORY = {"STELE_CACHE_BYTES": 16 << 20, "STELE_MEMTABLE_BYTES": 32 << 20, "STELE_SERIES_MEMTABLE_BYTES": 32 << 20}
 MAX_PERIOD_SECONDS, MIN_PERIODS, SAMPLES = 180, 6, 360
+# Without a pause between random steps, their checks take most of the CPU and determine the clients' latency.
+PAUSE_PER_PERIOD = 0.04
 MIB = 1 << 20
 
 
@@ -94,6 +96,7 @@ class Soak:
             while self._elapsed() < min((number + 1) * period, self._seconds):
                 self.workload.raise_failure()
                 yield next(random)
+                time.sleep(period * PAUSE_PER_PERIOD)
         self._background.close()
         self._world.is_under_load = False
 
