@@ -86,7 +86,8 @@ impl<'a> Ownership<'a> {
     fn is_removed(&self, owner: &str) -> bool {
         let Some(name) = owner.strip_suffix(&self.owner_named("")) else { return false };
         let id = ConnectorId { name: name.to_owned(), ..self.context.connector.id };
-        Connector::find(&self.context.cluster.catalog(), &id).ok().is_none_or(|old| old.removed)
+        let catalog = self.context.cluster.catalog();
+        catalog.record(&id.definition_key()).is_none_or(|record| record.parse().is_ok_and(|old: Connector| old.removed))
     }
 
     /// Whether `owner` is this export before its table was renamed. It fails until that one has released the target.
