@@ -8,6 +8,7 @@ use clap::{Args, Subcommand};
 use gateway::api::Connectors;
 use protocol::connectors::{ConnectorKind, ConnectorState, ConnectorStatus, TableCondition, TableStatus};
 use reqwest::Method;
+use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -107,7 +108,7 @@ async fn list(client: &Client, kind: ConnectorKind, name: Option<&str>, wait: bo
 
 /// Waits until connectors have delivered all changes before the call. Of a source's tables, only the `is_awaited` ones count.
 pub async fn catch_up(client: &Client, kind: ConnectorKind, name: Option<&str>, is_awaited: impl Fn(&TableStatus) -> bool) -> Result<()> {
-    let began = Instant::now();
+    let (began, mut reported) = (Instant::now(), HashSet::new());
     loop {
         let (waited, mut behind) = (began.elapsed(), fetch(client, kind, name).await?);
         let is_recent = |lag_ms: Option<u64>| lag_ms.is_some_and(|lag| Duration::from_millis(lag) < waited);
@@ -129,6 +130,11 @@ pub async fn catch_up(client: &Client, kind: ConnectorKind, name: Option<&str>, 
         };
         if let Some(stuck) = behind.iter().find(|status| status.state == ConnectorState::Paused || has_failed(status)) {
             bail!("{} is {}: {}", stuck.id, stuck.state.name(), stuck.error.as_deref().unwrap_or("resume it"));
+        }
+        for status in &behind {
+            if let Some(error) = status.error.as_ref().filter(|_| reported.insert(status.id.name.clone())) {
+                eprintln!("waiting for {}: {error}", status.id);
+            }
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

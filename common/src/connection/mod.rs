@@ -28,7 +28,7 @@ pub struct ConnectionSpec {
     pub schema_registry: Option<Box<ConnectionSpec>>,
 }
 
-/// The TLS settings of a connection. The server's certificate and host name are always verified.
+/// The TLS settings of a connection. The server's certificate and host name are verified, unless the URL says otherwise.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TlsSpec {

@@ -238,7 +238,8 @@ pub struct Untag {
 pub struct ColumnRule {
     /// A description of the column, for documentation.
     pub description: Option<String>,
-    /// The expected type. Compilation fails if the SQL returns another type, except that a string may be declared as `json`.
+    /// The expected type. Compilation fails if the SQL returns another type, except that a string may be declared as `json`
+    /// or `uuid`, and a decimal as `float64`.
     #[serde(rename = "type")]
     pub ty: Option<ValueType>,
     /// Privacy tags. Each tag of the column's input columns must be repeated here, unless `untag` lists the column.

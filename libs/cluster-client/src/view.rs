@@ -6,6 +6,7 @@ use common::key::KeyRange;
 use common::schema::Table;
 use common::{Error, Result};
 use protocol::catalog::{Catalog, CatalogChanges, Tablet};
+use protocol::environment;
 use std::sync::Arc;
 
 /// The catalog as this process last saw it, for routing.
@@ -91,7 +92,9 @@ impl View {
     }
 }
 
-/// Returns up to three of `names` that resemble `name`, closest first and quoted, for "did you mean" hints.
+/// Returns up to three of `names` that resemble `name`, closest first and quoted, for "did you mean" hints. It leaves out the tables
+/// of internal environments.
 pub fn near<'a>(name: &str, names: impl Iterator<Item = &'a str>) -> Vec<String> {
+    let names = names.filter(|name| environment::of(name).is_empty() || environment::is_user_defined(environment::of(name)));
     common::suggest::closest_tables(name, names).into_iter().map(|table| format!("'{table}'")).collect()
 }

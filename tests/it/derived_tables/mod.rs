@@ -13,6 +13,7 @@ mod salt;
 mod sql_versions;
 mod stream;
 mod undo;
+mod window_changes;
 
 use crate::support::{Cluster, Finished, stele};
 use serde_json::json;

@@ -95,6 +95,10 @@ pub async fn run(command: ControlCommand) -> Result<ExitCode> {
         ControlCommand::Invalidate { tables, times, json, url } => {
             let range = json!({ "from": times.from.map(Micros::to_rfc3339), "to": times.to.map(Micros::to_rfc3339) });
             order(&url, &tables, "invalidate", &range, "is due", json).await?;
+            let client = url.client()?;
+            for table in tables.names(&client).await? {
+                times.warn_if_ignored(&client, &table).await;
+            }
         }
         ControlCommand::Pause { tables, json, url } => order(&url, &tables, "pause", &json!({}), "is paused", json).await?,
         ControlCommand::Resume { tables, json, url } => order(&url, &tables, "resume", &json!({}), "is resumed", json).await?,

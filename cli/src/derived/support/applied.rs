@@ -6,6 +6,7 @@ use clap::Args;
 use common::time::Micros;
 use derived::project::select::Selection;
 use reqwest::Method;
+use runner::api::DefinitionView;
 use serde_json::Value;
 
 /// Which tables of a cluster.
@@ -28,6 +29,16 @@ pub struct TimesArgs {
     /// The end of the time range, exclusive [default: no upper bound].
     #[arg(long, value_parser = Micros::parse, value_name = "TIME")]
     pub to: Option<Micros>,
+}
+
+impl TimesArgs {
+    /// Warns if there is a range and the table has no windows.
+    pub async fn warn_if_ignored(&self, client: &Client, table: &str) {
+        let has_no_windows = |definition: DefinitionView| definition.time_column.is_none();
+        if self.from.or(self.to).is_some() && client.get(&["derived", table]).await.is_ok_and(has_no_windows) {
+            eprintln!("warning: {table} has no windows, so --from and --to do not apply: all of it is recomputed");
+        }
+    }
 }
 
 /// A selection that the gateway will read too.

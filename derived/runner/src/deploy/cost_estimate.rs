@@ -24,7 +24,7 @@ pub async fn estimate(cluster: &Arc<Cluster>, entries: &mut [Entry]) -> Result<(
     let mut bytes: HashMap<TableId, u64> = HashMap::new();
     let is_built = |e: &&mut Entry| matches!(e.change, Change::Added | Change::Breaking | Change::Additive | Change::Changed);
     for entry in entries.iter_mut().filter(is_built).filter(|entry| !entry.view) {
-        entry.rows = rows(cluster, &catalog, &entry.name).await?;
+        entry.rows = rows(cluster, &catalog, entry.renamed_from.as_ref().unwrap_or(&entry.name)).await?;
         for input in entry.inputs.iter().filter_map(|name| catalog.table(name)) {
             entry.bytes += match bytes.entry(input.id) {
                 hash_map::Entry::Occupied(known) => *known.get(),

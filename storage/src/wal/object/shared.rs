@@ -66,7 +66,7 @@ impl Shared {
         }
         match state.oldest_put.map(|since| since.elapsed()) {
             Some(waited) if waited > max_wait => {
-                let text = format!("the object store has not taken a log object for {} ms: writes wait for it", waited.as_millis());
+                let text = format!("the WAL has waited {} ms for the object store or its replicas: retry later", waited.as_millis());
                 Err(Error::exhausted(text, max_wait))
             }
             _ => Ok(()),

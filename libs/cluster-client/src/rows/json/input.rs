@@ -285,7 +285,7 @@ impl JsonRows {
 
     pub(super) fn key_parts(&self) -> String {
         let names: Vec<_> = self.table.key.iter().filter(|p| !p.hidden).map(|p| format!("{}: {}", p.name, p.codec.ty)).collect();
-        format!("{{{}}}", names.join(", "))
+        if names.is_empty() { "not declared for this table: filter it with SQL".into() } else { format!("{{{}}}", names.join(", ")) }
     }
 
     fn raw_key(&self, object: &Object<'_>) -> Result<Bytes> {
