@@ -9,7 +9,7 @@ all_parts=(
   incremental-{ordinary,tpch,rewrite,small,stream} wal wal-{object,spike,random} partitions backups console
   ingest-{grpc,rest}-{folder,s3} overload-{folder,s3} failover-{small,large} many-tablets
   engine-{compare,cold-reads,amplification,latency,history,increments,reopen,slices}
-  derived-{large,updater,repair,changes,endless,failing}
+  derived-{definitions,build,live,large,updater,repair,changes,endless,failing}
 )
 
 fail() { echo "$*" >&2 && exit 2; }
@@ -145,8 +145,8 @@ driver() {
   measure "$CARGO_TARGET_DIR/debug/bench" "$@" --stele "$stele"
 }
 
-# These commands measure the storage engine of the checkout, which `bench` links.
-engine() {
+# These commands measure latencies, or the storage engine of the checkout, which `bench` links.
+optimised() {
   debian_packages g++ libclang-dev
   cargo build --locked --profile dist -p bench --features peers
   cargo tree --locked -p bench --features peers --prefix none | grep -oE '^(librocksdb-sys|fjall|slatedb|parquet) \S+' | sort -u
@@ -196,12 +196,13 @@ run_part() {
     failover-small) cluster_test it kill_rounds STELE_KILL_ROUNDS=20 STELE_KILL_TABLETS=100 ;;
     failover-large) cluster_test it kill_rounds::kills STELE_KILL_ROUNDS=20 STELE_KILL_TABLETS=100 STELE_KILL_FILL=75000 ;;
     many-tablets) cluster_test load scale STELE_SCALE_TABLETS=10000 STELE_SCALE_IDLE=60 ;;
-    engine-compare) engine compare --rounds 3 ;;
-    engine-slices) engine slices --rows-a-day 5000 ;;
-    engine-*) engine "$variant" ;;
+    engine-compare) optimised compare --rounds 3 ;;
+    engine-slices) optimised slices --rows-a-day 5000 ;;
+    engine-*) optimised "$variant" ;;
     derived-endless) script endless_neighbours ;;
     derived-failing) script failing_tables ;;
-    derived-large) peers; driver large ;;
+    derived-build | derived-large) peers; driver "$variant" ;;
+    derived-live) optimised live --stele "$stele" ;;
     derived-repair) driver repair --repairs 8 ;;
     derived-*) driver "$variant" ;;
     *) speed "$1" ;;

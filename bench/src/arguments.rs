@@ -1,6 +1,7 @@
 //! Options that several commands have.
 
 use clap::Args;
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 /// The binary that is measured.
@@ -17,9 +18,9 @@ pub struct WithDag {
     /// What is measured.
     #[command(flatten)]
     pub binary: Binary,
-    /// The DAG as neutral JSON: `{models: [{name, sql}]}`.
-    #[arg(long)]
-    pub dag: PathBuf,
+    /// The number of tables in the DAG.
+    #[arg(long, default_value = "1000")]
+    pub tables: NonZeroUsize,
 }
 
 /// The binary, and the bare database beside it.

@@ -1,17 +1,16 @@
 //! What it costs to build two days of a DAG of derived tables, beside the same statements straight on DuckDB: CPU-seconds of the
 //! whole server against those of the bare database, and the same rows, table by table.
 
-use super::dag::{Dag, definition, median, path};
+use super::dag::{Dag, Model, definition, median, path};
 use super::served::Server;
+use super::statements::{self, Done};
 use crate::arguments::WithDuckdb;
 use crate::machine;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use serde::Deserialize;
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::num::NonZeroUsize;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// Times the CPU of the bare database that building a day may cost.
@@ -25,7 +24,7 @@ const PLANS: usize = 5;
 const SETTLING: Duration = Duration::from_secs(10);
 /// Tables compared by one query.
 const AT_ONCE: usize = 50;
-/// Events of a day, as the floor has them.
+/// Events of a day.
 const EVENTS: u32 = 2_000;
 
 /// What to measure with what.
@@ -34,50 +33,26 @@ pub struct Means {
     /// Who builds them.
     #[command(flatten)]
     pub both: WithDuckdb,
-    /// The harness that makes the DAG and runs it on bare DuckDB.
-    #[arg(long)]
-    pub peers: PathBuf,
-    /// How many tables.
-    #[arg(long, default_value_t = 1_000)]
-    pub tables: usize,
+    /// The number of tables in the DAG.
+    #[arg(long, default_value = "1000")]
+    pub tables: NonZeroUsize,
     /// Seconds for which it is measured at rest.
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..))]
     pub idle: u64,
 }
 
-/// What a table holds: rows, days, and a sum over its columns.
-type Sum = (i64, i64, Option<String>);
-
-#[derive(Debug, Deserialize)]
-struct Floor {
-    phases: Vec<Phase>,
+/// Loads a day into DuckDB and adds it to all tables, in one process.
+fn build_on_duckdb(python: &Path, dir: &Path, dag: &Dag, file: &Path, day: u32) -> Result<Done> {
+    let store = |table: &str, query: String| {
+        if day == 1 { format!("create table {table} as {query}") } else { format!("insert into {table} {query}") }
+    };
+    let mut all = Vec::from(["raw", "bench"].map(|schema| format!("create schema if not exists {schema}")));
+    all.push(store("raw.events", format!("select * from read_csv({}, types = {{'ts': 'TIMESTAMP'}})", statements::text(file))));
+    all.extend(dag.models.iter().map(|model| store(&model.name, model.query(day))));
+    statements::run(python, dir, &all, "")
 }
 
-#[derive(Debug, Deserialize)]
-struct Phase {
-    phase: String,
-    cpu_s: f64,
-    peak_rss_mb: f64,
-}
-
-impl Floor {
-    fn run(dir: &Path, means: &Means) -> Result<Self> {
-        let n = means.tables.to_string();
-        let mut bench = Command::new("python3");
-        bench.arg(&means.peers).args(["bench", "--engine", "floor", "--n", &n, "--work"]).arg(dir).arg("--python").arg(&means.both.python);
-        let done = bench.stdout(Stdio::null()).status().context("run the floor")?;
-        ensure!(done.success(), "the floor failed");
-        let text = std::fs::read_to_string(dir.join(format!("result_floor_n{n}.json"))).context("read what the floor measured")?;
-        Ok(serde_json::from_str(&text)?)
-    }
-
-    fn of(&self, day: u32) -> Result<&Phase> {
-        let name = format!("run_day{day}");
-        self.phases.iter().find(|p| p.phase == name).with_context(|| format!("the floor has no {name}"))
-    }
-}
-
-/// The events of a day of January 2024 as CSV, as the floor makes them.
+/// The events of a day of January 2024 as CSV.
 #[must_use]
 pub fn events(day: u32) -> String {
     let mut out = String::from("event_id,ts,user_id,kind,amount\n");
@@ -100,21 +75,21 @@ pub fn events(day: u32) -> String {
 /// # Errors
 /// If rows differ, and a missed bar.
 pub fn run(dir: &Path, means: &Means) -> Result<()> {
-    let floor = Floor::run(&dir.join("floor"), means)?;
-    let floor_dir = dir.join(format!("floor/floor_n{}", means.tables));
-    let dag = Dag::read(&floor_dir.join("dag.json"))?;
+    let (dag, python) = (Dag::generate(means.tables), &means.both.python);
     let project = dir.join("project");
     dag.write(&project)?;
-    println!("{}\n{} tables; DuckDB: {:.1} and {:.1} CPU-s", machine::describe(), dag.models.len(), floor.of(1)?.cpu_s, floor.of(2)?.cpu_s);
+    println!("{}\n{} tables", machine::describe(), dag.models.len());
     let server = Server::start(&means.both.binary.stele, &dir.join("data"))?;
     server.run(&["derived", "apply", &project.display().to_string(), "--yes"])?;
-    let mut missed = false;
+    let (mut missed, mut most) = (false, 0.0);
     for day in 1..=2 {
         let file = dir.join(format!("day{day}.csv"));
         std::fs::write(&file, events(day))?;
+        let peer = build_on_duckdb(python, dir, &dag, &file, day)?;
+        most = peer.peak_mib.max(most);
         match build_day(&server, &file, day) {
             Ok((cpu, time)) => {
-                let ratio = cpu / floor.of(day)?.cpu_s;
+                let ratio = cpu / (peer.costs.iter().sum::<f64>() + peer.closing);
                 println!("day {day}: {cpu:.1} CPU-s in {:.1} s; {ratio:.2} times DuckDB's (bar ≤ {BAR})", time.as_secs_f64());
                 missed |= ratio > BAR;
             }
@@ -124,12 +99,12 @@ pub fn run(dir: &Path, means: &Means) -> Result<()> {
             }
         }
     }
-    let (peak, most) = (server.peak_mib(), floor.of(2)?.peak_rss_mb);
-    println!("peak memory: {peak:.0} MiB; DuckDB {most:.0} MB (bar: no more)");
+    let peak = server.peak_mib();
+    println!("peak memory: {peak:.0} MiB; DuckDB {most:.0} MiB (bar: no more)");
     missed |= peak > most;
     let (idle, requests) = idle(&server, Duration::from_secs(means.idle))?;
     println!("idle: {:.2} % of a core (bar ≤ {:.0}), {requests} object requests (bar: none)", idle * 100.0, IDLE_BAR * 100.0);
-    compare(&server, &floor_dir)?;
+    compare(&server, python, dir, &dag)?;
     let plan = plans(&server, &project, &dag)?;
     println!("plan after one change: {plan:.2} CPU-s (bar ≤ {PLAN_BAR})");
     ensure!(!missed && plan <= PLAN_BAR && idle <= IDLE_BAR && requests == 0, "a bar is missed");
@@ -165,29 +140,20 @@ fn plans(server: &Server, project: &Path, dag: &Dag) -> Result<f64> {
     Ok(median((1..=PLANS).map(one).collect::<Result<_>>()?))
 }
 
-/// Holds rows, days and a checksum of each table against the floor's.
-fn compare(server: &Server, floor: &Path) -> Result<()> {
-    let checks = std::fs::read_to_string(floor.join("checks.json")).context("read the floor's checksums")?;
-    let wanted: BTreeMap<String, Sum> = serde_json::from_str(&checks)?;
-    let names: Vec<&String> = wanted.keys().collect();
-    let mut found: BTreeMap<String, Sum> = BTreeMap::new();
-    for names in names.chunks(AT_ONCE) {
-        let one = |name: &&String| {
-            format!(
-                "select '{name}' as name, count(*) as n, count(distinct ds) as days, sum(k * 7 + c * 13 + v * 17) as sum from bench.{name}"
-            )
-        };
-        for row in server.rows(&names.iter().map(one).collect::<Vec<_>>().join(" union all "))? {
-            let sum = row.get("sum").filter(|s| !s.is_null()).map(|s| s.to_string().trim_matches('"').to_owned());
-            let held = (row["n"].as_i64().unwrap_or(-1), row["days"].as_i64().unwrap_or(-1), sum);
-            found.insert(row["name"].as_str().unwrap_or_default().to_owned(), held);
+/// Compares the row count and a checksum of each table with DuckDB's.
+fn compare(server: &Server, python: &Path, dir: &Path, dag: &Dag) -> Result<()> {
+    let checksum = |Model { name, .. }: &Model| {
+        format!("select '{name}' as name, count(*) as n, sum(k * 7 + c * 13 + v * extract(day from ds)::bigint)::text as sum from {name}")
+    };
+    for models in dag.models.chunks(AT_ONCE) {
+        let query = models.iter().map(checksum).collect::<Vec<_>>().join(" union all ");
+        let found = server.rows(&query)?;
+        for (name, rows, sum) in statements::run(python, dir, &[], &query)?.rows {
+            let row = found.iter().find(|row| row["name"] == name.as_str()).with_context(|| format!("Stele has no checksum of {name}"))?;
+            ensure!(rows > 0, "{name} is empty");
+            ensure!(row["n"] == rows && row["sum"].as_str() == sum.as_deref(), "{name} differs: {row:?}, DuckDB {rows} rows and {sum:?}");
         }
     }
-    let others: Vec<_> = wanted.iter().filter(|(name, want)| found.get(*name) != Some(*want)).collect();
-    for (name, want) in others.iter().take(10) {
-        println!("{name} differs: {:?}, DuckDB {want:?}", found.get(*name));
-    }
-    println!("{} of {} tables have the same rows", wanted.len() - others.len(), wanted.len());
-    ensure!(others.is_empty(), "tables differ");
+    println!("all {} tables have the same rows", dag.models.len());
     Ok(())
 }

@@ -24,7 +24,7 @@ const EDIT_CPU: f64 = 0.1;
 /// # Errors
 /// If the project does not validate, and a missed bar.
 pub fn run(dir: &Path, args: &WithDag) -> Result<()> {
-    let (stele, dag) = (&args.binary.stele, Dag::read(&args.dag)?);
+    let (stele, dag) = (&args.binary.stele, Dag::generate(args.tables));
     dag.write(dir)?;
     println!("{}\n{} tables", machine::describe(), dag.models.len());
     let scale = (dag.models.len() as f64 / 1000.0).max(1.0);

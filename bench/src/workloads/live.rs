@@ -60,7 +60,7 @@ struct Load {
 /// # Errors
 /// If something does not work, and a missed bar.
 pub fn run(dir: &Path, means: &Means, runtime: &Runtime) -> Result<()> {
-    let (dag, project) = (Dag::read(&means.with.dag)?, dir.join("project"));
+    let (dag, project) = (Dag::generate(means.with.tables), dir.join("project"));
     dag.write(&project)?;
     clicks::write(&project, CHAIN.len())?;
     println!("{}\n{} tables, and {} more", machine::describe(), dag.models.len(), CHAIN.len() - 1);

@@ -19,4 +19,5 @@ mod requests;
 mod served;
 pub mod slices;
 mod solo;
+mod statements;
 pub mod updater;

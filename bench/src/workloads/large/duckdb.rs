@@ -2,35 +2,14 @@
 
 use super::tables::{TABLES, Table};
 use crate::machine;
-use anyhow::{Context, Result, ensure};
-use serde::Deserialize;
-use serde_json::json;
-use std::io::Write;
+use crate::workloads::statements::{self, Done, Sum, text};
+use anyhow::Result;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-
-const SCRIPT: &str = include_str!("statements.py");
 
 /// A database of its own in a folder of its own.
 pub struct Duckdb<'a> {
     python: &'a Path,
     folder: PathBuf,
-}
-
-/// What a table holds: its name, the number of its rows, the sum of their digests.
-pub type Sum = (String, i64, Option<String>);
-
-/// What a process has done.
-#[derive(Debug, Deserialize)]
-pub struct Done {
-    /// CPU-seconds of each statement.
-    pub costs: Vec<f64>,
-    /// CPU-seconds of bringing all of it into the file.
-    pub closing: f64,
-    /// The most memory that it has held.
-    pub peak_mib: f64,
-    /// What its query gave.
-    rows: Vec<Sum>,
 }
 
 impl<'a> Duckdb<'a> {
@@ -85,20 +64,6 @@ impl<'a> Duckdb<'a> {
     }
 
     fn run(&self, statements: &[String], query: &str) -> Result<Done> {
-        let mut command = Command::new(self.python);
-        command.args(["-c", SCRIPT]).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut process = command.spawn().with_context(|| format!("start {}", self.python.display()))?;
-        let work = json!({ "database": self.folder.join("bench.duckdb"), "statements": statements, "query": query });
-        // Dropped at once: the end of stdin is the end of the work.
-        let sent = process.stdin.take().context("python has no input")?.write_all(work.to_string().as_bytes());
-        let done = process.wait_with_output()?;
-        ensure!(done.status.success(), "DuckDB failed as said above: {} must have the package `duckdb`", self.python.display());
-        sent.context("tell DuckDB what to do")?;
-        serde_json::from_slice(&done.stdout).context("what DuckDB has done")
+        statements::run(self.python, &self.folder, statements, query)
     }
-}
-
-/// A path as SQL writes a text.
-fn text(path: &Path) -> String {
-    format!("'{}'", path.display().to_string().replace('\'', "''"))
 }

@@ -6,12 +6,13 @@ mod rows;
 mod tables;
 
 use super::served::Server;
+use super::statements::{Done, Sum};
 use crate::arguments::WithDuckdb;
 use crate::machine;
 use crate::report::figure;
 use anyhow::{Result, ensure};
 use clap::Args;
-use duckdb::{Done, Duckdb, Sum};
+use duckdb::Duckdb;
 use serde_json::Value;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
