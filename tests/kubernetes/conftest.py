@@ -8,6 +8,7 @@ from release import NODE, Release, fetch, merged, resources, wait_for
 
 KEY = "stele-test"
 ENDPOINT = f"http://{NODE}:9000"
+REPLICATED_WAL = {"persistence": {"enabled": True}, "settings": {"log": "replicated"}}
 RELEASES = []
 
 

@@ -4,6 +4,7 @@ import json
 import time
 
 import pytest
+from conftest import REPLICATED_WAL
 from release import fetch, run, wait_for
 from traffic import Traffic
 
@@ -30,6 +31,13 @@ def live_servers(stele):
     return [server for server in stele.get("/v1/admin/servers")["servers"] if server["live"]]
 
 
+def kill(stele, name):
+    container = stele.kubectl("get", "pod", name, "--output", "jsonpath={.status.containerStatuses[0].containerID}")
+    run("ctr", "--namespace", "k8s.io", "tasks", "kill", "--signal", "KILL", container.removeprefix("containerd://"))
+    stele.kubectl("delete", "pod", name)
+    stele.settle()
+
+
 def test_a_rolling_upgrade_fails_no_request(stele):
     before = uids(stele)
     with Traffic(stele.url) as traffic:
@@ -50,11 +58,17 @@ def test_deleting_a_pod_fails_no_request(stele, role):
 @pytest.mark.parametrize("role", ROLES)
 def test_killing_a_pod_loses_nothing(stele, role):
     with Traffic(stele.url):
-        name = stele.leader() if role == "master" else stele.names(role)[0]
-        container = stele.kubectl("get", "pod", name, "--output", "jsonpath={.status.containerStatuses[0].containerID}")
-        run("ctr", "--namespace", "k8s.io", "tasks", "kill", "--signal", "KILL", container.removeprefix("containerd://"))
-        stele.kubectl("delete", "pod", name)
-        stele.settle()
+        kill(stele, stele.leader() if role == "master" else stele.names(role)[0])
+
+
+def test_a_replicated_wal_survives_a_rollout_and_a_kill(cluster_release):
+    with cluster_release("replicated", {"tabletserver": REPLICATED_WAL}) as stele:
+        stele.deploy()
+        with Traffic(stele.url) as traffic:
+            stele.deploy({"logging": {"filter": "info,openraft=error"}})
+            stele.settle()
+            assert traffic.failures == []
+            kill(stele, stele.names("tabletserver")[-1])
 
 
 def test_a_master_with_a_wiped_volume_rejoins(stele):

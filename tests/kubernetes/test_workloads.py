@@ -7,12 +7,14 @@ import urllib.parse
 
 import pytest
 import yaml
-from conftest import ENDPOINT, KEY
+from conftest import ENDPOINT, KEY, REPLICATED_WAL
 from release import CHART, NODE, ROOT, fetch, is_ready, resources, run, sql, wait_for
 from traffic import TABLE, Traffic
 
 GAME = ROOT / "examples/game"
 PROMETHEUS = "http://127.0.0.1:9090"
+# These series exist only after a request of another protocol, after a server error, or with a source.
+UNUSED = re.compile(r'route=~"(postgres|/arrow|/google)|status=~"5|stele_connector_(retained_log|tables|null_values)')
 COUNTS = """
 name: app.{name}
 key: {{partition: [shard], unique: [shard]}}
@@ -33,7 +35,8 @@ sql: select shard, cardinality(range(100000000 + count(*))) as n from raw.traffi
 def stele(cluster_release):
     # The default is too small for any updater, so that the kernel kills the pod of a table without `resources`.
     controller = {"enabled": True, "updater": {"resources": {"requests": {"cpu": "10m", "memory": "10Mi"}, "limits": {"memory": "10Mi"}}}}
-    with cluster_release("workloads", {"controller": controller, "monitoring": {"podAnnotations": True}}) as created:
+    values = {"controller": controller, "monitoring": {"podAnnotations": True}, "tabletserver": REPLICATED_WAL}
+    with cluster_release("workloads", values) as created:
         created.deploy()
         yield created
 
@@ -156,7 +159,7 @@ def test_prometheus_scrapes_all_roles_and_every_dashboard_query_has_data(stele):
     assert len(queries) > 30
     with Traffic(stele.url):
         wait_for("all pods to be scraped", lambda: scraped() == expected, 60)
-    assert [query for query in queries if not promql(query)] == []
+    assert [query for query in queries if not promql(query) and not UNUSED.search(query)] == []
     assert promql('ALERTS{alertstate="firing"}') == []
 
 
