@@ -17,6 +17,25 @@ debian_packages() {
   fi
 }
 
+# debian_root FOLDER PACKAGE,...: creates a minimal root file system of this machine's release, with these packages.
+debian_root() {
+  local suite mirror log
+  debian_packages debootstrap
+  apt-get update >/dev/null
+  suite="$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)"
+  # shellcheck disable=SC2016 # apt-get expands the field.
+  mirror="$(apt-get indextargets --format '$(REPO_URI)' "Release: $suite" 'Created-By: Packages' | sed -n 1p)"
+  if [ -z "$mirror" ]; then
+    echo "apt has no source for '$suite'; add one to /etc/apt/sources.list" >&2
+    return 1
+  fi
+  # In its own mount namespace, an interrupted debootstrap leaves no mounts.
+  if ! log="$(unshare --mount debootstrap --variant=minbase --include="$2" "$suite" "$1" "$mirror" 2>&1)"; then
+    tail -n 20 <<<"$log" >&2
+    return 1
+  fi
+}
+
 # conda_packages FOLDER NAME...: installs from conda-forge into a folder of its own.
 conda_packages() {
   local prefix="$tools/$1"

@@ -55,7 +55,7 @@ trap clean_up EXIT
 trap 'exit 130' INT TERM
 
 install_tools() {
-  debian_packages docker.io debootstrap catatonit iproute2 procps binutils
+  debian_packages docker.io catatonit iproute2 procps binutils
   mkdir -p "$minio_dir"
   conda_packages compose docker-compose
   # tests/support/minio.rs shares this folder and its marker.
@@ -67,20 +67,7 @@ install_tools() {
 
 # The base image has this machine's release, so that the binary finds the C library that it was linked against.
 make_base_archive() {
-  local mirror
-  apt-get update --quiet
-  # shellcheck disable=SC2016 # apt-get expands the field.
-  mirror="$(apt-get indextargets --format '$(REPO_URI)' "Release: $suite" 'Created-By: Packages' | sed -n 1p)"
-  if [ -z "$mirror" ]; then
-    echo "apt has no source for '$suite'; add one to /etc/apt/sources.list" >&2
-    return 1
-  fi
-  # In its own mount namespace, an interrupted debootstrap leaves no mounts.
-  if ! unshare --mount debootstrap --variant=minbase --include=ca-certificates,git,openssh-client \
-    "$suite" "$work/base" "$mirror" >"$work/debootstrap.log" 2>&1; then
-    tail -n 20 "$work/debootstrap.log" >&2
-    return 1
-  fi
+  debian_root "$work/base" ca-certificates,git,openssh-client
   tar --create --file "$base_archive.$$" --directory "$work/base" \
     --exclude './var/cache/apt/archives/*.deb' --exclude './usr/share/doc/*' --exclude './usr/share/locale/*' .
   mv "$base_archive.$$" "$base_archive"
