@@ -32,6 +32,8 @@ SERVER_MEMORY = {"STELE_CACHE_BYTES": 16 << 20, "STELE_MEMTABLE_BYTES": 32 << 20
 MAX_PERIOD_SECONDS, MIN_PERIODS, SAMPLES = 180, 6, 360
 # Without a pause between random steps, their checks take most of the CPU and determine the clients' latency.
 PAUSE_PER_PERIOD = 0.04
+# Most objects are garbage that is younger than this, and would hide a slow leak.
+GARBAGE_SECONDS = 900
 MIB = 1 << 20
 
 
@@ -52,6 +54,13 @@ def _anonymous_mib(process: Path) -> float:
 
 def _files(folder: Path) -> list[Path]:
     return [Path(parent, name) for parent, _, names in os.walk(folder) for name in names]
+
+
+def _is_old(path: Path) -> bool:
+    try:
+        return time.time() - path.stat().st_mtime > GARBAGE_SECONDS
+    except FileNotFoundError:
+        return False
 
 
 class Soak:
@@ -141,7 +150,9 @@ class Soak:
                 yield name, "open files", sum(len(os.listdir(process / "fd")) for process in tree)
         with suppress(FileNotFoundError):
             yield "Raft state", "disk MiB", sum(path.stat().st_size for path in _files(self._world.folder / "master")) / MIB
-        yield "store", "objects", len(_files(self._world.folder / "bucket"))
+        objects = _files(self._world.folder / "bucket")
+        yield "store", "objects", len(objects)
+        yield "store, old", "objects", sum(map(_is_old, objects))
         for client, seconds in self.workload.take_latencies().items():
             yield f"{client}, mean", "latency ms", 1000 * mean(seconds)
             yield f"{client}, max", "latency ms", 1000 * max(seconds)

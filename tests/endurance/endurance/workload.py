@@ -68,8 +68,8 @@ class Workload:
     def __init__(self, gateways: Sequence[Stele], database: Database) -> None:
         self._gateways, self._database = list(gateways), database
         self._clients: dict[str, tuple[Client, float]] = {
-            "ingest": (self._ingest, 0.1),
-            "sql": (self._query, 1),
+            "ingest": (self._ingest, 0.25),
+            "sql": (self._query, 2),
             "metrics": (self._scrape, 1),
             "source": (self._change_price, 1),
         }
@@ -119,8 +119,9 @@ class Workload:
         return {name: seconds for name, seconds in taken.copy().items() if seconds and name != "source"}
 
     def _loop(self, name: str) -> None:
-        client, pause = self._clients[name]
-        while not self._stopping.wait(pause):
+        """Keeps a fixed rate. Otherwise the number of recent WAL objects would follow the machine's speed."""
+        (client, interval), started = self._clients[name], time.monotonic()
+        while not self._stopping.wait(max(0, started + interval - time.monotonic())):
             started, turn = time.monotonic(), self.turns[name]
             for attempt in itertools.count(turn):
                 gateways = self._gateways
