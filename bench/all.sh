@@ -88,8 +88,9 @@ clients() {
 python_versions() { pip freeze | grep -E '^(duckdb|datafusion|pandas|psycopg|pyarrow)=='; }
 
 postgres() {
-  debian_packages postgresql
-  "$(printf '%s\n' /usr/lib/postgresql/*/bin/postgres | sort --version-sort | tail -1)" --version
+  STELE_TEST_POSTGRES_PROGRAMS="$(postgres_version 18)"
+  export STELE_TEST_POSTGRES_PROGRAMS
+  "$STELE_TEST_POSTGRES_PROGRAMS/postgres" --version
 }
 
 store() {

@@ -13,7 +13,9 @@ from .server import Server
 
 
 def postgres_programs() -> Path | None:
-    """The folder of Debian's newest PostgreSQL."""
+    """The folder that `STELE_TEST_POSTGRES_PROGRAMS` names, or else that of Debian's newest PostgreSQL."""
+    if folder := os.environ.get("STELE_TEST_POSTGRES_PROGRAMS"):
+        return Path(folder)
     found = [path.parent for path in Path("/usr/lib/postgresql").glob("*/bin/initdb")]
     return max(found, key=lambda path: float(path.parent.name), default=None)
 
