@@ -18,6 +18,7 @@ from .server import Load, Stele
 from .timing import DATAFUSION, DUCKDB, STELE, Engine
 
 GROWTH = 10
+COMPARED_KEYS = 200_000
 COPY_CHUNK_BYTES = 64 << 10
 READ_RATE = 500
 READ_ROWS = 20_000
@@ -155,7 +156,11 @@ def copy(run: Run) -> None:
         loads["COPY"] = stele.timed_load(send)
         rows = [[name, f"{load.seconds:.2f}", f"{load.cpu_seconds:.2f}"] for name, load in loads.items()]
         report.table(f"{table.rows} rows into a table with a primary key", ["Load", "Seconds", "CPU seconds"], rows)
-        if stele.query(f"select count(*) from ingested join copied using ({', '.join(table.columns)})")() != [(table.rows,)]:
+        # One join of the whole tables would determine the peak memory.
+        [(last,)] = stele.query("select max(l_orderkey) from ingested")()
+        equal = f"select count(*) from ingested join copied using ({', '.join(table.columns)}) where copied.l_orderkey between"
+        ranges = [f"{first} and {first + COMPARED_KEYS - 1}" for first in range(0, last + 1, COMPARED_KEYS)]
+        if sum(stele.query(f"{equal} {keys}")()[0][0] for keys in ranges) != table.rows:
             run.fail("COPY and `stele ingest` have stored different rows")
 
 
