@@ -157,10 +157,10 @@ def copy(run: Run) -> None:
         rows = [[name, f"{load.seconds:.2f}", f"{load.cpu_seconds:.2f}"] for name, load in loads.items()]
         report.table(f"{table.rows} rows into a table with a primary key", ["Load", "Seconds", "CPU seconds"], rows)
         # One join of the whole tables would determine the peak memory.
-        [(last,)] = stele.query("select max(l_orderkey) from ingested")()
+        [(last,)] = stele.connection.execute("select max(l_orderkey) from ingested")
         equal = f"select count(*) from ingested join copied using ({', '.join(table.columns)}) where copied.l_orderkey between"
         ranges = [f"{first} and {first + COMPARED_KEYS - 1}" for first in range(0, last + 1, COMPARED_KEYS)]
-        if sum(stele.query(f"{equal} {keys}")()[0][0] for keys in ranges) != table.rows:
+        if sum(count for keys in ranges for (count,) in stele.connection.execute(f"{equal} {keys}".encode())) != table.rows:
             run.fail("COPY and `stele ingest` have stored different rows")
 
 
