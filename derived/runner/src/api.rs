@@ -55,6 +55,9 @@ pub struct DefinitionView {
     pub strategy: String,
     /// The output column that assigns a row to a window. Null if the table has no windows.
     pub time_column: Option<String>,
+    /// The end of its frozen windows. Null if it has none.
+    #[serde(default)]
+    pub frozen_until: Option<String>,
     /// The tables that it reads.
     pub inputs: Vec<InputView>,
     /// The columns of the unique key.
@@ -109,8 +112,11 @@ pub fn get(cluster: &Cluster, name: &str) -> Result<DefinitionView> {
     let artifact = Artifact::from_document(&definition.document)?;
     let catalog = cluster.catalog();
     let input = |i: &derived::artifact::Input| InputView { name: i.name.clone(), why: i.why.clone() };
+    let (published, now) = (catalog.published(definition.table), cluster.clock().now());
+    let frozen = published.map(|p| derived::due::frozen(&artifact, &catalog, now).intersect(&p.windows));
     Ok(DefinitionView {
-        backfill: catalog.published(definition.table).and_then(|p| BackfillStatus::of(&artifact, p, &catalog, cluster.clock().now())),
+        backfill: published.and_then(|p| BackfillStatus::of(&artifact, p, &catalog, now)),
+        frozen_until: frozen.and_then(|frozen| Some(frozen.ranges().last()?.1.to_rfc3339())),
         inputs: artifact.inputs.iter().map(input).collect(),
         strategy: artifact.strategy.name().into(),
         name: artifact.name,

@@ -5,11 +5,27 @@ use crate::support::wait_for;
 
 const HOURLY: &str = "window: {every: hour}\ntime_column: hour\n";
 const DAILY: &str = "window: {every: day}\ntime_column: hour\n";
+const WEEKLY: &str = "window: {every: week}\ntime_column: hour\n";
 const EAGER: &str = "window: {every: day}\ntime_column: hour\neager: true\n";
 
 fn define(project: &Project, name: &str, windows: &str, columns: &str) {
     let sql = format!("select date_trunc('hour', at) as hour, count(*) as n{columns} from raw.events group by 1");
     project.write(&format!("derived/{name}.yaml"), &format!("name: app.{name}\n{windows}key: {{unique: [hour]}}\nsql: {sql}\n"));
+}
+
+/// A project in which `app.a` is built with these windows.
+fn serving(windows: &str) -> Project {
+    let project = Project::served();
+    define(&project, "a", windows, "");
+    project.derived(&["apply"]).ok();
+    project.fresh();
+    project
+}
+
+/// Sets the retention of the events. All of them are older.
+fn expire_events(project: &Project, seconds: u32) {
+    project.write("sources/events.yaml", &format!("{EVENTS}families: {{data: {{gc: {{max_age_seconds: {seconds}}}}}}}\n"));
+    project.derived(&["apply", "--yes"]).ok();
 }
 
 #[test]
@@ -40,13 +56,9 @@ fn a_table_with_other_windows_is_promoted_under_an_old_watermark() {
 
 #[test]
 fn a_table_that_gains_windows_keeps_the_results_of_expired_rows_from_its_start() {
-    let project = Project::served();
-    define(&project, "a", "", "");
-    project.derived(&["apply"]).ok();
-    project.fresh();
+    let project = serving("");
     project.derived(&["pause", "app.a"]).ok();
-    project.write("sources/events.yaml", &format!("{EVENTS}families: {{data: {{gc: {{max_age_seconds: 864000}}}}}}\n"));
-    project.derived(&["apply", "--yes"]).ok();
+    expire_events(&project, 864_000);
     define(&project, "a", DAILY, "");
     project.derived(&["apply", "--yes"]).fails_with(&["the oldest windows cannot be recomputed"]);
     project.derived(&["apply", "--yes", "--keep-frozen"]).fails_with(&["set `start`"]);
@@ -64,4 +76,89 @@ fn a_range_for_a_table_without_windows_gets_a_warning() {
         let done = project.derived(&[command, "app.daily", "app.totals", "--from", "2026-01-02"]);
         assert!(done.code == Some(0) && done.err.contains("app.totals has no windows") && !done.err.contains("app.daily"), "{done:?}");
     }
+}
+
+#[test]
+fn a_frozen_or_future_range_gets_a_warning() {
+    let project = Project::served();
+    assert_eq!(project.derived(&["invalidate", "app.daily"]).err, "");
+    expire_events(&project, 864_000);
+    for (from, warning) in [("2026-01-02", "are frozen"), ("2999-01-01", "in the future")] {
+        let done = project.derived(&["backfill", "app.daily", "--from", from]);
+        assert!(done.code == Some(0) && done.err.contains(warning), "{done:?}");
+    }
+}
+
+#[test]
+fn a_table_loses_its_frozen_rows_with_its_windows_only_by_consent() {
+    let project = serving(DAILY);
+    expire_events(&project, 864_000);
+    define(&project, "a", "", "");
+    project.derived(&["apply", "--yes"]).fails_with(&["keep its `window`"]);
+    project.derived(&["apply", "--yes", "--keep-frozen"]).fails_with(&["keep its `window`"]);
+    project.derived(&["apply", "--yes", "--env", "dev"]).ok();
+    project.fresh();
+    project.derived(&["promote", "dev"]).fails_with(&["keep its `window`"]);
+    assert!(project.sql("select sum(n) from app.a").contains("300"));
+    project.derived(&["apply", "--yes", "--drop-frozen"]).ok();
+    project.fresh();
+    assert!(!project.sql("select sum(n) from app.a").contains("300"));
+}
+
+#[test]
+fn kept_rows_survive_other_window_boundaries() {
+    let project = Project::served();
+    // The events begin on a Thursday, at midnight UTC.
+    let changes = [("a", WEEKLY), ("b", "window: {every: day, zone: Asia/Tokyo}\ntime_column: hour\n")];
+    for (name, _) in changes {
+        define(&project, name, DAILY, "");
+    }
+    project.derived(&["apply"]).ok();
+    project.fresh();
+    expire_events(&project, 864_000);
+    for (name, windows) in changes {
+        define(&project, name, windows, ", sum(cents) as cents");
+    }
+    project.derived(&["apply", "--yes", "--keep-frozen"]).ok();
+    project.fresh();
+    for (name, _) in changes {
+        assert!(project.sql(&format!("select sum(n) from app.{name} where cents is null")).contains("300"), "{name}");
+    }
+}
+
+#[test]
+fn a_window_that_freezes_before_it_is_complete_cannot_be_kept() {
+    let project = serving(EAGER);
+    expire_events(&project, 1);
+    define(&project, "a", WEEKLY, ", sum(cents) as cents");
+    project.derived(&["apply", "--yes", "--keep-frozen"]).fails_with(&["frozen before it is complete"]);
+}
+
+#[test]
+fn a_later_start_warns_of_the_earlier_rows_or_drops_them() {
+    let project = serving(DAILY);
+    define(&project, "a", &format!("{DAILY}start: 2026-01-04\n"), "");
+    let plan = project.derived(&["plan"]);
+    assert!(format!("{plan:?}").contains("its rows before 2026-01-04T00:00:00Z stay"), "{plan:?}");
+    project.derived(&["apply", "--yes", "--drop-frozen"]).ok();
+    project.fresh();
+    assert!(project.sql("select sum(n) from app.a").contains("150"));
+}
+
+#[test]
+fn a_backfill_does_not_wait_for_the_open_window_of_a_table_that_was_eager() {
+    let project = serving(EAGER);
+    define(&project, "a", DAILY, "");
+    let applied = project.derived(&["apply"]);
+    assert!(format!("{applied:?}").contains("not updated until their window is complete"), "{applied:?}");
+    project.derived(&["backfill", "app.a", "--hold-downstream"]).ok();
+    wait_for("the end of the backfill", || (!project.derived(&["status", "--json"]).out.contains("holds_downstream")).then_some(()));
+}
+
+#[test]
+fn a_replacement_without_a_window_to_compute_says_so() {
+    let project = serving("");
+    define(&project, "a", &format!("{DAILY}start: 2999-01-01\n"), "");
+    project.derived(&["apply", "--yes"]).ok();
+    project.derived(&["status", "--wait"]).fails_with(&["has no window to compute yet"]);
 }

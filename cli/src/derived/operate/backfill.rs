@@ -51,7 +51,9 @@ pub async fn run(args: BackfillArgs) -> Result<ExitCode> {
     for table in &tables {
         let request = client.request(Method::POST, &["derived", table, verb]);
         client.done(if args.release { request } else { request.json(&body) }).await?;
-        args.times.warn_if_ignored(&client, table).await;
+        if !args.release {
+            args.times.warn_if_ignored(&client, table).await;
+        }
         if !args.json {
             println!("{table} {outcome}");
         }

@@ -177,6 +177,10 @@ pub async fn permanent_failure(client: &Client, tables: &[String]) -> Result<Opt
 }
 
 fn explain(table: &TableStatus) -> String {
+    if table.state == TableState::Fresh && table.version == 0 {
+        let why: String = table.waits.iter().map(|wait| format!("; {}", wait.why)).collect();
+        return format!("{} has no window to compute yet, so the old table serves until it has one{why}", table.table);
+    }
     if table.state == TableState::Fresh {
         return format!(
             "{} does not serve yet: it, or a table that is rebuilt with it, has not caught up; see `stele derived status`",

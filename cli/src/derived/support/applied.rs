@@ -3,7 +3,7 @@
 use crate::client::Client;
 use anyhow::{Result, bail};
 use clap::Args;
-use common::time::Micros;
+use common::time::{Micros, SystemClock};
 use derived::project::select::Selection;
 use reqwest::Method;
 use runner::api::DefinitionView;
@@ -32,11 +32,15 @@ pub struct TimesArgs {
 }
 
 impl TimesArgs {
-    /// Warns if there is a range and the table has no windows.
+    /// Warns if the table will not recompute exactly this range.
     pub async fn warn_if_ignored(&self, client: &Client, table: &str) {
-        let has_no_windows = |definition: DefinitionView| definition.time_column.is_none();
-        if self.from.or(self.to).is_some() && client.get(&["derived", table]).await.is_ok_and(has_no_windows) {
+        let Ok(DefinitionView { time_column, frozen_until, .. }) = client.get(&["derived", table]).await else { return };
+        if time_column.is_none() && self.from.or(self.to).is_some() {
             eprintln!("warning: {table} has no windows, so --from and --to do not apply: all of it is recomputed");
+        } else if let Some(until) = frozen_until.filter(|until| self.from < Micros::parse(until).ok()) {
+            eprintln!("warning: the windows of {table} before {until} are frozen, and are not recomputed");
+        } else if self.from > Some(SystemClock::shared().now()) {
+            eprintln!("warning: --from is in the future, and {table} computes no future windows");
         }
     }
 }

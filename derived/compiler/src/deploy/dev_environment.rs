@@ -1,5 +1,6 @@
 //! Development environments: how they read production's tables, and the preconditions for promotion and rollback.
 
+use super::plan::{NEEDS_WINDOWS, lost_without_windows};
 use crate::artifact::{Artifact, has_history};
 use crate::due::frozen;
 use common::time::Micros;
@@ -43,6 +44,10 @@ pub fn check_promotion(catalog: &Catalog, members: &[&Definition], now: Micros) 
                 "promoting '{}' would replace the scd2 history of production: apply the change to production, or {again} with --drop-frozen",
                 member.name
             )));
+        }
+        let loses_windows = |serving| lost_without_windows(catalog, serving, &artifact, now) > 0;
+        if !trial.drops_frozen && catalog.definition(&artifact.name).is_some_and(loses_windows) {
+            return Err(Error::refused(format!("cannot promote '{}': {NEEDS_WINDOWS}", member.name)));
         }
         if let Some((from, _)) = lost(catalog, member, &artifact, now).ranges().first().filter(|_| !trial.drops_frozen) {
             return Err(Error::refused(format!(

@@ -19,6 +19,7 @@ mod seeds;
 mod sources;
 mod widening;
 
+pub(super) use frozen::{NEEDS_WINDOWS, lost_without_windows};
 pub use sources::SourceChange;
 pub(crate) use sources::loses_tag;
 
@@ -277,7 +278,11 @@ impl<'a> PlanBuilder<'a> {
         if entry.change == Change::Added {
             entry.warnings.extend(self.never_built(artifact));
         }
-        if self.is_beside(artifact, entry, stay.dropped) {
+        let is_beside = self.is_beside(artifact, entry, stay.dropped);
+        if matches!(entry.change, Change::Changed | Change::Metadata) && !(is_beside && self.options.environment.is_empty()) {
+            entry.warnings.extend(serving.into_iter().flat_map(|serving| self.stale_rows(artifact, serving)));
+        }
+        if is_beside {
             let widens = entry.change == Change::Additive && serving.is_some_and(|serving| self.may_widen(artifact, serving));
             self.beside.insert(artifact.name.clone());
             if let Some(old) = entry.renamed_from.take() {
@@ -349,8 +354,8 @@ impl<'a> PlanBuilder<'a> {
     /// Windows that have been published, and so are computed anew.
     fn windows(&self, artifact: &Artifact, serving: &Definition) -> u64 {
         let Some(published) = self.catalog.published(serving.table) else { return 0 };
-        let sampled =
-            self.served(artifact, published).intersect(&RangeSet::of(self.sample.from(artifact).unwrap_or(Micros::MIN), Micros::MAX));
+        let start = artifact.window.as_ref().and_then(|w| Some(w.windows.floor(w.start?))).max(self.sample.from(artifact));
+        let sampled = self.served(artifact, published).intersect(&RangeSet::of(start.unwrap_or(Micros::MIN), Micros::MAX));
         match &artifact.window {
             Some(_) => frozen::count(artifact, &sampled),
             None => u64::from(published.version.0 > 0),

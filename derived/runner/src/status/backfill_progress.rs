@@ -2,7 +2,8 @@
 
 use common::time::Micros;
 use common::version::RangeSet;
-use derived::{Artifact, due};
+use derived::Artifact;
+use derived::due::{self, Decider, Decision};
 use protocol::catalog::{Catalog, Definition, RefreshState};
 use protocol::rpc::master::{Command, RunCommand};
 use serde::{Deserialize, Serialize};
@@ -41,18 +42,27 @@ impl BackfillStatus {
     }
 }
 
-/// The orders that end backfills of which nothing more becomes: no run computes what is left of them.
+/// The orders that take windows out of backfills: those that wait for the watermark, and in the end those that no run computes.
 #[must_use]
-pub fn given_up(catalog: &Catalog, artifacts: &BTreeMap<String, Arc<Artifact>>, now: Micros) -> Vec<Command> {
+pub fn given_up(catalog: &Catalog, artifacts: &BTreeMap<String, Arc<Artifact>>, decisions: &Decider, now: Micros) -> Vec<Command> {
     let order = |definition: &Arc<Definition>| {
         let (artifact, published) = (artifacts.get(&definition.name)?, catalog.published(definition.table)?);
-        if published.backfill.is_none() || BackfillStatus::of(artifact, published, catalog, now).is_some() {
-            return None;
-        }
-        let order = RunCommand::GiveUp { windows: lost(artifact, published, catalog, now) };
-        Some(Command::OrderRuns { name: definition.name.clone(), order })
+        let backfill = published.backfill.as_ref()?;
+        let windows = match BackfillStatus::of(artifact, published, catalog, now) {
+            None => lost(artifact, published, catalog, now),
+            Some(_) => postponed(artifact, published, decisions.of(&definition.name)?, now)
+                .filter(|windows| catalog.ingesting.is_empty() && !windows.intersect(&backfill.windows).is_empty())?,
+        };
+        Some(Command::OrderRuns { name: definition.name.clone(), order: RunCommand::GiveUp { windows } })
     };
     catalog.definitions.values().filter_map(order).collect()
+}
+
+/// Incomplete windows beyond the watermark. They are published if the table was eager, or had shorter windows.
+fn postponed(artifact: &Artifact, published: &RefreshState, decision: &Decision, now: Micros) -> Option<RangeSet> {
+    let first = decision.beyond_watermark.filter(|_| decision.held_by.is_empty())?;
+    let complete = artifact.window.as_ref()?.windows.align_in(&published.complete.intersect(&RangeSet::of(Micros::MIN, now)));
+    Some(RangeSet::of(first.start, Micros::MAX).subtract(&complete))
 }
 
 /// Windows that no run computes any more, whoever asks for it.
@@ -109,7 +119,7 @@ mod tests {
         let artifacts = BTreeMap::from([(artifact.name.clone(), Arc::new(artifact.clone()))]);
         let mut ended = |until: i64| {
             catalog.published.insert(TableId(1), Arc::new(with(RangeSet::of(day(0), day(until)))));
-            given_up(&catalog, &artifacts, day(10))
+            given_up(&catalog, &artifacts, &Decider::default(), day(10))
         };
         assert!(ended(9).is_empty(), "it goes on");
         let ended = ended(8);

@@ -4,13 +4,13 @@
 //! A forward-only change keeps all windows before a given time.
 
 use super::{Change, Entry, PlanBuilder};
-use crate::artifact::Artifact;
 use crate::artifact::retained_history::{Frozen, RetainedHistory};
+use crate::artifact::{Artifact, OutputWindow};
 use crate::definition::problem::Problem;
 use crate::due;
 use common::time::Micros;
 use common::version::RangeSet;
-use protocol::catalog::{Definition, RefreshState};
+use protocol::catalog::{Catalog, Definition, RefreshState};
 
 /// What happens to the existing windows of one changed definition.
 #[derive(Default)]
@@ -43,13 +43,22 @@ impl PlanBuilder<'_> {
         }
         let is_other = matches!(entry.change, Change::Changed | Change::Additive | Change::Breaking);
         let (Some(serving), true, true) = (serving, is_other, !is_dev || keeps) else { return Retention::default() };
-        let (frozen, later) = self.left(artifact, serving);
-        entry.frozen = count(artifact, &frozen);
-        let undecided = frozen.subtract(&later);
         let mut refuse = |why: String| {
             problems.push(Problem::in_file(&artifact.file, format!("{}: {why}", artifact.name)));
             Retention::default()
         };
+        let drops = self.options.frozen == Some(Frozen::Drop);
+        let Some(window) = &artifact.window else {
+            entry.frozen = lost_without_windows(self.catalog, serving, artifact, self.options.now);
+            return match entry.frozen > 0 && !drops {
+                true => refuse(NEEDS_WINDOWS.into()),
+                false => Retention { earlier: None, dropped: entry.frozen > 0 },
+            };
+        };
+        let Some(published) = self.catalog.published(serving.table) else { return Retention::default() };
+        let (frozen, later) = self.left(artifact, serving);
+        entry.frozen = count(artifact, &frozen);
+        let undecided = frozen.subtract(&later);
         if !undecided.is_empty() && self.options.frozen.is_none() {
             let n = if has_no_start(&undecided) { "the oldest".to_owned() } else { count(artifact, &undecided).to_string() };
             return refuse(format!(
@@ -57,8 +66,8 @@ impl PlanBuilder<'_> {
             ));
         }
         let kept = if keeps { frozen.union(&later) } else { later };
-        let dropped = self.options.frozen == Some(Frozen::Drop) && !undecided.is_empty();
-        let table = self.catalog.table_by_id(serving.table).filter(|_| !kept.is_empty());
+        let is_cut_off = !before_start(window, published, self.options.now).subtract(&kept).is_empty();
+        let dropped = drops && (is_cut_off || !undecided.is_empty());
         // An environment's table of the same form begins as a clone, with all rows.
         let beside = if is_dev { entry.change != Change::Changed } else { self.is_beside(artifact, entry, dropped) };
         if beside && has_no_start(&kept) {
@@ -66,6 +75,16 @@ impl PlanBuilder<'_> {
                 "cannot keep the rows of earlier windows: the serving table has no windows, so set `start` to the first one".into(),
             );
         }
+        let served = self.served(artifact, published);
+        let copyable_until = self.copyable_until(artifact, window, &served);
+        if beside && kept.meets(copyable_until, Micros::MAX) {
+            return refuse(format!(
+                "cannot keep the rows of the window from {copyable_until}, which is frozen before it is complete: use shorter windows or a longer retention, or choose --drop-frozen"
+            ));
+        }
+        // In place, nothing is copied, so a window must be published as a whole.
+        let kept = if beside { kept } else { window.windows.align_in(&kept.intersect(&served)) };
+        let table = self.catalog.table_by_id(serving.table).filter(|_| !kept.is_empty());
         let columns: Vec<&str> = artifact.columns.iter().map(|c| c.name.as_str()).collect();
         match table.map(|old| RetainedHistory::of(&artifact.spec, &columns, old, kept, beside)).transpose() {
             Ok(earlier) => Retention { earlier, dropped },
@@ -81,15 +100,40 @@ impl PlanBuilder<'_> {
         never.iter().filter_map(|(why, windows)| Some(format!("windows before {}: {why}", windows.ranges().last()?.1))).collect()
     }
 
-    /// Published windows that cannot be computed anew, and those that nobody wants anew; whole ones.
+    /// The new windows that cannot be recomputed, and those that a forward-only change leaves alone. The serving table has at
+    /// least a part of each.
     pub(super) fn left(&self, artifact: &Artifact, serving: &Definition) -> (RangeSet, RangeSet) {
         let (Some(window), Some(published)) = (&artifact.window, self.catalog.published(serving.table)) else { return Default::default() };
-        let whole = |set: RangeSet| RangeSet::all().subtract(&window.windows.align_out(&RangeSet::all().subtract(&set)));
-        let before = |at: Micros| RangeSet::of(Micros::MIN, window.windows.floor(at));
         let served = self.served(artifact, published);
+        let before = |at: Micros| RangeSet::of(Micros::MIN, window.windows.floor(at).min(self.copyable_until(artifact, window, &served)));
         let frozen = due::frozen(artifact, self.catalog, self.options.now).intersect(&served);
         let later = self.options.forward_only.map_or_else(RangeSet::empty, before).intersect(&served);
-        (whole(frozen), whole(later))
+        (window.windows.align_out(&frozen), window.windows.align_out(&later))
+    }
+
+    /// The end of the new windows that a replacement can copy. It could be promoted before a later one runs.
+    fn copyable_until(&self, artifact: &Artifact, window: &OutputWindow, served: &RangeSet) -> Micros {
+        let open = if artifact.timing.eager { window.windows.next(self.options.now) } else { self.options.now };
+        window.windows.floor(served.ranges().last().map_or(open, |last| last.1.min(open)))
+    }
+
+    /// Warns of rows that a table keeps when it is changed in place or cloned, although its new definition does not compute them.
+    pub(super) fn stale_rows(&self, artifact: &Artifact, serving: &Definition) -> Vec<String> {
+        let (Some(window), Some(published)) = (&artifact.window, self.catalog.published(serving.table)) else { return Vec::new() };
+        let mut warnings = Vec::new();
+        let cut_off = before_start(window, published, self.options.now);
+        if let Some((_, start)) = cut_off.ranges().last().filter(|_| serving.fingerprint != artifact.fingerprint) {
+            warnings.push(format!(
+                "its rows before {start} stay, and are no longer updated: to remove them, apply this change to production with --drop-frozen"
+            ));
+        }
+        let is_delayed = |old: Artifact| old.timing.eager || old.window.is_some_and(|old| old.windows != window.windows);
+        let incomplete = published.windows.subtract(&window.windows.align_in(&published.complete));
+        let last = incomplete.ranges().last().filter(|last| !artifact.timing.eager && !published.windows.meets(last.1, Micros::MAX));
+        if let Some((from, _)) = last.filter(|_| Artifact::from_document(&serving.document).is_ok_and(is_delayed)) {
+            warnings.push(format!("its rows from {from} on are not updated until their window is complete, unless you set `eager: true`"));
+        }
+        warnings
     }
 
     /// The times that the serving table has. One without windows has all, of which those from the new `start` until now count.
@@ -97,6 +141,25 @@ impl PlanBuilder<'_> {
         let Some(window) = artifact.window.as_ref().filter(|_| has_no_start(&published.windows)) else { return published.windows.clone() };
         RangeSet::of(window.start.map_or(Micros::MIN, |start| window.windows.floor(start)), window.windows.next(self.options.now))
     }
+}
+
+/// Why a change is refused that would lose windows as [`lost_without_windows`] counts them.
+pub(in crate::deploy) const NEEDS_WINDOWS: &str =
+    "a table without windows cannot keep the rows of frozen windows: keep its `window`, or apply it with --drop-frozen";
+
+/// The number of frozen windows that the serving table loses, if `new` has no windows.
+pub(in crate::deploy) fn lost_without_windows(catalog: &Catalog, serving: &Definition, new: &Artifact, now: Micros) -> u64 {
+    let Some(published) = catalog.published(serving.table).filter(|_| new.window.is_none()) else { return 0 };
+    let Ok(mut old) = Artifact::from_document(&serving.document) else { return 0 };
+    old.inputs.retain(|input| new.input(&input.name).is_some());
+    let stored = published.windows.intersect(&RangeSet::of(old.lowest_start(now), Micros::MAX));
+    count(&old, &due::frozen(&old, catalog, now).intersect(&stored))
+}
+
+/// The published times before a declared `start`, as far as `keep` retains them.
+fn before_start(window: &OutputWindow, published: &RefreshState, now: Micros) -> RangeSet {
+    let start = window.start.map_or(Micros::MIN, |start| window.windows.floor(start));
+    published.windows.intersect(&RangeSet::of(window.kept_from(now).unwrap_or(Micros::MIN), start))
 }
 
 fn has_no_start(windows: &RangeSet) -> bool {
