@@ -22,9 +22,13 @@ fn serving(windows: &str) -> Project {
     project
 }
 
-/// Sets the retention of the events. All of them are older.
-fn expire_events(project: &Project, seconds: u32) {
+/// Declares a retention for the events. All of them are older.
+fn declare_retention(project: &Project, seconds: u32) {
     project.write("sources/events.yaml", &format!("{EVENTS}families: {{data: {{gc: {{max_age_seconds: {seconds}}}}}}}\n"));
+}
+
+fn expire_events(project: &Project, seconds: u32) {
+    declare_retention(project, seconds);
     project.derived(&["apply", "--yes"]).ok();
 }
 
@@ -124,6 +128,29 @@ fn kept_rows_survive_other_window_boundaries() {
     for (name, _) in changes {
         assert!(project.sql(&format!("select sum(n) from app.{name} where cents is null")).contains("300"), "{name}");
     }
+}
+
+#[test]
+fn a_retention_that_is_shortened_in_the_same_apply_freezes_windows() {
+    let project = serving(DAILY);
+    declare_retention(&project, 864_000);
+    define(&project, "a", WEEKLY, ", sum(cents) as cents");
+    project.derived(&["apply", "--yes"]).fails_with(&["cannot be recomputed"]);
+    project.derived(&["apply", "--yes", "--keep-frozen"]).ok();
+    project.fresh();
+    assert!(project.sql("select sum(n) from app.a where cents is null").contains("300"));
+}
+
+#[test]
+fn a_longer_retention_warns_of_frozen_windows_once_the_rows_cannot_return() {
+    let project = Project::served();
+    expire_events(&project, 8_640_000);
+    expire_events(&project, 864_000);
+    declare_retention(&project, 8_640_000);
+    let warns = || format!("{:?}", project.derived(&["plan"])).contains("such as those of app.daily before");
+    assert!(!warns(), "the grace period keeps the rows");
+    project.run(&["admin", "compact", "raw.events"]).ok();
+    wait_for("the warning", || warns().then_some(()));
 }
 
 #[test]

@@ -37,6 +37,7 @@ use protocol::catalog::{Catalog, Definition};
 use protocol::environment::{NEXT, name_in, split};
 use sample::Sample;
 use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What becomes of one definition.
@@ -199,12 +200,17 @@ pub fn plan(compiled: &Compiled, catalog: &Catalog, options: PlanOptions<'_>) ->
         plan.create.extend(compiled.seeds.iter().map(|s| &s.spec).filter(|s| catalog.table(&s.name).is_none()).cloned());
     }
     sources::place(compiled, catalog, options, &mut plan);
+    for change in &mut plan.change {
+        change.warnings.extend(frozen::unfreezing_warning(catalog, &change.spec, options.now));
+    }
     let defined = compiled.nodes.iter().map(|node| node.name.as_str()).collect();
     let beside = seeds::apart(compiled, catalog, options, &mut plan.remove);
     let production = catalog.definitions.values().filter(|d| d.environment().is_empty());
     let base = production.map(|d| d.applied_at).max().unwrap_or_default();
     let sample = options.sample_from.map(|from| Sample::of(compiled, from)).unwrap_or_default();
-    let mut builder = PlanBuilder { catalog, options, defined, beside, base, sample };
+    let specs = plan.change.iter().map(|change| &change.spec).chain(compiled.artifacts().map(|artifact| &artifact.spec));
+    let expiring = frozen::with_shorter_retentions(catalog, specs);
+    let mut builder = PlanBuilder { catalog, expiring, options, defined, beside, base, sample };
     for node in &compiled.nodes {
         let (note, repair) = (compiled.notes.get(&node.name).cloned(), compiled.repairs.get(&node.name).cloned());
         let mut entry = Entry { note, repair, ..Entry::of(&node.name, &node.file) };
@@ -247,6 +253,8 @@ impl Entry {
 /// Decides where each definition is built, in dependency order.
 struct PlanBuilder<'a> {
     catalog: &'a Catalog,
+    /// The catalog that decides which windows are frozen once the plan is applied.
+    expiring: Cow<'a, Catalog>,
     options: PlanOptions<'a>,
     /// Names that the project has definitions of.
     defined: BTreeSet<&'a str>,

@@ -8,9 +8,14 @@ use crate::artifact::retained_history::{Frozen, RetainedHistory};
 use crate::artifact::{Artifact, OutputWindow};
 use crate::definition::problem::Problem;
 use crate::due;
+use common::schema::{Table, TableSpec};
 use common::time::Micros;
 use common::version::RangeSet;
 use protocol::catalog::{Catalog, Definition, RefreshState};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 /// What happens to the existing windows of one changed definition.
 #[derive(Default)]
@@ -49,7 +54,7 @@ impl PlanBuilder<'_> {
         };
         let drops = self.options.frozen == Some(Frozen::Drop);
         let Some(window) = &artifact.window else {
-            entry.frozen = lost_without_windows(self.catalog, serving, artifact, self.options.now);
+            entry.frozen = lost_without_windows(&self.expiring, serving, artifact, self.options.now);
             return match entry.frozen > 0 && !drops {
                 true => refuse(NEEDS_WINDOWS.into()),
                 false => Retention { earlier: None, dropped: entry.frozen > 0 },
@@ -96,7 +101,7 @@ impl PlanBuilder<'_> {
     pub(super) fn never_built(&self, artifact: &Artifact) -> Vec<String> {
         let start = artifact.window.as_ref().and_then(|w| Some(w.windows.floor(w.start?)));
         let declared = start.map_or_else(RangeSet::empty, |start| RangeSet::of(start, self.options.now));
-        let never = due::why_frozen(artifact, self.catalog, self.options.now, &declared);
+        let never = due::why_frozen(artifact, &self.expiring, self.options.now, &declared);
         never.iter().filter_map(|(why, windows)| Some(format!("windows before {}: {why}", windows.ranges().last()?.1))).collect()
     }
 
@@ -106,7 +111,7 @@ impl PlanBuilder<'_> {
         let (Some(window), Some(published)) = (&artifact.window, self.catalog.published(serving.table)) else { return Default::default() };
         let served = self.served(artifact, published);
         let before = |at: Micros| RangeSet::of(Micros::MIN, window.windows.floor(at).min(self.copyable_until(artifact, window, &served)));
-        let frozen = due::frozen(artifact, self.catalog, self.options.now).intersect(&served);
+        let frozen = due::frozen(artifact, &self.expiring, self.options.now).intersect(&served);
         let later = self.options.forward_only.map_or_else(RangeSet::empty, before).intersect(&served);
         (window.windows.align_out(&frozen), window.windows.align_out(&later))
     }
@@ -128,9 +133,11 @@ impl PlanBuilder<'_> {
             ));
         }
         let is_delayed = |old: Artifact| old.timing.eager || old.window.is_some_and(|old| old.windows != window.windows);
-        let incomplete = published.windows.subtract(&window.windows.align_in(&published.complete));
-        let last = incomplete.ranges().last().filter(|last| !artifact.timing.eager && !published.windows.meets(last.1, Micros::MAX));
-        if let Some((from, _)) = last.filter(|_| Artifact::from_document(&serving.document).is_ok_and(is_delayed)) {
+        let complete_until = published.complete.ranges().last().map(|last| last.1).or(published.windows.ranges().first().map(|r| r.0));
+        let from = complete_until.filter(|_| !artifact.timing.eager).map(|at| window.windows.floor(at.min(self.options.now)));
+        if let Some(from) = from.filter(|from| published.windows.meets(*from, Micros::MAX))
+            && Artifact::from_document(&serving.document).is_ok_and(is_delayed)
+        {
             warnings.push(format!("its rows from {from} on are not updated until their window is complete, unless you set `eager: true`"));
         }
         warnings
@@ -141,6 +148,39 @@ impl PlanBuilder<'_> {
         let Some(window) = artifact.window.as_ref().filter(|_| has_no_start(&published.windows)) else { return published.windows.clone() };
         RangeSet::of(window.start.map_or(Micros::MIN, |start| window.windows.floor(start)), window.windows.next(self.options.now))
     }
+}
+
+/// The catalog with those of the new `specs` that shorten a retention. A longer one brings no rows back.
+pub(super) fn with_shorter_retentions<'a, 'b>(catalog: &'a Catalog, specs: impl Iterator<Item = &'b TableSpec>) -> Cow<'a, Catalog> {
+    let shortened = |spec: &TableSpec| {
+        let old = catalog.table(&spec.name).filter(|old| !old.is_metrics() && old.spec != *spec)?;
+        let new = Table::create(old.id, old.kind, spec.clone()).ok()?;
+        (new.max_age()? < old.max_age().unwrap_or(Duration::MAX)).then(|| (old.id, Arc::new(new)))
+    };
+    let shortened: BTreeMap<_, _> = specs.filter_map(shortened).collect();
+    if shortened.is_empty() {
+        return Cow::Borrowed(catalog);
+    }
+    let tables = catalog.tables.iter().map(|table| shortened.get(&table.id).unwrap_or(table).clone()).collect();
+    Cow::Owned(Catalog { tables, ..catalog.clone() })
+}
+
+/// Warns if `spec` lengthens the retention of a table whose readers have frozen windows. The catalog does not record up to when
+/// rows have expired, so those windows count as computable again.
+pub(super) fn unfreezing_warning(catalog: &Catalog, spec: &TableSpec, now: Micros) -> Option<String> {
+    let old = catalog.table(&spec.name).filter(|old| !old.is_metrics() && old.spec != *spec)?;
+    let (was, is) = (old.max_age()?, Table::create(old.id, old.kind, spec.clone()).ok()?.max_age());
+    if is.is_some_and(|is| is <= was) || old.can_return_to(spec, now) {
+        return None;
+    }
+    catalog.definitions.values().filter(|reader| reader.environment().is_empty()).find_map(|reader| {
+        let published = catalog.published(reader.table).filter(|p| p.inputs.iter().any(|followed| followed.input == old.id))?;
+        let frozen = due::frozen(&Artifact::from_document(&reader.document).ok()?, catalog, now).intersect(&published.windows);
+        let (name, until) = (&reader.name, frozen.ranges().last()?.1);
+        Some(format!(
+            "the longer retention unfreezes windows of its readers, such as those of {name} before {until}: unless you load the expired rows again, a late row, a backfill or a change without --forward-only recomputes them without those rows"
+        ))
+    })
 }
 
 /// Why a change is refused that would lose windows as [`lost_without_windows`] counts them.
