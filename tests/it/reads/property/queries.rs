@@ -98,6 +98,8 @@ impl Queries<'_> {
             // Which of 0 and -0 is the extreme, and how NaN compares, depends on the order of rows.
             (_, ValueType::Float64) => format!("sum({column})"),
             (2, _) => format!("count(distinct {column})"),
+            // This column has the extreme integers, whose sum fails with an overflow.
+            (3, ValueType::Int64) if column == "n" => "sum(n % 1000000)".into(),
             (3, ValueType::Int64) => format!("sum({column})"),
             _ => format!("{}({column})", self.random.pick(&["min", "max"])),
         };
