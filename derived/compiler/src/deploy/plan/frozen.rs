@@ -84,7 +84,7 @@ impl PlanBuilder<'_> {
         let copyable_until = self.copyable_until(artifact, window, &served);
         if beside && kept.meets(copyable_until, Micros::MAX) {
             return refuse(format!(
-                "cannot keep the rows of the window from {copyable_until}, which is frozen before it is complete: use shorter windows or a longer retention, or choose --drop-frozen"
+                "cannot keep the rows of the window from {copyable_until}, which is frozen before it is complete: use shorter windows, or choose --drop-frozen"
             ));
         }
         // In place, nothing is copied, so a window must be published as a whole.
@@ -129,7 +129,7 @@ impl PlanBuilder<'_> {
         let cut_off = before_start(window, published, self.options.now);
         if let Some((_, start)) = cut_off.ranges().last().filter(|_| serving.fingerprint != artifact.fingerprint) {
             warnings.push(format!(
-                "its rows before {start} stay, and are no longer updated: to remove them, apply this change to production with --drop-frozen"
+                "its rows before {start} stay, and are no longer updated: to remove them and all frozen windows, apply this change to production with --drop-frozen"
             ));
         }
         let is_delayed = |old: Artifact| old.timing.eager || old.window.is_some_and(|old| old.windows != window.windows);
