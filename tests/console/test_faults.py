@@ -131,7 +131,8 @@ def test_the_heat_map_survives_a_leader_change(cluster, visit):
     expect(console.row("Masters", leader.address)).to_contain_text("silent")
     expect(console.row("Masters", "leader")).to_contain_text(cluster.leader().address)
     wait_for_leader(follower)
-    console.open(f"heatmap?table={HOT}&window=15m")
+    # The load was sent at the start of the suite, which can take over 15 minutes.
+    console.open(f"heatmap?table={HOT}&window=1h")
     expect(console.page.locator(".heat .hottest")).to_have_text(f"user_id={BIG}")
     expect(console.card("Hottest keys").locator("tbody td").first).to_have_text(f"user_id={BIG}")
 

@@ -11,7 +11,9 @@ pub use crate::deploy::preview::{PreviewOptions, preview};
 pub use crate::deploy::rights::DeployRights;
 pub use crate::deploy::stream_history::stream_history_warning;
 pub use crate::ops::audit::{Audited, AuditedTest, audit};
-pub use crate::ops::commands::{UnderWayView, backfill, cancel, invalidate, pause, release, table_of, under_way, under_way_of};
+pub use crate::ops::commands::{
+    BackfillOptions, UnderWayView, backfill, cancel, invalidate, pause, release, table_of, under_way, under_way_of,
+};
 pub use crate::ops::describe::{Rendered, explain, lineage, render};
 pub use crate::ops::table_diff::{Differences, Example, diff, tables_apart};
 pub use crate::ops::verify::{Repair, Verified};

@@ -2,7 +2,7 @@
 //!
 //! The state's version grows only if the entry changed something.
 
-use super::derived::{change_log, claims, commands, definitions, environments, publishing, resync, retirement, seeds};
+use super::derived::{change_log, claims, commands, definitions, environments, expired_inputs, publishing, resync, retirement, seeds};
 use super::tables::{
     alerts, ddl, indexes, maintenance, managed_backups, quarantine, retention, snapshots, subjects, system, table_procedures, watermarks,
 };
@@ -39,6 +39,7 @@ pub fn apply(state: &mut ClusterState, entry: &Entry) -> Result<Reply> {
             undo::follow_command(state, &mut next, &command.0, entry.at)?;
             retention::follow_command(state, &mut next, entry.at)?;
             subjects::follow_command(state, &mut next, entry.at)?;
+            expired_inputs::follow_command(state, &mut next, entry.at);
             change_log::note(state, &mut next, command.0.without_author(), author, audited, entry.at);
             // Release 0.1.0 does not do this, and never applies an audited entry. It follows the audit record, which omits repeats.
             if audited {

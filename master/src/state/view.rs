@@ -124,6 +124,7 @@ fn published(state: &ClusterState, table: TableId, d: &DerivedState) -> RefreshS
         backfill: d.backfill.clone(),
         caught_up: d.caught_up,
         late_rows: d.late_rows,
+        expired: d.expired.clone(),
         resumed: d.resumed,
         runs: d.runs.clone(),
         resyncing: d.unverified,

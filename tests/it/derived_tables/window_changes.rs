@@ -153,6 +153,59 @@ fn a_longer_retention_warns_of_frozen_windows_once_the_rows_cannot_return() {
     wait_for("the warning", || warns().then_some(()));
 }
 
+/// Deletes the events by a retention, and removes the retention.
+fn lose_events(project: &Project) {
+    expire_events(project, 864_000);
+    project.run(&["admin", "flush", "raw.events"]).ok();
+    project.run(&["admin", "compact", "raw.events"]).ok();
+    project.write("sources/events.yaml", EVENTS);
+    project.derived(&["apply", "--yes"]).ok();
+}
+
+/// Adds an event on each day, and checks the number of events that `app.a` then counts.
+fn assert_count_after(project: &Project, days: &[&str], count: u32) {
+    for day in days {
+        project
+            .run(&["sql", "--write", &format!("insert into raw.events (user_id, at, cents) values ('late', '{day}T12:00:00Z', 1)")])
+            .ok();
+    }
+    project.fresh();
+    let found = project.sql("select '<' || sum(n) || '>' as n from app.a");
+    assert!(found.contains(&format!("<{count}>")), "{found}");
+}
+
+#[test]
+fn a_longer_retention_leaves_published_windows_frozen_until_they_are_unfrozen() {
+    let project = serving(DAILY);
+    lose_events(&project);
+    project.derived(&["backfill", "app.a", "--wait"]).ok();
+    // The second day precedes all published windows.
+    assert_count_after(&project, &["2026-01-02", "2025-12-30"], 301);
+    assert!(project.derived(&["status", "app.a"]).ok().contains("--unfreeze"));
+    project.derived(&["backfill", "app.a", "--from", "2026-01-02", "--to", "2026-01-03", "--unfreeze", "--wait"]).ok();
+    assert_count_after(&project, &["2026-01-03"], 252);
+}
+
+#[test]
+fn windows_stay_frozen_through_rebuilds_after_a_longer_retention() {
+    let project = serving(DAILY);
+    lose_events(&project);
+    for columns in [", sum(cents) as cents", ", max(cents) as most"] {
+        define(&project, "a", DAILY, columns);
+        project.derived(&["apply", "--yes"]).fails_with(&["cannot be recomputed"]);
+        project.derived(&["apply", "--yes", "--keep-frozen"]).ok();
+        assert_count_after(&project, &["2026-01-02"], 300);
+    }
+}
+
+#[test]
+fn a_retention_that_is_taken_back_in_its_grace_period_freezes_nothing() {
+    let project = serving(DAILY);
+    expire_events(&project, 864_000);
+    project.derived(&["rollback"]).ok();
+    assert_count_after(&project, &["2026-01-02"], 301);
+}
+
 #[test]
 fn a_window_that_freezes_before_it_is_complete_cannot_be_kept() {
     let project = serving(EAGER);

@@ -27,8 +27,11 @@ pub struct BackfillArgs {
     /// Make downstream tables wait until the whole range is published, or until the table is paused or fails permanently.
     #[arg(long)]
     hold_downstream: bool,
+    /// Include the windows that an earlier, shorter retention has frozen. Load their expired input rows again first, or their results are lost.
+    #[arg(long)]
+    unfreeze: bool,
     /// Release the downstream tables that a backfill holds, without starting a new backfill.
-    #[arg(long, conflicts_with_all = ["hold_downstream", "from", "to", "wait"])]
+    #[arg(long, conflicts_with_all = ["hold_downstream", "unfreeze", "from", "to", "wait"])]
     release: bool,
     /// Show progress until all windows are published. `stele derived status` also shows it.
     #[arg(long)]
@@ -44,9 +47,13 @@ pub struct BackfillArgs {
 pub async fn run(args: BackfillArgs) -> Result<ExitCode> {
     let client = args.url.client()?;
     let tables = args.tables.some(&client).await?;
-    let body = json!({
+    let mut body = json!({
         "from": args.times.from.map(Micros::to_rfc3339), "to": args.times.to.map(Micros::to_rfc3339), "hold_downstream": args.hold_downstream,
     });
+    // Earlier gateways reject the field.
+    if args.unfreeze {
+        body["unfreeze"] = true.into();
+    }
     let (verb, outcome) = if args.release { ("release", "no longer holds its readers") } else { ("backfill", "is due again") };
     for table in &tables {
         let request = client.request(Method::POST, &["derived", table, verb]);

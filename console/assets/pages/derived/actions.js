@@ -75,15 +75,22 @@ export function backfill(table, hasWindows, range) {
     fields: [
       ...(hasWindows ? times : []),
       { name: "hold", label: "Make downstream tables wait until all of it is published", checkbox: true },
+      ...(hasWindows ? [{ name: "unfreeze", label: "Overwrite windows that an earlier retention has frozen", checkbox: true }] : []),
     ],
     command: (values) => [
       ...["derived", "backfill", table],
       ...option("--from", values("from")),
       ...option("--to", values("to")),
       values("hold") !== "" && "--hold-downstream",
+      Boolean(values("unfreeze")) && "--unfreeze",
     ],
     request: (values) =>
-      post(table, "backfill", { from: values("from") || null, to: values("to") || null, hold_downstream: values("hold") !== "" }),
+      post(table, "backfill", {
+        from: values("from") || null,
+        to: values("to") || null,
+        hold_downstream: values("hold") !== "",
+        ...(values("unfreeze") ? { unfreeze: true } : {}),
+      }),
     done: `The backfill of ${table} is requested.`,
   };
 }

@@ -10,13 +10,15 @@ use protocol::catalog::Catalog;
 use protocol::environment::{is_user_defined, split};
 use std::sync::Arc;
 
-/// Windows that read what an input no longer holds, by its GC rule.
+/// Windows that read what an input no longer holds, by its GC rule or by an earlier, shorter one.
 ///
 /// Where no time says from when on a window reads an input, every window might, and none would ever run. There the complete ones are
 /// frozen that begin before the input's oldest row: computed anew, they would lose the rows of their own time.
 #[must_use]
 pub fn frozen(artifact: &Artifact, catalog: &Catalog, now: Micros) -> RangeSet {
-    by_input(artifact, catalog, now).fold(RangeSet::empty(), |all, (_, windows)| all.union(&windows))
+    by_input(artifact, catalog, now)
+        .chain(by_earlier_retention(artifact, catalog))
+        .fold(RangeSet::empty(), |all, (_, windows)| all.union(&windows))
 }
 
 /// The time before which all windows that have rows are [`frozen`]; [`Micros::MIN`] if there is none.
@@ -34,28 +36,50 @@ pub fn why_frozen(artifact: &Artifact, catalog: &Catalog, now: Micros, windows: 
     if windows.is_empty() {
         return Vec::new();
     }
-    let meant = by_input(artifact, catalog, now).map(|(table, frozen)| (table, frozen.intersect(windows)));
-    let reason = |table: &Table| {
+    let (mut reasons, mut unexplained) = (Vec::new(), windows.clone());
+    for (table, frozen) in by_input(artifact, catalog, now) {
         let setting = retention(table).unwrap_or_default();
-        format!("no run computes them, as they read more than {} keeps ({setting})", table.name)
-    };
-    meant.filter(|(_, frozen)| !frozen.is_empty()).map(|(table, frozen)| (reason(table), frozen)).collect()
+        reasons.push((format!("no run computes them, as they read more than {} keeps ({setting})", table.name), frozen.intersect(windows)));
+        unexplained = unexplained.subtract(&frozen);
+    }
+    for (table, frozen) in by_earlier_retention(artifact, catalog) {
+        let advice = "load those rows again, then run `stele derived backfill --unfreeze`";
+        let reason = format!("they read rows of {} that expired under an earlier retention: {advice}", table.name);
+        reasons.push((reason, frozen.intersect(&unexplained)));
+    }
+    reasons.retain(|(_, frozen)| !frozen.is_empty());
+    reasons
 }
 
 /// Inputs that have dropped rows, and the windows that read such.
 fn by_input<'a>(artifact: &'a Artifact, catalog: &'a Catalog, now: Micros) -> impl Iterator<Item = (&'a Arc<Table>, RangeSet)> {
-    let of_input = move |input: &'a Input| {
-        let (window, table) = (artifact.window.as_ref()?, catalog.table(&input.name)?);
-        let oldest = oldest_row(artifact, table, now)?;
-        let gone = RangeSet::of(Micros::MIN, input.time.as_ref()?.value(oldest));
-        let windows = input.reach.dirty(&window.windows, &gone);
-        if windows.ranges().last().is_none_or(|r| r.1 != Micros::MAX) {
-            return Some((table, windows));
-        }
-        let complete = (input.on_change == OnChange::Exact).then(|| complete(artifact, catalog))?;
-        Some((table, complete.intersect(&RangeSet::of(Micros::MIN, window.windows.ceil(oldest)))))
-    };
-    artifact.inputs.iter().filter_map(of_input)
+    artifact.inputs.iter().filter_map(move |input| {
+        let table = catalog.table(&input.name)?;
+        Some((table, reading_before(artifact, catalog, input, oldest_row(artifact, table, now)?)?))
+    })
+}
+
+/// Inputs whose retention has become longer, and the published windows that were frozen by then.
+fn by_earlier_retention<'a>(artifact: &'a Artifact, catalog: &'a Catalog) -> impl Iterator<Item = (&'a Arc<Table>, RangeSet)> {
+    let published = catalog.table(&artifact.name).and_then(|table| catalog.published(table.id));
+    artifact.inputs.iter().filter_map(move |input| {
+        let entries = published?.expired.iter().filter(|entry| entry.input == split(&input.name).1);
+        let frozen = entries.filter_map(|entry| Some(reading_before(artifact, catalog, input, entry.before)?.intersect(&entry.windows)));
+        let frozen = frozen.reduce(|all, windows| all.union(&windows))?;
+        Some((catalog.table(&input.name)?, artifact.window.as_ref()?.windows.align_out(&frozen)))
+    })
+}
+
+/// The windows that are frozen if an input has no rows before `oldest`.
+fn reading_before(artifact: &Artifact, catalog: &Catalog, input: &Input, oldest: Micros) -> Option<RangeSet> {
+    let window = artifact.window.as_ref()?;
+    let gone = RangeSet::of(Micros::MIN, input.time.as_ref()?.value(oldest));
+    let windows = input.reach.dirty(&window.windows, &gone);
+    if windows.ranges().last().is_none_or(|r| r.1 != Micros::MAX) {
+        return Some(windows);
+    }
+    let complete = (input.on_change == OnChange::Exact).then(|| complete(artifact, catalog))?;
+    Some(complete.intersect(&RangeSet::of(Micros::MIN, window.windows.ceil(oldest))))
 }
 
 /// The time from which an input has all its rows; `None` if none expire.

@@ -51,8 +51,16 @@ pub fn under_way_of(catalog: &Catalog, definition: &Definition) -> Vec<UnderWayV
     views.collect()
 }
 
-/// Has windows of a table computed anew, all if no range is given; failed ones are tried again. With `hold`, tables that read them
-/// wait until all are published.
+/// Options of a [`backfill`].
+#[derive(Clone, Copy, Debug, Default)]
+pub struct BackfillOptions {
+    /// Tables that read the windows wait until all are published.
+    pub hold: bool,
+    /// It includes the windows that only an earlier, shorter retention has frozen.
+    pub unfreeze: bool,
+}
+
+/// Has windows of a table computed anew, all if no range is given; failed ones are tried again.
 ///
 /// # Errors
 /// `NotFound`; `InvalidArgument` for a range that is empty.
@@ -61,9 +69,9 @@ pub async fn backfill(
     runner: Option<&Arc<Runner>>,
     name: &str,
     range: Option<(Micros, Micros)>,
-    hold: bool,
+    BackfillOptions { hold, unfreeze }: BackfillOptions,
 ) -> Result<()> {
-    due_again(cluster, runner, name, RunCommand::Backfill { windows: windows(range)?, hold }).await
+    due_again(cluster, runner, name, RunCommand::Backfill { windows: windows(range)?, hold, unfreeze }).await
 }
 
 /// Makes windows of a table due as if its inputs had changed: its schedule and intervals say when they run.

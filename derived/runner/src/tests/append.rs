@@ -71,7 +71,7 @@ async fn no_row_is_lost_or_doubled_downstream_of_a_backfill() {
     world.fresh().await;
     api::pause(&world.cluster, None, "test.first", true).await.unwrap();
     world.put_into("raw.log", &[("u0".into(), 0, 2, 2)]).await;
-    api::backfill(&world.cluster, None, "test.first", None, false).await.unwrap();
+    api::backfill(&world.cluster, None, "test.first", None, api::BackfillOptions::default()).await.unwrap();
     api::pause(&world.cluster, None, "test.first", false).await.unwrap();
     world.fresh().await;
     assert_eq!(world.rows("select n from test.second order by 1").await, ["1", "2"]);

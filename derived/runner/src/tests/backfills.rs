@@ -34,7 +34,7 @@ async fn the_tick_that_sees_a_request_pins_the_newest_input_version() {
         world.put(&[("u0".into(), 0, id, 1)]).await;
         let written = world.cluster.snapshot(&world.events).await.unwrap();
         if is_backfill {
-            api::backfill(&world.cluster, None, "test.ignoring", None, false).await.unwrap();
+            api::backfill(&world.cluster, None, "test.ignoring", None, api::BackfillOptions::default()).await.unwrap();
         } else {
             api::invalidate(&world.cluster, None, "test.ignoring", None).await.unwrap();
         }
@@ -53,7 +53,7 @@ async fn a_backfill_is_not_absorbed_by_the_run_of_an_earlier_one() {
     world.put(&days(1)).await;
     world.apply(&[("ignoring.yaml", IGNORING)]).await;
     world.fresh().await;
-    let backfill = || api::backfill(&world.cluster, world.runner.as_ref(), "test.ignoring", None, false);
+    let backfill = || api::backfill(&world.cluster, world.runner.as_ref(), "test.ignoring", None, api::BackfillOptions::default());
     let staged = gates::stop("two backfills", Step::Staged);
     world.put(&days(2)).await;
     cluster_client::with_author(Default::default(), backfill()).await.unwrap();

@@ -48,7 +48,7 @@ async fn parts_of_frozen_windows_fold_into_one_base_part() {
     assert_eq!(api::verify(&world.cluster, "a.spent", api::Repair::No).await.unwrap().state, api::VerifyState::Sound);
     // Thawed, they are in the base part all the same.
     world.keep_events_from(BEGIN - 24 * HOUR).await;
-    api::backfill(&world.cluster, world.runner.as_ref(), "a.spent", None, false).await.unwrap();
+    api::backfill(&world.cluster, world.runner.as_ref(), "a.spent", None, api::BackfillOptions::default()).await.unwrap();
     world.fresh().await;
     assert_eq!(world.rows("select n from a.spent").await, ["11"]);
 }

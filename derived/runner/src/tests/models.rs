@@ -74,7 +74,7 @@ async fn checked_columns_start_versions_and_a_backfill_keeps_them() {
     assert_eq!(world.rows(versions).await, ["a | de | false", "a | us | true", "b | fr | false", "b | fr | true"]);
 
     let before = world.rows("select * from test.history").await;
-    api::backfill(&world.cluster, Some(world.runner()), "test.history", None, false).await.unwrap();
+    api::backfill(&world.cluster, Some(world.runner()), "test.history", None, api::BackfillOptions::default()).await.unwrap();
     world.fresh().await;
     assert_eq!(world.rows("select * from test.history").await, before);
     let definition = find(&world.cluster, "test.history").unwrap();

@@ -15,7 +15,7 @@ fn hour(n: i64) -> Micros {
 }
 
 async fn backfill(world: &World, table: &str, range: Option<(Micros, Micros)>) {
-    api::backfill(&world.cluster, world.runner.as_ref(), table, range, false).await.unwrap();
+    api::backfill(&world.cluster, world.runner.as_ref(), table, range, api::BackfillOptions::default()).await.unwrap();
     world.fresh().await;
 }
 

@@ -59,6 +59,10 @@ pub struct Backfill {
     /// permanently.
     #[serde(default)]
     hold_downstream: bool,
+    /// Whether to include the windows that an earlier, shorter retention has frozen. They lose the results of expired rows, unless
+    /// you have loaded those rows again.
+    #[serde(default)]
+    unfreeze: bool,
 }
 
 /// Options for cancelling runs.
@@ -311,8 +315,9 @@ pub async fn backfill(
     Path(name): Path<String>,
     JsonOrDefault(body): JsonOrDefault<Backfill>,
 ) -> Result<Response, ApiError> {
-    let Backfill { from, to, hold_downstream } = body;
-    api::backfill(&app.cluster, app.runner.as_ref(), &name, Range { from, to }.times()?, hold_downstream).await?;
+    let Backfill { from, to, hold_downstream, unfreeze } = body;
+    let options = api::BackfillOptions { hold: hold_downstream, unfreeze };
+    api::backfill(&app.cluster, app.runner.as_ref(), &name, Range { from, to }.times()?, options).await?;
     Ok(no_content())
 }
 

@@ -55,6 +55,20 @@ pub struct RefreshState {
     /// Its hidden state and the cost of its rebuild; `None` if no run has reported them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delta: Option<DeltaState>,
+    /// The windows that stay frozen although the retention of an input has become longer.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub expired: Vec<ExpiredInput>,
+}
+
+/// What an input had lost, and its reader had published, when the input's retention became longer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExpiredInput {
+    /// The input's name, without an environment.
+    pub input: String,
+    /// Its rows before this time may have expired.
+    pub before: Micros,
+    /// Output times. Those of them that read such rows are frozen.
+    pub windows: RangeSet,
 }
 
 /// Windows whose rows are those of a table with fewer columns, and right in these.

@@ -30,10 +30,10 @@ fn add(state: &mut ClusterState, table: &Arc<Table>, origin: &BackedUpDefinition
     if state.table_named(&table.name).is_some() {
         return Err(Error::already_exists(format!("another table '{}' was created meanwhile", table.name)));
     }
-    let BackedUpDefinition { document, fingerprint, inputs, version, published_at, windows, complete, forced } = origin.clone();
+    let BackedUpDefinition { document, fingerprint, inputs, version, published_at, windows, complete, forced, expired } = origin.clone();
     state.tables.insert(table.id, table.clone());
     state.tablets.extend(parts.iter().map(|part| (part.tablet, Tablet::with_manifest(table.id, part.range.clone()))));
-    state.derived.insert(table.id, DerivedState { version, published_at, windows, complete, forced, ..DerivedState::default() });
+    state.derived.insert(table.id, DerivedState { version, published_at, windows, complete, forced, expired, ..DerivedState::default() });
     state.definitions_version += 1;
     let change = state.definitions_version;
     let definition = Definition { table: table.id, document, fingerprint, inputs, paused: false, applied_at: at, change, in_place: None };

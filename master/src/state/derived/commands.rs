@@ -2,7 +2,7 @@
 //!
 //! They change the table's definition, refresh state or claims. The runner sees the result in the catalog.
 
-use super::{claims, publishing};
+use super::{claims, expired_inputs, publishing};
 use crate::state::{Claim, ClusterState, Definition, DerivedState};
 use common::ids::{RunId, TableId};
 use common::time::Micros;
@@ -31,7 +31,12 @@ pub(crate) fn order(state: &mut ClusterState, name: &str, order: &RunCommand, at
     }
     let Some(derived) = state.derived.get_mut(&table) else { return Ok(()) };
     match order {
-        RunCommand::Backfill { windows, hold } => backfill(derived, windows, *hold, at),
+        RunCommand::Backfill { windows, hold, unfreeze } => {
+            if *unfreeze {
+                expired_inputs::unfreeze(derived, windows);
+            }
+            backfill(derived, windows, *hold, at);
+        }
         RunCommand::Invalidate { windows } => invalidate(derived, windows),
         RunCommand::Release => derived.backfill.iter_mut().for_each(|b| b.hold = false),
         RunCommand::GiveUp { windows } => {

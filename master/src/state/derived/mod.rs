@@ -3,6 +3,7 @@
 //! - `definitions` creates, replaces and removes definitions.
 //! - `initial_clone` starts an environment's table as a clone of production's.
 //! - `environments` promotes and drops environments.
+//! - `expired_inputs` keeps windows frozen when a retention gets longer.
 //! - `resync` moves a table forward to the version that its tablets have.
 //! - `retirement` keeps replaced definitions for rollback.
 //! - `seeds` manages the seed tables of environments.
@@ -16,6 +17,7 @@ pub(super) mod claims;
 pub(super) mod commands;
 pub(super) mod definitions;
 pub(super) mod environments;
+pub(super) mod expired_inputs;
 mod initial_clone;
 pub(super) mod publishing;
 pub(super) mod resync;

@@ -5,7 +5,7 @@ use common::key::KeyRange;
 use common::schema::TableSpec;
 use common::time::Micros;
 use common::version::RangeSet;
-use protocol::catalog::{Backfill, DeltaState, FollowedInput, MissingColumns};
+use protocol::catalog::{Backfill, DeltaState, ExpiredInput, FollowedInput, MissingColumns};
 use protocol::config::LogKind;
 use serde::{Deserialize, Serialize};
 
@@ -179,6 +179,9 @@ pub struct DerivedState {
     /// Its hidden state and the cost of its rebuild; `None` if no run has reported them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delta: Option<DeltaState>,
+    /// The windows that stay frozen although the retention of an input has become longer.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub expired: Vec<ExpiredInput>,
 }
 
 impl DerivedState {

@@ -62,6 +62,7 @@ pub(crate) fn done(state: &mut ClusterState, table: TableId, parts: &[PlannedTab
         lacking: added.filter(|_| rows_stay).map(|added| MissingColumns { columns: added.columns.clone(), windows: was.windows.clone() }),
         inputs: own.inputs.into_iter().zip(inputs).map(|(new, known)| known.unwrap_or(new)).collect(),
         clone_of: own.clone_of,
+        expired: own.expired,
         // After a publish during the clone, even the size of the cloned state is unknown.
         delta: was.delta.clone().filter(|_| was.forced.is_empty()).map(|d| if rows_stay && added.is_none() { d } else { d.invalidated() }),
         ..DerivedState::default()

@@ -246,6 +246,7 @@ impl ClusterState {
             windows: derived.windows.clone(),
             complete: derived.complete.clone(),
             forced: derived.due_anyway(),
+            expired: derived.expired.clone(),
         });
         Ok((table.clone(), backed_up.map(Box::new)))
     }

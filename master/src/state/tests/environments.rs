@@ -75,7 +75,7 @@ fn what_is_paused_stays_paused_when_another_takes_its_place() {
 fn a_promotion_is_undone_by_promoting_what_it_retired() {
     let mut c = with_dev();
     let (old, new) = (c.id("core.b"), c.id("core__dev.b"));
-    let order = RunCommand::Backfill { windows: windows(&[(0, 10)]), hold: true };
+    let order = RunCommand::Backfill { windows: windows(&[(0, 10)]), hold: true, unfreeze: false };
     c.command(Command::OrderRuns { name: "core.b".into(), order }).unwrap();
     c.command(promote("dev", &[("core__dev.b", "f2")])).unwrap();
     c.command(promote("undo3", &[("core__undo3.b", "f1")])).unwrap();

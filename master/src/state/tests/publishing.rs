@@ -199,7 +199,7 @@ fn a_backfill_lasts_until_all_that_was_published_of_it_is_again() {
     };
     run(&mut c, &[(0, 10)]);
     let order = |order| Command::OrderRuns { name: "core.b".into(), order };
-    c.command(order(RunCommand::Backfill { windows: windows(&[(4, 20)]), hold: true })).unwrap();
+    c.command(order(RunCommand::Backfill { windows: windows(&[(4, 20)]), hold: true, unfreeze: false })).unwrap();
     run(&mut c, &[(4, 6)]);
     let begun = c.state.derived[&id].backfill.clone().unwrap();
     assert_eq!((begun.windows, begun.hold), (windows(&[(4, 10)]), true));
@@ -217,7 +217,7 @@ fn a_backfill_ends_when_no_run_computes_what_is_left_of_it() {
     let (claim, _, _) = c.claim(id, windows(&[(0, 10)])).unwrap();
     c.publish(publish(claim, &[(0, 10)])).unwrap();
     let order = |order| Command::OrderRuns { name: "core.b".into(), order };
-    c.command(order(RunCommand::Backfill { windows: windows(&[(0, 10)]), hold: true })).unwrap();
+    c.command(order(RunCommand::Backfill { windows: windows(&[(0, 10)]), hold: true, unfreeze: false })).unwrap();
     c.command(order(RunCommand::GiveUp { windows: windows(&[(-5, 4)]) })).unwrap();
     assert_eq!(c.state.derived[&id].backfill.as_ref().map(|b| b.windows.clone()), Some(windows(&[(4, 10)])));
     let (claim, _, _) = c.claim(id, windows(&[(4, 8)])).unwrap();
@@ -242,7 +242,7 @@ fn invalid_windows_are_dirty_whichever_input_is_looked_at() {
 #[test]
 fn a_run_that_was_planned_before_an_order_does_not_carry_it_out() {
     let all = RangeSet::all;
-    for order in [RunCommand::Backfill { windows: all(), hold: false }, RunCommand::Invalidate { windows: all() }] {
+    for order in [RunCommand::Backfill { windows: all(), hold: false, unfreeze: false }, RunCommand::Invalidate { windows: all() }] {
         let (mut c, id) = one();
         let planned = c.state.derived[&id].resumed;
         c.command(Command::OrderRuns { name: "core.b".into(), order }).unwrap();
@@ -258,7 +258,7 @@ fn a_run_that_was_planned_before_an_order_does_not_carry_it_out() {
 #[test]
 fn a_run_that_was_planned_before_a_repeated_order_does_not_complete_it() {
     let all = RangeSet::all;
-    for order in [RunCommand::Backfill { windows: all(), hold: false }, RunCommand::Invalidate { windows: all() }] {
+    for order in [RunCommand::Backfill { windows: all(), hold: false, unfreeze: false }, RunCommand::Invalidate { windows: all() }] {
         // An unmarked entry must give the same state as in release 0.1.0.
         for audited in [true, false] {
             let (mut c, id) = one();

@@ -165,9 +165,8 @@ pub(super) fn with_shorter_retentions<'a, 'b>(catalog: &'a Catalog, specs: impl 
     Cow::Owned(Catalog { tables, ..catalog.clone() })
 }
 
-/// Warns if `spec` lengthens the retention of a table whose readers have frozen windows. The catalog does not record up to when
-/// rows have expired, so those windows count as computable again.
-pub(super) fn unfreezing_warning(catalog: &Catalog, spec: &TableSpec, now: Micros) -> Option<String> {
+/// Warns if `spec` lengthens the retention of a table whose readers have frozen windows.
+pub(super) fn longer_retention_warning(catalog: &Catalog, spec: &TableSpec, now: Micros) -> Option<String> {
     let old = catalog.table(&spec.name).filter(|old| !old.is_metrics() && old.spec != *spec)?;
     let (was, is) = (old.max_age()?, Table::create(old.id, old.kind, spec.clone()).ok()?.max_age());
     if is.is_some_and(|is| is <= was) || old.can_return_to(spec, now) {
@@ -178,7 +177,7 @@ pub(super) fn unfreezing_warning(catalog: &Catalog, spec: &TableSpec, now: Micro
         let frozen = due::frozen(&Artifact::from_document(&reader.document).ok()?, catalog, now).intersect(&published.windows);
         let (name, until) = (&reader.name, frozen.ranges().last()?.1);
         Some(format!(
-            "the longer retention unfreezes windows of its readers, such as those of {name} before {until}: unless you load the expired rows again, a late row, a backfill or a change without --forward-only recomputes them without those rows"
+            "the frozen windows of its readers stay frozen, such as those of {name} before {until}: to recompute them, load the expired rows again, then run `stele derived backfill --unfreeze`"
         ))
     })
 }
@@ -190,8 +189,10 @@ pub(in crate::deploy) const NEEDS_WINDOWS: &str =
 /// The number of frozen windows that the serving table loses, if `new` has no windows.
 pub(in crate::deploy) fn lost_without_windows(catalog: &Catalog, serving: &Definition, new: &Artifact, now: Micros) -> u64 {
     let Some(published) = catalog.published(serving.table).filter(|_| new.window.is_none()) else { return 0 };
-    let Ok(mut old) = Artifact::from_document(&serving.document) else { return 0 };
-    old.inputs.retain(|input| new.input(&input.name).is_some());
+    // Without its definition, any window may be frozen.
+    let Ok(old) = Artifact::from_document(&serving.document) else {
+        return u64::from(!published.windows.is_empty() && !has_no_start(&published.windows));
+    };
     let stored = published.windows.intersect(&RangeSet::of(old.lowest_start(now), Micros::MAX));
     count(&old, &due::frozen(&old, catalog, now).intersect(&stored))
 }

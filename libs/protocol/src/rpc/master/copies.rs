@@ -1,6 +1,7 @@
 //! Messages about snapshots, clones and backups of whole tables.
 
 use super::table_admin::ManagedBackup;
+use crate::catalog::ExpiredInput;
 use common::ids::{ProcedureId, Seq, TabletId};
 use common::key::KeyRange;
 use common::schema::Table;
@@ -167,6 +168,9 @@ pub struct BackedUpDefinition {
     pub complete: RangeSet,
     /// Output times due by force.
     pub forced: RangeSet,
+    /// The windows that stay frozen although the retention of an input has become longer.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub expired: Vec<ExpiredInput>,
 }
 
 /// A part of a backup: a tablet at one seq.

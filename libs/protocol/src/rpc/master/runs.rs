@@ -15,6 +15,9 @@ pub enum RunCommand {
         windows: RangeSet,
         /// Whether tables that read them wait until all of them are published.
         hold: bool,
+        /// Whether it also computes those that only an [earlier retention](crate::catalog::ExpiredInput) has frozen.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        unfreeze: bool,
     },
     /// Ends the wait of tables that read windows of a backfill.
     Release,
