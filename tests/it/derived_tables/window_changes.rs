@@ -199,6 +199,46 @@ fn windows_stay_frozen_through_rebuilds_after_a_longer_retention() {
 }
 
 #[test]
+fn a_reader_that_returns_after_a_longer_retention_keeps_its_frozen_rows() {
+    let project = serving(DAILY);
+    expire_events(&project, 864_000);
+    project.run(&["admin", "compact", "raw.events"]).ok();
+    let backups = tempfile::tempdir().unwrap();
+    let location = format!("file://{}", backups.path().display());
+    project.run(&["admin", "backup", "app.a", &location]).ok();
+    let prune = || project.derived(&["apply", "--yes", "--prune"]).ok();
+    std::fs::remove_file(project.dir.path().join("derived/a.yaml")).unwrap();
+    prune();
+    project.write("sources/events.yaml", EVENTS);
+    project.run(&["table", "change", project.dir.path().join("sources/events.yaml").to_str().unwrap()]).ok();
+    project.derived(&["rollback"]).ok();
+    assert_count_after(&project, &["2026-01-02"], 300);
+    prune();
+    project.run(&["admin", "restore", &location, "app.a"]).ok();
+    assert_count_after(&project, &["2026-01-03"], 300);
+}
+
+#[test]
+fn a_reader_keeps_its_frozen_rows_when_its_input_is_replaced_by_one_that_keeps_more() {
+    let project = Project::served();
+    let sql = "select hour, sum(n) as n from app.middle group by 1";
+    let reader = format!("name: app.a\n{DAILY}key: {{unique: [hour]}}\nsql: {sql}\n");
+    project.write("derived/a.yaml", &reader);
+    for keep in ["", "keep: 10d\n"] {
+        define(&project, "middle", &format!("{DAILY}{keep}"), "");
+        project.derived(&["apply", "--yes"]).ok();
+        project.fresh();
+    }
+    expire_events(&project, 864_000);
+    define(&project, "middle", DAILY, ", sum(cents) as cents");
+    project.write("derived/a.yaml", &format!("{reader}description: Events by hour\n"));
+    project.derived(&["apply", "--yes", "--keep-frozen"]).ok();
+    project.fresh();
+    project.derived(&["backfill", "app.a", "--wait"]).ok();
+    assert_count_after(&project, &[], 300);
+}
+
+#[test]
 fn a_retention_that_is_taken_back_in_its_grace_period_freezes_nothing() {
     let project = serving(DAILY);
     expire_events(&project, 864_000);

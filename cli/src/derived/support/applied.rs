@@ -38,7 +38,7 @@ impl TimesArgs {
         if time_column.is_none() && self.from.or(self.to).is_some() {
             eprintln!("warning: {table} has no windows, so --from and --to do not apply: all of it is recomputed");
         } else if let Some(until) = frozen_until.filter(|until| self.from < Micros::parse(until).ok()) {
-            eprintln!("warning: the windows of {table} before {until} are frozen, and are not recomputed");
+            eprintln!("warning: {table} has windows before {until} that are frozen, and those are not recomputed");
         } else if self.from > Some(SystemClock::shared().now()) {
             eprintln!("warning: --from is in the future, and {table} computes no future windows");
         }

@@ -336,7 +336,7 @@ impl<'a> PlanBuilder<'a> {
             "" => {
                 dropped
                     || matches!(entry.change, Change::Breaking | Change::Additive)
-                    || (reads_beside && entry.change != Change::Unchanged)
+                    || (reads_beside && entry.change != Change::Unchanged && !self.must_stay(artifact, entry))
             }
             _ => reads_beside || entry.change != Change::Unchanged,
         }

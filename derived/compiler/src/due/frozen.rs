@@ -43,8 +43,7 @@ pub fn why_frozen(artifact: &Artifact, catalog: &Catalog, now: Micros, windows: 
         unexplained = unexplained.subtract(&frozen);
     }
     for (table, frozen) in by_earlier_retention(artifact, catalog) {
-        let advice = "load those rows again, then run `stele derived backfill --unfreeze`";
-        let reason = format!("they read rows of {} that expired under an earlier retention: {advice}", table.name);
+        let reason = format!("frozen by an earlier retention of {} (see `backfill --unfreeze`)", table.name);
         reasons.push((reason, frozen.intersect(&unexplained)));
     }
     reasons.retain(|(_, frozen)| !frozen.is_empty());

@@ -3,7 +3,7 @@
 //! Its inputs may come from other backups, so its cursors mean nothing. Its windows become dirty instead. Runs then compare those that
 //! are not closed with the SQL, and an `scd2` table continues its history.
 
-use crate::state::derived::definitions;
+use crate::state::derived::{definitions, expired_inputs};
 use crate::state::tables::table_procedures;
 use crate::state::{ClusterState, Definition, DerivedState, PlannedTablet, TableOperation, Tablet};
 use common::ids::{ProcedureId, TableId};
@@ -30,10 +30,13 @@ fn add(state: &mut ClusterState, table: &Arc<Table>, origin: &BackedUpDefinition
     if state.table_named(&table.name).is_some() {
         return Err(Error::already_exists(format!("another table '{}' was created meanwhile", table.name)));
     }
-    let BackedUpDefinition { document, fingerprint, inputs, version, published_at, windows, complete, forced, expired } = origin.clone();
+    let BackedUpDefinition { document, fingerprint, inputs, version, published_at, windows, complete, forced, expired, retentions } =
+        origin.clone();
     state.tables.insert(table.id, table.clone());
     state.tablets.extend(parts.iter().map(|part| (part.tablet, Tablet::with_manifest(table.id, part.range.clone()))));
-    state.derived.insert(table.id, DerivedState { version, published_at, windows, complete, forced, expired, ..DerivedState::default() });
+    let mut derived = DerivedState { version, published_at, windows, complete, forced, expired, ..DerivedState::default() };
+    expired_inputs::follow_restore(state, &mut derived, &retentions, at);
+    state.derived.insert(table.id, derived);
     state.definitions_version += 1;
     let change = state.definitions_version;
     let definition = Definition { table: table.id, document, fingerprint, inputs, paused: false, applied_at: at, change, in_place: None };

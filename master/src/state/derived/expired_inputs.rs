@@ -1,13 +1,15 @@
 //! Keeps frozen windows frozen when the retention of an input gets longer, because its expired rows do not return.
 
-use crate::state::{ClusterState, DerivedState, differences};
+use crate::state::{ClusterState, Definition, DerivedState, differences};
 use common::ids::TableId;
 use common::schema::Table;
 use common::time::Micros;
 use common::version::RangeSet;
 use protocol::catalog::ExpiredInput;
-use protocol::environment::{split, undo::ENABLED};
+use protocol::environment::{self, split, undo::ENABLED};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The entries of one reader for one input. Further ones are merged, which can only freeze more windows.
 const MAX_ENTRIES: usize = 8;
@@ -17,21 +19,29 @@ pub(crate) fn follow_command(before: &ClusterState, state: &mut ClusterState, at
     if !before.records.contains_key(ENABLED) {
         return;
     }
-    let changed: Vec<_> = differences(&before.tables, &state.tables).filter_map(|(_, table)| table.cloned()).collect();
-    for new in changed.iter().filter(|table| table.is_listed()) {
-        let Some(old) = before.tables.get(&new.id) else { continue };
-        if old.name != new.name {
-            rename(state, &split(&old.name).1, &split(&new.name).1);
+    let changed = differences(&before.tables, &state.tables).filter_map(|(_, table)| table.cloned());
+    let changed: Vec<_> = changed.filter(|table| table.is_listed()).collect();
+    for new in &changed {
+        match before.tables.get(&new.id) {
+            Some(old) => rename(state, &split(&old.name).1, &split(&new.name).1),
+            None => inherit(state, new),
         }
-        if let Some(oldest) = oldest_row(old, new, at) {
+    }
+    for new in &changed {
+        // A metrics table records its own expiry.
+        let old = predecessor(before, new).filter(|old| !old.is_metrics());
+        if let Some(oldest) = old.and_then(|old| oldest_row(old.clone().as_stored(at).max_age()?, new, at)) {
             mark_readers(before, state, new, oldest);
         }
     }
-    // A replacement, or a table of an environment, cannot compute those windows either.
-    for new in changed.iter().filter(|table| !before.tables.contains_key(&table.id)) {
-        let expired = serving(state, new.id).map(|serving| serving.expired.clone()).filter(|expired| !expired.is_empty());
-        if let Some((expired, derived)) = expired.zip(state.derived.get_mut(&new.id)) {
-            derived.expired = expired;
+}
+
+/// Follows the inputs whose retention is longer than at the backup of a table. Each may have had the earlier one until `at`.
+pub(crate) fn follow_restore(state: &ClusterState, restored: &mut DerivedState, retentions: &BTreeMap<String, Duration>, at: Micros) {
+    for (input, retention) in retentions {
+        if let Some(before) = state.table_named(input).and_then(|table| oldest_row(*retention, table, at)) {
+            let windows = published(restored, before);
+            add(&mut restored.expired, ExpiredInput { input: split(input).1, before, windows });
         }
     }
 }
@@ -44,28 +54,61 @@ pub(super) fn unfreeze(derived: &mut DerivedState, windows: &RangeSet) {
     });
 }
 
-/// The time from which `old` has all its rows, if the retention of `new` reaches further back. A metrics table records its own expiry.
-fn oldest_row(old: &Arc<Table>, new: &Table, at: Micros) -> Option<Micros> {
-    let stored = old.clone().as_stored(at).max_age().filter(|_| !old.is_metrics())?;
-    new.max_age().is_none_or(|age| stored < age).then(|| at.before(stored))
+/// A replacement, or a table of an environment, cannot compute the frozen windows of production's table either.
+fn inherit(state: &mut ClusterState, table: &Table) {
+    let expired = serving(state, &table.name).map(|serving| serving.expired.clone()).filter(|expired| !expired.is_empty());
+    if let Some((expired, derived)) = expired.zip(state.derived.get_mut(&table.id)) {
+        derived.expired = expired;
+    }
 }
 
+/// What the readers of a table have read so far: its earlier state, or the table of production whose place it takes.
+fn predecessor<'a>(before: &'a ClusterState, table: &Table) -> Option<&'a Arc<Table>> {
+    let (old, (place, name)) = (before.tables.get(&table.id), split(&table.name));
+    let replaces = match old.map(|old| environment::of(&old.name)) {
+        // A table that a rollback brings back still has the rows of its own retention.
+        Some(from) => place.is_empty() && !from.is_empty() && !environment::expires(from),
+        None => environment::is_user_defined(place),
+    };
+    if replaces { before.table_named(&name) } else { old }
+}
+
+/// The time from which the `earlier` retention has left all rows, if that of `table` reaches further back.
+fn oldest_row(earlier: Duration, table: &Table, at: Micros) -> Option<Micros> {
+    table.max_age().is_none_or(|age| earlier < age).then(|| at.before(earlier))
+}
+
+/// The windows that may stay frozen. A newer one that is still incomplete has to finish.
+fn published(reader: &DerivedState, oldest: Micros) -> RangeSet {
+    if reader.windows == RangeSet::all() {
+        return RangeSet::empty();
+    }
+    reader.complete.union(&reader.windows.intersect(&RangeSet::of(Micros::MIN, oldest)))
+}
+
+/// Retired readers count, because a rollback can bring them back.
 fn mark_readers(before: &ClusterState, state: &mut ClusterState, input: &Table, oldest: Micros) {
-    // A newer window that is still incomplete has to finish.
-    let published = |reader: &DerivedState| reader.complete.union(&reader.windows.intersect(&RangeSet::of(Micros::MIN, oldest)));
-    for (id, reader) in before.derived.iter().filter(|(_, reader)| reader.inputs.iter().any(|followed| followed.input == input.id)) {
-        let with_windows = [reader].into_iter().chain(serving(before, *id)).filter(|derived| derived.windows != RangeSet::all());
-        let windows = with_windows.fold(RangeSet::empty(), |all, derived| all.union(&published(derived)));
-        if windows.is_empty() || before.tables.get(id).is_none_or(|table| table.is_rollup() || !table.is_listed()) {
-            continue;
-        }
-        if let Some(reader) = state.derived.get_mut(id) {
-            add(&mut reader.expired, ExpiredInput { input: split(&input.name).1, before: oldest, windows });
+    let (place, input) = split(&input.name);
+    let reads = |(name, reader): &(&String, &Definition)| {
+        (place.is_empty() || environment::of(name) == place)
+            && reader.inputs.iter().any(|name| split(name).1 == input)
+            && state.tables.get(&reader.table).is_some_and(|table| !table.is_rollup())
+    };
+    let readers = state.definitions.iter().chain(&state.retired).filter(reads);
+    let readers: Vec<(TableId, String)> = readers.map(|(name, reader)| (reader.table, name.clone())).collect();
+    for (id, name) in readers {
+        let states = before.derived.get(&id).into_iter().chain(serving(before, &name));
+        let windows = states.fold(RangeSet::empty(), |all, derived| all.union(&published(derived, oldest)));
+        if let Some(reader) = state.derived.get_mut(&id) {
+            add(&mut reader.expired, ExpiredInput { input: input.clone(), before: oldest, windows });
         }
     }
 }
 
 fn add(entries: &mut Vec<ExpiredInput>, mut new: ExpiredInput) {
+    if new.windows.is_empty() {
+        return;
+    }
     let is_full = entries.iter().filter(|entry| entry.input == new.input).count() >= MAX_ENTRIES;
     entries.retain(|entry| {
         let merges = entry.input == new.input && (is_full || entry.before <= new.before);
@@ -89,8 +132,8 @@ fn rename(state: &mut ClusterState, old: &str, new: &str) {
 }
 
 /// The state of production's table of the same name.
-fn serving(state: &ClusterState, table: TableId) -> Option<&DerivedState> {
-    state.derived.get(&state.definitions.get(&split(&state.tables.get(&table)?.name).1)?.table)
+fn serving<'a>(state: &'a ClusterState, name: &str) -> Option<&'a DerivedState> {
+    state.derived.get(&state.definitions.get(&split(name).1)?.table)
 }
 
 #[cfg(test)]

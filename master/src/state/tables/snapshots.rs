@@ -237,6 +237,7 @@ impl ClusterState {
             return Ok((shape, None));
         }
         let definition = self.definitions.get(name).or_else(|| self.retired.get(name)).zip(self.derived.get(&table.id));
+        let retention = |name: &String| Some((name.clone(), self.table_named(name).filter(|input| !input.is_metrics())?.max_age()?));
         let backed_up = definition.map(|(definition, derived)| BackedUpDefinition {
             document: definition.document.clone(),
             fingerprint: definition.fingerprint.clone(),
@@ -247,6 +248,7 @@ impl ClusterState {
             complete: derived.complete.clone(),
             forced: derived.due_anyway(),
             expired: derived.expired.clone(),
+            retentions: definition.inputs.iter().filter_map(retention).collect(),
         });
         Ok((table.clone(), backed_up.map(Box::new)))
     }

@@ -97,6 +97,12 @@ impl PlanBuilder<'_> {
         }
     }
 
+    /// Whether only the metadata changes of a table with frozen windows. A replacement would lack their rows.
+    pub(super) fn must_stay(&self, artifact: &Artifact, entry: &Entry) -> bool {
+        let has_frozen = |serving: &Definition| !self.left(artifact, serving).0.is_empty();
+        entry.change == Change::Metadata && self.catalog.definition(&artifact.name).is_some_and(has_frozen)
+    }
+
     /// What the author of a new table should know of windows that it never gets, although it is to begin with them.
     pub(super) fn never_built(&self, artifact: &Artifact) -> Vec<String> {
         let start = artifact.window.as_ref().and_then(|w| Some(w.windows.floor(w.start?)));

@@ -8,7 +8,9 @@ use common::schema::Table;
 use common::time::Micros;
 use common::version::RangeSet;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
 /// A state of the cluster in a repository.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -171,6 +173,9 @@ pub struct BackedUpDefinition {
     /// The windows that stay frozen although the retention of an input has become longer.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub expired: Vec<ExpiredInput>,
+    /// The maximum age of rows, for each input that has one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub retentions: BTreeMap<String, Duration>,
 }
 
 /// A part of a backup: a tablet at one seq.
