@@ -286,14 +286,14 @@ def test_keys_and_headers_do_not_repeat_private_values(stele, kafka):
 def test_a_row_key_with_a_private_member_warns_or_is_refused(stele, kafka):
     plain, wrapped, table = kafka.create_topic(), kafka.create_topic(), {"key": [{"_key": "string"}], "exclude": ["mail"]}
     for topic in [plain, wrapped]:
-        topic.send(('{"mail":"PRIVATE"}', {"mail": "PRIVATE"}))
+        topic.send(('{"mail":"IN_THE_KEY"}', {"mail": "IN_THE_KEY"}))
     source = capture(stele, plain, table)
     assert len(source.rows("t")) == 1
     source.wait_until("the warning", lambda status: "row key repeats" in str(status["warnings"]))
     source = capture(stele, wrapped, table | {"options": {"envelope": "connect"}})
     assert source.rows("t") == []
     [letter] = source.dead_letters()
-    assert "hash or tag '_key'" in letter["reason"] and "PRIVATE" not in str(letter)
+    assert "hash or tag '_key'" in letter["reason"] and "IN_THE_KEY" not in str(letter)
 
 
 def test_the_row_of_a_tombstone_has_its_subject_or_no_key(stele, kafka):

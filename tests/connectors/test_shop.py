@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 from bson import Decimal128, json_util
-from harness import processes
 from harness.rest import wait_for
+from harness.server import INHERITED
 from kit import cassandra_server, mongodb_server, mysql_server
 from kit.sources import DEADLINE_SECONDS, Connector
 from support import ROOT, docs, programs, servers
@@ -50,8 +50,8 @@ def local_project(folder: Path, ports: dict[str, int]) -> Path:
 @pytest.fixture
 def shop(binary: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shop]:
     """The databases with the sample rows, after the commands of the guide's section "Deploy"."""
-    environment = processes.environment() | SECRET
-    monkeypatch.setattr(processes, "environment", lambda: environment)
+    for name, value in SECRET.items():
+        monkeypatch.setitem(INHERITED, name, value)
     with ExitStack() as stack:
         mongodb = stack.enter_context(mongodb_server.started())
         orders = mongodb.create_database("store").collection("orders")

@@ -217,6 +217,8 @@ def test_log_files_are_merged_and_expire_and_an_idle_reader_continues(binary: st
         assert keys(instance, start_time=start) == rows
         idle = read_stream(instance, "t")
         instance.update("t", change_stream_config={"retention_period": timedelta(seconds=1)})
+        # A compaction ends the grace period of the shorter retention.
+        run_procedure(server.rest, "compact", table=f"{instance.dataset}.t")
         wait_for("the log to expire", lambda: not files_with(server, b"STCH", "sst/*"), 110)
         instance.update("t", change_stream_config=ONE_DAY)
         with pytest.raises(exceptions.OutOfRange):

@@ -114,12 +114,12 @@ def test_typed_and_derived_tables_show_their_columns_as_cells(stele: Stele) -> N
 name: cells.totals
 strategy: replace
 key: {partition: [kind], unique: [kind]}
-sql: select kind, max(n) as top, count(*) as items from cells.items group by kind
+sql: select kind, max(n) as top, count(*) as items from cells.goods group by kind
 """
-    stele.rest.post("/v1/tables", {"name": "cells.items", "key": [{"id": "string"}], "columns": {"n": "int64", "kind": "string"}})
-    stele.rest.ingest("cells.items", [{"id": "a", "n": 2, "kind": "x"}, {"id": "b", "n": 5, "kind": "x"}])
+    stele.rest.post("/v1/tables", {"name": "cells.goods", "key": [{"id": "string"}], "columns": {"n": "int64", "kind": "string"}})
+    stele.rest.ingest("cells.goods", [{"id": "a", "n": 2, "kind": "x"}, {"id": "b", "n": 5, "kind": "x"}])
     stele.apply({"derived/cells_totals.yaml": totals})
-    items, derived = Table.on(stele, "cells.items"), Table.on(stele, "cells.totals")
+    items, derived = Table.on(stele, "cells.goods"), Table.on(stele, "cells.totals")
     cells = items.read(rows={"row_keys": [b"a\0\1"]})
     assert [(cell.family, cell.qualifier, cell.value) for cell in cells] == [("data", b"kind", b"x"), ("data", b"n", int64(2))]
     assert items.values({"column_qualifier_regex_filter": b"n"}, reversed=True) == [int64(5), int64(2)]

@@ -32,7 +32,8 @@ class Entry:
         arguments = [stele.binary, *shlex.split(filled)[1:]]
         options = {"env": environment() | stele.env, "cwd": stele.folder / "project" if (stele.folder / "project").exists() else stele.folder}
         done = subprocess.run(arguments, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=300, check=False, **options)
-        # `stele admin status` reports problems with code 2.
-        is_report = done.returncode == 2 and filled == "stele admin status"
+        assert "Usage:" not in done.stderr, f"{self.heading}: `{filled}`: {done.stderr}"
+        # These commands report a problem or a failed run with code 2.
+        is_report = done.returncode == 2 and filled.startswith(("stele admin status", "stele derived logs"))
         assert done.returncode == expect or is_report, f"{self.heading}: `{filled}` exited with {done.returncode}:\n{done.stdout}{done.stderr}"
         return done.stdout

@@ -79,9 +79,9 @@ def test_the_commands_of_an_entry(healthy: servers.Cluster, heading: str) -> Non
         # A split needs a tablet of several blocks, which the halves of an earlier split are not.
         tablet = healthy.rest.tablets(new_table(healthy) if command.startswith("stele admin split") else USERS)[0]
         table = "app.plans" if command.startswith("stele derived") else USERS
-        # This cluster has no source, so such a command must get as far as the server's refusal (1), not end as a usage error (2).
-        expect = int("SOURCE" in PLACEHOLDER.findall(command))
-        entry.run(healthy, command, expect, TABLE=table, TABLET=tablet["id"], SERVER=tablet["server"], SOURCE="shop")
+        # This cluster has no source and no index, so such a command must get as far as the server's refusal.
+        expect = int(not {"SOURCE", "INDEX"}.isdisjoint(PLACEHOLDER.findall(command)))
+        entry.run(healthy, command, expect, TABLE=table, TABLET=tablet["id"], SERVER=tablet["server"], SOURCE="shop", INDEX="by_plan")
         if "SERVER" in PLACEHOLDER.findall(command):
             healthy.cli("admin", "undrain", str(tablet["server"]))
     assert rows(healthy, COUNT) == [["team", 5000]]

@@ -160,6 +160,8 @@ fn lose_events(project: &Project) {
     project.run(&["admin", "compact", "raw.events"]).ok();
     project.write("sources/events.yaml", EVENTS);
     project.derived(&["apply", "--yes"]).ok();
+    // The compaction does not always remove them.
+    project.run(&["sql", "--write", "delete from raw.events where cents >= 0"]).ok();
 }
 
 /// Adds an event on each day, and checks the number of events that `app.a` then counts.
@@ -171,7 +173,7 @@ fn assert_count_after(project: &Project, days: &[&str], count: u32) {
     }
     project.fresh();
     let found = project.sql("select '<' || sum(n) || '>' as n from app.a");
-    assert!(found.contains(&format!("<{count}>")), "{found}");
+    assert!(found.contains(&format!("<{count}>")), "expected {count}: {found}");
 }
 
 #[test]
