@@ -5,6 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 from harness.rest import wait_for
+from kit import postgres_server
 from kit.sources import apply, deploy, pod, query
 from kit.workload import SEED, repeating
 
@@ -50,6 +51,23 @@ def test_a_dropped_column_stops_only_its_table(stele, db):
     deploy(stele, db.name, db.url, [TABLES[0] | {"columns": {}}, TABLES[1]])
     assert source.rows("a", "id") == [{"id": 1}, {"id": 2}]
     assert source.status()["failures"] == 0
+
+
+@pytest.mark.long
+def test_a_drop_that_is_streamed_before_it_is_visible_changes_no_row(stele):
+    with postgres_server.started("synchronous_standby_names=absent", "synchronous_commit=local") as server:
+        db = server.create_database()
+        db.sql(CREATE)
+        source = deploy(stele, db.name, db.url, TABLES)
+        source.catch_up()
+        with db.connect() as waiting:
+            waiting.pgconn.send_query(b"set synchronous_commit = on; alter table a drop n; update a set id = 1; insert into a values (2)")
+            source.wait_until("the transaction", lambda status: "long transaction" in str(status["detail"]))
+            db.sql(f"select pg_terminate_backend({waiting.info.backend_pid})")
+            waiting.close()
+        source.wait_for_table("a", "stopped", "remove 'n' from the source file")
+        expect_b_to_advance(source, db)
+        assert scan(source, "a") == [{"id": 1, "n": 1}]
 
 
 @pytest.mark.long

@@ -60,6 +60,8 @@ pub(super) struct Stream {
     commit_time: Option<Micros>,
     /// Whether the source's clock has advanced since the last checkpoint.
     has_ticked: bool,
+    /// Whether the open transaction has brought another layout. The source may describe its DDL only after its commit.
+    has_new_layout: bool,
     /// The new origins of tables, after and before the last commit.
     origins: [BTreeMap<usize, String>; 2],
     written: Vec<Written>,
@@ -102,6 +104,7 @@ impl Stream {
             commit: None,
             commit_time: None,
             has_ticked: false,
+            has_new_layout: false,
             origins: Default::default(),
             leaving: BTreeMap::new(),
             linger: now,
@@ -203,6 +206,9 @@ impl Stream {
         let (mut described, mut has_data) = (None, false);
         for event in events {
             has_data |= !matches!(event, Event::Commit { .. } | Event::Progress(_));
+            if matches!(event, Event::Commit { .. }) && !session.is_outdated && std::mem::take(&mut self.has_new_layout) {
+                describe_once(session, &mut described).await?;
+            }
             match event {
                 _ if table_of(&event).is_some_and(|table| !session.ledger.tables[table].is_followed()) => {}
                 Event::Resnapshot(table) => self.leave(session, table, None),
@@ -255,11 +261,7 @@ impl Stream {
         if !is_private && has_same_columns(&layout, &session.mappers[table].layout) {
             return Ok(());
         }
-        if described.is_none() {
-            let answers = session.describe().await?;
-            session.is_outdated = session.differs(&answers);
-            *described = Some(answers);
-        }
+        describe_once(session, described).await?;
         if session.is_outdated {
             return Ok(());
         }
@@ -271,6 +273,7 @@ impl Stream {
         }
         state.skipped.extend(layout.columns.iter().map(|column| column.name.clone()).filter(|name| !state.columns.contains_key(name)));
         session.mappers[table] = Arc::new(session.mappers[table].with_columns(layout));
+        self.has_new_layout = true;
         Ok(())
     }
 
@@ -359,6 +362,16 @@ impl Stream {
         }
         Ok(())
     }
+}
+
+/// Outdates the session if the source's schema has changed. One description serves a batch, because it is newer than all its events.
+async fn describe_once(session: &mut Session<'_>, described: &mut Option<Vec<Result<Layout>>>) -> Result<()> {
+    if described.is_none() {
+        let answers = session.describe().await?;
+        session.is_outdated = session.differs(&answers);
+        *described = Some(answers);
+    }
+    Ok(())
 }
 
 fn table_of(event: &Event) -> Option<usize> {
