@@ -1,4 +1,6 @@
 //! DataFusion functions with a step before their evaluation: a size limit for generated lists, and `-0 = 0` for `nullif`.
+//!
+//! An override also hides the simplifications of its function.
 
 use super::row_function::MAX_RESULT_BYTES;
 use super::values::list_at;
@@ -19,6 +21,8 @@ const ELEMENT_BYTES: u128 = 8;
 pub(super) fn functions() -> Vec<ScalarUDF> {
     let overrides = [
         Override(datafusion::functions::core::nullif(), Kind::NullIf),
+        Override(datafusion::functions::string::concat(), Kind::Concat),
+        Override(datafusion::functions::string::concat_ws(), Kind::Concat),
         Override(repeat::array_repeat_udf(), Kind::Repeat),
         Override(resize::array_resize_udf(), Kind::Resize),
         Override(range::range_udf(), Kind::Series),
@@ -30,6 +34,8 @@ pub(super) fn functions() -> Vec<ScalarUDF> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Kind {
     NullIf,
+    /// DataFusion removes null arguments, and then fails if none is left.
+    Concat,
     Repeat,
     Resize,
     Series,
@@ -47,6 +53,10 @@ impl ScalarUDFImpl for Override {
         self.0.signature()
     }
 
+    fn coerce_types(&self, types: &[DataType]) -> Result<Vec<DataType>> {
+        self.0.coerce_types(types)
+    }
+
     fn return_type(&self, types: &[DataType]) -> Result<DataType> {
         self.0.inner().return_type(types)
     }
@@ -62,7 +72,7 @@ impl ScalarUDFImpl for Override {
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         match self.1 {
             Kind::NullIf if args.return_field.data_type().is_floating() => return float_nullif(&args.args),
-            Kind::NullIf => {}
+            Kind::NullIf | Kind::Concat => {}
             Kind::Repeat | Kind::Resize | Kind::Series => self.check_size(&args)?,
         }
         self.0.inner().invoke_with_args(args)

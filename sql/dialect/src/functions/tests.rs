@@ -21,6 +21,14 @@ async fn json_casts_validate_and_normalise() {
 }
 
 #[tokio::test]
+async fn the_concatenation_of_values_that_simplify_to_null_is_empty() {
+    let calls = ["concat(n)", "concat(n, null, n)", "concat_ws(',', n, null)", "concat_ws('', n)"];
+    let rows = "(select case when false then s end as n from (values ('a')) t(s)) u";
+    check(&calls.map(|call| (format!("select {call} = '' from {rows}"), "true"))).await;
+    check(&[("select concat_ws(',', case when false then s end) = '' from (values ('a')) t(s)", "true")]).await;
+}
+
+#[tokio::test]
 async fn json_operators_and_functions() {
     check(&[
         (r#"select '{"a":{"b":[1,"x"]}}'::jsonb -> 'a' -> 'b' ->> 1, '[1,2]'::json -> 5"#, "x|NULL"),

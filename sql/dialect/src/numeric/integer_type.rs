@@ -7,13 +7,26 @@ use super::arithmetic::is_arithmetic;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, ScalarValue};
-use datafusion::logical_expr::{Distinct, Expr, ExprSchemable, LogicalPlan};
+use datafusion::logical_expr::{Distinct, Expr, ExprSchemable, LogicalPlan, Operator};
 use std::collections::HashMap;
 
 /// Scalar functions whose result has the widest type of their arguments.
 const WIDEST_ARGUMENT: [&str; 7] = ["abs", "coalesce", "greatest", "least", "mod", "nullif", "nvl"];
 /// Aggregate and window functions whose result has the type of their first argument.
 const FIRST_ARGUMENT: [&str; 8] = ["any_value", "first_value", "lag", "last_value", "lead", "max", "min", "nth_value"];
+/// Scalar functions that return an `integer` in PostgreSQL, and 64 bits here.
+const INTEGER_RESULT: [&str; 10] = [
+    "array_ndims",
+    "array_position",
+    "cardinality",
+    "get_byte",
+    "json_array_length",
+    "jsonb_array_length",
+    "num_nonnulls",
+    "num_nulls",
+    "regexp_count",
+    "regexp_instr",
+];
 
 /// The type of an integer expression in PostgreSQL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,7 +39,7 @@ pub enum IntegerType {
     Numeric,
 }
 
-/// The type of an integer column of a plan that has not been analyzed.
+/// The type that clients get for an integer column of a plan that has not been analyzed.
 #[must_use]
 pub fn integer_type(plan: &LogicalPlan, column: usize) -> IntegerType {
     Tracer::default().column(plan, column)
@@ -34,7 +47,31 @@ pub fn integer_type(plan: &LogicalPlan, column: usize) -> IntegerType {
 
 /// Whether an integer expression over these inputs is a `numeric` in PostgreSQL.
 pub(super) fn is_numeric(expr: &Expr, inputs: &[&LogicalPlan]) -> bool {
-    Tracer::default().expr(expr, inputs) == IntegerType::Numeric
+    Tracer { narrows: true, ..Tracer::default() }.expr(expr, inputs) == IntegerType::Numeric
+}
+
+/// Names an integer division to which release 0.2.0 gave a fraction, if a plan has one. The plan has not been analyzed.
+pub(crate) fn division_repair(plan: &LogicalPlan) -> Option<&'static str> {
+    let is_corrected = |expr: &Expr, inputs: &[&LogicalPlan]| {
+        matches!(expr, Expr::BinaryExpr(binary) if binary.op == Operator::Divide)
+            && type_of(expr, inputs).is_none_or(|ty| ty.is_integer())
+            && Tracer::default().expr(expr, inputs) == IntegerType::Numeric
+            && !is_numeric(expr, inputs)
+    };
+    let mut found = false;
+    // The closures never fail.
+    let _ = plan.apply_with_subqueries(|node| {
+        let inputs = node.inputs();
+        node.apply_expressions(|expr| {
+            found |= expr.exists(|part| Ok(is_corrected(part, &inputs)))?;
+            Ok(TreeNodeRecursion::Continue)
+        })
+    });
+    found.then_some("the division of a sum of 32-bit integers, such as date differences")
+}
+
+fn type_of(expr: &Expr, inputs: &[&LogicalPlan]) -> Option<DataType> {
+    inputs.iter().find_map(|input| expr.get_type(input.schema().as_ref()).ok()).or_else(|| expr.get_type(&DFSchema::empty()).ok())
 }
 
 fn declared(ty: &DataType) -> IntegerType {
@@ -46,6 +83,8 @@ fn declared(ty: &DataType) -> IntegerType {
 
 #[derive(Default)]
 struct Tracer {
+    /// Whether [`Self::narrowed`] applies. Clients get those values as bigints, because programs depend on the type of a column.
+    narrows: bool,
     /// By plan node and column index. Without it, each `a + a` in a chain of subqueries would double the work.
     traced: HashMap<(*const LogicalPlan, usize), IntegerType>,
 }
@@ -56,7 +95,7 @@ impl Tracer {
         let mut ty = IntegerType::Bigint;
         // The closure never fails.
         let _ = expr.apply(|root| {
-            ty = self.root(root, inputs);
+            ty = self.narrowed(root, inputs).unwrap_or_else(|| self.root(root, inputs));
             Ok(TreeNodeRecursion::Stop)
         });
         ty
@@ -74,10 +113,36 @@ impl Tracer {
             Expr::AggregateFunction(call) => self.aggregate(call.func.name(), &call.params.args, inputs),
             Expr::WindowFunction(call) => self.aggregate(call.fun.name(), &call.params.args, inputs),
             Expr::ScalarSubquery(subquery) => self.column(&subquery.subquery, 0),
-            _ => {
-                let ty = inputs.iter().find_map(|input| expr.get_type(input.schema().as_ref()).ok());
-                ty.or_else(|| expr.get_type(&DFSchema::empty()).ok()).map_or(IntegerType::Bigint, |ty| declared(&ty))
-            }
+            _ => type_of(expr, inputs).map_or(IntegerType::Bigint, |ty| declared(&ty)),
+        }
+    }
+
+    /// The type of an operator or a function that has 64 bits here, and can have 32 in PostgreSQL.
+    fn narrowed(&mut self, expr: &Expr, inputs: &[&LogicalPlan]) -> Option<IntegerType> {
+        match expr {
+            _ if !self.narrows => None,
+            Expr::BinaryExpr(binary) => match binary.op {
+                Operator::Minus => (type_of(&binary.right, inputs)? == DataType::Date32).then_some(IntegerType::Integer),
+                Operator::BitwiseAnd | Operator::BitwiseOr | Operator::BitwiseXor => {
+                    Some(self.expr(&binary.left, inputs).max(self.expr(&binary.right, inputs)))
+                }
+                Operator::BitwiseShiftLeft | Operator::BitwiseShiftRight => Some(self.expr(&binary.left, inputs)),
+                _ => None,
+            },
+            Expr::ScalarFunction(call) if matches!(call.name(), "gcd" | "lcm") => Some(self.widest(call.args.iter(), inputs)),
+            Expr::ScalarFunction(call) => INTEGER_RESULT.contains(&call.name()).then_some(IntegerType::Integer),
+            Expr::AggregateFunction(call) => match call.func.name() {
+                "grouping" => Some(IntegerType::Integer),
+                "bit_and" | "bit_or" | "bit_xor" => Some(self.widest(call.params.args.iter(), inputs)),
+                _ => None,
+            },
+            // The planner casts these unsigned results. A cast that the query has lies further out.
+            Expr::Cast(cast) => match &*cast.expr {
+                Expr::ScalarFunction(call) => (call.name() == "array_length").then_some(IntegerType::Integer),
+                Expr::Column(column) => column.name.starts_with("ntile(").then_some(IntegerType::Integer),
+                _ => None,
+            },
+            _ => None,
         }
     }
 

@@ -40,6 +40,7 @@ pub(crate) use aggregates::internal_aggregates;
 pub use aggregates::{ExactFloatSum, exact_float_sum, exact_sum_state, is_exact_sum, make_sums_exact};
 pub(crate) use corrections::corrections;
 pub use float::{parse as parse_float, to_text as float_text};
+pub(crate) use integer_type::division_repair;
 pub use integer_type::{IntegerType, integer_type};
 pub(crate) use internal::internal_functions;
 pub use internal::{fixed_type, functions_of_type};

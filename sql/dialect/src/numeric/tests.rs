@@ -162,6 +162,24 @@ async fn only_a_sum_of_bigints_divides_with_a_fraction() {
 }
 
 #[tokio::test]
+async fn a_sum_of_results_with_32_bits_in_postgresql_divides_without_a_fraction() {
+    let row = "(values ('abc', 3::int, date '2020-01-05', array[1, 2], '[1]'::jsonb)) t(s, i, d, a, j)";
+    let quotient = |value: &str| format!("select sum(x) / 1000 = 0 from (select {value} as x from {row}) u");
+    let values = "d - date '2020-01-01'; abs(d - '2020-01-01') + 1; i & 1; i | 1; i # 1; i << 1; i >> 1; gcd(i, 6); lcm(i, 6); bit_or(i); \
+        array_length(a, 1); array_upper(a, 1); array_ndims(a); array_position(a, 2); cardinality(a); jsonb_array_length(j); \
+        regexp_count(s, 'a'); regexp_instr(s, 'b'); num_nulls(s, null); num_nonnulls(s); get_byte(s::bytea, 0); ntile(2) over ()";
+    for value in values.split("; ") {
+        let (narrow, wide) = (quotient(value), quotient(&format!("({value})::bigint")));
+        check(&[(&narrow, "true"), (&wide, "false")]).await;
+        for (sql, count) in [(narrow, 1), (wide, 0)] {
+            let repairs = crate::resolve::repairs(&crate::testing::session(SqlVersion::V2), &sql).await.unwrap();
+            assert_eq!(repairs.iter().filter(|phrase| phrase.contains("division")).count(), count, "{sql}");
+        }
+    }
+    check(&[("select sum(g) / 1000 from (select grouping(x) as g from (values (1)) t(x) group by rollup(x)) u", "0")]).await;
+}
+
+#[tokio::test]
 async fn windows() {
     let sliding = |call: &str, values: &str| {
         format!(

@@ -33,6 +33,17 @@ async fn in_subqueries_follow_three_valued_logic() {
 }
 
 #[tokio::test]
+async fn window_calls_may_become_equal() {
+    let rows = "(values (1, true, 2), (2, false, 3)) t(k, p, x) window w as (partition by k) order by k";
+    let cases = [
+        ("bool_or(p) over w, bool_or(p or p) over w", "true|true;false|false"),
+        ("max(x) over w, max(case when true then x end) over w", "2|2;3|3"),
+        ("ntile(2) over w, ntile(1 + 1) over w", "1|1;1|1"),
+    ];
+    check(&cases.map(|(calls, expected)| (format!("select {calls} from {rows}"), expected))).await;
+}
+
+#[tokio::test]
 async fn a_sort_above_a_union_keeps_all_its_keys() {
     check_on_tables(&[
         ("select 2 as part, x from a union all select 1, y + 10 from b order by part, x limit 1", "1|11"),

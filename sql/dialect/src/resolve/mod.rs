@@ -91,9 +91,10 @@ pub async fn repairs(state: &SessionState, sql: &str) -> common::Result<BTreeSet
     bind(&mut binder, &mut statement)?;
     binder.repair_if(binder.moves_columns && binder.lists_merged_columns && binder.reads_positions, repair::Repair::ColumnOrder);
     binder.repair_if(binder.builds_json && binder.passes_json, repair::Repair::JsonType);
-    let analyze = |plan| state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {});
-    let analyzed = SqlToRel::new(&provider).statement_to_plan(statement).and_then(analyze).map_err(|e| refusal(&e))?;
-    let bound = binder.repairs.into_iter().map(repair::Repair::phrase).chain(crate::functions::list_correction(&analyzed));
+    let planned = SqlToRel::new(&provider).statement_to_plan(statement).map_err(|e| refusal(&e))?;
+    let division = crate::numeric::division_repair(&planned);
+    let analyzed = state.analyzer().execute_and_check(planned, state.config_options(), |_, _| {}).map_err(|e| refusal(&e))?;
+    let bound = binder.repairs.into_iter().map(repair::Repair::phrase).chain(division).chain(crate::functions::list_correction(&analyzed));
     Ok(bound.chain(crate::relational::unguarded(&analyzed)).chain(crate::functions::json_search_repair(&analyzed)).collect())
 }
 

@@ -3,6 +3,7 @@
 //! - `computed_keys` turns the sort keys whose order DataFusion cannot track into columns.
 //! - `dependencies` removes the functional dependencies that do not hold.
 //! - `distinct_limits` removes the limit that a sorted `DISTINCT` cannot run with.
+//! - `equal_windows` keeps window calls out of common subexpressions.
 //! - `properties` hides the orders and constants that a join or a union does not keep. `join_keys` keeps keys while joins are reordered.
 //! - `pushdown` limits predicate pushdown, and `unions` keeps the columns of a union in place.
 //! - `sort_keys` restores the keys that a sort has omitted and a later operator needs.
@@ -10,6 +11,7 @@
 mod computed_keys;
 mod dependencies;
 mod distinct_limits;
+mod equal_windows;
 mod join_keys;
 mod properties;
 mod pushdown;
@@ -47,6 +49,7 @@ pub(super) fn install(parts: &mut Parts) {
     parts.options.push(|options| options.optimizer.enable_leaf_expression_pushdown = false);
     // An expression can be nullable in the physical plan and not in the logical one, which is harmless.
     parts.options.push(|options| options.execution.skip_physical_aggregate_schema_check = true);
+    parts.replaced_rules.push(Arc::new(equal_windows::EliminateCommonSubexpressions));
     parts.replaced_rules.push(Arc::new(unions::PropagateEmptyInputs));
     parts.replaced_rules.push(Arc::new(pushdown::PushDownFilters));
 }
