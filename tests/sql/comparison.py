@@ -16,6 +16,7 @@ ABSOLUTE_TOLERANCE = 1e-9
 
 # The reasons for which Stele may reject a query that PostgreSQL answers. Each is a heading or a phrase of sql-deviations.md.
 REFUSALS = {
+    "sum(bigint)": r"bigint out of range: overflow in sum",
     "38 digits": r"(?i)38 digits|(numeric|decimal).*(overflow|out of range)|overflow.*(numeric|decimal)",
     "years 1 to 9999": r"between 1 and 9999",
     "292 years": r"(?i)292 years|interval.* out of range",

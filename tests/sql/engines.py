@@ -28,6 +28,8 @@ FIELD, RECORD, END, NULL = "\x1f", "\x1e", "\x1d", "\x01"
 class Failure:
     status: int
     message: str
+    # Whether rows came before it.
+    is_late: bool = False
 
 
 Answer = list[list[Any]] | Failure
@@ -75,9 +77,6 @@ def postgres(programs: Path, folder: Path) -> Iterator[Postgres]:
         yield server
 
 
-CUT_OFF = Failure(400, "the response was cut off")
-
-
 class Stele:
     def __init__(self, address: str) -> None:
         self.address = address
@@ -92,9 +91,10 @@ class Stele:
                 return json.loads(response.read(), parse_float=Decimal)
         except urllib.error.HTTPError as error:
             return Failure(error.code, json.loads(error.read())["detail"])
-        except (http.client.IncompleteRead, ConnectionResetError):
-            # The response is cut off if the query fails after its first rows, sometimes before its header is sent.
-            return CUT_OFF
+        except http.client.IncompleteRead as cut:
+            # A query that fails after its first rows has the error in its last line.
+            problem = json.loads(cut.partial.splitlines()[-1])["error"]
+            return Failure(problem["status"], problem["detail"], is_late=True)
 
     def get(self, path: str) -> str:
         with self.opener.open(f"http://{self.address}{path}", timeout=DEADLINE_SECONDS) as response:
@@ -105,9 +105,6 @@ class Stele:
 
     def run(self, sql: str) -> Answer:
         answer = self.query(sql)
-        # Another tablet may have answered first. A sort makes the query fail before its first row, with a message.
-        if answer is CUT_OFF and self.hint and isinstance(again := self.query(f"select * from ({sql}) t order by random()"), Failure):
-            return again
         return answer if isinstance(answer, Failure) else list(answer["rows"])
 
     def wait_for_stage_workers(self, count: int) -> None:

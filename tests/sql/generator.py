@@ -84,6 +84,9 @@ class Generator:
 
         # A semicolon stands for a comma inside a list of alternatives.
         sql = re.sub(r"<(\w+)(?: (\w+))?>", operand, template.replace(";", ","))
+        # Among intervals of one length, the order of the rows decides PostgreSQL's extreme.
+        if (kind, chosen) == ("T", "span") and re.search(r"(min|max)\(", template):
+            sql = f"justify_interval({sql})"
         return Node(sql, chosen if kind == "T" else kind, template.replace("<T", f"<{chosen}"), operands, table)
 
     def pick(self, *groups: dict[str, list[str]], suffix: str = "") -> Node:

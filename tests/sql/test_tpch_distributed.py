@@ -116,6 +116,6 @@ def test_splits_moves_and_killed_workers_change_no_answer(tpch):
             is_done.set()
     assert disturbing.result() >= 2
     # A worker that dies after the first row cuts the response off. That is an error, and never a partial result.
-    whole = [(number, rows) for number, rows in found if rows != Failure(400, "the response was cut off")]
+    whole = [(number, rows) for number, rows in found if not (isinstance(rows, Failure) and rows.is_late)]
     assert len(whole) >= len(found) - 2
     assert [(number, rows) for number, rows in whole if rows != tpch.expected[number]] == []
