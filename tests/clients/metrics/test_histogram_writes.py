@@ -4,6 +4,7 @@ import itertools
 import random
 import threading
 import time
+import urllib.request
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
@@ -226,6 +227,10 @@ def test_a_real_prometheus_gives_the_same_answers(stele, exporter, tmp_path, ver
             COUNTS + ESTIMATES if PROMETHEUS_3 else COUNTS[1:], (end - 1, end)
         ):
             assert_same_answer(metrics, real, query, at)
+        # Prometheus 3.14 writes no metadata to its WAL despite the flag, and so sends none with remote write 2.0.
+        with urllib.request.urlopen(f"{real.url}/metrics") as response:
+            if version == 2 and b'type="metadata"' not in response.read():
+                return
         assert wait_for(
             "the metadata", lambda: metrics.get("metadata", metric="latency")
         ) == real.get("metadata", metric="latency")

@@ -160,7 +160,7 @@ fn lose_events(project: &Project) {
     project.run(&["admin", "compact", "raw.events"]).ok();
     project.write("sources/events.yaml", EVENTS);
     project.derived(&["apply", "--yes"]).ok();
-    // The compaction does not always remove them.
+    // A compaction keeps the cells of recent writes.
     project.run(&["sql", "--write", "delete from raw.events where cents >= 0"]).ok();
 }
 
