@@ -57,7 +57,9 @@ pub use grammar::{WarehouseDialect, syntax_corrections, take_system_times};
 pub use inventory::Inventory;
 pub use numeric::{ExactFloatSum, exact_float_sum, exact_sum_state, fixed_type, functions_of_type, is_exact_sum, make_sums_exact};
 use parts::Parts;
-pub use relational::{ASOF_ROW, AsofIndex, HidePropertiesExec, dependency_join_type, expand_grouping_sets, is_asof_join, is_copy_number};
+pub use relational::{
+    ASOF_ROW, AsofIndex, HidePropertiesExec, dependency_join_type, exact_text, expand_grouping_sets, is_asof_join, is_copy_number,
+};
 pub use rollup::merging_rollups;
 pub use session_values::{SessionValues, bind_session};
 use std::collections::BTreeSet;

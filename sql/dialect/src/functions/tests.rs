@@ -156,6 +156,7 @@ async fn bool_and_and_bool_or_slide() {
 #[tokio::test]
 async fn nulls_bytes_and_subscripts() {
     check(&[
+        ("select octet_length, octet_length('é') from (select octet_length('é'::bytea)) t", "2|2"),
         ("select num_nulls(1, null, 'a'), num_nonnulls(1, null, 'a'), get_byte('ab'::bytea, 1)", "1|2|98"),
         ("select get_byte('ab'::bytea, 2)", "error: outside the 2 bytes"),
         ("select generate_subscripts(array['a', 'b'], 1)", "1;2"),

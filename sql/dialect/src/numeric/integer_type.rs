@@ -129,8 +129,14 @@ impl Tracer {
                 Operator::BitwiseShiftLeft | Operator::BitwiseShiftRight => Some(self.expr(&binary.left, inputs)),
                 _ => None,
             },
-            Expr::ScalarFunction(call) if matches!(call.name(), "gcd" | "lcm") => Some(self.widest(call.args.iter(), inputs)),
-            Expr::ScalarFunction(call) => INTEGER_RESULT.contains(&call.name()).then_some(IntegerType::Integer),
+            Expr::ScalarFunction(call) => match (call.name(), call.args.as_slice()) {
+                ("exact_name" | "gcd" | "lcm", args) => Some(self.widest(args.iter(), inputs)),
+                ("nullif", [value, other]) => Some(match self.expr(other, inputs) {
+                    IntegerType::Numeric => IntegerType::Numeric,
+                    _ => self.expr(value, inputs),
+                }),
+                (name, _) => INTEGER_RESULT.contains(&name).then_some(IntegerType::Integer),
+            },
             Expr::AggregateFunction(call) => match call.func.name() {
                 "grouping" => Some(IntegerType::Integer),
                 "bit_and" | "bit_or" | "bit_xor" => Some(self.widest(call.params.args.iter(), inputs)),

@@ -4,10 +4,10 @@
 //! `exact_name(e)` has the value of `e`, and a name that keeps all of `e`. It is added only where names would collide.
 
 use datafusion::arrow::datatypes::{DataType, FieldRef};
-use datafusion::common::tree_node::Transformed;
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, LogicalPlan, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+    ColumnarValue, Expr, LogicalPlan, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use std::collections::HashMap;
@@ -19,6 +19,40 @@ pub(super) fn function() -> ScalarUDF {
     ScalarUDF::new_from_impl(ExactName(Signature::any(1, Volatility::Immutable)))
 }
 
+/// The text of an expression with the parentheses that its `Display` omits, as in `a / (b * c)` and `NOT (a AND b)`.
+/// `None` if it omits none.
+///
+/// # Errors
+/// If DataFusion cannot rebuild the expression.
+pub fn exact_text(expr: &Expr) -> Result<Option<String>> {
+    let marked = expr.clone().transform_up(|parent| {
+        let Some(outer) = precedence(&parent) else { return Ok(Transformed::no(parent)) };
+        let (is_binary, mut is_first) = (matches!(parent, Expr::BinaryExpr(_)), true);
+        parent.map_children(|child| {
+            let is_shown = is_binary && matches!(child, Expr::BinaryExpr(_));
+            let is_omitted = precedence(&child).is_some_and(|inner| (inner < outer && !is_shown) || (inner == outer && !is_first));
+            is_first = false;
+            Ok(if is_omitted { Transformed::yes(function().call(vec![child])) } else { Transformed::no(child) })
+        })
+    })?;
+    Ok(marked.transformed.then(|| marked.data.to_string()))
+}
+
+/// How tightly an operator binds. `None` for an expression that encloses its operands.
+fn precedence(expr: &Expr) -> Option<u8> {
+    let not = Operator::And.precedence() + 1;
+    match expr {
+        Expr::BinaryExpr(binary) => Some(binary.op.precedence()),
+        Expr::Not(_) => Some(not),
+        Expr::IsNull(_) | Expr::IsTrue(_) | Expr::IsFalse(_) | Expr::IsUnknown(_) => Some(not + 1),
+        Expr::IsNotNull(_) | Expr::IsNotTrue(_) | Expr::IsNotFalse(_) | Expr::IsNotUnknown(_) => Some(not + 1),
+        Expr::Between(_) | Expr::Like(_) | Expr::SimilarTo(_) | Expr::InList(_) | Expr::InSubquery(_) | Expr::SetComparison(_) => {
+            Some(not + 2)
+        }
+        _ => None,
+    }
+}
+
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct ExactName(Signature);
 
@@ -28,7 +62,7 @@ impl ScalarUDFImpl for ExactName {
     }
 
     fn schema_name(&self, args: &[Expr]) -> Result<String> {
-        Ok(args.iter().map(|arg| format!("({arg})")).collect())
+        args.iter().map(|arg| Ok(format!("({})", exact_text(arg)?.unwrap_or_else(|| arg.to_string())))).collect()
     }
 
     fn signature(&self) -> &Signature {
@@ -92,4 +126,36 @@ fn name_keys(mut keys: Vec<&mut Expr>, input: &DFSchema) -> bool {
         changed = true;
     }
     changed
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use datafusion::logical_expr::{binary_expr, col};
+
+    /// All expressions with this number of operators.
+    fn expressions(operators: usize) -> Vec<Expr> {
+        let Some(inner) = operators.checked_sub(1) else { return vec![col("a")] };
+        let mut all: Vec<Expr> = expressions(inner).into_iter().flat_map(|e| [!e.clone(), -e.clone(), e.is_null()]).collect();
+        for count in 0..=inner {
+            for left in expressions(count) {
+                for right in expressions(inner - count) {
+                    let binary = [Operator::Or, Operator::And, Operator::Eq, Operator::Minus, Operator::Multiply, Operator::Divide];
+                    all.extend(binary.map(|op| binary_expr(left.clone(), op, right.clone())));
+                    all.extend([left.clone().like(right.clone()), left.clone().between(col("a"), right.clone())]);
+                    all.push(left.clone().in_list(vec![right], false));
+                }
+            }
+        }
+        all
+    }
+
+    #[test]
+    fn different_expressions_have_different_texts() {
+        let mut seen = HashMap::new();
+        for expr in (0..4).flat_map(expressions) {
+            let text = exact_text(&expr).unwrap().unwrap_or_else(|| expr.to_string());
+            assert_eq!(seen.insert(text.clone(), expr), None, "{text}");
+        }
+    }
 }

@@ -32,6 +32,7 @@ pub use asof::{ASOF_ROW, AsofIndex, dependency_join_type, is_asof_join};
 pub(crate) use asof::{MARKER as ASOF_MARKER, row_function as asof_function};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::Statement;
+pub use exact_names::exact_text;
 pub use grouping_sets::expand as expand_grouping_sets;
 pub use guards::HidePropertiesExec;
 pub(crate) use guards::mark_grouped;

@@ -33,6 +33,23 @@ async fn in_subqueries_follow_three_valued_logic() {
 }
 
 #[tokio::test]
+async fn calls_and_keys_may_differ_only_in_parentheses() {
+    let cases = [
+        ("sum(b - (k - 1)), sum(b - k - 1)", "", "12|10"),
+        ("sum(b / (k * 2)) over (), sum(b / k * 2) over ()", "", "6|24"),
+        ("count(*) filter (where not (k = 1 and b = 2)), count(*) filter (where (not k = 1) and b = 2)", "", "1|0"),
+        ("rank() over (order by b - (k - 1)), rank() over (order by b - k - 1)", "", "1|1"),
+        ("max(b) over (partition by b / (k * 2)), max(b) over (partition by b / k * 2)", "", "12|12"),
+        ("array_agg(k order by b - (k - 1)), array_agg(k order by b - k - 1)", "", "[1]|[1]"),
+        ("mode() within group (order by b), mode() within group (order by b::numeric(3, 1))", "", "12|12.0"),
+        ("b - (k - 1), b - k - 1", "group by 1, 2", "12|10"),
+        ("(b - k - 1) * 2", "group by b - (k - 1), t.b - k - 1", "20"),
+        ("sum(k) / 2, sum(k::bigint), sum(nullif(k, b::bigint)) / 2", "", "0|1|0"),
+    ];
+    check(&cases.map(|(list, groups, expected)| (format!("select {list} from (values (1, 12)) t(k, b) {groups}"), expected))).await;
+}
+
+#[tokio::test]
 async fn window_calls_may_become_equal() {
     let rows = "(values (1, true, 2), (2, false, 3)) t(k, p, x) window w as (partition by k) order by k";
     let cases = [

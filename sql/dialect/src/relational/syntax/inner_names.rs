@@ -6,15 +6,20 @@ use crate::traversal::VisitMut;
 use common::{Error, Result};
 use datafusion::execution::SessionStateDefaults;
 use datafusion::sql::sqlparser::ast::{
-    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, OrderBy, Query, Select, SelectItem, VisitorMut,
+    Expr, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments, GroupByExpr, OrderBy, Query, Select, SelectItem,
+    VisitorMut, WindowType,
 };
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 use std::sync::LazyLock;
 
+/// The aggregates that DataFusion lacks.
+const OWN_AGGREGATES: [&str; 5] = ["counter_increase", "mode", "percentile_disc", "rollup_agg", "variance"];
+
 static AGGREGATES: LazyLock<HashSet<String>> = LazyLock::new(|| {
     let functions = SessionStateDefaults::default_aggregate_functions();
-    functions.iter().flat_map(|function| function.aliases().iter().cloned().chain([function.name().to_owned()])).collect()
+    let names = functions.iter().flat_map(|function| function.aliases().iter().cloned().chain([function.name().to_owned()]));
+    names.chain(OWN_AGGREGATES.map(str::to_owned)).collect()
 });
 
 pub(super) fn make_unique(select: &mut Select, mut order_by: Option<&mut OrderBy>) -> Result<()> {
@@ -26,10 +31,18 @@ pub(super) fn make_unique(select: &mut Select, mut order_by: Option<&mut OrderBy
     })?;
     let calls = collisions(calls.into_iter());
     if !calls.is_empty() {
+        let mut parts = Vec::new();
+        each_expr(select, order_by.as_deref_mut(), |expr| {
+            parts.extend(clauses(expr).into_iter().map(|part| spellings(part)));
+            Ok(())
+        })?;
+        let parts = collisions(parts.into_iter());
         each_expr(select, order_by.as_deref_mut(), |expr| {
             if arguments(expr).is_none() || !calls.contains(&spellings(expr).0) {
                 return Ok(());
             }
+            let is_column = |part: &Expr| matches!(unnested(part), Expr::Identifier(_) | Expr::CompoundIdentifier(_));
+            clauses(expr).into_iter().filter(|part| !is_column(part) && parts.contains(&spellings(part).0)).try_for_each(wrap)?;
             arguments(expr).into_iter().flatten().try_for_each(|argument| match argument {
                 FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) if !matches!(value, Expr::Value(_)) => wrap(value),
                 _ => Ok(()),
@@ -42,6 +55,7 @@ pub(super) fn make_unique(select: &mut Select, mut order_by: Option<&mut OrderBy
     // Every use of a key must still equal the key, so all clauses change alike.
     each_expr(select, order_by, |expr| match expr {
         Expr::Cast { expr: operand, .. } if !matches!(unnested(operand), Expr::Value(_)) => wrap(expr),
+        Expr::BinaryOp { .. } if keys.contains(&outline(expr, false)) => wrap(expr),
         _ => Ok(()),
     })
 }
@@ -59,6 +73,23 @@ fn arguments(expr: &mut Expr) -> Option<&mut Vec<FunctionArg>> {
         FunctionArguments::List(list) if call.over.is_some() || AGGREGATES.contains(&name) => Some(&mut list.args),
         _ => None,
     }
+}
+
+/// The expressions in `FILTER`, `ORDER BY` and `OVER` of a call.
+fn clauses(expr: &mut Expr) -> Vec<&mut Expr> {
+    let Expr::Function(call) = expr else { return Vec::new() };
+    let mut parts = Vec::from_iter(call.filter.as_deref_mut());
+    if let FunctionArguments::List(list) = &mut call.args {
+        for clause in &mut list.clauses {
+            if let FunctionArgumentClause::OrderBy(keys) = clause {
+                parts.extend(keys.iter_mut().map(|key| &mut key.expr));
+            }
+        }
+    }
+    if let Some(WindowType::WindowSpec(window)) = &mut call.over {
+        parts.extend(window.partition_by.iter_mut().chain(window.order_by.iter_mut().map(|key| &mut key.expr)));
+    }
+    parts
 }
 
 /// The outline of an expression and its text.
@@ -141,5 +172,15 @@ impl<F: FnMut(&mut Expr) -> Result<()>> VisitorMut for Scope<F> {
             return ControlFlow::Continue(());
         }
         (self.visit)(expr).err().map_or(ControlFlow::Continue(()), ControlFlow::Break)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn all_aggregates_are_known() {
+        let session = crate::testing::session(crate::SqlVersion::V2);
+        let unknown: Vec<_> = session.aggregate_functions().keys().filter(|name| !super::AGGREGATES.contains(*name)).collect();
+        assert!(unknown.is_empty(), "{unknown:?}");
     }
 }

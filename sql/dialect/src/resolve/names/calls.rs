@@ -32,6 +32,10 @@ impl Binder<'_> {
             *expr = case;
             return Ok(());
         }
+        // DataFusion's function takes only text.
+        if name == "octet_length" && arguments(function).iter().any(|value| self.type_of(value) == Type::Bytes) {
+            function.name = vec![Ident::new("length")].into();
+        }
         self.convert_arguments(&name, arguments(function))?;
         let has_window = self.level().window_calls > windows;
         if function.over.is_some() {
