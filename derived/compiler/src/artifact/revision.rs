@@ -70,6 +70,8 @@ pub struct Review {
     pub key: Vec<KeyPartSpec>,
     /// Empty if its rows are right.
     pub defects: Vec<Defect>,
+    /// Whether its fingerprint now stands for other SQL, such as the same without some parentheses.
+    pub has_ambiguous_fingerprint: bool,
 }
 
 impl Review {
@@ -82,7 +84,7 @@ impl Review {
         }
         artifact.inputs.iter_mut().for_each(|input| input.columns = None);
         artifact.columns.iter_mut().for_each(|column| column.from.extend_from_slice(&sources));
-        Self { key: artifact.spec.key.clone(), artifact, defects: vec![Defect::Rejected(message)] }
+        Self { key: artifact.spec.key.clone(), artifact, defects: vec![Defect::Rejected(message)], has_ambiguous_fingerprint: false }
     }
 
     /// The defects of the table in `environment`, with the command that repairs them. `None` if it has none.

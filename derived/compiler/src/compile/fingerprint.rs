@@ -65,7 +65,28 @@ pub(super) fn deciding(plans: &Plans) -> &LogicalPlan {
 
 /// A plan with all that decides its rows.
 pub(super) fn text(plan: &LogicalPlan) -> Result<String> {
-    let mut text = plan.display_indent_schema().to_string();
+    Ok(plan.display_indent_schema().to_string() + &omitted_values(plan)? + &omitted_structure(plan)?)
+}
+
+/// The parentheses and the outer `unnest`s that the display of a plan omits, with their places. Revision 0 has not hashed them.
+pub(super) fn omitted_structure(plan: &LogicalPlan) -> Result<String> {
+    let (mut text, mut place) = (String::new(), 0);
+    let walked = plan.apply_with_subqueries(|node| {
+        if matches!(node, LogicalPlan::Unnest(unnest) if unnest.options.preserve_nulls()) {
+            text += &format!("\n{place} outer");
+        }
+        node.apply_expressions(|expr| {
+            place += 1;
+            text.extend(sql_dialect::exact_text(expr)?.map(|exact| format!("\n{place} {exact}")));
+            Ok(TreeNodeRecursion::Continue)
+        })
+    });
+    walked.map(|_| text).map_err(|e| Error::internal(format!("a plan cannot be walked: {e}")))
+}
+
+/// The values that the display of a plan omits.
+fn omitted_values(plan: &LogicalPlan) -> Result<String> {
+    let mut text = String::new();
     let walked = plan.apply_with_subqueries(|node| {
         if let LogicalPlan::Values(list) = node {
             text.extend(list.values.iter().skip(DISPLAYED_VALUES_ROWS).flatten().map(|value| format!("\n{value}")));

@@ -35,7 +35,8 @@ fn analyze(planner: &mut Planner, stored: &Artifact, inputs: &[Table]) -> Result
         column.from = lineage.columns[at].iter().chain(before).cloned().collect::<BTreeSet<_>>().into_iter().collect();
     }
     artifact.conditions = lineage.conditions;
-    Ok(Review { artifact, key: inferred_key(stored, &plans), defects })
+    let has_ambiguous_fingerprint = stored.is_outdated() && !fingerprint::omitted_structure(fingerprint::deciding(&plans))?.is_empty();
+    Ok(Review { artifact, key: inferred_key(stored, &plans), defects, has_ambiguous_fingerprint })
 }
 
 fn inferred_key(stored: &Artifact, plans: &Plans) -> Vec<KeyPartSpec> {

@@ -137,7 +137,8 @@ impl Deployed {
 impl Counterpart {
     /// Whether `artifact`, as the compiler made it, has the plan and the settings of this definition.
     fn is_compiled_as(&self, artifact: &Artifact) -> bool {
-        *self.compiled_fingerprint.as_ref().unwrap_or(&self.fingerprint) == artifact.fingerprint
+        let is_ambiguous = self.review.as_ref().is_some_and(|review| review.has_ambiguous_fingerprint);
+        (!is_ambiguous && *self.compiled_fingerprint.as_ref().unwrap_or(&self.fingerprint) == artifact.fingerprint)
             || self.review.as_ref().is_some_and(|review| review.key == artifact.spec.key && is_same_definition(&review.artifact, artifact))
     }
 
@@ -229,7 +230,8 @@ pub(super) fn select(
         resolved.set_fingerprint(old.fingerprint.clone());
         resolved.keep_layout(old)?;
     }
-    if deployed.iter().any(|old| old.has_defects() && old.fingerprint == resolved.artifact.fingerprint) {
+    let has_other_rows = |old: &Counterpart| old.has_defects() || (same_rows.is_none() && old.sql_version == version);
+    if deployed.iter().any(|old| has_other_rows(old) && old.fingerprint == resolved.artifact.fingerprint) {
         resolved.set_fingerprint(repair_fingerprint(&resolved.artifact.fingerprint));
     }
     Ok((resolved, note))

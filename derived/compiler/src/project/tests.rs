@@ -201,6 +201,21 @@ fn every_row_of_a_list_of_values_is_in_the_fingerprint() {
 }
 
 #[test]
+fn parentheses_and_the_join_type_of_an_unnest_are_in_the_fingerprint() {
+    for (rest, one, other) in [
+        ("where n / @ = 1", "(n * 2)", "n * 2"),
+        ("where not @", "(n = 1 or n = 2)", "n = 1 or n = 2"),
+        ("@ unnest(array[n]) as u(x) on true", "left join", "join"),
+    ] {
+        let with = |part: &str| {
+            let sql = format!("select n from (values (1)) as v(n) {}", rest.replace('@', part));
+            compiled(&[("derived/x.yaml", &format!("name: a.x\nsql: {sql}\n"))]).artifacts().next().unwrap().fingerprint.clone()
+        };
+        assert_ne!(with(one), with(other), "{rest}");
+    }
+}
+
+#[test]
 fn comments_and_layout_do_not_change_the_fingerprint() {
     let plain = daily("select user_id, at::date as day, count(*) as n from raw.events group by 1, 2");
     let same = daily(

@@ -57,6 +57,23 @@ async fn another_plan_of_the_same_sql_is_no_change() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_edit_of_parentheses_recomputes_the_table() {
+    let world = World::new().await;
+    let plain = "name: test.t\nkey: {unique: [id]}\nsql: select id, n - id - 1 as m from raw.events\n";
+    let enclosed = |text: &str| text.replace("id - 1", "(id - 1)");
+    world.put(&[("u".into(), 1, 1, 7)]).await;
+    // Revision 0 gave both the same fingerprint.
+    deploy_outdated(&world, plain, |old| (old.sql, old.source) = (enclosed(&old.sql), enclosed(&old.source))).await;
+    assert_eq!(planned(&world, &enclosed(plain)).await.change, Change::Unchanged);
+    assert_eq!(planned(&world, plain).await.change, Change::Changed);
+    for (yaml, value) in [(enclosed(plain) + "description: Events.\n", "7"), (plain.to_owned(), "5"), (enclosed(plain), "7")] {
+        world.apply(&[("t.yaml", &yaml)]).await;
+        assert_eq!(planned(&world, &yaml).await.change, Change::Unchanged);
+        assert_eq!(world.rows("select m from test.t").await, [value]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_table_keeps_the_order_of_its_columns() {
     let world = World::new().await;
     let yaml = "name: test.t\nkey: {unique: [id]}\nsql: select id, n, n + 1 as m from raw.events\n";
