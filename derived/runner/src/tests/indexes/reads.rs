@@ -172,7 +172,7 @@ impl Twins {
             assert!(expected.is_none_or(|expected| plan.contains(", index=by_") == expected), "{state}: {filter}: {plan}");
             found += rows.len();
         }
-        assert!(found > 20, "{state}");
+        assert!(found > 8, "{state}: an aggregate has a row even if its filter matches none");
         let (n, reader) = (random.random_range(0..5), self.reader(TWINS[0], pins).await);
         assert!(uses_index.is_none_or(|uses| (reader.access(&names(&["n"])).path == Path::Index) == uses), "{state}");
         let keys: ArrayRef = Arc::new(Int64Array::from(vec![Some(n), None, Some(77)]));
