@@ -52,4 +52,6 @@ pub use spec::{
 };
 pub use stored::{ROW_MARKER, StoredQualifier};
 pub use subject::SubjectSpec;
-pub use table::{Column, Dropped, Family, FormerColumn, ImportedErasures, IndexOf, RestoreOrigin, Table, TableKind, WriteRules};
+pub use table::{
+    Column, Dropped, Family, FormerColumn, ImportedErasures, IndexOf, PastExpiry, RestoreOrigin, Table, TableKind, WriteRules,
+};

@@ -79,6 +79,9 @@ pub struct Table {
     /// The data that compaction keeps after a retention was shortened.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grace: Option<Box<Grace>>,
+    /// Present once a retention has become longer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub past_expiry: Option<PastExpiry>,
     /// No earlier time is in its history: the table was created, restored or given a longer history then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history_from: Option<Micros>,
@@ -94,6 +97,15 @@ pub struct Table {
     /// Its column drops and renames, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_columns: Vec<FormerColumn>,
+}
+
+/// The rows that earlier, shorter retentions of a table may have removed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PastExpiry {
+    /// They are older than this.
+    pub before: Micros,
+    /// When the last of those retentions ended.
+    pub ended_at: Micros,
 }
 
 /// The drop or the rename of a column.
@@ -285,6 +297,7 @@ impl Table {
             rollups_from: BTreeMap::new(),
             default_promql_version: None,
             grace: None,
+            past_expiry: None,
             history_from: None,
             dropped: None,
             imported_erasures: Vec::new(),

@@ -221,6 +221,33 @@ fn a_reader_that_returns_after_a_longer_retention_keeps_its_frozen_rows() {
 }
 
 #[test]
+fn a_backup_from_before_a_temporary_retention_keeps_the_results_of_expired_rows() {
+    let (project, backups) = (serving(DAILY), tempfile::tempdir().unwrap());
+    let location = format!("file://{}", backups.path().display());
+    project.run(&["admin", "backup", "app.a", &location]).ok();
+    std::fs::remove_file(project.dir.path().join("derived/a.yaml")).unwrap();
+    project.derived(&["apply", "--yes", "--prune"]).ok();
+    lose_events(&project);
+    project.run(&["admin", "restore", &location, "app.a"]).ok();
+    assert_count_after(&project, &["2026-01-03"], 300);
+}
+
+#[test]
+fn a_materialized_view_keeps_its_frozen_rows_when_a_column_of_its_input_is_renamed() {
+    let project = Project::served();
+    let write = |sql: &str| project.run(&["sql", "--write", sql]);
+    write("create table ev (id int, at timestamptz, v int, primary key (id, at)) with (time_column = at)").ok();
+    write("insert into ev values (1, now() - interval '9 days', 4711)").ok();
+    let view = "materialized view m with (window = '{every: day}', time_column = day) as select at::date as day";
+    write(&format!("create {view}, sum(v) as v from ev group by 1")).ok();
+    write("alter table ev set (families = '{data: {gc: {max_age_seconds: 259200}}}')").ok();
+    write("alter table ev rename v to w").ok();
+    project.fresh();
+    assert!(project.sql("select v from public.m").contains("4711"));
+    write(&format!("create or replace {view}, max(w) as v from ev group by 1")).fails_with(&["stele derived adopt"]);
+}
+
+#[test]
 fn a_reader_keeps_its_frozen_rows_when_its_input_is_replaced_by_one_that_keeps_more() {
     let project = Project::served();
     let sql = "select hour, sum(n) as n from app.middle group by 1";

@@ -8,6 +8,7 @@ use access_policy::{Right, Tags};
 use common::ids::TableId;
 use common::schema::{SubjectSpec, Table, TableKind, TableSpec};
 use common::{Error, Reason, Result};
+use derived::artifact::retained_history::Frozen;
 use derived::definition::sql_object::{Document, FILE_PREFIX};
 use derived::deploy::plan::{Change, Plan, PlanOptions, SourceChange, plan};
 use derived::project::{Compiled, Deployed};
@@ -23,6 +24,8 @@ use sql_dialect::ddl::{Name, Replacement, replace_tables, with_aliases};
 use sql_dialect::resolve::with_explicit_names;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+
+const FLAGS_NEED_PROJECT: &str = "Only `stele derived apply` takes such flags: move the view to a project with `stele derived adopt`";
 
 /// The changes of one statement.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -207,7 +210,10 @@ impl Planner {
         let compiled =
             if has_definitions { self.sql.compile(project, &self.raw_tables, self.deployed.clone())? } else { Compiled::default() };
         self.rights().check_project(&compiled, "")?;
-        let mut plan = plan(&compiled, &self.catalog, PlanOptions { now: self.sql.cluster().clock().now(), ..PlanOptions::default() })?;
+        // The readers of an altered table only follow it, so their frozen rows still hold.
+        let frozen = (!changes.tables.change.is_empty()).then_some(Frozen::Keep);
+        let mut plan =
+            plan(&compiled, &self.catalog, PlanOptions { frozen, now: self.sql.cluster().clock().now(), ..PlanOptions::default() })?;
         plan.verify_additive_changes(&compiled, &self.catalog, |old, new| self.sql.keeps_rows((old, &self.catalog), (new, &compiled)));
         plan.create.clone_from(&changes.tables.create);
         plan.remove.extend(changes.tables.remove.iter().cloned());
@@ -228,6 +234,7 @@ impl Planner {
         for problem in std::mem::take(&mut plan.problems) {
             let (name, message) =
                 (problem.file.strip_prefix(FILE_PREFIX).unwrap_or(&problem.file), problem.message.trim_start_matches("sql: "));
+            let message = if message.contains("-frozen") { format!("{message}. {FLAGS_NEED_PROJECT}") } else { message.to_owned() };
             if changes.definitions.contains_key(name) || !problem.file.starts_with(FILE_PREFIX) {
                 return Err(Reason::InvalidObjectDefinition.error(format!("{name}: {message}")));
             }

@@ -30,12 +30,12 @@ fn add(state: &mut ClusterState, table: &Arc<Table>, origin: &BackedUpDefinition
     if state.table_named(&table.name).is_some() {
         return Err(Error::already_exists(format!("another table '{}' was created meanwhile", table.name)));
     }
-    let BackedUpDefinition { document, fingerprint, inputs, version, published_at, windows, complete, forced, expired, retentions } =
+    let BackedUpDefinition { document, fingerprint, inputs, version, published_at, windows, complete, forced, expired, .. } =
         origin.clone();
     state.tables.insert(table.id, table.clone());
     state.tablets.extend(parts.iter().map(|part| (part.tablet, Tablet::with_manifest(table.id, part.range.clone()))));
     let mut derived = DerivedState { version, published_at, windows, complete, forced, expired, ..DerivedState::default() };
-    expired_inputs::follow_restore(state, &mut derived, &retentions, at);
+    expired_inputs::follow_restore(state, &mut derived, origin, at);
     state.derived.insert(table.id, derived);
     state.definitions_version += 1;
     let change = state.definitions_version;

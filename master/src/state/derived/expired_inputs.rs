@@ -2,12 +2,12 @@
 
 use crate::state::{ClusterState, Definition, DerivedState, differences};
 use common::ids::TableId;
-use common::schema::Table;
+use common::schema::{PastExpiry, Table};
 use common::time::Micros;
 use common::version::RangeSet;
 use protocol::catalog::ExpiredInput;
 use protocol::environment::{self, split, undo::ENABLED};
-use std::collections::BTreeMap;
+use protocol::rpc::master::BackedUpDefinition;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,16 +30,24 @@ pub(crate) fn follow_command(before: &ClusterState, state: &mut ClusterState, at
     for new in &changed {
         // A metrics table records its own expiry.
         let old = predecessor(before, new).filter(|old| !old.is_metrics());
+        let mut past = old.and_then(|old| old.past_expiry).or(new.past_expiry);
         if let Some(oldest) = old.and_then(|old| oldest_row(old.clone().as_stored(at).max_age()?, new, at)) {
             mark_readers(before, state, new, oldest);
+            past = Some(PastExpiry { before: past.map_or(oldest, |past| past.before.max(oldest)), ended_at: at });
+        }
+        if past != new.past_expiry {
+            state.tables.insert(new.id, Arc::new(Table { past_expiry: past, ..Table::clone(new) }));
         }
     }
 }
 
-/// Follows the inputs whose retention is longer than at the backup of a table. Each may have had the earlier one until `at`.
-pub(crate) fn follow_restore(state: &ClusterState, restored: &mut DerivedState, retentions: &BTreeMap<String, Duration>, at: Micros) {
-    for (input, retention) in retentions {
-        if let Some(before) = state.table_named(input).and_then(|table| oldest_row(*retention, table, at)) {
+/// Follows the inputs whose retention is longer than at the backup of a table, or has become longer since its last run.
+pub(crate) fn follow_restore(state: &ClusterState, restored: &mut DerivedState, origin: &BackedUpDefinition, at: Micros) {
+    for (input, table) in origin.inputs.iter().filter_map(|input| Some((input, state.table_named(input)?))) {
+        // The input may be a new table, or one of another cluster, so it may have had the earlier retention until now.
+        let at_backup = origin.retentions.get(input).and_then(|retention| oldest_row(*retention, table, at));
+        let since = table.past_expiry.filter(|past| origin.published_at <= past.ended_at).map(|past| past.before);
+        if let Some(before) = at_backup.max(since) {
             let windows = published(restored, before);
             add(&mut restored.expired, ExpiredInput { input: split(input).1, before, windows });
         }

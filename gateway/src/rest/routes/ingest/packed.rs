@@ -60,7 +60,7 @@ pub async fn layout(State(app): State<Arc<App>>, Path(name): Path<String>) -> Re
     // These tell of rows that a writer may not see, and the encoding does not need them.
     table.spec.split_at.clear();
     table.rollups_from.clear();
-    (table.sample_expiry, table.grace) = (None, None);
+    (table.sample_expiry, table.grace, table.past_expiry) = (None, None, None);
     Ok(Json(PackedLayout { format: PACKED_FORMAT, table: Arc::new(table), load_bytes: columnar::load_bytes(&app.admission) }))
 }
 
