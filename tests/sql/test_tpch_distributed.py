@@ -105,7 +105,9 @@ def test_splits_moves_and_killed_workers_change_no_answer(tpch):
         while rounds < 40 and not is_done.wait(chance.uniform(1, 3)):
             rounds += 1
             tpch.split_and_move(largest - rounds * largest // 50)
-            os.kill(chance.choice(tpch.stage_workers()), signal.SIGKILL)
+            # All workers may be waiting for their restart.
+            if workers := tpch.stage_workers():
+                os.kill(chance.choice(workers), signal.SIGKILL)
         return rounds
 
     with ThreadPoolExecutor(1) as pool:
@@ -115,6 +117,7 @@ def test_splits_moves_and_killed_workers_change_no_answer(tpch):
         finally:
             is_done.set()
     assert disturbing.result() >= 2
+    tpch.stele.wait_for_stage_workers(SERVERS)
     # A worker that dies after the first row cuts the response off. That is an error, and never a partial result.
     whole = [(number, rows) for number, rows in found if not (isinstance(rows, Failure) and rows.is_late)]
     assert len(whole) >= len(found) - 2

@@ -136,7 +136,8 @@ mod tests {
     /// All expressions with this number of operators.
     fn expressions(operators: usize) -> Vec<Expr> {
         let Some(inner) = operators.checked_sub(1) else { return vec![col("a")] };
-        let mut all: Vec<Expr> = expressions(inner).into_iter().flat_map(|e| [!e.clone(), -e.clone(), e.is_null()]).collect();
+        let mut all: Vec<Expr> =
+            expressions(inner).into_iter().flat_map(|e| [Expr::Not(e.clone().into()), -e.clone(), e.is_null()]).collect();
         for count in 0..=inner {
             for left in expressions(count) {
                 for right in expressions(inner - count) {

@@ -63,7 +63,8 @@ async fn an_edit_of_parentheses_recomputes_the_table() {
     let enclosed = |text: &str| text.replace("id - 1", "(id - 1)");
     world.put(&[("u".into(), 1, 1, 7)]).await;
     // Revision 0 gave both the same fingerprint.
-    deploy_outdated(&world, plain, |old| (old.sql, old.source) = (enclosed(&old.sql), enclosed(&old.source))).await;
+    let compiled = compile(&world.cluster, &world.sql, project(&options(plain).files, ""), "").await.unwrap();
+    deploy_outdated(&world, &enclosed(plain), |old| old.fingerprint.clone_from(&compiled.artifacts().next().unwrap().fingerprint)).await;
     assert_eq!(planned(&world, &enclosed(plain)).await.change, Change::Unchanged);
     assert_eq!(planned(&world, plain).await.change, Change::Changed);
     for (yaml, value) in [(enclosed(plain) + "description: Events.\n", "7"), (plain.to_owned(), "5"), (enclosed(plain), "7")] {

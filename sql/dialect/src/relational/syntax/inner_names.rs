@@ -42,7 +42,7 @@ pub(super) fn make_unique(select: &mut Select, mut order_by: Option<&mut OrderBy
                 return Ok(());
             }
             let is_column = |part: &Expr| matches!(unnested(part), Expr::Identifier(_) | Expr::CompoundIdentifier(_));
-            clauses(expr).into_iter().filter(|part| !is_column(part) && parts.contains(&spellings(part).0)).try_for_each(wrap)?;
+            clauses(expr).into_iter().filter(|part| !is_column(part) && parts.contains(&spellings(part).0)).try_for_each(wrap_clause)?;
             arguments(expr).into_iter().flatten().try_for_each(|argument| match argument {
                 FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) if !matches!(value, Expr::Value(_)) => wrap(value),
                 _ => Ok(()),
@@ -63,6 +63,15 @@ pub(super) fn make_unique(select: &mut Select, mut order_by: Option<&mut OrderBy
 fn wrap(expr: &mut Expr) -> Result<()> {
     *expr = expression(&format!("{EXACT_NAME}($1)"), std::slice::from_ref(expr), None)?;
     Ok(())
+}
+
+/// A filter or a sort key is named after its `Display`, in which only calls show where the parentheses are.
+fn wrap_clause(part: &mut Expr) -> Result<()> {
+    let visit = |expr: &mut Expr| match expr {
+        Expr::Nested(inner) if matches!(**inner, Expr::BinaryOp { .. } | Expr::UnaryOp { .. }) => wrap(expr),
+        _ => Ok(()),
+    };
+    VisitMut::visit(&mut *part, &mut Scope { depth: 0, visit }).break_value().map_or_else(|| wrap(part), Err)
 }
 
 /// The arguments of an aggregate or a window function.
