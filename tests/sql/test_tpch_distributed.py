@@ -15,6 +15,7 @@ from engines import Failure
 from test_tpch import KEYS, SCALE
 
 SERVERS = 3
+KILLS = 4
 TYPES = {"BIGINT": "int64", "INTEGER": "int64", "VARCHAR": "string", "DATE": "date", "DECIMAL(15,2)": "decimal(15,2)"}
 # Split points as shares of the largest key: two small tablets, one with most rows, and two empty ones.
 SPLITS = (0.02, 0.1, 2, 3)
@@ -61,11 +62,15 @@ class Tpch:
         self.command("admin", "move", str(tablets()[3]["id"]))
 
     def stage_workers(self):
-        """The process ids of this cluster's workers, which inherit its folder as their working directory."""
+        """The process ids of the workers. Their parents are the tablet servers, which this process has started."""
+
+        def parent(pid):
+            return int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
+
         found = []
         for process in Path("/proc").glob("[0-9]*"):
             try:
-                if (process / "cwd").resolve() == self.folder.resolve() and b"stage-worker" in (process / "cmdline").read_bytes():
+                if b"\0stage-worker\0" in (process / "cmdline").read_bytes() and parent(parent(process.name)) == os.getpid():
                     found.append(int(process.name))
             except OSError:
                 continue
@@ -97,7 +102,7 @@ def test_a_query_has_stages_and_the_same_rows_over_any_number_of_tasks(tpch, num
 
 
 def test_splits_moves_and_killed_workers_change_no_answer(tpch):
-    is_done, chance = Event(), random.Random(1)
+    is_done, chance, killed, found = Event(), random.Random(1), [], []
     [[largest]] = tpch.run(0, "select max(l_orderkey) from tpch.lineitem")
 
     def disturb():
@@ -107,16 +112,18 @@ def test_splits_moves_and_killed_workers_change_no_answer(tpch):
             tpch.split_and_move(largest - rounds * largest // 50)
             # All workers may be waiting for their restart.
             if workers := tpch.stage_workers():
-                os.kill(chance.choice(workers), signal.SIGKILL)
-        return rounds
+                killed.append(chance.choice(workers))
+                os.kill(killed[-1], signal.SIGKILL)
 
     with ThreadPoolExecutor(1) as pool:
         disturbing = pool.submit(disturb)
         try:
-            found = [(number, tpch.run(tasks, sql)) for tasks in (1, 2, 7) for number, sql in tpch.queries.items()]
+            while len(killed) < KILLS and not disturbing.done():
+                found += [(number, tpch.run(tasks, sql)) for tasks in (1, 2, 7) for number, sql in tpch.queries.items()]
         finally:
             is_done.set()
-    assert disturbing.result() >= 2
+    disturbing.result()
+    assert len(killed) >= KILLS
     tpch.stele.wait_for_stage_workers(SERVERS)
     # A worker that dies after the first row cuts the response off. That is an error, and never a partial result.
     whole = [(number, rows) for number, rows in found if not (isinstance(rows, Failure) and rows.is_late)]
