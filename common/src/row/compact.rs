@@ -8,7 +8,7 @@
 //! | Column | Content |
 //! |---|---|
 //! | First | Binary: the number of rows (little-endian `u32`), then a tag and its data for each original column |
-//! | One for each original column | A list of the original field: the values of [`PLAIN`], the entries of [`DICTIONARY`], else empty |
+//! | One for each original column | A list of the original field: the values of `PLAIN`, the entries of `DICTIONARY`, else empty |
 //!
 //! The encoder also accepts a `Dictionary(UInt32, _)` array for a string column and a `Decimal64` array for a decimal column.
 //! The decoder returns the types of the schema.

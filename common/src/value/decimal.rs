@@ -70,7 +70,7 @@ pub fn write(units: impl Display, scale: impl Into<i32>, out: &mut String) {
     }
 }
 
-/// The text that [`write`] appends.
+/// The text that [`write()`] appends.
 #[must_use]
 pub fn to_text(units: impl Display, scale: impl Into<i32>) -> String {
     let mut text = String::new();

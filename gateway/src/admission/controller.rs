@@ -163,7 +163,7 @@ impl Admission {
     /// Acquires a write permit for `bytes`, for a request (or its first part) that started to arrive at `arrived_at`.
     ///
     /// # Errors
-    /// `ResourceExhausted` after queueing for at most 5 s. Never while fewer than [`MIN_CONCURRENCY`] requests are in
+    /// `ResourceExhausted` after queueing for at most 5 s. Never while fewer than `MIN_CONCURRENCY` requests are in
     /// flight.
     pub async fn acquire(&self, bytes: usize, arrived_at: Instant) -> Result<WritePermit> {
         self.limiter.acquire(bytes.div_ceil(UNIT_BYTES), arrived_at).await

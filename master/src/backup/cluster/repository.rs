@@ -117,7 +117,7 @@ impl Repository {
     /// Opens a repository, or an empty location outside the stores and data folders of all clusters.
     ///
     /// # Errors
-    /// As [`destination::check_destination`].
+    /// As `destination::check_destination`.
     pub async fn create(url: &str, config: &MasterConfig) -> Result<Self> {
         let key = Key::load(config.backup.backup_key_file.as_deref())?;
         let location = destination::checked(url, config, Some(LEDGER)).await?;

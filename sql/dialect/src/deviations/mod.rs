@@ -23,7 +23,7 @@ use trace::Scope;
 
 /// The deviations of a query, in the order of [`DEVIATIONS`].
 ///
-/// `written` is the statement before [`crate::rewrite`]. `planned` is its plan before analysis, and `analyzed` is the plan after it.
+/// `written` is the statement before `crate::rewrite`. `planned` is its plan before analysis, and `analyzed` is the plan after it.
 #[must_use]
 pub fn deviations(written: &Statement, planned: &LogicalPlan, analyzed: &LogicalPlan) -> Vec<Deviation> {
     let mut found: BTreeSet<&'static str> = syntax::rules(written);
