@@ -51,6 +51,11 @@ impl SegmentFile {
         Ok(())
     }
 
+    /// Overwrites the first bytes, without a sync.
+    pub(super) fn overwrite_start(&self, bytes: &[u8]) -> io::Result<()> {
+        self.file.write_all_at(bytes, 0)
+    }
+
     /// Ends the file after its groups, and stops preallocation. Readers look for the footer at the end of the file.
     pub(super) fn truncate(&mut self) -> io::Result<()> {
         (self.allocated, self.max_bytes) = (0, 0);

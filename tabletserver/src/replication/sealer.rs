@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::format::LogName;
-use storage::replicated::{Replicas, WalEnd, wal_end};
+use storage::replicated::{Replicas, SealedReplica, WalEnd, wal_end};
 use tokio::sync::{Notify, watch};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -72,7 +72,7 @@ impl Sealer {
         let log = LogName { server: wal.0, incarnation: wal.1 };
         if let WalEnd::Unsealed(tail) = wal_end(&self.store, log, fence).await? {
             let sealed = self.replicas.seal(log, &tail).await?;
-            self.reports.lock().entry(wal).or_default().entries = Some(sealed.entries());
+            self.report_sealed(wal, &sealed);
             reportable.notify_one();
             // The leader stores an empty tail itself.
             if !self.await_order(wal, |needed| (1..=sealed.entries()).contains(&needed)).await {
@@ -84,6 +84,19 @@ impl Sealer {
         reportable.notify_one();
         self.await_order(wal, |_| false).await;
         Ok(())
+    }
+
+    fn report_sealed(&self, wal: WalId, sealed: &SealedReplica) {
+        let mut reports = self.reports.lock();
+        let report = reports.entry(wal).or_default();
+        match sealed.damage() {
+            None => report.entries = Some(sealed.entries()),
+            Some(damage) => {
+                tracing::error!(server = wal.0.0, error = %damage, "a WAL replica is damaged, so the takeover needs the other replicas");
+                *report =
+                    SealReport { salvaged_entries: Some(sealed.entries()), error: Some(damage.message.clone()), ..SealReport::default() };
+            }
+        }
     }
 
     /// Waits for an order whose needed entries are `wanted`. Returns false if the order is withdrawn first.

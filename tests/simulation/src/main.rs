@@ -56,7 +56,7 @@ impl Args {
 }
 
 fn break_rule(rule: Option<String>) -> Result<()> {
-    const RULES: [&str; 3] = ["ack-after-one-sync", "seal-one-replica", "take-lower-report"];
+    const RULES: [&str; 4] = ["ack-after-one-sync", "seal-one-replica", "take-lower-report", "trust-damaged-replica"];
     let rule = rule.filter(|rule| RULES.contains(&rule.as_str())).with_context(|| format!("--break needs one of: {}", RULES.join(", ")))?;
     anyhow::ensure!(fail::has_failpoints(), "--break needs failpoints: use the binary that `cargo test` builds");
     fail::cfg(rule, "return").map_err(anyhow::Error::msg)

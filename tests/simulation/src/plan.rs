@@ -112,6 +112,8 @@ pub enum Kind {
     ClockJump,
     /// A tablet server crashes, and starts again on an empty volume.
     LostVolume,
+    /// A tablet server crashes, and starts again with damaged WAL replicas.
+    CorruptVolume,
     /// Writes of a tablet server's WAL replicas fail.
     FullDisk,
     /// Their syncs hang.

@@ -31,6 +31,8 @@ struct State {
 struct File {
     bytes: Vec<u8>,
     synced: usize,
+    /// The next content, until it is synced.
+    overwritten: Option<Vec<u8>>,
 }
 
 #[derive(Debug)]
@@ -50,8 +52,28 @@ impl SimDisk {
         for file in files.values_mut() {
             file.bytes.truncate(random.random_range(file.synced..=file.bytes.len()));
             file.bytes[file.synced..].chunks_mut(SECTOR_BYTES).filter(|_| random.random()).for_each(|sector| sector.fill(0));
+            if let Some(bytes) = file.overwritten.take().filter(|_| random.random()) {
+                file.bytes = bytes;
+            }
             file.synced = file.bytes.len();
         }
+    }
+
+    /// Flips a bit in each file of entries, or cuts, zeroes or deletes it. Some end markers get a flipped bit too.
+    pub fn corrupt(&self) {
+        let State { random, files, .. } = &mut *self.0.lock();
+        files.retain(|name, file| {
+            let at = random.random_range(0..=file.bytes.len());
+            match random.random_range(0..4) {
+                0 => file.bytes.iter_mut().skip(at).take(1).for_each(|byte| *byte ^= 1),
+                _ if name.starts_with("end-") => {}
+                1 => file.bytes.truncate(at),
+                2 => file.bytes[at..].fill(0),
+                _ => return false,
+            }
+            file.synced = file.bytes.len();
+            true
+        });
     }
 
     /// Loses all files.
@@ -119,5 +141,13 @@ impl ReplicaFile for OpenFile {
         disk.with_file(name, |file| file.bytes.extend(bytes))?;
         disk.sync().await?;
         disk.with_file(name, |file| file.synced = file.bytes.len())
+    }
+
+    async fn overwrite(&mut self, bytes: Vec<u8>) -> Result<()> {
+        let Self(disk, name) = self;
+        assert!(bytes.len() <= SECTOR_BYTES, "an overwrite of {} bytes is not atomic", bytes.len());
+        disk.with_file(name, |file| file.overwritten = Some(bytes.clone()))?;
+        disk.sync().await?;
+        disk.with_file(name, |file| *file = File { synced: bytes.len(), bytes, overwritten: None })
     }
 }

@@ -203,7 +203,7 @@ impl Driver {
     fn begin(&mut self, sim: &mut Sim<'_>, fault: &Fault, victim: &str, began: Duration) {
         let others = self.others(victim);
         match &fault.kind {
-            Kind::Crash | Kind::LostDisk | Kind::LostVolume => {
+            Kind::Crash | Kind::LostDisk | Kind::LostVolume | Kind::CorruptVolume => {
                 sim.crash(victim);
                 if matches!(fault.kind, Kind::LostVolume) {
                     self.world.replica_disks[victim].wipe();
@@ -214,6 +214,9 @@ impl Driver {
                     self.world.needs_restore.store(true, Ordering::Relaxed);
                 }
                 self.world.lose_unsynced(victim);
+                if matches!(fault.kind, Kind::CorruptVolume) {
+                    self.world.replica_disks[victim].corrupt();
+                }
                 self.down.insert(victim.to_owned(), began + fault.until);
             }
             Kind::Isolated => others.iter().for_each(|other| sim.partition(victim, other.as_str())),

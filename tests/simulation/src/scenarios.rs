@@ -11,8 +11,9 @@ use std::time::Duration;
 type Scenario = fn(&mut Plan, u64, &mut StdRng);
 
 /// All scenarios, by name.
-pub const SCENARIOS: [(&str, Scenario); 13] = [
+pub const SCENARIOS: [(&str, Scenario); 14] = [
     ("replicated", wal_scenarios::replicated),
+    ("damaged-replica", wal_scenarios::damaged_replica),
     ("lagging-replica", wal_scenarios::lagging_replica),
     ("interrupted-seal", wal_scenarios::interrupted_seal),
     ("link", link),

@@ -1,4 +1,4 @@
-//! Scenarios of the replicated WAL. None loses more than one volume, so no acknowledged write may be lost.
+//! Scenarios of the replicated WAL. None loses or damages more than one volume, so no acknowledged write may be lost.
 
 use crate::plan::{Fault, Kind, Plan, Victim, ZONES, host, zone_of};
 use rand::Rng;
@@ -14,7 +14,8 @@ pub fn replicated(plan: &mut Plan, seed: u64, random: &mut StdRng) {
         let at = random.random_range(Duration::ZERO..plan.time);
         let (until, zone) = (at + Duration::from_millis(random.random_range(50..6_000)), random.random_range(0..ZONES));
         let (victims, kind) = match random.random_range(0..9) {
-            0..5 if round == 0 => (vec![server(random)], Kind::LostVolume),
+            0..3 if round == 0 => (vec![server(random)], Kind::LostVolume),
+            3..6 if round == 0 => (vec![server(random)], Kind::CorruptVolume),
             0 => (vec![server(random)], Kind::FullDisk),
             1 => (vec![server(random)], Kind::StalledDisk),
             2 => (vec![server(random)], Kind::ClockJump),
@@ -39,6 +40,20 @@ pub fn lagging_replica(plan: &mut Plan, seed: u64, random: &mut StdRng) {
     let fault = |at, n, kind| Fault { at, until: plan.time, victim: Victim::Host(host("server", n)), kind };
     let stalled = (2..=2 + seed as usize % 2).map(|n| fault(at, n, Kind::StalledDisk));
     plan.faults = stalled.chain([fault(crash, 1, Kind::LostVolume), fault(crash, 2, Kind::Crash), fault(crash, 3, Kind::Crash)]).collect();
+}
+
+/// All servers lose power while the third one lags or has left the sets. The second one's replicas are damaged. The seed chooses the
+/// order of the restarts.
+pub fn damaged_replica(plan: &mut Plan, seed: u64, random: &mut StdRng) {
+    (plan.replicated, plan.masters, plan.clients, plan.procedure_every, plan.memtable_bytes) = (true, 1, 2, None, 1 << 20);
+    let crash = Duration::from_millis(random.random_range(1_000..4_000));
+    let order = [[2, 3, 1], [3, 2, 1], [2, 1, 3], [3, 1, 2], [1, 2, 3], [1, 3, 2]][seed as usize % 6];
+    let fault = |at, until, n, kind| Fault { at, until, victim: Victim::Host(host("server", n)), kind };
+    plan.faults = vec![fault(Duration::ZERO, crash, 3, Kind::StalledDisk)];
+    for (n, seconds) in order.into_iter().zip([1, 4, 8]) {
+        plan.time = crash + Duration::from_secs(seconds);
+        plan.faults.push(fault(crash, plan.time, n, if n == 2 { Kind::CorruptVolume } else { Kind::Crash }));
+    }
 }
 
 /// The master dies at some point of the seal that follows the loss of a server.

@@ -140,6 +140,7 @@ fn a_read_without_a_proof_of_ownership_is_found_out() {
 fn a_replicated_wal_loses_nothing() {
     check_scenario("replicated", 0..2, variable("STELE_SIM_SEEDS").unwrap_or(10_000));
     check_scenario("lagging-replica", 0..1, 50);
+    check_scenario("damaged-replica", 0..2, 120);
     check_scenario("interrupted-seal", 0..0, 200);
 }
 
@@ -157,4 +158,11 @@ fn each_broken_quorum_rule_is_found_out() {
         let loses = |seed| text(&run(seed, &["--scenario", "lagging-replica", "--break", rule])).contains("was acknowledged");
         assert!((first..20).step_by(2).any(loses), "no seed reported a lost write with --break {rule}");
     }
+}
+
+#[test]
+fn trust_in_a_damaged_replica_is_found_out() {
+    let loses =
+        |seed| text(&run(seed, &["--scenario", "damaged-replica", "--break", "trust-damaged-replica"])).contains("was acknowledged");
+    assert!((0..60).step_by(6).any(loses), "no seed reported a lost write");
 }

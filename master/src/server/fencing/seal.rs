@@ -89,10 +89,10 @@ async fn round(node: &Node, wal: &WalRef, fence: u64, tail: &MissingTail, accept
 /// With `accepts_loss`, the tail is that of the best replica that is left.
 fn needed_entries(node: &Node, wal: &WalRef, tail: &MissingTail, accepts_loss: bool) -> Option<u64> {
     let (applied, soft_state) = (node.state(), node.soft_state());
-    let entries = |replica: ServerId| seal_report(&soft_state, replica, wal)?.entries;
+    let report = |replica: ServerId| seal_report(&soft_state, replica, wal);
     if accepts_loss {
         let live = tail.replicas().into_iter().filter(|replica| applied.state.servers.get(replica).is_some_and(|server| server.live));
-        return Some(live.filter_map(entries).max().unwrap_or(0));
+        return Some(live.filter_map(report).filter_map(|report| report.entries.or(report.salvaged_entries)).max().unwrap_or(0));
     }
-    tail.needed_entries(tail.replicas().into_iter().filter_map(entries).collect())
+    tail.needed_entries(tail.replicas().into_iter().filter_map(|replica| report(replica)?.entries).collect())
 }

@@ -1,4 +1,4 @@
-//! The disk of a server's WAL replicas: a flat folder of append-only files. The simulation has its own.
+//! The disk of a server's WAL replicas: a flat folder of files. The simulation has its own.
 
 use crate::wal::segment_file::SegmentFile;
 use crate::wal::segments::{create_folder, sync_folder};
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
-/// A folder of append-only files. All methods fail with `Unavailable`.
+/// A folder of files. All methods fail with `Unavailable`.
 #[async_trait::async_trait]
 pub trait ReplicaDisk: Send + Sync + Debug {
     /// The names of all files.
@@ -28,6 +28,8 @@ pub trait ReplicaDisk: Send + Sync + Debug {
 pub trait ReplicaFile: Send + Sync + Debug {
     /// Appends and syncs. After an error or a crash, any part of the bytes may be in the file.
     async fn append(&mut self, bytes: Vec<u8>) -> Result<()>;
+    /// Overwrites the start of the file with less than a sector, and syncs. After an error or a crash, it has the old or the new bytes.
+    async fn overwrite(&mut self, bytes: Vec<u8>) -> Result<()>;
 }
 
 /// A [`ReplicaDisk`] in the file system. The folder is created with its first file.
@@ -82,15 +84,25 @@ impl ReplicaDisk for ReplicaFolder {
     }
 }
 
-#[async_trait::async_trait]
-impl ReplicaFile for OpenFile {
-    async fn append(&mut self, bytes: Vec<u8>) -> Result<()> {
+impl OpenFile {
+    async fn write_and_sync(&self, write: impl FnOnce(&mut SegmentFile) -> io::Result<()> + Send + 'static) -> Result<()> {
         let file = self.1.clone();
         blocking("write", self.0.clone(), move |_| {
             let mut file = file.lock();
-            file.append(&bytes)?;
+            write(&mut file)?;
             file.sync()
         })
         .await
+    }
+}
+
+#[async_trait::async_trait]
+impl ReplicaFile for OpenFile {
+    async fn append(&mut self, bytes: Vec<u8>) -> Result<()> {
+        self.write_and_sync(move |file| file.append(&bytes)).await
+    }
+
+    async fn overwrite(&mut self, bytes: Vec<u8>) -> Result<()> {
+        self.write_and_sync(move |file| file.overwrite_start(&bytes)).await
     }
 }

@@ -6,11 +6,12 @@
 //! - `log`, `writer`: the owner's side, which acknowledges appends and offloads them.
 //! - `replica_set`, `link`: chooses the replicas, and sends to each of them.
 //! - `quorum`: the rules that make writes and seals intersect.
-//! - `replicas`, `session`, `disk`: the replica's side, its file format and its disk.
+//! - `replicas`, `session`, `end_marker`, `disk`: the replica's side, its file formats and its disk.
 //! - `tail`: completes a fenced WAL with the appends that only replicas had.
 //! - `messages`: the requests between the two sides.
 
 mod disk;
+mod end_marker;
 mod link;
 mod log;
 mod messages;

@@ -2,7 +2,7 @@
 
 use super::disk::ReplicaDisk;
 use super::messages::{Action, Entry, ReplicaRequest, SessionId};
-use super::session::{Session, parse_name};
+use super::session::Session;
 use super::tail::{MissingTail, kind_of, objects_of};
 use crate::format::LogName;
 use crate::wal::object_format::ObjectKind;
@@ -37,13 +37,22 @@ pub struct Replicas {
 
 /// The entries of a sealed replica that the object store lacks.
 #[derive(Debug)]
-pub struct SealedReplica(Vec<Entry>);
+pub struct SealedReplica {
+    entries: Vec<Entry>,
+    damage: Option<Error>,
+}
 
 impl SealedReplica {
     /// Their number.
     #[must_use]
     pub fn entries(&self) -> u64 {
-        self.0.len() as u64
+        self.entries.len() as u64
+    }
+
+    /// Why acknowledged entries may be missing after them. A damaged replica must not count towards a seal.
+    #[must_use]
+    pub fn damage(&self) -> Option<&Error> {
+        self.damage.as_ref()
     }
 
     /// Stores them as the tail of their WAL, unless another tail was first.
@@ -51,7 +60,7 @@ impl SealedReplica {
     /// # Errors
     /// `Unavailable`, `Corrupt`.
     pub async fn upload(self, tail: &MissingTail) -> Result<()> {
-        tail.store(self.0).await
+        tail.store(self.entries).await
     }
 }
 
@@ -61,11 +70,7 @@ impl Replicas {
     /// # Errors
     /// `Unavailable`.
     pub async fn open(server: ServerId, disk: Arc<dyn ReplicaDisk>) -> Result<Self> {
-        let mut files: BTreeMap<SessionId, BTreeSet<u64>> = BTreeMap::new();
-        for (id, after) in disk.list().await?.iter().filter_map(|name| parse_name(name)) {
-            files.entry(id).or_default().insert(after);
-        }
-        let sessions = files.into_iter().map(|(id, files)| (id, (share(Session::new(id, files)), None))).collect();
+        let sessions = Session::from_names(&disk.list().await?).into_iter().map(|(id, session)| (id, (share(session), None))).collect();
         Ok(Self { server, disk, sessions: Mutex::new(sessions), is_retiring: AtomicBool::new(false) })
     }
 
@@ -81,7 +86,7 @@ impl Replicas {
         match action {
             Action::Leave => self.remove(id).await,
             _ if id.log.server != self.server && self.is_retiring.load(Ordering::Acquire) => Err(Error::refused("it is shutting down")),
-            Action::Join => self.add(id)?.lock().await.begin_file(disk, 0).await,
+            Action::Join => self.add(id)?.lock().await.begin(disk).await,
             Action::Append(entries) => self.touch(id)?.lock().await.append(&entries).await,
             Action::Trim(stored) => self.touch(id)?.lock().await.trim(disk, stored).await,
         }
@@ -92,7 +97,7 @@ impl Replicas {
         if sessions.contains_key(&id) || sessions.len() >= MAX_SESSIONS {
             return Err(Error::refused(format!("it has this replica already, or its limit of {MAX_SESSIONS} replicas")));
         }
-        let session = share(Session::new(id, BTreeSet::new()));
+        let session = share(Session::new(id));
         sessions.insert(id, (session.clone(), Some(Instant::now())));
         Ok(session)
     }
@@ -114,12 +119,13 @@ impl Replicas {
     /// Ends this server's replica of a fenced WAL for good.
     ///
     /// # Errors
-    /// `FailedPrecondition` if the replica is missing, `Corrupt` if it is damaged or outdated, `Unavailable`.
+    /// `FailedPrecondition` if the replica is missing, `Corrupt` if it has an unknown format, `Unavailable`.
     pub async fn seal(&self, log: LogName, tail: &MissingTail) -> Result<SealedReplica> {
         let member = tail.membership.members().find(|member| member.server == self.server);
         let member = member.ok_or_else(|| Error::refused("it is not in the replica set"))?;
         let session = self.touch(SessionId { log, number: member.session })?;
-        session.lock().await.seal(self.disk.as_ref(), tail.membership.last_entry, member.synced).await.map(SealedReplica)
+        let (entries, damage) = session.lock().await.seal(self.disk.as_ref(), tail.membership.last_entry, member.synced).await?;
+        Ok(SealedReplica { entries, damage })
     }
 
     /// Refuses the appends of other servers from now on, which then change their replica sets. Returns whether all have done so.

@@ -2,25 +2,30 @@
 //!
 //! A file is named `{server}-{incarnation}-{session}-{after}`, where `after` is the last entry of the earlier files, or 0. It holds
 //! groups in the framing of `wal::group`, one for each sync. The newest file always stays, as proof that the volume has the session.
+//! The file `end-{server}-{incarnation}-{session}` is the session's `end_marker`.
 //!
 //! Only the process that began a session appends to it. A restart therefore seals it, and a seal needs no disk space.
 
 use super::disk::{ReplicaDisk, ReplicaFile};
+use super::end_marker;
 use super::messages::{Entry, SessionId};
 use crate::format::LogName;
-use crate::wal::group::{GroupHeader, HEADER_BYTES, later_group_in};
+use crate::wal::group::{GroupHeader, HEADER_BYTES};
 use common::envelope::{self, Magic};
 use common::ids::{Incarnation, ServerId};
 use common::{Error, Result};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 const MAGIC: Magic = *b"STLE";
 const FORMAT: u16 = 1;
+const MARKER_PREFIX: &str = "end-";
 
-/// The session and the `after` in a file's name.
-pub(super) fn parse_name(name: &str) -> Option<(SessionId, u64)> {
-    let numbers: Vec<u64> = name.split('-').map(|part| part.parse().ok()).collect::<Option<_>>()?;
-    let [server, incarnation, number, after] = numbers[..] else { return None };
+/// The session and the `after` in a file's name. An end marker has no `after`.
+fn parse_name(name: &str) -> Option<(SessionId, Option<u64>)> {
+    let of_marker = name.strip_prefix(MARKER_PREFIX);
+    let mut numbers: Vec<u64> = of_marker.unwrap_or(name).split('-').map(|part| part.parse().ok()).collect::<Option<_>>()?;
+    let after = numbers.pop_if(|_| of_marker.is_none());
+    let [server, incarnation, number] = numbers[..] else { return None };
     Some((SessionId { log: LogName { server: ServerId(server), incarnation: Incarnation(incarnation) }, number }, after))
 }
 
@@ -29,6 +34,8 @@ pub(super) struct Session {
     id: SessionId,
     /// The `after` of each file.
     files: BTreeSet<u64>,
+    /// The sessions of release 0.3.0 have no end marker.
+    has_marker: bool,
     /// `None` once sealed. It is taken out during I/O, so that a failed or cancelled write seals the session too.
     open: Option<OpenFile>,
 }
@@ -36,15 +43,31 @@ pub(super) struct Session {
 #[derive(Debug)]
 struct OpenFile {
     file: Box<dyn ReplicaFile>,
+    marker: Box<dyn ReplicaFile>,
     groups: u64,
     /// The last entry of the session, or 0.
     last: u64,
 }
 
 impl Session {
-    /// A sealed session with these files.
-    pub(super) fn new(id: SessionId, files: BTreeSet<u64>) -> Self {
-        Self { id, files, open: None }
+    /// A sealed session without files.
+    pub(super) fn new(id: SessionId) -> Self {
+        Self { id, files: BTreeSet::new(), has_marker: false, open: None }
+    }
+
+    /// The sealed sessions that these files belong to.
+    pub(super) fn from_names(names: &[String]) -> BTreeMap<SessionId, Self> {
+        let mut sessions = BTreeMap::new();
+        for (id, after) in names.iter().filter_map(|name| parse_name(name)) {
+            let session = sessions.entry(id).or_insert_with(|| Self::new(id));
+            session.files.extend(after);
+            session.has_marker |= after.is_none();
+        }
+        sessions
+    }
+
+    fn marker_name(&self) -> String {
+        format!("{MARKER_PREFIX}{}-{}-{}", self.id.log.server, self.id.log.incarnation, self.id.number)
     }
 
     fn name(&self, after: u64) -> String {
@@ -57,10 +80,18 @@ impl Session {
         self.files.iter().filter(|after| Some(**after) != empty).map(|after| self.name(*after)).collect()
     }
 
-    pub(super) async fn begin_file(&mut self, disk: &dyn ReplicaDisk, after: u64) -> Result<()> {
+    /// Creates the end marker and the first file.
+    pub(super) async fn begin(&mut self, disk: &dyn ReplicaDisk) -> Result<()> {
+        self.has_marker = true;
+        let mut marker = disk.create(&self.marker_name()).await?;
+        marker.overwrite(end_marker::encode(0)?).await?;
+        self.begin_file(disk, marker, 0).await
+    }
+
+    async fn begin_file(&mut self, disk: &dyn ReplicaDisk, marker: Box<dyn ReplicaFile>, after: u64) -> Result<()> {
         let file = disk.create(&self.name(after)).await?;
         self.files.insert(after);
-        self.open = Some(OpenFile { file, groups: 0, last: after });
+        self.open = Some(OpenFile { file, marker, groups: 0, last: after });
         Ok(())
     }
 
@@ -80,6 +111,7 @@ impl Session {
         let body = envelope::encode_about(MAGIC, FORMAT, &entries, entries.iter().map(Entry::weight).sum())?;
         let header = GroupHeader::of(open.groups, 1, &body)?.encode();
         open.file.append([header.as_slice(), &body].concat()).await?;
+        open.marker.overwrite(end_marker::encode(open.last)?).await?;
         self.open = Some(open);
         Ok(())
     }
@@ -88,7 +120,7 @@ impl Session {
     pub(super) async fn trim(&mut self, disk: &dyn ReplicaDisk, stored: u64) -> Result<()> {
         let open = self.take_open()?;
         if self.files.last().is_some_and(|after| *after < stored.min(open.last)) {
-            self.begin_file(disk, open.last).await?;
+            self.begin_file(disk, open.marker, open.last).await?;
         } else {
             self.open = Some(open);
         }
@@ -110,46 +142,66 @@ impl Session {
 
     pub(super) async fn remove(&mut self, disk: &dyn ReplicaDisk) -> Result<()> {
         self.open = None;
-        self.remove_before(disk, u64::MAX).await
+        self.remove_before(disk, u64::MAX).await?;
+        disk.remove(&self.marker_name()).await
     }
 
     /// Refuses all further appends, and returns the entries after `stored`. The owner knows that the replica has synced `synced`.
     ///
-    /// # Errors
-    /// `Corrupt` if entries are damaged or missing. Such a replica must not count towards a seal.
-    pub(super) async fn seal(&mut self, disk: &dyn ReplicaDisk, stored: u64, synced: u64) -> Result<Vec<Entry>> {
+    /// If entries are damaged or missing, it returns those before the first gap, and the damage.
+    pub(super) async fn seal(&mut self, disk: &dyn ReplicaDisk, stored: u64, synced: u64) -> Result<(Vec<Entry>, Option<Error>)> {
         self.open = None;
-        let newest = self.files.last().copied().ok_or_else(|| Error::corrupt("the replica has no files"))?;
-        let mut entries = Vec::new();
+        // The marker is read first, because a cancelled append may still be writing.
+        let marker = if self.has_marker { Some(disk.read(&self.marker_name()).await?) } else { None };
+        let mut content = Content::default();
         for after in self.files.range(self.first_needed(stored)..) {
-            let name = self.name(*after);
-            entries.extend(decode_file(&disk.read(&name).await?).map_err(|e| e.context(format!("replica file '{name}'")))?);
+            content.add_file(&disk.read(&self.name(*after)).await?)?;
         }
-        let end = entries.last().map_or(newest, |entry| entry.number.max(newest));
+        let end = self.proven_end(&content, marker.as_deref(), synced);
+        let unstored = content.entries.into_iter().filter(|entry| entry.number > stored);
+        let entries = Vec::from_iter(unstored.zip(stored + 1..).map_while(|(entry, number)| (entry.number == number).then_some(entry)));
+        let missing = stored + 1 + entries.len() as u64;
+        let gap = |end| (missing <= end).then(|| Error::corrupt(format!("the replica is damaged: it lacks entry {missing} of {end}")));
+        Ok((entries, end.map_or_else(Some, gap)))
+    }
+
+    /// An entry after which the replica has acknowledged none.
+    fn proven_end(&self, content: &Content, marker: Option<&[u8]>, synced: u64) -> Result<u64> {
+        let newest = self.files.last().copied().ok_or_else(|| Error::corrupt("the replica is damaged: it has no files"))?;
+        let found = content.entries.last().map_or(newest, |entry| entry.number.max(newest));
+        fail::fail_point!("trust-damaged-replica", |_| Ok(found));
+        let end = match marker {
+            Some(bytes) => found.max(end_marker::decode(bytes).map_err(|e| e.context(format!("'{}' is damaged", self.marker_name())))?),
+            None if content.has_invalid_bytes => return Err(Error::corrupt("the replica is damaged or torn, and has no end marker")),
+            None => found,
+        };
         if end < synced {
             return Err(Error::corrupt(format!(
                 "the replica ends at entry {end}, but had synced entry {synced}: its volume is an old copy"
             )));
         }
-        entries.retain(|entry| entry.number > stored);
-        if !entries.iter().map(|entry| entry.number).eq(stored + 1..=end) {
-            return Err(Error::corrupt(format!("the replica lacks some of the entries {} to {end}", stored + 1)));
-        }
-        Ok(entries)
+        Ok(end)
     }
 }
 
-/// The entries of a file, without a torn tail.
-fn decode_file(bytes: &[u8]) -> Result<Vec<Entry>> {
-    let (mut entries, mut at, mut number) = (Vec::new(), 0, 1);
-    while let Some(body) = group_body(&bytes[at..], number) {
-        entries.extend(envelope::decode::<Vec<Entry>>(MAGIC, FORMAT, body)?);
-        (at, number) = (at + HEADER_BYTES + body.len(), number + 1);
+/// The valid groups at the start of each file.
+#[derive(Default)]
+struct Content {
+    entries: Vec<Entry>,
+    /// Something other than zeros follows them.
+    has_invalid_bytes: bool,
+}
+
+impl Content {
+    fn add_file(&mut self, bytes: &[u8]) -> Result<()> {
+        let (mut at, mut number) = (0, 1);
+        while let Some(body) = group_body(&bytes[at..], number) {
+            self.entries.extend(envelope::decode::<Vec<Entry>>(MAGIC, FORMAT, body)?);
+            (at, number) = (at + HEADER_BYTES + body.len(), number + 1);
+        }
+        self.has_invalid_bytes |= bytes[at..].iter().any(|byte| *byte != 0);
+        Ok(())
     }
-    if later_group_in(&bytes[at..], number) {
-        return Err(Error::corrupt(format!("group {number} at offset {at} is damaged")));
-    }
-    Ok(entries)
 }
 
 fn group_body(bytes: &[u8], number: u64) -> Option<&[u8]> {

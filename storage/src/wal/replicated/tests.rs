@@ -90,8 +90,11 @@ impl World {
         self.network.servers.lock()[n as usize].clone()
     }
 
+    /// End markers come last.
     fn files(&self, n: u64) -> Vec<PathBuf> {
-        std::fs::read_dir(self.dir.path().join(n.to_string())).unwrap().map(|entry| entry.unwrap().path()).collect()
+        let mut files = Vec::from_iter(std::fs::read_dir(self.dir.path().join(n.to_string())).unwrap().map(|entry| entry.unwrap().path()));
+        files.sort();
+        files
     }
 
     fn members(&self) -> Vec<u64> {
@@ -142,6 +145,7 @@ impl World {
         for n in servers {
             sealed.push(self.server(*n).seal(NAME, &tail).await.unwrap());
         }
+        assert!(sealed.iter().all(|replica| replica.damage().is_none()), "{sealed:?}");
         let needed = tail.needed_entries(sealed.iter().map(SealedReplica::entries).collect()).unwrap();
         for replica in sealed.into_iter().filter(|replica| replica.entries() >= needed) {
             replica.upload(&tail).await.unwrap();
@@ -233,9 +237,70 @@ async fn a_wiped_outdated_or_damaged_replica_is_an_error() {
     std::fs::write(&world.files(2)[0], bytes).unwrap();
     let tail = world.missing_tail().await;
     for (n, problem) in [(0, "not on its volume"), (1, "old copy"), (2, "is damaged")] {
-        let error = world.open(n).await.seal(NAME, &tail).await.unwrap_err();
+        let error = world.open(n).await.seal(NAME, &tail).await.map_or_else(|e| e, |sealed| sealed.damage().unwrap().clone());
         assert!(error.message.contains(problem), "{error}");
     }
+}
+
+/// The content of a file up to its preallocated zeros, and a few of those.
+fn used_bytes(path: &PathBuf) -> Vec<u8> {
+    let mut bytes = std::fs::read(path).unwrap();
+    bytes.truncate(bytes.iter().rposition(|byte| *byte != 0).map_or(0, |at| at + 8));
+    bytes
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_damage_of_a_file_passes_for_the_end_of_a_replica() {
+    let mut world = World::new().await;
+    // Entries that arrive during a put keep their file, so the unstored ones lie in two.
+    world.link.set(latency(Duration::from_millis(250)));
+    while world.files(1).len() < 3 {
+        world.write(1).await;
+        assert!(world.acknowledged < 100);
+    }
+    world.stall_store();
+    world.write(2).await;
+    let tail = world.missing_tail().await;
+    let all = world.server(1).seal(NAME, &tail).await.unwrap().entries();
+    let mut salvaged = std::collections::BTreeSet::new();
+    for path in world.files(1) {
+        let intact = used_bytes(&path);
+        let damaged = (0..intact.len()).step_by(3).flat_map(|at| {
+            let (mut flipped, mut zeroed) = (intact.clone(), intact.clone());
+            flipped[at] ^= 1;
+            zeroed[at..].fill(0);
+            [Some(flipped), Some(zeroed), Some(intact[..at].to_vec())]
+        });
+        for bytes in damaged.chain([None, Some(intact.clone())]) {
+            bytes.as_ref().map_or_else(|| std::fs::remove_file(&path), |bytes| std::fs::write(&path, bytes)).unwrap();
+            let sealed = world.open(1).await.seal(NAME, &tail).await.unwrap();
+            assert!(sealed.entries() == all || sealed.damage().is_some(), "{} as {bytes:?}", path.display());
+            salvaged.insert(sealed.entries());
+        }
+    }
+    assert!(all > 2 && salvaged.into_iter().eq(0..=all));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_torn_write_counts_as_damage_only_without_an_end_marker() {
+    let mut world = World::new().await;
+    world.stall_store();
+    world.write(2).await;
+    sleep(SETTLE).await;
+    let [file, marker] = &world.files(1)[..] else { panic!("a session begins with two files") };
+    let (earlier_file, earlier_marker) = (used_bytes(file), std::fs::read(marker).unwrap());
+    world.write(1).await;
+    let tail = world.missing_tail().await;
+    let seal = async || world.open(1).await.seal(NAME, &tail).await.map(|sealed| (sealed.entries(), sealed.damage().is_some())).unwrap();
+    std::fs::write(file, &used_bytes(file)[..earlier_file.len() + 30]).unwrap();
+    assert_eq!(seal().await, (2, true));
+    std::fs::write(marker, earlier_marker).unwrap();
+    assert_eq!(seal().await, (2, false));
+    // As release 0.3.0 has left it.
+    std::fs::remove_file(marker).unwrap();
+    assert_eq!(seal().await, (2, true));
+    std::fs::write(file, earlier_file).unwrap();
+    assert_eq!(seal().await, (2, false));
 }
 
 #[tokio::test(start_paused = true)]
@@ -286,7 +351,7 @@ async fn an_idle_wal_puts_nothing_and_a_closed_one_needs_no_replica() {
     let newest = world.log.newest();
     sleep(SETTLE).await;
     assert_eq!(world.log.newest(), newest);
-    assert!((0..3).flat_map(|n| world.files(n)).all(|path| path.metadata().unwrap().len() == 0));
+    assert!((0..3).all(|n| matches!(&world.files(n)[..], [file, _marker] if file.metadata().unwrap().len() == 0)));
     world.write(1).await;
     world.log.close().await.unwrap();
     assert!((0..3).all(|n| world.files(n).is_empty()));

@@ -26,9 +26,11 @@ pub struct WalReport {
 pub struct SealReport {
     /// Once it is sealed: the number of its entries that the object store lacks.
     pub entries: Option<u64>,
+    /// Instead of `entries`, if it is damaged: those before the damage. They count only once an operator accepts a loss.
+    pub salvaged_entries: Option<u64>,
     /// The tail of the WAL is in the object store.
     pub is_stored: bool,
-    /// Why its last attempt has failed.
+    /// Its damage, or why its last attempt has failed.
     pub error: Option<String>,
 }
 
