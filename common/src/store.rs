@@ -8,7 +8,7 @@
 //! - `create`, `delete`, `suffix`: create-if-absent, batched deletes, and reads of an object's tail.
 //! - `hedged_retry`: hedging and backoff for idempotent requests.
 //! - `capability_probe`: the startup check of create-if-absent.
-//! - `observed`: metrics and spans of all requests.
+//! - `observed`, `redaction`: metrics and spans of all requests, and the removal of credentials from their errors.
 //! - `faulty`: fault injection for tests.
 
 mod aws_profile;
@@ -29,6 +29,7 @@ mod http_errors;
 mod io_runtime;
 mod observed;
 pub mod private_folder;
+mod redaction;
 mod s3;
 mod suffix;
 mod timeouts;

@@ -1,7 +1,8 @@
-//! Metrics and spans of object store requests: a decorator that forwards every call unchanged.
+//! Metrics and spans of object store requests: a decorator that forwards every call, and redacts its errors.
 //!
 //! One call counts as one request, even if the client below retries it, fetches several pages or deletes many objects.
 
+use super::redaction::redact;
 use crate::metrics::{Counter, Histogram, LATENCY_BUCKETS, counters, histograms};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -108,7 +109,7 @@ impl Request {
     async fn run<T>(mut self, call: impl Future<Output = Result<T>>) -> Result<T> {
         let result = call.instrument(self.span.clone()).await;
         self.note(&result);
-        result
+        result.map_err(redact)
     }
 
     /// Extends the request to the end of `items`.
@@ -125,7 +126,7 @@ impl Request {
             if item.is_none() {
                 drop(open.take());
             }
-            Poll::Ready(item)
+            Poll::Ready(item.map(|result| result.map_err(redact)))
         })
         .boxed()
     }
@@ -198,7 +199,7 @@ impl ObjectStore for Observed {
         let mut request = Request::begin(Operation::Get, Some(location));
         let result = self.0.get_opts(location, options).instrument(request.span.clone()).await;
         request.note(&result);
-        let mut got = result?;
+        let mut got = result.map_err(redact)?;
         got.payload = match got.payload {
             GetResultPayload::Stream(chunks) => GetResultPayload::Stream(request.follow(chunks.inspect_ok(count_read).boxed())),
             // The caller reads a local file itself.
