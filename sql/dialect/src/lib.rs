@@ -30,6 +30,8 @@ mod frames;
 mod functions;
 mod grammar;
 mod inventory;
+#[cfg(test)]
+mod logic_tests;
 mod marker;
 mod messages;
 mod numeric;

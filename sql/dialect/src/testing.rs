@@ -40,7 +40,8 @@ pub(crate) async fn analyzed(sql: &str, version: SqlVersion) -> LogicalPlan {
     analyzed.unwrap_or_else(|e| panic!("{sql}: {e}"))
 }
 
-async fn run(sql: &str) -> Result<Vec<Vec<String>>> {
+/// The rows of a [`SqlVersion::V2`] query as [`rows`] formats them, or its error.
+pub(crate) async fn run(sql: &str) -> Result<Vec<Vec<String>>> {
     let session = session(SqlVersion::V2);
     let planned = plan(&session, sql).await?;
     // Every query of the tests also checks that a distributed plan could name its functions.

@@ -2,6 +2,7 @@
 
 mod isolation;
 mod joins;
+mod logic;
 mod lookups;
 mod plan_cache;
 mod scan_hints;

@@ -92,3 +92,22 @@ fn write_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     write_long(bytes.len() as i64, out);
     out.extend_from_slice(bytes);
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_follow_their_branch_and_decimals_are_as_short_as_javas() {
+        let cents = |text| Value::parse(ValueType::Decimal { precision: 9, scale: 2 }, text).ok();
+        let mut bytes = Vec::new();
+        write_all(&[None, Some(Value::Int64(-65)), Some(Value::String("é".into())), cents("0"), cents("1.28"), cents("-1.28")], &mut bytes);
+        assert_eq!(bytes, [&[0][..], &[2, 0x81, 1], &[2, 4, 0xc3, 0xa9], &[2, 2, 0], &[2, 4, 0, 0x80], &[2, 2, 0x80]].concat());
+    }
+
+    #[test]
+    fn two_columns_never_share_a_field() {
+        let columns = ["1 a", "1-a"].map(|name| (name.to_owned(), ValueType::Bool));
+        assert!(record("n", "r", &columns).unwrap_err().contains("second Avro field '_1_a'"));
+    }
+}

@@ -24,6 +24,10 @@ impl<'a> Input<'a> {
         let mut bits = 0_u64;
         for shift in (0..64).step_by(7) {
             let byte = *self.0.split_off_first().ok_or(MISMATCH)?;
+            // The tenth byte has room for one bit.
+            if shift == 63 && byte > 1 {
+                break;
+            }
             bits |= u64::from(byte & 0x7f) << shift;
             if byte < 0x80 {
                 return Ok((bits >> 1) as i64 ^ -((bits & 1) as i64));

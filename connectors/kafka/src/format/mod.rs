@@ -14,6 +14,8 @@ mod logical;
 mod promotion;
 mod protobuf;
 mod shape;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use decoder::{DeclaredTypes, Decoded, Decoder, Document, Undecoded, needs_registry};
 pub(crate) use logical::ANY_DECIMAL;

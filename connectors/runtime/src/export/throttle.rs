@@ -24,3 +24,21 @@ impl Throttle {
         self.next_batch = Instant::now() + Duration::from_secs(rows as u64) / rate;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn batches_keep_the_rate_even_after_idle_time() {
+        for (rate, batch, seconds) in [(Some(100), 100, 3), (Some(0), 500, 0), (None, 500, 0)] {
+            let mut throttle = Throttle::new(rate);
+            tokio::time::sleep(Duration::from_secs(60)).await;
+            let began = Instant::now();
+            for _ in 0..4 {
+                throttle.admit(batch).await;
+            }
+            assert_eq!((throttle.batch_rows(500), began.elapsed().as_secs()), (batch, seconds));
+        }
+    }
+}

@@ -25,6 +25,8 @@ mod session;
 mod stream;
 mod table;
 mod target;
+#[cfg(test)]
+mod tests;
 mod verify;
 
 use crate::declaration::Declaration;

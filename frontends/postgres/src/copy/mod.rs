@@ -4,6 +4,8 @@
 
 mod format;
 mod reader;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use format::{BINARY_HEADER, BINARY_TRAILER, Format, Header, Kind};
 pub(crate) use reader::{Fields, Reader};

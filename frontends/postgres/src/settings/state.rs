@@ -158,3 +158,48 @@ impl Settings {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn settings() -> Settings {
+        Settings::new(&[], &[("search_path".into(), "first".into())]).unwrap()
+    }
+
+    #[test]
+    fn only_a_committed_set_outlives_its_transaction() {
+        for (commits, expected) in [(true, "lasting"), (false, "first")] {
+            let mut settings = settings();
+            settings.set("search_path", Some("lasting"), false).unwrap();
+            settings.set("SEARCH_PATH", Some("\"$user\", Local"), true).unwrap();
+            assert_eq!(settings.current.search_path, ["local"]);
+            settings.end_transaction(commits);
+            assert_eq!(settings.current.search_path, [expected]);
+            settings.set("search_path", None, false).unwrap();
+            assert_eq!(settings.current.search_path, ["first"]);
+        }
+    }
+
+    #[test]
+    fn a_transaction_stays_read_only_until_it_ends() {
+        let mut settings = settings();
+        settings.set("transaction_read_only", Some("true"), false).unwrap();
+        settings.reset_all().unwrap();
+        assert!(settings.current.is_read_only && settings.current.is_repeatable);
+        settings.end_transaction(true);
+        assert!(!settings.current.is_read_only);
+    }
+
+    #[test]
+    fn a_refused_value_changes_nothing_and_a_new_zone_is_reported() {
+        let mut settings = settings();
+        let before = settings.current.clone();
+        for (name, value) in [("timezone", "Nowhere"), ("unknown", "1"), ("my.text", &"x".repeat(MAX_SETTINGS_BYTES))] {
+            assert!(settings.set(name, Some(value), false).is_err(), "{name}");
+        }
+        assert_eq!(settings.current.all(), before.all());
+        settings.set("timezone", Some("Asia/Tokyo"), false).unwrap();
+        assert_eq!(settings.current.to_report(Some(&before)), [("TimeZone", "Asia/Tokyo")]);
+    }
+}

@@ -9,6 +9,8 @@ mod command;
 mod copy;
 mod position;
 mod settings;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use command::{Command, Control, Fetch, parse};
 pub(crate) use copy::CopyFrom;

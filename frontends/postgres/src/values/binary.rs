@@ -76,3 +76,39 @@ fn array(ty: Scalar, mut bytes: &[u8]) -> Option<Datum> {
     let elements = (0..count).map(element).collect::<Option<_>>()?;
     bytes.is_empty().then_some(Datum::Array(elements))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn text(ty: PgType, digits: &str) -> Option<String> {
+        decode(ty, Some(&hex::decode(digits).unwrap()), true, SessionZone::UTC).ok()?.text(SessionZone::UTC)
+    }
+
+    #[test]
+    fn a_binary_value_needs_exactly_its_bytes() {
+        for (ty, digits, expected) in [
+            (Scalar::Int2.into(), "fffe", "-2"),
+            (Scalar::Float4.into(), "3fc00000", "1.5"),
+            (Scalar::Numeric.into(), "0002000040000002000c0d48", "-12.34"),
+            (Scalar::Date.into(), "ffffffff", "1999-12-31"),
+            (Scalar::Timestamptz.into(), "00000000000f4240", "2000-01-01 00:00:01+00"),
+            (Scalar::Interval.into(), "00000000000f42400000000200000003", "3 mons 2 days 00:00:01"),
+            (Scalar::Jsonb.into(), "017b7d", "{}"),
+            (PgType { is_array: true, ..Scalar::Int2.into() }, "0000000100000001000000150000000200000001000000020007ffffffff", "{7,NULL}"),
+        ] {
+            assert_eq!(text(ty, digits).as_deref(), Some(expected));
+            assert_eq!(text(ty, &format!("{digits}00")), None, "{ty}");
+            assert!((0..digits.len()).step_by(2).all(|cut| text(ty, &digits[..cut]).is_none()), "{ty}");
+        }
+    }
+
+    #[test]
+    fn values_that_no_column_holds_are_refused() {
+        for (ty, digits) in
+            [(Scalar::Timestamp, "7fffffffffffffff"), (Scalar::Numeric, "00000000c0000000"), (Scalar::Text, "ff"), (Scalar::Text, "6100")]
+        {
+            assert_eq!(text(ty.into(), digits), None, "{digits}");
+        }
+    }
+}

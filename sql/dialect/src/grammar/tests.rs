@@ -106,19 +106,3 @@ async fn collations_fields_and_forms_of_other_databases() {
     ])
     .await;
 }
-
-#[tokio::test]
-async fn unsupported_functions_and_types_name_an_alternative() {
-    check(&[
-        ("select list_transform(array[1], x -> x + 1)", "error: unnest"),
-        ("select * from jsonb_to_recordset('[]') as t(a int)", "error: jsonb_array_elements"),
-        ("select json_type('1')", "error: json_typeof"),
-        ("select from_json('[1]', '[\"INTEGER\"]')", "error: jsonb_array_elements_text"),
-        ("select array_agg(1 limit 2)", "error: take a slice"),
-        ("select 1::money", "error: numeric(19, 2)"),
-        ("select 1::bit(32)", "error: get_byte"),
-        ("select tstzrange(now(), now())", "error: OVERLAPS"),
-        ("select get_byte(decode(md5('a'), 'hex'), 0), to_char(1234.5, 'FM$999,990.00')", "12|$1,234.50"),
-    ])
-    .await;
-}

@@ -8,51 +8,12 @@ use datafusion::execution::session_state::SessionStateBuilder;
 use datafusion::prelude::SessionContext;
 
 #[tokio::test]
-async fn overflow_and_division_by_zero_are_errors() {
-    check(&[
-        ("select 4000000000 * 4000000000", "error: bigint out of range"),
-        ("select x + 1 from (values (9223372036854775807)) t(x)", "error: bigint out of range"),
-        ("select -x from (values (-9223372036854775808)) t(x)", "error: bigint out of range"),
-        ("select x / -1 from (values (-9223372036854775808)) t(x)", "error: bigint out of range"),
-        ("select x % -1 from (values (-9223372036854775808)) t(x)", "0"),
-        ("select 100000::int * 100000::int", "error: integer out of range"),
-        ("select 1 / x from (values (null), (1)) t(x)", "NULL;1"),
-        ("select 1::float8 / 0", "error: division by zero"),
-        ("select 1.5 % 0", "error: division by zero"),
-        ("select 1e308::float8 * 10", "error: out of range"),
-        ("select 1e-300::float8 * 1e-300::float8", "error: out of range"),
-        ("select 'inf'::float8 - 'inf'::float8 > 'inf'::float8", "true"),
-        ("select case when x = 0 then 0 else 1 / x end from (values (0), (1)) t(x)", "0;1"),
-        ("select x from (values (0::float8), (2), (4), (5)) t(x) where x <> 0 and 4 / x > 1", "2.0"),
-        ("select count(*) from (values (0), (2), (4)) t(x) where x = 0 or 4 / x > 1", "2"),
-    ])
-    .await;
-}
-
-#[tokio::test]
 async fn extremes_of_floats_do_not_depend_on_row_order() {
     let rows = "(values (1, 'NaN'), (1, '2'), (2, '2'), (2, 'NaN'), (3, '-inf'), (4, 'inf'), (5, null)) t(g, x)";
     let grouped = |ty: &str| format!("select min(x::{ty}), max(x::{ty}) from {rows} group by g order by g");
     let expected = "2.0|NaN;2.0|NaN;-inf|-inf;inf|inf;NULL|NULL";
     let filtered = format!("select min(x::float8) filter (where g < 3), max(x::float8) from {rows}");
     check(&[(grouped("float8"), expected), (grouped("real"), expected), (filtered, "2.0|NaN")]).await;
-}
-
-#[tokio::test]
-async fn decimals_are_exact() {
-    check(&[
-        ("select 0.1 + 0.2, 19.99 * 3, 1e3, 1.5e-3, 9223372036854775808 - 1", "0.3|59.97|1000|0.0015|9223372036854775807"),
-        ("select x % 1, x * 1.0 from (values (2.75)) t(x)", "0.75|2.750"),
-        ("select 2.0 / 3, -2.0 / 3", "0.66666666666666666667|-0.66666666666666666667"),
-        ("select (x / 3 * 3000000)::float8 from (values (1::numeric(16,2))) t(x)", "1000000.0"),
-        ("select round(x::numeric * x::numeric * x::numeric, 3) from (values (100.5::float8)) t(x)", "1015075.125"),
-        ("select 1.25::numeric, 7::numeric, ' 1.50'::numeric", "1.25|7|1.50"),
-        ("select round(case when x = 1 then 1 else 2.5 end / 2, 2) from (values (1), (2)) t(x)", "0.50;1.25"),
-        ("select round(x / 2, 2) from (select 1 as x union all select 2.5) t order by 1", "0.50;1.25"),
-        ("select x = '1.55' from (values (1.6)) t(x)", "false"),
-        ("with recursive r(x) as (select 1.0 union all select x * 1.25 from r where x < 1.5) select max(x)::float8 from r", "1.5625"),
-    ])
-    .await;
 }
 
 #[tokio::test]
@@ -77,64 +38,6 @@ async fn a_float_column_is_compared_without_a_cast() {
     let plan = analyzed("select f from (values (1::float8), (20::float8)) t(f) where f > 19.99", SqlVersion::V2).await;
     let optimized = session(SqlVersion::V2).optimize(&plan).unwrap().display_indent().to_string();
     assert!(optimized.contains("> Float64(19.99)") && !optimized.contains("Decimal"), "{optimized}");
-}
-
-#[tokio::test]
-async fn casts_round_and_print() {
-    check(&[
-        ("select 2.5::float8::int, 3.5::float8::int, 2.5::int, (-2.5)::int, 4.99::decimal(8,2)::int", "2|4|3|-3|5"),
-        ("select x::int = 2, x::numeric(4,1) = 1.6 from (values (1.55)) t(x)", "true|true"),
-        ("select 1.005::float8::numeric(5,2), '1e2'::numeric(5,1), ' +12 '::int, true::int, 2::boolean", "1.01|100.0|12|1|true"),
-        ("select 9223372036854775807::float8::bigint", "error: bigint out of range"),
-        ("select 999.995::numeric(5,2)", "error: out of range"),
-        ("select '1.0'::int", "error: invalid input syntax for type integer"),
-        ("select '1e400'::float8", "error: out of range"),
-        ("select 1e300::float8::real", "error: out of range"),
-        ("select 2::float8::text, 1e17::float8::text, 0.00001::float8::text, 1e14::float8::text", "2|1e+17|1e-05|100000000000000"),
-        ("select 0.1::real::text, 1e6::real::text, ' -infinity'::float8::text, 'nan'::float8::text", "0.1|1e+06|-Infinity|NaN"),
-    ])
-    .await;
-}
-
-#[tokio::test]
-async fn math_functions() {
-    check(&[
-        ("select round(2.5), round(2.5::float8), round(-1.245, 2), round(1.5, 3), round(1250, -2)", "3|2.0|-1.25|1.500|1300"),
-        ("select round(1.255, 1 + 1) = 1.26, round(1.5, null)", "true|NULL"),
-        ("select trunc(-1.59, 1), ceil(-1.5), ceiling(9.1), floor(-1.5), sign(-0.5), sign(3)", "-1.5|-1|10|-2|-1|1.0"),
-        ("select mod(-7, 2), mod(7.5, 2), div(7.5, 2), div(-7, 2), gcd(12, 18)", "-1|1.5|3|-3|6"),
-        ("select 2 ^ 10, power(2, -1), log(100), log(10, 1000)::float8, sqrt(4)", "1024.0|0.5|2.0|3.0|2.0"),
-        ("select width_bucket(0.3, 0, 1, 10), width_bucket(5, 10, 0, 5), width_bucket(10, 0, 10, 5), width_bucket(-1, 0, 9, 5)", "4|3|6|0"),
-        ("select sqrt(-1)", "error: square root of a negative number"),
-        ("select ln(0)", "error: logarithm of zero"),
-        ("select power(0, -1)", "error: zero raised to a negative power"),
-        ("select power(-8, 0.5)", "error: complex result"),
-        ("select exp(1000)", "error: overflow"),
-        ("select asin(2)", "error: input is out of range"),
-    ])
-    .await;
-}
-
-#[tokio::test]
-async fn aggregates() {
-    check(&[
-        ("select sum(x) from (values (9223372036854775807), (1), (-2)) t(x)", "9223372036854775806"),
-        ("select avg(x)::bigint from (values (9223372036854775807), (9223372036854775805)) t(x)", "9223372036854775806"),
-        (
-            "select avg(x), sum(distinct x), sum(x) filter (where x > 5) from (values (1), (1), (4), (null)) t(x)",
-            "2.0000000000000000|5|NULL",
-        ),
-        (
-            "select k, sum(x), avg(x)::float8 from (values (1, 0.10), (1, 0.20), (2, null)) t(k, x) group by k order by k",
-            "1|0.30|0.15;2|NULL|NULL",
-        ),
-        ("select sum(x), count(distinct x) from (values (0.10), (0.10)) t(x)", "0.20|1"),
-        ("select stddev(x), var_pop(x), variance(x) from (values (0.1::float8), (0.1), (0.1)) t(x)", "0.0|0.0|0.0"),
-        ("select var_samp(x)::float8 from (values (9223372036854775807), (9223372036854775805)) t(x)", "2.0"),
-        ("select sum(x) from (values (1e308::float8), (1e308::float8)) t(x)", "error: overflow"),
-        ("select avg(x) = interval '15 days 12 hours' from (values (interval '1 month'), (interval '1 day')) t(x)", "true"),
-    ])
-    .await;
 }
 
 #[tokio::test]
@@ -201,31 +104,6 @@ async fn windows() {
 }
 
 #[tokio::test]
-async fn deviations() {
-    check(&[
-        ("select sum(x) from (values (9223372036854775807), (1)) t(x)", "error: bigint out of range"),
-        ("select sum(distinct x) from (values (9223372036854775807), (1)) t(x)", "error: bigint out of range"),
-        ("select sum(x) over (order by x) from (values (9223372036854775807), (1)) t(x)", "error: bigint out of range"),
-        ("select 99999999999999999999999999999999999999 + 1", "error: numeric(38,0) out of range"),
-        ("select 'NaN'::numeric", "error: cannot be NaN"),
-        ("select 1::numeric(5,-1)", "error: is not supported"),
-        ("select 1e40::text, try_cast('x' as int), round(1.25::float8, 1)", "1e+40|NULL|1.3"),
-    ])
-    .await;
-}
-
-#[tokio::test]
-async fn a_comparison_sees_the_null_of_a_failed_try_cast() {
-    check(&[
-        ("select x from (values (2), (4000000000)) t(x) where try_cast(x as int) > 1", "2"),
-        ("select x from (values (2), (40000)) t(x) where try_cast(x as smallint) not in (3, 4, 5, 6)", "2"),
-        ("select x from (values (2), (400)) t(x) where try_cast(x as numeric(3,1)) > 1", "2"),
-        ("select x from (values (2.5), (400.5)) t(x) where try_cast(x as numeric(3,1)) > 1", "2.5"),
-    ])
-    .await;
-}
-
-#[tokio::test]
 async fn old_plans_report_corrected_constructs() {
     let cases: [(&str, &[&str]); 7] = [
         ("n + 1, f * 1.5, n / 2", &[]),
@@ -257,14 +135,4 @@ async fn negative_zero_equals_zero() {
     ];
     check(&cases.map(|(select, rows)| (format!("select {select} from (values (0::float8), (-(0::float8))) t(z)"), rows))).await;
     check(&[("select nullif(-(0::float8), 0), nullif(-(0::real), 0::real), nullif(1::float8, null)", "NULL|NULL|1.0")]).await;
-}
-
-#[tokio::test]
-async fn angles_in_degrees_are_exact() {
-    check(&[
-        ("select sind(30), sind(-90), sind(180), cosd(60), cosd(90), cosd(540)", "0.5|-1.0|0.0|0.5|0.0|-1.0"),
-        ("select tand(45), tand(135), tand(180), tand(90), tand(270)", "1.0|-1.0|0.0|inf|-inf"),
-        ("select sind('inf'::float8)", "error: input is out of range"),
-    ])
-    .await;
 }

@@ -11,6 +11,8 @@ mod key_condition;
 mod lexer;
 mod operand;
 mod parser;
+#[cfg(test)]
+mod tests;
 mod tree;
 
 pub use cursor::{Cursor, TableName};

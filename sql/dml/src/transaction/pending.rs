@@ -190,3 +190,51 @@ fn merge(Change { row: earlier, base }: &mut Change, Change { row: later, base: 
     earlier.mutations.retain(|mutation| !is_delete(&later) && column(mutation).is_none_or(|column| !changed.contains(&column)));
     earlier.mutations.extend(later.mutations);
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use common::schema::{TableKind, TableSpec};
+
+    const KEY: Bytes = Bytes::from_static(b"k");
+
+    fn table() -> Arc<Table> {
+        Arc::new(Table::create(TableId(1), TableKind::Raw, TableSpec::named("raw.t")).unwrap())
+    }
+
+    fn write(kind: usize, value: usize) -> RowMutation {
+        let set = |name: &'static str| Mutation::Set {
+            family: FamilyId(1),
+            qualifier: name.into(),
+            timestamp: None,
+            value: value.to_string().into(),
+        };
+        let kinds = [vec![set("a")], vec![set("b")], vec![Mutation::DeleteRow], vec![Mutation::DeleteRow, set("a")]];
+        RowMutation { key: KEY, mutations: kinds[kind % 4].clone() }
+    }
+
+    #[test]
+    fn reads_and_the_commit_equal_the_writes_before_any_savepoint() {
+        let (table, stored) = (table(), applied(None, &write(1, 9)));
+        for (kinds, kept) in (0..256).flat_map(|kinds| (0..=4).map(move |kept| (kinds, kept))) {
+            let (writes, mut pending) = ([0, 1, 2, 3].map(|at| write(kinds >> (2 * at), at)), PendingWrites::default());
+            writes.iter().for_each(|row| pending.push(&table, Change { row: row.clone(), base: Base::Unread }));
+            pending.truncate(kept);
+            let expected = writes[..kept].iter().fold(stored.clone(), applied);
+            assert_eq!(pending.image(table.id, &KEY, stored.clone()), expected);
+            assert_eq!(pending.exists(table.id, &KEY), (kept > 0).then_some(expected.is_some()));
+            assert_eq!(pending.bytes, writes[..kept].iter().map(RowMutation::weight).sum::<usize>());
+            let sent = Vec::from_iter(pending.drain().into_iter().flat_map(|(_, changes)| changes).map(|change| change.row));
+            assert_eq!((sent.len(), sent.iter().fold(stored.clone(), applied)), (kept.min(1), expected));
+        }
+    }
+
+    #[test]
+    fn blind_writes_do_not_drop_the_condition_of_their_row() {
+        let (table, mut pending) = (table(), PendingWrites::default());
+        for base in [Base::Unread, Base::Vacant, Base::Unread] {
+            pending.push(&table, Change { row: write(0, 0), base });
+        }
+        assert!(matches!(pending.drain()[0].1[..], [Change { base: Base::Vacant, .. }]));
+    }
+}

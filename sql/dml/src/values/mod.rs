@@ -10,6 +10,8 @@ mod columns;
 mod datum;
 mod json;
 pub mod numeric;
+#[cfg(test)]
+mod tests;
 
 pub use array::quote_element;
 pub(crate) use assign::{assign, check_assignable, is_rounded};
