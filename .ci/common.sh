@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Set-up shared by .ci/run and .ci/long. Source it from the root of the repository.
+# Set-up shared by .ci/run, .ci/long and .ci/release. Source it from the root of the repository.
 
 # shellcheck source=.ci/tools.sh
 source .ci/tools.sh
@@ -8,8 +8,8 @@ cache="${XDG_CACHE_HOME:-$HOME/.cache}"
 # The build cache is outside the checkout, so that a fresh clone reuses it.
 export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$cache/stele-target}"
 export CARGO_TERM_COLOR=never
-# Incremental compilation only slows down a run that builds once.
-export CARGO_INCREMENTAL=0
+# Incremental compilation only slows down a fresh clone, which builds once.
+if [ -n "${CI:-}" ]; then export CARGO_INCREMENTAL=0; fi
 
 # Without this folder, the tests on real data report that they were skipped.
 if [ -z "${STELE_TEST_DATA:-}" ] && [ -d ../shared/data ]; then
@@ -30,15 +30,24 @@ timings="$(mktemp)"
 
 timing() { printf '%3d min %02d s  %s\n' $(($1 / 60)) $(($1 % 60)) "$2"; }
 
-# step NAME COMMAND...: runs a command and records its time. A failure ends the script.
+# step NAME COMMAND...: runs a command in a subshell, and records its time. A failure ends the script.
 step() {
-  local name="$1" started=$SECONDS status=0
+  local name="$1" started=$SECONDS status
   shift
   printf '\n== %s\n' "$name"
-  "$@" || status=$?
+  # In a condition, a function would go on after a failed command.
+  set +e
+  (set -e && "$@")
+  status=$?
+  set -e
   if [ "$status" -ne 0 ]; then name="$name FAILED"; fi
   printf '== %s\n' "$(timing $((SECONDS - started)) "$name" | tee -a "$timings")"
   return "$status"
+}
+
+# with_program CONDA_PACKAGE PROGRAM [ARGUMENT...]: runs a program, or says that it is missing.
+with_program() {
+  if has_program "$2" "$1"; then "${@:2}"; else echo "SKIPPED ${*:2}: it needs $2, or micromamba to install it"; fi
 }
 
 # in_parallel FUNCTION FUNCTION: runs both to their end, and fails if either fails. The second one's output follows the first one's.
@@ -56,7 +65,6 @@ in_parallel() {
   return "$status"
 }
 
-# Always selects the whole workspace: `-p` would change the features of dependencies and rebuild DataFusion.
 cargo_test() { cargo test "${everything[@]}" "$@" 2>&1 | tee -a "$test_log"; }
 
 # Compares the SQL of a binary with PostgreSQL's. Without PostgreSQL, pytest reports the test as skipped.

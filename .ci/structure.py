@@ -8,6 +8,7 @@
 - A front end does not import the servers or the storage engine.
 - Neither does a crate in connectors/, and only `cli` imports these from outside.
 - A database driver imports only DRIVER_IMPORTS, and only connectors/drivers imports a driver.
+- The tests of every crate depend on WORKSPACE_HACK, directly or not.
 - ARCHITECTURE.md lists every crate with its package name, above the crates that it imports. Its tree has every top-level folder.
 
 Imports are found as text (`crate::`, `super::`, `self::` and `child::` paths, with `use` trees expanded).
@@ -33,6 +34,7 @@ ALLOWED_CYCLES = {("storage::sstable", ("cursor", "reader")), ("storage::sstable
 SERVER_CRATES = {"master", "tabletserver", "storage"}
 CONNECTOR_FRAMEWORK = {"connectors/api", "connectors/runtime", "connectors/drivers"}
 DRIVER_IMPORTS = {"common", "connectors/api"}
+WORKSPACE_HACK = "libs/workspace-hack"
 SKIP = {".git", "node_modules"}
 NOISE = re.compile(r"//[^\n]*|/\*.*?\*/|\bb?r(#*)\".*?\"\1|\"(?:\\.|[^\"\\])*\"|'(?:\\.[^']*|[^'\\])'", re.DOTALL)
 TEST_ATTR = r"#\[cfg\((?:test|all\(test[^\]]*)\)\]\s*(?:#\[[^\]]*\]\s*)*(?:pub(?:\([^)]*\))?\s+)?mod\s+"
@@ -201,10 +203,23 @@ def layer_violations() -> Iterator[str]:
                 yield f"{crate} imports {imported}. Reach it through gateway::frontend or cluster-client."
 
 
+def imports_hack(crate: str) -> bool:
+    return crate == WORKSPACE_HACK or any(map(imports_hack, crate_imports(crate)))
+
+
+def workspace_members() -> list[str]:
+    return re.findall(r'"(.+)"', read("Cargo.toml").partition("\nmembers = [")[2].partition("]")[0])
+
+
+def feature_violations() -> Iterator[str]:
+    for crate in workspace_members():
+        if not imports_hack(crate) and "\nworkspace-hack.workspace" not in read(f"{crate}/Cargo.toml"):
+            yield f"`cargo test -p` would rebuild the dependencies of {crate}. Add workspace-hack to its dev-dependencies."
+
+
 def crate_table_violations(page: str) -> Iterator[str]:
     rows = re.findall(r"(?m)^\| `([\w/-]+)` \| `([\w-]+)` \|", page.partition("\n## Crates\n")[2].partition("\n## ")[0])
-    members = re.findall(r'"(.+)"', read("Cargo.toml").partition("\nmembers = [")[2].partition("]")[0])
-    packages = {crate: re.findall(r'(?m)^name = "(.+)"', read(f"{crate}/Cargo.toml"))[0] for crate in members}
+    packages = {crate: re.findall(r'(?m)^name = "(.+)"', read(f"{crate}/Cargo.toml"))[0] for crate in workspace_members()}
     for crate, package in sorted(packages.items() - set(rows)):
         yield f"the table of crates lacks the row | `{crate}` | `{package}` |. Add it."
     above: set[str] = set()
@@ -229,6 +244,7 @@ def violations() -> Iterator[str]:
     page = read("ARCHITECTURE.md")
     yield from (f"ARCHITECTURE.md: {violation}" for violation in [*crate_table_violations(page), *tree_violations(page)])
     yield from layer_violations()
+    yield from feature_violations()
     for crate in crates():
         modules = load_crate(f"{crate}/src")
         for parent, members, edges in cycles(modules):

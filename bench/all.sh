@@ -41,9 +41,9 @@ pin_binary() {
   if [ -n "$given" ]; then
     origin="${STELE_BENCH_BUILD:?say how STELE_TEST_BINARY was built, such as: release build of 64b50305}"
   else
-    origin="dist build of $(checkout)"
-    cargo build --locked --profile dist
-    given="$CARGO_TARGET_DIR/dist/stele"
+    origin="release build of $(checkout)"
+    cargo build --locked --release
+    given="$CARGO_TARGET_DIR/release/stele"
   fi
   mkdir -p "$data"
   echo "$("$given" --version), $origin, SHA-256 $(sha256sum <"$given" | cut -c 1-16)" >"$out/build.txt"
@@ -149,10 +149,10 @@ driver() {
 # These commands measure latencies, or the storage engine of the checkout, which `bench` links.
 optimised() {
   debian_packages g++ libclang-dev
-  cargo build --locked --profile dist -p bench --features peers
+  cargo build --locked --release -p bench --features peers
   cargo tree --locked -p bench --features peers --prefix none | grep -oE '^(librocksdb-sys|fjall|slatedb|parquet) \S+' | sort -u
   if [ -n "${ROCKSDB_LIB_DIR:-}" ]; then realpath "$ROCKSDB_LIB_DIR/librocksdb.so"; fi
-  measure "$CARGO_TARGET_DIR/dist/bench" "$@"
+  measure "$CARGO_TARGET_DIR/release/bench" "$@"
 }
 
 run_part() {

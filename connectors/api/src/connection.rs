@@ -205,7 +205,11 @@ impl Tls {
         builder.with_client_auth_cert(certificates(chain, "cert")?, key).map_err(|e| Failure::transient(e).context("tls.cert and tls.key"))
     }
 
-    fn trusted(&self) -> Result<Vec<CertificateDer<'static>>> {
+    /// The certificates of `ca`, or else the system's. A vendored OpenSSL does not know where the system keeps them.
+    ///
+    /// # Errors
+    /// If `ca` has no certificate.
+    pub fn trusted(&self) -> Result<Vec<CertificateDer<'static>>> {
         self.ca.as_ref().map_or_else(|| Ok(rustls_native_certs::load_native_certs().certs), |ca| certificates(ca, "ca"))
     }
 }

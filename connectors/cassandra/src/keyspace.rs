@@ -46,8 +46,10 @@ impl Keyspace {
             let missing = || Failure::incompatible(format!("the password has no user: write {}://USER@HOST/KEYSPACE", address.scheme));
             builder = builder.user(address.user.clone().ok_or_else(missing)?, password.expose());
         }
-        let tls = connection.tls.as_ref().map(tls_context).transpose();
-        builder = builder.tls_context(tls.map_err(|e| Failure::transient(e).context("tls.ca, tls.cert or tls.key is invalid"))?);
+        if let Some(tls) = &connection.tls {
+            let context = tls_context(tls, &tls.trusted()?);
+            builder = builder.tls_context(Some(context.map_err(|e| Failure::transient(e).context("tls.ca, tls.cert or tls.key is invalid"))?));
+        }
         builder = builder.keyspaces_to_fetch([address.database.clone()]).default_execution_profile_handle(profile.build().into_handle());
         let session = Box::pin(builder.build()).await.map_err(|e| Failure::transient(e).context(format!("cannot connect to {address}")))?;
         Ok(Self { session, name: address.database.clone() })
@@ -111,15 +113,13 @@ fn node((host, port): &(String, Option<u16>)) -> String {
 }
 
 /// The driver checks each node's certificate against the node's IP address.
-fn tls_context(tls: &Tls) -> Result<SslConnectorBuilder, ErrorStack> {
+fn tls_context(tls: &Tls, trusted: &[impl AsRef<[u8]>]) -> Result<SslConnectorBuilder, ErrorStack> {
     let mut builder = SslConnector::builder(SslMethod::tls_client())?;
-    if let Some(ca) = &tls.ca {
-        let mut roots = X509StoreBuilder::new()?;
-        for certificate in X509::stack_from_pem(ca.expose().as_bytes())? {
-            roots.add_cert(certificate)?;
-        }
-        builder.set_cert_store(roots.build());
+    let mut roots = X509StoreBuilder::new()?;
+    for certificate in trusted {
+        roots.add_cert(X509::from_der(certificate.as_ref())?)?;
     }
+    builder.set_cert_store(roots.build());
     if let Some((chain, key)) = &tls.identity {
         let leaf = X509::from_pem(chain.expose().as_bytes())?;
         builder.set_certificate(&leaf)?;

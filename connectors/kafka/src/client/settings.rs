@@ -1,11 +1,15 @@
 //! The settings of librdkafka. A project file cannot set them directly, because some load libraries or read files.
 
-use connector_api::{Connection, Failure, Result};
+use base64::Engine;
+use common::value::text::BASE64;
+use connector_api::{Connection, Failure, Result, Tls};
 use rdkafka::ClientConfig;
 
 pub(crate) const MECHANISM_OPTION: &str = "sasl_mechanism";
 const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
 const DEFAULT_PORT: u16 = 9092;
+/// The bytes that give one line of 64 characters.
+const PEM_LINE_BYTES: usize = 48;
 
 /// The settings that all clients of a connector share.
 pub(crate) fn client(connection: &Connection, id: &str) -> Result<ClientConfig> {
@@ -24,13 +28,26 @@ pub(crate) fn client(connection: &Connection, id: &str) -> Result<ClientConfig> 
         .set("socket.keepalive.enable", "true")
         .set("reconnect.backoff.max.ms", "1000");
     set_login(connection, &mut settings)?;
-    if let Some(ca) = tls.as_ref().and_then(|tls| tls.ca.as_ref()) {
-        settings.set("ssl.ca.pem", ca.expose());
+    if let Some(tls) = tls {
+        settings.set("ssl.ca.pem", trusted_pem(tls)?);
     }
     if let Some((chain, key)) = tls.as_ref().and_then(|tls| tls.identity.as_ref()) {
         settings.set("ssl.certificate.pem", chain.expose()).set("ssl.key.pem", key.expose());
     }
     Ok(settings)
+}
+
+fn trusted_pem(tls: &Tls) -> Result<String> {
+    let mut pem = String::new();
+    for certificate in tls.trusted()? {
+        pem.push_str("-----BEGIN CERTIFICATE-----\n");
+        pem.extend(certificate.chunks(PEM_LINE_BYTES).map(|line| BASE64.encode(line) + "\n"));
+        pem.push_str("-----END CERTIFICATE-----\n");
+    }
+    if pem.is_empty() {
+        return Err(Failure::transient("the system has no CA certificates: install the package `ca-certificates`, or set tls.ca"));
+    }
+    Ok(pem)
 }
 
 fn endpoint((host, port): &(String, Option<u16>)) -> String {
