@@ -48,7 +48,8 @@ impl Keyspace {
         }
         if let Some(tls) = &connection.tls {
             let context = tls_context(tls, &tls.trusted()?);
-            builder = builder.tls_context(Some(context.map_err(|e| Failure::transient(e).context("tls.ca, tls.cert or tls.key is invalid"))?));
+            builder =
+                builder.tls_context(Some(context.map_err(|e| Failure::transient(e).context("tls.ca, tls.cert or tls.key is invalid"))?));
         }
         builder = builder.keyspaces_to_fetch([address.database.clone()]).default_execution_profile_handle(profile.build().into_handle());
         let session = Box::pin(builder.build()).await.map_err(|e| Failure::transient(e).context(format!("cannot connect to {address}")))?;

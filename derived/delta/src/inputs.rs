@@ -2,9 +2,9 @@
 
 use crate::error::Result;
 use crate::weighted::Weighted;
-use async_trait::async_trait;
 use datafusion::arrow::array::{ArrayRef, RecordBatch};
 use datafusion::logical_expr::Expr;
+use futures::future::BoxFuture;
 
 /// How rows are found by the values of some columns. The order is from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,18 +52,19 @@ pub struct Lookup<'a> {
 }
 
 /// The input tables of one step, between an old and a new version.
-#[async_trait]
+///
+/// It does not use `async_trait`, which would be slow to compile here: see `docs/design/build.md`.
 pub trait Inputs: AccessPaths {
     /// These columns of the changed rows: each old image with weight −1, and each new image with weight +1.
     ///
     /// It is called once for each table. `columns` can be empty, and an unchanged table may answer with any schema.
-    async fn changes(&self, table: &str, columns: &[String]) -> Result<Weighted>;
+    fn changes<'a>(&'a self, table: &'a str, columns: &'a [String]) -> BoxFuture<'a, Result<Weighted>>;
 
     /// The requested rows at the new version, each once. Rows of other keys may be among them. `None` if `max_rows` was exceeded.
-    async fn lookup(&self, lookup: Lookup<'_>) -> Result<Option<Vec<RecordBatch>>>;
+    fn lookup<'a>(&'a self, lookup: Lookup<'a>) -> BoxFuture<'a, Result<Option<Vec<RecordBatch>>>>;
 
     /// As [`Self::lookup`], but any row may be missing. A few rows of each key prove that it has matches, and spare the full lookup.
-    async fn some_matches(&self, _lookup: Lookup<'_>) -> Result<Vec<RecordBatch>> {
-        Ok(Vec::new())
+    fn some_matches<'a>(&'a self, _lookup: Lookup<'a>) -> BoxFuture<'a, Result<Vec<RecordBatch>>> {
+        Box::pin(async move { Ok(Vec::new()) })
     }
 }

@@ -15,10 +15,10 @@
 //! Null counts as a value. The plan need not be optimized.
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{Column, DFSchema, JoinType, ScalarValue};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Distinct, Expr, ExprSchemable, Join, LogicalPlan, Operator, TableScan, Union, Window};
+use sql_dialect::plan_traversal::TreeNode;
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 /// Gives the names of the columns that identify a row of a scanned table, if it has such columns.

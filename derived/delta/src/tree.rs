@@ -9,6 +9,7 @@ use datafusion::logical_expr::{self as logical, Expr, LogicalPlan, ident};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::window::WindowExpr;
+use sql_dialect::plan_traversal::PlanNode;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -243,7 +244,7 @@ impl Tree {
         plan: LogicalPlan,
         mut replace: impl FnMut(NodeId, &LogicalPlan) -> Result<Option<LogicalPlan>>,
     ) -> Result<LogicalPlan> {
-        let replaced = plan.transform_down_with_subqueries(|part| {
+        let replaced = plan.transform_plans_down(|part| {
             let node = if matches!(part, LogicalPlan::Aggregate(_) | LogicalPlan::Sort(_)) { self.origins.get(&part) } else { None };
             Ok(match node.map(|&node| replace(node, &part)).transpose()?.flatten() {
                 Some(replacement) => Transformed::yes(replacement),

@@ -185,8 +185,10 @@ impl HotRoutes {
     where
         F: Future<Output = Response> + Send + 'a,
     {
-        if self.gate.is_enforced() {
-            return observed(template, request, move |request| gated::serve(&self.gate, Some(template), request, handler));
+        // A capture of `self` would make the compiler prove again that the whole `App` is `Sync`, which takes many seconds.
+        let gate = &self.gate;
+        if gate.is_enforced() {
+            return observed(template, request, move |request| gated::serve(gate, Some(template), request, handler));
         }
         observed(template, request, handler)
     }

@@ -50,7 +50,8 @@ impl Inventory {
     /// The functions that a plan calls and that the inventory lacks.
     #[cfg(test)]
     pub(crate) fn missing_in(&self, plan: &datafusion::logical_expr::LogicalPlan) -> Vec<String> {
-        use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+        use crate::plan_traversal::{PlanNode, TreeNode};
+        use datafusion::common::tree_node::TreeNodeRecursion;
         use datafusion::logical_expr::{Expr, WindowFunctionDefinition};
         let mut missing = Vec::new();
         let mut check = |expr: &Expr| {
@@ -71,7 +72,7 @@ impl Inventory {
             }
             Ok(TreeNodeRecursion::Continue)
         };
-        plan.apply_with_subqueries(|node| node.apply_expressions(|expr| expr.apply(&mut check))).expect("the check does not fail");
+        plan.apply_plans(|node| node.apply_exprs(|expr| expr.apply(&mut check))).expect("the check does not fail");
         missing
     }
 }

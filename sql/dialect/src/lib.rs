@@ -17,7 +17,7 @@
 //! - `marker`: calls that carry syntax through DataFusion's planner.
 //! - `error`: raises an error with a reason inside DataFusion.
 //! - `messages`: the reasons and plain messages of DataFusion's own errors.
-//! - [`traversal`]: visits syntax trees.
+//! - [`traversal`], [`plan_traversal`]: visit syntax trees, and plans with their expressions.
 //! - `inventory`: lists every function, so that a plan can be sent to another process.
 //! - `written`: the differences from version 1 that show only in the statement as written.
 //! - `deviations`: finds the constructs whose values can still differ from PostgreSQL's, for the linter.
@@ -37,6 +37,7 @@ mod messages;
 mod numeric;
 pub mod parse;
 mod parts;
+pub mod plan_traversal;
 mod random;
 mod relational;
 pub mod resolve;

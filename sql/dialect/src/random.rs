@@ -2,7 +2,7 @@
 //!
 //! They are matched by name, because the compiler of definitions also marks its window bounds as volatile.
 
-use datafusion::common::tree_node::TreeNode;
+use crate::plan_traversal::TreeNode;
 use datafusion::logical_expr::Expr;
 
 /// The names of these functions.

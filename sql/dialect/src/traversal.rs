@@ -1,37 +1,61 @@
 //! Syntax tree traversal with dynamic dispatch. Use these traits and functions in place of the parser's, which have the same names.
 //!
 //! The parser's traversal is generic over the visitor, and covers several hundred node types. Each visitor and each closure would get its
-//! own copy of it, which takes seconds to compile. Here, all share one.
+//! own copy of it, which takes seconds to compile. Here, all share one, behind methods that are not generic.
 
 use datafusion::sql::sqlparser::ast::{self, Expr, ObjectName, Query, Select, Statement, TableFactor, ValueWithSpan, Visitor, VisitorMut};
 use std::ops::ControlFlow;
 
 /// A node that can be read by a visitor.
 pub trait Visit {
+    /// As [`Self::visit`], for a visitor whose type is erased.
+    fn walk(&self, visitor: &mut dyn Visitor<Break = ()>) -> ControlFlow<()>;
+
     /// Visits the node and everything in it, until the visitor breaks.
-    fn visit<V: Visitor>(&self, visitor: &mut V) -> ControlFlow<V::Break>;
+    fn visit<V: Visitor>(&self, visitor: &mut V) -> ControlFlow<V::Break> {
+        let mut typed = Relay::new(visitor);
+        let _ = self.walk(&mut typed);
+        typed.outcome
+    }
 }
 
 /// A node that can be changed by a visitor.
 pub trait VisitMut {
+    /// As [`Self::visit`], for a visitor whose type is erased.
+    fn walk_mut(&mut self, visitor: &mut dyn VisitorMut<Break = ()>) -> ControlFlow<()>;
+
     /// Visits the node and everything in it, until the visitor breaks.
-    fn visit<V: VisitorMut>(&mut self, visitor: &mut V) -> ControlFlow<V::Break>;
-}
-
-impl<N: ast::Visit> Visit for N {
-    fn visit<V: Visitor>(&self, visitor: &mut V) -> ControlFlow<V::Break> {
-        let mut typed = Relay::new(visitor);
-        let _ = ast::Visit::visit(self, &mut Relay::<dyn Visitor<Break = ()>, ()>::new(&mut typed));
-        typed.outcome
-    }
-}
-
-impl<N: ast::VisitMut> VisitMut for N {
     fn visit<V: VisitorMut>(&mut self, visitor: &mut V) -> ControlFlow<V::Break> {
         let mut typed = Relay::new(visitor);
-        let _ = ast::VisitMut::visit(self, &mut Relay::<dyn VisitorMut<Break = ()>, ()>::new(&mut typed));
+        let _ = self.walk_mut(&mut typed);
         typed.outcome
     }
+}
+
+/// Lists the types at which a traversal can start. A blanket implementation would be compiled again in each crate that uses it.
+macro_rules! roots {
+    ($($node:ty),* $(,)?) => {$(
+        #[expect(clippy::disallowed_methods, reason = "this is the shared traversal")]
+        impl Visit for $node {
+            fn walk(&self, visitor: &mut dyn Visitor<Break = ()>) -> ControlFlow<()> {
+                ast::Visit::visit(self, &mut Relay::new(visitor))
+            }
+        }
+
+        #[expect(clippy::disallowed_methods, reason = "this is the shared traversal")]
+        impl VisitMut for $node {
+            fn walk_mut(&mut self, visitor: &mut dyn VisitorMut<Break = ()>) -> ControlFlow<()> {
+                ast::VisitMut::visit(self, &mut Relay::new(visitor))
+            }
+        }
+    )*};
+}
+
+roots! {
+    Statement, Vec<Statement>, Query, Box<Query>, ast::SetExpr, Box<ast::SetExpr>, Select, Box<Select>, ast::Values,
+    ast::SelectItem, Vec<ast::SelectItem>, TableFactor, ast::GroupByExpr, ast::OrderBy, Vec<ast::OrderByExpr>,
+    Option<ast::LimitClause>, Option<ast::Fetch>, ast::WindowSpec, Expr, Box<Expr>, Option<Expr>, Vec<Expr>, ast::Subscript,
+    ast::FunctionArguments, ast::FunctionArg, ast::FunctionArgExpr, Vec<ast::FunctionArgumentClause>,
 }
 
 /// Passes each call on to a visitor, and keeps the value with which that breaks.

@@ -2,7 +2,6 @@
 
 use crate::progress::Progress;
 use crate::syntax::TableName;
-use async_trait::async_trait;
 use bytes::Bytes;
 use cluster_client::Cluster;
 use common::Result;
@@ -12,6 +11,7 @@ use common::row::RowMutation;
 use common::schema::Table;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use query::client::{Argument, Description, Input, PgType, Pins};
 use std::sync::Arc;
@@ -41,26 +41,32 @@ pub struct TableWrites {
 }
 
 /// A gateway, with the identity and the settings of one session.
-#[async_trait]
+///
+/// It does not use `async_trait`, which would be slow to compile here: see `docs/design/build.md`.
 pub trait Host: Send + Sync {
     /// The cluster client. It checks no rights.
     fn cluster(&self) -> &Arc<Cluster>;
 
     /// Finds a table that the principal may write.
-    async fn writable(&self, name: &TableName) -> Result<Arc<Table>>;
+    fn writable<'a>(&'a self, name: &'a TableName) -> BoxFuture<'a, Result<Arc<Table>>>;
 
     /// Whether the principal may read all rows and columns of a table without a mask. A denial is not audited.
     fn is_unrestricted(&self, table: &Table) -> bool;
 
     /// Requires unmasked access to these columns of all rows, and audits the read. `None` stands for all columns.
-    async fn authorize_read(&self, table: &Arc<Table>, columns: Option<&[String]>) -> Result<()>;
+    fn authorize_read<'a>(&'a self, table: &'a Arc<Table>, columns: Option<&'a [String]>) -> BoxFuture<'a, Result<()>>;
 
     /// Plans a query whose first parameters have these types.
-    async fn describe(&self, query: Query, declared: Vec<Option<PgType>>) -> Result<Description>;
+    fn describe(&self, query: Query, declared: Vec<Option<PgType>>) -> BoxFuture<'_, Result<Description>>;
 
     /// Starts a query. Its schema reports the versions of the tables that are not in `pins`.
-    async fn run(&self, query: Query, arguments: Vec<Argument>, pins: Pins) -> Result<(SchemaRef, Batches)>;
+    fn run(&self, query: Query, arguments: Vec<Argument>, pins: Pins) -> BoxFuture<'_, Result<(SchemaRef, Batches)>>;
 
     /// Writes rows, and returns those whose condition has failed. With `stops_at_conflict`, no further write begins after the first.
-    async fn write(&self, tables: Vec<TableWrites>, stops_at_conflict: bool, progress: &mut Progress) -> Result<Vec<(TableId, Bytes)>>;
+    fn write<'a>(
+        &'a self,
+        tables: Vec<TableWrites>,
+        stops_at_conflict: bool,
+        progress: &'a mut Progress,
+    ) -> BoxFuture<'a, Result<Vec<(TableId, Bytes)>>>;
 }

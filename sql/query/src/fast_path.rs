@@ -15,6 +15,7 @@ use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_optimizer::sanity_checker::SanityCheckPlan;
 use datafusion::physical_optimizer::{PhysicalOptimizerContext, PhysicalOptimizerRule};
 use datafusion::physical_plan::ExecutionPlan;
+use sql_dialect::plan_traversal::PlanNode;
 use std::any::Any;
 use std::sync::Arc;
 
@@ -87,7 +88,7 @@ pub(super) fn find_join_keys(mut plan: LogicalPlan, session: &dyn Session) -> Re
 }
 
 fn has_nested_loop(plan: &LogicalPlan) -> Result<bool> {
-    let search = plan.apply_with_subqueries(|node| {
+    let search = plan.apply_plans(|node| {
         let is_found = matches!(node, LogicalPlan::Join(join) if join.on.is_empty());
         Ok(if is_found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
     });

@@ -19,13 +19,14 @@ use crate::{runtime_filter, statistics};
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::catalog::Session;
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::execution::context::QueryPlanner;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Aggregate, Cast, Expr, ExprSchemable, LogicalPlan, TableScan};
 use datafusion::physical_plan::ExecutionPlan;
 use futures::future::BoxFuture;
+use sql_dialect::plan_traversal::{PlanNode, TreeNode};
 use sql_dialect::{SqlVersion, is_exact_sum, make_sums_exact};
 use std::sync::Arc;
 
@@ -78,9 +79,9 @@ fn plan_portably<'a>(plan: &'a LogicalPlan, session: &'a dyn Session) -> BoxFutu
             if !version.is_v1() {
                 plan = push_implied_filters(plan)?;
             }
-            plan = plan.transform_up_with_subqueries(number_by_image)?.data;
+            plan = plan.transform_plans_up(number_by_image)?.data;
             plan = group_at_tablets(plan, version).await?;
-            plan = push_attributes(push_top_n(plan.transform_up_with_subqueries(count_days)?.data, &large)?)?;
+            plan = push_attributes(push_top_n(plan.transform_plans_up(count_days)?.data, &large)?)?;
         }
         statistics::plan_physical(bounded_memory::rewrite(plan, Footprint::of(session.config()))?, session).await
     })
@@ -119,7 +120,7 @@ fn annotate_scans(plan: LogicalPlan, usage: Usage) -> Result<LogicalPlan> {
         // Who limits, sorts or numbers rows takes the first of equal ones.
         _ => false,
     };
-    let plan = plan.map_subqueries(|subquery| annotate_scans(subquery, usage).map(Transformed::yes))?.data;
+    let plan = plan.map_subplans(|subquery| annotate_scans(subquery, usage).map(Transformed::yes))?.data;
     Ok(plan.map_children(|child| annotate_scans(child, Usage { any_order, ..usage }).map(Transformed::yes))?.data)
 }
 
@@ -158,7 +159,7 @@ fn count_days(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         let ty = inputs.iter().find_map(|schema| expr.get_type(schema.as_ref()).ok());
         ty == Some(DataType::Timestamp(TimeUnit::Microsecond, None))
     };
-    let rewritten = plan.map_expressions(|expr| {
+    let rewritten = plan.map_exprs(|expr| {
         let name = names.save(&expr);
         let rewritten = expr.transform_up(|expr| {
             Ok(match expr {

@@ -4,17 +4,18 @@
 //! into a form which the table does not support: `b = true OR b = false` becomes `b OR NOT b`, and `id IS NULL` becomes `false`.
 //! The scan would ignore it and return too many rows.
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction};
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan, Projection, TableProviderFilterPushDown, TableScan, TableScanBuilder};
+use sql_dialect::plan_traversal::{PlanNode, TreeNode};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The optimized plan with every predicate of its scans either exact or applied by a filter.
 pub(super) fn restore_filters(plan: LogicalPlan) -> Result<LogicalPlan> {
     let plan = with_residual(&plan, &[])?.unwrap_or(plan);
-    Ok(plan.transform_down_with_subqueries(restore_in_inputs)?.data)
+    Ok(plan.transform_plans_down(restore_in_inputs)?.data)
 }
 
 fn restore_in_inputs(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {

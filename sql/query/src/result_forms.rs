@@ -6,12 +6,13 @@
 
 use crate::session::plan;
 use datafusion::arrow::datatypes::{DataType, Schema};
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{ParamValues, ScalarValue};
 use datafusion::error::Result;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use sql_dialect::SqlVersion;
+use sql_dialect::plan_traversal::{PlanNode, TreeNode};
 use std::collections::HashSet;
 
 /// The names of decimal types in casts and in `arrow_cast`.
@@ -140,7 +141,7 @@ fn coerced(session: &SessionState, mut plan: LogicalPlan, params: Vec<ScalarValu
 /// Whether an expression names a decimal column of a scanned table. The scans of a plan that is not optimized have every column.
 fn reads_stored_decimal(plan: &LogicalPlan) -> Result<bool> {
     let mut stored: HashSet<String> = HashSet::new();
-    plan.apply_with_subqueries(|node| {
+    plan.apply_plans(|node| {
         if let LogicalPlan::TableScan(scan) = node {
             let decimals = scan.projected_schema.fields().iter().filter(|field| has_decimal(field.data_type()));
             stored.extend(decimals.map(|field| field.name().clone()));
@@ -153,8 +154,8 @@ fn reads_stored_decimal(plan: &LogicalPlan) -> Result<bool> {
         _ => false,
     };
     let mut found = false;
-    plan.apply_with_subqueries(|node| {
-        node.apply_expressions(|expr| {
+    plan.apply_plans(|node| {
+        node.apply_exprs(|expr| {
             found |= expr.exists(|part| Ok(is_stored(part)))?;
             Ok(TreeNodeRecursion::Continue)
         })

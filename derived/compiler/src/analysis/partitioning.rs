@@ -13,6 +13,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DFSchema, JoinType};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Distinct, Expr, Join, LogicalPlan, Operator};
+use sql_dialect::plan_traversal::PlanNode;
 use std::collections::BTreeSet;
 
 type Positions = BTreeSet<usize>;
@@ -38,7 +39,7 @@ pub(crate) fn carriers(plan: &LogicalPlan, source: &ColumnRef) -> Option<Positio
 
 fn has_dependent_subquery(plan: &LogicalPlan, source: &ColumnRef) -> bool {
     let mut found = false;
-    let walked = plan.apply_subqueries(|subquery| {
+    let walked = plan.apply_subplans(|subquery| {
         found |= carriers(subquery, source).is_some();
         Ok(TreeNodeRecursion::Continue)
     });

@@ -6,6 +6,7 @@ use crate::artifact::{Artifact, Strategy};
 use common::schema::Table;
 use datafusion::common::tree_node::TreeNodeRecursion::{Continue, Stop};
 use datafusion::logical_expr::LogicalPlan;
+use sql_dialect::plan_traversal::PlanNode;
 
 /// Whether `new`, kept to the columns of `old`, has the same plan. False where that cannot be shown.
 ///
@@ -33,7 +34,7 @@ pub(crate) fn keeps_rows(planner: &mut Planner, (old, deployed): (&Artifact, &[T
 /// An `ASOF JOIN` breaks ties by the columns that are read, so a new column can change the match.
 fn has_asof_join(plan: &LogicalPlan) -> bool {
     let is_asof = |node: &LogicalPlan| matches!(node, LogicalPlan::Join(join) if sql_dialect::is_asof_join(join));
-    !matches!(plan.apply_with_subqueries(|node| Ok(if is_asof(node) { Stop } else { Continue })), Ok(Continue))
+    !matches!(plan.apply_plans(|node| Ok(if is_asof(node) { Stop } else { Continue })), Ok(Continue))
 }
 
 #[cfg(test)]

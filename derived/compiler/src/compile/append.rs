@@ -7,6 +7,7 @@ use datafusion::common::JoinType;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::logical_expr::logical_plan::Join;
+use sql_dialect::plan_traversal::PlanNode;
 
 /// The input whose new rows are appended, as the optimized plan shows it.
 ///
@@ -83,7 +84,7 @@ fn lookup(join: &Join, may: &dyn Fn(&str) -> bool) -> Result<String, String> {
 
 fn scans(plan: &LogicalPlan) -> Vec<String> {
     let mut out = Vec::new();
-    let walked = plan.apply_with_subqueries(|node| {
+    let walked = plan.apply_plans(|node| {
         if let LogicalPlan::TableScan(scan) = node {
             out.push(crate::analysis::affected_rows::table_name(scan));
         }

@@ -2,9 +2,9 @@
 
 use crate::analysis::bounds::{END_FUNCTION, START_FUNCTION};
 use common::{Error, Result};
-use datafusion::common::tree_node::TreeNode;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
+use sql_dialect::plan_traversal::{PlanNode, TreeNode};
 use std::collections::BTreeSet;
 
 /// Functions that return the current time.
@@ -69,8 +69,8 @@ fn is_total(by: &[&Expr], keys: &[Vec<String>]) -> bool {
 }
 
 fn each_expression(plan: &LogicalPlan, look: &mut dyn FnMut(&Expr)) {
-    let walked = plan.apply_with_subqueries(|node| {
-        node.apply_expressions(|expr| {
+    let walked = plan.apply_plans(|node| {
+        node.apply_exprs(|expr| {
             expr.apply(|e| {
                 look(e);
                 Ok(TreeNodeRecursion::Continue)

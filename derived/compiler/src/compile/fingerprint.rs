@@ -11,6 +11,7 @@ use datafusion::logical_expr::LogicalPlan;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 use sql_dialect::SqlVersion;
+use sql_dialect::plan_traversal::PlanNode;
 use std::collections::BTreeMap;
 
 /// The number of rows of a `VALUES` list that DataFusion displays in a plan.
@@ -71,11 +72,11 @@ pub(super) fn text(plan: &LogicalPlan) -> Result<String> {
 /// The parentheses and the outer `unnest`s that the display of a plan omits, with their places. Revision 0 has not hashed them.
 pub(super) fn omitted_structure(plan: &LogicalPlan) -> Result<String> {
     let (mut text, mut place) = (String::new(), 0);
-    let walked = plan.apply_with_subqueries(|node| {
+    let walked = plan.apply_plans(|node| {
         if matches!(node, LogicalPlan::Unnest(unnest) if unnest.options.preserve_nulls()) {
             text += &format!("\n{place} outer");
         }
-        node.apply_expressions(|expr| {
+        node.apply_exprs(|expr| {
             place += 1;
             text.extend(sql_dialect::exact_text(expr)?.map(|exact| format!("\n{place} {exact}")));
             Ok(TreeNodeRecursion::Continue)
@@ -87,7 +88,7 @@ pub(super) fn omitted_structure(plan: &LogicalPlan) -> Result<String> {
 /// The values that the display of a plan omits.
 fn omitted_values(plan: &LogicalPlan) -> Result<String> {
     let mut text = String::new();
-    let walked = plan.apply_with_subqueries(|node| {
+    let walked = plan.apply_plans(|node| {
         if let LogicalPlan::Values(list) = node {
             text.extend(list.values.iter().skip(DISPLAYED_VALUES_ROWS).flatten().map(|value| format!("\n{value}")));
         }

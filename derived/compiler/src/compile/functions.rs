@@ -1,8 +1,9 @@
 //! Versions of SQL functions. One that gives other results after an upgrade changes the fingerprint of what uses it: `plan` names it,
 //! and nothing is computed anew before somebody applies that.
 
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan};
+use sql_dialect::plan_traversal::{PlanNode, TreeNode};
 use std::collections::BTreeMap;
 
 /// Functions whose results have changed since the first release, each with its version; all others are of version 1.
@@ -23,7 +24,7 @@ fn used(plan: &LogicalPlan, versions: &[(&str, u32)]) -> BTreeMap<String, u32> {
     let is_used = |name: &str| {
         let stop_at =
             |expr: &Expr| Ok(if expr.exists(|e| Ok(calls(e, name)))? { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue });
-        plan.apply_with_subqueries(|node| node.apply_expressions(stop_at)).is_ok_and(|end| end == TreeNodeRecursion::Stop)
+        plan.apply_plans(|node| node.apply_exprs(stop_at)).is_ok_and(|end| end == TreeNodeRecursion::Stop)
     };
     versions.iter().filter(|(name, _)| is_used(name)).map(|(name, version)| ((*name).to_owned(), *version)).collect()
 }

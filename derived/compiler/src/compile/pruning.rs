@@ -5,11 +5,12 @@
 //! fingerprints of existing tables, so the input is padded with constants instead, and only if the rule would read past its end.
 
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::logical_plan::{Distinct, Projection};
 use datafusion::logical_expr::{Expr, LogicalPlan, lit};
 use datafusion::optimizer::optimize_projections::OptimizeProjections;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+use sql_dialect::plan_traversal::{PlanNode, TreeNode};
 use std::sync::Arc;
 
 /// The prefix of the names of the constants.
@@ -58,7 +59,7 @@ fn pad(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
 }
 
 fn has_padding(plan: &LogicalPlan) -> Result<bool> {
-    let search = plan.apply_with_subqueries(|node| {
+    let search = plan.apply_plans(|node| {
         let found = node.schema().fields().iter().any(|field| field.name().starts_with(PADDING));
         Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
     });

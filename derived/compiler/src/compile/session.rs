@@ -6,7 +6,7 @@ use common::schema::Table;
 use common::{Error, Result};
 use datafusion::arrow::datatypes::{DataType, SchemaRef, TimeUnit};
 use datafusion::catalog::{CatalogProvider, MemoryCatalogProvider, MemorySchemaProvider};
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::datasource::empty::EmptyTable;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{ColumnarValue, Expr, LogicalPlan, Volatility, create_udf};
@@ -19,6 +19,7 @@ use sql_dialect::parse::{
     RUN_TIME, SessionFactory, WINDOW_END, WINDOW_START, parse, parse_as_written, placeholders, refusal, replace, without_clocks,
     without_semicolon,
 };
+use sql_dialect::plan_traversal::{PlanNode, TreeNode};
 use sql_dialect::{SqlVersion, resolve};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -261,12 +262,12 @@ fn compiler_state(session: &SessionContext, catalog: &Arc<MemoryCatalogProvider>
 fn needs_decorrelation(plan: &LogicalPlan) -> Result<bool> {
     let mut found = false;
     let look = |node: &LogicalPlan| {
-        node.apply_expressions(|e| {
+        node.apply_exprs(|e| {
             found |= e.exists(|e| Ok(matches!(e, Expr::OuterReferenceColumn(..) | Expr::Exists(_) | Expr::InSubquery(_))))?;
             Ok(TreeNodeRecursion::Continue)
         })
     };
-    plan.apply_with_subqueries(look).map_err(|e| refusal(&e))?;
+    plan.apply_plans(look).map_err(|e| refusal(&e))?;
     Ok(found)
 }
 

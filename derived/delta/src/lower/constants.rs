@@ -2,8 +2,9 @@
 
 use crate::error::Unsupported;
 use datafusion::common::Result;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan};
+use sql_dialect::plan_traversal::{PlanNode, TreeNode};
 
 /// The table functions whose rows depend only on their arguments.
 const PURE_FUNCTIONS: [&str; 2] = ["generate_series", "range"];
@@ -11,7 +12,7 @@ const PURE_FUNCTIONS: [&str; 2] = ["generate_series", "range"];
 /// A description of a constant plan, which lists its literals. `None` if the plan reads a table.
 pub(super) fn describe(plan: &LogicalPlan) -> Result<Option<String>> {
     let (mut recursions, mut parts) = (Vec::new(), Vec::new());
-    let search = plan.apply_with_subqueries(|node| {
+    let search = plan.apply_plans(|node| {
         match node {
             LogicalPlan::RecursiveQuery(query) => recursions.push(query.name.clone()),
             LogicalPlan::TableScan(scan) if scan.table_name.schema().is_some() => return Ok(TreeNodeRecursion::Stop),

@@ -13,7 +13,7 @@ use crate::error::Unsupported;
 use crate::tree::{Aggregate, Call, NodeId, Operator, Scan, SortKey, TopK, Tree, Window};
 use builder::{Builder, fields_of};
 use datafusion::arrow::compute::SortOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, Result};
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::logical_plan::SkipType;
@@ -24,6 +24,7 @@ use datafusion::physical_expr::aggregate::LoweredAggregateBuilder;
 use datafusion::physical_planner::create_window_expr_with_name;
 use joins::Side;
 use scope::{Scope, subqueries_of};
+use sql_dialect::plan_traversal::TreeNode;
 use std::collections::HashMap;
 
 pub(crate) fn lower(plan: LogicalPlan, session: &SessionState) -> Result<Tree> {

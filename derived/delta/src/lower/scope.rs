@@ -2,9 +2,10 @@
 
 use crate::error::Unsupported;
 use crate::tree::column;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, Subquery};
+use sql_dialect::plan_traversal::TreeNode;
 
 /// The columns of a node: those of a logical schema, followed by the values of some scalar subqueries.
 pub(super) struct Scope<'a> {

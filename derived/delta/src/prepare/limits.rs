@@ -5,9 +5,10 @@
 use super::build::{append_keys, bare, columns, narrow, project_as, widen};
 use crate::error::Unsupported;
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::logical_plan::{FetchType, Limit, SkipType, Sort};
 use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, ident, lit, when};
+use sql_dialect::plan_traversal::TreeNode;
 use std::sync::Arc;
 
 /// Makes the order of a sort total: rows that tie on its keys are ordered by all their columns.

@@ -20,6 +20,7 @@ use datafusion::common::{Result, TableReference};
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{Expr, GroupingSet, LogicalPlan};
 use sql_dialect::SqlVersion;
+use sql_dialect::plan_traversal::PlanNode;
 
 /// A rebuild reads the input of an aggregate once for each grouping set. This is a `CUBE` of four columns.
 const MAX_GROUPING_SETS: usize = 16;
@@ -31,11 +32,11 @@ pub(crate) fn prepare(plan: LogicalPlan, session: &SessionState) -> Result<Logic
     }
     refuse_volatile(&plan)?;
     let plan = number_table_functions(plan)?;
-    let plan = plan.transform_down_with_subqueries(limits::count_without_limit)?.data;
-    let plan = plan.transform_up_with_subqueries(expand_grouping_sets)?.data;
-    let plan = plan.transform_up_with_subqueries(subqueries::rewrite)?.data;
+    let plan = plan.transform_plans_down(limits::count_without_limit)?.data;
+    let plan = plan.transform_plans_up(expand_grouping_sets)?.data;
+    let plan = plan.transform_plans_up(subqueries::rewrite)?.data;
     let plan = sql_dialect::make_sums_exact(plan, version)?;
-    let ordered = plan.transform_up_with_subqueries(|node| match node {
+    let ordered = plan.transform_plans_up(|node| match node {
         LogicalPlan::Aggregate(aggregate) => aggregates::break_ties(aggregate, session).map(Transformed::yes),
         LogicalPlan::Window(window) => windows::break_ties(window).map(Transformed::yes),
         LogicalPlan::Sort(sort) if sort.fetch.is_some() => limits::break_ties(sort).map(Transformed::yes),
@@ -50,13 +51,13 @@ fn refuse_volatile(plan: &LogicalPlan) -> Result<()> {
         true => Err(Unsupported::new("it has a value that differs from run to run").into()),
         false => Ok(TreeNodeRecursion::Continue),
     };
-    plan.apply_with_subqueries(|node| node.apply_expressions(check)).map(|_| ())
+    plan.apply_plans(|node| node.apply_exprs(check)).map(|_| ())
 }
 
 /// Gives each call of a table function its own name. Plans compare scans by name, so calls with different arguments would be equal.
 fn number_table_functions(plan: LogicalPlan) -> Result<LogicalPlan> {
     let mut calls = 0;
-    let numbered = plan.transform_up_with_subqueries(|node| match node {
+    let numbered = plan.transform_plans_up(|node| match node {
         LogicalPlan::TableScan(mut scan) if scan.table_name.schema().is_none() && scan.table_name.table().ends_with("()") => {
             calls += 1;
             scan.table_name = TableReference::bare(format!("{}{calls}", scan.table_name.table()));

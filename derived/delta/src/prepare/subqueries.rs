@@ -2,10 +2,11 @@
 
 use super::build::{named, narrow, widen};
 use crate::error::Unsupported;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{JoinType, Result};
 use datafusion::functions_aggregate::count::count_udaf;
 use datafusion::logical_expr::{Aggregate, Expr, ExprSchemable, Join, LogicalPlan, LogicalPlanBuilder, ident, lit};
+use sql_dialect::plan_traversal::TreeNode;
 use std::sync::Arc;
 
 pub(super) fn rewrite(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {

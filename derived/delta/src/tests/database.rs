@@ -18,6 +18,7 @@ use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::{Expr, LogicalPlan, TableProviderFilterPushDown, TableType};
 use datafusion::physical_plan::{ExecutionPlan, collect};
 use datafusion::prelude::SessionConfig;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -198,29 +199,32 @@ impl AccessPaths for Database {
     }
 }
 
-#[async_trait]
 impl Inputs for Database {
-    async fn changes(&self, table: &str, columns: &[String]) -> Result<Weighted> {
-        let table = &self.tables[table];
-        let (old, new) = (table.old.lock().clone(), table.new.lock().clone());
-        if old == new {
-            return Ok(Weighted::empty(Arc::new(Schema::empty())));
-        }
-        let changes = Weighted::uniform(new, 1).minus(&Weighted::uniform(old, 1))?;
-        Weighted::new(changes.batch().project(&positions(changes.batch(), columns))?, changes.weights().to_vec())
+    fn changes<'a>(&'a self, table: &'a str, columns: &'a [String]) -> BoxFuture<'a, Result<Weighted>> {
+        Box::pin(async move {
+            let table = &self.tables[table];
+            let (old, new) = (table.old.lock().clone(), table.new.lock().clone());
+            if old == new {
+                return Ok(Weighted::empty(Arc::new(Schema::empty())));
+            }
+            let changes = Weighted::uniform(new, 1).minus(&Weighted::uniform(old, 1))?;
+            Weighted::new(changes.batch().project(&positions(changes.batch(), columns))?, changes.weights().to_vec())
+        })
     }
 
     /// It returns all rows that its access path finds, which can be more than were asked for.
-    async fn lookup(&self, lookup: Lookup<'_>) -> Result<Option<Vec<RecordBatch>>> {
-        let (rows, (_, used)) = (self.tables[lookup.table].new.lock().clone(), self.path(lookup.table, lookup.columns));
-        let key = |column: &String| lookup.keys[lookup.columns.iter().position(|asked| asked == column).unwrap()].clone();
-        let (keys, count): (Vec<_>, _) = (used.iter().map(key).collect(), lookup.keys.first().map_or(1, |keys| keys.len()));
-        let found = Probe::new(positions(&rows, &used), &keys, count)?.select(&Weighted::uniform(rows, 1))?;
-        if found.len() as u64 > lookup.max_rows {
-            return Ok(None);
-        }
-        self.examined.fetch_add(found.len() as u64, Relaxed);
-        let found = found.batch().project(&positions(found.batch(), lookup.output))?;
-        Ok(Some(vec![filtered(&self.session, found, lookup.filters)?]))
+    fn lookup<'a>(&'a self, lookup: Lookup<'a>) -> BoxFuture<'a, Result<Option<Vec<RecordBatch>>>> {
+        Box::pin(async move {
+            let (rows, (_, used)) = (self.tables[lookup.table].new.lock().clone(), self.path(lookup.table, lookup.columns));
+            let key = |column: &String| lookup.keys[lookup.columns.iter().position(|asked| asked == column).unwrap()].clone();
+            let (keys, count): (Vec<_>, _) = (used.iter().map(key).collect(), lookup.keys.first().map_or(1, |keys| keys.len()));
+            let found = Probe::new(positions(&rows, &used), &keys, count)?.select(&Weighted::uniform(rows, 1))?;
+            if found.len() as u64 > lookup.max_rows {
+                return Ok(None);
+            }
+            self.examined.fetch_add(found.len() as u64, Relaxed);
+            let found = found.batch().project(&positions(found.batch(), lookup.output))?;
+            Ok(Some(vec![filtered(&self.session, found, lookup.filters)?]))
+        })
     }
 }

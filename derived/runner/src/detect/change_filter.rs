@@ -8,7 +8,7 @@ use datafusion::arrow::array::{AsArray, RecordBatch};
 use datafusion::arrow::compute::filter_record_batch;
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::DFSchema;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;
 use datafusion::logical_expr::utils::{conjunction, disjunction, split_conjunction};
@@ -16,6 +16,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, TableScan};
 use datafusion::physical_expr::PhysicalExpr;
 use derived::Artifact;
 use query::{Sql, from_datafusion};
+use sql_dialect::plan_traversal::{PlanNode, TreeNode};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -40,7 +41,7 @@ impl ChangeFilter {
         let session = sql.session(artifact.sql_version, HashMap::new())?;
         let plan = session.optimize(&window_plan::plan(&session, &artifact.sql).await?).map_err(|e| from_datafusion(&e))?;
         let mut scans: HashMap<String, (SchemaRef, Vec<Option<Expr>>)> = HashMap::new();
-        let walked = plan.apply_with_subqueries(|node| {
+        let walked = plan.apply_plans(|node| {
             let Some((scan, condition)) = filtered_scan(node) else { return Ok(TreeNodeRecursion::Continue) };
             scans.entry(name_of(&scan.table_name)).or_insert_with(|| (scan.source.schema(), Vec::new())).1.push(condition);
             Ok(TreeNodeRecursion::Jump)

@@ -30,6 +30,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::PartitionStream;
 use futures::stream::{BoxStream, StreamExt, TryStreamExt};
 use protocol::rpc::tablet::{IMAGE_COLUMN, OLD_IMAGE};
+use sql_dialect::plan_traversal::PlanNode;
 use std::collections::HashSet;
 use std::fmt;
 use std::sync::Arc;
@@ -124,7 +125,7 @@ impl Refresh for NewRows {
             }
             node => Ok(Transformed::no(node)),
         };
-        plan.transform_up_with_subqueries(replace).map(|t| t.data).map_err(|e| query::from_datafusion(&e))
+        plan.transform_plans_up(replace).map(|t| t.data).map_err(|e| query::from_datafusion(&e))
     }
 }
 

@@ -6,7 +6,6 @@ use super::window_plan;
 use common::Result;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::catalog::TableProvider;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{Column, JoinType, NullEquality, ScalarValue};
 use datafusion::datasource::{MemTable, provider_as_source, source_as_provider};
 use datafusion::execution::session_state::SessionState;
@@ -14,6 +13,7 @@ use datafusion::logical_expr::logical_plan::{Filter, Join, Projection, TableScan
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use sql_dialect::plan_traversal::TreeNode;
 use std::sync::Arc;
 
 /// The maximum length of an `IN` list. With more values, the table is scanned without the list.

@@ -16,6 +16,7 @@ use datafusion::scalar::ScalarValue;
 use futures::TryStreamExt;
 use parking_lot::Mutex;
 use query::{ROWS_EXAMINED, ROWS_SCANNED, from_datafusion};
+use sql_dialect::plan_traversal::PlanNode;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -111,7 +112,7 @@ pub fn restrict_inputs(plan: LogicalPlan, inputs: &HashMap<String, Restriction>)
         },
         _ => Ok(Transformed::no(node)),
     };
-    plan.transform_up_with_subqueries(restrict).map(|t| t.data).map_err(|e| Error::internal(format!("a query cannot be restricted: {e}")))
+    plan.transform_plans_up(restrict).map(|t| t.data).map_err(|e| Error::internal(format!("a query cannot be restricted: {e}")))
 }
 
 fn predicate_of(scan: &TableScan, inputs: &HashMap<String, Restriction>) -> Option<Expr> {
@@ -175,7 +176,7 @@ pub fn rows_read(plan: &Arc<dyn ExecutionPlan>) -> u64 {
 pub fn columns_read(session: &SessionState, plan: &LogicalPlan) -> Result<HashMap<String, BTreeSet<String>>> {
     let plan = session.optimize(plan).map_err(refused)?;
     let mut read: HashMap<String, BTreeSet<String>> = HashMap::new();
-    let visited = plan.apply_with_subqueries(|node| {
+    let visited = plan.apply_plans(|node| {
         if let LogicalPlan::TableScan(scan) = node {
             let columns = read.entry(name_of(&scan.table_name)).or_default();
             columns.extend(scan.projected_schema.fields().iter().map(|f| f.name().clone()));

@@ -52,6 +52,9 @@ pub(super) struct Session<'a> {
 /// Adds the changes of a statement to a scope. It runs again for each attempt.
 pub(super) type Resolve<'a> = &'a (dyn Fn(&mut Scope) -> Result<()> + Sync);
 
+/// Adds the changes of a statement to a scope.
+type Resolve<'a> = dyn Fn(&mut Scope) -> Result<()> + Send + Sync + 'a;
+
 impl Session<'_> {
     /// The present catalog and rights.
     pub fn scope(&self) -> Scope {
@@ -98,6 +101,11 @@ impl Session<'_> {
 
     /// Commits the changes of `resolve`, and waits until the definitions that they rebuild serve.
     pub fn apply<'s>(&'s mut self, resolve: impl Fn(&mut Scope) -> Result<()> + Send + Sync + 's) -> BoxFuture<'s, Result<()>> {
+        self.apply_boxed(Box::new(resolve))
+    }
+
+    /// It is not generic, so the compiler reuses its proof that the future is `Send`.
+    fn apply_boxed<'s>(&'s mut self, resolve: Box<Resolve<'s>>) -> BoxFuture<'s, Result<()>> {
         async move {
             let (_, definitions) = self.commit(&resolve).await?;
             self.await_cutover(&definitions).await;

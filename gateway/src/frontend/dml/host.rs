@@ -7,7 +7,6 @@ use crate::frontend::statements::Statement;
 use crate::gate;
 use crate::rest::authorized;
 use access_policy::Right;
-use async_trait::async_trait;
 use bytes::Bytes;
 use cluster_client::{Cluster, Durability};
 use common::ids::TableId;
@@ -15,6 +14,7 @@ use common::schema::Table;
 use common::{Error, ErrorKind, Reason, Result};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::ScalarValue;
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
 use query::authorization::Caller;
 use query::client::{Argument, Description, Input, PgType, Pins, PostgresOptions, StatementOptions};
@@ -69,79 +69,94 @@ fn with_inputs(settings: PostgresOptions, inputs: Inputs) -> (StatementOptions, 
     (StatementOptions { postgres: Some(PostgresOptions { inputs, ..settings }) }, rows)
 }
 
-#[async_trait]
 impl Host for SessionHost<'_> {
     fn cluster(&self) -> &Arc<Cluster> {
         &self.app.cluster
     }
 
-    async fn writable(&self, table: &TableName) -> Result<Arc<Table>> {
-        let caller = self.caller();
-        let name = match &table.dataset {
-            Some(dataset) => format!("{dataset}.{}", table.name),
-            None => resolve(self.app, &caller, &table.name, self.search_path).map_or_else(
-                || format!("{}.{}", self.search_path.first().map_or(DEFAULT_DATASET, String::as_str), table.name),
-                |found| found.name.clone(),
-            ),
-        };
-        if let Ok(table) = caller.require_on(Right::Write, &name).and_then(|()| self.cluster().writable(&name)) {
-            return Ok(table);
-        }
-        // This path audits a denial, and looks into a newer catalog.
-        match Box::pin(self.guard(Action::Write, gate::writable_table(self.cluster(), &name))).await {
-            Err(e) if e.kind == ErrorKind::FailedPrecondition && e.reason.is_none() => Err(e.with_reason(Reason::WrongObjectType)),
-            found => Ok(found?.0),
-        }
+    fn writable<'a>(&'a self, table: &'a TableName) -> BoxFuture<'a, Result<Arc<Table>>> {
+        Box::pin(async move {
+            let caller = self.caller();
+            let name = match &table.dataset {
+                Some(dataset) => format!("{dataset}.{}", table.name),
+                None => resolve(self.app, &caller, &table.name, self.search_path).map_or_else(
+                    || format!("{}.{}", self.search_path.first().map_or(DEFAULT_DATASET, String::as_str), table.name),
+                    |found| found.name.clone(),
+                ),
+            };
+            if let Ok(table) = caller.require_on(Right::Write, &name).and_then(|()| self.cluster().writable(&name)) {
+                return Ok(table);
+            }
+            // This path audits a denial, and looks into a newer catalog.
+            match Box::pin(self.guard(Action::Write, gate::writable_table(self.cluster(), &name))).await {
+                Err(e) if e.kind == ErrorKind::FailedPrecondition && e.reason.is_none() => Err(e.with_reason(Reason::WrongObjectType)),
+                found => Ok(found?.0),
+            }
+        })
     }
 
     fn is_unrestricted(&self, table: &Table) -> bool {
         self.caller().require_unrestricted(&table.name).is_ok()
     }
 
-    async fn authorize_read(&self, table: &Arc<Table>, columns: Option<&[String]>) -> Result<()> {
-        let check = async {
-            let (caller, name) = (authorized::caller(self.app), &table.name);
-            let allowed = if columns.is_some() { caller.require_input(name, columns) } else { caller.require_unrestricted(name) };
-            if let Some(access) = allowed.and_then(|()| caller.read(table)).inspect_err(|_| gate::audit_object(name))? {
-                gate::audit_read(
-                    name,
-                    access.tagged_columns().filter(|name| columns.is_none_or(|read| read.contains(name))).cloned().collect(),
-                );
-            }
-            Ok(())
-        };
-        self.guard(Action::Describe, check).await.map(drop)
-    }
-
-    async fn describe(&self, Query { sql, inputs }: Query, declared: Vec<Option<PgType>>) -> Result<Description> {
-        let (options, rows) = with_inputs(PostgresOptions { declared, ..(self.settings)() }, inputs);
-        let statement = Statement { sql: &sql, options: &options, ..self.template };
-        Ok(self.guard(Action::Describe, Box::pin(self.app.describe_statement(&statement, &rows))).await?.0)
-    }
-
-    async fn run(&self, Query { sql, inputs }: Query, arguments: Vec<Argument>, pins: Pins) -> Result<(SchemaRef, Batches)> {
-        let (options, rows) = with_inputs(PostgresOptions { arguments, pins: Some(pins), ..(self.settings)() }, inputs);
-        let statement = Statement { sql: &sql, options: &options, ..self.template };
-        let (result, mut permit) = self.guard(Action::Query, Box::pin(self.app.run_statement(&statement, rows))).await?;
-        Ok((result.schema(), result.inspect_err(move |error| permit.iter_mut().for_each(|permit| permit.fail(error))).boxed()))
-    }
-
-    async fn write(&self, tables: Vec<TableWrites>, stops_at_conflict: bool, progress: &mut Progress) -> Result<Vec<(TableId, Bytes)>> {
-        let work = async {
-            for TableWrites { table, .. } in &tables {
-                let current = gate::writable_table(self.cluster(), &table.name).await?;
-                if (current.id, current.schema_version) != (table.id, table.schema_version) {
-                    let message = format!("table '{}' has changed during the transaction: run it again", table.name);
-                    return Err(Error::refused(message).with_reason(Reason::SerializationFailure));
+    fn authorize_read<'a>(&'a self, table: &'a Arc<Table>, columns: Option<&'a [String]>) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let check = async {
+                let (caller, name) = (authorized::caller(self.app), &table.name);
+                let allowed = if columns.is_some() { caller.require_input(name, columns) } else { caller.require_unrestricted(name) };
+                if let Some(access) = allowed.and_then(|()| caller.read(table)).inspect_err(|_| gate::audit_object(name))? {
+                    gate::audit_read(
+                        name,
+                        access.tagged_columns().filter(|name| columns.is_none_or(|read| read.contains(name))).cloned().collect(),
+                    );
                 }
-            }
-            let persisted = Vec::from_iter(tables.iter().filter(|_| self.durability == Durability::Store).map(|writes| writes.table.id));
-            let conflicts = writer::write(self.app, tables, stops_at_conflict, progress).await?;
-            for table in persisted {
-                Box::pin(self.cluster().persist(table)).await?;
-            }
-            Ok(conflicts)
-        };
-        Ok(self.guard(Action::Write, Box::pin(work)).await?.0)
+                Ok(())
+            };
+            self.guard(Action::Describe, check).await.map(drop)
+        })
+    }
+
+    fn describe(&self, Query { sql, inputs }: Query, declared: Vec<Option<PgType>>) -> BoxFuture<'_, Result<Description>> {
+        Box::pin(async move {
+            let (options, rows) = with_inputs(PostgresOptions { declared, ..(self.settings)() }, inputs);
+            let statement = Statement { sql: &sql, options: &options, ..self.template };
+            Ok(self.guard(Action::Describe, Box::pin(self.app.describe_statement(&statement, &rows))).await?.0)
+        })
+    }
+
+    fn run(&self, Query { sql, inputs }: Query, arguments: Vec<Argument>, pins: Pins) -> BoxFuture<'_, Result<(SchemaRef, Batches)>> {
+        Box::pin(async move {
+            let (options, rows) = with_inputs(PostgresOptions { arguments, pins: Some(pins), ..(self.settings)() }, inputs);
+            let statement = Statement { sql: &sql, options: &options, ..self.template };
+            let (result, mut permit) = self.guard(Action::Query, Box::pin(self.app.run_statement(&statement, rows))).await?;
+            Ok((result.schema(), result.inspect_err(move |error| permit.iter_mut().for_each(|permit| permit.fail(error))).boxed()))
+        })
+    }
+
+    fn write<'a>(
+        &'a self,
+        tables: Vec<TableWrites>,
+        stops_at_conflict: bool,
+        progress: &'a mut Progress,
+    ) -> BoxFuture<'a, Result<Vec<(TableId, Bytes)>>> {
+        Box::pin(async move {
+            let work = async {
+                for TableWrites { table, .. } in &tables {
+                    let current = gate::writable_table(self.cluster(), &table.name).await?;
+                    if (current.id, current.schema_version) != (table.id, table.schema_version) {
+                        let message = format!("table '{}' has changed during the transaction: run it again", table.name);
+                        return Err(Error::refused(message).with_reason(Reason::SerializationFailure));
+                    }
+                }
+                let persisted =
+                    Vec::from_iter(tables.iter().filter(|_| self.durability == Durability::Store).map(|writes| writes.table.id));
+                let conflicts = writer::write(self.app, tables, stops_at_conflict, progress).await?;
+                for table in persisted {
+                    Box::pin(self.cluster().persist(table)).await?;
+                }
+                Ok(conflicts)
+            };
+            Ok(self.guard(Action::Write, Box::pin(work)).await?.0)
+        })
     }
 }

@@ -14,7 +14,8 @@ mod tests;
 mod times;
 mod trace;
 
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use crate::plan_traversal::{PlanNode, TreeNode};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::sql::sqlparser::ast::Statement;
 pub use rules::{DEVIATIONS, Deviation};
@@ -47,7 +48,7 @@ pub fn deviations(written: &Statement, planned: &LogicalPlan, analyzed: &Logical
 
 fn for_each_node(plan: &LogicalPlan, mut visit: impl FnMut(&Scope<'_>)) {
     // The closure returns no errors.
-    let _ = plan.apply_with_subqueries(|node| {
+    let _ = plan.apply_plans(|node| {
         visit(&Scope::new(node));
         Ok(TreeNodeRecursion::Continue)
     });
@@ -56,7 +57,7 @@ fn for_each_node(plan: &LogicalPlan, mut visit: impl FnMut(&Scope<'_>)) {
 /// Visits the expressions of a node and their parts. The flag says that the query rounds the expression directly.
 fn for_each_expr(scope: &Scope<'_>, mut visit: impl FnMut(&Expr, bool)) {
     // The closures return no errors.
-    let _ = scope.node.apply_expressions(|expr| {
+    let _ = scope.node.apply_exprs(|expr| {
         let mut rounded: HashSet<*const Expr> = HashSet::new();
         expr.apply(|part| {
             visit(part, rounded.contains(&std::ptr::from_ref(part)));

@@ -3,9 +3,10 @@
 use super::frame::{Bound, Frame, Units};
 use super::{function, marker};
 use crate::error::sql_error;
+use crate::plan_traversal::{PlanNode, TreeNode};
 use bigdecimal::BigDecimal;
 use datafusion::arrow::datatypes::{DataType, IntervalUnit};
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::config::ConfigOptions;
 use datafusion::logical_expr::expr::{NullTreatment, WindowFunction};
@@ -25,7 +26,7 @@ impl AnalyzerRule for MarkFrames {
     }
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        Ok(plan.transform_up_with_subqueries(|node| rewrite_calls(node, mark))?.data)
+        Ok(plan.transform_plans_up(|node| rewrite_calls(node, mark))?.data)
     }
 }
 
@@ -50,7 +51,7 @@ impl OptimizerRule for LowerFrames {
 fn rewrite_calls(plan: LogicalPlan, rewrite: fn(&mut WindowFunction, &LogicalPlan) -> Result<bool>) -> Result<Transformed<LogicalPlan>> {
     let LogicalPlan::Window(window) = &plan else { return Ok(Transformed::no(plan)) };
     let (input, names) = (window.input.clone(), NamePreserver::new(&plan));
-    plan.map_expressions(|expr| {
+    plan.map_exprs(|expr| {
         let name = names.save(&expr);
         let rewritten = expr.transform_up(|mut part| {
             let changed = if let Expr::WindowFunction(call) = &mut part { rewrite(call, input.as_ref())? } else { false };

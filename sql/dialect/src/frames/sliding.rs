@@ -4,10 +4,11 @@
 //! It also takes a running minimum, maximum or count as sorted where it is not, and then omits a sort.
 //! For an aggregate that cannot retract a row, the accumulator keeps the frame, and aggregates all of it for each output row.
 
+use crate::plan_traversal::{PlanNode, TreeNode};
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::compute::concat;
 use datafusion::arrow::datatypes::{DataType, FieldRef, Schema};
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Result, ScalarValue, internal_err};
 use datafusion::logical_expr::function::AccumulatorArgs;
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Expr, LogicalPlan, Signature, WindowFunctionDefinition};
@@ -32,7 +33,7 @@ impl OptimizerRule for RecomputeFrames {
         if !matches!(plan, LogicalPlan::Window(_)) {
             return Ok(Transformed::no(plan));
         }
-        plan.map_expressions(|expr| expr.transform_up(|part| Ok(wrap(part))))
+        plan.map_exprs(|expr| expr.transform_up(|part| Ok(wrap(part))))
     }
 }
 

@@ -3,8 +3,9 @@
 use super::marker;
 use crate::error::sql_error;
 use crate::grammar::WITH_TIES;
+use crate::plan_traversal::{PlanNode, TreeNode};
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::config::ConfigOptions;
 use datafusion::functions::core::expr_fn::coalesce;
@@ -24,7 +25,7 @@ impl AnalyzerRule for RankTies {
     }
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        Ok(plan.transform_up_with_subqueries(rewrite)?.data)
+        Ok(plan.transform_plans_up(rewrite)?.data)
     }
 }
 

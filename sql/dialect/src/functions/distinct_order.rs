@@ -4,9 +4,10 @@
 //! These accumulators sort their own values, so the rule declares that they need no input order.
 //! `string_agg` sorts its values without `DISTINCT` too, so calls with different orders need no common input order.
 
+use crate::plan_traversal::{PlanNode, TreeNode};
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::{AggregateOrderSensitivity, find_aggregate_exprs};
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Expr, LogicalPlan, Signature};
@@ -33,7 +34,7 @@ impl OptimizerRule for DistinctOrder {
             _ => None,
         });
         let has_several_orders = orders.collect::<HashSet<_>>().len() > 1;
-        plan.map_expressions(|expr| expr.transform_up(|part| Ok(self_sorting(part, has_several_orders))))
+        plan.map_exprs(|expr| expr.transform_up(|part| Ok(self_sorting(part, has_several_orders))))
     }
 }
 

@@ -2,8 +2,9 @@
 
 use super::calls::{arguments, call, name_of, unnamed};
 use crate::grammar::template::expand;
+use crate::traversal::{Visit, visit_expressions};
 use common::{Reason, Result};
-use datafusion::sql::sqlparser::ast::{Expr, Function, OrderByExpr, Select, Value, Visit, visit_expressions};
+use datafusion::sql::sqlparser::ast::{Expr, Function, OrderByExpr, Select, Value};
 use std::ops::ControlFlow;
 
 /// Each key is one more level of the condition.

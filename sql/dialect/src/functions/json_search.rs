@@ -5,9 +5,10 @@ use super::json::strip_zeros;
 use super::row_function::Param::{Text, Texts};
 use super::row_function::{Out, Returns, RowFunction, function, is_text};
 use super::values::text_list;
+use crate::plan_traversal::{PlanNode, TreeNode};
 use common::value::is_json;
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
 
@@ -64,8 +65,8 @@ fn searched<'a>(expr: &'a mut Expr, schema: &DFSchema) -> Vec<(&'static str, &'a
 pub(crate) fn json_search_repair(plan: &LogicalPlan) -> Option<&'static str> {
     let mut found = false;
     // The closures return no errors.
-    let _ = plan.apply_with_subqueries(|node| {
-        node.apply_expressions(|expr| {
+    let _ = plan.apply_plans(|node| {
+        node.apply_exprs(|expr| {
             found |= expr.exists(|part| Ok(matches!(part, Expr::ScalarFunction(call) if call.name() == KEY)))?;
             Ok(TreeNodeRecursion::Continue)
         })

@@ -37,11 +37,12 @@ mod text;
 mod values;
 
 use crate::parts::Parts;
+use crate::plan_traversal::{PlanNode, TreeNode};
 use crate::traversal::VisitMut;
 pub(crate) use calls::{arguments, call};
 use common::value::is_json;
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator, ScalarUDF};
@@ -92,9 +93,9 @@ pub(crate) fn rewrite(statement: &mut Statement) -> common::Result<()> {
 pub(crate) fn corrections(plan: &LogicalPlan) -> Vec<&'static str> {
     let mut found = Vec::from_iter(list_correction(plan));
     // The closures return no errors.
-    let _ = plan.apply_with_subqueries(|node| {
+    let _ = plan.apply_plans(|node| {
         let schema = merge_schema(&node.inputs());
-        node.apply_expressions(|expr| {
+        node.apply_exprs(|expr| {
             expr.apply(|part| {
                 found.extend(correction(part, &schema));
                 Ok(TreeNodeRecursion::Continue)

@@ -7,9 +7,10 @@ use super::propagation;
 use super::row_function::{is_binary, is_list, is_text};
 use super::text::uuid;
 use crate::error::sql_err;
+use crate::plan_traversal::{PlanNode, TreeNode};
 use common::value::{is_json, is_uuid};
 use datafusion::arrow::datatypes::{DataType, FieldRef};
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue, internal_err, plan_err};
 use datafusion::config::ConfigOptions;
 use datafusion::functions_nested::expr_fn::{array_compact, array_has_all, array_has_any};
@@ -174,12 +175,12 @@ impl AnalyzerRule for TypedRewrites {
     fn analyze(&self, plan: LogicalPlan, config: &ConfigOptions) -> Result<LogicalPlan> {
         // A rewrite can change the metadata of a field, so all later nodes recompute their schemas.
         let mut changed = false;
-        let rewritten = plan.transform_up_with_subqueries(|node| {
+        let rewritten = plan.transform_plans_up(|node| {
             let node = if changed { self.with_dependent_marks(node, config)? } else { node };
             let (schema, names) = (merge_schema(&node.inputs()), NamePreserver::new(&node));
             let passes_marks = |input: &&LogicalPlan| !matches!(input, LogicalPlan::Projection(_));
             let inputs: Vec<LogicalPlan> = node.inputs().into_iter().filter(passes_marks).cloned().collect();
-            let node = node.map_expressions(|expr| {
+            let node = node.map_exprs(|expr| {
                 let name = names.save(&expr);
                 let expr = expr.transform_up(|part| {
                     let Transformed { data: part, transformed, .. } =
@@ -212,7 +213,7 @@ impl TypedRewrites {
             _ => {}
         }
         let outer = merge_schema(&node.inputs());
-        Ok(node.map_subqueries(|query| correlated(query, &outer))?.data)
+        Ok(node.map_subplans(|query| correlated(query, &outer))?.data)
     }
 
     fn with_lost_mark(&self, expr: &Expr, inputs: &[LogicalPlan], schema: &DFSchema) -> Option<Result<Expr>> {

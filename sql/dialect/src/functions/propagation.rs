@@ -2,7 +2,8 @@
 
 use super::document::validate;
 use super::marks::{Mark, holds_text};
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use crate::plan_traversal::{PlanNode, TreeNode};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, Result};
 use datafusion::config::ConfigOptions;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
@@ -134,9 +135,9 @@ pub(super) fn mark_outer_references(query: LogicalPlan, outer: &DFSchema, call: 
         Ok(Transformed::new(call(marker, part)?, true, TreeNodeRecursion::Jump))
     };
     let mut changed = false;
-    query.transform_up_with_subqueries(|node| {
+    query.transform_plans_up(|node| {
         let names = NamePreserver::new(&node);
-        let node = node.map_expressions(|expr| {
+        let node = node.map_exprs(|expr| {
             let name = names.save(&expr);
             Ok(expr.transform_down(marked)?.update_data(|expr| name.restore(expr)))
         })?;

@@ -1,8 +1,9 @@
 //! Limits the number of centroids of the approximate percentiles. DataFusion allocates them all at once.
 
 use crate::error::sql_err;
+use crate::plan_traversal::{PlanNode, TreeNode};
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
@@ -24,7 +25,7 @@ impl OptimizerRule for SketchSize {
 
     fn rewrite(&self, plan: LogicalPlan, _: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
         if matches!(plan, LogicalPlan::Aggregate(_) | LogicalPlan::Window(_)) {
-            plan.apply_expressions(|expr| expr.apply(|part| check(part).map(|()| TreeNodeRecursion::Continue)))?;
+            plan.apply_exprs(|expr| expr.apply(|part| check(part).map(|()| TreeNodeRecursion::Continue)))?;
         }
         Ok(Transformed::no(plan))
     }

@@ -5,8 +5,9 @@ use super::function::type_of;
 use super::integer_type::is_numeric;
 use super::plans::input_schema;
 use super::types::{Kind, is_decimal, is_text, kind};
+use crate::plan_traversal::{PlanNode, TreeNode};
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::{Cast, Expr, LogicalPlan, Operator, TryCast};
 
@@ -17,9 +18,9 @@ const VARIANCES: [&str; 4] = ["stddev", "stddev_pop", "var", "var_pop"];
 pub(crate) fn corrections(plan: &LogicalPlan) -> Vec<&'static str> {
     let mut found = Vec::new();
     // The closures fail only for a scan whose schema is invalid, which an analyzed plan does not have.
-    let _ = plan.apply_with_subqueries(|node| {
+    let _ = plan.apply_plans(|node| {
         let (schema, inputs) = (input_schema(node)?, node.inputs());
-        node.apply_expressions(|expr| {
+        node.apply_exprs(|expr| {
             expr.apply(|part| {
                 found.extend(correction(part, &schema, &inputs));
                 Ok(TreeNodeRecursion::Continue)

@@ -6,8 +6,9 @@
 use super::arithmetic::DIVISIONS;
 use super::casts::PARSE_NUMBER;
 use super::math::PARTIAL_FUNCTIONS;
+use crate::plan_traversal::TreeNode;
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::utils::split_binary;
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, Operator};
 

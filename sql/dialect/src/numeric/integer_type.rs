@@ -4,8 +4,9 @@
 //! are integers. Here all of these are bigints, so the difference is found by tracing columns back through the plan.
 
 use super::arithmetic::is_arithmetic;
+use crate::plan_traversal::{PlanNode, TreeNode};
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Column, DFSchema, ScalarValue};
 use datafusion::logical_expr::{Distinct, Expr, ExprSchemable, LogicalPlan, Operator};
 use std::collections::HashMap;
@@ -60,9 +61,9 @@ pub(crate) fn division_repair(plan: &LogicalPlan) -> Option<&'static str> {
     };
     let mut found = false;
     // The closures never fail.
-    let _ = plan.apply_with_subqueries(|node| {
+    let _ = plan.apply_plans(|node| {
         let inputs = node.inputs();
-        node.apply_expressions(|expr| {
+        node.apply_exprs(|expr| {
             found |= expr.exists(|part| Ok(is_corrected(part, &inputs)))?;
             Ok(TreeNodeRecursion::Continue)
         })

@@ -1,6 +1,7 @@
 //! Helpers for rules that read or rewrite the expressions of a plan node.
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use crate::plan_traversal::{PlanNode, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
@@ -30,5 +31,5 @@ pub(super) fn rewrite_expressions(
         let rewritten = expr.transform_up(&mut rewrite)?;
         Ok(if rewritten.transformed { rewritten.update_data(|expr| name.restore(expr)) } else { rewritten })
     };
-    node.map_expressions(|expr| if matches!(expr, Expr::GroupingSet(_)) { expr.map_children(&mut named) } else { named(expr) })
+    node.map_exprs(|expr| if matches!(expr, Expr::GroupingSet(_)) { expr.map_children(&mut named) } else { named(expr) })
 }

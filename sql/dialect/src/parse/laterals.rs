@@ -3,8 +3,9 @@
 //!
 //! The optimizer turns a lateral subquery into a join by the conditions that it has on the rows beside it, and such a one has none.
 
+use crate::plan_traversal::{PlanNode, TreeNode};
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, JoinType, NullHandling, Result, ScalarValue};
 use datafusion::logical_expr::logical_plan::builder::unnest_with_options;
 use datafusion::logical_expr::logical_plan::{Filter, Join, Projection};
@@ -22,7 +23,7 @@ impl AnalyzerRule for InlineLaterals {
     }
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let rewritten = plan.transform_up_with_subqueries(|node| {
+        let rewritten = plan.transform_plans_up(|node| {
             let longer = match &node {
                 LogicalPlan::Join(join) => longer(join)?,
                 _ => None,
@@ -146,7 +147,7 @@ impl OuterRows<'_> {
         let is_query = |e: &Expr| matches!(e, Expr::ScalarSubquery(_) | Expr::Exists(_) | Expr::InSubquery(_) | Expr::SetComparison(_));
         let schema = self.rows.schema();
         let mut is_known = !expr.exists(|e| Ok(is_query(e))).unwrap_or(true);
-        let own = expr.clone().transform(|e| match e {
+        let own = expr.clone().transform_up(|e| match e {
             Expr::OuterReferenceColumn(field, column) => {
                 let found = schema.maybe_index_of_column(&column).and_then(|at| columns(schema).nth(at));
                 is_known &= found.is_some();

@@ -1,8 +1,9 @@
 //! EXISTS and IN (SELECT …) as values, as in `CASE WHEN EXISTS (…) THEN …`: the optimizer turns them into joins in conditions alone.
 
 use super::laterals::{columns, named};
+use crate::plan_traversal::TreeNode;
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::expr::{Case, InSubquery};
 use datafusion::logical_expr::logical_plan::{Filter, Projection};
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator};

@@ -4,14 +4,15 @@ use super::in_lists::has_unsafe_merge;
 use super::null_safe_joins::has_null_safe_key;
 use super::row_order::sorts_by_shadowing_alias;
 use super::subqueries::changed_results;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use crate::plan_traversal::{PlanNode, TreeNode};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{JoinConstraint, JoinType};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
 pub(super) fn find(plan: &LogicalPlan) -> Vec<&'static str> {
     let mut found = Vec::new();
     // The closures never fail.
-    let _ = plan.apply_with_subqueries(|node| {
+    let _ = plan.apply_plans(|node| {
         found.extend(changed_results(node));
         if sorts_by_shadowing_alias(node) {
             found.push("aliases that hide a column in ORDER BY or HAVING");
@@ -35,7 +36,7 @@ pub(super) fn find(plan: &LogicalPlan) -> Vec<&'static str> {
         {
             found.push("a join on IS NOT DISTINCT FROM among other joins");
         }
-        node.apply_expressions(|expr| {
+        node.apply_exprs(|expr| {
             if expr.exists(|e| Ok(compares_rows(e)))? {
                 found.push("row comparisons with nulls");
             }

@@ -3,8 +3,9 @@
 //! DataFusion names such a column after its expression, without casts and parentheses. So `sum(x::int)` and `sum(x)` collide.
 //! `exact_name(e)` has the value of `e`, and a name that keeps all of `e`. It is added only where names would collide.
 
+use crate::plan_traversal::TreeNode;
 use datafusion::arrow::datatypes::{DataType, FieldRef};
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, LogicalPlan, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,

@@ -2,8 +2,9 @@
 
 use super::plans::{columns, group, named, null_of, project, union_all};
 use crate::error::sql_err;
+use crate::plan_traversal::TreeNode;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::logical_plan::Aggregate;
 use datafusion::logical_expr::utils::grouping_set_to_exprlist;

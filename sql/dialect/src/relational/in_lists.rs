@@ -6,9 +6,10 @@
 //! DataFusion takes an element for a constant if it evaluates to a scalar on an empty batch, as `CASE` can. Computed elements are
 //! therefore compared one by one, as in PostgreSQL: `x IN (1, 2, f(y))` becomes `x IN (1, 2) OR x = f(y)`.
 
+use crate::plan_traversal::{PlanNode, TreeNode};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{split_binary, split_conjunction};
@@ -40,7 +41,7 @@ impl OptimizerRule for SeparateInLists {
             return Ok(Transformed::no(plan));
         }
         let names = NamePreserver::new(&plan);
-        plan.map_expressions(|expr| {
+        plan.map_exprs(|expr| {
             let name = names.save(&expr);
             let separated = expr.transform_up(|e| match e {
                 Expr::BinaryExpr(pair) if is_unsafe(&pair) => {
@@ -72,7 +73,7 @@ impl OptimizerRule for CompareComputedElements {
             return Ok(Transformed::no(plan));
         }
         let names = NamePreserver::new(&plan);
-        plan.map_expressions(|expr| {
+        plan.map_exprs(|expr| {
             let name = names.save(&expr);
             let compared = expr.transform_up(|e| match e {
                 Expr::InList(list) if list.list.iter().any(is_computed) => Ok(Transformed::yes(comparisons(list))),
@@ -86,7 +87,7 @@ impl OptimizerRule for CompareComputedElements {
 /// Whether the expressions of one plan node have an `IN` list that passes `test`.
 pub(super) fn has_list(node: &LogicalPlan, test: impl Fn(&InList) -> bool) -> bool {
     let contains = |expr: &Expr| expr.exists(|e| Ok(matches!(e, Expr::InList(list) if test(list)))).unwrap_or(true);
-    let search = node.apply_expressions(|e| Ok(if contains(e) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue }));
+    let search = node.apply_exprs(|e| Ok(if contains(e) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue }));
     matches!(search, Ok(TreeNodeRecursion::Stop))
 }
 
@@ -121,7 +122,7 @@ pub(super) fn has_unsafe_merge(node: &LogicalPlan) -> bool {
             return conjuncts.into_iter().any(contains);
         }
     }
-    let search = node.apply_expressions(|e| Ok(if contains(e) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue }));
+    let search = node.apply_exprs(|e| Ok(if contains(e) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue }));
     matches!(search, Ok(TreeNodeRecursion::Stop))
 }
 

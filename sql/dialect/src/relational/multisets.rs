@@ -3,6 +3,7 @@
 //! The syntax rewrite drops `ALL` and gives the operands the aliases below, because it does not know their columns.
 
 use super::plans::{column, columns, number_rows, project, rejoin};
+use crate::plan_traversal::PlanNode;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Result, internal_err};
@@ -33,7 +34,7 @@ impl AnalyzerRule for NumberDuplicates {
     }
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let rewritten = plan.transform_up_with_subqueries(|node| match &node {
+        let rewritten = plan.transform_plans_up(|node| match &node {
             LogicalPlan::Join(join) if is_marked(&join.right) => number(join).map(Transformed::yes),
             _ => Ok(Transformed::no(node)),
         })?;

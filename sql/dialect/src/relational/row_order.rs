@@ -13,9 +13,10 @@ mod reports;
 mod tests;
 
 use super::plans::{columns, project};
+use crate::plan_traversal::{PlanNode, TreeNode};
 use chain::{Chain, depends_on_order, is_transparent};
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::config::ConfigOptions;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::AnalyzerRule;
@@ -34,7 +35,7 @@ impl AnalyzerRule for InheritOrder {
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
         let plan = sort_result(plan)?;
-        Ok(plan.transform_down_with_subqueries(|node| inherit(node)?.transform_data(remove_sorts))?.data)
+        Ok(plan.transform_plans_down(|node| inherit(node)?.transform_data(remove_sorts))?.data)
     }
 }
 

@@ -22,8 +22,9 @@ mod sort_keys;
 mod values;
 
 use super::plans::{columns, filter, project, rejoin};
+use crate::plan_traversal::{PlanNode, TreeNode};
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{JoinType, Result};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::logical_plan::{Filter, Join};
@@ -82,12 +83,12 @@ fn decorrelate(plan: LogicalPlan, optimizer: Option<&dyn OptimizerConfig>) -> Re
         _ => Ok(record_references(node)),
     };
     let plan = if optimizer.is_none() {
-        plan.transform_up_with_subqueries(prepare)?.data
+        plan.transform_plans_up(prepare)?.data
     } else {
-        plan.transform_up_with_subqueries(nullability::correct_references)?.data
+        plan.transform_plans_up(nullability::correct_references)?.data
     };
     // Each replacement is below a projection, so the traversal visits it too.
-    let rewritten = plan.transform_down_with_subqueries(|node| {
+    let rewritten = plan.transform_plans_down(|node| {
         if optimizer.is_some()
             && let LogicalPlan::Join(join) = &node
             && let Some(joined) = joins::lateral(join, &names)?
@@ -118,14 +119,14 @@ fn decorrelate(plan: LogicalPlan, optimizer: Option<&dyn OptimizerConfig>) -> Re
         }
     })?;
     let rewritten = match optimizer {
-        Some(_) => rewritten.transform_data(|plan| plan.transform_up_with_subqueries(nullability::make_nullable))?,
+        Some(_) => rewritten.transform_data(|plan| plan.transform_plans_up(nullability::make_nullable))?,
         None => rewritten,
     };
     if !rewritten.transformed {
         return Ok(rewritten);
     }
     // A column may have become nullable.
-    rewritten.data.transform_up_with_subqueries(|node| {
+    rewritten.data.transform_plans_up(|node| {
         let node = if optimizer.is_some() { node.map_children(|input| Ok(unmarked(input)))? } else { record_references(node) };
         nullability::refresh(node.data).map(Transformed::yes)
     })
@@ -158,7 +159,7 @@ fn in_expressions(node: &LogicalPlan, names: &Names<'_>) -> Result<Option<Logica
     let mut joiner = Joiner::new(input.clone(), names);
     let preserver = NamePreserver::new(node);
     let is_projection = matches!(node, LogicalPlan::Projection(_));
-    let lowered = node.clone().map_expressions(|expr| map_named(expr, &preserver, &mut |e| joiner.lower(e, is_projection)))?;
+    let lowered = node.clone().map_exprs(|expr| map_named(expr, &preserver, &mut |e| joiner.lower(e, is_projection)))?;
     if !lowered.transformed {
         return Ok(None);
     }

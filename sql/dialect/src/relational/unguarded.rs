@@ -6,7 +6,8 @@ use super::guards::spans_tables;
 use super::in_lists::has_list;
 use super::subqueries::{hides_null, is_misjoined_lateral, only_skips};
 use crate::frames::can_miss_peers;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use crate::plan_traversal::{PlanNode, TreeNode};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Column, JoinType};
 use datafusion::logical_expr::utils::{find_aggregate_exprs, find_window_exprs, split_conjunction_owned};
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
@@ -37,7 +38,7 @@ pub(crate) fn unguarded(plan: &LogicalPlan) -> Vec<&'static str> {
 }
 
 fn contains(plan: &LogicalPlan, test: impl Fn(&LogicalPlan) -> bool) -> bool {
-    let search = plan.apply_with_subqueries(|node| Ok(if test(node) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue }));
+    let search = plan.apply_plans(|node| Ok(if test(node) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue }));
     !matches!(search, Ok(TreeNodeRecursion::Continue))
 }
 

@@ -3,10 +3,11 @@
 //! PostgreSQL runs such a subquery for each outer row. Decorrelation runs it once for all rows with equal outer values.
 //! PostgreSQL runs such a CTE once, and DataFusion runs it for each reader.
 
+use crate::plan_traversal::{PlanNode, TreeNode};
 use crate::random::RANDOM_FUNCTIONS;
 use crate::traversal::{visit_expressions, visit_relations};
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Result, plan_err};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::optimizer::{AnalyzerRule, OptimizerConfig, OptimizerRule};
@@ -23,7 +24,7 @@ impl AnalyzerRule for RejectVolatile {
     }
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        plan.apply_with_subqueries(|node| node.apply_subqueries(check))?;
+        plan.apply_plans(|node| node.apply_subplans(check))?;
         Ok(plan)
     }
 }
@@ -34,7 +35,7 @@ impl OptimizerRule for RejectVolatile {
     }
 
     fn rewrite(&self, plan: LogicalPlan, _: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
-        plan.apply_with_subqueries(check)?;
+        plan.apply_plans(check)?;
         Ok(Transformed::no(plan))
     }
 }
@@ -52,7 +53,7 @@ fn check(node: &LogicalPlan) -> Result<TreeNodeRecursion> {
         ),
         _ => Ok(TreeNodeRecursion::Continue),
     };
-    query.subquery.apply(|inner| inner.apply_expressions(|expr| expr.apply(reject)))
+    query.subquery.apply(|inner| inner.apply_exprs(|expr| expr.apply(reject)))
 }
 
 pub(super) fn check_ctes(query: &Query) -> common::Result<()> {

@@ -7,7 +7,8 @@ use super::walk::{rewrite_expressions, text_of, type_of};
 use super::zone::Zone;
 use super::{casts, library, operators, ordering, wall_clock};
 use crate::error::into_datafusion;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use crate::plan_traversal::{PlanNode, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::config::ConfigOptions;
 use datafusion::logical_expr::expr::ScalarFunction;
@@ -28,10 +29,10 @@ impl AnalyzerRule for ResolveTemporal {
     }
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let plan = plan.transform_down_with_subqueries(wall_clock::resolve)?.data;
+        let plan = plan.transform_plans_down(wall_clock::resolve)?.data;
         // A changed type must reach the schema of every node above.
         let mut changed = false;
-        let analyzed = plan.transform_up_with_subqueries(|node| {
+        let analyzed = plan.transform_plans_up(|node| {
             let node =
                 rewrite_expressions(node, |expr, schema| expr.transform_up(|part| resolve(part, schema)))?.transform_data(align_inputs)?;
             changed |= node.transformed;

@@ -3,8 +3,9 @@
 use super::input;
 use super::value::Type;
 use super::walk::{input_schema, text_of, type_of};
+use crate::plan_traversal::{PlanNode, TreeNode};
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::{Cast, Expr, ExprSchemable, LogicalPlan, Operator, TryCast};
 
@@ -15,7 +16,7 @@ const TIME_TEXT: &str = "times print as in PostgreSQL";
 pub(super) fn of_plan(plan: &LogicalPlan) -> Vec<&'static str> {
     let mut found = Vec::new();
     // Only a scan with filters can fail to give its schema, and an analyzed plan has none.
-    let _ = plan.apply_with_subqueries(|node| {
+    let _ = plan.apply_plans(|node| {
         let schema = input_schema(node)?;
         let is_interval = |key: &Expr| type_of(key, &schema) == Type::Interval;
         let has_interval_key = match node {
@@ -24,7 +25,7 @@ pub(super) fn of_plan(plan: &LogicalPlan) -> Vec<&'static str> {
             _ => false,
         };
         found.extend(has_interval_key.then_some(INTERVAL_ORDER));
-        node.apply_expressions(|expr| {
+        node.apply_exprs(|expr| {
             expr.apply(|part| {
                 found.extend(of_expr(part, &schema));
                 Ok(TreeNodeRecursion::Continue)

@@ -1,10 +1,11 @@
 //! Variants of DataFusion's `now` and `coalesce` that give microsecond timestamps.
 
 use super::value::Type;
+use crate::plan_traversal::TreeNode;
 use datafusion::arrow::compute::is_not_null;
 use datafusion::arrow::compute::kernels::zip::zip;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Result, ScalarValue, exec_err};
 use datafusion::functions::core::{coalesce, nvl};
 use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};

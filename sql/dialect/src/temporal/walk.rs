@@ -1,7 +1,8 @@
 //! Helpers for rules that rewrite the expressions of a plan node.
 
 use super::value::Type;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use crate::plan_traversal::{PlanNode, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, DFSchemaRef, Result};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
@@ -49,5 +50,5 @@ pub(super) fn rewrite_expressions(
         let rewritten = rewrite(expr, schema.as_ref())?;
         Ok(if rewritten.transformed { rewritten.update_data(|expr| name.restore(expr)) } else { rewritten })
     };
-    plan.map_expressions(|expr| if matches!(expr, Expr::GroupingSet(_)) { expr.map_children(&mut named) } else { named(expr) })
+    plan.map_exprs(|expr| if matches!(expr, Expr::GroupingSet(_)) { expr.map_children(&mut named) } else { named(expr) })
 }

@@ -7,7 +7,8 @@ use super::function::{Function, Label};
 use super::value::{Out, Type};
 use super::walk::{input_schema, rewrite_expressions, text_of, type_of};
 use super::zone::Zone;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use crate::plan_traversal::{PlanNode, TreeNode};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result, plan_err};
 use datafusion::logical_expr::utils::grouping_set_to_exprlist;
 use datafusion::logical_expr::{Cast, Distinct, Expr, LogicalPlan, TryCast};
@@ -32,8 +33,7 @@ enum Kind {
 pub(super) fn resolve(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let schema = input_schema(&plan)?;
     let is_relevant = |expr: &Expr| expr.exists(|part| Ok(operand(part, &schema).is_some()));
-    let found =
-        plan.apply_expressions(|expr| Ok(if is_relevant(expr)? { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue }))?;
+    let found = plan.apply_exprs(|expr| Ok(if is_relevant(expr)? { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue }))?;
     if found != TreeNodeRecursion::Stop {
         return Ok(Transformed::no(plan));
     }

@@ -36,6 +36,7 @@ pub(super) fn selects_from_catalog(tokens: &[TokenWithSpan]) -> bool {
 /// `None` if the query is not a catalog query. Otherwise, whether it reads a catalog relation.
 pub(super) fn reads_catalogs(query: &Query) -> Option<Result<bool>> {
     let mut found = References::default();
+    #[expect(clippy::disallowed_methods, reason = "this crate has one visitor, and does not import the dialect")]
     let ControlFlow::Continue(()) = query.visit(&mut found);
     match (found.catalog, found.table) {
         (Some(catalog), Some(table)) => {

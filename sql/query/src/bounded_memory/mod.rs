@@ -32,12 +32,13 @@ mod top_k;
 mod window;
 
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::ExecutionPlan;
 pub use footprint::Footprint;
 pub(crate) use nested_loop::ReplayExec;
 pub use spool::batch_bytes;
+use sql_dialect::plan_traversal::{PlanNode, TreeNode};
 use std::sync::Arc;
 pub(crate) use window::window_of;
 
@@ -48,7 +49,7 @@ pub(crate) fn rewrite(plan: LogicalPlan, footprint: Footprint) -> Result<Logical
     if footprint == Footprint::Normal {
         return Ok(plan);
     }
-    let rewritten = plan.transform_up_with_subqueries(|node| {
+    let rewritten = plan.transform_plans_up(|node| {
         let replacement = match &node {
             LogicalPlan::Aggregate(aggregate) => distinct::by_sorting(aggregate)?,
             LogicalPlan::Join(join) => not_in::as_anti_join(join)?,

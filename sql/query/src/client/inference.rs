@@ -4,13 +4,14 @@
 use super::binding::{parameter, position, query_of};
 use super::types::{PgType, Scalar};
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, lit};
 use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, LimitClause, VisitorMut};
+use sql_dialect::plan_traversal::{PlanNode, TreeNode};
 use sql_dialect::traversal::VisitMut;
 use std::collections::HashSet;
 use std::convert::Infallible;
@@ -56,9 +57,9 @@ impl Inference {
 
     /// Reads the types that the operands around each placeholder imply.
     pub(super) fn read_plan(&mut self, plan: &LogicalPlan) -> Result<()> {
-        plan.apply_with_subqueries(|node| {
+        plan.apply_plans(|node| {
             let schema = merge_schema(&node.inputs());
-            node.apply_expressions(|expr| {
+            node.apply_exprs(|expr| {
                 expr.apply(|part| {
                     self.read_expr(part, &schema);
                     Ok(TreeNodeRecursion::Continue)

@@ -14,7 +14,7 @@ use crate::error::carry;
 use datafusion::arrow::array::{Array, ArrayRef, RecordBatch};
 use datafusion::arrow::compute::concat;
 use datafusion::arrow::datatypes::{FieldRef, Schema};
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{JoinSide, Result, internal_err};
 use datafusion::execution::TaskContext;
 use datafusion::logical_expr::ColumnarValue;
@@ -32,6 +32,7 @@ use datafusion::physical_plan::{
 };
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
+use sql_dialect::plan_traversal::TreeNode;
 use std::cell::Cell;
 use std::fmt;
 use std::hash::{Hash, Hasher};

@@ -2,12 +2,13 @@
 
 use super::Plan;
 use datafusion::common::Result;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 use datafusion::prelude::SessionConfig;
+use sql_dialect::plan_traversal::{PlanNode, TreeNode};
 use sql_dialect::{SqlVersion, make_sums_exact};
 use std::sync::Arc;
 
@@ -102,8 +103,8 @@ pub(super) fn depends_on_arrival(plan: &LogicalPlan) -> Result<bool> {
 
 fn has_expr(plan: &LogicalPlan, test: impl Fn(&Expr) -> bool) -> Result<bool> {
     let mut found = false;
-    plan.apply_with_subqueries(|node| {
-        node.apply_expressions(|expr| {
+    plan.apply_plans(|node| {
+        node.apply_exprs(|expr| {
             found |= expr.exists(|part| Ok(test(part)))?;
             Ok(TreeNodeRecursion::Continue)
         })

@@ -17,7 +17,7 @@ use super::placement::Placement;
 use super::stage::{Stage, StageExec, operators};
 use super::{Plan, verify};
 use crate::exec::TabletScanExec;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{JoinType, Result, internal_datafusion_err, not_impl_err};
 use datafusion::execution::TaskContext;
 use datafusion::physical_expr::PhysicalExpr;
@@ -33,6 +33,7 @@ use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{ChildrenPropertiesMode, ExecutionPlanProperties, Partitioning, ReplaceChildrenOptions};
 use datafusion_distributed::{BroadcastExec, NetworkBoundary, NetworkBroadcastExec, NetworkCoalesceExec, NetworkShuffleExec};
+use sql_dialect::plan_traversal::TreeNode;
 use std::sync::Arc;
 
 /// The operators that read each input once, and whose output partitions do not depend on each other. Those that need a single

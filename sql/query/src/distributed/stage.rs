@@ -3,7 +3,7 @@
 use super::Plan;
 use super::placement::Placement;
 use crate::exec::TabletScanExec;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Result, internal_err};
 use datafusion::execution::TaskContext;
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
@@ -13,6 +13,7 @@ use datafusion::physical_plan::{
 };
 use datafusion_distributed::NetworkBoundaryExt;
 use protocol::catalog::StageWorker;
+use sql_dialect::plan_traversal::TreeNode;
 use std::fmt;
 use std::sync::Arc;
 

@@ -5,7 +5,7 @@
 
 use super::Plan;
 use super::codec::Codec;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Result, not_impl_err};
 use datafusion::execution::TaskContext;
 use datafusion::physical_plan::aggregates::AggregateExec;
@@ -16,6 +16,7 @@ use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMerge
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{ExecutionPlanProperties, Partitioning};
 use datafusion_distributed::NetworkBoundaryExt;
+use sql_dialect::plan_traversal::TreeNode;
 use std::sync::Arc;
 
 /// The largest encoded stage. Only tables that a plan holds in memory come near it.

@@ -7,8 +7,9 @@ use common::schema::Table;
 use common::value::ValueType;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{BinaryExpr, Cast, Expr, Operator, binary_expr, lit};
+use sql_dialect::plan_traversal::TreeNode;
 use std::borrow::Cow;
 
 /// The digits of the largest `int64`.

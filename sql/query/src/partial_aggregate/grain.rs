@@ -2,9 +2,10 @@
 
 use common::time::DAY_MICROS;
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{BinaryExpr, Cast, Expr, Operator};
+use sql_dialect::plan_traversal::TreeNode;
 use std::collections::BTreeMap;
 
 const SECOND: i64 = 1_000_000;

@@ -33,6 +33,7 @@ use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, Projection, TableSc
 use exact::merged_exactly;
 use pushdown_path::PushdownPath;
 use sql_dialect::SqlVersion;
+use sql_dialect::plan_traversal::PlanNode;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -47,7 +48,7 @@ pub(super) async fn group_at_tablets(plan: LogicalPlan, version: SqlVersion) -> 
     for (id, table) in candidates {
         rows.insert(id, table.count(|_| true).await);
     }
-    let rewritten = plan.transform_up_with_subqueries(|node| {
+    let rewritten = plan.transform_plans_up(|node| {
         let LogicalPlan::Aggregate(aggregate) = &node else { return Ok(Transformed::no(node)) };
         let largest = inputs(aggregate).into_iter().max_by_key(|(_, input)| rows.get(&input.table.id));
         let staged =
@@ -67,7 +68,7 @@ fn inputs(aggregate: &Aggregate) -> Vec<(PushdownPath<'_>, TabletTable)> {
 /// The tables below aggregates that have more than one input to choose from.
 fn candidate_tables(plan: &LogicalPlan) -> Result<HashMap<TableId, TabletTable>> {
     let mut all = HashMap::new();
-    plan.apply_with_subqueries(|node| {
+    plan.apply_plans(|node| {
         if let LogicalPlan::Aggregate(aggregate) = node {
             let several = Some(inputs(aggregate)).filter(|inputs| inputs.len() > 1);
             all.extend(several.into_iter().flatten().map(|(_, input)| (input.table.id, input)));

@@ -2,9 +2,10 @@
 //!
 //! Every operator on a path treats equal rows alike, so one grouped row can stand for all of them.
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{Aggregate, Expr, Filter, JoinType, LogicalPlan, Projection, TableScan, ident, lit};
+use sql_dialect::plan_traversal::TreeNode;
 use std::sync::Arc;
 
 /// A table scan and the operators through which its rows reach an aggregate.

@@ -5,11 +5,12 @@
 
 use super::parameters::{Parameter, position};
 use datafusion::arrow::datatypes::Field;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result, internal_datafusion_err};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction};
 use datafusion::logical_expr::{BinaryExpr, Expr, Filter, LogicalPlan, Operator, TableProviderFilterPushDown, TableScan, lit};
+use sql_dialect::plan_traversal::{PlanNode, TreeNode};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -20,10 +21,10 @@ pub(super) fn with_variables(plan: LogicalPlan, parameters: &[Parameter], open: 
         let name = format!("${}", at + 1);
         Some(Expr::ScalarVariable(Arc::new(Field::new(&name, column.data_type().clone(), false)), vec![name]))
     };
-    let replaced = plan.transform_up_with_subqueries(|node| {
+    let replaced = plan.transform_plans_up(|node| {
         let LogicalPlan::Filter(filter) = &node else { return Ok(Transformed::no(node)) };
         let schema = Arc::clone(filter.input.schema());
-        node.map_expressions(|predicate| predicate.transform_up(|expr| Ok(replace_operands(column_first(expr), &schema, &variable))))
+        node.map_exprs(|predicate| predicate.transform_up(|expr| Ok(replace_operands(column_first(expr), &schema, &variable))))
     });
     Ok(replaced?.data)
 }
@@ -79,8 +80,8 @@ fn replace_operands(mut expr: Expr, schema: &DFSchema, variable: &dyn Fn(&Expr, 
 
 /// Calls `visit` for every part of every expression of a plan and its subqueries.
 pub(super) fn visit_exprs(plan: &LogicalPlan, visit: &mut dyn FnMut(&Expr)) -> Result<()> {
-    let visited = plan.apply_with_subqueries(|node| {
-        node.apply_expressions(|expr| {
+    let visited = plan.apply_plans(|node| {
+        node.apply_exprs(|expr| {
             expr.apply(|part| {
                 visit(part);
                 Ok(TreeNodeRecursion::Continue)
@@ -133,9 +134,9 @@ pub(super) fn with_values(plan: LogicalPlan, parameters: &[Parameter]) -> Result
         let value = variable_position(&expr).and_then(|at| parameters.get(at)?.value_as(field.data_type()));
         value.map(|value| Transformed::yes(lit(value))).ok_or_else(|| internal_datafusion_err!("{expr} needs a plan of its own"))
     };
-    let replaced = plan.transform_up_with_subqueries(|node| {
+    let replaced = plan.transform_plans_up(|node| {
         let names = NamePreserver::new(&node);
-        node.map_expressions(|expr| {
+        node.map_exprs(|expr| {
             if !expr.exists(|part| Ok(variable_position(part).is_some()))? {
                 return Ok(Transformed::no(expr));
             }
@@ -148,7 +149,7 @@ pub(super) fn with_values(plan: LogicalPlan, parameters: &[Parameter]) -> Result
 
 /// Pushes the conditions of each filter into the scan below it, as far as its table supports them.
 pub(super) fn push_into_scans(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let pushed = plan.transform_up_with_subqueries(|node| {
+    let pushed = plan.transform_plans_up(|node| {
         let replacement = match &node {
             LogicalPlan::Filter(filter) => match filter.input.as_ref() {
                 LogicalPlan::TableScan(scan) if scan.fetch.is_none() => Some(filtered_scan(&filter.predicate, scan)?),

@@ -12,6 +12,7 @@ use datafusion::common::{TableReference, internal_datafusion_err};
 use datafusion::datasource::provider_as_source;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{LogicalPlan, TableScan, TableSource};
+use sql_dialect::plan_traversal::PlanNode;
 use std::any::Any;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -68,7 +69,7 @@ impl Sources {
             return Some(Input { schema: source.schema(), tables: vec![self.add(source)?], view: None });
         };
         let mut tables = Vec::new();
-        let visited = view.apply_with_subqueries(|node| {
+        let visited = view.apply_plans(|node| {
             if let LogicalPlan::TableScan(scan) = node {
                 tables.push(self.add(&scan.source));
             }
@@ -111,7 +112,7 @@ pub(super) fn unbind(plan: LogicalPlan) -> Option<LogicalPlan> {
 }
 
 fn with_sources(plan: LogicalPlan, replacement: &dyn Fn(&Source) -> Option<Source>) -> Option<LogicalPlan> {
-    let replaced = plan.transform_up_with_subqueries(|node| {
+    let replaced = plan.transform_plans_up(|node| {
         let LogicalPlan::TableScan(scan) = node else { return Ok(Transformed::no(node)) };
         let source = replacement(&scan.source).ok_or_else(|| internal_datafusion_err!("the scan of {} is not cached", scan.table_name))?;
         Ok(Transformed::yes(LogicalPlan::TableScan(TableScan { source, ..scan })))

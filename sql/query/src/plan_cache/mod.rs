@@ -30,6 +30,7 @@ use datafusion::sql::sqlparser::ast;
 use inputs::{Inputs, Sources, unbind};
 pub(crate) use parameters::{Kind, Parameter, compared_parameters};
 use sql_dialect::SqlVersion;
+use sql_dialect::plan_traversal::PlanNode;
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 pub(crate) use store::PlanCache;
@@ -297,7 +298,7 @@ fn estimated_bytes(plan: &LogicalPlan) -> usize {
         };
         bytes += EXPR_BYTES + held;
     });
-    let _ = plan.apply_with_subqueries(|node| {
+    let _ = plan.apply_plans(|node| {
         bytes += OPERATOR_BYTES + node.schema().fields().len() * COLUMN_BYTES;
         Ok(TreeNodeRecursion::Continue)
     });

@@ -18,6 +18,7 @@ use datafusion::logical_expr::{LogicalPlan, TableScan};
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use sql_dialect::plan_traversal::PlanNode;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
@@ -119,7 +120,7 @@ impl Template {
 /// The scans of a plan, if it has a join and reads only stored tables without restriction.
 fn joined_scans(plan: &LogicalPlan) -> Option<Vec<(TabletTable, TableScan)>> {
     let (mut scans, mut has_join) = (Vec::new(), false);
-    let visited = plan.apply_with_subqueries(|node| {
+    let visited = plan.apply_plans(|node| {
         has_join |= matches!(node, LogicalPlan::Join(_));
         if let LogicalPlan::TableScan(scan) = node {
             scans.push(TabletTable::behind(&scan.source).filter(|source| source.restriction().is_none()).zip(Some(scan.clone())));

@@ -12,7 +12,7 @@ mod pushdown;
 use crate::exec::{Publisher, TabletScanExec};
 use collector::{KeyCollectorExec, KeySource};
 use common::predicate::KeySet;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{JoinType, NullEquality, Result};
 use datafusion::config::ConfigOptions;
 use datafusion::physical_expr::PhysicalExpr;
@@ -22,6 +22,7 @@ use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
+use sql_dialect::plan_traversal::TreeNode;
 use std::any::Any;
 use std::sync::Arc;
 

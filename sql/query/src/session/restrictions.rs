@@ -5,6 +5,7 @@ use access_policy::TableAccess;
 use common::{Error, Result};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::LogicalPlan;
+use sql_dialect::plan_traversal::PlanNode;
 
 /// Refuses to analyze a query that reads a restricted table. Batch counts, memory and times of operators depend on hidden rows.
 pub(super) fn check_analyze(plan: &LogicalPlan) -> Result<()> {
@@ -26,7 +27,7 @@ pub(crate) fn refuse_row_policies(plan: &LogicalPlan) -> Result<()> {
 
 fn is_restricted(plan: &LogicalPlan, counts: fn(&TableAccess) -> bool) -> bool {
     let mut found = false;
-    let walked = plan.apply_with_subqueries(|node| {
+    let walked = plan.apply_plans(|node| {
         if let LogicalPlan::TableScan(scan) = node {
             found |= TabletTable::behind(&scan.source).is_some_and(|table| table.restriction().is_some_and(|access| counts(access)));
             found |= scan.source.get_logical_plan().is_some_and(|view| is_restricted(&view, counts));

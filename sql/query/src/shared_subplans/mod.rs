@@ -18,7 +18,7 @@ mod signature;
 mod tests;
 
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{Expr, Extension, Join, LogicalPlan, Subquery};
 use datafusion::physical_plan::ExecutionPlan;
 pub(crate) use exec::NewResults;
@@ -26,6 +26,7 @@ use exec::SharedSubplanExec;
 use node::SharedSubplan;
 pub(crate) use node::physical_planner;
 use signature::{Signatures, address, subqueries};
+use sql_dialect::plan_traversal::{PlanNode, TreeNode};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -151,7 +152,7 @@ fn origins(plan: &LogicalPlan, columns: &[usize], side: usize) -> Vec<usize> {
 fn marked(plan: &LogicalPlan, ids: &HashMap<usize, usize>) -> Result<Option<LogicalPlan>> {
     let mut inputs = plan.inputs().into_iter().map(|input| marked(input, ids)).collect::<Result<Vec<_>>>()?.into_iter();
     let node = plan.clone().map_children(|input| Ok(inputs.next().flatten().map_or(Transformed::no(input), Transformed::yes)))?;
-    let with_subqueries = node.data.map_subqueries(|node| {
+    let with_subqueries = node.data.map_subplans(|node| {
         let LogicalPlan::Subquery(query) = node else { return Ok(Transformed::no(node)) };
         Ok(match marked(&query.subquery, ids)? {
             Some(subquery) => Transformed::yes(LogicalPlan::Subquery(Subquery { subquery: Arc::new(subquery), ..query })),

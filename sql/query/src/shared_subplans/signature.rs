@@ -6,9 +6,10 @@
 use crate::table::TabletTable;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::datasource::source_as_provider;
 use datafusion::logical_expr::{Expr, Join, LogicalPlan, TableScan, ident};
+use sql_dialect::plan_traversal::{PlanNode, TreeNode};
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ pub(super) fn address(plan: &LogicalPlan) -> usize {
 /// The plans of the subqueries in a node's expressions. They have the addresses that they have in the node.
 pub(super) fn subqueries(plan: &LogicalPlan) -> Vec<Arc<LogicalPlan>> {
     let mut found = Vec::new();
-    let _ = plan.apply_subqueries(|node| {
+    let _ = plan.apply_subplans(|node| {
         if let LogicalPlan::Subquery(subquery) = node {
             found.push(Arc::clone(&subquery.subquery));
         }

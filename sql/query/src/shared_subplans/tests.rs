@@ -5,11 +5,12 @@ use crate::{SqlVersion, versioned_session_with};
 use datafusion::arrow::array::{ArrayRef, Int64Array, RecordBatch};
 use datafusion::arrow::util::display::array_value_to_string;
 use datafusion::catalog::{MemTable, TableProvider};
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::datasource::memory::MemorySourceConfig;
 use datafusion::execution::TaskContext;
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::physical_plan::{ExecutionPlan, collect};
+use sql_dialect::plan_traversal::TreeNode;
 use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;

@@ -36,6 +36,7 @@ use datafusion::physical_planner::PhysicalPlanner;
 pub(crate) use profile::Profiles;
 use sharing_costs::SharingCosts;
 use sql_dialect::SqlVersion;
+use sql_dialect::plan_traversal::PlanNode;
 use std::sync::Arc;
 
 /// Joins are planned by cost if one of their tables has this many rows.
@@ -125,7 +126,7 @@ fn by_cost(mut plan: LogicalPlan, shape: &Shape, profiles: Option<&Profiles>, se
 
 /// The plan with statistics in its scans.
 fn with_estimates(plan: LogicalPlan, shape: &Shape, profiles: &Profiles, session: &dyn Session) -> Result<LogicalPlan> {
-    let annotated = plan.transform_up_with_subqueries(|node| {
+    let annotated = plan.transform_plans_up(|node| {
         let LogicalPlan::TableScan(scan) = &node else { return Ok(Transformed::no(node)) };
         // DataFusion's filter operator promotes bounds to exact ones when they narrow to one value, and then treats the column as
         // constant. Sampled bounds would then change results.
@@ -156,7 +157,7 @@ struct Shape {
 impl Shape {
     fn of(plan: &LogicalPlan) -> Result<Self> {
         let mut shape = Self::default();
-        plan.apply_with_subqueries(|node| {
+        plan.apply_plans(|node| {
             shape.operators += 1;
             shape.costly_operators += usize::from(shared_subplans::is_costly(node));
             match node {

@@ -8,9 +8,10 @@
 
 use super::TabletTable;
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{Expr, LogicalPlan, TableScan};
+use sql_dialect::plan_traversal::{PlanNode, TreeNode};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -69,7 +70,7 @@ impl MapUses {
         use LogicalPlan::{Aggregate, Analyze, Explain, Filter, Join, Limit, Projection, Sort, SubqueryAlias, TableScan, Window};
         match node {
             // A column that is only passed on keeps its name.
-            Projection(_) => node.apply_expressions(|expr| match expr {
+            Projection(_) => node.apply_exprs(|expr| match expr {
                 Expr::Column(_) => Ok(TreeNodeRecursion::Continue),
                 _ => self.visit_expr(expr),
             }),
@@ -78,7 +79,7 @@ impl MapUses {
                 Ok(if fields.all(|(a, b)| a.name() == b.name()) { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })
             }
             TableScan(_) | Filter(_) | Aggregate(_) | Window(_) | Join(_) | Sort(_) | Limit(_) | Explain(_) | Analyze(_) => {
-                node.apply_expressions(|expr| self.visit_expr(expr))
+                node.apply_exprs(|expr| self.visit_expr(expr))
             }
             _ => Ok(TreeNodeRecursion::Stop),
         }

@@ -8,6 +8,7 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, Result};
 use datafusion::logical_expr::utils::{disjunction, split_binary, split_conjunction};
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
+use sql_dialect::plan_traversal::PlanNode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ const MAX_DEPTH: usize = 4;
 
 /// Adds the implied filters to the scans of a plan and of its subqueries.
 pub(crate) fn push_implied_filters(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let rewritten = plan.transform_up_with_subqueries(|mut node| {
+    let rewritten = plan.transform_plans_up(|mut node| {
         if let LogicalPlan::Filter(filter) = &mut node
             && let Some(scan) = narrowed(&filter.input, &filter.predicate)
         {

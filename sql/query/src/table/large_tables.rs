@@ -9,6 +9,7 @@ use datafusion::common::Result;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{LogicalPlan, TableScan};
 use futures::future::join_all;
+use sql_dialect::plan_traversal::PlanNode;
 use std::sync::Arc;
 
 /// The fewest rows of a large table.
@@ -22,7 +23,7 @@ impl LargeTables {
     /// Asks the tablets for their sizes. A table under an access restriction is never large, because its size must not shape the plan.
     pub(crate) async fn of(plan: &LogicalPlan) -> Result<Self> {
         let mut candidates: Vec<TabletTable> = Vec::new();
-        plan.apply_with_subqueries(|node| {
+        plan.apply_plans(|node| {
             if let LogicalPlan::TableScan(scan) = node {
                 candidates.extend(without_key_ranges(scan));
             }

@@ -10,10 +10,11 @@
 use super::{LargeTables, TabletTable};
 use common::predicate::TopN;
 use common::schema::KeyPart;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, Result};
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection, Sort, SubqueryAlias, TableScan, TableScanBuilder};
+use sql_dialect::plan_traversal::TreeNode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

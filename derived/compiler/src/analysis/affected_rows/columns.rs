@@ -2,9 +2,9 @@
 
 use super::Columns;
 use crate::analysis::bounds::strip_alias;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{Column, DFSchema, JoinType};
 use datafusion::logical_expr::{Aggregate, Distinct, Expr, LogicalPlan, Operator};
+use sql_dialect::plan_traversal::TreeNode;
 
 /// The column of a schema at a position.
 pub(super) fn at(schema: &DFSchema, at: usize) -> Column {

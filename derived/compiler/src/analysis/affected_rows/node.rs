@@ -5,10 +5,10 @@ use super::relation::{JoinConditions, distinct, filter, keep, project, union};
 use super::{Changes, Columns, Traced, Untraceable};
 use crate::analysis::bounds::strip_alias;
 use datafusion::common::Column;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::logical_plan::builder::unnest_with_options;
 use datafusion::logical_expr::logical_plan::{TableScan, TableScanBuilder, Window};
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, TableSource};
+use sql_dialect::plan_traversal::TreeNode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

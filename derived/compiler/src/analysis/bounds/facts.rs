@@ -13,9 +13,10 @@ use super::expr::{TimeTransform, moved, series};
 use super::side::Side;
 use super::time_map::{Step, TimeMap};
 use common::time::Micros;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema};
 use datafusion::logical_expr::Expr;
+use sql_dialect::plan_traversal::TreeNode;
 
 /// A scan, by its place in the plan.
 pub(super) type ScanId = usize;

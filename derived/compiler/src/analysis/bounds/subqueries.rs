@@ -4,15 +4,16 @@ use super::conditions::{belongs, relations};
 use super::facts::{Distance, Facts, column_at};
 use super::plan::BoundsVisitor;
 use datafusion::common::DFSchema;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, LogicalPlan};
+use sql_dialect::plan_traversal::{PlanNode, TreeNode};
 
 impl BoundsVisitor<'_> {
     /// What is known, through a node's subqueries, of the rows that they are asked for: the node's input. A subquery that says
     /// nothing of the row it is asked for counts as a whole.
     pub(super) fn subqueries(&mut self, plan: &LogicalPlan) -> Facts {
         let mut found = Vec::new();
-        let walked = plan.apply_expressions(|expr| {
+        let walked = plan.apply_exprs(|expr| {
             expr.apply(|e| {
                 match e {
                     Expr::ScalarSubquery(s) => found.push((s.subquery.clone(), None)),
@@ -56,7 +57,7 @@ fn around(expr: &Expr) -> Option<Expr> {
     if !expr.column_refs().is_empty() || !expr.contains_outer() {
         return None;
     }
-    let named = expr.clone().transform(|e| {
+    let named = expr.clone().transform_up(|e| {
         Ok(match e {
             Expr::OuterReferenceColumn(_, column) => Transformed::yes(Expr::Column(column)),
             other => Transformed::no(other),

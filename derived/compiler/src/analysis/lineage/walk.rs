@@ -1,11 +1,12 @@
 //! Lineage traversal: computes, from the scans up, the set of input columns behind each column of a plan node.
 
 use super::ColumnRef;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Column, DFSchema, DFSchemaRef, JoinType};
 use datafusion::logical_expr::logical_plan::{Aggregate, Join, RecursiveQuery, TableScan};
 use datafusion::logical_expr::utils::grouping_set_to_exprlist;
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan};
+use sql_dialect::plan_traversal::TreeNode;
 use std::collections::{BTreeSet, HashMap};
 
 /// A set of input columns, as indexes into the visitor's column list.

@@ -4,12 +4,12 @@ use super::changes::InputDeltas;
 use crate::refresh::key_layout::InputLayout;
 use crate::refresh::policy::defers_index;
 use crate::run_spec::RunSpec;
-use async_trait::async_trait;
 use cluster_client::Cluster;
 use common::{Error, ErrorKind, Result};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::Schema;
 use delta::{Abandoned, Access, AccessPaths, Inputs, Lookup, Path, WantedIndex, Weighted};
+use futures::future::BoxFuture;
 use futures::future::{join_all, try_join, try_join_all};
 use parking_lot::Mutex;
 use protocol::catalog::InputLookup;
@@ -135,31 +135,36 @@ impl AccessPaths for RunInputs {
     }
 }
 
-#[async_trait]
 impl Inputs for RunInputs {
-    async fn changes(&self, table: &str, _: &[String]) -> Result<Weighted, Abandoned> {
-        self.reader(table)?;
-        Ok(self.deltas.by_table.get(table).cloned().unwrap_or_else(|| Weighted::empty(Arc::new(Schema::empty()))))
+    fn changes<'a>(&'a self, table: &'a str, _: &'a [String]) -> BoxFuture<'a, Result<Weighted, Abandoned>> {
+        Box::pin(async move {
+            self.reader(table)?;
+            Ok(self.deltas.by_table.get(table).cloned().unwrap_or_else(|| Weighted::empty(Arc::new(Schema::empty()))))
+        })
     }
 
-    async fn lookup(&self, lookup: Lookup<'_>) -> Result<Option<Vec<RecordBatch>>, Abandoned> {
-        let Lookup { table, columns, keys, output, filters, max_rows } = lookup;
-        let is_scan = !columns.is_empty() && self.access(table, columns).path == Path::Scan;
-        if is_scan {
-            self.scans.lock().insert(InputLookup { table: table.to_owned(), columns: columns.to_vec() });
-        }
-        // A scan for some keys drops most rows at the tablets, so only those that it returns count against the plan's budget.
-        let left = self.max_examined.saturating_sub(self.rows_read());
-        let max_rows = if is_scan { left } else { max_rows.min(left) };
-        let found = match self.layout(table, columns) {
-            Some(layout) => self.reader(table)?.seek(layout.ranges(columns, keys)?, output, filters, max_rows).await,
-            None => self.reader(table)?.lookup(columns, keys, output, filters, max_rows).await,
-        };
-        self.note_outage(found)
+    fn lookup<'a>(&'a self, lookup: Lookup<'a>) -> BoxFuture<'a, Result<Option<Vec<RecordBatch>>, Abandoned>> {
+        Box::pin(async move {
+            let Lookup { table, columns, keys, output, filters, max_rows } = lookup;
+            let is_scan = !columns.is_empty() && self.access(table, columns).path == Path::Scan;
+            if is_scan {
+                self.scans.lock().insert(InputLookup { table: table.to_owned(), columns: columns.to_vec() });
+            }
+            // A scan for some keys drops most rows at the tablets, so only those that it returns count against the plan's budget.
+            let left = self.max_examined.saturating_sub(self.rows_read());
+            let max_rows = if is_scan { left } else { max_rows.min(left) };
+            let found = match self.layout(table, columns) {
+                Some(layout) => self.reader(table)?.seek(layout.ranges(columns, keys)?, output, filters, max_rows).await,
+                None => self.reader(table)?.lookup(columns, keys, output, filters, max_rows).await,
+            };
+            self.note_outage(found)
+        })
     }
 
-    async fn some_matches(&self, lookup: Lookup<'_>) -> Result<Vec<RecordBatch>, Abandoned> {
-        let Lookup { table, columns, keys, output, max_rows, .. } = lookup;
-        self.note_outage(self.reader(table)?.some_matches(columns, keys, output, max_rows).await)
+    fn some_matches<'a>(&'a self, lookup: Lookup<'a>) -> BoxFuture<'a, Result<Vec<RecordBatch>, Abandoned>> {
+        Box::pin(async move {
+            let Lookup { table, columns, keys, output, max_rows, .. } = lookup;
+            self.note_outage(self.reader(table)?.some_matches(columns, keys, output, max_rows).await)
+        })
     }
 }

@@ -5,10 +5,11 @@
 use crate::functions::row_function::Param::Any;
 use crate::functions::row_function::{Out, Returns, RowFunction, function, is_list};
 use crate::functions::values::list_at;
+use crate::plan_traversal::{PlanNode, TreeNode};
 use datafusion::arrow::array::{Array, AsArray, make_comparator};
 use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::{DataType, IntervalMonthDayNanoType, IntervalUnit};
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::utils::normalize_float_zero;
 use datafusion::common::{DFSchema, Result};
 use datafusion::functions_nested::expr_fn::{array_max, make_array};
@@ -92,15 +93,15 @@ impl OptimizerRule for CompareLists {
             let expr = expr.transform_up(|part| Ok(lowered(&part, &schema).map_or(Transformed::no(part), Transformed::yes)))?;
             Ok(expr.update_data(|expr| name.restore(expr)))
         };
-        plan.map_expressions(|expr| if matches!(expr, Expr::GroupingSet(_)) { expr.map_children(rewrite) } else { rewrite(expr) })
+        plan.map_exprs(|expr| if matches!(expr, Expr::GroupingSet(_)) { expr.map_children(rewrite) } else { rewrite(expr) })
     }
 }
 
 /// The phrase for an analyzed plan whose results can differ without [`CompareLists`], as in version 1 and in release 0.2.0.
 pub(crate) fn list_correction(plan: &LogicalPlan) -> Option<&'static str> {
-    let search = plan.apply_with_subqueries(|node| {
+    let search = plan.apply_plans(|node| {
         let schema = merge_schema(&node.inputs());
-        node.apply_expressions(|expr| {
+        node.apply_exprs(|expr| {
             let found = expr.exists(|part| Ok(lowered(part, &schema).is_some()))?;
             Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
         })

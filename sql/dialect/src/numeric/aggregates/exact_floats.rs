@@ -6,10 +6,11 @@
 use super::accumulators::passes;
 use super::float_sum::{ExactFloatSum, InlineSum};
 use crate::SqlVersion;
+use crate::plan_traversal::{PlanNode, TreeNode};
 use datafusion::arrow::array::LargeBinaryBuilder;
 use datafusion::arrow::array::{ArrayRef, AsArray, BooleanArray, Float64Array, LargeBinaryArray};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Float64Type};
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::{AggregateOrderSensitivity, format_state_name};
@@ -27,11 +28,11 @@ const PARTS_BYTES: usize = 32;
 /// # Errors
 /// The plan cannot be rewritten.
 pub fn make_sums_exact(plan: LogicalPlan, version: SqlVersion) -> Result<LogicalPlan> {
-    let rewritten = plan.transform_up_with_subqueries(|node| {
+    let rewritten = plan.transform_plans_up(|node| {
         let LogicalPlan::Aggregate(aggregate) = &node else { return Ok(Transformed::no(node)) };
         let input = aggregate.input.schema().clone();
         let is_float = |arg: &Expr| arg.get_type(input.as_ref()).is_ok_and(|ty| ty == DataType::Float64);
-        node.map_expressions(|expr| {
+        node.map_exprs(|expr| {
             expr.transform_up(|mut part| {
                 if let Expr::AggregateFunction(call) = &mut part
                     && matches!(call.func.name(), "sum" | "avg")

@@ -10,7 +10,8 @@ mod relations;
 
 use super::plans::rewrite_expressions;
 use super::types::kind;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use crate::plan_traversal::{PlanNode, TreeNode};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result};
 use datafusion::config::ConfigOptions;
 use datafusion::logical_expr::utils::merge_schema;
@@ -33,7 +34,7 @@ impl AnalyzerRule for NumericCoercion {
 
 /// `is_stale` says that a type has changed, so that the schemas of later nodes may be out of date.
 fn coerce_plan(plan: LogicalPlan, mut is_stale: bool) -> Result<LogicalPlan> {
-    let coerced = plan.transform_up_with_subqueries(|node| {
+    let coerced = plan.transform_plans_up(|node| {
         let coerced = coerce_node(node, is_stale)?;
         is_stale |= coerced.transformed;
         if is_stale { coerced.data.recompute_schema().map(Transformed::yes) } else { Ok(coerced) }
@@ -44,7 +45,7 @@ fn coerce_plan(plan: LogicalPlan, mut is_stale: bool) -> Result<LogicalPlan> {
 fn coerce_node(mut node: LogicalPlan, is_stale: bool) -> Result<Transformed<LogicalPlan>> {
     let schema = merge_schema(&node.inputs());
     if is_stale {
-        node = node.map_subqueries(|subquery| refresh_outer_references(subquery, &schema))?.data;
+        node = node.map_subplans(|subquery| refresh_outer_references(subquery, &schema))?.data;
     }
     // Only a division looks at the inputs themselves.
     let inputs: Vec<LogicalPlan> = if has_division(&node)? { node.inputs().into_iter().cloned().collect() } else { Vec::new() };
@@ -54,7 +55,7 @@ fn coerce_node(mut node: LogicalPlan, is_stale: bool) -> Result<Transformed<Logi
 
 fn has_division(node: &LogicalPlan) -> Result<bool> {
     let mut found = false;
-    node.apply_expressions(|expr| {
+    node.apply_exprs(|expr| {
         found |= expr.exists(|part| Ok(matches!(part, Expr::BinaryExpr(binary) if binary.op == Operator::Divide)))?;
         Ok(TreeNodeRecursion::Continue)
     })?;
@@ -63,7 +64,7 @@ fn has_division(node: &LogicalPlan) -> Result<bool> {
 
 /// A reference to an outer column records its type. This updates those that coercion changed, and then coerces the subquery again.
 fn refresh_outer_references(subquery: LogicalPlan, outer: &DFSchema) -> Result<Transformed<LogicalPlan>> {
-    let refreshed = subquery.transform_up_with_subqueries(|mut node| {
+    let refreshed = subquery.transform_plans_up(|mut node| {
         if let LogicalPlan::Subquery(subquery) = &mut node {
             for reference in &mut subquery.outer_ref_columns {
                 refresh(reference, outer);

@@ -1,10 +1,11 @@
 //! The condition of an `ASOF JOIN`: any number of equal keys, and one inequality.
 
 use crate::error::{sql_err, sql_error};
+use crate::plan_traversal::{PlanNode, TreeNode};
 use crate::relational::subqueries::free_columns;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::config::ConfigOptions;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Join, JoinType, LogicalPlan, Operator};
@@ -84,7 +85,7 @@ impl AnalyzerRule for CheckAsofJoins {
     }
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        plan.apply_with_subqueries(|node| match node {
+        plan.apply_plans(|node| match node {
             LogicalPlan::Join(join) if is_asof_join(join) => {
                 if node.inputs().into_iter().any(|side| !free_columns(side).is_empty()) {
                     return sql_err!(

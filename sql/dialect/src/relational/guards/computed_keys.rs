@@ -3,9 +3,10 @@
 //! To decide whether rows are sorted by an expression, DataFusion derives the value range of each part. That fails for most operands
 //! that are computed themselves, as in `abs(x) > 0`. Even a sort by that key then counts as unsorted, and the plan is rejected.
 
+use crate::plan_traversal::TreeNode;
 use crate::relational::plans::{column, columns, group, project};
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::logical_plan::Window;
 use datafusion::logical_expr::{Expr, LogicalPlan};

@@ -3,7 +3,8 @@
 //! It derives some that do not hold. A unique column stays unique through `unnest`, and through a grouping by it and other columns.
 //! A cast of a column also counts as that column, because both have one name.
 
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use crate::plan_traversal::{PlanNode, TreeNode};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Dependency, FunctionalDependence, FunctionalDependencies, Result};
 use datafusion::logical_expr::logical_plan::Distinct;
 use datafusion::logical_expr::planner::{PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning};
@@ -90,13 +91,12 @@ fn has_computed_key(node: &LogicalPlan) -> bool {
 }
 
 fn correct(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
-    let search =
-        plan.apply_with_subqueries(|node| Ok(if is_affected(node) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue }));
+    let search = plan.apply_plans(|node| Ok(if is_affected(node) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue }));
     if search? != TreeNodeRecursion::Stop {
         return Ok(Transformed::no(plan));
     }
     let mut is_stale = false;
-    plan.transform_up_with_subqueries(|mut node| {
+    plan.transform_plans_up(|mut node| {
         if is_stale && !node.schema().functional_dependencies().is_empty() {
             node = node.recompute_schema()?;
         }

@@ -3,9 +3,10 @@
 //! DataFusion lets an unordered `DISTINCT` stop at the limit. If a later rule finds that its input is sorted, the operator takes
 //! the limit for that of a top-k aggregation, which fails without a sort direction.
 
+use crate::plan_traversal::TreeNode;
 use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::AggregateExec;

@@ -1,5 +1,6 @@
 //! Window calls that simplification has made equal. DataFusion moves such a common subexpression to a projection, where it cannot run.
 
+use crate::plan_traversal::PlanNode;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::LogicalPlan;
@@ -27,7 +28,7 @@ impl OptimizerRule for EliminateCommonSubexpressions {
 }
 
 fn has_node(plan: &LogicalPlan, is_wanted: fn(&LogicalPlan) -> bool) -> Result<bool> {
-    let end = plan.apply_with_subqueries(|node| Ok(if is_wanted(node) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue }))?;
+    let end = plan.apply_plans(|node| Ok(if is_wanted(node) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue }))?;
     Ok(end == TreeNodeRecursion::Stop)
 }
 

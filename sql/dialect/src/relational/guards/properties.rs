@@ -6,8 +6,9 @@
 //! A column that is constant within each input of a union is dropped from a sort above it. The partitions of a top-N share one threshold,
 //! which then discards rows of other inputs. A sort that is pushed into an input with equal columns loses keys that its merge needs.
 
+use crate::plan_traversal::TreeNode;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{JoinType, Result, Statistics};
 use datafusion::execution::TaskContext;
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};

@@ -3,9 +3,10 @@
 //! DataFusion omits a key that equals an earlier key or a constant. A later rule can move a projection and lose that equality.
 //! The sort then no longer satisfies the operator above it, and the plan is rejected.
 
+use crate::plan_traversal::TreeNode;
 use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::physical_expr::{LexOrdering, LexRequirement, PhysicalSortExpr};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::sorts::sort::SortExec;

@@ -1,8 +1,9 @@
 //! Unions with an empty input. DataFusion removes that input, and then finds the columns of the others by name, not by position.
 
+use crate::plan_traversal::TreeNode;
 use crate::relational::plans::rename;
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::propagate_empty_relation::PropagateEmptyRelation;
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};

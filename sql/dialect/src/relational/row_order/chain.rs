@@ -1,7 +1,7 @@
 //! The operators between a sort and an operator that depends on its order.
 
+use crate::plan_traversal::TreeNode;
 use crate::relational::plans::{columns, project};
-use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{Column, Result, internal_err};
 use datafusion::logical_expr::expr::WindowFunction;
 use datafusion::logical_expr::logical_plan::{Aggregate, Distinct, DistinctOn, Filter, Limit, Sort, SubqueryAlias, Window};

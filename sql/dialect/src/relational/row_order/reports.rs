@@ -1,7 +1,8 @@
 //! Finds the plans that lose the order of a subquery, and the version 1 plans that sort differently in version 2.
 
 use super::chain::{Chain, depends_on_order, passes_order, sort_keys};
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use crate::plan_traversal::{PlanNode, TreeNode};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, Projection};
 
 /// Whether an operator of a plan before analysis depends on an order that does not reach it.
@@ -33,7 +34,7 @@ pub(crate) fn order_correction(plan: &LogicalPlan, with_sorts: &LogicalPlan) -> 
     let heirs = |plan: &LogicalPlan| {
         let mut count = 0_usize;
         // The closure never fails.
-        let _ = plan.apply_with_subqueries(|node| {
+        let _ = plan.apply_plans(|node| {
             count += usize::from(inherits_order(node));
             Ok(TreeNodeRecursion::Continue)
         });

@@ -6,13 +6,14 @@
 use super::limits;
 use super::scope::{Binding, free_columns, input_schemas, lateral_columns, rebind, rebind_nested};
 use crate::error::sql_err;
+use crate::plan_traversal::TreeNode;
 use crate::relational::grouping_sets;
 use crate::relational::plans::{column, columns, filter, group, join, named, number_rows, numbered, project, rejoin, rename, union_all};
 use crate::relational::row_order::with_explicit_order;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::catalog::cte_worktable::CteWorkTable;
 use datafusion::common::alias::AliasGenerator;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, JoinType, Result, TableReference};
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;

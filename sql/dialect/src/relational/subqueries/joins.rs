@@ -5,9 +5,10 @@ use super::scope::{as_outer, free_columns, free_in_expr, lateral_columns, subque
 use super::shapes::{is_plain_aggregate, is_plain_filter, needs_join};
 use super::values::Joiner;
 use crate::error::sql_err;
+use crate::plan_traversal::TreeNode;
 use crate::random::is_random;
 use crate::relational::plans::{columns, filter, join, named, null_of, project, rejoin, union_all};
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{JoinType, Result};
 use datafusion::logical_expr::expr::Exists;
 use datafusion::logical_expr::logical_plan::{Distinct, DistinctOn, FetchType, Join, SkipType};

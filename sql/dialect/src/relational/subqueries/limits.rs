@@ -1,11 +1,11 @@
 //! `LIMIT` and `OFFSET` where DataFusion cannot apply them. The rows are numbered, and then filtered.
 
 use super::scope::{has_subquery, subquery};
+use crate::plan_traversal::TreeNode;
 use crate::random::is_random;
 use crate::relational::plans::{column, columns, filter, number_rows, project};
 use crate::relational::row_order::with_explicit_order;
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::logical_plan::{Limit, SkipType, Sort};
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, cast, lit, when};

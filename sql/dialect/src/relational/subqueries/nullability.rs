@@ -4,7 +4,8 @@
 use super::scope::{Binding, map_named, rebind, subquery_exprs, subquery_of};
 use super::shapes::{has_one_row, needs_join};
 use super::single_row::{NAME, single_row};
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use crate::plan_traversal::{PlanNode, TreeNode};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, ExprSchema, Result};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, lit};
@@ -53,8 +54,8 @@ pub(super) fn correct_references(node: LogicalPlan) -> Result<Transformed<Logica
     if stale.is_empty() {
         return Ok(Transformed::no(node));
     }
-    let node = node.map_expressions(|expr| map_named(expr, &names, &mut |e| rebind(e, &stale, &[], true).map(Transformed::yes)))?.data;
-    node.transform_up_with_subqueries(|part| refresh(part).map(Transformed::yes))
+    let node = node.map_exprs(|expr| map_named(expr, &names, &mut |e| rebind(e, &stale, &[], true).map(Transformed::yes)))?.data;
+    node.transform_plans_up(|part| refresh(part).map(Transformed::yes))
 }
 
 /// Wraps the uncorrelated scalar subqueries of a node in a function whose result is nullable.
@@ -68,7 +69,7 @@ pub(super) fn make_nullable(node: LogicalPlan) -> Result<Transformed<LogicalPlan
         _ => Ok(Transformed::no(e)),
     };
     let names = NamePreserver::new(&node);
-    node.map_expressions(|expr| map_named(expr, &names, &mut |e| e.transform_down(wrap)))
+    node.map_exprs(|expr| map_named(expr, &names, &mut |e| e.transform_down(wrap)))
 }
 
 /// Recomputes the schema of a node whose inputs may have become nullable. DataFusion keeps that of a union.

@@ -1,6 +1,7 @@
 //! Name resolution for outer references. A reference belongs to the nearest enclosing node whose input has that column.
 
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use crate::plan_traversal::{PlanNode, TreeNode};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, DFSchemaRef, JoinType, Result};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, Join, LogicalPlan, Subquery};
@@ -38,7 +39,7 @@ pub(super) fn subquery(plan: LogicalPlan) -> Subquery {
 fn outer_references(plan: &LogicalPlan) -> Vec<Expr> {
     let (mut free, mut references) = (free_columns(plan), Vec::new());
     // The closure never fails.
-    let _ = plan.apply_with_subqueries(|node| {
+    let _ = plan.apply_plans(|node| {
         walk(node, |e| references.extend(matches!(e, Expr::OuterReferenceColumn(_, column) if free.remove(column)).then(|| e.clone())));
         Ok(if free.is_empty() { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
     });
@@ -90,7 +91,7 @@ pub(super) fn has_subquery(expr: &Expr) -> bool {
 /// Calls `visit` for every subexpression of one node.
 fn walk(node: &LogicalPlan, mut visit: impl FnMut(&Expr)) {
     // The closure never fails.
-    let _ = node.apply_expressions(|expr| {
+    let _ = node.apply_exprs(|expr| {
         expr.apply(|e| {
             visit(e);
             Ok(TreeNodeRecursion::Continue)
@@ -188,8 +189,7 @@ pub(super) fn rebind_nested(plan: LogicalPlan, bindings: &[Binding]) -> Result<L
         other => other.map_children(|input| rebind_nested(input, bindings).map(Transformed::yes))?.data,
     };
     let (inputs, names) = (input_schemas(&node), NamePreserver::new(&node));
-    let rebound =
-        node.map_expressions(|expr| map_named(expr, &names, &mut |e| rebind(e, bindings, &inputs, true).map(Transformed::yes)))?;
+    let rebound = node.map_exprs(|expr| map_named(expr, &names, &mut |e| rebind(e, bindings, &inputs, true).map(Transformed::yes)))?;
     Ok(rebound.data)
 }
 

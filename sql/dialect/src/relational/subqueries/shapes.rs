@@ -2,8 +2,8 @@
 
 use super::limits::only_skips;
 use super::scope::{free_columns, has_subquery, subquery_exprs, subquery_of};
+use crate::plan_traversal::TreeNode;
 use datafusion::common::Column;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::logical_plan::Distinct;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};

@@ -1,11 +1,12 @@
 //! `IntervalStyle = iso_8601`: rewrites the conversions of intervals to text in a plan.
 
+use crate::plan_traversal::{PlanNode, TreeNode};
 use crate::temporal::function::Function;
 use crate::temporal::output;
 use crate::temporal::value::{Out, Type as T};
 use crate::temporal::walk::{rewrite_expressions, type_of};
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{BinaryExpr, Cast, Expr, LogicalPlan, Operator};
 
 /// Rewrites a plan that has not been analyzed yet.
@@ -13,7 +14,7 @@ use datafusion::logical_expr::{BinaryExpr, Cast, Expr, LogicalPlan, Operator};
 /// # Errors
 /// If the plan is invalid.
 pub fn with_iso_intervals(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let styled = plan.transform_down_with_subqueries(|node| {
+    let styled = plan.transform_plans_down(|node| {
         rewrite_expressions(node, |expr, schema| {
             expr.transform_up(|mut part| {
                 let mut changed = false;

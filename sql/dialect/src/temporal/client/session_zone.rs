@@ -4,6 +4,7 @@
 
 use super::text::SessionZone;
 use crate::error::into_datafusion;
+use crate::plan_traversal::{PlanNode, TreeNode};
 use crate::temporal::casts::{INSTANT, WALL_CLOCK};
 use crate::temporal::function::Function;
 use crate::temporal::interval::Interval;
@@ -13,7 +14,7 @@ use crate::temporal::walk::{cast, rewrite_expressions, text_of, type_of};
 use crate::temporal::zone::Zone;
 use crate::temporal::{input, library, ordering, overrides, wall_clock};
 use datafusion::arrow::datatypes::Field;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{BinaryExpr, Cast, Expr, LogicalPlan, Operator, lit};
@@ -26,7 +27,7 @@ use std::sync::Arc;
 /// For an unknown zone.
 pub fn localize(plan: LogicalPlan, zone: &str) -> Result<LogicalPlan> {
     let is_utc = SessionZone::parse(zone).map_err(into_datafusion)? == SessionZone::UTC;
-    let localized = plan.transform_down_with_subqueries(|node| {
+    let localized = plan.transform_plans_down(|node| {
         rewrite_expressions(node.clone(), |expr, schema| {
             let scope = Scope { zone, node: &node, schema };
             expr.transform_up(|mut part| {

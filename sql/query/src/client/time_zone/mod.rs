@@ -14,19 +14,20 @@ mod relations;
 mod scope;
 
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use scope::Scope;
 use sql_dialect::client::{SessionZone, localize};
+use sql_dialect::plan_traversal::{PlanNode, TreeNode};
 
 /// Rewrites a plan that has not been analyzed yet.
 pub(super) fn apply(plan: LogicalPlan, name: &str, session: &SessionState) -> Result<LogicalPlan> {
     let zone = SessionZone::parse(name).map_err(sql_dialect::into_datafusion)?;
     // A changed type must reach the schema of every node above.
     let mut changed = false;
-    let explicit = plan.transform_up_with_subqueries(|node| {
+    let explicit = plan.transform_plans_up(|node| {
         let mut node = convert_expressions(node, zone, session)?;
         if zone != SessionZone::UTC {
             node.transformed |= relations::align(&mut node.data)?;
@@ -47,5 +48,5 @@ fn convert_expressions(node: LogicalPlan, zone: SessionZone, session: &SessionSt
         })?;
         Ok(if converted.transformed { converted.update_data(|expr| name.restore(expr)) } else { converted })
     };
-    node.map_expressions(|expr| if matches!(expr, Expr::GroupingSet(_)) { expr.map_children(convert) } else { convert(expr) })
+    node.map_exprs(|expr| if matches!(expr, Expr::GroupingSet(_)) { expr.map_children(convert) } else { convert(expr) })
 }

@@ -17,7 +17,7 @@ mod search;
 mod semi_joins;
 
 use super::cardinality::{self, Estimate, inherited};
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, DataFusionError, Result};
 use datafusion::logical_expr::{Expr, Join, JoinConstraint, JoinType, LogicalPlan, Projection, Subquery, build_join_schema};
 pub(super) use estimates::{ScanEstimator, estimate};
@@ -25,6 +25,7 @@ use estimates::{filtered_scan, join_estimate};
 use graph::Graph;
 use region::{Region, has_unique_columns};
 pub(super) use semi_joins::rewrite as rewrite_semi_joins;
+use sql_dialect::plan_traversal::{PlanNode, TreeNode};
 use std::sync::Arc;
 
 /// Orders the joins of a plan and of its subqueries. Also returns the estimated rows of the largest build side.
@@ -33,7 +34,7 @@ use std::sync::Arc;
 /// If the size of one of the plan's tables is unknown.
 pub(super) fn order_joins(plan: LogicalPlan, scans: &ScanEstimator<'_>) -> Result<(LogicalPlan, f64)> {
     let mut orderer = Orderer { scans, largest_build: 0.0 };
-    let with_subqueries = plan.transform_up_with_subqueries(|node| {
+    let with_subqueries = plan.transform_plans_up(|node| {
         let LogicalPlan::Subquery(subquery) = node else { return Ok(Transformed::no(node)) };
         let (ordered, _) = orderer.order(LogicalPlan::clone(&subquery.subquery))?;
         Ok(Transformed::yes(LogicalPlan::Subquery(Subquery { subquery: Arc::new(ordered), ..subquery })))

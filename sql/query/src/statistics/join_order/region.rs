@@ -3,10 +3,11 @@
 //! A region extends through filters, aliases and projections that only select columns. All its expressions refer to the columns of
 //! its relations, so they stay valid in any join order.
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, NullEquality};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Expr, JoinType, LogicalPlan};
+use sql_dialect::plan_traversal::TreeNode;
 
 /// A set of relations, as one bit for each.
 pub(super) type Relations = u64;

@@ -7,12 +7,13 @@
 use super::estimates::{ScanEstimator, estimate, join_estimate, matches};
 use super::region::{has_unique_columns, selected};
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, Result};
 use datafusion::functions_aggregate::expr_fn::{max, min};
 use datafusion::logical_expr::{
     Aggregate, BinaryExpr, Expr, ExprSchemable, Join, JoinConstraint, JoinType, LogicalPlan, Operator, binary_expr, ident,
 };
+use sql_dialect::plan_traversal::{PlanNode, TreeNode};
 use std::sync::Arc;
 
 /// A semi join is pushed down if it keeps at most this share of its relation.
@@ -25,7 +26,7 @@ const GREATEST: &str = "__greatest";
 
 /// Rewrites a plan and its subqueries. Every operator keeps its schema.
 pub(in crate::statistics) fn rewrite(plan: LogicalPlan, scans: &ScanEstimator<'_>) -> Result<LogicalPlan> {
-    let rewritten = plan.transform_up_with_subqueries(|node| {
+    let rewritten = plan.transform_plans_up(|node| {
         let replacement = match &node {
             LogicalPlan::Join(join) if join.null_aware => None,
             LogicalPlan::Join(join) if join.filter.is_some() => with_extremes(join, scans),
