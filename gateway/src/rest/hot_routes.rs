@@ -149,48 +149,42 @@ impl HotRoutes {
     }
 
     fn respond(&self, route: HotRoute, mut request: Request) -> BoxFuture<'_, Response> {
+        // In a generic function, the compiler would prove again that the gate is `Sync`, which takes many seconds.
+        macro_rules! serve {
+            ($template:expr, $handler:expr) => {{
+                let handler = $handler;
+                if self.gate.is_enforced() {
+                    observed($template, request, move |request| gated::serve(&self.gate, Some($template), request, handler))
+                } else {
+                    observed($template, request, handler)
+                }
+            }};
+        }
         let app = &self.app;
         match route {
-            HotRoute::Row => self.serve(ROW, request, move |request| async move {
+            HotRoute::Row => serve!(ROW, move |request: Request| async move {
                 let (head, _) = request.into_parts();
                 rows::read_one(app, table_name(head.uri.path()), head.uri.query().unwrap_or_default()).await.into_response()
             }),
-            HotRoute::Rows => self.serve(ROWS, request, move |request| async move {
+            HotRoute::Rows => serve!(ROWS, move |request: Request| async move {
                 let (head, _) = request.into_parts();
                 let (name, query) = (table_name(head.uri.path()), head.uri.query().unwrap_or_default());
                 rows::read_range(app, name, query, &head.headers).await.into_response()
             }),
-            HotRoute::Write(mode) => self.serve(ROWS, request, move |request| async move {
+            HotRoute::Write(mode) => serve!(ROWS, move |request: Request| async move {
                 let (head, body) = request.into_parts();
                 mutate::write_rows(app, table_name(head.uri.path()), mode, body).await.into_response()
             }),
             HotRoute::ReadRows => {
-                self.serve(READ_ROWS, request, |request| self.grpc.clone().oneshot(request).map(IntoResponse::into_response))
+                serve!(READ_ROWS, |request: Request| self.grpc.clone().oneshot(request).map(IntoResponse::into_response))
             }
             HotRoute::Sql => {
                 json::attach_budget(self.budget.clone(), &mut request);
-                self.serve(isolated::SQL_ROUTE, request, move |request| async move {
+                serve!(isolated::SQL_ROUTE, move |request: Request| async move {
                     problem::normalise(isolated::forward_sql(State(app.clone()), request).await).await
                 })
             }
         }
-    }
-
-    fn serve<'a, F>(
-        &'a self,
-        template: &'static str,
-        request: Request,
-        handler: impl FnOnce(Request) -> F + Send + 'a,
-    ) -> BoxFuture<'a, Response>
-    where
-        F: Future<Output = Response> + Send + 'a,
-    {
-        // A capture of `self` would make the compiler prove again that the whole `App` is `Sync`, which takes many seconds.
-        let gate = &self.gate;
-        if gate.is_enforced() {
-            return observed(template, request, move |request| gated::serve(gate, Some(template), request, handler));
-        }
-        observed(template, request, handler)
     }
 }
 

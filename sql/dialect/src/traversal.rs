@@ -56,6 +56,7 @@ roots! {
     ast::SelectItem, Vec<ast::SelectItem>, TableFactor, ast::GroupByExpr, ast::OrderBy, Vec<ast::OrderByExpr>,
     Option<ast::LimitClause>, Option<ast::Fetch>, ast::WindowSpec, Expr, Box<Expr>, Option<Expr>, Vec<Expr>, ast::Subscript,
     ast::FunctionArguments, ast::FunctionArg, ast::FunctionArgExpr, Vec<ast::FunctionArgumentClause>,
+    Option<ast::Distinct>, Vec<ast::NamedWindowDefinition>,
 }
 
 /// Passes each call on to a visitor, and keeps the value with which that breaks.

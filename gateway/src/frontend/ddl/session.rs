@@ -50,10 +50,7 @@ pub(super) struct Session<'a> {
 }
 
 /// Adds the changes of a statement to a scope. It runs again for each attempt.
-pub(super) type Resolve<'a> = &'a (dyn Fn(&mut Scope) -> Result<()> + Sync);
-
-/// Adds the changes of a statement to a scope.
-type Resolve<'a> = dyn Fn(&mut Scope) -> Result<()> + Send + Sync + 'a;
+pub(super) type Resolve<'a> = dyn Fn(&mut Scope) -> Result<()> + Send + Sync + 'a;
 
 impl Session<'_> {
     /// The present catalog and rights.
@@ -67,7 +64,7 @@ impl Session<'_> {
     }
 
     /// Commits the changes of `resolve`. Returns the scope of the successful attempt, and the definitions that were submitted.
-    pub async fn commit(&mut self, resolve: Resolve<'_>) -> Result<(Scope, Vec<String>)> {
+    pub async fn commit(&mut self, resolve: &Resolve<'_>) -> Result<(Scope, Vec<String>)> {
         let (mut scope, committed) = Box::pin(self.submit(resolve)).await?;
         self.outcome.has_changed |= committed.catalog.is_some();
         self.outcome.notices.append(&mut scope.notices);
@@ -78,7 +75,7 @@ impl Session<'_> {
         Ok((scope, committed.definitions))
     }
 
-    async fn submit(&self, resolve: Resolve<'_>) -> Result<(Scope, Committed)> {
+    async fn submit(&self, resolve: &Resolve<'_>) -> Result<(Scope, Committed)> {
         let _planning = planning_lock::for_statement().await;
         for _ in 0..MAX_ATTEMPTS {
             let mut scope = self.scope();

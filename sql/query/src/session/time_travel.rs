@@ -45,7 +45,7 @@ pub(crate) async fn bind(session: &SessionState, statement: &mut Statement, para
         statement = explain.statement.as_mut();
     }
     if let Statement::Statement(query) = statement {
-        let _ = sql_dialect::traversal::visit_relations_mut(query, |name| {
+        let _ = sql_dialect::traversal::visit_relations_mut(query.as_mut(), |name| {
             if let [first, number] = name.0.as_slice()
                 && first.as_ident() == Some(&mark)
                 && let Some(bound) = number.to_string().parse().ok().and_then(|number: usize| names.get(number))
