@@ -3,11 +3,11 @@
 use crate::claim::Claim;
 use crate::declaration::Declaration;
 use crate::stored_letters;
-use async_trait::async_trait;
 use cluster_client::Cluster;
 use common::backoff::exponential_delay;
 use connector_api::{Connection, Failure, FailureKind, Result, Secrets};
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use protocol::connectors::{Connector, ConnectorState, Control};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -22,21 +22,22 @@ const MAX_ERROR_CHARS: usize = 2000;
 
 /// Runs the connectors of one kind. Any call is cancelled if the claim is lost, or if the definition, an operator's request or
 /// a [`Declaration`] changes.
-#[async_trait]
+///
+/// It does not use `async_trait`, which would be slow to compile here: see `docs/design/build.md`.
 pub trait Worker: Send + Sync {
     /// Runs one attempt. `Ok` starts the next one. The worker calls [`Report::enter`](protocol::connectors::Report::enter) on progress.
-    async fn run(&self, context: &Context) -> Result<()>;
+    fn run<'a>(&'a self, context: &'a Context) -> BoxFuture<'a, Result<()>>;
 
     /// What the connector's tables declare now.
-    async fn declarations(&self, cluster: &Arc<Cluster>, connector: &Connector) -> Vec<Declaration>;
+    fn declarations<'a>(&'a self, cluster: &'a Arc<Cluster>, connector: &'a Connector) -> BoxFuture<'a, Vec<Declaration>>;
 
     /// Is called every few seconds while the connector is paused.
-    async fn idle(&self, _context: &Context) -> Result<()> {
-        Ok(())
+    fn idle<'a>(&'a self, _context: &'a Context) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move { Ok(()) })
     }
 
     /// Cleans up after a removed connector. It is retried until it succeeds.
-    async fn teardown(&self, context: &Context) -> Result<()>;
+    fn teardown<'a>(&'a self, context: &'a Context) -> BoxFuture<'a, Result<()>>;
 }
 
 /// One connector under its claim.

@@ -15,10 +15,10 @@ mod view;
 use crate::declaration::Declaration;
 use crate::worker::{Context, Worker, within};
 use access_policy::Principal;
-use async_trait::async_trait;
 use cluster_client::Cluster;
 use connector_api::export::{Occupant, Schema, Target, TargetConfig, TargetDriver};
 use connector_api::{Failure, Result};
+use futures::future::BoxFuture;
 use ownership::{CALL_TIMEOUT, Ownership};
 use protocol::connectors::Connector;
 use query::Sql;
@@ -67,35 +67,40 @@ impl ExportWorker {
     }
 }
 
-#[async_trait]
 impl Worker for ExportWorker {
-    async fn run(&self, context: &Context) -> Result<()> {
-        let sql = self.sql.get_or_try_init(|| async { Sql::new(context.cluster.clone()) }).await?;
-        let (reader, ownership) = (Reader::new(context, sql.clone())?, Ownership::next(context).await?);
-        let schema = reader.view()?.schema;
-        let mut target = self.open(context, &ownership, schema.clone()).await?;
-        ownership.acquire(target.as_mut(), &reader.settings, &schema).await?;
-        within(CALL_TIMEOUT, target.prepare()).await?;
-        Session::start(context, reader, target, schema).await?.run().await
+    fn run<'a>(&'a self, context: &'a Context) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let sql = self.sql.get_or_try_init(|| async { Sql::new(context.cluster.clone()) }).await?;
+            let (reader, ownership) = (Reader::new(context, sql.clone())?, Ownership::next(context).await?);
+            let schema = reader.view()?.schema;
+            let mut target = self.open(context, &ownership, schema.clone()).await?;
+            ownership.acquire(target.as_mut(), &reader.settings, &schema).await?;
+            within(CALL_TIMEOUT, target.prepare()).await?;
+            Session::start(context, reader, target, schema).await?.run().await
+        })
     }
 
-    async fn declarations(&self, cluster: &Arc<Cluster>, connector: &Connector) -> Vec<Declaration> {
-        // `run` reports this error.
-        let Ok(sql) = self.sql.get_or_try_init(|| async { Sql::new(cluster.clone()) }).await else { return Vec::new() };
-        let caller = sql.caller_for(Some(Arc::new(Principal::new(connector.id.to_string(), Vec::new()))));
-        let declaration = |name: &str| {
-            let table = caller.catalog()?.table(name)?.clone();
-            let tagged = caller.restrictions(&table)?.tagged_columns().cloned().collect();
-            Some(Declaration::new(&table, tagged, |column| Some(column.to_owned())))
-        };
-        connector.tables.iter().filter_map(|link| declaration(&link.table)).collect()
+    fn declarations<'a>(&'a self, cluster: &'a Arc<Cluster>, connector: &'a Connector) -> BoxFuture<'a, Vec<Declaration>> {
+        Box::pin(async move {
+            // `run` reports this error.
+            let Ok(sql) = self.sql.get_or_try_init(|| async { Sql::new(cluster.clone()) }).await else { return Vec::new() };
+            let caller = sql.caller_for(Some(Arc::new(Principal::new(connector.id.to_string(), Vec::new()))));
+            let declaration = |name: &str| {
+                let table = caller.catalog()?.table(name)?.clone();
+                let tagged = caller.restrictions(&table)?.tagged_columns().cloned().collect();
+                Some(Declaration::new(&table, tagged, |column| Some(column.to_owned())))
+            };
+            connector.tables.iter().filter_map(|link| declaration(&link.table)).collect()
+        })
     }
 
-    async fn teardown(&self, context: &Context) -> Result<()> {
-        if let Err(failure) = within(RELEASE_TIMEOUT, self.release(context)).await {
-            let error = context.connection().map_or_else(|unreadable| unreadable, |connection| connection.redact(failure));
-            tracing::warn!(connector = %context.connector.id, %error, "a removed export may have left temporary data in its target");
-        }
-        session::release_holds(context, None).await
+    fn teardown<'a>(&'a self, context: &'a Context) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            if let Err(failure) = within(RELEASE_TIMEOUT, self.release(context)).await {
+                let error = context.connection().map_or_else(|unreadable| unreadable, |connection| connection.redact(failure));
+                tracing::warn!(connector = %context.connector.id, %error, "a removed export may have left temporary data in its target");
+            }
+            session::release_holds(context, None).await
+        })
     }
 }

@@ -31,10 +31,10 @@ mod verify;
 
 use crate::declaration::Declaration;
 use crate::worker::{Context, Worker, within};
-use async_trait::async_trait;
 use cluster_client::Cluster;
 use common::schema::Table;
 use connector_api::{Connection, DOCUMENT_COLUMN, Failure, FailureKind, Finding, Result, Source, SourceConfig, SourceDriver, SourceTable};
+use futures::future::BoxFuture;
 use ledger::Ledger;
 use protocol::connectors::source::{SourceSettings, TableRules};
 use protocol::connectors::{Connector, Link};
@@ -104,49 +104,56 @@ impl SourceWorker {
     }
 }
 
-#[async_trait]
 impl Worker for SourceWorker {
-    async fn run(&self, context: &Context) -> Result<()> {
-        let ledger = Ledger::recover(context).await?;
-        let tables: Vec<_> = ledger.tables.iter().map(|table| table.target.table.clone()).collect();
-        let source = self.connect(context, &tables).await?;
-        let outcome = follow(context, ledger, source.clone()).await;
-        context.claim.report(|report| report.detail = None);
-        match outcome {
-            Err(failure) if failure.kind == FailureKind::HistoryLost => {
-                retention::give_up_position(context, source.as_ref()).await?;
-                Err(failure.context("a new snapshot begins, because history is lost"))
+    fn run<'a>(&'a self, context: &'a Context) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let ledger = Ledger::recover(context).await?;
+            let tables: Vec<_> = ledger.tables.iter().map(|table| table.target.table.clone()).collect();
+            let source = self.connect(context, &tables).await?;
+            let outcome = follow(context, ledger, source.clone()).await;
+            context.claim.report(|report| report.detail = None);
+            match outcome {
+                Err(failure) if failure.kind == FailureKind::HistoryLost => {
+                    retention::give_up_position(context, source.as_ref()).await?;
+                    Err(failure.context("a new snapshot begins, because history is lost"))
+                }
+                other => other,
             }
-            other => other,
-        }
+        })
     }
 
-    async fn declarations(&self, cluster: &Arc<Cluster>, connector: &Connector) -> Vec<Declaration> {
-        let (catalog, rules) = (cluster.catalog(), connector.settings::<SourceSettings>().map(|s| s.tables).unwrap_or_default());
-        connector.tables.iter().zip(&rules).filter_map(|(link, rules)| Some(declaration(catalog.table(&link.table)?, rules))).collect()
+    fn declarations<'a>(&'a self, cluster: &'a Arc<Cluster>, connector: &'a Connector) -> BoxFuture<'a, Vec<Declaration>> {
+        Box::pin(async move {
+            let (catalog, rules) = (cluster.catalog(), connector.settings::<SourceSettings>().map(|s| s.tables).unwrap_or_default());
+            connector.tables.iter().zip(&rules).filter_map(|(link, rules)| Some(declaration(catalog.table(&link.table)?, rules))).collect()
+        })
     }
 
     /// Undoes a partial transaction, publishes the deletes of erasures, and watches the log that the database keeps meanwhile.
-    async fn idle(&self, context: &Context) -> Result<()> {
-        if Ledger::has_drifted(context).await? {
-            Ledger::recover(context).await?;
-        }
-        retention::report_release(context);
-        if retention::is_due(context) {
-            let source = within(retention::MEASURE_TIMEOUT, self.connect(context, &[])).await?;
-            if retention::measure(context, source.as_ref()).await.is_err() {
-                retention::give_up_position(context, source.as_ref()).await?;
+    fn idle<'a>(&'a self, context: &'a Context) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            if Ledger::has_drifted(context).await? {
+                Ledger::recover(context).await?;
             }
-            retention::report_paused(context, source.as_ref()).await?;
-        }
-        Ok(())
+            retention::report_release(context);
+            if retention::is_due(context) {
+                let source = within(retention::MEASURE_TIMEOUT, self.connect(context, &[])).await?;
+                if retention::measure(context, source.as_ref()).await.is_err() {
+                    retention::give_up_position(context, source.as_ref()).await?;
+                }
+                retention::report_paused(context, source.as_ref()).await?;
+            }
+            Ok(())
+        })
     }
 
-    async fn teardown(&self, context: &Context) -> Result<()> {
-        if !Ledger::has_started(context) {
-            return Ok(());
-        }
-        within(CALL_TIMEOUT, self.connect(context, &[]).await?.teardown()).await
+    fn teardown<'a>(&'a self, context: &'a Context) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            if !Ledger::has_started(context) {
+                return Ok(());
+            }
+            within(CALL_TIMEOUT, self.connect(context, &[]).await?.teardown()).await
+        })
     }
 }
 
