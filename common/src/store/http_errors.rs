@@ -7,6 +7,7 @@
 use super::credentials::Source;
 use super::diagnosis::{Diagnosis, causes, quote, root_cause};
 use super::encryption::GcsKey;
+use super::redaction::{SentCredentials, remove_login};
 use super::timeouts::Timeouts;
 use async_trait::async_trait;
 use object_store::ClientOptions;
@@ -68,11 +69,14 @@ impl HttpService for Client {
             key.apply(&mut request);
         }
         let is_bulk_delete = request.method() == "POST" && matches!(request.uri().query(), Some("delete" | "delete="));
-        let authority = request.uri().authority().cloned();
-        let outcome = self.inner.execute(request).await.map_err(|e| classify(e, is_bulk_delete));
+        remove_login(&mut request);
+        let (authority, sent) = (request.uri().authority().cloned(), SentCredentials::of(&request));
+        let outcome = match self.inner.execute(request).await {
+            Ok(response) => sent.redact(response).await,
+            Err(e) => Err(classify(e, is_bulk_delete)),
+        };
         let Some(target) = &self.target else { return outcome };
-        // The part before an `@` would be a user and a password.
-        let host = authority.as_ref().and_then(|authority| authority.as_str().rsplit('@').next()).unwrap_or_default();
+        let host = authority.as_ref().map_or("", |authority| authority.as_str());
         let response = outcome.map_err(|e| target.diagnose_transport(e, host))?;
         target.check_response(response).await
     }

@@ -5,19 +5,28 @@
 
 use super::diagnosis::{self, Diagnosis};
 use object_store::Error;
+use object_store::client::{HttpError, HttpRequest, HttpResponse};
 use regex::Regex;
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
 /// The text before each kind of credential, and the credential.
-const CREDENTIALS: [(&str, &str); 5] = [
+const CREDENTIALS: [(&str, &str); 6] = [
     // The whole query of a URL, so that an unknown parameter is covered too.
     (r"https?://[^\s?@]*\?", r#"[^\s<"]+"#),
     (r"https?://", r"[^\s/@]+@"),
     (r"(?:\b|%26|%3F)(?:sig|signature|client_secret|client_assertion|assertion|[a-z_]*token)(?:=|%3D)", r#"[^\s&<"]+"#),
-    (r#"\b(?:authorization|[a-z-]+-token|[a-z-]+-customer-key|x-identity-header|(?:access|refresh)_token)"?: *"?"#, r#"[^\r\n<"]+"#),
+    (r#"\b(?:authorization|[a-z-]+-token|[a-z-]+-customer-key|x-identity-header)"?: *"?"#, r#"[^\r\n<"]+"#),
+    // A member of a credential server's JSON, which a parser's error may have escaped.
+    (r#""\w*(?:token|secret)\w*\\*": *\\*""#, r#"[^"]+"#),
     (r"<(?:Token-\d+|SessionToken|SecretAccessKey|CanonicalRequestBytes)>", r"[^<]+"),
 ];
+
+/// The headers that carry a credential to a store or to a credential server.
+const CREDENTIAL_HEADERS: [&str; 5] =
+    ["authorization", "x-amz-security-token", "x-amz-s3session-token", "x-aws-ec2-metadata-token", "x-identity-header"];
+/// A shorter value could be part of an ordinary word.
+const MIN_CREDENTIAL_BYTES: usize = 8;
 
 static CREDENTIAL: LazyLock<Regex> = LazyLock::new(|| {
     let kinds = CREDENTIALS.map(|(before, credential)| format!("({before}){credential}"));
@@ -53,6 +62,39 @@ pub(super) fn redact(mut error: Error) -> Error {
     error
 }
 
+/// The credentials in the headers of one request. A response may repeat them in a form that no pattern knows.
+pub(super) struct SentCredentials(Vec<String>);
+
+impl SentCredentials {
+    pub(super) fn of(request: &HttpRequest) -> Self {
+        // The last word is the value without its scheme, such as `Bearer`.
+        let values = CREDENTIAL_HEADERS.iter().filter_map(|name| request.headers().get(*name)?.to_str().ok()?.rsplit(' ').next());
+        Self(values.filter(|value| value.len() >= MIN_CREDENTIAL_BYTES).map(str::to_owned).collect())
+    }
+
+    /// Removes them from the body of a failure.
+    pub(super) async fn redact(self, response: HttpResponse) -> Result<HttpResponse, HttpError> {
+        if response.status().is_success() {
+            return Ok(response);
+        }
+        let (head, body) = response.into_parts();
+        let text = match body.bytes().await {
+            // This status is retried whatever its body says.
+            Err(_) if head.status.is_server_error() => String::new(),
+            bytes => String::from_utf8_lossy(&bytes?).into_owned(),
+        };
+        Ok(HttpResponse::from_parts(head, self.0.iter().fold(text, |text, value| text.replace(value, "[redacted]")).into()))
+    }
+}
+
+/// Removes a user and a password from the URL. The HTTP client does not send them, but it logs them.
+pub(super) fn remove_login(request: &mut HttpRequest) {
+    let login = request.uri().authority().and_then(|authority| authority.as_str().rsplit_once('@'));
+    if let Some(uri) = login.and_then(|(login, _)| request.uri().to_string().replacen(&format!("{login}@"), "", 1).parse().ok()) {
+        *request.uri_mut() = uri;
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -73,6 +115,7 @@ mod tests {
             "Action=Assume&WebIdentityToken=MARKER&client_secret=MARKER in 2s",
             "Authorization: Bearer MARKER\r\nx-amz-security-token:MARKER\n in 2s",
             r#"{"access_token": "MARKER", "authorization":"SharedKey a:MARKER"} in 2s"#,
+            r#"invalid type: string "{\"SecretAccessKey\": \"MARKER\", \"Token\":\"MARKER\"}" in 2s"#,
             "<Token-0>MARKER</Token-0> in 2s",
         ] {
             let redacted = redact_text(text);
@@ -87,6 +130,20 @@ mod tests {
         let source = Box::new(Diagnosis { message: "denied: sig=MARKER".into(), rejected: true });
         let error = redact(Error::Generic { store: "test", source });
         assert!(diagnosis::find(&error).is_some_and(|found| found.rejected && found.message == "denied: sig=<redacted>"));
+    }
+
+    #[tokio::test]
+    async fn a_request_loses_its_login_and_a_failure_the_sent_token() {
+        let mut request = HttpRequest::new(Vec::new().into());
+        *request.uri_mut() = "http://user:p%40ss@host:1/a@b?c".parse().unwrap();
+        request.headers_mut().insert("authorization", "Bearer MARKER123".parse().unwrap());
+        remove_login(&mut request);
+        assert_eq!(request.uri(), "http://host:1/a@b?c");
+        for (status, expected) in [("400", "bad [redacted]"), ("200", "bad MARKER123")] {
+            let mut response = HttpResponse::new("bad MARKER123".to_owned().into());
+            *response.status_mut() = status.parse().unwrap();
+            assert_eq!(SentCredentials::of(&request).redact(response).await.unwrap().into_body().bytes().await.unwrap(), expected);
+        }
     }
 
     /// Answers each request with this status, and with the request as the body.

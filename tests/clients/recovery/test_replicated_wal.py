@@ -57,6 +57,13 @@ def attention(cluster: servers.Cluster, kind: str) -> list[str]:
     return [item["message"] for item in cluster.rest.get("/v1/admin/overview")["attention"] if item["kind"] == kind]
 
 
+def accept_losses(cluster: servers.Cluster, reason: str) -> bool:
+    """Gives up each WAL that waits for replicas. Returns whether all tablets are open."""
+    for message in attention(cluster, "wal_unsealed"):
+        cluster.cli("admin", "abandon-wal", message.split()[2], "--yes", "--no-wait", "-m", reason)
+    return all(tablet["open"] for tablet in cluster.rest.get("/v1/cluster")["tablets"])
+
+
 def test_a_write_with_store_durability_is_in_the_bucket_when_it_is_answered(shared: tuple[servers.Cluster, Ledger]) -> None:
     cluster, _ = shared
     rest, key = replace(cluster.rest, headers=STORE), {"id": -1}
@@ -101,6 +108,25 @@ def test_the_status_names_missing_redundancy(shared: tuple[servers.Cluster, Ledg
 
 
 @pytest.mark.long
+def test_damaged_replicas_wait_for_an_operator_and_then_give_what_is_intact(binary: str, tmp_path: Path) -> None:
+    with three_zones(binary, tmp_path) as cluster:
+        Ledger(cluster.rest)
+        first, server = owner(cluster.roles), cluster.rest.tablets(TABLE)[0]["server"]
+        replace(cluster.rest, headers=STORE).ingest(TABLE, [{"id": 0, "v": "stored"}])
+        cluster.rest.ingest(TABLE, [{"id": 1, "v": "replicated"}])
+        for process in cluster.roles.servers:
+            process.kill()
+        for marker in tmp_path.glob(f"server*/replicas/end-{server}-*"):
+            marker.write_bytes(b"")
+        for peer in (first + 1, first + 2):
+            cluster.roles.servers[peer % 3].start()
+        wait_for("the reason", lambda: any(text.count("is damaged") == 2 for text in attention(cluster, "wal_unsealed")))
+        assert cluster.rest.tablets(TABLE)[0]["state"] == "waiting"
+        wait_for("all tablets", lambda: accept_losses(cluster, "damaged disks"))
+        assert rows(cluster, f"select v from {TABLE} order by id") == [["stored"], ["replicated"]]
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("lost", [2, 3])
 def test_tablets_wait_for_lost_replicas_until_the_loss_is_accepted(binary: str, tmp_path: Path, lost: int) -> None:
     with three_zones(binary, tmp_path) as cluster:
@@ -119,13 +145,7 @@ def test_tablets_wait_for_lost_replicas_until_the_loss_is_accepted(binary: str, 
         wait_for("the reason", lambda: any(f"server {server} has left a WAL" in text for text in attention(cluster, "wal_unsealed")))
         assert "had not reached the object store" in cluster.cli("admin", "abandon-wal", str(server), "--dry-run")
         assert cluster.rest.tablets(USERS)[0]["state"] == "waiting"
-
-        def accept_all() -> bool:
-            for message in attention(cluster, "wal_unsealed"):
-                cluster.cli("admin", "abandon-wal", message.split()[2], "--yes", "--no-wait", "-m", "two zones lost")
-            return all(tablet["open"] for tablet in cluster.rest.get("/v1/cluster")["tablets"])
-
-        wait_for("all tablets", accept_all)
+        wait_for("all tablets", lambda: accept_losses(cluster, "two zones lost"))
         assert rows(cluster, f"select count(*) from {USERS} where plan = 'stored'") == [[10]]
         expect_gone(cluster, old)
         put(cluster, range(5), "later")

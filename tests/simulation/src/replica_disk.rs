@@ -59,17 +59,17 @@ impl SimDisk {
         }
     }
 
-    /// Flips a bit in each file of entries, or cuts, zeroes or deletes it. Some end markers get a flipped bit too.
+    /// Flips a bit in most files, or cuts, zeroes or deletes them.
     pub fn corrupt(&self) {
         let State { random, files, .. } = &mut *self.0.lock();
-        files.retain(|name, file| {
+        files.retain(|_, file| {
             let at = random.random_range(0..=file.bytes.len());
-            match random.random_range(0..4) {
+            match random.random_range(0..6) {
                 0 => file.bytes.iter_mut().skip(at).take(1).for_each(|byte| *byte ^= 1),
-                _ if name.starts_with("end-") => {}
                 1 => file.bytes.truncate(at),
                 2 => file.bytes[at..].fill(0),
-                _ => return false,
+                3 => return false,
+                _ => {}
             }
             file.synced = file.bytes.len();
             true

@@ -1,6 +1,6 @@
 //! The files of one session on a replica.
 //!
-//! A file is named `{server}-{incarnation}-{session}-{after}`, where `after` is the last entry of the earlier files, or 0. It holds
+//! A file is named `{server}-{incarnation}-{session}-{after}.v2`, where `after` is the last entry of the earlier files, or 0. It holds
 //! groups in the framing of `wal::group`, one for each sync. The newest file always stays, as proof that the volume has the session.
 //! The file `end-{server}-{incarnation}-{session}` is the session's `end_marker`.
 //!
@@ -19,11 +19,14 @@ use std::collections::{BTreeMap, BTreeSet};
 const MAGIC: Magic = *b"STLE";
 const FORMAT: u16 = 1;
 const MARKER_PREFIX: &str = "end-";
+/// It tells a session that has lost its end marker from one of release 0.3.0, even if the file is empty.
+const SUFFIX: &str = ".v2";
 
 /// The session and the `after` in a file's name. An end marker has no `after`.
 fn parse_name(name: &str) -> Option<(SessionId, Option<u64>)> {
     let of_marker = name.strip_prefix(MARKER_PREFIX);
-    let mut numbers: Vec<u64> = of_marker.unwrap_or(name).split('-').map(|part| part.parse().ok()).collect::<Option<_>>()?;
+    let mut numbers: Vec<u64> =
+        of_marker.or(name.strip_suffix(SUFFIX)).unwrap_or(name).split('-').map(|part| part.parse().ok()).collect::<Option<_>>()?;
     let after = numbers.pop_if(|_| of_marker.is_none());
     let [server, incarnation, number] = numbers[..] else { return None };
     Some((SessionId { log: LogName { server: ServerId(server), incarnation: Incarnation(incarnation) }, number }, after))
@@ -34,8 +37,9 @@ pub(super) struct Session {
     id: SessionId,
     /// The `after` of each file.
     files: BTreeSet<u64>,
-    /// The sessions of release 0.3.0 have no end marker.
     has_marker: bool,
+    /// Whether release 0.3.0 has written it, without an end marker and without [`SUFFIX`].
+    is_legacy: bool,
     /// `None` once sealed. It is taken out during I/O, so that a failed or cancelled write seals the session too.
     open: Option<OpenFile>,
 }
@@ -52,16 +56,18 @@ struct OpenFile {
 impl Session {
     /// A sealed session without files.
     pub(super) fn new(id: SessionId) -> Self {
-        Self { id, files: BTreeSet::new(), has_marker: false, open: None }
+        Self { id, files: BTreeSet::new(), has_marker: false, is_legacy: false, open: None }
     }
 
     /// The sealed sessions that these files belong to.
     pub(super) fn from_names(names: &[String]) -> BTreeMap<SessionId, Self> {
         let mut sessions = BTreeMap::new();
-        for (id, after) in names.iter().filter_map(|name| parse_name(name)) {
+        for name in names {
+            let Some((id, after)) = parse_name(name) else { continue };
             let session = sessions.entry(id).or_insert_with(|| Self::new(id));
             session.files.extend(after);
             session.has_marker |= after.is_none();
+            session.is_legacy |= after.is_some() && !name.ends_with(SUFFIX);
         }
         sessions
     }
@@ -71,7 +77,8 @@ impl Session {
     }
 
     fn name(&self, after: u64) -> String {
-        format!("{}-{}-{}-{after}", self.id.log.server, self.id.log.incarnation, self.id.number)
+        let suffix = if self.is_legacy { "" } else { SUFFIX };
+        format!("{}-{}-{}-{after}{suffix}", self.id.log.server, self.id.log.incarnation, self.id.number)
     }
 
     /// The files that may hold records.
@@ -172,8 +179,8 @@ impl Session {
         fail::fail_point!("trust-damaged-replica", |_| Ok(found));
         let end = match marker {
             Some(bytes) => found.max(end_marker::decode(bytes).map_err(|e| e.context(format!("'{}' is damaged", self.marker_name())))?),
-            None if content.has_invalid_bytes => return Err(Error::corrupt("the replica is damaged or torn, and has no end marker")),
-            None => found,
+            None if self.is_legacy && !content.has_invalid_bytes => found,
+            None => return Err(Error::corrupt("the replica is damaged or torn, and has no end marker")),
         };
         if end < synced {
             return Err(Error::corrupt(format!(

@@ -296,10 +296,15 @@ async fn a_torn_write_counts_as_damage_only_without_an_end_marker() {
     assert_eq!(seal().await, (2, true));
     std::fs::write(marker, earlier_marker).unwrap();
     assert_eq!(seal().await, (2, false));
-    // As release 0.3.0 has left it.
+    let torn = used_bytes(file);
     std::fs::remove_file(marker).unwrap();
+    std::fs::write(file, b"").unwrap();
+    assert_eq!(seal().await, (0, true));
+    // As release 0.3.0 has left it.
+    std::fs::remove_file(file).unwrap();
+    std::fs::write(file.with_extension(""), torn).unwrap();
     assert_eq!(seal().await, (2, true));
-    std::fs::write(file, earlier_file).unwrap();
+    std::fs::write(file.with_extension(""), earlier_file).unwrap();
     assert_eq!(seal().await, (2, false));
 }
 
