@@ -86,6 +86,6 @@ fn a_statement_that_is_cut_inside_quotes_or_parentheses_is_refused() {
 fn depth_and_size_are_bounded() {
     assert_eq!(keys(&format!("{}a = 1{}", "(".repeat(20_000), ")".repeat(20_000))), None);
     assert_eq!(keys(&["a in (1, 2)"; 64].join(" and ")), None);
-    let values = format!("insert into t values ({}1)", "1,".repeat(crate::limits::MAX_VALUES));
+    let values = format!("insert into t values ({}1, 1)", "1,".repeat(crate::limits::MAX_VALUES));
     assert_eq!(Dml::parse(&values).err().and_then(|error| error.reason), Some(Reason::ProgramLimitExceeded));
 }
