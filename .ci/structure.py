@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Checks the structure of the repository, and exits with 1 if it finds a violation.
 
-- The children of a module must not import each other in a cycle, except for ALLOWED_CYCLES.
+- The children of a module must not import each other in a cycle.
 - A folder has at most 25 .rs files.
 - A production file has at most 500 lines, not counting its inline tests.
 - Only `cli` imports the crates in frontends/, and they do not import each other.
@@ -30,7 +30,6 @@ Crate = dict[Module, tuple[str, str]]
 Graph = dict[str, dict[str, set[str]]]
 
 MAX_FILES, MAX_LINES = 25, 500
-ALLOWED_CYCLES = {("storage::sstable", ("cursor", "reader")), ("storage::sstable::encode", ("decimals", "integers"))}
 SERVER_CRATES = {"master", "tabletserver", "storage"}
 CONNECTOR_FRAMEWORK = {"connectors/api", "connectors/runtime", "connectors/drivers"}
 DRIVER_IMPORTS = {"common", "connectors/api"}
@@ -249,9 +248,8 @@ def violations() -> Iterator[str]:
         modules = load_crate(f"{crate}/src")
         for parent, members, edges in cycles(modules):
             name = "::".join((crate, *parent))
-            if (name, members) not in ALLOWED_CYCLES:
-                advice = "Move the shared items into a module that imports none of these."
-                yield "\n    ".join([f"{name}: import cycle among {', '.join(members)}. {advice}", *edges])
+            advice = "Move the shared items into a module that imports none of these."
+            yield "\n    ".join([f"{name}: import cycle among {', '.join(members)}. {advice}", *edges])
         for path, code in modules.values():
             if (lines := code.count("\n")) > MAX_LINES:
                 yield f"{path}: {lines} lines, but the limit is {MAX_LINES}. Split the file."

@@ -36,6 +36,11 @@ def process_files(pid: int, name: str) -> Iterator[str]:
             yield (process / name).read_text()
 
 
+def tree_cpu_seconds(pid: int) -> float:
+    stats = [stat.rsplit(")", 1)[1].split() for stat in process_files(pid, "stat")]
+    return sum(int(ticks) for stat in stats for ticks in stat[11:15]) / os.sysconf("SC_CLK_TCK")
+
+
 class Server(ABC):
     headers: ClassVar[dict[str, str]] = {}
 
@@ -83,8 +88,7 @@ class Server(ABC):
         return body
 
     def cpu_seconds(self) -> float:
-        stats = [stat.rsplit(")", 1)[1].split() for stat in process_files(self.process.pid, "stat")]
-        return sum(int(ticks) for stat in stats for ticks in stat[11:15]) / os.sysconf("SC_CLK_TCK")
+        return tree_cpu_seconds(self.process.pid)
 
     def peak_memory(self) -> int:
         statuses = "".join(process_files(self.process.pid, "status"))

@@ -143,6 +143,7 @@ async fn bucket_carries_an_engine_and_the_life_that_follows_it() {
         epoch: Epoch(epoch),
         table: table(),
         pin: None,
+        age_hold: None,
         log_fence,
     };
     let first = Engine::open(life(1, 1)).await.unwrap();

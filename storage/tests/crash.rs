@@ -56,7 +56,15 @@ async fn open(folder: &Path, life: u64, object_log: bool) -> (Arc<Engine>, Table
     config.log_bytes = 32 << 10;
     config.snapshot_retention = std::time::Duration::ZERO;
     let engine = Engine::open(config).await.unwrap();
-    let open = TabletOpen { tablet: TabletId(1), range: KeyRange::ALL, epoch: Epoch(life), table: table(), pin: None, log_fence: None };
+    let open = TabletOpen {
+        tablet: TabletId(1),
+        range: KeyRange::ALL,
+        epoch: Epoch(life),
+        table: table(),
+        pin: None,
+        age_hold: None,
+        log_fence: None,
+    };
     let tablet = engine.open_tablet(open).await.unwrap();
     (engine, tablet)
 }

@@ -234,6 +234,7 @@ impl Heartbeat {
             telemetry,
             rpc_version: protocol::rpc::version::RPC_VERSION,
             keeps_history: true,
+            holds_ages: true,
             scrubs: true,
             sstable_version: SstableVersion::NEWEST.number(),
             stage_worker: self.reporter.stage_worker.borrow().clone(),

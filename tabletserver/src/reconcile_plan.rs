@@ -138,6 +138,7 @@ mod tests {
             epoch,
             table: table.id,
             pin: None,
+            age_hold: None,
             runs,
             aborted,
             fences,

@@ -112,11 +112,11 @@ async fn open(host: &Host, assigned: &AssignedTablet) {
     host.engine
         .note_fences(desired.fences.iter().map(|(server, incarnation, at)| (LogName { server: *server, incarnation: *incarnation }, *at)));
     let (tablet, range, epoch, pin) = (desired.tablet, desired.range.clone(), desired.epoch, desired.pin);
-    let open = TabletOpen { tablet, range, epoch, table: table.clone(), pin, log_fence: None };
+    let open = TabletOpen { tablet, range, epoch, table: table.clone(), pin, age_hold: desired.age_hold, log_fence: None };
     match host.engine.open_tablet_checked(open, desired.manifest_epoch).await {
         Ok(opened) => {
             tracing::info!(tablet = tablet.0, epoch = epoch.0, table = table.name, "tablet opened");
-            host.registry.opened(opened, pin);
+            host.registry.opened(opened, desired);
         }
         Err(e) => {
             tracing::warn!(tablet = tablet.0, epoch = epoch.0, table = table.name, error = %e, "tablet cannot be opened");
@@ -193,6 +193,7 @@ async fn apply_assignment(host: &Host, tablet: &Tablet, assigned: &AssignedTable
         }
     }
     tablet.set_pin(assigned.desired.pin);
+    tablet.hold_ages(assigned.desired.age_hold);
     host.publish(tablet, &assigned.desired.runs).await?;
     for run in &assigned.desired.aborted {
         tablet.drop_staged(*run).await?;

@@ -7,10 +7,11 @@ use common::backoff::exponential_delay;
 use common::delta_sync::VersionedMap;
 use common::ids::{Epoch, ProcedureId, RunId, Seq, TabletId};
 use common::schema::Table;
+use common::time::Micros;
 use common::{Error, ErrorKind, Result};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use protocol::rpc::master::telemetry::TabletStorage;
-use protocol::rpc::master::{Maintained, SplitBy, SplitPoint, TabletReport, TabletState};
+use protocol::rpc::master::{DesiredTablet, Maintained, SplitBy, SplitPoint, TabletReport, TabletState};
 use protocol::rpc::tablet::Target;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -55,6 +56,7 @@ struct Slot {
     retry_at: Duration,
     /// Pin and dropped runs as they were last told to the tablet.
     pin: Option<Seq>,
+    age_hold: Option<Micros>,
     dropped: HashSet<RunId>,
     /// The same of its table, if it was told since it was opened.
     table: Option<Arc<Table>>,
@@ -217,11 +219,11 @@ impl Registry {
         self.note(id);
     }
 
-    /// It is open; `pin` is what it was opened with.
-    pub fn opened(&self, tablet: Tablet, pin: Option<Seq>) {
+    /// It is open; `desired` is what it was opened with.
+    pub fn opened(&self, tablet: Tablet, desired: &DesiredTablet) {
         self.change(tablet.id(), |slot| {
             slot.succeed(Phase::Open { tablet, busy: false });
-            slot.pin = pin;
+            (slot.pin, slot.age_hold) = (desired.pin, desired.age_hold);
         });
     }
 
@@ -294,6 +296,7 @@ impl Registry {
                     (slot.failures, slot.retry_at) = (0, Duration::ZERO);
                     (slot.asked, slot.found) = (assigned.desired.split, found.clone());
                     slot.flushed = slot.flushed.max(assigned.desired.flush);
+                    slot.age_hold = assigned.desired.age_hold;
                     (slot.pin, slot.table) = (assigned.desired.pin, Some(assigned.table.clone()));
                     slot.dropped = assigned.desired.aborted.iter().copied().collect();
                 }
@@ -367,6 +370,7 @@ impl Slot {
             failures,
             retry_at: Duration::ZERO,
             pin: None,
+            age_hold: None,
             dropped: HashSet::new(),
             table: None,
             asked: None,
@@ -396,7 +400,7 @@ impl Slot {
     /// Whether `assigned` says something that the open tablet has not been told.
     fn is_behind(&self, tablet: &Tablet, assigned: &AssignedTablet) -> bool {
         let desired = &assigned.desired;
-        self.pin != desired.pin
+        (self.pin, self.age_hold) != (desired.pin, desired.age_hold)
             || self.asked != desired.split
             || self.has_to_flush(assigned)
             || desired.runs.last().is_some_and(|(_, version)| *version > tablet.durable())

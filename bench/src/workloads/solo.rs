@@ -58,7 +58,15 @@ impl Place {
     }
 
     fn tablet(&self, life: u64) -> TabletOpen {
-        TabletOpen { tablet: TABLET, range: KeyRange::ALL, epoch: Epoch(life), table: self.table.clone(), pin: None, log_fence: None }
+        TabletOpen {
+            tablet: TABLET,
+            range: KeyRange::ALL,
+            epoch: Epoch(life),
+            table: self.table.clone(),
+            pin: None,
+            age_hold: None,
+            log_fence: None,
+        }
     }
 }
 

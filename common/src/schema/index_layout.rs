@@ -95,7 +95,7 @@ impl<'a> IndexLayout<'a> {
         layout.ok_or_else(|| Error::internal(format!("table '{}' is not an index", index.name)))
     }
 
-    /// Whether a search for null finds all such rows. It does not if cells expire, because expiry is not a change.
+    /// Whether a search for null finds all such rows. It does not if cells expire, because the index follows expiry with a delay.
     #[must_use]
     pub fn finds_nulls(&self) -> bool {
         self.of.expiry.is_empty()

@@ -33,7 +33,7 @@ impl TableSpec {
         restore!(description, lateness, append_only, compaction, subject, change_stream, metrics, history, indexes, undeclared,
             origin, column_order, strict_insert, read_only, read_replicas;
             notes, families, from;
-            name, key, columns, time_column, split_at, bigtable, constraints, renamed_columns, dropped_columns);
+            name, key, columns, time_column, split_at, bigtable, constraints, renamed_columns, dropped_columns, retention);
         if before.subject.is_some() && before.subject != target.subject {
             conflicts.insert("subject");
         }

@@ -4,6 +4,7 @@ mod columns;
 mod constraints;
 mod indexes;
 mod origin;
+mod retention;
 mod row_id;
 
 pub use constraints::{ColumnConstraints, Generated};
@@ -130,6 +131,9 @@ pub struct TableSpec {
     /// Rejects all writes, except erasures.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub read_only: bool,
+    /// The maximum age of all families, such as `90 days`. Reading a spec turns it into their GC rules.
+    #[serde(default, skip_serializing)]
+    pub retention: Option<String>,
 }
 
 impl Serialize for TableSpec {
@@ -141,7 +145,7 @@ impl Serialize for TableSpec {
 /// Wraps the derived code, so that every API accepts a metrics table without its fixed schema.
 impl<'de> Deserialize<'de> for TableSpec {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Self::deserialize(deserializer).map(Self::with_metrics_schema)
+        Self::deserialize(deserializer)?.with_metrics_schema().with_retention_as_rules().map_err(serde::de::Error::custom)
     }
 }
 
@@ -309,6 +313,7 @@ impl TableSpec {
             renamed_columns: BTreeMap::new(),
             dropped_columns: Vec::new(),
             strict_insert: false,
+            retention: None,
             read_only: false,
         }
     }

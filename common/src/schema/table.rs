@@ -401,6 +401,14 @@ impl Table {
         shown.filter_map(|f| f.gc.max_age()).min().map(Duration::from_secs).or_else(|| self.sample_max_age())
     }
 
+    /// A hash of the maximum age of each family; 0 if none has one. At one time and seq, equal hashes show equal rows.
+    #[must_use]
+    pub fn age_rules(&self) -> u64 {
+        let ages = self.families.iter().filter_map(|family| Some([u64::from(family.id.0), family.gc.max_age()?]));
+        let bytes: Vec<u8> = ages.flatten().flat_map(u64::to_le_bytes).collect();
+        if bytes.is_empty() { 0 } else { xxhash_rust::xxh3::xxh3_64(&bytes) }
+    }
+
     /// How late a row may be, from the spec; zero if it says nothing.
     #[must_use]
     pub fn lateness(&self) -> Duration {

@@ -89,6 +89,19 @@ impl VersionMap {
         self.combined(other, Ord::min)
     }
 
+    /// Whether some key has a lower seq than in `other`. A key that a map lacks has seq 0 in it.
+    #[must_use]
+    pub fn is_behind(&self, other: &Self) -> bool {
+        other.entries.iter().any(|(range, seq)| self.lowest(range) < *seq)
+    }
+
+    /// This version for the keys below `key`, and `rest` for the others.
+    #[must_use]
+    pub fn spliced(&self, key: &Bytes, rest: &Self) -> Self {
+        let (below, above) = (KeyRange::new(Bytes::new(), Some(key.clone())), KeyRange::new(key.clone(), None));
+        Self { entries: [self.within(&below).entries, rest.within(&above).entries].concat() }
+    }
+
     fn combined(&self, other: &Self, choose: fn(Seq, Seq) -> Seq) -> Self {
         let mut entries = Vec::new();
         for (range, own) in &self.entries {
@@ -312,5 +325,27 @@ mod tests {
         assert_eq!(VersionMap::default().lowest(&KeyRange::ALL), Seq::ZERO);
         let gap = VersionMap::from_ranges(vec![(KeyRange::new(key("m"), None), Seq(9))]);
         assert_eq!(gap.lowest(&KeyRange::ALL), Seq::ZERO);
+    }
+
+    /// The seq of each key of one byte below 8. `None` is a gap.
+    fn by_key(seqs: &[Option<u64>]) -> VersionMap {
+        let entries = (0_u8..).zip(seqs).filter_map(|(key, seq)| Some((KeyRange::prefix(&[key]), Seq((*seq)?))));
+        VersionMap::from_ranges(entries.collect())
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn versions_compare_and_splice_key_by_key_however_they_are_cut(
+            seqs in proptest::array::uniform2(proptest::array::uniform8(proptest::option::weighted(0.9, 0_u64..3))),
+            at in 0_u8..8,
+        ) {
+            let ([a, b], cut) = (seqs, usize::from(at));
+            let is_behind = a.iter().zip(&b).any(|(a, b)| a.unwrap_or(0) < b.unwrap_or(0));
+            let joined = |seqs: &[Option<u64>]| by_key(seqs).within(&KeyRange::ALL);
+            for (own, other) in [(by_key(&a), joined(&b)), (joined(&a), by_key(&b)), (joined(&a), joined(&b))] {
+                assert_eq!(own.is_behind(&other), is_behind);
+                assert_eq!(own.spliced(&vec![at].into(), &other).within(&KeyRange::ALL), joined(&[&a[..cut], &b[cut..]].concat()));
+            }
+        }
     }
 }

@@ -28,7 +28,7 @@ mod revision;
 mod strategy;
 mod timing;
 
-pub use crate::definition::{Distribution, RefreshMode};
+pub use crate::definition::{Distribution, Expired, RefreshMode};
 pub use dev_state::DevState;
 pub use format::FORMAT;
 pub(crate) use format::{first_sql_version, format_of};
@@ -92,6 +92,9 @@ pub struct Artifact {
     /// How it follows the changes of its inputs. It does not decide the rows, so it is no part of the fingerprint.
     #[serde(default, skip_serializing_if = "RefreshMode::is_auto")]
     pub refresh: RefreshMode,
+    /// The declared meaning of expiry. `keep` is compiled into `strategy`, `window` and `sql`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expired: Option<Expired>,
     /// How it is cut in time; `None`: it has no windows.
     pub window: Option<OutputWindow>,
     /// Columns of which no two rows hold the same; part of the row key.

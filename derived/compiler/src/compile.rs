@@ -6,7 +6,7 @@
 //! - `inputs`, `columns`, `keys`: the time range and columns read of each input, and whether its changes can be traced.
 //! - `append`, `self_reference`: rules for append tables without windows, and for tables that read themselves.
 //! - `deltas`: whether a definition has a delta plan.
-//! - `view`: rules for views.
+//! - `view`: rules for views. `lifetime_totals`: the rewrite of `expired: keep`.
 //! - `expectations`, `references`: data tests that need a query. `embedded_tests`: when they are part of the SQL.
 //! - `privacy`: propagation of privacy tags.
 //! - `fingerprint`, `functions`, `additive`: detect whether a change alters the table's rows.
@@ -24,6 +24,7 @@ mod fingerprint;
 mod functions;
 mod inputs;
 mod keys;
+mod lifetime_totals;
 mod output;
 mod privacy;
 mod pruning;
@@ -34,7 +35,7 @@ mod session;
 mod view;
 
 pub use column_type::stored_type;
-pub use deltas::delta_support;
+pub use deltas::{delta_plan, delta_support};
 pub use output::TIE_PART;
 pub use session::NewSession;
 
@@ -50,6 +51,7 @@ pub(crate) use session::{ParsedSql, Planner};
 use crate::analysis::bounds::{BoundsRequest, Reach, reaches};
 use crate::analysis::lineage::{self, ColumnRef, Lineage};
 use crate::artifact::{Artifact, DeltaSupport, OutputWindow, REVISION, RefreshMode, Strategy, Timing, format_of};
+use crate::definition::Expired;
 use crate::definition::problem::{KeyError, Problem};
 use crate::definition::{Definition, Late, Meaning, StrategySpec};
 use crate::time::window::Windows;
@@ -86,7 +88,7 @@ impl InputTable {
 }
 
 /// A definition that is parsed and rendered, but not yet resolved against its inputs.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Draft {
     pub file: String,
     pub yaml: String,
@@ -116,7 +118,9 @@ impl Draft {
     /// What is wrong, with its place.
     pub fn compile(&self, planner: &Planner, known: &BTreeMap<String, Arc<InputTable>>) -> Result<(Artifact, Tags), Problem> {
         self.check_tests(planner)?;
-        self.resolve(planner, known).map_err(|(key, message)| match key {
+        let keeps_totals = self.definition.expired == Some(Expired::Keep);
+        let resolved = if keeps_totals { self.resolve_totals(planner, known) } else { self.resolve(planner, known) };
+        resolved.map_err(|(key, message)| match key {
             "sql" => sql_problem(&self.sql_file, &self.yaml, &self.file, self.lines_before, &message),
             key => Problem::at_key(&self.file, &self.yaml, key, message),
         })
@@ -133,6 +137,19 @@ impl Draft {
             checked.map_err(|e| test_problem(&self.file, &self.yaml, &self.definition, at, &e.message))?;
         }
         Ok(())
+    }
+
+    fn resolve_totals(&self, planner: &Planner, known: &BTreeMap<String, Arc<InputTable>>) -> Result<(Artifact, Tags), KeyError> {
+        let refused = |why: &str| ("expired", format!("expired: keep: {why}; compute anything else in a view on the totals"));
+        planner.plan(&self.parsed).map_err(|e| ("sql", e.message))?;
+        let input = self.parsed.reads.first().and_then(|name| known.get(name)).ok_or_else(|| refused(lifetime_totals::SHAPE))?;
+        if input.derived && input.windows.is_none() {
+            return Err(refused(&format!("rows that leave {} count as deleted, so read the table whose rows expire", input.table.name)));
+        }
+        let (definition, parsed) =
+            lifetime_totals::rewrite(&self.definition, &self.parsed, planner, &input.table).map_err(|why| refused(&why))?;
+        let resolved = Self { definition, parsed, ..self.clone() }.resolve(planner, known)?;
+        if resolved.0.inputs.iter().all(|input| input.reach.is_bounded()) { Ok(resolved) } else { Err(refused(lifetime_totals::SHAPE)) }
     }
 
     fn resolve(&self, planner: &Planner, known: &BTreeMap<String, Arc<InputTable>>) -> Result<(Artifact, Tags), KeyError> {
@@ -182,8 +199,8 @@ impl Draft {
         let mut warnings = check::warnings(&plans.analyzed, &keys);
         warnings.extend(inputs::warnings(window.as_ref(), &inputs));
         warnings.extend(inputs::expiry(window.as_ref(), definition.eager, &inputs, &reads));
-        if !self.parsed.uses_run_time {
-            warnings.extend(inputs::expired_rows(window.as_ref(), driver.as_deref(), &inputs, &reads));
+        if window.is_some() {
+            warnings.extend(inputs::expired_rows(&inputs, &reads));
         }
         let timing = timing(definition);
         if let Some(schedule) = timing.schedule.as_ref().filter(|schedule| schedule.is_impossible()) {
@@ -213,6 +230,7 @@ impl Draft {
             inputs,
             strategy,
             refresh: definition.refresh,
+            expired: definition.expired,
             window,
             unique: match &definition.strategy {
                 StrategySpec::Merge(m) => m.key.clone(),
@@ -235,6 +253,12 @@ impl Draft {
             earlier: None,
             trial: None,
         };
+        if artifact.expired == Some(Expired::Drop) && !artifact.follows_expiry() {
+            return Err((
+                "expired",
+                "expired: drop has no effect on windows and appended rows: remove it, and limit windows with `keep`".into(),
+            ));
+        }
         artifact.fingerprint = fingerprint::of(&artifact, deciding).map_err(in_sql)?;
         if artifact.refresh == RefreshMode::Incremental {
             let inputs: Vec<_> = reads.iter().map(|input| &input.table).collect();

@@ -8,7 +8,7 @@
 //! - `source`, `connector`, `seed`, [`unit_test`]: the other kinds of project file.
 //! - [`yaml`], `positions`, [`problem`]: strict YAML reading, with errors at a line and column.
 //! - `refresh_mode`: the key `refresh`. `distribution`: the key `distribute`.
-//! - `export`: the key `exports`.
+//! - `export`: the key `exports`. `expired`: the key `expired`.
 //! - [`sql_object`]: the definitions that DDL statements create.
 //! - `template`: Jinja rendering of SQL.
 //! - [`fold`]: the merge strategy.
@@ -22,6 +22,7 @@
 
 mod connector;
 mod distribution;
+mod expired;
 mod export;
 pub mod file_ending;
 pub mod floats;
@@ -46,6 +47,7 @@ pub mod yaml;
 
 pub use connector::{ConnectorFile, identifier, parse_sources};
 pub use distribution::Distribution;
+pub use expired::Expired;
 pub use export::Export;
 pub use json_schema::{Format, json_schema};
 pub use parse::parse;
@@ -99,6 +101,8 @@ pub struct Definition {
     /// How the table follows the changes of its inputs. Changing it keeps the table and its fingerprint. Default: `auto`.
     #[serde(default)]
     pub refresh: RefreshMode,
+    /// Whether the results of expired input rows leave a table without windows. The default of a new table is `drop`.
+    pub expired: Option<Expired>,
     /// Divides the table into time windows, which are computed separately. Requires `time_column`.
     pub window: Option<WindowSpec>,
     /// The output column, a timestamp or a date, that assigns each row to a window.

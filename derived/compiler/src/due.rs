@@ -19,6 +19,7 @@
 //! - `stretch`: skips over consecutive windows with the same state.
 //! - `group`: batches windows into runs.
 
+mod clock;
 mod decider;
 mod frontier;
 mod frozen;
@@ -36,6 +37,7 @@ use protocol::catalog::Catalog;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub use clock::{REQUEST_PREFIX, TableClock, request_key};
 pub use decider::Decider;
 pub use frontier::{Progress, ProgressInputs};
 pub use frozen::{frozen, frozen_until, why_frozen};

@@ -53,7 +53,7 @@ impl Meter {
     /// Checks that there is room for an intermediate result.
     pub fn fits(&self, bytes: usize) -> Result<()> {
         if self.bytes.load(Relaxed).saturating_add(bytes) > self.budget.bytes {
-            return Err(Abandoned::OverBudget(format!("it would hold more than {} bytes in memory", self.budget.bytes)));
+            return Err(Abandoned::TooLarge(format!("it would hold more than {} bytes in memory", self.budget.bytes)));
         }
         Ok(())
     }

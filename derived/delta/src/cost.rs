@@ -3,7 +3,7 @@
 use crate::inputs::{AccessPaths, Path};
 use crate::provenance::Sources;
 use crate::state;
-use crate::tree::{Aggregate, Join, JoinKind, NodeId, Operator, Scalar, Scan, Tree, Window};
+use crate::tree::{Aggregate, Join, JoinKind, NodeId, Operator, Scalar, Scan, Tree, Window, position_of};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -13,6 +13,11 @@ const SELECTIVITY: f64 = 0.5;
 const TYPICAL_KEYS: f64 = 4.0;
 /// The most rows that are read in place of one stored group.
 const MAX_SMALL_GROUP_ROWS: f64 = 64.0;
+
+/// A key with more rows than this is narrowed by a range, even if its rows are not stored in that order.
+const MAX_UNNARROWED_ROWS: f64 = 1000.0;
+/// The rows that a computed key is assumed to have.
+const COMPUTED_KEY: Linear = Linear { fixed: 0.0, per_key: 10.0 };
 
 /// A number of rows that depends on the number of keys.
 #[derive(Clone, Copy, Debug, Default)]
@@ -101,7 +106,16 @@ impl<'a> Costs<'a> {
     }
 
     fn compute(&self, node: NodeId, columns: &[usize]) -> Cost {
+        let (arranged, inverses) = (&self.tree.nodes[node].arranged_by, &self.tree.nodes[node].inverses);
+        let by_computed_key = Cost { read: COMPUTED_KEY, path: Path::Index, ..Cost::free(COMPUTED_KEY) };
         match &self.tree.nodes[node].operator {
+            _ if !arranged.is_empty() && arranged.iter().all(|column| columns.contains(column)) => by_computed_key,
+            Operator::Project { columns: values, .. }
+                if columns.iter().any(|column| inverses.contains_key(column))
+                    && columns.iter().all(|column| position_of(&values[*column].logical).is_none()) =>
+            {
+                by_computed_key
+            }
             Operator::Scan(scan) => self.scan(node, scan, columns),
             Operator::Constant(_) => Cost::free(Linear::fixed(1.0)),
             Operator::Filter { input, .. } => {
@@ -214,7 +228,30 @@ impl<'a> Costs<'a> {
     /// Whether row keys find the rows of a group, and they are few. Such groups need not be stored.
     pub fn has_small_groups(&self, aggregate: &Aggregate) -> bool {
         let group = self.of(aggregate.input, &aggregate.groups);
-        !aggregate.groups.is_empty() && group.path == Path::Key && group.read.at(1.0) <= MAX_SMALL_GROUP_ROWS
+        let is_sliced = group.lookups.iter().any(|(table, _)| self.paths.is_sliced(table));
+        !aggregate.groups.is_empty() && !is_sliced && group.path == Path::Key && group.read.at(1.0) <= MAX_SMALL_GROUP_ROWS
+    }
+
+    /// Whether a table below a node stores the rows of each key of `columns` in the order of `column`.
+    pub fn is_ordered(&self, node: NodeId, columns: &[usize], column: usize) -> bool {
+        match &self.tree.nodes[node].operator {
+            Operator::Scan(scan) => {
+                let names: Vec<String> = columns.iter().map(|column| scan.columns[*column].clone()).collect();
+                self.paths.is_ordered(&scan.table, &names, &scan.columns[column])
+            }
+            Operator::Filter { input, .. } => self.is_ordered(*input, columns, column),
+            Operator::Project { input, columns: values } => {
+                let source = |column: &usize| position_of(&values[*column].logical);
+                let found = columns.iter().map(source).collect::<Option<Vec<_>>>().zip(source(&column));
+                found.is_some_and(|(columns, column)| self.is_ordered(*input, &columns, column))
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether a lookup by keys of `columns` should also ask for ranges of `column`.
+    pub fn prefers_spans(&self, node: NodeId, columns: &[usize], column: usize) -> bool {
+        columns.is_empty() || self.is_ordered(node, columns, column) || self.of(node, columns).rows.at(1.0) > MAX_UNNARROWED_ROWS
     }
 
     /// Whether a lookup of a window should first find the partitions of its rows by other columns.
@@ -264,6 +301,11 @@ impl<'a> Costs<'a> {
                     look_up(id, &groups, below);
                     // A value such as a maximum rarely changes what it is compared with. If it does, the budget ends the step.
                     if groups.is_empty() { 0.0 } else { below }
+                }
+                // The first change of a partition without a stored edge reads its few rows, which may need an index.
+                Operator::Window(window) if window.edge.is_some() => {
+                    look_up(window.input, &window.partition, if window.partition.is_empty() { 0.0 } else { below.min(f64::EPSILON) });
+                    below
                 }
                 Operator::Window(window) if window.partition.is_empty() => look_up(window.input, &[], below.min(1.0)),
                 Operator::Window(window) => look_up(window.input, &window.partition, below),

@@ -40,8 +40,10 @@ impl From<Unsupported> for DataFusionError {
 /// The reason why a step gave no result. The caller rebuilds the table, because only a rebuild may fail a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Abandoned {
-    /// The step would read more rows or hold more bytes than its budget allows.
+    /// The step would read more rows than its budget allows.
     OverBudget(String),
+    /// The step would hold more bytes than its budget allows. Several smaller steps may fit.
+    TooLarge(String),
     /// The stored state contradicts the inputs: a count is negative, or a removed row is missing. The rebuild is a repair.
     Inconsistent(String),
     /// A read or an expression failed. The text can quote a value of a row.
@@ -50,7 +52,7 @@ pub enum Abandoned {
 
 impl fmt::Display for Abandoned {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::OverBudget(reason) | Self::Inconsistent(reason) | Self::Failed(reason)) = self;
+        let (Self::OverBudget(reason) | Self::TooLarge(reason) | Self::Inconsistent(reason) | Self::Failed(reason)) = self;
         f.write_str(reason)
     }
 }

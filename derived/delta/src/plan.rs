@@ -1,22 +1,27 @@
 //! Delta plans: the entry points of the crate.
 
 use crate::budget::Budget;
+use crate::clock::Binding;
 use crate::cost::Costs;
 use crate::error::{Result, Unsupported};
 use crate::eval::Evaluator;
+use crate::eval::{linear, ticks};
 use crate::inputs::{Access, AccessPaths, Inputs, Path};
+use crate::layout::{self, Layout};
 use crate::lower::lower;
 use crate::prepare::prepare;
 use crate::probe::Probe;
 use crate::rows::pick;
 use crate::state::{self, StateEdits, StateReader};
-use crate::tree::{NodeId, Tree};
+use crate::tree::{Edge, Operator, Tree, Window};
 use crate::upstream::Upstream;
 use crate::weighted::Weighted;
+use common::time::Micros;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
+use futures::stream::{BoxStream, StreamExt};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
@@ -52,7 +57,7 @@ pub struct OpenStep<'a> {
     /// See [`Step::rows`].
     pub rows: Weighted,
     evaluator: Evaluator<'a>,
-    root: NodeId,
+    tree: &'a Tree,
 }
 
 impl OpenStep<'_> {
@@ -62,7 +67,15 @@ impl OpenStep<'_> {
     /// As [`DeltaPlan::step`].
     pub async fn lookup(&self, samples: &RecordBatch, columns: &[usize]) -> Result<Weighted> {
         let probe = Probe::new(columns.to_vec(), &pick(samples, columns), samples.num_rows())?;
-        self.evaluator.lookup(self.root, &probe).await?.with_schema(self.rows.batch().schema_ref())
+        self.evaluator.lookup(self.tree.root, &probe).await?.with_schema(self.rows.batch().schema_ref())
+    }
+
+    /// As [`DeltaPlan::next_tick`]. A step that has changed nothing also reads ahead, up to `horizon`, for the next row that crosses a bound.
+    ///
+    /// # Errors
+    /// As [`DeltaPlan::step`].
+    pub async fn next_tick(&self, now: Micros, horizon: Micros) -> Result<Micros> {
+        ticks::next_crossing(self.tree, now, if self.evaluator.is_quiet() { horizon } else { now }, &self.evaluator).await
     }
 
     /// Ends the step.
@@ -90,11 +103,9 @@ impl DeltaPlan {
     ///
     /// # Errors
     /// The reason why the query can only be recomputed.
-    pub fn of(optimized: &LogicalPlan, session: &SessionState) -> Result<Self, Unsupported> {
+    pub fn of(optimized: &LogicalPlan, session: &SessionState, layout: Layout) -> Result<Self, Unsupported> {
         let mut tree = lower(prepare(optimized.clone(), session)?, session)?;
-        for node in &mut tree.nodes {
-            node.is_stateful = state::handles(node);
-        }
+        layout::choose(&mut tree, layout);
         let mut plan = Self { tree, stamp: 0, result_lookup: None };
         plan.stamp = xxh3_64(format!("{RULES_VERSION} {} {plan:#}", state::FORMAT_VERSION).as_bytes());
         Ok(plan)
@@ -112,10 +123,40 @@ impl DeltaPlan {
         self.stamp
     }
 
-    /// The optimized plan of the whole result, with the tie-breaking and the exact sums of steps. It must not be optimized again.
+    /// The same plan with the time that a rebuild gives to the clock. Steps take theirs from their inputs.
     #[must_use]
-    pub fn logical(&self) -> &LogicalPlan {
-        &self.tree.logical
+    pub fn at(mut self, time: Micros, session: &SessionState) -> Self {
+        self.tree.binding = Some(Binding { time, properties: session.execution_props().clone() });
+        self
+    }
+
+    /// The optimized plan of the whole result, with the tie-breaking and the exact sums of steps. It must not be optimized again.
+    ///
+    /// # Errors
+    /// The clock cannot be replaced by its time.
+    pub fn logical(&self) -> Result<LogicalPlan> {
+        Ok(self.tree.substitute(self.tree.logical.clone(), |_, _| Ok(None))?)
+    }
+
+    /// The next time at which the clock may change the result.
+    #[must_use]
+    pub fn next_tick(&self, now: Micros) -> Micros {
+        if self.tree.has_clock() { ticks::next_term_change(&self.tree, now) } else { Micros::MAX }
+    }
+
+    /// The changes of the result as the filters and projections above its last aggregate move from one time to another.
+    ///
+    /// They come in pages of stored groups, so memory does not limit their number. Later steps name the new time as
+    /// [`crate::ClockMove::output`]. `None` if the plan has another form, or the move changes nothing there.
+    pub fn move_output<'a>(&'a self, state: &'a dyn StateReader, times: [Micros; 2]) -> Option<BoxStream<'a, Result<Weighted>>> {
+        let (chain, below) = self.tree.output_chain();
+        chain.iter().flat_map(|node| &self.tree.nodes[*node].clock_uses).find_map(|usage| usage.first_change(&times))?;
+        let moved = move |groups: Result<Weighted>| {
+            let groups = groups?;
+            let at = |time| chain.iter().rev().try_fold(groups.clone(), |rows, node| linear::apply(&self.tree.nodes[*node], &rows, time));
+            at(times[1])?.minus(&at(times[0])?)?.with_schema(&self.schema())
+        };
+        Some(state::pages(&self.tree, below, state)?.map(moved).boxed())
     }
 
     /// The columns that the plan reads, by table.
@@ -167,11 +208,12 @@ impl DeltaPlan {
     ) -> Result<OpenStep<'a>> {
         let mut evaluator = Evaluator::new(&self.tree, session, inputs, state, budget);
         let rows = evaluator.run().await?.with_schema(&self.schema())?;
-        Ok(OpenStep { rows, evaluator, root: self.tree.root })
+        Ok(OpenStep { rows, evaluator, tree: &self.tree })
     }
 
     /// The query's columns, all nullable.
-    fn schema(&self) -> SchemaRef {
+    #[must_use]
+    pub fn schema(&self) -> SchemaRef {
         let fields = self.tree.logical.schema().fields().iter().map(|field| field.as_ref().clone().with_nullable(true));
         Arc::new(Schema::new(fields.collect::<Vec<_>>()))
     }
@@ -182,6 +224,11 @@ impl fmt::Display for DeltaPlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (id, node) in self.tree.nodes.iter().enumerate() {
             write!(f, "{id} {:?}: {}{}", node.operator.inputs(), node.description, if node.is_stateful { ", stored" } else { "" })?;
+            match node.operator {
+                Operator::Window(Window { edge: Some(Edge::First(rows)), .. }) => write!(f, ", first {rows} stored")?,
+                Operator::Window(Window { edge: Some(Edge::Last), .. }) => write!(f, ", last stored")?,
+                _ => node.arranged_by.iter().try_for_each(|column| write!(f, ", stored by c{column}"))?,
+            }
             if f.alternate() {
                 node.schema.fields().iter().try_for_each(|field| write!(f, " | {}", field.data_type()))?;
             }
@@ -201,5 +248,9 @@ impl AccessPaths for EveryIndex<'_> {
             return access;
         }
         Access { path: Path::Index, rows_per_key: ASSUMED_ROWS_PER_KEY, ..access }
+    }
+
+    fn is_sliced(&self, table: &str) -> bool {
+        self.0.is_sliced(table)
     }
 }

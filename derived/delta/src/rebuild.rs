@@ -5,16 +5,19 @@ use crate::error::Result;
 use crate::inputs::AccessPaths;
 use crate::plan::DeltaPlan;
 use crate::state::{MemoryState, Rebuild};
-use crate::tree::{NodeId, Operator};
+use crate::tree::{Node, NodeId, Operator};
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::collect;
+
+/// The most rows of an input that are copied without a declaration: to an automatic index, or by a computed key.
+pub const MAX_COPIED_ROWS: u64 = 100_000_000;
 
 impl DeltaPlan {
     /// Whether steps keep state. Otherwise a rebuild only has to run [`Self::logical`].
     #[must_use]
     pub fn has_state(&self) -> bool {
-        self.tree.nodes.iter().any(|node| node.is_stateful)
+        self.tree.nodes.iter().any(Node::has_state)
     }
 
     /// Starts a rebuild, which holds at most `memory_bytes` of intermediate results.
@@ -24,14 +27,16 @@ impl DeltaPlan {
     /// # Errors
     /// The reason why the table can have no state.
     pub fn rebuild(&self, paths: Option<&dyn AccessPaths>, memory_bytes: usize) -> Result<Rebuild<'_>> {
-        let nodes: Vec<NodeId> = (0..self.tree.nodes.len()).filter(|&node| self.tree.nodes[node].is_stateful).collect();
-        // Windows are built separately, so they cannot share that choice.
-        let costs = paths.filter(|_| self.tree.windowed.is_empty()).map(|paths| Costs::new(&self.tree, paths));
+        let nodes: Vec<NodeId> = (0..self.tree.nodes.len()).filter(|&node| self.tree.nodes[node].has_state()).collect();
+        // Windows are built separately, so they cannot share that choice. A tick can need all groups.
+        let costs = paths.filter(|_| self.tree.windowed.is_empty() && !self.tree.has_clock()).map(|paths| Costs::new(&self.tree, paths));
         let has_small_groups = |node: NodeId| match (&costs, &self.tree.nodes[node].operator) {
             (Some(costs), Operator::Aggregate(aggregate)) => costs.has_small_groups(aggregate),
             _ => false,
         };
-        Rebuild::new(&self.tree, &nodes, &has_small_groups, memory_bytes)
+        let is_too_large =
+            |node: NodeId| paths.is_some_and(|paths| Costs::new(&self.tree, paths).of(node, &[]).read.fixed > MAX_COPIED_ROWS as f64);
+        Rebuild::new(&self.tree, &nodes, &has_small_groups, &is_too_large, memory_bytes)
     }
 
     /// Runs a whole rebuild in this process. Returns the plan of the result, which must not be optimized again, and the state.

@@ -1,5 +1,7 @@
 //! The operator tree of a delta plan. Columns are identified by position, and equal subplans share one node.
 
+use crate::clock::Binding;
+use crate::threshold::Threshold;
 use crate::window_scope::WindowedGroups;
 use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
@@ -27,6 +29,10 @@ pub(crate) struct Tree {
     pub origins: HashMap<LogicalPlan, NodeId>,
     /// The aggregates that keep their state by window.
     pub windowed: HashMap<NodeId, WindowedGroups>,
+    /// The part of `logical` that has the columns of a node, where there is one.
+    pub subplans: HashMap<NodeId, LogicalPlan>,
+    /// The time of a rebuild, if the plan uses the clock.
+    pub binding: Option<Binding>,
 }
 
 #[derive(Debug)]
@@ -38,6 +44,21 @@ pub(crate) struct Node {
     pub description: String,
     /// Whether `state` evaluates the node. Other aggregates and top-k nodes are recomputed from their inputs.
     pub is_stateful: bool,
+    /// Only filters and projections have any. Their expressions then take the clock as a last column.
+    pub clock_uses: Vec<ClockUse>,
+    /// The computed columns of a projection that a range of an input column decides.
+    pub inverses: BTreeMap<usize, Threshold>,
+    /// The computed columns by which the state holds a copy of the node's rows.
+    pub arranged_by: Vec<usize>,
+}
+
+/// One place at which an expression reads the clock.
+#[derive(Debug)]
+pub(crate) struct ClockUse {
+    /// The clock is their only column. While they keep their values, so does the expression.
+    pub terms: Vec<Arc<dyn PhysicalExpr>>,
+    /// With it, only the rows that the threshold passes are affected. Without, all are.
+    pub threshold: Option<Threshold>,
 }
 
 #[derive(Debug)]
@@ -141,6 +162,32 @@ pub(crate) struct Window {
     pub input: NodeId,
     pub partition: Vec<usize>,
     pub calls: Vec<Arc<dyn WindowExpr>>,
+    /// On the columns of `input`.
+    pub order: Vec<logical::SortExpr>,
+    /// One for each call. `None` if one of them may read its whole partition.
+    pub shapes: Option<Vec<Shape>>,
+    /// The rows of each large partition that the state holds.
+    pub edge: Option<Edge>,
+}
+
+/// The rows that a window function call reads.
+#[derive(Debug)]
+pub(crate) enum Shape {
+    /// `row_number` or `rank`: only the number of earlier rows.
+    Number { by_peers: bool },
+    /// So many rows on each side. A shift returns the argument of the farthest one, or null.
+    Local { back: i64, ahead: i64, is_shift: bool },
+    /// All earlier rows, through the state of an aggregate.
+    Running { function: Arc<AggregateFunctionExpr>, by_peers: bool },
+}
+
+/// One end of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Edge {
+    /// The first rows, because a filter drops all with a higher number than this.
+    First(i64),
+    /// The last rows, where new ones usually arrive.
+    Last,
 }
 
 /// The first `fetch` rows of its input. The order has every column, so only identical rows tie.
@@ -205,6 +252,13 @@ impl Operator {
     }
 }
 
+impl Node {
+    /// Whether a rebuild stores anything for it.
+    pub fn has_state(&self) -> bool {
+        self.is_stateful || !self.arranged_by.is_empty() || matches!(&self.operator, Operator::Window(window) if window.edge.is_some())
+    }
+}
+
 impl Tree {
     /// The number of a node's columns.
     pub fn width(&self, node: NodeId) -> usize {
@@ -238,7 +292,7 @@ impl Tree {
 
     /// Replaces the outermost aggregates and top-k sorts for which `replace` gives a plan. `plan` is a part of [`Self::logical`].
     ///
-    /// `replace` gets the node and its subplan, and must keep the subplan's schema.
+    /// `replace` gets the node and its subplan, and must keep the subplan's schema. The result has the time of the rebuild.
     pub fn substitute(
         &self,
         plan: LogicalPlan,
@@ -251,6 +305,34 @@ impl Tree {
                 None => Transformed::no(part),
             })
         });
-        Ok(replaced?.data)
+        let replaced = replaced?.data;
+        if let Some(binding) = &self.binding { binding.apply(replaced) } else { Ok(replaced) }
+    }
+
+    /// Whether any node reads the clock.
+    pub fn has_clock(&self) -> bool {
+        self.nodes.iter().any(|node| !node.clock_uses.is_empty())
+    }
+
+    /// The filters and projections from the root down, and the node below them.
+    pub fn output_chain(&self) -> (Vec<NodeId>, NodeId) {
+        let (mut chain, mut node) = (Vec::new(), self.root);
+        while let Operator::Filter { input, .. } | Operator::Project { input, .. } = self.nodes[node].operator {
+            chain.push(std::mem::replace(&mut node, input));
+        }
+        (chain, node)
+    }
+
+    /// A plan with the rows of a node, under its positional names. `None` if `logical` has no such part.
+    pub fn plan_of(&self, node: NodeId) -> Option<LogicalPlan> {
+        let (input, values) = match (self.subplans.get(&node), &self.nodes[node].operator) {
+            (Some(plan), _) => (plan.clone(), plan.schema().columns().into_iter().map(Expr::Column).collect::<Vec<_>>()),
+            (None, Operator::Project { input, columns }) => {
+                (self.plan_of(*input)?, columns.iter().map(|value| value.logical.clone()).collect())
+            }
+            (None, _) => return None,
+        };
+        let named = values.into_iter().enumerate().map(|(at, value)| value.alias(column_name(at))).collect();
+        logical::Projection::try_new(named, Arc::new(input)).ok().map(LogicalPlan::Projection)
     }
 }

@@ -19,6 +19,7 @@ use xxhash_rust::xxh3::xxh3_64;
 impl DeltaPlan {
     /// The same plan for the windows of `scope`. Its steps leave the state of other windows alone, and their result rows are arbitrary.
     ///
+    /// Its layout must not be [`crate::Layout::Full`].
     /// `definition` identifies the SQL. `is_traced` tells the tables whose changes cause a run only where they can alter the result.
     #[must_use]
     pub fn in_windows(

@@ -14,7 +14,7 @@ pub use crate::ops::audit::{Audited, AuditedTest, audit};
 pub use crate::ops::commands::{
     BackfillOptions, UnderWayView, backfill, cancel, invalidate, pause, release, table_of, under_way, under_way_of,
 };
-pub use crate::ops::describe::{Rendered, explain, lineage, render};
+pub use crate::ops::describe::{Rendered, explain, lineage, render, why_no_deltas};
 pub use crate::ops::table_diff::{Differences, Example, diff, tables_apart};
 pub use crate::ops::verify::{Repair, Verified};
 pub use crate::states::{DiffSide, SeedStatus, TableState, VerifyState};

@@ -2,24 +2,23 @@
 //!
 //! - `column` casts an output column to its stored type.
 //! - `interval` converts intervals and durations.
-//! - `key_hash` groups the rows of a table by an inferred key.
 //! - `output` holds the encoded rows.
 //! - `tie_break` numbers equal rows.
 
 mod column;
 mod interval;
-mod key_hash;
 mod output;
 mod tie_break;
 
+pub use cluster_client::rows::key_hash::KeyHash;
 pub use column::TypedColumn;
-pub use key_hash::KeyHash;
 pub use output::{Output, OutputCell, OutputRow};
 pub use tie_break::{has_tie_break, with_ordinal};
 
 use crate::run_spec::RunSpec;
 use arrow::array::RecordBatch;
 use bytes::Bytes;
+use cluster_client::rows::key_hash::ROW_HASH_BYTES;
 use common::edit::EditCell;
 use common::ids::{FamilyId, RunId};
 use common::key::{PartCodec, check_key};
@@ -28,7 +27,6 @@ use common::time::{DAY_MICROS, Micros, TimeRange};
 use common::value::{Value, ValueType};
 use common::{Error, Result};
 use derived::artifact::OutputWindow;
-use key_hash::ROW_HASH_BYTES;
 use output::hash_of;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
@@ -182,7 +180,7 @@ impl<'a> Encoder<'a> {
         hash.copy_from_slice(&identity.finalize()[..TIE_HASH_BYTES]);
         let (key_hash, length) = match layout {
             [] => (None, TIE_HASH_BYTES),
-            _ => (Some(KeyHash::of_row(layout, row)), ROW_HASH_BYTES),
+            _ => (Some(hash_of_row(layout, row)), ROW_HASH_BYTES),
         };
         let start = key_hash.as_ref().map_or(&[][..], |hash| &hash.0[..]);
         let mut tie = [start, &hash[..length], &0_u32.to_be_bytes()[..]].concat();
@@ -341,6 +339,12 @@ impl Columns {
 pub fn type_of(table: &Table, name: &str) -> Result<ValueType> {
     let part = table.key_part(name).map(|(_, p)| p.codec.ty);
     part.or_else(|| table.column(name).map(|c| c.ty)).ok_or_else(|| Error::invalid(format!("column '{name}' is not declared")))
+}
+
+/// The hash of the inferred key of one row.
+#[must_use]
+pub fn hash_of_row(columns: &[TypedColumn], row: usize) -> KeyHash {
+    KeyHash::of_cells(columns.iter().map(|column| column.cell(row, &mut [0; 8]).map(|cell| cell.to_vec())))
 }
 
 #[cfg(test)]

@@ -4,12 +4,12 @@
 //! gateway derives from the same table states.
 
 use crate::execute::executor::Outcome;
-use crate::refresh::{DELTA_LABEL, REPAIR_REASON};
 use crate::states::TableState;
 use crate::status::shared_state::SharedState;
 use cluster_client::Cluster;
 use common::metrics::{Collector, Counter, Histogram, JOB_BUCKETS, Samples, collect, counter, counters, histogram};
 use common::{Error, Reason};
+use protocol::catalog::RunMethod;
 use protocol::catalog::table_state;
 use protocol::environment::{self, NEXT};
 use std::cmp::Reverse;
@@ -21,8 +21,8 @@ use std::time::Duration;
 const MAX_LABELLED_TABLES: usize = 200;
 /// The states that are exported even if no table has them.
 const STATES: [&str; 7] = ["fresh", "due", "waiting", "running", "failed", "paused", "broken"];
-/// The start of a run's path, and its label value. The first match counts.
-const PATHS: [(&str, &str); 4] = [(DELTA_LABEL, "delta"), ("by key", "keys"), ("new rows", "append"), ("", "whole")];
+/// The values of the label `path`.
+const PATHS: [&str; 4] = ["delta", "keys", "append", "whole"];
 
 static RUNS: LazyLock<Runs> = LazyLock::new(|| {
     let family = counters::<1>("stele_derived_runs", "Runs of derived tables that this process has finished");
@@ -34,7 +34,7 @@ static RUNS: LazyLock<Runs> = LazyLock::new(|| {
         worker_lost: retries.get_or_create_owned(&[("cause", "worker_lost")]),
         ok: family.get_or_create_owned(&[("outcome", "ok")]),
         error: family.get_or_create_owned(&[("outcome", "error")]),
-        by_path: PATHS.map(|(_, path)| paths.get_or_create_owned(&[("path", path)])),
+        by_path: PATHS.map(|path| paths.get_or_create_owned(&[("path", path)])),
         repairs: counter("stele_derived_repairs", "Runs that rebuilt a table because its rows or its state contradicted its inputs"),
         seconds: histogram("stele_derived_run_duration_seconds", "Duration of runs of derived tables", JOB_BUCKETS),
     }
@@ -56,7 +56,7 @@ struct Runs {
 pub fn count_run(outcome: &Outcome, duration: Duration) {
     match outcome {
         Outcome::Published(record) => {
-            count_path(&record.path);
+            count_method(record.method.unwrap_or(RunMethod::Whole));
             RUNS.distributed.inc_by(u64::from(record.is_distributed()));
             RUNS.ok.inc()
         }
@@ -72,13 +72,16 @@ pub fn count_retry(error: &Error) {
     retries.inc();
 }
 
-fn count_path(path: &str) {
-    if let Some((_, runs)) = PATHS.iter().zip(&RUNS.by_path).find(|((start, _), _)| path.starts_with(start)) {
-        runs.inc();
-    }
-    if path.split(": ").nth(1) == Some(REPAIR_REASON) {
-        RUNS.repairs.inc();
-    }
+fn count_method(method: RunMethod) {
+    let [delta, keys, append, whole] = &RUNS.by_path;
+    let runs = match method {
+        RunMethod::Delta => delta,
+        RunMethod::Keys | RunMethod::Prefixes => keys,
+        RunMethod::NewRows => append,
+        RunMethod::AddedColumns | RunMethod::Repair | RunMethod::Whole => whole,
+    };
+    runs.inc();
+    RUNS.repairs.inc_by(u64::from(method == RunMethod::Repair));
 }
 
 /// Exports the health of all derived tables until the result is dropped. A runner of a single table does not see the whole cluster,

@@ -7,7 +7,7 @@ use common::schema::Table;
 use common::time::Micros;
 use common::version::{RangeSet, VersionMap};
 use derived::artifact::{Artifact, OutputWindow, Query};
-use protocol::catalog::DeltaState;
+use protocol::catalog::{DeltaState, TimeCursors};
 use query::Footprint;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -51,6 +51,9 @@ pub struct RunSpec {
     pub waited_for: Vec<String>,
     /// The scheduled time that its SQL uses.
     pub run_time: Option<Micros>,
+    /// The times that a delta reaches. `None` if the table does not follow expiry.
+    #[serde(default)]
+    pub times: Option<TimeCursors>,
     /// It surely reads few rows.
     pub small: bool,
     /// The columns of the inferred key by which the table's rows are stored; empty if there are none. The pipeline fills them in.
@@ -145,6 +148,7 @@ impl RunSpec {
             mixed_with: Vec::new(),
             waited_for: Vec::new(),
             run_time: None,
+            times: None,
             small: true,
             is_dry_run: false,
             attempt: Attempt::default(),
@@ -165,6 +169,36 @@ impl RunSpec {
     #[must_use]
     pub fn has_cursors(&self) -> bool {
         !self.inputs.is_empty() && self.inputs.iter().all(|input| input.since.is_some())
+    }
+
+    /// The times for which the stored rows stand.
+    #[must_use]
+    pub fn last_times(&self) -> TimeCursors {
+        self.delta.as_ref().and_then(|delta| delta.times).unwrap_or_default()
+    }
+
+    /// The time at which a delta judges the ages of rows.
+    #[must_use]
+    pub fn aged_at(&self) -> Option<Micros> {
+        self.times?.aged_at
+    }
+
+    /// The times at which the old and the new rows of an input are judged, if they expire.
+    #[must_use]
+    pub fn ages(&self, input: &PinnedInput) -> Option<(Micros, Micros)> {
+        input.table.max_age().and(self.last_times().aged_at).zip(self.aged_at())
+    }
+
+    /// Whether rows of an input may have been written, or have expired, since its cursor.
+    #[must_use]
+    pub fn has_moved(&self, input: &PinnedInput) -> bool {
+        input.since.as_ref() != Some(&input.version) || self.ages(input).is_some_and(|(from, to)| from < to)
+    }
+
+    /// Whether the delta plan decides when the clock makes the table due.
+    #[must_use]
+    pub fn ticks(&self) -> bool {
+        self.artifact.uses_run_time && self.artifact.timing.schedule.is_none()
     }
 
     /// Whether the table may have hidden state rows at the version `base`.

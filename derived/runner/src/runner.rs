@@ -160,6 +160,9 @@ impl Runner {
     /// Continues a wait until it ends, no further progress is possible, or `wait` has passed without progress.
     /// Returns the pending tables that lag behind their own inputs.
     pub async fn catch_up(&self, goal: &mut CatchUp, wait: Duration) -> Vec<Arc<TableStatus>> {
+        if goal.has_requests() {
+            self.shared.decide_all();
+        }
         while goal.pending().next().is_some() {
             let before = goal.pending().len();
             let status =

@@ -5,7 +5,9 @@ use crate::gate;
 use access_policy::{Right, TableAccess};
 use cluster_client::VersionToken;
 use cluster_client::rows::json::JsonRows;
+use cluster_client::rows::key_hash::inferred_key;
 use common::row::{Columns, ReadSpec, Row};
+use common::schema::Column;
 use common::schema::{Table, TableKind};
 use common::version::VersionMap;
 use common::{Error, Result};
@@ -133,6 +135,12 @@ impl TableReader {
     /// The policy, if it hides anything. Then [`Self::read`] is the only allowed way to read.
     pub fn restriction(&self) -> Option<&TableAccess> {
         self.access.as_deref().filter(|access| access.is_restricted())
+    }
+
+    /// The columns of the table's inferred key. There are none if the caller sees one of them masked, or not at all.
+    pub fn inferred_key(&self, app: &App) -> Vec<&Column> {
+        let is_clear = |column: &&Column| self.restriction().is_none_or(|access| access.is_clear(&column.name));
+        inferred_key(&app.cluster.catalog(), self.rows.table()).filter(|columns| columns.iter().all(is_clear)).unwrap_or_default()
     }
 
     /// Audits a read of these columns.

@@ -9,6 +9,7 @@ pub use plain_key::{key_spec, plain_key};
 
 use bytes::Bytes;
 use cluster_client::rows::json::{JsonRows, Shape};
+use cluster_client::rows::key_hash::KeyHash;
 use cluster_client::rows::projection::Projection;
 use cluster_client::rows::ranges::{KeyPartConstraint, key_ranges};
 use cluster_client::rows::values::{from_text, shown, stored_key_part};
@@ -76,7 +77,9 @@ impl RowQuery {
         if let Some(part) = missing {
             return Err(Error::invalid(format!("key part '{}' is missing: one row needs all of them", part.name)));
         }
-        if !rows.table().key.is_empty() && rows.table().key.iter().all(|part| part.hidden) {
+        if !params.inferred_key().is_empty() {
+            parser.inferred_range()?;
+        } else if !rows.table().key.is_empty() && rows.table().key.iter().all(|part| part.hidden) {
             return Err(Error::invalid(format!("table '{}' has no key: read it with SQL, or scan …/rows", rows.table().name)));
         }
         if rows.table().key.is_empty() && params.part(Table::ROW_KEY).is_none() {
@@ -177,6 +180,7 @@ impl Parser<'_> {
             }
             match self.params.text("prefix")? {
                 Some(prefix) => self.prefix_ranges(&allowed[..next], prefix)?,
+                None if !self.params.inferred_key().is_empty() && self.params.part_count() > 0 => vec![self.inferred_range()?],
                 None => key_ranges(self.table.key_schema(), &allowed)?,
             }
         };
@@ -241,6 +245,16 @@ impl Parser<'_> {
             }
         }
         Ok(values)
+    }
+
+    fn inferred_range(&self) -> Result<KeyRange> {
+        let values = self.params.inferred_key().iter().map(|(name, ty)| match self.params.part(name) {
+            Some(value) => value.map(|value| typed_value(*ty, name, value)).transpose(),
+            None => Err(Error::invalid(format!(
+                "key part '{name}' is missing: an inferred key needs all its parts; declare `key` to read by a prefix"
+            ))),
+        });
+        KeyHash::of_values(&values.collect::<Result<Vec<_>>>()?).range(self.table)
     }
 
     /// What `from` and `to` bound: the next key part, or the event time.

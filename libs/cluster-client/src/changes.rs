@@ -12,7 +12,7 @@ use common::time::{Micros, TimeRange};
 use common::version::{RangeSet, VersionMap, cut};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use protocol::catalog::Tablet;
-use protocol::rpc::tablet::{ChangedTimes, ChangesRequest, Target};
+use protocol::rpc::tablet::{Ages, ChangedTimes, ChangesRequest, ReadAt, Target};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -34,7 +34,21 @@ impl Cluster {
         from: &VersionMap,
         to: &VersionMap,
     ) -> Batches {
-        rows(self.clone(), table.clone(), (columns, times), from, to)
+        let wanted = ChangesRequest { columns, times: times.map(Into::into), ..ChangesRequest::default() };
+        rows(self.clone(), table.clone(), wanted, None, from, to)
+    }
+
+    /// As [`Self::changes`], in key order. With `ages`, old images are as of its first time and new ones as of its second.
+    pub fn aged_changes(
+        self: &Arc<Self>,
+        table: &Arc<Table>,
+        columns: Vec<String>,
+        ages: Option<(Micros, Micros)>,
+        from: &VersionMap,
+        to: &VersionMap,
+    ) -> Batches {
+        let wanted = ChangesRequest { columns, ..ChangesRequest::default() };
+        rows(self.clone(), table.clone(), wanted, ages.map(|times| version::ages(table, times)), from, to)
     }
 
     /// Event times among which are those in the keys of all these rows; `None`: some tablet cannot tell without reading them.
@@ -42,7 +56,7 @@ impl Cluster {
     /// # Errors
     /// `Unavailable` and the like.
     pub async fn changed_times(&self, table: &Table, from: &VersionMap, to: &VersionMap) -> Result<Option<RangeSet>> {
-        let answers = summaries(self, table, moved(self, table, from, to)?, false).await?;
+        let answers = summaries(self, table, moved(self, table, from, to, false)?, false).await?;
         let all = answers.iter().flat_map(|answer| &answer.times).map(|times| (Micros(times.start), Micros(times.end)));
         Ok(answers.iter().all(|answer| answer.known).then(|| all.collect()))
     }
@@ -53,14 +67,16 @@ impl Cluster {
     /// # Errors
     /// `Unavailable` and the like.
     pub async fn stored_changes(&self, table: &Table, from: &VersionMap, to: &VersionMap) -> Result<u64> {
-        let mut tablets = moved(self, table, from, to)?;
+        let mut tablets = moved(self, table, from, to, false)?;
         tablets.dedup_by_key(|(tablet, ..)| tablet.id);
         Ok(summaries(self, table, tablets, true).await?.iter().map(|answer| answer.rows).sum())
     }
 }
 
 /// The parts of tablets that may have changes of rows which are not hidden. A merged tablet has one for each seq in the versions.
-fn moved(cluster: &Cluster, table: &Table, from: &VersionMap, to: &VersionMap) -> Result<Vec<ChangedTablet>> {
+///
+/// If rows `expire`, a tablet without writes has changes too.
+fn moved(cluster: &Cluster, table: &Table, from: &VersionMap, to: &VersionMap, expire: bool) -> Result<Vec<ChangedTablet>> {
     let mut found = Vec::new();
     for tablet in cluster.view().tablets(table)? {
         let Some(rows) = table.key_schema().data_range().intersect(&tablet.range) else { continue };
@@ -69,7 +85,7 @@ fn moved(cluster: &Cluster, table: &Table, from: &VersionMap, to: &VersionMap) -
         let cuts: Vec<_> = starts.filter(|start| *start > rows.start).collect::<BTreeSet<_>>().into_iter().collect();
         for range in cut(&cuts).iter().filter_map(|part| part.intersect(&rows)) {
             let (from, to) = (from.lowest(&range), to.lowest(&range));
-            found.extend((from < to).then(|| (Tablet { range, ..tablet.clone() }, from, to)));
+            found.extend((from < to || (expire && from == to && to > Seq::ZERO)).then(|| (Tablet { range, ..tablet.clone() }, from, to)));
         }
     }
     Ok(found)
@@ -83,12 +99,13 @@ async fn request(cluster: &Cluster, table: &Table, (tablet, from, to): &ChangedT
 fn rows(
     cluster: Arc<Cluster>,
     table: Arc<Table>,
-    (columns, times): (Vec<String>, Option<TimeRange>),
+    wanted: ChangesRequest,
+    ages: Option<Ages>,
     from: &VersionMap,
     to: &VersionMap,
 ) -> Batches {
-    let tablets = moved(&cluster, &table, from, to);
-    let each = move |moved| rows_of(cluster.clone(), table.clone(), moved, columns.clone(), times);
+    let tablets = moved(&cluster, &table, from, to, ages.is_some_and(|ages| ages.rules != 0 && ages.from < ages.to));
+    let each = move |moved| rows_of(cluster.clone(), table.clone(), moved, wanted.clone(), ages);
     stream::iter([tablets.map(|tablets| stream::iter(tablets).then(each).try_flatten())]).try_flatten().boxed()
 }
 
@@ -96,10 +113,11 @@ async fn rows_of(
     cluster: Arc<Cluster>,
     table: Arc<Table>,
     moved: ChangedTablet,
-    columns: Vec<String>,
-    times: Option<TimeRange>,
+    wanted: ChangesRequest,
+    ages: Option<Ages>,
 ) -> Result<Batches> {
-    let request = ChangesRequest { columns, times: times.map(Into::into), ..request(&cluster, &table, &moved).await? };
+    let ChangesRequest { from, to, range, .. } = request(&cluster, &table, &moved).await?;
+    let request = ChangesRequest { from, to: to.map(|to| ReadAt { ages, ..to }), range, ..wanted };
     let send = |mut client: Client, target| {
         let request = ChangesRequest { target: Some(target), ..request.clone() };
         async move { client.changes(request).await }

@@ -22,6 +22,7 @@ use common::partial_aggregate::Grouping;
 use common::predicate::{Predicate, TopN};
 use common::row::ReadSpec;
 use common::schema::{Table, TableKind};
+use common::time::Micros;
 use common::version::VersionMap;
 use common::{Error, ErrorKind, Reason, Result};
 use futures::stream::{self, BoxStream, StreamExt, try_unfold};
@@ -63,6 +64,8 @@ pub struct TabletScan {
     pub attributes: Vec<String>,
     /// Whether batches travel in [compact form](common::row::compact), which costs less unless they are tiny.
     pub compact: bool,
+    /// The time at which the ages of cells are judged, if that is not the present.
+    pub aged_at: Option<Micros>,
 }
 
 /// Whether a scan has failed in a way that a new scan at the same version may overcome.
@@ -213,7 +216,8 @@ impl Cursor {
             self.at = Some(VersionMap::whole(version::published(cluster, table)?));
         }
         let (tablet, range) = self.remaining.next_part(&cluster.view(), table, self.at.as_ref())?;
-        let at = version::read_at(cluster, table, self.at.as_ref(), &range).await?;
+        let mut at = version::read_at(cluster, table, self.at.as_ref(), &range).await?;
+        at.ages = self.wanted.aged_at.map(|time| version::ages(table, (time, time)));
         let row_limit = if self.left == u64::MAX || self.text_filter.is_some() { 0 } else { self.left };
         let spec = ReadSpec { ranges: self.remaining.within(&range), row_limit, keep_empty_rows: true, ..self.wanted.spec.clone() };
         let request = ScanRequest {

@@ -16,7 +16,7 @@ use common::{Error, ErrorKind, Result};
 use futures::future::try_join_all;
 use protocol::catalog::{Tablet, erasure};
 use protocol::connectors::captured::{self, Versions};
-use protocol::rpc::tablet::{ReadAt, RunVersion, StatusRequest, StatusResponse, Target, required};
+use protocol::rpc::tablet::{Ages, ReadAt, RunVersion, StatusRequest, StatusResponse, Target, required};
 
 /// The maximum number of tablets that are called concurrently.
 pub(super) const MAX_CONCURRENT_CALLS: usize = 16;
@@ -181,6 +181,11 @@ pub(super) async fn read_at(cluster: &Cluster, table: &Table, at: Option<&Versio
     }
 }
 
+/// The times of old and new images for a request to a tablet of this table.
+pub(super) fn ages(table: &Table, (from, to): (Micros, Micros)) -> Ages {
+    Ages { from: from.0, to: to.0, rules: table.age_rules() }
+}
+
 /// A version of a derived table, with the runs that lead to it for tablets that have not applied them.
 async fn derived_at(cluster: &Cluster, table: &Table, version: Seq) -> Result<ReadAt> {
     let mut view = cluster.view.clone();
@@ -190,7 +195,7 @@ async fn derived_at(cluster: &Cluster, table: &Table, version: Seq) -> Result<Re
         Ok(Ok(view)) => {
             let runs = view.catalog().published(table.id).map(|p| p.runs.as_slice()).unwrap_or_default();
             let runs = runs.iter().filter(|(_, v)| *v <= version).map(|&(run, v)| RunVersion::new(run, v)).collect();
-            Ok(ReadAt { seq: version.0, runs })
+            Ok(ReadAt { seq: version.0, runs, ages: None })
         }
         _ => Err(Error::unavailable(format!("version {version} of '{}' has not reached this process yet: retry", table.name))),
     }

@@ -45,12 +45,12 @@ mod wire;
 
 pub use changes::{Author, CHANGES_TABLE, ChangeRecord};
 pub use cost::{Cost, RunStage};
-pub use delta_state::{DeltaState, InputLookup, MIN_DELTA_ROWS, STATE_PREFIX, shown_key};
+pub use delta_state::{DeltaState, InputLookup, MIN_DELTA_ROWS, STATE_PREFIX, TimeCursors, age_rules, expiry_tick, shown_key};
 pub use notices::{Alert, AlertKind, Notice};
 pub use pod::PodResources;
 pub use records::{Record, RecordNote, RecordValue, RecordWrite, SSTABLE_V5};
 pub use refresh_state::{ActiveRun, Backfill, ExpiredInput, FollowedInput, MissingColumns, RefreshState};
-pub use runs::RunRecord;
+pub use runs::{RunMethod, RunRecord};
 pub use stage_workers::{StageWorker, StageWorkerReport, StageWorkerStatus};
 pub use system::{AUDIT_TABLE, RUNS_TABLE, STAGES_TABLE, audit_table, system_tables, system_tables_of};
 pub use tables::Tables;

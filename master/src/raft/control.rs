@@ -64,11 +64,6 @@ impl PeerControl {
         !followers(&self.metrics()).is_empty()
     }
 
-    /// Whether every member is known to read log format 2.
-    pub(crate) fn all_upgraded(&self) -> bool {
-        self.all_read(2)
-    }
-
     /// Whether every member is known to read this log format.
     pub(crate) fn all_read(&self, needed: u32) -> bool {
         let others = other_members(&self.metrics());

@@ -1,4 +1,5 @@
 use super::assignment_stream::AssignmentStream;
+use super::features::Feature;
 use super::node::{Node, stopped};
 use crate::entry::Change;
 use crate::policy::{assess, can_hand_over, handover_pending, server_name, sstable_version, suspects, wal_replicas};
@@ -51,7 +52,7 @@ async fn exchange(node: &Node, reports: &mut Streaming<Json>, down: &Down) -> Re
 async fn answer(node: &Node, report: Report, stream: &mut Option<AssignmentStream>) -> Result<Assignments> {
     let (server, incarnation, sequence, has) = (report.server, report.incarnation, report.sequence, report.order_version);
     // The ids that a restore skips also count as forgotten, so an older master may still be a member.
-    if node.state().state.has_forgotten(server) && node.control.all_upgraded() {
+    if node.state().state.has_forgotten(server) && Feature::Maintenance.is_known(node) {
         // Its present incarnation is recorded as dead, because its WAL may be fenced. The server then starts a new one.
         node.change(Change::RecallServer { server, incarnation }).await?;
     }
@@ -71,7 +72,7 @@ async fn answer(node: &Node, report: Report, stream: &mut Option<AssignmentStrea
 /// The stream's next message, with what a departing server needs to know.
 fn next_message(node: &Node, stream: &mut AssignmentStream, applied: &Applied, term: u64) -> Assignments {
     let mut assignments = stream.assignments(applied, term);
-    let ((server, incarnation), upgraded) = (stream.owner(), node.control.all_upgraded());
+    let ((server, incarnation), upgraded) = (stream.owner(), Feature::Maintenance.is_known(node));
     let soft_state = node.soft_state();
     // Read under the lock: this state has all that the leader loop decided before it noticed the departure.
     let newest = node.state();

@@ -7,6 +7,7 @@ use super::node::{Node, stopped};
 use super::{fencing, procedures};
 use crate::entry::{Change, Operation};
 use crate::policy::{SSTABLE_V5, decide, is_sstable_v5_due};
+use crate::server::features::Feature;
 use crate::timing::TICK_INTERVAL;
 use common::Result;
 use common::envelope::AsJson;
@@ -25,8 +26,6 @@ const QUORUM_RETRY_DELAY: Duration = Duration::from_millis(50);
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Before a leadership transfer, the time for commands in flight to finish. Leases are still renewed meanwhile.
 const COMMANDS_TIMEOUT: Duration = Duration::from_secs(3);
-/// The first log format whose masters read SSTable version 5, which they must for backups.
-const SSTABLE_V5_FORMAT: u32 = 6;
 
 /// Carries out what is decided: at each tick, report and change of state, while this node leads.
 pub(super) async fn run(node: Arc<Node>) {
@@ -92,7 +91,7 @@ pub(super) async fn reconcile(node: &Node) {
 fn sstable_v5_is_due(node: &Node) -> bool {
     let (applied, now) = (node.state(), node.now());
     let is_due = is_sstable_v5_due(&applied.state, &node.soft_state(), now);
-    is_due && node.leads_in().is_some() && node.control.all_read(SSTABLE_V5_FORMAT)
+    is_due && node.leads_in().is_some() && Feature::SstableV5.is_known(node)
 }
 
 /// A leader that has not applied its whole log may take an upgraded cluster for a new one, so it checks again once it has.
@@ -109,7 +108,7 @@ async fn enable_sstable_v5(node: &Node) -> Result<()> {
 fn decisions(node: &Node) -> Vec<Change> {
     let Some(term) = node.leads_in() else { return Vec::new() };
     let (applied, now) = (node.state(), node.now());
-    let upgraded = node.control.all_upgraded();
+    let upgraded = Feature::Maintenance.is_known(node);
     let mut soft_state = node.soft_state();
     soft_state.lead(term, &applied.state, now);
     soft_state.masters_upgraded = upgraded;

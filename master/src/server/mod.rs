@@ -8,6 +8,7 @@
 //! - `admin` lists servers, tablets, procedures and snapshots for operators. `admin::telemetry` runs [`crate::telemetry`].
 //! - `leader` is the loop that commits the decisions of [`crate::policy::decide`]. It transfers leadership at shutdown.
 //!   `leader::wal_gc` deletes the WALs of servers that have stopped, and `leader::ended_tablets` the SSTables whose pins have ended.
+//! - `features` has the gates of a rolling upgrade.
 //! - `fencing` fences the WALs of dead incarnations.
 //! - `procedures` writes the manifests of new tablets and deletes obsolete tablets, with object pins from `pins`.
 //! - `table_procedures` takes snapshots, and clones, backs up and restores tables.
@@ -20,6 +21,7 @@
 mod admin;
 mod assignment_stream;
 mod backups;
+mod features;
 mod fencing;
 mod forward;
 mod heartbeat;

@@ -89,6 +89,7 @@ impl Fake {
             telemetry: None,
             rpc_version: self.rpc_version,
             keeps_history: true,
+            holds_ages: true,
             scrubs: true,
             sstable_version: self.sstable_version,
             stage_worker: None,

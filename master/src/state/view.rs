@@ -4,6 +4,7 @@ use super::{ByTable, ClusterState, DerivedState, Step, Tablet, TabletProcedure, 
 use crate::entry::WHY_LOAD;
 use common::delta_sync::Part;
 use common::ids::{Incarnation, ProcedureId, Seq, ServerId, TableId, TabletId};
+use common::time::Micros;
 use common::version::{RangeSet, VersionMap};
 use imbl::OrdMap;
 use protocol::catalog::{self, Catalog, CatalogChanges, RefreshState, feed_holds};
@@ -150,6 +151,7 @@ pub fn desired_tablet(state: &ClusterState, by_table: &ByTable, id: TabletId, ow
         epoch: tablet.epoch,
         table: tablet.table,
         pin: reader_pin(state, by_table, tablet).into_iter().chain(state.backup_pin(tablet.table, &tablet.range)).min(),
+        age_hold: age_hold(state, by_table, tablet.table),
         runs: derived.map(|d| d.runs.clone()).unwrap_or_default(),
         // An aborted run of an unverified table may turn out to be published.
         aborted: derived.filter(|d| !d.unverified).map(|d| d.aborted.iter().map(|a| a.run).collect()).unwrap_or_default(),
@@ -229,4 +231,12 @@ pub(super) fn reader_pin(state: &ClusterState, by_table: &ByTable, tablet: &Tabl
     let holds = state.records.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix));
     let held = holds.filter_map(|(_, hold)| hold.parse::<VersionMap>().ok()).map(|version| version.lowest(&tablet.range));
     cursors.chain(bases).chain(held).chain(state.checkpoint_pin(tablet.table, &tablet.range)).min()
+}
+
+/// The earliest time at which a follower of an expiring table has judged ages, or at which one of its runs does.
+fn age_hold(state: &ClusterState, by_table: &ByTable, table: TableId) -> Option<Micros> {
+    state.tables.get(&table)?.max_age()?;
+    let followers: BTreeSet<TableId> = by_table.followers(table).collect();
+    let published = followers.iter().filter_map(|id| state.derived.get(id)?.delta.as_ref()?.times?.aged_at);
+    published.chain(state.claims.values().filter(|claim| followers.contains(&claim.table)).map(|claim| claim.since)).min()
 }

@@ -62,6 +62,7 @@ impl Node {
             address: String::new(),
             rpc_version: 2,
             keeps_history: true,
+            holds_ages: true,
             scrubs: true,
             sstable_version: 5,
             log: LogKind::Disk,

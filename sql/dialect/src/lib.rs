@@ -58,7 +58,10 @@ pub use deviations::{DEVIATIONS, Deviation, deviations};
 pub use error::{into_datafusion, wrapped_error};
 pub use grammar::{WarehouseDialect, syntax_corrections, take_system_times};
 pub use inventory::Inventory;
-pub use numeric::{ExactFloatSum, exact_float_sum, exact_sum_state, fixed_type, functions_of_type, is_exact_sum, make_sums_exact};
+pub use numeric::{
+    ExactFloatSum, ExactMoments, exact_float_sum, exact_moments_state, exact_sum_state, exact_variance, fixed_type, functions_of_type,
+    is_exact_sum, is_exact_variance, make_sums_exact,
+};
 use parts::Parts;
 pub use relational::{
     ASOF_ROW, AsofIndex, HidePropertiesExec, dependency_join_type, exact_text, expand_grouping_sets, is_asof_join, is_copy_number,

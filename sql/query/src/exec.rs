@@ -145,7 +145,7 @@ impl TabletScanExec {
 
     /// The lookup that serves a join on this column, if it leads the row key or an index.
     pub(super) fn join_lookup(&self, column: &str) -> Option<JoinLookup> {
-        JoinLookup::new(self.cluster.clone(), self.table.clone(), self.at.clone(), column)
+        JoinLookup::new(self.cluster.clone(), self.table.clone(), (self.at.clone(), self.wanted.aged_at), column)
     }
 
     pub(super) fn wanted(&self) -> &TabletScan {

@@ -5,6 +5,7 @@
 //! A session has one [`SqlVersion`]. SQL of a definition must run in a session of its artifact's version.
 
 mod describe;
+mod pinned;
 mod restrictions;
 #[cfg(test)]
 mod tests;
@@ -251,14 +252,6 @@ impl Sql {
     /// `Internal` if the session cannot be set up.
     pub fn context(&self, pins: HashMap<TableId, VersionMap>) -> Result<SessionContext> {
         Ok(SessionContext::new_with_state(self.session(SqlVersion::default(), pins)?))
-    }
-
-    /// What [`Self::context`] is made of. A context copies it, with hundreds of functions, each time that it plans a query.
-    ///
-    /// # Errors
-    /// `Internal` if it cannot be set up.
-    pub fn session(&self, version: SqlVersion, pins: HashMap<TableId, VersionMap>) -> Result<SessionState> {
-        self.session_on(version, Arc::new(Versions::new(self.cluster.clone(), pins)), Vec::new())
     }
 
     pub(super) fn plans(&self) -> &PlanCache {

@@ -17,8 +17,9 @@ use super::versions::{TabletSizes, Versions};
 use crate::authorization::ScanGuard;
 use crate::distributed::{cut_tablets, cuts_tablets};
 use crate::filter_pushdown::PushedFilters;
-use crate::keyed::IndexFilter;
+use crate::keyed::{IndexFilter, inferred_ranges};
 use access_policy::TableAccess;
+use cluster_client::rows::ranges::intersection;
 use cluster_client::{Cluster, TableSample, TabletScan};
 use common::ids::Seq;
 use common::partial_aggregate::Grouping;
@@ -197,14 +198,15 @@ impl TabletTable {
             let is_read = |name: &str| self.restriction().is_some() || read.iter().any(|column| column == name);
             self.versions.await_columns(&self.table, is_read).await.map_err(into_datafusion)?;
             let pushed = self.pushed(filters.iter());
-            let ranges = pushed.ranges(&self.table).map_err(into_datafusion)?;
+            let by_key = inferred_ranges(&self.cluster().catalog(), &self.table, &pushed);
+            let index = if by_key.is_some() { None } else { IndexFilter::choose(&self.versions, &self.table, &pushed) };
+            let ranges = by_key.into_iter().fold(pushed.ranges(&self.table).map_err(into_datafusion)?, intersection);
             let spec =
                 ReadSpec { ranges, row_limit: limit.map_or(0, |n| n as u64), event_time: pushed.event_time(), ..ReadSpec::default() };
             let (predicates, grouping) = (pushed.predicates(), self.grouping.clone());
             let (columns, any_order) = (names_of(&schema), self.usage.any_order);
-            let (top_n, attributes) = (self.top_n.clone(), self.attributes.clone());
-            let wanted = TabletScan { columns, spec, predicates, any_order, grouping, top_n, attributes, ..TabletScan::default() };
-            let index = IndexFilter::choose(&self.versions, &self.table, &pushed);
+            let (top_n, attributes, aged_at) = (self.top_n.clone(), self.attributes.clone(), self.versions.aged_at);
+            let wanted = TabletScan { columns, spec, predicates, any_order, grouping, top_n, attributes, aged_at, ..TabletScan::default() };
             match self.restriction().cloned() {
                 Some(access) => self.policy_scan(access, wanted, index, schema, session.config().target_partitions()).await,
                 None => self.tablet_scan(wanted, index, schema, session.config()).await,

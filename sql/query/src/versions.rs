@@ -28,6 +28,8 @@ pub(super) struct Versions {
     pins: HashMap<TableId, VersionMap>,
     /// The time of `FOR SYSTEM_TIME AS OF`.
     time: Option<Micros>,
+    /// See [`cluster_client::TabletScan::aged_at`].
+    pub(super) aged_at: Option<Micros>,
     /// The catalog at the first use of any table. All tables of a source are read at its checkpoint in it.
     catalog: OnceLock<Arc<Catalog>>,
     /// A plain lock for finding the cell; taking the snapshot waits on the cell alone.
@@ -44,6 +46,7 @@ impl Versions {
             cluster,
             pins,
             time: None,
+            aged_at: None,
             catalog: OnceLock::new(),
             taken: Mutex::default(),
             sizes: Mutex::default(),

@@ -45,7 +45,7 @@ async fn fill(dir: &Path, spec: TableSpec) -> Result<()> {
     let table = Arc::new(Table::create(TableId(1), TableKind::Raw, spec)?);
     let family = table.family("f").ok_or("no family f")?.id;
     let engine = Engine::open(config).await?;
-    let open = TabletOpen { tablet: TabletId(1), range: KeyRange::ALL, epoch: Epoch(1), table, pin: None, log_fence: None };
+    let open = TabletOpen { tablet: TabletId(1), range: KeyRange::ALL, epoch: Epoch(1), table, pin: None, age_hold: None, log_fence: None };
     let tablet = engine.open_tablet(open).await?;
     write(&tablet, family, 0).await?;
     tablet.flush().await?;

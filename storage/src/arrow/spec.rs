@@ -5,7 +5,7 @@ use common::key::KeyRange;
 use common::metrics::Counter;
 use common::predicate::{KeySet, Predicate, TopN};
 use common::row::ReadSpec;
-use common::time::TimeRange;
+use common::time::{Micros, TimeRange};
 use std::sync::Arc;
 
 /// Rows of a batch, if the scan leaves it to the engine: DataFusion's own batch size.
@@ -42,6 +42,8 @@ pub struct ScanSpec {
     pub timestamps: TimeRange,
     /// Hint: rows outside this range of event times are not wanted. They may still be given.
     pub event_time: Option<TimeRange>,
+    /// The time at which ages are judged, if that is not the present.
+    pub aged_at: Option<Micros>,
     /// Rows at most, counted behind the predicates; 0 for all.
     pub row_limit: u64,
     /// Names of [`common::schema::Table::full_arrow_schema`], in the order of the output. Empty: rows are only counted.
@@ -74,6 +76,7 @@ impl Default for ScanSpec {
             reverse: false,
             timestamps: TimeRange::ALL,
             event_time: None,
+            aged_at: None,
             row_limit: 0,
             columns: Vec::new(),
             predicates: Vec::new(),

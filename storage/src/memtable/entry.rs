@@ -82,6 +82,11 @@ impl Entry {
         if row.is_plain() { row.timestamp() } else { row.cells().map(|cell| cell.timestamp).max().unwrap_or(Micros::MIN) }
     }
 
+    pub(super) fn earliest_cell(&self) -> Micros {
+        let row = self.row();
+        if row.is_plain() { row.timestamp() } else { row.cells().map(|cell| cell.timestamp).min().unwrap_or(Micros::MAX) }
+    }
+
     pub(super) fn has_time_range_delete(&self) -> bool {
         let mut found = false;
         self.row().deletes(|what| found |= what.has_time_range());

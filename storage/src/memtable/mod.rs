@@ -85,6 +85,7 @@ pub(crate) struct Memtable {
     log_from: AtomicU64,
     /// The highest cell timestamp. It is raised before the cell can be read.
     latest_cell: AtomicI64,
+    earliest_cell: AtomicI64,
     /// Set before such a delete can be read.
     has_time_range_deletes: AtomicBool,
 }
@@ -109,6 +110,7 @@ impl Memtable {
             last: AtomicU64::new(0),
             log_from: AtomicU64::new(u64::MAX),
             latest_cell: AtomicI64::new(i64::MIN),
+            earliest_cell: AtomicI64::new(i64::MAX),
             has_time_range_deletes: AtomicBool::new(false),
         })
     }
@@ -120,6 +122,7 @@ impl Memtable {
         self.widen((first.seq, last.seq), bytes, log_from);
         self.journal.lock().push(JournalEntry::Rows { first: first.seq, last: last.seq, buffer: first.buffer.clone() });
         self.latest_cell.fetch_max(entries.iter().map(Entry::latest_cell).max().unwrap_or(Micros::MIN).0, Ordering::AcqRel);
+        self.earliest_cell.fetch_min(entries.iter().map(Entry::earliest_cell).min().unwrap_or(Micros::MAX).0, Ordering::AcqRel);
         if entries.iter().any(Entry::has_time_range_delete) {
             self.has_time_range_deletes.store(true, Ordering::Release);
         }
@@ -278,6 +281,11 @@ impl Memtable {
     /// Whether some cell has a timestamp above `time`.
     pub(crate) fn has_cells_after(&self, time: Micros) -> bool {
         self.latest_cell.load(Ordering::Acquire) > time.0
+    }
+
+    /// The lowest and the highest timestamp of its cells.
+    pub(crate) fn timestamps(&self) -> (Micros, Micros) {
+        (Micros(self.earliest_cell.load(Ordering::Acquire)), Micros(self.latest_cell.load(Ordering::Acquire)))
     }
 
     /// Whether a delete covers only some timestamps of a column.

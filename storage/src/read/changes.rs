@@ -3,14 +3,17 @@
 //! Where no row-range delete lies between the two: first the keys, by a merge that skips memtables, SSTables and blocks
 //! without a seq in between; then, a batch of keys at a time, the rows themselves, from all sources. Where one does, every
 //! row that there was is touched: they are read as they are.
+//!
+//! If the two ends judge ages at different times, a second merge finds the keys of the cells that expire in between.
 
 use super::merge::{Merge, Sources, clip};
 use super::mvcc::View;
 use super::range_tombstones::FragmentedTombstones;
 use super::{BATCH_BYTES, BATCH_ROWS};
-use crate::raw::{RawRow, Scan};
+use crate::raw::{RawCell, RawRow, Scan};
 use crate::sstable::Reader;
 use crate::store_requests::Requests;
+use bytes::Bytes;
 use common::Result;
 use common::ids::Seq;
 use common::key::KeyRange;
@@ -56,14 +59,15 @@ struct State<R, G> {
     /// Asked for, until the segments are known.
     ranges: Vec<KeyRange>,
     segments: VecDeque<Segment>,
-    /// Finds changes in the present segment.
-    touched: Option<Merge<R>>,
+    /// Find changes in the present segment. Each comes with the key that it has found last, unless that is taken.
+    finders: Vec<(Merge<R>, Option<Bytes>)>,
     /// The rows of the touched keys found last, or of a covered range.
     images: Option<Merge<R>>,
     between: (Seq, Seq),
     times: KeyTimes<R>,
-    view: View,
-    /// The columns that `view` shows. The values of all others are not read.
+    /// Of the old and the new images.
+    views: [View; 2],
+    /// The columns that `views` show. The values of all others are not read.
     columns: Columns,
     _guard: G,
 }
@@ -73,7 +77,7 @@ pub(crate) fn changes<R, G>(
     sources: Sources<R>,
     between: (Seq, Seq),
     ranges: Vec<KeyRange>,
-    (times, view, columns): (KeyTimes<R>, View, Columns),
+    (times, views, columns): (KeyTimes<R>, [View; 2], Columns),
     guard: G,
 ) -> BoxStream<'static, Result<Vec<RowChange>>>
 where
@@ -81,7 +85,7 @@ where
     G: Send + 'static,
 {
     let segments = VecDeque::new();
-    let state = State { sources, ranges, segments, touched: None, images: None, between, times, view, columns, _guard: guard };
+    let state = State { sources, ranges, segments, finders: Vec::new(), images: None, between, times, views, columns, _guard: guard };
     try_unfold(state, |mut state| async move {
         let batch = state.batch().await?;
         Ok((!batch.is_empty()).then_some((batch, state)))
@@ -104,9 +108,9 @@ impl<R: Deref<Target = Reader> + Clone + Debug, G> State<R, G> {
 
     fn change(&self, row: RawRow) -> Option<RowChange> {
         let (from, to) = self.between;
-        let old = self.view.peek(&row, from);
+        let old = self.views[0].peek(&row, from);
         let key = row.key.clone();
-        let new = self.view.resolve(row, to);
+        let new = self.views[1].resolve(row, to);
         (old.is_some() || new.is_some()).then_some(RowChange { key, old, new })
     }
 
@@ -121,12 +125,11 @@ impl<R: Deref<Target = Reader> + Clone + Debug, G> State<R, G> {
 
     /// The next touched row, whole.
     async fn image(&mut self) -> Result<Option<RawRow>> {
-        let (from, to) = self.between;
         loop {
             if let Some(images) = &mut self.images
                 && let Some(row) = images.next().await?
             {
-                if row.touched(from, to) && self.times.is_wanted(&row.key) {
+                if self.is_touched(&row) {
                     return Ok(Some(row));
                 }
                 continue;
@@ -136,15 +139,46 @@ impl<R: Deref<Target = Reader> + Clone + Debug, G> State<R, G> {
                 self.images = Some(self.images_of(keys));
                 continue;
             }
-            (self.touched, self.images) = match self.segments.pop_front() {
+            (self.finders, self.images) = match self.segments.pop_front() {
                 None => return Ok(None),
-                Some(Segment::Covered(range)) => (None, Some(Merge::new(&self.sources, &Arc::new(self.scan_of(vec![range]))))),
-                Some(Segment::Changed(ranges)) => {
-                    let scan = Arc::new(Scan { above: from, columns: Columns::Some(Vec::new()), ..self.scan_of(ranges) });
-                    (Some(Merge::new(&self.sources, &scan)), None)
-                }
+                Some(Segment::Covered(range)) => (Vec::new(), Some(Merge::new(&self.sources, &Arc::new(self.scan_of(vec![range]))))),
+                Some(Segment::Changed(ranges)) => (self.finders_of(ranges).into_iter().map(|merge| (merge, None)).collect(), None),
             };
         }
+    }
+
+    fn is_touched(&self, row: &RawRow) -> bool {
+        let [old, new] = &self.views;
+        let expires = |cell: &RawCell| old.shows_alone(cell.family, cell.timestamp) && !new.shows_alone(cell.family, cell.timestamp);
+        let is_aged = || old.now() < new.now() && row.cells.iter().any(expires);
+        (row.touched(self.between.0, self.between.1) || is_aged()) && self.times.is_wanted(&row.key)
+    }
+
+    /// The merges over the written cells, and over the expiring ones of each age.
+    fn finders_of(&self, ranges: Vec<KeyRange>) -> Vec<Merge<R>> {
+        let (from, to) = self.between;
+        let keys = Scan { columns: Columns::Some(Vec::new()), ..self.scan_of(ranges) };
+        let mut finders = Vec::from_iter((from < to).then(|| Merge::new(&self.sources, &Arc::new(Scan { above: from, ..keys.clone() }))));
+        let mut expiring = self.views[0].expiring_until(self.views[1].now());
+        expiring.sort_by_key(|(_, times)| times.start);
+        for families in expiring.chunk_by(|a, b| a.1 == b.1) {
+            let times = families[0].1;
+            let meets = |(lowest, highest): (Micros, Micros)| times.start <= highest && lowest < times.end;
+            let has_family = |table: &&R| families.iter().any(|(family, _)| table.entry().families.contains(family));
+            let sources = Sources {
+                memtables: self.sources.memtables.iter().filter(|table| meets(table.timestamps())).cloned().collect(),
+                sstables: self
+                    .sources
+                    .sstables
+                    .iter()
+                    .filter(|table| meets(table.entry().timestamps))
+                    .filter(has_family)
+                    .cloned()
+                    .collect(),
+            };
+            finders.push(Merge::new(&sources, &Arc::new(Scan { oldest: times.start, newest: times.end, ..keys.clone() })));
+        }
+        finders
     }
 
     /// Any cell decides whether its row exists, and whether it was touched.
@@ -155,7 +189,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug, G> State<R, G> {
     /// The rows of these keys. An SSTable is asked for those only that its event times allow.
     fn images_of(&self, keys: Vec<KeyRange>) -> Merge<R> {
         let timed: Vec<_> = keys.iter().map(|key| (self.times.of)(&key.start)).collect();
-        let scan = Arc::new(Scan { live: Some(self.view.live_versions(self.between.0)), ..self.scan_of(keys) });
+        let scan = Arc::new(Scan { live: Some(self.views[0].live_versions(self.between.0)), ..self.scan_of(keys) });
         Merge::pruned(&self.sources, &scan, |table| {
             let Some((first, last)) = (self.times.within)(table) else { return clip(&scan, table.range()) };
             let allowed = scan.ranges.iter().zip(&timed).filter(|(_, at)| at.is_none_or(|at| first <= at && at <= last));
@@ -165,16 +199,27 @@ impl<R: Deref<Target = Reader> + Clone + Debug, G> State<R, G> {
     }
 
     async fn touched_keys(&mut self) -> Result<Vec<KeyRange>> {
-        let mut keys = Vec::new();
-        let Some(touched) = &mut self.touched else { return Ok(keys) };
+        let (mut keys, mut finders) = (Vec::new(), std::mem::take(&mut self.finders));
         while keys.len() < BATCH_ROWS {
-            let Some(row) = touched.next().await? else { break };
-            if row.touched(self.between.0, self.between.1) && self.times.is_wanted(&row.key) {
-                keys.push(KeyRange::single(&row.key));
-            } else {
-                Requests::add_examined(1);
+            for (merge, found) in &mut finders {
+                while found.is_none()
+                    && let Some(row) = merge.next().await?
+                {
+                    if self.is_touched(&row) {
+                        *found = Some(row.key);
+                    } else {
+                        Requests::add_examined(1);
+                        // A search for expired cells can pass a whole slice of cached rows.
+                        tokio::task::coop::consume_budget().await;
+                    }
+                }
             }
+            finders.retain(|(_, found)| found.is_some());
+            let Some(least) = finders.iter().filter_map(|(_, found)| found.clone()).min() else { break };
+            finders.iter_mut().for_each(|(_, found)| drop(found.take_if(|key| *key == least)));
+            keys.push(KeyRange::single(&least));
         }
+        self.finders = finders;
         Ok(keys)
     }
 }

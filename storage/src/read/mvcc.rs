@@ -9,6 +9,7 @@ use common::row::{Cell, Columns, ReadSpec, Row};
 use common::schema::{GcRule, Table};
 use common::time::{Micros, TimeRange};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// GC rules by family; cells of other families (dropped ones) are hidden.
 pub(crate) type Rules = Arc<[(FamilyId, GcRule)]>;
@@ -137,6 +138,16 @@ impl View {
     /// The time at which ages are taken.
     pub(crate) fn now(&self) -> Micros {
         self.now
+    }
+
+    /// The families with a maximum age, each with a range that has the timestamps of its cells that expire between now and `later`.
+    pub(crate) fn expiring_until(&self, later: Micros) -> Vec<(FamilyId, TimeRange)> {
+        // A maximum age is rounded up to a second.
+        let range = |age: u64| {
+            let [longest, shortest] = [age, age.saturating_sub(1)].map(Duration::from_secs);
+            TimeRange { start: self.now.before(longest), end: later.before(shortest) }
+        };
+        self.gc.iter().filter(|_| self.now < later).filter_map(|(family, rule)| Some((*family, range(rule.max_age()?)))).collect()
     }
 
     /// The cell timestamps that it shows.

@@ -65,6 +65,8 @@ pub struct TabletOpen {
     pub table: Arc<Table>,
     /// The oldest seq that some change reader still needs.
     pub pin: Option<Seq>,
+    /// See [`Tablet::hold_ages`].
+    pub age_hold: Option<Micros>,
     /// Where the log of its last owner was fenced ([`crate::fence_log`]). `None`: the engine fences it if that owner has
     /// not closed the tablet; so it must be dead.
     pub log_fence: Option<u64>,
@@ -307,7 +309,27 @@ impl Tablet {
     /// # Errors
     /// As there.
     pub fn changes_at(&self, between: (Seq, Seq), range: KeyRange, times: Option<TimeRange>, columns: Columns) -> Result<ChangeBatches> {
-        self.inner.changes(between, &range, times, columns)
+        self.inner.changes(between, None, &range, times, columns)
+    }
+
+    /// As [`Self::changes_at`] for all event times. Old images are as of the first of `ages`, and new ones as of the second, so expiry is
+    /// a change too.
+    ///
+    /// # Errors
+    /// As there. Changes are also lost if cells that were visible at the first time may have been removed.
+    pub fn aged_changes(&self, between: (Seq, Seq), ages: (Micros, Micros), range: &KeyRange, columns: Columns) -> Result<ChangeBatches> {
+        self.inner.changes(between, Some(ages), range, None, columns)
+    }
+
+    /// A lower bound on the timestamps of all stored cells.
+    #[must_use]
+    pub fn oldest_cell(&self) -> Micros {
+        self.inner.oldest_cell()
+    }
+
+    /// Keeps the cells that were visible at `time` for up to a day, although they expire.
+    pub fn hold_ages(&self, time: Option<Micros>) {
+        self.inner.age_horizon.hold(time);
     }
 
     /// Event times among which are those of all [changes](Self::changes) in `(from, to]`, hidden rows aside. Nothing is read for it: they

@@ -104,7 +104,15 @@ impl World {
     }
 
     pub(super) fn opening(&self) -> TabletOpen {
-        TabletOpen { tablet: TabletId(9), range: KeyRange::ALL, epoch: self.epoch(), table: self.table(), pin: None, log_fence: None }
+        TabletOpen {
+            tablet: TabletId(9),
+            range: KeyRange::ALL,
+            epoch: self.epoch(),
+            table: self.table(),
+            pin: None,
+            age_hold: None,
+            log_fence: None,
+        }
     }
 
     pub(super) fn table(&self) -> Arc<Table> {

@@ -157,6 +157,7 @@ mod tests {
             epoch: Epoch(1),
             table: TableId(1),
             pin: None,
+            age_hold: None,
             runs: Vec::new(),
             aborted: Vec::new(),
             fences: Vec::new(),

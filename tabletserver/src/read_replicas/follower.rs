@@ -96,8 +96,15 @@ impl Followers {
 
     /// An empty copy, and the memory of the previous one.
     fn begin(&self, slot: &Slot, desired: &DesiredReplica, epoch: Epoch) -> (ReadReplica, usize) {
-        let open =
-            TabletOpen { tablet: desired.tablet, range: desired.range.clone(), epoch, table: slot.table(), pin: None, log_fence: None };
+        let open = TabletOpen {
+            tablet: desired.tablet,
+            range: desired.range.clone(),
+            epoch,
+            table: slot.table(),
+            pin: None,
+            age_hold: None,
+            log_fence: None,
+        };
         let mut replica = self.engine.read_replica(&open);
         let Some((previous, _)) = slot.serving() else { return (replica, 0) };
         replica.inherit(&previous);

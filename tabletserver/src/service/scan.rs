@@ -18,9 +18,10 @@ use common::key::KeyRange;
 use common::metrics::{Counter, counter};
 use common::partial_aggregate::Grouping;
 use common::predicate::KeySet;
+use common::time::Micros;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use protocol::rpc::tablet::{ArrowChunk, ChangesRequest, Done, IMAGE_COLUMN, KeyFilter, ScanRequest, StatusRequest, required};
+use protocol::rpc::tablet::{ArrowChunk, ChangesRequest, Done, IMAGE_COLUMN, KeyFilter, ReadAt, ScanRequest, StatusRequest, required};
 use sender::{BeforeSend, Output, send_all};
 use std::sync::{Arc, LazyLock};
 use storage::arrow::{BatchBuilder, Projection, RuntimeFilter, ScanPosition};
@@ -41,13 +42,14 @@ pub type Chunks = BoxStream<'static, Result<ArrowChunk, Status>>;
 pub async fn scan(host: &Arc<Host>, pool: &ScanPool, request: ScanRequest) -> Result<Chunks> {
     let tablet = host.tablet_or_replica(request.target).await?;
     let (predicates, grouping, ordered) = (request.predicates()?, request.grouping()?, !request.any_order);
+    let aged_at = ages(&tablet, request.at.as_ref())?.map(|(_, to)| to);
     let at = version(host, &tablet, request.at).await?;
     let clipped = clip(&tablet, required(request.spec, "spec")?);
     let target = ScanTarget::of(&tablet.table(), &clipped.ranges);
     if tablet.table().index.is_some() {
         INDEX_SCANS.inc();
     }
-    let rows = ScanSpec::rows_of(clipped, request.columns);
+    let rows = ScanSpec { aged_at, ..ScanSpec::rows_of(clipped, request.columns) };
     let position = (ordered && grouping.is_none()).then(ScanPosition::default);
     let runtime_filters = runtime_filters(&request.key_filters, grouping.as_ref())?;
     // A key filter may drop rows that the threshold of a top N has counted.
@@ -72,6 +74,15 @@ pub async fn scan(host: &Arc<Host>, pool: &ScanPool, request: ScanRequest) -> Re
     Ok(send(host, pool, tablet, Output { schema, parts, position, compact }, target))
 }
 
+/// The times at which a read judges ages. `None` if it names none, or if no row of the table expires.
+fn ages(tablet: &Tablet, at: Option<&ReadAt>) -> Result<Option<(Micros, Micros)>> {
+    let (Some(ages), table) = (at.and_then(|at| at.ages), tablet.table()) else { return Ok(None) };
+    if ages.rules != table.age_rules() {
+        return Err(common::Error::refused(format!("the retention of table '{}' is changing: read it again", table.name)));
+    }
+    Ok((ages.rules != 0).then_some((Micros(ages.from), Micros(ages.to))))
+}
+
 /// The filters that storage can apply. It tests stored values, so a filter on a measure or a truncated time is left out.
 fn runtime_filters(requested: &[KeyFilter], grouping: Option<&Grouping>) -> Result<Vec<RuntimeFilter>> {
     let mut filters = Vec::new();
@@ -88,6 +99,7 @@ fn runtime_filters(requested: &[KeyFilter], grouping: Option<&Grouping>) -> Resu
 /// Scans the changes of the asked columns.
 pub async fn changes(host: &Arc<Host>, pool: &ScanPool, cache: &Arc<ChangeCache>, request: ChangesRequest) -> Result<Chunks> {
     let tablet = host.tablet_or_replica(request.target).await?;
+    let ages = ages(&tablet, request.to.as_ref())?;
     let to = match version(host, &tablet, request.to).await? {
         Seq::MAX => tablet.visible(),
         seq => seq,
@@ -100,9 +112,10 @@ pub async fn changes(host: &Arc<Host>, pool: &ScanPool, cache: &Arc<ChangeCache>
     let times = request.times.map(Into::into);
     let schema = BatchBuilder::with_images(projection.clone(), IMAGE_COLUMN).schema().clone();
     let batches = match range {
-        Some(range) if request.from < to.0 => {
-            let key = ChunkKey { tablet: (tablet.id(), tablet.epoch()), between: (Seq(request.from), to), range, times };
-            changes::batches(tablet.clone(), cache.clone(), key, projection).map_err(|e| host.refuse(&tablet, e))?
+        Some(range) if request.from < to.0 || ages.is_some() => {
+            let (between, aging) = ((Seq(request.from), to), changes::aging(&tablet, ages));
+            let key = ChunkKey { tablet: (tablet.id(), tablet.epoch()), between, range, times, aging };
+            changes::batches(tablet.clone(), cache.clone(), key, ages, projection).map_err(|e| host.refuse(&tablet, e))?
         }
         _ => futures::stream::empty().boxed(),
     };

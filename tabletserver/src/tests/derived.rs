@@ -19,7 +19,7 @@ async fn stage(client: &mut Client, table: &Table, run: u64, rows: Vec<RowMutati
 
 fn at(version: u64, runs: &[(u64, u64)]) -> ReadAt {
     let runs = runs.iter().map(|&(run, version)| RunVersion::new(RunId(run), Seq(version))).collect();
-    ReadAt { seq: version, runs }
+    ReadAt { seq: version, runs, ages: None }
 }
 
 #[tokio::test]

@@ -267,6 +267,7 @@ pub(super) fn desired(table: &Table, epoch: u64) -> DesiredTablet {
         epoch: Epoch(epoch),
         table: table.id,
         pin: Some(Seq::ZERO),
+        age_hold: None,
         runs: Vec::new(),
         aborted: Vec::new(),
         fences: Vec::new(),

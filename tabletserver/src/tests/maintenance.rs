@@ -112,7 +112,15 @@ async fn a_withdrawn_request_does_not_start() {
         read_replicas: Default::default(),
         replication,
     });
-    let open = TabletOpen { tablet: TabletId(7), range: KeyRange::ALL, epoch: Epoch(1), table: t.clone(), pin: None, log_fence: None };
+    let open = TabletOpen {
+        tablet: TabletId(7),
+        range: KeyRange::ALL,
+        epoch: Epoch(1),
+        table: t.clone(),
+        pin: None,
+        age_hold: None,
+        log_fence: None,
+    };
     let tablet = host.engine.open_tablet(open).await.unwrap();
     host.registry.begin_open(TabletId(7), Epoch(1));
     host.registry.opened(tablet.clone(), None);

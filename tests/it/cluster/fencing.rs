@@ -121,6 +121,7 @@ fn report(server: ServerId, sequence: u64) -> Report {
         telemetry: None,
         rpc_version: protocol::rpc::version::RPC_VERSION,
         keeps_history: true,
+        holds_ages: true,
         scrubs: true,
         sstable_version: 5,
         stage_worker: None,

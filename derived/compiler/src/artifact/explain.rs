@@ -71,7 +71,7 @@ pub fn explain_with(artifact: &Artifact, refreshing: &Refreshing) -> String {
         let due = if artifact.uses_run_time { "; each makes it due" } else { "" };
         line("schedule", format!("due work starts at {} in {}{due}", schedule.text, schedule.zone));
     } else if artifact.uses_run_time {
-        line("schedule", "changes of its inputs and the start of each hour make it due".to_owned());
+        line("schedule", "changes of its inputs and the clock make it due".to_owned());
     }
     for input in &artifact.inputs {
         // Without windows, the reason only says why a run by key is impossible.

@@ -4,6 +4,7 @@ use super::durations::retention;
 use super::{Artifact, Strategy};
 use crate::definition::{Late, Need, OnChange, RefreshMode};
 use common::schema::{IndexOf, Table};
+use delta::Layout;
 use protocol::catalog::{Catalog, DeltaState, InputLookup};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -74,12 +75,26 @@ impl Artifact {
         if let Some((name, _)) = self.declared_reaches().next().filter(|_| self.window.as_ref().is_some_and(|window| !window.per_window)) {
             return Some(format!("the time range that it reads of {name} is declared"));
         }
-        // Expiry is no change, so a delta would never retract an expired row. It freezes the windows that read an input by time.
+        // In a table with windows, expiry retracts nothing. It freezes the windows that read an input by time.
         let freezes = |table: &Table| self.window.is_some() && self.input(&table.name).is_some_and(|input| input.reach.is_bounded());
-        inputs.into_iter().find_map(|table| match retention(table).filter(|_| !freezes(table)) {
-            Some(setting) => Some(format!("rows of {} expire ({setting})", table.name)),
-            None => table.is_metrics().then(|| format!("{} is a metrics table", table.name)),
+        inputs.into_iter().find_map(|table| {
+            match retention(table).filter(|_| !freezes(table) && (table.is_metrics() || !self.follows_expiry())) {
+                Some(setting) => Some(format!("rows of {} expire ({setting})", table.name)),
+                None => table.is_metrics().then(|| format!("{} is a metrics table", table.name)),
+            }
         })
+    }
+
+    /// Whether the expiry of an input row can count as its deletion.
+    #[must_use]
+    pub fn follows_expiry(&self) -> bool {
+        self.window.is_none() && self.driver.is_none() && self.strategy != Strategy::View
+    }
+
+    /// The kinds of state that a rebuild stores.
+    #[must_use]
+    pub fn state_layout(&self) -> Layout {
+        if self.window.is_some() { Layout::Groups } else { Layout::Full }
     }
 
     fn setting_against_deltas(&self) -> Option<&'static str> {
@@ -88,7 +103,6 @@ impl Artifact {
             Strategy::View => "a view stores no rows",
             Strategy::Scd2(_) => "an scd2 table compares its whole result",
             _ if self.driver.is_some() => "its rows are appended",
-            _ if self.uses_run_time => "its SQL uses the time of the run",
             _ if self.inputs.is_empty() => "it reads no table",
             _ if self.earlier.is_some() => "it keeps rows of an earlier definition",
             _ if self.reads_itself() => "it reads itself",

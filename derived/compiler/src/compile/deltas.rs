@@ -7,7 +7,9 @@ use crate::artifact::{Artifact, DeltaSupport};
 use common::schema::Table;
 use common::time::Micros;
 use common::{Error, Result};
-use delta::{Access, AccessPaths, DeltaPlan, Path};
+use datafusion::execution::session_state::SessionState;
+use datafusion::logical_expr::LogicalPlan;
+use delta::{Access, AccessPaths, DeltaPlan, Layout, Path, Unsupported};
 use protocol::catalog::InputLookup;
 
 /// The size that every input is assumed to have.
@@ -30,6 +32,17 @@ pub fn delta_support(session: NewSession<'_>, artifact: &Artifact, inputs: &[Tab
     analyze(&planner, artifact, &inputs.iter().collect::<Vec<_>>())
 }
 
+/// The delta plan of a definition's optimized SQL.
+///
+/// # Errors
+/// The reason why it has none, or why no delta would save work.
+pub fn delta_plan(optimized: &LogicalPlan, session: &SessionState, layout: Layout) -> Result<DeltaPlan, Unsupported> {
+    if delta::only_copies_clock(optimized) {
+        return Err(Unsupported("it copies the time of each run into all its rows".into()));
+    }
+    DeltaPlan::of(optimized, session, layout)
+}
+
 /// The same with a planner that has the inputs and the definition's SQL version.
 pub(super) fn analyze(planner: &Planner, artifact: &Artifact, inputs: &[&Table]) -> Result<DeltaSupport> {
     if let Some(why) = artifact.delta_obstacle(inputs.iter().copied()) {
@@ -37,8 +50,10 @@ pub(super) fn analyze(planner: &Planner, artifact: &Artifact, inputs: &[&Table])
     }
     let some_window = artifact.window.as_ref().map(|window| (window.windows.floor(Micros(0)), window.windows.next(Micros(0))));
     let query = artifact.queries(some_window).pop().ok_or_else(|| Error::internal("the definition has no query"))?;
-    let optimized = planner.optimized(&planner.plan(&planner.read(&query.sql, some_window.is_some())?)?)?;
-    Ok(match DeltaPlan::of(&optimized, planner.session()) {
+    let clocked = artifact.uses_run_time.then(|| planner.with_clock(&query.sql));
+    let (sql, planner) = clocked.as_ref().map_or((&query.sql, planner), |(sql, planner)| (sql, planner));
+    let optimized = planner.optimized(&planner.plan(&planner.read(sql, some_window.is_some())?)?)?;
+    Ok(match delta_plan(&optimized, planner.session(), artifact.state_layout()) {
         Ok(plan) => {
             let lookups = plan.lookups(&RowKeys(inputs)).into_iter();
             DeltaSupport::Possible(lookups.map(|index| InputLookup { table: index.table, columns: index.columns }).collect())

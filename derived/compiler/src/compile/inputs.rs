@@ -147,15 +147,13 @@ pub(super) fn expiry(window: Option<&OutputWindow>, eager: bool, inputs: &[Input
     inputs.iter().zip(reads).filter_map(warning).collect()
 }
 
-/// Warns of inputs whose expired rows stay in the result. Expiry is not a change, so it triggers no run. With windows and an event
-/// time that is intended: old windows are frozen. A table that is appended to keeps its rows by design too.
-pub(super) fn expired_rows(window: Option<&OutputWindow>, driver: Option<&str>, inputs: &[Input], reads: &[&InputTable]) -> Vec<String> {
+/// Warns a table with windows of inputs that expire and have no event time. Their expiry freezes no window, and makes none due.
+pub(super) fn expired_rows(inputs: &[Input], reads: &[&InputTable]) -> Vec<String> {
     let warning = |(input, known): (&Input, &&InputTable)| {
-        let is_intended = driver.is_some() || input.on_change == OnChange::Ignore || (window.is_some() && input.time.is_some());
-        let setting = retention(&known.table).filter(|_| !is_intended)?;
+        let setting = retention(&known.table).filter(|_| input.on_change == OnChange::Exact && input.time.is_none())?;
         Some(format!(
-            "rows of {} expire ({setting}), but expiry is not a change and triggers no run: results of expired rows stay until they \
-             are computed again. Use windows with `keep`, or a `schedule` and a filter on now(), or run `stele derived backfill`",
+            "rows of {} expire ({setting}), but expiry makes no window due: results of expired rows stay until they are computed \
+             again. Read it through a table without windows, or run `stele derived backfill`",
             input.name
         ))
     };

@@ -28,7 +28,7 @@ use std::sync::Arc;
 pub type NewSession<'a> = &'a dyn Fn() -> Result<SessionContext>;
 
 /// A definition's SQL, parsed but not yet planned.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ParsedSql {
     /// Without a semicolon at its end.
     pub sql: String,
@@ -77,6 +77,12 @@ impl Planner {
         let catalog = Arc::new(MemoryCatalogProvider::new());
         let pruning = Optimizer::with_rules(vec![Arc::new(PruneColumns)]);
         Self { state: compiler_state(session, &catalog), other: None, catalog, schemas: HashMap::new(), pruning }
+    }
+
+    /// A planner on the same tables for which the time of a run is an input, and `sql` in the form that it reads.
+    pub fn with_clock(&self, sql: &str) -> (String, Self) {
+        let (sql, state) = delta::with_clock(sql, &self.state);
+        (sql, Self { state, other: None, catalog: self.catalog.clone(), schemas: HashMap::new(), pruning: self.pruning.clone() })
     }
 
     /// Reads and plans under `version` from now on. Both versions see the same tables.

@@ -8,7 +8,7 @@ use super::yaml;
 use serde_yaml_ng::Value;
 
 /// The canonical order of a definition's keys.
-const KEY_ORDER: [&str; 37] = [
+const KEY_ORDER: [&str; 38] = [
     "name",
     "kind",
     "renamed_from",
@@ -22,6 +22,7 @@ const KEY_ORDER: [&str; 37] = [
     "subject",
     "strategy",
     "refresh",
+    "expired",
     "window",
     "time_column",
     "meaning",

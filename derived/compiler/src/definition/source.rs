@@ -62,6 +62,8 @@ pub struct SourceFile {
     /// How long after its event time a row may arrive and still count as on time. The watermark trails the clock by this
     /// duration.
     lateness: Option<String>,
+    /// How long rows are kept, such as `90 days`. It counts from the event time if that is a key part, and otherwise from the write.
+    retention: Option<String>,
     /// The longest expected time without a new row. After it, an alert is sent to the webhook. A derived table that reads this
     /// source and declares a shorter `freshness` gets a warning.
     freshness: Option<String>,
@@ -160,9 +162,10 @@ impl Source {
             history: declaration.history,
             read_replicas: declaration.read_replicas,
             indexes: declaration.indexes,
+            retention: declaration.retention,
             ..implied
-        }
-        .with_metrics_schema();
+        };
+        let spec = spec.with_metrics_schema().with_retention_as_rules().map_err(|message| at("retention", message))?;
         spec.check().map_err(|e| Problem::at_key(file, text, e.subject.as_deref().unwrap_or("name"), e.message))?;
         Ok(Self { file: file.into(), spec, owner: declaration.owner, tags: declaration.tags, freshness, connector: None })
     }

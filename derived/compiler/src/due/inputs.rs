@@ -2,6 +2,7 @@
 
 use super::{Facts, PlannedRun, TableState, stretch};
 use crate::artifact::{Artifact, Input, OutputWindow};
+use crate::definition::Expired;
 use crate::definition::{Need, OnChange};
 use common::ids::TableId;
 use common::schema::Table;
@@ -201,7 +202,12 @@ impl Inputs<'_> {
 
     /// Windows that are never computed again; see [`super::Decision::frozen`].
     pub fn frozen(&self, published: &RangeSet) -> RangeSet {
-        let unmade = self.artifact.earlier.as_ref().map_or_else(RangeSet::empty, |earlier| earlier.windows.subtract(published));
+        let unmade = match &self.artifact.earlier {
+            Some(earlier) => earlier.windows.subtract(published),
+            // Lifetime totals start with all rows that remain, including those of a window that has begun to expire.
+            None if self.artifact.expired == Some(Expired::Keep) => RangeSet::all().subtract(published),
+            None => RangeSet::empty(),
+        };
         super::frozen(self.artifact, self.facts.catalog, self.facts.now).union(&self.artifact.kept(published)).subtract(&unmade)
     }
 

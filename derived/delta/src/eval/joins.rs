@@ -13,6 +13,7 @@ use super::matching::{Keyed, Matcher};
 use crate::cost::Costs;
 use crate::error::{Abandoned, Result};
 use crate::probe::Probe;
+use crate::spans::Spans;
 use crate::tree::{Join, JoinKind, NodeId, Tree};
 use crate::upstream::Upstream;
 use crate::weighted::Weighted;
@@ -170,6 +171,21 @@ impl<'a> Joiner<'a> {
         let partners = if is_cross { second_probe } else { self.matcher.partners(Keyed(&found, first_keys), second_keys)? };
         let partners = self.upstream.lookup(second, &partners).await?;
         if starts_right { self.matcher.product(&partners, &found) } else { self.matcher.product(&found, &partners) }
+    }
+
+    /// At least the rows that `spans` selects, if its columns are of one input.
+    pub async fn lookup_spans(&self, spans: &Spans) -> Result<Option<Weighted>> {
+        let (join, width) = (self.join, self.width);
+        if let Some(spans) = spans.renamed(|column| (column < width).then_some(column)) {
+            let left = self.upstream.lookup_spans(join.left, &spans).await?;
+            let partners = self.matcher.partners(Keyed(&left, &join.left_keys), &join.right_keys)?;
+            return self.apply(&left, &self.upstream.lookup(join.right, &partners).await?).map(Some);
+        }
+        // A span selects no null, and therefore no padded row.
+        let Some(spans) = spans.renamed(|column| column.checked_sub(width)).filter(|_| self.has_pairs()) else { return Ok(None) };
+        let right = self.upstream.lookup_spans(join.right, &spans).await?;
+        let partners = self.matcher.partners(Keyed(&right, &join.right_keys), &join.left_keys)?;
+        self.matcher.product(&self.upstream.lookup(join.left, &partners).await?, &right).map(Some)
     }
 
     /// Whether the join is a left join, and each key has a value in a right column. The selected rows are then those of an inner join.

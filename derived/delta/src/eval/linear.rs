@@ -1,13 +1,16 @@
 //! Linear operators: filters, projections and `unnest`. Each maps a row to some rows, which keep its weight.
 
 use crate::budget::Meter;
-use crate::error::Result;
+use crate::clock;
+use crate::error::{Abandoned, Result};
 use crate::probe::Probe;
 use crate::provenance::{Sources, uncast};
 use crate::recompute::{evaluate, passing};
 use crate::rows::batch_of;
-use crate::tree::Scalar;
+use crate::spans::Spans;
+use crate::tree::{Node, Operator, Scalar, column_name, position_of};
 use crate::weighted::Weighted;
+use common::time::Micros;
 use datafusion::arrow::array::{ArrayRef, AsArray, Int64Array};
 use datafusion::arrow::datatypes::{DataType, Field, Int64Type, Schema, SchemaRef};
 use datafusion::datasource::memory::MemorySourceConfig;
@@ -19,8 +22,38 @@ use datafusion::physical_plan::unnest::{ListUnnest, UnnestExec};
 use futures::TryStreamExt;
 use std::sync::Arc;
 
+/// The rows of a filter or a projection for some input rows, at a time.
+pub(crate) fn apply(node: &Node, rows: &Weighted, time: Micros) -> Result<Weighted> {
+    let timed =
+        if node.clock_uses.is_empty() { rows.clone() } else { with_times(rows, clock::array(std::iter::repeat_n(time, rows.len())))? };
+    match &node.operator {
+        Operator::Project { columns, .. } => project(columns, &node.schema, &timed),
+        Operator::Filter { predicate, .. } => {
+            let kept = filter(predicate, &timed)?;
+            kept.with_columns(&node.schema, kept.batch().columns()[..node.schema.fields().len()].to_vec())
+        }
+        _ => Err(Abandoned::Failed(format!("'{}' is not linear", node.description))),
+    }
+}
+
+fn with_times(rows: &Weighted, times: ArrayRef) -> Result<Weighted> {
+    let (batch, field) = (rows.batch(), Field::new(column_name(rows.batch().num_columns()), clock::TYPE, true));
+    let schema = Arc::new(Schema::new([batch.schema_ref().fields().to_vec(), vec![Arc::new(field)]].concat()));
+    rows.with_columns(&schema, [batch.columns(), &[times]].concat())
+}
+
+/// Spans of a projection's input that select every row whose projection `probe` selects, if one of its columns has an inverse.
+pub(super) fn input_spans(node: &Node, values: &[Scalar], probe: &Probe, is_useful: impl Fn(&[usize], usize) -> bool) -> Option<Spans> {
+    let given = || probe.columns().iter().zip(probe.keys());
+    let (inverse, computed) = given().find_map(|(column, keys)| Some((node.inverses.get(column)?, keys)))?;
+    let copied = given().filter_map(|(column, keys)| Some((position_of(&values[*column].logical)?, keys.clone())));
+    let (columns, keys): (Vec<usize>, Vec<ArrayRef>) = copied.unzip();
+    let ranges = is_useful(&columns, inverse.column).then(|| inverse.flips(computed))??;
+    Some(Spans { columns, keys, column: inverse.column, ranges })
+}
+
 /// Each condition sees only the rows that passed the earlier ones. In a rebuild, tablets apply a guard such as `x <> 0` first too.
-pub(super) fn filter(predicate: &Scalar, rows: &Weighted) -> Result<Weighted> {
+fn filter(predicate: &Scalar, rows: &Weighted) -> Result<Weighted> {
     let mut rows = rows.clone();
     for condition in split_conjunction(&predicate.physical) {
         let passed = passing(condition, rows.batch())?;
@@ -31,7 +64,7 @@ pub(super) fn filter(predicate: &Scalar, rows: &Weighted) -> Result<Weighted> {
     Ok(rows)
 }
 
-pub(super) fn project(columns: &[Scalar], schema: &SchemaRef, rows: &Weighted) -> Result<Weighted> {
+fn project(columns: &[Scalar], schema: &SchemaRef, rows: &Weighted) -> Result<Weighted> {
     if rows.is_empty() {
         return Ok(Weighted::empty(schema.clone()));
     }

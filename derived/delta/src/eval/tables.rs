@@ -6,6 +6,7 @@ use crate::error::{Abandoned, Result};
 use crate::inputs::{Inputs, Lookup, Path};
 use crate::probe::Probe;
 use crate::rows::pick;
+use crate::spans::Spans;
 use crate::tree::{NodeId, Scan, Tree};
 use crate::weighted::Weighted;
 use datafusion::arrow::array::RecordBatch;
@@ -69,6 +70,16 @@ impl<'a> Tables<'a> {
         Ok(self.fetched.rows(node, &probe))
     }
 
+    /// At least the rows of a scan that `spans` selects and that pass the scan's filters.
+    pub async fn lookup_spans(&self, node: NodeId, scan: &Scan, spans: &Spans, meter: &Meter) -> Result<Weighted> {
+        let keys = spans.columns.iter().zip(&spans.keys).filter(|(column, _)| self.tree.is_searchable(node, **column));
+        let keys: HashMap<_, _> = keys.map(|(column, keys)| (scan.columns[*column].clone(), keys.clone())).collect();
+        let ((columns, keys), all): ((Vec<_>, Vec<_>), _) = (keys.into_iter().unzip(), Probe::all());
+        let ranges = Some((scan.columns[spans.column].as_str(), spans.ranges.as_slice()));
+        let batches = self.inputs.lookup(Lookup { keys: &keys, ranges, ..request(scan, &columns, &all, meter) }).await?;
+        counted(&self.tree.nodes[node].schema, batches.ok_or_else(|| meter.too_many_rows())?, meter)
+    }
+
     /// Some rows of a scan, with a few for most keys of `probe`. There are none if a full lookup costs about as little.
     pub async fn some_matches(&self, node: NodeId, scan: &Scan, probe: &Probe, meter: &Meter) -> Result<Weighted> {
         let schema = &self.tree.nodes[node].schema;
@@ -109,7 +120,15 @@ impl<'a> Tables<'a> {
 
 /// `columns` names those of `probe`.
 fn request<'a>(scan: &'a Scan, columns: &'a [String], probe: &'a Probe, meter: &Meter) -> Lookup<'a> {
-    Lookup { table: &scan.table, columns, keys: probe.keys(), output: &scan.columns, filters: &scan.filters, max_rows: meter.rows_left() }
+    Lookup {
+        table: &scan.table,
+        columns,
+        keys: probe.keys(),
+        ranges: None,
+        output: &scan.columns,
+        filters: &scan.filters,
+        max_rows: meter.rows_left(),
+    }
 }
 
 fn counted(schema: &SchemaRef, batches: Vec<RecordBatch>, meter: &Meter) -> Result<Weighted> {

@@ -1,8 +1,9 @@
 //! The list of nodes under construction. Expressions that it takes are bound to positions.
 
+use crate::clock;
 use crate::error::Unsupported;
 use crate::tree::{Node, NodeId, Operator, Scalar, column, column_name, position_of};
-use datafusion::arrow::datatypes::{DataType, FieldRef, Schema, SchemaRef};
+use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef};
 use datafusion::common::{DFSchema, Result};
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::execution_props::ExecutionProps;
@@ -54,12 +55,21 @@ impl<'a> Builder<'a> {
         if self.nodes.len() == MAX_NODES {
             return Err(Unsupported::new(format!("its plan has more than {MAX_NODES} operators")).into());
         }
-        self.nodes.push(Node { operator, schema: positional(&fields), description, is_stateful: false });
+        let (is_stateful, clock_uses, inverses, arranged_by) = Default::default();
+        self.nodes.push(Node { operator, schema: positional(&fields), description, is_stateful, clock_uses, inverses, arranged_by });
         Ok(self.nodes.len() - 1)
     }
 
+    /// An expression with the clock reads it from one more column.
     pub fn compile(&self, logical: Expr, schema: &DFSchema) -> Result<Scalar> {
-        let physical = create_physical_expr(&logical, schema, self.properties(), &PhysicalPlanningContext::default())?;
+        let context = PhysicalPlanningContext::default();
+        let physical = if clock::has_clock(&logical) {
+            let fields = [fields_of(schema), vec![Arc::new(Field::new("", clock::TYPE, true))]].concat();
+            let bound = clock::replaced(&logical, &column(fields.len() - 1))?;
+            create_physical_expr(&bound, &DFSchema::try_from(positional(&fields))?, self.properties(), &context)?
+        } else {
+            create_physical_expr(&logical, schema, self.properties(), &context)?
+        };
         Ok(Scalar { logical, physical })
     }
 

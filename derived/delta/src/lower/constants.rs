@@ -9,11 +9,12 @@ use sql_dialect::plan_traversal::{PlanNode, TreeNode};
 /// The table functions whose rows depend only on their arguments.
 const PURE_FUNCTIONS: [&str; 2] = ["generate_series", "range"];
 
-/// A description of a constant plan, which lists its literals. `None` if the plan reads a table.
+/// A description of a constant plan, which lists its literals. `None` if the plan reads a table or the clock.
 pub(super) fn describe(plan: &LogicalPlan) -> Result<Option<String>> {
     let (mut recursions, mut parts) = (Vec::new(), Vec::new());
     let search = plan.apply_plans(|node| {
         match node {
+            _ if crate::clock::is_clocked(node) => return Ok(TreeNodeRecursion::Stop),
             LogicalPlan::RecursiveQuery(query) => recursions.push(query.name.clone()),
             LogicalPlan::TableScan(scan) if scan.table_name.schema().is_some() => return Ok(TreeNodeRecursion::Stop),
             LogicalPlan::TableScan(scan) => match scan.table_name.table().split_once("()") {

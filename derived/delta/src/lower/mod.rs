@@ -3,12 +3,16 @@
 //! - `builder` adds nodes, and `scope` binds expressions to column positions.
 //! - `joins` reduces all joins to five kinds.
 //! - `constants` recognizes the subplans that read no table.
+//! - `monotone` and `window_shapes` find the few rows that an expression or a window function depends on.
 
 mod builder;
 mod constants;
 mod joins;
+mod monotone;
 mod scope;
+mod window_shapes;
 
+use crate::clock::has_clock;
 use crate::error::Unsupported;
 use crate::tree::{Aggregate, Call, NodeId, Operator, Scan, SortKey, TopK, Tree, Window};
 use builder::{Builder, fields_of};
@@ -28,17 +32,34 @@ use sql_dialect::plan_traversal::TreeNode;
 use std::collections::HashMap;
 
 pub(crate) fn lower(plan: LogicalPlan, session: &SessionState) -> Result<Tree> {
-    let mut lowering = Lowering { builder: Builder::new(session), shared: HashMap::new() };
+    let mut lowering = Lowering { builder: Builder::new(session), shared: HashMap::new(), subplans: HashMap::new() };
     let root = lowering.plan(&plan)?;
-    let Lowering { builder: Builder { nodes, .. }, shared: mut origins } = lowering;
+    let Lowering { mut builder, shared: mut origins, subplans } = lowering;
+    (0..builder.nodes.len()).try_for_each(|node| find_thresholds(&mut builder, node))?;
+    let nodes = builder.nodes;
     origins.retain(|_, node| matches!(nodes[*node].operator, Operator::Aggregate(_) | Operator::TopK(_)));
-    Ok(Tree { nodes, root, logical: plan, origins, windowed: HashMap::new() })
+    Ok(Tree { nodes, root, logical: plan, origins, windowed: HashMap::new(), subplans, binding: None })
+}
+
+fn find_thresholds(builder: &mut Builder<'_>, id: NodeId) -> Result<()> {
+    let (input, exprs): (_, Vec<&Expr>) = match &builder.nodes[id].operator {
+        Operator::Filter { input, predicate } => (builder.schema(*input)?, vec![&predicate.logical]),
+        Operator::Project { input, columns } => (builder.schema(*input)?, columns.iter().map(|column| &column.logical).collect()),
+        _ => return Ok(()),
+    };
+    // Keys pass through a reversible cast as they are.
+    let computed = exprs.iter().enumerate().filter(|(_, expr)| !matches!(expr, Expr::Cast(cast) if cast.expr.try_as_col().is_some()));
+    let inverses = computed.filter_map(|(at, expr)| Some((at, monotone::inverse(builder, expr, &input)?))).collect();
+    builder.nodes[id].clock_uses = monotone::clock_uses(builder, &exprs, &input)?;
+    builder.nodes[id].inverses = inverses;
+    Ok(())
 }
 
 struct Lowering<'a> {
     builder: Builder<'a>,
     /// The subplans that read tables or keep state. An equal one, such as a CTE that is used twice, gets the same node.
     shared: HashMap<LogicalPlan, NodeId>,
+    subplans: HashMap<NodeId, LogicalPlan>,
 }
 
 impl Lowering<'_> {
@@ -51,6 +72,7 @@ impl Lowering<'_> {
             return Ok(*node);
         }
         let node = crate::stack::grow(|| self.operator(plan))?;
+        self.subplans.entry(node).or_insert_with(|| plan.clone());
         if is_shared {
             self.shared.insert(plan.clone(), node);
         }
@@ -127,7 +149,8 @@ impl Lowering<'_> {
         let schema = DFSchema::from_unqualified_fields(read.cloned().collect(), HashMap::new())?;
         let columns: Vec<String> = schema.fields().iter().map(|field| field.name().clone()).collect();
         let description = format!("scan {table} {columns:?}");
-        let pushed = filters.iter().filter(|filter| subqueries_of([*filter]).is_ok_and(|found| found.is_empty())).cloned().collect();
+        let is_fixed = |filter: &&Expr| !has_clock(filter) && subqueries_of([*filter]).is_ok_and(|found| found.is_empty());
+        let pushed = filters.iter().filter(is_fixed).cloned().collect();
         let node = self.builder.add(Operator::Scan(Scan { table, columns, filters: pushed }), fields_of(&schema), description)?;
         let node = self.filter(node, &schema, &filters.iter().flat_map(split_conjunction).collect::<Vec<_>>())?;
         let shown = shown.iter().map(|name| schema.index_of_column(&Column::new_unqualified(*name))).collect::<Result<Vec<_>>>()?;
@@ -193,11 +216,12 @@ impl Lowering<'_> {
         let (input, partition) = self.builder.extend(input, first.params.partition_by.clone())?;
         let (schema, context) = (self.builder.schema(input)?, PhysicalPlanningContext::default());
         let call = |expr: &Expr| create_window_expr_with_name(expr, "window", &schema, self.builder.properties(), &context);
-        let calls = bound.iter().map(call).collect::<Result<_>>()?;
+        let calls = bound.iter().map(call).collect::<Result<Vec<_>>>()?;
+        let shapes = bound.iter().zip(&calls).map(|(call, physical)| window_shapes::shape(call, physical)).collect();
+        let operator = Operator::Window(Window { input, partition, calls, order: first.params.order_by.clone(), shapes, edge: None });
         let (own, all) = (window.input.schema().fields().len(), schema.fields().len());
         let fields = [fields_of(&schema), fields_of(&window.schema).split_off(own)].concat();
-        let node =
-            self.builder.add(Operator::Window(Window { input, partition, calls }), fields, format!("window {}", builder::list(&bound)))?;
+        let node = self.builder.add(operator, fields, format!("window {}", builder::list(&bound)))?;
         self.builder.select(node, &(0..own).chain(all..all + bound.len()).collect::<Vec<_>>())
     }
 

@@ -12,7 +12,7 @@ use datafusion::logical_expr::{Aggregate, Expr, ExprFunctionExt, Filter, Logical
 use std::sync::Arc;
 
 /// The functions that take their rows in the order of their `ORDER BY`.
-const ORDERED: [&str; 4] = ["array_agg", "string_agg", "first_value", "last_value"];
+const ORDERED: [&str; 5] = ["array_agg", "string_agg", "first_value", "last_value", "nth_value"];
 /// The dialect's optimizer rule that lets calls with different orders share an aggregate.
 const ORDER_RULE: &str = "distinct_order";
 
@@ -24,13 +24,19 @@ pub(super) fn break_ties(mut aggregate: Aggregate, session: &SessionState) -> Re
     if is_distinct_on(&aggregate, &calls) {
         return first_rows(&aggregate, calls);
     }
-    let mut ordered = Vec::new();
+    let (mut ordered, names) = (Vec::new(), aggregate.schema.columns().split_off(aggregate.group_expr.len()));
     for (at, call) in calls.iter_mut().enumerate() {
         if call.func.name() == "any_value" {
             (call.func, call.params.distinct, call.params.null_treatment) = (first_value_udaf(), false, Some(NullTreatment::IgnoreNulls));
         }
+        if call.func.name() == "nth_value" && !call.params.distinct && call.params.args.pop_if(|n| *n == lit(1_i64)).is_some() {
+            call.func = first_value_udaf();
+        }
         if ORDERED.contains(&call.func.name()) {
             ordered.push(at);
+        } else if let Some(exact) = sql_dialect::exact_variance(call.func.name()).filter(|_| !call.params.distinct) {
+            call.func = exact;
+            aggregate.aggr_expr[at] = named(Expr::AggregateFunction(call.clone()), names[at].clone());
         } else if !is_repeatable(call, aggregate.input.schema()) {
             return Err(Unsupported::new(format!("the result of {} depends on the order of its rows", call.func.name())).into());
         }
@@ -40,7 +46,6 @@ pub(super) fn break_ties(mut aggregate: Aggregate, session: &SessionState) -> Re
     }
     let values = |call: &AggregateFunction| call.params.args.iter().filter(|arg| arg.any_column_refs()).cloned().collect::<Vec<_>>();
     let shared: Vec<Expr> = ordered.iter().map(|&at| &calls[at]).filter(|call| !call.params.distinct).flat_map(values).collect();
-    let names = aggregate.schema.columns().split_off(aggregate.group_expr.len());
     for at in ordered {
         let mut call = calls[at].clone();
         // The keys of a DISTINCT call must be its argument.

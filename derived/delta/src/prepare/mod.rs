@@ -6,10 +6,12 @@
 //! - `limits` gives each `LIMIT` a total order.
 //! - `aggregates` and `windows` make each call independent of the order in which rows arrive.
 //! - `subqueries` rewrites `NOT IN` and uncorrelated `EXISTS`, and moves scalar subqueries out of aggregates.
+//! - `clock` leaves the clock only in filters and projections.
 //! - `build` has the constructors that they share.
 
 mod aggregates;
 mod build;
+mod clock;
 mod limits;
 mod subqueries;
 mod windows;
@@ -31,10 +33,14 @@ pub(crate) fn prepare(plan: LogicalPlan, session: &SessionState) -> Result<Logic
         return Err(Unsupported::new("its SQL version is 1").into());
     }
     refuse_volatile(&plan)?;
+    if crate::clock::only_copies_clock(&plan) {
+        return Err(Unsupported::new("it copies now() to its rows, so each run changes all of them").into());
+    }
     let plan = number_table_functions(plan)?;
     let plan = plan.transform_plans_down(limits::count_without_limit)?.data;
     let plan = plan.transform_plans_up(expand_grouping_sets)?.data;
     let plan = plan.transform_plans_up(subqueries::rewrite)?.data;
+    let plan = plan.transform_plans_up(clock::isolate)?.data;
     let plan = sql_dialect::make_sums_exact(plan, version)?;
     let ordered = plan.transform_plans_up(|node| match node {
         LogicalPlan::Aggregate(aggregate) => aggregates::break_ties(aggregate, session).map(Transformed::yes),

@@ -8,7 +8,7 @@ use super::format::{self, Kind, Reader, Writer};
 use super::group::{Column, Group, inconsistent};
 use super::measures::{Measure, Measures, Statistic};
 use super::probes;
-use super::store::{Entries, Payloads};
+use super::store::{Entries, Payloads, StateEntry};
 use super::values::{Codec, EncodedRows};
 use crate::error::{Abandoned, Result};
 use crate::probe::Probe;
@@ -63,9 +63,10 @@ struct ValueChange {
 }
 
 impl<'t> StoredAggregate<'t> {
-    pub fn is_possible(node: &Node, aggregate: &Aggregate) -> bool {
+    pub fn is_possible(node: &Node, aggregate: &Aggregate, is_basic: bool) -> bool {
+        let is_allowed = |measures: Measures| !is_basic || measures.all.iter().all(|measure| measure.statistic.is_basic());
         let mut groups = node.schema.fields().iter().take(aggregate.groups.len());
-        groups.all(|field| Codec::supports(field.data_type())) && Measures::of(&aggregate.logical).is_some()
+        groups.all(|field| Codec::supports(field.data_type())) && Measures::of(&aggregate.logical).is_some_and(is_allowed)
     }
 
     pub fn new(tree: &'t Tree, id: NodeId, aggregate: &'t Aggregate) -> Result<Self> {
@@ -140,6 +141,12 @@ impl<'t> StoredAggregate<'t> {
         let columns: BTreeMap<usize, ArrayRef> = self.order.iter().copied().zip(self.codec.decode(keys)?).collect();
         let measures = Group::columns(&self.measures, &groups)?;
         Ok(Weighted::uniform(self.result(columns.into_values().collect(), &measures, groups.len())?, 1))
+    }
+
+    /// The rows of some stored groups.
+    pub fn rows_of(&self, entries: &[StateEntry]) -> Result<Weighted> {
+        let groups = entries.iter().map(|(key, value)| self.parse(key, &format::unseal(key, value)?)).collect::<Result<Vec<_>>>()?;
+        self.rows(groups.iter().map(|(values, group)| (values, group)))
     }
 
     /// The positions and weights of input rows.

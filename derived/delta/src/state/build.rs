@@ -5,6 +5,8 @@
 //! dropped, and later queries compute them again.
 
 use super::aggregate::{StoredAggregate, count_payload};
+use super::arrangement::Arrangement;
+use super::edges::{Seeder, StoredEdges};
 use super::format::seal;
 use super::group::{Column, Group};
 use super::probes;
@@ -23,7 +25,7 @@ use datafusion::datasource::{MemTable, provider_as_source};
 use datafusion::execution::session_state::SessionState;
 use datafusion::functions_aggregate::count::count_udaf;
 use datafusion::logical_expr::expr::AggregateFunction;
-use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, LogicalPlanBuilder, Projection, Sort, lit};
+use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, LogicalPlanBuilder, Projection, Sort, SortExpr, lit};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
@@ -46,11 +48,20 @@ enum Query<'t> {
     Groups { stored: StoredAggregate<'t>, is_sparse: bool },
     Values { stored: StoredAggregate<'t>, set: u8 },
     Candidates(NodeId, StoredTopK<'t>),
+    Edges(Seeder<'t>),
+    Arranged { rows: Arrangement<'t>, is_omitted: bool },
 }
 
 impl<'t> Rebuild<'t> {
     /// `nodes` have state, in the order of their ids. `has_small_groups` tells whether an aggregate's groups are cheap to read again.
-    pub(crate) fn new(tree: &'t Tree, nodes: &[NodeId], has_small_groups: &dyn Fn(NodeId) -> bool, memory_bytes: usize) -> Result<Self> {
+    /// A node that `is_too_large` gets no arrangement.
+    pub(crate) fn new(
+        tree: &'t Tree,
+        nodes: &[NodeId],
+        has_small_groups: &dyn Fn(NodeId) -> bool,
+        is_too_large: &dyn Fn(NodeId) -> bool,
+        memory_bytes: usize,
+    ) -> Result<Self> {
         let mut queries = VecDeque::new();
         for &id in nodes {
             match &tree.nodes[id].operator {
@@ -64,7 +75,8 @@ impl<'t> Rebuild<'t> {
                     }
                 }
                 Operator::TopK(top) => queries.push_back(Query::Candidates(id, StoredTopK::new(tree, id, top)?)),
-                _ => {}
+                Operator::Window(window) => queries.push_back(Query::Edges(Seeder::new(StoredEdges::new(tree, id, window)?))),
+                _ => queries.push_back(Query::Arranged { rows: Arrangement::new(tree, id)?, is_omitted: is_too_large(id) }),
             }
         }
         Ok(Self { tree, queries, rows: Some(Vec::new()), rows_bytes: 0, replacements: HashMap::new(), free_bytes: memory_bytes })
@@ -94,6 +106,9 @@ impl<'t> Rebuild<'t> {
                 let input = Arc::new(self.substituted(&logical.input)?);
                 LogicalPlan::Aggregate(Aggregate::try_new(input, groups, vec![Expr::AggregateFunction(count).alias("__count")])?)
             }
+            Some(Query::Edges(seeder)) => self.sorted(seeder.input())?,
+            Some(Query::Arranged { is_omitted: true, .. }) => LogicalPlanBuilder::empty(false).build()?,
+            Some(Query::Arranged { rows, .. }) => self.sorted((rows.id, rows.sort_keys()))?,
             // One more row than is kept tells whether the input has others.
             Some(Query::Candidates(_, stored)) => {
                 let (logical, fetch) = (&stored.top.logical, Some(stored.capacity() + 1));
@@ -107,7 +122,9 @@ impl<'t> Rebuild<'t> {
     /// # Errors
     /// A sum is out of range. The query itself may have a result nevertheless.
     pub fn push(&mut self, batch: &RecordBatch) -> Result<Vec<StateEntry>> {
-        match self.queries.front().ok_or_else(no_query)? {
+        match self.queries.front_mut().ok_or_else(no_query)? {
+            Query::Edges(seeder) => seeder.push(batch).map(sealed),
+            Query::Arranged { rows, .. } => rows.push(batch).map(sealed),
             Query::Groups { stored, is_sparse } => {
                 let (entries, result) = groups(stored, *is_sparse, batch)?;
                 self.rows_bytes += Weighted::uniform(result.clone(), 1).bytes();
@@ -131,7 +148,7 @@ impl<'t> Rebuild<'t> {
         let is_sparse = match self.queries.front()? {
             Query::Groups { is_sparse, .. } => *is_sparse,
             Query::Values { .. } => false,
-            Query::Candidates(..) => return None,
+            Query::Candidates(..) | Query::Edges(_) | Query::Arranged { .. } => return None,
         };
         self.rows = None;
         Some((self.queries.len(), is_sparse))
@@ -145,7 +162,7 @@ impl<'t> Rebuild<'t> {
         match self.queries.len().checked_sub(left).and_then(|at| self.queries.get(at)) {
             Some(Query::Groups { stored, .. }) => Ok(groups(stored, is_sparse, batch)?.0),
             Some(Query::Values { stored, set }) => values(stored, *set, batch),
-            Some(Query::Candidates(..)) | None => Err(no_query()),
+            _ => Err(no_query()),
         }
     }
 
@@ -164,6 +181,9 @@ impl<'t> Rebuild<'t> {
                 Ok(is_sparse.then(|| entry(stored.sparse_marker(), &[])).into_iter().collect())
             }
             Query::Values { .. } => Ok(Vec::new()),
+            Query::Edges(seeder) => seeder.finish().map(sealed),
+            Query::Arranged { rows, is_omitted: true } => Ok(vec![entry(rows.omission_marker(), &[])]),
+            Query::Arranged { mut rows, .. } => Ok(sealed(rows.finish())),
             Query::Candidates(id, stored) => {
                 let (rows, logical) = (rows.unwrap_or_default(), &stored.top.logical);
                 // The sort stays, because a limit above it relies on the order.
@@ -183,6 +203,11 @@ impl<'t> Rebuild<'t> {
         self.substituted(&self.tree.logical)
     }
 
+    fn sorted(&self, (node, expr): (NodeId, Vec<SortExpr>)) -> Result<LogicalPlan> {
+        let input = Arc::new(self.substituted(&self.tree.plan_of(node).ok_or_else(no_query)?)?);
+        Ok(LogicalPlan::Sort(Sort { expr, input, fetch: None }))
+    }
+
     fn substituted(&self, plan: &LogicalPlan) -> Result<LogicalPlan> {
         Ok(self.tree.substitute(plan.clone(), |node, _| Ok(self.replacements.get(&node).cloned()))?)
     }
@@ -195,6 +220,10 @@ fn no_query() -> Abandoned {
 fn entry(key: Bytes, payload: &[u8]) -> StateEntry {
     let value = seal(&key, payload);
     (key, value)
+}
+
+fn sealed(payloads: impl IntoIterator<Item = (Bytes, Vec<u8>)>) -> Vec<StateEntry> {
+    payloads.into_iter().map(|(key, payload)| entry(key, &payload)).collect()
 }
 
 /// The entries and the result rows of a batch of group columns and measures.

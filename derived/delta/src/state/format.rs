@@ -24,9 +24,9 @@ const CHECKSUM_BYTES: usize = 4;
 /// What an entry holds.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Kind {
-    /// The marker of an aggregate that stores only its large groups. It has no payload.
+    /// The marker of an aggregate that stores only its large groups, or of an arrangement that is left out. It has no payload.
     Sparse,
-    /// The partial results of one group.
+    /// The partial results of one group, the edge of one partition, or one row of an arrangement.
     Group,
     /// The first rows of a top-k node.
     Candidates,
@@ -106,6 +106,10 @@ fn checksum(key: &[u8], payload: &[u8]) -> [u8; CHECKSUM_BYTES] {
 
 pub(super) fn damaged() -> Abandoned {
     Abandoned::Inconsistent("a row of the stored state is damaged".into())
+}
+
+pub(super) fn unsorted() -> Abandoned {
+    Abandoned::Failed("a sort has ordered rows otherwise than their stored form does".into())
 }
 
 /// Builds a payload.

@@ -7,11 +7,14 @@ use super::measures::{Measure, Measures, Statistic, float_sum};
 use super::values::{EncodedRows, strict_cast};
 use crate::error::{Abandoned, Result};
 use crate::tree::Call;
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, Int64Array, LargeBinaryArray, RecordBatch, new_null_array};
+use datafusion::arrow::array::{
+    Array, ArrayRef, AsArray, Decimal128Array, Int64Array, IntervalMonthDayNanoArray, LargeBinaryArray, RecordBatch, StructArray,
+    new_null_array,
+};
 use datafusion::arrow::buffer::BooleanBuffer;
-use datafusion::arrow::datatypes::{DataType, Decimal128Type, Float64Type, Int64Type};
+use datafusion::arrow::datatypes::{DataType, Decimal128Type, Float64Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType};
 use datafusion::physical_expr::PhysicalExpr;
-use sql_dialect::ExactFloatSum;
+use sql_dialect::{ExactFloatSum, ExactMoments};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -33,7 +36,14 @@ impl Column {
                 return Self::new(measure, &(Arc::new(Int64Array::from_value(1, rows.num_rows())) as ArrayRef));
             };
             let values = evaluate(&call.function.expressions()[0])?;
-            let mut column = Self::new(measure, &values)?;
+            let mut column = match (&measure.statistic, &measure.argument.ty) {
+                (Statistic::First { skips_nulls, .. }, DataType::Struct(fields)) => {
+                    let keys = call.function.order_bys().iter().map(|key| evaluate(&key.expr)).collect::<Result<_>>()?;
+                    let keys = StructArray::try_new(fields.clone(), keys, values.logical_nulls().filter(|_| *skips_nulls))?;
+                    Self::new(measure, &(Arc::new(keys) as ArrayRef))?
+                }
+                _ => Self::new(measure, &values)?,
+            };
             let filter = call.filter.as_ref().map(evaluate).transpose()?;
             for condition in filter.iter().chain((measure.statistic == Statistic::Trues).then_some(&values)) {
                 let condition = strict_cast(condition, &DataType::Boolean)?;
@@ -48,6 +58,7 @@ impl Column {
         let (values, ordered) = match measure.statistic {
             Statistic::Sum => (strict_cast(values, &measure.column_type())?, None),
             Statistic::Extreme(_) => (values.clone(), Some(measure.codec()?.encode(&[with_one_nan(values)?])?)),
+            Statistic::First { .. } => (values.clone(), Some(measure.codec()?.encode(values.as_struct().columns())?)),
             _ => (values.clone(), None),
         };
         Ok(Self { selected: validity(&values), values, ordered })
@@ -77,6 +88,8 @@ enum Partial {
     Count(i64),
     Sum(i128),
     Float(ExactFloatSum),
+    Interval(IntervalMonthDayNano),
+    Moments(Box<ExactMoments>),
     /// The best value, and a lower bound on the number of rows that have it. A rebuild knows of only one row.
     Extreme(Option<(Vec<u8>, i64)>),
 }
@@ -95,7 +108,9 @@ impl Group {
             Statistic::Count | Statistic::Trues => Partial::Count(0),
             Statistic::Sum => Partial::Sum(0),
             Statistic::FloatSum => Partial::Float(ExactFloatSum::default()),
-            Statistic::Extreme(_) => Partial::Extreme(None),
+            Statistic::IntervalSum(_) => Partial::Interval(IntervalMonthDayNano::ZERO),
+            Statistic::Moments => Partial::Moments(Box::default()),
+            Statistic::Extreme(_) | Statistic::First { .. } => Partial::Extreme(None),
         };
         Self { partials: measures.all.iter().map(partial).collect(), lacks_extreme: false }
     }
@@ -108,6 +123,8 @@ impl Group {
                 Partial::Count(count) => *count = column.values.as_primitive::<Int64Type>().value(row),
                 Partial::Sum(sum) => *sum = column.values.as_primitive::<Decimal128Type>().value(row),
                 Partial::Float(sum) => sum.merge(column.values.as_binary::<i64>().value(row))?,
+                Partial::Interval(sum) => *sum = column.values.as_primitive::<IntervalMonthDayNanoType>().value(row),
+                Partial::Moments(moments) => **moments = ExactMoments::from_bytes(column.values.as_binary::<i64>().value(row))?,
                 Partial::Extreme(best) => *best = Some((column.ordered(row).to_vec(), 1)),
             }
         }
@@ -135,6 +152,15 @@ impl Group {
                     let values = column.values.as_primitive::<Float64Type>();
                     rows.for_each(|(row, weight)| sum.add_times(values.value(row), weight));
                 }
+                Partial::Interval(sum) => {
+                    let values = column.values.as_primitive::<IntervalMonthDayNanoType>();
+                    let add = |sum: IntervalMonthDayNano, (row, weight): (usize, i64)| {
+                        let times = i32::try_from(weight).ok()?;
+                        sum.checked_add(values.value(row).checked_mul(IntervalMonthDayNano::new(times, times, weight))?)
+                    };
+                    *sum = rows.try_fold(*sum, add).ok_or_else(overflow)?;
+                }
+                Partial::Moments(moments) => rows.try_for_each(|(row, weight)| moments.add(&column.values, row, weight))?,
                 Partial::Extreme(best) => self.lacks_extreme |= !update_extreme(best, rows.map(|(row, w)| (column.ordered(row), w)))?,
             }
         }
@@ -165,6 +191,8 @@ impl Group {
                     sum.normalize();
                     !sum.is_inconsistent()
                 }
+                Partial::Interval(_) => true,
+                Partial::Moments(moments) => moments.is_possible(),
                 Partial::Extreme(best) => best.as_ref().is_none_or(|(_, count)| *count <= rows),
             };
             if !is_possible {
@@ -183,6 +211,10 @@ impl Group {
                 Partial::Count(count) => out.number(*count),
                 Partial::Sum(sum) => out.number(*sum),
                 Partial::Float(sum) => out.bytes(&sum.to_bytes()),
+                Partial::Interval(sum) => {
+                    [sum.months.into(), sum.days.into(), sum.nanoseconds].into_iter().for_each(|part| out.number(part))
+                }
+                Partial::Moments(moments) => out.bytes(&moments.to_bytes()),
                 Partial::Extreme(None) => out.number(0),
                 Partial::Extreme(Some((value, count))) => {
                     out.number(*count);
@@ -199,6 +231,8 @@ impl Group {
                 Partial::Count(count) => *count = payload.number()?,
                 Partial::Sum(sum) => *sum = payload.number()?,
                 Partial::Float(sum) => *sum = float_sum(Some(payload.bytes()?))?,
+                Partial::Interval(sum) => *sum = IntervalMonthDayNano::new(payload.number()?, payload.number()?, payload.number()?),
+                Partial::Moments(moments) => **moments = ExactMoments::from_bytes(payload.bytes()?)?,
                 Partial::Extreme(best) => {
                     let count: i64 = payload.number()?;
                     *best = if count == 0 { None } else { Some((payload.bytes()?.to_vec(), count)) };
@@ -224,10 +258,21 @@ impl Group {
                     let sums = partials.map(|p| if let Partial::Float(sum) = p { Some(sum.to_bytes()) } else { None });
                     Arc::new(sums.collect::<LargeBinaryArray>())
                 }
-                Statistic::Extreme(_) => {
-                    let codec = measure.codec()?;
-                    let null = codec.encode(&[new_null_array(&measure.argument.ty, 1)])?;
-                    codec.decode(partials.map(|p| if let Partial::Extreme(Some((value, _))) = p { value } else { null.get(0) }))?.remove(0)
+                Statistic::IntervalSum(_) => Arc::new(
+                    partials.map(|p| if let Partial::Interval(sum) = p { Some(*sum) } else { None }).collect::<IntervalMonthDayNanoArray>(),
+                ),
+                Statistic::Moments => {
+                    let moments = partials.map(|p| if let Partial::Moments(moments) = p { Some(moments.to_bytes()) } else { None });
+                    Arc::new(moments.collect::<LargeBinaryArray>())
+                }
+                Statistic::Extreme(_) | Statistic::First { .. } => {
+                    let null = Column::new(measure, &new_null_array(&measure.argument.ty, 1))?;
+                    let values = partials.map(|p| if let Partial::Extreme(Some((value, _))) = p { value } else { null.ordered(0) });
+                    let mut values = measure.codec()?.decode(values)?;
+                    match &measure.argument.ty {
+                        DataType::Struct(fields) => Arc::new(StructArray::try_new(fields.clone(), values, None)?),
+                        _ => values.remove(0),
+                    }
                 }
             })
         };

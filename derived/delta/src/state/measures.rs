@@ -7,15 +7,20 @@ use super::format::Kind;
 use super::values::{Codec, strict_cast};
 use crate::error::{Abandoned, Result};
 use datafusion::arrow::array::{ArrayRef, AsArray, BooleanArray, Decimal128Array, Float64Array};
-use datafusion::arrow::compute::SortOptions;
+use datafusion::arrow::compute::{SortOptions, is_null, nullif};
 use datafusion::arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, Decimal128Type, Field, Int64Type};
+use datafusion::common::DFSchema;
 use datafusion::execution::session_state::SessionState;
+use datafusion::functions::core::r#struct;
 use datafusion::functions_aggregate::average::Avg;
 use datafusion::functions_aggregate::count::count_udaf;
+use datafusion::functions_aggregate::first_last::first_value_udaf;
 use datafusion::functions_aggregate::min_max::{Max, Min};
-use datafusion::logical_expr::expr::AggregateFunction;
-use datafusion::logical_expr::{self as logical, AggregateUDF, ColumnarValue, Expr, ExprSchemable, ScalarFunctionArgs, cast, lit};
-use sql_dialect::{ExactFloatSum, exact_sum_state, is_exact_sum};
+use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment};
+use datafusion::logical_expr::{
+    self as logical, AggregateUDF, ColumnarValue, Expr, ExprSchemable, ScalarFunctionArgs, SortExpr, cast, lit,
+};
+use sql_dialect::{ExactFloatSum, ExactMoments, exact_moments_state, exact_sum_state, is_exact_sum, is_exact_variance};
 use std::sync::Arc;
 
 /// Holds every `int64`. Tablets can sum a column that is cast to it.
@@ -32,6 +37,25 @@ pub(super) enum Statistic {
     FloatSum,
     /// The result of `min` or `max`, which is this function.
     Extreme(Arc<AggregateUDF>),
+    /// The sort keys of the first row in this order, as a struct. The argument of `first_value` or `last_value` is one of them.
+    First {
+        order: Vec<SortExpr>,
+        skips_nulls: bool,
+    },
+    /// The result of this function, the sum of intervals.
+    IntervalSum(Arc<AggregateUDF>),
+    Moments,
+}
+
+impl Statistic {
+    /// See [`crate::Layout::Basic`].
+    pub fn is_basic(&self) -> bool {
+        !matches!(self, Self::First { .. } | Self::IntervalSum(_) | Self::Moments)
+    }
+
+    pub fn is_extreme(&self) -> bool {
+        matches!(self, Self::Extreme(_) | Self::First { .. })
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -59,6 +83,9 @@ enum Output {
     Mean { sum: usize, count: usize },
     Float { sum: usize, is_mean: bool },
     Boolean { trues: usize, count: usize, is_and: bool },
+    SortKey { first: usize, key: usize },
+    Interval { sum: usize, count: usize },
+    Variance { moments: usize, name: String, input: DataType },
 }
 
 /// The measures of one aggregate.
@@ -81,7 +108,11 @@ impl Measures {
             let Expr::AggregateFunction(call) = expr.clone().unalias_nested().data else { return None };
             let [value] = call.params.args.as_slice() else { return None };
             let ty = value.get_type(aggregate.input.schema()).ok()?;
-            let output = measures.output(position, &call, &Argument { value: value.clone(), filter: call.params.filter.clone(), ty })?;
+            let argument = Argument { value: value.clone(), filter: call.params.filter.clone(), ty };
+            let output = match call.func.name() {
+                "first_value" | "last_value" => measures.first(position, &call, argument, aggregate.input.schema())?,
+                _ => measures.output(position, &call, &argument)?,
+            };
             measures.outputs.push(output);
         }
         Some(measures)
@@ -108,8 +139,28 @@ impl Measures {
             name @ ("bool_and" | "bool_or") if *ty == DataType::Boolean => {
                 Output::Boolean { trues: measure(Statistic::Trues), count: measure(Statistic::Count), is_and: name == "bool_and" }
             }
+            "interval_sum" if !call.params.distinct => {
+                Output::Interval { sum: measure(Statistic::IntervalSum(function.clone())), count: measure(Statistic::Count) }
+            }
+            name if is_exact_variance(function) => {
+                Output::Variance { moments: measure(Statistic::Moments), name: name.into(), input: ty.clone() }
+            }
             _ => return None,
         })
+    }
+
+    fn first(&mut self, position: usize, call: &AggregateFunction, argument: Argument, input: &DFSchema) -> Option<Output> {
+        let keys = &call.params.order_by;
+        let key = keys.iter().position(|key| key.expr == argument.value)?;
+        let field = |(at, key): (usize, &SortExpr)| {
+            let ty = key.expr.get_type(input).ok().filter(|ty| sorts_as_bytes(ty) || ty.is_floating())?;
+            Some(Field::new(format!("c{at}"), ty, true))
+        };
+        let ty = DataType::Struct(keys.iter().enumerate().map(field).collect::<Option<_>>()?);
+        let order = keys.iter().map(|key| if call.func.name() == "last_value" { key.reverse() } else { key.clone() }).collect();
+        let statistic = Statistic::First { order, skips_nulls: call.params.null_treatment == Some(NullTreatment::IgnoreNulls) };
+        let first = self.measure(Measure { statistic, argument: Argument { ty, ..argument }, call: Some(position), value_set: None });
+        Some(Output::SortKey { first, key })
     }
 
     fn measure(&mut self, new: Measure) -> usize {
@@ -133,6 +184,7 @@ impl Measures {
         let sum = session.aggregate_functions().get("sum").ok_or_else(|| Abandoned::Failed("the session has no function sum".into()))?;
         let call = |(position, measure): (usize, &Measure)| {
             let Argument { mut value, mut filter, ty } = measure.argument.clone();
+            let mut order_by = Vec::new();
             let function = match &measure.statistic {
                 Statistic::Count => count_udaf(),
                 Statistic::Trues => {
@@ -149,9 +201,17 @@ impl Measures {
                     sum.clone()
                 }
                 Statistic::FloatSum => exact_sum_state(),
-                Statistic::Extreme(function) => function.clone(),
+                Statistic::Moments => exact_moments_state(),
+                Statistic::Extreme(function) | Statistic::IntervalSum(function) => function.clone(),
+                Statistic::First { order, skips_nulls } => {
+                    let conditions = filter.map(|filter| *filter).into_iter().chain(skips_nulls.then(|| value.is_not_null()));
+                    filter = conditions.reduce(Expr::and).map(Box::new);
+                    value = r#struct().call(order.iter().map(|key| key.expr.clone()).collect());
+                    order_by.clone_from(order);
+                    first_value_udaf()
+                }
             };
-            let call = AggregateFunction::new_udf(function, vec![value], measure.value_set.is_some(), filter, Vec::new(), None);
+            let call = AggregateFunction::new_udf(function, vec![value], measure.value_set.is_some(), filter, order_by, None);
             Expr::AggregateFunction(call).alias(format!("__measure_{position}"))
         };
         Ok(self.all.iter().enumerate().map(call).collect())
@@ -170,13 +230,17 @@ impl Measure {
             (Statistic::Count | Statistic::Trues, _) => DataType::Int64,
             (Statistic::Sum, DataType::Decimal128(_, scale)) => DataType::Decimal128(DECIMAL128_MAX_PRECISION, *scale),
             (Statistic::Sum, _) => DataType::Decimal128(DECIMAL128_MAX_PRECISION, 0),
-            (Statistic::FloatSum, _) => DataType::LargeBinary,
-            (Statistic::Extreme(_), ty) => ty.clone(),
+            (Statistic::FloatSum | Statistic::Moments, _) => DataType::LargeBinary,
+            (Statistic::Extreme(_) | Statistic::First { .. } | Statistic::IntervalSum(_), ty) => ty.clone(),
         }
     }
 
     /// The encoding of an extreme's values, in which the best one is the smallest.
     pub fn codec(&self) -> Result<Codec> {
+        if let (Statistic::First { order, .. }, DataType::Struct(fields)) = (&self.statistic, &self.argument.ty) {
+            let options = order.iter().map(|key| SortOptions { descending: !key.asc, nulls_first: key.nulls_first });
+            return Codec::new(fields.iter().map(|field| field.data_type().clone()).zip(options));
+        }
         let descending = matches!(&self.statistic, Statistic::Extreme(function) if function.name() == "max");
         Codec::new([(self.argument.ty.clone(), SortOptions { descending, nulls_first: false })])
     }
@@ -202,6 +266,12 @@ impl Output {
                 let sums = sums(sum, count);
                 sums.validate_decimal_precision(DECIMAL128_MAX_PRECISION)?;
                 Arc::new(sums)
+            }
+            Self::SortKey { first, key } => nullif(columns[first].as_struct().column(key), &is_null(&columns[first])?)?,
+            Self::Interval { sum, count } => nullif(&columns[sum], &counts(count).map(|count| Some(count == 0)).collect())?,
+            Self::Variance { moments, ref name, ref input } => {
+                let finish = |bytes: Option<&[u8]>| Ok(ExactMoments::from_bytes(bytes.unwrap_or_default())?.finish(name, input)?);
+                Arc::new(columns[moments].as_binary::<i64>().iter().map(finish).collect::<Result<Float64Array>>()?)
             }
             Self::Mean { sum, count } => divide(Arc::new(sums(sum, count)), columns[count].clone(), ty)?,
             Self::Float { sum, is_mean } => {

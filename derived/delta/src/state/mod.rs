@@ -2,11 +2,15 @@
 //!
 //! - `aggregate` maintains groups. `measures` has what a group stores, `group` the arithmetic, and `probes` the order of its key.
 //! - `top_k` maintains the first rows of a sort.
+//! - `edges` maintains one end of each partition of a window.
+//! - `arrangement` copies rows by a computed key.
 //! - `build` computes the state of a rebuild.
 //! - `store` reads and edits entries. `format` and `values` define their bytes.
 
 mod aggregate;
+mod arrangement;
 mod build;
+mod edges;
 mod format;
 mod group;
 mod measures;
@@ -20,22 +24,47 @@ pub(crate) use format::FORMAT_VERSION;
 pub use format::is_intact;
 pub use store::{MemoryState, StateEdit, StateEdits, StateEntry, StateReader};
 
+use crate::budget::Meter;
 use crate::error::{Abandoned, Result};
 use crate::probe::Probe;
-use crate::tree::{Node, NodeId, Operator, Tree};
+use crate::tree::{Aggregate, Edge, Node, NodeId, Operator, Tree, Window};
 use crate::upstream::Upstream;
 use crate::weighted::Weighted;
 use aggregate::StoredAggregate;
+use arrangement::Arrangement;
+use edges::StoredEdges;
+use futures::stream::{BoxStream, StreamExt};
+use measures::Measures;
 use store::Entries;
 use top_k::StoredTopK;
+use values::Codec;
 
 /// Whether [`Store`] evaluates this node. Other aggregates and top-k nodes are recomputed from their inputs.
-pub(crate) fn handles(node: &Node) -> bool {
+pub(crate) fn handles(node: &Node, is_basic: bool) -> bool {
     match &node.operator {
-        Operator::Aggregate(aggregate) => StoredAggregate::is_possible(node, aggregate),
+        Operator::Aggregate(aggregate) => StoredAggregate::is_possible(node, aggregate, is_basic),
         Operator::TopK(top) => StoredTopK::is_possible(node, top),
         _ => false,
     }
+}
+
+/// Whether a stored aggregate reads a group again when it loses an extreme.
+pub(crate) fn rereads_groups(aggregate: &Aggregate) -> bool {
+    Measures::of(&aggregate.logical).is_some_and(|measures| measures.all.iter().any(|measure| measure.statistic.is_extreme()))
+}
+
+/// Whether a rebuild can compute the rows of a node, and entries can hold them.
+pub(crate) fn can_store_rows(tree: &Tree, node: NodeId) -> bool {
+    let fields = tree.nodes[node].schema.fields();
+    !fields.is_empty() && fields.iter().all(|field| Codec::supports(field.data_type())) && tree.plan_of(node).is_some()
+}
+
+/// All rows of an aggregate that stores all its groups. `None` for any other node.
+pub(crate) fn pages<'a>(tree: &'a Tree, node: NodeId, reader: &'a dyn StateReader) -> Option<BoxStream<'a, Result<Weighted>>> {
+    let Operator::Aggregate(aggregate) = &tree.nodes[node].operator else { return None };
+    let stored =
+        StoredAggregate::new(tree, node, aggregate).ok().filter(|_| tree.nodes[node].is_stateful && !aggregate.groups.is_empty())?;
+    Some(reader.scan(vec![format::prefix(node, format::Kind::Group, &[])]).map(move |entries| stored.rows_of(&entries?)).boxed())
 }
 
 /// The leading key columns of a handled node that are among `columns`. A lookup without any reads all of the node's state.
@@ -59,6 +88,7 @@ impl<'a> Store<'a> {
     pub async fn changes(&self, node: NodeId, upstream: &dyn Upstream) -> Result<Weighted> {
         match &self.tree.nodes[node].operator {
             Operator::Aggregate(aggregate) => StoredAggregate::new(self.tree, node, aggregate)?.changes(&self.entries, upstream).await,
+            Operator::Window(window) => StoredEdges::new(self.tree, node, window)?.changes(&self.entries, upstream).await,
             Operator::TopK(top) => StoredTopK::new(self.tree, node, top)?.changes(&self.entries, upstream).await,
             _ => Err(no_state(node)),
         }
@@ -73,6 +103,30 @@ impl<'a> Store<'a> {
             Operator::TopK(top) => StoredTopK::new(self.tree, node, top)?.lookup(&self.entries, upstream).await,
             _ => Err(no_state(node)),
         }
+    }
+
+    /// The input rows that decide those rows of some partitions of a window which later operators see.
+    pub async fn window_input(&self, node: NodeId, window: &Window, probe: &Probe, upstream: &dyn Upstream) -> Result<Weighted> {
+        if matches!(window.edge, Some(Edge::First(_))) && window.partition.iter().all(|column| probe.columns().contains(column)) {
+            return StoredEdges::new(self.tree, node, window)?.first_rows(probe, &self.entries, upstream).await;
+        }
+        upstream.lookup(window.input, probe).await
+    }
+
+    /// Applies the changes of a node to its arrangement, if it has one.
+    pub async fn arrange(&self, node: NodeId, changes: &Weighted, meter: &Meter) -> Result<()> {
+        if self.tree.nodes[node].arranged_by.is_empty() {
+            return Ok(());
+        }
+        Arrangement::new(self.tree, node)?.apply(changes, &self.entries, meter).await
+    }
+
+    /// As [`Self::lookup`], if an arrangement of the node serves the probe.
+    pub async fn lookup_arranged(&self, node: NodeId, probe: &Probe, meter: &Meter) -> Result<Option<Weighted>> {
+        if self.tree.nodes[node].arranged_by.is_empty() {
+            return Ok(None);
+        }
+        Arrangement::new(self.tree, node)?.lookup(probe, &self.entries, meter).await
     }
 
     pub fn finish(self) -> Result<StateEdits> {

@@ -1,9 +1,11 @@
 //! Tables in memory that remember their previous version, and count the rows that lookups examine.
 
+use crate::ClockMove;
 use crate::error::Result;
 use crate::inputs::{Access, AccessPaths, Inputs, Lookup, Path};
 use crate::probe::Probe;
 use crate::rows::{Encoded, pick, take_rows};
+use crate::spans::Spans;
 use crate::weighted::Weighted;
 use async_trait::async_trait;
 use datafusion::arrow::array::RecordBatch;
@@ -83,6 +85,7 @@ fn filtered(session: &dyn Session, mut rows: RecordBatch, filters: &[Expr]) -> A
 /// The tables of the dataset `d`.
 pub(super) struct Database {
     pub session: SessionState,
+    pub clock: ClockMove,
     dataset: Arc<MemorySchemaProvider>,
     tables: BTreeMap<String, Arc<Table>>,
     /// Tables with the columns of an index.
@@ -107,8 +110,8 @@ impl Database {
         catalog.register_schema("d", dataset.clone()).unwrap();
         session.catalog_list().register_catalog(session.config_options().catalog.default_catalog.clone(), Arc::new(catalog));
         session.mark_start_execution();
-        let (tables, indexes, statistics, examined) = Default::default();
-        Self { session, dataset, tables, indexes, statistics, examined }
+        let (clock, tables, indexes, statistics, examined) = Default::default();
+        Self { session, clock, dataset, tables, indexes, statistics, examined }
     }
 
     /// Adds the table `d.name`. The columns of its key are not nullable.
@@ -157,10 +160,13 @@ impl Database {
         self.examined.swap(0, Relaxed)
     }
 
+    /// `$run_time` stays an input.
     pub async fn optimized(&self, sql: &str) -> LogicalPlan {
-        let statement = sql_dialect::parse::parse(&self.session, sql).unwrap_or_else(|e| panic!("{sql}: {e}"));
-        let planned = sql_dialect::resolve::plan(&self.session, statement, &[]).await.unwrap_or_else(|e| panic!("{sql}: {e}"));
-        self.session.optimize(&planned.plan).unwrap_or_else(|e| panic!("{sql}: {e}"))
+        let clocked = sql.contains("$run_time").then(|| crate::with_clock(sql, &self.session));
+        let (sql, session) = clocked.as_ref().map_or((sql, &self.session), |(sql, session)| (sql, session));
+        let statement = sql_dialect::parse::parse(session, sql).unwrap_or_else(|e| panic!("{sql}: {e}"));
+        let planned = sql_dialect::resolve::plan(session, statement, &[]).await.unwrap_or_else(|e| panic!("{sql}: {e}"));
+        session.optimize(&planned.plan).unwrap_or_else(|e| panic!("{sql}: {e}"))
     }
 
     pub async fn run(&self, optimized: &LogicalPlan) -> Answer<Vec<RecordBatch>> {
@@ -197,9 +203,17 @@ impl AccessPaths for Database {
             if used.is_empty() { 1 } else { *self.statistics.lock().entry((table.to_owned(), used.clone())).or_insert_with(count) };
         Access { path, rows_per_key: rows.num_rows() as f64 / distinct.max(1) as f64, table_rows: rows.num_rows() as u64 }
     }
+
+    fn is_ordered(&self, table: &str, columns: &[String], column: &str) -> bool {
+        self.tables[table].key.iter().find(|part| !columns.contains(part)).is_some_and(|next| next == column)
+    }
 }
 
 impl Inputs for Database {
+    fn clock(&self) -> ClockMove {
+        self.clock
+    }
+
     fn changes<'a>(&'a self, table: &'a str, columns: &'a [String]) -> BoxFuture<'a, Result<Weighted>> {
         Box::pin(async move {
             let table = &self.tables[table];
@@ -218,7 +232,13 @@ impl Inputs for Database {
             let (rows, (_, used)) = (self.tables[lookup.table].new.lock().clone(), self.path(lookup.table, lookup.columns));
             let key = |column: &String| lookup.keys[lookup.columns.iter().position(|asked| asked == column).unwrap()].clone();
             let (keys, count): (Vec<_>, _) = (used.iter().map(key).collect(), lookup.keys.first().map_or(1, |keys| keys.len()));
-            let found = Probe::new(positions(&rows, &used), &keys, count)?.select(&Weighted::uniform(rows, 1))?;
+            let (columns, all) = (positions(&rows, &used), Weighted::uniform(rows.clone(), 1));
+            let found = match lookup.ranges {
+                Some((name, ranges)) => {
+                    Spans { columns, keys, column: rows.schema().index_of(name)?, ranges: ranges.to_vec() }.partition(&all, true)?
+                }
+                None => Probe::new(columns, &keys, count)?.select(&all)?,
+            };
             if found.len() as u64 > lookup.max_rows {
                 return Ok(None);
             }

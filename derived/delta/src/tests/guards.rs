@@ -3,6 +3,7 @@
 use super::database::Database;
 use super::histories;
 use super::view::{NO_LIMIT, View};
+use crate::Layout;
 use crate::{Abandoned, Budget, DeltaPlan};
 use sql_dialect::SqlVersion;
 
@@ -17,17 +18,17 @@ async fn a_query_without_a_delta_rule_has_a_reason() {
         ("select count(*) as c from d.a group by cube (id, k, v, n, s)", "more than 16 grouping sets"),
         ("with recursive r(i) as (select id from d.a union select k from r join d.a on id = i) select i from r", "recursive"),
     ] {
-        let refusal = DeltaPlan::of(&database.optimized(sql).await, &database.session).expect_err(sql);
+        let refusal = DeltaPlan::of(&database.optimized(sql).await, &database.session, Layout::Full).expect_err(sql);
         assert!(refusal.0.contains(reason), "{sql}: {refusal}");
     }
     let old = Database::of_version(SqlVersion::V1);
-    assert_eq!(DeltaPlan::of(&old.optimized("select 1").await, &old.session).unwrap_err().0, "its SQL version is 1");
+    assert_eq!(DeltaPlan::of(&old.optimized("select 1").await, &old.session, Layout::Full).unwrap_err().0, "its SQL version is 1");
 }
 
 #[tokio::test]
 async fn the_stamp_follows_the_operators_and_no_generated_name() {
     let database = histories::database();
-    let stamp = async |sql: &str| DeltaPlan::of(&database.optimized(sql).await, &database.session).unwrap().stamp();
+    let stamp = async |sql: &str| DeltaPlan::of(&database.optimized(sql).await, &database.session, Layout::Full).unwrap().stamp();
     let sql = "select k, sum(v + 1) as x, max(v + 1) as y from d.a where k in (select k from d.b where v > 1) group by k";
     assert_eq!(stamp(sql).await, stamp(sql).await);
     for (from, to) in [("v > 1", "v > 2"), ("k in", "id in"), ("max", "min"), ("d.b", "d.c")] {
@@ -48,7 +49,10 @@ async fn a_step_beyond_its_budget_is_abandoned() {
     database.update("numbers", &[("v", "2")], "id = 1").await;
     for (budget, reason) in [(Budget { rows: 100, ..NO_LIMIT }, "100 rows"), (Budget { bytes: 1000, ..NO_LIMIT }, "1000 bytes")] {
         let outcome = view.plan.step(&database.session, &database, &view.state, budget).await;
-        assert!(matches!(&outcome, Err(Abandoned::OverBudget(found)) if found.contains(reason)), "{outcome:?}");
+        assert!(
+            matches!(&outcome, Err(Abandoned::OverBudget(found) | Abandoned::TooLarge(found)) if found.contains(reason)),
+            "{outcome:?}"
+        );
     }
 }
 

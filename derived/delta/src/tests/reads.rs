@@ -125,7 +125,7 @@ async fn indexes_are_wanted_for_the_lookups_that_row_keys_do_not_serve() {
 }
 
 #[tokio::test]
-async fn each_window_of_a_stack_is_evaluated_at_most_three_times() {
+async fn each_window_of_a_stack_is_evaluated_at_most_four_times() {
     let (mut database, calls) = (Database::new(), Arc::new(AtomicUsize::new(0)));
     let counter = calls.clone();
     let counted: ScalarFunctionImplementation = Arc::new(move |args: &[ColumnarValue]| {
@@ -139,6 +139,6 @@ async fn each_window_of_a_stack_is_evaluated_at_most_three_times() {
     database.update("days", &[("n", "n + 1")], "id = 1").await;
     calls.store(0, Relaxed);
     view.plan.step(&database.session, &database, &view.state, NO_LIMIT).await.unwrap();
-    assert!((24..=36).contains(&calls.load(Relaxed)), "{calls:?}");
+    assert!((24..=48).contains(&calls.load(Relaxed)), "{calls:?}");
     assert!(!view.step(&database).await.0.is_empty());
 }

@@ -1,6 +1,7 @@
 //! A query whose rows are maintained by steps alone, and compared with fresh evaluations.
 
 use super::database::Database;
+use crate::Layout;
 use crate::inputs::AccessPaths;
 use crate::state::MemoryState;
 use crate::weighted::Weighted;
@@ -8,6 +9,7 @@ use crate::{Budget, DeltaPlan};
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
 use datafusion::logical_expr::LogicalPlan;
+use sql_dialect::parse::{RUN_TIME, at_run_time, without_clocks};
 use std::sync::Arc;
 
 pub(super) const NO_LIMIT: Budget = Budget { rows: u64::MAX, bytes: usize::MAX };
@@ -25,8 +27,10 @@ pub(super) struct View {
 impl View {
     /// Builds the rows and the state. With `is_sparse`, small groups that row keys find are not stored.
     pub async fn build(database: &Database, sql: &str, is_sparse: bool) -> Self {
+        let sql = &without_clocks(sql, RUN_TIME);
         let written = database.optimized(sql).await;
-        let plan = DeltaPlan::of(&written, &database.session).unwrap_or_else(|e| panic!("{sql}: {e}\n{written}"));
+        let plan = DeltaPlan::of(&written, &database.session, Layout::Full).unwrap_or_else(|e| panic!("{sql}: {e}\n{written}"));
+        let plan = plan.at(database.clock.to, &database.session);
         let fields = written.schema().fields().iter().map(|field| Field::clone(field).with_nullable(true));
         let schema: SchemaRef = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
         let paths = is_sparse.then_some(database as &dyn AccessPaths);
@@ -49,13 +53,16 @@ impl View {
         assert_eq!(step.rows.consolidate().unwrap().len(), step.rows.len(), "{}: the changes are not consolidated", self.sql);
         self.state.apply(step.state);
         self.rows = self.rows.minus(&step.rows.negated()).unwrap();
-        self.assert_equal(&self.evaluate(database, self.plan.logical()).await);
+        self.plan.tree.binding.iter_mut().for_each(|binding| binding.time = database.clock.to);
+        self.assert_equal(&self.evaluate(database, &self.plan.logical().unwrap()).await);
         (step.rows, step.rows_read.max(database.take_examined()))
     }
 
     /// Checks that the rewrites of the delta plan have kept the meaning of the query.
     pub async fn check_meaning(&self, database: &Database) {
-        if !self.sql.contains(AMBIGUOUS) {
+        if self.sql.contains(RUN_TIME) {
+            self.assert_equal(&self.evaluate(database, &database.optimized(&at_run_time(&self.sql, database.clock.to)).await).await);
+        } else if !self.sql.contains(AMBIGUOUS) {
             self.assert_equal(&self.evaluate(database, &self.written).await);
         }
     }

@@ -21,4 +21,5 @@ pub(crate) mod pipeline;
 pub(crate) mod rebuild;
 mod results;
 pub(crate) mod stage_stats;
+mod staging;
 pub mod worker;

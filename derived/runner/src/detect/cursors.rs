@@ -78,7 +78,7 @@ pub fn ready_for_deltas(published: &RefreshState) -> RangeSet {
 
 /// Whether a table without windows may be refreshed from the changed rows of its inputs: by delta, by key, or by appending.
 fn needs_changed_rows(artifact: &Artifact) -> bool {
-    let is_recomputed = artifact.uses_run_time || artifact.refresh == RefreshMode::Full || matches!(artifact.strategy, Strategy::Scd2(_));
+    let is_recomputed = artifact.refresh == RefreshMode::Full || matches!(artifact.strategy, Strategy::Scd2(_));
     artifact.window.is_none() && (artifact.driver.is_some() || !is_recomputed)
 }
 

@@ -9,8 +9,8 @@
 use super::change_scan::{InputChanges, SharedScans, TrackedInput, computed_since};
 use super::confirm_ranges::{CandidateRanges, ReaderState};
 use super::definition_cache::{CompiledDefinition, DefinitionCache};
+use super::followed::{cursor, sees_expired_rows};
 use super::input_versions::InputVersions;
-pub(crate) use super::input_versions::is_older;
 use super::lookup_windows::LookupChanges;
 use super::probe;
 use super::referenced_tables::ReferencedTables;
@@ -334,7 +334,7 @@ impl InputTracker {
                 (Some(cursor), _) if busy => cursor.cursor.clone(),
                 // Another runner has polled later, or the input is a clone that is not there yet. A captured table has the empty version
                 // until its first checkpoint is polled.
-                (Some(cursor), _) if newest.is_empty() || is_older(&newest, &cursor.cursor) => cursor.cursor.clone(),
+                (Some(cursor), _) if newest.is_empty() || newest.is_behind(&cursor.cursor) => cursor.cursor.clone(),
                 _ => newest,
             };
             self.pins.insert(key, to.clone());
@@ -391,7 +391,9 @@ impl InputTracker {
         if scanned.scan.to == to {
             return Ok(scanned);
         }
-        if input.on_change == OnChange::Exact {
+        if input.on_change == OnChange::Exact && sees_expired_rows(&self.catalog, key.0, table) {
+            (scanned.new, scanned.scan.windows) = (RangeSet::all(), RangeSet::all());
+        } else if input.on_change == OnChange::Exact {
             let followed = TrackedInput { table, input, columns: compiled.columns(&input.name) };
             let between = (&scanned.scan.to, &to);
             let (changed, leading) = match LookupChanges::applies_to(&compiled.artifact, input) {
@@ -490,10 +492,4 @@ impl InputTracker {
         self.pending.retain(|key, _| followed.contains(key));
         self.pins.retain(|key, _| followed.contains(key));
     }
-}
-
-/// How far a derived table has followed an input; `None` if it has not begun to.
-fn cursor<'a>(catalog: &'a Catalog, name: &str, input: TableId) -> Option<&'a FollowedInput> {
-    let published = catalog.published(catalog.definition(name)?.table)?;
-    published.inputs.iter().find(|f| f.input == input && !f.cursor.is_empty())
 }

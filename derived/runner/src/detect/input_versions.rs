@@ -200,11 +200,6 @@ impl InputVersions {
     }
 }
 
-/// Whether `version` is behind `than` for some key. Splits and merges may have cut the two at different keys.
-pub(crate) fn is_older(version: &VersionMap, than: &VersionMap) -> bool {
-    version.entries().iter().any(|(range, seq)| than.within(range).entries().iter().any(|(_, other)| seq < other))
-}
-
 /// The values that change with each request to compute a derived table: its ID, its fingerprint and its request counter.
 fn request_state<'a>(catalog: &'a Catalog, name: &str) -> Option<(TableId, &'a str, u64)> {
     let definition = catalog.definition(name)?;
@@ -232,21 +227,4 @@ async fn find_earliest(
     };
     let found = min_event_time::earliest(stored.map(Micros), scan).await?;
     Ok(found.or_else(|| has_rows.into_inner().then(|| cluster.clock().now())))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use common::ids::Seq;
-    use common::key::KeyRange;
-
-    #[test]
-    fn a_version_is_older_than_a_write_to_one_half_of_its_split_tablet() {
-        let (left, right) = (KeyRange { end: Some("m".into()), ..KeyRange::ALL }, KeyRange { start: "m".into(), end: None });
-        let split = |a, b| VersionMap::from_ranges(vec![(left.clone(), Seq(a)), (right.clone(), Seq(b))]);
-        let whole = VersionMap::whole(Seq(5));
-        let others = [split(5, 5), split(5, 6), split(6, 5), split(4, 5)];
-        assert_eq!(others.each_ref().map(|other| is_older(&whole, other)), [false, true, true, false]);
-        assert_eq!(others.each_ref().map(|other| is_older(other, &whole)), [false, false, false, true]);
-    }
 }

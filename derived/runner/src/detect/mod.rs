@@ -17,6 +17,7 @@ pub(crate) mod change_scan;
 pub(crate) mod confirm_ranges;
 pub(crate) mod cursors;
 pub(crate) mod definition_cache;
+mod followed;
 pub(crate) mod input_tracker;
 pub(crate) mod input_versions;
 pub(crate) mod lookup_windows;

@@ -11,12 +11,13 @@ use super::receipt::{self, Erasure, ErasureState};
 use super::remains::{self, Leftovers};
 use super::scope::{DerivedTable, Scope};
 use super::{derived_rows, exports, raw_rows};
-use crate::detect::input_tracker::is_older;
+use crate::status::time_requests;
 use cluster_client::Cluster;
 use common::ids::ServerId;
 use common::schema::Table;
 use common::version::VersionMap;
 use common::{Error, Result};
+use derived::due::TableClock;
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt, stream};
 use protocol::catalog::{Tablet, table_state};
@@ -161,7 +162,7 @@ impl<'a> Procedure<'a> {
     /// A version of a raw table after the deletes. The source of a captured table must publish it first.
     async fn raw_horizon(&self, table: &Table) -> Result<VersionMap> {
         let horizon = self.cluster.latest_version(table).await?;
-        while is_older(&self.cluster.snapshot(table).await?, &horizon) {
+        while Some(self.cluster.snapshot(table).await?).is_some_and(|version| !version.is_empty() && version.is_behind(&horizon)) {
             self.waiting_for(Some(format!("the source of {} to publish a checkpoint: see `stele source list`", table.name))).await?;
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -170,12 +171,16 @@ impl<'a> Procedure<'a> {
 
     async fn wait_for_runs(&self, derived: &DerivedTable, horizons: &Horizons) -> Result<()> {
         let (name, mut propagation) = (&derived.table.name, Propagation::default());
+        let began = self.cluster.clock().now();
         for polls in 0_u64.. {
             let catalog = self.cluster.catalog();
             let definition = catalog.definition(name).filter(|d| d.table == derived.table.id && d.fingerprint == derived.fingerprint);
             let state = definition.and_then(|definition| catalog.published(definition.table));
             let state = state.ok_or_else(|| Error::refused(format!("the definition of {name} has changed")))?;
-            if propagation.is_done(state, horizons, &closed_windows(&derived.artifact, &catalog, self.cluster.clock().now())) {
+            // The deletes have not seen the subjects' expired rows, whose results the table may still have.
+            if TableClock::of(&derived.artifact, &catalog).has_rows_expired_by(began) {
+                time_requests::request(self.cluster, &[state.table], began).await?;
+            } else if propagation.is_done(state, horizons, &closed_windows(&derived.artifact, &catalog, self.cluster.clock().now())) {
                 break;
             }
             if polls == POLLS_BEFORE_NOTICE {

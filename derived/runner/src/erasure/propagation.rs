@@ -42,8 +42,7 @@ impl Propagation {
 
 /// A table without a cursor has computed nothing, or is due as a whole.
 fn lags(input: &FollowedInput, horizons: &Horizons) -> bool {
-    let entries = horizons.get(&input.input).map(VersionMap::entries).unwrap_or_default();
-    !input.cursor.is_empty() && entries.iter().any(|(range, seq)| input.cursor.lowest(range) < *seq)
+    !input.cursor.is_empty() && horizons.get(&input.input).is_some_and(|horizon| input.cursor.is_behind(horizon))
 }
 
 /// The windows that no change of an input makes due.

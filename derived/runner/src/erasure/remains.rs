@@ -191,7 +191,8 @@ fn not_recomputed(
     let DerivedTable { table, artifact, .. } = derived;
     let closed = closed_windows(artifact, catalog, now).intersect(&catalog.published(table.id)?.windows);
     let any_input = |test: &dyn Fn(&Input) -> bool| artifact.inputs.iter().any(|input| is_affected(&input.name) && test(input));
-    let expires = |input: &Input| catalog.table(&input.name).is_some_and(|table| table.max_age().is_some());
+    let follows_expiry = catalog.published(table.id)?.times().is_some_and(|times| times.aged_at.is_some());
+    let expires = |input: &Input| !follows_expiry && catalog.table(&input.name).is_some_and(|table| table.max_age().is_some());
     let (part, newest) = match () {
         () if matches!(artifact.strategy, Strategy::Scd2(_)) => ("earlier versions".to_owned(), now),
         () if artifact.driver.is_some() => ("appended rows".to_owned(), now),

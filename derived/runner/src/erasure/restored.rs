@@ -6,7 +6,6 @@
 use super::receipt::{self, Erasure, ErasureState};
 use super::scope::Scope;
 use super::{derived_rows, raw_rows, request};
-use crate::detect::input_tracker::is_older;
 use cluster_client::Cluster;
 use common::Result;
 use common::schema::Table;
@@ -77,11 +76,11 @@ async fn delete_raw_rows(cluster: &Arc<Cluster>, table: &Arc<Table>) -> Result<(
     let before = cluster.latest_version(table).await?;
     raw_rows::delete(cluster, table, u64::MAX).await?;
     let (after, mut versions) = (cluster.latest_version(table).await?, Versions::of(&cluster.catalog(), &table.name));
-    if !versions.published.as_ref().is_some_and(|published| is_older(published, &after)) {
+    if !versions.published.as_ref().is_some_and(|published| !published.is_empty() && published.is_behind(&after)) {
         return Ok(());
     }
     // With other rows than those of its checkpoint, the source must copy the table again.
-    let is_at_checkpoint = versions.checkpoint.as_ref().is_some_and(|checkpoint| !is_older(checkpoint, &before));
+    let is_at_checkpoint = versions.checkpoint.as_ref().is_some_and(|checkpoint| !checkpoint.is_behind(&before));
     (versions.checkpoint, versions.published) = (is_at_checkpoint.then(|| after.clone()), Some(after));
     cluster.submit(Command::write_records(vec![RecordWrite::put(Versions::key(&table.name), &versions)?])).await.map(drop)
 }

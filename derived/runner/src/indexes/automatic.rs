@@ -16,6 +16,9 @@ use std::time::Duration;
 
 /// An input with fewer rows is scanned. One that has an index keeps it when it shrinks.
 const MIN_INDEXED_ROWS: u64 = 5_000;
+
+/// An index on an input with more rows costs so much that its owner must declare it.
+const MAX_INDEXED_ROWS: u64 = delta::MAX_COPIED_ROWS;
 /// The time between two looks at a catalog that keeps changing.
 const MIN_INTERVAL: Duration = Duration::from_millis(250);
 /// How long the size of an input counts as known, and the pause after a failure.
@@ -44,7 +47,9 @@ async fn reconcile(cluster: &Cluster, catalog: &Catalog, sizes: &mut Sizes) -> R
         let Some(candidates) = candidates(catalog, definition) else { continue };
         let (known, mut wanted) = (recorded(catalog, definition.table), Vec::new());
         for candidate in candidates {
-            if known.contains(&candidate) || sizes.is_large(cluster, catalog, candidate.table).await {
+            // An index outlasts its limits for a while, so that a table near one does not lose and regain it.
+            let allowed = if known.contains(&candidate) { 0..=2 * MAX_INDEXED_ROWS } else { MIN_INDEXED_ROWS..=MAX_INDEXED_ROWS };
+            if allowed.contains(&sizes.rows(cluster, catalog, candidate.table).await) {
                 wanted.push(candidate);
             }
         }
@@ -90,20 +95,20 @@ fn index_use(table: &Table, columns: &[String]) -> Option<IndexUse> {
     (!columns.is_empty()).then(|| IndexUse { table: table.id, columns: columns.into_iter().take(MAX_INDEX_COLUMNS).cloned().collect() })
 }
 
-/// Whether inputs are large, and when that was measured, by the monotonic clock.
+/// The rows of inputs, and when they were measured, by the monotonic clock.
 #[derive(Default)]
-struct Sizes(BTreeMap<TableId, (bool, Duration)>);
+struct Sizes(BTreeMap<TableId, (u64, Duration)>);
 
 impl Sizes {
     /// An input that cannot be reached counts as small until it is measured again.
-    async fn is_large(&mut self, cluster: &Cluster, catalog: &Catalog, id: TableId) -> bool {
-        if let Some((is_large, _)) = self.0.get(&id) {
-            return *is_large;
+    async fn rows(&mut self, cluster: &Cluster, catalog: &Catalog, id: TableId) -> u64 {
+        if let Some((rows, _)) = self.0.get(&id) {
+            return *rows;
         }
-        let Some(table) = catalog.table_by_id(id) else { return false };
+        let Some(table) = catalog.table_by_id(id) else { return 0 };
         let rows: u64 = cluster.status(table).await.unwrap_or_default().iter().map(|(_, status)| status.row_estimate).sum();
-        self.0.insert(id, (rows >= MIN_INDEXED_ROWS, cluster.clock().monotonic()));
-        rows >= MIN_INDEXED_ROWS
+        self.0.insert(id, (rows, cluster.clock().monotonic()));
+        rows
     }
 }
 

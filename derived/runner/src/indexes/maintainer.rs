@@ -15,7 +15,7 @@ use common::version::{RangeSet, VersionMap};
 use common::{Error, ErrorKind, Result};
 use futures::TryStreamExt;
 use protocol::catalog::indexes::{self, ReadyIndex};
-use protocol::catalog::{Catalog, DeltaState, RecordWrite, RunRecord};
+use protocol::catalog::{Catalog, DeltaState, RecordWrite, RunRecord, TimeCursors, expiry_tick};
 use protocol::rpc::master::{Command, InputProgress, Publish};
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,9 +42,10 @@ const MAX_INGEST_WAIT: Duration = Duration::from_secs(60);
 const UPDATES_PER_INGEST_WAIT: u64 = (MAX_INGEST_WAIT.as_millis() / UPDATE_INTERVAL.as_millis()) as u64;
 /// An update with fewer changed rows never waits.
 const MIN_CHANGES_FOR_WAIT: u64 = 10_000;
-/// The entries of expired rows are removed by a rebuild after a quarter of the table's maximum age, within these bounds.
-const MIN_SWEEP_INTERVAL: Duration = Duration::from_secs(600);
-const MAX_SWEEP_INTERVAL: Duration = Duration::from_secs(7 * 86_400);
+/// An index that does not follow its table's retention is rebuilt, at most this often. That repeats only during a rolling upgrade.
+const MIN_SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+/// How long the entries of expired rows stay for a derived table that has yet to retract them.
+const MAX_EXPIRY_DELAY: Duration = Duration::from_secs(12 * 3600);
 
 /// What the maintainers of one process share.
 pub(super) struct Shared {
@@ -124,9 +125,23 @@ impl Maintainer {
     }
 
     fn is_sweep_due(&self, catalog: &Catalog, base: &Table) -> bool {
-        let Some((age, built_at)) = base.max_age().zip(catalog.index_built_at(self.index.id)) else { return false };
+        let Some(built_at) =
+            catalog.index_built_at(self.index.id).filter(|_| base.max_age().is_some() && self.ages(catalog, base).is_none())
+        else {
+            return false;
+        };
         let has_successor = catalog.tables.indexes_of(base.id).any(|other| other.id > self.index.id && other.index == self.index.index);
-        !has_successor && built_at.after((age / 4).clamp(MIN_SWEEP_INTERVAL, MAX_SWEEP_INTERVAL)) <= self.shared.cluster.clock().now()
+        !has_successor && built_at.after(MIN_SWEEP_INTERVAL) <= self.shared.cluster.clock().now()
+    }
+
+    /// The times at which the next update judges old and new rows. `None` unless the index follows the table's present retention.
+    fn ages(&self, catalog: &Catalog, base: &Table) -> Option<(Micros, Micros)> {
+        let own = catalog.published(self.index.id)?.times().filter(|times| times.age_rules == base.age_rules())?.aged_at?;
+        let tick = expiry_tick(base, self.shared.cluster.clock().now())?;
+        let states = catalog.definitions.values().take_while(|_| own < tick).filter_map(|definition| catalog.published(definition.table));
+        let readers = states.filter(|state| state.inputs.iter().any(|followed| followed.input == base.id));
+        let slowest = readers.filter_map(|state| state.times()?.aged_at).fold(tick, Micros::min);
+        Some((own, slowest.max(tick.before(MAX_EXPIRY_DELAY)).max(own)))
     }
 
     async fn build(&self) -> Result<()> {
@@ -134,7 +149,9 @@ impl Maintainer {
         let Some(base) = self.idle_base(&cluster.catalog()) else { return Ok(()) };
         let Some(claim) = self.claim(Seq::ZERO).await? else { return Ok(()) };
         let (started_at, version) = (cluster.clock().now(), cluster.snapshot(&base).await?);
-        let wanted = TabletScan { columns: IndexLayout::of(&self.index)?.base_columns(&base), any_order: true, ..TabletScan::default() };
+        let aged_at = base.max_age().map(|_| started_at);
+        let wanted =
+            TabletScan { aged_at, columns: IndexLayout::of(&self.index)?.base_columns(&base), any_order: true, ..TabletScan::default() };
         let mut writer = EntryWriter::new(cluster, &base, &self.index, claim.run);
         for tablet in cluster.tablets_in(&base, &[KeyRange::ALL])? {
             let mut batches = cluster.scan_tablet(&base, &tablet, wanted.clone(), Some(version.clone()));
@@ -142,7 +159,7 @@ impl Maintainer {
                 writer.push(&batch, false).await?;
             }
         }
-        self.publish(claim, writer, progress(base.id, version), RangeSet::of(Micros::MIN, started_at)).await?;
+        self.publish(claim, writer, (progress(base.id, version), times(&base, aged_at)), RangeSet::of(Micros::MIN, started_at)).await?;
         metrics::BUILDS.inc();
         Ok(())
     }
@@ -152,7 +169,9 @@ impl Maintainer {
         let cluster = &shared.cluster;
         // A captured table can be published at an earlier version than the one that was indexed during its first copy.
         let target = cluster.snapshot(base).await?.max(&ready.cursor);
-        if target == ready.cursor.within(&KeyRange::ALL) {
+        let ages = self.ages(&cluster.catalog(), base);
+        let keeps_time = ages.map(|(_, to)| to) == ready.aged_at;
+        if keeps_time && target == ready.cursor.within(&KeyRange::ALL) {
             return Ok(());
         }
         // The seqs of a derived table are versions, and a bulk load has only one.
@@ -166,13 +185,14 @@ impl Maintainer {
             return self.replace(false).await;
         }
         let _permit = shared.updates.acquire().await;
-        let mut batches = cluster.changes(base, IndexLayout::of(&self.index)?.base_columns(base), &ready.cursor, &target);
-        let Some(first) = batches.try_next().await? else {
+        let mut batches = cluster.aged_changes(base, IndexLayout::of(&self.index)?.base_columns(base), ages, &ready.cursor, &target);
+        let first = batches.try_next().await?;
+        if first.is_none() && keeps_time {
             let (table, inputs, version) = (self.index.id, vec![progress(base.id, target)], Some(ready.version));
             return cluster.submit(Command::MoveCursors { table, fingerprint: String::new(), inputs, version }).await.map(drop);
-        };
+        }
         let Some(claim) = self.claim(ready.version).await? else { return Ok(()) };
-        let (mut writer, mut next) = (EntryWriter::new(cluster, base, &self.index, claim.run), Some(first));
+        let (mut writer, mut next) = (EntryWriter::new(cluster, base, &self.index, claim.run), first);
         let mut next_check = MIN_CHANGES_FOR_REBUILD;
         while let Some(batch) = next {
             writer.push(&batch, true).await?;
@@ -184,7 +204,7 @@ impl Maintainer {
             }
             next = batches.try_next().await?;
         }
-        self.publish(claim, writer, progress(base.id, target), RangeSet::empty()).await
+        self.publish(claim, writer, (progress(base.id, target), times(base, ages.map(|(_, to)| to))), RangeSet::empty()).await
     }
 
     async fn is_build_cheaper(&self, base: &Table, changes: u64) -> Result<bool> {
@@ -223,11 +243,18 @@ impl Maintainer {
     }
 
     /// `windows` ends at the time of a build; see [`Catalog::index_built_at`].
-    async fn publish(&self, claim: Claim, mut writer: EntryWriter<'_>, input: InputProgress, windows: RangeSet) -> Result<()> {
+    async fn publish(
+        &self,
+        claim: Claim,
+        mut writer: EntryWriter<'_>,
+        (input, times): (InputProgress, Option<TimeCursors>),
+        windows: RangeSet,
+    ) -> Result<()> {
         writer.flush().await?;
         // Masters show this size, because they do not ask tablets.
         let before = self.shared.cluster.catalog().published(self.index.id).and_then(|state| Some(state.delta.as_ref()?.state_bytes));
-        let delta = Some(DeltaState { state_bytes: before.unwrap_or(0).saturating_add_signed(writer.growth()), ..DeltaState::default() });
+        let delta =
+            Some(DeltaState { state_bytes: before.unwrap_or(0).saturating_add_signed(writer.growth()), times, ..DeltaState::default() });
         let publish = Publish {
             claim: claim.id,
             fingerprint: String::new(),
@@ -261,6 +288,10 @@ impl Maintainer {
 
 fn progress(base: TableId, cursor: VersionMap) -> InputProgress {
     InputProgress { input: base, cursor, newly_dirty: RangeSet::empty(), late_rows: 0 }
+}
+
+fn times(base: &Table, aged_at: Option<Micros>) -> Option<TimeCursors> {
+    aged_at.map(|_| TimeCursors { aged_at, age_rules: base.age_rules(), ..TimeCursors::default() })
 }
 
 /// About the number of rows that were written to a raw table between two of its versions.

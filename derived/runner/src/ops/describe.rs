@@ -13,6 +13,7 @@ use derived::compile::delta_support;
 use protocol::catalog::Catalog;
 use protocol::connectors::Connector;
 use protocol::environment::split;
+use protocol::environment::{NEXT, name_in};
 use serde::Serialize;
 use serde_json::Value;
 use std::sync::Arc;
@@ -54,6 +55,15 @@ pub async fn explain(cluster: &Arc<Cluster>, name: &str, plans: bool) -> Result<
         )
     };
     tokio::task::spawn_blocking(explain).await.map_err(|e| Error::internal(format!("cannot explain '{name}': {e}")))
+}
+
+/// Why the newest definition of a table that has inputs can have no deltas.
+pub async fn why_no_deltas(cluster: &Cluster, name: &str) -> Option<String> {
+    let (artifact, catalog) = (applied(cluster, &name_in(NEXT, name)).or_else(|_| applied(cluster, name)).ok()?, cluster.catalog());
+    artifact.inputs.first()?;
+    let inputs: Vec<_> = artifact.inputs.iter().filter_map(|input| Some(Table::clone(catalog.table(&input.name)?))).collect();
+    let support = tokio::task::spawn_blocking(move || delta_support(&query::session_without_tables, &artifact, &inputs)).await;
+    if let Ok(Ok(DeltaSupport::Impossible(why))) = support { Some(why) } else { None }
 }
 
 /// `None` if its tablet does not answer in time.

@@ -11,7 +11,7 @@ use common::time::Micros;
 use common::version::RangeSet;
 use common::{Error, Reason, Result};
 use derived::artifact::{Artifact, Input, RefreshMode};
-use derived::due::{frozen, frozen_until};
+use derived::due::{TableClock, frozen, frozen_until};
 use protocol::catalog::{Catalog, RefreshState};
 use std::sync::Arc;
 
@@ -40,6 +40,11 @@ pub(super) async fn mismatch(cluster: &Cluster, runner: &Runner, name: &str) -> 
     }
     let table = cluster.table(name)?;
     let published = catalog.published(table.id).cloned().unwrap_or_default();
+    let (clock, times) = (TableClock::of(&artifact, &catalog), published.times());
+    let run_time = times.and_then(|times| times.clock);
+    if clock.is_undecided() || clock.has_new_rules() || artifact.uses_run_time != run_time.is_some() {
+        return Err(refused("it may hold results of expired rows, or of an unknown time"));
+    }
     let closed = frozen(&artifact, &catalog, now).union(&RangeSet::of(Micros::MIN, artifact.lowest_start(now)));
     let clean = clean_windows(&published).subtract(&closed);
     let inputs: Option<Vec<_>> = artifact.inputs.iter().map(|input| at_cursor(&catalog, &published, input)).collect();
@@ -47,8 +52,15 @@ pub(super) async fn mismatch(cluster: &Cluster, runner: &Runner, name: &str) -> 
     let (frozen_until, has_windows) = (frozen_until(&artifact, &catalog, now), artifact.window.is_some());
     // `audit` runs the tests.
     let artifact = Artifact { tests: Vec::new(), ..artifact };
-    let work =
-        RunSpec { inputs, frozen_until, small: false, is_dry_run: true, ..RunSpec::of_audit(Arc::new(artifact), table, published.version) };
+    let work = RunSpec {
+        inputs,
+        run_time,
+        times,
+        frozen_until,
+        small: false,
+        is_dry_run: true,
+        ..RunSpec::of_audit(Arc::new(artifact), table, published.version)
+    };
     // A delta plan breaks ties and adds floats in its own way, so each window is computed as its last run did.
     let by_plan = clean.intersect(&ready_for_deltas(&published));
     let mut found = Mismatch::default();

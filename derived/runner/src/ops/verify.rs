@@ -23,6 +23,7 @@ use common::version::RangeSet;
 use common::{Error, Result};
 use derived::artifact::{Artifact, Input, OutputWindow, Strategy};
 use derived::definition::fold::Part;
+use derived::due::TableClock;
 use derived::due::{frozen, frozen_until};
 use futures::TryStreamExt;
 use protocol::catalog::{Catalog, Definition, DeltaState};
@@ -131,7 +132,8 @@ pub async fn verify_by_recomputing(cluster: &Arc<Cluster>, runner: &Runner, defi
 /// Windows with rows that no run would give again: frozen ones, and those of an earlier definition. A table without windows that follows
 /// the rows of an input has kept what came of those that have gone by their age. No run can recompute an `scd2` history.
 fn irreplaceable(artifact: &Artifact, catalog: &Catalog, now: Micros) -> RangeSet {
-    let ages = |input: &Input| catalog.table(&input.name).is_some_and(|table| table.max_age().is_some());
+    let keeps_expired = !artifact.follows_expiry() || TableClock::of(artifact, catalog).is_undecided();
+    let ages = |input: &Input| keeps_expired && catalog.table(&input.name).is_some_and(|table| table.max_age().is_some());
     if matches!(artifact.strategy, Strategy::Scd2(_)) || (artifact.follows_rows() && artifact.inputs.iter().any(ages)) {
         return RangeSet::all();
     }

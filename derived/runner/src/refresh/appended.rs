@@ -29,6 +29,7 @@ use datafusion::physical_plan::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::PartitionStream;
 use futures::stream::{BoxStream, StreamExt, TryStreamExt};
+use protocol::catalog::RunMethod;
 use protocol::rpc::tablet::{IMAGE_COLUMN, OLD_IMAGE};
 use sql_dialect::plan_traversal::PlanNode;
 use std::collections::HashSet;
@@ -89,6 +90,10 @@ impl NewRows {
 impl Refresh for NewRows {
     fn label(&self) -> String {
         format!("new rows: {}", self.count)
+    }
+
+    fn method(&self) -> RunMethod {
+        RunMethod::NewRows
     }
 
     fn is_partial(&self) -> bool {

@@ -6,10 +6,10 @@
 use super::key_layout::{infer, is_exact, may_infer};
 use super::method::{Refresh, Size};
 use super::whole::Whole;
-use crate::encode::{KeyHash, Output, TypedColumn};
+use crate::encode::{KeyHash, Output, TypedColumn, hash_of_row};
 use crate::materialize::snapshot::TargetSnapshot;
 use crate::run_spec::RunSpec;
-use crate::window_query::affected_rows::{AffectedRows, ChangedRows, changed_rows, values};
+use crate::window_query::affected_rows::{AffectedRows, ChangedRows, values};
 use crate::window_query::semi_join::is_one_of;
 use crate::window_query::window_plan;
 use bytes::Bytes;
@@ -28,6 +28,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use derived::analysis::affected_rows::{MAX_CHANGED, MAX_KEYS};
 use derived::definition::OnChange;
 use futures::{StreamExt, TryStreamExt};
+use protocol::catalog::RunMethod;
 use query::from_datafusion;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -67,12 +68,13 @@ impl KeySet {
 impl InferredKeys {
     /// Whether the table may have an inferred key, and only changed input rows alter its result.
     ///
-    /// A rebuild also drops expired input rows, and picks up the changes that `on_change: ignore` skips.
+    /// A rebuild also picks up the changes that `on_change: ignore` skips.
     #[must_use]
     pub fn applies_to(work: &RunSpec) -> bool {
         may_infer(&work.artifact)
             && !work.inputs.is_empty()
-            && work.inputs.iter().all(|input| input.table.max_age().is_none())
+            && !work.artifact.uses_run_time
+            && work.inputs.iter().all(|input| input.table.max_age().is_none() || work.ages(input).is_some())
             && work.artifact.inputs.iter().all(|input| input.on_change == OnChange::Exact)
     }
 
@@ -94,14 +96,10 @@ impl InferredKeys {
         if !is_laid_out && base.records(&RangeSet::all()).await?.iter().map(|record| record.rows).sum::<u64>() > MAX_SCANNED_ROWS {
             return whole(format!("it has more than {MAX_SCANNED_ROWS} rows, and they are not stored by key"));
         }
-        let mut changes = ChangedRows::default();
-        for input in &work.inputs {
-            let Some(since) = input.since.as_ref().filter(|since| **since != input.version) else { continue };
-            match changed_rows(base.cluster, &input.table, &input.columns, since, &input.version, MAX_CHANGED).await? {
-                Ok(batches) => changes.add(&input.table, &input.columns, batches)?,
-                Err(why) => return whole(why),
-            }
-        }
+        let changes = match ChangedRows::of_run(base.cluster, work, MAX_CHANGED).await? {
+            Ok(changes) => changes,
+            Err(why) => return whole(why),
+        };
         let found = values(session, &plan, &positions, &changes, MAX_KEYS).await.and_then(|affected| match affected {
             AffectedRows::Unknown(why) => Ok(Err(Whole(why))),
             AffectedRows::Rows(batches) => Self::of(work, &positions, &batches).map(Ok),
@@ -123,7 +121,7 @@ impl InferredKeys {
             let typed = stored.iter().zip(batch.columns()).map(|(column, array)| TypedColumn::cast(array, column.ty, 1));
             let typed = typed.collect::<Result<Vec<_>>>()?;
             for row in 0..batch.num_rows() {
-                hashes.insert(KeyHash::of_row(&typed, row));
+                hashes.insert(hash_of_row(&typed, row));
                 for (values, array) in columns.iter_mut().zip(batch.columns()) {
                     values.insert(ScalarValue::try_from_array(array, row).map_err(|e| from_datafusion(&e))?);
                 }
@@ -147,6 +145,10 @@ fn positions(work: &RunSpec, plan: &LogicalPlan, key: &[String]) -> Option<Vec<u
 impl Refresh for InferredKeys {
     fn label(&self) -> String {
         format!("by key: {}", self.keys.hashes.len())
+    }
+
+    fn method(&self) -> RunMethod {
+        RunMethod::Keys
     }
 
     fn is_partial(&self) -> bool {

@@ -3,11 +3,12 @@
 //! A table gets its layout in its first run, and its window record stores it. The layout never changes afterwards, because new row keys
 //! would reach change feeds and exports as changes of all rows. It only groups rows, so it stays right when its columns stop being unique.
 
-use crate::encode::{KeyHash, TypedColumn, type_of};
+use crate::encode::{TypedColumn, hash_of_row, type_of};
 use crate::materialize::snapshot::TargetSnapshot;
 use crate::run_spec::{PinnedInput, RunSpec};
 use crate::window_query::window_plan::{self, name_of};
 use cluster_client::Cluster;
+use cluster_client::rows::key_hash;
 use common::Result;
 use common::ids::Seq;
 use common::key::KeyRange;
@@ -20,6 +21,7 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{LogicalPlan, TableScan};
 use derived::artifact::{Artifact, Strategy};
 use derived::compile::TIE_PART;
+use sql_dialect::parse::at_run_time;
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -31,7 +33,9 @@ use std::sync::Arc;
 pub async fn laid_out<'a>(base: &TargetSnapshot<'_>, session: &SessionState, work: &'a RunSpec) -> Result<Cow<'a, RunSpec>> {
     let key_layout = match base.version {
         Seq::ZERO if may_infer(&work.artifact) => {
-            infer(base, &window_plan::plan(session, &work.artifact.sql).await?, work).await?.unwrap_or_default()
+            infer(base, &window_plan::plan(session, &at_run_time(&work.artifact.sql, work.run_time.unwrap_or_default())).await?, work)
+                .await?
+                .unwrap_or_default()
         }
         _ if work.artifact.window.is_none() => stored(base).await?,
         _ => Vec::new(),
@@ -46,6 +50,9 @@ pub async fn laid_out<'a>(base: &TargetSnapshot<'_>, session: &SessionState, wor
 pub async fn stored(table: &TargetSnapshot<'_>) -> Result<Vec<String>> {
     if !is_keyless(table.table) {
         return Ok(Vec::new());
+    }
+    if let Some(columns) = key_hash::inferred_key(&table.cluster.catalog(), table.table) {
+        return Ok(columns.into_iter().map(|column| column.name.clone()).collect());
     }
     let records = table.records(&RangeSet::all()).await?;
     Ok(records.into_iter().max_by_key(|record| record.run).map(|record| record.key_layout).unwrap_or_default())
@@ -82,7 +89,7 @@ impl InputLayout {
     pub fn ranges(&self, columns: &[String], keys: &[ArrayRef]) -> Result<Vec<KeyRange>> {
         let own = self.columns.iter().filter_map(|name| Some((name, &keys[columns.iter().position(|column| column == name)?])));
         let typed = own.map(|(name, keys)| TypedColumn::cast(keys, type_of(&self.table, name)?, 1)).collect::<Result<Vec<_>>>()?;
-        let hashes: BTreeSet<_> = (0..keys.first().map_or(0, |keys| keys.len())).map(|row| KeyHash::of_row(&typed, row)).collect();
+        let hashes: BTreeSet<_> = (0..keys.first().map_or(0, |keys| keys.len())).map(|row| hash_of_row(&typed, row)).collect();
         hashes.into_iter().map(|hash| hash.range(&self.table)).collect()
     }
 }
@@ -90,7 +97,7 @@ impl InputLayout {
 /// Whether a definition is plain SQL that is replaced as a whole.
 pub(super) fn may_infer(artifact: &Artifact) -> bool {
     let has_no_key = matches!(artifact.spec.key.as_slice(), [part] if part.name == TIE_PART && part.hidden);
-    has_no_key && artifact.strategy == Strategy::Replace && artifact.window.is_none() && !artifact.uses_run_time
+    has_no_key && artifact.strategy == Strategy::Replace && artifact.window.is_none()
 }
 
 /// The columns that identify a row of `plan`, which is the definition's SQL. `None` if none are known, or if it has a single row.

@@ -5,7 +5,7 @@ use super::whole::Whole;
 use crate::encode::{Output, TypedColumn};
 use crate::materialize::snapshot::TargetSnapshot;
 use crate::run_spec::RunSpec;
-use crate::window_query::affected_rows::{AffectedRows, ChangedRows, changed_rows, values};
+use crate::window_query::affected_rows::{AffectedRows, ChangedRows, values};
 use crate::window_query::semi_join::is_one_of;
 use crate::window_query::window_plan;
 use bytes::Bytes;
@@ -19,7 +19,7 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::logical_plan::Filter;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use derived::analysis::affected_rows::{MAX_CHANGED, MAX_KEYS};
-use derived::definition::OnChange;
+use protocol::catalog::RunMethod;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
@@ -41,20 +41,10 @@ impl DirtyKeys {
         if !work.artifact.is_by_key() {
             return Ok(Err(Whole("its keys do not follow from its inputs".into())));
         }
-        let mut changes = ChangedRows::default();
-        for pinned in &work.inputs {
-            if work.artifact.input(&pinned.table.name).is_some_and(|i| i.on_change == OnChange::Ignore) {
-                continue;
-            }
-            let Some(since) = &pinned.since else { return Ok(Err(Whole(work.reason.clone()))) };
-            if *since == pinned.version {
-                continue;
-            }
-            match changed_rows(cluster, &pinned.table, &pinned.columns, since, &pinned.version, MAX_CHANGED).await? {
-                Ok(batches) => changes.add(&pinned.table, &pinned.columns, batches)?,
-                Err(why) => return Ok(Err(Whole(why))),
-            }
-        }
+        let changes = match ChangedRows::of_run(cluster, work, MAX_CHANGED).await? {
+            Ok(changes) => changes,
+            Err(why) => return Ok(Err(Whole(why))),
+        };
         let positions = work.artifact.key_positions().unwrap_or_default();
         let sql = work.artifact.queries(None).pop().ok_or_else(|| Error::internal("the definition has no query"))?.sql;
         let plan = window_plan::plan(session, &sql).await?;
@@ -92,6 +82,10 @@ impl DirtyKeys {
 impl Refresh for DirtyKeys {
     fn label(&self) -> String {
         format!("by key: {}", self.rows.len())
+    }
+
+    fn method(&self) -> RunMethod {
+        RunMethod::Keys
     }
 
     fn is_partial(&self) -> bool {

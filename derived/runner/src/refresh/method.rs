@@ -8,6 +8,7 @@ use common::Result;
 use common::ids::RunId;
 use common::key::KeyRange;
 use datafusion::logical_expr::LogicalPlan;
+use protocol::catalog::RunMethod;
 
 /// What a method knows of the size of its run. It decides whether the run may go to the stage workers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +26,11 @@ pub enum Size {
 pub trait Refresh: Send + Sync {
     /// The `path` of the run in `system.runs`.
     fn label(&self) -> String;
+
+    /// The same for programs.
+    fn method(&self) -> RunMethod {
+        RunMethod::Whole
+    }
 
     /// Whether it leaves rows of the run's windows as they are, without computing them.
     fn is_partial(&self) -> bool;

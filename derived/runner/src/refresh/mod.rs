@@ -12,24 +12,30 @@
 
 mod appended;
 mod choice;
+mod facts;
 mod inferred_keys;
 mod key_layout;
 mod keys;
 mod method;
 mod policy;
 mod prefixes;
+mod prepare;
+mod reason;
 mod rebuilt;
 mod step;
+mod ticks;
 mod whole;
 mod window_policy;
 mod windows;
 
 pub use appended::appended_before;
-pub use choice::{Chooser, Method, record_cost};
+pub use facts::record_cost;
 pub use key_layout::{inferred_key, laid_out, stored as stored_layout};
 pub use method::{Refresh, Size};
-pub use prefixes::PATH_LABEL as PREFIX_LABEL;
+pub use prepare::{Preparation, Prepared};
+pub use reason::Reason;
 pub use rebuilt::Rebuilt;
-pub use step::{DeltaPlans, PATH_LABEL as DELTA_LABEL, REPAIR_REASON, Stepped, stamp_of};
+pub use step::{DeltaPlans, Stepped, stamp_of};
+pub use ticks::{next_tick, record_times};
 pub use whole::Whole;
 pub use windows::Windows;

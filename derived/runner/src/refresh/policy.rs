@@ -12,20 +12,14 @@ use xxhash_rust::xxh3::xxh3_64;
 const CHANGE_COST: u64 = 8;
 /// The cost of a row that a delta reads by key.
 const LOOKUP_COST: u64 = 3;
-/// A rebuild that stores few rows spends its time in scans, where a row costs this many times less than is assumed above.
-const SCAN_DISCOUNT: u64 = 4;
-/// The cost of a stored row of the result or of the state, which a rebuild encodes, sorts and compares.
-const STORED_ROW_COST: u64 = 8;
-/// No rebuild is discounted below this cost, because planning and publishing it take about as long.
-pub const MIN_DISCOUNTED_COST: u64 = 500_000;
 /// A delta is attempted while its estimate is within this multiple of its budget, because the budget limits the loss.
 const ESTIMATE_TOLERANCE: u64 = 2;
 /// If the versions suggest too many changes, a run still reads this fraction of its limit: most of the writes may not concern it.
 const PROBE_DIVISOR: u64 = 25;
 /// The number of changed row images that a run always reads before it gives up.
 const MIN_CHANGES: u64 = 1_000;
-/// The maximum number of changed row images, and of changed result rows, that one delta holds in memory.
-pub const MAX_DELTA_ROWS: u64 = 1_000_000;
+/// The maximum number of result rows that one delta adds and removes. Their edits are held in memory.
+pub const MAX_DELTA_ROWS: u64 = 4_000_000;
 /// The rows of a table from which an index costs enough to be [deferred](defers_index).
 const MIN_DEFERRED_INDEX_ROWS: u64 = 1_000_000;
 /// A table that is this many times smaller than another is assumed to change rarely.
@@ -81,8 +75,6 @@ pub struct Costs {
     /// See [`DeltaState::rows_since_rebuild`].
     pub rows_since_rebuild: u64,
     has_deltas: bool,
-    /// The rows of the result and of the state, if they are known.
-    stored_rows: Option<u64>,
 }
 
 impl Costs {
@@ -98,25 +90,13 @@ impl Costs {
             growth: last.map_or(0, |last| input_rows.saturating_sub(last.input_rows)),
             rows_since_rebuild: last.map_or(0, |last| last.rows_since_rebuild),
             has_deltas: last.is_some_and(|last| last.stamp != 0),
-            stored_rows: None,
         }
     }
 
-    /// The costs of a run of some windows, whose rebuild reads about `rebuild_rows`. Even the smallest windows can afford a small delta.
+    /// The costs of a run whose rebuild reads about `rebuild_rows`, and that can afford a small delta however few those are.
     #[must_use]
-    pub fn of_windows(self, rebuild_rows: u64) -> Self {
+    pub fn with_rebuild(self, rebuild_rows: u64) -> Self {
         Self { rebuild_rows: rebuild_rows.max(MIN_DELTA_ROWS), ..self }
-    }
-
-    /// The costs of a table whose result and state have about so many rows.
-    #[must_use]
-    pub fn with_stored_rows(self, rows: u64) -> Self {
-        Self { stored_rows: Some(rows), ..self }
-    }
-
-    fn rebuild_cost(&self) -> u64 {
-        let discounted = |stored: u64| (self.rebuild_rows / SCAN_DISCOUNT).saturating_add(stored.saturating_mul(STORED_ROW_COST));
-        self.stored_rows.map_or(u64::MAX, discounted).max(MIN_DISCOUNTED_COST).min(self.rebuild_rows)
     }
 
     /// Whether a rebuild costs about as little as the overhead of any run. A table near the limit does not switch back and forth.
@@ -137,9 +117,9 @@ impl Costs {
     #[must_use]
     pub fn max_changes(&self, written: u64) -> u64 {
         if self.mode != Mode::Cost {
-            return MAX_DELTA_ROWS;
+            return u64::MAX;
         }
-        let worthwhile = (self.rebuild_cost() / CHANGE_COST).min(MAX_DELTA_ROWS);
+        let worthwhile = self.rebuild_rows / CHANGE_COST;
         let limit = if written.max(self.growth) > worthwhile { worthwhile / PROBE_DIVISOR } else { worthwhile };
         limit.max(MIN_CHANGES)
     }
@@ -147,7 +127,7 @@ impl Costs {
     /// The rows after which a delta has cost as much as a rebuild.
     #[must_use]
     pub fn max_rows(&self) -> u64 {
-        if self.mode == Mode::Cost { self.rebuild_cost() / LOOKUP_COST } else { u64::MAX }
+        if self.mode == Mode::Cost { self.rebuild_rows / LOOKUP_COST } else { u64::MAX }
     }
 
     /// The rows that the tablets may examine for a delta. One scan of all inputs fits, because it costs a fraction of a rebuild.
@@ -156,10 +136,10 @@ impl Costs {
         if self.mode == Mode::Cost { self.rebuild_rows.saturating_add(self.max_rows()) } else { u64::MAX }
     }
 
-    /// Whether a delta that is expected to read so many rows is attempted. Estimates count scanned rows too, so no discount applies.
+    /// Whether a delta that is expected to read so many rows is attempted.
     #[must_use]
     pub fn admits(&self, estimated_rows: u64) -> bool {
-        estimated_rows <= Self { stored_rows: None, ..*self }.max_rows().saturating_mul(ESTIMATE_TOLERANCE)
+        estimated_rows <= self.max_rows().saturating_mul(ESTIMATE_TOLERANCE)
     }
 }
 
@@ -195,15 +175,10 @@ mod tests {
         let costs = |mode, input_rows| Costs::new(mode, Some(&last(8_000_000, 8_000_000)), input_rows);
         assert_eq!(costs(Mode::Cost, 8_000_000).max_changes(10), 1_000_000);
         assert_eq!(costs(Mode::Cost, 8_000_000).max_changes(8_000_000), 40_000);
-        assert_eq!(costs(Mode::Cost, 16_000_000).max_changes(1), 40_000, "a bulk load has one sequence number");
-        assert_eq!(costs(Mode::Delta, 8_000_000).max_changes(8_000_000), MAX_DELTA_ROWS);
+        assert_eq!(costs(Mode::Cost, 16_000_000).max_changes(1), 80_000, "a bulk load has one sequence number");
+        assert_eq!(costs(Mode::Delta, 8_000_000).max_changes(8_000_000), u64::MAX);
     }
 
-    #[test]
-    fn a_large_rebuild_that_stores_few_rows_leaves_a_delta_less() {
-        let max_rows = |rows, stored| Costs::new(Mode::Cost, None, rows).with_stored_rows(stored).max_rows();
-        assert_eq!([max_rows(6_000_000, 0), max_rows(6_000_000, 6_000_000), max_rows(300_000, 0)], [500_000, 2_000_000, 100_000]);
-    }
 
     #[test]
     fn only_a_large_index_for_a_much_smaller_table_is_deferred() {

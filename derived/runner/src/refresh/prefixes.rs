@@ -8,7 +8,7 @@ use super::method::Refresh;
 use crate::encode::{Output, TypedColumn};
 use crate::materialize::snapshot::TargetSnapshot;
 use crate::run_spec::RunSpec;
-use crate::window_query::affected_rows::{AffectedRows, ChangedRows, changed_rows, values};
+use crate::window_query::affected_rows::{AffectedRows, ChangedRows, values};
 use crate::window_query::semi_join::is_one_of;
 use crate::window_query::window_plan;
 use cluster_client::Cluster;
@@ -22,11 +22,9 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::logical_plan::Filter;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use derived::analysis::affected_rows::{MAX_KEYS, MAX_PREFIX_CHANGES, MAX_PREFIXES};
+use protocol::catalog::RunMethod;
 use query::from_datafusion;
 use std::sync::Arc;
-
-/// The start of [`RunRecord::path`](protocol::catalog::RunRecord::path) for such a run.
-pub const PATH_LABEL: &str = "by key prefix";
 
 /// The values of the first key part that changed rows may touch.
 #[derive(Debug)]
@@ -81,7 +79,11 @@ impl DirtyPrefixes {
 
 impl Refresh for DirtyPrefixes {
     fn label(&self) -> String {
-        format!("{PATH_LABEL}: {}", self.values.len())
+        format!("by key prefix: {}", self.values.len())
+    }
+
+    fn method(&self) -> RunMethod {
+        RunMethod::Prefixes
     }
 
     fn is_partial(&self) -> bool {
@@ -111,19 +113,12 @@ impl Refresh for DirtyPrefixes {
 
 /// The input rows that changed since the stored rows were computed. `None` if they are unknown, too many, or not the only cause.
 async fn changes(cluster: &Arc<Cluster>, work: &RunSpec) -> Result<Option<ChangedRows>> {
-    // Expiry is no change. It freezes the windows that read an input by time, and alters the result of any other reader.
+    // Expiry that a table does not follow freezes the windows that read an input by time, and alters the result of any other reader.
     let is_bounded = |name: &str| work.ranges.is_some() && work.artifact.input(name).is_some_and(|input| input.reach.is_bounded());
-    let expires = work.inputs.iter().any(|input| input.table.max_age().is_some() && !is_bounded(&input.table.name));
+    let expires =
+        work.inputs.iter().any(|input| input.table.max_age().is_some() && work.ages(input).is_none() && !is_bounded(&input.table.name));
     if expires || work.inputs.iter().any(|input| input.since.is_none() || input.read_until.is_some()) {
         return Ok(None);
     }
-    let mut changes = ChangedRows::default();
-    for input in &work.inputs {
-        let Some(since) = input.since.as_ref().filter(|since| **since != input.version) else { continue };
-        let Ok(batches) = changed_rows(cluster, &input.table, &input.columns, since, &input.version, MAX_PREFIX_CHANGES).await? else {
-            return Ok(None);
-        };
-        changes.add(&input.table, &input.columns, batches)?;
-    }
-    Ok(Some(changes))
+    Ok(ChangedRows::of_run(cluster, work, MAX_PREFIX_CHANGES).await?.ok())
 }

@@ -6,7 +6,7 @@
 //! A round of such a table therefore records the input versions at its start. A window of the round is done once the table's
 //! cursors have passed those versions and the window is not dirty.
 
-use crate::detect::input_tracker::{InputTracker, is_older};
+use crate::detect::input_tracker::InputTracker;
 use common::ids::TableId;
 use common::version::{RangeSet, VersionMap};
 use derived::due::{Decider, Progress};
@@ -77,7 +77,7 @@ fn computed(published: &RefreshState, inputs: &[RoundInput]) -> RangeSet {
     for input in inputs {
         // An input that was replaced since the round began has no cursor.
         let Some(followed) = published.inputs.iter().find(|followed| followed.input == input.table) else { continue };
-        if followed.cursor.is_empty() || is_older(&followed.cursor, &input.version) {
+        if followed.cursor.is_empty() || followed.cursor.is_behind(&input.version) {
             return RangeSet::empty();
         }
         windows = windows.subtract(&followed.dirty.subtract(&input.unread));

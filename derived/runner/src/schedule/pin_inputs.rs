@@ -6,7 +6,6 @@ use super::size_estimate::{FullRuns, expected, is_small, is_small_with_deltas};
 use crate::compute::lookback;
 use crate::detect::definition_cache::CompiledDefinition;
 use crate::detect::input_tracker::InputTracker;
-use crate::refresh::DELTA_LABEL;
 use crate::run_spec::{DeltaWindows, PinnedInput, RunSpec};
 use crate::status::failure_bisect::Suspects;
 use crate::status::wait_reasons::WaitReasons;
@@ -14,8 +13,8 @@ use common::ids::{Seq, TableId};
 use common::schema::Table;
 use common::time::Micros;
 use common::version::{RangeSet, VersionMap};
-use derived::due::{Decision, frozen_until};
-use protocol::catalog::{Catalog, RefreshState, RunRecord};
+use derived::due::{Decision, TableClock, frozen_until};
+use protocol::catalog::{Catalog, RefreshState, RunMethod, RunRecord, TimeCursors};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -48,7 +47,7 @@ impl RunSpecBuilder<'_> {
         let CompiledDefinition { artifact, fingerprint, .. } = compiled.as_ref();
         let table = self.catalog.table(&decision.table)?.clone();
         let published = self.catalog.published(table.id);
-        let after_delta = self.last.get(&decision.table).is_some_and(|run| run.path.starts_with(DELTA_LABEL));
+        let after_delta = self.last.get(&decision.table).is_some_and(|run| run.method == Some(RunMethod::Delta));
         let (planned, ready) = match published.and_then(|published| delta_windows::select(artifact, decision, published, after_delta)) {
             Some(Selection::Delta(planned, ready)) => (planned, Some(ready)),
             Some(Selection::Overdue(planned)) => (planned, None),
@@ -75,7 +74,9 @@ impl RunSpecBuilder<'_> {
         let rows = |input: &str| self.tracker.versions().rows(self.catalog.table(input)?.id);
         let (delta, windows) = (published.and_then(|p| p.delta.as_ref()), ranges.clone().unwrap_or_else(RangeSet::all));
         let first_input = artifact.inputs.first().and_then(|input| self.catalog.table(&input.name));
-        let has_cursors = first_input.is_some_and(|input| computed_from(self.catalog, table.id, input.id, ranges.as_ref()).is_some());
+        let clock = TableClock::of(artifact, self.catalog);
+        let has_cursors = !clock.has_new_rules()
+            && first_input.is_some_and(|input| computed_from(self.catalog, table.id, input.id, ranges.as_ref()).is_some());
         let with_deltas = if window.is_some() { ready.as_ref().map(|_| true) } else { is_small_with_deltas(delta, &windows, has_cursors) };
         // A small run has no aggregate pushdown, so a wrong estimate would make a roll-up buffer all its samples.
         let small = !is_rollup && with_deltas.unwrap_or_else(|| is_small(artifact, ranges.as_ref(), &last, rows));
@@ -85,9 +86,24 @@ impl RunSpecBuilder<'_> {
         let inputs = artifact.inputs.iter().map(|i| self.input(decision, compiled, &table, self.catalog.table(&i.name)?, ranges.as_ref()));
         let covered = ready.as_ref().unwrap_or(&windows);
         let taken = || decision.runs.iter().filter(|run| run.range.is_none_or(|(start, end)| covered.meets(start, end)));
-        let inputs: Vec<_> = inputs.collect::<Option<_>>()?;
+        let mut inputs: Vec<_> = inputs.collect::<Option<_>>()?;
+        if clock.has_new_rules() {
+            inputs.iter_mut().for_each(|input| input.since = None);
+        }
+        let added = self.added(table.id, &windows, &inputs);
+        // A run that is forced to compute all rows leaves no result of an expired row, and so nothing to decide.
+        let stays_undecided = clock.is_undecided() && (has_cursors || !added.is_empty());
+        let times = TimeCursors {
+            clock: planned.run_time,
+            aged_at: clock.aged_at(self.now),
+            age_rules: clock.age_rules(),
+            ..TimeCursors::default()
+        };
+        let times = (artifact.follows_expiry() && !stays_undecided).then_some(times);
         Some(RunSpec {
-            added: self.added(table.id, &windows, &inputs),
+            // The stored columns would stand for an earlier time than the added ones.
+            added: if times.is_some_and(|times| times.aged_at.is_some()) { Vec::new() } else { added },
+            times,
             inputs,
             artifact: artifact.clone(),
             fingerprint: fingerprint.clone(),

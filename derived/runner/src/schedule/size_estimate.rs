@@ -1,9 +1,9 @@
 //! Run size estimate: predicts from earlier runs and input row counts whether a run reads few rows.
 
-use crate::refresh::{DELTA_LABEL, PREFIX_LABEL};
 use crate::run_spec::MAX_SMALL_RUN_ROWS;
 use common::version::RangeSet;
 use derived::artifact::Artifact;
+use protocol::catalog::RunMethod;
 use protocol::catalog::{DeltaState, RunRecord};
 use std::collections::HashMap;
 
@@ -37,7 +37,7 @@ impl FullRuns {
 }
 
 fn is_partial(run: &RunRecord) -> bool {
-    run.path.starts_with(PREFIX_LABEL) || (run.path.starts_with(DELTA_LABEL) && !run.windows.is_empty())
+    run.method == Some(RunMethod::Prefixes) || (run.method == Some(RunMethod::Delta) && !run.windows.is_empty())
 }
 
 /// Whether a run of these windows (`None`: of a table without any) surely reads few rows; `last` has the last run of each table by
@@ -107,8 +107,10 @@ mod tests {
         let source = ("sources/a.yaml", "name: raw.a\nkey: [n: int64]\ncolumns: {m: int64}\n");
         let project = compiled(&[source, ("derived/x.yaml", "name: app.x\nkey: {partition: [n]}\nsql: select n from raw.a\n")]);
         let (artifact, mut full, mut last) = (project.artifacts().next().unwrap(), FullRuns::default(), HashMap::new());
-        for (path, rows_in, expected) in [("", 900, 900), (PREFIX_LABEL, 1, 900), (PREFIX_LABEL, 2, 900), ("whole", 70, 70)] {
-            full.record(&mut last, RunRecord { table: "app.x".into(), path: path.into(), rows_in, ..RunRecord::default() });
+        for (method, rows_in, expected) in
+            [(RunMethod::Whole, 900, 900), (RunMethod::Prefixes, 1, 900), (RunMethod::Prefixes, 2, 900), (RunMethod::Whole, 70, 70)]
+        {
+            full.record(&mut last, RunRecord { table: "app.x".into(), method: Some(method), rows_in, ..RunRecord::default() });
             assert_eq!((full.around(artifact, &last)["app.x"].rows_in, last["app.x"].rows_in), (expected, rows_in));
         }
     }

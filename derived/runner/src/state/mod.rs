@@ -7,10 +7,12 @@
 //! - `reader` serves the state to a step.
 //! - `writer` replaces or deletes the state.
 
+mod overlay;
 mod reader;
 mod rows;
 mod writer;
 
+pub use overlay::Overlay;
 pub use reader::{StoredState, exists, is_sound};
 pub use rows::{Edits, Size, read};
 pub use writer::{Replaced, StateWriter};

@@ -2,7 +2,13 @@
 //!
 //! A table's status covers only its direct inputs. It therefore counts from the time at which the last of them had caught up.
 
+use super::time_requests;
+use cluster_client::Cluster;
+use common::Result;
 use common::ids::TableId;
+use common::time::Micros;
+use derived::Artifact;
+use derived::due::TableClock;
 use protocol::catalog::Catalog;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -19,16 +25,49 @@ pub struct CatchUp {
     done: HashMap<TableId, Duration>,
     /// The other tables. Each has the time that it must reach, once its inputs are done.
     pending: HashMap<String, Option<Duration>>,
+    /// The tables whose clock or expiry has yet to reach the wall-clock time `present`.
+    behind: HashMap<TableId, Artifact>,
+    present: Micros,
 }
 
 impl CatchUp {
     /// A wait for the writes before `now`.
     #[must_use]
     pub fn new(tables: &[String], catalog: &Arc<Catalog>, now: Duration) -> Self {
-        let mut wait =
-            Self { tables: tables.to_vec(), began: now, first_catalog: catalog.clone(), done: HashMap::new(), pending: HashMap::new() };
+        let mut wait = Self {
+            tables: tables.to_vec(),
+            began: now,
+            first_catalog: catalog.clone(),
+            done: HashMap::new(),
+            pending: HashMap::new(),
+            behind: HashMap::new(),
+            present: Micros::MIN,
+        };
         wait.advance(catalog, now, |_, _| false);
         wait
+    }
+
+    /// Also waits until the tables without a schedule have reached a wall-clock time.
+    #[must_use]
+    pub fn until(self, present: Micros) -> Self {
+        let definitions = self.pending.keys().filter_map(|name| self.first_catalog.definition(name));
+        let artifacts = definitions.filter_map(|definition| Some((definition.table, Artifact::from_document(&definition.document).ok()?)));
+        let is_behind =
+            |artifact: &Artifact| artifact.timing.schedule.is_none() && TableClock::of(artifact, &self.first_catalog).is_behind(present);
+        Self { behind: artifacts.filter(|(_, artifact)| is_behind(artifact)).collect(), present, ..self }
+    }
+
+    /// Makes the tables due that have not reached that time.
+    ///
+    /// # Errors
+    /// `Unavailable` and the like.
+    pub async fn request_runs(&self, cluster: &Cluster) -> Result<()> {
+        time_requests::request(cluster, &Vec::from_iter(self.behind.keys().copied()), self.present).await
+    }
+
+    /// Whether some table has not reached that time.
+    pub(crate) fn has_requests(&self) -> bool {
+        !self.behind.is_empty()
     }
 
     /// The start of the wait.
@@ -50,6 +89,11 @@ impl CatchUp {
     /// Takes in whether each table has the changes of its inputs up to a time. `catalog` must be at least as new as that knowledge.
     pub fn advance(&mut self, catalog: &Catalog, now: Duration, has_followed: impl Fn(&str, Duration) -> bool) {
         self.pending.clear();
+        let is_same = |id: TableId, old: &Artifact| {
+            catalog.definition(&old.name).filter(|new| new.table == id).map(|new| &new.document)
+                == self.first_catalog.definition(&old.name).map(|old| &old.document)
+        };
+        self.behind.retain(|id, artifact| is_same(*id, artifact) && TableClock::of(artifact, catalog).is_behind(self.present));
         let mut earlier = HashSet::new();
         for table in ancestors_first(catalog, &self.tables).into_iter().filter_map(|id| catalog.table_by_id(id)) {
             let until = inputs(catalog, table.id)
@@ -59,7 +103,7 @@ impl CatchUp {
             if self.done.contains_key(&table.id) {
                 continue;
             }
-            if until.is_some_and(|until| has_followed(&table.name, until)) {
+            if !self.behind.contains_key(&table.id) && until.is_some_and(|until| has_followed(&table.name, until)) {
                 let version = |catalog: &Catalog| catalog.published(table.id).map(|state| state.version);
                 self.done.insert(table.id, if version(catalog) == version(&self.first_catalog) { self.began } else { now });
             } else {

@@ -31,4 +31,5 @@ pub(crate) mod report;
 pub(crate) mod shared_state;
 pub(crate) mod source_freshness;
 pub(crate) mod table_states;
+pub(crate) mod time_requests;
 pub(crate) mod wait_reasons;

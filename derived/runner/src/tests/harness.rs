@@ -258,8 +258,12 @@ impl World {
         }
     }
 
-    fn row(&self, (user, hour, id, n): &Event) -> RowMutation {
-        let at = Micros(BEGIN + hour * HOUR);
+    fn row(&self, event: &Event) -> RowMutation {
+        self.row_at(event, Micros(BEGIN + event.1 * HOUR))
+    }
+
+    /// The write of an event at a time other than its hour.
+    pub(super) fn row_at(&self, (user, _, id, n): &Event, at: Micros) -> RowMutation {
         let parts = [Some(Value::String(user.clone())), Some(Value::Timestamp(at)), Some(Value::Int64(*id))];
         let column = self.events.column("n").unwrap();
         let value = Value::Int64(*n).to_cell();

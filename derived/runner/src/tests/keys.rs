@@ -2,6 +2,7 @@
 
 mod deltas;
 mod inferred;
+mod time;
 
 use super::harness::{Event, World, size};
 use crate::status::report::RunStatus;

@@ -2,6 +2,7 @@
 
 use super::semi_join::narrow;
 use super::window_plan;
+use crate::run_spec::RunSpec;
 use cluster_client::Cluster;
 use common::schema::Table;
 use common::version::VersionMap;
@@ -13,7 +14,9 @@ use datafusion::datasource::{MemTable, provider_as_source};
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder, TableSource};
 use derived::analysis::affected_rows::{Changes, touched};
+use derived::definition::OnChange;
 use futures::TryStreamExt;
+use futures::stream::BoxStream;
 use protocol::rpc::tablet::{IMAGE_COLUMN, OLD_IMAGE};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -40,6 +43,26 @@ impl Changes for ChangedRows {
 }
 
 impl ChangedRows {
+    /// The rows that were written or have expired since the cursors of a run, up to `most` of each input. Otherwise why they are unknown.
+    ///
+    /// # Errors
+    /// `Unavailable` and the like.
+    pub async fn of_run(cluster: &Arc<Cluster>, work: &RunSpec, most: usize) -> Result<Result<Self, String>> {
+        let mut changes = Self::default();
+        for input in &work.inputs {
+            if !work.has_moved(input) || work.artifact.input(&input.table.name).is_some_and(|input| input.on_change == OnChange::Ignore) {
+                continue;
+            }
+            let Some(since) = &input.since else { return Ok(Err(work.reason.clone())) };
+            let rows = cluster.aged_changes(&input.table, input.columns.clone(), work.ages(input), since, &input.version);
+            match collect(rows, &input.table, most).await? {
+                Ok(batches) => changes.add(&input.table, &input.columns, batches)?,
+                Err(why) => return Ok(Err(why)),
+            }
+        }
+        Ok(Ok(changes))
+    }
+
     /// Adds the changed rows of a table; `batches` have these columns and their image.
     ///
     /// # Errors
@@ -85,7 +108,10 @@ pub async fn changed_rows(
     to: &VersionMap,
     most: usize,
 ) -> Result<std::result::Result<Vec<RecordBatch>, String>> {
-    let mut stream = cluster.changes(table, columns.to_vec(), from, to);
+    collect(cluster.changes(table, columns.to_vec(), from, to), table, most).await
+}
+
+async fn collect(mut stream: BoxStream<'_, Result<RecordBatch>>, table: &Table, most: usize) -> Result<Result<Vec<RecordBatch>, String>> {
     let (mut batches, mut rows) = (Vec::new(), 0);
     loop {
         match stream.try_next().await {

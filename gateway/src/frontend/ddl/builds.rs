@@ -49,12 +49,13 @@ pub(super) async fn cutover(app: &App, names: &[String]) -> Result<(), Stall> {
     }
 }
 
-/// Waits until the tables reflect all writes that were acknowledged before the call.
+/// Waits until the tables reflect all writes that were acknowledged before the call, and the time of the call.
 pub(super) async fn current(app: &App, names: &[String]) -> Result<(), Stall> {
-    let mut goal = CatchUp::new(names, &app.cluster.catalog(), app.cluster.clock().monotonic());
     let (since, mut wait) = (app.cluster.clock().now(), FIRST_WAIT);
+    let mut goal = CatchUp::new(names, &app.cluster.catalog(), app.cluster.clock().monotonic()).until(since);
     loop {
         let asked = Instant::now();
+        goal.request_runs(&app.cluster).await.map_err(|error| Stall { error, failed: None })?;
         let lagging = match &app.runner {
             Some(runner) => runner.catch_up(&mut goal, wait).await,
             None => catch_up_by_reports(app, &mut goal).await.map_err(|error| Stall { error, failed: None })?,

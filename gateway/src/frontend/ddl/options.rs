@@ -28,6 +28,8 @@ const TABLE_KEYS: [&str; 16] = [
 ];
 /// Privacy tags by column.
 const TAGS_KEY: &str = "column_tags";
+/// The maximum age of all families.
+const RETENTION_KEY: &str = "retention";
 /// The keys of a definition that the statement itself sets, or that only a project can deploy.
 const FIXED_KEYS: [&str; 6] = ["name", "kind", "sql", "sql_version", "renamed_from", "exports"];
 /// The options with which a statement knowingly changes the protection of data.
@@ -62,14 +64,23 @@ pub(super) fn concerns_privacy(action: &Action) -> bool {
 
 /// Applies all actions to the spec of a raw table, and returns their notices.
 pub(super) fn alter_table(spec: &mut TableSpec, actions: &[Action]) -> Result<Vec<String>> {
-    let mut notices = Vec::new();
+    let (mut notices, before, mut retention) = (Vec::new(), spec.clone(), None);
     for action in actions {
-        match entries(action) {
-            Some(entries) => {
-                entries.into_iter().try_for_each(|(key, text)| set(spec, key, text.map(|text| value(key, text)).transpose()?))?
+        let Some(entries) = entries(action) else {
+            notices.extend(alter_spec(spec, action)?);
+            continue;
+        };
+        for (key, text) in entries {
+            match key {
+                RETENTION_KEY => retention = Some(text),
+                _ => set(spec, key, text.map(|text| value(key, text)).transpose()?)?,
             }
-            None => notices.extend(alter_spec(spec, action)?),
         }
+    }
+    // It comes last, so that it covers the families of this statement too.
+    match retention {
+        Some(text) => spec.set_retention(text).map_err(|why| invalid(RETENTION_KEY, why))?,
+        None => spec.inherit_retention(&before),
     }
     spec.check().map(|()| notices).map_err(|e| e.with_reason(Reason::InvalidTableDefinition))
 }
@@ -80,7 +91,7 @@ fn set(spec: &mut TableSpec, key: &str, value: Option<Value>) -> Result<()> {
         return set_tags(spec, serde_json::from_value(value).map_err(|e| invalid(key, e))?);
     }
     if !TABLE_KEYS.contains(&key) {
-        return Err(invalid(key, format!("it is not recognized; a table has {TAGS_KEY}, {}", TABLE_KEYS.join(", "))));
+        return Err(invalid(key, format!("it is not recognized; a table has {TAGS_KEY}, {RETENTION_KEY}, {}", TABLE_KEYS.join(", "))));
     }
     let Value::Object(mut all) = json!(spec) else { return Err(Error::internal("a table spec is no JSON object")) };
     match value.or_else(|| json!(new_spec("")).get(key).cloned()) {

@@ -25,6 +25,12 @@ pub(super) async fn create(session: &mut Session<'_>, object: QueryObject) -> Re
         Err(e) if e.has_reason(Reason::InvalidObjectDefinition) => return Err(explained(session, &object.query, e).await),
         committed => committed?,
     };
+    if object.kind == ObjectKind::MaterializedView
+        && before.changes.definitions.get(&name).is_some_and(|keys| !keys.contains_key("refresh") && !keys.contains_key("strategy"))
+    {
+        let why = runner::api::why_no_deltas(&session.app.cluster, &name).await;
+        session.outcome.notices.extend(why.map(|why| format!("{name} gets no deltas, so each change recomputes it: {why}")));
+    }
     if before.changes.definitions.is_empty() || !object.with_data {
         return Ok(());
     }

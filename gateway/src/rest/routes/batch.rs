@@ -15,6 +15,7 @@ use cluster_client::rows::json::{JsonRows, Shape};
 use cluster_client::rows::projection::Projection;
 use common::key::KeyRange;
 use common::row::{Columns, ReadSpec, Row};
+use common::schema::Column;
 use common::schema::TableKind;
 use common::version::VersionMap;
 use common::{Error, Result, limits};
@@ -120,7 +121,7 @@ struct TableResult<'r> {
 /// `fetched` counts the bytes of all reads of the call.
 async fn read<'r>(app: &App, reader: &'r TableReader, reads: &TableKeys, fetched: &AtomicUsize) -> Result<TableResult<'r>> {
     let (cluster, rows) = (&app.cluster, reader.rows.as_ref());
-    let (table, keys) = (rows.table(), key_ranges(rows, reads)?);
+    let (table, keys) = (rows.table(), key_ranges(rows, &reader.inferred_key(app), reads)?);
     let (spec, projection) = spec(rows, &keys, &reads.columns)?;
     reader.audit(&spec.columns);
     let time = reads.as_of.as_deref().map(common::time::Micros::parse).transpose().map_err(|e| Error::invalid(format!("as_of: {e}")))?;
@@ -146,9 +147,10 @@ async fn read<'r>(app: &App, reader: &'r TableReader, reads: &TableKeys, fetched
     Ok(TableResult { version, as_of, keys, by_key, rows })
 }
 
-fn key_ranges(rows: &JsonRows, reads: &TableKeys) -> Result<Vec<Vec<KeyRange>>> {
+fn key_ranges(rows: &JsonRows, inferred: &[&Column], reads: &TableKeys) -> Result<Vec<Vec<KeyRange>>> {
     let located = |at: usize, e: Error| e.context(format!("table '{}', key {at}", reads.table));
-    reads.keys.iter().enumerate().map(|(at, key)| rows.lookup(key).map_err(|e| located(at, e))).collect()
+    let lookup = |key: &RawValue| if inferred.is_empty() { rows.lookup(key) } else { rows.lookup_inferred(inferred, key) };
+    reads.keys.iter().enumerate().map(|(at, key)| lookup(key).map_err(|e| located(at, e))).collect()
 }
 
 /// The read of all keys of one table.

@@ -61,7 +61,7 @@ pub async fn one(State(app): State<Arc<App>>, Path(name): Path<String>, RawQuery
 pub async fn read_one(app: &App, name: &str, query: &str) -> Result<Response, ApiError> {
     let reader = TableReader::open(app, name).await?;
     let rows = &reader.rows;
-    let query = RowQuery::one(rows, &RowParams::parse(rows.table(), query)?)?;
+    let query = RowQuery::one(rows, &RowParams::with_inferred_key(rows.table(), &reader.inferred_key(app), query)?)?;
     reader.audit(&query.spec.columns);
     let spec = || ReadSpec { row_limit: 1, ..query.spec.clone() };
     // One row is never too large.
@@ -147,7 +147,7 @@ pub async fn range(
 pub async fn read_range(app: &Arc<App>, name: &str, query: &str, headers: &HeaderMap) -> Result<Response, ApiError> {
     let reader = TableReader::open(app, name).await?;
     let rows = &reader.rows;
-    let params = RowParams::parse(rows.table(), query)?;
+    let params = RowParams::with_inferred_key(rows.table(), &reader.inferred_key(app), query)?;
     let query = RowQuery::parse(rows, &params)?;
     reader.audit(&query.spec.columns);
     let is_stream = accepted(headers, &[JSON, NDJSON])? == NDJSON;

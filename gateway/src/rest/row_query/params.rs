@@ -14,7 +14,7 @@
 use base64::Engine;
 use cluster_client::near;
 use cluster_client::rows::values::{BASE64, shown};
-use common::schema::Table;
+use common::schema::{Column, Table};
 use common::value::ValueType;
 use common::{Error, Result, limits};
 use std::collections::BTreeMap;
@@ -32,6 +32,8 @@ const PAGING: [&str; 2] = ["limit", "page_token"];
 pub struct RowParams {
     /// Key parts (or `row_key`) by name; `None` is null.
     parts: BTreeMap<String, Option<Vec<u8>>>,
+    /// The columns of an inferred key, which count as key parts.
+    inferred: Vec<(String, ValueType)>,
     options: BTreeMap<&'static str, Vec<u8>>,
     /// The values of `where.NAME`, by name.
     filters: BTreeMap<String, Vec<u8>>,
@@ -47,7 +49,15 @@ impl RowParams {
     /// # Errors
     /// `InvalidArgument` for an unknown or repeated parameter.
     pub fn parse(table: &Table, query: &str) -> Result<Self> {
-        let mut params = Self::default();
+        Self::with_inferred_key(table, &[], query)
+    }
+
+    /// The same for a table that may be stored by an inferred key.
+    ///
+    /// # Errors
+    /// As [`Self::parse`].
+    pub fn with_inferred_key(table: &Table, key: &[&Column], query: &str) -> Result<Self> {
+        let mut params = Self { inferred: key.iter().map(|column| (column.name.clone(), column.ty)).collect(), ..Self::default() };
         for (name, value) in pairs(query) {
             let option = params.insert(table, &name, value.clone())?;
             if !option.is_some_and(|option| PAGING.contains(&option)) {
@@ -65,7 +75,11 @@ impl RowParams {
     /// Adds one parameter; returns the option that it sets, if any.
     fn insert(&mut self, table: &Table, name: &str, value: Vec<u8>) -> Result<Option<&'static str>> {
         let is_part = |name: &str| part_names(table).any(|part| part == name);
+        let is_inferred = |name: &str| self.inferred.iter().any(|(column, _)| column == name);
         match name.split_once('.') {
+            _ if is_inferred(name) && !is_option(name) => self.insert_part(name, Some(value)).map(|()| None),
+            Some(("key", column)) if is_inferred(column) => self.insert_part(column, Some(value)).map(|()| None),
+            Some(("null", column)) if is_inferred(column) => self.insert_null(table, column, &value).map(|()| None),
             _ if is_part(name) => self.insert_plain_part(table, name, value).map(|()| None),
             Some(("key", part)) if is_part(part) => self.insert_part(part, Some(value)).map(|()| None),
             Some(("null", part)) if is_part(part) => self.insert_null(table, part, &value).map(|()| None),
@@ -75,7 +89,7 @@ impl RowParams {
             }
             _ => {
                 let plain = name.strip_prefix("option.").unwrap_or(name);
-                let option = OPTIONS.into_iter().find(|option| *option == plain).ok_or_else(|| unknown(table, name))?;
+                let option = OPTIONS.into_iter().find(|option| *option == plain).ok_or_else(|| unknown(table, &self.inferred, name))?;
                 self.options.insert(option, value).map_or(Ok(Some(option)), |_| Err(repeated(option)))
             }
         }
@@ -96,7 +110,7 @@ impl RowParams {
         if !matches!(value, b"" | b"true") {
             return Err(Error::invalid(format!("null.{name}: '{}' is not accepted: write null.{name}=true", printable(value))));
         }
-        if !table.key_part(name).is_some_and(|(_, part)| part.codec.nullable) {
+        if self.inferred.is_empty() && !table.key_part(name).is_some_and(|(_, part)| part.codec.nullable) {
             return Err(Error::invalid(format!("null.{name}: key part '{name}' is not nullable: give its value")));
         }
         self.insert_part(name, None)
@@ -114,6 +128,11 @@ impl RowParams {
     /// How many key parts are given.
     pub fn part_count(&self) -> usize {
         self.parts.len()
+    }
+
+    /// The names and types of the inferred key's columns.
+    pub fn inferred_key(&self) -> &[(String, ValueType)] {
+        &self.inferred
     }
 
     /// The names and values of the `where.NAME` parameters.
@@ -208,8 +227,8 @@ fn repeated(name: &str) -> Error {
     Error::invalid(format!("parameter '{name}' is given more than once: give it once; POST /v1/rows:batchGet reads several keys"))
 }
 
-fn unknown(table: &Table, name: &str) -> Error {
-    let parts = part_names(table).collect::<Vec<_>>().join(", ");
+fn unknown(table: &Table, inferred: &[(String, ValueType)], name: &str) -> Error {
+    let parts = part_names(table).chain(inferred.iter().map(|(name, _)| name.as_str())).collect::<Vec<_>>().join(", ");
     if table.column(name).is_some() {
         return Error::invalid(format!(
             "'{name}' is not a key part ({parts}): read …/rows with 'where.{name}', or ask for values of columns in SQL, POST /v1/sql"

@@ -57,7 +57,7 @@ impl ChangeFeed {
     fn is_current(&self, hold: &Record, version: &VersionMap) -> Result<bool> {
         let held: VersionMap = hold.parse()?;
         let is_recent = self.cluster.clock().now() < hold.written_at.after(ADVANCE_INTERVAL);
-        Ok(held == *version || (is_recent && held.entries().iter().all(|(range, seq)| *seq <= version.lowest(range))))
+        Ok(held == *version || (is_recent && !version.is_behind(&held)))
     }
 }
 

@@ -21,8 +21,9 @@ use arrow::compute::partition;
 use common::key::KeyRange;
 use common::row::ReadSpec;
 use common::schema::{IndexLayout, Table};
+use common::time::Micros;
 use common::value::{Value, value_at};
-use common::version::VersionMap;
+use common::version::{RangeSet, VersionMap};
 use common::{Error, Result};
 use futures::TryStreamExt;
 use protocol::catalog::indexes::ReadyIndex;
@@ -69,6 +70,8 @@ pub struct IndexReader {
     base: Arc<Table>,
     index: ReadyIndex,
     at: VersionMap,
+    /// See [`TabletScan::aged_at`].
+    aged_at: Option<Micros>,
     /// The entries of the rows that changed between the cursor and `at`, in both images.
     lag: OnceCell<Result<Vec<Vec<u8>>, IndexSkipped>>,
     rows_read: AtomicU64,
@@ -90,7 +93,14 @@ impl IndexReader {
     /// A reader for `base` at version `at`.
     #[must_use]
     pub fn new(cluster: Arc<Cluster>, base: Arc<Table>, index: ReadyIndex, at: VersionMap) -> Self {
-        Self { cluster, base, index, at, lag: OnceCell::new(), rows_read: AtomicU64::new(0) }
+        Self { cluster, base, index, at, aged_at: None, lag: OnceCell::new(), rows_read: AtomicU64::new(0) }
+    }
+
+    /// The reader for a scan that judges ages at `time`. `None` if the index may lack rows that were visible then.
+    #[must_use]
+    pub fn aged_at(self, time: Option<Micros>) -> Option<Self> {
+        let aged_at = time.filter(|_| self.base.max_age().is_some());
+        aged_at.is_none_or(|time| self.index.aged_at.is_some_and(|own| own <= time)).then_some(Self { aged_at, ..self })
     }
 
     /// The index.
@@ -125,6 +135,21 @@ impl IndexReader {
         let mut listed = self.or_skipped(self.read_entries(entries, limit).await, IndexSkipped::TooManyRows)?;
         listed.extend(changed);
         Ok(merged(listed))
+    }
+
+    /// As [`Self::candidates`], for rows whose keys have one of these event times. Changes at other times are not read.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn candidates_at(&self, times: &RangeSet, entries: Vec<KeyRange>, limit: u64) -> Result<Vec<KeyRange>, IndexSkipped> {
+        let cursor = &self.index.cursor;
+        match self.cluster.changed_times(&self.base, &cursor.min(&self.at), &cursor.max(&self.at)).await {
+            Ok(Some(changed)) if changed.intersect(times).is_empty() && !entries.is_empty() => {
+                self.check_open(&entries)?;
+                self.or_skipped(self.read_entries(merged(entries), limit).await, IndexSkipped::TooManyRows).map(merged)
+            }
+            _ => self.candidates(entries, limit).await,
+        }
     }
 
     /// The key ranges of a few base rows for each of `entries`, which are prefixes of `width` values. The index's lag is ignored.
@@ -200,7 +225,9 @@ impl IndexReader {
 
     async fn read_lag(&self, limit: u64) -> Result<Option<Vec<Vec<u8>>>> {
         let (layout, cursor) = (IndexLayout::of(&self.index.table)?, &self.index.cursor);
-        let changes = self.cluster.changes(&self.base, layout.base_columns(&self.base), &cursor.min(&self.at), &cursor.max(&self.at));
+        let ages = self.aged_at.map(|time| (time, time));
+        let changes =
+            self.cluster.aged_changes(&self.base, layout.base_columns(&self.base), ages, &cursor.min(&self.at), &cursor.max(&self.at));
         let (mut batches, mut entries) = (with_rows_examined(changes, |rows| self.count(rows)), Vec::new());
         while let Some(batch) = batches.try_next().await? {
             layout.for_each_entry(&self.base, &batch, |_, entry| entries.push(entry.to_vec()))?;

@@ -118,9 +118,7 @@ impl Cluster {
                 index.bytes = Some(tablets.iter().map(|(_, status)| status.stored_bytes + status.memtable_bytes).sum());
             }
             let cursor = catalog.ready_index(&index.stored).map(|ready| ready.cursor);
-            index.is_current = version
-                .as_ref()
-                .map(|version| cursor.is_some_and(|cursor| version.entries().iter().all(|(range, seq)| cursor.lowest(range) >= *seq)));
+            index.is_current = version.as_ref().map(|version| cursor.is_some_and(|cursor| !cursor.is_behind(version)));
         }
         all
     }

@@ -3,6 +3,7 @@
 //! A run reports it with its publish. Any other publish ends the validity of the state, so no run applies a delta to stale state.
 
 use common::schema::{HIDDEN_PREFIX, Table, TableKind};
+use common::time::Micros;
 use common::version::RangeSet;
 use serde::{Deserialize, Serialize};
 
@@ -47,6 +48,49 @@ pub struct DeltaState {
     /// The rows that runs by key have read since the last rebuild.
     #[serde(skip_serializing_if = "is_zero")]
     pub rows_since_rebuild: u64,
+    /// The times for which the rows stand. `None` if they may include results of expired rows, as after a run of release 0.3.0.
+    ///
+    /// No transition of the master's state depends on this field or the next, so they need no log format.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub times: Option<TimeCursors>,
+    /// The columns of the inferred key by which the rows are stored.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub key_layout: Vec<String>,
+}
+
+/// The clock as an input: the rows and the state of a table equal its SQL at its input cursors and at these times. They never fall.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TimeCursors {
+    /// The value of `now()`, if the SQL uses it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub clock: Option<Micros>,
+    /// When the clock makes the table due. [`Micros::MAX`] is never, and `None` is at the next full hour.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next_tick: Option<Micros>,
+    /// Until then, deltas for new data leave the clock alone, because moving it is expensive.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub clock_rests_until: Option<Micros>,
+    /// The time at which the ages of input rows were judged, if any expire.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub aged_at: Option<Micros>,
+    /// The [`age_rules`] of the inputs at that time.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub age_rules: u64,
+}
+
+/// A hash of the maximum ages of some tables, in this order; 0 if none expires.
+pub fn age_rules<'a>(tables: impl IntoIterator<Item = &'a Table>) -> u64 {
+    tables.into_iter().fold(0, |hash: u64, table| hash.rotate_left(1).wrapping_add(table.age_rules()))
+}
+
+/// The latest time up to `now` at which the readers of a table retract its expired rows. `None` if no row expires.
+///
+/// That happens ten times in the shortest maximum age, and at least hourly. Finding the rows costs a scan of their slice.
+#[must_use]
+pub fn expiry_tick(table: &Table, now: Micros) -> Option<Micros> {
+    let interval = (table.max_age()?.as_secs() / 10).clamp(1, 3600).cast_signed() * 1_000_000;
+    Some(Micros(now.0 - now.0.rem_euclid(interval)))
 }
 
 /// A lookup of an input's rows by the values of some columns.

@@ -60,6 +60,8 @@ pub struct ReadyIndex {
     pub version: Seq,
     /// A version of the base table. It may be earlier or later than that of a read.
     pub cursor: VersionMap,
+    /// It lacks the rows that had expired by this time. `None` if no row expires, or the time is not known.
+    pub aged_at: Option<Micros>,
 }
 
 impl Catalog {
@@ -73,7 +75,8 @@ impl Catalog {
     pub fn ready_index(&self, table: &Arc<Table>) -> Option<ReadyIndex> {
         let (of, state) = (table.index.as_deref()?, self.published(table.id)?);
         let cursor = state.inputs.first().filter(|_| state.version > Seq::ZERO && !state.resyncing)?.cursor.clone();
-        Some(ReadyIndex { table: table.clone(), name: self.index_name(of), columns: of.columns.clone(), version: state.version, cursor })
+        let (name, aged_at) = (self.index_name(of), state.times().and_then(|times| times.aged_at));
+        Some(ReadyIndex { table: table.clone(), name, columns: of.columns.clone(), version: state.version, cursor, aged_at })
     }
 
     /// When the build of an index began. The build publishes the time before as its window.

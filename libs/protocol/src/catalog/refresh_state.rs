@@ -1,6 +1,6 @@
 //! The refresh state of a derived table: its published version, computed and forced windows, input cursors and active runs.
 
-use super::delta_state::DeltaState;
+use super::delta_state::{DeltaState, TimeCursors};
 use common::ids::{RunId, Seq, TableId};
 use common::time::Micros;
 use common::version::{RangeSet, VersionMap};
@@ -58,6 +58,14 @@ pub struct RefreshState {
     /// The windows that stay frozen although the retention of an input has become longer.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub expired: Vec<ExpiredInput>,
+}
+
+impl RefreshState {
+    /// See [`DeltaState::times`].
+    #[must_use]
+    pub fn times(&self) -> Option<TimeCursors> {
+        self.delta.as_ref()?.times
+    }
 }
 
 /// What an input had lost, and its reader had published, when the input's retention became longer.

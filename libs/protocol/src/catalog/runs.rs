@@ -7,6 +7,27 @@ use common::time::Micros;
 use common::version::RangeSet;
 use serde::{Deserialize, Serialize};
 
+/// How a run has brought its table up to date.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RunMethod {
+    /// It applied a delta.
+    Delta,
+    /// It recomputed the rows of some keys.
+    Keys,
+    /// It recomputed the rows of some values of the first key part.
+    Prefixes,
+    /// It appended the rows that new input rows give.
+    NewRows,
+    /// It computed only added columns.
+    AddedColumns,
+    /// It recomputed all rows, because the stored ones contradicted the inputs.
+    Repair,
+    /// It recomputed all rows of the table or of its windows.
+    #[serde(other)]
+    Whole,
+}
+
 /// One run, as `system.runs` shows it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RunRecord {
@@ -21,6 +42,9 @@ pub struct RunRecord {
     /// The refresh method, such as `delta: 3`, `by key: 1` or `whole: first build`. Empty for a run of whole windows.
     #[serde(default)]
     pub path: String,
+    /// What `path` says to people. Releases up to 0.3.0 do not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub method: Option<RunMethod>,
     /// `distributed: ` and its number of tasks, or `one process: ` and the reason. Releases up to 0.2.0 do not record it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub execution: String,

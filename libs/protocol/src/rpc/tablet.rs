@@ -107,6 +107,23 @@ pub struct ReadAt {
     /// Published runs that tablets may not have applied, oldest first.
     #[prost(message, repeated, tag = "2")]
     pub runs: Vec<RunVersion>,
+    /// When scans and change scans judge ages; absent: at the server's time. Servers up to release 0.3.0 ignore it.
+    #[prost(message, optional, tag = "3")]
+    pub ages: Option<Ages>,
+}
+
+/// The times that make a seq of an expiring table a snapshot.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Ages {
+    /// The time of old images, in µs.
+    #[prost(int64, tag = "1")]
+    pub from: i64,
+    /// The time of new images and of scanned rows, in µs.
+    #[prost(int64, tag = "2")]
+    pub to: i64,
+    /// The reader's [`common::schema::Table::age_rules`]. A tablet with others refuses the read.
+    #[prost(fixed64, tag = "3")]
+    pub rules: u64,
 }
 
 impl ReadAt {
@@ -119,7 +136,7 @@ impl ReadAt {
     /// Exactly this seq.
     #[must_use]
     pub fn seq(seq: Seq) -> Self {
-        Self { seq: seq.0, runs: Vec::new() }
+        Self { seq: seq.0, runs: Vec::new(), ages: None }
     }
 }
 

@@ -8,9 +8,6 @@ use common::{Error, Result};
 use protocol::catalog::backups::BackupSchedule;
 use protocol::rpc::master::{BackupCommand, Command, CopySource, TableSelection};
 
-/// The first log format that has these requests.
-pub(in crate::server) const FORMAT: u32 = super::schedule::BACKUP_FORMAT;
-
 /// The command to commit for a request. Its location is in canonical form.
 ///
 /// # Errors

@@ -2,14 +2,13 @@
 
 use crate::backup::cluster::Repository;
 use crate::entry::BackupStep;
+use crate::server::features::Feature;
 use crate::server::node::Node;
 use crate::state::due_backup_operation;
 use common::Result;
 use protocol::catalog::backups::BackupSchedule;
 use std::time::Duration;
 
-/// The first log format with cluster backups.
-pub(super) const BACKUP_FORMAT: u32 = 6;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after a failed check, such as that of a location that does not parse.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
@@ -17,7 +16,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 pub(super) async fn run(node: &Node) {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        if node.leads_in().is_none() || !node.control.all_read(BACKUP_FORMAT) {
+        if node.leads_in().is_none() || !Feature::ClusterBackups.is_known(node) {
             continue;
         }
         if let Err(e) = check(node).await {

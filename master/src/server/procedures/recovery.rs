@@ -1,6 +1,7 @@
 //! Recovery tasks of the leader: frees tablets of a lost WAL, and compares derived tables with the manifests of their tablets.
 
 use crate::entry::{Change, TabletRuns};
+use crate::server::features::Feature;
 use crate::server::in_flight::Task;
 use crate::server::node::Node;
 use crate::state::{ClusterState, Tablet};
@@ -12,8 +13,6 @@ use protocol::rpc::master::{LostWrites, Reply};
 use storage::format::{LogName, Manifest};
 use storage::procedures::{Procedures, newest_manifest};
 
-/// The first log format with the changes that these tasks commit.
-pub(in crate::server) const RECOVERY_FORMAT: u32 = 6;
 /// Manifests that are read concurrently.
 const MAX_CONCURRENT_READS: usize = 16;
 
@@ -26,7 +25,7 @@ pub(super) fn due(node: &Node) -> Vec<Task> {
         let unverified = index.awaited().filter(|(id, derived)| derived.unverified && index.of_table(*id).all(|(_, tablet)| tablet.open));
         abandoning.chain(unverified.map(|(id, _)| Task::Resync(id))).collect()
     };
-    if tasks.is_empty() || node.control.all_read(RECOVERY_FORMAT) { tasks } else { Vec::new() }
+    if tasks.is_empty() || Feature::Recovery.is_known(node) { tasks } else { Vec::new() }
 }
 
 /// Writes a tablet's manifest without its lost WAL.

@@ -4,15 +4,13 @@
 //! every release applies alike. [`Node::alert_gate`] keeps a new alert from coming in between.
 
 use crate::entry::{Entry, Operation};
+use crate::server::features::Feature;
 use crate::server::node::Node;
 use crate::{offload, state};
 use common::Result;
 use common::envelope::AsJson;
 use futures::future::try_join_all;
 use protocol::rpc::master::Command;
-
-/// The first log format in which a source that no definition reads can have an alert.
-const SOURCE_ALERTS_FORMAT: u32 = 6;
 
 /// Clears [`Alert::is_source`](protocol::catalog::Alert::is_source) while a master would ignore it.
 pub(super) async fn gate_source(node: &Node, command: &mut Command) {
@@ -21,10 +19,7 @@ pub(super) async fn gate_source(node: &Node, command: &mut Command) {
         other => other,
     };
     let Command::Raise { alert } = command else { return };
-    if alert.is_source && !node.control.all_read(SOURCE_ALERTS_FORMAT) {
-        node.control.refresh_formats().await;
-        alert.is_source = node.control.all_read(SOURCE_ALERTS_FORMAT);
-    }
+    alert.is_source = alert.is_source && Feature::SourceAlerts.obstacle(node).await.is_none();
 }
 
 /// Settles the alerts that `command` would drop.

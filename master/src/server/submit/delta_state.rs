@@ -1,10 +1,9 @@
 //! The log format gate of delta state. While a master would ignore it, publishes lose it, and their tables are rebuilt at each change.
 
+use crate::server::features::Feature;
 use crate::server::node::Node;
+use protocol::catalog::DeltaState;
 use protocol::rpc::master::Command;
-
-/// The first log format in which the refresh state has a delta state.
-const DELTA_STATE_FORMAT: u32 = 6;
 
 /// Removes the fields of a publish that would make the states of the masters differ.
 pub(super) async fn gate(node: &Node, command: &mut Command) {
@@ -14,14 +13,12 @@ pub(super) async fn gate(node: &Node, command: &mut Command) {
     };
     let Command::Publish(publish) = command else { return };
     let record = &mut publish.record;
-    if node.control.all_read(DELTA_STATE_FORMAT) || record.delta.is_none() {
-        return;
-    }
+    let Some(delta) = &mut record.delta else { return };
     // Asking waits for unreachable members, which only a table with deltas is worth.
-    if record.delta.as_ref().is_some_and(|delta| delta.stamp != 0) {
-        node.control.refresh_formats().await;
-    }
-    if !node.control.all_read(DELTA_STATE_FORMAT) {
+    if !Feature::DeltaState.is_known(node) && (delta.stamp == 0 || Feature::DeltaState.obstacle(node).await.is_some()) {
         (record.delta, record.is_state_only) = (None, false);
+    } else if delta.times.is_some_and(|times| times.aged_at.is_some()) && Feature::AgedReads.obstacle(node).await.is_some() {
+        // A tablet may have judged ages by its own clock. The table goes on as in release 0.3.0.
+        *delta = DeltaState { times: None, ..delta.clone().invalidated() };
     }
 }

@@ -62,7 +62,7 @@ pub(crate) fn change_raw(state: &mut ClusterState, spec: &TableSpec) -> Result<A
     Ok(table)
 }
 
-/// No delta retracts an expired row. Readers must therefore rebuild, even if the input stops expiring before their next run.
+/// Rows may be removed before a reader holds them. Readers must therefore rebuild, even if the input stops expiring before their next run.
 fn invalidate_deltas(state: &mut ClusterState, input: TableId) {
     let readers = state.derived.iter().filter(|(_, reader)| reader.delta.is_some() && reader.inputs.iter().any(|f| f.input == input));
     for id in readers.map(|(id, _)| *id).collect::<Vec<_>>() {

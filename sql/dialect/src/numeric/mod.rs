@@ -37,7 +37,10 @@ mod zeros;
 
 use crate::parts::Parts;
 pub(crate) use aggregates::internal_aggregates;
-pub use aggregates::{ExactFloatSum, exact_float_sum, exact_sum_state, is_exact_sum, make_sums_exact};
+pub use aggregates::{
+    ExactFloatSum, ExactMoments, exact_float_sum, exact_moments_state, exact_sum_state, exact_variance, is_exact_sum, is_exact_variance,
+    make_sums_exact,
+};
 pub(crate) use corrections::corrections;
 pub use float::{parse as parse_float, to_text as float_text};
 pub(crate) use integer_type::division_repair;

@@ -11,6 +11,7 @@ use common::key::KeyRange;
 use common::partial_aggregate::Grouping;
 use common::predicate::{Predicate, TopN};
 use common::row::ReadSpec;
+use common::time::Micros;
 use common::version::VersionMap;
 use common::{Error, Result};
 use datafusion::arrow::datatypes::Schema;
@@ -44,6 +45,7 @@ struct WireScan {
     grouping: Option<Grouping>,
     top_n: Option<TopN>,
     attributes: Vec<String>,
+    aged_at: Option<Micros>,
 }
 
 impl TabletScanExec {
@@ -98,8 +100,19 @@ impl TabletScanExec {
 
     /// The wire form, which leaves out statistics and runtime filters.
     pub(crate) fn encode(&self) -> Result<Vec<u8>> {
-        let TabletScan { columns, spec, predicates, any_order, grouping, top_n, attributes, key_filters: _, batch_rows: _, compact: _ } =
-            self.wanted.clone();
+        let TabletScan {
+            columns,
+            spec,
+            predicates,
+            any_order,
+            grouping,
+            top_n,
+            attributes,
+            aged_at,
+            key_filters: _,
+            batch_rows: _,
+            compact: _,
+        } = self.wanted.clone();
         let wire = WireScan {
             table: serde_json::to_string(self.table.as_ref()).map_err(failed)?,
             schema: protobuf::Schema::try_from(self.schema.as_ref()).map_err(failed)?.encode_to_vec(),
@@ -112,16 +125,17 @@ impl TabletScanExec {
             grouping,
             top_n,
             attributes,
+            aged_at,
         };
         bincode::serde::encode_to_vec(&wire, bincode::config::standard()).map_err(failed)
     }
 
     pub(crate) fn decode(cluster: Arc<Cluster>, bytes: &[u8]) -> Result<Self> {
         let (wire, _): (WireScan, usize) = bincode::serde::decode_from_slice(bytes, bincode::config::standard()).map_err(failed)?;
-        let WireScan { table, schema, tablets, at, columns, spec, predicates, any_order, grouping, top_n, attributes } = wire;
+        let WireScan { table, schema, tablets, at, columns, spec, predicates, any_order, grouping, top_n, attributes, aged_at } = wire;
         let table = Arc::new(serde_json::from_str(&table).map_err(failed)?);
         let schema = Schema::try_from(&protobuf::Schema::decode(schema.as_slice()).map_err(failed)?).map_err(failed)?;
-        let wanted = TabletScan { columns, spec, predicates, any_order, grouping, top_n, attributes, ..TabletScan::default() };
+        let wanted = TabletScan { columns, spec, predicates, any_order, grouping, top_n, attributes, aged_at, ..TabletScan::default() };
         Ok(Self::new(cluster, table, tablets, wanted, at, Arc::new(schema)))
     }
 }

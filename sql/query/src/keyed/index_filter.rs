@@ -71,6 +71,9 @@ impl IndexFilter {
         };
         let IndexProbe { index, entries, .. } = self.probe;
         let (name, reader) = (index.name.clone(), IndexReader::new(versions.cluster().clone(), table.clone(), index, at.clone()));
+        let Some(reader) = reader.aged_at(versions.aged_at) else {
+            return (None, IndexOutcome { name, skipped: Some(IndexSkipped::Unavailable), rows_read: 0 });
+        };
         let ranges = reader.candidates(entries, limit).await.map(|ranges| intersection(ranges, scan.ranges.clone()));
         let skipped = ranges.as_ref().err().copied();
         (ranges.ok(), IndexOutcome { name, skipped, rows_read: reader.rows_read() })

@@ -5,6 +5,7 @@ use super::path::{Path, Paths, seek_limit};
 use cluster_client::Cluster;
 use common::key::KeyRange;
 use common::schema::Table;
+use common::time::Micros;
 use common::version::VersionMap;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::compute::{concat, filter, is_not_null};
@@ -21,8 +22,13 @@ pub(crate) struct JoinLookup {
 
 impl JoinLookup {
     /// `None` unless the column leads the row key or an index.
-    pub(crate) fn new(cluster: Arc<Cluster>, table: Arc<Table>, version: VersionMap, column: &str) -> Option<Self> {
-        let (paths, column) = (Paths::new(cluster, table, version), [column.to_owned()]);
+    pub(crate) fn new(
+        cluster: Arc<Cluster>,
+        table: Arc<Table>,
+        (version, aged_at): (VersionMap, Option<Micros>),
+        column: &str,
+    ) -> Option<Self> {
+        let (paths, column) = (Paths::new(cluster, table, version, aged_at), [column.to_owned()]);
         let is_scan = paths.route(&column).path() == Path::Scan;
         (!is_scan).then(|| Self { paths, column, ranges: OnceCell::new() })
     }

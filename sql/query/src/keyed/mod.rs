@@ -4,15 +4,20 @@
 //!
 //! - `path` chooses the access path, and turns keys into key ranges.
 //! - `index_filter` narrows the scan of a SQL query through an index on its filters.
-//! - `join_lookup` narrows it to the keys of a join's build side.
+//! - `join_lookup` narrows it to the keys of a join's build side, and `inferred` to those of an inferred key.
+//! - `spans` reads ranges of a column.
 
 mod index_filter;
+mod inferred;
 mod join_lookup;
 mod path;
+mod spans;
 
 pub(crate) use index_filter::{IndexFilter, IndexOutcome};
+pub(crate) use inferred::inferred_ranges;
 pub(crate) use join_lookup::JoinLookup;
 pub use path::Path;
+pub use spans::Spans;
 
 use crate::filter_pushdown::PushedFilters;
 use crate::row_predicates::{MAX_IN_LIST_VALUES, type_of};
@@ -24,6 +29,7 @@ use common::key::KeyRange;
 use common::predicate::{KeySet, Predicate, Test};
 use common::row::ReadSpec;
 use common::schema::{Table, TableKind};
+use common::time::Micros;
 use common::value::value_at;
 use common::version::VersionMap;
 use datafusion::arrow::array::{Array, ArrayRef, RecordBatch};
@@ -67,18 +73,40 @@ pub struct KeyedReader {
     sample: Option<Arc<TableSample>>,
     base_rows_read: AtomicU64,
     max_bytes: usize,
+    /// The time at which the ages of the rows in each key range are judged.
+    ages: Vec<(KeyRange, Option<Micros>)>,
 }
 
 impl KeyedReader {
     /// A reader with the indexes that are ready now. `tablets` is the table's [`Cluster::status`].
     #[must_use]
     pub fn new(cluster: Arc<Cluster>, table: Arc<Table>, version: VersionMap, tablets: Vec<(Tablet, StatusResponse)>) -> Self {
-        Self { paths: Paths::new(cluster, table, version), tablets, sample: None, base_rows_read: AtomicU64::new(0), max_bytes: usize::MAX }
+        Self {
+            paths: Paths::new(cluster, table, version, None),
+            ages: vec![(KeyRange::ALL, None)],
+            tablets,
+            sample: None,
+            base_rows_read: AtomicU64::new(0),
+            max_bytes: usize::MAX,
+        }
     }
 
     /// Makes a lookup give up, as for too many rows, once its result exceeds this size.
     pub fn limit_bytes(&mut self, bytes: usize) {
         self.max_bytes = bytes;
+    }
+
+    /// Reads another version from now on. `ages` covers all keys, and has the [`TabletScan::aged_at`] of each range.
+    pub fn move_to(&mut self, version: VersionMap, ages: Vec<(KeyRange, Option<Micros>)>) {
+        self.count(self.paths.index_rows_read());
+        let earliest = ages.iter().filter_map(|(_, time)| *time).min();
+        (self.paths, self.ages) = (Paths::new(self.paths.cluster.clone(), self.paths.table.clone(), version, earliest), ages);
+    }
+
+    /// Whether the table's event time is a key part, so that its files are cut into time slices.
+    #[must_use]
+    pub fn is_sliced(&self) -> bool {
+        self.paths.table.time_column.as_deref().is_some_and(|name| self.paths.table.key_part(name).is_some())
     }
 
     /// Bases the estimates of [`Self::access`] on a sample. A process reads a few thousand rows for it, and caches them for some minutes.
@@ -128,8 +156,7 @@ impl KeyedReader {
         max_rows: u64,
     ) -> Result<Option<Vec<RecordBatch>>> {
         let table = &self.paths.table;
-        let is_unpublished = table.kind == TableKind::Derived && self.paths.version.single() == Some(Seq::ZERO);
-        if is_unpublished || keys.first().is_some_and(|keys| keys.is_empty()) {
+        if keys.first().is_some_and(|keys| keys.is_empty()) {
             return Ok(Some(Vec::new()));
         }
         let stop_at = self.rows_read().saturating_add(max_rows);
@@ -187,12 +214,18 @@ impl KeyedReader {
 
     async fn read(&self, mut scan: TabletScan, stop_at: u64) -> Result<Option<Vec<RecordBatch>>> {
         let (Paths { cluster, table, version, .. }, ranges) = (&self.paths, std::mem::take(&mut scan.spec.ranges));
+        if table.kind == TableKind::Derived && version.single() == Some(Seq::ZERO) {
+            return Ok(Some(Vec::new()));
+        }
         let mut parts = Vec::new();
-        for tablet in cluster.tablets_in(table, &ranges)? {
-            let ranges = ranges.iter().filter(|range| range.intersect(&tablet.range).is_some()).cloned().collect();
-            let wanted = TabletScan { spec: ReadSpec { ranges, ..scan.spec.clone() }, ..scan.clone() };
-            let batches = cluster.scan_tablet(table, &tablet, wanted, Some(version.clone()));
-            parts.push(with_rows_examined(batches, |rows| self.count(rows)).boxed());
+        for (keys, aged_at) in &self.ages {
+            let ranges: Vec<_> = ranges.iter().filter_map(|range| range.intersect(keys)).collect();
+            for tablet in cluster.tablets_in(table, &ranges)? {
+                let ranges = ranges.iter().filter(|range| range.intersect(&tablet.range).is_some()).cloned().collect();
+                let wanted = TabletScan { spec: ReadSpec { ranges, ..scan.spec.clone() }, aged_at: *aged_at, ..scan.clone() };
+                let batches = cluster.scan_tablet(table, &tablet, wanted, Some(version.clone()));
+                parts.push(with_rows_examined(batches, |rows| self.count(rows)).boxed());
+            }
         }
         let (mut batches, mut found) = (stream::iter(parts).flatten_unordered(CONCURRENT_TABLETS).boxed(), Vec::new());
         let mut bytes = 0;

@@ -4,6 +4,7 @@ use crate::row_predicates::type_of;
 use cluster_client::{Cluster, IndexReader};
 use common::key::KeyRange;
 use common::schema::{IndexLayout, Table};
+use common::time::Micros;
 use common::value::{Value, value_at};
 use common::version::VersionMap;
 use common::{Error, ErrorKind, Result};
@@ -67,9 +68,9 @@ pub(super) struct Paths {
 }
 
 impl Paths {
-    pub(super) fn new(cluster: Arc<Cluster>, table: Arc<Table>, version: VersionMap) -> Self {
-        let open = |index| IndexReader::new(cluster.clone(), table.clone(), index, version.clone());
-        let indexes = cluster.indexes(&table).into_iter().map(open).collect();
+    pub(super) fn new(cluster: Arc<Cluster>, table: Arc<Table>, version: VersionMap, aged_at: Option<Micros>) -> Self {
+        let open = |index| IndexReader::new(cluster.clone(), table.clone(), index, version.clone()).aged_at(aged_at);
+        let indexes = cluster.indexes(&table).into_iter().filter_map(open).collect();
         Self { cluster, table, version, indexes }
     }
 
@@ -94,7 +95,7 @@ impl Paths {
         best.unwrap_or(by_key)
     }
 
-    fn key_route(&self, columns: &[String]) -> Route<'_> {
+    pub(super) fn key_route(&self, columns: &[String]) -> Route<'_> {
         let parts = self.table.key_schema().unsalted();
         let names = parts.iter().map(|part| part.name.as_str()).chain(self.table.key.is_empty().then_some(Table::ROW_KEY));
         let positions = leading(names, columns);
@@ -156,7 +157,13 @@ impl Paths {
     }
 
     /// The values of one key in the route's order. `None` if a column cannot hold its value, so that no row matches.
-    fn values(&self, route: &Route<'_>, columns: &[String], keys: &[ArrayRef], row: usize) -> Result<Option<Vec<Option<Value>>>> {
+    pub(super) fn values(
+        &self,
+        route: &Route<'_>,
+        columns: &[String],
+        keys: &[ArrayRef],
+        row: usize,
+    ) -> Result<Option<Vec<Option<Value>>>> {
         let value = |at: &usize| {
             let found = type_of(&self.table, &columns[*at]).zip(keys.get(*at));
             let (ty, keys) = found.ok_or_else(|| Error::internal(format!("a lookup has no keys of column '{}'", columns[*at])))?;

@@ -141,10 +141,12 @@ impl KeyLookups {
             Ok(access) if !access.as_ref().is_some_and(|access| access.is_restricted()) => access,
             _ => return Ok(None),
         };
-        let Some((spec, limit)) = plan.read(table, values.literals, values.params) else { return Ok(None) };
+        let Some((spec, limit)) = plan.read(&cluster.catalog(), table, values.literals, values.params) else { return Ok(None) };
         if let Some(access) = access {
             let log = ReadLog::default();
-            log.add(&access, |name| table.key_part(name).is_some() || plan.output.schema().fields().find(name).is_some());
+            log.add(&access, |name| {
+                table.key_part(name).is_some() || plan.compares(name) || plan.output.schema().fields().find(name).is_some()
+            });
             admit(&log)?;
         }
         // Only a scan waits for a column's new type.

@@ -5,6 +5,7 @@ use super::columns::Output;
 use super::lexer::Literal;
 use super::literal::Values;
 use super::syntax::{Comparison, Operand, Select};
+use cluster_client::rows::key_hash::{KeyHash, inferred_key};
 use cluster_client::rows::ranges::{KeyPartConstraint, key_ranges};
 use common::key::KeyRange;
 use common::row::{ReadSpec, Row};
@@ -12,6 +13,7 @@ use common::schema::{KeyPart, Table, TableKind};
 use common::value::{Value, ValueType};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::ScalarValue;
+use protocol::catalog::Catalog;
 use std::ops::Bound;
 use std::sync::{Arc, Weak};
 
@@ -23,6 +25,8 @@ pub(super) struct Plan {
     table: Weak<Table>,
     /// The values of the leading key parts, after any salt.
     equal: Vec<Operand>,
+    /// The compared columns of a table that declares no key. The plan applies if they are its inferred key.
+    inferred: Vec<(String, ValueType, Operand)>,
     /// The bounds of the next part.
     lower: Bound<Operand>,
     upper: Bound<Operand>,
@@ -55,14 +59,15 @@ impl Plan {
         let upper = bound(Comparison::Below { inclusive: true }, Comparison::Below { inclusive: false });
         let bounds = [lower, upper].iter().filter(|bound| !matches!(bound, Bound::Unbounded)).count();
         // Every condition must have found its place in the key range.
-        if equal.is_empty() || equal.len() + bounds != select.conditions.len() {
+        let inferred = compared_columns(select, table).unwrap_or_default();
+        if inferred.is_empty() && (equal.is_empty() || equal.len() + bounds != select.conditions.len()) {
             return None;
         }
         let (reverse, ordered) = direction(&select.order, parts, equal.len())?;
         let sorted_parts = if select.order.is_empty() { 0 } else { table.key.len() - parts.len() + ordered };
         let output = Output::of(table, select.columns.as_deref())?;
         let (table_name, table) = (select.table.clone(), Arc::downgrade(table));
-        Some(Self { table_name, table, equal, lower, upper, reverse, sorted_parts, limit: select.limit, output })
+        Some(Self { table_name, table, equal, inferred, lower, upper, reverse, sorted_parts, limit: select.limit, output })
     }
 
     pub(super) fn is_bound_to(&self, table: &Arc<Table>) -> bool {
@@ -78,12 +83,19 @@ impl Plan {
                 types.push((operand.literal, part.codec.ty));
             }
         }
+        types.extend(self.inferred.iter().map(|(_, ty, operand)| (operand.literal, *ty)));
         types.extend(self.limit.map(|operand| (operand.literal, ValueType::Int64)));
         types
     }
 
     /// The read for these values, and the `LIMIT` or else `usize::MAX`. `None` if the planner must convert a value.
-    pub(super) fn read(&self, table: &Table, literals: &[Literal<'_>], params: &[ScalarValue]) -> Option<(ReadSpec, usize)> {
+    pub(super) fn read(
+        &self,
+        catalog: &Catalog,
+        table: &Table,
+        literals: &[Literal<'_>],
+        params: &[ScalarValue],
+    ) -> Option<(ReadSpec, usize)> {
         let values = Values { literals, params };
         let limit = match self.limit.map(|limit| values.of(limit, ValueType::Int64)) {
             None => usize::MAX,
@@ -93,7 +105,7 @@ impl Plan {
         // One more row shows whether the result is too large, or whether its last row ties with the next.
         let rows = if limit > MAX_ROWS { MAX_ROWS + 1 } else { limit + usize::from(self.may_tie(table)) };
         let spec = ReadSpec {
-            ranges: self.ranges(table, values)?,
+            ranges: if self.inferred.is_empty() { self.ranges(table, values)? } else { vec![self.inferred_range(catalog, table, values)?] },
             reverse: self.reverse,
             columns: self.output.stored().clone(),
             keep_empty_rows: true,
@@ -101,6 +113,20 @@ impl Plan {
             ..ReadSpec::default()
         };
         Some((spec, limit))
+    }
+
+    /// Whether it compares a column that is no key part.
+    pub(super) fn compares(&self, column: &str) -> bool {
+        self.inferred.iter().any(|(name, ..)| name == column)
+    }
+
+    fn inferred_range(&self, catalog: &Catalog, table: &Table, values: Values<'_>) -> Option<KeyRange> {
+        let columns = inferred_key(catalog, table).filter(|columns| columns.len() == self.inferred.len())?;
+        let key = columns.iter().map(|column| {
+            let (_, ty, operand) = self.inferred.iter().find(|(name, ..)| *name == column.name)?;
+            values.of(*operand, *ty).map(Some)
+        });
+        KeyHash::of_values(&key.collect::<Option<Vec<_>>>()?).range(table).ok()
     }
 
     fn ranges(&self, table: &Table, values: Values<'_>) -> Option<Vec<KeyRange>> {
@@ -144,10 +170,24 @@ impl Plan {
     }
 }
 
+/// `None` unless the table declares no key, and all conditions are equalities.
+fn compared_columns(select: &Select, table: &Table) -> Option<Vec<(String, ValueType, Operand)>> {
+    let is_keyless = table.kind == TableKind::Derived && table.key.iter().all(|part| part.hidden);
+    let columns = select.conditions.iter().map(|condition| {
+        let ty = table.column(&condition.column).filter(|_| is_keyless && condition.comparison == Comparison::Equal)?.ty;
+        compares_as_stored(ty).then(|| (condition.column.clone(), ty, condition.operand))
+    });
+    columns.collect()
+}
+
 /// Whether SQL sees this part, and compares its values as their keys compare.
 fn is_ordered(part: &KeyPart) -> bool {
+    !part.hidden && compares_as_stored(part.codec.ty)
+}
+
+fn compares_as_stored(ty: ValueType) -> bool {
     use ValueType::{Bool, Date, Int64, String, Timestamp, Uuid};
-    !part.hidden && matches!(part.codec.ty, Int64 | String | Bool | Timestamp | Date | Uuid)
+    matches!(ty, Int64 | String | Bool | Timestamp | Date | Uuid)
 }
 
 /// Whether `order` is the reverse of the key's order, and how many of `parts` it decides. The first `fixed` parts are constant.

@@ -15,7 +15,8 @@ fn plan(lookups: &KeyLookups, table: &Arc<Table>, sql: &str) -> Option<Arc<Plan>
 
 fn is_lookup(sql: &str) -> bool {
     let table = events();
-    plan(&KeyLookups::default(), &table, sql).is_some_and(|plan| plan.read(&table, &lexer::lex(sql).unwrap().literals, &[]).is_some())
+    plan(&KeyLookups::default(), &table, sql)
+        .is_some_and(|plan| plan.read(&Default::default(), &table, &lexer::lex(sql).unwrap().literals, &[]).is_some())
 }
 
 #[test]

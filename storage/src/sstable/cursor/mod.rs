@@ -5,6 +5,7 @@
 //! - `seek`: finds the next block in the index.
 //! - `position`: the position within a block.
 //! - `window`: the unread rows of a columnar block that a scan selects.
+//! - `single_row`: reads one row.
 //! - `merge_free`: reads rows in bulk.
 //! - `index_prefetch`, `readahead`: load index partitions and blocks before they are needed.
 
@@ -13,6 +14,7 @@ mod merge_free;
 mod position;
 mod readahead;
 mod seek;
+mod single_row;
 mod window;
 
 use super::Section;

@@ -10,8 +10,8 @@
 //! An integer *n* stands for the float nearest to *n* / 10^exponent, as division gives it.
 
 use super::choice::Shape;
-use super::integers::{encode_whole, take_whole, whole_bytes};
 use super::take_distinct;
+use super::whole::{encode_whole, take_whole, whole_bytes};
 use crate::codec::{Damaged, Input, Result, put_u64};
 use crate::format::SstableVersion;
 use std::ops::Range;

@@ -7,7 +7,7 @@
 //! Decoders use branch-free loops, validate every length before allocating, and never panic on any input.
 //! Integers and strings can also be decoded for a range of rows alone.
 //!
-//! - `integers`, `decimals`, `booleans`, `strings`: encodings by value type.
+//! - `integers`, `decimals`, `booleans`, `strings`: encodings by value type. The first two build on `whole`.
 //! - `flat`, `patched`, `symbols`: frame of reference and delta, PFOR, and FSST.
 //! - `choice`: statistics for choosing an encoding.
 //! - `pack`, `words`: bit packing, and packed integers with random access.
@@ -32,11 +32,11 @@ mod strings;
 mod symbols;
 #[cfg(test)]
 mod tests;
+mod whole;
 mod words;
 
 pub(super) use booleans::{decode_bools, encode_bools};
 pub(super) use columnar_keys::{ColumnarKeys, MAX_PARTS};
-pub(crate) use integers::all_below;
 pub(super) use integers::{decode_int_range, decode_ints, encode_ints, encode_ints_as};
 pub(crate) use key_column::KeyColumn;
 pub(super) use keys::{FrontCoded, decode_keys, encode_keys, front_coded_bytes};
@@ -44,6 +44,7 @@ pub(super) use presence::{decode_presence, encode_presence};
 pub(super) use spread::{spread, spread_offsets};
 pub(super) use strings::{ByteColumn, decode_byte_range, decode_bytes, encode_bytes};
 pub(super) use symbols::Symbols;
+pub(crate) use whole::all_below;
 
 use crate::codec::{Damaged, Input, Result};
 

@@ -12,9 +12,10 @@
 mod offsets;
 
 use super::choice::{code_width, distinct};
-use super::integers::{decode_codes, decode_ints, encode_codes, encode_ints};
+use super::integers::{decode_ints, encode_ints};
 use super::pack::packed_len;
 use super::symbols::{SYMBOL_BYTES, SymbolTable, Symbols};
+use super::whole::{decode_codes, encode_codes};
 use super::{check_count, take_distinct};
 use crate::codec::{Damaged, Input, Result, put_u64};
 use bytes::Bytes;

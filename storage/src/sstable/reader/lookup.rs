@@ -8,7 +8,6 @@ use crate::sstable::block::column::ColumnPage;
 use crate::sstable::block::columnar::ColumnarBlock;
 use crate::sstable::block::items::{CellSelection, read_deletes};
 use crate::sstable::block::{Block, Scratch, WidePages, keyed, read_row, wide_needed};
-use crate::sstable::cursor::BlockCursor;
 use crate::sstable::filter::KeyHash;
 use crate::sstable::index::{BlockKind, Bounds, IndexEntry, PARTITION_ENTRIES};
 use crate::sstable::{Meta, Section};
@@ -104,19 +103,6 @@ impl Reader {
             block.page(slot)?;
         }
         Ok(())
-    }
-
-    async fn row_by_cursors(&self, key: &[u8], scan: &Scan) -> Result<Option<RawRow>> {
-        let scan = Arc::new(Scan { ranges: vec![KeyRange::single(key)], reverse: false, ..scan.clone() });
-        let mut row = RawRow::default();
-        for section in [Section::Cells, Section::Deletes] {
-            // Boxed, for a cursor is large and this is rare.
-            let mut cursor = Box::new(BlockCursor::new(self, section, scan.clone()));
-            if let Some(found) = cursor.next().await? {
-                row.join(found);
-            }
-        }
-        Ok((!row.is_empty()).then_some(row))
     }
 
     fn read_row_now(&self, (key, hash): (&[u8], KeyHash), scan: &Scan, held: &PinnedReads, row: &mut RawRow) -> Step<LookupPath> {

@@ -23,6 +23,7 @@ use crate::slice::Slicer;
 use crate::sstable::Layout;
 use crate::tablet::TabletOpen;
 use crate::tablet::maintenance::change_log::flush_changes;
+use crate::tablet::state::age_horizon::AgeHorizon;
 use crate::tablet::state::change_files::ChangeFiles;
 use crate::tablet::state::commit_queue::CommitQueue;
 use crate::tablet::state::hot_rows::HotRows;
@@ -295,6 +296,7 @@ pub(crate) fn begin(shared: &Arc<Shared>, open: &TabletOpen, manifest: ManifestS
     let (current, config, now) = (manifest.current(), &shared.config, shared.config.clock.monotonic());
     let snapshots = Snapshots::new(config.snapshot_retention, config.change_retention);
     snapshots.set_tail(now, open.pin);
+    let age_horizon = AgeHorizon::new(open.age_hold, shared.removal_time());
     snapshots.note(now, visible);
     let mut change_files = ChangeFiles::default();
     change_files.update(shared, &current.change_log_or_empty());
@@ -327,6 +329,7 @@ pub(crate) fn begin(shared: &Arc<Shared>, open: &TabletOpen, manifest: ManifestS
         hot: HotRows::default(),
         active_series: open.table.is_metrics().then(Mutex::default),
         snapshots,
+        age_horizon,
         history: Mutex::new(LiveHistory { samples: history, commits: 0 }),
         flushing: tokio::sync::Mutex::default(),
         trimming: tokio::sync::Mutex::default(),

@@ -18,6 +18,7 @@ use crate::tablet::state::read_view::{SstHandle, State};
 use crate::tablet::state::sstable_handle::Sst;
 use common::ids::Seq;
 use common::schema::Table;
+use common::time::Micros;
 use common::{Error, Result};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashSet};
@@ -125,7 +126,7 @@ impl Inner {
                 files: &files.iter().collect::<Vec<_>>(),
                 busy: &HashSet::new(),
                 floor: state.readable.floor(),
-                removal: self.shared.removal_time().before(AGE_SLACK),
+                removal: self.removal_time().before(AGE_SLACK),
                 now: self.shared.config.clock.now(),
             };
             self.compaction_debt.store(self.strategy().debt(&situation), Ordering::SeqCst);
@@ -134,6 +135,10 @@ impl Inner {
                 return;
             }
         }
+    }
+
+    fn removal_time(&self) -> Micros {
+        self.age_horizon.advance(self.shared.removal_time())
     }
 
     /// Merges all SSTables: one a slice is left, or one level.
@@ -225,7 +230,7 @@ impl Inner {
             files: &files.iter().collect::<Vec<_>>(),
             busy: &busy,
             floor: points.all().next().unwrap_or(Seq::ZERO),
-            removal: self.shared.removal_time().before(AGE_SLACK),
+            removal: self.removal_time().before(AGE_SLACK),
             now: self.shared.config.clock.now(),
         };
         let covered_sstables = covered_sstables(&files, &busy, deletes, points);
@@ -310,8 +315,7 @@ impl Inner {
         let named = |s: &&SstHandle| merging.inputs.contains(&s.0.entry.name);
         let inputs: Vec<_> = state.sstables.iter().filter(named).cloned().collect();
         let (below, between) = outside(&state, &merging.inputs);
-        let rule =
-            Retention::new(table, self.shared.removal_time(), points.clone(), below, between).with_lowest(lowest(&state, &merging.inputs));
+        let rule = Retention::new(table, self.removal_time(), points.clone(), below, between).with_lowest(lowest(&state, &merging.inputs));
         // The window records of a roll-up have no event time, and stay rows.
         let converts = self.converts_rollups();
         let is_series = |file: &SstHandle| self.is_metrics() || (converts && file.entry().event_times.is_some());

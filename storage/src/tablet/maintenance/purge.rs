@@ -24,6 +24,7 @@ impl Inner {
         }
         self.purge_change_log(horizon).await?;
         self.snapshots.expire_below(horizon);
+        self.age_horizon.release(self.shared.removal_time());
         self.history.lock().samples.forget_below(horizon);
         let old: Vec<_> = self.state().sstables.iter().map(|sstable| Arc::downgrade(&sstable.0)).collect();
         self.compact_together().await?;

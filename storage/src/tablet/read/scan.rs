@@ -18,7 +18,7 @@ use common::key::KeyRange;
 use common::partial_aggregate::Grouping;
 use common::row::packed::PackedBuilder;
 use common::row::{Columns, ReadSpec};
-use common::time::TimeRange;
+use common::time::{Micros, TimeRange};
 use common::{Error, Result};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
@@ -68,7 +68,7 @@ impl Inner {
         let (at, guard, state) = self.snapshot(at, &spec.ranges)?;
         let known = &state.known;
         let known = ScanTable { table: &known.table, rules: &known.rules, projections: &known.projections, overlap: &self.shared.overlap };
-        let (guard, now) = (Arc::new(guard), self.shared.config.clock.now());
+        let (guard, now) = (Arc::new(guard), self.age_time(&state, spec.aged_at)?);
         let start = |plan: Plan| {
             if state.known.has_series() {
                 let scan = SampleScan::new(state.sources_of(None), plan, self.shared.metrics.clone(), guard.clone());
@@ -96,12 +96,13 @@ impl Inner {
     pub(crate) fn changes(
         &self,
         (from, to): (Seq, Seq),
+        ages: Option<(Micros, Micros)>,
         range: &KeyRange,
         wanted: Option<TimeRange>,
         columns: Columns,
     ) -> Result<ChangeBatches> {
         let (to, guard, state) = self.snapshot(to, std::slice::from_ref(range))?;
-        if from >= to {
+        if from > to || (from == to && ages.is_none()) {
             return Ok(stream::empty().boxed());
         }
         if !state.readable.is_readable(from) {
@@ -113,18 +114,37 @@ impl Inner {
             return Err(Error::changes_lost(text));
         }
         let shown = ReadSpec { columns: columns.clone(), keep_empty_rows: true, cells_per_column: 0, ..ReadSpec::default() };
-        let view = View::new(self.rules(), &shown, self.shared.config.clock.now());
+        let then = self.age_time(&state, ages.map(|(then, _)| then))?;
+        let views = [then, ages.map_or(then, |(_, now)| now)].map(|time| View::new(self.rules(), &shown, time));
         let ranges = normalize(std::slice::from_ref(range), &self.range);
         let table = &state.known.table;
         if state.known.has_series() {
-            let (sources, times) = (state.sources_of(None), live_times(table, view.now(), wanted));
+            let (sources, times) = (state.sources_of(None), live_times(table, then, wanted));
             let hidden = series::hidden_rows(&sources, table, &ranges);
-            let hidden = hidden.map(|(sources, ranges)| changes(sources, (from, to), ranges, (self.key_times(None), view, columns), ()));
+            let hidden = hidden.map(|(sources, ranges)| changes(sources, (from, to), ranges, (self.key_times(None), views, columns), ()));
             let data = normalize(&ranges, &table.key_schema().data_range());
             return Ok(stream::iter(hidden).flatten().chain(series::changes(sources, table, (from, to), (data, times), guard)).boxed());
         }
         let times = EventTimes::of(&self.table(), &ranges, wanted);
-        Ok(changes(state.sources_of(times.as_ref()), (from, to), ranges, (self.key_times(wanted), view, columns), guard))
+        Ok(changes(state.sources_of(times.as_ref()), (from, to), ranges, (self.key_times(wanted), views, columns), guard))
+    }
+
+    /// The time at which a read of `state` judges ages.
+    fn age_time(&self, state: &State, asked: Option<Micros>) -> Result<Micros> {
+        let Some(time) = asked else { return Ok(self.shared.config.clock.now()) };
+        if state.known.table.max_age().is_some() && !self.age_horizon.retains(time, self.shared.removal_time()) {
+            return Err(Error::changes_lost(format!(
+                "tablet {}: rows that have expired since {time} are removed: recompute everything",
+                self.id
+            )));
+        }
+        Ok(time)
+    }
+
+    pub(crate) fn oldest_cell(&self) -> Micros {
+        let state = self.state();
+        let stored = state.sstables.iter().map(|sstable| sstable.0.entry.timestamps.0);
+        stored.chain(state.memtables().map(|memtable| memtable.timestamps().0)).fold(Micros::MAX, Micros::min)
     }
 
     fn key_times(&self, wanted: Option<TimeRange>) -> KeyTimes<SstHandle> {

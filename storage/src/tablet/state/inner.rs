@@ -4,6 +4,7 @@
 //! The async locks are taken before those, in the order `loading`, `building`, `flushing`, `trimming`, `compacting`, `manifest`.
 
 use super::active_series::ActiveSeries;
+use super::age_horizon::AgeHorizon;
 use super::commit_queue::CommitQueue;
 use super::hot_rows::HotRows;
 use super::integrity::Integrity;
@@ -80,6 +81,7 @@ pub(crate) struct Inner {
     /// Present for a metrics table. No other lock is taken while this one is held.
     pub(crate) active_series: Option<Mutex<ActiveSeries>>,
     pub(crate) snapshots: Arc<Snapshots>,
+    pub(crate) age_horizon: AgeHorizon,
     /// No other lock is taken while this one is held.
     pub(crate) history: Mutex<LiveHistory>,
     pub(crate) flushing: tokio::sync::Mutex<()>,

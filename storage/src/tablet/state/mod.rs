@@ -6,6 +6,7 @@
 //! - `change_files`: the open files of the change log.
 //! - `sequencer`, `visible_seq`: assign seqs and timestamps, and publish the newest readable seq.
 //! - `snapshots`: the seqs that readers still use.
+//! - `age_horizon`: the expired cells that derived tables still read.
 //! - `history`: the times at which seqs became visible.
 //! - `commit_queue`: WAL appends that are not yet applied.
 //! - `concurrent_writes`: the rows that are written while a bulk load is being built.
@@ -18,6 +19,7 @@
 //! - `validate`: checks the rows of a write.
 
 pub(super) mod active_series;
+pub(super) mod age_horizon;
 pub(super) mod change_files;
 pub(super) mod commit_queue;
 pub(super) mod concurrent_writes;

@@ -70,7 +70,10 @@ impl Timeline {
 
     async fn open(&mut self, tablet: TabletId, range: KeyRange) -> Tablet {
         let epoch = self.epoch(tablet);
-        self.engine.open_tablet(TabletOpen { tablet, range, epoch, table: self.world.table(), pin: None, log_fence: None }).await.unwrap()
+        self.engine
+            .open_tablet(TabletOpen { tablet, range, epoch, table: self.world.table(), pin: None, age_hold: None, log_fence: None })
+            .await
+            .unwrap()
     }
 
     async fn close(&mut self, index: usize) -> (TabletId, Epoch, KeyRange) {

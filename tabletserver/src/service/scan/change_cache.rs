@@ -12,7 +12,7 @@ use common::Result;
 use common::ids::{Epoch, Seq, TabletId};
 use common::key::KeyRange;
 use common::metrics::{Counter, counter};
-use common::time::TimeRange;
+use common::time::{Micros, TimeRange};
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, LazyLock};
@@ -70,6 +70,18 @@ pub(super) struct ChunkKey {
     pub(super) between: (Seq, Seq),
     pub(super) range: KeyRange,
     pub(super) times: Option<TimeRange>,
+    pub(super) aging: Aging,
+}
+
+/// How the images of a scan depend on the time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Aging {
+    /// No cell has expired. The timestamp of the oldest one tells apart the scans before and after a removal.
+    Unexpired(Micros),
+    /// Ages are judged at these times, under these rules.
+    Between(Micros, Micros, u64),
+    /// Ages are judged at the present, so the images are not cached.
+    ByClock,
 }
 
 #[derive(Debug)]

@@ -2,10 +2,11 @@
 //!
 //! A scan proceeds in chunks of consecutive keys. Its first chunks go through the [`ChangeCache`].
 
-use super::change_cache::{ChangeCache, Chunk, ChunkKey};
+use super::change_cache::{Aging, ChangeCache, Chunk, ChunkKey};
 use arrow::array::RecordBatch;
 use common::key::KeyRange;
 use common::row::RowChange;
+use common::time::Micros;
 use common::{Error, ErrorKind, Result};
 use futures::stream::try_unfold;
 use futures::{StreamExt, TryStreamExt};
@@ -21,15 +22,30 @@ const CHUNK_BYTES: usize = 4 << 20;
 /// The chunks of one scan that are cached. A longer scan would evict its own start.
 const MAX_CACHED_CHUNKS: usize = 16;
 
+/// The times of the old and the new images, if the reader names them.
+type Ages = Option<(Micros, Micros)>;
+
+/// Readers with different times share their scans until the tablet's oldest cell expires.
+pub(super) fn aging(tablet: &Tablet, ages: Ages) -> Aging {
+    let table = tablet.table();
+    let mut rules = table.families.iter().map(|family| &family.gc);
+    let Some((from, to)) = ages else {
+        return if rules.any(|rule| rule.looks_at_age()) { Aging::ByClock } else { Aging::Unexpired(Micros::MIN) };
+    };
+    let oldest = tablet.oldest_cell();
+    let has_expired = rules.any(|rule| rule.condemns(0, to.0.saturating_sub(oldest.0)));
+    if has_expired { Aging::Between(from, to, table.age_rules()) } else { Aging::Unexpired(oldest) }
+}
+
 /// The batches of a change scan. None is empty.
 ///
 /// # Errors
 /// Those of [`Tablet::changes_at`], even if the changes are cached.
-pub(super) fn batches(tablet: Tablet, cache: Arc<ChangeCache>, rest: ChunkKey, asked: Arc<Projection>) -> Result<ArrowBatches> {
+pub(super) fn batches(tablet: Tablet, cache: Arc<ChangeCache>, rest: ChunkKey, ages: Ages, asked: Arc<Projection>) -> Result<ArrowBatches> {
     let table = asked.table();
-    // With an age rule, the images depend on the time of the read. Series do not come in key order.
-    let is_cached = !(table.families.iter().any(|family| family.gc.looks_at_age()) || table.is_metrics() || table.is_rollup());
-    let source = Source::open(&tablet, &rest, asked.clone())?;
+    // Series do not come in key order.
+    let is_cached = rest.aging != Aging::ByClock && !(table.is_metrics() || table.is_rollup());
+    let source = Source::open(&tablet, &rest, ages, asked.clone())?;
     let scan = ChangeScan { tablet, cache, asked, rest: Some(rest), source, cached_chunks: if is_cached { MAX_CACHED_CHUNKS } else { 0 } };
     Ok(try_unfold(scan, |mut scan| async move { Ok(scan.next().await?.map(|batch| (batch, scan))) }).boxed())
 }
@@ -76,21 +92,25 @@ impl ChangeScan {
 /// An open change scan of the engine.
 struct Source {
     rows: ChangeBatches,
+    ages: Ages,
     projection: Arc<Projection>,
     /// The key at which it continues. `None` at its end, and after a failure.
     position: Option<bytes::Bytes>,
 }
 
 impl Source {
-    fn open(tablet: &Tablet, key: &ChunkKey, projection: Arc<Projection>) -> Result<Self> {
-        let rows = tablet.changes_at(key.between, key.range.clone(), key.times, projection.columns())?;
-        Ok(Self { rows, projection, position: Some(key.range.start.clone()) })
+    fn open(tablet: &Tablet, key: &ChunkKey, ages: Ages, projection: Arc<Projection>) -> Result<Self> {
+        let rows = match ages {
+            Some(ages) => tablet.aged_changes(key.between, ages, &key.range, projection.columns())?,
+            None => tablet.changes_at(key.between, key.range.clone(), key.times, projection.columns())?,
+        };
+        Ok(Self { rows, ages, projection, position: Some(key.range.start.clone()) })
     }
 
     /// Reads a chunk. The engine's scan is opened again if it is elsewhere, or has other columns.
     async fn read(&mut self, tablet: &Tablet, key: &ChunkKey, projection: Arc<Projection>) -> Result<Chunk> {
         if self.position.as_ref() != Some(&key.range.start) || !Arc::ptr_eq(&self.projection, &projection) {
-            *self = Self::open(tablet, key, projection.clone())?;
+            *self = Self::open(tablet, key, self.ages, projection.clone())?;
         }
         self.position = None;
         let (mut images, mut updates, mut next) = (BatchBuilder::with_images(projection.clone(), IMAGE_COLUMN), Vec::new(), None);

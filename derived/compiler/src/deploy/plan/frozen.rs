@@ -6,6 +6,7 @@
 use super::{Change, Entry, PlanBuilder};
 use crate::artifact::retained_history::{Frozen, RetainedHistory};
 use crate::artifact::{Artifact, OutputWindow};
+use crate::definition::Expired;
 use crate::definition::problem::Problem;
 use crate::due;
 use common::schema::{Table, TableSpec};
@@ -42,7 +43,11 @@ impl PlanBuilder<'_> {
         }
         // An environment asks nobody before it is promoted, so it may be told later.
         let is_dev = !self.options.environment.is_empty();
-        let keeps = self.options.frozen == Some(Frozen::Keep);
+        let before_totals =
+            serving.filter(|_| artifact.expired == Some(Expired::Keep)).and_then(|old| Artifact::from_document(&old.document).ok());
+        let continues_totals = before_totals.as_ref().is_some_and(|old| old.window == artifact.window);
+        let choice = self.options.frozen.or(continues_totals.then_some(Frozen::Keep));
+        let keeps = choice == Some(Frozen::Keep);
         if let Some(built) = built.filter(same).filter(|_| !(is_dev && keeps)) {
             return Retention { earlier: earlier_of(built), dropped: true };
         }
@@ -53,6 +58,12 @@ impl PlanBuilder<'_> {
             Retention::default()
         };
         let drops = self.options.frozen == Some(Frozen::Drop);
+        if let Some(old) = before_totals.filter(Artifact::follows_expiry) {
+            return match due::TableClock::of(&old, self.catalog).is_undecided() && !drops {
+                true => refuse(TOTALS_START_OVER.into()),
+                false => Retention { earlier: None, dropped: true },
+            };
+        }
         let Some(window) = &artifact.window else {
             entry.frozen = lost_without_windows(&self.expiring, serving, artifact, self.options.now);
             return match entry.frozen > 0 && !drops {
@@ -64,7 +75,7 @@ impl PlanBuilder<'_> {
         let (frozen, later) = self.left(artifact, serving);
         entry.frozen = count(artifact, &frozen);
         let undecided = frozen.subtract(&later);
-        if !undecided.is_empty() && self.options.frozen.is_none() {
+        if !undecided.is_empty() && choice.is_none() {
             let n = if has_no_start(&undecided) { "the oldest".to_owned() } else { count(artifact, &undecided).to_string() };
             return refuse(format!(
                 "{n} windows cannot be recomputed, because an input no longer holds all the rows that they read: choose --keep-frozen (their rows stay, new columns are null) or --drop-frozen"
@@ -93,6 +104,7 @@ impl PlanBuilder<'_> {
         let columns: Vec<&str> = artifact.columns.iter().map(|c| c.name.as_str()).collect();
         match table.map(|old| RetainedHistory::of(&artifact.spec, &columns, old, kept, beside)).transpose() {
             Ok(earlier) => Retention { earlier, dropped },
+            Err(_) if continues_totals => refuse("the lifetime totals of expired rows cannot move to other columns: define a second table, or discard them with --drop-frozen".into()),
             Err(why) => refuse(format!("cannot keep the rows of earlier windows: {why}")),
         }
     }
@@ -190,7 +202,10 @@ pub(super) fn longer_retention_warning(catalog: &Catalog, spec: &TableSpec, now:
 
 /// Why a change is refused that would lose windows as [`lost_without_windows`] counts them.
 pub(in crate::deploy) const NEEDS_WINDOWS: &str =
-    "a table without windows cannot keep the rows of frozen windows: keep its `window`, or apply it with --drop-frozen";
+    "a table without windows cannot keep the rows of frozen windows: keep its `window` or `expired: keep`, or apply it with --drop-frozen";
+
+const TOTALS_START_OVER: &str = "lifetime totals start from the rows that remain, so any results of expired rows in the table would be lost: \
+    copy the table if you need them, then apply with --drop-frozen, or set `expired: drop` first";
 
 /// The number of frozen windows that the serving table loses, if `new` has no windows.
 pub(in crate::deploy) fn lost_without_windows(catalog: &Catalog, serving: &Definition, new: &Artifact, now: Micros) -> u64 {

@@ -2,10 +2,15 @@
 
 use super::TableDecider;
 use super::walked::WaitReason;
+use crate::due::clock::TableClock;
 use crate::due::group::DueRange;
 use crate::due::{ADDED_COLUMN, Decision, PlannedRun, TableState, Wait};
 use common::time::Micros;
 use common::version::RangeSet;
+use std::time::Duration;
+
+/// See [`TableDecider::has_just_lost_times`].
+const UPGRADE_PAUSE: Duration = Duration::from_secs(10);
 
 impl TableDecider<'_> {
     pub(super) fn whole(&self) -> (Decision, TableState) {
@@ -17,15 +22,15 @@ impl TableDecider<'_> {
         let (mut runs, mut waits) = (Vec::new(), Vec::new());
         let mut state = TableState { published: !never, held: self.backfills.clone(), ..TableState::default() };
         let coming = reached.iter().any(|(_, w)| !w.is_empty());
-        let (tick, mut rests) = (self.last_tick(), false);
-        let run_time = tick.map(|tick| if self.artifact.timing.schedule.is_some() { tick } else { self.facts.now });
-        let is_due = never || !dirty.is_empty() || tick.is_some_and(|at| !self.published.complete.covers(Micros::MIN, at));
+        let (clock, now, mut rests) = (TableClock::of(self.artifact, self.facts.catalog), self.facts.now, false);
+        let (run_time, has_ticked) = (clock.run_time(now), clock.has_ticked(now));
+        let is_due = never || !dirty.is_empty() || has_ticked || (clock.has_expired(now) && !self.has_just_lost_times());
         if is_due {
             let mut mark = DueRange {
                 start: Micros::MIN,
                 end: Micros::MAX,
                 complete: mixed.is_empty(),
-                reason: self.reason(never, &dirty),
+                reason: self.reason(never, &dirty, has_ticked),
                 mixed: Vec::new(),
             };
             mark.mixed = mixed.keys().cloned().collect();
@@ -76,19 +81,21 @@ impl TableDecider<'_> {
         (decision, state)
     }
 
-    fn reason(&self, never: bool, dirty: &RangeSet) -> &'static str {
+    fn reason(&self, never: bool, dirty: &RangeSet, has_ticked: bool) -> &'static str {
         match () {
             () if never => "first build",
             () if self.published.backfill.is_some() => "backfill",
             () if self.lacking().covers(Micros::MIN, Micros::MAX) => ADDED_COLUMN,
             () if !self.published.forced.is_empty() => "changed definition",
-            () if dirty.is_empty() => "schedule",
+            () if dirty.is_empty() && has_ticked => "schedule",
+            () if dirty.is_empty() => "expiry",
             () => "new data",
         }
     }
 
-    /// When the clock last made the table due, if its SQL uses the time.
-    fn last_tick(&self) -> Option<Micros> {
-        self.artifact.uses_run_time.then(|| self.artifact.timing.last_tick(self.facts.now))?
+    /// During a rolling upgrade, the master drops the times that a run reports. The table would then run without a pause.
+    fn has_just_lost_times(&self) -> bool {
+        let last = self.facts.last_run.get(&self.published.table);
+        self.published.times().is_none() && last.is_some_and(|last| last.other.after(UPGRADE_PAUSE) > self.facts.now)
     }
 }

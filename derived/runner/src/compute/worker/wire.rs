@@ -142,6 +142,7 @@ mod tests {
             waited_for: Vec::new(),
             resumed: 0,
             run_time: None,
+            times: None,
             small: true,
             is_dry_run: false,
             attempt: Default::default(),

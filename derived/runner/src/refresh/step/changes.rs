@@ -1,87 +1,87 @@
 //! Input deltas: reads the rows of a run's inputs that changed between its cursors and its pins, as weighted rows.
 
-use crate::refresh::policy::Costs;
 use crate::run_spec::{PinnedInput, RunSpec};
+use bytes::Bytes;
 use cluster_client::Cluster;
 use common::key::KeyRange;
-use common::schema::TableKind;
+use common::schema::{RowKeys, Table, TableKind};
 use common::version::VersionMap;
-use common::{Error, ErrorKind, Result};
+use common::{Error, Result};
 use datafusion::arrow::array::{AsArray, RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{Int8Type, Schema, SchemaRef};
 use delta::Weighted;
 use futures::TryStreamExt;
+use futures::stream::BoxStream;
 use protocol::rpc::tablet::{IMAGE_COLUMN, OLD_IMAGE};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// After this many images of an input, its tablets estimate the rest.
-const IMAGES_BEFORE_ESTIMATE: u64 = 16_384;
+/// The memory that a step needs for an image, beside that of its values.
+const BYTES_PER_IMAGE: usize = 128;
 
-/// The changes of all inputs of one run.
-#[derive(Default)]
-pub struct InputDeltas {
-    /// The changed inputs, by name.
-    pub by_table: BTreeMap<String, Weighted>,
-    /// The old and new images that were read.
-    pub images: u64,
-    bytes: usize,
+/// The changes of one input, in key order.
+pub(super) struct ChangeReader {
+    table: Arc<Table>,
+    schema: SchemaRef,
+    batches: BoxStream<'static, Result<RecordBatch>>,
 }
 
-impl InputDeltas {
-    /// Reads the `columns` of each table. Returns the reason for a rebuild if changes are lost, cost too much, or exceed `max_bytes`.
-    ///
-    /// # Errors
-    /// The errors of cluster reads.
-    pub async fn read(
-        &mut self,
-        cluster: &Arc<Cluster>,
-        work: &RunSpec,
-        columns: &BTreeMap<String, Vec<String>>,
-        (costs, max_bytes): (Costs, usize),
-    ) -> Result<Option<String>> {
-        let mut max_images = costs.max_changes(rows_written(work));
-        for (input, since) in changed(work) {
-            let name = &input.table.name;
-            let Some(columns) = columns.get(name) else { continue };
-            let (schema, mut parts) = (schema_of(input, columns)?, Vec::new());
-            let mut batches = cluster.changes(&input.table, columns.clone(), since, &input.version);
-            let mut estimate_at = Some(self.images + IMAGES_BEFORE_ESTIMATE);
-            loop {
-                let part = match batches.try_next().await {
-                    Ok(Some(batch)) => weighted(&schema, &batch)?,
-                    Ok(None) => break,
-                    Err(e) if e.kind == ErrorKind::ChangesLost => return Ok(Some(format!("changes of {name} are lost"))),
-                    Err(e) => return Err(e),
-                };
-                (self.images, self.bytes) = (self.images + part.len() as u64, self.bytes + part.bytes());
-                if estimate_at.take_if(|at| self.images >= *at).is_some() {
-                    max_images = max_images.min(costs.max_changes(cluster.stored_changes(&input.table, since, &input.version).await?));
-                }
-                if self.images > max_images {
-                    return Ok(Some(format!("so many rows of {name} changed that a rebuild is cheaper")));
-                }
-                if self.bytes > max_bytes {
-                    return Ok(Some(format!("the changed rows of {name} do not fit in memory")));
-                }
-                parts.push(part);
-            }
-            self.by_table.insert(name.clone(), Weighted::concat(&schema, parts).map_err(unreadable)?);
+/// Some consecutive changes.
+pub(super) struct Piece {
+    pub rows: Weighted,
+    /// Its last row as it was received. `None` if no changes follow.
+    last: Option<RecordBatch>,
+}
+
+impl Piece {
+    pub fn is_last(&self) -> bool {
+        self.last.is_none()
+    }
+}
+
+impl ChangeReader {
+    /// Reads `columns`. Only a reader `with_keys` can tell the [end](Self::end_of) of a piece.
+    pub fn open(cluster: &Arc<Cluster>, work: &RunSpec, input: &PinnedInput, columns: &[String], with_keys: bool) -> Result<Self> {
+        let keys = RowKeys::columns(&input.table).into_iter().filter(|name| with_keys && !columns.contains(name));
+        let since = input.since.as_ref().unwrap_or(&input.version);
+        let batches =
+            cluster.aged_changes(&input.table, columns.iter().cloned().chain(keys).collect(), work.ages(input), since, &input.version);
+        Ok(Self { table: input.table.clone(), schema: schema_of(input, columns)?, batches })
+    }
+
+    /// The next changes, until they exceed a limit. Both images of a row are in one piece.
+    pub async fn next(&mut self, max_bytes: usize, max_images: u64) -> Result<Piece> {
+        let (mut parts, mut bytes, mut images, mut last) = (Vec::new(), 0, 0, None);
+        while last.is_none()
+            && let Some(batch) = self.batches.try_next().await?
+        {
+            let part = weighted(&self.schema, &batch)?;
+            bytes += part.bytes() + part.len() * BYTES_PER_IMAGE;
+            images += part.len() as u64;
+            last = part.len().checked_sub(1).filter(|_| bytes > max_bytes || images > max_images).map(|row| batch.slice(row, 1));
+            parts.push(part);
         }
-        Ok(None)
+        Ok(Piece { rows: Weighted::concat(&self.schema, parts).map_err(unreadable)?, last })
+    }
+
+    /// The lowest key after a piece; `None` for the last piece.
+    pub fn end_of(&self, piece: &Piece) -> Result<Option<Bytes>> {
+        let (Some(last), mut key) = (&piece.last, Vec::new()) else { return Ok(None) };
+        RowKeys::of(&self.table, last)?.write(0, &mut key)?;
+        Ok(KeyRange::single(&key).end)
     }
 }
 
 /// The inputs with changes that count, each with its cursor. Change detection has found no window for the others.
 ///
 /// In a table with windows, that may be because another input has lost the matching rows, so there all changes count.
-fn changed(work: &RunSpec) -> impl Iterator<Item = (&PinnedInput, &VersionMap)> {
+pub(super) fn changed(work: &RunSpec) -> impl Iterator<Item = (&PinnedInput, &VersionMap)> {
     let with_cursor = work.inputs.iter().filter_map(|input| Some((input, input.since.as_ref()?)));
-    with_cursor.filter(|(input, since)| **since != input.version && (work.ranges.is_some() || !input.pending.is_empty()))
+    with_cursor
+        .filter(|(input, _)| work.has_moved(input) && (work.ranges.is_some() || work.ages(input).is_some() || !input.pending.is_empty()))
 }
 
 /// The number of rows that were written to raw inputs since the cursors. Each has a sequence number, except in bulk loads.
-fn rows_written(work: &RunSpec) -> u64 {
+pub(super) fn rows_written(work: &RunSpec) -> u64 {
     let written = |(input, since): (&PinnedInput, &VersionMap)| {
         let in_range = |(range, seq): &(KeyRange, common::ids::Seq)| seq.0.saturating_sub(since.lowest(range).0);
         input.version.entries().iter().map(in_range).sum::<u64>()

@@ -11,10 +11,13 @@ use common::ids::TableId;
 use common::time::Micros;
 use common::version::RangeSet;
 use derived::Artifact;
-use derived::due::{Decider, Decision};
+use derived::due::{Decider, Decision, TableClock};
 use protocol::catalog::{Catalog, RefreshState, RunRecord};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+
+const UNDECIDED_EXPIRY: &str =
+    "rows of its inputs expire: set `expired: drop` to remove their results, or `expired: keep` for lifetime totals";
 
 /// The state from which a table's status is built.
 pub struct StatusInputs<'a> {
@@ -87,11 +90,18 @@ impl StatusInputs<'_> {
         });
         let queued = self.queued.get(name).copied().filter(|_| decision.is_some_and(|d| !d.runs.is_empty()));
         let audit = (self.awaits_audit)(name).then_some("its data tests are being run on the stored rows");
-        let own = queued.into_iter().chain(audit).map(|why| WaitStatus { windows: serde_json::Value::Array(Vec::new()), why: why.into() });
+        let follows_ancestor = decision.is_some_and(|d| !d.soon.all.intersect(&d.awaited).is_empty()) && !self.is_paused(name);
+        let undecided =
+            self.artifacts.get(name).filter(|artifact| TableClock::of(artifact, self.catalog).is_undecided()).map(|_| UNDECIDED_EXPIRY);
+        let own = queued
+            .into_iter()
+            .chain(audit)
+            .chain(undecided)
+            .map(|why| WaitStatus { windows: serde_json::Value::Array(Vec::new()), why: why.into() });
         TableStatus {
             table: name.to_owned(),
             state: self.state(name, decision, broken.is_some(), !held_by.is_empty()),
-            settled: self.is_settled(name),
+            settled: self.is_settled(name) && !follows_ancestor,
             lag_ms: None,
             stale: lag.is_some_and(|lag| lag.is_stale),
             version: self.published(name).map_or(0, |p| p.version.0),

@@ -9,16 +9,16 @@ use protocol::rpc::master::{Command, InputProgress};
 
 const SUMS: &str = "select n, count(*) as events, sum(id) as total from raw.events group by 1";
 
-fn event(id: i64, n: i64) -> Event {
+pub(super) fn event(id: i64, n: i64) -> Event {
     (format!("u{}", id % 5), 0, id, n)
 }
 
-fn events(ids: std::ops::Range<i64>, n: impl Fn(i64) -> i64) -> Vec<Event> {
+pub(super) fn events(ids: std::ops::Range<i64>, n: impl Fn(i64) -> i64) -> Vec<Event> {
     ids.map(|id| event(id, n(id))).collect()
 }
 
 /// Deploys tables of `test`, given as name, settings and SQL.
-async fn define(world: &World, tables: &[(&str, &str, &str)]) {
+pub(super) async fn define(world: &World, tables: &[(&str, &str, &str)]) {
     let file =
         |(name, settings, sql): &(&str, &str, &str)| (format!("{name}.yaml"), format!("name: test.{name}\n{settings}\nsql: |\n  {sql}\n"));
     let files: Vec<_> = tables.iter().map(file).collect();
@@ -27,17 +27,17 @@ async fn define(world: &World, tables: &[(&str, &str, &str)]) {
 }
 
 /// Some columns of a table's last run, once the cluster is idle.
-async fn last(world: &World, table: &str, columns: &str) -> String {
+pub(super) async fn last(world: &World, table: &str, columns: &str) -> String {
     world.settled().await;
     world.runs().await;
     world.rows(&format!("select {columns} from system.runs where table_name = 'test.{table}' order by run desc limit 1")).await.remove(0)
 }
 
-async fn recomputed(world: &World, table: &str, repair: Repair) -> common::Result<Verified> {
+pub(super) async fn recomputed(world: &World, table: &str, repair: Repair) -> common::Result<Verified> {
     api::verify_by_recomputing(&world.cluster, world.runner.as_ref(), &format!("test.{table}"), repair).await
 }
 
-async fn assert_right(world: &World, table: &str, sql: &str, path: &str) {
+pub(super) async fn assert_right(world: &World, table: &str, sql: &str, path: &str) {
     world.fresh().await;
     let taken = last(world, table, "path").await;
     assert!(taken.starts_with(path), "{table}: {taken}");

@@ -50,6 +50,9 @@ pub struct Report {
     /// Whether the server reads the table setting `history` and manifests of version 6. Release 0.2.0 does not.
     #[serde(default)]
     pub keeps_history: bool,
+    /// Whether the server obeys [`DesiredTablet::age_hold`] and the ages of a read. Release 0.3.0 does not.
+    #[serde(default)]
+    pub holds_ages: bool,
     /// Whether the server knows [`Maintenance::Scrub`]. Up to release 0.2.0, it cannot decode assignments with it.
     #[serde(default)]
     pub scrubs: bool,
@@ -206,6 +209,9 @@ pub struct DesiredTablet {
     pub table: TableId,
     /// The oldest seq that some change reader still needs; `None`: nobody follows this table.
     pub pin: Option<Seq>,
+    /// The earliest time at which a derived table or an index judges the ages of its cells.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub age_hold: Option<Micros>,
     /// Published runs that some tablet has not yet reported as applied, oldest first.
     pub runs: Vec<(RunId, Seq)>,
     /// Runs whose staged rows are to be dropped.

@@ -4,10 +4,12 @@
 //! - `states` has the arithmetic of each aggregate.
 //! - `accumulators` adapts a state to plain, grouped, distinct and sliding aggregation.
 //! - `exact_floats` has the `sum` and `avg` of floats that are exact too, on top of `float_sum`.
+//! - `exact_variance` has the variances of derived tables with deltas.
 //! - `float_extremes` has `min` and `max` of floats.
 
 mod accumulators;
 mod exact_floats;
+mod exact_variance;
 pub(super) mod float_extremes;
 mod float_sum;
 mod states;
@@ -22,6 +24,7 @@ use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::{AggregateOrderSensitivity, format_state_name};
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, ReversedUDAF, Signature, Volatility};
 pub use exact_floats::{exact_float_sum, exact_sum_state, is_exact_sum, make_sums_exact};
+pub use exact_variance::{ExactMoments, exact_moments_state, exact_variance, is_exact_variance};
 pub use float_sum::ExactFloatSum;
 use states::{Call, ExactSum, FloatSum, IntervalSum, Moments, Statistic};
 use std::sync::Arc;
@@ -50,7 +53,7 @@ pub(super) fn functions() -> Vec<AggregateUDF> {
 
 /// The functions that rewrites put into plans.
 pub(crate) fn internal_aggregates() -> Vec<Arc<AggregateUDF>> {
-    [exact_floats::functions(), vec![float_extremes::function(false), float_extremes::function(true)]].concat()
+    [exact_floats::functions(), exact_variance::functions(), vec![float_extremes::function(false), float_extremes::function(true)]].concat()
 }
 
 /// Builds the accumulator `$adapter` over the state that suits `$call`.

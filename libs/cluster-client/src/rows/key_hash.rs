@@ -7,35 +7,39 @@
 //!
 //! The rows of one key are therefore a key range. Rows that share a key still have different tie-breaks, so no layout can fail a run.
 
-use super::TypedColumn;
 use bytes::Bytes;
 use common::Result;
 use common::key::KeyRange;
-use common::schema::Table;
+use common::schema::{Column, Table};
 use common::value::Value;
+use protocol::catalog::Catalog;
 use sha2::{Digest, Sha256};
 
 /// The length of the row hash that follows a key hash. It only tells the few rows of one key apart.
-pub(super) const ROW_HASH_BYTES: usize = 8;
+pub const ROW_HASH_BYTES: usize = 8;
 
 /// The first 16 bytes of the SHA-256 of a key's values, as cells hold them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct KeyHash(pub(super) [u8; 16]);
+pub struct KeyHash(pub [u8; 16]);
 
 impl KeyHash {
-    /// The hash of one row of some columns.
-    #[must_use]
-    pub fn of_row(columns: &[TypedColumn], row: usize) -> Self {
+    /// The hash of stored cell values; `None` stands for null.
+    pub fn of_cells(values: impl IntoIterator<Item = Option<impl AsRef<[u8]>>>) -> Self {
         let mut hash = Sha256::new();
-        columns.iter().for_each(|column| add(&mut hash, column.cell(row, &mut [0; 8]).as_deref()));
-        Self::finish(hash)
+        for value in values {
+            let value = value.as_ref().map(AsRef::as_ref);
+            hash.update(value.map_or(0, |value| value.len() as u64 + 1).to_be_bytes());
+            hash.update(value.unwrap_or_default());
+        }
+        let mut start = [0; 16];
+        start.copy_from_slice(&hash.finalize()[..16]);
+        Self(start)
     }
 
-    /// The hash of stored cell values; `None` stands for null.
-    pub fn of_cells<'a>(values: impl IntoIterator<Item = Option<&'a [u8]>>) -> Self {
-        let mut hash = Sha256::new();
-        values.into_iter().for_each(|value| add(&mut hash, value));
-        Self::finish(hash)
+    /// The hash of values that have the types of the key's columns.
+    #[must_use]
+    pub fn of_values(values: &[Option<Value>]) -> Self {
+        Self::of_cells(values.iter().map(|value| value.as_ref().map(Value::to_cell)))
     }
 
     /// The row keys that start with it, in a table whose only key part is the tie-break. Ranges sort like their hashes.
@@ -47,17 +51,13 @@ impl KeyHash {
         // The end is longer than any tie-break.
         Ok(KeyRange::new(key(&[])?, Some(key(&[u8::MAX; 2 * ROW_HASH_BYTES])?)))
     }
-
-    fn finish(hash: Sha256) -> Self {
-        let mut start = [0; 16];
-        start.copy_from_slice(&hash.finalize()[..16]);
-        Self(start)
-    }
 }
 
-fn add(hash: &mut Sha256, value: Option<&[u8]>) {
-    hash.update(value.map_or(0, |value| value.len() as u64 + 1).to_be_bytes());
-    hash.update(value.unwrap_or_default());
+/// The columns of the inferred key by which a table's rows are stored. `None` if it has no such layout.
+#[must_use]
+pub fn inferred_key<'t>(catalog: &Catalog, table: &'t Table) -> Option<Vec<&'t Column>> {
+    let names = &catalog.published(table.id)?.delta.as_ref()?.key_layout;
+    names.iter().map(|name| table.column(name)).collect::<Option<Vec<_>>>().filter(|columns| !columns.is_empty())
 }
 
 #[cfg(test)]

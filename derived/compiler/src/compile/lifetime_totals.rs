@@ -1,0 +1,132 @@
+//! `expired: keep`: rewrites a `GROUP BY` into a merge of eager windows.
+//!
+//! A merge stores the contribution of each window in its rows, and freezes a window when its input expires. The totals therefore do not
+//! depend on delta state, which any rebuild may discard.
+
+use super::session::{ParsedSql, Planner};
+use crate::definition::fold::Rule;
+use crate::definition::{Definition, MergeSpec, StrategySpec};
+use crate::time::window::WindowSpec;
+use common::schema::Table;
+use common::value::ValueType;
+use datafusion::sql::parser::Statement;
+use datafusion::sql::sqlparser::ast::{
+    self, DuplicateTreatment, Expr, FunctionArguments, GroupByExpr, Ident, Query, Select, SelectItem, SetExpr, TableFactor,
+};
+use sql_dialect::parse::parse_as_written;
+
+/// The unpublished result column that has the start of a row's window.
+const WINDOW_COLUMN: &str = "stele_window";
+/// The seconds, the unit of `date_trunc` and the size of each possible window, from the longest.
+const WINDOWS: [(u64, &str, &str); 4] = [(86_400, "day", "day"), (3600, "hour", "hour"), (60, "minute", "1m"), (1, "second", "1s")];
+/// The retention holds at least this many windows, so that each is complete long before it freezes.
+const MIN_RETAINED_WINDOWS: u64 = 4;
+
+pub(super) const SHAPE: &str = "the SQL must be one SELECT with GROUP BY on one table, without now(), joins, subqueries, HAVING or LIMIT";
+
+/// The definition and the SQL of the merge, or the reason why there is none.
+pub(super) fn rewrite(
+    definition: &Definition,
+    parsed: &ParsedSql,
+    planner: &Planner,
+    input: &Table,
+) -> Result<(Definition, ParsedSql), String> {
+    if definition.window.is_some() || definition.time_column.is_some() || definition.strategy != StrategySpec::Replace {
+        return Err("it cannot be combined with window, time_column or strategy".into());
+    }
+    let plans = planner.plan(parsed).map_err(|e| e.message)?;
+    let names: Vec<&String> = plans.analyzed.schema().fields().iter().map(|field| field.name()).collect();
+    let mut query = query_of(&parsed.sql, planner).filter(|_| !parsed.uses_run_time && parsed.reads.len() == 1).ok_or(SHAPE)?;
+    let Some(Select { projection, group_by: GroupByExpr::Expressions(groups, _), .. }) = plain_select(&mut query) else {
+        return Err(SHAPE.into());
+    };
+    // A deployed definition is compiled again from its rewritten SQL.
+    if names.last().is_some_and(|name| *name == WINDOW_COLUMN) {
+        projection.pop();
+        groups.pop();
+    }
+    let merge = merge_of(projection, groups, &names, input)?;
+    let (start, every) = window_of(input, planner)?;
+    projection.push(SelectItem::ExprWithAlias { expr: start.clone(), alias: Ident::new(WINDOW_COLUMN) });
+    groups.push(start);
+    let definition = Definition {
+        strategy: StrategySpec::Merge(merge),
+        window: Some(WindowSpec { every: every.into(), zone: "UTC".into() }),
+        time_column: Some(WINDOW_COLUMN.into()),
+        eager: true,
+        ..definition.clone()
+    };
+    Ok((definition, planner.read(&query.to_string(), true).map_err(|e| e.message)?))
+}
+
+fn query_of(sql: &str, planner: &Planner) -> Option<Box<Query>> {
+    let Statement::Statement(statement) = parse_as_written(planner.session(), sql).ok()? else { return None };
+    if let ast::Statement::Query(query) = *statement { Some(query) } else { None }
+}
+
+fn plain_select(query: &mut Query) -> Option<&mut Select> {
+    let SetExpr::Select(select) = query.body.as_mut() else { return None };
+    let is_plain = query.with.is_none()
+        && query.limit_clause.is_none()
+        && query.fetch.is_none()
+        && select.distinct.is_none()
+        && select.having.is_none()
+        && select.qualify.is_none()
+        && select.from.len() <= 1
+        && select.from.iter().all(|from| from.joins.is_empty() && matches!(from.relation, TableFactor::Table { .. }));
+    is_plain.then_some(select.as_mut())
+}
+
+fn merge_of(items: &[SelectItem], groups: &[Expr], names: &[&String], input: &Table) -> Result<MergeSpec, String> {
+    let (mut merge, mut unselected) = (MergeSpec { key: Vec::new(), order_by: None, columns: Default::default() }, groups.to_vec());
+    for (position, (item, &name)) in (1_usize..).zip(items.iter().zip(names)) {
+        let (SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }) = item else {
+            return Err("list its columns instead of *".into());
+        };
+        let is_own = |group: &Expr| match group {
+            // An input column hides a result column of its name.
+            Expr::Identifier(alias) if input.spec.type_of(name).is_none() && alias.value.eq_ignore_ascii_case(name) => true,
+            Expr::Value(number) => number.to_string() == position.to_string(),
+            other => other == expr,
+        };
+        if groups.iter().any(is_own) {
+            unselected.retain(|group| !is_own(group));
+            merge.key.push(name.clone());
+        } else {
+            let rule = rule_of(expr)
+                .ok_or_else(|| format!("column '{name}' must be in GROUP BY, or be a count, sum, min or max without DISTINCT"))?;
+            merge.columns.insert(name.clone(), rule);
+        }
+    }
+    match unselected.first() {
+        Some(group) => Err(format!("the group key {group} must be a column of the result")),
+        None if merge.key.is_empty() || merge.columns.is_empty() => Err("it needs a group key and an aggregate".into()),
+        None => Ok(merge),
+    }
+}
+
+fn rule_of(expr: &Expr) -> Option<Rule> {
+    let Expr::Function(call) = expr else { return None };
+    let FunctionArguments::List(arguments) = &call.args else { return None };
+    match call.name.to_string().to_lowercase().as_str() {
+        _ if call.over.is_some() || arguments.duplicate_treatment == Some(DuplicateTreatment::Distinct) => None,
+        "count" | "sum" => Some(Rule::Sum),
+        "min" => Some(Rule::Min),
+        "max" => Some(Rule::Max),
+        _ => None,
+    }
+}
+
+/// The start of an input row's window, and the size of the windows.
+fn window_of(input: &Table, planner: &Planner) -> Result<(Expr, &'static str), String> {
+    let time = input.time_column.as_deref().ok_or_else(|| format!("{} needs a time_column", input.name))?;
+    let (is_date, column) = (input.spec.type_of(time) == Some(ValueType::Date), Ident::with_quote('"', time));
+    let mut sizes = WINDOWS.into_iter().take(if is_date { 1 } else { WINDOWS.len() });
+    let size = sizes.find(|(seconds, ..)| input.max_age().is_none_or(|age| seconds * MIN_RETAINED_WINDOWS <= age.as_secs()));
+    let (_, unit, every) = size.ok_or_else(|| format!("the retention of {} is too short", input.name))?;
+    let sql = if is_date { format!("SELECT {column}") } else { format!("SELECT date_trunc('{unit}', {column})") };
+    match query_of(&sql, planner).and_then(|mut query| plain_select(&mut query)?.projection.pop()) {
+        Some(SelectItem::UnnamedExpr(start)) => Ok((start, every)),
+        _ => Err(format!("the time column of {} cannot be read", input.name)),
+    }
+}

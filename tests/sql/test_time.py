@@ -1,0 +1,104 @@
+"""Materialized views while time passes: retention, the clock, lifetime totals, reads by key, and the whole job in a small form."""
+
+import os
+import time
+
+import psycopg
+import pytest
+from harness import processes
+from harness.rest import RestError, wait_for
+from harness.whole_job import ON_THE_STREAM, Job
+
+pytestmark = pytest.mark.skipif("STELE" not in os.environ, reason="needs the path of a stele binary in STELE")
+COLUMNS = "(who text, at timestamptz, cents bigint, primary key (who, at))"
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory):
+    with processes.up(os.environ["STELE"], tmp_path_factory.mktemp("time"), "--pg-listen=127.0.0.1:0") as process:
+        yield process
+
+
+@pytest.fixture
+def sql(server):
+    with psycopg.connect(host="127.0.0.1", port=server.pg_port, user="stele", autocommit=True) as connection:
+        yield connection
+
+
+def refreshed(sql, view):
+    sql.execute(f"refresh materialized view {view}")
+    return sorted(sql.execute(f"select * from {view}"))
+
+
+def test_a_view_drops_expired_rows_or_keeps_lifetime_totals(server, sql):
+    query = "select who, count(*) as n, sum(cents) as cents from sales {} group by 1"
+    sql.execute(f"create table sales {COLUMNS} with (time_column = at)")
+    sql.execute("insert into sales values ('ann', now() - interval '20 days', 1000), ('ann', now(), 5)")
+    sql.execute(f"create materialized view spend as {query.format('')}")
+    sql.execute(f"create materialized view lifetime with (expired = keep) as {query.format('')}")
+    sql.execute("alter table sales set (retention = '10 days')")
+    assert (refreshed(sql, "spend"), refreshed(sql, "lifetime")) == ([("ann", 1, 5)], [("ann", 2, 1005)])
+
+    server.rest.post("/v1/derived/public.lifetime/backfill", {})
+    sql.execute("insert into sales values ('ann', now(), 1)")
+    assert refreshed(sql, "lifetime") == [("ann", 3, 1006)]
+    sql.execute(f"create or replace materialized view lifetime with (expired = keep) as {query.format('where cents > 1')}")
+    assert refreshed(sql, "lifetime") == [("ann", 2, 1005)]
+    with pytest.raises(psycopg.Error, match="drop-frozen"):
+        sql.execute("alter materialized view lifetime reset (expired)")
+    with pytest.raises(psycopg.Error, match="without DISTINCT"):
+        sql.execute("create materialized view kinds with (expired = keep) as select who, count(distinct cents) from sales group by 1")
+
+
+def test_lifetime_totals_start_with_a_day_that_has_begun_to_expire(sql):
+    sql.execute(f"create table tips {COLUMNS} with (time_column = at, retention = '10 days')")
+    sql.execute("insert into tips values ('ann', now() - interval '10 days' + interval '5 minutes', 1000), ('ann', now(), 5)")
+    sql.execute("create materialized view tipped as select who, sum(cents) as cents from tips group by who")
+    sql.execute("alter materialized view tipped set (expired = keep)")
+    assert refreshed(sql, "tipped") == [("ann", 1005)]
+
+
+def test_the_clock_moves_a_view_unless_it_is_only_copied(sql):
+    notices = []
+    sql.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    sql.execute(f"create table plans {COLUMNS}")
+    sql.execute("create materialized view begun as select who from plans where at <= now()")
+    assert not notices
+    sql.execute("create materialized view loaded as select who, current_timestamp as loaded_at from plans")
+    assert "gets no deltas" in notices[0]
+    sql.execute("insert into plans values ('ann', now() + interval '3 seconds', 0), ('bob', now() + interval '1 day', 0)")
+    loaded = refreshed(sql, "loaded")
+    assert wait_for("the clock", lambda: sql.execute("select * from begun").fetchall()) == [("ann",)]
+    assert refreshed(sql, "loaded") == loaded
+
+
+def test_a_plain_view_is_read_by_its_inferred_key(server, sql):
+    sql.execute("create table marks (id bigint primary key, who text, mark bigint)")
+    sql.execute("insert into marks select n, nullif('u' || n % 50, 'u0'), n % 2 from generate_series(1, 500) n")
+    sql.execute("create materialized view marked as select who, mark, count(*) as n from marks group by 1, 2")
+    rest, lookups = server.rest, server.rest.metric("stele_query_lookups_total")
+    assert rest.sql("select n from public.marked where mark = 1 and who = 'u7'") == [[10]]
+    assert rest.metric("stele_query_lookups_total") == lookups + 1
+    for condition, rows in {"who in ('u7', 'u8', 'u7') and mark in (0, 1)": 2, "who is null and mark = 0": 1, "mark = 1": 25}.items():
+        assert sql.execute(f"select n from marked where {condition}").fetchall() == [(10,)] * rows
+    row = {"who": "u7", "mark": 1, "n": 10}
+    assert rest.get("/v1/tables/public.marked/row?who=u7&mark=1") == row
+    assert [row["n"] for row in rest.get("/v1/tables/public.marked/rows?null.who&mark=0")["rows"]] == [10]
+    found = rest.post("/v1/rows:batchGet", {"reads": [{"table": "public.marked", "keys": [{"who": "u7", "mark": mark} for mark in (1, 0)]}]})
+    assert found["results"][0]["rows"] == [row, None]
+    with pytest.raises(RestError, match="'mark' is missing"):
+        rest.get("/v1/tables/public.marked/rows?who=u7")
+
+
+def test_the_whole_job_runs_deltas_that_read_no_history(server):
+    job, began, rounds, rows = Job(server, 25_000), time.time(), 3, 20
+    for _ in range(rounds):
+        job.write([time.time()] * rows)
+        job.refresh()
+    assert job.wrong_views() == []
+    wait_for("the run log", lambda: set(ON_THE_STREAM) <= set(job.runs(began)))
+    for name in ON_THE_STREAM:
+        runs = job.runs(began)[name]
+        assert runs.count == runs.deltas, name
+        # Until its index is ready, a search by time scans the rows that are not flushed.
+        assert name == "recent" or runs.rows_read <= 20 * rounds * rows, (name, runs)
