@@ -35,7 +35,7 @@ mod session;
 mod view;
 
 pub use column_type::stored_type;
-pub use deltas::{delta_plan, delta_support};
+pub use deltas::delta_support;
 pub use output::TIE_PART;
 pub use session::NewSession;
 

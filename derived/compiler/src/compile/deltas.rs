@@ -7,9 +7,7 @@ use crate::artifact::{Artifact, DeltaSupport};
 use common::schema::Table;
 use common::time::Micros;
 use common::{Error, Result};
-use datafusion::execution::session_state::SessionState;
-use datafusion::logical_expr::LogicalPlan;
-use delta::{Access, AccessPaths, DeltaPlan, Layout, Path, Unsupported};
+use delta::{Access, AccessPaths, DeltaPlan, Path};
 use protocol::catalog::InputLookup;
 
 /// The size that every input is assumed to have.
@@ -32,16 +30,6 @@ pub fn delta_support(session: NewSession<'_>, artifact: &Artifact, inputs: &[Tab
     analyze(&planner, artifact, &inputs.iter().collect::<Vec<_>>())
 }
 
-/// The delta plan of a definition's optimized SQL.
-///
-/// # Errors
-/// The reason why it has none, or why no delta would save work.
-pub fn delta_plan(optimized: &LogicalPlan, session: &SessionState, layout: Layout) -> Result<DeltaPlan, Unsupported> {
-    if delta::only_copies_clock(optimized) {
-        return Err(Unsupported("it copies the time of each run into all its rows".into()));
-    }
-    DeltaPlan::of(optimized, session, layout)
-}
 
 /// The same with a planner that has the inputs and the definition's SQL version.
 pub(super) fn analyze(planner: &Planner, artifact: &Artifact, inputs: &[&Table]) -> Result<DeltaSupport> {
@@ -53,7 +41,7 @@ pub(super) fn analyze(planner: &Planner, artifact: &Artifact, inputs: &[&Table])
     let clocked = artifact.uses_run_time.then(|| planner.with_clock(&query.sql));
     let (sql, planner) = clocked.as_ref().map_or((&query.sql, planner), |(sql, planner)| (sql, planner));
     let optimized = planner.optimized(&planner.plan(&planner.read(sql, some_window.is_some())?)?)?;
-    Ok(match delta_plan(&optimized, planner.session(), artifact.state_layout()) {
+    Ok(match DeltaPlan::of(&optimized, planner.session(), artifact.state_layout()) {
         Ok(plan) => {
             let lookups = plan.lookups(&RowKeys(inputs)).into_iter();
             DeltaSupport::Possible(lookups.map(|index| InputLookup { table: index.table, columns: index.columns }).collect())

@@ -9,7 +9,6 @@ use common::ids::{SchemaVersion, TableId};
 use common::version::RangeSet;
 use datafusion::execution::session_state::SessionState;
 use delta::{DeltaPlan, Layout, Unsupported};
-use derived::compile::delta_plan;
 use parking_lot::Mutex;
 use query::from_datafusion;
 use sql_dialect::SqlVersion;
@@ -82,7 +81,7 @@ impl DeltaPlans {
         };
         let laid_out = |layout| -> Planned {
             let plan =
-                delta_plan(&optimized, session, layout)?.with_result_lookup(routine_lookup(&work.artifact, optimized.schema().as_arrow()));
+                DeltaPlan::of(&optimized, session, layout)?.with_result_lookup(routine_lookup(&work.artifact, optimized.schema().as_arrow()));
             Ok(Arc::new(match (RunWindows::of(work, lookback), work.run_time) {
                 (Some(windows), _) => windows.plan(plan, work),
                 (None, Some(time)) => plan.at(time, session),
