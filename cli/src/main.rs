@@ -43,7 +43,7 @@ mod table;
 use ::sql_dialect::parse::STACK_BYTES;
 use anyhow::Result;
 use clap::{CommandFactory, Parser, Subcommand};
-use runner::compute::worker::{BLOCKING_THREADS, WorkerPriority, lower_priority};
+use runner::execute::worker::{BLOCKING_THREADS, WorkerPriority, lower_priority};
 use std::process::ExitCode;
 
 /// A wide-column store on object storage that keeps SQL-defined tables up to date.
@@ -162,7 +162,7 @@ fn main() -> ExitCode {
 
 fn execute(cli: Cli) -> ExitCode {
     cli.trust.install();
-    runner::deploy::connectors::set_driver_check(connector_drivers::check);
+    operations::deploy::connectors::set_driver_check(connector_drivers::check);
     // Connections and the disk cache need more than the usual soft limit. Both adapt to the limit that is in force.
     let _ = common::open_files::raise_limit();
     let mut runtime = tokio::runtime::Builder::new_multi_thread();

@@ -5,8 +5,8 @@ use crate::print::{Grid, count};
 use anyhow::{Context, Result};
 use clap::Subcommand;
 use gateway::api::Erasures;
+use operations::erasure::{Erasure, ErasureRequest, ErasureState};
 use reqwest::Method;
-use runner::erasure::{Erasure, ErasureRequest, ErasureState};
 use std::process::ExitCode;
 use std::time::Duration;
 

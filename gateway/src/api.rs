@@ -1,4 +1,4 @@
-//! Response types of the REST API that clients deserialize. Those that describe derived tables are in [`runner::api`].
+//! Response types of the REST API that clients deserialize. Those that describe derived tables are in [`operations::api`].
 
 pub use crate::rest::routes::admin::StartedProcedure;
 pub use crate::rest::routes::admin::backups::{ClusterBackups, RestorableRange};

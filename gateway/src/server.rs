@@ -12,13 +12,14 @@ use axum::Router;
 use cluster_client::Cluster;
 use common::threads::Pool;
 use common::{Error, Result};
+use operations::{repair_suspects, verify_daily};
 use protocol::config::GatewayConfig;
 use protocol::runtime::RuntimeEnv;
 use query::Sql;
 use query::isolation::Limits;
-use runner::compute::worker::{Cgroup, MemoryShares, Workers};
 use runner::detect::probe;
-use runner::{Runner, Webhook, repair_suspects, verify_daily};
+use runner::execute::worker::{Cgroup, MemoryShares, Workers};
+use runner::{Runner, Webhook};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -109,11 +110,12 @@ impl Gateway {
                 Runner::start_gateway(Some(workers), config.pod_runners, cluster.clone(), sql.clone(), name.clone())
             }
         });
+        runner.iter().for_each(|runner| operations::start_upkeep(runner, cluster.clone(), sql.clone(), name.clone()));
         if let (Some(runner), Some(webhook)) = (&runner, webhook) {
             runner.start_alerts(webhook);
         }
         let mut guards = vec![AbortOnDropHandle::new(tokio::spawn(repair_suspects(cluster.clone())))];
-        guards.push(AbortOnDropHandle::new(tokio::spawn(runner::erasure::run(cluster.clone()))));
+        guards.push(AbortOnDropHandle::new(tokio::spawn(operations::erasure::run(cluster.clone()))));
         guards.extend(config.runs.then(|| AbortOnDropHandle::new(tokio::spawn(verify_daily(cluster.clone())))));
         guards.extend((!config.runs).then(|| AbortOnDropHandle::new(tokio::spawn(runner::drain_changes(cluster.clone())))));
         let admission = Arc::new(Admission::of(config.write_buffer_bytes));

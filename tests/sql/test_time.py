@@ -46,8 +46,25 @@ def test_a_view_drops_expired_rows_or_keeps_lifetime_totals(server, sql):
     assert refreshed(sql, "lifetime") == [("ann", 2, 1005)]
     with pytest.raises(psycopg.Error, match="drop-frozen"):
         sql.execute("alter materialized view lifetime reset (expired)")
+    with pytest.raises(psycopg.Error, match="their own aggregates"):
+        sql.execute(f"create or replace materialized view lifetime with (expired = keep) as {query.format('').replace('sum', 'max')}")
     with pytest.raises(psycopg.Error, match="without DISTINCT"):
         sql.execute("create materialized view kinds with (expired = keep) as select who, count(distinct cents) from sales group by 1")
+
+
+@pytest.mark.parametrize(("name", "first", "second"), [("shorter", "30d", "2d"), ("longer", "1h", "30d")])
+def test_lifetime_totals_outlast_new_retentions_and_column_names(sql, name, first, second):
+    sql.execute(f"create table {name} {COLUMNS} with (time_column = at, retention = '{first}')")
+    sql.execute(f"insert into {name} select 'ann', now() - n * interval '90 minutes', 1 from generate_series(0, 50) n")
+    sql.execute(f"create materialized view {name}_totals with (expired = keep) as select who, sum(cents) as cents from {name} group by 1")
+    [(_, total)] = refreshed(sql, f"{name}_totals")
+    for change in [f"set (retention = '{second}')", "rename at to paid_at", "rename cents to paid"]:
+        sql.execute(f"alter table {name} {change}")
+        sql.execute(f"insert into {name} values ('ann', now(), 1)")
+        total += 1
+        assert refreshed(sql, f"{name}_totals") == [("ann", total)], change
+    with pytest.raises(psycopg.Error, match="too short"):
+        sql.execute(f"alter table {name} set (retention = '1m')")
 
 
 def test_lifetime_totals_start_with_a_day_that_has_begun_to_expire(sql):
@@ -85,7 +102,7 @@ def test_a_plain_view_is_read_by_its_inferred_key(server, sql):
     assert rest.get("/v1/tables/public.marked/row?who=u7&mark=1") == row
     assert [row["n"] for row in rest.get("/v1/tables/public.marked/rows?null.who&mark=0")["rows"]] == [10]
     found = rest.post("/v1/rows:batchGet", {"reads": [{"table": "public.marked", "keys": [{"who": "u7", "mark": mark} for mark in (1, 0)]}]})
-    assert found["results"][0]["rows"] == [row, None]
+    assert found["tables"][0]["rows"] == [row, None]
     with pytest.raises(RestError, match="'mark' is missing"):
         rest.get("/v1/tables/public.marked/rows?who=u7")
 

@@ -18,7 +18,7 @@ const BAR: f64 = 20.0;
 /// The table that it is for, and the files of the project that make it.
 const TABLE: (&str, usize) = ("chain.daily", 2);
 /// The log filter that makes an updater report its claim, and the message that it logs.
-const LOG: (&str, &str) = ("warn,runner::execute::executor=debug", "windows are claimed");
+const LOG: (&str, &str) = ("warn,runner::publish::executor=debug", "windows are claimed");
 
 /// What to measure, and how often.
 #[derive(Debug, Args)]

@@ -43,7 +43,8 @@ type BoxedLayer = Box<dyn Layer<Registry> + Send + Sync>;
 
 /// Log target aliases: a directive for the first target, or for a module below it, also applies to the second.
 ///
-/// General aliases come first, because a later directive replaces an earlier one for the same target.
+/// An alias also applies to the results of those before it. General aliases come first, because
+/// a later directive replaces an earlier one for the same target.
 const TARGET_ALIASES: &[(&str, &str)] = &[
     ("access", "access_policy"),
     ("pgsql", "sql_dialect"),
@@ -60,21 +61,30 @@ const TARGET_ALIASES: &[(&str, &str)] = &[
     ("gateway::rows", "cluster_client::rows"),
     ("common::surroundings", "protocol::runtime"),
     ("derived::sql", "sql_dialect::parse"),
-    ("gateway::runner::target", "runner::materialize"),
-    ("runner::target", "runner::materialize"),
+    ("runner", "operations"),
+    ("runner::execute", "runner::publish"),
+    ("runner::compute", "runner::execute"),
+    ("runner::refresh", "runner::execute"),
+    ("runner::target", "runner::table"),
+    ("runner::materialize", "runner::table"),
+    ("runner::status", "runner::report"),
+    ("runner::events", "runner::report"),
+    ("runner::window_query", "runner::queries"),
     ("storage::log", "storage::wal"),
 ];
 
 /// Adds a directive for each alias in `filter`. The user's own directives come last, so that they win.
 fn expand_aliases(filter: &str) -> String {
-    let aliased = TARGET_ALIASES.iter().flat_map(|(alias, target)| {
-        filter.split(',').filter_map(move |directive| {
-            let rest = directive.trim().strip_prefix(*alias)?;
-            let is_match = rest.is_empty() || rest.starts_with(['=', '[']) || rest.starts_with("::");
-            is_match.then(|| format!("{target}{rest}"))
-        })
-    });
-    aliased.chain([filter.to_owned()]).collect::<Vec<_>>().join(",")
+    let mut aliased: Vec<String> = Vec::new();
+    for (alias, target) in TARGET_ALIASES {
+        let rests =
+            aliased.iter().map(String::as_str).chain(filter.split(',')).filter_map(|directive| directive.trim().strip_prefix(*alias));
+        let matches = rests.filter(|rest| rest.is_empty() || rest.starts_with(['=', '[']) || rest.starts_with("::"));
+        let added: Vec<_> = matches.map(|rest| format!("{target}{rest}")).collect();
+        aliased.extend(added);
+    }
+    aliased.push(filter.to_owned());
+    aliased.join(",")
 }
 
 /// Keeps the metrics of the process registered. Dropping it exports the remaining spans, for at most [`FLUSH_TIMEOUT`].
@@ -211,7 +221,7 @@ mod tests {
         levels!(
             filter,
             "gateway::rest",
-            "runner::execute::executor",
+            "runner::publish::executor",
             "query::table",
             "cluster_client::router",
             "protocol::rpc",
@@ -238,7 +248,7 @@ mod tests {
                 "tls::reload",
                 "sql_dialect::grammar",
                 "sql_dialect::parse::statement",
-                "runner::materialize::delta"
+                "runner::table::diff"
             );
             assert_eq!(found, expected, "{filter}");
         }

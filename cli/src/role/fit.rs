@@ -6,7 +6,7 @@
 use anyhow::Result;
 use common::cgroup::{MEMORY_LIMIT_VARIABLE, memory_limit};
 use protocol::config::{GatewayConfig, TabletServerConfig};
-use runner::compute::worker::MemoryShares;
+use runner::execute::worker::MemoryShares;
 
 const MIB: u64 = 1 << 20;
 /// From this limit on, the built-in defaults apply, except for the block cache.

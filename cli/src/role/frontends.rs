@@ -6,7 +6,7 @@ use gateway::Gateway;
 use gateway::frontend::Frontend;
 use protocol::config::{GatewayConfig, PgListen};
 use protocol::runtime::RuntimeEnv;
-use runner::compute::worker::MemoryShares;
+use runner::execute::worker::MemoryShares;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 
 /// The PostgreSQL address of a single-process cluster without `pg_listen`.

@@ -262,7 +262,7 @@ pub async fn worker() -> Result<ExitCode> {
     logging::start("warn")?;
     tls::inherit()?;
     // On a thread of its connections: each answer of a tablet would else have to wake this one.
-    let served = tokio::spawn(runner::compute::worker::serve()).await;
+    let served = tokio::spawn(runner::execute::worker::serve()).await;
     // Nothing cancels it, and who panics ends the process.
     served.unwrap_or_else(|e| std::panic::resume_unwind(e.into_panic()))?;
     Ok(ExitCode::SUCCESS)

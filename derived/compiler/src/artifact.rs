@@ -51,7 +51,6 @@ use common::{Error, Result};
 use retained_history::RetainedHistory;
 use serde::{Deserialize, Serialize};
 use sql_dialect::SqlVersion;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A compiled definition.
@@ -119,9 +118,6 @@ pub struct Artifact {
     pub untagged: Vec<(String, String)>,
     /// Columns of inputs that decide which rows there are; what the columns are made of is said of each.
     pub conditions: Vec<ColumnRef>,
-    /// The functions that it uses and that are of a version above 1, with that version.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub functions: BTreeMap<String, u32>,
     /// Of everything that decides its rows: the resolved plan, strategy, window and key.
     pub fingerprint: String,
     /// The fingerprint of its own plan, if `fingerprint` is kept from an equivalent definition, or marks a repair.

@@ -9,7 +9,7 @@
 //! - `view`: rules for views. `lifetime_totals`: the rewrite of `expired: keep`.
 //! - `expectations`, `references`: data tests that need a query. `embedded_tests`: when they are part of the SQL.
 //! - `privacy`: propagation of privacy tags.
-//! - `fingerprint`, `functions`, `additive`: detect whether a change alters the table's rows.
+//! - `fingerprint`, `additive`: detect whether a change alters the table's rows.
 //! - `review`: analyzes an artifact of an earlier release again, and finds its defects.
 
 mod additive;
@@ -21,7 +21,6 @@ mod deltas;
 mod embedded_tests;
 mod expectations;
 mod fingerprint;
-mod functions;
 mod inputs;
 mod keys;
 mod lifetime_totals;
@@ -54,6 +53,7 @@ use crate::artifact::{Artifact, DeltaSupport, OutputWindow, REVISION, RefreshMod
 use crate::definition::Expired;
 use crate::definition::problem::{KeyError, Problem};
 use crate::definition::{Definition, Late, Meaning, StrategySpec};
+use crate::time::window::WindowSpec;
 use crate::time::window::Windows;
 use common::schema::{Table, TableSpec};
 use common::time::{Micros, parse_duration};
@@ -104,6 +104,8 @@ pub(crate) struct Draft {
     pub untested: Option<String>,
     /// Whether `parsed` has the columns of [`embedded_tests`].
     pub embeds_tests: bool,
+    /// The windows of the deployed lifetime totals, which a new retention must not change.
+    pub totals_window: Option<WindowSpec>,
     /// The views that have been inlined into the SQL.
     pub views: Vec<String>,
 }
@@ -140,14 +142,15 @@ impl Draft {
     }
 
     fn resolve_totals(&self, planner: &Planner, known: &BTreeMap<String, Arc<InputTable>>) -> Result<(Artifact, Tags), KeyError> {
-        let refused = |why: &str| ("expired", format!("expired: keep: {why}; compute anything else in a view on the totals"));
+        let refused = |why: &str| ("expired", format!("expired: keep: {why}"));
         planner.plan(&self.parsed).map_err(|e| ("sql", e.message))?;
         let input = self.parsed.reads.first().and_then(|name| known.get(name)).ok_or_else(|| refused(lifetime_totals::SHAPE))?;
         if input.derived && input.windows.is_none() {
             return Err(refused(&format!("rows that leave {} count as deleted, so read the table whose rows expire", input.table.name)));
         }
         let (definition, parsed) =
-            lifetime_totals::rewrite(&self.definition, &self.parsed, planner, &input.table).map_err(|why| refused(&why))?;
+            lifetime_totals::rewrite(&self.definition, &self.parsed, planner, &input.table, self.totals_window.as_ref())
+                .map_err(|why| refused(&why))?;
         let resolved = Self { definition, parsed, ..self.clone() }.resolve(planner, known)?;
         if resolved.0.inputs.iter().all(|input| input.reach.is_bounded()) { Ok(resolved) } else { Err(refused(lifetime_totals::SHAPE)) }
     }
@@ -246,7 +249,6 @@ impl Draft {
             column_descriptions: descriptions(definition),
             untagged: definition.untag.iter().map(|u| (u.column.clone(), u.reason.clone())).collect(),
             conditions: lineage.conditions,
-            functions: functions::revised(deciding),
             fingerprint: String::new(),
             compiled_fingerprint: None,
             warnings,

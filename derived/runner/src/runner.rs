@@ -1,23 +1,23 @@
 //! The [`Runner`] handle: owns the background tasks of one runner and answers status queries.
 //!
-//! The tasks are the scheduler loop, claim renewal, the outbox drain and, where needed, retention, indexes, the watch of sources, the
+//! The tasks are the scheduler loop, claim renewal, the outbox drain and, where needed, the watch of sources, the
 //! report exchange and alert delivery.
 
-use crate::compute::pipeline::RunPipeline;
-use crate::compute::worker::Workers;
-use crate::events::outbox;
-use crate::events::webhook::{self, Webhook};
 use crate::execute::admission::BASE_SLICE;
 use crate::execute::backend::Backend;
-use crate::execute::claims::Claims;
 use crate::execute::concurrency::RunSlots;
-use crate::execute::executor::Executor;
+use crate::execute::pipeline::RunPipeline;
+use crate::execute::worker::Workers;
+use crate::publish::claims::Claims;
+use crate::publish::executor::Executor;
+use crate::report::catch_up::CatchUp;
+use crate::report::outbox;
+use crate::report::shared_state::SharedState;
+use crate::report::status::{Status, StatusSnapshot, StatusView, TableStatus};
+use crate::report::webhook::{self, Webhook};
 use crate::run_spec::RunSpec;
 use crate::schedule::peers::Scope;
 use crate::schedule::scheduler::Scheduler;
-use crate::status::catch_up::CatchUp;
-use crate::status::report::{Status, StatusSnapshot, StatusView, TableStatus};
-use crate::status::shared_state::SharedState;
 use cluster_client::Cluster;
 use common::ids::TableId;
 use common::{Error, Result};
@@ -50,15 +50,9 @@ pub struct Runner {
 }
 
 impl Runner {
-    /// Starts a runner with this name that executes runs in this process.
-    #[must_use]
-    pub fn start(cluster: Arc<Cluster>, sql: Arc<Sql>, name: String) -> Arc<Self> {
-        Self::start_gateway(None, false, cluster, sql, name)
-    }
-
     /// As [`Self::start`], with runs that plan for a process of `memory` bytes.
-    #[cfg(test)]
-    pub(crate) fn start_within(memory: u64, cluster: Arc<Cluster>, sql: Arc<Sql>, name: String) -> Arc<Self> {
+    #[cfg(feature = "testing")]
+    pub fn start_within(memory: u64, cluster: Arc<Cluster>, sql: Arc<Sql>, name: String) -> Arc<Self> {
         let backend = Backend::InProcess(RunPipeline::new(cluster.clone(), sql.clone()).within(memory));
         Self::start_at(backend, cluster, sql, name, Scope::All)
     }
@@ -83,9 +77,7 @@ impl Runner {
         let (shared, claims) = (SharedState::new(), Claims::new(cluster.clone()));
         let exchange = scope.exchanges_reports().then(|| shared.exchange.clone().run(cluster.clone(), name.clone()));
         let is_gateway = matches!(scope, Scope::All | Scope::WithoutPods);
-        let retention = is_gateway.then(|| crate::retention::run(cluster.clone(), sql.clone()));
-        let sources = is_gateway.then(|| crate::status::source_freshness::run(cluster.clone(), shared.clone()));
-        let indexes = is_gateway.then(|| crate::indexes::run(cluster.clone(), name.clone()));
+        let sources = is_gateway.then(|| crate::report::source_freshness::run(cluster.clone(), shared.clone()));
         let slots = RunSlots::new(backend.capacity());
         let executor =
             Arc::new(Executor { cluster: cluster.clone(), backend, slots, claims: claims.clone(), name, attempts: Default::default() });
@@ -97,8 +89,6 @@ impl Runner {
             AbortOnDropHandle::new(tokio::spawn(drain(cluster.clone()))),
         ];
         tasks.extend(exchange.map(|task| AbortOnDropHandle::new(tokio::spawn(task))));
-        tasks.extend(retention.map(|task| AbortOnDropHandle::new(tokio::spawn(task))));
-        tasks.extend(indexes.map(|task| AbortOnDropHandle::new(tokio::spawn(task))));
         tasks.extend(sources.map(|task| AbortOnDropHandle::new(tokio::spawn(task))));
         Arc::new(Self { cluster, shared, claims, executor: executor_handle, tasks: Mutex::new(tasks), stopped: CancellationToken::new() })
     }
@@ -113,6 +103,11 @@ impl Runner {
             ];
             self.tasks.lock().extend(tasks);
         }
+    }
+
+    /// Runs a task until the runner stops.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.lock().push(AbortOnDropHandle::new(tokio::spawn(task)));
     }
 
     /// Stops at once and releases all claims, so that the next runner need not wait for them to expire.
@@ -165,8 +160,11 @@ impl Runner {
         }
         while goal.pending().next().is_some() {
             let before = goal.pending().len();
-            let status =
-                self.followed(wait, |seen| seen.settled() || goal.next().any(|(name, until)| seen.has_followed(name, until))).await;
+            let status = self
+                .followed(wait, |seen| {
+                    seen.settled() || goal.next(&self.cluster.catalog()).any(|(name, until)| seen.has_followed(name, until))
+                })
+                .await;
             let seen = self.shared.seen.borrow().clone();
             let table = |name: &str| status.tables.iter().find(|t| t.table == name);
             goal.advance(&self.cluster.catalog(), self.cluster.clock().monotonic(), |name, until| {
@@ -211,7 +209,7 @@ impl Runner {
     }
 
     /// Executes a [dry run](RunSpec::is_dry_run) in turn with the other runs. If it is stopped for a shorter one, it starts again.
-    pub(crate) async fn dry_run(&self, work: &RunSpec) -> Result<RunRecord> {
+    pub async fn dry_run(&self, work: &RunSpec) -> Result<RunRecord> {
         let executor = self.executor.upgrade().ok_or_else(|| Error::unavailable("this gateway is stopping: ask another one"))?;
         let (mut slice, mut record) = (BASE_SLICE, RunRecord { windows: work.ranges.clone().unwrap_or_default(), ..RunRecord::default() });
         loop {

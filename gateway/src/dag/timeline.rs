@@ -3,8 +3,8 @@
 use common::time::Micros;
 use common::version::RangeSet;
 use derived::time::window::Windows;
+use operations::api::TableStatus;
 use protocol::catalog::RefreshState;
-use runner::api::TableStatus;
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;

@@ -12,10 +12,10 @@ use common::schema::{Table, TableKind};
 use common::version::VersionMap;
 use common::{Error, Result};
 use futures::stream::BoxStream;
+use operations::api::DeployRights;
 use protocol::catalog::Catalog;
 use query::Sql;
 use query::authorization::{Caller, ReadLog, read_rows};
-use runner::api::DeployRights;
 use std::sync::Arc;
 
 /// The rights of the current request.

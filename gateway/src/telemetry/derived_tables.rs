@@ -3,8 +3,8 @@
 use super::leader::{ask, unexpected_reply};
 use crate::app::App;
 use common::{Error, Result};
+use operations::api::TableStatus;
 use protocol::rpc::master::telemetry::{DerivedSnapshot, TelemetryReply, TelemetryRequest};
-use runner::api::TableStatus;
 
 /// The state and the lag of every derived table, by name.
 ///

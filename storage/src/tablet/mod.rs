@@ -13,12 +13,14 @@ mod persist;
 mod read;
 pub(crate) mod replica;
 mod state;
+mod stats;
 mod write;
 
 pub use maintenance::scrub::TabletHealth;
 pub use read::change_log::ChangePage;
 pub use read::key_samples::KeySample;
 pub(crate) use state::inner::Inner;
+pub use stats::TabletStats;
 pub use write::ingest::Ingest;
 pub use write::samples::SamplesOutcome;
 
@@ -70,38 +72,6 @@ pub struct TabletOpen {
     /// Where the log of its last owner was fenced ([`crate::fence_log`]). `None`: the engine fences it if that owner has
     /// not closed the tablet; so it must be dead.
     pub log_fence: Option<u64>,
-}
-
-/// The size of a tablet.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TabletStats {
-    /// Bytes in SSTables.
-    pub stored_bytes: u64,
-    /// Of these, bytes that a full compaction would keep: an estimate as of the newest manifest. SSTables that overlap in
-    /// keys are taken to hold the same rows, and each delete to hide one cell; what GC rules condemn counts as kept.
-    pub kept_bytes: u64,
-    /// Bytes in memtables.
-    pub memtable_bytes: u64,
-    /// Live SSTables.
-    pub sstables: usize,
-    /// SSTables that were flushed and not compacted yet, in the slice that has the most: writers are slowed by them.
-    pub level0_files: usize,
-    /// The largest number of SSTables of one slice that may hold the same key.
-    pub sorted_runs: usize,
-    /// Bytes of SSTables that the compaction strategy wants to rewrite next, as of the newest manifest and schema.
-    pub compaction_debt_bytes: u64,
-    /// Rows as estimated from properties and memtables; an upper bound.
-    pub row_estimate: u64,
-    /// The earliest event time in SSTables of which each row key has one, deleted rows included.
-    pub earliest: Option<Micros>,
-}
-
-impl TabletStats {
-    /// Bytes in SSTables for each byte that a full compaction would keep, about: 1 at best, and where nothing is stored.
-    #[must_use]
-    pub fn space_amplification(&self) -> f64 {
-        crate::metrics::space_amplification(self.stored_bytes, self.kept_bytes)
-    }
 }
 
 /// One open tablet. Cheap to clone; all clones are the same tablet.

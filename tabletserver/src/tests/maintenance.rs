@@ -123,7 +123,7 @@ async fn a_withdrawn_request_does_not_start() {
     };
     let tablet = host.engine.open_tablet(open).await.unwrap();
     host.registry.begin_open(TabletId(7), Epoch(1));
-    host.registry.opened(tablet.clone(), None);
+    host.registry.opened(tablet.clone(), &desired(&t, 1));
     tablet.write(vec![set(&t, "a", 1)], None).await.unwrap();
 
     let assigned = |maintenance| AssignedTablet { desired: DesiredTablet { maintenance, ..desired(&t, 1) }, table: t.clone() };

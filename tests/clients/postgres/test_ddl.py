@@ -49,6 +49,11 @@ SCRIPTS = {
         refresh materialized view joined;
         select * from joined; select * from stacked; select * from nested; select * from product; select * from grouped;
         create view gone as select e from p natural join r; alter table p drop e cascade, add f int; select * from gone""",
+    "positions": """
+        create table p (a int, b int); create table r (a int, c int); insert into p values (1, 2), (2, 1); insert into r values (1, 9), (2, 3);
+        create view whole as select * from p; create view best as select w.*, c from whole w join r using (a) order by 3 desc limit 1;
+        create view named (x, y, z) as select p.*, c from p join r using (a); create view listed as select y from p q (x, y);
+        alter table p add d int; update p set d = a; select * from best; select * from named; select * from listed""",
     "subqueries": """
         create table p (a int, b int, spare int); create table r (a int, b int, c int); insert into p values (1, 2), (2, 3);
         insert into r values (1, 5, 6); create view v as select b from p where exists (select 1 from r where r.a = p.a);

@@ -7,9 +7,9 @@ use crate::print::Grid;
 use anyhow::{Context, Result, bail};
 use clap::Subcommand;
 use gateway::api::Environments;
+use operations::api::EnvironmentView;
 use protocol::environment::UNDO;
 use reqwest::{Method, StatusCode};
-use runner::api::EnvironmentView;
 use std::process::ExitCode;
 
 /// The `env`, `promote` and `rollback` subcommands.

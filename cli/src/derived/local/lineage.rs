@@ -5,7 +5,7 @@ use crate::derived::support::offline::{LoadedProject, load};
 use anyhow::{Result, anyhow};
 use clap::Args;
 use derived::artifact::ancestry::{self, Ancestry, Edges, reversed};
-use runner::deploy::connectors;
+use operations::deploy::connectors;
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 

@@ -11,7 +11,7 @@ use crate::derived::support::offline::{LoadedProject, ProjectArgs, load};
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use derived::definition::unit_test::UnitTest;
-use runner::deploy::unit_tests::faults;
+use operations::deploy::unit_tests::faults;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::process::ExitCode;

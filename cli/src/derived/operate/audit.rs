@@ -6,8 +6,8 @@ use crate::exit::CHANGES;
 use crate::print::{Grid, count};
 use anyhow::Result;
 use clap::Args;
+use operations::api::Audited;
 use reqwest::Method;
-use runner::api::Audited;
 use std::process::ExitCode;
 
 /// Options of `audit`.

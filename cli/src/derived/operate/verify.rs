@@ -6,8 +6,8 @@ use crate::exit::CHANGES;
 use crate::print::{self, Grid};
 use anyhow::Result;
 use common::Reason;
+use operations::api::{Verified, VerifyState};
 use reqwest::Method;
-use runner::api::{Verified, VerifyState};
 use std::process::ExitCode;
 
 /// Verifies tables one after another. Unless they are named, those that cannot be recomputed are verified by their checksums alone.

@@ -5,8 +5,8 @@ use anyhow::{Result, bail};
 use clap::Args;
 use common::time::{Micros, SystemClock};
 use derived::project::select::Selection;
+use operations::api::DefinitionView;
 use reqwest::Method;
-use runner::api::DefinitionView;
 use serde_json::Value;
 
 /// Which tables of a cluster.

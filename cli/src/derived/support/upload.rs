@@ -6,8 +6,8 @@ use crate::project::Definitions;
 use anyhow::{Result, bail};
 use common::time::Micros;
 use derived::deploy::dev_environment::Inputs;
+use operations::deploy::connectors::ConnectorChange;
 use reqwest::Method;
-use runner::deploy::connectors::ConnectorChange;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Serialize, Deserialize)]

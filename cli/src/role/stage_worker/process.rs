@@ -25,7 +25,7 @@ pub async fn serve() -> Result<ExitCode> {
     query::spill::inherit();
 
     let cluster = Cluster::connect(&setup.masters, SystemClock::shared()).await.context("the stage worker has no catalog")?;
-    let routes = query::stage_service(cluster.clone(), setup.memory_bytes, runner::compute::parallel::codec)?;
+    let routes = query::stage_service(cluster.clone(), setup.memory_bytes, runner::execute::parallel::codec)?;
     let taken = || format!("the stage worker cannot listen on {}: choose another address with `stage_listen`", setup.listen);
     let listening = Tcp.listen(setup.listen).await.with_context(taken)?;
     // A task on the threads that execute stages, so that the messages stop if those threads hang.

@@ -30,7 +30,6 @@ pub fn delta_support(session: NewSession<'_>, artifact: &Artifact, inputs: &[Tab
     analyze(&planner, artifact, &inputs.iter().collect::<Vec<_>>())
 }
 
-
 /// The same with a planner that has the inputs and the definition's SQL version.
 pub(super) fn analyze(planner: &Planner, artifact: &Artifact, inputs: &[&Table]) -> Result<DeltaSupport> {
     if let Some(why) = artifact.delta_obstacle(inputs.iter().copied()) {

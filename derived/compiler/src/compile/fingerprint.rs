@@ -12,7 +12,6 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 use sql_dialect::SqlVersion;
 use sql_dialect::plan_traversal::PlanNode;
-use std::collections::BTreeMap;
 
 /// The number of rows of a `VALUES` list that DataFusion displays in a plan.
 const DISPLAYED_VALUES_ROWS: usize = 5;
@@ -26,8 +25,6 @@ struct Settings<'a> {
     unique: &'a [String],
     /// What is read decides the rows where the author has narrowed it.
     reaches: Vec<(&'a str, &'a crate::analysis::bounds::Reach)>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    functions: &'a BTreeMap<String, u32>,
     /// The same plan text can give other rows under another version.
     #[serde(skip_serializing_if = "SqlVersion::is_v1")]
     sql_version: SqlVersion,
@@ -42,7 +39,6 @@ pub(super) fn of(artifact: &Artifact, plan: &LogicalPlan) -> Result<String> {
         key: &artifact.spec.key,
         unique: &artifact.unique,
         reaches: artifact.inputs.iter().map(|i| (i.name.as_str(), &i.reach)).collect(),
-        functions: &artifact.functions,
         sql_version: artifact.sql_version,
     };
     let settings =

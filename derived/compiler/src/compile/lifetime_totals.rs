@@ -11,16 +11,19 @@ use common::schema::Table;
 use common::value::ValueType;
 use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast::{
-    self, DuplicateTreatment, Expr, FunctionArguments, GroupByExpr, Ident, Query, Select, SelectItem, SetExpr, TableFactor,
+    self, DuplicateTreatment, Expr, FunctionArguments, GroupByExpr, Ident, Query, Select, SelectItem, SetExpr, TableFactor, TableWithJoins,
 };
 use sql_dialect::parse::parse_as_written;
 
 /// The unpublished result column that has the start of a row's window.
 const WINDOW_COLUMN: &str = "stele_window";
 /// The seconds, the unit of `date_trunc` and the size of each possible window, from the longest.
-const WINDOWS: [(u64, &str, &str); 4] = [(86_400, "day", "day"), (3600, "hour", "hour"), (60, "minute", "1m"), (1, "second", "1s")];
-/// The retention holds at least this many windows, so that each is complete long before it freezes.
-const MIN_RETAINED_WINDOWS: u64 = 4;
+const WINDOWS: [(u64, &str, &str); 4] =
+    [(86_400, "day", "day"), (3600, "hour", "hour"), (60, "minute", "60000ms"), (1, "second", "1000ms")];
+/// The retention holds this many windows of a new table, so that each is complete long before it freezes.
+const RETAINED_WINDOWS: u64 = 4;
+/// It may later shrink to this many.
+const MIN_RETAINED_WINDOWS: u64 = 2;
 
 pub(super) const SHAPE: &str = "the SQL must be one SELECT with GROUP BY on one table, without now(), joins, subqueries, HAVING or LIMIT";
 
@@ -30,6 +33,7 @@ pub(super) fn rewrite(
     parsed: &ParsedSql,
     planner: &Planner,
     input: &Table,
+    deployed: Option<&WindowSpec>,
 ) -> Result<(Definition, ParsedSql), String> {
     if definition.window.is_some() || definition.time_column.is_some() || definition.strategy != StrategySpec::Replace {
         return Err("it cannot be combined with window, time_column or strategy".into());
@@ -37,7 +41,7 @@ pub(super) fn rewrite(
     let plans = planner.plan(parsed).map_err(|e| e.message)?;
     let names: Vec<&String> = plans.analyzed.schema().fields().iter().map(|field| field.name()).collect();
     let mut query = query_of(&parsed.sql, planner).filter(|_| !parsed.uses_run_time && parsed.reads.len() == 1).ok_or(SHAPE)?;
-    let Some(Select { projection, group_by: GroupByExpr::Expressions(groups, _), .. }) = plain_select(&mut query) else {
+    let Some(Select { projection, from, group_by: GroupByExpr::Expressions(groups, _), .. }) = plain_select(&mut query) else {
         return Err(SHAPE.into());
     };
     // A deployed definition is compiled again from its rewritten SQL.
@@ -46,7 +50,7 @@ pub(super) fn rewrite(
         groups.pop();
     }
     let merge = merge_of(projection, groups, &names, input)?;
-    let (start, every) = window_of(input, planner)?;
+    let (start, every) = window_of(input, from, deployed, planner)?;
     projection.push(SelectItem::ExprWithAlias { expr: start.clone(), alias: Ident::new(WINDOW_COLUMN) });
     groups.push(start);
     let definition = Definition {
@@ -73,7 +77,7 @@ fn plain_select(query: &mut Query) -> Option<&mut Select> {
         && select.having.is_none()
         && select.qualify.is_none()
         && select.from.len() <= 1
-        && select.from.iter().all(|from| from.joins.is_empty() && matches!(from.relation, TableFactor::Table { .. }));
+        && select.from.iter().all(|from| from.joins.is_empty());
     is_plain.then_some(select.as_mut())
 }
 
@@ -118,15 +122,48 @@ fn rule_of(expr: &Expr) -> Option<Rule> {
 }
 
 /// The start of an input row's window, and the size of the windows.
-fn window_of(input: &Table, planner: &Planner) -> Result<(Expr, &'static str), String> {
+fn window_of(
+    input: &Table,
+    from: &mut [TableWithJoins],
+    deployed: Option<&WindowSpec>,
+    planner: &Planner,
+) -> Result<(Expr, &'static str), String> {
     let time = input.time_column.as_deref().ok_or_else(|| format!("{} needs a time_column", input.name))?;
-    let (is_date, column) = (input.spec.type_of(time) == Some(ValueType::Date), Ident::with_quote('"', time));
-    let mut sizes = WINDOWS.into_iter().take(if is_date { 1 } else { WINDOWS.len() });
-    let size = sizes.find(|(seconds, ..)| input.max_age().is_none_or(|age| seconds * MIN_RETAINED_WINDOWS <= age.as_secs()));
-    let (_, unit, every) = size.ok_or_else(|| format!("the retention of {} is too short", input.name))?;
+    let is_date = input.spec.type_of(time) == Some(ValueType::Date);
+    let column = Ident::with_quote('"', visible_name(from, time).ok_or(SHAPE)?);
+    let is_retained = |seconds: u64| input.max_age().is_none_or(|age| seconds <= age.as_secs());
+    let size = WINDOWS.into_iter().take(if is_date { 1 } else { WINDOWS.len() }).find(|(seconds, _, every)| match deployed {
+        Some(window) => window.every == *every && is_retained(seconds * MIN_RETAINED_WINDOWS),
+        None => is_retained(seconds * RETAINED_WINDOWS),
+    });
+    let (_, unit, every) = size.ok_or_else(|| format!("the retention of {} is too short for the windows of these totals", input.name))?;
     let sql = if is_date { format!("SELECT {column}") } else { format!("SELECT date_trunc('{unit}', {column})") };
     match query_of(&sql, planner).and_then(|mut query| plain_select(&mut query)?.projection.pop()) {
         Some(SelectItem::UnnamedExpr(start)) => Ok((start, every)),
         _ => Err(format!("the time column of {} cannot be read", input.name)),
     }
+}
+
+/// The name of an input column in a `FROM` clause. `RENAME COLUMN` leaves subqueries there that only rename, and any other gives `None`.
+fn visible_name(from: &mut [TableWithJoins], column: &str) -> Option<String> {
+    let select = match &mut from.first_mut()?.relation {
+        TableFactor::Table { alias, .. } | TableFactor::Derived { alias, .. }
+            if alias.as_ref().is_some_and(|alias| !alias.columns.is_empty()) =>
+        {
+            return None;
+        }
+        TableFactor::Table { .. } => return Some(column.to_owned()),
+        TableFactor::Derived { subquery, .. } => plain_select(subquery)?,
+        _ => return None,
+    };
+    let (inner, mut found) = (visible_name(&mut select.from, column)?, None);
+    for item in &select.projection {
+        let (name, alias) = match item {
+            SelectItem::UnnamedExpr(Expr::Identifier(name)) => (name, name),
+            SelectItem::ExprWithAlias { expr: Expr::Identifier(name), alias } => (name, alias),
+            _ => return None,
+        };
+        found = found.or_else(|| (name.value == inner).then(|| alias.value.clone()));
+    }
+    found.filter(|_| matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty()))
 }

@@ -282,7 +282,6 @@ impl<'a> PlanBuilder<'a> {
         }
         (entry.inputs, entry.view) = (artifact.dependencies(), artifact.spec.is_view());
         entry.warnings = artifact.warnings.iter().cloned().chain(unrenamed).collect();
-        entry.warnings.extend(serving.into_iter().flat_map(|serving| revised(serving, artifact)));
         if entry.change == Change::Added {
             entry.warnings.extend(self.never_built(artifact));
         }
@@ -401,13 +400,6 @@ fn is_deployed_as(deployed: &Definition, artifact: &Artifact, document: &str) ->
         true => old.without_analysis().to_document().ok() == artifact.clone().without_analysis().to_document().ok(),
         false => old.to_document().is_ok_and(|old| old == document),
     }
-}
-
-/// Functions that give other results than when the definition that serves was compiled, for people.
-fn revised(serving: &Definition, artifact: &Artifact) -> Vec<String> {
-    let old = (!artifact.functions.is_empty()).then(|| Artifact::from_document(&serving.document).ok()).flatten();
-    let is_other = |(name, version): &(&String, &u32)| old.as_ref().is_some_and(|old| old.functions.get(*name) != Some(version));
-    artifact.functions.iter().filter(is_other).map(|(name, _)| format!("{name}() returns different results since an upgrade")).collect()
 }
 
 /// How a table of another form differs: it only gets more columns, or more than that.

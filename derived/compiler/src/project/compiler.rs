@@ -287,12 +287,15 @@ impl Compiler {
         };
         if let Some(before) = before.filter(|b| b.yaml == yaml) {
             let names = before.draft.as_ref().ok().map(|d| d.sql_file.as_str()).filter(|f| *f != path);
-            let is_current = before.draft.as_ref().is_ok_and(|d| d.embeds_tests == embeds(&d.definition, &d.source));
+            let is_current = before.draft.as_ref().is_ok_and(|d| {
+                d.embeds_tests == embeds(&d.definition, &d.source) && d.totals_window == self.deployed.totals_window(&d.definition)
+            });
             if is_current && names.and_then(|f| project.file(f)) == before.sql.as_deref() {
                 return before;
             }
         }
-        let draft = project.draft(path, yaml, &self.defaults, &self.renderer, &self.planner, &embeds).map(Arc::new);
+        let draft = project.draft(path, yaml, &self.defaults, &self.renderer, &self.planner, &embeds);
+        let draft = draft.map(|draft| Arc::new(Draft { totals_window: self.deployed.totals_window(&draft.definition), ..draft }));
         let sql = draft.as_ref().ok().and_then(|d| sql_file(path, &d.definition.sql)).and_then(|f| project.file(&f)).map(str::to_owned);
         CachedDraft { yaml: yaml.to_owned(), sql, draft }
     }

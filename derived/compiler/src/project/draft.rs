@@ -59,6 +59,7 @@ impl Project {
             parsed,
             untested,
             embeds_tests,
+            totals_window: None,
             definition,
             views,
         })

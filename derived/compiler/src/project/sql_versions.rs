@@ -9,11 +9,12 @@
 //! If a table changes only its version, and that changes no values and no types, it keeps its deployed fingerprint and so its rows.
 //! So does a table of an earlier compiler revision, unless its [`Review`] has a defect. Then it always gets another fingerprint.
 
-use crate::artifact::{Artifact, Review, Strategy, first_sql_version};
+use crate::artifact::{Artifact, Expired, OutputWindow, Review, Strategy, first_sql_version};
 use crate::compile::{InputTable, has_same_embedded_tests, repair_fingerprint};
 use crate::definition::Definition;
 use crate::definition::problem::Problem;
 use crate::definition::row_test::RowTest;
+use crate::time::window::WindowSpec;
 use common::schema::{KeyPartSpec, Table};
 use common::value::ValueType;
 use datafusion::sql::sqlparser::dialect::GenericDialect;
@@ -49,6 +50,10 @@ pub(super) struct Counterpart {
     source: String,
     #[serde(default)]
     tests: Vec<RowTest>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    expired: Option<Expired>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    window: Option<OutputWindow>,
     #[serde(default, skip_serializing)]
     spec: RowKey,
     #[serde(skip)]
@@ -127,6 +132,12 @@ impl Deployed {
         self.counterparts(definition).iter().any(is_same)
     }
 
+    /// The windows of the table, if it is deployed with `expired: keep`.
+    pub(super) fn totals_window(&self, definition: &Definition) -> Option<WindowSpec> {
+        let old = self.counterparts(definition).iter().rfind(|old| old.expired == Some(Expired::Keep))?;
+        Some(old.window.as_ref()?.windows.clone().into())
+    }
+
     /// The deployed definitions of the same table, under its name or else its previous name.
     pub(super) fn counterparts(&self, definition: &Definition) -> &[Counterpart] {
         let found = self.definitions.get(&definition.name).or_else(|| self.definitions.get(definition.renamed_from.as_ref()?));
@@ -151,7 +162,7 @@ impl Counterpart {
 fn is_same_definition(a: &Artifact, b: &Artifact) -> bool {
     (a.sql == b.sql || words(&a.sql).is_some_and(|a| words(&b.sql) == Some(a)))
         && (a.sql_version, &a.strategy, &a.window, &a.unique) == (b.sql_version, &b.strategy, &b.window, &b.unique)
-        && (&a.driver, &a.functions, &a.conditions) == (&b.driver, &b.functions, &b.conditions)
+        && (&a.driver, &a.conditions) == (&b.driver, &b.conditions)
         && a.declared_reaches().eq(b.declared_reaches())
         && a.columns.len() == b.columns.len()
         && a.columns.iter().all(|old| b.columns.iter().any(|new| (&old.name, old.ty, &old.from) == (&new.name, new.ty, &new.from)))

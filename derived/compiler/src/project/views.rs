@@ -57,6 +57,7 @@ pub(super) fn rewritten(draft: &Draft, rewrite: &dyn Fn(&str) -> Result<String>,
         parsed: planner.read(&sql, draft.definition.window.is_some()).map_err(invalid)?,
         untested: draft.untested.as_deref().map(rewrite).transpose().map_err(invalid)?,
         embeds_tests: draft.embeds_tests,
+        totals_window: draft.totals_window.clone(),
         views: draft.views.clone(),
     })
 }

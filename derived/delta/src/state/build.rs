@@ -48,7 +48,7 @@ enum Query<'t> {
     Groups { stored: StoredAggregate<'t>, is_sparse: bool },
     Values { stored: StoredAggregate<'t>, set: u8 },
     Candidates(NodeId, StoredTopK<'t>),
-    Edges(Seeder<'t>),
+    Edges(Box<Seeder<'t>>),
     Arranged { rows: Arrangement<'t>, is_omitted: bool },
 }
 
@@ -75,7 +75,7 @@ impl<'t> Rebuild<'t> {
                     }
                 }
                 Operator::TopK(top) => queries.push_back(Query::Candidates(id, StoredTopK::new(tree, id, top)?)),
-                Operator::Window(window) => queries.push_back(Query::Edges(Seeder::new(StoredEdges::new(tree, id, window)?))),
+                Operator::Window(window) => queries.push_back(Query::Edges(Box::new(Seeder::new(StoredEdges::new(tree, id, window)?)))),
                 _ => queries.push_back(Query::Arranged { rows: Arrangement::new(tree, id)?, is_omitted: is_too_large(id) }),
             }
         }

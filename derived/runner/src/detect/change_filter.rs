@@ -2,7 +2,7 @@
 //!
 //! A changed row makes no window dirty if both its old and its new image fail the predicates.
 
-use crate::window_query::window_plan::{self, name_of};
+use crate::queries::window_plan::{self, name_of};
 use common::Result;
 use datafusion::arrow::array::{AsArray, RecordBatch};
 use datafusion::arrow::compute::filter_record_batch;

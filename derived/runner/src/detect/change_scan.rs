@@ -2,8 +2,8 @@
 
 use super::change_filter::ChangeFilter;
 use super::confirm_ranges::CandidateRanges;
-use crate::encode::TypedColumn;
-use crate::window_query::window_plan::columns_read;
+use crate::queries::window_plan::columns_read;
+use crate::table::encode::TypedColumn;
 use cluster_client::Cluster;
 use common::ids::TableId;
 use common::schema::Table;

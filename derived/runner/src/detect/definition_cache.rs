@@ -2,7 +2,7 @@
 
 use super::change_scan::columns_of;
 use super::probe;
-use crate::window_query::window_plan;
+use crate::queries::window_plan;
 use common::Result;
 use common::ids::TableId;
 use common::schema::Table;
@@ -154,7 +154,7 @@ impl DefinitionCache {
     }
 
     async fn compile(&mut self, sql: &Sql, catalog: &Arc<Catalog>, definition: &Definition) -> Result<CompiledDefinition> {
-        let review = crate::review::of(sql, catalog, &definition.name).await?;
+        let review = super::review::of(sql, catalog, &definition.name).await?;
         match review.as_ref().and_then(|review| review.notice(definition.environment())) {
             Some(notice) => self.repairs.insert(definition.name.clone(), notice),
             None => self.repairs.remove(&definition.name),

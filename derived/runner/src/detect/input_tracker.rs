@@ -14,7 +14,7 @@ use super::input_versions::InputVersions;
 use super::lookup_windows::LookupChanges;
 use super::probe;
 use super::referenced_tables::ReferencedTables;
-use crate::compute::lookback;
+use crate::plan::lookback;
 use cluster_client::Cluster;
 use common::Result;
 use common::ids::TableId;

@@ -4,8 +4,8 @@
 
 use super::change_scan::{InputChanges, TrackedInput, times_of};
 use super::probe;
-use crate::window_query::affected_rows::changed_rows;
-use crate::window_query::affected_windows::LookupChange;
+use crate::queries::affected_rows::changed_rows;
+use crate::queries::affected_windows::LookupChange;
 use cluster_client::Cluster;
 use common::Result;
 use common::ids::TableId;
@@ -64,7 +64,7 @@ impl LookupChanges {
     /// The windows that these rows reach, in inputs at the versions in `pins`.
     ///
     /// # Errors
-    /// As [`crate::window_query::window_plan::run`].
+    /// As [`crate::queries::window_plan::run`].
     pub async fn windows(&self, sql: &Sql, artifact: &Artifact, pins: HashMap<TableId, VersionMap>) -> Result<RangeSet> {
         probe::windows(sql, artifact, self.lookups.clone(), pins).await
     }

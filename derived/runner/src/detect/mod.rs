@@ -11,16 +11,18 @@
 //! - [`probe`] evaluates a definition's SQL for those two in a query worker.
 //! - `referenced_tables` watches the tables that data tests read.
 //! - `cursors` persists input cursors when no run does.
+//! - `review` finds the tables in which an earlier release has stored wrong rows.
 
 pub(crate) mod change_filter;
-pub(crate) mod change_scan;
+pub mod change_scan;
 pub(crate) mod confirm_ranges;
-pub(crate) mod cursors;
+pub mod cursors;
 pub(crate) mod definition_cache;
-mod followed;
-pub(crate) mod input_tracker;
+pub(crate) mod followed;
+pub mod input_tracker;
 pub(crate) mod input_versions;
 pub(crate) mod lookup_windows;
 pub(crate) mod min_event_time;
 pub mod probe;
 pub(crate) mod referenced_tables;
+pub mod review;

@@ -6,7 +6,7 @@
 use super::change_filter::ChangeFilter;
 use super::change_scan::{InputChanges, TrackedInput, filtered_changes};
 use super::confirm_ranges::CandidateRanges;
-use crate::window_query::affected_windows::{LookupChange, reached_windows};
+use crate::queries::affected_windows::{LookupChange, reached_windows};
 use axum::Router;
 use axum::body::to_bytes;
 use axum::extract::{DefaultBodyLimit, State};

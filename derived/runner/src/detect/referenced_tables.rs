@@ -3,7 +3,7 @@
 //! These tables are no inputs, so no cursor is stored. After a restart, any change counts as a loss.
 
 use super::definition_cache::DefinitionCache;
-use crate::window_query::affected_rows::changed_rows;
+use crate::queries::affected_rows::changed_rows;
 use cluster_client::Cluster;
 use common::Result;
 use common::ids::{Seq, TableId};

@@ -1,8 +1,8 @@
 //! Execution backends: a run executes in this process or in a worker process, under a timeout.
 
 use super::concurrency::Turn;
-use crate::compute::pipeline::{FailingRows, RunPipeline};
-use crate::compute::worker::{Task, Workers};
+use super::pipeline::{FailingRows, RunPipeline};
+use super::worker::{Task, Workers};
 use crate::run_spec::RunSpec;
 use common::ids::Seq;
 use common::{Error, Result};

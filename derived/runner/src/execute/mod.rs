@@ -1,17 +1,35 @@
-//! Run execution: claims the windows of a run, has them computed, and publishes the result.
+//! Execution: carries out the plan of a run, and stages the edits of its table. `pipeline` has the order.
 //!
-//! - `executor` implements the claim, stage and publish protocol.
-//! - `attempts` repeats a run that has run out of memory or lost a stage worker.
-//! - `claims` renews and releases claims.
-//! - `admission` decides whether a run may start, and which long run makes room for it.
-//! - `concurrency` enforces that, and batches publishes.
-//! - `auditor` runs data tests on stored rows.
-//! - `backend` executes a run in this process or in a worker.
+//! | Stage | Modules |
+//! |---|---|
+//! | Find a process | `admission`, `concurrency`, `backend`, [`worker`]; `attempts` repeats a run that lacked memory |
+//! | Prepare | `opt_out`, [`key_layout`], `facts`, `prepare` |
+//! | Compute a delta | `step` |
+//! | Or recompute rows | `recompute` selects them, `evaluate` and `results` run the SQL, `rebuild` builds the state |
+//! | Compare and stage | `staging`, `in_process` or [`parallel`], [`data_tests`] |
+//! | Record | `ticks`, `stage_stats` |
+//!
+//! [`in_memory`] computes a definition over fixture rows, without a cluster.
 
 pub(crate) mod admission;
 pub(crate) mod attempts;
-pub(crate) mod auditor;
 pub(crate) mod backend;
-pub(crate) mod claims;
 pub(crate) mod concurrency;
-pub(crate) mod executor;
+pub mod data_tests;
+pub(crate) mod evaluate;
+pub(crate) mod facts;
+pub mod in_memory;
+pub(crate) mod in_process;
+pub mod key_layout;
+pub(crate) mod opt_out;
+pub mod parallel;
+pub(crate) mod pipeline;
+pub(crate) mod prepare;
+pub(crate) mod rebuild;
+pub(crate) mod recompute;
+pub(crate) mod results;
+pub(crate) mod stage_stats;
+pub(crate) mod staging;
+pub(crate) mod step;
+pub(crate) mod ticks;
+pub mod worker;

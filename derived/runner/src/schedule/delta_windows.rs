@@ -61,7 +61,7 @@ pub fn last(window: &OutputWindow, windows: &RangeSet, mut room: u64) -> RangeSe
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::compiled;
+    use crate::testing::compiled;
     use common::ids::{Seq, TableId};
     use common::version::VersionMap;
     use protocol::catalog::{DeltaState, FollowedInput};

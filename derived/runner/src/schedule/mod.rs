@@ -10,11 +10,13 @@
 //! - `peers` and `peer_rounds` follow the tables that other processes run.
 //! - `promotion` decides when rebuilt tables are ready.
 //! - `cutover` swaps them in and moves their readers' cursors.
+//! - `auditor` runs data tests on stored rows.
 
+pub(crate) mod auditor;
 pub(crate) mod cron;
 pub(crate) mod cutover;
 pub(crate) mod delta_windows;
-mod next_run;
+pub(crate) mod next_run;
 pub(crate) mod peer_rounds;
 pub(crate) mod peers;
 pub(crate) mod pin_inputs;

@@ -4,8 +4,8 @@
 //! table states. Reports tell only whether an updater is alive, and what it ran last.
 
 use crate::detect::input_tracker::{InputTracker, Tick};
-use crate::status::exchange::{Outgoing, Received};
-use crate::status::pod::{self, PodStatus};
+use crate::report::exchange::{Outgoing, Received};
+use crate::report::pod::{self, PodStatus};
 use common::ids::TableId;
 use derived::due::{Decider, Failure};
 use protocol::catalog::{Catalog, Definition, RunRecord};

@@ -3,12 +3,12 @@
 use super::delta_windows::{self, Selection};
 use super::next_run;
 use super::size_estimate::{FullRuns, expected, is_small, is_small_with_deltas};
-use crate::compute::lookback;
 use crate::detect::definition_cache::CompiledDefinition;
 use crate::detect::input_tracker::InputTracker;
+use crate::plan::lookback;
+use crate::report::failure_bisect::Suspects;
+use crate::report::wait_reasons::WaitReasons;
 use crate::run_spec::{DeltaWindows, PinnedInput, RunSpec};
-use crate::status::failure_bisect::Suspects;
-use crate::status::wait_reasons::WaitReasons;
 use common::ids::{Seq, TableId};
 use common::schema::Table;
 use common::time::Micros;

@@ -8,11 +8,11 @@
 
 use super::peers::Scope;
 use crate::detect::input_tracker::{InputTracker, Tick};
+use crate::report::failure_bisect::Suspects;
+use crate::report::failure_cause;
+use crate::report::failures::{self, Failed, FailedTables};
+use crate::report::table_states::TableStates;
 use crate::run_spec::RunSpec;
-use crate::status::failure_bisect::Suspects;
-use crate::status::failure_cause;
-use crate::status::failures::{self, Failed, FailedTables};
-use crate::status::table_states::TableStates;
 use common::ids::TableId;
 use common::time::Micros;
 use common::version::RangeSet;

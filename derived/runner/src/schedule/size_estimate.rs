@@ -89,7 +89,7 @@ fn length(windows: &RangeSet) -> u128 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::compiled;
+    use crate::testing::compiled;
     use common::time::Micros;
 
     #[test]

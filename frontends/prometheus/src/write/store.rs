@@ -62,7 +62,7 @@ pub async fn store(
         drop(permit);
         if !result.refused.is_empty() {
             let recent = result.written;
-            Box::pin(runner::retention::write_history(cluster, table, &decoded.batch, &mut result)).await.map_err(retry_if_missing)?;
+            Box::pin(operations::retention::write_history(cluster, table, &decoded.batch, &mut result)).await.map_err(retry_if_missing)?;
             HISTORY_SAMPLES.inc_by((result.written - recent) as u64);
         }
         outcome.stored = result.written;

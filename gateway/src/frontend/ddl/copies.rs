@@ -21,11 +21,11 @@ use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::FieldRef;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
+use operations::deploy::ddl::Inherited;
+use operations::deploy::readers;
 use protocol::catalog::Author;
 use protocol::environment;
 use protocol::rpc::master::{Command, Reply};
-use runner::deploy::ddl::Inherited;
-use runner::deploy::readers;
 use sql_dialect::ddl::{Action, ColumnDefinition, ColumnType, QueryObject, new_spec, visible_columns};
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -86,7 +86,7 @@ pub(super) async fn add_primary_key(session: &mut Session<'_>, old: Arc<Table>, 
     gate::writable_table(cluster, &old.name).await?.check_writable()?;
     if old.undeclared.is_some() || !spec.families.is_empty() || spec.change_stream.is_some() {
         return Err(Reason::FeatureNotSupported
-            .error("a rewrite would lose undeclared attributes, cell versions or a change stream: create a new table"));
+            .error("a rewrite would lose undeclared attributes, cell versions, the ages of cells or a change stream: create a new table"));
     }
     recompile_readers(&mut session.scope(), &old)?;
     let mut staged = Staged::create(session, spec).await?;

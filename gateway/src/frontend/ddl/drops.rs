@@ -6,11 +6,11 @@ use access_policy::Right;
 use common::schema::{Table, TableKind};
 use common::{Error, Reason, Result};
 use derived::Artifact;
+use operations::deploy::readers;
 use protocol::catalog::RecordWrite;
 use protocol::catalog::ddl::SCHEMAS;
 use protocol::environment::{NEXT, UNDO, name_in};
 use protocol::rpc::master::{Command, UndoCommand};
-use runner::deploy::readers;
 use sql_dialect::ddl::{Name, ObjectKind};
 use std::sync::Arc;
 

@@ -13,10 +13,10 @@ use common::schema::{Column, ColumnConstraints, Generated, Table, TableSpec};
 use common::value::Value;
 use common::{Error, Result};
 use futures::TryStreamExt;
+use operations::deploy::column_changes::{check_rows, tightened, wait_for_tablets};
 use protocol::catalog::Author;
 use protocol::rpc::master::{Command, TableAdminCommand, TableAlteration};
 use protocol::rpc::tablet::Conditional;
-use runner::deploy::column_changes::{check_rows, tightened, wait_for_tablets};
 use std::sync::Arc;
 
 /// Conditional writes in flight.

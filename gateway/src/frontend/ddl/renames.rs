@@ -6,8 +6,8 @@ use access_policy::Right;
 use common::schema::{Table, TableKind};
 use common::{Error, Reason, Result};
 use derived::Artifact;
+use operations::deploy::readers;
 use protocol::environment::{NEXT, name_in};
-use runner::deploy::readers;
 use sql_dialect::ddl::{Name, quoted, visible_columns};
 
 /// The name of a table as SQL.

@@ -5,12 +5,12 @@ use common::schema::{Origin, Resolution, Table, TableKind, TableSpec, check_tabl
 use common::{Error, Reason, Result};
 use derived::definition::sql_object::{self, Document};
 use derived::rollup::VIEW_SUFFIX;
+use operations::deploy::ddl::Changes;
+use operations::deploy::readers;
 use protocol::catalog::Catalog;
 use protocol::connectors::captured::Owner;
 use protocol::environment;
 use query::authorization::Caller;
-use runner::deploy::ddl::Changes;
-use runner::deploy::readers;
 use sql_dialect::ddl::{Name, ObjectKind};
 use std::sync::Arc;
 

@@ -17,11 +17,11 @@ use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::SchemaRef;
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
+use operations::deploy::column_changes::wait_for_tablets;
+use operations::deploy::ddl::{Changes, Committed};
 use protocol::catalog::Author;
 use protocol::catalog::ddl::DEFAULT_SCHEMA;
 use protocol::rpc::master::DdlChange;
-use runner::deploy::column_changes::wait_for_tablets;
-use runner::deploy::ddl::{Changes, Committed};
 use std::sync::Arc;
 
 /// How often a statement is planned while other gateways and runners change definitions.

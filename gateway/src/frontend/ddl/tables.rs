@@ -9,12 +9,12 @@ use common::key::KeyRange;
 use common::schema::{Table, TableKind, TableSpec};
 use common::value::{Value, ValueType};
 use common::{Error, Reason, Result};
+use operations::deploy::readers;
+use operations::retention::RollupDeletion;
 use protocol::catalog::RecordWrite;
 use protocol::catalog::ddl::sequence_key;
 use protocol::rpc::master::Command;
 use query::client::PgType;
-use runner::deploy::readers;
-use runner::retention::RollupDeletion;
 use sql_dialect::ddl::{Action, DefaultValue, Name, ObjectKind, new_spec};
 use std::collections::HashMap;
 

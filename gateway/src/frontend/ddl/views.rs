@@ -28,7 +28,7 @@ pub(super) async fn create(session: &mut Session<'_>, object: QueryObject) -> Re
     if object.kind == ObjectKind::MaterializedView
         && before.changes.definitions.get(&name).is_some_and(|keys| !keys.contains_key("refresh") && !keys.contains_key("strategy"))
     {
-        let why = runner::api::why_no_deltas(&session.app.cluster, &name).await;
+        let why = operations::api::why_no_deltas(&session.app.cluster, &name).await;
         session.outcome.notices.extend(why.map(|why| format!("{name} gets no deltas, so each change recomputes it: {why}")));
     }
     if before.changes.definitions.is_empty() || !object.with_data {

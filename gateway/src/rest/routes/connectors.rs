@@ -112,7 +112,7 @@ pub async fn remove_connector(
 ) -> Result<StatusCode, ApiError> {
     params.only(&["force"])?;
     let (id, catalog) = (path.id()?, app.cluster.catalog());
-    let mut writes = runner::deploy::connectors::removal(&catalog, &Connector::find(&catalog, &id)?)?;
+    let mut writes = operations::deploy::connectors::removal(&catalog, &Connector::find(&catalog, &id)?)?;
     if params.flag("force")? {
         writes.retain(|write| write.key != id.definition_key());
         writes.extend(id.deletion(&catalog));

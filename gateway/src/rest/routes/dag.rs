@@ -13,8 +13,8 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use common::time::Micros;
 use common::{Error, Result};
+use operations::api;
 use protocol::environment::PRODUCTION;
-use runner::api;
 use std::sync::Arc;
 
 /// The longest `select`, in bytes. Each term is compared with every table.

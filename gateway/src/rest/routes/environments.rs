@@ -10,9 +10,9 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use common::ids::TableId;
 use common::{Error, ErrorKind};
+use operations::api::{self, Differences, EnvironmentView, Promotion, RollbackPlan};
 use protocol::environment::undo::Effect;
 use query::authorization::{Caller, ReadLog};
-use runner::api::{self, Differences, EnvironmentView, Promotion, RollbackPlan};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use utoipa::ToSchema;
@@ -69,7 +69,7 @@ pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<axum::J
     let mut widens = Vec::new();
     if let Some(name) = params.get("widens") {
         authorized::check_deploy(&app, |rights| rights.check_promotion(name))?;
-        widens = runner::deploy::access_policy::promotion(catalog.clone(), name, caller.clone()).await?.widens;
+        widens = operations::deploy::access_policy::promotion(catalog.clone(), name, caller.clone()).await?.widens;
     }
     let mut environments = api::environments(&catalog);
     environments.retain_mut(|environment| {

@@ -5,7 +5,7 @@ use crate::rest::extract::Json;
 use crate::rest::problem::{ApiError, Problem};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use runner::erasure::{self, Erasure, ErasureRequest};
+use operations::erasure::{self, Erasure, ErasureRequest};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use utoipa::ToSchema;

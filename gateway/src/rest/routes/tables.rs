@@ -15,11 +15,11 @@ use common::ids::TableId;
 use common::schema::{Table, TableKind, TableSpec};
 use common::time::{Micros, SystemClock};
 use common::{Error, Result};
+use operations::api::stream_history_warning;
+use operations::deploy::column_changes;
 use protocol::catalog::Catalog;
 use protocol::rpc::master::{Command, Reply, UndoCommand};
 use query::authorization::Caller;
-use runner::api::stream_history_warning;
-use runner::deploy::column_changes;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use utoipa::ToSchema;
@@ -193,7 +193,7 @@ pub async fn change(
     if table.spec.uses_ddl_settings() {
         warnings.extend(column_changes::wait_for_tablets(&app.cluster, &name).await.err().map(|e| e.message));
     }
-    warnings.extend(runner::erasure::wait_for_ledger(&app.cluster, since).await);
+    warnings.extend(operations::erasure::wait_for_ledger(&app.cluster, since).await);
     // The master's reply lacks the grace period that the change begins.
     let catalog = app.cluster.catalog();
     let table: &Table = catalog.table_by_id(table.id).filter(|stored| stored.spec == table.spec).map_or(&*table, |stored| &**stored);
@@ -202,7 +202,7 @@ pub async fn change(
 
 /// Lets the client use the roll-up of a metrics table as soon as it has the response.
 pub(super) async fn deploy_rollup(app: &App, table: TableId) {
-    if let Err(e) = runner::retention::deploy_rollup(&app.cluster, &app.sql, table).await {
+    if let Err(e) = operations::retention::deploy_rollup(&app.cluster, &app.sql, table).await {
         tracing::debug!(%table, error = %e, "the roll-up is left to the runner");
     }
 }

@@ -230,6 +230,7 @@ fn repeated(name: &str) -> Error {
 fn unknown(table: &Table, inferred: &[(String, ValueType)], name: &str) -> Error {
     let parts = part_names(table).chain(inferred.iter().map(|(name, _)| name.as_str())).collect::<Vec<_>>().join(", ");
     if table.column(name).is_some() {
+        let parts = if parts.is_empty() { "the table has none" } else { parts.as_str() };
         return Error::invalid(format!(
             "'{name}' is not a key part ({parts}): read …/rows with 'where.{name}', or ask for values of columns in SQL, POST /v1/sql"
         ));

@@ -64,7 +64,7 @@ const RECORDS: [(&str, Disposition); 32] = [
 
 /// The folders of the code that names records, from the workspace's root.
 const RECORD_OWNERS: [&str; 6] = [
-    "derived/runner/src/erasure",
+    "derived/operations/src/erasure",
     "libs/access-policy/src",
     "libs/auth/src",
     "libs/protocol/src/catalog",

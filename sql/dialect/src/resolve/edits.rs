@@ -14,6 +14,10 @@ pub(super) struct Edits {
     pub names: BTreeMap<Span, (String, String)>,
     /// The column list of each wildcard.
     pub wildcards: BTreeMap<Span, String>,
+    /// Those of the wildcards that may gain columns. They are not applied.
+    pub open_wildcards: BTreeMap<Span, String>,
+    /// As `names`, for the tables that become subqueries. They change the bound query, so they are applied in a pass of their own.
+    pub tables: BTreeMap<Span, (String, String)>,
     /// The condition of each natural join, by the position of its right side.
     pub joins: BTreeMap<Span, String>,
 }

@@ -114,7 +114,9 @@ pub async fn with_explicit_names(state: &SessionState, sql: &str) -> Option<Stri
         |text: &String| text == sql || parse(state, text).ok().and_then(bound).is_some_and(|(edited, _)| edited == original);
     let edited = |edits: &Edits| edits.apply(sql).filter(means_the_same);
     // A list cannot stand for a wildcard whose columns share a name.
-    edited(&edits).or_else(|| edited(&Edits { wildcards: Default::default(), ..edits }))
+    let named = edited(&edits).or_else(|| edited(&Edits { wildcards: Default::default(), ..edits }))?;
+    let (_, Edits { tables, .. }) = bound(parse(state, &named).ok()?)?;
+    Edits { names: tables, ..Edits::default() }.apply(&named)
 }
 
 fn bind(binder: &mut Binder<'_>, statement: &mut Statement) -> common::Result<Vec<Output>> {

@@ -22,6 +22,7 @@ mod distinct;
 mod early_spill;
 mod footprint;
 mod frames;
+pub(crate) mod hidden_options;
 mod nested_loop;
 mod not_in;
 mod segmented;

@@ -7,6 +7,7 @@
 use super::Plan;
 use super::asof::KeylessAsof;
 use super::frames::SlidingFrames;
+use super::hidden_options::may_have_filter;
 use super::spool::{Batches, Spool, batch_bytes};
 use crate::error::{into_datafusion, out_of_memory};
 use datafusion::arrow::array::{Array, ArrayRef, NullArray, RecordBatch, RecordBatchOptions};
@@ -334,22 +335,17 @@ fn reserve(reservation: &MemoryReservation, bytes: usize, spool: &Spool) -> Resu
     })
 }
 
-/// A filter has no accessor, and shows only in `Debug`.
-pub(super) fn has_filter(call: &dyn WindowExpr) -> bool {
-    format!("{call:?}").contains("filter: Some(")
-}
-
 /// The input columns that a function reads. `None` if they are not known.
 fn columns_read(call: &dyn WindowExpr) -> Option<HashSet<usize>> {
     let exprs = call.all_expressions();
     let columns = exprs.args.iter().chain(&exprs.order_by_exprs).flat_map(collect_columns).map(|column| column.index()).collect();
-    (!has_filter(call)).then_some(columns)
+    (!may_have_filter(call)).then_some(columns)
 }
 
 /// The accumulator of an aggregate whose frame is the whole partition.
 fn whole_partition_accumulator(call: &dyn WindowExpr) -> Result<Option<Box<dyn Accumulator>>> {
     let frame = call.get_window_frame();
-    let is_whole = frame.start_bound.is_unbounded() && frame.end_bound.is_unbounded() && !has_filter(call);
+    let is_whole = frame.start_bound.is_unbounded() && frame.end_bound.is_unbounded() && !may_have_filter(call);
     let aggregate = call.as_any().downcast_ref::<PlainAggregateWindowExpr>().filter(|_| is_whole);
     aggregate.map(|aggregate| aggregate.get_aggregate_expr().create_accumulator()).transpose()
 }

@@ -5,6 +5,7 @@
 
 use super::Plan;
 use super::codec::Codec;
+use crate::bounded_memory::hidden_options;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Result, not_impl_err};
 use datafusion::execution::TaskContext;
@@ -21,8 +22,6 @@ use std::sync::Arc;
 
 /// The largest encoded stage. Only tables that a plan holds in memory come near it.
 const MAX_STAGE_BYTES: usize = 64 << 20;
-/// The options of a window function that protobuf drops, as `Debug` shows them. They have no accessors.
-const WINDOW_OPTIONS: [&str; 3] = ["ignore_nulls: true", "is_reversed: true", "filter: Some("];
 
 /// Checks a stage that workers will run.
 pub(super) fn check_stage(plan: &Plan, codec: &Codec, context: &TaskContext) -> Result<()> {
@@ -72,10 +71,10 @@ fn check_same(original: &Plan, decoded: &Plan) -> Result<()> {
         if original.is::<LazyMemoryExec>() && before.fields().is_empty() {
             return not_impl_err!("a series whose values are not read cannot run on a stage worker");
         }
-        if window_options(original) != window_options(decoded) {
+        if window_options(original).is_none_or(|options| Some(options) != window_options(decoded)) {
             return not_impl_err!("a window function with FILTER, IGNORE NULLS or a reversed order cannot run on a stage worker");
         }
-        if aggregate_options(original) != aggregate_options(decoded) {
+        if aggregate_options(original).is_none_or(|options| Some(options) != aggregate_options(decoded)) {
             return not_impl_err!(
                 "an aggregate with both DISTINCT and ORDER BY, or only empty grouping sets, cannot run on a stage worker"
             );
@@ -85,19 +84,18 @@ fn check_same(original: &Plan, decoded: &Plan) -> Result<()> {
     Ok(())
 }
 
-fn window_options(node: &Plan) -> Vec<[usize; 3]> {
+fn window_options(node: &Plan) -> Option<Vec<[usize; 3]>> {
     let bounded = node.downcast_ref::<BoundedWindowAggExec>().map(BoundedWindowAggExec::window_expr);
     let calls = bounded.or_else(|| node.downcast_ref::<WindowAggExec>().map(WindowAggExec::window_expr)).unwrap_or_default();
-    calls.iter().map(|call| format!("{call:?}")).map(|text| WINDOW_OPTIONS.map(|option| text.matches(option).count())).collect()
+    calls.iter().map(|call| hidden_options::of_window(call.as_ref())).collect()
 }
 
-/// The number of grouping sets, and the number of sort keys of each `DISTINCT` aggregate. Protobuf can drop both.
-fn aggregate_options(node: &Plan) -> Option<(usize, Vec<usize>)> {
-    let aggregate = node.downcast_ref::<AggregateExec>()?;
+/// The number of grouping sets, and whether each `DISTINCT` aggregate is sorted. Protobuf can drop both.
+fn aggregate_options(node: &Plan) -> Option<(usize, Vec<bool>)> {
+    let Some(aggregate) = node.downcast_ref::<AggregateExec>() else { return Some((0, Vec::new())) };
     let sets = if aggregate.group_expr().has_grouping_set() { aggregate.group_expr().groups().len() } else { 0 };
-    // The accessor hides the sort keys of an aggregate that sorts its own values.
     let distinct = aggregate.aggr_expr().iter().filter(|call| call.is_distinct());
-    Some((sets, distinct.map(|call| format!("{call:?}").matches("PhysicalSortExpr {").count()).collect()))
+    Some((sets, distinct.map(|call| hidden_options::is_sorted(call)).collect::<Option<_>>()?))
 }
 
 fn check_orderings(plan: &Plan) -> Result<()> {

@@ -4,6 +4,7 @@
 //! A forward-only change keeps all windows before a given time.
 
 use super::{Change, Entry, PlanBuilder};
+use crate::artifact::Strategy;
 use crate::artifact::retained_history::{Frozen, RetainedHistory};
 use crate::artifact::{Artifact, OutputWindow};
 use crate::definition::Expired;
@@ -82,6 +83,9 @@ impl PlanBuilder<'_> {
             ));
         }
         let kept = if keeps { frozen.union(&later) } else { later };
+        if !kept.is_empty() && Artifact::from_document(&serving.document).is_ok_and(|old| !folds_alike(&old, artifact)) {
+            return refuse("the stored totals of earlier windows fit only their own aggregates and window size: keep those, or discard the totals with --drop-frozen".into());
+        }
         let is_cut_off = !before_start(window, published, self.options.now).subtract(&kept).is_empty();
         let dropped = drops && (is_cut_off || !undecided.is_empty());
         // An environment's table of the same form begins as a clone, with all rows.
@@ -222,6 +226,13 @@ pub(in crate::deploy) fn lost_without_windows(catalog: &Catalog, serving: &Defin
 fn before_start(window: &OutputWindow, published: &RefreshState, now: Micros) -> RangeSet {
     let start = window.start.map_or(Micros::MIN, |start| window.windows.floor(start));
     published.windows.intersect(&RangeSet::of(window.kept_from(now).unwrap_or(Micros::MIN), start))
+}
+
+/// Whether the stored parts of a merge mean the same to its new definition.
+fn folds_alike(old: &Artifact, new: &Artifact) -> bool {
+    let (Strategy::Merge(before), Strategy::Merge(after)) = (&old.strategy, &new.strategy) else { return true };
+    let [old, new] = [old, new].map(|artifact| artifact.window.as_ref().map(|window| &window.windows));
+    before.columns == after.columns && old == new
 }
 
 fn has_no_start(windows: &RangeSet) -> bool {

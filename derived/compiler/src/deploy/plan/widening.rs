@@ -15,10 +15,9 @@ impl PlanBuilder<'_> {
         let (frozen, _) = self.left(new, serving);
         // Unless it is eager, the new table would not fill in the incomplete windows either.
         let stay = frozen.subtract(&new.kept(&RangeSet::all())).is_empty() && (new.timing.eager || !old.timing.eager);
-        let same_functions = old.functions.iter().all(|(name, version)| new.functions.get(name) == Some(version));
         // What is read decides the rows where the author has narrowed it.
         let same_reads = old.inputs.iter().all(|input| new.input(&input.name).is_some_and(|same| same.reach == input.reach));
-        stay && same_functions && same_reads && old.earlier.is_none() && self.is_repeatable(&old) && self.is_repeatable(new)
+        stay && same_reads && old.earlier.is_none() && self.is_repeatable(&old) && self.is_repeatable(new)
     }
 
     /// Whether a window in which no input has changed, computed once more, has the same rows under the same keys.

@@ -2,10 +2,10 @@
 
 use super::Scheduler;
 use crate::detect::input_tracker::Tick;
+use crate::report::alerts::{self, AlertInputs};
+use crate::report::lags::LagInputs;
+use crate::report::source_freshness;
 use crate::run_spec::RunSpec;
-use crate::status::alerts::{self, AlertInputs};
-use crate::status::lags::LagInputs;
-use crate::status::source_freshness;
 use common::time::Micros;
 use derived::due::LastRun;
 use protocol::catalog::Definition;

@@ -1,14 +1,14 @@
 //! The steps of a tick that start runs: the tables with something to run go in, and as many start as the load admits.
 
 use super::Scheduler;
-use crate::compute::lookback;
 use crate::detect::input_tracker::Tick;
 use crate::execute::admission::{BASE_SLICE, Load, Obstacle};
 use crate::execute::concurrency::{MAX_BATCHED_RUNS, is_batched};
-use crate::metrics;
+use crate::plan::lookback;
+use crate::report::metrics;
+use crate::report::status::Running;
 use crate::run_spec::RunSpec;
 use crate::schedule::pin_inputs::RunSpecBuilder;
-use crate::status::report::Running;
 use common::time::Micros;
 use common::version::RangeSet;
 use std::cmp::Reverse;

@@ -77,7 +77,7 @@ async fn find(app: &App, name: &str, id: Option<u64>) -> Result<Vec<TableId>> {
 /// Waits for the deletes of erased subjects, and describes the table.
 async fn describe(app: &App, name: &str, since: u64) -> Result<axum::Json<TableInfo>> {
     let table = app.cluster.find_table(name).await?;
-    let warnings = Vec::from_iter(runner::erasure::wait_for_ledger(&app.cluster, since).await);
+    let warnings = Vec::from_iter(operations::erasure::wait_for_ledger(&app.cluster, since).await);
     Ok(axum::Json(TableInfo { warnings, ..TableInfo::of(&table, &app.cluster.catalog()) }))
 }
 

@@ -53,6 +53,7 @@ impl Binder<'_> {
         super::search_cycle::check_absent(cte)?;
         let mut columns = self.subquery(&mut cte.query)?;
         self.reads_positions |= !cte.alias.columns.is_empty() && self.lists_merged_columns;
+        self.fix_wildcards(&cte.alias);
         rename_columns(&mut cte.alias, &mut columns)?;
         self.declare(cte, Some(columns));
         Ok(())

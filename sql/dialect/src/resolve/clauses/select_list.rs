@@ -8,8 +8,8 @@ use crate::resolve::value_type::Type;
 use common::{Reason, Result};
 use datafusion::arrow::datatypes::{DataType, FieldRef, Fields};
 use datafusion::sql::sqlparser::ast::{
-    Distinct, ExcludeSelectItem, Expr, Ident, OrderBy, Select, SelectItem, SelectItemQualifiedWildcardKind as Wildcard,
-    WildcardAdditionalOptions,
+    Distinct, ExcludeSelectItem, Expr, GroupByExpr, Ident, OrderBy, OrderByKind, Select, SelectItem,
+    SelectItemQualifiedWildcardKind as Wildcard, WildcardAdditionalOptions,
 };
 use std::collections::HashSet;
 use std::rc::Rc;
@@ -20,7 +20,8 @@ impl Binder<'_> {
         repeated_names::name_repeated_columns(select);
         repeated_names::name_sorted_casts(select, order_by);
         let mut items = Vec::new();
-        let compares_rows = select.distinct == Some(Distinct::Distinct) || self.levels[self.depth() - 1].binds_operands;
+        let is_fixed =
+            has_ordinals(select, order_by) || select.distinct == Some(Distinct::Distinct) || self.levels[self.depth() - 1].binds_operands;
         for (item, name) in std::mem::take(&mut select.projection).into_iter().zip(names) {
             let name = name.unwrap_or_default();
             match item {
@@ -28,16 +29,12 @@ impl Binder<'_> {
                 SelectItem::ExprWithAlias { expr, alias } => items.push(self.item(expr, &name, Some(normalized(&alias)), !is_result)?),
                 SelectItem::Wildcard(options) => {
                     let columns = self.all_columns()?;
-                    if compares_rows {
-                        self.list_wildcard(None, &options, &columns);
-                    }
+                    self.list_wildcard(None, &options, &columns, is_fixed);
                     items.extend(self.wildcard(columns, options)?);
                 }
                 SelectItem::QualifiedWildcard(Wildcard::ObjectName(name), options) => {
                     let columns = self.columns_of(&name)?;
-                    if compares_rows {
-                        self.list_wildcard(name.0.first().and_then(|part| part.as_ident()), &options, &columns);
-                    }
+                    self.list_wildcard(name.0.first().and_then(|part| part.as_ident()), &options, &columns, is_fixed);
                     items.extend(self.wildcard(columns, options)?);
                 }
                 SelectItem::QualifiedWildcard(Wildcard::Expr(_), _) | SelectItem::ExprWithAliases { .. } => {
@@ -166,4 +163,14 @@ pub(super) fn projection(items: &[Item], names_all: bool) -> Vec<SelectItem> {
         false => SelectItem::UnnamedExpr(item.expr.clone()),
     };
     items.iter().map(item).collect()
+}
+
+/// Whether a clause may name a select item by its position.
+fn has_ordinals(select: &Select, order_by: Option<&OrderBy>) -> bool {
+    let may_be_ordinal = |key: &Expr| {
+        matches!(key, Expr::Value(_) | Expr::Nested(_) | Expr::Tuple(_) | Expr::Rollup(_) | Expr::Cube(_) | Expr::GroupingSets(_))
+    };
+    matches!(order_by, Some(OrderBy { kind: OrderByKind::Expressions(keys), .. }) if keys.iter().any(|key| may_be_ordinal(&key.expr)))
+        || matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.iter().any(may_be_ordinal))
+        || matches!(&select.distinct, Some(Distinct::On(keys)) if keys.iter().any(may_be_ordinal))
 }

@@ -58,6 +58,7 @@ impl Binder<'_> {
                 let source = self.provider.get_table_source(table.clone()).map_err(|e| refusal(&e).with_reason(Reason::UndefinedTable))?;
                 if alias.as_ref().is_some_and(|alias| !alias.columns.is_empty()) {
                     stored_names.extend(source.schema().fields().iter().map(|field| field.name().clone()));
+                    self.list_table(name, &stored_names);
                 }
                 source.schema().fields().iter().map(|field| Output::new(field.name(), Type::of(field))).collect()
             }
@@ -73,6 +74,7 @@ impl Binder<'_> {
     pub(super) fn add_relation(&mut self, mut relation: Relation, alias: &mut Option<TableAlias>, mut columns: Vec<Output>) -> Result<()> {
         if let Some(alias) = alias {
             self.reads_positions |= !alias.columns.is_empty() && self.lists_merged_columns;
+            self.fix_wildcards(alias);
             rename_columns(alias, &mut columns)?;
             let name = normalized(&alias.name);
             columns.iter_mut().for_each(|column| column.label = format!("{name}.{}", column.planned));

@@ -9,7 +9,7 @@ use crate::grammar::quoted;
 use crate::resolve::binder::Binder;
 use crate::resolve::nodes::{as_reference, unnested};
 use crate::resolve::scope::{Column, Origin};
-use datafusion::sql::sqlparser::ast::{Expr, Ident, WildcardAdditionalOptions};
+use datafusion::sql::sqlparser::ast::{Expr, Ident, ObjectName, Spanned, TableAlias, WildcardAdditionalOptions};
 use datafusion::sql::sqlparser::tokenizer::Span;
 use std::rc::Rc;
 
@@ -39,12 +39,13 @@ impl Binder<'_> {
         }
     }
 
-    /// Lists the columns of a wildcard. `first` is the first part of its qualifier.
+    /// Lists the columns of a wildcard that `is_fixed`, or later turns out to be. `first` is the first part of its qualifier.
     pub(in crate::resolve) fn list_wildcard(
         &mut self,
         first: Option<&Ident>,
         options: &WildcardAdditionalOptions,
         columns: &[(Origin, Rc<Column>)],
+        is_fixed: bool,
     ) {
         let star = options.wildcard_token.0.span;
         if self.edits.is_none() || star == Span::empty() || *options != WildcardAdditionalOptions::default() {
@@ -56,7 +57,23 @@ impl Binder<'_> {
         };
         let list = columns.iter().map(name).collect::<Vec<_>>().join(", ");
         if let Some(edits) = &mut self.edits {
-            edits.wildcards.insert(Span::new(first.map_or(star, |first| first.span).start, star.end), list);
+            let lists = if is_fixed { &mut edits.wildcards } else { &mut edits.open_wildcards };
+            lists.insert(Span::new(first.map_or(star, |first| first.span).start, star.end), list);
+        }
+    }
+
+    /// A column list renames by position, so no wildcard that it may cover can gain or lose a column.
+    pub(in crate::resolve) fn fix_wildcards(&mut self, alias: &TableAlias) {
+        if let Some(edits) = self.edits.as_mut().filter(|_| !alias.columns.is_empty()) {
+            edits.wildcards.append(&mut edits.open_wildcards);
+        }
+    }
+
+    /// The same for a stored table with these columns.
+    pub(in crate::resolve) fn list_table(&mut self, name: &ObjectName, columns: &[String]) {
+        if let Some(edits) = &mut self.edits {
+            let list = columns.iter().map(|column| quoted(column)).collect::<Vec<_>>().join(", ");
+            edits.tables.insert(name.span(), (name.to_string(), format!("(SELECT {list} FROM {name})")));
         }
     }
 

@@ -2,7 +2,8 @@
 //!
 //! DataFusion's streaming operator keeps a state for each partition, and finds the frame of each row by comparing boxed values.
 
-use super::super::window::{concatenated, has_filter};
+use super::super::hidden_options::{may_have_filter, may_ignore_nulls};
+use super::super::window::concatenated;
 use super::{Expr, Kernel, Plan, is_cheap, is_plain_key, runs};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Int64Array, Int64Builder, RecordBatch, UInt64Array};
 use datafusion::arrow::datatypes::{DataType, Int64Type, Schema};
@@ -54,8 +55,7 @@ fn method(call: &dyn WindowExpr, input: &Schema) -> Option<Method> {
         return match function.fun().name() {
             "row_number" if result == DataType::UInt64 => Some(Method::RowNumber),
             "rank" | "dense_rank" if has_plain_peers => Some(Method::ByPartition),
-            // The null treatment has no accessor.
-            "lag" | "lead" if !format!("{function:?}").contains("ignore_nulls: true") => Some(Method::ByPartition),
+            "lag" | "lead" if !may_ignore_nulls(call) => Some(Method::ByPartition),
             _ => None,
         };
     }
@@ -63,7 +63,7 @@ fn method(call: &dyn WindowExpr, input: &Schema) -> Option<Method> {
     let is_running = frame.start_bound.is_unbounded()
         && frame.end_bound == WindowFrameBound::CurrentRow
         && (frame.units == WindowFrameUnits::Rows || has_plain_peers);
-    let is_plain = RUNNING.contains(&aggregate.fun().name()) && result.is_primitive() && !aggregate.is_distinct() && !has_filter(call);
+    let is_plain = RUNNING.contains(&aggregate.fun().name()) && result.is_primitive() && !aggregate.is_distinct() && !may_have_filter(call);
     (is_running && is_plain).then(|| Method::Running(Box::new(aggregate.clone())))
 }
 

@@ -1,0 +1,79 @@
+//! State shared by the scheduler and the API: the status snapshot, requests to resume tables, and wake-up signals.
+
+use super::exchange::Exchange;
+use super::status::StatusSnapshot;
+use common::ids::TableId;
+use parking_lot::Mutex;
+use protocol::catalog::table_state::SourceFreshness;
+use protocol::rpc::master::Command;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use tokio::sync::{Notify, mpsc, watch};
+
+/// The state that the scheduler loop shares with the [`Runner`](crate::Runner) handle.
+pub struct SharedState {
+    /// Makes the loop look again at once.
+    pub wake: Notify,
+    /// The tables that were resumed since the last tick. A plain lock, never held across an await.
+    resumed: Mutex<BTreeSet<TableId>>,
+    /// The `freshness` of sources in the definitions of their readers. `None` before the first tick. Held like `resumed`.
+    sources: Mutex<Option<BTreeMap<TableId, SourceFreshness>>>,
+    /// By the newest tick.
+    pub seen: watch::Sender<StatusSnapshot>,
+    /// The next tick decides on everything.
+    all: AtomicBool,
+    /// Takes what is wrong with tables, if somebody is to be told.
+    pub alerts: OnceLock<mpsc::Sender<Vec<Command>>>,
+    /// The reports to and from other runners.
+    pub exchange: Arc<Exchange>,
+}
+
+impl SharedState {
+    /// Nothing known yet.
+    #[must_use]
+    pub fn new() -> Arc<Self> {
+        Arc::new(Self {
+            wake: Notify::new(),
+            resumed: Mutex::default(),
+            sources: Mutex::default(),
+            seen: watch::Sender::default(),
+            all: AtomicBool::new(true),
+            alerts: OnceLock::new(),
+            exchange: Arc::default(),
+        })
+    }
+
+    /// Makes the next tick decide on everything.
+    pub fn decide_all(&self) {
+        self.all.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the tick that asks is to decide on everything.
+    #[must_use]
+    pub fn take_all(&self) -> bool {
+        self.all.swap(false, Ordering::Relaxed)
+    }
+
+    /// Makes the next tick retry the failed windows of a table.
+    pub fn resume(&self, table: TableId) {
+        self.resumed.lock().insert(table);
+    }
+
+    /// The tables that were resumed since the last call.
+    #[must_use]
+    pub fn take_resumed(&self) -> BTreeSet<TableId> {
+        std::mem::take(&mut *self.resumed.lock())
+    }
+
+    /// Sets the `freshness` that the definitions have for their sources.
+    pub fn set_sources_of_readers(&self, sources: BTreeMap<TableId, SourceFreshness>) {
+        *self.sources.lock() = Some(sources);
+    }
+
+    /// What was last set, or `None` before the first tick.
+    #[must_use]
+    pub fn sources_of_readers(&self) -> Option<BTreeMap<TableId, SourceFreshness>> {
+        self.sources.lock().clone()
+    }
+}
