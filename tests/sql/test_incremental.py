@@ -162,7 +162,7 @@ def test_ties_are_retracted_as_they_were_added(rest):
     assert mirror.stored("ties.winner", ["size", "total"]) == [[0, None]]
 
 
-def test_an_expired_row_is_not_counted_twice_or_retracted(binary):
+def test_an_expired_row_is_retracted_once_and_an_erasure_does_not_wait_for_it(binary):
     with server(binary, "delta") as rest:
         mirror, age, now = Mirror(rest, "expiry", {"auto": "auto"}), timedelta(hours=1), datetime.now(UTC)
         families = {"data": {"gc": {"max_age_seconds": age.seconds}}}
@@ -180,7 +180,8 @@ def test_an_expired_row_is_not_counted_twice_or_retracted(binary):
             return mirror.stored("expiry.sums", ["k", "size", "total"])
 
         mirror.write("t", [row(1, 1, 16) | new], [2])
-        assert sums() == [[1, 2, 24]]
+        # Row 3 leaves at the next tenth of the retention. The deletes of the expired rows 1 and 2 count at once.
+        assert sums() in ([[1, 3, 28]], [[1, 2, 24]])
         rest.post("/v1/privacy/erasures", {"subjects": ["3", "4"]})
         wait_for("the erasure to reach the sums", lambda: sums() == [[1, 1, 16]])
 

@@ -52,10 +52,10 @@ def test_a_view_drops_expired_rows_or_keeps_lifetime_totals(server, sql):
         sql.execute("create materialized view kinds with (expired = keep) as select who, count(distinct cents) from sales group by 1")
 
 
-@pytest.mark.parametrize(("name", "first", "second"), [("shorter", "30d", "2d"), ("longer", "1h", "30d")])
-def test_lifetime_totals_outlast_new_retentions_and_column_names(sql, name, first, second):
+@pytest.mark.parametrize(("name", "first", "second", "gap"), [("shorter", "30d", "2d", 90), ("longer", "1h", "30d", 1)])
+def test_lifetime_totals_outlast_new_retentions_and_column_names(sql, name, first, second, gap):
     sql.execute(f"create table {name} {COLUMNS} with (time_column = at, retention = '{first}')")
-    sql.execute(f"insert into {name} select 'ann', now() - n * interval '90 minutes', 1 from generate_series(0, 50) n")
+    sql.execute(f"insert into {name} select 'ann', now() - n * interval '{gap} minutes', 1 from generate_series(0, 50) n")
     sql.execute(f"create materialized view {name}_totals with (expired = keep) as select who, sum(cents) as cents from {name} group by 1")
     [(_, total)] = refreshed(sql, f"{name}_totals")
     for change in [f"set (retention = '{second}')", "rename at to paid_at", "rename cents to paid"]:

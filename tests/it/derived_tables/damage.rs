@@ -86,7 +86,7 @@ fn frozen_windows_are_reported_lost_and_dropped_only_with_consent() {
 }
 
 #[test]
-fn a_table_by_key_over_rows_that_age_is_built_anew_only_with_consent() {
+fn a_table_by_key_over_rows_that_age_has_nothing_to_lose_in_a_rebuild() {
     let mut project = Project::served();
     let daily = "name: app.daily\nkey: {partition: [user_id], cluster: [day], unique: [user_id, day]}\n\
                  sql: select user_id, at::date as day, count(*) as events from raw.events group by 1, 2\n";
@@ -98,7 +98,7 @@ fn a_table_by_key_over_rows_that_age_is_built_anew_only_with_consent() {
     project.flushed().iter().for_each(|path| std::fs::remove_file(path).unwrap());
     project.serve_again();
     let lost = project.derived(&["verify", "app.daily", "--repair", "--json"]);
-    assert!(lost.code == Some(2) && lost.out.contains("--drop-frozen"), "{lost:?}");
+    assert!(lost.code == Some(2) && lost.out.contains("it is built anew"), "{lost:?}");
 }
 
 #[test]

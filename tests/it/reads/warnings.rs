@@ -42,11 +42,11 @@ fn a_table_that_would_keep_expired_rows_warns() {
     let cluster = Cluster::up();
     let source = "name: raw.sessions\nkey: [id: string]\ncolumns: {n: int64}\nfamilies: {data: {gc: {max_age_seconds: 600}}}\n";
     write(&cluster, "project/sources/sessions.yaml", source);
-    write(
-        &cluster,
-        "project/derived/open.yaml",
-        "name: app.open\nkey: {partition: [id], unique: [id]}\nsql: select id, n from raw.sessions\n",
-    );
+    write(&cluster, "project/derived/open.yaml", "name: app.open\nsql: select id, n from raw.sessions\n");
+    assert!(!output(&cluster, &["derived", "validate", "project"]).contains("warning"));
+    write(&cluster, "project/sources/hits.yaml", "name: raw.hits\nkey: [id: string, at: timestamp]\ntime_column: at\n");
+    let by_day = "name: app.open\nwindow: {every: day}\ntime_column: at\nsql: select at, n from raw.hits join raw.sessions using (id)\n";
+    write(&cluster, "project/derived/open.yaml", by_day);
     for command in ["validate", "apply"] {
         let said = output(&cluster, &["derived", command, "project"]);
         assert!(said.contains("warning: rows of raw.sessions expire (`max_age_seconds: 600`)"), "{said}");

@@ -66,7 +66,7 @@ pub(super) async fn mismatch(cluster: &Cluster, runner: &Runner, name: &str) -> 
     let mut found = Mismatch::default();
     for (windows, delta) in [(clean.subtract(&by_plan), None), (by_plan, published.delta.clone())] {
         if !windows.is_empty() {
-            let record = runner.dry_run(&RunSpec { ranges: has_windows.then_some(windows), delta, ..work.clone() }).await?;
+            let record = Box::pin(runner.dry_run(&RunSpec { ranges: has_windows.then_some(windows), delta, ..work.clone() })).await?;
             found = Mismatch { rows: found.rows + record.rows_changed, windows: found.windows.union(&record.windows) };
         }
     }

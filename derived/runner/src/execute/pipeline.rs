@@ -68,13 +68,14 @@ impl RunPipeline {
     /// Computes `work` for the run in `record` and stages its delta against the table's version `base`.
     /// Returns whether there is a version to publish. Even on failure, `record` describes what was done.
     ///
-    /// Windows of `record` that `work` lacks are its [lookback](crate::plan::lookback). Afterwards `record` holds the windows that were computed.
+    /// Windows of `record` that `work` lacks are its [lookback](crate::plan::lookback).
+    /// Afterwards `record` holds the windows that were computed.
     ///
     /// # Errors
     /// `InvalidArgument` for a faulty definition, `ResourceExhausted` if memory runs out, and the errors of cluster reads.
     pub async fn execute(&self, work: &RunSpec, base: Seq, record: &mut RunRecord) -> Result<bool> {
         let mut stages = Stages::begin(&self.cluster, "reach");
-        let changed = self.in_stages(work, base, record, &mut stages).await;
+        let changed = Box::pin(self.in_stages(work, base, record, &mut stages)).await;
         record.stages = stages.end(record.rows_changed);
         if work.attempt.footprint != Footprint::Normal && !record.execution.is_empty() {
             record.execution += ", with a smaller memory footprint after a failed attempt";

@@ -118,7 +118,11 @@ impl RunInputs {
         let found = self.note_outage(reader.lookup_spans(spans, lookup.output, lookup.filters, u64::MAX).await)?;
         let (examined, rows) = (reader.rows_read() - before, found.iter().flatten().map(|batch| batch.num_rows() as u64).sum::<u64>());
         self.searched.fetch_add(examined, Relaxed);
-        if examined > MAX_EXAMINED_ROWS + MAX_EXAMINED_PER_ROW * rows && self.access(lookup.table, spans.columns).path == Path::Scan {
+        // A MemTable does not count the rows that it skips by their time, so each narrow search for the clock gets an index.
+        let is_narrow = self.clock.from < self.clock.to && spans.columns.is_empty() && rows < reader.table_rows() / MAX_EXAMINED_ROWS;
+        if (is_narrow || examined > MAX_EXAMINED_ROWS + MAX_EXAMINED_PER_ROW * rows)
+            && self.access(lookup.table, spans.columns).path == Path::Scan
+        {
             let columns = if spans.columns.is_empty() { vec![spans.column.to_owned()] } else { spans.columns.to_vec() };
             self.scans.lock().insert(InputLookup { table: lookup.table.to_owned(), columns });
         }
