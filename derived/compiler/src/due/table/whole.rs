@@ -95,7 +95,8 @@ impl TableDecider<'_> {
 
     /// During a rolling upgrade, the master drops the times that a run reports. The table would then run without a pause.
     fn has_just_lost_times(&self) -> bool {
-        let last = self.facts.last_run.get(&self.published.table);
+        let applied_at = self.facts.catalog.definition(&self.artifact.name).map(|definition| definition.applied_at);
+        let last = self.facts.last_run.get(&self.published.table).filter(|last| Some(last.other) > applied_at);
         self.published.times().is_none() && last.is_some_and(|last| last.other.after(UPGRADE_PAUSE) > self.facts.now)
     }
 }

@@ -177,13 +177,13 @@ async fn the_cost_decides_between_state_a_delta_and_a_rebuild() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_table_loses_its_state_once_an_input_expires() {
+async fn a_new_retention_rebuilds_a_table_once() {
     let world = World::new().await;
     world.put(&[event(0, 1), ("u".into(), 48, 1, 1)]).await;
     define(&world, &[("sums", "refresh: incremental", SUMS)]).await;
     world.keep_events_from(BEGIN + 1_000_000_000).await;
+    assert_right(&world, "sums", SUMS, "").await;
     world.put(&[("u".into(), 48, 2, 1)]).await;
-    let run = last(&world, "sums", "state_bytes, path").await;
-    assert!(run.starts_with("0 | whole: rows of raw.events expire"), "{run}");
+    assert_right(&world, "sums", SUMS, "delta").await;
     assert_eq!(world.rows("select * from test.sums").await, ["1 | 2 | 3"]);
 }

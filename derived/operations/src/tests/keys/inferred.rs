@@ -43,9 +43,9 @@ impl World {
 async fn a_table_without_deltas_is_refreshed_by_its_inferred_key_whatever_its_layout() {
     let world = World::new().await;
     world.put(&(0..MIN_DELTA_ROWS as i64 + 5_000).map(|id| event(id % 200, id, 1)).collect::<Vec<_>>()).await;
-    // A standard deviation depends on the order of its rows, so it has no delta plan.
+    // A covariance depends on the order of its rows, so it has no delta plan.
     let grouped = |by: &str| {
-        format!(r#"select count(*) as events, nullif("user", 'u0') as who, stddev(n) > 0.5 as wide from raw.events group by {by}"#)
+        format!(r#"select count(*) as events, nullif("user", 'u0') as who, covar_pop(n, n) > 0.25 as wide from raw.events group by {by}"#)
     };
     let (sql, unkeyed) = (grouped("2"), grouped("2, id % 2"));
     world.deploy(&[file("laid_out", "", &sql), file("plain", "", &unkeyed)]).await;
