@@ -2,6 +2,7 @@
 
 use crate::admission::Admission;
 use crate::dag::DagCache;
+use crate::gate::Gate;
 use crate::queries::RunningQueries;
 use crate::row_codecs::RowCodecs;
 use crate::sql_write::{SqlOutcome, SqlWrite};
@@ -13,6 +14,7 @@ use runner::Runner;
 use serde::Serialize;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio_util::sync::CancellationToken;
 use utoipa::ToSchema;
 
 /// The role of the process that serves a request. A master serves only the control-plane routes.
@@ -55,6 +57,8 @@ pub struct App {
     pub pg_port: Option<u16>,
     /// The executor of the SQL route's writes, which lies above REST. Only a gateway has one.
     pub sql_writer: Option<SqlWriter>,
+    /// The gate that checks each page of a subscription, and the signal that ends all of them.
+    pub(crate) subscriptions: Option<(Arc<Gate>, CancellationToken)>,
 }
 
 impl App {
@@ -74,6 +78,7 @@ impl App {
             query_timeout: None,
             pg_port: None,
             sql_writer: None,
+            subscriptions: None,
         }
     }
 }

@@ -40,7 +40,8 @@ mod telemetry;
 pub mod timeseries;
 
 pub use control_plane::ControlPlane;
+pub use rest::consistency::NOTICE_HEADER;
 pub use rest::late_error::ERROR_KEY_HEADER;
-pub use rest::routes::sql::write::{COMMAND_HEADER, NOTICE_HEADER};
+pub use rest::routes::sql::write::COMMAND_HEADER;
 pub use server::Gateway;
 pub use telemetry::host_name;

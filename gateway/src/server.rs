@@ -121,8 +121,11 @@ impl Gateway {
         let admission = Arc::new(Admission::of(config.write_buffer_bytes));
         let pg_port = config.postgres.address().map(|address| address.port());
         query::lookup::register_metrics();
+        crate::rest::subscription::register_metrics();
         let app = App::new(Role::Gateway, cluster.clone(), requests_sql);
+        let stop = CancellationToken::new();
         let app = Arc::new(App {
+            subscriptions: Some((gate.clone(), stop.clone())),
             runner: runner.clone(),
             admission,
             query_timeout: timeout,
@@ -130,7 +133,6 @@ impl Gateway {
             sql_writer: Some(|app, write| Box::pin(crate::frontend::dml::execute(app, write))),
             ..app
         });
-        let stop = CancellationToken::new();
         let frontend = Frontend::new(app.clone(), gate.clone(), stop.clone());
         let grpc = services(&frontend);
         let routes = crate::rest::guard(router(app.clone()).merge(grpc.clone()), gate.clone(), address, &config.allowed_hosts)?;

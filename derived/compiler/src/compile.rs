@@ -397,6 +397,7 @@ fn timing(d: &Definition) -> Timing {
     let duration = |text: &Option<String>| -> Option<Duration> { parse_duration(text.as_deref()?).ok() };
     Timing {
         eager: d.eager,
+        consistency: d.consistency.unwrap_or_default(),
         min_interval: duration(&d.min_interval),
         repair_interval: duration(&d.repair_interval),
         retries: d.retries.unwrap_or(DEFAULT_RETRIES),

@@ -21,6 +21,7 @@
 //! - `unsupported`: known keys that are rejected.
 
 mod connector;
+mod consistency;
 mod distribution;
 mod expired;
 mod export;
@@ -46,6 +47,7 @@ mod unsupported;
 pub mod yaml;
 
 pub use connector::{ConnectorFile, identifier, parse_sources};
+pub use consistency::Consistency;
 pub use distribution::Distribution;
 pub use expired::Expired;
 pub use export::Export;
@@ -132,6 +134,9 @@ pub struct Definition {
     pub eager: bool,
     /// The minimum time between runs for new data. It applies to incomplete windows and to tables without windows.
     pub min_interval: Option<String>,
+    /// `strict` waits for a paused, failed, scheduled or throttled ancestor. The default, `available`, reads its last version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consistency: Option<Consistency>,
     /// The minimum time between runs that recompute complete windows because of late data. Requires `window`.
     pub repair_interval: Option<String>,
     /// How an `append` table with windows handles late changes to its inputs. Default: `repair`.

@@ -8,24 +8,24 @@
 //! - It was computed before its inputs were complete, and they are complete now.
 //!
 //! A due window runs when each input meets its `need` and no ancestor has a due window that affects it. A failed, paused or
-//! throttled ancestor is not waited for, and the run lists it in [`PlannedRun::mixed_with`]. Neither is an ancestor that is due
-//! again after every run: see [`Progress`].
+//! throttled ancestor is not waited for, and the run lists it in [`PlannedRun::mixed_with`]. Each table sees its inputs
+//! as they are at its own cut.
 //!
 //! - `decider`: caches decisions and re-evaluates only the tables that changed.
 //! - `table`: the decision for one table.
 //! - `inputs`: the completeness and pending work of a table's inputs.
-//! - `frontier`, `runnable`: progress tracking under continuous writes.
+//! - `at_cut`: the inputs of a table at its cut.
+//! - `clock`: the clock and expiry as causes of runs.
 //! - `frozen`: windows whose input rows have expired.
 //! - `stretch`: skips over consecutive windows with the same state.
 //! - `group`: batches windows into runs.
 
+mod at_cut;
 mod clock;
 mod decider;
-mod frontier;
 mod frozen;
 mod group;
 mod inputs;
-mod runnable;
 mod stretch;
 mod table;
 
@@ -37,12 +37,11 @@ use protocol::catalog::Catalog;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub use clock::{REQUEST_PREFIX, TableClock, request_key};
+pub use at_cut::{AtCut, Loads};
+pub use clock::TableClock;
 pub use decider::Decider;
-pub use frontier::{Progress, ProgressInputs};
 pub use frozen::{frozen, frozen_until, why_frozen};
 pub use inputs::watermark;
-pub use runnable::RunnableWindows;
 
 /// Everything a decision depends on.
 #[derive(Clone, Copy, Debug)]
@@ -56,9 +55,8 @@ pub struct Facts<'a> {
     /// The earliest event time of each table that has rows, as a value of its time column: of raw tables, and of
     /// derived ones without windows.
     pub earliest: &'a BTreeMap<TableId, Micros>,
-    /// The [`watermark`] that each raw table had before the version was fixed that runs read now. No more of it counts as complete:
-    /// that version may lack rows which came in time.
-    pub pinned_watermarks: &'a BTreeMap<TableId, Micros>,
+    /// How far the raw tables are complete at the newest cut.
+    pub loads: &'a Loads,
     /// Windows that changes past the cursor reach, by (derived table, input); see [`Artifact::dirty`].
     pub pending: &'a BTreeMap<(TableId, TableId), RangeSet>,
     /// Failed windows of derived tables, until they succeed. Those that have retries left do not wait for a schedule.
@@ -67,8 +65,10 @@ pub struct Facts<'a> {
     pub last_run: &'a BTreeMap<TableId, LastRun>,
     /// Up to when each derived table with a schedule has computed all that was due.
     pub idle: &'a BTreeMap<TableId, Micros>,
-    /// See [`Progress::overtaking`].
-    pub overtaking: &'a BTreeMap<String, RangeSet>,
+    /// What each table reads. One without an entry reads the newest versions.
+    pub cuts: &'a BTreeMap<TableId, AtCut>,
+    /// The masters make no cuts yet. Under a stream, published windows would then wait for ever, so they run mixed.
+    pub lacks_cuts: bool,
     /// Windows of one run at most; at least 1.
     pub max_windows: usize,
 }
@@ -138,7 +138,15 @@ pub struct Decision {
     /// All that is due, run now or not; everything for a table without windows.
     pub due: RangeSet,
     /// Those of them that run now or soon.
-    pub soon: RunnableWindows,
+    pub soon: RangeSet,
+    /// See [`protocol::catalog::cuts::Contents::unsettled`].
+    pub unsettled: RangeSet,
+    /// See [`protocol::catalog::cuts::Contents::stalled`].
+    pub stalled: BTreeMap<String, RangeSet>,
+    /// The decision is not for the newest cut, at which more may be due.
+    pub is_behind: bool,
+    /// It has no cut for which it may run.
+    pub awaits_cut: bool,
     /// Windows that would be due too if an input were complete there. Further on it is: in between it has failed, or waits itself.
     pub blocked: RangeSet,
     /// Of a table with a schedule: windows that ancestors are about to make due, if their runs change anything.
@@ -223,8 +231,6 @@ pub fn pending(artifact: &Artifact, input: &Input, changed: &RangeSet, read_unti
 struct TableState {
     /// Due windows that run now or soon: descendants wait for them.
     unsettled: RangeSet,
-    /// Those of them that a backfill or a changed definition reaches, here or from an ancestor: no reader overtakes these.
-    rebuilt: RangeSet,
     /// Windows that will be computed without anybody's doing: who wants to see a descendant fresh waits for them.
     expected: RangeSet,
     /// Windows that hold stale rows which nobody waits for, by the ancestor (or this table) that is stuck.

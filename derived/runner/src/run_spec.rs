@@ -7,6 +7,7 @@ use common::schema::Table;
 use common::time::Micros;
 use common::version::{RangeSet, VersionMap};
 use derived::artifact::{Artifact, OutputWindow, Query};
+use protocol::catalog::cuts::Cut;
 use protocol::catalog::{DeltaState, TimeCursors};
 use query::Footprint;
 use serde::{Deserialize, Serialize};
@@ -54,6 +55,12 @@ pub struct RunSpec {
     /// The times that a delta reaches. `None` if the table does not follow expiry.
     #[serde(default)]
     pub times: Option<TimeCursors>,
+    /// The cut at which its inputs are pinned.
+    #[serde(default)]
+    pub cut: Option<Cut>,
+    /// Its cut fixes the time at which ages are judged, also for a rebuild.
+    #[serde(default)]
+    pub has_fixed_ages: bool,
     /// It surely reads few rows.
     pub small: bool,
     /// The columns of the inferred key by which the table's rows are stored; empty if there are none. The pipeline fills them in.
@@ -149,6 +156,8 @@ impl RunSpec {
             waited_for: Vec::new(),
             run_time: None,
             times: None,
+            cut: None,
+            has_fixed_ages: false,
             small: true,
             is_dry_run: false,
             attempt: Attempt::default(),

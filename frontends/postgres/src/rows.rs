@@ -8,12 +8,16 @@ use bytes::{BufMut, BytesMut};
 use common::Reason;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::Schema;
-use futures::StreamExt;
+use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt};
 use gateway::frontend::{RequestPermit, ResultStream};
 use pgwire::messages::data::FORMAT_CODE_BINARY;
 use std::sync::Arc;
 
 pub(crate) type Columns = Arc<[Column]>;
+
+/// The number of rows of each batch, and its columns.
+type Batches = BoxStream<'static, Result<(usize, Vec<ArrayRef>)>>;
 
 pub(crate) fn columns_of(schema: &Schema) -> Result<Columns> {
     if schema.fields().len() > MAX_COLUMNS {
@@ -50,20 +54,36 @@ pub(crate) struct Rows {
     batch: Batch,
     /// The rows of the batch that have not been read.
     unread: std::ops::Range<usize>,
-    stream: Option<Box<(ResultStream, RequestPermit)>>,
+    stream: Option<Batches>,
+    /// Its next row may take any time, so those before must not wait in a buffer.
+    pub is_endless: bool,
 }
 
 impl Rows {
-    pub(crate) fn of_stream(columns: Columns, stream: (ResultStream, RequestPermit)) -> Self {
-        Self { columns, batch: Batch::Arrow(Vec::new()), unread: 0..0, stream: Some(Box::new(stream)) }
+    pub(crate) fn of_stream(columns: Columns, (stream, mut permit): (ResultStream, RequestPermit)) -> Self {
+        let batches = stream
+            .map(move |batch| Ok(batch.inspect_err(|error| permit.fail(error))?))
+            .map_ok(|batch| (batch.num_rows(), batch.into_parts().1));
+        Self { columns, batch: Batch::Arrow(Vec::new()), unread: 0..0, stream: Some(batches.boxed()), is_endless: false }
+    }
+
+    pub(crate) fn endless(columns: Columns, batches: BoxStream<'static, Result<Vec<ArrayRef>>>) -> Self {
+        let batches = batches.map_ok(|arrays| (arrays.first().map_or(0, |array| array.len()), arrays));
+        Self { columns, batch: Batch::Arrow(Vec::new()), unread: 0..0, stream: Some(batches.boxed()), is_endless: true }
     }
 
     pub(crate) fn of_arrays(columns: Columns, arrays: &[ArrayRef]) -> Result<Self> {
-        Ok(Self { batch: encoders(&columns, arrays)?, columns, unread: 0..arrays.first().map_or(0, |array| array.len()), stream: None })
+        Ok(Self {
+            batch: encoders(&columns, arrays)?,
+            columns,
+            unread: 0..arrays.first().map_or(0, |array| array.len()),
+            stream: None,
+            is_endless: false,
+        })
     }
 
     pub(crate) fn of_catalog(columns: Columns, rows: Vec<Vec<pg_catalog::Value>>) -> Self {
-        Self { columns, unread: 0..rows.len(), batch: Batch::Catalog(rows), stream: None }
+        Self { columns, unread: 0..rows.len(), batch: Batch::Catalog(rows), stream: None, is_endless: false }
     }
 
     pub(crate) fn is_exhausted(&self) -> bool {
@@ -79,9 +99,9 @@ impl Rows {
     pub(crate) async fn next(&mut self) -> Result<Option<usize>> {
         while self.unread.is_empty() {
             self.batch = Batch::Arrow(Vec::new());
-            let Some((stream, permit)) = self.stream.as_deref_mut() else { break };
-            match stream.next().await.transpose().inspect_err(|error| permit.fail(error))? {
-                Some(batch) => (self.batch, self.unread) = (encoders(&self.columns, batch.columns())?, 0..batch.num_rows()),
+            let Some(stream) = &mut self.stream else { break };
+            match stream.try_next().await? {
+                Some((rows, arrays)) => (self.batch, self.unread) = (encoders(&self.columns, &arrays)?, 0..rows),
                 None => self.stream = None,
             }
         }

@@ -36,6 +36,7 @@ pub(crate) enum Engine {
     Catalog(Arc<pg_catalog::Statement>),
     /// It is replaced when its table or a setting changes. Only the session takes the lock.
     Lookup(Mutex<Arc<Lookup>>),
+    Subscription(Box<crate::syntax::Subscribe>),
 }
 
 /// A key lookup, with the settings under which it was prepared.

@@ -23,6 +23,8 @@ pub(crate) struct Transaction {
     pub writes: sql_dml::Transaction,
     /// Present from the first query of a block that reads one version of each table.
     pub pins: Option<Pins>,
+    /// The pinned tables that are not at the cut of the others.
+    pub missed: Vec<common::ids::TableId>,
     pub savepoints: Vec<Savepoint>,
 }
 

@@ -4,6 +4,7 @@ use super::handle::Frontend;
 use crate::gate::{Credential, Gate};
 use crate::metrics::Endpoint;
 use crate::observe::Exchange;
+use crate::rest::subscription::{Interest, Subscription};
 use access_policy::Principal;
 use auth::Permit;
 use axum::http::{Method, StatusCode};
@@ -74,6 +75,19 @@ impl Client {
     #[must_use]
     pub fn peer(&self) -> IpAddr {
         self.credential.address
+    }
+
+    /// Opens a subscription. The permit must outlive it.
+    ///
+    /// # Errors
+    /// As [`Self::guard`], and those of a read of the feed.
+    pub async fn subscribe(&self, frontend: &Frontend, interest: Interest) -> Result<(Subscription, RequestPermit)> {
+        let open = async {
+            let table = interest.table.clone();
+            let subscription = Subscription::open(frontend.app().clone(), self.credential.clone(), interest).await?;
+            crate::gate::use_tables([table.as_str()]).map(|()| subscription)
+        };
+        self.guard(Action::Query, Box::pin(open)).await
     }
 
     /// Runs `work` in a request context. The token is checked each time, so revocation and expiry reach open sessions.

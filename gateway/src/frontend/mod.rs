@@ -27,6 +27,7 @@ pub use crate::gate::{admin_action, audit_object, audit_read, principal, use_tab
 pub use crate::grpc;
 pub use crate::queries::{Protocol, is_cancellation};
 pub use crate::rest::authorized;
+pub use crate::rest::subscription::{DEFAULT_PAGE_ROWS, Interest, Page, Subscription};
 pub use client::{Action, Client, RequestPermit};
 
 pub use handle::Frontend;

@@ -35,6 +35,7 @@ fn route<F: Future<Output = Result<Body>> + Send + 'static>(handler: fn(Arc<Sql>
         if let Some(level) = call.as_ref().ok().and_then(|call| call.options.postgres.as_ref()?.read_level.clone()) {
             sql = sql.relaxed(level);
         }
+        let sql = sql.at_cut(call.as_ref().ok().and_then(|call| Some(call.options.postgres.as_ref()?.cut.clone())).unwrap_or_default());
         match async { handler(sql.clone(), call?).await }.await {
             Ok(body) => Response::new(body),
             Err(e) => {

@@ -24,6 +24,12 @@ impl Credential {
     pub fn new(token: Option<&str>, address: IpAddr) -> Self {
         Self { header: token.and_then(credentials::bearer), address }
     }
+
+    /// That of an HTTP request with this `Authorization` header.
+    pub fn of_header(mut header: Option<HeaderValue>, address: IpAddr) -> Self {
+        header.iter_mut().for_each(|header| header.set_sensitive(true));
+        Self { header, address }
+    }
 }
 
 impl Gate {
@@ -59,12 +65,37 @@ impl Gate {
         let route = Route::direct(Rule::Handler, action, Some(credential.address));
         let directory = self.authenticator.directory(&self.cluster.catalog());
         let identity = self.authenticate(&route, &directory, credential.header.as_ref()).await?;
-        let context = self.admit(&route, &identity, &directory)?;
+        self.audited(&route, &identity, self.admit(&route, &identity, &directory)?, work).await
+    }
+
+    /// As [`Self::guard`], for a later step of a stream that holds its permits.
+    ///
+    /// # Errors
+    /// `Unauthenticated` if the token has expired or was revoked, and those of `work`.
+    pub async fn resume<T>(self: &Arc<Self>, action: &str, credential: &Credential, work: impl Future<Output = Result<T>>) -> Result<T> {
+        self.check_serves_rows()?;
+        if !self.is_enforced() {
+            return work.await;
+        }
+        let route = Route::direct(Rule::Handler, action, Some(credential.address));
+        let directory = self.authenticator.directory(&self.cluster.catalog());
+        let identity = self.authenticate(&route, &directory, credential.header.as_ref()).await?;
+        let context = Context::new(Source::Client { gate: self.clone(), identity: identity.clone(), directory });
+        Ok(self.audited(&route, &identity, context, work).await?.0)
+    }
+
+    async fn audited<T>(
+        &self,
+        route: &Route<'_>,
+        identity: &Identity,
+        context: Arc<Context>,
+        work: impl Future<Output = Result<T>>,
+    ) -> Result<(T, Vec<Permit>)> {
         let outcome = context.clone().scope(work).await;
         let (Usage { reads, object, permits, .. }, status) = (context.take_usage(), status_of(&outcome));
-        self.audit_outcome(&route, &identity, None, object, status);
+        self.audit_outcome(route, identity, None, object, status);
         if !reads.is_empty() {
-            Box::pin(self.audit_reads(route.event(Kind::Read, Some(&identity), Some(status)), reads)).await?;
+            Box::pin(self.audit_reads(route.event(Kind::Read, Some(identity), Some(status)), reads)).await?;
         }
         Ok((outcome?, permits))
     }

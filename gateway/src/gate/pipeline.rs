@@ -26,8 +26,8 @@ const READ_AUDIT_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_RELAYED_BYTES: usize = 32 << 10;
 const RELAYED_BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// This call lasts indefinitely, so its handler keeps the credential for [`Gate::reauthenticate`].
-const CHANGE_STREAM: &str = "/google.bigtable.v2.Bigtable/ReadChangeStream";
+/// The routes whose handlers keep the token, to check it again while their stream is open.
+const STREAMS: [&str; 2] = ["/google.bigtable.v2.Bigtable/ReadChangeStream", "/v1/tables/{table}/feed"];
 
 impl Gate {
     /// Serves a request that has matched the route `template`. Only the handler of a change stream sees the credential.
@@ -52,7 +52,11 @@ impl Gate {
             return Box::pin(relay_login(relay, request)).await;
         }
         let headers = request.headers_mut();
-        let header = if template == Some(CHANGE_STREAM) { headers.get(AUTHORIZATION).cloned() } else { headers.remove(AUTHORIZATION) };
+        let header = if template.is_some_and(|route| STREAMS.contains(&route)) {
+            headers.get(AUTHORIZATION).cloned()
+        } else {
+            headers.remove(AUTHORIZATION)
+        };
         let header = if route.rule == Some(Rule::Series) { credentials::of_series_client(template, header, request.uri()) } else { header };
         if needs_no_principal(route.rule, header.as_ref()) {
             return self.finish_public(route.rule, header.as_ref(), handler(request).await);

@@ -1,4 +1,4 @@
-//! Read consistency: middleware for the headers `stele-max-staleness` and `stele-version-token`.
+//! Read consistency: middleware for the headers `stele-max-staleness`, `stele-version-token`, `stele-cut` and `stele-min-cut`.
 //!
 //! Only the handlers that call [`reader`] use the level. All others, and so all writes, read from owners.
 
@@ -9,8 +9,8 @@ use axum::RequestExt;
 use axum::extract::{Path, Request, State};
 use axum::http::{HeaderMap, HeaderValue};
 use axum::middleware::Next;
-use axum::response::Response;
-use cluster_client::{ReadLevel, VersionToken};
+use axum::response::{IntoResponse, Response};
+use cluster_client::{CutLevel, CutOptions, CutRead, ReadLevel, VersionToken, read_warning};
 use common::schema::Table;
 use common::time::parse_duration;
 use common::{Error, Result};
@@ -24,7 +24,17 @@ pub const VERSION_TOKEN_HEADER: &str = "stele-version-token";
 /// In the response of a replica: an upper bound on its staleness, in seconds.
 const STALENESS_HEADER: &str = "stele-staleness";
 
+/// In a request, the level of its cut. In a response, the cut at which it was read.
+pub const CUT_HEADER: &str = "stele-cut";
+/// A read takes this cut or a later one.
+pub const MIN_CUT_HEADER: &str = "stele-min-cut";
+/// The response header with one notice or warning, in percent encoding.
+pub const NOTICE_HEADER: &str = "stele-notice";
+/// The most warnings of one read. Proxies limit the size of a response's headers.
+const MAX_WARNINGS: usize = 8;
+
 tokio::task_local! {
+    static CUT: CutOptions;
     static READER: Arc<App>;
 }
 
@@ -37,11 +47,47 @@ pub fn reader(app: &Arc<App>) -> Arc<App> {
     READER.try_with(Arc::clone).unwrap_or_else(|_| app.clone())
 }
 
+/// What the current request asks of its cut.
+pub fn cut_options() -> CutOptions {
+    CUT.try_with(Clone::clone).unwrap_or_default()
+}
+
+/// The versions at which the current request reads these distinct tables.
+pub async fn read_cut(app: &App, tables: &[Arc<Table>]) -> Result<CutRead> {
+    let (options, caller) = (cut_options(), authorized::caller(app));
+    match tables {
+        [table] if !options.is_binding() => Ok(newest(app, table, &|name| caller.sees(name))),
+        _ => Box::pin(app.cluster.read_cut(tables, &|_| false, &options, &|name| caller.sees(name))).await,
+    }
+}
+
+/// A read of one table at its newest version.
+pub fn newest(app: &App, table: &Table, sees: &(dyn Fn(&str) -> bool + Sync)) -> CutRead {
+    CutRead { warnings: Vec::from_iter(read_warning(&app.cluster.catalog(), table, sees)), ..CutRead::default() }
+}
+
+/// A response with the cut and the warnings of its read.
+pub fn with_cut(response: impl IntoResponse, read: &CutRead) -> Response {
+    let mut response = response.into_response();
+    read.cut.into_iter().for_each(|cut| set_header(&mut response, CUT_HEADER, cut.to_string()));
+    for warning in read.warnings.iter().take(MAX_WARNINGS).filter_map(|warning| HeaderValue::try_from(warning).ok()) {
+        response.headers_mut().append(NOTICE_HEADER, warning);
+    }
+    response
+}
+
 /// Runs a request at its level, and adds the response headers.
-pub async fn apply(State(app): State<Arc<App>>, mut request: Request, next: Next) -> Result<Response, ApiError> {
+pub async fn apply(State(app): State<Arc<App>>, request: Request, next: Next) -> Result<Response, ApiError> {
+    let level = header(request.headers(), CUT_HEADER, CutLevel::parse, "write recent, strict or fresh")?.unwrap_or_default();
+    let min_cut =
+        header(request.headers(), MIN_CUT_HEADER, |text| text.parse().ok(), "pass the stele-cut of a response")?.unwrap_or_default();
+    CUT.scope(CutOptions { level, min_cut, ..CutOptions::default() }, with_token(app, request, next)).await
+}
+
+async fn with_token(app: Arc<App>, mut request: Request, next: Next) -> Result<Response, ApiError> {
     let max_staleness = header(request.headers(), MAX_STALENESS_HEADER, parse_staleness, "write a time of up to 1h, such as 10s or 500ms")?;
     let token = header(request.headers(), VERSION_TOKEN_HEADER, VersionToken::parse, "pass the token of a write unchanged, or new")?;
-    let level = ReadLevel::of(max_staleness, token.clone());
+    let level = ReadLevel::of(max_staleness, token.clone()).filter(|_| !cut_options().is_binding());
     let Some(mut token) = token else { return Ok(run_at(&app, level, request, next).await) };
     let name = if durability::writes_rows(&request) { request.extract_parts::<Path<String>>().await.ok().map(|path| path.0) } else { None };
     // The name may pass to another table during the request.

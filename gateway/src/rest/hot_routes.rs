@@ -4,7 +4,7 @@
 //! same handlers. Both ways lead through the access gate, unless the connection has the gate's decision on a read by key.
 
 use super::author::{COMMIT_HEADER, MESSAGE_HEADER, USER_HEADER};
-use super::consistency::{MAX_STALENESS_HEADER, VERSION_TOKEN_HEADER};
+use super::consistency::{CUT_HEADER, MAX_STALENESS_HEADER, MIN_CUT_HEADER, VERSION_TOKEN_HEADER};
 use super::deadline::TIMEOUT_HEADER;
 use super::durability::DURABILITY_HEADER;
 use super::origin::Policy;
@@ -32,7 +32,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tower::ServiceExt;
 
 /// Headers that middleware acts on.
-const MIDDLEWARE_HEADERS: [&str; 8] = [
+const MIDDLEWARE_HEADERS: [&str; 10] = [
+    CUT_HEADER,
+    MIN_CUT_HEADER,
     TIMEOUT_HEADER,
     MAX_STALENESS_HEADER,
     VERSION_TOKEN_HEADER,

@@ -97,6 +97,7 @@ async fn answer_sql(app: &Arc<App>, request: Request, registration: &Registratio
     }
     let answer = async {
         if let Some(query) = &query
+            && !consistency::cut_options().is_binding()
             && let Some(response) = sql::look_up(&consistency::reader(app), &head.headers, query, timeout.or(app.query_timeout)).await?
         {
             return Ok(response);

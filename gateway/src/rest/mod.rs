@@ -13,12 +13,13 @@
 //! - `row_query` parses the parameters of row reads, and `page` encodes page tokens.
 //! - `encode` formats Arrow results as JSON and CSV. `late_error` reports a failure after the first rows.
 //! - `authorized` applies the access policy to the tables that handlers read.
+//! - `subscription` follows a change feed for a client that stays connected.
 //! - `system_rows` reads system tables without SQL.
 //! - `problem` builds error responses, and `openapi` documents them.
 
 mod author;
 pub mod authorized;
-mod consistency;
+pub(crate) mod consistency;
 mod deadline;
 mod durability;
 mod encode;
@@ -40,6 +41,7 @@ pub(crate) mod routes;
 mod row_query;
 #[cfg(test)]
 mod row_query_tests;
+pub(crate) mod subscription;
 mod system_rows;
 
 pub use crate::app::{App, Role};
@@ -69,7 +71,8 @@ use utoipa_swagger_ui::SwaggerUi;
         `stele-timeout: 2.5` sets a deadline in seconds, after which the request fails with 504. With `stele-durability: store`, \
         a row write or a DML statement is answered only once it is in the object store. With `stele-max-staleness: 10s`, a read replica \
         may answer a row read or a query. A write with `stele-version-token: new` returns a token in that header, and a read with \
-        the token sees the write.\n\n\
+        the token sees the write. With `stele-cut: fresh`, a read of derived tables waits until they have all earlier writes. \
+        Warnings about incomplete or stopped tables come in `stele-notice`.\n\n\
         The headers `stele-user`, `stele-message` and `stele-commit` give the author, reason and source version of a change to tables \
         or definitions. `system.changes` records them.\n\n\
         If authentication is on, every route except the health probes and the login relay needs `Authorization: Bearer TOKEN`. The \

@@ -12,7 +12,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 /// Reads and deletes on these routes name key parts as parameters. Their handlers check them against the table's schema.
-const KEYED_ROUTES: [&str; 2] = ["/v1/tables/{table}/row", "/v1/tables/{table}/rows"];
+const KEYED_ROUTES: [&str; 3] = ["/v1/tables/{table}/feed", "/v1/tables/{table}/row", "/v1/tables/{table}/rows"];
 
 /// Middleware whose state is the OpenAPI document. A parameter may be repeated if it is declared as an array.
 pub async fn validate(State(api): State<Arc<Value>>, route: MatchedPath, request: Request, next: Next) -> Response {

@@ -70,7 +70,7 @@ use common::schema::{Table, TableKind};
 use common::time::SharedClock;
 use common::version::VersionMap;
 use common::{Error, Result};
-pub use consistency::{ReadLevel, VersionToken, WriteMark};
+pub use consistency::{CutLevel, CutOptions, CutRead, ReadLevel, VersionToken, WriteMark, incomplete, read_warning};
 pub use corruption::is_corruption;
 use futures::stream::BoxStream;
 use hedge::Hedge;
@@ -131,6 +131,8 @@ pub struct Connection {
     hedge: Hedge,
     links: readiness::LinkState,
     last_refresh: LastRefresh,
+    /// When a read last asked for a hold without waiting for it. Held only to compare and set the time.
+    last_hold: parking_lot::Mutex<Option<tokio::time::Instant>>,
     clock: SharedClock,
     traffic: Traffic,
     written: consistency::WrittenSeqs,
@@ -251,6 +253,7 @@ impl Cluster {
             hedge: Hedge::new(None),
             written: Default::default(),
             last_refresh: LastRefresh::default(),
+            last_hold: parking_lot::Mutex::default(),
             links: readiness::LinkState::default(),
             clock: env.clock.clone(),
             traffic: Traffic::default(),

@@ -10,6 +10,7 @@
 //! - [`StageWorker`]: a process that executes query stages. The list of them is soft state of the leader.
 //! - [`Record`]: an entry of the replicated key-value store for tokens, policies and erasures.
 //! - [`backups`]: the records of cluster backups.
+//! - [`cuts`]: the moments at which derived tables are computed and read together.
 //! - [`ddl`]: the records of schemas, sequences and declaring files.
 //! - [`erasure`]: the records of erasures that several roles read.
 //! - [`feed_holds`]: the records that keep history for change feeds.
@@ -23,6 +24,7 @@
 pub mod backups;
 mod changes;
 mod cost;
+pub mod cuts;
 pub mod ddl;
 mod delta_state;
 pub mod erasure;
@@ -90,6 +92,8 @@ pub struct Catalog {
     pub definitions_version: u64,
     /// Where each derived table stands.
     pub published: OrdMap<TableId, Arc<RefreshState>>,
+    /// The versions that tables have at recent cuts.
+    pub cuts: cuts::Cuts,
     /// Watermarks set by loaders.
     pub watermarks: OrdMap<TableId, Micros>,
     /// Raw tables with an open bulk ingest.

@@ -313,7 +313,15 @@ fn a_claim_expires_when_nobody_keeps_it_and_a_new_leader_waits_anew() {
     for (short_ttl, ttl) in [(true, SHORT_CLAIM_TTL), (false, CLAIM_TTL)] {
         let mut leader = Leader::new();
         let table = define(&mut leader);
-        let claim = Command::Claim { table, fingerprint: "f".into(), windows: RangeSet::all(), whole: true, runner: "r".into(), short_ttl };
+        let claim = Command::Claim {
+            table,
+            fingerprint: "f".into(),
+            windows: RangeSet::all(),
+            whole: true,
+            runner: "r".into(),
+            short_ttl,
+            cut: None,
+        };
         let Reply::Claimed { claim, .. } = leader.command(claim) else { panic!() };
         leader.pass(ttl);
         leader.soft_state.keep_claim(claim, leader.now());
@@ -333,8 +341,15 @@ fn a_claim_expires_when_nobody_keeps_it_and_a_new_leader_waits_anew() {
 fn runs_are_forgotten_once_all_tablets_have_applied_or_dropped_them() {
     let (mut leader, server) = serving();
     let table = define(&mut leader);
-    let claim =
-        || Command::Claim { table, fingerprint: "f".into(), windows: RangeSet::all(), whole: true, runner: "r".into(), short_ttl: false };
+    let claim = || Command::Claim {
+        table,
+        fingerprint: "f".into(),
+        windows: RangeSet::all(),
+        whole: true,
+        runner: "r".into(),
+        short_ttl: false,
+        cut: None,
+    };
     let Reply::Claimed { claim: first, .. } = leader.command(claim()) else { panic!() };
     let publish = protocol::rpc::master::Publish {
         claim: first,

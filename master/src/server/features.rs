@@ -32,6 +32,7 @@ pub(super) enum Feature {
     Scrubs,
     /// Reads that judge ages at an earlier time.
     AgedReads,
+    Cuts,
 }
 
 impl Feature {
@@ -47,6 +48,7 @@ impl Feature {
             Self::TableSettings => (6, |report| report.keeps_history),
             Self::Scrubs => (6, |report| report.scrubs),
             Self::AgedReads => (6, |report| report.holds_ages),
+            Self::Cuts => (7, |_| true),
         }
     }
 

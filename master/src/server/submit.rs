@@ -69,6 +69,8 @@ pub(super) async fn submit(node: &Arc<Node>, command: Command) -> Result<Reply> 
             node.check_leads()?;
             Ok(done(node))
         }
+        // The leader has nothing to plan after a cut.
+        command if matches!(command.plain(), Command::Cuts(_)) => Ok(node.propose(Operation::Command(AsJson(command))).await?.1),
         command => commit(node, command).await,
     }
 }
@@ -100,7 +102,7 @@ async fn commit(node: &Node, mut command: Command) -> Result<Reply> {
         opening::wait(node, procedure).await?;
     }
     let is_progress = |write: &RecordWrite| {
-        [PROGRESS, series_records::PREFIX, table_state::PREFIX, ClusterState::TEST_RESULTS_PREFIX]
+        [PROGRESS, series_records::PREFIX, table_state::PREFIX, table_state::REQUEST_PREFIX, ClusterState::TEST_RESULTS_PREFIX]
             .iter()
             .any(|prefix| write.key.starts_with(prefix))
     };

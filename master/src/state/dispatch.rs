@@ -2,7 +2,9 @@
 //!
 //! The state's version grows only if the entry changed something.
 
-use super::derived::{change_log, claims, commands, definitions, environments, expired_inputs, publishing, resync, retirement, seeds};
+use super::derived::{
+    change_log, claims, commands, cuts, definitions, environments, expired_inputs, publishing, resync, retirement, seeds,
+};
 use super::tables::{
     alerts, ddl, indexes, maintenance, managed_backups, quarantine, retention, snapshots, subjects, system, table_procedures, watermarks,
 };
@@ -56,6 +58,7 @@ pub fn apply(state: &mut ClusterState, entry: &Entry) -> Result<Reply> {
     backups::follow(state, &mut next, entry.at)?;
     backups::collect_imports(state, &mut next);
     indexes::follow(state, &mut next, entry.at);
+    cuts::follow(state, &mut next, entry);
     if next != *state {
         next.version += 1;
         *state = next;
@@ -91,7 +94,7 @@ fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Resul
         Command::PauseDerived { name, paused } => commands::pause(state, name, *paused).map(|()| done()),
         Command::MarkDirty { name, windows } => commands::mark_dirty(state, name, windows).map(|()| done()),
         Command::OrderRuns { name, order } => commands::order(state, name, order, at).map(|()| done()),
-        Command::Claim { table, fingerprint, windows, whole, runner, short_ttl } => claims::claim(
+        Command::Claim { table, fingerprint, windows, whole, runner, short_ttl, .. } => claims::claim(
             state,
             &claims::ClaimRequest { table: *table, fingerprint, windows, whole: *whole, runner, short_ttl: *short_ttl },
             at,
@@ -100,6 +103,10 @@ fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Resul
         Command::Abandon { claim, record } => claims::abandon(state, *claim, record.as_deref(), at).map(|()| done()),
         Command::MoveCursors { table, fingerprint, inputs, version } => {
             publishing::move_cursors(state, *table, fingerprint, inputs, *version).map(|()| done())
+        }
+        Command::Cuts(proposal) => {
+            cuts::propose(state, proposal, at);
+            Ok(done())
         }
         Command::CatchUp { tables } => {
             publishing::catch_up(state, tables);

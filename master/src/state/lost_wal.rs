@@ -14,6 +14,7 @@ use common::ids::{Epoch, Incarnation, ServerId, TableId, TabletId};
 use common::time::Micros;
 use common::{Error, Result};
 use protocol::catalog::RecordWrite;
+use protocol::catalog::cuts::Cuts;
 use protocol::config::LogKind;
 use protocol::connectors::captured::Versions;
 use protocol::connectors::{ConnectorId, Control};
@@ -88,6 +89,7 @@ pub(crate) fn abandoned(state: &mut ClusterState, id: TabletId, epoch: Epoch, ha
     }
     state.change_tablet(id, |tablet| tablet.manifest_epoch = Some(epoch));
     history::fork_table(state, table, at);
+    state.cuts = Cuts::default();
     if let Some(derived) = state.derived.get_mut(&table) {
         derived.forced = derived.forced.union(&derived.windows);
         derived.resumed += 1;

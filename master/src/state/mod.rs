@@ -64,6 +64,7 @@ use common::{Error, Result};
 use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, Vector};
 use model::ids::Ids;
+use protocol::catalog::cuts::Cuts;
 use protocol::catalog::{Alert, AlertKind, ChangeRecord, Notice, Record, RunRecord};
 use protocol::rpc::master::Schedule;
 use serde::{Deserialize, Serialize};
@@ -155,6 +156,9 @@ pub struct ClusterState {
     /// The old versions that tablets keep for cluster backups.
     #[serde(default, skip_serializing_if = "BackupHolds::is_empty")]
     pub backup_holds: BackupHolds,
+    /// The versions that tables have at recent cuts. Runners make them anew if they are lost.
+    #[serde(default, skip_serializing_if = "Cuts::is_empty")]
+    pub cuts: Cuts,
 }
 
 /// Takes out of a map what is not to be kept; a map that keeps everything goes on sharing all of it.

@@ -14,6 +14,7 @@ use super::{ClusterState, Step, TableStep, WalRef};
 use common::ids::{Epoch, Incarnation, ProcedureId, RunId, ServerId, TableId, TabletId};
 use common::objects::{Referrer, SstableName};
 use common::time::Micros;
+use protocol::catalog::cuts::Cuts;
 use protocol::config::LogKind;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -66,6 +67,7 @@ pub fn restore(state: &mut ClusterState, found: &StoreInventory, at: Micros) -> 
     state.version += RESTORE_GAP;
     state.ids.skip(found_ids(state, found), RESTORE_GAP);
     history::fork_cluster(state, at);
+    state.cuts = Cuts::default();
     end_incarnations(state, found);
     end_claims(state, found, at);
     settle_procedures(state, found, at);

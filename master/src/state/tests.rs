@@ -81,7 +81,7 @@ impl Cluster {
 
     fn claim(&mut self, table: TableId, windows: RangeSet) -> Result<(ClaimId, RunId, Seq)> {
         let fingerprint = self.state.definitions.values().find(|d| d.table == table).unwrap().fingerprint.clone();
-        let claim = Command::Claim { table, fingerprint, windows, whole: false, runner: "r".into(), short_ttl: false };
+        let claim = Command::Claim { table, fingerprint, windows, whole: false, runner: "r".into(), short_ttl: false, cut: None };
         match self.command(claim)? {
             Reply::Claimed { claim, run, base } => Ok((claim, run, base)),
             other => panic!("{other:?}"),

@@ -3,6 +3,7 @@
 
 use super::ClusterState;
 use common::ids::TableId;
+use protocol::catalog::cuts::{Cuts, OPEN, Track};
 use protocol::catalog::table_state;
 use protocol::environment;
 use std::collections::BTreeSet;
@@ -29,6 +30,7 @@ pub fn upstream_state(state: &ClusterState, name: &str) -> ClusterState {
     wanted.extend(indexes);
     let is_wanted = |id: &TableId| wanted.contains(id);
     let keys = wanted.iter().filter_map(|id| state.captured_keys(*id)).flatten().chain(wanted.iter().map(|id| table_state::key(*id)));
+    let keys = keys.chain(wanted.iter().map(|id| table_state::request_key(*id)));
     let keys = keys.chain(wanted.iter().map(|id| format!("{}{}", ClusterState::TEST_RESULTS_PREFIX, id.0)));
     ClusterState {
         version: state.version,
@@ -42,8 +44,16 @@ pub fn upstream_state(state: &ClusterState, name: &str) -> ClusterState {
         watermarks: state.watermarks.iter().filter(|(id, _)| is_wanted(id)).map(|(id, at)| (*id, *at)).collect(),
         ingesting: state.ingesting.iter().filter(|id| is_wanted(id)).copied().collect(),
         records: keys.filter_map(|key| state.records.get(&key).map(|record| (key, record.clone()))).collect(),
+        cuts: upstream_cuts(&state.cuts, &wanted),
         ..ClusterState::default()
     }
+}
+
+fn upstream_cuts(cuts: &Cuts, tables: &BTreeSet<TableId>) -> Cuts {
+    let nodes = tables.iter().filter_map(|id| cuts.nodes.get(id));
+    let tracks: BTreeSet<Track> = nodes.clone().flat_map(|node| node.tracks().chain([Track::Rows(node.table)])).collect();
+    let spans = tracks.into_iter().flat_map(|track| cuts.history(track, OPEN)).map(|span| ((span.track, span.from), span.clone()));
+    Cuts { list: cuts.list.clone(), nodes: nodes.map(|node| (node.table, node.clone())).collect(), spans: spans.collect() }
 }
 
 /// The tables that the `references` tests of a definition name. They are no inputs, so only its document has them.

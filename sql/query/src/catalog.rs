@@ -74,7 +74,13 @@ impl Datasets {
 
     /// The names of the tables that the caller may read.
     fn names(&self) -> impl Iterator<Item = &str> {
-        self.catalog.tables.by_name().filter(|table| self.caller.may_read(table)).map(|table| table.name.as_str())
+        // A retired view cannot be planned, which listings such as `information_schema.tables` do.
+        let is_retired_view = |table: &Table| table.spec.is_view() && self.catalog.definition(&table.name).is_none();
+        self.catalog
+            .tables
+            .by_name()
+            .filter(move |table| self.caller.may_read(table) && !is_retired_view(table))
+            .map(|table| table.name.as_str())
     }
 
     /// A table or a view under the caller's access policy. SQL reaches stored rows only through this function.
@@ -83,6 +89,7 @@ impl Datasets {
         let guard = access.map(|access| ScanGuard { access, log: self.log.clone() });
         if !table.spec.is_view() {
             self.versions.time().map_or(Ok(()), |time| self.caller.check_as_of(table, time))?;
+            self.versions.name(table);
             return self.stored(TabletTable::new(table.clone(), self.versions.clone(), guard));
         }
         let view = self.views.plan(table, &self.catalog, Arc::new(self.clone())).await?;

@@ -21,7 +21,7 @@ use crate::plan_cache::{Parameter, PlanCache, Resolved, compared_parameters, tab
 use crate::planner::Optimized;
 use crate::process::threads_for;
 use crate::stored_view::ViewPlanner;
-use crate::versions::Versions;
+use crate::versions::{StatementCut, Versions};
 use crate::{distributed, fast_path, functions, planner, spill, wide};
 use access_policy::Principal;
 use cluster_client::Cluster;
@@ -140,6 +140,7 @@ pub struct Sql {
     /// The rights of its sessions.
     caller: Caller,
     log: ReadLog,
+    pub(super) cut: Option<Arc<StatementCut>>,
 }
 
 impl Sql {
@@ -175,7 +176,7 @@ impl Sql {
     fn with_workers(cluster: Arc<Cluster>, template: Arc<SessionTemplate>, workers: Option<Arc<QueryWorkers>>) -> Arc<Self> {
         let (distribution, authorizer) = (Mutex::new(Tasks::from_env()), Arc::new(Authorizer::new(session_without_tables)));
         let (compiler, plans, caller, log) = Default::default();
-        Arc::new(Self { cluster, template, compiler, workers, distribution, authorizer, plans, caller, log })
+        Arc::new(Self { cluster, template, compiler, workers, distribution, authorizer, plans, caller, log, cut: None })
     }
 
     /// The current rights of a principal. `None` stands for a cluster without authentication.
@@ -187,17 +188,17 @@ impl Sql {
     /// The engine for one request. Its sessions see only what `caller` may read, and it has its own [`Self::log`].
     #[must_use]
     pub fn with_caller(&self, caller: Caller) -> Arc<Self> {
-        self.for_request(self.cluster.clone(), self.distribution(), caller)
+        Arc::new(self.for_request(self.cluster.clone(), self.distribution(), caller))
     }
 
     /// The engine for one request that may read replicas. Its plans are not distributed, because stage workers read from owners.
     #[must_use]
     pub fn relaxed(&self, level: cluster_client::ReadLevel) -> Arc<Self> {
-        self.for_request(self.cluster.relaxed(level), Tasks::Local, self.caller.clone())
+        Arc::new(self.for_request(self.cluster.relaxed(level), Tasks::Local, self.caller.clone()))
     }
 
-    fn for_request(&self, cluster: Arc<Cluster>, tasks: Tasks, caller: Caller) -> Arc<Self> {
-        Arc::new(Self {
+    fn for_request(&self, cluster: Arc<Cluster>, tasks: Tasks, caller: Caller) -> Self {
+        Self {
             cluster,
             template: self.template.clone(),
             compiler: self.compiler.clone(),
@@ -207,7 +208,8 @@ impl Sql {
             plans: self.plans.clone(),
             caller,
             log: ReadLog::default(),
-        })
+            cut: None,
+        }
     }
 
     /// The rights of its sessions.

@@ -1,16 +1,18 @@
 //! Snapshot reads for a session: every scan of a table in one session reads the same version of that table.
 
-use cluster_client::Cluster;
+use crate::authorization::Caller;
+use cluster_client::{Cluster, CutOptions, CutRead};
 use common::Error;
 use common::ids::{Seq, TableId};
 use common::schema::{Table, TableKind};
 use common::time::Micros;
 use common::version::VersionMap;
+use futures::FutureExt;
 use parking_lot::Mutex;
 use protocol::catalog::{Catalog, Tablet};
 use protocol::connectors::captured;
 use protocol::rpc::tablet::StatusResponse;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::OnceCell;
@@ -21,11 +23,33 @@ const COPY_WAIT: Duration = Duration::from_secs(15);
 /// The tablets of a table in key order, each with its row count and size.
 pub(super) type TabletSizes = Arc<Vec<(Tablet, StatusResponse)>>;
 
+/// The cut of a client's statement. It is found when the first table is read, and planning has named all of them by then.
+#[derive(Debug)]
+pub(super) struct StatementCut {
+    options: CutOptions,
+    caller: Caller,
+    /// Held only to add or copy tables.
+    named: Mutex<BTreeMap<TableId, Arc<Table>>>,
+    found: OnceCell<Result<CutRead, Error>>,
+}
+
+impl StatementCut {
+    pub(super) fn new(options: CutOptions, caller: Caller) -> Self {
+        Self { options, caller, named: Mutex::default(), found: OnceCell::new() }
+    }
+
+    pub(super) fn found(&self) -> Option<&CutRead> {
+        self.found.get()?.as_ref().ok()
+    }
+}
+
 /// The version of each table that a session reads: given, or taken at its first use and kept.
 #[derive(Debug)]
 pub(super) struct Versions {
     cluster: Arc<Cluster>,
     pins: HashMap<TableId, VersionMap>,
+    /// Without it, each table is read at its newest version.
+    cut: Option<Arc<StatementCut>>,
     /// The time of `FOR SYSTEM_TIME AS OF`.
     time: Option<Micros>,
     /// See [`cluster_client::TabletScan::aged_at`].
@@ -45,6 +69,7 @@ impl Versions {
         Self {
             cluster,
             pins,
+            cut: None,
             time: None,
             aged_at: None,
             catalog: OnceLock::new(),
@@ -57,6 +82,26 @@ impl Versions {
     /// The versions at an earlier time.
     pub(super) fn as_of(&self, time: Micros) -> Self {
         Self { time: Some(time), ..Self::new(self.cluster.clone(), HashMap::new()) }
+    }
+
+    pub(super) fn at_cut(self, cut: Option<Arc<StatementCut>>) -> Self {
+        Self { cut, ..self }
+    }
+
+    /// Notes that the statement names a stored table.
+    pub(super) fn name(&self, table: &Arc<Table>) {
+        if let Some(cut) = &self.cut {
+            cut.named.lock().insert(table.id, table.clone());
+        }
+    }
+
+    async fn version_at_cut(&self, table: TableId) -> Result<Option<VersionMap>, Error> {
+        let Some(cut) = &self.cut else { return Ok(None) };
+        let find = || async {
+            let tables: Vec<Arc<Table>> = cut.named.lock().values().cloned().collect();
+            self.cluster.read_cut(&tables, &|table| self.pins.contains_key(&table), &cut.options, &|name| cut.caller.sees(name)).await
+        };
+        Ok(cut.found.get_or_init(|| find().boxed()).await.as_ref().map_err(Clone::clone)?.versions.get(&table).cloned())
     }
 
     pub(super) fn time(&self) -> Option<Micros> {
@@ -100,10 +145,14 @@ impl Versions {
     }
 
     pub(super) async fn of(&self, table: &Table) -> Result<VersionMap, Error> {
+        let at_cut = self.version_at_cut(table.id).await?;
         if let Some(pin) = self.pins.get(&table.id) {
             return Ok(pin.clone());
         }
         let cell = self.taken.lock().entry(table.id).or_default().clone();
+        if let Some(version) = at_cut {
+            return Ok(cell.get_or_init(|| async { version }).await.clone());
+        }
         if let Some(time) = self.time {
             return cell.get_or_try_init(|| self.cluster.version_at(table, time)).await.cloned();
         }

@@ -1,5 +1,6 @@
 //! The settings of an artifact that say when its runs start, and what they may use.
 
+use crate::definition::Consistency;
 use crate::definition::Distribution;
 use crate::time::schedule::Schedule;
 use common::time::{MINUTE_MICROS, Micros};
@@ -12,6 +13,9 @@ use std::time::Duration;
 pub struct Timing {
     /// Windows run before they are complete.
     pub eager: bool,
+    /// Whether it waits for stalled ancestors.
+    #[serde(default, skip_serializing_if = "Consistency::is_available")]
+    pub consistency: Consistency,
     /// Least time between two runs.
     pub min_interval: Option<Duration>,
     /// Least time between two repairs of complete windows.

@@ -8,7 +8,7 @@ use super::yaml;
 use serde_yaml_ng::Value;
 
 /// The canonical order of a definition's keys.
-const KEY_ORDER: [&str; 38] = [
+const KEY_ORDER: [&str; 39] = [
     "name",
     "kind",
     "renamed_from",
@@ -29,6 +29,7 @@ const KEY_ORDER: [&str; 38] = [
     "start",
     "schedule",
     "eager",
+    "consistency",
     "min_interval",
     "repair_interval",
     "late",

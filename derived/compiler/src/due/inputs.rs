@@ -1,6 +1,6 @@
 //! What one table may expect of its inputs.
 
-use super::{Facts, PlannedRun, TableState, stretch};
+use super::{AtCut, Facts, Loads, PlannedRun, TableState, stretch};
 use crate::artifact::{Artifact, Input, OutputWindow};
 use crate::definition::Expired;
 use crate::definition::{Need, OnChange};
@@ -19,6 +19,10 @@ pub(super) struct Inputs<'a> {
     pub artifact: &'a Artifact,
     /// Of other tables.
     pub states: &'a BTreeMap<String, TableState>,
+    /// The table's cut.
+    pub cut: Option<&'a AtCut>,
+    /// Of its inputs at that cut.
+    pub at_cut: BTreeMap<String, TableState>,
     /// Of this table, if it reads itself.
     pub own: Option<TableState>,
 }
@@ -26,7 +30,7 @@ pub(super) struct Inputs<'a> {
 impl Inputs<'_> {
     /// Where a derived input stands.
     fn state(&self, name: &str) -> Option<&TableState> {
-        if name == self.artifact.name { self.own.as_ref() } else { self.states.get(name) }
+        if name == self.artifact.name { self.own.as_ref() } else { self.at_cut.get(name).or_else(|| self.states.get(name)) }
     }
 
     /// Nothing before this is computed: as declared, or the first window that some input row reaches, and none of which rows are
@@ -83,20 +87,11 @@ impl Inputs<'_> {
         })
     }
 
-    /// Windows that what is being [rebuilt](TableState::rebuilt) of ancestors keeps waiting.
-    pub fn rebuilt(&self, published: &RefreshState) -> RangeSet {
-        let reached = self.artifact.inputs.iter().filter_map(|i| Some(self.kept_waiting(i, &self.state(&i.name)?.rebuilt, published)));
-        reached.fold(RangeSet::empty(), |all, windows| all.union(&windows))
-    }
-
     /// Windows that do not run before an ancestor has, by the name of the input through which it comes.
     pub fn waiting(&self, published: &RefreshState) -> Vec<(&str, RangeSet)> {
         let waiting = |input: &Input, state: &TableState| {
             let all = self.kept_waiting(input, &state.unsettled, published);
-            match self.facts.overtaking.get(&self.artifact.name) {
-                Some(overtaking) => all.subtract(overtaking).union(&self.kept_waiting(input, &state.rebuilt, published)),
-                None => all,
-            }
+            if self.facts.lacks_cuts && state.held.is_empty() { all.subtract(&published.windows.subtract(&published.forced)) } else { all }
         };
         self.artifact.inputs.iter().filter_map(|input| Some((input.name.as_str(), waiting(input, self.state(&input.name)?)))).collect()
     }
@@ -111,15 +106,15 @@ impl Inputs<'_> {
         }
     }
 
-    /// Has these runs name the inputs that they overtake. With a single input there is nothing that it could be mixed with.
-    pub fn name_overtaken(&self, runs: &mut [PlannedRun]) {
-        if self.artifact.inputs.len() < 2 || !self.facts.overtaking.contains_key(&self.artifact.name) {
+    /// Has these runs name the inputs that they do not wait for. With a single input there is nothing that it could be mixed with.
+    pub fn name_mixed(&self, runs: &mut [PlannedRun]) {
+        if self.artifact.inputs.len() < 2 || !self.facts.lacks_cuts {
             return;
         }
         for (input, windows) in self.unsettled() {
             let meets = |(start, end)| windows.meets(start, end);
-            let overtaking = runs.iter_mut().filter(|run| meets(run.range.unwrap_or((Micros::MIN, Micros::MAX))));
-            overtaking.filter(|run| run.mixed_with.iter().all(|name| name != input)).for_each(|run| run.mixed_with.push(input.to_owned()));
+            let reached = runs.iter_mut().filter(|run| meets(run.range.unwrap_or((Micros::MIN, Micros::MAX))));
+            reached.filter(|run| run.mixed_with.iter().all(|name| name != input)).for_each(|run| run.mixed_with.push(input.to_owned()));
         }
     }
 
@@ -133,7 +128,9 @@ impl Inputs<'_> {
 
     /// Windows that stale rows of ancestors reach, by the ancestor.
     pub fn mixed(&self) -> BTreeMap<String, RangeSet> {
-        self.by_ancestor(|state| &state.mixed)
+        let broken = self.artifact.inputs.iter().filter(|input| input.derived && self.state(&input.name).is_none());
+        let broken = broken.filter(|input| input.on_change == OnChange::Exact).map(|input| (input.name.clone(), RangeSet::all()));
+        broken.chain(self.by_ancestor(|state| &state.mixed)).collect()
     }
 
     /// Windows that backfills of ancestors hold, by the ancestor.
@@ -195,7 +192,7 @@ impl Inputs<'_> {
     pub fn ingesting(&self) -> Option<&str> {
         let open = |input: &&Input| {
             let table = self.facts.catalog.table(&input.name);
-            input.on_change != OnChange::Ignore && table.is_some_and(|t| self.facts.catalog.ingesting.contains(&t.id))
+            input.on_change != OnChange::Ignore && table.is_some_and(|t| self.is_ingesting(t.id))
         };
         self.artifact.inputs.iter().find(open).map(|i| i.name.as_str())
     }
@@ -259,7 +256,7 @@ impl Inputs<'_> {
     fn end(&self, input: &Input) -> Option<Micros> {
         match self.state(&input.name) {
             Some(state) => input.time.as_ref()?.windows.as_ref().map(|_| state.complete.ranges().last().map_or(Micros::MIN, |r| r.1)),
-            None => Some(raw_watermark(self.facts, &input.name).unwrap_or(Micros::MIN)),
+            None => Some(self.raw_watermark(&input.name).unwrap_or(Micros::MIN)),
         }
     }
 
@@ -286,7 +283,7 @@ impl Inputs<'_> {
                 time.windows.as_ref()?;
                 state.complete.ranges().first().filter(|r| r.0 == Micros::MIN).map_or(Micros::MIN, |r| r.1)
             }
-            None => pinned_watermark(self.facts, self.facts.catalog.table(&input.name)?),
+            None => self.pinned_watermark(self.facts.catalog.table(&input.name)?),
         };
         Some(time.value(instant))
     }
@@ -305,8 +302,31 @@ impl Inputs<'_> {
         match (self.state(&input.name), &input.time) {
             (Some(state), Some(time)) if time.windows.is_some() => state.complete.covers(reads.start, reads.end),
             (Some(state), _) => state.published,
-            (None, _) => raw_watermark(self.facts, &input.name).is_some_and(|w| reads.end <= w),
+            (None, _) => self.raw_watermark(&input.name).is_some_and(|w| reads.end <= w),
         }
+    }
+
+    /// The present, or the time of the table's cut if a later one exists. New windows would otherwise keep it from reaching that cut.
+    pub fn now(&self) -> Micros {
+        self.cut.and_then(|cut| cut.loads.as_ref()).map_or(self.facts.now, |loads| loads.time.min(self.facts.now))
+    }
+
+    fn loads(&self) -> &Loads {
+        self.cut.and_then(|cut| cut.loads.as_deref()).unwrap_or(self.facts.loads)
+    }
+
+    fn is_ingesting(&self, table: TableId) -> bool {
+        self.facts.catalog.ingesting.contains(&table) || self.loads().ingesting.contains(&table)
+    }
+
+    /// The [`watermark`] at the version that runs read.
+    fn pinned_watermark(&self, table: &Table) -> Micros {
+        watermark(self.facts.catalog, table, self.facts.now).min(self.loads().watermarks.get(&table.id).copied().unwrap_or(Micros::MAX))
+    }
+
+    /// The same by name; none while a bulk ingest is open.
+    fn raw_watermark(&self, name: &str) -> Option<Micros> {
+        self.facts.catalog.table(name).filter(|table| !self.is_ingesting(table.id)).map(|table| self.pinned_watermark(table))
     }
 }
 
@@ -318,15 +338,4 @@ pub fn watermark(catalog: &Catalog, table: &Table, now: Micros) -> Micros {
         return committed.before(table.lateness());
     }
     catalog.watermarks.get(&table.id).copied().unwrap_or_else(|| now.before(table.lateness()))
-}
-
-/// The same at the version that runs read.
-fn pinned_watermark(facts: &Facts<'_>, table: &Table) -> Micros {
-    watermark(facts.catalog, table, facts.now).min(facts.pinned_watermarks.get(&table.id).copied().unwrap_or(Micros::MAX))
-}
-
-/// The same by name; none while a bulk ingest is open.
-fn raw_watermark(facts: &Facts<'_>, name: &str) -> Option<Micros> {
-    let table = facts.catalog.table(name).filter(|table| !facts.catalog.ingesting.contains(&table.id))?;
-    Some(pinned_watermark(facts, table))
 }

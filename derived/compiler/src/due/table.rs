@@ -6,10 +6,9 @@ mod whole;
 
 use super::group::{self, DueRange};
 use super::inputs::Inputs;
-use super::runnable::RunnableWindows;
 use super::{Decision, Facts, Failure, LATE_DATA, TableState, Wait, stretch, why_frozen};
 use crate::artifact::{Artifact, Input, OutputWindow, Strategy};
-use crate::definition::{Need, OnChange};
+use crate::definition::{Consistency, Need};
 use common::backoff::exponential_delay;
 use common::ids::TableId;
 use common::time::{Micros, TimeRange};
@@ -30,13 +29,18 @@ pub(super) fn decide(facts: &Facts<'_>, artifact: &Artifact, states: &BTreeMap<S
     let id = facts.catalog.table(&artifact.name)?.id;
     let blank = RefreshState { table: id, ..RefreshState::default() };
     let published = facts.catalog.published(id).unwrap_or(&blank);
-    let inputs = Inputs { facts, artifact, states, own: None };
+    let cut = facts.cuts.get(&id);
+    let at_cut = cut.map(|cut| cut.states(facts, artifact, states)).unwrap_or_default();
+    let inputs = Inputs { facts, artifact, states, cut, at_cut, own: None };
     let inputs = Inputs { own: itself(&inputs, published), ..inputs };
     let table = TableDecider { facts, artifact, published, backfills: inputs.held(), inputs };
-    Some(match &artifact.window {
+    let (decision, state) = match &artifact.window {
         Some(window) => table.windowed(window),
         None => table.whole(),
-    })
+    };
+    let awaits_cut = cut.is_some_and(|cut| cut.wait.is_some());
+    let is_behind = awaits_cut || cut.is_some_and(|cut| !cut.is_newest);
+    Some((Decision { unsettled: state.unsettled.clone(), stalled: state.mixed.clone(), is_behind, awaits_cut, ..decision }, state))
 }
 
 /// The times around now at which [`decide`] says the same unless something else changes; empty if it may say another thing at any moment.
@@ -114,8 +118,6 @@ impl TableDecider<'_> {
         let awaited = self.awaited().intersect(&computable);
         let expected = walked.soon.union(&walked.resting).union(&awaited);
         let whole = matches!(self.artifact.strategy, Strategy::Merge(_));
-        let behind_rebuilt = self.inputs.rebuilt(self.published);
-        let rebuilt = walked.soon.intersect(&sets.forced).union(&own).union(&behind_rebuilt);
         let mut outdated = self.inputs.outdated();
         outdated.retain(|_, windows| {
             *windows = windows.intersect(&computable).subtract(&before);
@@ -129,7 +131,7 @@ impl TableDecider<'_> {
         let mut decision = Decision {
             table: self.artifact.name.clone(),
             due: walked.due(),
-            soon: self.soon(&walked.soon, &sets.forced, &behind_rebuilt),
+            soon: walked.soon.clone(),
             blocked: walked.blocked,
             coming: self.coming(&reached).intersect(&computable),
             awaited,
@@ -145,8 +147,9 @@ impl TableDecider<'_> {
             closed: if self.ignores_late() { frozen.union(&self.published.windows) } else { frozen.clone() },
             frozen,
             read_until: self.inputs.read_until(),
+            ..Decision::default()
         };
-        self.inputs.name_overtaken(&mut decision.runs);
+        self.inputs.name_mixed(&mut decision.runs);
         let published = self.published.version.0 > 0;
         let soon = match walked.soon.ranges().first() {
             // Each window may change all later ones.
@@ -155,10 +158,7 @@ impl TableDecider<'_> {
         };
         let begin = self.inputs.begin(window, start, &self.published.windows);
         let unsettled = soon.union(&coming).union(&own);
-        (
-            decision,
-            TableState { rebuilt: rebuilt.intersect(&unsettled), unsettled, expected, mixed, outdated, held, complete, published, begin },
-        )
+        (decision, TableState { unsettled, expected, mixed, outdated, held, complete, published, begin })
     }
 
     /// The windows of a backfill whose readers wait until all of it is published; none once it is, or what is left of it does not run
@@ -227,14 +227,6 @@ impl TableDecider<'_> {
             .chain(failures.map(|f| &f.windows));
         let limit = stretch::beside(&window.windows, (s, e), limit, all);
         self.inputs.alike(window, (s, e), limit)
-    }
-
-    /// Tells apart the windows that run now or soon. `behind_rebuilt`: see [`Inputs::rebuilt`].
-    fn soon(&self, all: &RangeSet, forced: &RangeSet, behind_rebuilt: &RangeSet) -> RunnableWindows {
-        let is_mended = !self.ignores_late() && self.artifact.inputs.iter().all(|input| input.on_change == OnChange::Exact);
-        let free = all.subtract(behind_rebuilt);
-        let routine = if is_mended { free.subtract(forced) } else { free.subtract(forced).intersect(&self.published.windows) };
-        RunnableWindows { all: all.clone(), lasting: free.subtract(&routine), routine }
     }
 
     /// Windows that could run now if they were due. Ancestors may be busy for ever with later ones.
@@ -327,7 +319,11 @@ impl TableDecider<'_> {
                 until => format!("its schedule starts it at {until}"),
             }));
         }
-        self.resting(due).map(|until| WaitReason::Throttled(format!("it rests until {until}")))
+        if let Some(ancestor) = due.mixed.first().filter(|_| self.artifact.timing.consistency == Consistency::Strict) {
+            return Some(WaitReason::Stuck(format!("{ancestor} is behind, and `consistency: strict` waits for it")));
+        }
+        let resting = self.resting(due).map(|until| WaitReason::Throttled(format!("it rests until {until}")));
+        resting.or_else(|| self.inputs.cut?.wait.clone().map(WaitReason::Soon))
     }
 
     fn failures(&self) -> &[Failure] {

@@ -1,7 +1,7 @@
 mod ancestors;
+mod cuts;
 mod schedules;
 mod steps;
-mod streams;
 
 use super::*;
 use crate::testing::{EVENTS, USERS, compiled};
@@ -22,12 +22,12 @@ struct World {
     catalog: Catalog,
     artifacts: BTreeMap<String, Arc<Artifact>>,
     earliest: BTreeMap<TableId, Micros>,
-    pinned_watermarks: BTreeMap<TableId, Micros>,
+    loads: Loads,
     pending: BTreeMap<(TableId, TableId), RangeSet>,
     failures: BTreeMap<TableId, Vec<Failure>>,
     last_run: BTreeMap<TableId, LastRun>,
     idle: BTreeMap<TableId, Micros>,
-    overtaking: BTreeMap<String, RangeSet>,
+    cuts: BTreeMap<TableId, AtCut>,
     max_windows: usize,
 }
 
@@ -60,12 +60,12 @@ fn world(tables: &[(&str, &str, &str)]) -> World {
         catalog,
         artifacts: found.artifacts().map(|a| (a.name.clone(), Arc::new(a.clone()))).collect(),
         earliest: BTreeMap::from([(EVENTS_ID, at("2026-01-01T05:00:00Z"))]),
-        pinned_watermarks: BTreeMap::new(),
+        loads: Loads::default(),
         pending: BTreeMap::new(),
         failures: BTreeMap::new(),
         last_run: BTreeMap::new(),
         idle: BTreeMap::new(),
-        overtaking: BTreeMap::new(),
+        cuts: BTreeMap::new(),
         max_windows: 100,
     }
 }
@@ -77,12 +77,13 @@ impl World {
             catalog: &self.catalog,
             artifacts: &self.artifacts,
             earliest: &self.earliest,
-            pinned_watermarks: &self.pinned_watermarks,
+            loads: &self.loads,
             pending: &self.pending,
             failures: &self.failures,
             last_run: &self.last_run,
             idle: &self.idle,
-            overtaking: &self.overtaking,
+            cuts: &self.cuts,
+            lacks_cuts: false,
             max_windows: self.max_windows,
         }
     }
@@ -400,7 +401,7 @@ fn published_windows_freeze_too_where_no_time_bounds_what_they_read() {
 fn a_window_is_complete_at_the_versions_that_its_run_reads() {
     let mut w = world(&[("a", FROM_EVENTS, DAILY)]);
     assert_eq!(w.runs("a"), days(1, 3));
-    w.pinned_watermarks.insert(EVENTS_ID, at("2026-01-02T23:59:59.95Z"));
+    w.loads.watermarks.insert(EVENTS_ID, at("2026-01-02T23:59:59.95Z"));
     assert_eq!(w.runs("a"), days(1, 2));
 }
 

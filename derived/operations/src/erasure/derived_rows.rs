@@ -75,6 +75,7 @@ async fn run(cluster: &Arc<Cluster>, derived: &DerivedTable, keys: &BTreeSet<Byt
         whole: true,
         runner: ERASURE.into(),
         short_ttl: false,
+        cut: None,
     };
     let claim = claims.claim(table.id, whole).await?;
     let rows_changed = stage(cluster, derived, &claim, keys).await?;

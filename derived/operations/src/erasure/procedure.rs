@@ -203,6 +203,7 @@ impl<'a> Procedure<'a> {
         if self.cluster.catalog().tables.stored(table.id).is_some_and(|table| table.grace.is_some()) {
             self.cluster.submit(Command::EndGracePeriod { table: table.id }).await?;
         }
+        self.cluster.raise_read_floors(&[table.id]).await?;
         let mut purged = BTreeSet::new();
         loop {
             let mut left = self.cluster.catalog().tablets_of(table.id).to_vec();

@@ -233,8 +233,15 @@ impl Maintainer {
     async fn claim(&self, seen: Seq) -> Result<Option<Claim>> {
         let Shared { claims, runner, .. } = self.shared.as_ref();
         let (table, short_ttl) = (self.index.id, claims.wants_short_ttl(self.index.id));
-        let command =
-            Command::Claim { table, fingerprint: String::new(), windows: RangeSet::all(), whole: true, runner: runner.clone(), short_ttl };
+        let command = Command::Claim {
+            table,
+            fingerprint: String::new(),
+            windows: RangeSet::all(),
+            whole: true,
+            runner: runner.clone(),
+            short_ttl,
+            cut: None,
+        };
         match claims.claim(table, command).await {
             Ok(claim) => Ok((claim.base == seen).then_some(claim)),
             Err(e) if e.kind == ErrorKind::FailedPrecondition => Ok(None),

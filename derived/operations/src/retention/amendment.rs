@@ -103,8 +103,15 @@ impl RollupTable {
                     started_at: cluster.clock().now(),
                     ..RunRecord::default()
                 };
-                let whole =
-                    Command::Claim { table, fingerprint, windows: RangeSet::all(), whole: true, runner: runner.into(), short_ttl: false };
+                let whole = Command::Claim {
+                    table,
+                    fingerprint,
+                    windows: RangeSet::all(),
+                    whole: true,
+                    runner: runner.into(),
+                    short_ttl: false,
+                    cut: None,
+                };
                 match claims.claim(table, whole).await {
                     Ok(claim) => return Ok(Amendment { target: self, claim, record, _renewal }),
                     Err(e) if e.kind == ErrorKind::FailedPrecondition => obstacle = e.message,

@@ -5,7 +5,7 @@ use super::probe;
 use crate::queries::window_plan;
 use common::Result;
 use common::ids::TableId;
-use common::schema::Table;
+use common::schema::{Table, TableKind};
 use common::time::Micros;
 use derived::artifact::{Artifact, Input, Review};
 use protocol::catalog::{Catalog, Definition};
@@ -127,6 +127,10 @@ pub struct DefinitionCache {
     pub repairs: BTreeMap<String, String>,
     /// The tables that definitions read and that have no windows, with the names of those that read each.
     pub unwindowed: Vec<(Arc<Table>, Vec<String>)>,
+    /// The raw tables that are part of cuts.
+    pub followed_raw: Vec<Arc<Table>>,
+    /// The definitions with a schedule.
+    pub scheduled: Vec<(TableId, Arc<Artifact>)>,
     /// Who reads each table.
     readers: HashMap<TableId, Vec<String>>,
     /// Changes are being built that are to take the place of others.
@@ -163,8 +167,11 @@ impl DefinitionCache {
     }
 
     fn relate(&mut self, catalog: &Catalog) {
-        let mut unwindowed = BTreeSet::new();
+        let (mut unwindowed, mut followed) = (BTreeSet::new(), BTreeSet::new());
         for (name, compiled) in &self.compiled {
+            followed.extend(super::followed::dependencies(&compiled.artifact, catalog).inputs);
+            let scheduled = catalog.table(name).filter(|_| compiled.artifact.timing.schedule.is_some());
+            self.scheduled.extend(scheduled.map(|table| (table.id, compiled.artifact.clone())));
             for table in compiled.artifact.inputs.iter().filter_map(|i| catalog.table(&i.name)) {
                 self.readers.entry(table.id).or_default().push(name.clone());
                 if self.compiled.get(&table.name).is_none_or(|c| c.artifact.window.is_none()) {
@@ -172,6 +179,12 @@ impl DefinitionCache {
                 }
             }
         }
+        self.followed_raw = followed
+            .into_iter()
+            .filter_map(|id| catalog.table_by_id(id))
+            .filter(|table| table.kind != TableKind::Derived)
+            .cloned()
+            .collect();
         let with_readers = |id: TableId| Some((catalog.table_by_id(id)?.clone(), self.readers_of(id).to_vec()));
         self.unwindowed = unwindowed.into_iter().filter_map(with_readers).collect();
     }

@@ -6,26 +6,28 @@
 //! is therefore covered by a later snapshot. The pending windows are those that changes between the published cursor and the pin
 //! reach. That set is exact for all windows that were ever computed.
 
-use super::change_scan::{InputChanges, SharedScans, TrackedInput, computed_since};
-use super::confirm_ranges::{CandidateRanges, ReaderState};
+mod edges;
+
+use super::change_scan::SharedScans;
 use super::definition_cache::{CompiledDefinition, DefinitionCache};
-use super::followed::{cursor, sees_expired_rows};
+use super::followed::cursor;
 use super::input_versions::InputVersions;
-use super::lookup_windows::LookupChanges;
-use super::probe;
+use super::polls::{Poll, Polls};
 use super::referenced_tables::ReferencedTables;
-use crate::plan::lookback;
+use super::targets::{self, Moment, Targets};
 use cluster_client::Cluster;
 use common::Result;
 use common::ids::TableId;
-use common::schema::{Table, TableKind};
+use common::schema::Table;
 use common::time::Micros;
 use common::version::{RangeSet, VersionMap};
-use derived::artifact::{Artifact, Input, Strategy};
-use derived::definition::OnChange;
-use derived::due::{self, Decider, Decision};
+use derived::artifact::Artifact;
+use derived::due::Loads;
+use derived::due::{Decider, Decision};
 use imbl::ordmap::DiffItem;
-use protocol::catalog::{Catalog, FollowedInput};
+use protocol::catalog::Catalog;
+use protocol::catalog::cuts::OPEN;
+use protocol::connectors::captured;
 use query::Sql;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -39,26 +41,6 @@ struct Scan {
     windows: RangeSet,
     /// Rows that came for windows which no change makes due.
     late_rows: u64,
-}
-
-/// The dependency of one derived table on one input.
-struct InputEdge<'a> {
-    key: (TableId, TableId),
-    compiled: &'a CompiledDefinition,
-    input: &'a Input,
-    table: &'a Arc<Table>,
-    cursor: &'a FollowedInput,
-    /// Of the tick before.
-    decision: &'a Decision,
-}
-
-/// A scan that was brought up to a pin.
-struct Scanned {
-    scan: Scan,
-    /// Windows that no earlier tick had seen.
-    new: RangeSet,
-    /// Whether a lookup query must find further windows.
-    lookups: bool,
 }
 
 /// Windows that this tick is the first to find dirty.
@@ -92,8 +74,17 @@ pub struct InputTracker {
     versions: InputVersions,
     /// The tables that data tests read.
     pub referenced: ReferencedTables,
-    /// Monotonic: every change that was visible by then is taken into account.
-    as_of: Duration,
+    /// Whether inputs are pinned at cuts. Otherwise they are pinned at their newest versions.
+    uses_cuts: bool,
+    /// The polls that cuts include.
+    pub polls: Polls,
+    /// The cut of each table.
+    pub targets: Targets,
+    /// The last poll whose changes are taken into account.
+    followed: Poll,
+    ticks: u64,
+    /// See [`Poll::declarations`].
+    declarations: u64,
     scans: HashMap<(TableId, TableId), Scan>,
     /// To be followed again: their inputs could not be read, or a run was under way.
     again: BTreeSet<String>,
@@ -117,7 +108,12 @@ impl InputTracker {
             definitions: DefinitionCache::default(),
             versions: InputVersions::default(),
             referenced: ReferencedTables::default(),
-            as_of: Duration::ZERO,
+            uses_cuts: false,
+            polls: Polls::default(),
+            targets: Targets::default(),
+            followed: Poll::default(),
+            ticks: 0,
+            declarations: 0,
             scans: HashMap::new(),
             again: BTreeSet::new(),
             lost: BTreeMap::new(),
@@ -158,10 +154,17 @@ impl InputTracker {
         &self.earliest
     }
 
-    /// See [`derived::due::Facts::pinned_watermarks`].
+    /// See [`derived::due::Facts::loads`].
     #[must_use]
-    pub fn watermarks(&self) -> &BTreeMap<TableId, Micros> {
-        self.versions.watermarks()
+    pub fn loads(&self) -> &Loads {
+        &self.followed.loads
+    }
+
+    /// Sets whether inputs are pinned at cuts. The caller then has to propose those.
+    pub fn use_cuts(&mut self, uses_cuts: bool) {
+        if std::mem::replace(&mut self.uses_cuts, uses_cuts) != uses_cuts {
+            (self.catalog, self.polls, self.targets) = Default::default();
+        }
     }
 
     /// See [`derived::due::Facts::pending`].
@@ -191,14 +194,15 @@ impl InputTracker {
     /// Monotonic: every change that was visible by then is taken into account.
     #[must_use]
     pub fn as_of(&self) -> Duration {
-        self.as_of
+        self.followed.as_of
     }
 
     /// Looks at what may have moved: at the catalog, and with `inputs` at tables that others write. Inputs of tables in `busy` are
     /// left as they were. `decisions` are those of the tick before.
     pub async fn collect(&mut self, busy: &BTreeSet<TableId>, inputs: bool, decisions: &Decider) -> Tick {
         let (now, as_of, catalog) = (self.cluster.clock().now(), self.cluster.clock().monotonic(), self.cluster.catalog());
-        let (before, followed_until) = (std::mem::replace(&mut self.catalog, catalog.clone()), self.as_of);
+        let (before, followed_until) = (std::mem::replace(&mut self.catalog, catalog.clone()), self.followed.clone());
+        self.ticks += 1;
         let renewed = !before.definitions.ptr_eq(&catalog.definitions) || !before.tables.is_same(&catalog.tables);
         if renewed {
             self.definitions.renew(&self.sql, &catalog).await;
@@ -211,15 +215,22 @@ impl InputTracker {
         let has_expired = self.versions.expire(&self.definitions, &follow, &before, &catalog);
         let polls = inputs || renewed || !marks || has_expired;
         follow.extend(self.referenced.poll(&self.cluster, &catalog, polls).await);
+        self.declarations += u64::from(!marks);
+        self.polls.follow(&catalog.cuts);
         if polls {
-            follow.extend(self.poll(as_of).await);
+            follow.extend(self.poll(now, as_of).await);
         }
+        self.followed = self.polls.at(OPEN).cloned().unwrap_or_default();
         follow.extend(self.again.iter().filter(|name| !self.is_busy(name, busy)).cloned());
+        if self.uses_cuts {
+            follow.extend(self.retargeted(&before, now));
+            self.update_targets(&follow, now, decisions);
+        }
         let lost: Vec<String> = self.lost.keys().cloned().collect();
         let news = self.follow_all(&follow, busy, decisions).await;
         if let Err(e) = self.refresh_earliest().await {
             tracing::warn!(error = %e, "cannot find the earliest row of an input");
-            self.as_of = followed_until;
+            self.followed.as_of = followed_until.as_of;
         }
         let same_artifacts = !renewed && self.lost.keys().eq(&lost);
         if !same_artifacts {
@@ -227,7 +238,7 @@ impl InputTracker {
             self.artifacts = compiled.map(|(name, c)| (name.clone(), c.artifact.clone())).collect();
         }
         let earliest = std::mem::replace(&mut self.earliest, self.versions.earliest());
-        let same = same_artifacts && marks && earliest == self.earliest;
+        let same = same_artifacts && marks && self.followed.declarations == followed_until.declarations && earliest == self.earliest;
         Tick { now, catalog, touched: same.then_some(follow), news }
     }
 
@@ -252,7 +263,7 @@ impl InputTracker {
     }
 
     /// Polls each input without windows. Returns the readers of the inputs that changed.
-    async fn poll(&mut self, begun: Duration) -> BTreeSet<String> {
+    async fn poll(&mut self, now: Micros, begun: Duration) -> BTreeSet<String> {
         let (mut names, mut as_of) = (BTreeSet::new(), begun);
         for (table, readers) in &self.definitions.unwindowed {
             let unknown = !self.versions.knows_earliest(table.id);
@@ -268,8 +279,39 @@ impl InputTracker {
             }
             as_of = as_of.min(self.versions.at(table.id));
         }
-        self.as_of = as_of;
+        let (watermarks, ingesting) = (self.versions.watermarks().clone(), self.catalog.ingesting.iter().copied().collect());
+        let poll =
+            Poll { tick: self.ticks, as_of, loads: Arc::new(Loads { time: now, watermarks, ingesting }), declarations: self.declarations };
+        self.polls.add(poll, self.versions_for_cut(), &self.catalog.cuts);
         names
+    }
+
+    /// The polled versions of the raw tables that some definition follows. The tables of a source are all at one checkpoint.
+    fn versions_for_cut(&self) -> Vec<(TableId, VersionMap)> {
+        let version = |table: &Arc<Table>| match captured::Owner::of(&self.catalog, &table.name) {
+            Some(_) => Some((table.id, captured::Versions::of(&self.catalog, &table.name).published.unwrap_or_default())),
+            None => Some((table.id, self.versions.pin(table.id)?.clone())),
+        };
+        self.definitions.followed_raw.iter().filter(|_| self.uses_cuts).filter_map(version).collect()
+    }
+
+    /// The definitions whose target may differ from that in `before`.
+    fn retargeted(&self, before: &Catalog, now: Micros) -> Vec<String> {
+        let (nodes, read) = targets::moved(&before.cuts, &self.catalog.cuts);
+        let scheduled = self.definitions.scheduled.iter().filter(|(table, artifact)| self.targets.is_scheduled(*table, artifact, now));
+        let tables = nodes.into_iter().chain(self.targets.waiting()).chain(scheduled.map(|(table, _)| *table));
+        let names = tables.filter_map(|table| self.catalog.table_by_id(table)).map(|table| &table.name);
+        names.chain(read.iter().flat_map(|table| self.definitions.readers_of(*table))).cloned().collect()
+    }
+
+    fn update_targets(&mut self, names: &BTreeSet<String>, now: Micros, decisions: &Decider) {
+        let (at, undecided) =
+            (Moment { tick: self.ticks, now, catalog: &self.catalog, polls: &self.polls, versions: &self.versions }, Decision::default());
+        for name in names {
+            if let Some((table, compiled)) = self.catalog.table(name).zip(self.definitions.compiled.get(name)) {
+                self.targets.update(at, table.id, &compiled.artifact, decisions.of(name).unwrap_or(&undecided));
+            }
+        }
     }
 
     /// Finds the earliest row again in the inputs whose changes did not tell it. This happens before any decision is made, because
@@ -312,177 +354,11 @@ impl InputTracker {
         news
     }
 
-    /// Turns what changed of a definition's inputs since its cursors into windows.
-    async fn follow(
-        &mut self,
-        compiled: &CompiledDefinition,
-        busy: bool,
-        decision: &Decision,
-        scans: &mut SharedScans,
-    ) -> Result<Vec<NewChanges>> {
-        let (catalog, name) = (self.catalog.clone(), &compiled.artifact.name);
-        let Some(own) = catalog.table(name).map(|t| t.id) else { return Ok(Vec::new()) };
-        let (mut lookups, mut found, mut pins) = (LookupChanges::default(), Vec::new(), HashMap::new());
-        for input in &compiled.artifact.inputs {
-            let Some(table) = catalog.table(&input.name) else { continue };
-            let key = (own, table.id);
-            let Some(newest) = compiled.artifact.fixed(table.id).cloned().or_else(|| self.newest(table)) else { continue };
-            let cursor = cursor(&catalog, name, table.id);
-            let to = match (cursor, self.scans.get(&key)) {
-                (Some(cursor), Some(scan)) if busy && scan.from == cursor.cursor => scan.to.clone(),
-                // Its run has just been published: what came since is looked at when it has ended here too.
-                (Some(cursor), _) if busy => cursor.cursor.clone(),
-                // Another runner has polled later, or the input is a clone that is not there yet. A captured table has the empty version
-                // until its first checkpoint is polled.
-                (Some(cursor), _) if newest.is_empty() || newest.is_behind(&cursor.cursor) => cursor.cursor.clone(),
-                _ => newest,
-            };
-            self.pins.insert(key, to.clone());
-            pins.insert(table.id, to.clone());
-            let Some(cursor) = cursor else {
-                // Nothing was computed yet, or everything is due by force.
-                self.scans.remove(&key);
-                self.pending.remove(&key);
-                continue;
-            };
-            let edge = InputEdge { key, compiled, input, table, cursor, decision };
-            found.push((key, self.scan(&edge, to, &mut lookups, scans).await?));
-        }
-        let reached = match found.iter().any(|(_, s)| s.lookups) {
-            true => lookups.windows(&self.sql, &compiled.artifact, pins).await?,
-            false => RangeSet::empty(),
-        };
-        let reached = lookback::with_first_window(&compiled.artifact, catalog.published(own), reached);
-        let mut news = Vec::new();
-        for (key, Scanned { mut scan, mut new, lookups }) in found {
-            if lookups {
-                scan.windows = scan.windows.union(&reached);
-                new = reached.clone();
-            }
-            if !new.is_empty() {
-                news.push(NewChanges { table: key.0, windows: new });
-            }
-            self.pending.insert(key, scan.windows.clone());
-            self.scans.insert(key, scan);
-        }
-        Ok(news)
-    }
-
-    fn newest(&self, table: &Table) -> Option<VersionMap> {
-        match self.versions.pin(table.id) {
-            Some(pin) if table.kind != TableKind::Derived => Some(pin.clone()),
-            None if table.kind != TableKind::Derived => None,
-            _ => Some(VersionMap::whole(self.catalog.published(table.id).map(|p| p.version).unwrap_or_default())),
-        }
-    }
-
-    async fn scan(
-        &mut self,
-        edge: &InputEdge<'_>,
-        to: VersionMap,
-        lookups: &mut LookupChanges,
-        scans: &mut SharedScans,
-    ) -> Result<Scanned> {
-        let InputEdge { key, compiled, input, table, cursor, decision } = *edge;
-        // Windows that stayed pending at the cursor would be due for ever, because no run would move that cursor.
-        let known = self.scans.get(&key).filter(|scan| scan.from == cursor.cursor && to != cursor.cursor).cloned();
-        let blank = || Scan { from: cursor.cursor.clone(), to: cursor.cursor.clone(), windows: RangeSet::empty(), late_rows: 0 };
-        let mut scanned = Scanned { scan: known.unwrap_or_else(blank), new: RangeSet::empty(), lookups: false };
-        if scanned.scan.to == to {
-            return Ok(scanned);
-        }
-        if input.on_change == OnChange::Exact && sees_expired_rows(&self.catalog, key.0, table) {
-            (scanned.new, scanned.scan.windows) = (RangeSet::all(), RangeSet::all());
-        } else if input.on_change == OnChange::Exact {
-            let followed = TrackedInput { table, input, columns: compiled.columns(&input.name) };
-            let between = (&scanned.scan.to, &to);
-            let (changed, leading) = match LookupChanges::applies_to(&compiled.artifact, input) {
-                true => lookups.changed(&self.cluster, &compiled.artifact, &followed, between).await?,
-                false => (self.changed(edge, &followed, &scanned.scan.windows, between, scans).await?, false),
-            };
-            self.versions.lower_earliest(table.id, changed.earliest);
-            scanned.lookups = leading;
-            if !leading {
-                scanned.scan.late_rows += changed.rows_for(&compiled.artifact, input, &decision.closed);
-                let read_until = decision.read_until.get(&input.name).copied();
-                scanned.new = due::pending(&compiled.artifact, input, &changed.times, read_until, &cursor.dirty);
-                scanned.scan.windows = scanned.scan.windows.union(&scanned.new);
-            }
-        }
-        scanned.scan.to = to;
-        Ok(scanned)
-    }
-
-    /// What changed of an input, as exactly as it matters to a reader of which the `pending` windows are due already.
-    async fn changed(
-        &self,
-        edge: &InputEdge<'_>,
-        followed: &TrackedInput<'_>,
-        pending: &RangeSet,
-        between: (&VersionMap, &VersionMap),
-        scans: &mut SharedScans,
-    ) -> Result<InputChanges> {
-        let InputEdge { key: (reader, _), compiled, input, table, decision, .. } = *edge;
-        if let Some(changed) = self.changed_ahead(edge, between.0, between.1) {
-            return Ok(changed);
-        }
-        let Some(reported) = scans.times(&self.cluster, followed, between).await? else {
-            return self.filtered(edge, followed, None, between, scans).await;
-        };
-        let computed = self.catalog.published(reader).map(|p| p.windows.subtract(pending)).unwrap_or_default();
-        let at_rest = computed.union(&decision.failed);
-        let reader_state = ReaderState { at_rest, closed: decision.closed.clone(), earliest: self.versions.begin(table.id) };
-        let Some(candidates) = CandidateRanges::of(&compiled.artifact, input, &reported, &reader_state) else {
-            return Ok(InputChanges::default().and(input, &reported));
-        };
-        Ok(self.filtered(edge, followed, Some(&candidates), between, scans).await?.and(input, &reported.subtract(&candidates.times)))
-    }
-
-    /// The changes without the rows that the reader's SQL filters out, where filtering may save a run. Readers share the first,
-    /// unfiltered scan, and most changes reach only windows that are due anyway.
-    async fn filtered(
-        &self,
-        edge: &InputEdge<'_>,
-        followed: &TrackedInput<'_>,
-        candidates: Option<&CandidateRanges>,
-        between: (&VersionMap, &VersionMap),
-        scans: &mut SharedScans,
-    ) -> Result<InputChanges> {
-        let InputEdge { key: (reader, _), compiled, input, .. } = *edge;
-        let changed = scans.changed(&self.cluster, followed, candidates, between).await?;
-        let reached = compiled.artifact.dirty(input, &changed.times);
-        let is_computed = self.catalog.published(reader).is_some_and(|p| !p.windows.intersect(&reached).is_empty());
-        if self.filters_changes
-            && is_computed
-            && compiled.has_change_filter(&self.sql, &input.name).await
-            && let Some(filtered) = probe::filter_changes(&self.sql, &compiled.artifact, followed, candidates, between).await?
-        {
-            // Where the reader begins does not depend on its conditions.
-            return Ok(InputChanges { earliest: changed.earliest, ..filtered });
-        }
-        Ok(changed)
-    }
-
-    /// What changed of a derived input in `(from, to]` at most, where that reaches no window that its reader has computed: all of those
-    /// are due whichever rows it was, so no tablet need be asked. `None`: it may reach one.
-    fn changed_ahead(&self, edge: &InputEdge<'_>, from: &VersionMap, to: &VersionMap) -> Option<InputChanges> {
-        let InputEdge { key: (reader, _), compiled, input, table, .. } = *edge;
-        // A run writes rows of its own windows, unless it folds them into those of others.
-        let is_cut = input.time.as_ref().is_some_and(|time| time.windows.is_some());
-        let folds = matches!(self.definitions.compiled.get(&table.name)?.artifact.strategy, Strategy::Merge(_));
-        if !is_cut || folds || compiled.artifact.window.is_none() {
-            return None;
-        }
-        let times = input.changes(&computed_since(&self.catalog, table.id, from, to)?);
-        let reached = compiled.artifact.dirty(input, &times);
-        let is_ahead = reached.intersect(&self.catalog.published(reader)?.windows).is_empty();
-        is_ahead.then(|| InputChanges { earliest: times.ranges().first().map(|range| range.0), times, written: Vec::new() })
-    }
-
     /// Forgets what belongs to tables that are no more, and to inputs that nobody follows any more.
     fn forget(&mut self) {
         self.versions.forget(&self.catalog);
         let compiled = &self.definitions.compiled;
+        self.targets.retain(|table| self.catalog.table_by_id(table).is_some_and(|table| compiled.contains_key(&table.name)));
         self.lost.retain(|name, _| compiled.contains_key(name));
         self.again.retain(|name| compiled.contains_key(name));
         let inputs = compiled.values().flat_map(|c| c.artifact.inputs.iter().map(|i| (&c.artifact.name, &i.name)));

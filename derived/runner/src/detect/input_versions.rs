@@ -30,6 +30,8 @@ struct PolledInput {
     earliest: Option<Option<Micros>>,
     /// Rows changed at unknown times since `earliest` was found, so an earlier row may exist.
     stale: bool,
+    /// Whether a reader still needed the earliest row.
+    was_first: bool,
     /// See [`InputVersions::is_expired`].
     expired: bool,
     /// Whether `pin` is not the published checkpoint of its source. The source's other tables may then be pinned at another one.
@@ -68,7 +70,7 @@ impl InputVersions {
         self.seen.iter().filter_map(|(id, polled)| Some((*id, polled.earliest??))).collect()
     }
 
-    /// See [`derived::due::Facts::pinned_watermarks`].
+    /// See [`derived::due::Loads::watermarks`].
     #[must_use]
     pub fn watermarks(&self) -> &BTreeMap<TableId, Micros> {
         &self.watermarks
@@ -165,8 +167,9 @@ impl InputVersions {
             earliest = Some(find_earliest(cluster, table, &tablets, &pin).await?);
         }
         let is_same = known.is_some_and(|l| l.pin == pin && l.earliest == earliest);
-        let stale = known.is_some_and(|l| l.stale);
-        self.seen.insert(table.id, PolledInput { pin, earliest, stale, expired: false, unaligned, rows, at, load_state });
+        // A first build may have read a later cut than the last poll, and no change scan covers the rows in between.
+        let stale = known.is_some_and(|l| l.stale || (l.was_first && !first && l.pin != pin));
+        self.seen.insert(table.id, PolledInput { pin, earliest, stale, was_first: first, expired: false, unaligned, rows, at, load_state });
         self.watermarks.extend(is_raw.then_some((table.id, watermark)));
         Ok(!is_same)
     }

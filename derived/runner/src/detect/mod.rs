@@ -3,6 +3,8 @@
 //! - `input_tracker` combines the other parts and keeps their results between ticks.
 //! - `definition_cache` holds the compiled definitions.
 //! - `input_versions` polls the versions of inputs without windows.
+//! - `polls` keeps the polls by the cuts that include them.
+//! - `targets` finds the cut at which each table reads its inputs.
 //! - `min_event_time` finds the earliest row of an input.
 //! - `change_scan` finds the event times that changed between two versions.
 //! - `confirm_ranges` decides which reported changes must be confirmed by reading rows.
@@ -23,6 +25,8 @@ pub mod input_tracker;
 pub(crate) mod input_versions;
 pub(crate) mod lookup_windows;
 pub(crate) mod min_event_time;
+pub(crate) mod polls;
 pub mod probe;
 pub(crate) mod referenced_tables;
 pub mod review;
+pub(crate) mod targets;

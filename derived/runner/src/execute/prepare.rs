@@ -128,9 +128,9 @@ impl Preparation<'_> {
         Ok(if work.artifact.window.is_some() { boxed(Windows) } else { boxed(Whole(why.to_string())) })
     }
 
-    /// A run that computes all rows reads them at the present, because tablets may have removed those of an earlier time.
+    /// Without a cut, a run that computes all rows reads them at the present: tablets may have removed those of an earlier time.
     fn age_at(&mut self, time: Option<Micros>) -> Result<()> {
-        if time != self.aged_at {
+        if time != self.aged_at && !self.work.has_fixed_ages {
             (self.session, self.aged_at) = ((self.new_session)(time)?, time);
         }
         Ok(())

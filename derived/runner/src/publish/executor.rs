@@ -153,6 +153,7 @@ impl Executor {
             whole: work.whole,
             runner: self.name.clone(),
             short_ttl: self.claims.wants_short_ttl(work.table.id),
+            cut: work.cut.map(|cut| cut.id),
         };
         let claim = self.claims.claim(work.table.id, command).await?;
         // Dropping the claim ends it.
@@ -172,6 +173,7 @@ impl Executor {
             reason: work.reason.clone(),
             windows: work.ranges.clone().unwrap_or_default(),
             inputs: work.inputs.iter().map(input).collect(),
+            cut: work.cut,
             mixed_with: work.mixed_with.clone(),
             waited_for: work.waited_for.clone(),
             fingerprint: work.fingerprint.clone(),

@@ -56,8 +56,8 @@ pub struct LagInputs<'a> {
     pub decisions: &'a Decider,
     /// The last published run of each table, by its name.
     pub last: &'a HashMap<String, RunRecord>,
-    /// The [frontier](derived::due::Progress::followed) of a table, on the wall clock.
-    pub frontier: &'a dyn Fn(&str) -> Option<Micros>,
+    /// The time up to which a table has all changes, on the wall clock.
+    pub followed: &'a dyn Fn(&str) -> Option<Micros>,
 }
 
 /// The lags of all tables that are behind.
@@ -104,7 +104,11 @@ impl Lags {
         }
         for table in states.tables(|state| at.is_observed && state.behind_since.is_some()) {
             // Without a decision, nothing is known of the table.
-            if at.catalog.table_by_id(table).is_some_and(|t| !tables.contains_key(&t.name) && at.decisions.of(&t.name).is_some()) {
+            if at
+                .catalog
+                .table_by_id(table)
+                .is_some_and(|t| !tables.contains_key(&t.name) && at.decisions.of(&t.name).is_some_and(|d| !d.awaits_cut))
+            {
                 states.update(table, |state| (state.behind_since, state.held_by) = (None, Vec::new()));
             }
         }
@@ -126,12 +130,12 @@ fn has_work(decision: &Decision) -> bool {
 
 /// The lag of a table by its own clock.
 fn own_lag(at: &LagInputs<'_>, definition: &Definition, decision: &Decision, clock: Micros, first_seen: Micros) -> Lag {
-    let is_stuck = !decision.failed.is_empty() || (!decision.rests && !decision.due.subtract(&decision.soon.all).is_empty());
+    let is_stuck = !decision.failed.is_empty() || (!decision.rests && !decision.due.subtract(&decision.soon).is_empty());
     let published = at.catalog.published(definition.table).map(|published| published.published_at);
     let progress =
         published.max(at.last.get(&definition.name).map(|run| run.ended_at)).filter(|_| decision.failed.is_empty() && has_work(decision));
     let since = clock.max(progress.unwrap_or(Micros::MIN));
-    let followed = since.min((at.frontier)(&definition.name).unwrap_or(first_seen));
+    let followed = since.min((at.followed)(&definition.name).unwrap_or(first_seen));
     Lag {
         since,
         followed,

@@ -126,6 +126,8 @@ fn row_of(table: &Table, record: &RunRecord, catalog: &Catalog) -> Result<RowMut
         ("rows_out", count(record.rows_out)),
         ("rows_changed", count(record.rows_changed)),
         ("inputs", json(record.inputs.clone().into())),
+        ("cut", record.cut.and_then(|cut| count(cut.id))),
+        ("cut_time", record.cut.map(|cut| Value::Timestamp(cut.time))),
         ("mixed_with", json(record.mixed_with.clone().into())),
         ("waited_for", json(record.waited_for.clone().into())),
         ("fingerprint", text(&record.fingerprint)),

@@ -63,6 +63,15 @@ pub struct TableStatus {
     /// schedule.
     #[serde(default)]
     pub held_by: Vec<String>,
+    /// The latest time at which the table equalled its SQL over the raw tables. Null before its first complete build.
+    #[serde(default)]
+    pub stands_for: Option<String>,
+    /// The upstream table whose run it waits for, to read all its inputs at one cut.
+    #[serde(default)]
+    pub waits_for: Option<String>,
+    /// True if `due` is not for the newest cut, at which more may be due.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub behind: bool,
     /// Its newest version; 0: nothing published.
     pub version: u64,
     /// All windows from the start up to this time are complete.
@@ -231,7 +240,7 @@ impl TableStatus {
     #[must_use]
     pub fn has_followed_inputs(&self) -> bool {
         let is_held = self.state == TableState::Waiting && !self.held_by.is_empty();
-        self.state == TableState::Fresh || (is_held && self.due.as_array().is_some_and(Vec::is_empty))
+        self.state == TableState::Fresh || (is_held && !self.behind && self.due.as_array().is_some_and(Vec::is_empty))
     }
 
     /// The status after a change of the definition that no tick has seen yet.
@@ -268,6 +277,9 @@ impl TableStatus {
             lag_ms: None,
             stale: false,
             held_by: Vec::new(),
+            stands_for: None,
+            waits_for: None,
+            behind: false,
             version: 0,
             watermark: None,
             start: None,
@@ -297,8 +309,10 @@ pub struct StatusSnapshot {
     pub as_of: Duration,
     /// Definitions are about to take the place of others, whose readers are then due.
     pub promoting: bool,
-    /// See [`derived::due::Progress::followed`].
+    /// Of the tables that are behind, the monotonic time before which they have all changes, where there is one.
     pub followed: Arc<HashMap<String, Duration>>,
+    /// `as_of` on the wall clock.
+    pub polled_at: Micros,
     /// The wall clock of the tick.
     pub now: Micros,
     /// Of the tables that are behind, by name.
@@ -345,12 +359,7 @@ impl StatusSnapshot {
         let tables = self.tables.values().cloned().collect();
         let mut status = Status { fresh: self.fresh(), settled: self.settled(), promoting: self.promoting, as_of: self.as_of, tables };
         for table in &mut status.tables {
-            if let Some(lag_ms) = self.lag_ms(&table.table) {
-                Arc::make_mut(table).lag_ms = Some(lag_ms);
-            }
-            if self.has_moving_holder(table) {
-                Arc::make_mut(table).settled = false;
-            }
+            *table = Arc::new(self.completed(table, catalog));
         }
         for table in status.tables.iter_mut().filter(|table| self.is_redefined(&table.table, catalog)) {
             *table = Arc::new(table.redefined());
@@ -359,11 +368,23 @@ impl StatusSnapshot {
         status.with_new(catalog)
     }
 
+    /// A table's status with the parts that change while its decision stays the same.
+    fn completed(&self, table: &TableStatus, catalog: &Catalog) -> TableStatus {
+        let node = catalog.definition(&table.table).and_then(|definition| catalog.cuts.node(definition.table));
+        TableStatus {
+            lag_ms: self.lag_ms(&table.table),
+            settled: table.settled && !self.has_moving_holder(table),
+            stands_for: node.and_then(|node| catalog.cuts.stands_for(node.table, self.polled_at)).map(Micros::to_rfc3339),
+            waits_for: node.and_then(|node| catalog.table_by_id(catalog.cuts.awaited(node)?)).map(|ancestor| ancestor.name.clone()),
+            ..table.clone()
+        }
+    }
+
     fn lag_ms(&self, name: &str) -> Option<u64> {
         if self.promoting {
             return None;
         }
-        // A frontier passes over the ancestors that are stuck, and does not outlast a restart or an apply.
+        // `followed` passes over the ancestors that are stuck, and does not outlast a restart.
         let needs_clock = |lag: &&Lag| lag.is_stuck || !lag.held_by.is_empty() || (lag.rests && !self.followed.contains_key(name));
         if let Some(lag) = self.lags.get(name).filter(needs_clock) {
             return Some(u64::try_from(self.now.0.saturating_sub(lag.followed.0)).unwrap_or(0).div_ceil(1000));

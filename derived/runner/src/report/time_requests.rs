@@ -4,8 +4,8 @@ use cluster_client::Cluster;
 use common::Result;
 use common::ids::TableId;
 use common::time::Micros;
-use derived::due::{REQUEST_PREFIX, request_key};
 use protocol::catalog::RecordWrite;
+use protocol::catalog::table_state::{REQUEST_PREFIX, request_key};
 use protocol::rpc::master::Command;
 use std::collections::HashSet;
 

@@ -7,7 +7,8 @@
 //! - `pin_inputs` builds the run spec with pinned input versions.
 //! - `retries` records failed runs, and decides when they are tried again.
 //! - `cron` tracks the progress of tables that have a schedule.
-//! - `peers` and `peer_rounds` follow the tables that other processes run.
+//! - `proposals` finds what the masters need to know of cuts.
+//! - `peers` follows the tables that other processes run.
 //! - `promotion` decides when rebuilt tables are ready.
 //! - `cutover` swaps them in and moves their readers' cursors.
 //! - `auditor` runs data tests on stored rows.
@@ -17,10 +18,10 @@ pub(crate) mod cron;
 pub(crate) mod cutover;
 pub(crate) mod delta_windows;
 pub(crate) mod next_run;
-pub(crate) mod peer_rounds;
 pub(crate) mod peers;
 pub(crate) mod pin_inputs;
 pub(crate) mod promotion;
+pub(crate) mod proposals;
 pub(crate) mod retries;
 pub(crate) mod scheduler;
 pub(crate) mod size_estimate;

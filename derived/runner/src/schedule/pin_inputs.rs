@@ -13,7 +13,8 @@ use common::ids::{Seq, TableId};
 use common::schema::Table;
 use common::time::Micros;
 use common::version::{RangeSet, VersionMap};
-use derived::due::{Decision, TableClock, frozen_until};
+use derived::due::{AtCut, Decision, TableClock, frozen_until};
+use protocol::catalog::cuts::Cut;
 use protocol::catalog::{Catalog, RefreshState, RunMethod, RunRecord, TimeCursors};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -74,7 +75,8 @@ impl RunSpecBuilder<'_> {
         let rows = |input: &str| self.tracker.versions().rows(self.catalog.table(input)?.id);
         let (delta, windows) = (published.and_then(|p| p.delta.as_ref()), ranges.clone().unwrap_or_else(RangeSet::all));
         let first_input = artifact.inputs.first().and_then(|input| self.catalog.table(&input.name));
-        let clock = TableClock::of(artifact, self.catalog);
+        let target = self.tracker.targets.all().get(&table.id);
+        let clock = TableClock::of(artifact, self.catalog).at(target);
         let has_cursors = !clock.has_new_rules()
             && first_input.is_some_and(|input| computed_from(self.catalog, table.id, input.id, ranges.as_ref()).is_some());
         let with_deltas = if window.is_some() { ready.as_ref().map(|_| true) } else { is_small_with_deltas(delta, &windows, has_cursors) };
@@ -104,6 +106,8 @@ impl RunSpecBuilder<'_> {
             // The stored columns would stand for an earlier time than the added ones.
             added: if times.is_some_and(|times| times.aged_at.is_some()) { Vec::new() } else { added },
             times,
+            cut: target.and_then(|target| self.cut(target)),
+            has_fixed_ages: target.is_some_and(|target| target.aged_at.is_some()),
             inputs,
             artifact: artifact.clone(),
             fingerprint: fingerprint.clone(),
@@ -132,6 +136,12 @@ impl RunSpecBuilder<'_> {
             published_windows: window.zip(published).map_or(0, |(window, published)| window.windows.rough_total(&published.windows)),
             key_layout: Vec::new(),
         })
+    }
+
+    /// The cut of a run, with the time that it stands for. The newest cut holds up to the last poll.
+    fn cut(&self, target: &AtCut) -> Option<Cut> {
+        let polled = target.is_newest.then(|| self.tracker.loads().time);
+        Some(Cut { id: target.cut?, time: self.catalog.cuts.time(target.cut?).max(polled).unwrap_or(self.now) })
     }
 
     /// Whether no run has computed any of these windows; not while anything is due by force, as what an earlier definition made may lie

@@ -23,7 +23,7 @@ fn ready_by<'a>(catalog: &Catalog, decision: impl Fn(&str) -> Option<&'a Decisio
     }
     // What was applied together is taken back together, so it goes together too as long as all of it gets on.
     let gets_on = |d: &Definition| {
-        decision(&d.name).is_none_or(|decision| !decision.runs.is_empty())
+        decision(&d.name).is_none_or(|decision| !decision.runs.is_empty() || decision.awaits_cut)
             || catalog.published(d.table).is_some_and(|p| !p.claimed.is_empty())
     };
     let waited_for: Vec<_> = behind.iter().filter(|d| gets_on(d)).map(|d| d.applied_at).collect();
@@ -57,7 +57,7 @@ fn awaited_until(catalog: &Catalog, decision: &Decision, serving: &RefreshState)
     let is_excused = |window: &TimeRange| {
         if serving.windows.covers(window.start, Micros::MAX) {
             // A table without windows does not show where the watermark is, so nothing may be holding the inputs back.
-            return catalog.ingesting.is_empty() && decision.held_by.is_empty() && decision.awaited.is_empty();
+            return catalog.ingesting.is_empty() && decision.held_by.is_empty() && decision.awaited.is_empty() && !decision.awaits_cut;
         }
         serving.complete.ranges().last().is_none_or(|complete| complete.1 < window.end)
     };

@@ -2,6 +2,7 @@
 //!
 //! [`crate::execute::admission`] limits the number of concurrent runs. Each table has at most one.
 
+mod cuts;
 mod health;
 mod starts;
 
@@ -9,7 +10,6 @@ use super::auditor::Auditor;
 use super::cron::Schedules;
 use super::cutover;
 use super::next_run::MAX_PLANNED_WINDOWS;
-use super::peer_rounds::PeerRounds;
 use super::peers::{Peers, Scope};
 use super::promotion;
 use super::retries::Retries;
@@ -29,7 +29,7 @@ use common::ids::TableId;
 use common::metrics::Collector;
 use common::version::RangeSet;
 use derived::Artifact;
-use derived::due::{Decider, Facts, LastRun, Progress, ProgressInputs};
+use derived::due::{Decider, Facts, LastRun};
 use protocol::catalog::{Catalog, RunRecord};
 use query::Sql;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -59,7 +59,6 @@ pub struct Scheduler {
     shared: Arc<SharedState>,
     /// The tables whose runs it does not start.
     peers: Peers,
-    peer_rounds: PeerRounds,
     tracker: InputTracker,
     decider: Decider,
     /// Monotonic: when it was last looked for what becomes of time alone.
@@ -69,7 +68,7 @@ pub struct Scheduler {
     /// Tables with something to run.
     ready: BTreeSet<String>,
     waited: WaitReasons,
-    progress: Progress,
+    proposed: cuts::Proposed,
     seen: StatusSnapshot,
     tasks: JoinSet<Ended>,
     running: HashMap<String, (TableId, Running)>,
@@ -110,14 +109,13 @@ impl Scheduler {
             executor,
             shared,
             peers: Peers::new(scope),
-            peer_rounds: PeerRounds::default(),
             tracker,
             decider: Decider::default(),
             decided_all: Duration::ZERO,
             touched: BTreeSet::new(),
             ready: BTreeSet::new(),
             waited: WaitReasons::default(),
-            progress: Progress::default(),
+            proposed: cuts::Proposed::default(),
             seen: StatusSnapshot::default(),
             tasks: JoinSet::new(),
             running: HashMap::new(),
@@ -166,6 +164,7 @@ impl Scheduler {
     /// Looks, decides and starts; the version of the catalog that it looked at. `inputs`: look at tables that others write, too.
     async fn tick(&mut self, inputs: bool) -> u64 {
         let busy: BTreeSet<_> = self.running.values().map(|(id, _)| *id).collect();
+        self.follow_upgrade();
         let tick = self.tracker.collect(&busy, inputs, &self.decider).await;
         let clock = self.executor.cluster.clock().monotonic();
         let all = self.shared.take_all() || clock >= self.decided_all + FULL_DECISION_INTERVAL;
@@ -181,17 +180,15 @@ impl Scheduler {
         // A table can catch up between two polls. With its old holders, it would seem to have settled as `waiting`.
         let was_held = |name: &String| self.lags.tables().get(name).is_some_and(|lag| !lag.held_by.is_empty());
         let may_have_moved = has_polled || decided.iter().any(was_held);
-        if may_have_moved {
-            let others = self.look_at_progress(&tick, clock);
-            decided.extend(self.decide(&tick, Some(others), false));
-        }
+        let proposal = self.proposal(&tick, &decided, all);
+        self.note_progress(&tick);
         if all {
             self.note_due(&tick);
         }
         self.seen.promoting = self.peers.scope().table().is_none() && self.tracker.definitions().promoting && self.promote(&tick.catalog);
-        self.peer_rounds.begin(&tick.catalog, &self.tracker, &self.decider, &mut self.progress);
         decided.extend(self.audit(&tick, all).await);
         let started = self.start(&tick);
+        self.propose(proposal).await;
         if all {
             decided.extend(self.note_queued(&tick));
         }
@@ -213,27 +210,9 @@ impl Scheduler {
         tick.catalog.version
     }
 
-    /// Takes in the progress and the reports of the tables that other processes run.
+    /// Takes in the reports of the tables that other processes run.
     fn observe_peers(&mut self, tick: &Tick) {
         self.touched.extend(self.peers.update(tick, &self.tracker, &self.decider, self.shared.exchange.received(), &mut self.last));
-        if tick.touched.is_none() {
-            self.peers.tables().iter().for_each(|name| self.peer_rounds.follow(name));
-        }
-        self.peer_rounds.advance(&tick.catalog, &mut self.progress);
-    }
-
-    /// Moves the frontiers of tables on; those that are to be decided on anew for it.
-    fn look_at_progress(&mut self, tick: &Tick, now: Duration) -> BTreeSet<String> {
-        let others = self.progress.look(&ProgressInputs {
-            now,
-            as_of: self.tracker.as_of(),
-            catalog: &tick.catalog,
-            artifacts: self.tracker.artifacts(),
-            decisions: &self.decider,
-            is_running: &|name| self.running.contains_key(name),
-        });
-        self.seen.followed = Arc::new(self.progress.followed().map(|(name, at)| (name.clone(), at)).collect());
-        others.into_iter().collect()
     }
 
     /// Decides on what was touched (`None`: on everything, of other definitions), and with `all` on what time may have changed, and
@@ -244,12 +223,13 @@ impl Scheduler {
             catalog: &tick.catalog,
             artifacts: self.tracker.artifacts(),
             earliest: self.tracker.earliest(),
-            pinned_watermarks: self.tracker.watermarks(),
+            loads: self.tracker.loads(),
             pending: self.tracker.pending(),
             failures: self.retries.held(),
             last_run: &self.last_run,
             idle: self.schedules.caught_up(),
-            overtaking: self.progress.overtaking(),
+            cuts: self.tracker.targets.all(),
+            lacks_cuts: self.lacks_cuts(),
             max_windows: MAX_PLANNED_WINDOWS,
         };
         let mut decided: Vec<String> = match touched {
@@ -290,7 +270,8 @@ impl Scheduler {
     fn note_due_of(&mut self, tick: &Tick, artifact: &Artifact) {
         let name = &artifact.name;
         let Some(schedule) = artifact.timing.schedule.as_ref().filter(|_| !self.running.contains_key(name)) else { return };
-        let (Some(decision), Some(definition)) = (self.decider.of(name), tick.catalog.definition(name)) else { return };
+        let decision = self.decider.of(name).filter(|decision| !decision.awaits_cut);
+        let (Some(decision), Some(definition)) = (decision, tick.catalog.definition(name)) else { return };
         self.schedules.note(definition.table, schedule, &decision.due.union(&decision.coming).subtract(&decision.failed), tick.now);
     }
 
@@ -328,6 +309,7 @@ impl Scheduler {
         self.seen.retain(&tick.catalog);
         names.for_each(|name| self.seen.update(name, &sources));
         (self.seen.as_of, self.seen.now, self.seen.lags) = (self.tracker.as_of(), tick.now, self.lags.tables().clone());
+        self.seen.polled_at = self.tracker.loads().time;
         self.shared.seen.send_replace(self.seen.clone());
     }
 
@@ -358,7 +340,6 @@ impl Scheduler {
                 if let Some((_, running)) = running {
                     self.schedules.done(id, &computed, running.since);
                 }
-                self.progress.published(&work.table.name, &computed);
                 self.waited.done(&work.table.name, &computed);
                 self.full_runs.record(&mut self.last, *record);
             }
@@ -372,6 +353,7 @@ impl Scheduler {
                 {
                     self.schedules.done(id, &computed, running.since);
                 }
+                self.tracker.targets.renew(id);
                 self.ran(&work, clock.now());
             }
         }

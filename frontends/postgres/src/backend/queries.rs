@@ -4,7 +4,8 @@ use super::client::Backend;
 use crate::error::Result;
 use crate::settings::Values;
 use crate::syntax::TableName;
-use cluster_client::ReadLevel;
+use cluster_client::{CutLevel, CutOptions, ReadLevel, read_warning};
+use common::ids::TableId;
 use common::schema::{Table, TableKind};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::ScalarValue;
@@ -34,6 +35,7 @@ impl Backend {
             time_zone: settings.get("TimeZone").unwrap_or_default().to_owned(),
             has_iso_intervals: settings.has_iso_intervals,
             refuses_row_policies: !settings.accepts_row_policies,
+            cut: settings.cut.for_writes(),
             ..PostgresOptions::default()
         }
     }
@@ -60,7 +62,7 @@ impl Backend {
         sql: &str,
         settings: &Values,
         arguments: Vec<Argument>,
-        (pins, read_level): (Option<Pins>, Option<ReadLevel>),
+        (pins, read_level, cut): (Option<Pins>, Option<ReadLevel>, CutOptions),
         inputs: Inputs,
         now_micros: i64,
     ) -> Result<(ResultStream, RequestPermit)> {
@@ -70,6 +72,7 @@ impl Backend {
                 arguments,
                 pins,
                 read_level,
+                cut,
                 inputs,
                 transaction_start: Some(now_micros),
                 ..self.options(settings)
@@ -111,13 +114,24 @@ impl Backend {
         Ok(lookup.filter(|lookup| settings.zone == SessionZone::UTC || !lookup.has_timestamp_literal()))
     }
 
-    /// Checks that a table exists, and that the principal may read it.
-    pub(crate) fn check_readable(&self, table: &TableName, search_path: &[String]) -> Result<()> {
+    /// A table as the session may read it.
+    pub(crate) fn readable(&self, table: &TableName, search_path: &[String]) -> Result<Arc<Table>> {
         let name = table.dataset.as_ref().map_or_else(|| table.name.clone(), |dataset| format!("{dataset}.{}", table.name));
         let caller = self.caller()?;
         let missing = || caller.not_found(&authorized::catalog(self.frontend.app(), &caller), &name);
-        caller.read(&self.resolve(&caller, &name, search_path).ok_or_else(missing)?)?;
-        Ok(())
+        let table = self.resolve(&caller, &name, search_path).ok_or_else(missing)?;
+        Ok(caller.read(&table)?.map_or(table, |access| access.table().clone()))
+    }
+
+    /// Waits until a key lookup may read a table at a level. Returns the warning for it, if any.
+    pub(crate) async fn await_cut(&self, table: &Arc<Table>, level: CutLevel) -> Result<Option<String>> {
+        let (cluster, sees) = (self.frontend.cluster(), |name: &str| self.caller().is_ok_and(|caller| caller.sees(name)));
+        if level == CutLevel::Recent {
+            return Ok(read_warning(&cluster.catalog(), table, &sees));
+        }
+        let options = CutOptions { level, ..CutOptions::default() };
+        Box::pin(cluster.read_cut(std::slice::from_ref(table), &|_| false, &options, &sees)).await?;
+        Ok(None)
     }
 
     /// Whether a table is unchanged. The catalog replaces a table when it changes.
@@ -138,16 +152,24 @@ impl Backend {
     }
 
     /// The current versions of the readable tables. A table that is left out is pinned by the first query that reads it.
-    pub(crate) async fn pin_tables(&self, level: Option<ReadLevel>) -> Result<Pins> {
+    ///
+    /// Also returns the derived tables that are not at the cut of the others.
+    pub(crate) async fn pin_tables(&self, level: Option<ReadLevel>, options: &CutOptions) -> Result<(Pins, Vec<TableId>)> {
         let (caller, cluster) = (self.caller()?, self.cluster_at(level));
         let (catalog, mut budget, mut snapshots) = (authorized::catalog(self.frontend.app(), &caller), MAX_PINNED_TABLETS, Vec::new());
-        for table in catalog.tables.iter() {
+        let is_read = |table: &&Arc<Table>| table.kind != TableKind::System && !table.spec.is_view() && caller.read(table).is_ok();
+        let mut tables: Vec<Arc<Table>> = catalog.tables.iter().filter(is_read).cloned().collect();
+        let cut = cluster.transaction_cut(&tables, options).await?;
+        tables.retain(|table| !cut.versions.contains_key(&table.id));
+        let cluster = &cluster;
+        for table in tables {
             let cost = if table.kind == TableKind::Derived { 0 } else { catalog.tablets_of(table.id).len() };
-            if cost <= budget && table.kind != TableKind::System && !table.spec.is_view() && caller.read(table).is_ok() {
+            if cost <= budget {
                 budget -= cost;
-                snapshots.push(async { Some((table.id, tokio::time::timeout(PIN_TIMEOUT, cluster.snapshot(table)).await.ok()?.ok()?)) });
+                snapshots
+                    .push(async move { Some((table.id, tokio::time::timeout(PIN_TIMEOUT, cluster.snapshot(&table)).await.ok()?.ok()?)) });
             }
         }
-        Ok(futures::future::join_all(snapshots).await.into_iter().flatten().collect())
+        Ok((futures::future::join_all(snapshots).await.into_iter().flatten().chain(cut.versions).collect(), cut.missed))
     }
 }

@@ -130,7 +130,7 @@ impl Session<'_> {
             Command::Lock(tables) => {
                 self.require_block("LOCK TABLE")?;
                 self.backend.check_token().await?;
-                tables.iter().try_for_each(|table| self.backend.check_readable(table, &self.settings.current.search_path))?;
+                tables.iter().try_for_each(|table| self.backend.readable(table, &self.settings.current.search_path).map(drop))?;
                 ("LOCK TABLE", None)
             }
             command => (self.change_state(command)?, None),

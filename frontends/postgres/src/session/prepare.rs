@@ -64,6 +64,10 @@ impl Session<'_> {
 
     async fn prepare_query(&mut self, sql: &str, parameters: &mut [u32], purpose: Purpose) -> Result<(Engine, Option<Columns>)> {
         let settings = self.settings.current.clone();
+        if let Some(subscribe) = syntax::Subscribe::parse(sql)? {
+            let columns = columns_of(&self.backend.describe_subscription(&subscribe, &settings.search_path)?)?;
+            return Ok((Engine::Subscription(Box::new(subscribe)), Some(columns)));
+        }
         if let Some(prepared) = self.backend.prepare_lookup(sql, &settings)? {
             parameters.iter_mut().zip(prepared.parameter_types()).for_each(|(oid, ty)| infer(oid, (*ty).into()));
             let columns = columns_of(prepared.schema())?;

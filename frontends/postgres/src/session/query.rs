@@ -6,12 +6,13 @@ use crate::rows::{Formats, Rows, columns_of};
 use crate::settings::spelling;
 use crate::statement::{Arguments, Engine, Lookup, Statement};
 use crate::transaction::Status;
-use cluster_client::ReadLevel;
+use cluster_client::{CutLevel, CutOptions, ReadLevel};
 use common::Reason;
 use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
 use parking_lot::Mutex;
 use pgwire::messages::data::MESSAGE_TYPE_BYTE_DATA_ROW;
-use query::client::pins_of;
+use protocol::catalog::cuts::{OPEN, Track};
+use query::client::{Pins, pins_of, warnings_of};
 use sql_dml::syntax::has_row_lock;
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -26,7 +27,12 @@ impl Session<'_> {
                 if let Some(lookup) = self.current_lookup(statement, slot)? {
                     let values = arguments.typed.iter().zip(lookup.prepared.parameter_types());
                     let keys: Vec<_> = values.map(|((_, datum), ty)| datum.key(*ty, lookup.settings.zone)).collect();
+                    let table = lookup.prepared.table();
+                    let warning = self.backend.await_cut(table, self.settings.current.cut).await?;
                     if let Some(batch) = Box::pin(self.backend.look_up(&lookup.prepared, &keys, self.read_level(sql))).await? {
+                        warning.iter().try_for_each(|warning| self.wire.warn(Reason::Warning, warning))?;
+                        self.read_versions
+                            .extend(self.backend.frontend.cluster().catalog().published(table.id).map(|state| (table.id, state.version)));
                         return Rows::of_arrays(columns.clone(), batch.columns());
                     }
                 }
@@ -41,6 +47,15 @@ impl Session<'_> {
                 }
                 return Ok(Rows::of_catalog(columns.clone(), output.rows));
             }
+            (Engine::Subscription(subscribe), _) => {
+                // An implicit transaction would never end.
+                if self.transaction.status == Status::Implicit {
+                    self.send_writes().await?;
+                }
+                let mut rows = Box::pin(self.backend.subscribe(subscribe, &self.settings.current.search_path)).await?;
+                rows.columns = statement.announced(rows.columns)?;
+                return Ok(rows);
+            }
             _ => {}
         }
         let mut rows = Box::pin(self.run_in_worker(sql, arguments)).await?;
@@ -50,13 +65,28 @@ impl Session<'_> {
 
     /// The level of a query. It is strong if buffered or later writes of the transaction share its snapshot, or if it announces a write.
     fn read_level(&self, sql: &str) -> Option<ReadLevel> {
-        let level = self.settings.current.read_level.as_ref()?;
+        let level = self.settings.current.read_level.as_ref().filter(|_| self.settings.current.cut == CutLevel::Recent)?;
         let is_strong = self.transaction.writes.has_writes() || (self.is_repeatable() && !self.settings.current.is_read_only);
         if is_strong || has_row_lock(sql) { None } else { self.backend.with_own_writes(level.clone()) }
     }
 
     fn is_repeatable(&self) -> bool {
         self.transaction.pins.is_some() || (self.transaction.status != Status::Implicit && self.settings.current.is_repeatable)
+    }
+
+    /// What the next query asks of its cut. A version is forgotten once no cut has an earlier one.
+    fn cut_options(&mut self) -> CutOptions {
+        let catalog = self.backend.frontend.cluster().catalog();
+        self.read_versions.retain(|table, read| {
+            catalog.cuts.node(*table).is_some()
+                && catalog.cuts.history(Track::Rows(*table), OPEN).any(|span| span.contents.version.single() < Some(*read))
+        });
+        let min_versions = self.read_versions.clone().into_iter().collect();
+        CutOptions { level: self.settings.current.cut, min_cut: 0, min_versions, missed: self.transaction.missed.clone() }
+    }
+
+    fn note_read(&mut self, pins: &Pins) {
+        self.read_versions.extend(pins.iter().filter_map(|(table, version)| Some((*table, version.single()?))));
     }
 
     /// Prepares a lookup again if its table or the settings have changed. `None` if it is no key lookup any more.
@@ -76,9 +106,12 @@ impl Session<'_> {
     /// A block shows a query its buffered writes. An implicit transaction sends them first, if the query reads their table.
     async fn run_in_worker(&mut self, sql: &str, arguments: &Arguments) -> Result<Rows> {
         if self.is_repeatable() && self.transaction.pins.is_none() {
-            self.transaction.pins = Some(self.backend.pin_tables(self.read_level(sql)).await?);
+            let options = self.cut_options();
+            let (pins, missed) = self.backend.pin_tables(self.read_level(sql), &options).await?;
+            self.note_read(&pins);
+            (self.transaction.pins, self.transaction.missed) = (Some(pins), missed);
         }
-        let now = self.transaction_start();
+        let (now, cut) = (self.transaction_start(), self.cut_options());
         loop {
             let (writes, settings, is_block) =
                 (&self.transaction.writes, &self.settings.current, self.transaction.status != Status::Implicit);
@@ -86,12 +119,14 @@ impl Session<'_> {
             if let Some(pins) = pins.as_mut().filter(|_| is_block && writes.has_writes()) {
                 inputs = writes.overlays(&self.backend.host(settings, None)?, sql, pins).await?;
             }
-            let versions = (pins.clone(), self.read_level(sql));
+            let versions = (pins.clone(), self.read_level(sql), cut.clone());
             let stream = self.wire.while_connected(self.backend.run(sql, settings, arguments.for_worker(), versions, inputs, now)).await?;
             let schema = stream.0.schema();
             let read = pins_of(&schema);
             match writes.check_overlaid(&read) {
                 Ok(()) => {
+                    self.note_read(&read);
+                    warnings_of(&schema).try_for_each(|warning| self.wire.warn(Reason::Warning, warning))?;
                     if let Some(kept) = &mut self.transaction.pins {
                         let known: HashSet<_> = kept.iter().map(|(table, _)| *table).collect();
                         kept.extend(pins.into_iter().flatten().chain(read).filter(|(table, _)| !known.contains(table)));
@@ -114,7 +149,12 @@ impl Session<'_> {
             tokio::task::yield_now().await;
         }
         match rows.next_in_batch() {
-            None => self.wire.while_connected(rows.next()).await,
+            None => {
+                if rows.is_endless {
+                    self.wire.flush().await?;
+                }
+                self.wire.while_connected(rows.next()).await
+            }
             row => Ok(row),
         }
     }

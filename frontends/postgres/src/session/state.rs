@@ -8,6 +8,7 @@ use crate::statement::{Portal, Statement};
 use crate::transaction::Transaction;
 use crate::wire::Wire;
 use common::Reason;
+use common::ids::{Seq, TableId};
 use common::value::text::shown;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,12 +24,14 @@ pub(crate) struct Session<'a> {
     pub(super) statements: BTreeMap<String, Arc<Statement>>,
     /// A portal is taken out while it runs, so one that fails or is cancelled is gone.
     pub(super) portals: BTreeMap<String, Box<Portal>>,
+    /// The versions of derived tables that it has read lately. A later read at a cut takes no earlier ones.
+    pub(super) read_versions: BTreeMap<TableId, Seq>,
 }
 
 impl<'a> Session<'a> {
     pub(crate) fn new(wire: &'a mut Wire, backend: &'a Backend, settings: Settings) -> Self {
-        let (transaction, statements, portals) = Default::default();
-        Self { wire, backend, settings, reported: None, transaction, statements, portals }
+        let (transaction, statements, portals, read_versions) = Default::default();
+        Self { wire, backend, settings, reported: None, transaction, statements, portals, read_versions }
     }
 
     /// The start of the transaction in microseconds. The first call fixes it.

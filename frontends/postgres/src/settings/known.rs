@@ -96,6 +96,7 @@ pub(super) const KNOWN: &[(&str, &str, Rule)] = &[
     ("standard_conforming_strings", "on", Rule::Fixed(&["true"])),
     ("statement_timeout", "0", Rule::Duration),
     ("stele.atomicity", "transaction", Rule::OneOf(&["transaction", "row"])),
+    ("stele.cut", "recent", Rule::OneOf(&["recent", "strict", "fresh"])),
     ("stele.durability", "wal", Rule::OneOf(&["wal", "store"])),
     ("stele.max_staleness", "0", Rule::Staleness),
     ("stele.version_token", "", Rule::Token),

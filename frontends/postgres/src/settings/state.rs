@@ -4,7 +4,7 @@ use super::known::{self, KNOWN, REPORTED};
 use crate::error::{PgError, Result};
 use crate::limits::MAX_SETTINGS_BYTES;
 use crate::values::TextStyle;
-use cluster_client::{Durability, ReadLevel, VersionToken};
+use cluster_client::{CutLevel, Durability, ReadLevel, VersionToken};
 use sql_dialect::client::SessionZone;
 use sql_dml::Atomicity;
 use std::collections::BTreeMap;
@@ -28,6 +28,7 @@ pub(crate) struct Values {
     pub is_repeatable: bool,
     pub atomicity: Atomicity,
     pub durability: Durability,
+    pub cut: CutLevel,
     /// Without the session's own writes. `None`: strong.
     pub read_level: Option<ReadLevel>,
 }
@@ -56,6 +57,7 @@ impl Values {
             accepts_row_policies: get("row_security") == "on",
             is_read_only,
             is_repeatable: is_read_only || ["repeatable read", "serializable"].contains(&get("transaction_isolation")),
+            cut: CutLevel::parse(get("stele.cut")).unwrap_or_default(),
             durability: Durability::parse(get("stele.durability")).unwrap_or_default(),
             read_level: ReadLevel::of(
                 changed.get("stele.max_staleness").map(|bound| known::timeout(bound).unwrap_or_default()),

@@ -61,7 +61,8 @@ pub(super) async fn current(app: &App, names: &[String]) -> Result<(), Stall> {
             None => catch_up_by_reports(app, &mut goal).await.map_err(|error| Stall { error, failed: None })?,
         };
         if goal.pending().len() == 0 {
-            return Ok(());
+            let tables: Vec<_> = names.iter().filter_map(|name| Some(app.cluster.table(name).ok()?.id)).collect();
+            return app.cluster.raise_read_floors(&tables).await.map_err(|error| Stall { error, failed: None });
         }
         if let Some(stall) = stall(app, &lagging, since) {
             return Err(stall);

@@ -34,6 +34,7 @@ fn single(text: &str) -> Result<&str> {
 
 fn settings(now: Micros) -> PostgresOptions {
     PostgresOptions {
+        cut: crate::rest::consistency::cut_options().level.for_writes(),
         user: gate::principal().map_or_else(|| DEFAULT_NAME.to_owned(), |principal| principal.name.clone()),
         database: DEFAULT_NAME.to_owned(),
         search_path: vec![DEFAULT_DATASET.to_owned()],

@@ -8,22 +8,28 @@ use crate::rest::extract::{JSON, Json};
 use crate::rest::problem::{ApiError, Problem};
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use bytes::Bytes;
+use cluster_client::CutRead;
 use cluster_client::rows::bounded::list;
 use cluster_client::rows::json::{JsonRows, Shape};
 use cluster_client::rows::projection::Projection;
+use common::ids::TableId;
 use common::key::KeyRange;
 use common::row::{Columns, ReadSpec, Row};
 use common::schema::Column;
 use common::schema::TableKind;
+use common::time::Micros;
 use common::version::VersionMap;
 use common::{Error, Result, limits};
 use futures::TryStreamExt;
 use futures::future::try_join_all;
+use protocol::catalog::Catalog;
+use protocol::catalog::cuts::{OPEN, Track};
 use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -71,6 +77,8 @@ pub struct TableKeys {
 /// for a missing row. All rows of an entry come from one version of the table, given in `version`. For a derived table, `as_of`
 /// is the time when that version was published. For other tables it is the time of the read. A requested `as_of` is returned as it is.
 ///
+/// All derived tables are read at one cut. One that a newer version has replaced has the time of that in `as_of`.
+///
 /// One request reads at most 10,000 keys and 256 MiB.
 #[utoipa::path(post, path = "/v1/rows:batchGet", tag = "rows", request_body = Batch,
     responses((status = 200, body = serde_json::Value, description = "`{tables: [{table, version, as_of, rows}]}`"),
@@ -83,9 +91,18 @@ pub async fn get(State(app): State<Arc<App>>, Json(batch): Json<Batch>) -> Resul
     }
     let (schemas, fetched) = (schemas(&app, &batch).await?, AtomicUsize::new(0));
     gate::use_tables(schemas.keys().copied())?;
+    let present = batch.reads.iter().filter(|reads| reads.as_of.is_none()).map(|reads| schemas[reads.table.as_str()].rows.table());
+    let present: BTreeMap<_, _> = present.map(|table| (table.id, table.clone())).collect();
+    let mut cut = consistency::read_cut(&app, &Vec::from_iter(present.values().cloned())).await?;
+    // A table may have several entries.
+    for table in present.values() {
+        if let (TableKind::Derived, Entry::Vacant(entry)) = (table.kind, cut.versions.entry(table.id)) {
+            entry.insert(app.cluster.snapshot(table).await?);
+        }
+    }
     let mut tables = Vec::with_capacity(batch.reads.len());
     for chunk in batch.reads.chunks(MAX_CONCURRENT_READS) {
-        tables.extend(try_join_all(chunk.iter().map(|reads| read(&app, &schemas[reads.table.as_str()], reads, &fetched))).await?);
+        tables.extend(try_join_all(chunk.iter().map(|reads| read(&app, &schemas[reads.table.as_str()], reads, &cut, &fetched))).await?);
     }
     let mut out = String::from("{\"tables\":[");
     for (i, table) in tables.iter().enumerate() {
@@ -93,7 +110,7 @@ pub async fn get(State(app): State<Arc<App>>, Json(batch): Json<Batch>) -> Resul
         table.write(&mut out)?;
     }
     out.push_str("]}");
-    Ok(([(CONTENT_TYPE, JSON)], out).into_response())
+    Ok(consistency::with_cut(([(CONTENT_TYPE, JSON)], out), &cut))
 }
 
 /// The reader of each table that a call reads, by name.
@@ -119,15 +136,16 @@ struct TableResult<'r> {
 }
 
 /// `fetched` counts the bytes of all reads of the call.
-async fn read<'r>(app: &App, reader: &'r TableReader, reads: &TableKeys, fetched: &AtomicUsize) -> Result<TableResult<'r>> {
+async fn read<'r>(app: &App, reader: &'r TableReader, reads: &TableKeys, cut: &CutRead, fetched: &AtomicUsize) -> Result<TableResult<'r>> {
     let (cluster, rows) = (&app.cluster, reader.rows.as_ref());
     let (table, keys) = (rows.table(), key_ranges(rows, &reader.inferred_key(app), reads)?);
     let (spec, projection) = spec(rows, &keys, &reads.columns)?;
     reader.audit(&spec.columns);
-    let time = reads.as_of.as_deref().map(common::time::Micros::parse).transpose().map_err(|e| Error::invalid(format!("as_of: {e}")))?;
-    let version = match time {
-        Some(time) => reader.version_at(app, time).await?,
-        None => cluster.snapshot_in(table, &spec.ranges).await?,
+    let time = reads.as_of.as_deref().map(Micros::parse).transpose().map_err(|e| Error::invalid(format!("as_of: {e}")))?;
+    let version = match (time, cut.versions.get(&table.id)) {
+        (Some(time), _) => reader.version_at(app, time).await?,
+        (None, Some(version)) => version.clone(),
+        (None, None) => cluster.snapshot_in(table, &spec.ranges).await?,
     };
     let (keep_empty, mut by_key) = (spec.keep_empty_rows, BTreeMap::new());
     let mut found = reader.read(app, spec, Some(version.clone()));
@@ -140,7 +158,7 @@ async fn read<'r>(app: &App, reader: &'r TableReader, reads: &TableKeys, fetched
         };
         by_key.extend(some.into_iter().filter_map(project).map(|row| (row.key.clone(), row)));
     }
-    let published = (table.kind == TableKind::Derived).then(|| cluster.catalog().published(table.id).map(|p| p.published_at)).flatten();
+    let published = published_at(&cluster.catalog(), table.id, &version);
     // Versions and publish times count the writes of hidden rows too.
     let (version, published) = if reader.restriction().is_some() { (0, None) } else { (newest(&version), published) };
     let as_of = time.or(published).unwrap_or_else(|| cluster.clock().now()).to_rfc3339();
@@ -172,6 +190,12 @@ fn check_size(bytes: usize) -> Result<()> {
 
 fn newest(version: &VersionMap) -> u64 {
     version.entries().iter().map(|(_, seq)| seq.0).max().unwrap_or_default()
+}
+
+/// When a version of a derived table was published. For one that is no longer the newest, that is when it was replaced.
+fn published_at(catalog: &Catalog, table: TableId, version: &VersionMap) -> Option<Micros> {
+    let span = catalog.cuts.history(Track::Rows(table), OPEN).find(|span| span.contents.version == *version);
+    catalog.published(table).map(|state| span.and_then(|span| span.replaced_at).unwrap_or(state.published_at))
 }
 
 impl TableResult<'_> {

@@ -172,6 +172,10 @@ pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<Respons
         let chosen = api::choose(&app.cluster, select, is_visible)?;
         status.tables.retain(|t| chosen.contains(&t.table));
     }
+    if wait.is_some() && app.cluster.can_run() {
+        let tables: Vec<_> = status.tables.iter().filter_map(|status| Some(app.cluster.table(&status.table).ok()?.id)).collect();
+        app.cluster.raise_read_floors(&tables).await?;
+    }
     // Of a thousand tables it is half a megabyte: no small request should wait until that is written down.
     let written = tokio::task::spawn_blocking(move || axum::Json(status).into_response()).await;
     Ok(written.map_err(|e| Error::internal(format!("cannot serialize the status of derived tables: {e}")))?)

@@ -2,7 +2,7 @@
 //! out.
 
 use crate::rest::App;
-use crate::rest::authorized::TableReader;
+use crate::rest::authorized::{self, TableReader};
 use crate::rest::consistency;
 use crate::rest::extract::{JSON, NDJSON, accepted, streamed};
 use crate::rest::page::PageToken;
@@ -15,6 +15,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::Response;
 use bytes::Bytes;
+use cluster_client::CutRead;
 use cluster_client::rows::json::{JsonRows, Shape};
 use cluster_client::rows::merge::{Order, merged};
 use cluster_client::rows::values::write_string;
@@ -63,11 +64,12 @@ pub async fn read_one(app: &App, name: &str, query: &str) -> Result<Response, Ap
     let rows = &reader.rows;
     let query = RowQuery::one(rows, &RowParams::with_inferred_key(rows.table(), &reader.inferred_key(app), query)?)?;
     reader.audit(&query.spec.columns);
+    let cut = cut_of(app, rows, &query).await?;
     let spec = || ReadSpec { row_limit: 1, ..query.spec.clone() };
     // One row is never too large.
     let at = match query.as_of {
         Some(time) => Some(reader.version_at(app, time).await?),
-        None => None,
+        None => cut.versions.get(&rows.table().id).cloned(),
     };
     let small =
         if reader.restriction().is_none() && at.is_none() { app.cluster.read_small(rows.table(), spec(), usize::MAX).await? } else { None };
@@ -76,24 +78,35 @@ pub async fn read_one(app: &App, name: &str, query: &str) -> Result<Response, Ap
         None => reader.read(app, spec(), at).try_next().await?.into_iter().flatten().next(),
     };
     let row = first.map(|row| query.select(rows.table(), row)).transpose()?.flatten();
-    row_response(rows, row, query.shape)
+    Ok(consistency::with_cut(row_response(rows, row, query.shape, &cut), &cut))
 }
 
 /// [`one`] for a key without options. The caller has checked that the request may read the whole table.
 pub async fn read_key(app: &App, rows: &JsonRows, key: KeyRange) -> Result<Response, ApiError> {
     let table = rows.table();
+    let cut = consistency::newest(app, table, &|name| authorized::caller(app).sees(name));
     let row = match app.cluster.read_small(table, key_spec(table, key.clone()), usize::MAX).await? {
         Some(found) => found.rows.into_iter().next(),
         None => app.cluster.read(table, key_spec(table, key), None).try_next().await?.into_iter().flatten().next(),
     };
-    row_response(rows, row, Shape::Values)
+    Ok(consistency::with_cut(row_response(rows, row, Shape::Values, &cut), &cut))
 }
 
-fn row_response(rows: &JsonRows, row: Option<Row>, shape: Shape) -> Result<Response, ApiError> {
-    let row = row.ok_or_else(|| Error::not_found(format!("table '{}' has no row of this key", rows.table().name)))?;
+fn row_response(rows: &JsonRows, row: Option<Row>, shape: Shape, cut: &CutRead) -> Result<Response, ApiError> {
+    let caveat = || cut.warnings.first().map(|warning| format!(", but {warning}")).unwrap_or_default();
+    let row = row.ok_or_else(|| Error::not_found(format!("table '{}' has no row of this key{}", rows.table().name, caveat())))?;
     let mut out = String::with_capacity(text_bytes(&row));
     rows.write(&row, shape, &mut out)?;
     Ok(json_response(out))
+}
+
+/// A time or a page token has its own version.
+async fn cut_of(app: &App, rows: &JsonRows, query: &RowQuery) -> Result<CutRead> {
+    if query.as_of.is_some() || query.page_token.is_some() {
+        Ok(CutRead::default())
+    } else {
+        consistency::read_cut(app, std::slice::from_ref(rows.table())).await
+    }
 }
 
 /// An estimate of the size of a row as JSON.
@@ -151,14 +164,17 @@ pub async fn read_range(app: &Arc<App>, name: &str, query: &str, headers: &Heade
     let query = RowQuery::parse(rows, &params)?;
     reader.audit(&query.spec.columns);
     let is_stream = accepted(headers, &[JSON, NDJSON])? == NDJSON;
+    let cut = cut_of(app, rows, &query).await?;
+    let at = cut.versions.get(&rows.table().id).cloned();
     if !is_stream
+        && at.is_none()
         && reader.restriction().is_none()
         && let Some(page) = small_page(app, rows, &query, &params).await?
     {
-        return Ok(page);
+        return Ok(consistency::with_cut(page, &cut));
     }
     // Boxed, so that small pages do not carry this future.
-    Box::pin(stream_range(app.clone(), reader, query, params, is_stream)).await
+    Ok(consistency::with_cut(Box::pin(stream_range(app.clone(), reader, query, params, at, is_stream)).await?, &cut))
 }
 
 async fn stream_range(
@@ -166,9 +182,10 @@ async fn stream_range(
     reader: TableReader,
     query: RowQuery,
     params: RowParams,
+    at: Option<VersionMap>,
     is_stream: bool,
 ) -> Result<Response, ApiError> {
-    let reading = RangeRead::begin(app, reader, query, &params).await?;
+    let reading = RangeRead::begin(app, reader, query, &params, at).await?;
     if is_stream { streamed(NDJSON, reading.lines()).await } else { Ok(reading.page(&params).await?) }
 }
 
@@ -299,12 +316,12 @@ struct RangeRead {
 }
 
 impl RangeRead {
-    async fn begin(app: Arc<App>, reader: TableReader, mut query: RowQuery, params: &RowParams) -> Result<Self> {
+    async fn begin(app: Arc<App>, reader: TableReader, mut query: RowQuery, params: &RowParams, at: Option<VersionMap>) -> Result<Self> {
         let (rows, key) = (&reader.rows, reader.restriction().map(TableAccess::key));
         let catalog = app.cluster.catalog();
         let earlier = match query.as_of {
             Some(time) => Some(reader.version_at(&app, time).await?),
-            None => None,
+            None => at,
         };
         let version = match (&query.page_token, earlier) {
             (None, Some(version)) => version,

@@ -15,7 +15,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue};
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use bytes::Bytes;
 use cluster_client::rows::values::write_string;
 use common::{Error, ErrorKind, Result};
@@ -115,7 +115,7 @@ pub(crate) fn statement_of(body: &[u8]) -> (SqlPrefix, bool) {
         (status = 429, body = Problem, description = "the query needs more memory than is free")))]
 pub async fn run(State(app): State<Arc<App>>, headers: HeaderMap, Json(query): Json<Query>) -> Result<Response, ApiError> {
     let began = app.cluster.clock().monotonic();
-    let sql = authorized::sql(&consistency::reader(&app));
+    let sql = authorized::sql(&consistency::reader(&app)).at_cut(consistency::cut_options());
     let batches = sql.query(query.sql_version.unwrap_or_default(), &query.query, query.values()?).await;
     let batches = batches.map_err(|e| match e.kind {
         ErrorKind::InvalidArgument if is_write(&query.query) => write::refusal(),
@@ -133,7 +133,7 @@ pub async fn run(State(app): State<Arc<App>>, headers: HeaderMap, Json(query): J
         }
         None => ResultForms::V2,
     };
-    answer(&app, &headers, batches, forms, began).await
+    Ok(consistency::with_cut(answer(&app, &headers, batches, forms, began).await?, &sql.cut_read().cloned().unwrap_or_default()))
 }
 
 /// Answers a key lookup in this process, with the body that [`run`] would send. `None` leaves the query to [`run`].
@@ -149,7 +149,7 @@ pub(crate) async fn look_up(app: &App, headers: &HeaderMap, query: &Query, timeo
         None => lookup.await?,
         Some(limit) => tokio::time::timeout(limit, lookup).await.map_err(|_| timed_out(limit))??,
     };
-    let Some((batch, forms)) = found else { return Ok(None) };
+    let Some((batch, forms, table)) = found else { return Ok(None) };
     let mut out = String::with_capacity(1024);
     match kind {
         NDJSON => encode::ndjson(&batch, &forms, &mut out)?,
@@ -164,7 +164,7 @@ pub(crate) async fn look_up(app: &App, headers: &HeaderMap, query: &Query, timeo
         }
     }
     let head = [(CONTENT_TYPE, HeaderValue::from_static(kind)), (CONTENT_LENGTH, HeaderValue::from(out.len()))];
-    Ok(Some((head, Body::from(out)).into_response()))
+    Ok(Some(consistency::with_cut((head, Body::from(out)), &consistency::newest(app, &table, &|name| caller.sees(name)))))
 }
 
 fn timed_out(limit: Duration) -> Error {

@@ -158,6 +158,11 @@ impl RowParams {
         names.iter().copied().find(|name| self.options.contains_key(name))
     }
 
+    /// Whether all its options are [`BOUNDS`].
+    pub fn has_only_keys(&self) -> bool {
+        self.options.keys().all(|option| BOUNDS.contains(option))
+    }
+
     /// A nullable part that was given as `NAME=`, which a client may mean as null or as the empty value.
     pub fn ambiguous_empty(&self) -> Option<&str> {
         self.ambiguous_empty.as_deref()

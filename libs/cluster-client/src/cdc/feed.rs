@@ -13,7 +13,7 @@ use bytes::Bytes;
 use common::ids::Seq;
 use common::key::KeyRange;
 use common::row::{ReadSpec, Row};
-use common::schema::Table;
+use common::schema::{Table, TableKind};
 use common::version::VersionMap;
 use common::{Error, ErrorKind, Result};
 use futures::TryStreamExt;
@@ -22,11 +22,15 @@ use protocol::rpc::tablet::cdc::RowDiffRequest;
 use std::collections::HashMap;
 use std::fmt::Debug;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A page ends with the row that exceeds this size.
 const PAGE_BYTES: usize = 16 << 20;
 /// The rows of one snapshot read.
 const SNAPSHOT_ROWS: u64 = 1_024;
+
+/// The time between two looks for changes of a raw table.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The rows and values that a consumer may see.
 pub trait RowPolicy: Debug + Send + Sync {
@@ -68,6 +72,8 @@ pub struct ChangeFeed {
     policy: Option<Arc<dyn RowPolicy>>,
     /// As of before any version was read, so that a cursor never names a later history than its versions.
     history: History,
+    /// The keys that it has, in order. `None`: all.
+    ranges: Option<Vec<KeyRange>>,
 }
 
 /// Old and new images of consecutive rows.
@@ -81,7 +87,29 @@ impl ChangeFeed {
     /// Without a policy, the consumer sees all rows and values.
     #[must_use]
     pub fn new(cluster: Arc<Cluster>, table: Arc<Table>, policy: Option<Arc<dyn RowPolicy>>) -> Self {
-        Self { history: History::of(&cluster.catalog(), table.id), cluster, table, policy }
+        Self { history: History::of(&cluster.catalog(), table.id), cluster, table, policy, ranges: None }
+    }
+
+    /// The feed of only these keys. Its cursors are valid for no other selection.
+    #[must_use]
+    pub fn within(self, ranges: Vec<KeyRange>) -> Self {
+        Self { ranges: Some(crate::rows::ranges::merged(ranges)), ..self }
+    }
+
+    /// Returns once a read from `cursor` may find changes. A raw table announces none, so it is polled.
+    pub async fn changed(&self, cursor: &FeedCursor) {
+        let (Some(version), mut catalog) = (cursor.version(), self.cluster.catalog()) else { return };
+        while self.table.kind == TableKind::Derived {
+            if catalog.published(self.table.id).is_none_or(|state| Some(state.version) > version.single()) {
+                return;
+            }
+            let known = catalog.version;
+            catalog = self.cluster.catalog_after(known).await;
+            if catalog.version == known {
+                break;
+            }
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 
     /// The cursor before a snapshot of the current version.
@@ -106,6 +134,8 @@ impl ChangeFeed {
 
     fn cursor(&self, base: Option<VersionMap>, target: Option<VersionMap>) -> FeedCursor {
         let policy = self.policy.as_ref().map(|policy| checksum("policy", policy.fingerprint().as_bytes())).unwrap_or_default();
+        let bounds = self.ranges.iter().flatten().flat_map(|range| [range.start.clone(), range.end.clone().unwrap_or_default()]);
+        let policy = bounds.fold(policy, |hash, bound| checksum("keys", &[&hash[..], &bound[..]].concat()));
         let families = self.table.families.iter().map(|family| family.id.0).collect();
         let max_ages = self.table.families.iter().map(|family| family.gc.max_age().unwrap_or(u64::MAX)).collect();
         FeedCursor { table: self.table.id, history: self.history, policy, families, max_ages, base, target, next_key: Bytes::new() }
@@ -160,7 +190,7 @@ impl ChangeFeed {
             return Err(self.lost("it is from before a restore, or of another cluster"));
         }
         if cursor.policy != current.policy {
-            return Err(self.lost("the access policy has changed"));
+            return Err(self.lost("the access policy has changed, or it is for other keys"));
         }
         if cursor.families.iter().any(|id| *id <= self.table.last_family_id().0 && !current.families.contains(id)) {
             return Err(self.lost("a column family was dropped"));
@@ -214,6 +244,10 @@ impl ChangeFeed {
     /// The next images, from a key range in which each version has a single seq.
     async fn images(&self, cursor: &FeedCursor) -> Result<Images> {
         let unread = self.table.key_schema().data_range().intersect(&KeyRange::new(cursor.next_key.clone(), None));
+        let unread = match &self.ranges {
+            Some(ranges) => unread.and_then(|unread| ranges.iter().find_map(|range| range.intersect(&unread))),
+            None => unread,
+        };
         let (Some(unread), Some(target)) = (unread, &cursor.target) else { return Ok(Images { rows: Vec::new(), next: None }) };
         let (range, to) = first_entry(target, &unread)?;
         let Some(base) = &cursor.base else { return self.snapshot_images(range, to).await };

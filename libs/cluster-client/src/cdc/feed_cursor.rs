@@ -15,7 +15,7 @@ const TOKEN_KIND: &str = "feed cursor 1";
 pub struct FeedCursor {
     pub(super) table: TableId,
     pub(super) history: History,
-    /// A hash of the policy under which the consumer has read.
+    /// A hash of the policy under which the consumer has read, and of the keys that it has selected.
     pub(super) policy: Vec<u8>,
     /// The table's family ids. Dropping a family deletes cells without a new version.
     pub(super) families: Vec<u32>,

@@ -1,14 +1,19 @@
 //! Consistency levels of reads. A [`Cluster`] reads from owners, and one [with a level](Cluster::relaxed) may use read replicas.
 //!
+//! - `cut`: reads of several tables at one cut. `warnings` has what a reader is told otherwise.
 //! - `token`: version tokens, and the record of acknowledged writes from which they are made.
 //! - `routing`: sends a read to a tablet's replicas, and then to its owner.
 
+mod cut;
 mod routing;
 mod token;
+mod warnings;
 
+pub use cut::{CutLevel, CutOptions, CutRead};
 pub(crate) use routing::Need;
 pub(crate) use token::WrittenSeqs;
 pub use token::{VersionToken, WriteMark};
+pub use warnings::{incomplete, read_warning};
 
 use crate::Cluster;
 use serde::{Deserialize, Serialize};

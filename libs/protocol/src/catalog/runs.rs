@@ -64,6 +64,9 @@ pub struct RunRecord {
     pub rows_changed: u64,
     /// Inputs with the versions read, as `name@version`.
     pub inputs: Vec<String>,
+    /// The cut for which it computed. Releases up to 0.3.0 do not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cut: Option<super::cuts::Cut>,
     /// Ancestors that had due windows which this run did not wait for.
     pub mixed_with: Vec<String>,
     /// What its windows had waited for, for people.

@@ -79,6 +79,8 @@ fn runs() -> TableSpec {
         ("state_bytes", Int64),
         ("index_bytes", Int64),
         ("execution", Text),
+        ("cut", Int64),
+        ("cut_time", Timestamp),
     ];
     TableSpec {
         description: Some("one row a run of a derived table; kept for 90 days".into()),

@@ -25,6 +25,15 @@ pub fn key(table: TableId) -> String {
     format!("{PREFIX}{}", table.0)
 }
 
+/// The start of the keys of the records that ask a table to reach a time.
+pub const REQUEST_PREFIX: &str = "refresh-requests/";
+
+/// The key of a table's request. Its value is the time.
+#[must_use]
+pub fn request_key(table: TableId) -> String {
+    format!("{REQUEST_PREFIX}{}", table.0)
+}
+
 /// The record key of a source's [`SourceFreshness`].
 #[must_use]
 pub fn freshness_key(table: TableId) -> String {

@@ -1,5 +1,6 @@
 //! The wire format of the catalog: the delta between two catalog versions, which the master sends to gateways.
 
+use super::cuts::{Cut, CutId, Node, Span};
 use super::{Alert, Catalog, ChangeRecord, Definition, Notice, Record, RefreshState, RunRecord, Server, StageWorker, Tablet};
 use common::delta_sync::{Keyed, Part};
 use common::identity::ClusterId;
@@ -41,6 +42,15 @@ pub struct CatalogChanges {
     /// See [`Catalog::published`].
     #[serde(default, skip_serializing_if = "Part::is_empty")]
     pub published: Part<RefreshState>,
+    /// The list of [`Catalog::cuts`].
+    #[serde(default, skip_serializing_if = "Part::is_empty")]
+    pub cuts: Part<Cut>,
+    /// The nodes of [`Catalog::cuts`].
+    #[serde(default, skip_serializing_if = "Part::is_empty")]
+    pub cut_nodes: Part<Node>,
+    /// The spans of [`Catalog::cuts`].
+    #[serde(default, skip_serializing_if = "Part::is_empty")]
+    pub cut_spans: Part<Span>,
     /// All of [`Catalog::watermarks`], if they change.
     #[serde(default)]
     pub watermarks: Option<Vec<(TableId, Micros)>>,
@@ -94,6 +104,9 @@ impl Catalog {
         change(&mut new.definitions, changes.definitions);
         change(&mut new.retired, changes.retired);
         change(&mut new.published, changes.published);
+        change(&mut new.cuts.list, changes.cuts);
+        change(&mut new.cuts.nodes, changes.cut_nodes);
+        change(&mut new.cuts.spans, changes.cut_spans);
         new.watermarks = changes.watermarks.map_or(new.watermarks, |all| all.into_iter().collect());
         new.ingesting = changes.ingesting.map_or(new.ingesting, |all| all.into_iter().collect());
         new.protected = changes.protected.map_or(new.protected, |all| all.into_iter().collect());
@@ -127,6 +140,9 @@ impl From<Catalog> for CatalogChanges {
             retired: put(all.retired.values().map(|d| Definition::clone(d))),
             definitions_version: all.definitions_version,
             published: put(all.published.values().map(|p| RefreshState::clone(p))),
+            cuts: put(all.cuts.list.values().map(|cut| **cut)),
+            cut_nodes: put(all.cuts.nodes.values().map(|node| Node::clone(node))),
+            cut_spans: put(all.cuts.spans.values().map(|span| Span::clone(span))),
             watermarks: Some(all.watermarks.into_iter().collect()),
             ingesting: Some(all.ingesting.into_iter().collect()),
             protected: Some(all.protected.into_iter().collect()),
@@ -174,6 +190,8 @@ keyed!(
     RunRecord by run: RunId,
     Notice by id: u64,
     Record by key: String,
+    Cut by id: CutId,
+    Node by table: TableId,
 );
 
 #[cfg(test)]

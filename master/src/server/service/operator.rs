@@ -121,6 +121,8 @@ async fn check_command(node: &Node, command: &Command) -> Result<()> {
         Command::TableAdmin { action: TableAdminCommand::RebuildIndexes { .. } } => (Feature::TableSettings, "create an index"),
         Command::TableAdmin { .. } => (Feature::BigtableAdmin, USE_BIGTABLE_ADMIN),
         Command::EndGracePeriod { .. } => (Feature::Undo, "end a grace period"),
+        // Runners ask again and again, so they do not wait for an unreachable master once the log has cuts.
+        Command::Cuts(_) if node.state().state.cuts.is_empty() => (Feature::Cuts, "make cuts"),
         Command::AbandonWal { .. } => (Feature::Recovery, "give up a WAL"),
         _ => return Ok(()),
     };

@@ -9,12 +9,14 @@
 //! - `seeds` manages the seed tables of environments.
 //! - `claims` grants runners exclusive rights to windows.
 //! - `publishing` commits runs and updates the refresh state.
+//! - `cuts` keeps the cuts in step with claims, publishes and definitions.
 //! - `commands` applies operator commands such as backfill and pause.
 //! - `change_log` records who changed what.
 
 pub(super) mod change_log;
 pub(super) mod claims;
 pub(super) mod commands;
+pub(super) mod cuts;
 pub(super) mod definitions;
 pub(super) mod environments;
 pub(super) mod expired_inputs;

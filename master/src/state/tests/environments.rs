@@ -58,6 +58,7 @@ fn promoting_swaps_names_and_keeps_what_was_there() {
         whole: false,
         runner: "r".into(),
         short_ttl: false,
+        cut: None,
     };
     assert_eq!(kind(c.command(claim)), ErrorKind::NotFound, "what is retired rests");
 }

@@ -33,7 +33,8 @@ impl Cluster {
 
     fn build(&mut self, index: TableId) {
         let (fingerprint, runner) = (String::new(), "r".to_owned());
-        let command = Command::Claim { table: index, fingerprint, windows: RangeSet::all(), whole: true, runner, short_ttl: false };
+        let command =
+            Command::Claim { table: index, fingerprint, windows: RangeSet::all(), whole: true, runner, short_ttl: false, cut: None };
         let Reply::Claimed { claim, .. } = self.command(command).unwrap() else { panic!("no claim") };
         let input = self.state.derived[&index].inputs[0].input;
         let inputs = vec![InputProgress { input, cursor: VersionMap::whole(Seq(7)), newly_dirty: RangeSet::empty(), late_rows: 0 }];

@@ -265,6 +265,7 @@ fn what(state: &ClusterState, step: &Step) -> Operation {
                 whole,
                 runner: "r".into(),
                 short_ttl: false,
+                cut: None,
             })
         }
         Step::Publish { claim, from, to, changed } => {

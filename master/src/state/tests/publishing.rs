@@ -28,6 +28,7 @@ fn overlapping_windows_are_claimed_once() {
         whole: true,
         runner: "r".into(),
         short_ttl: false,
+        cut: None,
     };
     assert_eq!(kind(c.command(whole("f1"))), ErrorKind::FailedPrecondition);
     assert_eq!(kind(c.command(whole("f0"))), ErrorKind::FailedPrecondition);

@@ -23,6 +23,6 @@ mod types;
 
 pub use crate::table::overlay::{EXISTS_COLUMN, key_columns, keyed_schema};
 pub use inputs::{Input, TARGET_CATALOG};
-pub use options::{Argument, Constant, Pins, PostgresOptions, StatementOptions, pins_of};
+pub use options::{Argument, Constant, Pins, PostgresOptions, StatementOptions, pins_of, warnings_of};
 pub use statement::Description;
 pub use types::{PgType, Scalar};

@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 /// Schema metadata with the [`Pins`] that a statement has taken, as JSON.
 pub(super) const PINS_KEY: &str = "stele:pins";
 
+/// Schema metadata with the warnings of a statement, one on each line.
+pub(super) const WARNINGS_KEY: &str = "stele:warnings";
+
 /// The version at which each of these tables is read.
 pub type Pins = Vec<(TableId, VersionMap)>;
 
@@ -41,10 +44,12 @@ pub struct PostgresOptions {
     pub refuses_row_policies: bool,
     /// The value of `now()` in microseconds. Without it, that is the start of the statement.
     pub transaction_start: Option<i64>,
-    /// The versions that a transaction has pinned. If present, the result reports those of other tables: see [`pins_of`].
+    /// The versions that a transaction has pinned. Without them, [`pins_of`] reports only derived tables.
     pub pins: Option<Pins>,
     /// The consistency level of a query. `None`: strong.
     pub read_level: Option<cluster_client::ReadLevel>,
+    /// The cut at which tables without a pin are read.
+    pub cut: cluster_client::CutOptions,
     /// For a description: the types that the client has declared for the first parameters.
     pub declared: Vec<Option<PgType>>,
     /// For an execution: the values of all parameters.
@@ -77,4 +82,9 @@ pub enum Constant {
 #[must_use]
 pub fn pins_of(result: &Schema) -> Pins {
     result.metadata().get(PINS_KEY).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
+}
+
+/// The warnings about the tables that the statement of this result reads.
+pub fn warnings_of(result: &Schema) -> impl Iterator<Item = &str> {
+    result.metadata().get(WARNINGS_KEY).into_iter().flat_map(|text| text.lines())
 }

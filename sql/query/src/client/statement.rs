@@ -3,7 +3,7 @@
 use super::columns::{self, Label};
 use super::explain::{self, Explain};
 use super::inference::Inference;
-use super::options::{Argument, Constant, PINS_KEY, PostgresOptions, StatementOptions};
+use super::options::{Argument, Constant, PINS_KEY, PostgresOptions, StatementOptions, WARNINGS_KEY};
 use super::types::{PgType, Scalar};
 use super::{binding, driver_syntax, inputs, time_zone};
 use crate::distributed::{Tasks, set_tasks};
@@ -11,6 +11,7 @@ use crate::error::from_datafusion;
 use crate::plan_cache::{CachedStatement, Kind, Parameter, Plans, Resolved, compared_parameters, table_names};
 use crate::session::{Sql, execute, plan_read, refuse_row_policies, time_travel};
 use crate::versions::Versions;
+use cluster_client::CutOptions;
 use common::{Error, ErrorKind, Result};
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
@@ -56,15 +57,21 @@ impl Sql {
         params: Vec<ScalarValue>,
         options: &StatementOptions,
     ) -> Result<SendableRecordBatchStream> {
-        let Some(postgres) = &options.postgres else { return self.query(SqlVersion::V2, sql, params).await };
+        let Some(postgres) = &options.postgres else {
+            let batches = self.query(SqlVersion::V2, sql, params).await?;
+            let Some(warnings) = self.warnings_entry() else { return Ok(batches) };
+            let mut schema = Arc::unwrap_or_clone(batches.schema());
+            schema.metadata.extend([warnings]);
+            return Ok(relabel(batches, Arc::new(schema)));
+        };
         let planner = Planner::new(self, sql, options, &params)?;
         let Plans { plan, optimized, labels } = planner.plan(self, sql, &postgres.arguments).await?;
         let batches = execute(planner.session, plan.clone(), optimized).await?;
         let mut schema = columns::present(&labels, &plan, &batches.schema());
-        if postgres.pins.is_some() {
-            let pins = serde_json::to_string(&planner.versions.taken()).map_err(|e| Error::internal(e.to_string()))?;
-            schema.metadata.insert(PINS_KEY.to_owned(), pins);
-        }
+        let (mut pins, catalog) = (planner.versions.taken(), self.cluster().catalog());
+        pins.retain(|(table, _)| postgres.pins.is_some() || catalog.published(*table).is_some());
+        schema.metadata.insert(PINS_KEY.to_owned(), serde_json::to_string(&pins).map_err(|e| Error::internal(e.to_string()))?);
+        schema.metadata.extend(self.warnings_entry());
         let batches = relabel(batches, Arc::new(schema));
         Ok(if planner.is_json_plan { explain::json_rows(batches) } else { batches })
     }
@@ -85,6 +92,10 @@ impl Sql {
             cached.add_description(&tables, description.clone(), fields).await;
         }
         Ok(description)
+    }
+
+    fn warnings_entry(&self) -> Option<(String, String)> {
+        self.cut_read().filter(|read| !read.warnings.is_empty()).map(|read| (WARNINGS_KEY.to_owned(), read.warnings.join("\n")))
     }
 }
 
@@ -150,7 +161,7 @@ impl<'a> Planner<'a> {
     fn new(engine: &'a Sql, sql: &'a str, options: &'a StatementOptions, rows: &[ScalarValue]) -> Result<Self> {
         let postgres = options.postgres.as_ref();
         let pins = postgres.and_then(|postgres| postgres.pins.clone()).unwrap_or_default();
-        let versions = Arc::new(Versions::new(engine.cluster().clone(), pins.into_iter().collect()));
+        let versions = Arc::new(Versions::new(engine.cluster().clone(), pins.into_iter().collect()).at_cut(engine.cut.clone()));
         let search_path = postgres.map(|postgres| postgres.search_path.clone()).unwrap_or_default();
         let mut session = engine.session_on(SqlVersion::V2, versions.clone(), search_path)?;
         if let Some(tasks) = Tasks::from_hint(sql)? {
@@ -192,6 +203,7 @@ impl<'a> Planner<'a> {
             transaction_start: None,
             pins: None,
             read_level: None,
+            cut: CutOptions::default(),
             arguments: Vec::new(),
             ..all.clone()
         });

@@ -122,3 +122,10 @@ fn attributes(rows: &[Row], family: FamilyId) -> Option<ArrayRef> {
     }
     Some(Arc::new(map.finish()))
 }
+
+/// The columns of whole rows, as `select *` has them. `None` for a table with raw keys or further families, or a row that does not decode.
+#[must_use]
+pub fn columns_of_rows(table: &Table, rows: &[Row]) -> Option<Vec<ArrayRef>> {
+    let keys = rows.iter().map(|row| table.key_schema().decode(&row.key).ok()).collect::<Option<Vec<_>>>()?;
+    table.arrow_schema().fields().iter().map(|field| Source::of(table, field.name())?.array(rows, &keys)).collect()
+}

@@ -25,6 +25,7 @@ mod tests;
 use crate::ResultForms;
 use crate::authorization::{Caller, ReadLog};
 use cluster_client::Cluster;
+pub use columns::columns_of_rows;
 use common::Result;
 use common::ids::Seq;
 use common::metrics::{Counter, counter};
@@ -76,7 +77,7 @@ pub fn register_metrics() {
 }
 
 impl KeyLookups {
-    /// The whole result of `sql` and its forms, or `None` if the statement must be planned. `version` is that of the request.
+    /// The whole result of `sql`, its forms and its table, or `None` if the statement must be planned. `version` is that of the request.
     /// `admit` can refuse the read of a principal before it starts.
     ///
     /// # Errors
@@ -89,7 +90,7 @@ impl KeyLookups {
         sql: &str,
         params: &[ScalarValue],
         admit: fn(&ReadLog) -> Result<()>,
-    ) -> Result<Option<(RecordBatch, ResultForms)>> {
+    ) -> Result<Option<(RecordBatch, ResultForms, Arc<Table>)>> {
         let Some(lexed) = lexer::lex(sql).filter(|lexed| lexed.uses_each_once(params.len())) else { return Ok(None) };
         let catalog = caller.catalog().unwrap_or_else(|| cluster.catalog());
         let Some((plan, table)) = self.plan(&lexed, sql, |name| catalog.table(name).cloned()) else { return Ok(None) };
@@ -97,7 +98,7 @@ impl KeyLookups {
             return Ok(None);
         }
         let batch = self.read(cluster, caller, &plan, &table, Values { literals: &lexed.literals, params }, admit).await?;
-        Ok(batch.map(|batch| (batch, version.map_or(ResultForms::V2, ResultForms::from))))
+        Ok(batch.map(|batch| (batch, version.map_or(ResultForms::V2, ResultForms::from), table)))
     }
 
     /// Prepares `sql` if it is a key lookup. `find` resolves a table name as it is written, which may lack a dataset.

@@ -1,7 +1,8 @@
 //! Sessions that read given versions of tables.
 
 use super::Sql;
-use crate::versions::Versions;
+use crate::versions::{StatementCut, Versions};
+use cluster_client::{CutOptions, CutRead};
 use common::Result;
 use common::ids::TableId;
 use common::time::Micros;
@@ -25,8 +26,21 @@ impl Sql {
     /// # Errors
     /// As there.
     pub fn aged_session(&self, version: SqlVersion, pins: HashMap<TableId, VersionMap>, aged_at: Option<Micros>) -> Result<SessionState> {
-        let mut versions = Versions::new(self.cluster.clone(), pins);
+        let mut versions = Versions::new(self.cluster.clone(), pins).at_cut(self.cut.clone());
         versions.aged_at = aged_at;
         self.session_on(version, Arc::new(versions), Vec::new())
+    }
+
+    /// The engine for one statement of a client, which reads its tables at one cut.
+    #[must_use]
+    pub fn at_cut(&self, options: CutOptions) -> Arc<Self> {
+        let cut = Some(Arc::new(StatementCut::new(options, self.caller.clone())));
+        Arc::new(Self { cut, ..self.for_request(self.cluster.clone(), self.distribution(), self.caller.clone()) })
+    }
+
+    /// The cut that the statement has taken, once it has begun to read tables.
+    #[must_use]
+    pub fn cut_read(&self) -> Option<&CutRead> {
+        self.cut.as_ref()?.found()
     }
 }

@@ -22,7 +22,7 @@ impl TableDecider<'_> {
         let (mut runs, mut waits) = (Vec::new(), Vec::new());
         let mut state = TableState { published: !never, held: self.backfills.clone(), ..TableState::default() };
         let coming = reached.iter().any(|(_, w)| !w.is_empty());
-        let (clock, now, mut rests) = (TableClock::of(self.artifact, self.facts.catalog), self.facts.now, false);
+        let (clock, now, mut rests) = (TableClock::of(self.artifact, self.facts.catalog).at(self.inputs.cut), self.facts.now, false);
         let (run_time, has_ticked) = (clock.run_time(now), clock.has_ticked(now));
         let is_due = never || !dirty.is_empty() || has_ticked || (clock.has_expired(now) && !self.has_just_lost_times());
         if is_due {
@@ -49,12 +49,9 @@ impl TableDecider<'_> {
                 }
             }
         }
-        self.inputs.name_overtaken(&mut runs);
+        self.inputs.name_mixed(&mut runs);
         let soon = if is_due && state.mixed.is_empty() { RangeSet::all() } else { RangeSet::empty() };
         state.unsettled = if coming { RangeSet::all() } else { soon.clone() };
-        let forced = if self.published.forced.is_empty() { RangeSet::empty() } else { RangeSet::all() };
-        let behind_rebuilt = self.inputs.rebuilt(self.published);
-        state.rebuilt = soon.intersect(&forced).union(&behind_rebuilt).intersect(&state.unsettled);
         let awaited = self.awaited();
         // What waits for an input is expected only as far as that is.
         let goes_on = !soon.is_empty() && !coming && self.inputs.missing().is_none();
@@ -68,7 +65,7 @@ impl TableDecider<'_> {
         let decision = Decision {
             table: self.artifact.name.clone(),
             due: if is_due { RangeSet::all() } else { RangeSet::empty() },
-            soon: self.soon(&soon, &forced, &behind_rebuilt),
+            soon,
             coming: self.coming(&reached),
             awaited,
             held_by,

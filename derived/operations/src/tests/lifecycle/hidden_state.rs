@@ -147,7 +147,8 @@ async fn verify_finds_a_missing_or_damaged_state_row_and_repairs_it() {
     for replacement in [None, Some(vec![1; value.len()])] {
         let (fingerprint, all) = (world.cluster.catalog().definition(TABLE).unwrap().fingerprint.clone(), RangeSet::all());
         let (windows, runner) = (all.clone(), "test".into());
-        let claim = Command::Claim { table: table.id, fingerprint: fingerprint.clone(), windows, whole: true, runner, short_ttl: false };
+        let claim =
+            Command::Claim { table: table.id, fingerprint: fingerprint.clone(), windows, whole: true, runner, short_ttl: false, cut: None };
         let claim = Claims::new(world.cluster.clone()).claim(table.id, claim).await.unwrap();
         let base = TargetSnapshot { cluster: &world.cluster, table: &table, version: claim.base };
         let mut writer = StateWriter::new(&base, &[KeyRange::single(key)], claim.run, world.cluster.clock().now());

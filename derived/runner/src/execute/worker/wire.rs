@@ -143,6 +143,8 @@ mod tests {
             resumed: 0,
             run_time: None,
             times: None,
+            cut: None,
+            has_fixed_ages: false,
             small: true,
             is_dry_run: false,
             attempt: Default::default(),

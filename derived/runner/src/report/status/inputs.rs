@@ -59,6 +59,9 @@ impl StatusInputs<'_> {
         }
         let Some(decision) = self.decisions.of(name) else { return true };
         let claimed = self.published(name).is_some_and(|p| !p.claimed.is_empty());
+        if decision.is_behind && !self.is_paused(name) {
+            return false;
+        }
         if decision.due.is_empty() || self.is_paused(name) {
             return !claimed;
         }
@@ -90,7 +93,7 @@ impl StatusInputs<'_> {
         });
         let queued = self.queued.get(name).copied().filter(|_| decision.is_some_and(|d| !d.runs.is_empty()));
         let audit = (self.awaits_audit)(name).then_some("its data tests are being run on the stored rows");
-        let follows_ancestor = decision.is_some_and(|d| !d.soon.all.intersect(&d.awaited).is_empty()) && !self.is_paused(name);
+        let follows_ancestor = decision.is_some_and(|d| !d.soon.intersect(&d.awaited).is_empty()) && !self.is_paused(name);
         let undecided =
             self.artifacts.get(name).filter(|artifact| TableClock::of(artifact, self.catalog).is_undecided()).map(|_| UNDECIDED_EXPIRY);
         let own = queued
@@ -103,6 +106,9 @@ impl StatusInputs<'_> {
             state: self.state(name, decision, broken.is_some(), !held_by.is_empty()),
             settled: self.is_settled(name) && !follows_ancestor,
             lag_ms: None,
+            stands_for: None,
+            waits_for: None,
+            behind: decision.is_some_and(|d| d.is_behind),
             stale: lag.is_some_and(|lag| lag.is_stale),
             version: self.published(name).map_or(0, |p| p.version.0),
             watermark: decision.and_then(|d| d.watermark).map(Micros::to_rfc3339),
@@ -138,7 +144,9 @@ impl StatusInputs<'_> {
             None => TableState::Waiting,
             _ if self.is_paused(name) => TableState::Paused,
             Some(_) if self.failures_of(name).iter().any(|f| f.failure.attempts > 0) => TableState::Failed,
-            Some(d) if d.due.is_empty() && d.blocked.is_empty() && !is_held && !(self.awaits_audit)(name) => TableState::Fresh,
+            Some(d) if d.due.is_empty() && d.blocked.is_empty() && !d.is_behind && !is_held && !(self.awaits_audit)(name) => {
+                TableState::Fresh
+            }
             Some(d) if d.runs.is_empty() => TableState::Waiting,
             Some(_) => TableState::Due,
         }

@@ -28,10 +28,7 @@ impl StatusView {
         Some(match self.seen.tables.get(name) {
             None => TableStatus::stored(definition, &self.catalog),
             Some(table) if self.seen.is_redefined(name, &self.catalog) => table.redefined(),
-            Some(table) => {
-                let settled = table.settled && !self.seen.has_moving_holder(table);
-                TableStatus { lag_ms: self.seen.lag_ms(name), settled, ..TableStatus::clone(table) }
-            }
+            Some(table) => self.seen.completed(table, &self.catalog),
         })
     }
 

@@ -53,12 +53,9 @@ impl Scheduler {
             let known = self.last_run.entry(table).or_insert(LastRun { repair, other });
             *known = LastRun { repair: known.repair.max(repair), other: known.other.max(other) };
         }
-        if runs_here {
-            self.peer_rounds.unfollow(&definition.name);
-        } else if !published.under_way.is_empty() {
+        if !runs_here && !published.under_way.is_empty() {
             self.run_elsewhere.insert(table);
-            self.peer_rounds.follow(&definition.name);
-        } else if self.run_elsewhere.remove(&table) {
+        } else if !runs_here && self.run_elsewhere.remove(&table) {
             self.resting.insert(table, self.executor.cluster.clock().monotonic() + HANDOVER_DELAY);
             self.lags.run_ended(table);
         }
@@ -85,8 +82,9 @@ impl Scheduler {
     /// Starts the audits of stored rows that are due. Returns the tables whose status changes.
     pub(super) async fn audit(&mut self, tick: &Tick, all: bool) -> Vec<String> {
         let (running, decider) = (&self.running, &self.decider);
-        let has_runs =
-            |name: &str| running.contains_key(name) || decider.of(name).is_some_and(|d| !d.runs.is_empty() || !d.awaited.is_empty());
+        let has_runs = |name: &str| {
+            running.contains_key(name) || decider.of(name).is_some_and(|d| !d.runs.is_empty() || d.awaits_cut || !d.awaited.is_empty())
+        };
         let mut changed = self.auditor.tick(tick, &self.tracker, all, has_runs).await;
         changed.retain(|name| tick.catalog.definitions.contains_key(name));
         for definition in changed.iter().filter_map(|name| tick.catalog.definition(name)) {
@@ -107,7 +105,10 @@ impl Scheduler {
         let failing = failing.into_iter().filter_map(|table| tick.catalog.table_by_id(table)).map(|table| &table.name);
         for name in decided.iter().chain(failing) {
             let (Some(decision), Some(definition)) = (self.decider.of(name), tick.catalog.definition(name)) else { continue };
-            if !self.running.contains_key(name) && self.retries.prune(&mut self.states, tick, &self.tracker, decision, observed) {
+            if !self.running.contains_key(name)
+                && !decision.awaits_cut
+                && self.retries.prune(&mut self.states, tick, &self.tracker, decision, observed)
+            {
                 self.refresh_failures(tick, definition);
                 pruned.insert(name.clone());
             }
@@ -139,7 +140,7 @@ impl Scheduler {
         if all {
             alerts::note_broken(&mut self.states, tick, &self.tracker, is_observed);
         }
-        let frontier = |name: &str| self.seen.followed.get(name).map(|followed| tick.now.before(as_of.saturating_sub(*followed)));
+        let followed = |name: &str| self.seen.followed.get(name).map(|followed| tick.now.before(as_of.saturating_sub(*followed)));
         let inputs = LagInputs {
             now: tick.now,
             is_observed,
@@ -147,7 +148,7 @@ impl Scheduler {
             artifacts: self.tracker.artifacts(),
             decisions: &self.decider,
             last: &self.last,
-            frontier: &frontier,
+            followed: &followed,
         };
         let mut changed = self.lags.update(&inputs, &mut self.states);
         changed.retain(|name| tick.catalog.definitions.contains_key(name));

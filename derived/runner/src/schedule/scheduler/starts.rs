@@ -44,7 +44,7 @@ impl Scheduler {
                 break;
             }
             let Some(work) = self.work(tick, &name, &load) else { continue };
-            if self.resting.get(&work.table.id).is_some_and(|until| now < *until) {
+            if self.proposed.reached.contains(&work.table.id) || self.resting.get(&work.table.id).is_some_and(|until| now < *until) {
                 continue;
             }
             if obstacle.is_some() && !(may_join_batch && is_batched(&work)) {
@@ -101,7 +101,6 @@ impl Scheduler {
 
     fn spawn(&mut self, tick: &Tick, work: RunSpec, slice: Duration) {
         self.note_due_of(tick, &work.artifact);
-        self.decider.of(&work.table.name).into_iter().for_each(|decision| self.progress.begun(decision));
         let running = Running { windows: work.windows(), reason: work.reason.clone(), since: tick.now };
         self.retries.begun(&work, tick, &self.tracker);
         self.begun.insert(work.table.name.clone(), running.windows.clone());

@@ -2,6 +2,7 @@
 
 use super::{ARROW, CSV, Query, answer, json_end, json_head, param};
 use crate::queries::{Protocol, Registration};
+use crate::rest::consistency::NOTICE_HEADER;
 use crate::rest::extract::{JSON, NDJSON, accepted};
 use crate::rest::problem::ApiError;
 use crate::rest::{App, author, deadline, encode, json};
@@ -24,8 +25,6 @@ use std::time::Duration;
 
 /// The response header with the command tag of DML or DDL.
 pub const COMMAND_HEADER: &str = "stele-command";
-/// The response header with one notice, in percent encoding.
-pub const NOTICE_HEADER: &str = "stele-notice";
 /// Proxies limit the size of headers. The JSON result has all notices.
 const MAX_NOTICE_HEADERS: usize = 8;
 const MAX_NOTICE_BYTES: usize = 400;

@@ -5,6 +5,7 @@ use super::{
     BackupContents, Cutover, ExpiryStep, InputProgress, Maintenance, PodReport, Procedure, Publish, PutDefinition, RunCommand, Schedule,
     TableAdminCommand, TableReport, TableSource,
 };
+use crate::catalog::cuts::{CutId, Proposal};
 use crate::catalog::{Alert, AlertKind, Author, RecordNote, RecordWrite, RunRecord};
 use bytes::Bytes;
 use common::ids::{ClaimId, Epoch, ProcedureId, RunId, Seq, ServerId, TableId, TabletId};
@@ -117,7 +118,12 @@ pub enum Command {
         /// Whether the claim expires after [`SHORT_CLAIM_TTL`] instead of [`CLAIM_TTL`].
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         short_ttl: bool,
+        /// The cut for which the run computes.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        cut: Option<CutId>,
     },
+    /// Advances the cuts. Needs log format 7.
+    Cuts(Box<Proposal>),
     /// Tells that these claims live. Not a Raft entry; a claim that is not kept for its TTL is ended by one.
     KeepClaims {
         /// The claims.

@@ -1,0 +1,54 @@
+//! A table sees its inputs as they are at its cut.
+
+use super::*;
+use protocol::catalog::cuts::{Contents, Span, Track};
+
+/// `g.a` of events, and `g.b` of both. Events of both days have changed for both.
+fn diamond(more: &str) -> World {
+    let mut w = world(&[("a", FROM_EVENTS, DAILY), ("b", FROM_BOTH, &format!("{DAILY}\n{more}"))]);
+    for name in ["a", "b"] {
+        w.publish(name, days(1, 3), days(1, 3));
+        w.change(name, EVENTS_ID, days(1, 3));
+    }
+    w
+}
+
+fn exact() -> Contents {
+    Contents { version: VersionMap::whole(Seq(1)), complete: days(1, 3), ..Contents::default() }
+}
+
+/// Lets `g.b` read `g.a` at a cut that is not the newest.
+fn pin(w: &mut World, contents: Contents) {
+    let span = Span { track: Track::Rows(w.id("a")), from: 1, until: 2, contents, time: None, replaced_at: None };
+    w.cuts.insert(w.id("b"), AtCut { cut: Some(1), inputs: [(w.id("a"), Arc::new(span))].into(), ..AtCut::default() });
+}
+
+#[test]
+fn a_reader_waits_only_for_what_its_input_lacks_at_the_cut() {
+    let mut w = diamond("");
+    assert_eq!(w.runs("b"), RangeSet::empty());
+    pin(&mut w, exact());
+    assert_eq!((w.runs("b"), w.decide("b").is_behind), (days(1, 3), true));
+    pin(&mut w, Contents { unsettled: days(1, 2), ..exact() });
+    assert_eq!(w.runs("b"), days(2, 3));
+    pin(&mut w, Contents { complete: days(1, 2), ..exact() });
+    assert_eq!(w.runs("b"), days(1, 2));
+}
+
+#[test]
+fn a_stalled_ancestor_is_named_or_waited_for() {
+    for (more, runs) in [("", days(1, 3)), ("consistency: strict", days(2, 3))] {
+        let mut w = diamond(more);
+        w.fail("a", days(1, 2), 9);
+        pin(&mut w, Contents { stalled: [("g.a".to_owned(), days(1, 2))].into(), ..exact() });
+        assert_eq!((w.runs("b"), &w.decide("b").stalled["g.a"]), (runs, &days(1, 2)));
+        w.failures.clear();
+        assert_eq!(w.runs("b"), days(2, 3), "it is moving again");
+    }
+}
+
+#[test]
+fn without_cuts_published_windows_run_mixed() {
+    let w = diamond("");
+    assert_eq!(decide(&Facts { lacks_cuts: true, ..w.facts() })[1].runs[0].mixed_with, ["g.a"]);
+}

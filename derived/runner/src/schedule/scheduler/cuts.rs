@@ -1,0 +1,126 @@
+//! The steps of a tick that keep the cuts going: the proposal, and how far each table has come.
+
+use super::Scheduler;
+use crate::detect::input_tracker::Tick;
+use crate::schedule::peers::Scope;
+use crate::schedule::proposals::Findings;
+use common::ids::TableId;
+use derived::due::Decision;
+use protocol::catalog::cuts::{Contents, OPEN, Proposal, Track};
+use protocol::rpc::master::Command;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long the loop waits for the masters to take a proposal.
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often masters that make no cuts are asked again.
+const UPGRADE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// How often a table is called outdated between two full decisions. Two runners that disagree would do it without a pause.
+const MAX_OUTDATED: u8 = 5;
+
+/// What the loop keeps of its proposals.
+#[derive(Debug, Default)]
+pub(super) struct Proposed {
+    /// Monotonic: when the masters last failed to make a first cut.
+    refused_at: Option<Duration>,
+    /// The tables of the last proposal. They are looked at again, because it may have been lost.
+    tables: Vec<TableId>,
+    /// Those that are leaving their cut, and must not start another run for it.
+    pub(super) reached: BTreeSet<TableId>,
+    outdated: HashMap<TableId, u8>,
+    /// Monotonic: the time up to which each table that is behind was last exact.
+    exact: HashMap<TableId, Duration>,
+}
+
+impl Scheduler {
+    /// Whether the masters run an earlier release.
+    pub(super) fn lacks_cuts(&self) -> bool {
+        self.proposed.refused_at.is_some()
+    }
+
+    /// A one-time updater does without cuts, because nothing would bring its ancestors to one. It waits for their due windows.
+    fn uses_cuts(&self) -> bool {
+        !self.lacks_cuts() && !matches!(self.peers.scope(), Scope::Once(_))
+    }
+
+    /// Begins to use cuts once the masters have made one.
+    pub(super) fn follow_upgrade(&mut self) {
+        self.proposed.refused_at.take_if(|_| !self.executor.cluster.catalog().cuts.is_empty());
+        self.tracker.use_cuts(self.uses_cuts());
+    }
+
+    /// The proposal for the tables that were `decided` on.
+    pub(super) fn proposal(&mut self, tick: &Tick, decided: &[String], all: bool) -> Proposal {
+        let name_of = |table: &TableId| tick.catalog.table_by_id(*table).map(|table| &table.name);
+        let findings =
+            Findings { tick, tracker: &self.tracker, decisions: &self.decider, is_running: &|name| self.running.contains_key(name) };
+        if !self.uses_cuts() {
+            let now = self.executor.cluster.clock().monotonic();
+            let asks = self.proposed.refused_at.is_some_and(|at| at + UPGRADE_CHECK_INTERVAL <= now);
+            return if asks {
+                findings.proposal(&tick.catalog.definitions.keys().take(1).cloned().collect(), false)
+            } else {
+                Proposal::default()
+            };
+        }
+        let mut proposal =
+            findings.proposal(&decided.iter().chain(self.proposed.tables.iter().filter_map(name_of)).cloned().collect(), all);
+        let Proposed { tables, reached, outdated, .. } = &mut self.proposed;
+        *reached = proposal.reached.iter().map(|reached| reached.table).collect();
+        *tables = proposal.declared.iter().map(|(table, _)| table).chain(&proposal.outdated).chain(&*reached).copied().collect();
+        if proposal.declared.is_empty() && proposal.outdated.is_empty() {
+            self.tracker.polls.confirm();
+        }
+        if all {
+            outdated.clear();
+        }
+        proposal.outdated.retain(|table| outdated.get(table) < Some(&MAX_OUTDATED));
+        proposal.outdated.iter().for_each(|table| *outdated.entry(*table).or_default() += 1);
+        for name in proposal.reached.iter().filter_map(|reached| name_of(&reached.table)) {
+            self.tracker.artifacts().get(name).cloned().into_iter().for_each(|artifact| self.note_due_of(tick, &artifact));
+        }
+        proposal
+    }
+
+    /// Sends a proposal. The next tick sees its result.
+    pub(super) async fn propose(&mut self, proposal: Proposal) {
+        let cluster = self.executor.cluster.clone();
+        if proposal.is_empty() || !cluster.can_run() {
+            return;
+        }
+        let now = cluster.clock().monotonic();
+        let submitted = async move { tokio::time::timeout(PROPOSAL_TIMEOUT, cluster.submit(Command::Cuts(Box::new(proposal)))).await };
+        if let Some(refused_at) = &mut self.proposed.refused_at {
+            *refused_at = now;
+            // The answer can take seconds while a master is down. The catalog shows a success.
+            tokio::spawn(submitted);
+        } else if let Err(error) = submitted.await.unwrap_or_else(|_| Err(common::Error::deadline("the masters did not answer"))) {
+            if self.executor.cluster.catalog().cuts.is_empty() {
+                tracing::warn!(%error, "the masters make no cuts; until they do, runs read the newest version of each input");
+                self.proposed.refused_at = Some(now);
+            } else {
+                tracing::debug!(%error, "cannot propose a cut");
+            }
+        }
+    }
+
+    /// Finds the time up to which each table that is behind has all changes, apart from those that a stuck ancestor holds up.
+    pub(super) fn note_progress(&mut self, tick: &Tick) {
+        let (mut followed, mut exact) = (HashMap::new(), HashMap::new());
+        let has_work = |decision: &Decision| !(decision.due.is_empty() && decision.blocked.is_empty() && decision.awaited.is_empty());
+        for decision in self.decider.decisions().filter(|d| d.is_behind || has_work(d) || self.running.contains_key(&d.table)) {
+            let Some(table) = tick.catalog.definition(&decision.table).map(|definition| definition.table) else { continue };
+            let last = |counts: &dyn Fn(&Contents) -> bool| {
+                let span = tick.catalog.cuts.history(Track::Rows(table), OPEN).find(|span| counts(&span.contents))?;
+                self.tracker.polls.confirmed(span.until - 1).filter(|_| decision.blocked.is_empty())
+            };
+            let was_exact = last(&Contents::is_exact).max(self.proposed.exact.get(&table).copied());
+            let held =
+                last(&|contents| contents.unsettled.is_empty() && contents.stalled.keys().all(|name| decision.held_by.contains(name)));
+            exact.extend(was_exact.map(|time| (table, time)));
+            followed.extend(was_exact.max(held).map(|time| (decision.table.clone(), time)));
+        }
+        (self.seen.followed, self.proposed.exact) = (Arc::new(followed), exact);
+    }
+}
