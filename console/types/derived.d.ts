@@ -42,6 +42,8 @@ interface DerivedStatus {
   lag_ms: number | null;
   stale?: boolean;
   held_by?: string[];
+  stands_for?: string | null;
+  waits_for?: string | null;
   version: Int;
   watermark: string | null;
   due: Windows;

@@ -1,9 +1,12 @@
 """A principal gains no right through DML that it lacks through REST."""
 
 from collections.abc import Iterator
+from dataclasses import replace
+from itertools import islice
 
 import pytest
 from harness.rest import RestError, wait_for
+from harness.transfers import events
 from support import servers
 from support.servers import Stele
 from wire_tables import connect, failure
@@ -93,3 +96,16 @@ def test_a_small_statement_fits_a_quota_of_one_request(bank: Stele) -> None:
     bank.rest.call("PUT", "/v1/auth/quotas/principal/single", {"concurrency": 1})
     with connect(bank.pg_as(bank.token("single", "clear"))) as db:
         assert db.execute("insert into bank.notes select 7 on conflict (id) do update set note = 'a' returning id + 1").fetchall() == [(8,)]
+
+
+def test_a_subscription_has_the_policy_of_its_token_while_that_is_valid(bank: Stele) -> None:
+    token = bank.token("subscriber", "regional")
+    with connect(bank.pg_as(token)) as db, db.transaction():
+        db.execute("declare changes cursor for subscribe bank.cards")
+        row, progress = db.execute("fetch 2 from changes").fetchall()
+        assert (row[5:7], progress[0]) == ((1, "eu"), "progress") and row[7] != "4111"
+    stream = events(replace(bank.rest, token=token), "bank.cards")
+    assert [change["row"]["card"] for change in next(stream)[2]["changes"]] == [row[7]]
+    [issued] = [issued for issued in bank.rest.get("/v1/auth/tokens")["tokens"] if issued["principal"] == "subscriber"]
+    bank.rest.call("DELETE", f"/v1/auth/tokens/{issued['id']}")
+    assert [data["status"] for name, _, data in islice(stream, 30) if name != "progress"] == [401]

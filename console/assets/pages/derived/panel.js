@@ -40,6 +40,8 @@ export function panel(page, { vertex, upstream, downstream }, details) {
           activity(data),
           facts([
             ["Published", data.published_at ? timeAgo(data.published_at) : "never"],
+            ["Stands for", data.status?.stands_for && format.time(data.status.stands_for)],
+            ["Waits for", data.status?.waits_for ?? data.status?.held_by?.[0]],
             ["Complete until", data.status?.watermark && format.time(data.status.watermark)],
             ["Window", data.settings.window],
             ["Schedule", data.settings.schedule],
