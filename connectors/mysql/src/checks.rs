@@ -66,6 +66,10 @@ fn setting_warnings(server: &Server) -> Vec<String> {
             server.variable("log_replica_updates") == "OFF" || (was_replica && server.variable("log_slave_updates") == "OFF"),
             "changes that the server replicates from another one are not captured: enable log_replica_updates or log_slave_updates",
         ),
+        (
+            was_replica || server.variable("read_only") == "ON",
+            "the server looks like a replica, whose own lag the watermark does not show: windows can close before their last rows arrive",
+        ),
     ];
     warnings.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned()).collect()
 }

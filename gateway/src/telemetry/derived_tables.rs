@@ -5,6 +5,7 @@ use crate::app::App;
 use common::{Error, Result};
 use operations::api::TableStatus;
 use protocol::rpc::master::telemetry::{DerivedSnapshot, TelemetryReply, TelemetryRequest};
+use std::time::Duration;
 
 /// The state and the lag of every derived table, by name.
 ///
@@ -26,7 +27,11 @@ pub async fn derived_states(app: &App) -> Result<DerivedSnapshot> {
 pub async fn derived_status(app: &App, table: &str) -> Result<Option<(TableStatus, u64)>> {
     match &app.runner {
         Some(runner) => Ok(runner.status_view().table(table).map(|status| (status, 0))),
-        None => status_in(leaders_copy(app, Some(table.to_owned())).await?, table),
+        None => {
+            let (copy, catalog) = (status_in(leaders_copy(app, Some(table.to_owned())).await?, table)?, app.cluster.catalog());
+            let polled_at = |age_ms: u64| app.cluster.clock().now().before(Duration::from_millis(age_ms));
+            Ok(copy.map(|(status, age_ms)| (status.at_cut(&catalog, polled_at(age_ms)), age_ms)))
+        }
     }
 }
 

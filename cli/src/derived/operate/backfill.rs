@@ -1,6 +1,6 @@
 //! `backfill`: marks time ranges for recomputation, and optionally shows progress until they are published.
 
-use super::status::permanent_failure;
+use super::status::{permanent_failure, waiting_windows};
 use crate::client::{ChangeArgs, Client};
 use crate::derived::support::applied::{TablesArgs, TimesArgs};
 use crate::print;
@@ -78,17 +78,20 @@ pub async fn run(args: BackfillArgs) -> Result<ExitCode> {
 /// Shows progress until no backfill of these tables is left; how many windows they had.
 async fn follow(client: &Client, tables: &[String]) -> Result<u64> {
     let bar = ProgressBar::new(0).with_style(ProgressStyle::with_template("  {bar:30} {pos}/{len} windows  {elapsed}  {msg}")?);
-    let mut all = 0;
+    // The last count of each table. It falls when windows are postponed until they are complete.
+    let mut counts = vec![0; tables.len()];
     loop {
         let (mut windows, mut done) = (0, 0);
-        for table in tables {
+        for (table, count) in tables.iter().zip(&mut counts) {
             let applied: DefinitionView = client.get(&["derived", table]).await?;
-            windows += applied.backfill.as_ref().map_or(0, |b| b.windows);
-            done += applied.backfill.as_ref().map_or(0, |b| b.done);
+            if let Some(backfill) = applied.backfill {
+                (*count, windows, done) = (backfill.windows, windows + backfill.windows, done + backfill.done);
+            }
         }
-        all = all.max(windows);
+        let all: u64 = counts.iter().sum();
         if windows == 0 {
             bar.finish_and_clear();
+            waiting_windows(client, tables).await?.iter().for_each(|waiting| eprintln!("not published yet: {waiting}"));
             return Ok(all);
         }
         bar.set_length(all);

@@ -117,7 +117,19 @@ fn details(table: &TableStatus) -> String {
     let pod = table.pod.as_ref().and_then(PodStatus::summary);
     let repair = table.repair.iter().map(|_| "needs a repair".to_owned());
     let stale = table.stale.then(|| "stale".to_owned());
-    repair.chain(pod).chain(stale).chain(lag).chain(backfill).chain(waits).chain(late).collect::<Vec<_>>().join("; ")
+    let stands_for = table.stands_for.iter().filter(|_| table.state != TableState::Fresh).map(|time| format!("stands for {time}"));
+    let waits_for = table.waits_for.iter().filter(|_| table.waits.is_empty()).map(|ancestor| format!("waits for {ancestor}"));
+    repair
+        .chain(pod)
+        .chain(stale)
+        .chain(lag)
+        .chain(backfill)
+        .chain(waits)
+        .chain(late)
+        .chain(waits_for)
+        .chain(stands_for)
+        .collect::<Vec<_>>()
+        .join("; ")
 }
 
 /// Runs the command.
@@ -174,6 +186,17 @@ pub async fn wait_fresh(client: &Client, tables: &[String]) -> Result<Option<Str
 pub async fn permanent_failure(client: &Client, tables: &[String]) -> Result<Option<String>> {
     let status = status(client, tables, Some(LONG_POLL_TIMEOUT)).await?;
     Ok(stuck_table(&status).filter(|table| !table.has_followed_inputs()).map(explain))
+}
+
+/// The windows of these tables that are not computed yet, each with its reason.
+pub async fn waiting_windows(client: &Client, tables: &[String]) -> Result<Vec<String>> {
+    let status = status(client, tables, Some(LONG_POLL_TIMEOUT)).await?;
+    let waits =
+        status.tables.iter().flat_map(|table| table.waits.iter().map(move |wait| (table, print::windows(&wait.windows), &wait.why)));
+    Ok(waits
+        .filter(|(_, windows, _)| !windows.is_empty())
+        .map(|(table, windows, why)| format!("{}, {windows}: {why}", table.table))
+        .collect())
 }
 
 fn explain(table: &TableStatus) -> String {
@@ -274,7 +297,8 @@ async fn show_status(client: &Client, tables: &[String], wait: bool, json: bool)
         return failed.map_or(Ok(ExitCode::SUCCESS), |sentence| bail!(sentence));
     }
     let mut grid = Grid::with(&["table", "state", ">version", "complete until", "why"]);
-    let shown = with_replacements(status(client, &[], None).await?, tables)?.tables;
+    // A status without a wait may be older than the last write.
+    let shown = with_replacements(status(client, &[], (!wait).then_some(LONG_POLL_TIMEOUT)).await?, tables)?.tables;
     for t in &shown {
         grid.push(vec![t.table.clone(), t.state.to_string(), t.version.to_string(), t.watermark.clone().unwrap_or_default(), details(t)]);
     }

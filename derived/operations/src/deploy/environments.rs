@@ -10,7 +10,7 @@ use derived::Artifact;
 use derived::deploy::dev_environment::{check_promotion, check_rollback};
 use derived::deploy::plan::Put;
 use protocol::catalog::{Catalog, Definition};
-use protocol::environment::{UNDO, expires, split};
+use protocol::environment::{NEXT, UNDO, expires, split};
 use protocol::rpc::master::{Command, UNDO_TTL};
 use query::authorization::Caller;
 use runner::Runner;
@@ -137,6 +137,11 @@ async fn catch_up(runner: &Runner, tables: &[&str]) -> Result<()> {
     let mut stale = status.tables.iter().filter(|t| t.state != TableState::Fresh && tables.contains(&t.table.as_str()));
     stale.find(|t| !t.keeps_up()).map_or(Ok(()), refuse)?;
     let (lagging, status) = (runner.lagging(tables, CATCH_UP_TIMEOUT).await, runner.status());
+    let serves = |name: &str| status.tables.iter().any(|serving| serving.table == split(name).1 && serving.version > 0);
+    let is_empty = |t: &&Arc<TableStatus>| t.version == 0 && split(&t.table).0 == NEXT && tables.contains(&t.table.as_str());
+    if let Some(empty) = status.tables.iter().filter(is_empty).find(|t| serves(&t.table)) {
+        return Err(Error::refused(format!("table '{}' has published no window yet: wait until its first one is complete", empty.table)));
+    }
     let is_further_behind = |t: &&Arc<TableStatus>| {
         let serving = status.tables.iter().find(|serving| serving.table == split(&t.table).1);
         // By the time that it was waited for: no two tables run in step.

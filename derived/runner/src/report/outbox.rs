@@ -172,6 +172,7 @@ mod tests {
             failed_test: Some("t".into()),
             estimated_rows: Some(1),
             rebuild_rows: Some(2),
+            cut: Some(protocol::catalog::cuts::Cut { id: 1, time: Micros(1) }),
             delta: Some(protocol::catalog::DeltaState::default()),
             windows,
             ..RunRecord::default()

@@ -229,6 +229,17 @@ impl Status {
 }
 
 impl TableStatus {
+    /// With its place among the cuts, which include all writes up to `polled_at`.
+    #[must_use]
+    pub fn at_cut(self, catalog: &Catalog, polled_at: Micros) -> Self {
+        let node = catalog.definition(&self.table).and_then(|definition| catalog.cuts.node(definition.table));
+        Self {
+            stands_for: node.and_then(|node| catalog.cuts.stands_for(node.table, polled_at)).map(Micros::to_rfc3339),
+            waits_for: node.and_then(|node| catalog.table_by_id(catalog.cuts.awaited(node)?)).map(|ancestor| ancestor.name.clone()),
+            ..self
+        }
+    }
+
     /// Whether it lacks only new changes, and is getting them.
     #[must_use]
     pub fn keeps_up(&self) -> bool {
@@ -370,13 +381,10 @@ impl StatusSnapshot {
 
     /// A table's status with the parts that change while its decision stays the same.
     fn completed(&self, table: &TableStatus, catalog: &Catalog) -> TableStatus {
-        let node = catalog.definition(&table.table).and_then(|definition| catalog.cuts.node(definition.table));
         TableStatus {
             lag_ms: self.lag_ms(&table.table),
             settled: table.settled && !self.has_moving_holder(table),
-            stands_for: node.and_then(|node| catalog.cuts.stands_for(node.table, self.polled_at)).map(Micros::to_rfc3339),
-            waits_for: node.and_then(|node| catalog.table_by_id(catalog.cuts.awaited(node)?)).map(|ancestor| ancestor.name.clone()),
-            ..table.clone()
+            ..table.clone().at_cut(catalog, self.polled_at)
         }
     }
 

@@ -26,7 +26,7 @@ pub fn incomplete(catalog: &Catalog, table: &Table) -> Option<String> {
     let name = &table.name;
     if table.kind != TableKind::Derived {
         let owner = Owner::of(catalog, name).filter(|_| Versions::of(catalog, name).published.is_none());
-        return owner.map(|_| format!("'{name}' is incomplete, because its first snapshot has not ended: see `stele source status`"));
+        return owner.map(|_| format!("'{name}' is incomplete, because its first snapshot has not ended: see `stele source list`"));
     }
     let published = catalog.published(table.id)?;
     // A table whose inputs give it no window is exact without a version.
@@ -44,7 +44,7 @@ pub(super) fn stopped(catalog: &Catalog, table: &Table, sees: Sees<'_>) -> Optio
     let name = &table.name;
     if table.kind != TableKind::Derived {
         let state = if Behind::of(catalog, name)?.is_stopped { "stopped" } else { "being copied" };
-        return Some(format!("'{name}' is {state}, so it is behind the other tables of its source: see `stele source status`"));
+        return Some(format!("'{name}' is {state}, so it is behind the other tables of its source: see `stele source list`"));
     }
     catalog.cuts.last(Track::Rows(table.id))?.contents.stalled.keys().find_map(|cause| {
         let definition = catalog.definition(cause)?;
