@@ -3,6 +3,7 @@
 //! - Data model: [`ids`], [`time`], [`key`], [`value`], [`row`], [`schema`], [`version`] and [`limits`].
 //! - Operations on rows: [`conditional`] writes, bulk [`load`]s, the [`edit`]s of a run, and [`predicate`] and [`partial_aggregate`]
 //!   pushdown.
+//! - The requests of a [`transaction`] to a tablet.
 //! - The row filters of the Bigtable API: [`cell_filter`].
 //! - Errors: [`error`], its conversion to a [`grpc_status`], retry [`backoff`], and [`suggest`] for "did you mean" hints.
 //! - Object store: [`store`] access, names of [`objects`], the versioned [`register`], the record [`envelope`] and the cluster
@@ -39,6 +40,7 @@ pub mod suggest;
 pub mod threads;
 pub mod time;
 pub mod token_text;
+pub mod transaction;
 pub mod value;
 pub mod version;
 

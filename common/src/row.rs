@@ -22,7 +22,7 @@ use std::collections::HashMap;
 const WEIGHT_OVERHEAD: usize = 32;
 
 /// One cell. Cells of a row are ordered by family, stored qualifier, then newest timestamp first.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cell {
     /// Its family.
     pub family: FamilyId,
@@ -35,7 +35,7 @@ pub struct Cell {
 }
 
 /// A row as a reader sees it: never empty, unless it was asked for with [`ReadSpec::keep_empty_rows`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Row {
     /// The row key.
     pub key: Bytes,

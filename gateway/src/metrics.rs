@@ -45,9 +45,6 @@ pub static QUERIES_RUNNING: LazyLock<Gauge> = LazyLock::new(|| gauge("stele_quer
 /// SQL queries that were cancelled by id.
 pub static QUERY_CANCELLATIONS: LazyLock<Counter> =
     LazyLock::new(|| counter("stele_query_cancellations", "SQL queries that an operator has cancelled"));
-/// Rows of DML that another writer has changed first.
-pub static WRITE_CONFLICTS: LazyLock<Counter> =
-    LazyLock::new(|| counter("stele_sql_write_conflicts", "Conditional row writes of SQL statements that found the row changed"));
 /// Rows of bulk loads that tablets have attached as SSTables.
 pub static ATTACHED_ROWS: LazyLock<Counter> =
     LazyLock::new(|| counter("stele_ingest_attached_rows", "Rows of bulk loads that skipped the WAL and the memtable"));
@@ -166,7 +163,6 @@ pub fn register() {
     LazyLock::force(&IN_FLIGHT);
     LazyLock::force(&QUERIES_RUNNING);
     LazyLock::force(&QUERY_CANCELLATIONS);
-    LazyLock::force(&WRITE_CONFLICTS);
     LazyLock::force(&ATTACHED_ROWS);
     for format in [Format::Ndjson, Format::Json, Format::Csv, Format::Tsv, Format::Copy, Format::Arrow] {
         IngestCounters::of(format);

@@ -60,6 +60,7 @@ fn main() {
             Rpc("write", "Write", "tablet::WriteRequest", "tablet::WriteResponse", Neither),
             Rpc("delete_range", "DeleteRange", "tablet::DeleteRangeRequest", "tablet::DeleteRangeResponse", Neither),
             Rpc("conditional", "Conditional", "tablet::ConditionalRequest", "tablet::ConditionalResponse", Neither),
+            Rpc("transact", "Transact", "tablet::TransactRequest", "Frame", Neither),
             Rpc("read", "Read", "tablet::ReadRequest", "tablet::ReadResponse", Server),
             Rpc("read_page", "ReadPage", "tablet::WirePageRead", "tablet::WirePage", Neither),
             Rpc("write_samples", "WriteSamples", "tablet::WriteSamplesRequest", "tablet::WriteSamplesResponse", Neither),

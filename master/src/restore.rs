@@ -17,6 +17,7 @@ use common::ids::{Incarnation, ServerId};
 use common::register::Register;
 use common::store::{SharedStore, failed};
 use common::time::Micros;
+use common::transaction::TransactionId;
 use common::{Error, Result, store};
 use futures::{StreamExt, TryStreamExt};
 use object_store::path::Path;
@@ -158,7 +159,7 @@ fn summarize(m: &Manifest) -> ManifestSummary {
         epoch: m.epoch,
         incarnations: [writer(&m.owner), writer(&m.log)],
         log: (m.log_from != NO_SEGMENT).then(|| writer(&m.log)),
-        staged: m.staged.iter().map(|s| s.run).collect(),
+        staged: m.staged.iter().map(|s| s.run).filter(|run| TransactionId::of_run(*run).is_none()).collect(),
         sstables: names_of(m),
     }
 }

@@ -2,11 +2,13 @@
 
 use crate::heat::Recorder;
 use crate::lease::LeaseGuard;
+use crate::outcomes::Outcomes;
 use crate::read_replicas::ReadReplicas;
 use crate::registry::Registry;
 use crate::replication::WalReplication;
 use crate::volume::Volume;
 use common::ids::{RunId, Seq};
+use common::key::KeyRange;
 use common::time::SharedClock;
 use common::{Error, ErrorKind, Result};
 use parking_lot::Mutex;
@@ -37,6 +39,8 @@ pub struct Host {
     pub replication: WalReplication,
     /// Its copies of other servers' tablets.
     pub read_replicas: ReadReplicas,
+    /// Ends the transactions that its tablets have staged.
+    pub outcomes: Outcomes,
     /// Time.
     pub clock: SharedClock,
     /// It is about to end: the master is asked to give its tablets to others.
@@ -93,6 +97,14 @@ impl Host {
     pub async fn confirm_owner(&self, tablet: &Tablet) -> Result<()> {
         // Boxed, so that the futures of requests under a lease stay small.
         if self.lease.holds() { Ok(()) } else { Box::pin(self.prove_ownership(tablet)).await }
+    }
+
+    /// Must precede a read at `at`. One of the newest rows then has every committed transaction.
+    ///
+    /// # Errors
+    /// Those of [`Outcomes::settle`].
+    pub async fn settle(&self, tablet: &Tablet, ranges: &[KeyRange], at: Seq) -> Result<()> {
+        if at == Seq::MAX { self.outcomes.settle(tablet, ranges).await.map_err(|e| self.refuse(tablet, e)) } else { Ok(()) }
     }
 
     async fn prove_ownership(&self, tablet: &Tablet) -> Result<()> {

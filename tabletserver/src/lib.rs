@@ -30,6 +30,7 @@ mod lease;
 mod load;
 mod maintenance;
 mod metrics;
+mod outcomes;
 mod pins;
 mod pool;
 mod read_replicas;

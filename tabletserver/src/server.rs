@@ -7,6 +7,7 @@ use crate::heartbeat::{Heartbeat, Mailbox, Masters, Reporter};
 use crate::host::Host;
 use crate::identity::{DataDir, Identity};
 use crate::lease::LeaseGuard;
+use crate::outcomes::Outcomes;
 use crate::read_replicas::{Followers, ReadReplicas};
 use crate::readiness::ServerReadiness;
 use crate::reconcile_plan::AssignedTablets;
@@ -14,6 +15,7 @@ use crate::reconciler;
 use crate::registry::Registry;
 use crate::replication::WalReplication;
 use crate::service::TabletsService;
+use crate::service::sweep_transactions;
 use crate::succession::{self, Holder};
 use crate::volume::Volume;
 use common::identity::ClusterId;
@@ -170,6 +172,7 @@ impl TabletServer {
         let replication = WalReplication::open(&config, (server, &address), disk, &env.net, &store).await?;
         let settings = engine_settings(&config, &identity, &cluster, store, &data, cache.as_ref(), &env);
         let engine = Engine::open(replication.configure(settings)).await?;
+        let outcomes = Outcomes::new(config.masters.clone(), env.clone());
         let RuntimeEnv { clock, net, threads, .. } = env;
         let (lease, registry) =
             (LeaseGuard::new(server, clock.clone(), Duration::from_secs(config.serve_without_masters_seconds)), Registry::default());
@@ -183,6 +186,7 @@ impl TabletServer {
             volume,
             replication,
             read_replicas: ReadReplicas::new(&config),
+            outcomes,
             clock,
             leaving,
             others,
@@ -316,6 +320,7 @@ impl Parts {
         let holder = host.clone();
         let replicas = async move { holder.replication.run(&holder.registry.reportable).await };
         tokio::spawn(stop_heartbeat.clone().run_until_cancelled_owned(replicas));
+        tokio::spawn(stop_heartbeat.clone().run_until_cancelled_owned(sweep_transactions(host.clone())));
         crate::telemetry::spawn(host.clone(), monitor, stop_heartbeat.clone());
         Ok(Self {
             reconciler_task: tokio::spawn(reconciler::run(host.clone(), masters, assignments, stop_reconciler.clone())),

@@ -11,9 +11,12 @@ mod read;
 mod sample;
 mod scan;
 mod select;
+mod transaction;
 mod versions;
 mod write;
 mod write_samples;
+
+pub use transaction::sweep_transactions;
 
 use crate::host::Host;
 use crate::pool::ScanPool;
@@ -27,8 +30,8 @@ use protocol::rpc::tablet::cdc::{ChangeLogRequest, ChangeLogResponse, RowDiffReq
 use protocol::rpc::tablet::{
     ApplyRequest, ArrowChunk, ChangedTimes, ChangesRequest, ConditionalRequest, ConditionalResponse, DeleteRangeRequest,
     DeleteRangeResponse, Done, DropStagedRequest, FollowRequest, FollowResponse, PurgeRequest, PurgeResponse, ReadRequest, ReadResponse,
-    STALENESS_KEY, ScanRequest, StageRequest, StatusRequest, StatusResponse, Target, WirePage, WirePageRead, WireSeriesPage,
-    WireSeriesRead, WriteRequest, WriteResponse, WriteSamplesRequest, WriteSamplesResponse,
+    STALENESS_KEY, ScanRequest, StageRequest, StatusRequest, StatusResponse, Target, TransactRequest, WirePage, WirePageRead,
+    WireSeriesPage, WireSeriesRead, WriteRequest, WriteResponse, WriteSamplesRequest, WriteSamplesResponse,
 };
 use protocol::rpc::tablets_service::tablets_server::Tablets;
 use std::sync::Arc;
@@ -102,6 +105,11 @@ impl Tablets for TabletsService {
         let target = request.get_ref().target;
         let written = conditional::conditional(&self.host, request.into_inner()).instrument(span).await?;
         Ok(Response::new(self.host.acknowledge(target, written).await?))
+    }
+
+    async fn transact(&self, request: Request<TransactRequest>) -> Answer<Frame> {
+        let span = tablet_span!("tablet.transact", request);
+        Ok(Response::new(transaction::transact(&self.host, request.into_inner()).instrument(span).await?))
     }
 
     async fn read(&self, request: Request<ReadRequest>) -> Answer<Self::ReadStream> {

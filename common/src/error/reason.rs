@@ -73,6 +73,8 @@ reasons! {
     InvalidSavepointSpecification = "3B001",
     InvalidSchemaName = "3F000",
     SerializationFailure = "40001",
+    StatementCompletionUnknown = "40003",
+    DeadlockDetected = "40P01",
     InsufficientPrivilege = "42501",
     SyntaxError = "42601",
     InvalidName = "42602",

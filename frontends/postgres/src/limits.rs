@@ -23,3 +23,5 @@ pub(crate) const MAX_SAVEPOINTS: usize = 1024;
 pub(crate) const MAX_SETTINGS_BYTES: usize = 16 << 10;
 /// The columns of a result or of a `COPY` row, which the protocol counts in 16 bits.
 pub(crate) const MAX_COLUMNS: usize = i16::MAX as usize;
+/// The `REFRESH` statements that wait for the commit of one transaction.
+pub(crate) const MAX_DEFERRED_REFRESHES: usize = 1000;

@@ -3,7 +3,10 @@
 //! Outside a block, the statements up to a `Sync`, or those of one `Query` message, form an implicit transaction.
 
 use crate::settings::Settings;
+use crate::settings::Values;
 use query::client::Pins;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Status {
@@ -26,6 +29,8 @@ pub(crate) struct Transaction {
     /// The pinned tables that are not at the cut of the others.
     pub missed: Vec<common::ids::TableId>,
     pub savepoints: Vec<Savepoint>,
+    /// The `REFRESH` statements that run again after the commit, with their settings.
+    pub refreshes: BTreeMap<String, Arc<Values>>,
 }
 
 pub(crate) struct Savepoint {

@@ -11,6 +11,7 @@
 //! - `master` sends commands to the master leader, and `author` attributes them to a user.
 //! - `call` sends one request to a tablet's owner, with timeouts and retries. `hedge` duplicates slow reads.
 //! - `router`, `conditional` and `delete` write rows. `stage` writes the output of runs.
+//! - `transaction` commits rows together, and takes snapshots that have whole commits.
 //! - `stage_workers` finds the stage workers that are reachable, and connects to them.
 //! - `version` takes MVCC snapshots. `consistency` sends reads that allow it to read replicas.
 //! - `row_stream`, `scan` and `changes` read across tablets, using `remaining_ranges` and `ipc`.
@@ -56,6 +57,7 @@ mod stage_workers;
 #[cfg(test)]
 mod tests;
 mod traffic;
+mod transaction;
 mod version;
 mod view;
 
@@ -96,6 +98,7 @@ use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 use traffic::Traffic;
 pub use traffic::{with_rows_examined, with_tablet_cpu};
+pub use transaction::{Coordinator, Outcome, Snapshot, TableWrites, Written};
 use view::View;
 pub use view::near;
 

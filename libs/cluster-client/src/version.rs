@@ -13,6 +13,7 @@ use common::schema::{Table, TableKind};
 use common::time::Micros;
 use common::version::VersionMap;
 use common::{Error, ErrorKind, Result};
+use futures::FutureExt;
 use futures::future::try_join_all;
 use protocol::catalog::{Tablet, erasure};
 use protocol::connectors::captured::{self, Versions};
@@ -22,7 +23,7 @@ use protocol::rpc::tablet::{Ages, ReadAt, RunVersion, StatusRequest, StatusRespo
 pub(super) const MAX_CONCURRENT_CALLS: usize = 16;
 
 pub(super) async fn status(cluster: &Cluster, table: &Table) -> Result<Vec<(Tablet, StatusResponse)>> {
-    let mut tablets = status_of(cluster, table, &[KeyRange::ALL], None).await?;
+    let mut tablets = status_of(cluster, table, &[KeyRange::ALL], StatusRequest::default()).await?;
     // Hidden state rows come first in key order. They are no rows of the table, and can outnumber those by far.
     let mut hidden = cluster.catalog().published(table.id).and_then(|state| state.delta.as_ref()).map_or(0, |delta| delta.state_rows);
     for (_, status) in tablets.iter_mut().take_while(|(tablet, _)| tablet.range.start < table.key_schema().data_range().start) {
@@ -33,7 +34,12 @@ pub(super) async fn status(cluster: &Cluster, table: &Table) -> Result<Vec<(Tabl
 }
 
 /// The state of those tablets that meet any of `ranges`.
-async fn status_of(cluster: &Cluster, table: &Table, ranges: &[KeyRange], as_of: Option<Micros>) -> Result<Vec<(Tablet, StatusResponse)>> {
+pub(super) async fn status_of(
+    cluster: &Cluster,
+    table: &Table,
+    ranges: &[KeyRange],
+    request: StatusRequest,
+) -> Result<Vec<(Tablet, StatusResponse)>> {
     let mut backoff = Backoff::with_timeout(RETRY_TIMEOUT);
     loop {
         let meets = |t: &&Tablet| ranges.iter().any(|r| r.intersect(&t.range).is_some());
@@ -41,7 +47,7 @@ async fn status_of(cluster: &Cluster, table: &Table, ranges: &[KeyRange], as_of:
         let mut found = Vec::with_capacity(tablets.len());
         let mut failed = None;
         for some in tablets.chunks(MAX_CONCURRENT_CALLS) {
-            match try_join_all(some.iter().map(|t| ask(cluster, t, as_of))).await {
+            match try_join_all(some.iter().map(|t| ask(cluster, t, request))).await {
                 Ok(answers) => found.extend(answers),
                 Err(e) => failed = Some(e),
             }
@@ -62,16 +68,15 @@ impl Cluster {
     /// `Unavailable` if the tablet stays unreachable, and `NotMine` if it was split or merged.
     pub async fn split_keys(&self, tablet: &Tablet, parts: u32) -> Result<Vec<Bytes>> {
         let send = |mut client: super::call::Client, target| async move {
-            client.status(StatusRequest { target: Some(target), as_of: None, split_parts: parts }).await
+            client.status(StatusRequest { target: Some(target), split_parts: parts, ..StatusRequest::default() }).await
         };
         Ok(self.call(tablet.table, tablet.id, send).await?.split_keys)
     }
 }
 
-async fn ask(cluster: &Cluster, tablet: &Tablet, as_of: Option<Micros>) -> Result<(Tablet, StatusResponse)> {
-    let send = |mut client: super::call::Client, target| async move {
-        client.status(StatusRequest { target: Some(target), as_of: as_of.map(|time| time.0), split_parts: 0 }).await
-    };
+async fn ask(cluster: &Cluster, tablet: &Tablet, request: StatusRequest) -> Result<(Tablet, StatusResponse)> {
+    let send =
+        |mut client: super::call::Client, target| async move { client.status(StatusRequest { target: Some(target), ..request }).await };
     let (response, _) = cluster.call_any(Target::new(tablet.table, tablet.id), Need::Recent, send).await?;
     cluster.note_staleness(response.staleness_ms);
     Ok((tablet.clone(), response))
@@ -120,7 +125,7 @@ impl Cluster {
                 table.name
             )));
         }
-        let tablets = status_of(self, table, &[KeyRange::ALL], Some(time)).await?;
+        let tablets = status_of(self, table, &[KeyRange::ALL], StatusRequest { as_of: Some(time.0), ..StatusRequest::default() }).await?;
         if let Some(start) = tablets.iter().filter_map(|(_, status)| status.history_from).max() {
             return Err(table.outside_history(time, Micros(start), now));
         }
@@ -139,9 +144,8 @@ impl Cluster {
 }
 
 async fn visible(cluster: &Cluster, table: &Table, ranges: &[KeyRange]) -> Result<VersionMap> {
-    let tablets = status_of(cluster, table, ranges, None).await?;
-    let range = |t: &Tablet, s: StatusResponse| (s.range.map_or_else(|| t.range.clone(), Into::into), Seq(s.visible_seq));
-    Ok(VersionMap::from_ranges(tablets.into_iter().map(|(t, s)| range(&t, s)).collect()))
+    let found = cluster.snapshots_in(vec![table], ranges, None).boxed().await.remove(&table.id);
+    Ok(found.ok_or_else(|| Error::internal("a snapshot lacks its table"))??.version)
 }
 
 /// The version at which a derived table is read: the `published` one, or the newest that all its answering replicas have.
@@ -149,7 +153,7 @@ pub(super) async fn readable(cluster: &Cluster, table: &Table, ranges: &[KeyRang
     if cluster.relaxed.is_none() || table.spec.read_replicas.is_none() {
         return Ok(VersionMap::whole(published));
     }
-    let tablets = Box::pin(status_of(cluster, table, ranges, None)).await?;
+    let tablets = Box::pin(status_of(cluster, table, ranges, StatusRequest::default())).await?;
     let replicas = tablets.iter().filter(|(_, status)| status.staleness_ms.is_some());
     Ok(VersionMap::whole(replicas.map(|(_, status)| Seq(status.visible_seq)).fold(published, Seq::min)))
 }

@@ -54,7 +54,9 @@ pub use records::{Record, RecordNote, RecordValue, RecordWrite, SSTABLE_V5};
 pub use refresh_state::{ActiveRun, Backfill, ExpiredInput, FollowedInput, MissingColumns, RefreshState};
 pub use runs::{RunMethod, RunRecord};
 pub use stage_workers::{StageWorker, StageWorkerReport, StageWorkerStatus};
-pub use system::{AUDIT_TABLE, RUNS_TABLE, STAGES_TABLE, audit_table, system_tables, system_tables_of};
+pub use system::{
+    AUDIT_TABLE, COMMITS_ENABLED, COMMITS_TABLE, RUNS_TABLE, STAGES_TABLE, audit_table, commits_table, system_tables, system_tables_of,
+};
 pub use tables::Tables;
 pub use tablets::Tablets;
 pub use wire::CatalogChanges;

@@ -29,13 +29,18 @@ impl Captured {
     ///
     /// # Errors
     /// `SnapshotTooOld` or `FailedPrecondition` if a tablet lacks that version; `NotFound`, `Corrupt`, `Unavailable`.
-    pub async fn read(procedures: &Procedures, id: ProcedureId, snapshot: &Arc<TableSnapshot>, version: Option<Seq>) -> Result<Self> {
+    pub async fn read(
+        procedures: &Procedures,
+        id: ProcedureId,
+        snapshot: &Arc<TableSnapshot>,
+        version: Option<&VersionMap>,
+    ) -> Result<Self> {
         let read = |tablet: TabletId| async move {
             let mut manifest = procedures.snapshot(&object_name(id), tablet).await?;
             let parts: Vec<_> = snapshot.parts.iter().filter(|part| part.tablet == tablet).collect();
             manifest.sstables.retain(|sstable: &SstableRef| parts.iter().any(|part| sstable.within(&part.range).is_some()));
             match version {
-                Some(version) => at_version(&manifest, &VersionMap::whole(version)).map(|capped| (tablet, capped)),
+                Some(version) => at_version(&manifest, version).map(|capped| (tablet, capped)),
                 None => Ok((tablet, manifest)),
             }
         };

@@ -33,6 +33,8 @@ pub(super) enum Feature {
     /// Reads that judge ages at an earlier time.
     AgedReads,
     Cuts,
+    /// Two-phase commits, whose staged rows any tablet server must be able to take over.
+    Commits,
 }
 
 impl Feature {
@@ -49,6 +51,8 @@ impl Feature {
             Self::Scrubs => (6, |report| report.scrubs),
             Self::AgedReads => (6, |report| report.holds_ages),
             Self::Cuts => (7, |_| true),
+            // Both came with one release.
+            Self::Commits => (7, |report| report.holds_ages),
         }
     }
 

@@ -14,6 +14,7 @@ use common::ids::{Epoch, ProcedureId, TableId, TabletId};
 use common::objects::SstableName;
 use common::store::{SharedStore, failed};
 use common::time::Micros;
+use common::version::VersionMap;
 use common::{Error, ErrorKind, Result};
 use futures::{StreamExt, TryStreamExt};
 use object_store::ObjectStoreExt;
@@ -184,7 +185,8 @@ impl Attempt<'_> {
     ) -> Result<()> {
         let folder = backup::name_of(&self.node.cluster, self.id);
         let backup_store = backup::open_destination(location, &self.node.policy, &folder).await?;
-        let captured = Captured::read(&self.procedures, of, snapshot, definition.map(|definition| definition.version)).await?;
+        let version = definition.map(|definition| VersionMap::whole(definition.version));
+        let captured = Captured::read(&self.procedures, of, snapshot, version.as_ref()).await?;
         let copy = |(name, size)| SstableCopy { name, size, path: Backup::sstable_path(&folder, &name), may_exist: true };
         let copies: Vec<_> = captured.sstables().into_iter().map(copy).collect();
         let sstables = backup::copy_sstables(&self.node.store, &backup_store, copies, &self.progress()).await?;

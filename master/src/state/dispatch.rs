@@ -199,6 +199,7 @@ fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Resul
         | Command::GetCatalog
         | Command::JoinMaster { .. }
         | Command::RemoveMaster { .. }
+        | Command::EnableCommits
         | Command::ListMasters
         | Command::ListServers
         | Command::ListTablets { .. }

@@ -3,6 +3,7 @@
 
 use super::ClusterState;
 use common::ids::TableId;
+use protocol::catalog::COMMITS_TABLE;
 use protocol::catalog::cuts::{Cuts, OPEN, Track};
 use protocol::catalog::table_state;
 use protocol::environment;
@@ -20,6 +21,7 @@ pub fn upstream_state(state: &ClusterState, name: &str) -> ClusterState {
     let mut wanted: BTreeSet<TableId> = BTreeSet::new();
     let mut next: Vec<TableId> = state.definitions.get(name).map(|d| d.table).into_iter().collect();
     next.extend(referenced(state, name));
+    next.extend(state.table_named(name).filter(|_| name == COMMITS_TABLE).map(|table| table.id));
     while let Some(id) = next.pop() {
         if wanted.insert(id) {
             next.extend(state.derived.get(&id).into_iter().flat_map(|d| &d.inputs).map(|f| f.input));

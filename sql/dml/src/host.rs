@@ -3,11 +3,9 @@
 use crate::progress::Progress;
 use crate::syntax::TableName;
 use bytes::Bytes;
-use cluster_client::Cluster;
+use cluster_client::{Cluster, Coordinator, TableWrites};
 use common::Result;
-use common::conditional::CheckAndMutate;
 use common::ids::TableId;
-use common::row::RowMutation;
 use common::schema::Table;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
@@ -30,14 +28,16 @@ pub struct Query {
     pub inputs: Inputs,
 }
 
-/// The writes of one commit to one table. Their keys are distinct.
-pub struct TableWrites {
-    /// The schema with which they were encoded.
-    pub table: Arc<Table>,
-    /// Those without a condition.
-    pub blind: Vec<RowMutation>,
-    /// Those that apply only to an unchanged row.
-    pub conditional: Vec<CheckAndMutate>,
+/// The buffered writes of a transaction, on their way to the tablets.
+pub struct Writes<'a> {
+    /// The rows, by table.
+    pub tables: Vec<TableWrites>,
+    /// The tables for which earlier calls have staged rows.
+    pub staged: Vec<Arc<Table>>,
+    /// `None` until the transaction has sent anything.
+    pub coordinator: &'a mut Option<Coordinator>,
+    /// Otherwise the rows are staged.
+    pub commits: bool,
 }
 
 /// A gateway, with the identity and the settings of one session.
@@ -62,11 +62,6 @@ pub trait Host: Send + Sync {
     /// Starts a query. Its schema reports the versions of the tables that are not in `pins`.
     fn run(&self, query: Query, arguments: Vec<Argument>, pins: Pins) -> BoxFuture<'_, Result<(SchemaRef, Batches)>>;
 
-    /// Writes rows, and returns those whose condition has failed. With `stops_at_conflict`, no further write begins after the first.
-    fn write<'a>(
-        &'a self,
-        tables: Vec<TableWrites>,
-        stops_at_conflict: bool,
-        progress: &'a mut Progress,
-    ) -> BoxFuture<'a, Result<Vec<(TableId, Bytes)>>>;
+    /// Stages or commits rows. Returns a row whose condition has failed.
+    fn write<'a>(&'a self, writes: Writes<'a>, progress: &'a mut Progress) -> BoxFuture<'a, Result<Option<(TableId, Bytes)>>>;
 }

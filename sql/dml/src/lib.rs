@@ -1,7 +1,7 @@
 //! SQL DML: `INSERT`, `UPDATE`, `DELETE` and `MERGE` go in, and queries and row writes come out.
 //!
-//! This crate runs in the gateway, so it evaluates no expression. A query finds the rows and their new values at one version. Each row is
-//! then written on the condition that it is unchanged. `docs/design/dml.md` has the design.
+//! This crate runs in the gateway, so it evaluates no expression. A query finds the rows and their new values at one version. The commit
+//! writes all of them, on the condition that they are unchanged. `docs/design/dml.md` has the design.
 //!
 //! - [`syntax`] parses statements, and [`values`] converts their values.
 //! - `rows` encodes and decodes the rows of a table.
@@ -21,7 +21,7 @@ mod transaction;
 pub mod values;
 
 pub use execute::{Context, Executor, Outcome};
-pub use host::{Batches, Host, Inputs, Query, TableWrites};
+pub use host::{Batches, Host, Inputs, Query, Writes};
 pub use progress::Progress;
-pub use rows::Target;
-pub use transaction::{Atomicity, Savepoint, Transaction};
+pub use rows::{Target, unchanged};
+pub use transaction::{Atomicity, Savepoint, Transaction, unreadable};

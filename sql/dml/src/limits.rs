@@ -8,10 +8,12 @@ pub const MAX_NAME_BYTES: usize = 256;
 pub const MAX_VALUES: usize = 200_000;
 /// The evaluated values of one statement.
 pub(crate) const MAX_VALUE_BYTES: usize = 64 << 20;
-/// Rows that wait for the end of their transaction, by `RowMutation::weight`. The rows of `RETURNING` have the same limit.
+/// Rows that a transaction buffers before it stages them, by `RowMutation::weight`. The rows of `RETURNING` have the same limit.
 pub(crate) const MAX_PENDING_BYTES: usize = 32 << 20;
 /// The same for all transactions of a process together.
 pub(crate) const MAX_TOTAL_PENDING_BYTES: usize = 128 << 20;
+/// The rows that one transaction stages. Each takes 8 bytes of a tablet server's memory.
+pub(crate) const MAX_STAGED_ROWS: usize = 100_000_000;
 /// The rows of one statement that other writers may change first.
 pub(crate) const MAX_CONFLICTS: usize = 100_000;
 /// How long a statement evaluates such rows again.

@@ -12,12 +12,15 @@ static STATEMENTS: LazyLock<Counters<2>> =
     LazyLock::new(|| counters("stele_sql_statements", "DML and DDL statements, by command and outcome"));
 static DURATIONS: LazyLock<Histograms<1>> =
     LazyLock::new(|| histograms("stele_sql_statement_duration_seconds", "Time of DML and DDL statements", LATENCY_BUCKETS));
+pub(crate) static WRITE_CONFLICTS: LazyLock<Counter> =
+    LazyLock::new(|| counter("stele_sql_write_conflicts", "Rows that another writer changed between their read and their write"));
 pub(crate) static WRITTEN_ROWS: LazyLock<Counter> =
     LazyLock::new(|| counter("stele_sql_written_rows", "Rows that DML and COPY have written or deleted"));
 
 /// Creates the series of commits with the value 0.
 pub fn register() {
     LazyLock::force(&WRITTEN_ROWS);
+    LazyLock::force(&WRITE_CONFLICTS);
     DURATIONS.get_or_create_owned(&[("command", COMMIT)]);
     for outcome in ["ok", "error"] {
         STATEMENTS.get_or_create_owned(&[("command", COMMIT), ("outcome", outcome)]);

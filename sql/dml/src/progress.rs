@@ -11,6 +11,10 @@ pub struct Progress {
     is_uncertain: bool,
     /// Whether repeating the writes could have another effect, unlike upserts and deletes by key.
     pub(crate) is_unrepeatable: bool,
+    /// Whether a commit may have succeeded, although it has not returned.
+    pub is_in_doubt: bool,
+    /// Whether rows were written one by one, because a server runs an earlier release.
+    pub has_met_old_server: bool,
     /// The DDL statements that were applied.
     pub definitions: usize,
     /// The DDL statements whose outcome is unknown.
@@ -47,13 +51,16 @@ impl Progress {
             count => Some(format!("{count} DDL statements were applied before the error, and they stay.")),
         };
         let open = (self.open_definitions > 0).then(|| "An interrupted DDL statement may have been applied.".to_owned());
-        rows.into_iter().chain(definitions).chain(open).reduce(|first, second| format!("{first} {second}"))
+        let doubt = self.is_in_doubt.then(|| "The commit may have succeeded: either all its rows are stored, or none.".to_owned());
+        rows.into_iter().chain(doubt).chain(definitions).chain(open).reduce(|first, second| format!("{first} {second}"))
     }
 
     /// The reason that a client gets. Clients repeat a request after a conflict or at a quota, which is safe only without changes.
     pub fn reason(&self, reason: Reason) -> Reason {
-        let invites_retry = matches!(reason, Reason::SerializationFailure | Reason::QuotaReached);
-        if invites_retry && (self.is_unrepeatable || self.definitions > 0) && self.report().is_some() {
+        let invites_retry = matches!(reason, Reason::SerializationFailure | Reason::DeadlockDetected | Reason::QuotaReached);
+        if invites_retry && self.is_in_doubt {
+            Reason::StatementCompletionUnknown
+        } else if invites_retry && (self.is_unrepeatable || self.definitions > 0) && self.report().is_some() {
             Reason::ObjectNotInPrerequisiteState
         } else {
             reason

@@ -8,6 +8,7 @@ use super::stored_view::{self, ViewPlanner};
 use super::system;
 use super::table::TabletTable;
 use super::versions::Versions;
+use crate::table::overlay::Overlay;
 use access_policy::Right;
 use cluster_client::near;
 use common::Error;
@@ -41,7 +42,7 @@ pub(super) struct Datasets {
     pub log: ReadLog,
     pub search_path: Vec<String>,
     /// The rows that the session's transaction has changed.
-    pub overlays: HashMap<TableId, RecordBatch>,
+    pub overlays: HashMap<TableId, Overlay>,
     /// Whether a hidden row id is a column.
     pub shows_hidden_keys: bool,
 }
@@ -55,7 +56,14 @@ impl Datasets {
     /// The same tables and rights, with these changed rows of one table.
     pub(super) fn with_overlay(&self, table: TableId, rows: RecordBatch) -> Self {
         let mut datasets = self.clone();
-        datasets.overlays.extend((rows.num_rows() > 0).then_some((table, rows)));
+        datasets.overlays.extend((rows.num_rows() > 0).then_some((table, Overlay { rows, is_whole: false })));
+        datasets
+    }
+
+    /// The same, for a table that has no other rows.
+    pub(super) fn with_replacement(&self, table: TableId, rows: RecordBatch) -> Self {
+        let mut datasets = self.clone();
+        datasets.overlays.insert(table, Overlay { rows, is_whole: true });
         datasets
     }
 

@@ -1,7 +1,7 @@
 //! Snapshot reads for a session: every scan of a table in one session reads the same version of that table.
 
 use crate::authorization::Caller;
-use cluster_client::{Cluster, CutOptions, CutRead};
+use cluster_client::{Cluster, CutOptions, CutRead, Snapshot};
 use common::Error;
 use common::ids::{Seq, TableId};
 use common::schema::{Table, TableKind};
@@ -31,11 +31,13 @@ pub(super) struct StatementCut {
     /// Held only to add or copy tables.
     named: Mutex<BTreeMap<TableId, Arc<Table>>>,
     found: OnceCell<Result<CutRead, Error>>,
+    /// The raw tables outside the cut, if they are several.
+    raw: OnceCell<BTreeMap<TableId, Result<Snapshot, Error>>>,
 }
 
 impl StatementCut {
     pub(super) fn new(options: CutOptions, caller: Caller) -> Self {
-        Self { options, caller, named: Mutex::default(), found: OnceCell::new() }
+        Self { options, caller, named: Mutex::default(), found: OnceCell::new(), raw: OnceCell::new() }
     }
 
     pub(super) fn found(&self) -> Option<&CutRead> {
@@ -48,6 +50,7 @@ impl StatementCut {
 pub(super) struct Versions {
     cluster: Arc<Cluster>,
     pins: HashMap<TableId, VersionMap>,
+    began: tokio::time::Instant,
     /// Without it, each table is read at its newest version.
     cut: Option<Arc<StatementCut>>,
     /// The time of `FOR SYSTEM_TIME AS OF`.
@@ -69,6 +72,7 @@ impl Versions {
         Self {
             cluster,
             pins,
+            began: tokio::time::Instant::now(),
             cut: None,
             time: None,
             aged_at: None,
@@ -101,7 +105,23 @@ impl Versions {
             let tables: Vec<Arc<Table>> = cut.named.lock().values().cloned().collect();
             self.cluster.read_cut(&tables, &|table| self.pins.contains_key(&table), &cut.options, &|name| cut.caller.sees(name)).await
         };
-        Ok(cut.found.get_or_init(|| find().boxed()).await.as_ref().map_err(Clone::clone)?.versions.get(&table).cloned())
+        let found = cut.found.get_or_init(|| find().boxed()).await.as_ref().map_err(Clone::clone)?;
+        match cut.raw.get_or_init(|| self.raw_snapshots(cut, found).boxed()).await.get(&table) {
+            Some(snapshot) => Ok(Some(snapshot.clone()?.version)),
+            None => Ok(found.versions.get(&table).cloned()),
+        }
+    }
+
+    /// Versions that are taken one by one could show a commit in one table, and not in another.
+    async fn raw_snapshots(&self, cut: &StatementCut, found: &CutRead) -> BTreeMap<TableId, Result<Snapshot, Error>> {
+        let catalog = self.cluster.catalog();
+        let is_open = |table: &&Arc<Table>| {
+            table.kind == TableKind::Raw
+                && !(table.is_metrics() || self.pins.contains_key(&table.id) || found.versions.contains_key(&table.id))
+                && captured::Owner::of(&catalog, &table.name).is_none()
+        };
+        let tables: Vec<Arc<Table>> = cut.named.lock().values().filter(is_open).cloned().collect();
+        if tables.len() > 1 { self.cluster.snapshots(&tables, None).await } else { BTreeMap::new() }
     }
 
     pub(super) fn time(&self) -> Option<Micros> {
@@ -168,6 +188,10 @@ impl Versions {
     /// The version of a raw table when this session fetched its sizes, which saves a second request to each tablet.
     fn visible_with_sizes(&self, table: &Table) -> Option<VersionMap> {
         let sizes = self.sizes.lock().get(&table.id)?.get()?.clone().filter(|_| table.kind == TableKind::Raw)?;
+        let mut commits = sizes.iter().filter_map(|(_, status)| status.commits.as_ref());
+        if sizes.len() > 1 && commits.any(|commits| commits.quiet() <= self.began.elapsed()) {
+            return None;
+        }
         let ranges = sizes.iter().map(|(_, status)| Some((status.range.clone()?.into(), Seq(status.visible_seq))));
         ranges.collect::<Option<Vec<_>>>().map(VersionMap::from_ranges)
     }

@@ -20,9 +20,11 @@ pub use maintenance::scrub::TabletHealth;
 pub use read::change_log::ChangePage;
 pub use read::key_samples::KeySample;
 pub(crate) use state::inner::Inner;
+pub use state::lock_table::AppliedCommit;
 pub use stats::TabletStats;
 pub use write::ingest::Ingest;
 pub use write::samples::SamplesOutcome;
+pub use write::transaction::Undecided;
 
 pub(crate) use lifecycle::open::{LogNeed, LogSource, open};
 

@@ -1,6 +1,7 @@
 //! Ingests: rows that become SSTables past log and memtable are like rows written at one seq.
 
 mod loads;
+mod transactions;
 
 use super::harness::{World, bytes, changes, delete_row, family, ingest, read, set, set_at, values, write};
 use crate::format::{Manifest, SstableRef};

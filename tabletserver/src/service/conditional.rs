@@ -9,6 +9,7 @@ use common::row::{Mutation, RowMutation};
 use common::schema::Table;
 use common::{Error, ids::FamilyId};
 use futures::future::join_all;
+use protocol::catalog::COMMITS_TABLE;
 use protocol::rpc::tablet::{Conditional, ConditionalRequest, ConditionalResponse, RowResult};
 
 /// Decides and writes each row of a request. They are in flight together, so they share their WAL writes.
@@ -27,9 +28,11 @@ pub async fn conditional(host: &Host, mut request: ConditionalRequest) -> Result
 }
 
 async fn write_row(host: &Host, request: ConditionalRequest) -> Result<ConditionalResponse> {
-    let tablet = host.writable_tablet(request.target)?;
-    let table = tablet.table();
-    check_writer(&table, false)?;
+    let table = host.tablet(request.target)?.table();
+    // Transactions must end on a full volume too, or nobody could truncate a table.
+    let is_outcome = table.name == COMMITS_TABLE;
+    let tablet = if is_outcome { host.tablet(request.target)? } else { host.writable_tablet(request.target)? };
+    check_writer(&table, is_outcome)?;
     let id = request_id(&request.request_id)?;
     let wanted = Conditional::decode(&request.record)?;
     let meter = host.registry.meter(tablet.id());

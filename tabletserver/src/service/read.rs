@@ -36,6 +36,7 @@ pub async fn read(host: Arc<Host>, request: ReadRequest) -> Result<BoxStream<'st
     let at = version(&host, &tablet, request.at).await?;
     let mut spec = clip(&tablet, required(request.spec, "spec")?);
     simplify(&mut spec);
+    host.settle(&tablet, &spec.ranges, at).await?;
     let is_replica = tablet.is_replica();
     let reading = Reading::open(&host, tablet, spec, at, request.accepts_packed)?;
     // The rows are read while the response is polled, after this function has returned.
@@ -101,6 +102,7 @@ async fn read_local(host: &Host, request: SmallRead) -> Result<SmallRows> {
     let tablet = host.readable_tablet(Some(target)).await?;
     let at = if Seq(at.seq) == Seq::MAX { Seq::MAX } else { Box::pin(version(host, &tablet, Some(at))).await? };
     simplify(&mut spec);
+    host.settle(&tablet, &spec.ranges, at).await?;
     if let ([range], None) = (spec.ranges.as_slice(), spec.event_time)
         && is_single_key(range)
     {
@@ -257,6 +259,7 @@ pub async fn status(host: &Host, request: StatusRequest) -> Result<StatusRespons
         0 | 1 => Vec::new(),
         parts => tablet.split_points(parts as usize).await.map_err(|e| host.refuse(&tablet, e))?,
     };
+    host.settle(&tablet, std::slice::from_ref(tablet.range()), Seq::MAX).await?;
     let stats = tablet.stats();
     let earlier =
         request.as_of.map(|time| tablet.version_at(common::time::Micros(time))).transpose().map_err(|e| host.refuse(&tablet, e))?;
@@ -265,6 +268,7 @@ pub async fn status(host: &Host, request: StatusRequest) -> Result<StatusRespons
         version: entries.map(|(range, seq)| protocol::rpc::tablet::RangeSeq { range: Some(range.clone().into()), seq: seq.0 }).collect(),
         history_from: earlier.and_then(|found| found.err()).map(|start| start.0),
         visible_seq: tablet.visible().0,
+        commits: super::transaction::recent_commits(&tablet, &request),
         floor: tablet.floor().0,
         staleness_ms,
         range: Some(tablet.range().clone().into()),

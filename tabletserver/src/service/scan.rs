@@ -44,6 +44,7 @@ pub async fn scan(host: &Arc<Host>, pool: &ScanPool, request: ScanRequest) -> Re
     let (predicates, grouping, ordered) = (request.predicates()?, request.grouping()?, !request.any_order);
     let aged_at = ages(&tablet, request.at.as_ref())?.map(|(_, to)| to);
     let at = version(host, &tablet, request.at).await?;
+    host.settle(&tablet, std::slice::from_ref(tablet.range()), at).await?;
     let clipped = clip(&tablet, required(request.spec, "spec")?);
     let target = ScanTarget::of(&tablet.table(), &clipped.ranges);
     if tablet.table().index.is_some() {

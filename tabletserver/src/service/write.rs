@@ -6,6 +6,7 @@ use crate::heat::Access;
 use crate::host::Host;
 use bytes::Bytes;
 use common::ids::FamilyId;
+use common::ids::Seq;
 use common::key::KeyRange;
 use common::row::packed::PackedRows;
 use common::row::{Committed, Mutation, RowMutation};
@@ -47,6 +48,8 @@ async fn write_admitted(host: &Host, request: WriteRequest) -> Result<WriteRespo
     let hidden = if request.internal { Vec::new() } else { hidden_families(&table) };
     if request.load_fence > 0 {
         Box::pin(tablet.fence_loads(request.load_fence)).await.map_err(|e| host.refuse(&tablet, e))?;
+        // The fence has made the transactions overdue that staged rows before it.
+        host.settle(&tablet, &[KeyRange::ALL], Seq::MAX).await?;
     }
     let (overwrites, inserts) = (!request.columnar.is_empty(), !request.new_columnar.is_empty());
     if overwrites || inserts {

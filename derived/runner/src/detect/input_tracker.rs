@@ -265,6 +265,8 @@ impl InputTracker {
     /// Polls each input without windows. Returns the readers of the inputs that changed.
     async fn poll(&mut self, now: Micros, begun: Duration) -> BTreeSet<String> {
         let (mut names, mut as_of) = (BTreeSet::new(), begun);
+        let tables = self.definitions.unwindowed.iter().map(|(table, _)| table.clone()).collect();
+        let mut snapshots = self.versions.take_snapshots(&self.cluster, &self.catalog, tables).await;
         for (table, readers) in &self.definitions.unwindowed {
             let unknown = !self.versions.knows_earliest(table.id);
             // Nobody else asks for the earliest row, and to find it rows are read.
@@ -272,7 +274,7 @@ impl InputTracker {
             let mut led = readers.iter().filter(|name| compiled.get(*name).is_some_and(|c| c.begins_with_its_inputs()));
             // A reader that follows no changes so far has yet to learn where to begin.
             let first = table.time_column.is_some() && led.any(|name| unknown || cursor(&self.catalog, name, table.id).is_none());
-            match self.versions.poll(&self.cluster, &self.catalog, table, first).await {
+            match self.versions.poll(&self.cluster, &self.catalog, table, first, &mut snapshots).await {
                 Ok(true) => names.extend(readers.iter().cloned()),
                 Ok(false) => {}
                 Err(e) => tracing::warn!(table = %table.name, error = %e, "cannot poll an input"),

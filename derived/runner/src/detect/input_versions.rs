@@ -2,14 +2,14 @@
 
 use super::definition_cache::DefinitionCache;
 use super::min_event_time;
-use cluster_client::{Cluster, TabletScan};
-use common::Result;
+use cluster_client::{Cluster, Snapshot, TabletScan};
 use common::ids::TableId;
 use common::partial_aggregate::{Function, Grouping, Measure};
 use common::row::ReadSpec;
 use common::schema::{Table, TableKind};
 use common::time::Micros;
 use common::version::VersionMap;
+use common::{Error, Result};
 use futures::{StreamExt, TryStreamExt, stream};
 use protocol::catalog::{Catalog, Tablet};
 use protocol::connectors::captured::{Owner, Versions};
@@ -49,6 +49,13 @@ struct PolledInput {
 pub struct InputVersions {
     seen: HashMap<TableId, PolledInput>,
     watermarks: BTreeMap<TableId, Micros>,
+}
+
+/// The versions of all raw inputs, which have all of each commit or none of it.
+pub struct Snapshots {
+    /// Monotonic, and by the wall clock. Both precede the versions.
+    at: (Duration, Micros),
+    tables: BTreeMap<TableId, Result<Snapshot>>,
 }
 
 impl InputVersions {
@@ -125,13 +132,40 @@ impl InputVersions {
         has_expired
     }
 
-    /// Polls a table and returns whether it changed. `first` means that a reader still needs the table's earliest event time.
+    /// Asks the tablets of the raw inputs among `tables`.
+    ///
+    /// A table that does not answer keeps its old version. So do those that a view may combine with it, if they may share a commit.
+    pub async fn take_snapshots(&self, cluster: &Cluster, catalog: &Catalog, mut tables: Vec<Arc<Table>>) -> Snapshots {
+        tables.retain(|table| table.kind != TableKind::Derived && Owner::of(catalog, &table.name).is_none());
+        let at = (cluster.clock().monotonic(), cluster.clock().now());
+        let mut tables = cluster.snapshots(&tables, None).await;
+        let failed: BTreeSet<TableId> = tables.iter().filter(|(_, found)| found.is_err()).map(|(id, _)| *id).collect();
+        if let Some(since) = failed.iter().map(|id| self.at(*id)).min().filter(|_| cluster.has_two_phase_commits()) {
+            let outage = cluster.clock().monotonic().saturating_sub(since);
+            for id in catalog.cuts.connected(failed) {
+                if let Some(found) = tables.get_mut(&id).filter(|found| found.as_ref().is_ok_and(|found| found.quiet <= outage)) {
+                    *found = Err(Error::unavailable("it may share a commit with a table that does not answer"));
+                }
+            }
+        }
+        Snapshots { at, tables }
+    }
+
+    /// Takes in the version of a table, and returns whether it changed.
+    /// `first` means that a reader still needs the table's earliest event time.
     ///
     /// # Errors
     /// The errors of cluster reads, such as `Unavailable`.
-    pub async fn poll(&mut self, cluster: &Arc<Cluster>, catalog: &Catalog, table: &Arc<Table>, first: bool) -> Result<bool> {
-        let at = cluster.clock().monotonic();
-        let watermark = derived::due::watermark(catalog, table, cluster.clock().now());
+    pub async fn poll(
+        &mut self,
+        cluster: &Arc<Cluster>,
+        catalog: &Catalog,
+        table: &Arc<Table>,
+        first: bool,
+        snapshots: &mut Snapshots,
+    ) -> Result<bool> {
+        let ((at, now), snapshot) = (snapshots.at, snapshots.tables.remove(&table.id).transpose()?);
+        let watermark = derived::due::watermark(catalog, table, now);
         let loading = |catalog: &Catalog| (catalog.watermarks.get(&table.id).copied(), catalog.ingesting.contains(&table.id));
         let load_state = loading(catalog);
         // A captured table has the empty version until its first snapshot is published.
@@ -146,15 +180,13 @@ impl InputVersions {
         if is_raw
             && first
             && known.is_some_and(|l| !l.expired)
+            && snapshot.as_ref().is_none_or(|snapshot| snapshot.quiet > 2 * FIRST_BUILD_POLL_INTERVAL || !cluster.has_two_phase_commits())
             && known.is_some_and(|l| l.earliest.is_some() && l.load_state == load_state && at < l.at + FIRST_BUILD_POLL_INTERVAL)
         {
             return Ok(false);
         }
-        let pin = match checkpoint {
-            Some(checkpoint) => checkpoint,
-            None if is_raw => cluster.snapshot(table).await?,
-            None => VersionMap::whole(catalog.published(table.id).map(|p| p.version).unwrap_or_default()),
-        };
+        let published = || VersionMap::whole(catalog.published(table.id).map(|p| p.version).unwrap_or_default());
+        let pin = checkpoint.or(snapshot.map(|snapshot| snapshot.version)).unwrap_or_else(published);
         // A load began after `catalog` was read. Its rows may be in the snapshot, and must not count as complete up to the wall clock.
         if load_state == (None, false) && loading(&cluster.catalog()) != load_state {
             return Ok(false);

@@ -161,15 +161,20 @@ impl Backend {
         let mut tables: Vec<Arc<Table>> = catalog.tables.iter().filter(is_read).cloned().collect();
         let cut = cluster.transaction_cut(&tables, options).await?;
         tables.retain(|table| !cut.versions.contains_key(&table.id));
-        let cluster = &cluster;
+        let (cluster, mut raw) = (&cluster, Vec::new());
         for table in tables {
             let cost = if table.kind == TableKind::Derived { 0 } else { catalog.tablets_of(table.id).len() };
-            if cost <= budget {
-                budget -= cost;
+            let Some(left) = budget.checked_sub(cost) else { continue };
+            budget = left;
+            if cluster.writable(&table.name).is_ok() {
+                raw.push(table);
+            } else {
                 snapshots
                     .push(async move { Some((table.id, tokio::time::timeout(PIN_TIMEOUT, cluster.snapshot(&table)).await.ok()?.ok()?)) });
             }
         }
-        Ok((futures::future::join_all(snapshots).await.into_iter().flatten().chain(cut.versions).collect(), cut.missed))
+        let (raw, others) = tokio::join!(cluster.snapshots(&raw, Some(PIN_TIMEOUT)), futures::future::join_all(snapshots));
+        let raw = raw.into_iter().filter_map(|(table, snapshot)| Some((table, snapshot.ok()?.version)));
+        Ok((raw.chain(others.into_iter().flatten()).chain(cut.versions).collect(), cut.missed))
     }
 }

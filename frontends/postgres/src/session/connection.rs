@@ -47,6 +47,7 @@ impl Session<'_> {
                 }
             };
             is_skipping = !is_last && (is_skipping || outcome.is_err());
+            self.send_warnings()?;
             outcome.or_else(|error| self.fail(error))?;
             if is_last {
                 self.ready().await?;

@@ -1,4 +1,4 @@
-//! Transaction control. Writes wait in the gateway until the commit. A rollback fails if it would leave a change behind.
+//! Transaction control. Writes stay invisible until the commit. A rollback fails if it would leave a change behind.
 
 use super::state::Session;
 use crate::error::{PgError, Result};
@@ -64,9 +64,10 @@ impl Session<'_> {
         if std::mem::take(&mut self.transaction.status) == Status::Implicit {
             self.wire.warn(Reason::NoActiveSqlTransaction, "there is no transaction in progress")?;
         }
+        self.send_warnings()?;
         let modes = self.settings.current.clone();
         if commits {
-            self.send_writes().await?
+            self.commit_writes(None).await?
         } else {
             self.transaction.writes.check_reversible()?
         }
@@ -85,7 +86,7 @@ impl Session<'_> {
 
     pub(super) async fn commit_implicit(&mut self) -> Result<()> {
         if self.transaction.status == Status::Implicit {
-            self.send_writes().await?;
+            self.commit_writes(None).await?;
             self.end_transaction(true);
         }
         Ok(())

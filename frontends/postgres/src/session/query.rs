@@ -22,6 +22,14 @@ impl Session<'_> {
     pub(super) async fn start_query(&mut self, statement: &Statement, arguments: &Arguments) -> Result<Rows> {
         self.check_open_results()?;
         let sql = statement.command.query().unwrap_or_default();
+        self.complete_refreshes().await?;
+        if self.transaction.status != Status::Implicit
+            && has_row_lock(sql)
+            && let Some(mut rows) = Box::pin(self.select_for_update(sql, arguments)).await?
+        {
+            rows.columns = statement.announced(rows.columns)?;
+            return Ok(rows);
+        }
         match (&statement.engine, statement.columns.get()) {
             (Engine::Lookup(slot), Some(columns)) if !self.is_repeatable() && !self.transaction.writes.has_writes() => {
                 if let Some(lookup) = self.current_lookup(statement, slot)? {
@@ -50,7 +58,7 @@ impl Session<'_> {
             (Engine::Subscription(subscribe), _) => {
                 // An implicit transaction would never end.
                 if self.transaction.status == Status::Implicit {
-                    self.send_writes().await?;
+                    self.commit_writes(None).await?;
                 }
                 let mut rows = Box::pin(self.backend.subscribe(subscribe, &self.settings.current.search_path)).await?;
                 rows.columns = statement.announced(rows.columns)?;
@@ -116,15 +124,17 @@ impl Session<'_> {
             let (writes, settings, is_block) =
                 (&self.transaction.writes, &self.settings.current, self.transaction.status != Status::Implicit);
             let (mut pins, mut inputs) = (self.transaction.pins.clone().or_else(|| writes.has_writes().then(Vec::new)), Vec::new());
-            if let Some(pins) = pins.as_mut().filter(|_| is_block && writes.has_writes()) {
-                inputs = writes.overlays(&self.backend.host(settings, None)?, sql, pins).await?;
+            if let Some(pins) = pins.as_mut().filter(|_| writes.has_writes()) {
+                inputs = writes.overlays(&self.backend.host(settings, None)?, sql, pins, None).await?;
             }
             let versions = (pins.clone(), self.read_level(sql), cut.clone());
-            let stream = self.wire.while_connected(self.backend.run(sql, settings, arguments.for_worker(), versions, inputs, now)).await?;
+            let stream =
+                self.wire.while_connected(self.backend.run(sql, settings, arguments.for_worker(), versions, inputs.clone(), now)).await?;
             let schema = stream.0.schema();
             let read = pins_of(&schema);
-            match writes.check_overlaid(&read) {
-                Ok(()) => {
+            let missed = if writes.has_writes() { writes.missed_writes(&self.backend.host(settings, None)?, &read, &inputs) } else { None };
+            let why = match missed {
+                None => {
                     self.note_read(&read);
                     warnings_of(&schema).try_for_each(|warning| self.wire.warn(Reason::Warning, warning))?;
                     if let Some(kept) = &mut self.transaction.pins {
@@ -133,11 +143,11 @@ impl Session<'_> {
                     }
                     return Ok(Rows::of_stream(columns_of(&schema)?, stream));
                 }
-                Err(error) if is_block => return Err(error.into()),
-                Err(_) => {}
-            }
+                Some(why) if is_block && writes.progress.definitions == 0 => return Err(sql_dml::unreadable(&why).into()),
+                Some(why) => why,
+            };
             drop(stream);
-            self.send_writes().await?;
+            self.commit_writes(Some(&why)).await?;
         }
     }
 

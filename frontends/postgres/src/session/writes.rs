@@ -2,12 +2,14 @@
 
 use super::state::Session;
 use crate::error::{PgError, Result};
+use crate::limits::MAX_DEFERRED_REFRESHES;
 use crate::rows::{Columns, Rows, columns_of};
 use crate::statement::{Arguments, Engine, Statement};
 use crate::transaction::Status;
 use crate::values::{oid_of, type_of};
 use common::Reason;
 use common::time::Micros;
+use gateway::frontend::ddl::{PendingRows, pending_rows};
 use gateway::frontend::dml::is_analyze;
 use pgwire::messages::response::NoticeResponse;
 use query::client::PgType;
@@ -32,6 +34,8 @@ impl Session<'_> {
 
     pub(super) async fn run_dml(&mut self, dml: &Dml, statement: &Statement, arguments: &Arguments) -> Result<Outcome> {
         self.check_writable(dml.verb.name())?;
+        self.complete_refreshes().await?;
+        self.warn_of_isolation();
         let source = if let Engine::Catalog(_) = statement.engine { Some(self.catalog_rows(statement, arguments).await?) } else { None };
         let context = self.context(&arguments.typed);
         let host = self.backend.host(&self.settings.current, self.transaction.start)?;
@@ -70,19 +74,81 @@ impl Session<'_> {
         Ok(Executor::new(&host, &mut self.transaction.writes, context).evaluate("", operands).await?)
     }
 
-    pub(super) async fn send_writes(&mut self) -> Result<()> {
-        if !self.transaction.writes.has_writes() {
-            return Ok(());
+    /// Runs a query with a locking clause. `None` if it has to run as a plain query.
+    pub(super) async fn select_for_update(&mut self, sql: &str, arguments: &Arguments) -> Result<Option<Rows>> {
+        if self.settings.current.is_read_only || self.transaction.pins.is_some() {
+            self.wire.warn(Reason::Warning, "the rows of this query are not locked, because the transaction reads a snapshot")?;
+            return Ok(None);
         }
-        Ok(Box::pin(self.transaction.writes.flush(&self.backend.host(&self.settings.current, None)?)).await?)
+        self.warn_of_isolation();
+        let (context, host) = (self.context(&arguments.typed), self.backend.host(&self.settings.current, self.transaction.start)?);
+        let batch = Executor::new(&host, &mut self.transaction.writes, context).select_for_update(sql).await?;
+        batch.map(|batch| Rows::of_arrays(columns_of(batch.schema_ref())?, batch.columns())).transpose()
     }
 
-    /// DDL applies at once, also in a block. It may read or replace the buffered rows, so those are sent first. Returns the command tag.
+    /// Only a transaction that does not write reads one snapshot.
+    fn warn_of_isolation(&mut self) {
+        if self.settings.current.is_repeatable && !self.transaction.writes.has_writes() {
+            self.transaction.writes.warnings.insert("a transaction that writes or locks rows runs as READ COMMITTED".to_owned());
+        }
+    }
+
+    pub(super) fn send_warnings(&mut self) -> Result<()> {
+        std::mem::take(&mut self.transaction.writes.warnings).iter().try_for_each(|warning| self.wire.warn(Reason::Warning, warning))
+    }
+
+    /// Commits the rows so far. `early` has the reason for doing so before the end of the transaction.
+    pub(super) async fn commit_writes(&mut self, early: Option<&str>) -> Result<()> {
+        if self.transaction.writes.has_writes() {
+            let (writes, host) = (&mut self.transaction.writes, self.backend.host(&self.settings.current, None)?);
+            match early {
+                Some(why) => Box::pin(writes.commit_early(&host, why)).await?,
+                None => Box::pin(writes.commit(&host)).await?,
+            }
+        }
+        self.send_warnings()?;
+        for (sql, settings) in std::mem::take(&mut self.transaction.refreshes) {
+            let now = self.transaction_start();
+            Box::pin(self.backend.run_ddl(&sql, &settings, now)).await?;
+        }
+        Ok(())
+    }
+
+    /// Outside a block, a statement after `REFRESH` finds the earlier rows in the view.
+    pub(super) async fn complete_refreshes(&mut self) -> Result<()> {
+        if self.transaction.status == Status::Implicit && !self.transaction.refreshes.is_empty() {
+            Box::pin(self.commit_writes(Some("this statement may read a view that was refreshed after them"))).await?;
+        }
+        Ok(())
+    }
+
+    /// Commits the rows that a DDL statement needs.
+    async fn prepare_ddl(&mut self, sql: &str) -> Result<PendingRows> {
+        if !self.transaction.writes.has_writes() {
+            return Ok(PendingRows::Keep);
+        }
+        let named = self.transaction.writes.tables_in(&self.backend.host(&self.settings.current, None)?, sql);
+        let pending = pending_rows(sql, &named).await?;
+        match pending {
+            PendingRows::Keep => self.complete_refreshes().await?,
+            PendingRows::Commit => self.commit_writes(Some("this DDL statement applies at once, and needs them")).await?,
+            PendingRows::RefreshLater if self.transaction.refreshes.len() >= MAX_DEFERRED_REFRESHES => {
+                return Err(PgError::limit(format!(
+                    "a transaction can refresh {MAX_DEFERRED_REFRESHES} views after a write: COMMIT first"
+                )));
+            }
+            PendingRows::RefreshLater if self.transaction.status == Status::Implicit => {}
+            PendingRows::RefreshLater => self.wire.warn(Reason::Warning, "the view gets the rows of this transaction at COMMIT")?,
+        }
+        Ok(pending)
+    }
+
+    /// DDL other than `TRUNCATE` applies at once, also in a block. Returns the command tag.
     pub(super) async fn run_ddl(&mut self, sql: &str) -> Result<String> {
         if !is_analyze(sql) {
             self.check_writable("DDL")?;
-            self.send_writes().await?;
         }
+        let pending = self.prepare_ddl(sql).await?;
         let now = self.transaction_start();
         let progress = &mut self.transaction.writes.progress;
         progress.open_definitions += 1;
@@ -91,6 +157,10 @@ impl Session<'_> {
             usize::from(!outcome.as_ref().is_err_and(|e| matches!(e.reason, Reason::SystemError | Reason::QueryCanceled)));
         let outcome = outcome?;
         progress.definitions += usize::from(outcome.has_changed);
+        outcome.truncated.iter().for_each(|(table, restarts_identity)| self.transaction.writes.truncate(table, *restarts_identity));
+        if pending == PendingRows::RefreshLater {
+            self.transaction.refreshes.insert(sql.to_owned(), self.settings.current.clone());
+        }
         for notice in &outcome.notices {
             let fields = [(b'S', "NOTICE"), (b'V', "NOTICE"), (b'C', "00000"), (b'M', notice)];
             self.wire.send(&NoticeResponse::new(fields.map(|(tag, text)| (tag, text.replace('\0', "\\0"))).into()))?;

@@ -64,9 +64,8 @@ impl Values {
                 changed.get("stele.version_token").and_then(|token| VersionToken::parse(token)),
             ),
             atomicity: match changed.get("stele.atomicity").map(String::as_str) {
-                None => Atomicity::ByTable,
                 Some("row") => Atomicity::Row,
-                Some(_) => Atomicity::Transaction,
+                _ => Atomicity::Transaction,
             },
             changed,
         }))

@@ -6,6 +6,7 @@
 //! - `session` is the state of one statement, and `worker` has its calls. `scope` resolves names, and `options` reads `WITH (…)`.
 //! - `tables`, `views`, `drops`, `renames` and `metadata` execute the statements. `captures` finds the views that a new column affects.
 //! - `copies` loads new tables, `existing_rows` makes rows fit new constraints, and `builds` waits for derived tables.
+//! - `pending_rows` tells a transaction whether it has to commit before a statement.
 
 mod builds;
 mod captures;
@@ -14,6 +15,7 @@ mod drops;
 mod existing_rows;
 mod metadata;
 mod options;
+mod pending_rows;
 mod renames;
 mod scope;
 mod session;
@@ -21,6 +23,7 @@ mod tables;
 mod views;
 mod worker;
 
+pub use pending_rows::{PendingRows, pending_rows};
 pub use session::DdlOutcome;
 pub(super) use worker::routes as worker_routes;
 

@@ -9,6 +9,7 @@ use crate::frontend::statements::Statement;
 use crate::frontend::wire;
 use crate::planning_lock;
 use crate::rest::authorized;
+use common::schema::Table;
 
 use common::value::{Value, ValueType, arrow_type, value_at};
 use common::{Error, Reason, Result};
@@ -38,6 +39,8 @@ pub struct DdlOutcome {
     pub notices: Vec<String>,
     /// Whether it has changed anything.
     pub has_changed: bool,
+    /// The tables that the caller must truncate in its transaction, each with whether its sequences restart.
+    pub truncated: Vec<(Arc<Table>, bool)>,
 }
 
 pub(super) struct Session<'a> {

@@ -11,9 +11,6 @@ use common::value::{Value, ValueType};
 use common::{Error, Reason, Result};
 use operations::deploy::readers;
 use operations::retention::RollupDeletion;
-use protocol::catalog::RecordWrite;
-use protocol::catalog::ddl::sequence_key;
-use protocol::rpc::master::Command;
 use query::client::PgType;
 use sql_dialect::ddl::{Action, DefaultValue, Name, ObjectKind, new_spec};
 use std::collections::HashMap;
@@ -119,9 +116,9 @@ fn change(scope: &mut Scope, table: &Table, actions: &[Action]) -> Result<()> {
     renames::hide_new_columns(scope, table)
 }
 
-/// A range delete, which needs the right to write. All tables are checked before the first one is emptied.
+/// Checks the tables, which needs the right to write. The caller's transaction empties them.
 ///
-/// A metrics table loses its roll-ups too, and needs the rights of `delete_series`.
+/// A metrics table is emptied at once. It loses its roll-ups too, and needs the rights of `delete_series`.
 pub(super) async fn truncate(session: &mut Session<'_>, names: Vec<Name>, restart_identity: bool) -> Result<()> {
     let (cluster, scope, mut tables) = (&session.app.cluster, session.scope(), Vec::new());
     for name in &names {
@@ -139,6 +136,7 @@ pub(super) async fn truncate(session: &mut Session<'_>, names: Vec<Name>, restar
         }
         tables.push(gate::writable_table(cluster, &table.name).await?);
     }
+    session.outcome.truncated = tables.extract_if(.., |table| !table.is_metrics()).map(|table| (table, restart_identity)).collect();
     for (done, table) in tables.iter().enumerate() {
         let partly = |e: Error| e.context(format!("{done} tables are empty, and {} may have lost some rows", table.name));
         cluster.delete(table, vec![KeyRange::ALL]).await.map_err(partly)?;
@@ -148,13 +146,8 @@ pub(super) async fn truncate(session: &mut Session<'_>, names: Vec<Name>, restar
         for rollup in RollupDeletion::whole(cluster, &current).map_err(partly)? {
             Box::pin(rollup.run()).await.map_err(partly)?;
         }
-        let keys = table.spec.constraints.keys().filter_map(|column| sequence_key(table, column));
-        let writes: Vec<_> = keys.filter(|key| restart_identity && scope.catalog.record(key).is_some()).map(RecordWrite::delete).collect();
-        if !writes.is_empty() {
-            cluster.submit(Command::write_records(writes)).await.map_err(partly)?;
-        }
     }
-    session.outcome.has_changed = true;
+    session.outcome.has_changed = !tables.is_empty();
     Ok(())
 }
 

@@ -97,6 +97,8 @@ pub async fn execute(app: &Arc<App>, write: SqlWrite<'_>) -> Result<SqlOutcome> 
             return Box::pin(run_dml(app, statement, durability, &parameters, &mut transaction)).await;
         }
         let done = Box::pin(ddl::execute(app, &statement, peer)).await?;
+        done.truncated.iter().for_each(|(table, restarts_identity)| transaction.truncate(table, *restarts_identity));
+        Box::pin(transaction.commit(&session(app, statement, durability).0)).await?;
         Ok(SqlOutcome { command: done.tag, rows_affected: done.rows, notices: done.notices, returned: no_rows() })
     };
     let outcome = tokio::select! {
@@ -131,9 +133,14 @@ async fn run_dml(
         let outcome = Executor::new(&host, transaction, Context { arguments: &arguments, ..context }).run(&dml, None).await?;
         (count, returned) = (count + outcome.count, outcome.returned);
     }
-    transaction.flush(&host).await?;
+    transaction.commit(&host).await?;
     let command = format!("{} {count}", dml.verb.tag());
-    Ok(SqlOutcome { command, rows_affected: Some(count), notices: Vec::new(), returned: returned.unwrap_or_else(no_rows) })
+    Ok(SqlOutcome {
+        command,
+        rows_affected: Some(count),
+        notices: transaction.warnings.iter().cloned().collect(),
+        returned: returned.unwrap_or_else(no_rows),
+    })
 }
 
 fn argument(value: &ScalarValue, ty: Option<PgType>) -> Result<(PgType, Datum)> {

@@ -19,7 +19,7 @@ use futures::{StreamExt, TryStreamExt};
 use query::authorization::Caller;
 use query::client::{Argument, Description, Input, PgType, Pins, PostgresOptions, StatementOptions};
 use sql_dml::syntax::TableName;
-use sql_dml::{Batches, Host, Inputs, Progress, Query, TableWrites};
+use sql_dml::{Batches, Host, Inputs, Progress, Query, Writes};
 use std::sync::Arc;
 
 /// The dataset in which an unqualified name is looked up last.
@@ -133,30 +133,37 @@ impl Host for SessionHost<'_> {
         })
     }
 
-    fn write<'a>(
-        &'a self,
-        tables: Vec<TableWrites>,
-        stops_at_conflict: bool,
-        progress: &'a mut Progress,
-    ) -> BoxFuture<'a, Result<Vec<(TableId, Bytes)>>> {
+    fn write<'a>(&'a self, writes: Writes<'a>, progress: &'a mut Progress) -> BoxFuture<'a, Result<Option<(TableId, Bytes)>>> {
         Box::pin(async move {
             let work = async {
-                for TableWrites { table, .. } in &tables {
-                    let current = gate::writable_table(self.cluster(), &table.name).await?;
-                    if (current.id, current.schema_version) != (table.id, table.schema_version) {
+                let tables: Vec<Arc<Table>> = writes.tables.iter().map(|writes| &writes.table).chain(&writes.staged).cloned().collect();
+                for table in &tables {
+                    if !takes_same_rows(table, &*gate::writable_table(self.cluster(), &table.name).await?) {
                         let message = format!("table '{}' has changed during the transaction: run it again", table.name);
                         return Err(Error::refused(message).with_reason(Reason::SerializationFailure));
                     }
                 }
-                let persisted =
-                    Vec::from_iter(tables.iter().filter(|_| self.durability == Durability::Store).map(|writes| writes.table.id));
-                let conflicts = writer::write(self.app, tables, stops_at_conflict, progress).await?;
-                for table in persisted {
-                    Box::pin(self.cluster().persist(table)).await?;
+                let persists =
+                    writes.commits && (self.durability == Durability::Store || writes.tables.iter().any(|writes| writes.truncates));
+                let conflict = writer::write(self.app, writes, progress).await?;
+                if persists && conflict.is_none() {
+                    progress.is_in_doubt = true;
+                    for table in &tables {
+                        Box::pin(self.cluster().persist(table.id)).await?;
+                    }
+                    progress.is_in_doubt = false;
                 }
-                Ok(conflicts)
+                Ok(conflict)
             };
             Ok(self.guard(Action::Write, Box::pin(work)).await?.0)
         })
     }
+}
+
+/// Whether rows that were encoded for `old` mean the same in `new`. A comment or an index makes no difference.
+fn takes_same_rows(old: &Table, new: &Table) -> bool {
+    old.id == new.id
+        && (old.schema_version == new.schema_version
+            || (&old.key, &old.columns, &old.families, old.undeclared, &old.spec.constraints)
+                == (&new.key, &new.columns, &new.families, new.undeclared, &new.spec.constraints))
 }

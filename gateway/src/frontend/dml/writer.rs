@@ -1,74 +1,96 @@
-//! Row writes, with backpressure: rows that the cluster refuses for overload are sent again.
+//! The writes of a transaction, with backpressure. Metrics tables, and servers of earlier releases, take them one by one.
 
 use crate::admission::write_each;
 use crate::app::App;
-use crate::metrics::{ATTACHED_ROWS, WRITE_CONFLICTS};
-use crate::rest::routes::ingest::load::store;
 use bytes::Bytes;
-use common::conditional::{CellTest, CheckAndMutate, Predicate};
+use cluster_client::{Coordinator, TableWrites, Written};
+use common::conditional::CheckAndMutate;
 use common::ids::TableId;
-use common::load::may_load;
+use common::key::KeyRange;
 use common::row::RowMutation;
-use common::row::columnar::ColumnarRows;
 use common::schema::Table;
+use common::transaction::{Condition, RowWrite};
 use common::{Error, Result};
 use protocol::rpc::tablet::Conditional;
-use sql_dml::{Progress, TableWrites};
+use sql_dml::{Progress, Writes, unchanged};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The weight of one request to the cluster.
+/// The weight of the rows that are sent together, if they are written one by one.
 const BATCH_BYTES: usize = 1 << 20;
-/// The rows of one table become a bulk load from this many mutations on. A full write buffer has more than twice as many.
-const MIN_LOAD_MUTATIONS: usize = 1 << 17;
-/// The same for rows that must be new, whose ordinary writes cost far more.
-const MIN_NEW_LOAD_MUTATIONS: usize = 1 << 15;
-/// The rows of each batch of a load.
-const LOAD_BATCH_ROWS: usize = 1_000;
 /// How long one batch is retried.
 const RETRY_TIME: Duration = Duration::from_secs(30);
 const DEFAULT_RETRY_DELAY: Duration = Duration::from_millis(100);
-/// The conditional writes that are in flight together, and so share their requests and WAL writes.
-const CONCURRENT_CONDITIONALS: usize = 1024;
 
-/// See [`sql_dml::Host::write`]. `progress` is right also if this fails or is dropped. Blind writes come last, as they cannot conflict.
-pub(super) async fn write(
-    app: &App,
-    mut tables: Vec<TableWrites>,
-    stops_at_conflict: bool,
-    progress: &mut Progress,
-) -> Result<Vec<(TableId, Bytes)>> {
-    let mut conflicts = Vec::new();
-    for TableWrites { table, conditional, .. } in &mut tables {
-        if conditional.iter().map(|row| row.then.len()).sum::<usize>() >= MIN_NEW_LOAD_MUTATIONS {
-            *conditional = Box::pin(load_new(app, table, std::mem::take(conditional), progress)).await?;
+/// See [`sql_dml::Host::write`]. `progress` is right also if this fails or is dropped.
+pub(super) async fn write(app: &App, writes: Writes<'_>, progress: &mut Progress) -> Result<Option<(TableId, Bytes)>> {
+    let Writes { tables, staged, coordinator, commits } = writes;
+    // A plain write of one row is atomic too, and costs less.
+    let is_plain = |rows: &[RowWrite]| commits && coordinator.is_none() && matches!(rows, [RowWrite { condition: Condition::Always, .. }]);
+    let is_plain = matches!(&tables[..], [only] if !only.truncates && is_plain(&only.rows));
+    let (mut by_row, together): (Vec<_>, Vec<_>) = tables.into_iter().partition(|writes| is_plain || writes.table.is_metrics());
+    if !together.is_empty() || !staged.is_empty() {
+        let (deadline, rows) = (Instant::now() + RETRY_TIME, together.iter().map(|writes| writes.rows.len()).sum::<usize>());
+        let bytes: usize = together.iter().flat_map(|writes| &writes.rows).map(RowWrite::weight).sum();
+        // The permit is not kept: the write buffers have their own limit, and a wait for locks must not hold up other writers.
+        while let Some(error) = app.admission.acquire(bytes.min(BATCH_BYTES), Instant::now()).await.err() {
+            pause(error, deadline).await?;
         }
-        let mut rows = std::mem::take(conditional).into_iter();
-        while let Some(batch) = next_batch(&mut rows.by_ref().take(CONCURRENT_CONDITIONALS), conditional_weight) {
-            let unmatched = Box::pin(write_conditionally(app, table, batch, progress)).await?;
-            conflicts.extend(unmatched.into_iter().map(|key| (table.id, key)));
-            if stops_at_conflict && !conflicts.is_empty() {
-                return Ok(conflicts);
+        let coordinator = coordinator.get_or_insert_with(|| Coordinator::new(app.cluster.clone()));
+        match if commits { coordinator.commit(together, &mut progress.is_in_doubt).await? } else { coordinator.stage(together).await? } {
+            Written::Done => progress.rows += if commits { rows } else { 0 },
+            Written::Conflict(table, key) => return Ok(Some((table, key))),
+            Written::Unsupported(tables) => {
+                progress.has_met_old_server = true;
+                by_row.extend(tables);
             }
         }
     }
-    for TableWrites { table, blind, .. } in tables {
-        if blind.iter().map(|row| row.mutations.len()).sum::<usize>() >= MIN_LOAD_MUTATIONS
-            && let Some(batches) = columnar(&table, &blind).await
-        {
-            Box::pin(load(app, &table, &batches, blind.len(), progress)).await?;
-            continue;
-        }
-        let mut rows = blind.into_iter();
-        while let Some(batch) = next_batch(&mut rows, RowMutation::weight) {
-            write_batch(app, &table, batch, progress).await?;
+    if !by_row.is_empty() {
+        // Plain writes would wait for its locks.
+        *coordinator = None;
+    }
+    for writes in by_row {
+        let table = writes.table.id;
+        if let Some(key) = Box::pin(write_by_row(app, writes, progress)).await? {
+            return Ok(Some((table, key)));
         }
     }
-    Ok(conflicts)
+    Ok(None)
 }
 
-fn conditional_weight(row: &CheckAndMutate) -> usize {
-    RowMutation { key: row.key.clone(), mutations: row.then.clone() }.weight()
+/// Stops at a row whose condition has failed, and returns its key.
+async fn write_by_row(
+    app: &App,
+    TableWrites { table, truncates, mut rows }: TableWrites,
+    progress: &mut Progress,
+) -> Result<Option<Bytes>> {
+    if truncates {
+        progress.open_definitions += 1;
+        app.cluster.delete(&table, vec![KeyRange::ALL]).await?;
+    }
+    rows.retain(|write| !write.row.mutations.is_empty());
+    let mut rows = rows.into_iter();
+    while let Some(batch) = next_batch(&mut rows) {
+        let (mut blind, mut conditional) = (Vec::new(), Vec::new());
+        for RowWrite { row, condition } in batch {
+            let predicate = match &condition {
+                Condition::Always => {
+                    blind.push(row);
+                    continue;
+                }
+                Condition::Absent => unchanged(&table, None),
+                Condition::Unchanged(old) => unchanged(&table, Some(old)),
+            };
+            conditional.push(Conditional::Check(CheckAndMutate { key: row.key, predicate, then: row.mutations, otherwise: Vec::new() }));
+        }
+        if let Some(key) = write_conditionally(app, &table, conditional, progress).await? {
+            return Ok(Some(key));
+        }
+        write_batch(app, &table, blind, progress).await?;
+    }
+    progress.open_definitions -= usize::from(truncates);
+    Ok(None)
 }
 
 /// Waits before the next attempt, or returns the error.
@@ -78,42 +100,6 @@ async fn pause(error: Error, deadline: Instant) -> Result<()> {
     }
     tokio::time::sleep(error.retry_after.unwrap_or(DEFAULT_RETRY_DELAY)).await;
     Ok(())
-}
-
-async fn load(app: &App, table: &Table, batches: &[ColumnarRows], rows: usize, progress: &mut Progress) -> Result<()> {
-    let deadline = Instant::now() + RETRY_TIME;
-    progress.begin(rows);
-    loop {
-        match store(app, table, batches, Some(Instant::now())).await {
-            Ok(loaded) => return progress.settle(loaded.rejected.into_iter().map(|(_, error)| error).collect()).map_or(Ok(()), Err),
-            Err(error) => pause(error, deadline).await?,
-        }
-    }
-}
-
-/// Stores `checks` as a bulk load, if each only requires that its row is new. Returns those that must still be written one by one.
-async fn load_new(app: &App, table: &Table, checks: Vec<CheckAndMutate>, progress: &mut Progress) -> Result<Vec<CheckAndMutate>> {
-    let is_new = Predicate::Not(Box::new(Predicate::Cell(CellTest::exists())));
-    if !checks.iter().all(|check| check.predicate == is_new && check.otherwise.is_empty()) {
-        return Ok(checks);
-    }
-    let mut rows: Vec<_> = checks.into_iter().map(|check| RowMutation { key: check.key, mutations: check.then }).collect();
-    if let Some(batches) = columnar(table, &rows).await {
-        progress.begin(rows.len());
-        let loaded = app.cluster.load_new(table, &batches).await?;
-        ATTACHED_ROWS.inc_by(loaded.attached);
-        progress.rows -= loaded.declined.len();
-        if let Some(error) = progress.settle(loaded.rejected.into_iter().map(|(_, error)| error).collect()) {
-            return Err(error);
-        }
-        let mut is_declined = vec![false; rows.len()];
-        loaded.declined.iter().for_each(|at| is_declined[at.batch as usize * LOAD_BATCH_ROWS + at.row as usize] = true);
-        rows = rows.into_iter().zip(is_declined).filter_map(|(row, is_declined)| is_declined.then_some(row)).collect();
-    }
-    Ok(rows
-        .into_iter()
-        .map(|row| CheckAndMutate { key: row.key, predicate: is_new.clone(), then: row.mutations, otherwise: Vec::new() })
-        .collect())
 }
 
 /// Keeps the rows that have failed, and returns their errors.
@@ -138,46 +124,29 @@ async fn write_batch(app: &App, table: &Table, mut rows: Vec<RowMutation>, progr
     }
 }
 
-/// Returns the keys whose condition has failed.
-async fn write_conditionally(app: &App, table: &Table, rows: Vec<CheckAndMutate>, progress: &mut Progress) -> Result<Vec<Bytes>> {
-    let (deadline, bytes) = (Instant::now() + RETRY_TIME, rows.iter().map(conditional_weight).sum());
-    let (mut rows, mut conflicts): (Vec<_>, _) = (rows.into_iter().map(Conditional::Check).collect(), Vec::new());
-    loop {
+/// Returns a key whose condition has failed.
+async fn write_conditionally(app: &App, table: &Table, mut rows: Vec<Conditional>, progress: &mut Progress) -> Result<Option<Bytes>> {
+    let (deadline, mut conflict) = (Instant::now() + RETRY_TIME, None);
+    while !rows.is_empty() {
         progress.begin(rows.len());
-        let results = async {
-            let _permit = app.admission.acquire(bytes, Instant::now()).await?;
-            Ok(app.cluster.write_each_conditionally(table, &rows).await)
-        };
-        let results = results.await.unwrap_or_else(|error: Error| vec![Err(error); rows.len()]);
+        let results = app.cluster.write_each_conditionally(table, &rows).await;
         for (row, _) in rows.iter().zip(&results).filter(|(_, result)| result.as_ref().is_ok_and(|response| !response.matched)) {
-            conflicts.push(row.key().clone());
+            conflict = Some(row.key().clone());
             progress.rows -= 1;
-            WRITE_CONFLICTS.inc();
         }
-        let Some(error) = progress.settle(keep_failed(&mut rows, results)) else { return Ok(conflicts) };
-        pause(error, deadline).await?;
+        if let Some(error) = progress.settle(keep_failed(&mut rows, results)) {
+            pause(error, deadline).await?;
+        }
     }
+    Ok(conflict)
 }
 
-/// The rows as a bulk load, if they have a columnar form. Those of a large `COPY` or `INSERT` have.
-async fn columnar(table: &Table, rows: &[RowMutation]) -> Option<Vec<ColumnarRows>> {
-    if !may_load(table) {
-        return None;
-    }
-    let mut batches = Vec::new();
-    for rows in rows.chunks(LOAD_BATCH_ROWS) {
-        batches.push(ColumnarRows::of_mutations(table, rows)?);
-        tokio::task::yield_now().await;
-    }
-    Some(batches)
-}
-
-fn next_batch<R>(rows: &mut impl Iterator<Item = R>, weight: fn(&R) -> usize) -> Option<Vec<R>> {
+fn next_batch(rows: &mut impl Iterator<Item = RowWrite>) -> Option<Vec<RowWrite>> {
     let (mut batch, mut bytes) = (Vec::new(), 0);
     while bytes < BATCH_BYTES
         && let Some(row) = rows.next()
     {
-        bytes += weight(&row);
+        bytes += row.weight();
         batch.push(row);
     }
     (!batch.is_empty()).then_some(batch)

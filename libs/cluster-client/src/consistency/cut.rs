@@ -6,7 +6,6 @@ use common::ids::{Seq, TableId};
 use common::schema::{Table, TableKind};
 use common::version::VersionMap;
 use common::{Error, Reason, Result};
-use futures::future::try_join_all;
 use protocol::catalog::Catalog;
 use protocol::catalog::cuts::{CutId, MAX_READ_LOSS, Proposal, ReadBounds, ReadCut, Track};
 use protocol::connectors::captured::Owner;
@@ -242,12 +241,15 @@ impl Cluster {
         let (catalog, ids) = (self.catalog(), Vec::from_iter(tables.iter().map(|table| table.id)));
         let inputs = catalog.cuts.lineage(&ids, &|_| true).into_iter().flat_map(|node| &node.dependencies.inputs);
         let all: BTreeSet<&TableId> = inputs.chain(ids.iter().filter(|id| catalog.cuts.last(Track::Rows(**id)).is_some())).collect();
-        let mut raw: Vec<&Arc<Table>> = all.into_iter().filter_map(|id| catalog.table_by_id(*id)).collect();
+        // Other views read at this cut too, and must not get a part of a commit.
+        let all: BTreeSet<TableId> = all.into_iter().copied().collect();
+        let all = if self.has_two_phase_commits() { catalog.cuts.connected(all) } else { all };
+        let mut raw: Vec<Arc<Table>> = all.into_iter().filter_map(|id| catalog.table_by_id(id)).cloned().collect();
         raw.retain(|table| table.kind != TableKind::Derived && Owner::of(&catalog, &table.name).is_none());
-        let owners = Self { connection: self.connection.clone(), relaxed: None };
-        let versions = try_join_all(Vec::from_iter(raw.iter().map(|table| owners.latest_version(table)))).await?;
-        let versions =
-            raw.iter().map(|table| table.id).zip(versions).filter(|(id, version)| !catalog.cuts.includes(*id, version)).collect();
+        let (owners, mut versions) = (Self { connection: self.connection.clone(), relaxed: None }, Vec::new());
+        for (id, snapshot) in owners.snapshots(&raw, None).await {
+            versions.extend(Some((id, snapshot?.version)).filter(|(id, version)| !catalog.cuts.includes(*id, version)));
+        }
         self.propose(Proposal { versions, ..Proposal::default() }).await?;
         Ok(self.catalog().cuts.newest())
     }

@@ -38,8 +38,6 @@ pub struct Loaded {
     pub rejected: Vec<(RowAt, Error)>,
     /// The number of rows that skipped the WAL.
     pub attached: u64,
-    /// The rows that [`Cluster::load_new`] has not stored, in any order.
-    pub declined: Vec<RowAt>,
 }
 
 /// Whether a write error of this kind is the fault of its row, so that other rows can still be stored.
@@ -93,18 +91,6 @@ impl Cluster {
     /// # Errors
     /// As [`Self::write`], and the first error that is not a [rejection of a row](is_row_rejection). Any rows may be stored then.
     pub async fn load(&self, table: &Table, batches: &[ColumnarRows]) -> Result<Loaded> {
-        self.route_load(table, batches, false).await
-    }
-
-    /// Loads rows on the condition that they do not exist. A tablet that has one of them, or takes no load, declines all its rows.
-    ///
-    /// # Errors
-    /// As [`Self::load`]. The call must not be repeated, because it would take the rows that it has stored for existing ones.
-    pub async fn load_new(&self, table: &Table, batches: &[ColumnarRows]) -> Result<Loaded> {
-        self.route_load(table, batches, true).await
-    }
-
-    async fn route_load(&self, table: &Table, batches: &[ColumnarRows], only_new: bool) -> Result<Loaded> {
         let (mut loaded, mut parts) = (Loaded::default(), Vec::new());
         let checked = self.catalog();
         let mut erased = ErasedRows::of(&checked, table.id);
@@ -119,13 +105,12 @@ impl Cluster {
         }
         while !parts.is_empty() {
             let by_tablet = self.split_parts(table, std::mem::take(&mut parts)).await?;
-            let sent = stream::iter(by_tablet).map(|(tablet, parts)| self.load_tablet(table, tablet, parts, only_new, &checked));
+            let sent = stream::iter(by_tablet).map(|(tablet, parts)| self.load_tablet(table, tablet, parts, &checked));
             for outcome in sent.buffer_unordered(MAX_CONCURRENT_WRITES).collect::<Vec<_>>().await {
                 match outcome? {
                     Outcome::Done(done) => {
                         loaded.rejected.extend(done.rejected);
                         loaded.attached += done.attached;
-                        loaded.declined.extend(done.declined);
                     }
                     Outcome::Moved(moved) => parts.extend(moved),
                 }
@@ -187,10 +172,10 @@ impl Cluster {
     }
 
     /// `checked` has the ledger that the rows have passed. Ordinary writes check them again.
-    async fn load_tablet(&self, table: &Table, tablet: TabletId, parts: Vec<Part>, only_new: bool, checked: &Catalog) -> Result<Outcome> {
+    async fn load_tablet(&self, table: &Table, tablet: TabletId, parts: Vec<Part>, checked: &Catalog) -> Result<Outcome> {
         let size = LoadSize::of(parts.iter().map(|part| &part.rows));
         if may_load(table) && size.fills_sstable() && size.bytes <= MAX_ATTACHED_BYTES {
-            if self.attach(table, &parts, only_new, checked).await? {
+            if self.attach(table, &parts, checked).await? {
                 return Ok(Outcome::Done(Loaded { attached: size.rows as u64, ..Loaded::default() }));
             }
             if self.view().tablet(table.id, tablet).is_none() {
@@ -198,10 +183,6 @@ impl Cluster {
             }
         }
         let mut loaded = Loaded::default();
-        if only_new {
-            loaded.declined.extend(parts.iter().flat_map(|part| (0..part.rows.rows()).map(move |row| part.origin(row))));
-            return Ok(Outcome::Done(loaded));
-        }
         for (at, part) in parts.iter().enumerate() {
             // Once rows are stored, backpressure is waited out here. The sender would begin again with the first part.
             let mut backoff = Backoff::with_timeout(RETRY_TIMEOUT);
@@ -222,11 +203,9 @@ impl Cluster {
     }
 
     /// Sends parts until their outcome is known. False if the tablet has declined them.
-    async fn attach(&self, table: &Table, parts: &[Part], only_new: bool, checked: &Catalog) -> Result<bool> {
-        let batches: Vec<Bytes> = parts.iter().map(|part| part.rows.encoded().clone()).collect();
-        let (columnar, new_columnar) = if only_new { (Vec::new(), batches) } else { (batches, Vec::new()) };
-        let request =
-            WriteRequest { request_id: rand::random::<[u8; 16]>().to_vec().into(), columnar, new_columnar, ..WriteRequest::default() };
+    async fn attach(&self, table: &Table, parts: &[Part], checked: &Catalog) -> Result<bool> {
+        let columnar: Vec<Bytes> = parts.iter().map(|part| part.rows.encoded().clone()).collect();
+        let request = WriteRequest { request_id: rand::random::<[u8; 16]>().to_vec().into(), columnar, ..WriteRequest::default() };
         let (mut backoff, mut is_uncertain) = (Backoff::with_timeout(RETRY_TIMEOUT), false);
         loop {
             let error = match self.attach_once(table, parts[0].rows.key(0), &request, checked).await {
@@ -238,11 +217,7 @@ impl Cluster {
             is_uncertain |= matches!(error.kind, ErrorKind::Unavailable | ErrorKind::DeadlineExceeded);
             let is_repeated = is_transient(&error) || error.kind == ErrorKind::DeadlineExceeded;
             if !is_repeated || !self.wait(&mut backoff, &error).await {
-                // Nothing is stored. The caller cannot repeat the whole load, but retries declined rows.
-                if only_new && !is_uncertain && error.is_retryable() {
-                    return Ok(false);
-                }
-                return Err(if is_uncertain && (is_repeated || only_new) { unknown(&error) } else { error });
+                return Err(if is_uncertain && is_repeated { unknown(&error) } else { error });
             }
         }
     }

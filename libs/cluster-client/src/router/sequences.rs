@@ -85,6 +85,16 @@ impl Cluster {
         Err(Error::unavailable(format!("other writers keep reserving numbers of column '{column}': try again")))
     }
 
+    /// Makes the serial columns of a table go on after their highest stored values.
+    ///
+    /// # Errors
+    /// Those of a command.
+    pub async fn restart_sequences(&self, table: &Table) -> Result<()> {
+        let (catalog, keys) = (self.catalog(), table.spec.constraints.keys().filter_map(|column| sequence_key(table, column)));
+        let writes: Vec<_> = keys.filter(|key| catalog.record(key).is_some()).map(RecordWrite::delete).collect();
+        if writes.is_empty() { Ok(()) } else { self.submit(Command::write_records(writes)).await.map(drop) }
+    }
+
     async fn highest(self: &Arc<Self>, table: &Table, column: &str) -> Result<i64> {
         let mut batches = self.scan(&Arc::new(table.clone()), vec![column.to_owned()], ReadSpec::range(KeyRange::ALL), None);
         let mut highest = 0;

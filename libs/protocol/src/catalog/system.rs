@@ -16,6 +16,14 @@ pub const STAGES_TABLE: &str = "system.run_stages";
 /// Name of the audit log.
 pub const AUDIT_TABLE: &str = "system.audit";
 
+/// Name of the table that has the outcomes of two-phase commits.
+pub const COMMITS_TABLE: &str = "system.commits";
+
+/// The record that makes the masters create [`COMMITS_TABLE`]. All servers take part in transactions once it exists.
+pub const COMMITS_ENABLED: &str = "features/commits";
+
+/// How long an outcome is kept if its gateway has not deleted it.
+const COMMITS_KEPT_DAYS: u64 = 365;
 /// How long audit events are kept.
 const AUDIT_KEPT_DAYS: u64 = 365;
 /// How long runs and their stages are kept.
@@ -159,5 +167,18 @@ pub fn audit_table() -> TableSpec {
         families: retained(AUDIT_KEPT_DAYS),
         undeclared: Some("none".into()),
         ..TableSpec::named(AUDIT_TABLE)
+    }
+}
+
+/// The outcomes of the two-phase commits that some tablet may not have applied.
+#[must_use]
+pub fn commits_table() -> TableSpec {
+    TableSpec {
+        description: Some("outcomes of SQL transactions that some tablet may not have applied yet".into()),
+        key: vec![part("id", Int64, false)],
+        columns: vec![column(("outcome", Text))],
+        families: retained(COMMITS_KEPT_DAYS),
+        undeclared: Some("none".into()),
+        ..TableSpec::named(COMMITS_TABLE)
     }
 }

@@ -21,6 +21,7 @@ mod replicas;
 mod runs;
 mod samples;
 mod select;
+mod transaction;
 mod write;
 
 pub use conditional::{Conditional, ConditionalRequest, ConditionalResponse};
@@ -34,6 +35,7 @@ pub use replicas::{FollowRequest, FollowResponse, STALENESS_KEY};
 pub use runs::{ApplyRequest, DropStagedRequest, StageRequest};
 pub use samples::*;
 pub use select::{SeriesPage, SeriesPages, SeriesRead, WireSeriesPage, WireSeriesRead};
+pub use transaction::{RecentCommit, RecentCommits, TransactRequest, decode_reply, encode_reply};
 pub use write::{DeleteRangeRequest, DeleteRangeResponse, RowResult, WireMutation, WireRowMutation, WriteRequest, WriteResponse};
 
 use bytes::Bytes;
@@ -224,6 +226,12 @@ pub struct StatusRequest {
     /// Also asks for keys that cut it into this many parts of about equal size. Releases up to 0.2.0 ignore it.
     #[prost(uint32, tag = "3")]
     pub split_parts: u32,
+    /// The response lists the two-phase commits of this many past µs.
+    #[prost(uint64, tag = "4")]
+    pub commits_within_us: u64,
+    /// New two-phase commits wait for this many µs, so that the sender finds a snapshot between them.
+    #[prost(uint64, tag = "5")]
+    pub pause_commits_us: u64,
 }
 
 /// The seq of a key range.
@@ -276,4 +284,7 @@ pub struct StatusResponse {
     /// Present if a read replica answers: its staleness in milliseconds.
     #[prost(uint32, optional, tag = "51")]
     pub staleness_ms: Option<u32>,
+    /// Present if the owner of a raw tablet answers, after release 0.3.0.
+    #[prost(message, optional, tag = "60")]
+    pub commits: Option<RecentCommits>,
 }

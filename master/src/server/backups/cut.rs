@@ -2,7 +2,8 @@
 //!
 //! 1. Take the state at one Raft index. It has the published versions, and the cursors of their inputs.
 //! 2. Commit holds on those versions, and a snapshot of every table. The snapshots are later, so every input has its readers' cursors.
-//! 3. Cap each derived table at its published version of step 1.
+//! 3. Cap each derived table at its published version of step 1. Cap the raw tables at versions from between steps 1 and 2 that have
+//!    whole commits.
 //!
 //! The state is only in the leader's memory. A new leader makes a new cut, and keeps the SSTables that were copied.
 
@@ -12,12 +13,16 @@ use crate::backup::cluster::Cut;
 use crate::entry::{BackupStep, ClusterOperation};
 use crate::server::node::Node;
 use crate::server::pins::NodePins;
-use crate::state::{ClusterState, TableSnapshot, Versions};
+use crate::state::{ClusterState, TableSnapshot, Versions, catalog};
 use crate::timing::SNAPSHOT_FLUSH_TIMEOUT;
+use cluster_client::{Cluster, Snapshot};
 use common::ids::{ProcedureId, Seq, TableId};
+use common::version::VersionMap;
 use common::{Error, ErrorKind, Result};
 use futures::{StreamExt, TryStreamExt, stream};
+use protocol::catalog::COMMITS_TABLE;
 use protocol::rpc::master::SnapshotStage;
+use protocol::runtime::RuntimeEnv;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +37,7 @@ const CHANGE_LOG_TIMEOUT: Duration = Duration::from_secs(1);
 /// Tables whose manifests are read concurrently.
 const MAX_CONCURRENT_TABLES: usize = 4;
 
+type Caps = BTreeMap<TableId, VersionMap>;
 type Snapshots = Vec<(ProcedureId, Arc<TableSnapshot>)>;
 
 /// Takes the cut of the backup `id`, with or without the tables that can still be undropped.
@@ -64,6 +70,8 @@ async fn attempt(node: &Arc<Node>, id: ProcedureId, with_dropped: bool) -> Resul
         state.tables.values().filter(|t| t.is_listed() || (with_dropped && t.dropped.is_some() && is_open(t.id))).map(|t| t.id).collect();
     let versions = Versions::of(&state, |tablet_id, tablet| Some(points::reported_seq(node, tablet_id, tablet).unwrap_or(Seq::ZERO)));
     let holds = versions.unwrap_or_default().holds(&state);
+    let mut caps = whole_commits(node, &state).await?;
+    caps.extend(state.derived.iter().map(|(table, derived)| (*table, VersionMap::whole(derived.version))));
     node.backup_step(BackupStep::Cut { procedure: id, tables: tables.clone(), holds }).await?;
 
     // The leader deletes no named snapshot from here on.
@@ -73,9 +81,23 @@ async fn attempt(node: &Arc<Node>, id: ProcedureId, with_dropped: bool) -> Resul
     let named: Snapshots = named.map(|(id, snapshot)| (*id, snapshot.clone())).collect();
     let flushed = wait_for_flushes(node, id, &state, &tables).await?;
     let procedures = Procedures::new(node.store.clone(), NodePins::new(node));
-    let tables = capture(&procedures, flushed, Some(&state)).await?.into_values().collect();
-    let snapshots = capture(&procedures, named, None).await?;
+    let tables = capture(&procedures, flushed, &caps).await?.into_values().collect();
+    let snapshots = capture(&procedures, named, &Caps::new()).await?;
     Ok(Cut { state, begun_at, tables, snapshots })
+}
+
+/// The versions of the tables that SQL can write. Tablets flush at different times, so their snapshots alone could tear a commit.
+async fn whole_commits(node: &Node, state: &ClusterState) -> Result<Caps> {
+    if state.table_named(COMMITS_TABLE).is_none() {
+        return Ok(Caps::new());
+    }
+    let (cluster, feed) = Cluster::shown(&RuntimeEnv { net: node.clients.net().clone(), ..RuntimeEnv::machine(node.clock.clone()) });
+    feed.show(catalog(state));
+    let mut tables = cluster.tables();
+    tables.retain(|table| !table.is_metrics() && cluster.writable(&table.name).is_ok());
+    // A tablet may have moved since this state, and the next cut finds it.
+    let version = |(table, found): (TableId, Result<Snapshot>)| Ok((table, found.map_err(|e| Error::refused(e.message))?.version));
+    cluster.snapshots(&tables, None).await.into_iter().map(version).collect()
 }
 
 async fn wait_for_flushes(node: &Node, id: ProcedureId, cut: &ClusterState, tables: &[TableId]) -> Result<Snapshots> {
@@ -110,11 +132,9 @@ fn snapshots_of(state: &ClusterState, id: ProcedureId, cut: &ClusterState, table
     Ok(taken)
 }
 
-/// With `cut`, derived tables are capped at their versions in it.
-async fn capture(procedures: &Procedures, snapshots: Snapshots, cut: Option<&ClusterState>) -> Result<BTreeMap<ProcedureId, Captured>> {
+async fn capture(procedures: &Procedures, snapshots: Snapshots, caps: &Caps) -> Result<BTreeMap<ProcedureId, Captured>> {
     let read = |(id, snapshot): (ProcedureId, Arc<TableSnapshot>)| async move {
-        let version = cut.and_then(|cut| cut.derived.get(&snapshot.table.id)).map(|derived| derived.version);
-        Captured::read(procedures, id, &snapshot, version).await.map(|captured| (id, captured))
+        Captured::read(procedures, id, &snapshot, caps.get(&snapshot.table.id)).await.map(|captured| (id, captured))
     };
     stream::iter(snapshots).map(read).buffer_unordered(MAX_CONCURRENT_TABLES).try_collect().await
 }

@@ -9,6 +9,7 @@ use crate::server::{members, submit};
 use crate::state::declared_specs;
 use common::schema::{TableKind, TableSpec};
 use common::{Error, Result};
+use protocol::catalog::COMMITS_ENABLED;
 use protocol::catalog::{Author, RecordWrite, indexes};
 use protocol::connectors::DEFINITIONS;
 use protocol::environment::undo;
@@ -27,6 +28,10 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
     if let Command::Backups { action } = command.without_author() {
         let author = if let Command::By { author, .. } = &command { author.clone() } else { Author::default() };
         return cluster_backups(node, action.clone(), author).await;
+    }
+    if matches!(command.without_author(), Command::EnableCommits) {
+        Feature::Commits.require(node, "commit to several tablets").await?;
+        return submit::submit(node, Command::write_records(vec![RecordWrite::put(COMMITS_ENABLED, &true)?])).await;
     }
     check_command(node, &command).await?;
     for spec in declared_specs(&mut command) {

@@ -7,7 +7,7 @@ use crate::state::ClusterState;
 use common::Result;
 use common::schema::{ColumnSpec, Table, TableKind, TableSpec};
 use common::time::Micros;
-use protocol::catalog::{audit_table, system_tables, system_tables_of};
+use protocol::catalog::{COMMITS_ENABLED, audit_table, commits_table, system_tables, system_tables_of};
 use protocol::environment;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,7 +40,14 @@ pub(crate) fn create_first_system(state: &mut ClusterState) -> Result<()> {
 pub fn outdated_system_tables(state: &ClusterState, environments: &BTreeSet<String>) -> Vec<TableSpec> {
     let lacks = |spec: &TableSpec| state.table_named(&spec.name).is_none_or(|table| !lacking_columns(table, spec).is_empty());
     let audit = state.records.contains_key("auth/enabled").then(audit_table);
-    system_tables().into_iter().chain(audit).chain(environments.iter().flat_map(|e| system_tables_of(e))).filter(lacks).collect()
+    let commits = state.records.contains_key(COMMITS_ENABLED).then(commits_table);
+    system_tables()
+        .into_iter()
+        .chain(audit)
+        .chain(commits)
+        .chain(environments.iter().flat_map(|e| system_tables_of(e)))
+        .filter(lacks)
+        .collect()
 }
 
 fn lacking_columns(table: &Table, spec: &TableSpec) -> Vec<ColumnSpec> {

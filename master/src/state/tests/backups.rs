@@ -26,7 +26,7 @@ enum Disposition {
 }
 
 /// A record of each namespace, and of each part of a namespace that has its own disposition.
-const RECORDS: [(&str, Disposition); 32] = [
+const RECORDS: [(&str, Disposition); 33] = [
     ("access/policy", Disposition::Restored),
     ("auth/quota/ann", Disposition::Newest),
     ("auth/token/1", Disposition::Newest),
@@ -41,6 +41,7 @@ const RECORDS: [(&str, Disposition); 32] = [
     ("erasure/last", Disposition::Newest),
     ("erasure/lease", Disposition::Reset),
     ("erasure/open/2", Disposition::Restored),
+    ("features/commits", Disposition::Restored),
     ("features/undo", Disposition::Restored),
     ("feed/1/reader", Disposition::Reset),
     ("history/cluster", Disposition::Changed),
@@ -155,11 +156,13 @@ fn every_field_and_record_namespace_has_a_disposition() {
         maintenance,
         past_maintenance,
         backup_holds,
+        cuts,
         // See `RECORDS`.
         records,
     } = restored(&old, &newest).state;
     assert_eq!((tables, schedules, protected, seeds), (old.tables, old.schedules, old.protected, old.seeds));
     assert_eq!((definitions, retired, definitions_version), (old.definitions, old.retired, old.definitions_version));
+    assert!(cuts.is_empty());
     assert_eq!((watermarks, changes, alerts), (old.watermarks, old.changes, old.alerts));
     assert!(derived.keys().eq(old.derived.keys()) && old.outbox.keys().all(|run| outbox.contains_key(run)));
     assert!(version > old.version && ids != old.ids && tablets.keys().eq(old.tablets.keys()));

@@ -111,12 +111,6 @@ impl<'a> Branch<'a> {
         Ok(format!("{}select {} {}{order}", self.relation.dml.with, items.join(", "), self.selection(&target.sql)))
     }
 
-    /// A query that has a row if two rows of the source change the same row of the target.
-    pub(super) fn repeats_sql(&self, target: &FromItem) -> String {
-        let (with, choice, key) = (&self.relation.dml.with, self.choice().unwrap_or_else(|| "*".to_owned()), self.key.join(", "));
-        format!("{with}select 1 {} group by {key} having count({choice}) > 1 limit 1", self.selection(&target.sql))
-    }
-
     /// The rows that are evaluated at a time. Each gets a copy of the constants.
     pub(super) fn chunk_rows(&self) -> usize {
         let bytes: usize = self.arms.iter().flat_map(|arm| arm.constants.iter().flatten()).map(Datum::bytes).sum();
@@ -158,7 +152,7 @@ impl Executor<'_> {
     }
 
     /// The values that an arm assigns in some rows of its branch's result.
-    pub(super) async fn assigned(&self, arm: &Arm<'_>, batch: &RecordBatch, rows: &[usize]) -> Result<Vec<Values>> {
+    pub(super) async fn assigned(&mut self, arm: &Arm<'_>, batch: &RecordBatch, rows: &[usize]) -> Result<Vec<Values>> {
         let mut assigned = vec![arm.constants.clone(); rows.len()];
         for &(at, column) in &arm.expressions {
             let mut values = datums(PgType::of_field(batch.schema_ref().field(column)), batch.column(column))?;

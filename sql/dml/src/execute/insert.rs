@@ -8,7 +8,7 @@ use crate::host::Batches;
 use crate::limits::{CHUNK_ROWS, READ_AHEAD_BYTES};
 use crate::rows::{Target, Values, applied, is_relational, keys_of};
 use crate::syntax::{ConflictTarget, Cursor, Insert, Modify, Operand, Scope, Source, TableName};
-use crate::transaction::{Base, Change, RowState, duplicate_key, read_stored};
+use crate::transaction::{Base, Change, RowState, duplicate_key};
 use crate::values::{Datum, array_bytes, rows_of};
 use bytes::Bytes;
 use common::row::{Row, RowMutation};
@@ -138,7 +138,7 @@ impl Executor<'_> {
         let mut proposed = Vec::new();
         while let Some(rows) = input.try_next().await? {
             let rows = self.encode(&target, &existing, rows, None).await?;
-            let kept = if self.resolves_conflicts { rows.clone() } else { Vec::new() };
+            let kept = if self.locked_table.is_some() { rows.clone() } else { Vec::new() };
             let is_new: Vec<_> = kept.iter().map(|row| !self.has_written(relation.table, &row.key)).collect();
             self.insert_rows(&target, &existing, rows, returning).await?;
             proposed.extend(
@@ -148,20 +148,17 @@ impl Executor<'_> {
                     .map(|(row, _)| row),
             );
             self.make_room().await?;
-            if !self.transaction.has_writes() {
+            if self.transaction.pending.position() == 0 {
                 proposed.retain(|row| self.conflicts.contains(&row.key));
             }
         }
         drop(input);
         self.evaluate_returning(returning).await?;
-        if self.resolves_conflicts {
-            let _latches = self.transaction.latch().await;
-            while let Some(keys) = self.next_attempt(relation.table).await? {
-                proposed.retain(|row| keys.contains(&row.key));
-                returning.iter_mut().for_each(|returning| returning.forget(&keys));
-                self.insert_rows(&target, &existing, proposed.clone(), returning).await?;
-                self.evaluate_returning(returning).await?;
-            }
+        while let Some(keys) = self.next_attempt(relation.table).await? {
+            proposed.retain(|row| keys.contains(&row.key));
+            returning.iter_mut().for_each(|returning| returning.forget(&keys));
+            self.insert_rows(&target, &existing, proposed.clone(), returning).await?;
+            self.evaluate_returning(returning).await?;
         }
         Ok(())
     }
@@ -187,8 +184,7 @@ impl Executor<'_> {
     async fn prepare_insert(&mut self, target: &Target, existing: &mut Existing<'_>, returning: Option<&Returning<'_>>) -> Result<()> {
         self.authorize_insert(target, existing, returning).await?;
         if matches!(existing, Existing::Skip | Existing::Update(_)) {
-            self.isolate().await?;
-            self.resolves_conflicts = self.context.block.is_none();
+            self.lock_writes(target.table());
         }
         if let Existing::Update(branch) = existing {
             self.bind(branch).await?;
@@ -213,7 +209,13 @@ impl Executor<'_> {
         }
     }
 
-    async fn encode(&self, target: &Target, existing: &Existing<'_>, mut rows: InputRows, line: Option<u64>) -> Result<Vec<RowMutation>> {
+    async fn encode(
+        &mut self,
+        target: &Target,
+        existing: &Existing<'_>,
+        mut rows: InputRows,
+        line: Option<u64>,
+    ) -> Result<Vec<RowMutation>> {
         self.complete(target, &mut rows).await?;
         let width = if matches!(existing, Existing::Overwrite) { target.upsert_width() } else { target.width() };
         let encode = |(row, at): (Vec<Option<Datum>>, u64)| {
@@ -238,7 +240,7 @@ impl Executor<'_> {
         let table = target.table();
         let is_blind = matches!(existing, Existing::Impossible) || (matches!(existing, Existing::Overwrite) && returning.is_none());
         let keys: Vec<_> = rows.iter().filter(|_| !is_blind).map(|row| row.key.clone()).collect();
-        let stored = read_stored(self.host, table, &keys, None).await?;
+        let stored = self.transaction.read(self.host, table, &keys, None).await?;
         let updates = if let Existing::Update(branch) = existing { self.updates(branch, &rows, &stored).await? } else { HashMap::new() };
         for row in rows {
             let state =

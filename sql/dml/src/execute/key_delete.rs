@@ -1,9 +1,10 @@
 //! `DELETE` by key. It is a blind write, so it needs neither a query nor the right to read.
 
+use super::relation::Relation;
 use super::state::Executor;
 use crate::limits::{MAX_PENDING_BYTES, MAX_VALUES};
 use crate::rows::{Target, is_relational};
-use crate::syntax::{Body, Dml, Equality};
+use crate::syntax::{Body, Dml, Equality, Modify, Term, key_condition};
 use crate::transaction::{Base, Change};
 use crate::values::Datum;
 use bytes::Bytes;
@@ -24,6 +25,17 @@ pub(super) struct KeyDelete<'d> {
     pub alternatives: Vec<Vec<&'d Equality>>,
 }
 
+impl<'d> KeyDelete<'d> {
+    fn of(table: &Arc<Table>, alternatives: &'d [Vec<Equality>]) -> Option<Self> {
+        let names = Some(Target::key_of(table)).filter(|names| !names.is_empty())?;
+        let ordered = |parts: &'d Vec<Equality>| -> Option<Vec<_>> {
+            names.iter().map(|name| parts.iter().find(|part| part.column == *name).filter(|_| parts.len() == names.len())).collect()
+        };
+        let alternatives = alternatives.iter().map(ordered).collect::<Option<_>>()?;
+        Some(Self { target: Target::new(table.clone(), Some(&names)).ok()?, alternatives })
+    }
+}
+
 /// Whether the values of a [`KeyDelete`] may have failed because they are not constants, as in `id = parent + 1`.
 pub(super) fn needs_row(error: &Error) -> bool {
     matches!(error.reason, Some(Reason::UndefinedColumn | Reason::UndefinedTable | Reason::SyntaxError))
@@ -36,12 +48,21 @@ impl Executor<'_> {
         if table.spec.append_only || (is_relational(table) && self.host.is_unrestricted(table)) {
             return None;
         }
-        let names = Some(Target::key_of(table)).filter(|names| !names.is_empty())?;
-        let ordered = |parts: &'d Vec<Equality>| -> Option<Vec<_>> {
-            names.iter().map(|name| parts.iter().find(|part| part.column == *name).filter(|_| parts.len() == names.len())).collect()
-        };
-        let alternatives = alternatives.iter().map(ordered).collect::<Option<_>>()?;
-        Some(KeyDelete { target: Target::new(table.clone(), Some(&names)).ok()?, alternatives })
+        KeyDelete::of(table, alternatives)
+    }
+
+    /// The keys of an `UPDATE` or `DELETE` that reads only the rows that it names. Its overlay then does not grow with the transaction.
+    pub(super) async fn named_keys(&mut self, relation: Relation<'_>, modify: &Modify) -> Option<BTreeSet<Bytes>> {
+        if !self.transaction.has_writes() || modify.source.is_some() || !relation.dml.queries().is_empty() {
+            return None;
+        }
+        let condition = key_condition::parse(modify.condition.as_deref()?)?;
+        let KeyDelete { target, alternatives } = KeyDelete::of(relation.table, &condition)?;
+        let operands: Vec<_> = alternatives.iter().flatten().map(|part| &part.operand).collect();
+        if operands.iter().any(|operand| matches!(operand.term, Term::Expression(_))) {
+            return None;
+        }
+        keys(&target, &alternatives, self.evaluate("", operands).await.ok()?, self.context.zone).ok()
     }
 
     /// Returns the number of rows that existed, or `None` if the condition needs a query after all.
@@ -69,6 +90,10 @@ impl Executor<'_> {
             return Ok(ranges.len());
         }
         self.host.authorize_read(key.table(), Some(key.names())).await?;
+        if self.transaction.has_staged(key.table()) || self.transaction.pending.is_emptied(key.table().id) {
+            let keys: Vec<_> = ranges.into_iter().map(|range| range.start).collect();
+            return Ok(self.transaction.read(self.host, key.table(), &keys, None).await?.len());
+        }
         let spec = ReadSpec { ranges, columns: Columns::Some(Vec::new()), keep_empty_rows: true, ..ReadSpec::default() };
         self.host.cluster().read(key.table(), spec, None).try_fold(0, |count, rows| std::future::ready(Ok(count + rows.len()))).await
     }

@@ -5,6 +5,7 @@
 //! - `insert` runs `INSERT` and `COPY`. `modify` runs `UPDATE`, `DELETE` and `MERGE`, except for those of `key_delete`.
 //! - `branch` writes the queries that select rows and values, with the names of `relation`.
 //! - `operands` evaluates the values that depend on no row, and `returning` the result.
+//! - `row_locks` runs `SELECT … FOR UPDATE`.
 
 mod branch;
 mod describe;
@@ -14,6 +15,7 @@ mod modify;
 mod operands;
 mod relation;
 mod returning;
+mod row_locks;
 mod state;
 mod statement;
 

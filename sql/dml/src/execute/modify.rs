@@ -9,7 +9,7 @@ use super::returning::Returning;
 use super::state::Executor;
 use crate::rows::{applied, batch_of, keys_of};
 use crate::syntax::{Action, Modify, Scope, Verb};
-use crate::transaction::{Base, Change, RowState, conflict, duplicate_key, read_stored};
+use crate::transaction::{Base, Change, RowState, conflict, duplicate_key};
 use bytes::Bytes;
 use common::row::{Mutation, Row, RowMutation};
 use common::schema::Table;
@@ -48,18 +48,15 @@ impl Executor<'_> {
     ) -> Result<()> {
         self.check_conditional(relation.table, None).await?;
         let mut branches = Branch::all(relation, modify)?;
-        self.isolate().await?;
-        self.resolves_conflicts = self.context.block.is_none();
-        self.show_writes(&relation.dml.sql).await?;
+        self.lock_writes(relation.table);
+        let keys = self.named_keys(relation, modify).await;
+        self.show_writes(&relation.dml.sql, keys.as_ref()).await?;
         for branch in &mut branches {
             self.bind(branch).await?;
         }
         let inserts = self.pass(&branches, Pass { target: relation.stored(Vec::new())?, returning, retried: None, inserts: 0 }).await?;
-        if self.resolves_conflicts {
-            let _latches = self.transaction.latch().await;
-            while let Some(keys) = self.next_attempt(relation.table).await? {
-                self.retry(&branches, keys, inserts, returning).await?;
-            }
+        while let Some(keys) = self.next_attempt(relation.table).await? {
+            self.retry(&branches, keys, inserts, returning).await?;
         }
         Ok(())
     }
@@ -73,12 +70,13 @@ impl Executor<'_> {
         returning: &mut Option<Returning<'a>>,
     ) -> Result<()> {
         let (relation, listed) = (branches[0].relation, Vec::from_iter(keys.clone()));
-        let rows = read_stored(self.host, relation.table, &listed, None).await?;
+        let rows = self.transaction.read(self.host, relation.table, &listed, None).await?;
+        let images: Vec<_> = listed.iter().map(|key| (key.clone(), self.transaction.state(relation.table, key, &rows).row)).collect();
         let (target, other_inserts) = if relation.dml.verb == Verb::Merge {
             let new_keys = listed.len() - self.read_pinned(relation.table, &listed).await?.len();
-            (relation.stored(listed.iter().map(|key| (key.clone(), rows.get(key).cloned())).collect())?, inserts.saturating_sub(new_keys))
+            (relation.stored(images)?, inserts.saturating_sub(new_keys))
         } else {
-            (relation.only(batch_of(relation.table, &rows.values().cloned().collect::<Vec<_>>())?), 0)
+            (relation.only(batch_of(relation.table, &Vec::from_iter(images.into_iter().filter_map(|(_, row)| row)))?), 0)
         };
         returning.iter_mut().for_each(|returning| returning.forget(&keys));
         // A source row that has lost its match may now insert another key, which cannot be told from those that are done.
@@ -88,9 +86,9 @@ impl Executor<'_> {
         Ok(())
     }
 
-    async fn read_pinned(&self, table: &Arc<Table>, keys: &[Bytes]) -> Result<HashMap<Bytes, Row>> {
+    pub(super) async fn read_pinned(&self, table: &Arc<Table>, keys: &[Bytes]) -> Result<HashMap<Bytes, Row>> {
         let at = self.pins.iter().find(|(id, _)| *id == table.id).map(|(_, at)| at);
-        read_stored(self.host, table, keys, at).await
+        self.transaction.read(self.host, table, keys, at).await
     }
 
     /// The stored rows that a pass has evaluated.
@@ -114,24 +112,14 @@ impl Executor<'_> {
         let carried = pass.returning.as_ref().map(Returning::carried_items).unwrap_or_default();
         let (schema, mut batches) = self.open(branch, &pass.target, &carried).await?;
         pass.returning.iter_mut().for_each(|returning| returning.locate_carried(&schema, branch.width));
-        let (mut last_key, mut may_repeat) = (None, branch.is_join() && branch.relation.dml.verb == Verb::Merge);
+        let mut last_key = None;
         while let Some(batch) = batches.try_next().await? {
             for chunk in chunks(&batch, branch.chunk_rows()) {
                 self.run_chunk(branch, &chunk, &mut last_key, pass).await?;
-                if self.transaction.pending.is_full() && std::mem::take(&mut may_repeat) {
-                    self.check_single_matches(branch, &pass.target).await?;
-                }
                 self.make_room().await?;
             }
         }
         Ok(())
-    }
-
-    /// A `MERGE` that outgrows the buffer has not seen all matches before its first write.
-    async fn check_single_matches(&mut self, branch: &Branch<'_>, target: &FromItem) -> Result<()> {
-        let (_, batches) = self.query(branch.repeats_sql(target), target.inputs.clone()).await?;
-        let batches: Vec<RecordBatch> = batches.try_collect().await?;
-        if batches.iter().any(|batch| batch.num_rows() > 0) { Err(repeated_match()) } else { Ok(()) }
     }
 
     async fn run_chunk(
@@ -171,7 +159,7 @@ impl Executor<'_> {
     ) -> Result<()> {
         let (table, wanted) = (arm.target.table(), rows.iter().map(|row| keys[*row].clone()).collect());
         // A condition on newer values than the query has read would lose updates.
-        if !rows.is_empty() && !self.pins.iter().any(|(id, _)| *id == table.id) {
+        if !rows.is_empty() && !self.transaction.pending.is_emptied(table.id) && !self.pins.iter().any(|(id, _)| *id == table.id) {
             return Err(conflict(table));
         }
         let (stored, assigned) = (self.read_evaluated(pass, table, wanted).await?, self.assigned(arm, batch, rows).await?);
@@ -200,8 +188,11 @@ impl Executor<'_> {
         let keys: Vec<_> = new.iter().filter(|_| !table.spec.has_row_id()).map(|row| row.key.clone()).collect();
         // Once rows are sent, only the newest version shows a key that the source repeats.
         let is_sending = pass.retried.is_none() && self.has_sent();
-        let stored =
-            if is_sending { read_stored(self.host, table, &keys, None).await? } else { self.read_evaluated(pass, table, keys).await? };
+        let stored = if is_sending {
+            self.transaction.read(self.host, table, &keys, None).await?
+        } else {
+            self.read_evaluated(pass, table, keys).await?
+        };
         for row in new {
             let RowState { base, row: None } = self.transaction.state(table, &row.key, &stored) else {
                 return Err(duplicate_key(table, &row.key));

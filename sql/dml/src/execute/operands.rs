@@ -67,12 +67,15 @@ impl Executor<'_> {
     }
 
     /// Extends rows to all columns of their target, and replaces the defaults of serial columns by new numbers.
-    pub(super) async fn complete(&self, target: &Target, rows: &mut [Vec<Option<Datum>>]) -> Result<()> {
+    pub(super) async fn complete(&mut self, target: &Target, rows: &mut [Vec<Option<Datum>>]) -> Result<()> {
         rows.iter_mut().for_each(|row| row.resize(target.width(), None));
         for (at, name) in target.serials() {
             let open: Vec<_> = rows.iter_mut().map(|row| &mut row[at]).filter(|datum| datum.is_none()).collect();
             if !open.is_empty() {
-                let numbers = self.host.cluster().next_serials(target.table(), name, open.len()).await?;
+                let numbers = match self.transaction.restarted_serials(target.table().id, name, open.len()) {
+                    Some(numbers) => numbers,
+                    None => self.host.cluster().next_serials(target.table(), name, open.len()).await?,
+                };
                 open.into_iter().zip(numbers).for_each(|(datum, number)| *datum = Some(Datum::Int(number)));
             }
         }

@@ -1,16 +1,17 @@
 //! The state of one statement. All its queries read one version of each table, with the earlier writes of its transaction.
 
 use crate::host::{Batches, Host, Inputs, Query};
-use crate::limits::{CHUNK_ROWS, CONFLICT_TIMEOUT, MAX_CONFLICTS, MAX_PENDING_BYTES};
-use crate::transaction::{Atomicity, Change, Savepoint, Transaction, conflict};
+use crate::limits::{CONFLICT_TIMEOUT, MAX_CONFLICTS, MAX_PENDING_BYTES};
+use crate::transaction::{Atomicity, Change, Savepoint, Transaction, conflict, unreadable};
 use crate::values::Datum;
 use bytes::Bytes;
 use common::backoff::Backoff;
 use common::schema::Table;
 use common::time::Micros;
 use common::{Error, Reason, Result};
+use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
-use query::client::{Argument, PgType, Pins, pins_of};
+use query::client::{Argument, Input, PgType, Pins, pins_of};
 use sql_dialect::client::SessionZone;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,10 +41,10 @@ pub struct Executor<'a> {
     start: Savepoint,
     pub(super) pins: Pins,
     overlays: Inputs,
-    /// Whether the buffer has only this statement's writes, whose rows it evaluates again after a conflict.
-    pub(super) resolves_conflicts: bool,
-    /// Whether no row may be sent before the statement has evaluated all.
-    holds_writes: bool,
+    /// The target of a statement that locks its rows, and evaluates them again after a conflict. Only one outside a block does.
+    pub(super) locked_table: Option<Arc<Table>>,
+    /// Its rows before this point are locked.
+    locked: Savepoint,
     pub(super) conflicts: BTreeSet<Bytes>,
     backoff: Option<Backoff>,
     /// The rows that were written or buffered.
@@ -54,45 +55,29 @@ impl<'a> Executor<'a> {
     /// An executor for the next statement of a transaction.
     pub fn new(host: &'a dyn Host, transaction: &'a mut Transaction, context: Context<'a>) -> Self {
         let (start, (pins, overlays, conflicts, backoff, count)) = (transaction.savepoint(), Default::default());
-        Self {
-            host,
-            transaction,
-            context,
-            start,
-            pins,
-            overlays,
-            resolves_conflicts: false,
-            holds_writes: false,
-            conflicts,
-            backoff,
-            count,
-        }
+        Self { host, transaction, context, start, pins, overlays, locked_table: None, locked: start, conflicts, backoff, count }
     }
 
-    /// Lets the queries in `sql` see the earlier writes. Without a block, those are sent.
-    pub(super) async fn show_writes(&mut self, sql: &str) -> Result<()> {
-        if self.context.block.is_some() {
-            self.pins.clear();
-            self.overlays = self.transaction.overlays(self.host, sql, &mut self.pins).await?;
-        } else if !self.transaction.tables_in(self.host, sql).is_empty() {
-            self.transaction.flush(self.host).await?;
-        }
-        Ok(())
+    /// Whether the transaction commits early, with a warning, where it would otherwise fail. DDL has made a block irreversible anyway.
+    fn may_commit(&self) -> bool {
+        self.context.block.is_none() || self.transaction.progress.definitions > 0
     }
 
-    /// Without a block, sends the earlier writes, so that the buffer will have only those of this statement.
-    pub(super) async fn isolate(&mut self) -> Result<()> {
-        if self.context.block.is_none() {
-            self.transaction.flush(self.host).await?;
+    /// Lets the queries in `sql` see the earlier writes. `only` has the keys of a statement that reads no other rows.
+    pub(super) async fn show_writes(&mut self, sql: &str, only: Option<&BTreeSet<Bytes>>) -> Result<()> {
+        let obstacle = self.transaction.tables_in(self.host, sql).iter().find_map(|table| self.transaction.obstacle(self.host, table));
+        if let Some(why) = obstacle.filter(|_| self.may_commit()) {
+            self.transaction.commit_early(self.host, &why).await?;
             self.start = self.transaction.savepoint();
         }
+        self.pins.clear();
+        self.overlays = self.transaction.overlays(self.host, sql, &mut self.pins, only).await?;
         Ok(())
     }
 
-    /// Keeps all writes of the statement in the buffer. Those of a long batch of statements must not fill it.
-    pub(super) async fn reserve_buffer(&mut self) -> Result<()> {
-        self.holds_writes = true;
-        if self.transaction.pending.position() > CHUNK_ROWS { self.isolate().await } else { Ok(()) }
+    /// Has the statement lock the rows that it writes, unless it is in a block.
+    pub(super) fn lock_writes(&mut self, table: &Arc<Table>) {
+        self.locked_table = self.context.block.is_none().then(|| table.clone());
     }
 
     /// Whether the buffer was sent during the statement.
@@ -102,11 +87,13 @@ impl<'a> Executor<'a> {
 
     pub(super) async fn query(&mut self, sql: String, inputs: Inputs) -> Result<(SchemaRef, Batches)> {
         let arguments = self.context.arguments.iter().map(|(ty, datum)| Argument { ty: *ty, value: datum.constant() }).collect();
-        let query = Query { sql, inputs: self.overlays.iter().cloned().chain(inputs).collect() };
+        // A query without inputs can be cached.
+        let has_effect = |(input, rows): &&(Input, RecordBatch)| rows.num_rows() > 0 || matches!(input, Input::Replacement(_));
+        let query = Query { sql, inputs: self.overlays.iter().filter(has_effect).cloned().chain(inputs).collect() };
         let (schema, batches) = self.host.run(query, arguments, self.pins.clone()).await?;
         let read = pins_of(&schema);
-        if self.count == 0 {
-            self.transaction.check_overlaid(&read)?;
+        if let Some(why) = self.transaction.missed_writes(self.host, &read, &self.overlays).filter(|_| self.count == 0) {
+            return Err(unreadable(&why));
         }
         self.pins.extend(read);
         Ok((schema, batches))
@@ -123,19 +110,21 @@ impl<'a> Executor<'a> {
         self.context.block.map_or(Ok(()), |atomicity| self.transaction.check_atomic(atomicity))
     }
 
-    /// Sends the buffer if it is full. A block does so only after DDL, which has already made it irreversible.
+    /// Stages the buffer if it is full.
     pub(super) async fn make_room(&mut self) -> Result<()> {
         tokio::task::consume_budget().await;
-        match self.context.block {
-            _ if !self.transaction.pending.is_full() => Ok(()),
-            Some(_) if self.transaction.progress.definitions == 0 => Err(buffer_full("commit more often, or use autocommit")),
-            _ if self.holds_writes => Err(buffer_full("change fewer rows at a time, or leave out RETURNING")),
-            _ => self.send().await,
+        if self.transaction.pending.is_full() {
+            self.lock().await?;
+            self.transaction.spill(self.host, self.may_commit()).await?;
         }
+        Ok(())
     }
 
-    async fn send(&mut self) -> Result<()> {
-        let conflicts = self.transaction.send(self.host, !self.resolves_conflicts).await?;
+    async fn lock(&mut self) -> Result<()> {
+        let Some(table) = &self.locked_table else { return Ok(()) };
+        let position = self.transaction.position_of(self.locked).unwrap_or(0);
+        let conflicts = self.transaction.lock_since(self.host, table, position).await?;
+        self.locked = self.transaction.savepoint();
         self.count -= conflicts.len() as u64;
         self.conflicts.extend(conflicts);
         if self.conflicts.len() > MAX_CONFLICTS {
@@ -145,14 +134,14 @@ impl<'a> Executor<'a> {
         Ok(())
     }
 
-    /// Sends the statement's writes, and returns the keys to evaluate again. `None` if all rows are done.
+    /// Locks the statement's rows, and returns the keys to evaluate again. `None` if all rows are done.
     pub(super) async fn next_attempt(&mut self, table: &Table) -> Result<Option<BTreeSet<Bytes>>> {
-        self.send().await?;
+        self.lock().await?;
         if self.conflicts.is_empty() {
             return Ok(None);
         }
         let is_first = self.backoff.is_none();
-        let backoff = self.backoff.get_or_insert_with(|| Backoff::with_timeout(CONFLICT_TIMEOUT).with_max_delay(MAX_CONFLICT_DELAY));
+        let backoff = self.backoff.get_or_insert_with(conflict_backoff);
         if is_first || backoff.sleep(None).await { Ok(Some(std::mem::take(&mut self.conflicts))) } else { Err(conflict(table)) }
     }
 
@@ -172,4 +161,8 @@ impl<'a> Executor<'a> {
 pub(super) fn buffer_full(advice: &str) -> Error {
     Reason::ProgramLimitExceeded
         .error(format!("the transaction's write buffer of at most {} MiB is full: {advice}", MAX_PENDING_BYTES >> 20))
+}
+
+pub(super) fn conflict_backoff() -> Backoff {
+    Backoff::with_timeout(CONFLICT_TIMEOUT).with_max_delay(MAX_CONFLICT_DELAY)
 }

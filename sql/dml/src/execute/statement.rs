@@ -4,7 +4,7 @@ use super::relation::Relation;
 use super::returning::Returning;
 use super::state::Executor;
 use crate::metrics::StatementMeter;
-use crate::syntax::{Body, Dml, tokens};
+use crate::syntax::{Body, Dml};
 use crate::values::Datum;
 use common::Result;
 use datafusion::arrow::array::RecordBatch;
@@ -16,12 +16,6 @@ pub struct Outcome {
     pub count: u64,
     /// The rows of `RETURNING`.
     pub returned: Option<RecordBatch>,
-}
-
-/// The text from a statement's first query on. The name of the target comes before it, and alone reads nothing.
-fn queries_in(dml: &Dml) -> &str {
-    let start = tokens(&dml.sql).find(|token| token.is("select") || token.is("table") || token.is("with"));
-    start.map_or("", |token| &dml.sql[token.start..])
 }
 
 impl Executor<'_> {
@@ -37,7 +31,7 @@ impl Executor<'_> {
         let table = self.host.writable(&dml.table).await?;
         let (relation, by_key) = (Relation { dml, table: &table }, self.key_delete(dml, &table));
         if self.transaction.has_writes() && (by_key.is_some() || matches!(dml.body, Body::Insert(_))) {
-            self.show_writes(queries_in(dml)).await?;
+            self.show_writes(dml.queries(), None).await?;
         }
         if let Some(delete) = by_key
             && let Some(count) = self.delete_keys(&dml.with, delete).await?
@@ -45,9 +39,6 @@ impl Executor<'_> {
             return Ok(Outcome { count, returned: None });
         }
         let mut returning = Returning::of(relation)?;
-        if returning.is_some() {
-            self.reserve_buffer().await?;
-        }
         match &dml.body {
             Body::Insert(insert) => Box::pin(self.insert(relation, insert, source, &mut returning)).await?,
             Body::Modify(modify, _) => Box::pin(self.modify(relation, modify, &mut returning)).await?,

@@ -41,7 +41,7 @@ pub(crate) fn applied(row: Option<Row>, change: &RowMutation) -> Option<Row> {
 }
 
 /// The condition that SQL still sees this image.
-pub(crate) fn unchanged(table: &Table, row: Option<&Row>) -> Predicate {
+pub fn unchanged(table: &Table, row: Option<&Row>) -> Predicate {
     let absent = |test| Predicate::Not(Box::new(Predicate::Cell(test)));
     let equal = |cell: &Cell| Predicate::Cell(CellTest::newest(cell.family, cell.qualifier.clone(), ValueTest::equals(cell.value.clone())));
     let Some(row) = row else { return absent(CellTest::exists()) };

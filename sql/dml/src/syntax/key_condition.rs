@@ -23,7 +23,7 @@ pub(crate) struct Equality {
 }
 
 /// `None` for a condition of any other form.
-pub(super) fn parse(condition: &str) -> Option<Alternatives> {
+pub(crate) fn parse(condition: &str) -> Option<Alternatives> {
     let cursor = &mut Cursor::new(condition);
     disjunction(cursor, 0).ok().filter(|_| cursor.is_at_end())
 }

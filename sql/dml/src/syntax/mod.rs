@@ -5,12 +5,14 @@
 //! - `lexer` splits text into tokens and statements. `cursor` is the base of the parsers.
 //! - `tree` defines a statement, and `parser` reads it.
 //! - `operand` parses values, and `key_condition` the condition of a `DELETE` by key.
+//! - `row_locks` finds the tables of `SELECT … FOR UPDATE`.
 
 mod cursor;
-mod key_condition;
+pub(crate) mod key_condition;
 mod lexer;
 mod operand;
 mod parser;
+pub(crate) mod row_locks;
 #[cfg(test)]
 mod tests;
 mod tree;

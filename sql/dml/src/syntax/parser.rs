@@ -12,7 +12,7 @@ const VERBS: [&str; 4] = ["insert", "update", "delete", "merge"];
 const VALUE_ENDS: [&str; 5] = [",", "from", "where", "returning", "when"];
 /// The condition of a `WHEN` clause is evaluated once for each value, so it must not call these.
 const VOLATILE_CALLS: [&str; 5] = ["random (", "rand (", "uuid (", "gen_random_uuid (", "clock_timestamp ("];
-const ROW_LOCKS: [&str; 4] = ["for update", "for no key update", "for share", "for key share"];
+pub(super) const ROW_LOCKS: [&str; 4] = ["for update", "for no key update", "for share", "for key share"];
 
 /// Whether a statement is DML, valid or not.
 pub fn is_dml(sql: &str) -> bool {

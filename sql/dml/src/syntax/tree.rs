@@ -2,6 +2,7 @@
 
 use super::cursor::TableName;
 use super::key_condition::Alternatives;
+use super::lexer::tokens;
 use super::operand::Operand;
 
 /// The kind of a statement.
@@ -50,6 +51,12 @@ impl Dml {
     /// The query of `INSERT … SELECT`.
     pub fn source_query(&self) -> Option<&str> {
         if let Body::Insert(Insert { source: Source::Query(sql), .. }) = &self.body { Some(sql) } else { None }
+    }
+
+    /// The text from its first query on. The name of the target comes before it, and alone reads nothing.
+    pub(crate) fn queries(&self) -> &str {
+        let start = tokens(&self.sql).find(|token| token.is("select") || token.is("table") || token.is("with"));
+        start.map_or("", |token| &self.sql[token.start..])
     }
 }
 

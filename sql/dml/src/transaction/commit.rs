@@ -1,14 +1,15 @@
-//! The commit: buffered changes go in, and blind and conditional writes come out.
+//! Sends the write buffer: locks its rows, stages them when it is full, and commits.
 
 use super::pending::{Base, Change};
-use super::reads::read_stored;
-use super::state::Transaction;
-use crate::host::{Host, TableWrites};
-use crate::metrics::{COMMIT, StatementMeter, WRITTEN_ROWS};
-use crate::rows::{Target, is_relational, unchanged};
+use super::state::{Sent, Transaction};
+use crate::host::{Host, Writes};
+use crate::limits::{MAX_PENDING_BYTES, MAX_STAGED_ROWS};
+use crate::metrics::{COMMIT, StatementMeter, WRITE_CONFLICTS, WRITTEN_ROWS};
+use crate::rows::{Target, is_relational};
 use bytes::Bytes;
-use common::conditional::CheckAndMutate;
+use cluster_client::{Coordinator, TableWrites};
 use common::schema::Table;
+use common::transaction::RowWrite;
 use common::value::Value;
 use common::value::text::shown;
 use common::{Error, Reason, Result};
@@ -29,74 +30,96 @@ pub(crate) fn conflict(table: &Table) -> Error {
 }
 
 impl Transaction {
-    /// Sends the buffered writes. It fails if another writer has changed one of the rows that they depend on.
-    pub async fn flush(&mut self, host: &dyn Host) -> Result<()> {
+    /// Applies all writes or none. It fails if another writer has changed one of the rows that they depend on.
+    pub async fn commit(&mut self, host: &dyn Host) -> Result<()> {
         if !self.has_writes() {
             return Ok(());
         }
+        self.commits += 1;
         let meter = StatementMeter::start(COMMIT);
-        let _latches = self.latch().await;
-        meter.finish(self.send(host, true).await.map(drop))
+        let committed = meter.finish(self.send(host, true).await);
+        self.sent = Sent::default();
+        committed?;
+        for (table, _) in std::mem::take(&mut self.restarts) {
+            host.cluster().restart_sequences(&table).await?;
+        }
+        Ok(())
     }
 
-    /// Sends the buffered writes, and returns the keys of those whose rows have changed. With `fails_at_conflict`, those are an error.
-    pub(crate) async fn send(&mut self, host: &dyn Host, fails_at_conflict: bool) -> Result<Vec<Bytes>> {
-        if !self.has_writes() {
+    /// Commits before the end of the transaction, with a warning.
+    pub async fn commit_early(&mut self, host: &dyn Host, why: &str) -> Result<()> {
+        if self.has_writes() {
+            self.commit(host).await?;
+            self.warnings.insert(format!("the rows of this transaction so far are committed, and cannot be rolled back: {why}"));
+        }
+        Ok(())
+    }
+
+    /// Empties the full buffer. What cannot be staged is committed if `may_commit`.
+    pub(crate) async fn spill(&mut self, host: &dyn Host, may_commit: bool) -> Result<()> {
+        let unstageable = self.pending.tables().find(|table| table.is_metrics() || table.spec.change_stream.is_some()).cloned();
+        let limit = match unstageable {
+            Some(table) => {
+                format!("one commit can write {} MiB with '{}', which has metrics or a change stream", MAX_PENDING_BYTES >> 20, table.name)
+            }
+            None if self.sent.rows >= MAX_STAGED_ROWS => format!("one commit can write {MAX_STAGED_ROWS} rows"),
+            None => return self.send(host, false).await,
+        };
+        if may_commit {
+            self.commit_early(host, &limit).await
+        } else {
+            Err(Reason::ProgramLimitExceeded.error(format!("{limit}: commit more often")))
+        }
+    }
+
+    /// Locks the rows of `table` from a position of the buffer on. Withdraws and returns those that another writer has changed.
+    pub(crate) async fn lock_since(&mut self, host: &dyn Host, table: &Arc<Table>, position: usize) -> Result<Vec<Bytes>> {
+        let changes = self.pending.since(position).filter(|change| change.base.is_condition());
+        let mut rows: Vec<_> =
+            changes.map(|change| RowWrite::check(change.row.key.clone(), change.base.clone().into_condition())).collect();
+        if rows.is_empty() || self.pending.is_emptied(table.id) {
             return Ok(Vec::new());
         }
-        let mut pending = std::mem::take(&mut self.pending);
+        rows.sort_unstable_by(|a, b| a.row.key.cmp(&b.row.key));
+        rows.dedup_by(|a, b| a.row.key == b.row.key);
+        let conflicts = self.sent.coordinator.get_or_insert_with(|| Coordinator::new(host.cluster().clone())).lock(table, rows).await?;
+        WRITE_CONFLICTS.inc_by(conflicts.len() as u64);
+        conflicts.iter().for_each(|key| self.pending.withdraw(table.id, key));
+        // The client has seen the results of earlier statements, so those cannot be evaluated again.
+        if conflicts.iter().any(|key| self.pending.base(table.id, key).is_some()) { Err(conflict(table)) } else { Ok(conflicts) }
+    }
+
+    async fn send(&mut self, host: &dyn Host, commits: bool) -> Result<()> {
+        let (mut pending, staged) = (std::mem::take(&mut self.pending), self.sent.tables.values().cloned().collect());
+        let (mut tables, mut updated) = (Vec::new(), Vec::new());
         self.flushes += 1;
-        let (is_validated, mut writes, mut vacant) = (fails_at_conflict && pending.rows() > 1, Vec::new(), Vec::new());
         for (table, changes) in pending.drain() {
-            // The host refuses all writes if a table is gone, and knows whether it was dropped or rewritten.
-            if is_validated && host.cluster().catalog().table_by_id(table.id).is_some() {
-                validate(host, &table, &changes).await?;
-            }
             self.progress.is_unrepeatable |= is_relational(&table) || changes.iter().any(|change| !matches!(change.base, Base::Unread));
-            vacant.extend(
-                changes.iter().filter(|change| matches!(change.base, Base::Vacant)).map(|change| (table.id, change.row.key.clone())),
+            self.sent.rows += changes.iter().filter(|change| !change.row.mutations.is_empty()).count();
+            self.sent.tables.entry(table.id).or_insert_with(|| table.clone());
+            updated.extend(
+                changes.iter().filter(|change| matches!(change.base, Base::Read(_))).map(|change| (table.id, change.row.key.clone())),
             );
-            writes.push(writes_of(table, changes));
+            let rows = changes.into_iter().map(|Change { row, base }| RowWrite { row, condition: base.into_condition() }).collect();
+            tables.push(TableWrites { truncates: pending.is_emptied(table.id), table, rows });
         }
-        let tables: Vec<_> = writes.iter().map(|writes| writes.table.clone()).collect();
-        let before = self.progress.rows;
-        let written = host.write(writes, fails_at_conflict, &mut self.progress).await;
-        WRITTEN_ROWS.inc_by(self.progress.rows.saturating_sub(before) as u64);
-        let conflicts = written?;
-        if let Some(row) = conflicts.first().filter(|_| fails_at_conflict)
-            && let Some(table) = tables.iter().find(|table| table.id == row.0)
-        {
-            return Err(if vacant.contains(row) { duplicate_key(table, &row.1) } else { conflict(table) });
+        let (before, truncations) = (self.progress.rows, tables.iter().filter(|writes| writes.truncates).count());
+        let failed = host.write(Writes { tables, staged, coordinator: &mut self.sent.coordinator, commits }, &mut self.progress).await?;
+        if let Some(row) = failed {
+            WRITE_CONFLICTS.inc();
+            let table = self.sent.tables.get(&row.0).ok_or_else(|| Error::internal("a conflict names a table that was not written"))?;
+            return Err(if updated.contains(&row) { conflict(table) } else { duplicate_key(table, &row.1) });
         }
-        Ok(conflicts.into_iter().map(|(_, key)| key).collect())
+        let is_by_row = std::mem::take(&mut self.progress.has_met_old_server);
+        if is_by_row && self.sent.rows + truncations > 1 {
+            self.warnings.insert("the rows were written one by one: commits are atomic once all servers are upgraded".to_owned());
+        }
+        if commits || is_by_row {
+            WRITTEN_ROWS.inc_by(self.sent.rows as u64);
+            self.progress.rows = before + std::mem::take(&mut self.sent).rows;
+            self.progress.definitions += truncations;
+            self.commits += 1;
+        }
+        Ok(())
     }
-}
-
-/// Finds a conflict before the first write, unless it arises during the commit itself.
-async fn validate(host: &dyn Host, table: &Arc<Table>, changes: &[Change]) -> Result<()> {
-    let keys: Vec<_> = changes.iter().filter(|change| change.base.is_condition()).map(|change| change.row.key.clone()).collect();
-    let stored = read_stored(host, table, &keys, None).await?;
-    changes.iter().try_for_each(|Change { row, base }| match (base, stored.get(&row.key)) {
-        (Base::Vacant, Some(_)) => Err(duplicate_key(table, &row.key)),
-        (Base::Read(Some(old)), Some(new)) if old.has_same_values(new) => Ok(()),
-        (Base::Read(Some(_)), _) | (Base::Read(None), Some(_)) => Err(conflict(table)),
-        _ => Ok(()),
-    })
-}
-
-fn writes_of(table: Arc<Table>, changes: Vec<Change>) -> TableWrites {
-    let (mut blind, mut conditional) = (Vec::new(), Vec::new());
-    for Change { row, base } in changes {
-        if base.is_condition() {
-            conditional.push(CheckAndMutate {
-                key: row.key,
-                predicate: unchanged(&table, base.row()),
-                then: row.mutations,
-                otherwise: Vec::new(),
-            });
-        } else {
-            blind.push(row);
-        }
-    }
-    TableWrites { table, blind, conditional }
 }

@@ -1,16 +1,16 @@
-//! Transactions. Their writes wait in the gateway until the commit, which is atomic for each row.
+//! Transactions.
 //!
-//! - `pending` is the write buffer, and `state` the [`Transaction`] around it.
+//! - `pending` is the write buffer, and `state` has the savepoints.
 //! - `reads` shows a transaction its own writes.
-//! - `commit` sends the writes, and `latches` orders the commits of one gateway.
+//! - `commit` locks, stages and commits the buffered rows.
 
 mod commit;
-mod latches;
 mod pending;
 mod reads;
 mod state;
 
 pub(crate) use commit::{conflict, duplicate_key};
 pub(crate) use pending::{Base, Change};
-pub(crate) use reads::{RowState, read_stored};
+pub(crate) use reads::RowState;
+pub use reads::unreadable;
 pub use state::{Atomicity, Savepoint, Transaction};

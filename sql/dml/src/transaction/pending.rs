@@ -6,6 +6,7 @@ use bytes::Bytes;
 use common::ids::{FamilyId, TableId};
 use common::row::{Mutation, Row, RowMutation};
 use common::schema::Table;
+use common::transaction::Condition;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -37,9 +38,17 @@ impl Base {
     pub(crate) fn is_condition(&self) -> bool {
         matches!(self, Self::Vacant | Self::Read(_))
     }
+
+    pub(crate) fn into_condition(self) -> Condition {
+        match self {
+            Self::Unread | Self::Generated => Condition::Always,
+            Self::Vacant | Self::Read(None) => Condition::Absent,
+            Self::Read(Some(row)) => Condition::Unchanged(row),
+        }
+    }
 }
 
-/// A write of one row.
+/// A write of one row. Without mutations, it only requires that the row stays unchanged.
 pub(crate) struct Change {
     pub row: RowMutation,
     pub base: Base,
@@ -58,9 +67,18 @@ struct Entry {
     previous: Option<usize>,
 }
 
+/// A `TRUNCATE`. It has an entry without a key, so that it moves the position.
+struct Truncation {
+    table: TableId,
+    position: usize,
+    /// The last entries of the rows that it has removed.
+    removed: HashMap<Bytes, usize>,
+}
+
 #[derive(Default)]
 pub(crate) struct PendingWrites {
     entries: Vec<Entry>,
+    truncations: Vec<Truncation>,
     /// Each written table, with the position of each row's last entry.
     tables: BTreeMap<TableId, (Arc<Table>, HashMap<Bytes, usize>)>,
     bytes: usize,
@@ -84,16 +102,40 @@ impl PendingWrites {
         self.entries.len()
     }
 
+    /// Undoes all from `position` on.
     pub(crate) fn truncate(&mut self, position: usize) {
-        for Entry { table, change, previous } in self.entries.split_off(position).into_iter().rev() {
+        for (offset, Entry { table, change, previous }) in self.entries.split_off(position).into_iter().enumerate().rev() {
             self.set_bytes(self.bytes - change.weight());
             let Some((_, last)) = self.tables.get_mut(&table) else { continue };
-            match previous {
-                Some(previous) => last.insert(change.row.key, previous),
-                None => last.remove(&change.row.key),
-            };
+            match (self.truncations.pop_if(|truncation| truncation.position == position + offset), previous) {
+                (Some(truncation), _) => *last = truncation.removed,
+                (None, Some(previous)) => drop(last.insert(change.row.key, previous)),
+                (None, None) => drop(last.remove(&change.row.key)),
+            }
         }
-        self.tables.retain(|_, (_, last)| !last.is_empty());
+        self.tables.retain(|id, (_, last)| !last.is_empty() || self.truncations.iter().any(|truncation| truncation.table == *id));
+    }
+
+    /// Deletes all rows of a table, stored or buffered.
+    pub(crate) fn empty_table(&mut self, table: &Arc<Table>) {
+        let removed = self.tables.insert(table.id, (table.clone(), HashMap::new())).map(|(_, last)| last).unwrap_or_default();
+        self.truncations.push(Truncation { table: table.id, position: self.entries.len(), removed });
+        let change = Change { row: RowMutation { key: Bytes::new(), mutations: Vec::new() }, base: Base::Unread };
+        self.set_bytes(self.bytes + change.weight());
+        self.entries.push(Entry { table: table.id, change, previous: None });
+    }
+
+    pub(crate) fn is_emptied(&self, table: TableId) -> bool {
+        self.truncations.iter().any(|truncation| truncation.table == table)
+    }
+
+    /// Takes back the last write of a row.
+    pub(crate) fn withdraw(&mut self, table: TableId, key: &Bytes) {
+        if let Some((_, last)) = self.tables.get_mut(&table)
+            && let Some(previous) = last.remove(key).and_then(|at| self.entries[at].previous)
+        {
+            last.insert(key.clone(), previous);
+        }
     }
 
     /// The number of distinct rows.
@@ -116,9 +158,9 @@ impl PendingWrites {
         keys
     }
 
-    /// The rows that are written on a condition.
-    pub(crate) fn conditional_keys(&self) -> impl Iterator<Item = (TableId, &Bytes)> {
-        self.entries.iter().filter(|entry| entry.change.base.is_condition()).map(|entry| (entry.table, &entry.change.row.key))
+    /// The writes from `position` on.
+    pub(crate) fn since(&self, position: usize) -> impl Iterator<Item = &Change> {
+        self.entries.iter().skip(position).map(|entry| &entry.change)
     }
 
     /// The position of a row's last write.
@@ -146,19 +188,28 @@ impl PendingWrites {
         self.changes(table, key).next().map(|change| !is_delete(&change.row))
     }
 
-    /// Removes the rows, as one atomic change each. Their bytes stay counted until the buffer is dropped.
+    /// Removes the rows, as one change each and in key order. Their bytes stay counted until the buffer is dropped.
     pub(crate) fn drain(&mut self) -> Vec<(Arc<Table>, Vec<Change>)> {
-        let (mut changes, mut positions) = (BTreeMap::<_, Vec<Change>>::new(), Vec::<usize>::new());
-        for Entry { table, change, previous } in std::mem::take(&mut self.entries) {
-            let rows = changes.entry(table).or_default();
-            let position = previous.map_or(rows.len(), |previous| positions[previous]);
-            positions.push(position);
-            match rows.get_mut(position) {
-                Some(earlier) => merge(earlier, change),
-                None => rows.push(change),
+        let mut entries: Vec<_> = std::mem::take(&mut self.entries).into_iter().map(Some).collect();
+        let mut merged = |last: usize| {
+            let Entry { mut change, mut previous, .. } = entries[last].take()?;
+            let mut later = Vec::new();
+            while let Some(earlier) = previous.and_then(|at| entries[at].take()) {
+                later.push(std::mem::replace(&mut change, earlier.change));
+                previous = earlier.previous;
             }
-        }
-        std::mem::take(&mut self.tables).into_iter().map(|(id, (table, _))| (table, changes.remove(&id).unwrap_or_default())).collect()
+            later.into_iter().rev().for_each(|later| merge(&mut change, later));
+            Some(change)
+        };
+        let of_table = |(table, last): (Arc<Table>, HashMap<Bytes, usize>)| {
+            // Rows often come in key order, which then makes the second sort cheap.
+            let mut positions: Vec<usize> = last.into_values().collect();
+            positions.sort_unstable();
+            let mut changes: Vec<Change> = positions.into_iter().filter_map(&mut merged).collect();
+            changes.sort_unstable_by(|a, b| a.row.key.cmp(&b.row.key));
+            (table, changes)
+        };
+        std::mem::take(&mut self.tables).into_values().map(of_table).collect()
     }
 }
 

@@ -12,10 +12,10 @@ use common::limits::MAX_ROW_BYTES;
 use common::row::{ReadSpec, Row};
 use common::schema::Table;
 use common::version::VersionMap;
-use common::{Reason, Result};
+use common::{Error, Reason, Result};
 use futures::TryStreamExt;
 use query::client::{Input, Pins};
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 /// A row before a statement writes it.
@@ -26,12 +26,7 @@ pub(crate) struct RowState {
 }
 
 /// The stored rows with these keys, at a version or as they are now.
-pub(crate) async fn read_stored(
-    host: &dyn Host,
-    table: &Arc<Table>,
-    keys: &[Bytes],
-    at: Option<&VersionMap>,
-) -> Result<HashMap<Bytes, Row>> {
+async fn read_stored(host: &dyn Host, table: &Arc<Table>, keys: &[Bytes], at: Option<&VersionMap>) -> Result<HashMap<Bytes, Row>> {
     let (mut rows, mut bytes) = (HashMap::new(), 0);
     for keys in keys.chunks(CHUNK_ROWS) {
         let spec = ReadSpec { ranges: keys.iter().map(|key| KeyRange::single(key)).collect(), ..ReadSpec::default() };
@@ -56,46 +51,85 @@ impl Transaction {
         RowState { row: self.pending.image(table.id, key, base.row().cloned()), base }
     }
 
+    /// The rows below the buffer: those at a version, or else the newest ones with what the transaction has staged.
+    pub(crate) async fn read(
+        &self,
+        host: &dyn Host,
+        table: &Arc<Table>,
+        keys: &[Bytes],
+        at: Option<&VersionMap>,
+    ) -> Result<HashMap<Bytes, Row>> {
+        match &self.sent.coordinator {
+            _ if keys.is_empty() || self.pending.is_emptied(table.id) => Ok(HashMap::new()),
+            Some(coordinator) if at.is_none() && self.has_staged(table) => {
+                Ok(coordinator.read(table, keys).await?.into_iter().map(|row| (row.key.clone(), row)).collect())
+            }
+            _ => read_stored(host, table, keys, at).await,
+        }
+    }
+
+    /// Whether rows that the transaction sees in a table are neither stored nor buffered.
+    pub(crate) fn has_staged(&self, table: &Table) -> bool {
+        self.sent.tables.contains_key(&table.id) && !self.pending.is_emptied(table.id)
+    }
+
     /// The written tables that a statement may read: those whose name it has, or all if it has that of a view.
-    pub(crate) fn tables_in(&self, host: &dyn Host, sql: &str) -> Vec<Arc<Table>> {
+    pub fn tables_in(&self, host: &dyn Host, sql: &str) -> Vec<Arc<Table>> {
         if !self.has_writes() || sql.is_empty() {
             return Vec::new();
         }
         let (catalog, names): (_, HashSet<_>) = (host.cluster().catalog(), tokens(sql).filter_map(Token::name).collect());
         let is_named = |table: &Table| table.name.split_once('.').is_some_and(|(_, name)| names.contains(name));
         let has_view = catalog.tables.iter().any(|table| table.spec.is_view() && is_named(table));
-        self.pending
-            .tables()
-            .filter_map(|table| catalog.table_by_id(table.id))
-            .filter(|table| has_view || is_named(table))
-            .cloned()
-            .collect()
+        let tables = self.written_tables().into_keys().filter_map(|id| catalog.table_by_id(id));
+        tables.filter(|table| has_view || is_named(table)).cloned().collect()
     }
 
-    /// The inputs with which a statement sees the buffered writes. Their tables are added to `pins`, and the other written ones removed.
-    pub async fn overlays(&self, host: &dyn Host, sql: &str, pins: &mut Pins) -> Result<Inputs> {
-        let (mut tables, mut inputs) = (self.tables_in(host, sql), Vec::new());
-        tables.retain(|table| !table.is_metrics() && host.is_unrestricted(table));
-        pins.retain(|(id, _)| tables.iter().any(|table| table.id == *id) || !self.pending.tables().any(|table| table.id == *id));
+    /// Why a query cannot see the transaction's writes to a table.
+    pub(crate) fn obstacle(&self, host: &dyn Host, table: &Table) -> Option<String> {
+        let why = match table {
+            _ if self.has_staged(table) => "its rows have outgrown the write buffer",
+            _ if table.is_metrics() || !host.is_unrestricted(table) => "it is a metrics table or a policy restricts it",
+            _ => return None,
+        };
+        Some(format!("a transaction cannot read '{}' after writing it, as {why}", table.name))
+    }
+
+    /// The inputs with which a statement sees the buffered writes. Written tables without one leave `pins`, so that a query reports them.
+    ///
+    /// `only` has the keys of a statement that reads no other rows.
+    pub async fn overlays(&self, host: &dyn Host, sql: &str, pins: &mut Pins, only: Option<&BTreeSet<Bytes>>) -> Result<Inputs> {
+        let (mut tables, written, mut inputs) = (self.tables_in(host, sql), self.written_tables(), Vec::new());
+        tables.retain(|table| self.obstacle(host, table).is_none());
+        pins.retain(|(id, _)| tables.iter().any(|table| table.id == *id) || !written.contains_key(id));
         for table in tables {
-            if !pins.iter().any(|(id, _)| *id == table.id) {
+            let keys = match only {
+                Some(keys) => keys.iter().filter(|key| self.pending.last(table.id, key).is_some()).cloned().collect(),
+                None => self.pending.keys(table.id),
+            };
+            let unread: Vec<_> = keys.iter().filter(|key| self.pending.base(table.id, key).is_none()).cloned().collect();
+            // The images of blind writes must have the version that the statement reads.
+            if !unread.is_empty() && !pins.iter().any(|(id, _)| *id == table.id) {
                 pins.push((table.id, host.cluster().snapshot(&table).await?));
             }
-            let (keys, at) = (self.pending.keys(table.id), pins.iter().find(|(id, _)| *id == table.id).map(|(_, at)| at));
-            let unread: Vec<_> = keys.iter().filter(|key| self.pending.base(table.id, key).is_none()).cloned().collect();
-            let stored = read_stored(host, &table, &unread, at).await?;
+            let stored = self.read(host, &table, &unread, pins.iter().find(|(id, _)| *id == table.id).map(|(_, at)| at)).await?;
             let images = keys.iter().map(|key| (key.clone(), self.state(&table, key, &stored).row)).collect();
-            inputs.push((Input::Overlay(table.id), overlay_of(&table, images)?));
+            let input = if self.pending.is_emptied(table.id) { Input::Replacement(table.id) } else { Input::Overlay(table.id) };
+            inputs.push((input, overlay_of(&table, images)?));
         }
         Ok(inputs)
     }
 
-    /// Fails if a query has pinned a written table itself, and so has read it without an overlay.
-    pub fn check_overlaid(&self, read: &Pins) -> Result<()> {
-        let Some(table) = self.pending.tables().find(|table| read.iter().any(|(id, _)| *id == table.id)) else { return Ok(()) };
-        Err(Reason::FeatureNotSupported.error(format!(
-            "a transaction cannot read '{}' after writing it, as it is a metrics table or a policy restricts it: COMMIT first, or use autocommit",
-            table.name
-        )))
+    /// Why a query that has `read` these tables, with these overlays, has missed some of the transaction's writes.
+    pub fn missed_writes(&self, host: &dyn Host, read: &Pins, overlays: &Inputs) -> Option<String> {
+        let is_overlaid = |table| overlays.iter().any(|(input, _)| [Input::Overlay(table), Input::Replacement(table)].contains(input));
+        let written = self.written_tables();
+        let table = read.iter().filter(|(id, _)| !is_overlaid(*id)).find_map(|(id, _)| written.get(id))?;
+        Some(self.obstacle(host, table).unwrap_or_else(|| format!("this query cannot read '{}' after a write to it", table.name)))
     }
+}
+
+/// The error for [`Transaction::missed_writes`].
+pub fn unreadable(why: &str) -> Error {
+    Reason::FeatureNotSupported.error(format!("{why}: COMMIT first, or use autocommit"))
 }

@@ -2,28 +2,47 @@
 
 use super::pending::PendingWrites;
 use crate::progress::Progress;
-use crate::rows::is_relational;
+use cluster_client::Coordinator;
+use common::ids::TableId;
+use common::schema::Table;
 use common::{Error, Reason, Result};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
+use std::sync::Arc;
 
-/// The tables of which a transaction block may write several rows, although a failed commit can keep some.
+/// Whether a transaction block may write a metrics table together with other rows. Samples are stored one by one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Atomicity {
-    /// None.
+    /// It may not.
     Transaction,
-    /// Those created in SQL.
-    ByTable,
-    /// All.
+    /// It may.
     Row,
 }
 
-/// The writes of a transaction. Dropping it rolls back those that were not sent.
+/// The writes of a transaction. Dropping it rolls back those that are not committed.
 #[derive(Default)]
 pub struct Transaction {
     pub(crate) pending: PendingWrites,
+    pub(super) sent: Sent,
+    /// The tables that were truncated with `RESTART IDENTITY`, and the last number of each serial column since.
+    pub(super) restarts: Vec<(Arc<Table>, HashMap<String, i64>)>,
     /// The changes that were applied.
     pub progress: Progress,
+    /// Messages for the client, which the caller takes after each statement.
+    pub warnings: BTreeSet<String>,
     /// How often the buffer was emptied.
     pub(super) flushes: usize,
+    /// How often that was a commit.
+    pub(super) commits: usize,
+}
+
+/// What the tablets hold for a transaction.
+#[derive(Default)]
+pub(super) struct Sent {
+    pub coordinator: Option<Coordinator>,
+    /// The tables with staged rows, which no query can read.
+    pub tables: BTreeMap<TableId, Arc<Table>>,
+    pub rows: usize,
 }
 
 /// A state to which a transaction can return.
@@ -31,13 +50,36 @@ pub struct Transaction {
 pub struct Savepoint {
     position: usize,
     flushes: usize,
-    definitions: usize,
+    restarts: usize,
+    has_writes: bool,
+    /// The commits and DDL statements so far.
+    irreversible: usize,
 }
 
 impl Transaction {
     /// Whether rows wait for the commit.
     pub fn has_writes(&self) -> bool {
-        self.pending.position() > 0
+        self.pending.position() > 0 || !self.sent.tables.is_empty()
+    }
+
+    /// Their tables.
+    pub(super) fn written_tables(&self) -> BTreeMap<TableId, &Arc<Table>> {
+        self.pending.tables().chain(self.sent.tables.values()).map(|table| (table.id, table)).collect()
+    }
+
+    /// Deletes all rows of a table at the commit.
+    pub fn truncate(&mut self, table: &Arc<Table>, restarts_identity: bool) {
+        self.pending.empty_table(table);
+        self.restarts.extend(restarts_identity.then(|| (table.clone(), HashMap::new())));
+    }
+
+    /// The next numbers of a serial column that the transaction has restarted. Others see the restart after the commit.
+    pub(crate) fn restarted_serials(&mut self, table: TableId, column: &str, count: usize) -> Option<Range<i64>> {
+        let (_, columns) = self.restarts.iter_mut().rfind(|(restarted, _)| restarted.id == table)?;
+        let last = columns.entry(column.to_owned()).or_default();
+        let first = *last + 1;
+        *last += count as i64;
+        Some(first..*last + 1)
     }
 
     /// The present state.
@@ -45,7 +87,9 @@ impl Transaction {
         Savepoint {
             position: self.pending.position(),
             flushes: self.flushes,
-            definitions: self.progress.definitions + self.progress.open_definitions,
+            restarts: self.restarts.len(),
+            has_writes: self.has_writes(),
+            irreversible: self.commits + self.progress.definitions + self.progress.open_definitions,
         }
     }
 
@@ -56,10 +100,17 @@ impl Transaction {
 
     /// Discards the writes after a savepoint. It fails if any change was applied since.
     pub fn roll_back_to(&mut self, savepoint: Savepoint) -> Result<()> {
-        if (savepoint.flushes, savepoint.definitions) != (self.flushes, self.savepoint().definitions) {
+        if savepoint.irreversible != self.savepoint().irreversible {
             return Err(irreversible());
         }
+        if !savepoint.has_writes {
+            self.sent = Sent::default();
+        } else if savepoint.flushes != self.flushes {
+            let message = "the transaction has staged rows from before and after this savepoint together: ROLLBACK all of it";
+            return Err(Reason::FeatureNotSupported.error(message));
+        }
         self.pending.truncate(savepoint.position);
+        self.restarts.truncate(savepoint.restarts);
         Ok(())
     }
 
@@ -68,17 +119,15 @@ impl Transaction {
         self.progress.report().map_or(Ok(()), |_| Err(irreversible()))
     }
 
-    /// Fails if a block has written more rows than it may.
+    /// Fails if a block has written rows that cannot commit together.
     pub fn check_atomic(&self, atomicity: Atomicity) -> Result<()> {
-        let takes_several = match atomicity {
-            Atomicity::Transaction => false,
-            Atomicity::ByTable => self.pending.tables().all(|table| is_relational(table)),
-            Atomicity::Row => true,
-        };
-        if !takes_several && self.pending.rows() > 1 {
+        if atomicity == Atomicity::Transaction
+            && self.pending.tables().any(|table| table.is_metrics())
+            && self.pending.rows() + self.sent.rows > 1
+        {
             return Err(Reason::FeatureNotSupported.error(
-                "a transaction cannot write more than one row, because writes are not atomic across rows: use autocommit, or SET \
-                 stele.atomicity = 'row' to accept that a failed COMMIT may keep some rows",
+                "a transaction that writes a metrics table cannot write more than one row, because samples are stored one by one: use \
+                 autocommit, or SET stele.atomicity = 'row' to accept that a failed COMMIT may keep some rows",
             ));
         }
         Ok(())
@@ -86,8 +135,6 @@ impl Transaction {
 }
 
 fn irreversible() -> Error {
-    Reason::FeatureNotSupported.error(
-        "earlier changes of this transaction were applied, and cannot be rolled back: only row writes after BEGIN and after the last DDL \
-         statement wait for COMMIT",
-    )
+    Reason::FeatureNotSupported
+        .error("earlier changes of this transaction were applied, and cannot be rolled back: only row writes and TRUNCATE wait for COMMIT")
 }

@@ -26,6 +26,8 @@ pub enum Input {
     Target(TableId),
     /// They are a table with this catalog, dataset and name.
     Table([String; 3]),
+    /// As `Overlay`, but they replace all stored rows.
+    Replacement(TableId),
 }
 
 impl Input {
@@ -51,6 +53,7 @@ pub(super) fn register(session: &SessionState, inputs: &[Input], values: &[Scala
         let stored = (stored.as_ref() as &dyn Any).downcast_ref::<Datasets>().ok_or_else(invalid)?;
         let (name, catalog): (&str, Arc<dyn CatalogProvider>) = match input {
             Input::Overlay(table) => (default, Arc::new(stored.with_overlay(*table, rows))),
+            Input::Replacement(table) => (default, Arc::new(stored.with_replacement(*table, rows))),
             Input::Target(table) => (TARGET_CATALOG, Arc::new(Datasets { shows_hidden_keys: true, ..stored.with_overlay(*table, rows) })),
             Input::Table([catalog, dataset, name]) => (catalog, catalog_of(dataset, name, rows).map_err(|e| from_datafusion(&e))?),
         };

@@ -28,6 +28,14 @@ pub fn keyed_schema(table: &Table) -> SchemaRef {
     Arc::new(Schema::new(table.arrow_schema().fields().iter().cloned().chain(hidden).collect::<Vec<_>>()))
 }
 
+/// The rows of a table that a transaction has changed.
+#[derive(Clone, Debug)]
+pub(crate) struct Overlay {
+    pub rows: RecordBatch,
+    /// Whether the transaction has truncated the table before.
+    pub is_whole: bool,
+}
+
 impl TabletTable {
     /// The same table with its [`keyed_schema`]. The caller must have unrestricted access.
     pub(crate) fn with_hidden_key(self) -> Self {
@@ -35,7 +43,7 @@ impl TabletTable {
     }
 
     /// A view in which `changed` replaces the rows with the same keys. The caller must have unrestricted access.
-    pub(crate) fn overlaid(self, changed: &RecordBatch) -> Result<ViewTable> {
+    pub(crate) fn overlaid(self, Overlay { rows: changed, is_whole }: &Overlay) -> Result<ViewTable> {
         let (schema, key) = (self.schema.clone(), key_columns(&self.table));
         let column = |side: &str, name: &str| Column::new(Some(side), name);
         let shown = |side: &str| schema.fields().iter().map(|field| Expr::Column(column(side, field.name()))).collect::<Vec<_>>();
@@ -46,6 +54,7 @@ impl TabletTable {
         let stored = scan("stored", Arc::new(self.with_hidden_key()))?.build()?;
         let kept = changed.clone().join_detailed(stored, JoinType::RightAnti, on, None, NullEquality::NullEqualsNull)?;
         let written = changed.filter(Expr::Column(column("changed", EXISTS_COLUMN)))?.project(shown("changed"))?;
-        Ok(ViewTable::new(kept.project(shown("stored"))?.union(written.build()?)?.build()?, None))
+        let all = if *is_whole { written } else { kept.project(shown("stored"))?.union(written.build()?)? };
+        Ok(ViewTable::new(all.build()?, None))
     }
 }

@@ -242,6 +242,7 @@ async fn start_serving(shared: &Arc<Shared>, open: &TabletOpen, mut manifest: Ma
         tracing::warn!(tablet = %open.tablet, error = %e, "failed to release pins on unreferenced SSTables; keeping them for now");
     }
     let inner = begin(shared, open, manifest, replayed);
+    Box::pin(inner.restore_locks()).await.inspect_err(|e| inner.end(e.clone()))?;
     inner.update_level0_count();
     inner.note_space();
     inner.update_compaction_debt();
@@ -318,6 +319,9 @@ pub(crate) fn begin(shared: &Arc<Shared>, open: &TabletOpen, manifest: ManifestS
         leaving: tokio::sync::Notify::new(),
         ended: AtomicBool::new(false),
         numbering: Mutex::new(Sequencer::new(visible.next(), highest, requests)),
+        lock_gate: tokio::sync::RwLock::default(),
+        locks: Mutex::default(),
+        opened: tokio::time::Instant::now(),
         appending: tokio::sync::Mutex::default(),
         existence: tokio::sync::RwLock::default(),
         loading: tokio::sync::Mutex::default(),

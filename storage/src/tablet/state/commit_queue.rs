@@ -29,6 +29,11 @@ pub(crate) enum Effect {
     Drop {
         run: RunId,
     },
+    /// The end of a transaction. Its steps leave the staging area, and `writes` become visible together. Their rows are locked until then.
+    Finish {
+        steps: Vec<RunId>,
+        writes: Vec<Effect>,
+    },
     /// SSTables that were written before; they have the seq.
     Ingest {
         seq: Seq,

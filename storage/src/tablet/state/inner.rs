@@ -8,6 +8,7 @@ use super::age_horizon::AgeHorizon;
 use super::commit_queue::CommitQueue;
 use super::hot_rows::HotRows;
 use super::integrity::Integrity;
+use super::lock_table::LockTable;
 use super::read_view::State;
 use super::request_dedup::PendingResult;
 use super::sequencer::Sequencer;
@@ -61,6 +62,13 @@ pub(crate) struct Inner {
     pub(crate) ended: AtomicBool,
     /// Gives seqs and timestamps; held while a batch is encoded and handed to the log, so that log order is seq order.
     pub(crate) numbering: Mutex<Sequencer>,
+    /// Shared by plain writes from their look at `locks` until they have their seqs. A transaction holds it alone to take locks.
+    /// Taken before `appending`.
+    pub(crate) lock_gate: tokio::sync::RwLock<()>,
+    /// No other lock is taken while this one is held.
+    pub(crate) locks: Mutex<LockTable>,
+    /// The origin of the times in `locks`.
+    pub(crate) opened: tokio::time::Instant,
     /// Held by a write of an append-only table from its last look at the rows that are there until it is numbered.
     pub(crate) appending: tokio::sync::Mutex<()>,
     /// Orders the writes of a table with constraints against those that depend on the existence of their rows. Taken after `appending`.

@@ -11,7 +11,8 @@
 //! - `commit_queue`: WAL appends that are not yet applied.
 //! - `concurrent_writes`: the rows that are written while a bulk load is being built.
 //! - `request_dedup`: makes retried writes idempotent.
-//! - `staging`: rows of unpublished runs.
+//! - `staging`: rows of unpublished runs and undecided transactions.
+//! - `lock_table`: open transactions and their locks.
 //! - `active_series`: the series that count towards the limit of a metrics table.
 //! - `hot_rows`: the cache of frequently modified rows.
 //! - `memory_reservation`: memory held by writes in progress.
@@ -27,6 +28,7 @@ mod history;
 pub(super) mod hot_rows;
 pub(super) mod inner;
 pub(super) mod integrity;
+pub(super) mod lock_table;
 pub(super) mod memory_reservation;
 pub(super) mod read_view;
 pub(super) mod request_dedup;

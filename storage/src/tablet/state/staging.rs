@@ -1,4 +1,4 @@
-//! Staging area: the rows of runs that are not yet published. No read sees them.
+//! Staging area: the rows of runs that are not yet published, and of transactions that are not yet decided. No other read sees them.
 //!
 //! They are stored either in the WAL and in memory, or in SSTables that a WAL record references.
 
@@ -6,6 +6,7 @@ use super::sstable_handle::FreshSstables;
 use crate::format::{LogBody, Manifest, NO_SEGMENT, Rows, SstableRef, StagedRef, StoredRow};
 use common::ids::{RunId, Seq};
 use common::time::Micros;
+use common::transaction::{Step, TransactionId};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Number of applied runs that are retained to detect a duplicate stage or apply.
@@ -178,6 +179,12 @@ impl Staged {
     /// All parts, for copying them to another log.
     pub(crate) fn parts(&self) -> impl Iterator<Item = (RunId, u32, &Part)> {
         self.runs.iter().flat_map(|(run, r)| r.parts.iter().map(|(part, content)| (*run, *part, content)))
+    }
+
+    /// A copy of the steps of a transaction, in order. Each has one part.
+    pub(crate) fn steps(&self, id: TransactionId) -> Vec<(RunId, Part)> {
+        let runs = self.runs.range(id.run(0)..=id.run(Step::MAX));
+        runs.flat_map(|(run, staged)| staged.parts.values().map(|part| (*run, part.clone()))).collect()
     }
 
     /// All of it now lies in the log from this segment on.

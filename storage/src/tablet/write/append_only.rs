@@ -7,7 +7,7 @@
 
 use super::conditional::RetryReason;
 use crate::event_time::EventTimes;
-use crate::raw::Scan;
+use crate::raw::{RawRow, Scan};
 use crate::read::{View, stored};
 use crate::tablet::state::inner::Inner;
 use crate::tablet::state::memory_reservation::MemoryReservation;
@@ -75,6 +75,11 @@ impl Inner {
 
     /// A row as all that is numbered leaves it; none for a key that is not the tablet's.
     pub(super) async fn row_so_far_numbered(&self, key: &Bytes) -> Result<Option<Row>> {
+        self.row_so_far_with(key, RawRow::default()).await
+    }
+
+    /// The same, with `later` changes on top of it.
+    pub(super) async fn row_so_far_with(&self, key: &Bytes, later: RawRow) -> Result<Option<Row>> {
         if !self.range.contains(key) {
             return Ok(None);
         }
@@ -85,7 +90,11 @@ impl Inner {
             let held = self.state();
             let found = stored(&held.sstables_at(time), key, &scan).await?;
             match self.row_so_far(&held, (found, false), (key, None), &scan) {
-                Ok(row) => return Ok(View::new(self.rules(), &ReadSpec::default(), self.now_for(&held)).resolve(row, Seq::MAX)),
+                Ok(mut row) => {
+                    row.join(later);
+                    row.key = key.clone();
+                    return Ok(View::new(self.rules(), &ReadSpec::default(), self.now_for(&held)).resolve(row, Seq::MAX));
+                }
                 Err(RetryReason::Stale) => {}
                 Err(RetryReason::After(seq)) => self.wait_visible(seq).await?,
             }
@@ -103,14 +112,14 @@ fn values(row: &RowMutation) -> BTreeMap<(FamilyId, &Bytes), &Bytes> {
 }
 
 /// Whether writing a row would leave it as it is there.
-fn is_there(there: &Row, row: &RowMutation) -> bool {
+pub(super) fn is_there(there: &Row, row: &RowMutation) -> bool {
     let has = |((family, qualifier), value): ((FamilyId, &Bytes), &Bytes)| {
         there.cells.iter().any(|c| c.family == family && c.qualifier == *qualifier && c.value == *value)
     };
     values(row).into_iter().all(has)
 }
 
-fn refusal(table: &Table, row: &RowMutation) -> Error {
+pub(super) fn refusal(table: &Table, row: &RowMutation) -> Error {
     Error::refused(format!(
         "table '{}' is append-only, and row {:?} already exists with different values: the row was not changed",
         table.name, row.key

@@ -17,7 +17,9 @@ use crate::wal::EncodedRecords;
 use common::envelope::AsJson;
 use common::ids::Seq;
 use common::row::RowMutation;
+use common::row::packed::PackedRows;
 use common::time::Micros;
+use common::transaction::TransactionId;
 use common::{Error, Result, limits};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,6 +40,7 @@ impl Inner {
         if let Some(answer) = self.repeated(request) {
             return results(&*answered(answer).await?);
         }
+        let unlocked = self.pass_locks(&|locks| rows.iter().any(|row| locks.covers(&row.key))).await?;
         let CheckedRows { mut refused, reserved, alone } =
             if self.is_metrics() { self.check_sample_rows(&rows).await? } else { self.hold(&rows).await? };
         let existence = self.constrain(&mut rows, &mut refused).await?;
@@ -54,22 +57,41 @@ impl Inner {
             None => self.reserve(batch.rows.weight()).await?,
         };
         let step = self.number(batch, request, weight)?;
-        drop((alone, existence));
+        drop((alone, existence, unlocked));
         // The WAL is being written now, so freeing the rows adds no latency.
         drop(rows);
         self.conclude(step, reserved).await
     }
 
-    /// Writes encoded rows that have passed all checks, to a table that is not append-only. `bytes` is their weight as mutations.
-    pub(crate) async fn write_valid(self: &Arc<Self>, rows: RowsBuilder, bytes: usize, request: Option<RequestId>) -> Result<Results> {
+    /// Writes rows that have passed all checks, to a table that is not append-only.
+    pub(crate) async fn write_valid(self: &Arc<Self>, packed: &PackedRows, request: Option<RequestId>) -> Result<Results> {
         self.check_open()?;
         self.check_kind(false)?;
         if let Some(answer) = self.repeated(request) {
             return results(&*answered(answer).await?);
         }
+        let rows = RowsBuilder::of_packed(packed, &self.shapes);
         let (reserved, weight) = self.reserve(rows.weight()).await?;
-        let step = self.number(Batch { rows, refused: Vec::new(), bytes }, request, weight)?;
+        let unlocked = self.pass_locks(&|locks| packed.iter().any(|row| locks.covers(row.head.key))).await?;
+        let step = self.number(Batch { rows, refused: Vec::new(), bytes: packed.weight() }, request, weight)?;
+        drop(unlocked);
         self.conclude(step, reserved).await
+    }
+
+    /// Writes the rows of a transaction, which has locked and checked them. The locks of `unlocked` end once the rows have their seqs.
+    pub(super) async fn write_locked(
+        self: &Arc<Self>,
+        rows: &[RowMutation],
+        unlocked: Option<TransactionId>,
+        request: RequestId,
+    ) -> Result<()> {
+        let bytes = rows.iter().map(RowMutation::weight).sum();
+        let mut batch = Batch { rows: RowsBuilder::for_rows(rows, &self.shapes), refused: Vec::new(), bytes };
+        rows.iter().for_each(|row| batch.rows.push_borrowed(row));
+        let (reserved, weight) = self.reserve(batch.rows.weight()).await?;
+        let step = self.number(batch, Some(request), weight)?;
+        unlocked.into_iter().for_each(|id| self.unlock(id));
+        self.conclude(step, reserved).await.map(drop)
     }
 
     /// Waits for the result of a write that has its seqs.

@@ -2,6 +2,7 @@
 
 use crate::format::DedupEntry;
 use crate::memtable::{Batch, Memtable};
+use crate::range_delete::RangeDelete;
 use crate::tablet::state::commit_queue::{CommitQueue, Effect, Pending, Version};
 use crate::tablet::state::inner::{Inner, Status};
 use crate::tablet::state::request_dedup::{PendingResult, ResultSender};
@@ -12,6 +13,7 @@ use crate::wal::{Durable, EncodedRecords};
 use common::ids::{RunId, Seq};
 use common::time::Micros;
 use common::{Error, Result};
+use std::collections::HashSet;
 use std::sync::Arc;
 use tracing::Instrument;
 
@@ -155,9 +157,8 @@ impl Inner {
             }
             Effect::DeleteRange(delete) => {
                 // What was reserved is what the memtable counts.
-                let (seq, active) = (delete.seq, self.state().active.clone());
-                active.times().add_untold((seq, seq));
-                active.insert_range_delete(delete, log_from);
+                let seq = delete.seq;
+                self.insert_range_delete(delete, log_from);
                 self.visible.set(seq);
                 self.note_series_deletes();
             }
@@ -172,11 +173,47 @@ impl Inner {
                 }
             }
             Effect::Drop { run } => self.schedule_deletion(self.unstage(queue, &[run]).sstables.iter().map(|s| s.name)),
+            Effect::Finish { steps, writes } => self.show_together(queue, &steps, writes, (commit_time, log_from)),
             Effect::Apply { versions } => {
                 self.show_versions(queue, &versions, log_from);
                 queue.logged = versions.last().map_or(queue.logged, |(_, version)| *version);
             }
         }
+    }
+
+    /// Replaces the staged steps of a transaction by its writes. No reader sees a seq between them.
+    fn show_together(&self, queue: &mut CommitQueue, steps: &[RunId], writes: Vec<Effect>, (commit_time, log_from): (Micros, u64)) {
+        let taken = self.unstage(queue, steps);
+        let (mut last, mut attached) = (self.visible(), HashSet::new());
+        for write in writes {
+            self.log_change(commit_time, &write);
+            match write {
+                Effect::Write(batch) => {
+                    last = batch.last().unwrap_or(last);
+                    self.memory().take(batch.bytes);
+                    self.insert(batch, log_from);
+                }
+                Effect::DeleteRange(delete) => {
+                    last = delete.seq;
+                    self.memory().take(RangeDelete::weight(&delete.range));
+                    self.insert_range_delete(delete, log_from);
+                }
+                Effect::Ingest { seq, files } => {
+                    last = seq;
+                    attached.extend(files.iter().map(|file| file.name));
+                    self.attach(seq, files, &taken.warmth, log_from);
+                }
+                _ => {}
+            }
+        }
+        self.visible.set(last);
+        self.schedule_deletion(taken.sstables.iter().map(|file| file.name).filter(|name| !attached.contains(name)));
+    }
+
+    fn insert_range_delete(&self, delete: RangeDelete, log_from: u64) {
+        let active = self.state().active.clone();
+        active.times().add_untold((delete.seq, delete.seq));
+        active.insert_range_delete(delete, log_from);
     }
 
     /// Adds a durable write to the change log. The caller holds the queue's lock, so the memtable is not frozen meanwhile.
@@ -186,7 +223,7 @@ impl Inner {
             Effect::Write(batch) => state.active.commits().add_rows(time, batch, state.has_change_stream()),
             Effect::DeleteRange(delete) => state.active.commits().add_range(time, delete, state.has_change_stream()),
             Effect::Ingest { seq, .. } | Effect::Samples(seq, _) => state.active.commits().skip(time, *seq),
-            Effect::Note | Effect::Stage { .. } | Effect::Drop { .. } | Effect::Apply { .. } => {}
+            Effect::Note | Effect::Stage { .. } | Effect::Drop { .. } | Effect::Apply { .. } | Effect::Finish { .. } => {}
         }
     }
 
@@ -243,7 +280,7 @@ impl Inner {
         match &pending.effect {
             Effect::Write(_) | Effect::Samples(..) | Effect::DeleteRange(_) | Effect::Note => self.memory().release(pending.reserved),
             Effect::Stage { .. } => self.shared.staged.release(pending.reserved),
-            Effect::Ingest { .. } | Effect::Apply { .. } | Effect::Drop { .. } => {}
+            Effect::Ingest { .. } | Effect::Apply { .. } | Effect::Drop { .. } | Effect::Finish { .. } => {}
         }
     }
 

@@ -90,9 +90,10 @@ impl Inner {
         let weight = request.weight();
         self.admit(weight).await?;
         let reserved = MemoryReservation::new(&self.shared.memory, weight);
+        let unlocked = self.pass_locks(&|locks| locks.covers(request.key())).await?;
         let existence = self.share_existence().await;
         let decision = self.decide(request, id, weight).await?;
-        drop(existence);
+        drop((existence, unlocked));
         match decision {
             Decision::Number(Step::New(numbered)) => {
                 reserved.keep();

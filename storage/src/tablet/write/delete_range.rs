@@ -25,9 +25,10 @@ impl Inner {
         let weight = RangeDelete::weight(&range);
         self.admit(weight).await?;
         let reserved = MemoryReservation::new(self.memory(), weight);
+        let unlocked = self.pass_locks(&|locks| locks.may_meet(&range)).await?;
         let existence = self.share_existence().await;
         let step = self.number_range(range, request, weight)?;
-        drop(existence);
+        drop((existence, unlocked));
         match step {
             Step::New(numbered) => {
                 reserved.keep();

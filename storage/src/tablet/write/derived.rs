@@ -22,13 +22,23 @@ impl Inner {
         for row in &rows {
             check_row(row, &self.range, &table).map_err(|e| e.context(format!("run {run}, part {part}")))?;
         }
+        self.stage_in_wal(run, part, rows).await
+    }
+
+    /// Stages valid rows as a WAL record.
+    pub(super) async fn stage_in_wal(self: &Arc<Self>, run: RunId, part: u32, rows: Vec<RowMutation>) -> Result<()> {
         let estimate = rows.iter().map(RowMutation::weight).sum();
         self.shared.staged.admit(estimate, self.shared.config.write_stall_timeout).await?;
         let reduced = |timestamp| Part::Rows(rows.into_iter().map(|r| StoredRow::reduce(r, timestamp)).collect());
         let submitted = self.submit_stage(run, part, reduced);
         // The budget now counts what is really kept.
         self.shared.staged.release(estimate);
-        match submitted? {
+        self.await_staged(submitted?).await
+    }
+
+    /// Waits for the result of [`Self::submit_stage`].
+    pub(super) async fn await_staged(self: &Arc<Self>, submitted: Option<(u64, Durable)>) -> Result<()> {
+        match submitted {
             Some((ticket, durable)) => self.apply_in_task(ticket, durable).await,
             None => Ok(()),
         }
@@ -134,7 +144,7 @@ impl Inner {
     }
 
     /// Waits for what appends bring about when they take effect.
-    async fn wait_until(&self, holds: impl Fn() -> bool) -> Result<()> {
+    pub(super) async fn wait_until(&self, holds: impl Fn() -> bool) -> Result<()> {
         let mut visible = self.visible.subscribe();
         loop {
             if holds() {

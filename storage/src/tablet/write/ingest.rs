@@ -131,6 +131,7 @@ impl Ingest {
         let (answer, made) = oneshot::channel();
         self.work.send(WriterCommand::Finish(answer)).await.map_err(|_| self.failure())?;
         let made = made.await.map_err(|_| self.failure())?;
+        let _unlocked = self.inner.pass_locks(&|locks| locks.may_meet(&self.inner.range)).await?;
         let landed = self.inner.land_if(made, self.timestamp, self.request, |_| true).await?;
         landed.ok_or_else(|| Error::internal("an unconditional ingest was declined"))
     }
@@ -213,6 +214,12 @@ impl Inner {
 
     /// Lets reads see what was ingested. Under the queue's lock, so that nothing is inserted meanwhile.
     pub(crate) fn show(&self, seq: Seq, files: Vec<SstableRef>, warmth: &FreshSstables, log_from: u64) {
+        self.attach(seq, files, warmth, log_from);
+        self.visible.set(seq);
+    }
+
+    /// [`Self::show`], apart from making the seq visible.
+    pub(super) fn attach(&self, seq: Seq, files: Vec<SstableRef>, warmth: &FreshSstables, log_from: u64) {
         let fresh = |file: &SstableRef| warmth.get(&file.name).map(|fresh| fresh.numbered(seq));
         let new: Vec<_> = files.iter().map(|f| SstHandle(Sst::open_fresh(&self.shared, f.clone(), fresh(f).as_ref()))).collect();
         self.shared.metrics.sstables_ingested.add(new.len() as u64);
@@ -223,7 +230,6 @@ impl Inner {
             state.frozen.push(Frozen { table, upto: seq, ingested });
             state.sstables.extend(new);
         });
-        self.visible.set(seq);
         // To be flushed soon, for what compaction may not touch.
         self.shared.wake.notify_one();
     }

@@ -157,6 +157,7 @@ impl Inner {
                 || (table.spec.constraints == load.table.spec.constraints && table.schema_version == load.table.schema_version);
             is_checked && self.allows_load(numbering, checked) && !load.is_shadowed_by(&concurrent.take(), &table)
         };
+        let _unlocked = self.pass_locks(&|locks| load.batches.iter().flat_map(ColumnarRows::keys).any(|key| locks.covers(key))).await?;
         let _existence = self.share_existence().await;
         let committed = self.land_if(made, timestamp, request, is_valid).await?;
         if committed.is_some() {

@@ -12,6 +12,7 @@
 //! - `ingest`, `external_sstables`: write SSTables beside other writes, and attach them atomically.
 //! - `load`: sorts columnar batches into such SSTables.
 //! - `derived`, `stage_edits`: stage and apply the output of runs.
+//! - `transaction`: locks, stages and applies the writes of SQL transactions.
 
 pub(super) mod append_only;
 pub(super) mod commit;
@@ -28,4 +29,5 @@ mod sample_rows;
 pub(super) mod samples;
 mod series_limit;
 pub(super) mod stage_edits;
+pub(super) mod transaction;
 pub(super) mod write_stall;

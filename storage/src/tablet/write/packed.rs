@@ -3,7 +3,6 @@
 //! The fast path takes a batch only if it accepts every row as it is. Any other batch is unpacked and takes the general path, which
 //! rejects single rows and raises timestamps.
 
-use crate::format::RowsBuilder;
 use crate::tablet::{RequestId, Tablet};
 use common::row::Committed;
 use common::row::packed::PackedRows;
@@ -20,7 +19,7 @@ impl Tablet {
             self.supersede(&mut rows).await?;
             return self.write(rows, request_id).await;
         }
-        self.inner.write_valid(RowsBuilder::of_packed(rows, &self.inner.shapes), rows.weight(), request_id).await
+        self.inner.write_valid(rows, request_id).await
     }
 
     /// False if [`Self::supersede`] would certainly change no row.

@@ -26,6 +26,7 @@ pub async fn read_page(host: &Host, request: PageRead) -> Result<Page> {
         return Err(Error::not_mine(format!("a read reaches beyond tablet {}: refresh the tablet map", tablet.id())));
     }
     let at = if Seq(at.seq) == Seq::MAX { Seq::MAX } else { Box::pin(version(host, &tablet, Some(at))).await? };
+    host.settle(&tablet, &ranges, at).await?;
     let table = tablet.table();
     let spec = ReadSpec { reverse, row_limit: scan_limit, ..filter.read_spec(&table, ranges) };
     let mut builder = PageBuilder::new(&table, &filter, row_limit, scan_limit);

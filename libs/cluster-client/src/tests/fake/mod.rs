@@ -123,6 +123,10 @@ impl Tablets for Fake {
         Err(Status::unimplemented("the fake cluster applies no filters"))
     }
 
+    async fn transact(&self, _: Request<protocol::rpc::tablet::TransactRequest>) -> Answer<protocol::rpc::Frame> {
+        Err(Status::unimplemented("the fake cluster has no transactions"))
+    }
+
     async fn probe(&self, _: Request<Json>) -> Result<Response<Json>, Status> {
         Err(Status::unimplemented("probe"))
     }

@@ -34,6 +34,23 @@ impl Cuts {
         found
     }
 
+    /// These tables, and all that a path of dependencies in any direction connects with them.
+    #[must_use]
+    pub fn connected(&self, mut tables: BTreeSet<TableId>) -> BTreeSet<TableId> {
+        loop {
+            let before = tables.len();
+            for node in self.nodes.values() {
+                let members = node.dependencies.inputs.iter().chain([&node.table]);
+                if members.clone().any(|table| tables.contains(table)) {
+                    tables.extend(members);
+                }
+            }
+            if tables.len() == before {
+                return tables;
+            }
+        }
+    }
+
     /// Gives one clock to all tables on whose `now()` one result depends. Returns the tables whose clock has changed.
     pub(super) fn assign_clocks(&mut self) -> Vec<TableId> {
         let readers = Readers::of(self);

@@ -124,6 +124,8 @@ pub enum Command {
     },
     /// Advances the cuts. Needs log format 7.
     Cuts(Box<Proposal>),
+    /// Creates `system.commits`, if all servers take part in transactions. The log gets a record instead of this command.
+    EnableCommits,
     /// Tells that these claims live. Not a Raft entry; a claim that is not kept for its TTL is ended by one.
     KeepClaims {
         /// The claims.

@@ -63,9 +63,14 @@ impl Tablet {
     pub async fn supersede_branches(&self, check: &mut CheckAndMutate) -> Result<()> {
         let branch = |mutations: &Vec<Mutation>| RowMutation { key: check.key.clone(), mutations: mutations.clone() };
         let mut branches = [branch(&check.then), branch(&check.otherwise)];
-        self.supersede_in(&mut branches, |_| true).await?;
+        self.supersede_all(&mut branches).await?;
         [check.then, check.otherwise] = branches.map(|row| row.mutations);
         Ok(())
+    }
+
+    /// [`Self::supersede`] without skipping any SSTable, for rows that may depend on their old values.
+    pub(crate) async fn supersede_all(&self, rows: &mut [RowMutation]) -> Result<()> {
+        self.supersede_in(rows, |_| true).await
     }
 
     async fn supersede_in(&self, rows: &mut [RowMutation], probed: fn(&SstableRef) -> bool) -> Result<()> {

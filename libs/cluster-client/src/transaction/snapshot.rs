@@ -1,0 +1,129 @@
+//! Snapshots of raw tables that have all of each commit or none of it. Without concurrent two-phase commits, they take one poll.
+
+use super::whole_commits::{Polled, lowest_seqs};
+use crate::Cluster;
+use crate::call::RETRY_TIMEOUT;
+use crate::version::{MAX_CONCURRENT_CALLS, status_of};
+use common::ids::{Seq, TableId, TabletId};
+use common::key::KeyRange;
+use common::schema::Table;
+use common::version::VersionMap;
+use common::{Error, Result};
+use futures::{FutureExt, StreamExt, stream};
+use protocol::catalog::Tablet;
+use protocol::rpc::tablet::{RecentCommits, StatusRequest, StatusResponse};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A poll asks for the commits of twice the time so far, and of this time.
+const WINDOW_MARGIN: Duration = Duration::from_millis(100);
+/// Later polls ask the tablets to delay new commits.
+const UNPAUSED_POLLS: u32 = 4;
+/// The search fails after this many polls, if they have taken [`RETRY_TIMEOUT`].
+const MIN_POLLS: u32 = 16;
+
+/// A version of one table.
+#[derive(Clone, Debug)]
+pub struct Snapshot {
+    /// It has all writes that were acknowledged before the call.
+    pub version: VersionMap,
+    /// For how long the table has certainly had no two-phase commit.
+    pub quiet: Duration,
+}
+
+type Poll = Vec<(Tablet, StatusResponse)>;
+type Snapshots = BTreeMap<TableId, Result<Snapshot>>;
+
+/// The polls since a time.
+struct Search {
+    began: Instant,
+    /// The visible seqs in the first poll and in the last one.
+    seen: BTreeMap<TabletId, (u64, u64)>,
+}
+
+impl Search {
+    fn new() -> Self {
+        Self { began: Instant::now(), seen: BTreeMap::new() }
+    }
+
+    /// Takes in a poll, and returns the seqs of its tablets once they are known.
+    fn add(&mut self, poll: &Poll) -> Option<Vec<u64>> {
+        if let [(_, only)] = &poll[..] {
+            return Some(vec![only.visible_seq]);
+        }
+        let elapsed = self.began.elapsed().as_micros() as u64;
+        let has_gap = |(tablet, status): &(Tablet, StatusResponse)| {
+            status.commits.as_ref().is_some_and(|commits| commits.complete_us < elapsed)
+                || !(self.seen.is_empty() || self.seen.contains_key(&tablet.id))
+        };
+        if poll.iter().any(has_gap) {
+            *self = Self::new();
+            return None;
+        }
+        let polled = |(tablet, status): &(Tablet, StatusResponse)| {
+            let (first, previous) = self.seen.get(&tablet.id).copied().unzip();
+            let first = first.unwrap_or(status.visible_seq);
+            self.seen.insert(tablet.id, (first, status.visible_seq));
+            let commits = status.commits.iter().flat_map(|commits| &commits.list).filter(|commit| commit.age_us <= elapsed);
+            Polled { first, previous, commits: commits.copied().collect() }
+        };
+        lowest_seqs(&Vec::from_iter(poll.iter().map(polled)))
+    }
+}
+
+impl Cluster {
+    /// The newest versions of raw tables, taken together. A table that fails, or does not answer within `limit`, has an error.
+    pub async fn snapshots(&self, tables: &[Arc<Table>], limit: Option<Duration>) -> Snapshots {
+        self.snapshots_in(tables.iter().map(AsRef::as_ref).collect(), &[KeyRange::ALL], limit).boxed().await
+    }
+
+    /// The same for the tablets that meet `ranges`.
+    pub(crate) async fn snapshots_in(&self, mut tables: Vec<&Table>, ranges: &[KeyRange], limit: Option<Duration>) -> Snapshots {
+        let (began, mut search, mut found, mut polls) = (Instant::now(), Search::new(), Snapshots::new(), 0);
+        while polls < MIN_POLLS || began.elapsed() < RETRY_TIMEOUT {
+            let window = began.elapsed() * 2 + WINDOW_MARGIN;
+            let pause = if polls < UNPAUSED_POLLS { Duration::ZERO } else { began.elapsed() };
+            let request = StatusRequest {
+                commits_within_us: window.as_micros() as u64,
+                pause_commits_us: pause.as_micros() as u64,
+                ..StatusRequest::default()
+            };
+            let calls: Vec<_> = tables.iter().map(|table| self.poll_table(table, ranges, request, limit).boxed()).collect();
+            let answers: Vec<_> = stream::iter(calls).buffered(MAX_CONCURRENT_CALLS).collect().boxed().await;
+            let mut poll = Poll::new();
+            for (table, answer) in tables.iter().zip(answers) {
+                match answer {
+                    Ok(tablets) => poll.extend(tablets),
+                    Err(error) => drop(found.insert(table.id, Err(error))),
+                }
+            }
+            tables.retain(|table| !found.contains_key(&table.id));
+            if let Some(seqs) = search.add(&poll) {
+                found.extend(snapshots_of(&tables, poll, seqs));
+                return found;
+            }
+            polls += 1;
+        }
+        let error = Error::unavailable("found no snapshot between the commits of SQL transactions: retry");
+        found.extend(tables.iter().map(|table| (table.id, Err(error.clone()))));
+        found
+    }
+
+    async fn poll_table(&self, table: &Table, ranges: &[KeyRange], request: StatusRequest, limit: Option<Duration>) -> Result<Poll> {
+        let poll = status_of(self, table, ranges, request);
+        let Some(limit) = limit else { return poll.await };
+        tokio::time::timeout(limit, poll).await.map_err(|_| Error::unavailable(format!("a tablet of '{}' does not answer", table.name)))?
+    }
+}
+
+fn snapshots_of(tables: &[&Table], poll: Poll, seqs: Vec<u64>) -> Snapshots {
+    let mut parts: BTreeMap<_, _> = tables.iter().map(|table| (table.id, (Vec::new(), Duration::MAX))).collect();
+    for ((tablet, status), seq) in poll.into_iter().zip(seqs) {
+        let Some((entries, quiet)) = parts.get_mut(&tablet.table) else { continue };
+        entries.push((status.range.map_or(tablet.range, Into::into), Seq(seq)));
+        *quiet = status.commits.as_ref().map_or(Duration::MAX, RecentCommits::quiet).min(*quiet);
+    }
+    parts.into_iter().map(|(table, (entries, quiet))| (table, Ok(Snapshot { version: VersionMap::from_ranges(entries), quiet }))).collect()
+}

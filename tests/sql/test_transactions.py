@@ -1,0 +1,220 @@
+"""A commit applies all or nothing: across tablets, tables and gateways, and while processes die."""
+
+import itertools
+import os
+import random
+import subprocess
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import psycopg
+import pytest
+from harness import processes
+from harness.rest import wait_for
+from harness.server import environment
+from harness.transfers import Subscriber
+from psycopg import errors
+
+pytestmark = pytest.mark.skipif("STELE" not in os.environ, reason="needs the path of a stele binary in STELE")
+FAULT_SECONDS = int(os.environ.get("STELE_CUT_FAULT_SECONDS", "0"))
+TOTAL = "select (select sum(cents) from checking) + (select sum(cents) from savings) as cents"
+# More than the write buffer holds.
+LARGE = "select g, repeat('x', 20000) from generate_series(1, 2500) g"
+
+
+def connect(gateway, warnings=None):
+    connection = psycopg.connect(host="127.0.0.1", port=gateway.pg_port, user="stele", autocommit=True, prepare_threshold=None)
+    if warnings is not None:
+        connection.add_notice_handler(lambda notice: warnings.append(notice.message_primary))
+    return connection
+
+
+def value(sql, query):
+    return sql.execute(query).fetchone()[0]
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    binary, folder = os.environ["STELE"], tmp_path_factory.mktemp("transactions")
+    with processes.cluster(binary, folder, gateway_options=processes.FREE_PG_PORT, master_count=1) as started:
+        command = [binary, "gateway", "--masters", started.masters[0].address, *processes.FREE_PG_PORT]
+        with processes.Process(command, folder / "second.log") as started.second:
+            processes.wait_until_ready(started.second)
+            yield started
+
+
+@pytest.fixture
+def warnings():
+    return []
+
+
+@pytest.fixture
+def sql(cluster, warnings):
+    with connect(cluster.gateway, warnings) as connection:
+        connection.execute("drop table if exists t, u cascade")
+        connection.execute("create table t (id serial primary key, note text not null); insert into t (note) values ('a'), ('b')")
+        warnings.clear()
+        yield connection
+
+
+@pytest.fixture
+def other(cluster, sql):
+    with connect(cluster.gateway) as connection:
+        yield connection
+
+
+def notes(sql):
+    return value(sql, "select string_agg(id || left(note, 3), ' ' order by id) from t where id < 4")
+
+
+def test_a_query_string_is_one_transaction_and_only_needed_ddl_commits_it(sql, warnings):
+    with pytest.raises(errors.NotNullViolation):
+        sql.execute("update t set note = 'c' where id = 1; select * from t; update t set note = null where id = 2")
+    sql.execute("create materialized view rows as select count(*) as n from t")
+    idle = "refresh materialized view rows; analyze t; create table if not exists t (id int); drop table if exists u"
+    sql.execute(f"begin; delete from t where id = 1; {idle}; rollback")
+    assert notes(sql) == "1a 2b"
+    sql.execute("begin; delete from t where id = 1; refresh materialized view rows; commit")
+    assert value(sql, "select n from rows") == 1
+    sql.execute("begin; delete from t; alter table t add column extra int; commit")
+    assert ["are committed" in warning for warning in warnings[-2:]] == [False, True]
+
+
+def test_truncate_waits_for_the_commit(sql, other):
+    sql.execute("begin; update t set note = 'c' where id = 1; savepoint s; truncate t restart identity; insert into t (note) values ('d')")
+    sql.execute("update t set note = note || 'e'")
+    assert (notes(sql), notes(other)) == ("1de", "1a 2b")
+    sql.execute("rollback to s; commit")
+    assert notes(other) == "1c 2b"
+    sql.execute("truncate t restart identity; insert into t (note) values ('f')")
+    sql.execute("insert into t (note) values ('g')")
+    assert notes(other) == "1f 2g"
+
+
+def test_a_large_transaction_stages_its_rows(sql, other):
+    with pytest.raises(errors.UniqueViolation):
+        sql.execute(f"truncate t; insert into t {LARGE}; insert into t values (1, 'again')")
+    sql.execute(f"begin; truncate t; insert into t {LARGE}; insert into t values (1, 'y') on conflict (id) do update set note = 'y' || t.note")
+    assert notes(other) == "1a 2b"
+    sql.execute("commit")
+    assert (notes(other), value(other, "select count(*) from t")) == ("1yxx 2xxx 3xxx", 2500)
+    sql.execute("begin; delete from t; insert into t values (2, 'z'); commit")
+    assert notes(other) == "2z"
+
+
+def test_for_update_locks_its_rows(sql, other, warnings):
+    lock = "select note from t where id = {} for update"
+
+    def append(connection, first):
+        try:
+            connection.execute(f"update t set note = '{value(connection, lock.format(first))}+' where id = {first}")
+            connection.execute("commit")
+        except errors.DeadlockDetected:
+            connection.execute("rollback")
+
+    with ThreadPoolExecutor() as pool:
+        sql.execute(f"begin; {lock.format(1)}")
+        other.execute("begin")
+        waiting = pool.submit(append, other, 1)
+        time.sleep(1)
+        append(sql, 1)
+        waiting.result()
+        assert (notes(sql), warnings) == ("1a++ 2b", [])
+        sql.execute(f"begin; {lock.format(1)}")
+        other.execute(f"begin; {lock.format(2)}")
+        list(pool.map(append, [sql, other], [2, 1]))
+        assert value(sql, "select sum(length(note)) from t") == 5
+    sql.execute(f"begin; {lock.format(1)} skip locked")
+    other.execute("update t set note = 'c'")
+    with pytest.raises(errors.SerializationFailure):
+        sql.execute("commit")
+    sql.execute("begin isolation level serializable; delete from t; rollback")
+    assert "SKIP LOCKED" in warnings[0] and "READ COMMITTED" in warnings[1]
+
+
+def test_the_rows_of_a_dead_gateway_become_free(cluster, sql):
+    doomed = connect(cluster.second)
+    doomed.execute(f"begin; delete from t; insert into t {LARGE}")
+    cluster.second.kill()
+    doomed.close()
+    sql.execute("insert into t values (-1, 'c')")
+    sql.execute("update t set note = 'd' where id = 1")
+    assert notes(sql) == "-1c 1d 2b"
+    cluster.second.start()
+
+
+def reshape(cluster):
+    first, *others = (tablet["id"] for tablet in cluster.rest.tablets("public.checking"))
+    order = {"procedure": "merge", "lower": first, "upper": others[0]} if others else {"procedure": "split", "tablet": first}
+    assert cluster.rest.ended(cluster.rest.post("/v1/admin/procedures", order)["id"])["step"] == "done"
+
+
+@contextmanager
+def transfers(gateways):
+    """Runs writers and readers. Yields the acknowledged transfers and the totals that were read."""
+    stop, acknowledged, totals, numbers = threading.Event(), [], [], itertools.count()
+
+    def write(sql):
+        (first, second), number = random.sample(range(0, 5000, 250), 2), next(numbers)
+        statements = f"""update checking set cents = cents - 1 where id in ({first}, {second});
+                         update savings set cents = cents + 2 where id = {first}; insert into receipts values ({number})"""
+        sql.execute(random.choice([statements, f"begin; {statements}; commit"]))
+        acknowledged.append(number)
+
+    def read(sql):
+        totals.append(value(sql, TOTAL))
+        totals.append(value(sql, "select sum(cents) % 2 from checking"))
+        sql.execute("begin read only")
+        totals.append(value(sql, "select sum(cents) from checking") + 2 * value(sql, "select count(*) from receipts"))
+
+    def client(work, gateway):
+        while not stop.is_set():
+            try:
+                with connect(gateway) as sql:
+                    work(sql)
+            except psycopg.OperationalError:
+                time.sleep(0.05)
+
+    with ThreadPoolExecutor(6) as pool:
+        clients = [pool.submit(client, work, gateway) for work in (write, write, read) for gateway in gateways]
+        try:
+            yield acknowledged, totals
+        finally:
+            stop.set()
+        for finished in clients:
+            finished.result()
+
+
+def test_the_sum_holds_in_every_read_view_version_and_backup(cluster, sql, tmp_path):
+    def admin(*arguments):
+        subprocess.run([os.environ["STELE"], "admin", *arguments, "--url", f"http://{cluster.gateway.address}"], env=environment(), check=True)
+
+    def advance():
+        now, goal = time.time(), (len(acknowledged) + 10, len(totals) + 6)
+        wait_for("commits, reads and versions", lambda: len(acknowledged) > goal[0] and len(totals) > goal[1] and view.time() > now, 180)
+
+    for table in ("checking", "savings"):
+        sql.execute(f"create table {table} (id bigint primary key, cents bigint, filler text)")
+        sql.execute(f"insert into {table} select g, 0, md5(g::text) from generate_series(0, 5000) g")
+    sql.execute(f"create table receipts (id bigint primary key); create materialized view total as {TOTAL}")
+    gateways, end = [cluster.gateway, cluster.second], time.monotonic() + FAULT_SECONDS
+    with Subscriber([gateway.rest for gateway in gateways], "public.total") as view, transfers(gateways) as (acknowledged, totals):
+        reshape(cluster)
+        advance()
+        admin("backup", "create", tmp_path.as_uri())
+        while time.monotonic() < end:
+            victim = random.choice([*gateways, *cluster.servers, *cluster.servers, *cluster.masters])
+            random.choice([victim.kill, victim.kill, victim.stop])()
+            victim.start()
+            cluster.recover()
+            advance()
+            reshape(cluster)
+    assert set(totals) == {int(row["cents"]) for _, _, rows in view.marks for row in rows} == {0}
+    for table in ("checking", "savings"):
+        admin("restore", tmp_path.as_uri(), f"restored.{table}", "--table", f"public.{table}")
+    with connect(cluster.gateway) as last:
+        assert value(last, TOTAL.replace("from ", "from restored.")) == 0 < value(last, "select sum(cents) from restored.savings")
+        assert set(acknowledged) <= {number for (number,) in last.execute("select id from receipts")}
+    print(f"{len(acknowledged)} commits, {len(totals)} reads, {len(view.marks)} versions")
