@@ -15,9 +15,9 @@ pub fn is_ddl(sql: &str) -> bool {
     Cursor::new(sql).sees(&["create", "alter", "drop", "comment", "refresh", "truncate"]) || is_analyze(sql) || is_select_into(sql)
 }
 
-/// Whether a statement is `ANALYZE`, which runs as DDL but changes nothing.
+/// Whether a statement is `ANALYZE` or `VACUUM`, which runs as DDL but changes nothing.
 pub fn is_analyze(sql: &str) -> bool {
-    Cursor::new(sql).sees(&["analyze", "analyse"])
+    Cursor::new(sql).sees(&["analyze", "analyse", "vacuum"])
 }
 
 fn is_select_into(sql: &str) -> bool {

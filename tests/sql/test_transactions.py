@@ -104,6 +104,24 @@ def test_a_large_transaction_stages_its_rows(sql, other):
     assert notes(other) == "2z"
 
 
+def test_a_change_by_key_equals_the_same_change_by_a_query(sql):
+    def outcome(statement):
+        try:
+            with sql.transaction(force_rollback=True):
+                counts = [sql.execute(statement).rowcount for _ in range(2)]
+                looked_up = [row for key in (1, 2, 3) for row in sql.execute(f"select id, note from u where id = {key}")]
+                assert looked_up == sql.execute("select id, note from u order by id").fetchall()
+                return counts, sql.execute("select * from u order by id").fetchall()
+        except psycopg.Error as error:
+            return error.sqlstate
+
+    sql.execute(f"create table u (id bigint primary key, n bigint, note text); insert into u values (1, 5, 'a'), (2, null, null), (3, {2**63 - 1}, 'c')")
+    changes = ["n = n + 2", "n = u.n - -3, note = 'x'", "n = n - 1 - 1", "n = n + 0.6", "n = t.n + 1", "note = null", "id = 9"]
+    for start in ["delete from u", *(f"update u set {change}" for change in changes)]:
+        for condition in ["id = 1", "u.id = 2", "id = 3", "id = 4", "t.id = 1"]:
+            assert outcome(f"{start} where {condition}") == outcome(f"{start} where {condition} and 1 < 2"), (start, condition)
+
+
 def test_for_update_locks_its_rows(sql, other, warnings):
     lock = "select note from t where id = {} for update"
 

@@ -1,6 +1,6 @@
 //! SQL DML: `INSERT`, `UPDATE`, `DELETE` and `MERGE` go in, and queries and row writes come out.
 //!
-//! This crate runs in the gateway, so it evaluates no expression. A query finds the rows and their new values at one version. The commit
+//! This crate runs in the gateway, so it has no expression engine. A query finds the rows and their new values at one version. The commit
 //! writes all of them, on the condition that they are unchanged. `docs/design/dml.md` has the design.
 //!
 //! - [`syntax`] parses statements, and [`values`] converts their values.

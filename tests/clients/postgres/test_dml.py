@@ -139,17 +139,13 @@ def test_attributes_families_and_odd_keys(stele: Stele, db: Connection) -> None:
         assert db.execute(f"delete from {table} returning {column}").fetchall() == [({"c": "3"},)]
 
 
-def test_a_statement_that_fails_midway_says_how_many_rows_it_changed(stele: Stele, db: Connection) -> None:
+def test_a_statement_that_fails_midway_changes_no_row(stele: Stele, db: Connection) -> None:
     t = create(stele)
     db.execute(f"insert into {t} (id) select generate_series(1, 400)")
     change = f"set name = '{'x' * 100_000}', price = case when id = 400 then 1e12 end"
     twice = f"merge into {t} using (select id k from {t} union all select 399) s on id = k when matched then update {change}"
-    assert [failure(db, twice), failure(db, f"update {t} {change} returning id")] == ["21000", "54000"]
+    assert [failure(db, twice), failure(db, f"update {t} {change}")] == ["21000", "22003"]
     assert db.execute(f"select count(name) from {t}").fetchone() == (0,)
-    with pytest.raises(psycopg.errors.NumericValueOutOfRange) as raised:
-        db.execute(f"update {t} {change}")
-    [(changed,)] = db.execute(f"select count(name) from {t}").fetchall()
-    assert raised.value.diag.message_detail == f"{changed} rows were changed before the error, and they stay."
 
 
 @pytest.mark.parametrize(("name", "ending"), [("a", ["rollback"]), ("b", ["rollback to a"]), ("c", ["select 1 / 0", "commit"])])
@@ -169,7 +165,6 @@ def test_a_block_reads_its_writes_through_a_view(db: Connection) -> None:
     assert db.execute("select n from own_count").fetchone() == (2,)
     db.execute("rollback")
     assert db.execute("select n from own_count").fetchone() == (0,)
-    assert failure(db, "set stele.atomicity = 'transaction'; begin; insert into own_rows values (1), (2)") == "0A000"
 
 
 def test_a_prepared_statement_with_new_columns_fails_before_it_writes(db: Connection) -> None:

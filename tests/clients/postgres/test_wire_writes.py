@@ -66,41 +66,34 @@ def test_a_bad_line_fails_the_whole_copy(stele: Stele, db: Connection, bad: str,
 
 
 @pytest.mark.long
-def test_a_copy_beyond_the_buffer_reports_the_rows_that_stay(stele: Stele, db: Connection) -> None:
+def test_a_copy_beyond_the_buffer_that_fails_keeps_no_row(stele: Stele, db: Connection) -> None:
     table = create(stele)
-    with pytest.raises(psycopg.DataError) as raised, db.cursor().copy(f"copy {table} (id, name) from stdin") as copy:
+    with pytest.raises(psycopg.DataError), db.cursor().copy(f"copy {table} (id, name) from stdin") as copy:
         for key in [*range(4000), "bad"]:
             copy.write_row([key, "x" * 10_000])
-    assert f"Up to {len(ids(stele, table))} rows were written" in str(raised.value)
+    assert ids(stele, table) == []
 
 
-def test_a_transaction_of_several_rows_is_refused_and_keeps_none(stele: Stele) -> None:
+def test_a_transaction_of_several_rows_keeps_all_or_none(stele: Stele) -> None:
     table = create(stele)
     with connect(stele.pg, autocommit=False) as db:
-        for second in (f"insert into {table} values (2)", f"delete from {table} where id = 2"):
-            db.execute(f"insert into {table} values (1)")
-            assert failure(db, second) == "0A000"
-            assert db.info.transaction_status == psycopg.pq.TransactionStatus.INERROR
-            db.commit()
-        assert ids(stele, table) == []
         for end, kept in [(db.rollback, []), (db.commit, [1, 2])]:
-            db.execute("set local stele.atomicity = 'row'")
             db.cursor().executemany(f"insert into {table} values (%s)", [[1], [2]])
             assert ids(stele, table) == []
             end()
             assert ids(stele, table) == kept
 
 
-def test_a_rollback_that_comes_too_late_is_an_error(stele: Stele, db: Connection) -> None:
+def test_a_query_commits_no_row_of_its_query_string(stele: Stele, db: Connection) -> None:
     table = create(stele)
-    with pytest.raises(psycopg.NotSupportedError, match="cannot be rolled back"):
-        db.execute(f"insert into {table} values (1); select * from {table}; rollback")
+    db.execute(f"insert into {table} values (1); select * from {table}; rollback")
+    assert ids(stele, table) == []
 
 
 def test_other_writes_are_refused(stele: Stele, db: Connection) -> None:
     t = create(stele, key=[{"id": "int64"}, {"part": "string"}])
     db.execute(f"insert into {t} values (1, 'a'), (2, 'b')")
-    for query in [f"copy {t} to 'file'", f"grant select on {t} to ann", "vacuum"]:
+    for query in [f"copy {t} to 'file'", f"grant select on {t} to ann", "vacuum full"]:
         assert failure(db, query) == "0A000", query
     assert failure(db, "insert into system.runs values (1)") == "42809"
     assert db.execute(f"delete from {t} where (part, id) in ((%s, %s), ('a', 2))", ["a", 1]).rowcount == 1

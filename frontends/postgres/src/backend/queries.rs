@@ -6,6 +6,7 @@ use crate::settings::Values;
 use crate::syntax::TableName;
 use cluster_client::{CutLevel, CutOptions, ReadLevel, read_warning};
 use common::ids::TableId;
+use common::key::KeyRange;
 use common::schema::{Table, TableKind};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::ScalarValue;
@@ -16,6 +17,7 @@ use query::client::{Argument, Description, Input, PgType, Pins, PostgresOptions,
 use query::lookup::PreparedLookup;
 use sql_dialect::client::SessionZone;
 use sql_dml::Inputs;
+use sql_dml::Transaction;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -144,10 +146,16 @@ impl Backend {
         &self,
         lookup: &PreparedLookup,
         keys: &[ScalarValue],
+        writes: &Transaction,
         level: Option<ReadLevel>,
     ) -> Result<Option<RecordBatch>> {
         let (app, cluster) = (self.frontend.app(), self.cluster_at(level));
-        let read = async { app.lookups.run_prepared(&cluster, &self.frontend.caller(), lookup, keys, authorized::report).await };
+        let own = |range: &KeyRange, stored| writes.looked_up(lookup.table(), range, stored);
+        let read = async {
+            app.lookups
+                .run_prepared(&cluster, &self.frontend.caller(), lookup, keys, writes.has_writes().then_some(&own), authorized::report)
+                .await
+        };
         Ok(self.client.guard(Action::Query, std::pin::pin!(read)).await?.0)
     }
 

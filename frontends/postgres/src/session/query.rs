@@ -31,13 +31,15 @@ impl Session<'_> {
             return Ok(rows);
         }
         match (&statement.engine, statement.columns.get()) {
-            (Engine::Lookup(slot), Some(columns)) if !self.is_repeatable() && !self.transaction.writes.has_writes() => {
+            (Engine::Lookup(slot), Some(columns)) if !self.is_repeatable() => {
                 if let Some(lookup) = self.current_lookup(statement, slot)? {
                     let values = arguments.typed.iter().zip(lookup.prepared.parameter_types());
                     let keys: Vec<_> = values.map(|((_, datum), ty)| datum.key(*ty, lookup.settings.zone)).collect();
                     let table = lookup.prepared.table();
                     let warning = self.backend.await_cut(table, self.settings.current.cut).await?;
-                    if let Some(batch) = Box::pin(self.backend.look_up(&lookup.prepared, &keys, self.read_level(sql))).await? {
+                    if let Some(batch) =
+                        Box::pin(self.backend.look_up(&lookup.prepared, &keys, &self.transaction.writes, self.read_level(sql))).await?
+                    {
                         warning.iter().try_for_each(|warning| self.wire.warn(Reason::Warning, warning))?;
                         self.read_versions
                             .extend(self.backend.frontend.cluster().catalog().published(table.id).map(|state| (table.id, state.version)));

@@ -114,9 +114,7 @@ pub(crate) fn parse(sql: &str) -> Result<Command> {
 fn refusal(verb: &str) -> Option<Error> {
     let advice = match verb {
         "grant" | "revoke" => "define access in the project's access files",
-        "call" | "checkpoint" | "cluster" | "do" | "listen" | "load" | "notify" | "reindex" | "vacuum" => {
-            "Stele runs queries, DML, DDL and COPY"
-        }
+        "call" | "checkpoint" | "cluster" | "do" | "listen" | "load" | "notify" | "reindex" => "Stele runs queries, DML, DDL and COPY",
         _ => return None,
     };
     Some(Reason::FeatureNotSupported.error(format!("{} is not supported: {advice}", verb.to_ascii_uppercase())))

@@ -108,6 +108,6 @@ fn run<'a>(session: &'a mut Session<'_>, ddl: Ddl) -> BoxFuture<'a, Result<()>> 
         }
         Ddl::Truncate { names, restart_identity } => tables::truncate(session, names, restart_identity).boxed(),
         Ddl::Refresh(name) => views::refresh(session, name).boxed(),
-        Ddl::Analyze(names) => std::future::ready(tables::analyze(&session.scope(), &names)).boxed(),
+        Ddl::Analyze(names) | Ddl::Vacuum(names) => std::future::ready(tables::analyze(&session.scope(), &names)).boxed(),
     }
 }

@@ -72,6 +72,7 @@ pub(super) fn alter_table(spec: &mut TableSpec, actions: &[Action]) -> Result<Ve
         };
         for (key, text) in entries {
             match key {
+                "fillfactor" => notices.push("fillfactor has no effect, because rows are not updated in place".to_owned()),
                 RETENTION_KEY => retention = Some(text),
                 _ => set(spec, key, text.map(|text| value(key, text)).transpose()?)?,
             }

@@ -25,7 +25,7 @@ pub async fn pending_rows(sql: &str, named: &[Arc<Table>]) -> Result<PendingRows
     let text = sql.to_owned();
     let commits = match offload(text.len(), move || parse(&text)).await? {
         Ddl::Refresh(_) => return Ok(PendingRows::RefreshLater),
-        Ddl::Analyze(_) | Ddl::CreateSchema { .. } | Ddl::CreateTable { .. } | Ddl::CreateIndex { .. } => false,
+        Ddl::Analyze(_) | Ddl::Vacuum(_) | Ddl::CreateSchema { .. } | Ddl::CreateTable { .. } | Ddl::CreateIndex { .. } => false,
         Ddl::Comment { .. } | Ddl::ChangeOwner { .. } => false,
         Ddl::Truncate { .. } => named.iter().any(|table| table.is_metrics()),
         // A materialized view also depends on the inputs of those that it names.

@@ -25,7 +25,8 @@ pub fn parse(sql: &str) -> Result<Ddl> {
         "comment" => comment(c)?,
         "truncate" => truncate(c)?,
         "refresh" => refresh(c)?,
-        "analyze" | "analyse" => analyze(c)?,
+        "analyze" | "analyse" => Ddl::Analyze(analyzed_tables(c)?),
+        "vacuum" => vacuum(c)?,
         "select" | "with" => select_into(c)?,
         _ => return Err(c.unexpected("CREATE, ALTER, DROP, COMMENT, TRUNCATE, REFRESH or ANALYZE before it")),
     };
@@ -207,7 +208,13 @@ fn refresh(c: &mut Cursor<'_>) -> Result<Ddl> {
     Ok(Ddl::Refresh(name))
 }
 
-fn analyze(c: &mut Cursor<'_>) -> Result<Ddl> {
+fn vacuum(c: &mut Cursor<'_>) -> Result<Ddl> {
+    c.refuse(&["FULL"], "run `stele admin compact`")?;
+    while c.eat_any(&["FREEZE", "VERBOSE", "ANALYZE"]) {}
+    analyzed_tables(c).map(Ddl::Vacuum)
+}
+
+fn analyzed_tables(c: &mut Cursor<'_>) -> Result<Vec<(Name, Vec<String>)>> {
     if !c.eat("VERBOSE") && c.is("(") {
         c.list(|c| match c.eat_any(&["VERBOSE", "SKIP_LOCKED"]) {
             true => Ok(c.eat_any(&["TRUE", "FALSE", "ON", "OFF", "1", "0"])),
@@ -215,7 +222,7 @@ fn analyze(c: &mut Cursor<'_>) -> Result<Ddl> {
         })?;
     }
     if c.peek().is_none() {
-        return Ok(Ddl::Analyze(Vec::new()));
+        return Ok(Vec::new());
     }
-    c.separated(",", |c| Ok((c.name()?, if c.is("(") { c.list(Cursor::identifier)? } else { Vec::new() }))).map(Ddl::Analyze)
+    c.separated(",", |c| Ok((c.name()?, if c.is("(") { c.list(Cursor::identifier)? } else { Vec::new() })))
 }

@@ -80,6 +80,8 @@ pub enum Ddl {
     Refresh(Name),
     /// Each table, with its listed columns.
     Analyze(Vec<(Name, Vec<String>)>),
+    /// `VACUUM`, with the same tables and columns.
+    Vacuum(Vec<(Name, Vec<String>)>),
 }
 
 /// A view, a materialized view, or the table of `CREATE TABLE AS`.
@@ -194,6 +196,7 @@ impl Ddl {
             Self::Truncate { .. } => ("TRUNCATE", Some(ObjectKind::Table)),
             Self::Refresh(_) => ("REFRESH", Some(ObjectKind::MaterializedView)),
             Self::Analyze(_) => ("ANALYZE", None),
+            Self::Vacuum(_) => ("VACUUM", None),
         }
     }
 
@@ -220,7 +223,7 @@ impl Ddl {
             | Self::ChangeOwner { name, .. }
             | Self::Comment { name, .. }
             | Self::Refresh(name) => name.to_string(),
-            Self::Analyze(tables) => tables.iter().map(|(name, _)| name.to_string()).collect::<Vec<_>>().join(", "),
+            Self::Analyze(tables) | Self::Vacuum(tables) => tables.iter().map(|(name, _)| name.to_string()).collect::<Vec<_>>().join(", "),
             Self::Drop { names, .. } | Self::Truncate { names, .. } => names.iter().map(Name::to_string).collect::<Vec<_>>().join(", "),
         }
     }

@@ -35,7 +35,7 @@ pub(super) struct Arm<'a> {
     /// The position of each expression among the values, and among the columns of the query.
     expressions: Vec<(usize, usize)>,
     /// The values that are constants, once they are evaluated.
-    constants: Vec<Option<Datum>>,
+    pub constants: Vec<Option<Datum>>,
 }
 
 impl<'a> Branch<'a> {

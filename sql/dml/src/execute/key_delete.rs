@@ -26,7 +26,7 @@ pub(super) struct KeyDelete<'d> {
 }
 
 impl<'d> KeyDelete<'d> {
-    fn of(table: &Arc<Table>, alternatives: &'d [Vec<Equality>]) -> Option<Self> {
+    pub(super) fn of(table: &Arc<Table>, alternatives: &'d [Vec<Equality>]) -> Option<Self> {
         let names = Some(Target::key_of(table)).filter(|names| !names.is_empty())?;
         let ordered = |parts: &'d Vec<Equality>| -> Option<Vec<_>> {
             names.iter().map(|name| parts.iter().find(|part| part.column == *name).filter(|_| parts.len() == names.len())).collect()

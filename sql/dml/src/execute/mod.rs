@@ -5,7 +5,7 @@
 //! - `insert` runs `INSERT` and `COPY`. `modify` runs `UPDATE`, `DELETE` and `MERGE`, except for those of `key_delete`.
 //! - `branch` writes the queries that select rows and values, with the names of `relation`.
 //! - `operands` evaluates the values that depend on no row, and `returning` the result.
-//! - `row_locks` runs `SELECT … FOR UPDATE`.
+//! - `row_locks` runs `SELECT … FOR UPDATE`, and `single_row` the changes of one row that need no query.
 
 mod branch;
 mod describe;
@@ -16,6 +16,7 @@ mod operands;
 mod relation;
 mod returning;
 mod row_locks;
+mod single_row;
 mod state;
 mod statement;
 

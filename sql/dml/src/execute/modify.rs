@@ -49,11 +49,16 @@ impl Executor<'_> {
         self.check_conditional(relation.table, None).await?;
         let mut branches = Branch::all(relation, modify)?;
         self.lock_writes(relation.table);
-        let keys = self.named_keys(relation, modify).await;
-        self.show_writes(&relation.dml.sql, keys.as_ref()).await?;
         for branch in &mut branches {
             self.bind(branch).await?;
         }
+        if let [only] = &branches[..]
+            && self.modify_single_row(only).await?
+        {
+            return Ok(());
+        }
+        let keys = self.named_keys(relation, modify).await;
+        self.show_writes(&relation.dml.sql, keys.as_ref()).await?;
         let inserts = self.pass(&branches, Pass { target: relation.stored(Vec::new())?, returning, retried: None, inserts: 0 }).await?;
         while let Some(keys) = self.next_attempt(relation.table).await? {
             self.retry(&branches, keys, inserts, returning).await?;

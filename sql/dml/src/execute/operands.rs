@@ -11,6 +11,8 @@ use query::client::PgType;
 
 /// The expressions that one query evaluates. Planning time grows faster than their number.
 const EXPRESSIONS_PER_QUERY: usize = 200;
+/// The start of the transaction, which needs no query.
+const NOW: [&str; 2] = ["now()", "current_timestamp"];
 
 fn select_of(with: &str, expressions: &[String]) -> String {
     format!("{with}select {}", expressions.iter().enumerate().map(|(at, text)| format!("({text}) as v{at}")).collect::<Vec<_>>().join(", "))
@@ -32,6 +34,9 @@ impl Executor<'_> {
                 (Term::Literal(text), Some(ty)) => Ok(Datum::parse(ty, text, self.context.zone)?),
                 (Term::Parameter(at), None) => Ok(self.argument(*at)?.1.clone()),
                 (Term::Parameter(at), Some(ty)) => cast(self.argument(*at)?, ty).ok_or_else(|| format!("${}::{ty}", at + 1)),
+                (Term::Expression(text), _) if NOW.iter().any(|now| now.eq_ignore_ascii_case(text)) => {
+                    Ok(Datum::Instant(self.context.now.0))
+                }
                 (Term::Expression(text), _) => Err(text.to_string()),
             };
             count_bytes(&mut bytes, value.as_ref().map_or_else(String::len, Datum::bytes))?;

@@ -8,7 +8,7 @@ use common::row::{Cell, ColumnRange, Columns, Mutation, Row, RowMutation};
 use common::schema::{StoredQualifier, Table};
 use common::time::Micros;
 
-pub(super) fn position(cells: &[Cell], family: FamilyId, qualifier: &Bytes) -> Result<usize, usize> {
+pub(crate) fn position(cells: &[Cell], family: FamilyId, qualifier: &Bytes) -> Result<usize, usize> {
     cells.binary_search_by(|cell| (cell.family, &cell.qualifier).cmp(&(family, qualifier)))
 }
 

@@ -7,7 +7,7 @@ mod image;
 mod target;
 
 pub(crate) use batch::{batch_of, keys_of, overlay_of};
-pub(crate) use image::applied;
 pub use image::unchanged;
+pub(crate) use image::{applied, position};
 pub use target::Target;
 pub(crate) use target::{Values, is_relational};

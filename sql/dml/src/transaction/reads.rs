@@ -73,6 +73,19 @@ impl Transaction {
         self.sent.tables.contains_key(&table.id) && !self.pending.is_emptied(table.id)
     }
 
+    /// The `stored` rows of a key lookup, with the transaction's writes. `None` if that takes a query with an overlay.
+    pub fn looked_up(&self, table: &Table, range: &KeyRange, stored: Vec<Row>) -> Option<Vec<Row>> {
+        let key = &range.start;
+        match self.pending.last(table.id, key) {
+            _ if !self.written_tables().contains_key(&table.id) => Some(stored),
+            _ if *range != KeyRange::single(key) || self.has_staged(table) || self.pending.is_emptied(table.id) || table.is_metrics() => {
+                None
+            }
+            None => Some(stored),
+            Some(_) => Some(Vec::from_iter(self.pending.image(table.id, key, self.pending.base(table.id, key)?.row().cloned()))),
+        }
+    }
+
     /// The written tables that a statement may read: those whose name it has, or all if it has that of a view.
     pub fn tables_in(&self, host: &dyn Host, sql: &str) -> Vec<Arc<Table>> {
         if !self.has_writes() || sql.is_empty() {

@@ -28,7 +28,9 @@ use cluster_client::Cluster;
 pub use columns::columns_of_rows;
 use common::Result;
 use common::ids::Seq;
+use common::key::KeyRange;
 use common::metrics::{Counter, counter};
+use common::row::Row;
 use common::schema::{Table, TableKind};
 use common::version::VersionMap;
 use datafusion::arrow::array::RecordBatch;
@@ -56,6 +58,9 @@ const MAX_PLANS: usize = 512;
 const MAX_CONCURRENT_LOOKUPS: usize = 256;
 
 static ANSWERED: LazyLock<Counter> = LazyLock::new(|| counter("stele_query_lookups", "SQL key lookups answered without a query worker"));
+
+/// Applies a transaction's writes to the stored rows of a key range. `None` declines the lookup.
+pub type OwnWrites<'a> = &'a (dyn Fn(&KeyRange, Vec<Row>) -> Option<Vec<Row>> + Sync);
 
 /// Answers key lookups in this process. Time and memory of a lookup are bounded, so it needs no query worker.
 #[derive(Debug)]
@@ -97,7 +102,7 @@ impl KeyLookups {
         if version.is_none() && ResultForms::needs_v1_plan(sql, plan.output.schema()) {
             return Ok(None);
         }
-        let batch = self.read(cluster, caller, &plan, &table, Values { literals: &lexed.literals, params }, admit).await?;
+        let batch = self.read(cluster, caller, (&plan, &table), Values { literals: &lexed.literals, params }, None, admit).await?;
         Ok(batch.map(|batch| (batch, version.map_or(ResultForms::V2, ResultForms::from), table)))
     }
 
@@ -120,11 +125,12 @@ impl KeyLookups {
         caller: &Caller,
         lookup: &PreparedLookup,
         params: &[ScalarValue],
+        own: Option<OwnWrites<'_>>,
         admit: fn(&ReadLog) -> Result<()>,
     ) -> Result<Option<RecordBatch>> {
         let catalog = caller.catalog().unwrap_or_else(|| cluster.catalog());
         let Some(table) = catalog.table_by_id(lookup.table().id).filter(|table| lookup.plan.is_bound_to(table)) else { return Ok(None) };
-        let batch = self.read(cluster, caller, &lookup.plan, table, Values { literals: &lookup.literals, params }, admit).await?;
+        let batch = self.read(cluster, caller, (&lookup.plan, table), Values { literals: &lookup.literals, params }, own, admit).await?;
         Ok(batch.inspect(|_| crate::metrics::count_success()))
     }
 
@@ -132,9 +138,9 @@ impl KeyLookups {
         &self,
         cluster: &Cluster,
         caller: &Caller,
-        plan: &Plan,
-        table: &Arc<Table>,
+        (plan, table): (&Plan, &Arc<Table>),
         values: Values<'_>,
+        own: Option<OwnWrites<'_>>,
         admit: fn(&ReadLog) -> Result<()>,
     ) -> Result<Option<RecordBatch>> {
         // Cached plans hold no rights. Only the scan operator enforces a policy.
@@ -155,12 +161,14 @@ impl KeyLookups {
             return Ok(None);
         }
         let Ok(_slot) = self.slots.try_acquire() else { return Ok(None) };
+        let own = own.and_then(|own| Some((own, spec.ranges.first()?.clone())));
         let Some(found) = cluster.read_small(table, spec, MAX_RESULT_BYTES).await? else { return Ok(None) };
         // A scan of a derived table that was never published does not ask its tablets.
         if table.kind == TableKind::Derived && found.version.as_ref().and_then(VersionMap::single) == Some(Seq::ZERO) {
             return Ok(None);
         }
-        let Some(batch) = plan.result(table, &found.rows, limit) else { return Ok(None) };
+        let rows = if let Some((own, range)) = own { own(&range, found.rows) } else { Some(found.rows) };
+        let Some(batch) = rows.and_then(|rows| plan.result(table, &rows, limit)) else { return Ok(None) };
 
         ANSWERED.inc();
         Ok(Some(batch))

@@ -56,7 +56,7 @@ def upsert(world: World, table: str, endpoint: str, form: str, rows: list[list[i
 def block(world: World, table: str, region: str, end: str) -> None:
     require(table in world.model.tables)
     session, changed = postgres_session(world), [row | {"region": region} for row in world.model.rows(table)]
-    for statement in ["begin", "set local stele.atomicity = 'row'", f"update {table} set region = '{region}'"]:
+    for statement in ["begin", f"update {table} set region = '{region}'"]:
         session.execute(statement)
     columns = ", ".join(world.model.tables[table].columns)
     expect_rows(f"{table} in its transaction", query_postgres(world, "admin", f"select {columns} from {table}"), changed)
