@@ -82,6 +82,20 @@ def test_a_query_string_is_one_transaction_and_only_needed_ddl_commits_it(sql, w
     assert ["are committed" in warning for warning in warnings[-2:]] == [False, True]
 
 
+def test_a_write_cannot_name_another_database(sql):
+    for statement in ("delete from", "truncate", "drop table"):
+        with pytest.raises(errors.FeatureNotSupported, match="staging"):
+            sql.execute(f"{statement} staging.public.t")
+    sql.execute("delete from stele.public.t where id = 1")
+    assert notes(sql) == "2b"
+
+
+def test_the_catalogs_do_not_show_what_an_undo_keeps(cluster, sql):
+    sql.execute("create view gone as select 1 as n; create or replace view gone as select 2 as n; drop view gone")
+    assert value(sql, "select count(*) from pg_namespace where nspname like '%undo%'") == 0
+    assert cluster.rest.sql("select count(*) from information_schema.tables where table_name = 'gone'") == [[0]]
+
+
 def test_truncate_waits_for_the_commit(sql, other):
     sql.execute("begin; update t set note = 'c' where id = 1; savepoint s; truncate t restart identity; insert into t (note) values ('d')")
     sql.execute("update t set note = note || 'e'")

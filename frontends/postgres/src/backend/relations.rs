@@ -7,6 +7,7 @@ use derived::Artifact;
 use parking_lot::Mutex;
 use pg_catalog::{Identity, Index, Relation, Schema, Snapshot};
 use protocol::catalog::Catalog;
+use protocol::environment;
 use query::authorization::Caller;
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -36,7 +37,8 @@ impl CatalogCache {
             return snapshot.clone();
         }
         let identity = Identity { user: key.user.clone(), database: key.database.clone(), is_superuser: caller.is_admin() };
-        let relations: Vec<_> = catalog.tables.by_name().filter_map(|table| relation(catalog, caller, table)).collect();
+        let listed = catalog.tables.by_name().filter(|table| !environment::of(&table.name).starts_with(environment::UNDO));
+        let relations: Vec<_> = listed.filter_map(|table| relation(catalog, caller, table)).collect();
         let snapshot = Arc::new(Snapshot::new(identity, schemas(catalog, caller, &relations), relations));
         entries.retain(|(known, _)| known.version >= key.version);
         entries.insert(0, (key, snapshot.clone()));

@@ -127,8 +127,10 @@ impl Session<'_> {
         if !self.transaction.writes.has_writes() {
             return Ok(PendingRows::Keep);
         }
-        let named = self.transaction.writes.tables_in(&self.backend.host(&self.settings.current, None)?, sql);
-        let pending = pending_rows(sql, &named).await?;
+        let pending = {
+            let host = self.backend.host(&self.settings.current, None)?;
+            pending_rows(sql, (host.settings)().database, &self.transaction.writes.tables_in(&host, sql)).await?
+        };
         match pending {
             PendingRows::Keep => self.complete_refreshes().await?,
             PendingRows::Commit => self.commit_writes(Some("this DDL statement applies at once, and needs them")).await?,

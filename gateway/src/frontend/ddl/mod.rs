@@ -37,7 +37,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use protocol::catalog::Author;
 use session::Session;
-use sql_dialect::ddl::{Ddl, ObjectKind, parse};
+use sql_dialect::ddl::{Ddl, ObjectKind, parse_in};
 use sql_dml::metrics::StatementMeter;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -54,7 +54,8 @@ const MAX_OBJECT_BYTES: usize = 256;
 /// Those of the statement, with PostgreSQL's reason where it has one.
 pub async fn execute(app: &Arc<App>, statement: &Statement<'_>, peer: Option<IpAddr>) -> Result<DdlOutcome> {
     let text = statement.sql.to_owned();
-    let ddl = offload(text.len(), move || parse(&text)).await?;
+    let database = statement.options.postgres.as_ref().map(|session| session.database.clone()).unwrap_or_default();
+    let ddl = offload(text.len(), move || parse_in(&text, &database)).await?;
     let meter = StatementMeter::start(ddl.verb());
     let (tag, objects) = (ddl.tag(), truncate_middle(&ddl.objects(), MAX_OBJECT_BYTES));
     let who = gate::principal().map_or_else(|| statement.user.to_owned(), |principal| principal.name.clone());

@@ -3,7 +3,7 @@
 use crate::admission::offload;
 use common::Result;
 use common::schema::Table;
-use sql_dialect::ddl::{Ddl, ObjectKind, parse};
+use sql_dialect::ddl::{Ddl, ObjectKind, parse_in};
 use std::sync::Arc;
 
 /// The treatment of uncommitted rows.
@@ -21,9 +21,9 @@ pub enum PendingRows {
 ///
 /// # Errors
 /// Those of the syntax.
-pub async fn pending_rows(sql: &str, named: &[Arc<Table>]) -> Result<PendingRows> {
+pub async fn pending_rows(sql: &str, database: String, named: &[Arc<Table>]) -> Result<PendingRows> {
     let text = sql.to_owned();
-    let commits = match offload(text.len(), move || parse(&text)).await? {
+    let commits = match offload(text.len(), move || parse_in(&text, &database)).await? {
         Ddl::Refresh(_) => return Ok(PendingRows::RefreshLater),
         Ddl::Analyze(_) | Ddl::Vacuum(_) | Ddl::CreateSchema { .. } | Ddl::CreateTable { .. } | Ddl::CreateIndex { .. } => false,
         Ddl::Comment { .. } | Ddl::ChangeOwner { .. } => false,

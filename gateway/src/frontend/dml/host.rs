@@ -18,6 +18,7 @@ use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
 use query::authorization::Caller;
 use query::client::{Argument, Description, Input, PgType, Pins, PostgresOptions, StatementOptions};
+use sql_dialect::ddl::check_database;
 use sql_dml::syntax::TableName;
 use sql_dml::{Batches, Host, Inputs, Progress, Query, Writes};
 use std::sync::Arc;
@@ -76,6 +77,9 @@ impl Host for SessionHost<'_> {
 
     fn writable<'a>(&'a self, table: &'a TableName) -> BoxFuture<'a, Result<Arc<Table>>> {
         Box::pin(async move {
+            if table.database.is_some() {
+                check_database(table.database.as_deref(), &(self.settings)().database)?;
+            }
             let caller = self.caller();
             let name = match &table.dataset {
                 Some(dataset) => format!("{dataset}.{}", table.name),

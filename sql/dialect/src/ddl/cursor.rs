@@ -13,14 +13,30 @@ pub(super) struct Cursor<'a> {
     /// Without white space, comments and final semicolons. Each has its byte range.
     tokens: Vec<(Token, Range<usize>)>,
     pub at: usize,
+    /// The database of the connection.
+    database: &'a str,
 }
 
 pub(super) fn unsupported(what: &str, remedy: &str) -> Error {
     Reason::FeatureNotSupported.error(format!("{what} is not supported: {remedy}"))
 }
 
+/// The name that the cluster's one database has in every connection.
+pub(super) const DATABASE: &str = "stele";
+
+/// Checks the first of the three parts of a name, as a query does.
+///
+/// # Errors
+/// `FeatureNotSupported` for any database but that of the connection.
+pub fn check_database(written: Option<&str>, connected: &str) -> Result<()> {
+    match written.filter(|name| ![connected, DATABASE].contains(name)) {
+        Some(other) => Err(unsupported(&format!("a reference to the other database \"{other}\""), "connect to it, or write schema.table")),
+        None => Ok(()),
+    }
+}
+
 impl<'a> Cursor<'a> {
-    pub fn new(sql: &'a str) -> Result<Self> {
+    pub fn new(sql: &'a str, database: &'a str) -> Result<Self> {
         if sql.len() > MAX_SQL_BYTES {
             return Err(
                 Reason::ProgramLimitExceeded.error(format!("the statement has {} bytes; at most {MAX_SQL_BYTES} are allowed", sql.len()))
@@ -43,7 +59,7 @@ impl<'a> Cursor<'a> {
         if tokens.iter().any(|(token, _)| *token == Token::SemiColon) {
             return Err(Reason::SyntaxError.error("expected exactly one statement: send each by itself"));
         }
-        Ok(Self { sql, tokens, at: 0 })
+        Ok(Self { sql, tokens, at: 0, database })
     }
 
     pub fn peek(&self) -> Option<&Token> {
@@ -116,10 +132,10 @@ impl<'a> Cursor<'a> {
         self.name_of(path)
     }
 
-    /// A cluster is one database, which answers to any name.
     pub fn name_of(&self, mut path: Vec<String>) -> Result<Name> {
         let name = path.pop().filter(|_| path.len() <= 2).ok_or_else(|| self.unexpected("a name of the form schema.table before it"))?;
-        Ok(Name { schema: path.pop(), name })
+        let schema = path.pop();
+        check_database(path.pop().as_deref(), self.database).map(|()| Name { schema, name })
     }
 
     pub fn string(&mut self) -> Result<String> {

@@ -20,7 +20,8 @@ mod types;
 
 pub use crate::grammar::quoted;
 pub use column_names::with_aliases;
+pub use cursor::check_database;
 pub use references::{Replacement, replace_tables};
 pub use spec::{alter_spec, new_spec, no_column, visible_columns};
-pub use statements::{index_name, parse};
+pub use statements::{index_name, parse, parse_in};
 pub use syntax::{Action, ColumnDefinition, ColumnType, Ddl, DefaultValue, Name, ObjectKind, Options, QueryObject};

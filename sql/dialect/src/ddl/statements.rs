@@ -1,5 +1,6 @@
 //! The grammar of DDL statements, except for columns and constraints.
 
+use super::cursor::DATABASE;
 use super::cursor::{Cursor, unsupported};
 use super::syntax::{Action, Ddl, Name, ObjectKind, QueryObject};
 use super::tables;
@@ -17,7 +18,15 @@ const OTHER_OBJECTS: &str = "AGGREGATE CAST COLLATION CONSTRAINT DATABASE DEFAUL
 /// # Errors
 /// `InvalidArgument`, with the reason `SyntaxError`, or `FeatureNotSupported` for a clause that Stele lacks.
 pub fn parse(sql: &str) -> Result<Ddl> {
-    let c = &mut Cursor::new(sql)?;
+    parse_in(sql, DATABASE)
+}
+
+/// [`parse`] for a connection that has another name for the database.
+///
+/// # Errors
+/// As there.
+pub fn parse_in(sql: &str, database: &str) -> Result<Ddl> {
+    let c = &mut Cursor::new(sql, database)?;
     let statement = match c.identifier()?.as_str() {
         "create" => create(c)?,
         "alter" => alter(c)?,

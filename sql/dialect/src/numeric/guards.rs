@@ -9,6 +9,7 @@ use super::math::PARTIAL_FUNCTIONS;
 use crate::plan_traversal::TreeNode;
 use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
+use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::utils::split_binary;
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, Operator};
 
@@ -26,6 +27,23 @@ pub(super) fn guard(expr: Expr) -> Result<Transformed<Expr>> {
         Ok(Transformed::new_transformed(part, changed))
     })?;
     Ok(guarded.update_data(|right| Expr::BinaryExpr(BinaryExpr::new(left, op, Box::new(right)))))
+}
+
+/// Guards the calls that can fail in an aggregate with `FILTER`. With group keys, DataFusion computes its arguments for all rows.
+pub(super) fn guard_filtered(mut expr: Expr) -> Result<Transformed<Expr>> {
+    let Expr::AggregateFunction(AggregateFunction { params, .. }) = &mut expr else { return Ok(Transformed::no(expr)) };
+    let Some(filter) = params.filter.as_ref().filter(|filter| !filter.is_volatile()) else { return Ok(Transformed::no(expr)) };
+    let mut has_changed = false;
+    for argument in params.args.iter_mut().chain(params.order_by.iter_mut().map(|key| &mut key.expr)) {
+        let guarded = std::mem::take(argument).transform_up(|mut part| {
+            let Some(operand) = risky_operand(&mut part) else { return Ok(Transformed::no(part)) };
+            *operand = Expr::Case(Case::new(None, vec![(filter.clone(), Box::new(std::mem::take(operand)))], None));
+            Ok(Transformed::yes(part))
+        })?;
+        has_changed |= guarded.transformed;
+        *argument = guarded.data;
+    }
+    Ok(Transformed::new_transformed(expr, has_changed))
 }
 
 /// The argument whose value can make a call fail, unless it is guarded already.

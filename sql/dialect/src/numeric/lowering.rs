@@ -31,7 +31,9 @@ impl OptimizerRule for CheckedNumbers {
         rewrite_expressions(plan, |expr| match replacement(&expr, &schema) {
             Some(function) => Ok(Transformed::yes(function.fold(operands(expr)))),
             None if is_condition => guards::guard(expr)?.transform_data(|expr| Ok(zeros::lower(expr, &schema))),
-            None => zeros::lower(expr, &schema).transform_data(|expr| Ok(float_extremes::lower(expr, &schema))),
+            None => guards::guard_filtered(expr)?
+                .transform_data(|expr| Ok(zeros::lower(expr, &schema)))?
+                .transform_data(|expr| Ok(float_extremes::lower(expr, &schema))),
         })
     }
 }

@@ -136,3 +136,9 @@ async fn negative_zero_equals_zero() {
     check(&cases.map(|(select, rows)| (format!("select {select} from (values (0::float8), (-(0::float8))) t(z)"), rows))).await;
     check(&[("select nullif(-(0::float8), 0), nullif(-(0::real), 0::real), nullif(1::float8, null)", "NULL|NULL|1.0")]).await;
 }
+
+#[tokio::test]
+async fn a_filter_protects_the_argument_of_a_grouped_aggregate() {
+    let aggregates = "max(n / d) filter (where d <> 0), sum(s::bigint) filter (where s <> 'x'), sum(n / d) filter (where s = '4')";
+    check(&[(format!("select {aggregates} from (values (1, 10, 2, '4'), (1, 10, 0, 'x')) t(g, n, d, s) group by g"), "5|4|5")]).await;
+}

@@ -10,6 +10,8 @@ use query::client::PgType;
 /// The name of a table as a statement has it.
 #[derive(Clone, Debug)]
 pub struct TableName {
+    /// The first of three parts.
+    pub database: Option<String>,
     /// Absent if the search path decides.
     pub dataset: Option<String>,
     /// The name within the dataset.
@@ -101,10 +103,10 @@ impl<'a> Cursor<'a> {
         Ok(names)
     }
 
-    /// A database name in front is ignored, because every name means the one database.
+    /// Consumes the name of a table.
     pub fn table(&mut self) -> Result<TableName> {
         let mut path = self.path()?;
-        Ok(TableName { name: path.pop().unwrap_or_default(), dataset: path.pop() })
+        Ok(TableName { name: path.pop().unwrap_or_default(), dataset: path.pop(), database: path.pop() })
     }
 
     /// The value of a string literal.
