@@ -7,9 +7,16 @@ use object_store::CredentialProvider;
 use parking_lot::Mutex;
 use std::fmt::Debug;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
 
 /// A longer value is not shown in an error, because it may be the content of a key file instead of its path.
 const MAX_SHOWN_PATH_BYTES: usize = 200;
+
+/// `object_store` renews credentials at least this long before they expire, so those that it has returned last for as long.
+const RENEWAL_MARGIN: Duration = Duration::from_secs(240);
+/// How long a request that has valid credentials waits for new ones.
+const RENEWAL_WAIT: Duration = Duration::from_millis(500);
 
 /// The names of the sources that this process has logged. There are fewer than 20.
 static LOGGED: Mutex<Vec<&'static str>> = Mutex::new(Vec::new());
@@ -48,7 +55,7 @@ impl Source {
 
     /// Wraps a provider, so that its failures name this source and do not look like a failure of the store.
     pub(super) fn diagnosed<T: Debug + Send + Sync + 'static>(self, inner: &Provider<T>) -> Provider<T> {
-        Arc::new(DiagnosedProvider { inner: Arc::clone(inner), source: self })
+        Arc::new(DiagnosedProvider { inner: Arc::clone(inner), source: self, last: Arc::default() })
     }
 }
 
@@ -56,6 +63,48 @@ impl Source {
 struct DiagnosedProvider<T> {
     inner: Provider<T>,
     source: Source,
+    last: Arc<Mutex<Option<Issued<T>>>>,
+}
+
+/// The credentials that a provider has returned last.
+#[derive(Debug)]
+struct Issued<T> {
+    credential: Arc<T>,
+    at: Instant,
+    /// Whether a slow renewal goes on in the background.
+    is_renewing: bool,
+}
+
+impl<T: Debug + Send + Sync + 'static> DiagnosedProvider<T> {
+    /// An early renewal that fails or hangs holds up no request while the old credentials are valid.
+    async fn renewed_or_valid(&self) -> object_store::Result<Arc<T>> {
+        let (inner, last) = (self.inner.clone(), self.last.clone());
+        let mut renewal = Box::pin(async move {
+            let renewed = inner.get_credential().await;
+            match &renewed {
+                Ok(credential) => *last.lock() = Some(Issued { credential: credential.clone(), at: Instant::now(), is_renewing: false }),
+                Err(_) => last.lock().iter_mut().for_each(|issued| issued.is_renewing = false),
+            }
+            renewed
+        });
+        let valid = |issued: &Issued<T>| (issued.at.elapsed() < RENEWAL_MARGIN).then(|| (issued.credential.clone(), issued.is_renewing));
+        let known = self.last.lock().as_ref().and_then(valid);
+        let old = match known {
+            None => return renewal.await,
+            Some((old, true)) => return Ok(old),
+            Some((old, false)) => old,
+        };
+        match timeout(RENEWAL_WAIT, &mut renewal).await {
+            Ok(Ok(renewed)) => return Ok(renewed),
+            Ok(Err(_)) => {}
+            Err(_) => {
+                self.last.lock().iter_mut().for_each(|issued| issued.is_renewing = true);
+                tokio::spawn(renewal);
+            }
+        }
+        tracing::warn!(credentials = self.source.name, "cannot renew the credentials yet; using the old ones");
+        Ok(old)
+    }
 }
 
 #[async_trait]
@@ -63,7 +112,7 @@ impl<T: Debug + Send + Sync + 'static> CredentialProvider for DiagnosedProvider<
     type Credential = T;
 
     async fn get_credential(&self) -> object_store::Result<Arc<T>> {
-        self.inner.get_credential().await.map_err(|e| {
+        self.renewed_or_valid().await.map_err(|e| {
             let message = format!("cannot get credentials from {} ({}): {}", self.source.name, root_cause(&e), self.source.remedy);
             object_store::Error::Generic { store: "credentials", source: Box::new(Diagnosis { message, rejected: true }) }
         })
@@ -121,6 +170,32 @@ pub(super) fn is_true(value: Option<String>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Issues one credential, and then fails slowly.
+    #[derive(Debug)]
+    struct Failing(Mutex<Option<Arc<u8>>>);
+
+    #[async_trait]
+    impl CredentialProvider for Failing {
+        type Credential = u8;
+
+        async fn get_credential(&self) -> object_store::Result<Arc<u8>> {
+            tokio::time::sleep(Duration::from_secs(10)).await;
+            self.0.lock().take().ok_or_else(|| object_store::Error::Generic { store: "test", source: "down".into() })
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn valid_credentials_outlast_a_failed_renewal() {
+        let provider =
+            Source::fetched("an agent", "start it").diagnosed(&(Arc::new(Failing(Mutex::new(Some(Arc::new(7))))) as Provider<u8>));
+        provider.get_credential().await.unwrap();
+        for _ in 0..3 {
+            assert_eq!(*timeout(2 * RENEWAL_WAIT, provider.get_credential()).await.unwrap().unwrap(), 7);
+            tokio::time::sleep(RENEWAL_MARGIN / 3).await;
+        }
+        assert!(provider.get_credential().await.is_err());
+    }
 
     #[test]
     fn a_group_is_set_completely_or_not_at_all() {

@@ -26,6 +26,8 @@ use tokio::time::{Instant, Sleep};
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The idle timeout while the store assembles a multipart upload, which takes longer for larger objects.
 const COMPLETE_UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);
+/// The idle timeout of a listing, which may have to skip many delete markers.
+const LIST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The lowest upload throughput that is tolerated.
 const MIN_UPLOAD_BYTES_PER_SECOND: u64 = 1 << 20;
 
@@ -44,7 +46,13 @@ impl Default for Timeouts {
 impl Timeouts {
     /// The bounds for one request.
     fn of(self, request: &HttpRequest) -> Self {
-        if completes_upload(request) { Self { idle_timeout: COMPLETE_UPLOAD_TIMEOUT } } else { self }
+        if completes_upload(request) {
+            Self { idle_timeout: COMPLETE_UPLOAD_TIMEOUT }
+        } else if lists(request) {
+            Self { idle_timeout: LIST_TIMEOUT }
+        } else {
+            self
+        }
     }
 
     /// How long a request with so many bytes may go without an answer.
@@ -61,6 +69,10 @@ fn completes_upload(request: &HttpRequest) -> bool {
         "PUT" => parameters.any(|parameter| parameter == "comp=blocklist"),
         _ => false,
     }
+}
+
+fn lists(request: &HttpRequest) -> bool {
+    request.uri().query().unwrap_or_default().split('&').any(|parameter| matches!(parameter, "list-type=2" | "comp=list"))
 }
 
 impl HttpConnector for Timeouts {
@@ -187,12 +199,13 @@ mod tests {
     }
 
     #[test]
-    fn only_the_completion_of_an_upload_may_be_silent_for_long() {
+    fn only_a_listing_and_the_completion_of_an_upload_may_be_silent_for_long() {
         let idle_timeout = |method: &str, uri: &str| {
             let mut request = HttpRequest::new(vec![].into());
             (*request.method_mut(), *request.uri_mut()) = (method.parse().unwrap(), uri.parse().unwrap());
             Timeouts::default().of(&request).idle_timeout
         };
+        assert_eq!([idle_timeout("GET", "/b?list-type=2&prefix=a"), idle_timeout("GET", "/c?comp=list")], [LIST_TIMEOUT; 2]);
         assert_eq!([idle_timeout("POST", "/b/k?uploadId=7"), idle_timeout("PUT", "/c/k?comp=blocklist")], [COMPLETE_UPLOAD_TIMEOUT; 2]);
         assert_eq!(
             [idle_timeout("PUT", "/b/k?partNumber=1&uploadId=7"), idle_timeout("POST", "/b/k?uploads"), idle_timeout("PUT", "/b/k")],

@@ -9,9 +9,9 @@ use common::schema::Table;
 use common::{Error, ErrorKind, Reason, Result};
 use futures::TryStreamExt;
 use protocol::catalog::RecordWrite;
+use protocol::catalog::ddl::Sequence;
 use protocol::catalog::ddl::sequence_key;
 use protocol::rpc::master::Command;
-use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -32,16 +32,6 @@ struct Block {
     free: Range<i64>,
 }
 
-/// The value of a sequence's record.
-#[derive(Clone, Copy, Serialize, Deserialize)]
-struct Sequence {
-    /// Changes when the record is deleted to restart the sequence, which voids all blocks.
-    epoch: u64,
-    next: i64,
-    /// Makes each write distinct, because a write of the present value always succeeds.
-    nonce: u64,
-}
-
 impl Cluster {
     /// The next `count` numbers of a serial column. A new sequence begins above the column's highest value.
     ///
@@ -57,6 +47,9 @@ impl Cluster {
                 blocks.get(&key).filter(|block| stored.is_some_and(|stored| stored.epoch == block.epoch)).cloned().unwrap_or_default();
             if block.free.end - block.free.start < count {
                 let (epoch, next) = match stored {
+                    Some(stored) if stored.is_restored => {
+                        (stored.epoch, stored.next.max(self.highest(table, column).await?.saturating_add(1)))
+                    }
                     Some(stored) => (stored.epoch, stored.next),
                     None => (rand::random(), self.highest(table, column).await?.saturating_add(1)),
                 };
@@ -65,7 +58,8 @@ impl Cluster {
                     Reason::NumericValueOutOfRange.error(format!("the sequence of column '{column}' has no numbers left"))
                 })?;
                 let version = catalog.record(&key).map_or(0, |record| record.version);
-                let write = RecordWrite::put(&key, &Sequence { epoch, next: end, nonce: rand::random() })?.if_version(version);
+                let write =
+                    RecordWrite::put(&key, &Sequence { epoch, next: end, nonce: rand::random(), is_restored: false })?.if_version(version);
                 match self.submit(Command::write_records(vec![write])).await {
                     Err(e) if e.kind == ErrorKind::FailedPrecondition => {
                         self.refresh_catalog().await;

@@ -186,7 +186,7 @@ impl BackupSummary {
 
     /// All times that it can restore.
     pub fn restorable(&self) -> impl Iterator<Item = RestorableTimes> {
-        self.points.iter().copied().chain([RestorableTimes { from: self.taken_at, to: self.taken_at }])
+        self.points.iter().copied().chain([RestorableTimes { from: self.begun_at, to: self.begun_at }])
     }
 }
 

@@ -48,6 +48,26 @@ pub fn sequence_key(table: &Table, column: &str) -> Option<String> {
     Some(format!("{}sequence/{place}", table_prefix(table.id)))
 }
 
+/// Whether a record is a [`Sequence`].
+#[must_use]
+pub fn is_sequence_key(key: &str) -> bool {
+    key.starts_with("table/") && key.split('/').nth(2) == Some("sequence")
+}
+
+/// The record of a serial column.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Sequence {
+    /// Changes when the sequence restarts, which voids all reserved blocks.
+    pub epoch: u64,
+    /// The first unreserved number.
+    pub next: i64,
+    /// Makes each write distinct, because a write of the present value always succeeds.
+    pub nonce: u64,
+    /// Whether it comes from a backup, whose rows may have later numbers.
+    #[serde(default)]
+    pub is_restored: bool,
+}
+
 impl Catalog {
     /// The schemas of production with their comments: the default one, the created ones, and the datasets of tables.
     #[must_use]

@@ -52,8 +52,10 @@ impl Choice {
         let document = repository.document(&backup_for(&summaries, target).map_err(|e| repository.context(e))?.id).await?;
         let list = repository.list(&document).await?;
         let (ledger, cut, summary) = (repository.ledger_for(&list).await?, repository.state(&list).await?, document.summary);
-        let at = if let RestoreTarget::Time(time) = target { *time } else { summary.taken_at };
-        let (point, state) = match list.points.iter().rfind(|point| at != summary.taken_at && point.at <= at) {
+        // A whole backup has all writes from before it began, and only some later ones.
+        let at = if let RestoreTarget::Time(time) = target { summary.begun_at.min(*time) } else { summary.begun_at };
+        let is_whole = *target != RestoreTarget::Time(at) || !summary.points.iter().any(|times| times.contains(at));
+        let (point, state) = match list.points.iter().rfind(|point| !is_whole && point.at <= at) {
             None => (None, cut.clone()),
             Some(point) => {
                 let (versions, state) = PointReader::new(&repository).whole(point).await?;
@@ -114,7 +116,7 @@ fn backup_for<'a>(summaries: &'a [BackupSummary], target: &RestoreTarget) -> Res
         RestoreTarget::Time(time) => {
             let whole = summaries.iter().find(|backup| backup.taken_at == *time);
             let found = whole.or_else(|| summaries.iter().find(|backup| backup.points.iter().any(|times| times.contains(*time))));
-            found.ok_or_else(|| outside(summaries, *time))
+            found.or_else(|| summaries.iter().find(|backup| backup.begun_at == *time)).ok_or_else(|| outside(summaries, *time))
         }
     }
 }

@@ -16,6 +16,7 @@ use common::key::KeyRange;
 use common::objects::{Referrer, SstableName};
 use common::time::Micros;
 use protocol::catalog::backups::{self, BackupSchedule, RESTORED, Restored, SCHEDULE};
+use protocol::catalog::ddl::{Sequence, is_sequence_key};
 use protocol::catalog::erasure::{RESTORE_STEP, RestoreStep};
 use protocol::connectors::{ClaimRecord, Connector, ConnectorKind, Control, DEFINITIONS};
 use protocol::environment;
@@ -74,6 +75,9 @@ impl RestoredState {
         let is_erasing = ledger.apply(&mut state) || state.records.contains_key(RESTORE_STEP);
         if is_erasing {
             stored::put(&mut state, RESTORE_STEP, &RestoreStep::Deleting, at)?;
+        }
+        for key in Vec::from_iter(state.records.keys().filter(|key| is_sequence_key(key)).cloned()) {
+            stored::update(&mut state, &key, at, |sequence: &mut Sequence| sequence.is_restored = true)?;
         }
         let paused_connectors = pause_connectors(&mut state, at)?;
         stored::update(&mut state, SCHEDULE, at, |schedule: &mut BackupSchedule| schedule.paused = true)?;

@@ -4,6 +4,7 @@ use crate::entry::{BackupStep, Holds};
 use common::ids::ProcedureId;
 use protocol::catalog::RecordWrite;
 use protocol::catalog::backups::{BackupSchedule, BackupSummary, Restored};
+use protocol::catalog::ddl::Sequence;
 use protocol::catalog::erasure::{LEDGER_KEY, RESTORE_STEP};
 use protocol::connectors::{Connector, ConnectorId, Control, OnError};
 use protocol::rpc::master::{BackupCommand, SnapshotStage};
@@ -255,4 +256,12 @@ fn a_finished_backup_releases_its_cut_and_the_last_good_one_is_not_deleted() {
     assert_eq!(kind(backups(&mut c, BackupCommand::Delete { backup: "1".into() })), ErrorKind::FailedPrecondition);
     step(&mut c, BackupStep::Verified { backup: "1".into(), damage: Some("an object is missing".into()) });
     backups(&mut c, BackupCommand::Delete { backup: "1".into() }).unwrap();
+}
+
+#[test]
+fn a_restored_sequence_looks_at_its_rows_first() {
+    let (mut state, key) = (ClusterState::default(), "table/9/sequence/key0");
+    write(&mut state, key, &Sequence { epoch: 1, next: 5, nonce: 0, is_restored: false });
+    let sequence: Sequence = restored(&state, &state).state.records[key].parse().unwrap();
+    assert!(sequence.is_restored && sequence.next == 5);
 }

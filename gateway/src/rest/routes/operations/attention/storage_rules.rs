@@ -7,6 +7,7 @@ use super::item::{Attention, Subject};
 use common::ids::TableId;
 use common::metrics::resources::DiskSpace;
 use common::schema::TableKind;
+use protocol::environment;
 use protocol::rpc::master::telemetry::DamagedTablet;
 use std::collections::BTreeMap;
 
@@ -35,6 +36,12 @@ fn damaged_tables(facts: &Facts, found: &mut Vec<Attention>) {
             let message = format!("The dropped table {} is damaged: {first}.", dropped.name);
             let advice = format!("If it is not needed, delete it with `stele admin dropped purge {} --id {id}`.", dropped.name);
             found.push(Attention::new(Info, Tables, "damaged_dropped_table", &message, &advice));
+            continue;
+        }
+        if environment::of(name).starts_with(environment::UNDO) {
+            let message = format!("The replaced table {name} is damaged: {first}.");
+            let advice = format!("Do not roll back to it. Delete it with `stele derived env drop {}`.", environment::of(name));
+            found.push(Attention::new(Info, Tables, "damaged_replaced_table", &message, &advice));
             continue;
         }
         let message = match tablets.iter().map(|tablet| tablet.objects).sum::<u64>() {

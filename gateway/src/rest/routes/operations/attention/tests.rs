@@ -234,6 +234,10 @@ fn damage_is_critical_and_an_unreadable_derived_table_is_not_fresh() {
     assert_eq!(facts.derived_states()[0].1, "damaged");
     facts.closed_tablets = vec![ClosedTablet { table: DAILY, ..closed("waiting", 2) }];
     assert_eq!(facts.derived_states()[0].1, "unavailable");
+    let replaced = Table { name: "app__undo3.daily".into(), ..Table::clone(facts.catalog.table_by_id(DAILY).unwrap()) };
+    (facts.catalog, facts.closed_tablets) =
+        (Arc::new(Catalog { tables: vec![Arc::new(replaced)].into(), ..Catalog::default() }), Vec::new());
+    assert!(evaluate(&facts).iter().all(|found| found.severity != Critical), "a repair ends the alarm");
 }
 
 #[test]
