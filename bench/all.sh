@@ -5,7 +5,7 @@ set -euo pipefail
 
 speed_parts=(events live tpcds tpch-float tpch-decimal asof rows latency growth copy weeks remote-weeks runs cluster-runs)
 all_parts=(
-  "${speed_parts[@]}" small-reads cassandra scaling-1 scaling-10 access bigtable pgbench flight connectors metrics metrics-{history,month}
+  "${speed_parts[@]}" small-reads cassandra scaling-1 scaling-10 access bigtable pgbench transactions flight connectors metrics metrics-{history,month}
   incremental-{ordinary,tpch,rewrite,small,stream} whole-job cuts wal wal-{object,spike,random} partitions backups console
   ingest-{grpc,rest}-{folder,s3} overload-{folder,s3} failover-{small,large} many-tablets
   engine-{compare,cold-reads,amplification,latency,history,increments,reopen,slices}
@@ -176,6 +176,7 @@ run_part() {
     access) script access_cost --rounds 30 ;;
     bigtable) script bigtable_reads ;;
     pgbench) postgres; script pgbench ;;
+    transactions) postgres; script transactions ;;
     flight) clients; postgres; script flight_pandas --rounds 2 ;;
     connectors) clients; postgres; script connectors ;;
     metrics) clients; victoria; script metrics --shuffled --scrapes 20 ;;

@@ -1,8 +1,11 @@
 //! What all parts of one tablet server share.
 
+mod outcomes;
+
+pub use outcomes::Outcomes;
+
 use crate::heat::Recorder;
 use crate::lease::LeaseGuard;
-use crate::outcomes::Outcomes;
 use crate::read_replicas::ReadReplicas;
 use crate::registry::Registry;
 use crate::replication::WalReplication;

@@ -30,7 +30,6 @@ mod lease;
 mod load;
 mod maintenance;
 mod metrics;
-mod outcomes;
 mod pins;
 mod pool;
 mod read_replicas;

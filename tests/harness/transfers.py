@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, Self
 
 from .rest import DEADLINE_SECONDS, Rest, RestError
 
@@ -130,7 +130,7 @@ class Subscriber(threading.Thread):
         """The latest time that its copy has stood for."""
         return max((datetime.fromisoformat(data["time"]).timestamp() for _, data, _ in self.marks if data["time"]), default=0)
 
-    def __enter__(self) -> "Subscriber":
+    def __enter__(self) -> Self:
         self.start()
         return self
 

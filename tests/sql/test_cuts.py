@@ -10,7 +10,15 @@ import psycopg
 import pytest
 from harness import derived, processes, transfers
 from harness.rest import RestError, wait_for
-from harness.transfers import DIAMOND, UNEQUAL, WITH_CLOCK, WITH_RAW, WITH_WINDOWS, Bank, Subscriber
+from harness.transfers import (
+    DIAMOND,
+    UNEQUAL,
+    WITH_CLOCK,
+    WITH_RAW,
+    WITH_WINDOWS,
+    Bank,
+    Subscriber,
+)
 
 pytestmark = pytest.mark.skipif("STELE" not in os.environ, reason="needs the path of a stele binary in STELE")
 FAULT_SECONDS = int(os.environ.get("STELE_CUT_FAULT_SECONDS", "0"))
@@ -179,3 +187,15 @@ def test_subscribers_select_keys_and_resume(server):
         with pytest.raises(psycopg.errors.QueryCanceled), sql.cursor().copy("copy (subscribe names where team = 2) to stdout") as lines:
             rows.extend(lines.rows())
         assert rows[2][5:] == ("2", "ann", "2")
+
+
+def test_a_transaction_learns_of_a_later_table_and_a_subscription_has_its_time_zone(server):
+    notices = []
+    with connect(server, notices) as sql:
+        sql.execute("create table times (at timestamptz primary key, n bigint)")
+        sql.execute("insert into times values ('2026-01-01 00:00Z', 0), ('2026-01-01 05:00Z', 5)")
+        sql.execute("set timezone = 'America/New_York'; begin read only; select count(*) from times")
+        transfers.execute(server.rest, "create materialized view later as select count(*) as n from times")
+        assert value(sql, "select n from later") == 2 and "not in the transaction's snapshot" in notices.pop()
+        sql.execute("declare changes cursor for subscribe times where at = '2026-01-01 00:00'")
+        assert sql.execute("fetch changes").fetchone()[-1] == 5

@@ -74,7 +74,9 @@ def test_a_query_string_is_one_transaction_and_only_needed_ddl_commits_it(sql, w
         sql.execute("update t set note = 'c' where id = 1; select * from t; update t set note = null where id = 2")
     sql.execute("create materialized view rows as select count(*) as n from t")
     idle = "refresh materialized view rows; analyze t; create table if not exists t (id int); drop table if exists u"
-    sql.execute(f"begin; delete from t where id = 1; {idle}; rollback")
+    sql.execute(f"begin; delete from t where id = 1; {idle}; alter table t add if not exists note text; rollback")
+    with pytest.raises(errors.UndefinedColumn):
+        sql.execute("delete from t; create table u (id int); alter table u add t int; alter table t drop nope")
     assert notes(sql) == "1a 2b"
     sql.execute("begin; delete from t where id = 1; refresh materialized view rows; commit")
     assert value(sql, "select n from rows") == 1
@@ -164,6 +166,20 @@ def test_for_update_locks_its_rows(sql, other, warnings):
         sql.execute("commit")
     sql.execute("begin isolation level serializable; delete from t; rollback")
     assert "SKIP LOCKED" in warnings[0] and "READ COMMITTED" in warnings[1]
+
+
+def test_locks_hold_in_a_query_string_and_end_at_an_error(sql, other, warnings):
+    with ThreadPoolExecutor() as pool:
+        sql.execute("begin; select * from t for update; update t set note = 'c' where id = 1")
+        waiting = pool.submit(other.execute, "select * from t for update; update t set note = (select max(note) from t) where id = 2")
+        time.sleep(1)
+        sql.execute("commit")
+        waiting.result()
+    with pytest.raises(errors.DivisionByZero):
+        sql.execute("begin; select * from t for update; insert into t select id + 9, note from t for update; select 1 / 0")
+    other.execute("set statement_timeout = '20s'")
+    other.execute("delete from t where id = 1")
+    assert notes(other) == "2c" and "locks nothing" in warnings[0]
 
 
 def test_the_rows_of_a_dead_gateway_become_free(cluster, sql):

@@ -56,6 +56,13 @@ async fn format_6_has_grace_periods() {
     assert_eq!((has_grace("raw.kept"), has_grace("raw.ended")), (true, false));
 }
 
+#[tokio::test]
+async fn format_7_has_cuts_and_the_table_of_commits() {
+    let state = replay(7).await;
+    assert!(state.cuts.node(state.table_named("public.total").unwrap().id).is_some() && state.cuts.newest() > 1);
+    assert!(state.table_named(protocol::catalog::COMMITS_TABLE).is_some());
+}
+
 #[test]
 fn the_current_format_has_a_golden_log() {
     assert!(path(LOG_FORMAT).exists());

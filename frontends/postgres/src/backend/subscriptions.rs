@@ -3,13 +3,19 @@
 use super::client::Backend;
 use crate::error::{PgError, Result};
 use crate::rows::{Rows, columns_of};
+use crate::settings::Values;
 use crate::syntax::Subscribe;
 use common::schema::Table;
+use common::time::Micros;
+use common::value::ValueType;
 use datafusion::arrow::array::{ArrayRef, Int64Array, StringArray, TimestampMicrosecondArray, new_null_array};
 use datafusion::arrow::datatypes::{DataType, Field, Schema, TimeUnit};
 use futures::{StreamExt, TryStreamExt, stream};
 use gateway::frontend::{DEFAULT_PAGE_ROWS, Interest, Page};
+use query::client::Scalar;
 use query::lookup::columns_of_rows;
+use sql_dialect::client::SessionZone;
+use sql_dml::values::Datum;
 use std::sync::Arc;
 
 impl Backend {
@@ -19,12 +25,12 @@ impl Backend {
     }
 
     /// Opens a subscription. Its rows end only with an error.
-    pub(crate) async fn subscribe(&self, subscribe: &Subscribe, search_path: &[String]) -> Result<Rows> {
-        let table = self.readable(&subscribe.table, search_path)?;
+    pub(crate) async fn subscribe(&self, subscribe: &Subscribe, settings: &Values) -> Result<Rows> {
+        let table = self.readable(&subscribe.table, &settings.search_path)?;
         columns_of_rows(&table, &[]).ok_or_else(|| unreadable(&table))?;
         let interest = Interest {
             table: table.name.clone(),
-            keys: keys(subscribe, &table)?,
+            keys: keys(subscribe, &table, settings.zone)?,
             cursor: subscribe.cursor.clone(),
             limit: DEFAULT_PAGE_ROWS,
         };
@@ -48,10 +54,14 @@ fn unreadable(table: &Table) -> PgError {
 }
 
 /// The conditions as the query string of a read of rows.
-fn keys(subscribe: &Subscribe, table: &Table) -> Result<String> {
+fn keys(subscribe: &Subscribe, table: &Table, zone: SessionZone) -> Result<String> {
+    let in_utc = |name: &str, value: &str| match (table.spec.type_of(name), Datum::parse(Scalar::Timestamptz.into(), value, zone)) {
+        (Some(ValueType::Timestamp), Ok(Datum::Instant(micros))) => Micros(micros).to_rfc3339(),
+        _ => value.to_owned(),
+    };
     let escaped = |text: &str| text.bytes().map(|byte| format!("%{byte:02x}")).collect::<Vec<_>>().concat();
     let pair = |(name, value): &(String, Option<String>)| match value {
-        Some(value) => format!("key.{}={}", escaped(name), escaped(value)),
+        Some(value) => format!("key.{}={}", escaped(name), escaped(&in_utc(name, value))),
         None => format!("null.{}=true", escaped(name)),
     };
     let mut pairs: Vec<String> = subscribe.parts.iter().map(pair).collect();

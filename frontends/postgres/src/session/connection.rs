@@ -74,6 +74,9 @@ impl Session<'_> {
     fn fail(&mut self, mut error: PgError) -> Result<()> {
         let progress = &self.transaction.writes.progress;
         (error.reason, error.detail) = (progress.reason(error.reason), progress.report().or(error.detail));
+        if self.transaction.savepoints.is_empty() {
+            self.transaction.writes.discard();
+        }
         match self.transaction.status {
             Status::Implicit => self.end_transaction(false),
             Status::Block | Status::Failed => self.transaction.status = Status::Failed,

@@ -8,6 +8,8 @@ use crate::statement::{Arguments, Engine, Lookup, Statement};
 use crate::transaction::Status;
 use cluster_client::{CutLevel, CutOptions, ReadLevel};
 use common::Reason;
+use common::schema::TableKind;
+use common::transaction::rolled_back;
 use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
 use parking_lot::Mutex;
 use pgwire::messages::data::MESSAGE_TYPE_BYTE_DATA_ROW;
@@ -23,7 +25,7 @@ impl Session<'_> {
         self.check_open_results()?;
         let sql = statement.command.query().unwrap_or_default();
         self.complete_refreshes().await?;
-        if self.transaction.status != Status::Implicit
+        if !matches!(statement.engine, Engine::Lookup(_))
             && has_row_lock(sql)
             && let Some(mut rows) = Box::pin(self.select_for_update(sql, arguments)).await?
         {
@@ -62,7 +64,7 @@ impl Session<'_> {
                 if self.transaction.status == Status::Implicit {
                     self.commit_writes(None).await?;
                 }
-                let mut rows = Box::pin(self.backend.subscribe(subscribe, &self.settings.current.search_path)).await?;
+                let mut rows = Box::pin(self.backend.subscribe(subscribe, &self.settings.current)).await?;
                 rows.columns = statement.announced(rows.columns)?;
                 return Ok(rows);
             }
@@ -113,7 +115,7 @@ impl Session<'_> {
         Ok(Some(lookup.clone()))
     }
 
-    /// A block shows a query its buffered writes. An implicit transaction sends them first, if the query reads their table.
+    /// A query sees its transaction's buffered writes. If it cannot, they are committed first, except in a block that can still roll back.
     async fn run_in_worker(&mut self, sql: &str, arguments: &Arguments) -> Result<Rows> {
         if self.is_repeatable() && self.transaction.pins.is_none() {
             let options = self.cut_options();
@@ -139,10 +141,7 @@ impl Session<'_> {
                 None => {
                     self.note_read(&read);
                     warnings_of(&schema).try_for_each(|warning| self.wire.warn(Reason::Warning, warning))?;
-                    if let Some(kept) = &mut self.transaction.pins {
-                        let known: HashSet<_> = kept.iter().map(|(table, _)| *table).collect();
-                        kept.extend(pins.into_iter().flatten().chain(read).filter(|(table, _)| !known.contains(table)));
-                    }
+                    self.pin_late(pins.into_iter().flatten().chain(read).collect())?;
                     return Ok(Rows::of_stream(columns_of(&schema)?, stream));
                 }
                 Some(why) if is_block && writes.progress.definitions == 0 => return Err(sql_dml::unreadable(&why).into()),
@@ -151,6 +150,22 @@ impl Session<'_> {
             drop(stream);
             self.commit_writes(Some(&why)).await?;
         }
+    }
+
+    /// Adds the tables to a transaction's snapshot that it lacks, because they are newer or did not answer.
+    fn pin_late(&mut self, mut read: Pins) -> Result<()> {
+        let Some(kept) = &mut self.transaction.pins else { return Ok(()) };
+        let (catalog, known) = (self.backend.frontend.cluster().catalog(), HashSet::<_>::from_iter(kept.iter().map(|(table, _)| *table)));
+        read.retain(|(table, _)| !known.contains(table));
+        if read.iter().filter_map(|(id, _)| catalog.table_by_id(*id)).any(|table| table.kind != TableKind::System && table.is_listed()) {
+            let why = "a table of this query is not in the transaction's snapshot, and has later rows";
+            if self.settings.current.cut != CutLevel::Recent {
+                return Err(rolled_back(why).into());
+            }
+            self.wire.warn(Reason::Warning, why)?;
+        }
+        kept.extend(read);
+        Ok(())
     }
 
     /// The next row of a result. A full output buffer is written first, which bounds its size.

@@ -129,7 +129,7 @@ impl Session<'_> {
         }
         let pending = {
             let host = self.backend.host(&self.settings.current, None)?;
-            pending_rows(sql, (host.settings)().database, &self.transaction.writes.tables_in(&host, sql)).await?
+            pending_rows(sql, (host.settings)().database, &|text| self.transaction.writes.tables_in(&host, text)).await?
         };
         match pending {
             PendingRows::Keep => self.complete_refreshes().await?,

@@ -1,9 +1,10 @@
 //! What a DDL statement, which applies at once, needs of the uncommitted rows of its transaction.
 
+use super::options::alter_table;
 use crate::admission::offload;
-use common::Result;
 use common::schema::Table;
-use sql_dialect::ddl::{Ddl, ObjectKind, parse_in};
+use common::{Reason, Result};
+use sql_dialect::ddl::{Action, Ddl, ObjectKind, parse_in};
 use std::sync::Arc;
 
 /// The treatment of uncommitted rows.
@@ -17,22 +18,35 @@ pub enum PendingRows {
     RefreshLater,
 }
 
-/// `named` are the written tables that the statement names, directly or through a view.
+/// `written` finds the written tables that a text may name, directly or through a view.
 ///
 /// # Errors
 /// Those of the syntax.
-pub async fn pending_rows(sql: &str, database: String, named: &[Arc<Table>]) -> Result<PendingRows> {
+pub async fn pending_rows(sql: &str, database: String, written: &(dyn Fn(&str) -> Vec<Arc<Table>> + Sync)) -> Result<PendingRows> {
     let text = sql.to_owned();
-    let commits = match offload(text.len(), move || parse_in(&text, &database)).await? {
+    let ddl = offload(text.len(), move || parse_in(&text, &database)).await?;
+    let objects = written(&ddl.objects());
+    let commits = match ddl {
         Ddl::Refresh(_) => return Ok(PendingRows::RefreshLater),
         Ddl::Analyze(_) | Ddl::Vacuum(_) | Ddl::CreateSchema { .. } | Ddl::CreateTable { .. } | Ddl::CreateIndex { .. } => false,
         Ddl::Comment { .. } | Ddl::ChangeOwner { .. } => false,
-        Ddl::Truncate { .. } => named.iter().any(|table| table.is_metrics()),
-        // A materialized view also depends on the inputs of those that it names.
-        Ddl::CreateFromQuery(object) => {
-            object.kind == ObjectKind::MaterializedView || (object.kind == ObjectKind::Table && !named.is_empty())
+        Ddl::Truncate { .. } => objects.iter().any(|table| table.is_metrics()),
+        Ddl::CreateFromQuery(object) if object.kind == ObjectKind::Table => !written(&object.query).is_empty(),
+        // It also depends on the inputs of the materialized views that it names.
+        Ddl::CreateFromQuery(object) => object.kind == ObjectKind::MaterializedView,
+        Ddl::Alter { kind, actions, .. } => kind == ObjectKind::Table && objects.iter().any(|table| may_change(table, &actions)),
+        Ddl::Drop { kind, .. } | Ddl::Rename { kind, .. } => {
+            kind == ObjectKind::Schema || (kind == ObjectKind::Table && !objects.is_empty())
         }
-        Ddl::Drop { kind, .. } | Ddl::Rename { kind, .. } | Ddl::Alter { kind, .. } => kind == ObjectKind::Schema || !named.is_empty(),
     };
     Ok(if commits { PendingRows::Commit } else { PendingRows::Keep })
+}
+
+/// False for actions that are skipped, or that name a wrong column.
+fn may_change(table: &Table, actions: &[Action]) -> bool {
+    let mut spec = table.spec.clone();
+    match alter_table(&mut spec, actions) {
+        Ok(notices) => notices.len() < actions.len() || spec != table.spec,
+        Err(e) => !matches!(e.reason, Some(Reason::UndefinedColumn | Reason::DuplicateColumn)),
+    }
 }

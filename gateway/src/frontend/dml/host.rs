@@ -142,7 +142,8 @@ impl Host for SessionHost<'_> {
             let work = async {
                 let tables: Vec<Arc<Table>> = writes.tables.iter().map(|writes| &writes.table).chain(&writes.staged).cloned().collect();
                 for table in &tables {
-                    if !takes_same_rows(table, &*gate::writable_table(self.cluster(), &table.name).await?) {
+                    let is_renamed = self.cluster().catalog().table_by_id(table.id).is_some_and(|now| now.name != table.name);
+                    if is_renamed || !takes_same_rows(table, &*gate::writable_table(self.cluster(), &table.name).await?) {
                         let message = format!("table '{}' has changed during the transaction: run it again", table.name);
                         return Err(Error::refused(message).with_reason(Reason::SerializationFailure));
                     }

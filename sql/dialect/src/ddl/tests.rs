@@ -6,7 +6,7 @@ fn a_cut_or_gapped_statement_never_panics_the_parser() {
         "/* é */ create table if not exists s.\"é\" (\r\n a varchar(2) default ('é' || 'x') not null, primary key (a desc)) with (x = 1);",
         "create or replace materialized view m (a) with (key = '{}') as select $q$é\n$q$ -- end\n with no data",
         "alter table only t add if not exists a numeric(3,1)[] default array[1, 2], drop b cascade, alter c set not null",
-        "comment on column d.s.t.c is E'\\n'",
+        "comment on column stele.s.t.c is E'\\n'",
     ] {
         parse(sql).unwrap();
         for (at, letter) in sql.char_indices() {

@@ -38,6 +38,9 @@ impl Executor<'_> {
         {
             return Ok(Outcome { count, returned: None });
         }
+        if dml.has_row_lock {
+            self.transaction.warnings.insert("FOR UPDATE inside an INSERT locks nothing: run SELECT … FOR UPDATE before it".to_owned());
+        }
         let mut returning = Returning::of(relation)?;
         match &dml.body {
             Body::Insert(insert) => Box::pin(self.insert(relation, insert, source, &mut returning)).await?,

@@ -65,11 +65,12 @@ impl Dml {
         if !cursor.is_at_end() {
             return Err(cursor.error());
         }
-        if verb != Verb::Insert && has_row_lock(sql) {
+        let has_row_lock = sql.as_bytes().windows(3).any(|word| word.eq_ignore_ascii_case(b"for")) && has_row_lock(sql);
+        if verb != Verb::Insert && has_row_lock {
             let advice = "repeat the subquery's condition in WHERE, which is checked again if another writer changes the row";
-            return Err(Reason::FeatureNotSupported.error(format!("row locks are not supported: {advice}")));
+            return Err(Reason::FeatureNotSupported.error(format!("row locks are not supported inside a write: {advice}")));
         }
-        Ok(Self { verb, sql: sql.to_owned(), with, table, alias, body, returning })
+        Ok(Self { verb, sql: sql.to_owned(), with, table, alias, body, has_row_lock, returning })
     }
 }
 

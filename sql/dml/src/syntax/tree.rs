@@ -39,6 +39,8 @@ pub struct Dml {
     pub(crate) table: TableName,
     pub(crate) alias: Option<String>,
     pub(crate) body: Body,
+    /// Only an `INSERT` may have a clause such as `FOR UPDATE`.
+    pub(crate) has_row_lock: bool,
     pub(crate) returning: Vec<String>,
 }
 

@@ -50,7 +50,8 @@ impl Transaction {
     pub async fn commit_early(&mut self, host: &dyn Host, why: &str) -> Result<()> {
         if self.has_writes() {
             self.commit(host).await?;
-            self.warnings.insert(format!("the rows of this transaction so far are committed, and cannot be rolled back: {why}"));
+            self.warnings
+                .insert(format!("the rows of this transaction so far are committed for good, and its row locks have ended: {why}"));
         }
         Ok(())
     }

@@ -114,6 +114,11 @@ impl Transaction {
         Ok(())
     }
 
+    /// Drops the uncommitted rows and frees the locks of a transaction that can only roll back.
+    pub fn discard(&mut self) {
+        (self.pending, self.sent) = Default::default();
+    }
+
     /// Fails if a rollback would leave changes behind.
     pub fn check_reversible(&self) -> Result<()> {
         self.progress.report().map_or(Ok(()), |_| Err(irreversible()))

@@ -90,10 +90,14 @@ impl Inner {
         let weight = request.weight();
         self.admit(weight).await?;
         let reserved = MemoryReservation::new(&self.shared.memory, weight);
-        let unlocked = self.pass_locks(&|locks| locks.covers(request.key())).await?;
-        let existence = self.share_existence().await;
-        let decision = self.decide(request, id, weight).await?;
-        drop((existence, unlocked));
+        let decision = loop {
+            // The guard is not kept, because the row may have to come from the store.
+            drop(self.pass_locks(&|locks| locks.covers(request.key())).await?);
+            let _existence = self.share_existence().await;
+            if let Some(decision) = self.decide(request, id, weight).await? {
+                break decision;
+            }
+        };
         match decision {
             Decision::Number(Step::New(numbered)) => {
                 reserved.keep();
@@ -117,7 +121,12 @@ impl Inner {
         Seq(self.numbering.lock().next.0 - 1)
     }
 
-    async fn decide(&self, request: &Request, id: Option<RequestId>, weight: usize) -> Result<Decision> {
+    fn is_locked(&self, key: &[u8]) -> bool {
+        self.locks.lock().holder(None, &|locks| locks.covers(key)).is_some()
+    }
+
+    /// `None` if a transaction has locked the row meanwhile.
+    async fn decide(&self, request: &Request, id: Option<RequestId>, weight: usize) -> Result<Option<Decision>> {
         let times = EventTimes::of(&self.table(), &[], None);
         let time = times.as_ref().and_then(|times| times.time(request.key()));
         // Constraints need to know whether the row has any cell.
@@ -137,7 +146,8 @@ impl Inner {
                 self.hot.keep(request.key(), &scan.columns, &held, &stored);
             }
             match self.decide_on(request, &held, (stored, cut), &scan, (id, weight))? {
-                Ok(decision) => return Ok(decision),
+                Ok(decision) => return Ok(Some(decision)),
+                Err(_) if self.is_locked(request.key()) => return Ok(None),
                 Err(RetryReason::Stale) => {}
                 Err(RetryReason::After(seq)) => self.wait_visible(seq).await?,
             }
@@ -158,6 +168,10 @@ impl Inner {
         let mut numbering = self.begin_numbering()?;
         if let Some(answer) = id.and_then(|id| numbering.requests.find(&id)) {
             return Ok(Ok(Decision::Number(Step::Repeated(answer))));
+        }
+        // A transaction that locks the row later takes `numbering` before it reads the row.
+        if self.is_locked(request.key()) {
+            return Ok(Err(RetryReason::Stale));
         }
         let table = &held.known.table;
         let is_constrained = !table.spec.constraints.is_empty() && matches!(scan.columns, Columns::All);

@@ -3,12 +3,16 @@
 use cluster_client::{Cluster, Outcome};
 use common::Result;
 use common::key::KeyRange;
+use common::metrics::{Counter, counter};
 use common::transaction::{Action, Request};
 use futures::future::try_join_all;
 use protocol::runtime::RuntimeEnv;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use storage::{Tablet, Undecided};
 use tokio::sync::OnceCell;
+
+static ABANDONED: LazyLock<Counter> =
+    LazyLock::new(|| counter("stele_abandoned_transactions", "Staged transactions that a tablet has ended without their gateway"));
 
 /// A client of `system.commits`. It connects when a tablet first needs an outcome.
 #[derive(Debug)]
@@ -21,6 +25,7 @@ pub struct Outcomes {
 impl Outcomes {
     /// A client of the cluster of these masters.
     pub fn new(masters: Vec<String>, env: RuntimeEnv) -> Self {
+        LazyLock::force(&ABANDONED);
         Self { masters, env, cluster: OnceCell::new() }
     }
 
@@ -44,6 +49,7 @@ impl Outcomes {
         };
         let Some(outcome) = outcome else { return Ok(()) };
         if transaction.is_overdue {
+            ABANDONED.inc();
             tracing::warn!(tablet = tablet.id().0, transaction = transaction.id.0, ?outcome, "ending a transaction without its gateway");
         }
         let action = if outcome == Outcome::Committed { Action::Apply } else { Action::Abort };
