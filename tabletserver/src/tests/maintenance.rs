@@ -2,7 +2,7 @@
 
 use super::harness::{World, desired, scan, set, table, write};
 use crate::heat::Recorder;
-use crate::host::Host;
+use crate::host::{Host, Outcomes};
 use crate::lease::LeaseGuard;
 use crate::maintenance::MaintenanceQueue;
 use crate::reconcile_plan::{AssignedTablet, AssignedTablets};
@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use protocol::rpc::master::{DesiredTablet, Maintenance, SplitBy, TabletReport, TabletState};
 use protocol::rpc::net::Tcp;
 use protocol::rpc::tablet::ReadAt;
+use protocol::runtime::RuntimeEnv;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -97,6 +98,7 @@ async fn a_withdrawn_request_does_not_start() {
     let replication = WalReplication::open(&settings, (ServerId(1), "127.0.0.1:0"), disk, &Tcp::shared(), &store).await.unwrap();
     let config = EngineConfig::new(ServerId(1), Incarnation(1), store, dir.path().join("log"), clock.clone());
     let host = Arc::new(Host {
+        outcomes: Outcomes::new(Vec::new(), RuntimeEnv::machine(common::time::SystemClock::shared())),
         engine: Engine::open(config).await.unwrap(),
         registry: Registry::default(),
         lease: LeaseGuard::new(ServerId(1), clock.clone(), std::time::Duration::ZERO),

@@ -180,7 +180,7 @@ def test_statements_have_metrics(stele: Stele, db: Connection) -> None:
 
 def test_unenforced_constraints_and_unknown_clauses_are_refused(db: Connection) -> None:
     assert {statement: failure(db, statement) for statement in REFUSED} == dict.fromkeys(REFUSED, "0A000")
-    assert failure(db, "create table refused (a int) with (fillfactor = 70)") == "22023"
+    assert failure(db, "create table refused (a int) with (parallel_workers = 2)") == "22023"
     assert failure(db, "create materialized view refused with (refres = 'full') as select 1 a") == "22023"
     assert failure(db, "select * from refused") == "42P01"
 

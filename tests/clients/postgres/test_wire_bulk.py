@@ -1,4 +1,4 @@
-"""A large COPY is a bulk load, and has the effect of a small one."""
+"""A large COPY is staged as SSTables, and has the effect of a small one."""
 
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
@@ -9,9 +9,8 @@ from support.servers import Stele
 from wire_tables import Connection, connect, create
 
 ROWS, COLUMNS = 4_500, [f"c{number}" for number in range(30)]
-ATTACHED = "stele_ingest_attached_rows_total"
 # So many rows of one tablet are enough for an SSTable.
-NEW_ROWS = 2_400
+NEW_ROWS = 4_500
 
 
 def test_a_large_copy_sets_and_clears_columns(stele, db: Connection) -> None:
@@ -33,14 +32,12 @@ def copy_keys(db: Connection, name: str, keys: Iterable[int], value: int) -> Non
             copy.write_row([key, None if key % 2 == 0 else key, *[value] * (len(COLUMNS) - 1)])
 
 
-def test_a_large_copy_of_new_keys_is_a_load_and_refuses_duplicates(stele: Stele, db: Connection) -> None:
+def test_a_large_copy_of_new_keys_refuses_duplicates(db: Connection) -> None:
     create_keyed(db, "loaded", "with (split_at = '[[0]]')")
     db.execute("insert into loaded (id, c0) values (2, 5)")
     db.execute("delete from loaded where id = 2")
-    before = stele.rest.metric(ATTACHED)
-    # The first tablet gets too few rows for a load.
+    # The first tablet gets too few rows for an SSTable.
     copy_keys(db, "loaded", reversed(range(-10, NEW_ROWS)), 1)
-    assert stele.rest.metric(ATTACHED) - before == NEW_ROWS
     for repeated in (NEW_ROWS - 1, NEW_ROWS):
         with pytest.raises(psycopg.errors.UniqueViolation, match=rf"\(id\)=\({repeated}\)"):
             copy_keys(db, "loaded", [*range(NEW_ROWS, 2 * NEW_ROWS), repeated], 2)
