@@ -99,14 +99,16 @@ impl ChangeFeed {
     /// Returns once a read from `cursor` may find changes. A raw table announces none, so it is polled.
     pub async fn changed(&self, cursor: &FeedCursor) {
         let (Some(version), mut catalog) = (cursor.version(), self.cluster.catalog()) else { return };
-        while self.table.kind == TableKind::Derived {
-            if catalog.published(self.table.id).is_none_or(|state| Some(state.version) > version.single()) {
-                return;
-            }
-            let known = catalog.version;
-            catalog = self.cluster.catalog_after(known).await;
-            if catalog.version == known {
-                break;
+        if self.table.kind == TableKind::Derived {
+            loop {
+                if catalog.published(self.table.id).is_none_or(|state| Some(state.version) > version.single()) {
+                    return;
+                }
+                let known = catalog.version;
+                catalog = self.cluster.catalog_after(known).await;
+                if catalog.version == known {
+                    break;
+                }
             }
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -37,12 +37,13 @@ enum Traced {
 }
 
 /// The path of each method. The last entry stands for all unknown paths.
-const METHODS: [(&str, Shape, Traced); 32] = [
+const METHODS: [(&str, Shape, Traced); 33] = [
     ("/stele.v1.Tablets/Read", Shape::Stream, Traced::Always),
     ("/stele.v1.Tablets/Select", Shape::Stream, Traced::Always),
     ("/stele.v1.Tablets/WriteSamples", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/Write", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/DeleteRange", Shape::Unary, Traced::Always),
+    ("/stele.v1.Tablets/Transact", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/Conditional", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/ReadPage", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/Scan", Shape::Stream, Traced::Always),

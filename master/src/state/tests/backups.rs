@@ -27,7 +27,7 @@ enum Disposition {
 }
 
 /// A record of each namespace, and of each part of a namespace that has its own disposition.
-const RECORDS: [(&str, Disposition); 33] = [
+const RECORDS: [(&str, Disposition); 34] = [
     ("access/policy", Disposition::Restored),
     ("auth/quota/ann", Disposition::Newest),
     ("auth/token/1", Disposition::Newest),
@@ -52,6 +52,7 @@ const RECORDS: [(&str, Disposition); 33] = [
     ("ledger/s/1", Disposition::Newest),
     ("progress/source/shop/position", Disposition::Restored),
     ("progress/source/shop/verified/a", Disposition::Restored),
+    ("refresh-requests/1", Disposition::Restored),
     ("renamed/raw.a/1", Disposition::Restored),
     // The leader then replaces the servers that are gone.
     ("replicas/1", Disposition::Restored),
