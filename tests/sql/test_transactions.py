@@ -38,8 +38,9 @@ def value(sql, query):
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     binary, folder = os.environ["STELE"], tmp_path_factory.mktemp("transactions")
-    with processes.cluster(binary, folder, gateway_options=processes.FREE_PG_PORT, master_count=1) as started:
-        command = [binary, "gateway", "--masters", started.masters[0].address, *processes.FREE_PG_PORT]
+    options = [*processes.FREE_PG_PORT, "--pod-runners=true"]
+    with processes.cluster(binary, folder, gateway_options=options, master_count=1) as started:
+        command = [binary, "gateway", "--masters", started.masters[0].address, *options]
         with processes.Process(command, folder / "second.log") as started.second:
             processes.wait_until_ready(started.second)
             yield started
@@ -248,10 +249,18 @@ def test_the_sum_holds_in_every_read_view_version_and_backup(cluster, sql, tmp_p
         sql.execute(f"insert into {table} select g, 0, md5(g::text) from generate_series(0, 5000) g")
     sql.execute(f"create table receipts (id bigint primary key); create materialized view total as {TOTAL}")
     gateways, end = [cluster.gateway, cluster.second], time.monotonic() + FAULT_SECONDS
-    with Subscriber([gateway.rest for gateway in gateways], "public.total") as view, transfers(gateways) as (acknowledged, totals):
+    # An updater that reads one of the tables proposes cuts for both.
+    sql.execute("create materialized view saved as select sum(cents) as cents from savings")
+    updater = [os.environ["STELE"], "updater", "--watch", "--table=public.saved", "--masters", cluster.masters[0].address]
+    with (
+        processes.Process(updater, tmp_path / "updater.log"),
+        Subscriber([gateway.rest for gateway in gateways], "public.total") as view,
+        transfers(gateways) as (acknowledged, totals),
+    ):
+        sql.execute("alter materialized view saved set (runner = pod)")
         reshape(cluster)
         advance()
-        admin("backup", "create", tmp_path.as_uri())
+        admin("backup", "create", (tmp_path / "backups").as_uri())
         while time.monotonic() < end:
             victim = random.choice([*gateways, *cluster.servers, *cluster.servers, *cluster.masters])
             random.choice([victim.kill, victim.kill, victim.stop])()
@@ -261,7 +270,7 @@ def test_the_sum_holds_in_every_read_view_version_and_backup(cluster, sql, tmp_p
             reshape(cluster)
     assert set(totals) == {int(row["cents"]) for _, _, rows in view.marks for row in rows} == {0}
     for table in ("checking", "savings"):
-        admin("restore", tmp_path.as_uri(), f"restored.{table}", "--table", f"public.{table}")
+        admin("restore", (tmp_path / "backups").as_uri(), f"restored.{table}", "--table", f"public.{table}")
     with connect(cluster.gateway) as last:
         assert value(last, TOTAL.replace("from ", "from restored.")) == 0 < value(last, "select sum(cents) from restored.savings")
         assert set(acknowledged) <= {number for (number,) in last.execute("select id from receipts")}

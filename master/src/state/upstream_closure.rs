@@ -21,7 +21,6 @@ pub fn upstream_state(state: &ClusterState, name: &str) -> ClusterState {
     let mut wanted: BTreeSet<TableId> = BTreeSet::new();
     let mut next: Vec<TableId> = state.definitions.get(name).map(|d| d.table).into_iter().collect();
     next.extend(referenced(state, name));
-    next.extend(state.table_named(name).filter(|_| name == COMMITS_TABLE).map(|table| table.id));
     while let Some(id) = next.pop() {
         if wanted.insert(id) {
             next.extend(state.derived.get(&id).into_iter().flat_map(|d| &d.inputs).map(|f| f.input));
@@ -30,6 +29,11 @@ pub fn upstream_state(state: &ClusterState, name: &str) -> ClusterState {
     let indexes = state.tables.values().filter(|table| table.index.as_ref().is_some_and(|of| wanted.contains(&of.base)));
     let indexes: Vec<TableId> = indexes.map(|table| table.id).collect();
     wanted.extend(indexes);
+    if let Some(commits) = state.table_named(COMMITS_TABLE) {
+        // The cuts that an updater proposes must have whole commits, also for the views that it does not run.
+        let connected = state.cuts.connected(wanted.clone()).into_iter().filter(|id| !state.derived.contains_key(id));
+        wanted.extend(connected.chain([commits.id]));
+    }
     let is_wanted = |id: &TableId| wanted.contains(id);
     let keys = wanted.iter().filter_map(|id| state.captured_keys(*id)).flatten().chain(wanted.iter().map(|id| table_state::key(*id)));
     let keys = keys.chain(wanted.iter().map(|id| table_state::request_key(*id)));
@@ -53,7 +57,7 @@ pub fn upstream_state(state: &ClusterState, name: &str) -> ClusterState {
 
 fn upstream_cuts(cuts: &Cuts, tables: &BTreeSet<TableId>) -> Cuts {
     let nodes = tables.iter().filter_map(|id| cuts.nodes.get(id));
-    let tracks: BTreeSet<Track> = nodes.clone().flat_map(|node| node.tracks().chain([Track::Rows(node.table)])).collect();
+    let tracks: BTreeSet<Track> = nodes.clone().flat_map(|node| node.tracks()).chain(tables.iter().copied().map(Track::Rows)).collect();
     let spans = tracks.into_iter().flat_map(|track| cuts.history(track, OPEN)).map(|span| ((span.track, span.from), span.clone()));
     Cuts { list: cuts.list.clone(), nodes: nodes.map(|node| (node.table, node.clone())).collect(), spans: spans.collect() }
 }

@@ -18,7 +18,7 @@ use super::targets::{self, Moment, Targets};
 use cluster_client::Cluster;
 use common::Result;
 use common::ids::TableId;
-use common::schema::Table;
+use common::schema::{Table, TableKind};
 use common::time::Micros;
 use common::version::{RangeSet, VersionMap};
 use derived::artifact::Artifact;
@@ -26,7 +26,7 @@ use derived::due::Loads;
 use derived::due::{Decider, Decision};
 use imbl::ordmap::DiffItem;
 use protocol::catalog::Catalog;
-use protocol::catalog::cuts::OPEN;
+use protocol::catalog::cuts::{OPEN, Track};
 use protocol::connectors::captured;
 use query::Sql;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -265,7 +265,7 @@ impl InputTracker {
     /// Polls each input without windows. Returns the readers of the inputs that changed.
     async fn poll(&mut self, now: Micros, begun: Duration) -> BTreeSet<String> {
         let (mut names, mut as_of) = (BTreeSet::new(), begun);
-        let tables = self.definitions.unwindowed.iter().map(|(table, _)| table.clone()).collect();
+        let tables = self.definitions.unwindowed.iter().map(|(table, _)| table.clone()).chain(self.inputs_of_others()).collect();
         let mut snapshots = self.versions.take_snapshots(&self.cluster, &self.catalog, tables).await;
         for (table, readers) in &self.definitions.unwindowed {
             let unknown = !self.versions.knows_earliest(table.id);
@@ -284,7 +284,7 @@ impl InputTracker {
         let (watermarks, ingesting) = (self.versions.watermarks().clone(), self.catalog.ingesting.iter().copied().collect());
         let poll =
             Poll { tick: self.ticks, as_of, loads: Arc::new(Loads { time: now, watermarks, ingesting }), declarations: self.declarations };
-        self.polls.add(poll, self.versions_for_cut(), &self.catalog.cuts);
+        self.polls.add(poll, self.versions_for_cut().into_iter().chain(snapshots.rest()).collect(), &self.catalog.cuts);
         names
     }
 
@@ -295,6 +295,16 @@ impl InputTracker {
             None => Some((table.id, self.versions.pin(table.id)?.clone())),
         };
         self.definitions.followed_raw.iter().filter(|_| self.uses_cuts).filter_map(version).collect()
+    }
+
+    /// The tables of the cuts that an updater's own table does not read. A cut without their versions could have a part of a commit.
+    fn inputs_of_others(&self) -> Vec<Arc<Table>> {
+        if !self.uses_cuts || !self.cluster.has_two_phase_commits() {
+            return Vec::new();
+        }
+        let raw =
+            self.catalog.tables.iter().filter(|table| table.kind == TableKind::Raw && self.definitions.readers_of(table.id).is_empty());
+        raw.filter(|table| self.catalog.cuts.last(Track::Rows(table.id)).is_some()).cloned().collect()
     }
 
     /// The definitions whose target may differ from that in `before`.

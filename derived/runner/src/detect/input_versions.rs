@@ -58,6 +58,13 @@ pub struct Snapshots {
     tables: BTreeMap<TableId, Result<Snapshot>>,
 }
 
+impl Snapshots {
+    /// The versions that no [poll](InputVersions::poll) has taken.
+    pub fn rest(self) -> impl Iterator<Item = (TableId, VersionMap)> {
+        self.tables.into_iter().filter_map(|(table, found)| Some((table, found.ok()?.version)))
+    }
+}
+
 impl InputVersions {
     /// The newest version seen.
     #[must_use]
@@ -75,6 +82,12 @@ impl InputVersions {
     #[must_use]
     pub fn earliest(&self) -> BTreeMap<TableId, Micros> {
         self.seen.iter().filter_map(|(id, polled)| Some((*id, polled.earliest??))).collect()
+    }
+
+    /// The same for one table.
+    #[must_use]
+    pub fn earliest_of(&self, table: TableId) -> Option<Micros> {
+        self.seen.get(&table)?.earliest?
     }
 
     /// See [`derived::due::Loads::watermarks`].

@@ -78,6 +78,8 @@ struct Floor {
     tick: u64,
     /// A run that reads all rows judges ages at this time or later, because tablets may have removed those of an earlier one.
     aged_at: Option<Micros>,
+    /// The earliest row of each input. A first build takes its start from those, so its cut must have them.
+    earliest: Vec<Option<Micros>>,
     /// The scheduled time that has raised the floor last.
     scheduled: Option<Micros>,
     /// The cut that inputs with `on_change: ignore` must reach before new windows read them.
@@ -158,15 +160,18 @@ impl Targets {
     fn raise_floor(&mut self, at: Moment<'_>, table: TableId, artifact: &Artifact, decision: &Decision) {
         let (published, clock) = (at.catalog.published(table), TableClock::of(artifact, at.catalog));
         let inputs = artifact.inputs.iter().filter_map(|input| at.catalog.table(&input.name));
+        let is_first_build = artifact.window.is_some() && published.is_none_or(|state| state.version == Seq::ZERO);
+        let earliest: Vec<_> = inputs.clone().filter(|_| is_first_build).map(|input| at.versions.earliest_of(input.id)).collect();
         let unready = inputs.filter(|input| at.versions.is_expired(input.id) || captured::awaits_snapshot(at.catalog, &input.name));
         let (fingerprint, resumed) = (artifact.fingerprint.clone(), published.map_or(0, |published| published.resumed));
         let request = Some(Request { fingerprint, resumed, age_rules: clock.age_rules(), unready_inputs: unready.count() });
         let (is_known, is_scheduled) = (self.floors.contains_key(&table), self.is_scheduled(table, artifact, at.now));
         let floor = self.floors.entry(table).or_default();
-        if floor.request != request || is_scheduled {
+        if floor.request != request || is_scheduled || (is_first_build && floor.earliest != earliest) {
             let reads_all = clock.has_new_rules() || published.is_none_or(|state| state.version == Seq::ZERO || !state.forced.is_empty());
             let scheduled = artifact.timing.schedule.as_ref().and_then(|schedule| schedule.last(at.now));
-            *floor = Floor { request, tick: at.tick, aged_at: (is_known || reads_all).then_some(at.now), scheduled, unfollowed: 0 };
+            *floor =
+                Floor { request, tick: at.tick, aged_at: (is_known || reads_all).then_some(at.now), earliest, scheduled, unfollowed: 0 };
             self.below_floor.insert(table);
         }
         let has_new_windows = published.is_some_and(|state| !decision.soon.subtract(&state.windows.subtract(&state.forced)).is_empty());
