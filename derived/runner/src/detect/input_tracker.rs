@@ -76,6 +76,8 @@ pub struct InputTracker {
     pub referenced: ReferencedTables,
     /// Whether inputs are pinned at cuts. Otherwise they are pinned at their newest versions.
     uses_cuts: bool,
+    /// Whether the catalog has only the definitions that one updater needs.
+    pub is_partial: bool,
     /// The polls that cuts include.
     pub polls: Polls,
     /// The cut of each table.
@@ -109,6 +111,7 @@ impl InputTracker {
             versions: InputVersions::default(),
             referenced: ReferencedTables::default(),
             uses_cuts: false,
+            is_partial: false,
             polls: Polls::default(),
             targets: Targets::default(),
             followed: Poll::default(),
@@ -299,7 +302,7 @@ impl InputTracker {
 
     /// The tables of the cuts that an updater's own table does not read. A cut without their versions could have a part of a commit.
     fn inputs_of_others(&self) -> Vec<Arc<Table>> {
-        if !self.uses_cuts || !self.cluster.has_two_phase_commits() {
+        if !(self.is_partial && self.uses_cuts && self.cluster.has_two_phase_commits()) {
             return Vec::new();
         }
         let raw =

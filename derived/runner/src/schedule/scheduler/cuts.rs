@@ -47,6 +47,7 @@ impl Scheduler {
     /// Begins to use cuts once the masters have made one.
     pub(super) fn follow_upgrade(&mut self) {
         self.proposed.refused_at.take_if(|_| !self.executor.cluster.catalog().cuts.is_empty());
+        self.tracker.is_partial = self.peers.scope().table().is_some();
         self.tracker.use_cuts(self.uses_cuts());
     }
 
