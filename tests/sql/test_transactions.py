@@ -216,7 +216,14 @@ def transfers(gateways):
         totals.append(value(sql, TOTAL))
         totals.append(value(sql, "select sum(cents) % 2 from checking"))
         sql.execute("begin read only")
-        totals.append(value(sql, "select sum(cents) from checking") + 2 * value(sql, "select count(*) from receipts"))
+        notices = []
+        sql.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+        total = value(sql, "select sum(cents) from checking") + 2 * value(sql, "select count(*) from receipts")
+        # A table that does not answer in time joins the snapshot later, with this warning.
+        if any("not in the transaction's snapshot" in notice for notice in notices):
+            print(f"a total of {total}, with a warning")
+        else:
+            totals.append(total)
 
     def client(work, gateway):
         while not stop.is_set():
@@ -264,6 +271,7 @@ def test_the_sum_holds_in_every_read_view_version_and_backup(cluster, sql, tmp_p
         while time.monotonic() < end:
             victim = random.choice([*gateways, *cluster.servers, *cluster.servers, *cluster.masters])
             random.choice([victim.kill, victim.kill, victim.stop])()
+            time.sleep(random.uniform(0, 4))
             victim.start()
             cluster.recover()
             advance()
