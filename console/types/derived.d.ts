@@ -104,6 +104,7 @@ interface DerivedDetails {
     next_scheduled_at: string | null;
     freshness_ms: number | null;
     keep_ms: number | null;
+    target_lag_ms: number | null;
     min_interval_ms: number | null;
     timeout_ms: number | null;
     retries: number;

@@ -74,6 +74,7 @@ fn main() {
             Rpc("apply", "Apply", "tablet::ApplyRequest", "tablet::Done", Neither),
             Rpc("drop_staged", "DropStaged", "tablet::DropStagedRequest", "tablet::Done", Neither),
             Rpc("status", "Status", "tablet::StatusRequest", "tablet::StatusResponse", Neither),
+            Rpc("poll", "Poll", "tablet::PollRequest", "tablet::PollResponse", Neither),
             Rpc("purge", "Purge", "tablet::PurgeRequest", "tablet::PurgeResponse", Neither),
             Rpc("probe", "Probe", "Json", "Json", Neither),
             Rpc("replicate", "Replicate", "Frame", "tablet::Done", Neither),

@@ -2,9 +2,11 @@
 //!
 //! Senders repeat their reports every few seconds, so a new leader starts empty. No report affects claims or published data.
 
+mod shares;
+
 use common::{Error, Result};
 use parking_lot::Mutex;
-use protocol::rpc::master::{PodReport, Reply, TableReport};
+use protocol::rpc::master::{PodReport, TableReport};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -28,6 +30,7 @@ struct Reports {
     /// The sum of [`Stored::bytes`].
     bytes: usize,
     swept: Duration,
+    shares: shares::Shares,
     /// When the controller last reported, and its pods by table name.
     pods: Option<(Duration, BTreeMap<String, PodReport>)>,
 }
@@ -56,7 +59,13 @@ impl RunnerReports {
     }
 
     /// Stores a runner's reports, and returns the reports and pods of the `wanted` tables. Reports beyond the size limit are dropped.
-    pub fn exchange(&self, runner: &str, reports: Vec<TableReport>, wanted: &[String], now: Duration) -> Reply {
+    pub fn exchange(
+        &self,
+        runner: &str,
+        reports: Vec<TableReport>,
+        wanted: &[String],
+        now: Duration,
+    ) -> (Vec<TableReport>, Option<Vec<PodReport>>) {
         let size = |report: &TableReport| serde_json::to_vec(report).map_or(MAX_REPORT_BYTES, |json| json.len()) + runner.len();
         let reports: Vec<_> = reports.into_iter().map(|report| Stored { bytes: size(&report), report, at: now }).collect();
         let mut all = self.0.lock();
@@ -67,7 +76,12 @@ impl RunnerReports {
         let of_wanted = wanted.iter().filter_map(|name| all.tables.get(name)).flat_map(BTreeMap::values);
         let reports = of_wanted.map(|stored| stored.report.clone()).collect();
         let pods = all.pods.as_ref().map(|(_, pods)| wanted.iter().filter_map(|name| pods.get(name).cloned()).collect());
-        Reply::Reports { reports, pods }
+        (reports, pods)
+    }
+
+    /// Takes the loads of a gateway, and returns the gateway of each busy table. A runner without loads gets none.
+    pub fn assign(&self, runner: &str, loads: Option<BTreeMap<String, u64>>, now: Duration) -> BTreeMap<String, String> {
+        loads.map(|loads| self.0.lock().shares.report(runner, loads, now)).unwrap_or_default()
     }
 }
 
@@ -109,7 +123,7 @@ mod tests {
 
     /// The numbers of reports and pods of `a.x`.
     fn counts(all: &RunnerReports, now: Duration) -> (usize, Option<usize>) {
-        let Reply::Reports { reports, pods } = all.exchange("reader", Vec::new(), &["a.x".to_owned()], now) else { unreachable!() };
+        let (reports, pods) = all.exchange("reader", Vec::new(), &["a.x".to_owned()], now);
         (reports.len(), pods.map(|pods| pods.len()))
     }
 

@@ -10,10 +10,12 @@ use protocol::runtime::RuntimeEnv;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::format::{SstableVersion, WriteVersion};
-use storage::{CompactionConfig, DiskCacheConfig, EngineConfig, ScrubConfig};
+use storage::{CompactionConfig, DiskCacheConfig, EngineConfig, LogConfig, ScrubConfig};
 
 /// In a spike, a write waits this long for a flush to free memory. The gateways' write buffers bound the bytes that wait.
 const WRITE_STALL_TIMEOUT: Duration = Duration::from_secs(4);
+/// From eight writes a second on, runs add no puts to the WAL.
+const PIGGYBACK: Duration = Duration::from_millis(125);
 
 /// The settings of one incarnation, without WAL replication.
 pub fn engine_settings(
@@ -26,10 +28,15 @@ pub fn engine_settings(
     env: &RuntimeEnv,
 ) -> EngineConfig {
     let (clock, threads) = (env.clock.clone(), env.threads);
-    let defaults = match config.log {
+    let mut defaults = match config.log {
         LogKind::Disk => EngineConfig::new(identity.server, identity.incarnation, store, data.log_dir(), clock),
         LogKind::Object | LogKind::Replicated => EngineConfig::with_object_log(identity.server, identity.incarnation, store, clock),
     };
+    if let LogConfig::Object(log) = &mut defaults.log
+        && let Some(interval) = Duration::from_secs(1).checked_div(config.wal_puts_per_second)
+    {
+        (log.put_interval, log.piggyback) = (interval, PIGGYBACK);
+    }
     let folder = cache.map_or_else(|| data.cache_dir(), |cache| cache.path().to_owned());
     let disk_cache = config.disk_cache().map(|bytes| DiskCacheConfig { folder, bytes, cluster: cluster.as_str().to_owned() });
     if cache.is_some() && disk_cache.is_none() {

@@ -29,9 +29,9 @@ use protocol::rpc::Json;
 use protocol::rpc::tablet::cdc::{ChangeLogRequest, ChangeLogResponse, RowDiffRequest, RowDiffResponse};
 use protocol::rpc::tablet::{
     ApplyRequest, ArrowChunk, ChangedTimes, ChangesRequest, ConditionalRequest, ConditionalResponse, DeleteRangeRequest,
-    DeleteRangeResponse, Done, DropStagedRequest, FollowRequest, FollowResponse, PurgeRequest, PurgeResponse, ReadRequest, ReadResponse,
-    STALENESS_KEY, ScanRequest, StageRequest, StatusRequest, StatusResponse, Target, TransactRequest, WirePage, WirePageRead,
-    WireSeriesPage, WireSeriesRead, WriteRequest, WriteResponse, WriteSamplesRequest, WriteSamplesResponse,
+    DeleteRangeResponse, Done, DropStagedRequest, FollowRequest, FollowResponse, PollRequest, PollResponse, PurgeRequest, PurgeResponse,
+    ReadRequest, ReadResponse, STALENESS_KEY, ScanRequest, StageRequest, StatusRequest, StatusResponse, Target, TransactRequest, WirePage,
+    WirePageRead, WireSeriesPage, WireSeriesRead, WriteRequest, WriteResponse, WriteSamplesRequest, WriteSamplesResponse,
 };
 use protocol::rpc::tablets_service::tablets_server::Tablets;
 use std::sync::Arc;
@@ -195,6 +195,10 @@ impl Tablets for TabletsService {
 
     async fn survey(&self, request: Request<StatusRequest>) -> Answer<Self::SurveyStream> {
         Ok(Response::new(scan::survey(&self.host, &self.pool, request.into_inner())?))
+    }
+
+    async fn poll(&self, request: Request<PollRequest>) -> Answer<PollResponse> {
+        Ok(Response::new(transaction::poll(&self.host, request.into_inner())?))
     }
 
     async fn status(&self, request: Request<StatusRequest>) -> Answer<StatusResponse> {

@@ -398,6 +398,7 @@ fn timing(d: &Definition) -> Timing {
     Timing {
         eager: d.eager,
         consistency: d.consistency.unwrap_or_default(),
+        target_lag: duration(&d.target_lag),
         min_interval: duration(&d.min_interval),
         repair_interval: duration(&d.repair_interval),
         retries: d.retries.unwrap_or(DEFAULT_RETRIES),

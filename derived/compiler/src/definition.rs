@@ -134,6 +134,9 @@ pub struct Definition {
     pub eager: bool,
     /// The minimum time between runs for new data. It applies to incomplete windows and to tables without windows.
     pub min_interval: Option<String>,
+    /// How far the table may stay behind the raw tables, up to `12h`. A longer lag saves runs. Each table follows its strictest reader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target_lag: Option<String>,
     /// `strict` waits for a paused, failed, scheduled or throttled ancestor. The default, `available`, reads its last version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consistency: Option<Consistency>,

@@ -22,8 +22,9 @@ use cluster_client::Cluster;
 use common::ids::TableId;
 use common::{Error, Result};
 use parking_lot::Mutex;
-use protocol::catalog::RunRecord;
+use protocol::catalog::{Catalog, RunRecord};
 use query::Sql;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -36,6 +37,9 @@ const OUTBOX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const STOPPED_WAIT: Duration = Duration::from_millis(250);
 /// How long run records wait for those of the runs in progress. A drain takes two writes and a command for a whole batch.
 const MAX_OUTBOX_BATCH_DELAY: Duration = Duration::from_millis(250);
+/// Under a stream, run records wait this long, or until there are this many.
+const STREAM_BATCH_DELAY: Duration = Duration::from_secs(2);
+const STREAM_BATCH_RUNS: usize = 100;
 
 /// The runner of one gateway. Dropping it stops all tasks at once and abandons the runs in progress.
 pub struct Runner {
@@ -86,7 +90,7 @@ impl Runner {
         let mut tasks = vec![
             AbortOnDropHandle::new(tokio::spawn(scheduler.run())),
             AbortOnDropHandle::new(tokio::spawn(claims.clone().keep())),
-            AbortOnDropHandle::new(tokio::spawn(drain(cluster.clone()))),
+            AbortOnDropHandle::new(tokio::spawn(drain(cluster.clone(), shared.clone()))),
         ];
         tasks.extend(exchange.map(|task| AbortOnDropHandle::new(tokio::spawn(task))));
         tasks.extend(sources.map(|task| AbortOnDropHandle::new(tokio::spawn(task))));
@@ -134,7 +138,8 @@ impl Runner {
     /// Waits until all currently visible changes have propagated, no further progress is possible, or `wait` has passed.
     /// In the returned status, a table is fresh only if it has seen those changes.
     pub async fn settled(&self, wait: Duration) -> Arc<Status> {
-        self.followed(wait, StatusSnapshot::settled).await
+        let tables: Vec<TableId> = self.cluster.catalog().definitions.values().map(|definition| definition.table).collect();
+        self.cluster.awaiting(&tables, self.followed(wait, StatusSnapshot::settled)).await
     }
 
     /// Like [`Self::settled`], but returns as soon as all currently visible changes have been detected, even if runs are in progress.
@@ -146,7 +151,9 @@ impl Runner {
     /// Returns the tables that still lag when no further progress is possible or `wait` has passed.
     pub async fn lagging(&self, tables: &[&str], wait: Duration) -> Vec<Arc<TableStatus>> {
         let now = self.cluster.clock().monotonic();
-        let status = self.followed(wait, |seen| seen.settled() || tables.iter().all(|name| seen.has_followed(name, now))).await;
+        let ids: Vec<TableId> = tables.iter().filter_map(|name| Some(self.cluster.table(name).ok()?.id)).collect();
+        let followed = self.followed(wait, |seen| seen.settled() || tables.iter().all(|name| seen.has_followed(name, now)));
+        let status = self.cluster.awaiting(&ids, followed).await;
         let seen = self.shared.seen.borrow();
         let lags = |t: &&Arc<TableStatus>| !(t.has_followed_inputs() || (t.lag_ms.is_some() && seen.has_followed(&t.table, now)));
         status.tables.iter().filter(|t| tables.contains(&t.table.as_str())).filter(lags).cloned().collect()
@@ -231,7 +238,7 @@ impl Runner {
 }
 
 /// Moves run records into `system.runs` until it is dropped.
-async fn drain(cluster: Arc<Cluster>) {
+async fn drain(cluster: Arc<Cluster>, shared: Arc<SharedState>) {
     loop {
         let version = cluster.catalog().version;
         if let Err(e) = outbox::drain(&cluster).await {
@@ -240,6 +247,13 @@ async fn drain(cluster: Arc<Cluster>) {
         }
         // A timeout here is only a reason to look again.
         let _ = tokio::time::timeout(OUTBOX_POLL_INTERVAL, cluster.catalog_after(version)).await;
+        let has_room = |catalog: &Catalog| catalog.change_records.is_empty() && catalog.run_records.len() < STREAM_BATCH_RUNS;
+        let batch = async {
+            while shared.is_streaming.load(Ordering::Relaxed) && has_room(&cluster.catalog()) {
+                tokio::time::sleep(MAX_OUTBOX_BATCH_DELAY).await;
+            }
+        };
+        let _ = tokio::time::timeout(STREAM_BATCH_DELAY, batch).await;
         let _ = tokio::time::timeout(MAX_OUTBOX_BATCH_DELAY, nothing_runs(&cluster)).await;
     }
 }

@@ -138,6 +138,8 @@ pub struct DerivedSettings {
     keep_ms: Option<u64>,
     /// The minimum time between runs.
     min_interval_ms: Option<u64>,
+    /// How far the table may stay behind the raw tables.
+    target_lag_ms: Option<u64>,
     /// The time limit of a run.
     timeout_ms: Option<u64>,
     /// How many times a failed run is retried.
@@ -243,6 +245,7 @@ fn settings(artifact: &Artifact, now: Micros) -> DerivedSettings {
         next_scheduled_at: timing.schedule.as_ref().and_then(|schedule| schedule.next(now)).map(Micros::to_rfc3339),
         freshness_ms: millis(timing.freshness),
         keep_ms: millis(window.and_then(|window| window.keep)),
+        target_lag_ms: millis(timing.target_lag),
         min_interval_ms: millis(timing.min_interval),
         timeout_ms: millis(timing.timeout),
         retries: timing.retries,

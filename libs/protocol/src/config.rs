@@ -207,6 +207,10 @@ pub struct TabletServerConfig {
     /// the server's tablets divided by `scrub_interval_seconds`. A higher value takes more CPU and bandwidth from requests.
     #[serde(default = "default_scrub_bytes_per_second")]
     pub scrub_bytes_per_second: u64,
+    /// The most WAL objects per second that this server writes with `log: object`, unless they are full. Above that rate, writes wait
+    /// to share an object. 0 sets no limit.
+    #[serde(default = "default_wal_puts_per_second")]
+    pub wal_puts_per_second: u32,
     /// Seconds for which open tablets keep serving while no master leader answers. Revoked tokens, changed policies and erasures do
     /// not arrive in that time. With 0, the server stops when its lease ends, after 2.5 s.
     #[serde(default = "default_serve_without_masters_seconds")]
@@ -278,6 +282,7 @@ impl TabletServerConfig {
             disk_cache_bytes: None,
             cache_dir: None,
             scrub_interval_seconds: default_scrub_interval_seconds(),
+            wal_puts_per_second: default_wal_puts_per_second(),
             scrub_bytes_per_second: default_scrub_bytes_per_second(),
             serve_without_masters_seconds: default_serve_without_masters_seconds(),
             stage_worker: true,
@@ -326,6 +331,10 @@ fn default_serve_without_masters_seconds() -> u64 {
 
 fn default_scrub_bytes_per_second() -> u64 {
     16 << 20
+}
+
+fn default_wal_puts_per_second() -> u32 {
+    40
 }
 
 fn default_cache_bytes() -> u64 {

@@ -33,9 +33,11 @@ pub(super) async fn submit(node: &Arc<Node>, command: Command) -> Result<Reply> 
             node.check_leads()?;
             node.runner_reports.report_pods(pods, node.clock.monotonic()).map(|()| done(node))
         }
-        Command::ExchangeReports { runner, reports, wanted } => {
+        Command::ExchangeReports { runner, reports, wanted, loads } => {
             node.check_leads()?;
-            Ok(node.runner_reports.exchange(&runner, reports, &wanted, node.clock.monotonic()))
+            let owners = node.runner_reports.assign(&runner, loads, node.clock.monotonic());
+            let (reports, pods) = node.runner_reports.exchange(&runner, reports, &wanted, node.clock.monotonic());
+            Ok(Reply::Reports { reports, pods, owners })
         }
         Command::OpenIngest { name, ingest } => open_ingest(node, &name, &ingest).await,
         Command::CloseIngest { ingest } => close_ingest(node, &ingest).await,

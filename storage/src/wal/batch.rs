@@ -11,6 +11,8 @@ pub(crate) struct EncodedRecords {
     pub(crate) bytes: Vec<u8>,
     pub(crate) count: u32,
     pub(super) part: Part,
+    /// Whether they are those of a run, for which no writer waits.
+    pub(crate) is_background: bool,
 }
 
 impl EncodedRecords {
@@ -70,6 +72,11 @@ impl Batch {
     /// Number of appends.
     pub(super) fn appends(&self) -> usize {
         self.waiting.len()
+    }
+
+    /// Whether all its appends are [background](EncodedRecords::is_background) work.
+    pub(super) fn is_background(&self) -> bool {
+        self.pieces.iter().all(|piece| piece.is_background)
     }
 
     /// Whether nobody waits for it.

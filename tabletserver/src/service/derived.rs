@@ -42,7 +42,7 @@ fn check_owner(table: &Table, writer: &str) -> Result<()> {
 pub async fn apply(host: &Host, request: ApplyRequest) -> Result<Done> {
     let tablet = host.tablet(request.target)?;
     let runs: Vec<_> = request.runs.iter().map(|r| (RunId(r.run), Seq(r.version))).collect();
-    host.publish(&tablet, &runs).await?;
+    host.show(&tablet, &runs).await?;
     Ok(Done::default())
 }
 

@@ -10,6 +10,7 @@ use common::schema::TableKind;
 use common::transaction::{Action, Reply};
 use futures::future::join_all;
 use protocol::rpc::Frame;
+use protocol::rpc::tablet::{PollRequest, PollResponse, PolledTablet};
 use protocol::rpc::tablet::{RecentCommit, RecentCommits, StatusRequest, TransactRequest, encode_reply};
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,6 +49,20 @@ pub(super) fn recent_commits(tablet: &Tablet, request: &StatusRequest) -> Option
         tablet.recent_commits(Duration::from_micros(request.commits_within_us), Duration::from_micros(request.pause_commits_us));
     let commit = |AppliedCommit { id, seq, age }| RecentCommit { id: id.0, seq: seq.0, age_us: age.as_micros() as u64 };
     Some(RecentCommits { list: list.into_iter().map(commit).collect(), complete_us: complete.as_micros() as u64 })
+}
+
+/// The versions of those tablets that need neither a proof of ownership nor the outcome of a transaction.
+pub(super) fn poll(host: &Host, PollRequest { targets, commits_within_us, pause_commits_us }: PollRequest) -> Result<PollResponse> {
+    let request = StatusRequest { commits_within_us, pause_commits_us, ..StatusRequest::default() };
+    let open = targets.iter().filter_map(|target| host.registry.open(target).ok());
+    let decided = open.filter(|tablet| tablet.undecided(std::slice::from_ref(tablet.range())).is_empty());
+    let polled = |tablet: Tablet| PolledTablet {
+        tablet: tablet.id().0,
+        visible_seq: tablet.visible().0,
+        commits: recent_commits(&tablet, &request),
+    };
+    let tablets = if host.lease.holds() { decided.map(polled).collect() } else { Vec::new() };
+    host.lease.check().map(|()| PollResponse { tablets })
 }
 
 /// Frees expired locks and applies recorded outcomes, for ever.

@@ -184,6 +184,7 @@ impl World {
             cache_dir: None,
             scrub_interval_seconds: 0,
             scrub_bytes_per_second: 16 << 20,
+            wal_puts_per_second: 0,
             serve_without_masters_seconds: 300,
             stage_worker: false,
             stage_listen: None,

@@ -74,6 +74,7 @@ async fn tablet_server(world: Arc<World>, n: usize) -> turmoil::Result {
         cache_dir: None,
         scrub_interval_seconds: 20,
         scrub_bytes_per_second: 16 << 20,
+        wal_puts_per_second: 0,
         serve_without_masters_seconds: 300,
         stage_worker: false,
         stage_listen: None,

@@ -182,6 +182,7 @@ function runSettings({ settings, columns, refresh, status }, definition) {
     ["Unique key", definition?.unique.join(", ")],
     ["Schedule", settings.schedule ?? "on new data"],
     ["Next scheduled", settings.next_scheduled_at && `${format.time(settings.next_scheduled_at)} UTC`],
+    ["Target lag", optional(settings.target_lag_ms)],
     ["Minimum interval", optional(settings.min_interval_ms)],
     ["Retention", optional(settings.keep_ms)],
     ["Timeout", optional(settings.timeout_ms)],

@@ -18,6 +18,9 @@ pub struct Timing {
     pub consistency: Consistency,
     /// Least time between two runs.
     pub min_interval: Option<Duration>,
+    /// How far it may stay behind its raw ancestors, to save runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target_lag: Option<Duration>,
     /// Least time between two repairs of complete windows.
     pub repair_interval: Option<Duration>,
     /// Attempts after a failed one.

@@ -30,6 +30,7 @@ const KEY_ORDER: [&str; 39] = [
     "schedule",
     "eager",
     "consistency",
+    "target_lag",
     "min_interval",
     "repair_interval",
     "late",

@@ -103,11 +103,24 @@ fn check(d: &Definition) -> Result<(), KeyError> {
     if let Some(start) = &d.start {
         common::time::Micros::parse(start).map_err(|e| ("start", format!("start: {e}")))?;
     }
+    check_target_lag(d).map_err(|e| ("target_lag", format!("target_lag: {e}")))?;
     check_references(d)?;
     check_window(d)?;
     check_strategy(d)?;
     check_tags(d)?;
     check_inputs(d)
+}
+
+fn check_target_lag(d: &Definition) -> Result<(), String> {
+    /// Tablets keep expired rows for a view twice as long.
+    const MAX_HOURS: u64 = 12;
+    let parse = |text: &Option<String>| text.as_deref().map(common::time::parse_duration).transpose().map_err(|e| e.to_string());
+    match (parse(&d.target_lag)?, parse(&d.freshness)?) {
+        (Some(lag), _) if lag.as_secs() > MAX_HOURS * 3600 => Err(format!("the maximum is {MAX_HOURS}h: use `schedule` for rarer runs")),
+        (Some(_), _) if d.schedule.is_some() => Err("a table with a `schedule` runs at its times: remove one of the two".into()),
+        (Some(lag), Some(freshness)) if freshness < lag => Err("it exceeds `freshness`, so the table would be stale: raise that".into()),
+        _ => Ok(()),
+    }
 }
 
 /// Bytes that a run may take.
@@ -295,6 +308,7 @@ sql: revenue_daily.sql
             ("late: ignore", "only with strategy append"),
             ("eager: true", "window"),
             ("inputs: {raw.x: {need: last_complete}}", "only on tables with a window"),
+            ("target_lag: 1d", "the maximum is 12h"),
             ("min_interval: soon", "not a duration"),
             ("window: {every: fortnight}\ntime_column: day", "every 'fortnight'"),
             ("window: {every: day}", "time_column"),

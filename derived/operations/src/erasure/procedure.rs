@@ -183,6 +183,7 @@ impl<'a> Procedure<'a> {
             } else if propagation.is_done(state, horizons, &closed_windows(&derived.artifact, &catalog, self.cluster.clock().now())) {
                 break;
             }
+            self.cluster.wake(&[state.table]).await?;
             if polls == POLLS_BEFORE_NOTICE {
                 self.waiting_for(Some(format!("{name} to catch up: see `stele derived status {name}`"))).await?;
             }

@@ -8,6 +8,7 @@ use derived::definition::OnChange;
 use derived::due::TableClock;
 use protocol::catalog::cuts::Dependencies;
 use protocol::catalog::{Catalog, FollowedInput};
+use protocol::environment;
 
 /// How far a derived table has followed an input; `None` if it has not begun to.
 pub(super) fn cursor<'a>(catalog: &'a Catalog, name: &str, input: TableId) -> Option<&'a FollowedInput> {
@@ -27,5 +28,12 @@ pub fn dependencies(artifact: &Artifact, catalog: &Catalog) -> Dependencies {
     let tables = followed.filter_map(|input| catalog.table(&input.name)).filter(|table| artifact.fixed(table.id).is_none());
     let moving = tables.filter(|table| table.kind != TableKind::Derived || catalog.definition(&table.name).is_some());
     let clock = TableClock::of(artifact, catalog);
-    Dependencies { inputs: moving.map(|table| table.id).collect(), expiring: clock.followed_ages(), has_clock: clock.follows_clock() }
+    // A new definition must catch up before it can take its place.
+    let target_lag = artifact.timing.target_lag.filter(|_| environment::of(&artifact.name) != environment::NEXT);
+    Dependencies {
+        target_lag,
+        inputs: moving.map(|table| table.id).collect(),
+        expiring: clock.followed_ages(),
+        has_clock: clock.follows_clock(),
+    }
 }

@@ -22,6 +22,8 @@ pub struct Outgoing {
     pub reports: Vec<TableReport>,
     /// The names of the tables that others run.
     pub wanted: Vec<String>,
+    /// The loads of a gateway's busy tables. `None` if it takes no tables.
+    pub loads: Option<BTreeMap<String, u64>>,
 }
 
 /// The result of the last successful exchange. Maps are by table name.
@@ -31,6 +33,8 @@ pub struct Received {
     pub reports: BTreeMap<String, Vec<TableReport>>,
     /// The controller's report, or `None` if there is no recent one.
     pub pods: Option<BTreeMap<String, PodReport>>,
+    /// The gateway of each busy table.
+    pub owners: BTreeMap<String, String>,
     /// When the leader last had a report of the controller.
     pods_at: Micros,
     /// The wanted tables without a report, and since when.
@@ -52,7 +56,7 @@ impl Received {
             Some(pods) => (Some(pods.into_iter().map(|pod| (pod.table.clone(), pod)).collect()), now),
             None => (self.pods.clone().filter(|_| now < self.pods_at.after(POD_GRACE_PERIOD)), self.pods_at),
         };
-        Self { reports: by_table, pods, pods_at, silent, at: now }
+        Self { reports: by_table, pods, owners: BTreeMap::new(), pods_at, silent, at: now }
     }
 
     /// Since when a table has had no report, if that is at least [`UPDATER_TIMEOUT`].
@@ -86,17 +90,20 @@ impl Exchange {
         loop {
             tokio::time::sleep(EXCHANGE_INTERVAL).await;
             let outgoing = self.outgoing.lock().clone();
-            let Some(Outgoing { reports, wanted }) = outgoing else {
+            let Some(Outgoing { reports, wanted, loads }) = outgoing else {
                 *self.received.lock() = Arc::default();
                 continue;
             };
-            match cluster.submit(Command::ExchangeReports { runner: runner.clone(), reports, wanted: wanted.clone() }).await {
-                Ok(Reply::Reports { reports, pods }) => {
+            match cluster.submit(Command::ExchangeReports { runner: runner.clone(), reports, wanted: wanted.clone(), loads }).await {
+                Ok(Reply::Reports { reports, pods, owners }) => {
                     let received = self.received().after(&wanted, reports, pods, cluster.clock().now());
-                    *self.received.lock() = Arc::new(received);
+                    *self.received.lock() = Arc::new(Received { owners, ..received });
                 }
                 Ok(other) => tracing::warn!(reply = ?other, "unexpected reply to an exchange of runner reports"),
-                Err(e) => tracing::debug!(error = %e, "cannot exchange runner reports; retrying"),
+                Err(e) => {
+                    tracing::debug!(error = %e, "cannot exchange runner reports; retrying");
+                    Arc::make_mut(&mut self.received.lock()).owners.clear();
+                }
             }
         }
     }

@@ -23,6 +23,8 @@ pub struct SharedState {
     pub seen: watch::Sender<StatusSnapshot>,
     /// The next tick decides on everything.
     all: AtomicBool,
+    /// Whether writes keep arriving, so that more runs will follow.
+    pub is_streaming: AtomicBool,
     /// Takes what is wrong with tables, if somebody is to be told.
     pub alerts: OnceLock<mpsc::Sender<Vec<Command>>>,
     /// The reports to and from other runners.
@@ -39,6 +41,7 @@ impl SharedState {
             sources: Mutex::default(),
             seen: watch::Sender::default(),
             all: AtomicBool::new(true),
+            is_streaming: AtomicBool::new(false),
             alerts: OnceLock::new(),
             exchange: Arc::default(),
         })

@@ -8,6 +8,8 @@
 //! - `retries` records failed runs, and decides when they are tried again.
 //! - `cron` tracks the progress of tables that have a schedule.
 //! - `proposals` finds what the masters need to know of cuts.
+//! - `pacing` spaces the cuts.
+//! - `shares` measures the load of tables, by which the gateways share them.
 //! - `peers` follows the tables that other processes run.
 //! - `promotion` decides when rebuilt tables are ready.
 //! - `cutover` swaps them in and moves their readers' cursors.
@@ -18,10 +20,12 @@ pub(crate) mod cron;
 pub(crate) mod cutover;
 pub(crate) mod delta_windows;
 pub(crate) mod next_run;
+pub(crate) mod pacing;
 pub(crate) mod peers;
 pub(crate) mod pin_inputs;
 pub(crate) mod promotion;
 pub(crate) mod proposals;
 pub(crate) mod retries;
 pub(crate) mod scheduler;
+pub(crate) mod shares;
 pub(crate) mod size_estimate;

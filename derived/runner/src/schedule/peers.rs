@@ -39,7 +39,7 @@ impl Scope {
     /// Whether the runner exchanges reports with its peers.
     #[must_use]
     pub fn exchanges_reports(&self) -> bool {
-        matches!(self, Self::WithoutPods | Self::Watch(_))
+        !matches!(self, Self::Once(_))
     }
 }
 
@@ -130,6 +130,12 @@ impl Peers {
         self.outages.get(&table)
     }
 
+    /// The gateway to which the leader has assigned a busy table.
+    #[must_use]
+    pub fn owner(&self, name: &str) -> Option<&String> {
+        self.received.owners.get(name)
+    }
+
     /// The pod of a table, as a gateway shows it. `None` if the table does not have `runner: pod`.
     #[must_use]
     pub fn pod(&self, name: &str, tracker: &InputTracker) -> Option<PodStatus> {
@@ -142,7 +148,7 @@ impl Peers {
 
     /// The next exchange of reports, or `None` if this runner has no peers.
     #[must_use]
-    pub fn outgoing(&self, catalog: &Catalog, last: &HashMap<String, RunRecord>) -> Option<Outgoing> {
+    pub fn outgoing(&self, catalog: &Catalog, last: &HashMap<String, RunRecord>, loads: Option<BTreeMap<String, u64>>) -> Option<Outgoing> {
         let report = |definition: &Definition| TableReport {
             name: definition.name.clone(),
             table: definition.table,
@@ -151,7 +157,12 @@ impl Peers {
             ..TableReport::default()
         };
         let reports = Vec::from_iter(self.scope.table().and_then(|own| catalog.definition(own)).map(report));
-        (!reports.is_empty() || !self.tables.is_empty()).then(|| Outgoing { reports, wanted: self.tables.iter().cloned().collect() })
+        let loads = loads.filter(|_| self.scope.table().is_none() && !catalog.definitions.is_empty());
+        (!reports.is_empty() || !self.tables.is_empty() || loads.is_some()).then(|| Outgoing {
+            reports,
+            loads,
+            wanted: self.tables.iter().cloned().collect(),
+        })
     }
 }
 

@@ -13,6 +13,7 @@ use super::next_run::MAX_PLANNED_WINDOWS;
 use super::peers::{Peers, Scope};
 use super::promotion;
 use super::retries::Retries;
+use super::shares::RecentRuns;
 use super::size_estimate::FullRuns;
 use crate::detect::cursors::Cursors;
 use crate::detect::input_tracker::{InputTracker, Tick};
@@ -79,6 +80,7 @@ pub struct Scheduler {
     auditor: Auditor,
     last: HashMap<String, RunRecord>,
     full_runs: FullRuns,
+    recent_runs: RecentRuns,
     /// The windows of the run that each table began last.
     begun: HashMap<String, RangeSet>,
     last_run: BTreeMap<TableId, LastRun>,
@@ -124,6 +126,7 @@ impl Scheduler {
             auditor,
             last: HashMap::new(),
             full_runs: FullRuns::default(),
+            recent_runs: RecentRuns::default(),
             begun: HashMap::new(),
             last_run: BTreeMap::new(),
             schedules: Schedules::default(),
@@ -202,7 +205,8 @@ impl Scheduler {
         self.persist_schedules(&tick, &ended, all).await;
         if all {
             self.decided_all = clock;
-            self.shared.exchange.send(self.peers.outgoing(&tick.catalog, &self.last));
+            let loads = Some(self.recent_runs.loads(clock)).filter(|_| self.executor.cluster.can_run());
+            self.shared.exchange.send(self.peers.outgoing(&tick.catalog, &self.last, loads));
             self.persist_progress(&tick).await;
             self.watch_for(&tick);
         }
@@ -335,6 +339,11 @@ impl Scheduler {
         match outcome {
             Outcome::Published(record) => {
                 self.ran(&work, record.ended_at);
+                // A handover could come before this runner has stored the time from which a wait counts.
+                let timing = &work.artifact.timing;
+                if timing.schedule.is_none() && timing.min_interval.or(timing.repair_interval).is_none() {
+                    self.recent_runs.add(&work.table.name, clock.monotonic(), record.cost().cpu_us);
+                }
                 let computed = computed.union(&record.windows);
                 self.retries.succeeded(&mut self.states, id, &computed);
                 if let Some((_, running)) = running {

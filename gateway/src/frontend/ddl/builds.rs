@@ -51,6 +51,11 @@ pub(super) async fn cutover(app: &App, names: &[String]) -> Result<(), Stall> {
 
 /// Waits until the tables reflect all writes that were acknowledged before the call, and the time of the call.
 pub(super) async fn current(app: &App, names: &[String]) -> Result<(), Stall> {
+    let tables: Vec<_> = names.iter().filter_map(|name| Some(app.cluster.table(name).ok()?.id)).collect();
+    app.cluster.awaiting(&tables, Box::pin(catch_up(app, names))).await
+}
+
+async fn catch_up(app: &App, names: &[String]) -> Result<(), Stall> {
     let (since, mut wait) = (app.cluster.clock().now(), FIRST_WAIT);
     let mut goal = CatchUp::new(names, &app.cluster.catalog(), app.cluster.clock().monotonic()).until(since);
     loop {

@@ -23,6 +23,9 @@ const LONG_WAIT: Duration = Duration::from_secs(60);
 /// How often a process asks for a hold. A read whose versions were replaced longer ago asks for one too, for the reads after it.
 const HOLD_INTERVAL: Duration = Duration::from_millis(250);
 
+/// How often a wait looks for tables that rest.
+const WAKE_INTERVAL: Duration = Duration::from_millis(50);
+
 /// Which cut a read takes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CutLevel {
@@ -147,6 +150,33 @@ impl Cluster {
         self.propose(Proposal { read_floors: floors.collect(), ..Proposal::default() }).await
     }
 
+    /// Asks those of `tables` to catch up that may be resting for a target lag.
+    ///
+    /// # Errors
+    /// `Unavailable` if the masters do not answer.
+    pub async fn wake(&self, tables: &[TableId]) -> Result<()> {
+        let catalog = self.catalog();
+        let relaxed = catalog.cuts.relaxed();
+        let rests = |id: &TableId| relaxed.contains(id) && catalog.cuts.node(*id).is_some_and(|node| node.wanted < node.pending);
+        self.propose(Proposal { wanted: tables.iter().copied().filter(rests).collect(), ..Proposal::default() }).await
+    }
+
+    /// Keeps `tables` [awake](Self::wake) during a wait for them.
+    pub async fn awaiting<T>(&self, tables: &[TableId], wait: impl Future<Output = T>) -> T {
+        let wake = async {
+            loop {
+                // The wait has its own deadline, and its own error.
+                let _ = self.wake(tables).await;
+                tokio::time::sleep(WAKE_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            done = wait => done,
+            never = wake => never,
+        }
+    }
+
     async fn propose(&self, proposal: Proposal) -> Result<()> {
         if proposal.is_empty() { Ok(()) } else { self.submit(Command::Cuts(Box::new(proposal))).await.map(drop) }
     }
@@ -164,12 +194,15 @@ impl Cluster {
         let mut catalog = self.catalog();
         let (ids, min_versions) = (self.members(&catalog, tables, options), options.min_versions.iter().copied().collect());
         let bounds = ReadBounds { began, min_cut: options.min_cut.max(fresh), min_versions: &min_versions };
-        let mut next_hold = started;
+        let (mut next_hold, relaxed) = (started, catalog.cuts.relaxed());
         loop {
             let found = catalog.cuts.read(&ids, bounds);
             let missed: Vec<TableId> =
                 ids.iter().copied().filter(|id| !found.spans.get(id).is_some_and(|span| span.contents.is_exact())).collect();
-            let keeps_up = |id: &TableId| catalog.cuts.stands_for(*id, began) > Some(began.before(MAX_READ_LOSS));
+            let keeps_up = |id: &TableId| match relaxed.contains(id) {
+                true => options.is_binding(),
+                false => catalog.cuts.stands_for(*id, began) > Some(began.before(MAX_READ_LOSS)),
+            };
             let waits = match binding {
                 Some(sees) => check_progress(&catalog, &missed, &found, started.elapsed(), sees).map(|()| !missed.is_empty())?,
                 None => started.elapsed() < SHORT_WAIT && missed.iter().any(|id| !found.spans.contains_key(id) && keeps_up(id)),
@@ -184,6 +217,9 @@ impl Cluster {
             if !waits {
                 let versions = found.spans.iter().map(|(id, span)| (*id, span.contents.version.clone())).collect();
                 return Ok(CutRead { cut: missed.is_empty().then_some(found.cut), versions, missed, warnings: Vec::new() });
+            }
+            if options.is_binding() {
+                self.wake(&ids).await?;
             }
             catalog = self.catalog_within(catalog, next_hold).await;
         }

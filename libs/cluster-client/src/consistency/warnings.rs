@@ -61,7 +61,7 @@ pub(super) fn missed_cut(catalog: &Catalog, table: &Table, sees: Sees<'_>) -> St
         let stalled = catalog.cuts.last(Track::Rows(table.id)).and_then(|span| span.contents.stalled.keys().next());
         let awaited = catalog.cuts.node(table.id).and_then(|node| catalog.table_by_id(catalog.cuts.awaited(node)?));
         let (name, cause) = (&table.name, subject(stalled.unwrap_or(awaited.map_or(&table.name, |ancestor| &ancestor.name)), table, sees));
-        let state = if stalled.is_some() { "waits for its next run" } else { "is behind" };
+        let state = if stalled.is_some() || catalog.cuts.relaxed().contains(&table.id) { "waits for its next run" } else { "is behind" };
         format!("'{name}' does not stand for the cut of this read, because {cause} {state}: see `stele derived status {name}`")
     })
 }

@@ -9,10 +9,13 @@ use common::key::KeyRange;
 use common::schema::Table;
 use common::version::VersionMap;
 use common::{Error, Result};
+use futures::future::join_all;
 use futures::{FutureExt, StreamExt, stream};
 use protocol::catalog::Tablet;
+use protocol::rpc::tablet::{PollRequest, PolledTablet, Target};
 use protocol::rpc::tablet::{RecentCommits, StatusRequest, StatusResponse};
 use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -23,6 +26,8 @@ const WINDOW_MARGIN: Duration = Duration::from_millis(100);
 const UNPAUSED_POLLS: u32 = 4;
 /// The search fails after this many polls, if they have taken [`RETRY_TIMEOUT`].
 const MIN_POLLS: u32 = 16;
+/// After this long, the tablets of a server are asked one by one.
+const SERVER_POLL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A version of one table.
 #[derive(Clone, Debug)]
@@ -90,10 +95,10 @@ impl Cluster {
                 pause_commits_us: pause.as_micros() as u64,
                 ..StatusRequest::default()
             };
-            let calls: Vec<_> = tables.iter().map(|table| self.poll_table(table, ranges, request, limit).boxed()).collect();
+            let (mut poll, rest) = self.poll_servers(&tables, ranges, request).boxed().await;
+            let calls: Vec<_> = rest.iter().map(|table| self.poll_table(table, ranges, request, limit).boxed()).collect();
             let answers: Vec<_> = stream::iter(calls).buffered(MAX_CONCURRENT_CALLS).collect().boxed().await;
-            let mut poll = Poll::new();
-            for (table, answer) in tables.iter().zip(answers) {
+            for (table, answer) in rest.iter().zip(answers) {
                 match answer {
                     Ok(tablets) => poll.extend(tablets),
                     Err(error) => drop(found.insert(table.id, Err(error))),
@@ -115,6 +120,39 @@ impl Cluster {
         let poll = status_of(self, table, ranges, request);
         let Some(limit) = limit else { return poll.await };
         tokio::time::timeout(limit, poll).await.map_err(|_| Error::unavailable(format!("a tablet of '{}' does not answer", table.name)))?
+    }
+
+    /// Polls with one request for each server. Also returns the tables of which some tablet has not answered.
+    async fn poll_servers<'t>(&self, tables: &[&'t Table], ranges: &[KeyRange], request: StatusRequest) -> (Poll, Vec<&'t Table>) {
+        let (view, mut by_server) = (self.view(), BTreeMap::<_, Vec<Target>>::new());
+        let meets = |tablet: &&Tablet| ranges.iter().any(|range| range.intersect(&tablet.range).is_some());
+        let tablets: Vec<Vec<&Tablet>> =
+            tables.iter().map(|table| view.tablets(table).unwrap_or_default().iter().filter(meets).collect()).collect();
+        tablets.iter().flatten().for_each(|tablet| by_server.entry(tablet.server).or_default().push(Target::new(tablet.table, tablet.id)));
+        if self.relaxed.is_some() || by_server.values().all(|targets| targets.len() == 1) {
+            return (Poll::new(), tables.to_vec());
+        }
+        let calls: Vec<_> = by_server.into_values().map(|targets| self.poll_server(targets, request).boxed()).collect();
+        let mut answers: HashMap<_, _> =
+            join_all(calls).await.into_iter().flatten().flatten().map(|polled| (polled.tablet, polled)).collect();
+        let (mut poll, mut rest) = (Poll::new(), Vec::new());
+        for (table, tablets) in tables.iter().zip(tablets) {
+            let status = |tablet: &Tablet| {
+                let PolledTablet { visible_seq, commits, .. } = answers.remove(&tablet.id.0)?;
+                Some((tablet.clone(), StatusResponse { visible_seq, commits, ..StatusResponse::default() }))
+            };
+            match tablets.into_iter().map(status).collect::<Option<Poll>>().filter(|found| !found.is_empty()) {
+                Some(found) => poll.extend(found),
+                None => rest.push(*table),
+            }
+        }
+        (poll, rest)
+    }
+
+    async fn poll_server(&self, targets: Vec<Target>, request: StatusRequest) -> Option<Vec<PolledTablet>> {
+        let (mut client, route) = targets.iter().find_map(|target| self.client(target.table_id(), target.tablet_id()).ok())?;
+        let request = PollRequest { targets, commits_within_us: request.commits_within_us, pause_commits_us: request.pause_commits_us };
+        Some(self.answered_within(SERVER_POLL_TIMEOUT, route, client.poll(request)).await.ok()?.into_inner().tablets)
     }
 }
 

@@ -37,7 +37,7 @@ enum Traced {
 }
 
 /// The path of each method. The last entry stands for all unknown paths.
-const METHODS: [(&str, Shape, Traced); 33] = [
+const METHODS: [(&str, Shape, Traced); 34] = [
     ("/stele.v1.Tablets/Read", Shape::Stream, Traced::Always),
     ("/stele.v1.Tablets/Select", Shape::Stream, Traced::Always),
     ("/stele.v1.Tablets/WriteSamples", Shape::Unary, Traced::Always),
@@ -54,6 +54,7 @@ const METHODS: [(&str, Shape, Traced); 33] = [
     ("/stele.v1.Tablets/Stage", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/Apply", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/DropStaged", Shape::Unary, Traced::Always),
+    ("/stele.v1.Tablets/Poll", Shape::Unary, Traced::WithParent),
     ("/stele.v1.Tablets/Status", Shape::Unary, Traced::WithParent),
     ("/stele.v1.Tablets/Purge", Shape::Unary, Traced::WithParent),
     ("/stele.v1.Tablets/Survey", Shape::Stream, Traced::WithParent),

@@ -15,6 +15,7 @@
 pub mod cdc;
 mod conditional;
 mod filtered;
+mod poll;
 mod purge;
 mod read;
 mod replicas;
@@ -26,6 +27,7 @@ mod write;
 
 pub use conditional::{Conditional, ConditionalRequest, ConditionalResponse};
 pub use filtered::{MAX_PAGE_MESSAGE_BYTES, Page, PageRead, WirePage, WirePageRead};
+pub use poll::{PollRequest, PollResponse, PolledTablet};
 pub use purge::{PurgeRequest, PurgeResponse};
 pub use read::{
     ArrowChunk, ChangedTimes, ChangesRequest, IMAGE_COLUMN, KeyFilter, NEW_IMAGE, OLD_IMAGE, ReadRequest, ReadResponse, ScanRequest,

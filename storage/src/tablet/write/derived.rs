@@ -52,7 +52,8 @@ impl Inner {
         }
         let timestamp = self.timestamp(&mut numbering);
         let content = content(timestamp);
-        let encoded = EncodedRecords::one(&self.record(Seq::ZERO, Seq::ZERO, content.record(run, part, timestamp)))?;
+        let mut encoded = EncodedRecords::one(&self.record(Seq::ZERO, Seq::ZERO, content.record(run, part, timestamp)))?;
+        encoded.is_background = self.table().kind == TableKind::Derived;
         let weight = content.weight();
         self.shared.staged.take(weight);
         Ok(Some(self.submit(&mut numbering, encoded, Effect::Stage { run, part, content }, weight)))
@@ -94,6 +95,7 @@ impl Inner {
             encoded.push(&self.record(*version, *version, LogBody::Apply { runs: runs.clone() }))?;
         }
         self.show_early(&versions, numbered);
+        encoded.is_background = self.visible() > numbered;
         Ok(Some(self.submit(&mut numbering, encoded, Effect::Apply { versions }, 0)))
     }
 

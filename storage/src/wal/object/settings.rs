@@ -9,6 +9,10 @@ pub struct ObjectLogSettings {
     pub linger: Duration,
     /// The same while puts are in flight: at most one object begins in this time. More: fewer puts, slower commits.
     pub gather: Duration,
+    /// The mean time between two puts is at least this, unless their objects are full.
+    pub put_interval: Duration,
+    /// For this long after a write, the records of runs wait to share the put of the next one.
+    pub piggyback: Duration,
     /// Bytes of records at which an object is put at once.
     pub object_bytes: usize,
     /// Puts in flight at most, 1 to 32. Too few (under the time a put takes ÷ `gather`) slow commits down.
@@ -25,6 +29,8 @@ impl Default for ObjectLogSettings {
         Self {
             linger: Duration::ZERO,
             gather: Duration::from_millis(50),
+            put_interval: Duration::ZERO,
+            piggyback: Duration::ZERO,
             object_bytes: 8 << 20,
             puts_in_flight: 8,
             attempt: Duration::from_secs(1),

@@ -70,6 +70,22 @@ async fn what_comes_while_a_put_flies_goes_together() {
     assert_eq!(read(&store, 3, 4).await, (0..10_000).filter(|n| n % 7 == 3).collect::<Vec<_>>());
 }
 
+#[tokio::test(start_paused = true)]
+async fn puts_keep_to_their_rate_and_runs_share_those_of_writes() {
+    let (put_interval, piggyback) = (Duration::from_millis(25), Duration::from_millis(125));
+    let (log, _) = log(Gate::new(), ObjectLogSettings { put_interval, piggyback, ..settings() }).await;
+    let began = tokio::time::Instant::now();
+    for n in 1..=481 {
+        kinds([append(&log, 1, n)]).await;
+    }
+    assert_eq!(began.elapsed().as_secs(), 10);
+    let of_run = |n| log.append(EncodedRecords { is_background: true, ..EncodedRecords::one(&record(2, n)).unwrap() });
+    let staged = of_run(1);
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    assert_eq!(kinds([staged, append(&log, 1, 482)]).await, [Ok(483), Ok(483)]);
+    assert_eq!(kinds([of_run(2)]).await, [Ok(484)]);
+}
+
 #[tokio::test]
 async fn a_store_that_takes_longer_than_an_attempt_each_time_is_written_and_fenced() {
     let attempt = Duration::from_millis(5);

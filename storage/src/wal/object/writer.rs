@@ -18,9 +18,13 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::Instrument;
+
+/// After a quiet time, the puts of this long may come at once.
+const PUT_BURST: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(super) enum Job {
@@ -48,6 +52,10 @@ pub(super) struct Writer {
     batch: Batch,
     gathering: Instant,
     last_cut: Instant,
+    /// Up to when earlier puts have used the rate of [`ObjectLogSettings::put_interval`].
+    used_until: Instant,
+    /// Up to when another write is expected.
+    piggyback_until: Instant,
     next: u64,
     /// Objects that are not yet durable, by number.
     flying: BTreeMap<u64, InFlightPut>,
@@ -70,6 +78,8 @@ impl Writer {
             batch: Batch::default(),
             gathering: now,
             last_cut: now,
+            used_until: now,
+            piggyback_until: now,
             next: 2,
             flying: BTreeMap::new(),
             puts: FuturesUnordered::new(),
@@ -124,6 +134,9 @@ impl Writer {
         if self.batch.is_empty() {
             self.gathering = Instant::now();
         }
+        if !records.is_background {
+            self.piggyback_until = Instant::now() + self.config.piggyback;
+        }
         self.batch.push(records, done);
     }
 
@@ -137,7 +150,8 @@ impl Writer {
             return Some(now);
         }
         let idle = self.flying.is_empty();
-        Some(if idle { self.gathering + self.config.linger } else { self.last_cut.max(self.gathering) + self.config.gather })
+        let gathered = if idle { self.gathering + self.config.linger } else { self.last_cut.max(self.gathering) + self.config.gather };
+        Some(gathered).max(self.used_until.checked_sub(PUT_BURST)).max(self.batch.is_background().then_some(self.piggyback_until))
     }
 
     /// Numbers that are not durable reach at most so far that a fence is found among the newest objects.
@@ -164,6 +178,7 @@ impl Writer {
         self.puts.push(Box::pin(async move { (number, objects.put_until_known(number, nonce, bytes).await) }.instrument(span)));
         self.flying.insert(number, InFlightPut { batch, index: Arc::new(index), bytes: length, since: now, landed: false });
         (self.next, self.last_cut) = (number + 1, now);
+        self.used_until = self.used_until.clamp(now, now + PUT_BURST) + self.config.put_interval;
         self.publish();
     }
 

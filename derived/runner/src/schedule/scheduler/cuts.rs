@@ -2,14 +2,18 @@
 
 use super::Scheduler;
 use crate::detect::input_tracker::Tick;
+use crate::schedule::pacing::Pacer;
 use crate::schedule::peers::Scope;
 use crate::schedule::proposals::Findings;
 use common::ids::TableId;
+use common::version::VersionMap;
 use derived::due::Decision;
+use protocol::catalog::cuts::CutId;
 use protocol::catalog::cuts::{Contents, OPEN, Proposal, Track};
 use protocol::rpc::master::Command;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// How long the loop waits for the masters to take a proposal.
@@ -31,6 +35,13 @@ pub(super) struct Proposed {
     outdated: HashMap<TableId, u8>,
     /// Monotonic: the time up to which each table that is behind was last exact.
     exact: HashMap<TableId, Duration>,
+    pacer: Pacer,
+    /// The newest cut, and the polled versions, that the pacer knows of.
+    paced: (CutId, Vec<(TableId, VersionMap)>),
+    /// Whether the pacer has delayed a move of clocks.
+    owes_times: bool,
+    /// The tables that start no run yet, because of target lags.
+    pub(super) resting: BTreeSet<TableId>,
 }
 
 impl Scheduler {
@@ -65,8 +76,10 @@ impl Scheduler {
                 Proposal::default()
             };
         }
-        let mut proposal =
-            findings.proposal(&decided.iter().chain(self.proposed.tables.iter().filter_map(name_of)).cloned().collect(), all);
+        let mut proposal = findings.proposal(
+            &decided.iter().chain(self.proposed.tables.iter().filter_map(name_of)).cloned().collect(),
+            all || self.proposed.owes_times,
+        );
         let Proposed { tables, reached, outdated, .. } = &mut self.proposed;
         *reached = proposal.reached.iter().map(|reached| reached.table).collect();
         *tables = proposal.declared.iter().map(|(table, _)| table).chain(&proposal.outdated).chain(&*reached).copied().collect();
@@ -81,7 +94,31 @@ impl Scheduler {
         for name in proposal.reached.iter().filter_map(|reached| name_of(&reached.table)) {
             self.tracker.artifacts().get(name).cloned().into_iter().for_each(|artifact| self.note_due_of(tick, &artifact));
         }
+        self.pace(tick, &mut proposal);
         proposal
+    }
+
+    /// Takes the new versions and times out of a proposal if their round must wait.
+    fn pace(&mut self, tick: &Tick, proposal: &mut Proposal) {
+        let (catalog, now) = (&tick.catalog, self.executor.cluster.clock().monotonic());
+        let Proposed { pacer, paced, owes_times, resting, .. } = &mut self.proposed;
+        *resting = catalog.cuts.resting(tick.now, &|table| catalog.published(table).is_some_and(|state| !state.forced.is_empty()));
+        if std::mem::replace(&mut paced.0, catalog.cuts.newest()) != paced.0 {
+            pacer.note_round(now, catalog.cuts.nodes.values().filter(|node| node.pending.is_some()).count());
+        }
+        if !proposal.versions.is_empty() && proposal.versions != paced.1 {
+            pacer.note_writes(now);
+            paced.1.clone_from(&proposal.versions);
+        }
+        self.shared.is_streaming.store(pacer.is_streaming(now), Ordering::Relaxed);
+        let awaits_poll = |table: TableId| self.tracker.targets.all().get(&table).is_some_and(|target| target.is_newest);
+        let is_routine = proposal.declared.is_empty() && proposal.outdated.is_empty() && !self.tracker.targets.waiting().any(awaits_poll);
+        let is_due = !(proposal.versions.is_empty() && proposal.times.is_empty());
+        let waits = pacer.delays(now, is_routine && is_due, self.shared.seen.receiver_count() > 0);
+        *owes_times = waits && !proposal.times.is_empty();
+        if waits {
+            (proposal.versions, proposal.times) = Default::default();
+        }
     }
 
     /// Sends a proposal. The next tick sees its result.

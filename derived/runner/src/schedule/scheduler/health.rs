@@ -56,7 +56,9 @@ impl Scheduler {
         if !runs_here && !published.under_way.is_empty() {
             self.run_elsewhere.insert(table);
         } else if !runs_here && self.run_elsewhere.remove(&table) {
-            self.resting.insert(table, self.executor.cluster.clock().monotonic() + HANDOVER_DELAY);
+            if self.is_assigned_here(&definition.name).is_none() {
+                self.resting.insert(table, self.executor.cluster.clock().monotonic() + HANDOVER_DELAY);
+            }
             self.lags.run_ended(table);
         }
         if !runs_here && published.under_way.is_empty() {

@@ -28,10 +28,10 @@ impl Scheduler {
         let (is_contended, mut started, mut without_worker) = (load.is_contended(), Vec::new(), None);
         let executor = self.executor.clone();
         let mut arrivals = executor.slots.arrivals.lock();
-        self.ready.iter().filter(|name| self.may_start(name)).for_each(|name| arrivals.add(name, now));
+        self.ready.iter().filter(|name| self.may_start(tick, name)).for_each(|name| arrivals.add(name, now));
         // Only first builds may still start, in a batch.
         let is_full = !is_contended && load.obstacle(BASE_SLICE).is_some();
-        let waiting = self.ready.iter().filter(|name| !(is_full && self.last.contains_key(*name)) && self.may_start(name));
+        let waiting = self.ready.iter().filter(|name| !(is_full && self.last.contains_key(*name)) && self.may_start(tick, name));
         let rank = |name: &String| (is_contended.then(|| self.slice(name)), arrivals.rank(name, &load));
         let place = |name: &String| (rank(name), self.last_turn(tick, name), name.clone());
         // Mostly one begins where hundreds wait, so they are not sorted.
@@ -65,11 +65,12 @@ impl Scheduler {
     pub(super) fn note_queued(&mut self, tick: &Tick) -> Vec<String> {
         let load = self.executor.slots.load();
         let why = |name: &String| match load.obstacle(self.slice(name)) {
+            _ if self.rests(tick, name) => Some("it rests until its `target_lag`, or that of a reader, is nearly used up"),
             Some(Obstacle::Workers) => Some("it waits for a worker: other runs occupy the gateway's `workers`"),
             Some(Obstacle::Cores) => Some("it waits for its turn: other runs keep the gateway's cores busy"),
             None => (!self.may_be_large(name, &load)).then_some("it waits for its turn: other large runs are in progress"),
         };
-        let waiting = self.ready.iter().filter(|name| self.may_start(name));
+        let waiting = self.ready.iter().filter(|name| self.may_start(tick, name) || self.rests(tick, name));
         let queued: HashMap<_, _> = waiting.filter_map(|name| Some((name.clone(), why(name)?))).collect();
         let before = std::mem::replace(&mut self.queued, queued);
         self.executor.slots.arrivals.lock().retain(|name| self.ready.contains(name));
@@ -84,8 +85,20 @@ impl Scheduler {
         self.last.get(name).map(|run| run.ended_at).max(attempt.map(|last| last.repair.max(last.other)))
     }
 
-    fn may_start(&self, name: &String) -> bool {
-        !self.running.contains_key(name) && !self.peers.tables().contains(name)
+    fn may_start(&self, tick: &Tick, name: &String) -> bool {
+        !self.running.contains_key(name)
+            && !self.peers.tables().contains(name)
+            && !self.rests(tick, name)
+            && self.is_assigned_here(name) != Some(false)
+    }
+
+    fn rests(&self, tick: &Tick, name: &str) -> bool {
+        !self.proposed.resting.is_empty() && tick.catalog.table(name).is_some_and(|table| self.proposed.resting.contains(&table.id))
+    }
+
+    /// `None` if any gateway may run the table.
+    pub(super) fn is_assigned_here(&self, name: &str) -> Option<bool> {
+        self.peers.owner(name).map(|owner| *owner == self.executor.name)
     }
 
     /// The time slice of a table. Other SQL starts afresh.

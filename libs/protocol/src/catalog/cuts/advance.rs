@@ -40,6 +40,9 @@ pub struct Proposal {
     /// Tables that a read needs at one cut.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub read: Vec<TableId>,
+    /// Tables for which a client [wants](Node::wanted) the newest cut.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub wanted: Vec<TableId>,
     /// See [`Node::read_floor`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub read_floors: Vec<(TableId, Seq)>,
@@ -88,6 +91,8 @@ impl Cuts {
         for &(table, floor) in &proposal.read_floors {
             self.change_node(table, |node| node.read_floor = node.read_floor.max(floor));
         }
+        let newest = self.newest();
+        proposal.wanted.iter().for_each(|table| self.change_node(*table, |node| node.wanted = Some(newest)));
         self.hold_for_read(&proposal.read);
     }
 

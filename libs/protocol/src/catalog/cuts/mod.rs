@@ -6,6 +6,7 @@
 //! - `advance`: new cuts, and the tables that reach them.
 //! - `targets`: the cut for which a table runs next, and the holds that make its ancestors meet there.
 //! - `reads`: the cut at which several tables are read.
+//! - `target_lag`: the tables that may stay behind for now.
 //! - `graph`: ancestors, descendants and shared clocks.
 
 mod advance;
@@ -13,6 +14,7 @@ mod graph;
 mod reads;
 #[cfg(test)]
 mod simulation;
+mod target_lag;
 mod targets;
 
 pub use advance::{Proposal, Reached};
@@ -27,6 +29,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The catalog version at which a cut was made. A number between two cuts stands for the earlier one.
 pub type CutId = u64;
@@ -126,6 +129,9 @@ pub struct Dependencies {
     /// Whether it follows the clock.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_clock: bool,
+    /// How far it may stay behind them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub target_lag: Option<Duration>,
 }
 
 /// A derived table among the cuts.
@@ -157,6 +163,9 @@ pub struct Node {
     /// The time for which it last was exact. See [`Cuts::stands_for`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exact_at: Option<Micros>,
+    /// The cut that a client waits for, whatever the table's target lag.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wanted: Option<CutId>,
     /// No read takes an earlier version.
     pub read_floor: Seq,
 }

@@ -49,7 +49,8 @@ impl World {
     fn define(&mut self, table: TableId) {
         let inputs: BTreeSet<_> = (0..self.rng.random_range(1..=3)).map(|_| TableId(self.rng.random_range(0..table.0))).collect();
         let has_clock = self.rng.random_bool(0.2);
-        self.declare(table, Dependencies { inputs: inputs.into_iter().collect(), has_clock, ..Dependencies::default() });
+        let target_lag = self.rng.random_bool(0.3).then_some(Duration::from_millis(200));
+        self.declare(table, Dependencies { inputs: inputs.into_iter().collect(), has_clock, target_lag, ..Dependencies::default() });
     }
 
     fn declare(&mut self, table: TableId, dependencies: Dependencies) {
@@ -92,10 +93,15 @@ impl World {
         self.seen.push_front(self.cuts.clone());
         self.seen.truncate(self.rng.random_range(1..=3));
         let seen = self.seen.back().unwrap().clone();
+        let resting = seen.resting(Micros(self.now * TICK), &|_| false);
         for node in seen.nodes.values() {
             self.finish(node.table);
             // A runner sees its own commands.
-            if node.pending.is_some() && node.pending == self.cuts.nodes[&node.table].pending && self.tables[&node.table].run.is_none() {
+            if node.pending.is_some()
+                && !resting.contains(&node.table)
+                && node.pending == self.cuts.nodes[&node.table].pending
+                && self.tables[&node.table].run.is_none()
+            {
                 self.start(&seen, node);
             }
         }
@@ -216,4 +222,28 @@ fn a_read_does_not_go_below_a_floor() {
     assert!(!world.read(&tables, 0));
     (0..20).for_each(|_| world.step(false));
     assert!(world.read(&tables, 0));
+}
+
+#[test]
+fn ancestors_follow_the_strictest_target_lag() {
+    let mut world = World::new(0, 5);
+    for (table, seconds, inputs) in
+        [(2, None, vec![0]), (3, None, vec![0]), (4, Some(20), vec![2, 3]), (5, Some(4), vec![3]), (6, None, vec![0])]
+    {
+        world.tables.get_mut(&TableId(table)).unwrap().cost = 1;
+        let (inputs, target_lag) = (inputs.into_iter().map(TableId).collect(), seconds.map(Duration::from_secs));
+        world.declare(TableId(table), Dependencies { inputs, target_lag, ..Dependencies::default() });
+    }
+    let lag = |world: &World, table| world.now - world.cuts.stands_for(TableId(table), Micros(world.now * TICK)).unwrap().0 / TICK;
+    (0..30).for_each(|_| world.step(true));
+    for _ in 0..1000 {
+        world.step(true);
+        assert!(lag(&world, 4) <= 400 && lag(&world, 5) <= 80 && lag(&world, 6) <= 20);
+    }
+    let runs = [2, 3, 4, 5, 6].map(|table| world.tables[&TableId(table)].versions.len());
+    assert!(runs[0] < 40 && runs[1] < 120 && runs[2] < 12 && runs[3] < 40 && runs[4] > 200, "{runs:?}");
+    assert!(lag(&world, 4) > 30);
+    world.propose(Proposal { wanted: vec![TableId(4)], ..Proposal::default() });
+    (0..30).for_each(|_| world.step(false));
+    assert_eq!(lag(&world, 4), 0);
 }

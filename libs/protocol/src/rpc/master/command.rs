@@ -377,6 +377,9 @@ pub enum Command {
         reports: Vec<TableReport>,
         /// The names of the tables whose reports and pods it asks for.
         wanted: Vec<String>,
+        /// The thousandths of a core that each of its busy tables takes. `None` if no table is to be assigned to it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        loads: Option<std::collections::BTreeMap<String, u64>>,
     },
     /// Sends or queries telemetry. It is never committed.
     Telemetry(TelemetryRequest),

@@ -98,6 +98,9 @@ pub enum Reply {
         reports: Vec<TableReport>,
         /// Their pods, or `None` if no controller has reported recently.
         pods: Option<Vec<PodReport>>,
+        /// The gateway that runs each busy table, if there are several.
+        #[serde(default)]
+        owners: std::collections::BTreeMap<String, String>,
     },
     /// The reply to a telemetry request.
     Telemetry(TelemetryReply),

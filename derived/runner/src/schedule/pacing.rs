@@ -1,0 +1,102 @@
+//! Pacing of cuts. Each cut starts a round of runs, whose fixed cost does not depend on the number of changed rows.
+//!
+//! Rounds therefore draw on a token bucket, by the number of their tables. After a quiet time they start at once. So does the round for a
+//! client that waits, unless writes keep arriving: many such clients would otherwise have a round each.
+//!
+//! All times are monotonic.
+
+use std::time::Duration;
+
+/// The pause that each table of a round earns. It is about ten times the fixed cost of a run.
+const PAUSE_PER_TABLE: Duration = Duration::from_millis(90);
+/// The longest pause between two rounds.
+const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// The longest that the cuts of other processes can delay one of this process.
+const MAX_DELAY: Duration = Duration::from_millis(1200);
+/// The pauses that a quiet time saves up.
+const BURST: Duration = Duration::from_secs(2);
+/// Writes are a stream once they have come for [`MIN_STREAM`], with shorter gaps than this.
+const MAX_GAP: Duration = Duration::from_millis(350);
+const MIN_STREAM: Duration = Duration::from_secs(2);
+
+/// Decides when the next round may start.
+#[derive(Debug, Default)]
+pub struct Pacer {
+    next_round: Duration,
+    /// Since when a round has been refused.
+    delayed_since: Option<Duration>,
+    /// The first and the last time of the present series of writes.
+    writes: (Duration, Duration),
+}
+
+impl Pacer {
+    /// A poll has found new writes.
+    pub fn note_writes(&mut self, now: Duration) {
+        self.writes = (if now < self.writes.1 + MAX_GAP { self.writes.0 } else { now }, now);
+    }
+
+    /// Some process has made a cut, for which so many tables must run.
+    pub fn note_round(&mut self, now: Duration, tables: usize) {
+        let pause = PAUSE_PER_TABLE.saturating_mul(u32::try_from(tables).unwrap_or(u32::MAX)).min(MAX_PAUSE);
+        self.next_round = self.next_round.clamp(now.saturating_sub(BURST), now) + pause;
+    }
+
+    /// Whether writes keep arriving.
+    #[must_use]
+    pub fn is_streaming(&self, now: Duration) -> bool {
+        self.writes.0 + MIN_STREAM <= self.writes.1 && now < self.writes.1 + MAX_GAP
+    }
+
+    /// Whether a round that `is_due` must still wait.
+    pub fn delays(&mut self, now: Duration, is_due: bool, has_waiters: bool) -> bool {
+        let since = self.delayed_since.unwrap_or(now);
+        let waits = is_due && now < self.next_round.min(since + MAX_DELAY) && (!has_waiters || self.is_streaming(now));
+        self.delayed_since = waits.then_some(since);
+        waits
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The rounds in 100 s, with a write at every `gap`th poll.
+    fn rounds(tables: usize, gap: u64, has_waiters: bool) -> usize {
+        let (mut pacer, mut is_due, mut rounds) = (Pacer::default(), false, 0);
+        for poll in 100..1100 {
+            let now = Duration::from_millis(100 * poll);
+            if poll % gap == 0 {
+                pacer.note_writes(now);
+                is_due = true;
+            }
+            if !pacer.delays(now, is_due, has_waiters) && std::mem::take(&mut is_due) {
+                pacer.note_round(now, tables);
+                rounds += 1;
+            }
+        }
+        rounds
+    }
+
+    #[test]
+    fn a_stream_gets_fewer_rounds_the_more_tables_it_feeds() {
+        assert_eq!(rounds(1, 1, false), 1000);
+        assert!((270..290).contains(&rounds(4, 1, false)));
+        assert!((100..105).contains(&rounds(1000, 1, false)));
+        assert!((100..125).contains(&rounds(1000, 1, true)));
+    }
+
+    #[test]
+    fn a_client_that_writes_and_waits_is_not_delayed() {
+        assert_eq!(rounds(1000, 4, true), 250);
+    }
+
+    #[test]
+    fn the_cuts_of_others_starve_no_round() {
+        let mut pacer = Pacer::default();
+        let mut starts = (100..120).map(|poll| Duration::from_millis(100 * poll)).filter(|now| {
+            (0..3).for_each(|_| pacer.note_round(*now, 100));
+            !pacer.delays(*now, true, false)
+        });
+        assert_eq!(starts.next(), Some(Duration::from_secs(10) + MAX_DELAY));
+    }
+}
