@@ -150,6 +150,12 @@ impl Scan {
         }
     }
 
+    /// The same scan of other ranges. It does not copy its own, of which a lookup has thousands.
+    pub(crate) fn of_ranges(&self, ranges: Vec<KeyRange>) -> Self {
+        let Self { columns, event_times, prefix, live, .. } = self;
+        Self { ranges, columns: columns.clone(), event_times: event_times.clone(), prefix: prefix.clone(), live: live.clone(), ..*self }
+    }
+
     /// The ranges in the order of the scan.
     pub(crate) fn range(&self, i: usize) -> Option<&KeyRange> {
         if self.reverse { self.ranges.len().checked_sub(i + 1).map(|i| &self.ranges[i]) } else { self.ranges.get(i) }

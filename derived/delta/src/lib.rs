@@ -48,6 +48,6 @@ pub use inputs::{Access, AccessPaths, ClockMove, Inputs, Lookup, Path};
 pub use layout::Layout;
 pub use plan::{DeltaPlan, OpenStep, Step, WantedIndex};
 pub use rebuild::MAX_COPIED_ROWS;
-pub use state::{MemoryState, Rebuild, StateEdit, StateEdits, StateEntry, StateReader, is_intact};
+pub use state::{InputCache, MemoryState, Rebuild, StateCache, StateEdit, StateEdits, StateEntry, StateReader, is_intact};
 pub use weighted::Weighted;
 pub use window_scope::{WindowScope, WindowTime, state_of};

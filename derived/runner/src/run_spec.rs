@@ -2,6 +2,7 @@
 //!
 //! A [`RunSpec`] holds everything that the run depends on, so any process can execute it.
 
+use common::ids::RunId;
 use common::ids::Seq;
 use common::schema::Table;
 use common::time::Micros;
@@ -61,6 +62,12 @@ pub struct RunSpec {
     /// Its cut fixes the time at which ages are judged, also for a rebuild.
     #[serde(default)]
     pub has_fixed_ages: bool,
+    /// The last published run of the table that this runner knows of.
+    #[serde(default)]
+    pub previous_run: Option<RunId>,
+    /// Whether the table's runs follow each other closely, under a stream of writes.
+    #[serde(default)]
+    pub is_streaming: bool,
     /// It surely reads few rows.
     pub small: bool,
     /// The columns of the inferred key by which the table's rows are stored; empty if there are none. The pipeline fills them in.
@@ -158,6 +165,8 @@ impl RunSpec {
             times: None,
             cut: None,
             has_fixed_ages: false,
+            previous_run: None,
+            is_streaming: false,
             small: true,
             is_dry_run: false,
             attempt: Attempt::default(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 /// A silent gateway loses its tables after this time. Gateways report every second.
 const GATEWAY_TTL: Duration = Duration::from_secs(3);
 /// A table stays assigned this long without a report of its load. Its new gateway needs some runs to measure that.
-const TABLE_TTL: Duration = Duration::from_secs(15);
+const TABLE_TTL: Duration = Duration::from_secs(30);
 /// A move must lower the highest load by this fraction, or by a quarter of the moved load, whichever is less.
 const MIN_GAIN_DIVISOR: u64 = 10;
 /// Loads count as even while the lowest is at least this percentage of the highest.

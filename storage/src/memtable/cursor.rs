@@ -4,7 +4,7 @@ use super::key::Key;
 use super::row_map::RowMap;
 use super::{Entry, Memtable, Versions};
 use crate::event_time::EventTimes;
-use crate::raw::{RawRow, Scan};
+use crate::raw::{RawRow, Scan, single_key};
 use bytes::Bytes;
 use common::ids::Seq;
 use common::key::KeyRange;
@@ -158,6 +158,11 @@ impl Ready {
 
 /// Appends rows until `out` has `limit`. Returns the last key that it examined, or `None` at the end of the range.
 fn copy(rows: &RowMap, range: &KeyRange, after: Option<&Bytes>, scan: &Scan, limit: usize, out: &mut VecDeque<Ready>) -> Option<Bytes> {
+    if let Some(key) = single_key(range) {
+        let found = rows.entry(key).filter(|(_, versions)| !is_unchanged(versions, scan.above));
+        out.extend(found.map(|(key, versions)| Ready::new(key, versions, scan)));
+        return None;
+    }
     let start = match after.filter(|_| !scan.reverse) {
         Some(key) => Bound::Excluded(key),
         None => Bound::Included(&range.start),

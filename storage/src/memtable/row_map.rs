@@ -44,13 +44,17 @@ impl RowMap {
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<&Versions> {
+        self.entry(key).map(|(_, versions)| versions)
+    }
+
+    pub(super) fn entry(&self, key: &[u8]) -> Option<(&Key, &Versions)> {
         let probe = Probe::new(key);
         if probe.order_of(&self.run.last()?.0).is_lt() {
             return None;
         }
         match self.run.binary_search_by(|(other, _)| probe.order_of(other)) {
-            Ok(at) => Some(&self.run[at].1),
-            Err(_) => self.tree.get(&probe as &dyn Keyed),
+            Ok(at) => Some((&self.run[at].0, &self.run[at].1)),
+            Err(_) => self.tree.get_key_value(&probe as &dyn Keyed),
         }
     }
 

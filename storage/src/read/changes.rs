@@ -10,6 +10,7 @@ use super::merge::{Merge, Sources, clip};
 use super::mvcc::View;
 use super::range_tombstones::FragmentedTombstones;
 use super::{BATCH_BYTES, BATCH_ROWS};
+use crate::format::Delete;
 use crate::raw::{RawCell, RawRow, Scan};
 use crate::sstable::Reader;
 use crate::store_requests::Requests;
@@ -108,9 +109,16 @@ impl<R: Deref<Target = Reader> + Clone + Debug, G> State<R, G> {
 
     fn change(&self, row: RawRow) -> Option<RowChange> {
         let (from, to) = self.between;
-        let old = self.views[0].peek(&row, from);
-        let key = row.key.clone();
-        let new = self.views[1].resolve(row, to);
+        let (key, [before, after]) = (row.key.clone(), &self.views);
+        let deleted = row.deletes.iter().filter(|delete| delete.what == Delete::Row && delete.seq <= to).map(|delete| delete.seq).max();
+        // Only an update needs a copy of the row.
+        let (old, new) = if row.cells.iter().all(|cell| from < cell.seq) {
+            (None, after.resolve(row, to))
+        } else if row.cells.iter().all(|cell| Some(cell.seq) < deleted) {
+            (before.resolve(row, from), None)
+        } else {
+            (before.peek(&row, from), after.resolve(row, to))
+        };
         (old.is_some() || new.is_some()).then_some(RowChange { key, old, new })
     }
 
@@ -188,13 +196,17 @@ impl<R: Deref<Target = Reader> + Clone + Debug, G> State<R, G> {
 
     /// The rows of these keys. An SSTable is asked for those only that its event times allow.
     fn images_of(&self, keys: Vec<KeyRange>) -> Merge<R> {
-        let timed: Vec<_> = keys.iter().map(|key| (self.times.of)(&key.start)).collect();
+        let mut timed: Vec<_> = keys.iter().map(|key| (self.times.of)(&key.start)).zip(0..).collect();
+        timed.sort_unstable();
+        let (untimed, timed) = timed.split_at(timed.partition_point(|(at, _)| at.is_none()));
         let scan = Arc::new(Scan { live: Some(self.views[0].live_versions(self.between.0)), ..self.scan_of(keys) });
         Merge::pruned(&self.sources, &scan, |table| {
             let Some((first, last)) = (self.times.within)(table) else { return clip(&scan, table.range()) };
-            let allowed = scan.ranges.iter().zip(&timed).filter(|(_, at)| at.is_none_or(|at| first <= at && at <= last));
-            let ranges = allowed.map(|(key, _)| key).filter(|key| table.range().contains(&key.start)).cloned().collect();
-            Arc::new(Scan { ranges, ..Scan::clone(&scan) })
+            let within = timed[timed.partition_point(|(at, _)| *at < Some(first))..].iter().take_while(|(at, _)| *at <= Some(last));
+            let mut allowed: Vec<usize> = untimed.iter().chain(within).map(|(_, position)| *position).collect();
+            allowed.sort_unstable();
+            let keys = allowed.into_iter().map(|position| &scan.ranges[position]);
+            Arc::new(scan.of_ranges(keys.filter(|key| table.range().contains(&key.start)).cloned().collect()))
         })
     }
 

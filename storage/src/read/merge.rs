@@ -171,7 +171,7 @@ fn parts_of<R: Deref<Target = Reader> + Clone>(sources: &Sources<R>, scan: &Arc<
             continue;
         };
         for (range, cap) in caps.entries() {
-            open(&Arc::new(Scan { ranges: normalize(&scan.ranges, range), at: scan.at.min(*cap), ..Scan::clone(&scan) }));
+            open(&Arc::new(Scan { at: scan.at.min(*cap), ..scan.of_ranges(normalize(&scan.ranges, range)) }));
         }
     }
     out
@@ -411,10 +411,10 @@ impl<R: Deref<Target = Reader> + Clone + Debug> Merge<R> {
 
 /// The scan within an SSTable's restricted range.
 pub(crate) fn clip(scan: &Arc<Scan>, range: &KeyRange) -> Arc<Scan> {
-    if scan.ranges.iter().all(|r| range.covers(r)) {
+    if scan.ranges.first().into_iter().chain(scan.ranges.last()).all(|r| range.covers(r)) {
         return scan.clone();
     }
-    Arc::new(Scan { ranges: normalize(&scan.ranges, range), ..Scan::clone(scan) })
+    Arc::new(scan.of_ranges(normalize(&scan.ranges, range)))
 }
 
 pub(super) fn overlaps(seqs: Option<(Seq, Seq)>, scan: &Scan) -> bool {

@@ -133,7 +133,7 @@ where
     }
     let meets = |table: &Reader| order.ranks(table).is_none_or(|own| own.start() <= ranks.end() && ranks.start() <= own.end());
     let sstables = whole.sources.sstables.iter().filter(|table| meets(table)).cloned().collect();
-    let scan = Arc::new(Scan { ranges, ..Scan::clone(&whole.scan) });
+    let scan = Arc::new(whole.scan.of_ranges(ranges));
     Some(Segment { sources: Sources { memtables: whole.sources.memtables.clone(), sstables }, scan })
 }
 

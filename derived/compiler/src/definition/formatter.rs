@@ -8,7 +8,7 @@ use super::yaml;
 use serde_yaml_ng::Value;
 
 /// The canonical order of a definition's keys.
-const KEY_ORDER: [&str; 39] = [
+const KEY_ORDER: [&str; 40] = [
     "name",
     "kind",
     "renamed_from",

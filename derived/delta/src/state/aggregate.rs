@@ -33,6 +33,19 @@ const MAX_WINDOW_PROBES: usize = 100_000;
 /// Something of each group, by the group's encoded key columns.
 type ByGroup<T> = BTreeMap<Vec<u8>, T>;
 
+/// The positions and weights of some input rows, by group.
+struct Partition {
+    keys: EncodedRows,
+    /// Sorted by their keys.
+    rows: Vec<(usize, i64)>,
+}
+
+impl Partition {
+    fn groups(&self) -> impl Iterator<Item = (&[u8], &[(usize, i64)])> {
+        self.rows.chunk_by(|a, b| self.keys.get(a.0) == self.keys.get(b.0)).map(|rows| (self.keys.get(rows[0].0), rows))
+    }
+}
+
 /// An aggregate node whose groups are stored.
 pub(super) struct StoredAggregate<'t> {
     pub id: NodeId,
@@ -46,9 +59,10 @@ pub(super) struct StoredAggregate<'t> {
 }
 
 /// A group that a step changes.
-struct Touched {
-    /// Its changed input rows, with their weights.
-    rows: Vec<(usize, i64)>,
+struct Touched<'k> {
+    values: &'k [u8],
+    /// One of its changed input rows.
+    sample: u32,
     key: Bytes,
     old: Group,
     new: Group,
@@ -135,9 +149,9 @@ impl<'t> StoredAggregate<'t> {
     }
 
     /// An aggregate without group columns has a row even if its one group is empty.
-    fn rows<'g>(&self, groups: impl Iterator<Item = (&'g Vec<u8>, &'g Group)>) -> Result<Weighted> {
+    fn rows<'g>(&self, groups: impl Iterator<Item = (&'g [u8], &'g Group)>) -> Result<Weighted> {
         let shown = groups.filter(|(_, group)| group.rows() > 0 || self.order.is_empty());
-        let (keys, groups): (Vec<&[u8]>, Vec<&Group>) = shown.map(|(key, group)| (key.as_slice(), group)).unzip();
+        let (keys, groups): (Vec<&[u8]>, Vec<&Group>) = shown.unzip();
         let columns: BTreeMap<usize, ArrayRef> = self.order.iter().copied().zip(self.codec.decode(keys)?).collect();
         let measures = Group::columns(&self.measures, &groups)?;
         Ok(Weighted::uniform(self.result(columns.into_values().collect(), &measures, groups.len())?, 1))
@@ -146,17 +160,14 @@ impl<'t> StoredAggregate<'t> {
     /// The rows of some stored groups.
     pub fn rows_of(&self, entries: &[StateEntry]) -> Result<Weighted> {
         let groups = entries.iter().map(|(key, value)| self.parse(key, &format::unseal(key, value)?)).collect::<Result<Vec<_>>>()?;
-        self.rows(groups.iter().map(|(values, group)| (values, group)))
+        self.rows(groups.iter().map(|(values, group)| (&values[..], group)))
     }
 
-    /// The positions and weights of input rows.
-    fn partition(&self, rows: &Weighted) -> Result<ByGroup<Vec<(usize, i64)>>> {
+    fn partition(&self, rows: &Weighted) -> Result<Partition> {
         let keys = self.encode_groups(&pick(rows.batch(), &self.aggregate.groups))?;
-        let mut groups = BTreeMap::<&[u8], Vec<_>>::new();
-        for (row, &weight) in rows.weights().iter().enumerate() {
-            groups.entry(keys.get(row)).or_default().push((row, weight));
-        }
-        Ok(groups.into_iter().map(|(key, rows)| (key.to_vec(), rows)).collect())
+        let mut rows: Vec<(usize, i64)> = rows.weights().iter().copied().enumerate().collect();
+        rows.sort_by_key(|(row, _)| keys.get(*row));
+        Ok(Partition { keys, rows })
     }
 
     fn arguments(&self, rows: &Weighted) -> Result<Vec<Column>> {
@@ -166,45 +177,44 @@ impl<'t> StoredAggregate<'t> {
     /// The groups of some input rows, without their `DISTINCT` measures.
     fn fold(&self, rows: &Weighted) -> Result<ByGroup<Group>> {
         let columns = self.arguments(rows)?;
-        let group = |(key, rows): (Vec<u8>, Vec<(usize, i64)>)| {
+        let group = |(key, rows): (&[u8], &[(usize, i64)])| {
             let mut group = Group::empty(&self.measures);
-            group.add(&self.measures, &columns, None, &rows)?;
+            group.add(&self.measures, &columns, None, rows)?;
             group.settle(&self.measures)?;
-            Ok((key, group))
+            Ok((key.to_vec(), group))
         };
-        self.partition(rows)?.into_iter().map(group).collect()
+        self.partition(rows)?.groups().map(group).collect()
     }
 
     pub async fn changes(&self, entries: &Entries<'_>, upstream: &dyn Upstream) -> Result<Weighted> {
         let (changes, meter) = (self.maintained(upstream.changes(self.aggregate.input))?, upstream.meter());
         let (columns, partition) = (self.arguments(&changes)?, self.partition(&changes)?);
         let values = self.value_changes(&partition, &columns)?;
-        let keys = partition.keys().map(|group| self.group_key(group)).chain(values.values().flat_map(|changes| changes.keys().cloned()));
-        let keys: Vec<Bytes> = keys.chain([self.sparse_marker()]).collect();
-        let stored = entries.get(keys, meter).await?;
+        let keys: Vec<Bytes> = partition.groups().map(|(group, _)| self.group_key(group)).collect();
+        let all = keys.iter().chain(values.values().flat_map(BTreeMap::keys)).cloned();
+        let stored = entries.get([self.sparse_marker()].into_iter().chain(all).collect(), meter).await?;
         let is_sparse = stored.contains_key(&self.sparse_marker());
-        let mut touched = ByGroup::new();
-        for (group, rows) in partition {
-            let key = self.group_key(&group);
-            let old = self.stored_group(&group, &key, &stored)?;
+        let mut touched = Vec::with_capacity(keys.len());
+        for ((group, rows), key) in partition.groups().zip(keys) {
+            let old = self.stored_group(group, &key, &stored)?;
             let mut new = old.clone();
             if !is_sparse || stored.contains_key(&key) {
-                new.add(&self.measures, &columns, None, &rows)?;
-                for (key, change) in values.get(&group).into_iter().flatten() {
+                new.add(&self.measures, &columns, None, rows)?;
+                for (key, change) in values.get(group).into_iter().flatten() {
                     let crossing = count_value(entries, upstream, key, stored.get(key), change.weight)?;
                     new.add(&self.measures, &columns, Some(change.set), &[(change.row, crossing)])?;
                 }
                 new.settle(&self.measures)?;
             }
-            touched.insert(group, Touched { rows, key, old, new });
+            touched.push(Touched { values: group, sample: rows[0].0 as u32, key, old, new });
         }
         self.recompute(&mut touched, &changes, &|key| is_sparse && !stored.contains_key(key), upstream).await?;
-        for (group, Touched { key, new, .. }) in &touched {
-            let payload = Self::is_stored(new.rows(), is_sparse).then(|| Self::payload(group, new));
+        for Touched { values, key, new, .. } in &touched {
+            let payload = Self::is_stored(new.rows(), is_sparse).then(|| Self::payload(values, new));
             entries.set(key.clone(), stored.get(key).map(|old| &old[..]), payload.as_deref(), meter)?;
         }
-        let old = self.rows(touched.iter().map(|(group, touched)| (group, &touched.old)))?;
-        self.rows(touched.iter().map(|(group, touched)| (group, &touched.new)))?.minus(&old)
+        let old = self.rows(touched.iter().map(|group| (group.values, &group.old)))?;
+        Weighted::concat(self.schema, [self.rows(touched.iter().map(|group| (group.values, &group.new)))?, old.negated()])
     }
 
     /// The changed input rows without those of other windows.
@@ -239,15 +249,15 @@ impl<'t> StoredAggregate<'t> {
     }
 
     /// The net changes of the `DISTINCT` arguments, by the keys of their entries.
-    fn value_changes(&self, partition: &ByGroup<Vec<(usize, i64)>>, columns: &[Column]) -> Result<ByGroup<BTreeMap<Bytes, ValueChange>>> {
+    fn value_changes(&self, partition: &Partition, columns: &[Column]) -> Result<ByGroup<BTreeMap<Bytes, ValueChange>>> {
         let mut all = ByGroup::<BTreeMap<Bytes, ValueChange>>::new();
         for set in 0..self.measures.value_sets.len() as u8 {
             // The column of a sum has another type, and each sum has a count.
             let is_count = |(measure, _): &(&Measure, &Column)| measure.value_set == Some(set) && measure.statistic == Statistic::Count;
             let Some((_, column)) = self.measures.all.iter().zip(columns).find(is_count) else { continue };
             let values = self.encode_values(set, &column.values)?;
-            for (group, rows) in partition {
-                let changes = all.entry(group.clone()).or_default();
+            for (group, rows) in partition.groups() {
+                let changes = all.entry(group.to_vec()).or_default();
                 for &(row, weight) in rows.iter().filter(|(row, _)| column.selected.value(*row)) {
                     let change = changes.entry(self.value_key(set, group, values.get(row))).or_insert(ValueChange { set, row, weight: 0 });
                     change.weight = change.weight.checked_add(weight).ok_or_else(crate::weighted::overflow)?;
@@ -261,13 +271,13 @@ impl<'t> StoredAggregate<'t> {
     /// Reads the input rows of the groups that are not stored or that lack an extreme, and completes these groups.
     async fn recompute(
         &self,
-        touched: &mut ByGroup<Touched>,
+        touched: &mut [Touched<'_>],
         changes: &Weighted,
         is_unknown: &(dyn Fn(&Bytes) -> bool + Sync),
         upstream: &dyn Upstream,
     ) -> Result<()> {
-        let is_wanted = |group: &Touched| is_unknown(&group.key) || group.new.lacks_extreme;
-        let samples: Vec<u32> = touched.values().filter(|group| is_wanted(group)).map(|group| group.rows[0].0 as u32).collect();
+        let is_wanted = |group: &Touched<'_>| is_unknown(&group.key) || group.new.lacks_extreme;
+        let samples: Vec<u32> = touched.iter().filter(|group| is_wanted(group)).map(|group| group.sample).collect();
         if samples.is_empty() {
             return Ok(());
         }
@@ -276,11 +286,11 @@ impl<'t> StoredAggregate<'t> {
         let rows = upstream.lookup(self.aggregate.input, &probe).await?;
         let mut new = self.fold(&rows)?;
         let mut old = ByGroup::new();
-        if touched.values().any(|group| is_unknown(&group.key)) {
+        if touched.iter().any(|group| is_unknown(&group.key)) {
             old = self.fold(&Weighted::concat(changes.batch().schema_ref(), [rows, probe.select(changes)?.negated()])?)?;
         }
-        for (values, group) in touched.iter_mut().filter(|(_, group)| is_wanted(group)) {
-            let take = |groups: &mut ByGroup<Group>| groups.remove(values).unwrap_or_else(|| Group::empty(&self.measures));
+        for group in touched.iter_mut().filter(|group| is_wanted(group)) {
+            let take = |groups: &mut ByGroup<Group>| groups.remove(group.values).unwrap_or_else(|| Group::empty(&self.measures));
             if is_unknown(&group.key) {
                 (group.old, group.new) = (take(&mut old), take(&mut new));
             } else {
@@ -319,7 +329,7 @@ impl<'t> StoredAggregate<'t> {
         if width == 0 && groups.is_empty() && !probe.is_empty() {
             groups.insert(Vec::new(), Group::empty(&self.measures));
         }
-        self.rows(groups.iter())
+        self.rows(groups.iter().map(|(values, group)| (&values[..], group)))
     }
 }
 

@@ -113,8 +113,14 @@ pub(super) fn unsorted() -> Abandoned {
 }
 
 /// Builds a payload.
-#[derive(Default)]
 pub(super) struct Writer(pub Vec<u8>);
+
+impl Default for Writer {
+    /// Most payloads then need no second allocation.
+    fn default() -> Self {
+        Self(Vec::with_capacity(256))
+    }
+}
 
 impl Writer {
     pub fn number(&mut self, number: impl Into<i128>) {

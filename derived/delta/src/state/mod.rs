@@ -5,11 +5,13 @@
 //! - `edges` maintains one end of each partition of a window.
 //! - `arrangement` copies rows by a computed key.
 //! - `build` computes the state of a rebuild.
+//! - `cache` keeps entries and input rows in memory between steps.
 //! - `store` reads and edits entries. `format` and `values` define their bytes.
 
 mod aggregate;
 mod arrangement;
 mod build;
+mod cache;
 mod edges;
 mod format;
 mod group;
@@ -20,6 +22,7 @@ mod top_k;
 mod values;
 
 pub use build::Rebuild;
+pub use cache::{InputCache, StateCache};
 pub(crate) use format::FORMAT_VERSION;
 pub use format::is_intact;
 pub use store::{MemoryState, StateEdit, StateEdits, StateEntry, StateReader};

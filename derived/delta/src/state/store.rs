@@ -15,7 +15,7 @@ pub type StateEntry = (Bytes, Bytes);
 /// Reads the state that the previous step or rebuild has left.
 #[async_trait]
 pub trait StateReader: Send + Sync {
-    /// The entries of these keys, which are sorted and distinct. Keys without an entry are left out.
+    /// The entries of these keys, which are sorted and distinct. Keys without an entry are left out, and the order is free.
     async fn get(&self, keys: &[Bytes]) -> common::Result<Vec<StateEntry>>;
 
     /// The entries whose keys start with one of `prefixes`. These are sorted, and none is a prefix of another.
@@ -73,7 +73,7 @@ fn under<'m, V>(map: &'m BTreeMap<Bytes, V>, prefix: &'m Bytes) -> impl Iterator
 }
 
 /// Payloads by key.
-pub(super) type Payloads = BTreeMap<Bytes, Bytes>;
+pub(super) type Payloads = foldhash::HashMap<Bytes, Bytes>;
 
 /// The entries during one step: the stored ones, with the step's edits over them.
 pub(super) struct Entries<'a> {
@@ -88,7 +88,7 @@ impl<'a> Entries<'a> {
     }
 
     pub async fn get(&self, mut keys: Vec<Bytes>, meter: &Meter) -> Result<Payloads> {
-        let (mut found, mut edited) = (Payloads::new(), Vec::new());
+        let (mut found, mut edited) = (Payloads::default(), Vec::new());
         keys.sort_unstable();
         keys.dedup();
         {
@@ -107,7 +107,7 @@ impl<'a> Entries<'a> {
     pub async fn scan(&self, mut prefixes: Vec<Bytes>, meter: &Meter) -> Result<Payloads> {
         prefixes.sort_unstable();
         prefixes.dedup_by(|next, kept| next.starts_with(kept));
-        let (mut found, mut bytes, mut stored) = (Payloads::new(), 0, self.reader.scan(prefixes.clone()));
+        let (mut found, mut bytes, mut stored) = (Payloads::default(), 0, self.reader.scan(prefixes.clone()));
         while let Some(entries) = stored.try_next().await? {
             meter.read(entries.len())?;
             bytes += add_payloads(&mut found, entries)?;
@@ -145,6 +145,7 @@ impl<'a> Entries<'a> {
 /// Returns the bytes of the entries.
 fn add_payloads(found: &mut Payloads, entries: Vec<StateEntry>) -> Result<usize> {
     let mut bytes = 0;
+    found.reserve(entries.len());
     for (key, value) in entries {
         bytes += key.len() + value.len();
         let payload = unseal(&key, &value)?;

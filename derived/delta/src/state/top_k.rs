@@ -109,7 +109,7 @@ impl<'t> StoredTopK<'t> {
     }
 
     async fn payload(&self, entries: &Entries<'_>, upstream: &dyn Upstream) -> Result<Bytes> {
-        let found = entries.get(vec![self.key()], upstream.meter()).await?.pop_first();
+        let found = entries.get(vec![self.key()], upstream.meter()).await?.into_iter().next();
         found.map(|(_, payload)| payload).ok_or_else(|| Abandoned::Inconsistent("the stored first rows are missing".into()))
     }
 

@@ -13,6 +13,7 @@ use common::time::Micros;
 use common::version::{RangeSet, VersionMap};
 use common::{Error, ErrorKind, Result};
 use futures::TryStreamExt;
+use protocol::catalog::cuts::{OPEN, Track};
 use protocol::catalog::indexes::{self, ReadyIndex};
 use protocol::catalog::{Catalog, DeltaState, RecordWrite, RunRecord, TimeCursors, expiry_tick};
 use protocol::rpc::master::{Command, InputProgress, Publish};
@@ -23,6 +24,8 @@ use tokio::sync::Semaphore;
 
 /// The time between two updates. Each read through the index scans the changes since the last one.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(500);
+/// How long an update waits for the next cut of its table.
+const MAX_CUT_AGE: Duration = Duration::from_secs(10);
 /// The pause after a failure.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The failures in a row from which on the status shows the error.
@@ -168,7 +171,7 @@ impl Maintainer {
         let shared = self.shared.clone();
         let cluster = &shared.cluster;
         // A captured table can be published at an earlier version than the one that was indexed during its first copy.
-        let target = cluster.snapshot(base).await?.max(&ready.cursor);
+        let target = self.next_version(base).await?.max(&ready.cursor);
         let ages = self.ages(&cluster.catalog(), base);
         let keeps_time = ages.map(|(_, to)| to) == ready.aged_at;
         if keeps_time && target == ready.cursor.within(&KeyRange::ALL) {
@@ -205,6 +208,17 @@ impl Maintainer {
             next = batches.try_next().await?;
         }
         self.publish(claim, writer, (progress(base.id, target), times(base, ages.map(|(_, to)| to))), RangeSet::empty()).await
+    }
+
+    /// While the table gets cuts, the index follows those. It then shares the change scans of the derived tables.
+    async fn next_version(&self, base: &Table) -> Result<VersionMap> {
+        let (cluster, cuts) = (&self.shared.cluster, &self.shared.cluster.catalog().cuts);
+        let moved_at = cuts.history(Track::Rows(base.id), OPEN).find_map(|span| span.replaced_at);
+        let is_followed = base.kind == TableKind::Raw && moved_at.is_some_and(|at| cluster.clock().now() < at.after(MAX_CUT_AGE));
+        match cuts.last(Track::Rows(base.id)).filter(|span| is_followed && !span.contents.version.is_empty()) {
+            Some(span) => Ok(span.contents.version.clone()),
+            None => cluster.snapshot(base).await,
+        }
     }
 
     async fn is_build_cheaper(&self, base: &Table, changes: u64) -> Result<bool> {

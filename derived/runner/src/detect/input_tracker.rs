@@ -78,6 +78,8 @@ pub struct InputTracker {
     uses_cuts: bool,
     /// Whether the catalog has only the definitions that one updater needs.
     pub is_partial: bool,
+    /// The tables that follow a stream of writes by deltas.
+    pub streaming: BTreeSet<TableId>,
     /// The polls that cuts include.
     pub polls: Polls,
     /// The cut of each table.
@@ -112,6 +114,7 @@ impl InputTracker {
             referenced: ReferencedTables::default(),
             uses_cuts: false,
             is_partial: false,
+            streaming: BTreeSet::new(),
             polls: Polls::default(),
             targets: Targets::default(),
             followed: Poll::default(),

@@ -35,6 +35,12 @@ pub fn is_batched(work: &RunSpec) -> bool {
     work.small && work.seen == Seq::ZERO
 }
 
+/// Whether so many short runs leave no core for another. A single one never counts, because it may be endless.
+#[must_use]
+pub fn fill_cores(runs: usize) -> bool {
+    runs >= (*PROCESSORS).clamp(2, *MAX_SHORT_RUNS)
+}
+
 /// How long a batched run delays its publish at the monotonic time `now`, with `under_way` runs in progress.
 #[must_use]
 pub fn publish_delay(now: Duration, under_way: usize) -> Option<Duration> {

@@ -11,7 +11,7 @@ use super::recompute::{Rebuilt, Whole, Windows};
 use super::results::Results;
 use super::stage_stats::Stages;
 use super::staging::Run;
-use super::step::{DeltaPlans, stamp_of};
+use super::step::{DeltaPlans, TableCaches, stamp_of};
 use super::{key_layout, ticks};
 use crate::queries::window_plan::{self, reuse_plans};
 use crate::run_spec::{MAX_LARGE_RUNS, RunSpec};
@@ -48,6 +48,7 @@ pub struct RunPipeline {
     cluster: Arc<Cluster>,
     sql: Arc<Sql>,
     plans: DeltaPlans,
+    caches: TableCaches,
     /// The bytes that this process may use.
     memory: u64,
 }
@@ -56,7 +57,7 @@ impl RunPipeline {
     /// A pipeline for a process without a memory limit.
     #[must_use]
     pub fn new(cluster: Arc<Cluster>, sql: Arc<Sql>) -> Self {
-        Self { cluster, sql, plans: DeltaPlans::default(), memory: DEFAULT_MEMORY_BYTES }
+        Self { cluster, sql, plans: DeltaPlans::default(), caches: TableCaches::default(), memory: DEFAULT_MEMORY_BYTES }
     }
 
     /// The same for a process that may use `memory` bytes.
@@ -108,9 +109,12 @@ impl RunPipeline {
         }
         let (plans, max_delta_bytes) = (&self.plans, self.share(DELTA_MEMORY_DIVISOR).min(MAX_DELTA_BYTES));
         let new_session = &|aged_at| self.session(work, aged_at);
-        let mut preparation = Preparation { base: &base, session, aged_at, new_session, work, lookback: &lookback, plans, max_delta_bytes };
+        let cache = self.caches.take(work, base.version, max_delta_bytes);
+        let mut preparation =
+            Preparation { base: &base, cache, session, aged_at, new_session, work, lookback: &lookback, plans, max_delta_bytes };
         let method = Box::pin(preparation.run(record)).await?;
-        let Preparation { session, aged_at, .. } = preparation;
+        let Preparation { session, aged_at, cache, .. } = preparation;
+        let cache = matches!(method, Prepared::Delta(_)).then_some(cache);
         let next_tick = Box::pin(ticks::next_tick(&session, work, &method)).await;
         let images = if let Prepared::Delta(stepped) = &method { stepped.images } else { 0 };
         let work = &*if matches!(method, Prepared::Delta(_)) { work.for_delta() } else { Cow::Borrowed(work) };
@@ -125,7 +129,11 @@ impl RunPipeline {
         let times = work.times.map(|times| TimeCursors { aged_at, next_tick, ..times });
         ticks::record_times(record, work, times, images, self.cluster.clock().now());
         record.is_state_only = has_state_edits && !has_row_edits;
-        Ok(has_state_edits || has_row_edits)
+        let has_edits = has_state_edits || has_row_edits;
+        if let Some(cache) = cache {
+            self.caches.keep(work, (record.run, if has_edits { base.version.next() } else { base.version }), cache, max_delta_bytes);
+        }
+        Ok(has_edits)
     }
 
     /// The session of a run. It reads the pinned inputs.

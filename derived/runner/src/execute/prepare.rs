@@ -6,7 +6,7 @@ use super::recompute::keys::{DirtyKeys, Key};
 use super::recompute::method::Refresh;
 use super::recompute::whole::Whole;
 use super::recompute::windows::Windows;
-use super::step::{Attempt, DeltaPlans, RunInputs, Stepped, stamp_of};
+use super::step::{Attempt, DeltaPlans, RunInputs, Stepped, TableCache, stamp_of};
 use crate::plan::choice::{Facts, Plan, Scope, plan};
 use crate::plan::policy::Costs;
 use crate::plan::reason::Reason;
@@ -48,6 +48,8 @@ pub struct Preparation<'a> {
     pub lookback: &'a RangeSet,
     /// The plans of this process.
     pub plans: &'a DeltaPlans,
+    /// The table's cache. It is valid afterwards only if the run is a delta.
+    pub cache: TableCache,
     /// The bytes that a delta may hold.
     pub max_delta_bytes: usize,
 }
@@ -79,15 +81,16 @@ impl Preparation<'_> {
         }
     }
 
-    async fn delta(&self, costs: Costs, inputs: &mut RunInputs, record: &mut RunRecord) -> Result<Result<Stepped, Reason>> {
+    async fn delta(&mut self, costs: Costs, inputs: &mut RunInputs, record: &mut RunRecord) -> Result<Result<Stepped, Reason>> {
         let (work, last) = (&*self.work.for_delta(), self.work.delta.clone().unwrap_or_default());
         let (costs, lookback) = work.delta_windows.as_ref().map_or((costs, self.lookback), |delta| {
             (costs.with_rebuild(window_policy::rebuild_rows(work, inputs).max(delta.rebuild_rows.unwrap_or_default())), &delta.lookback)
         });
         let planned = self.plans.cached(&self.session, work, lookback).await?;
         let Some(plan) = planned.ok().filter(|plan| stamp_of(plan) == last.stamp) else { return Ok(Err(Reason::NoState)) };
+        let costs = if work.is_streaming { costs.under_stream() } else { costs };
         let attempt = Attempt { base: self.base, work, lookback, plan: &plan, costs, max_bytes: self.max_delta_bytes };
-        let stepped = attempt.run(&self.session, inputs, record).await?;
+        let stepped = attempt.run(&self.session, inputs, &mut self.cache, record).await?;
         Ok(stepped.inspect(|_| vouch(record, work, &plan, inputs.with_scans(last.lookups))))
     }
 

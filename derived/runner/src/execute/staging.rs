@@ -251,7 +251,9 @@ async fn check(session: &SessionState, base: &TargetSnapshot<'_>, work: &RunSpec
     let (artifact, table, catalog) = (&work.artifact, &work.table, base.cluster.catalog());
     let retests = written_rows::has_failing_rows(&catalog, artifact, table);
     let tests = WrittenRowTests::of(artifact, table, retests);
-    if tests.is_none() && removed.is_none() && !unique_check::applies(table, artifact) {
+    let has_rules =
+        if removed.is_some() { !unique_check::Constraints::of(table, artifact).is_empty() } else { unique_check::applies(table, artifact) };
+    if tests.is_none() && !has_rules {
         return Ok(());
     }
     let (windows, mut kept, mut touched) = (work.windows(), Output::default(), found.touched()?);

@@ -99,6 +99,13 @@ impl Costs {
         Self { rebuild_rows: rebuild_rows.max(MIN_DELTA_ROWS), ..self }
     }
 
+    /// The costs under a stream. A rebuild then also scans the rows that recent runs have replaced, and loses the caches of the next
+    /// delta. So a delta is preferred until about all rows have changed.
+    #[must_use]
+    pub fn under_stream(self) -> Self {
+        Self { rebuild_rows: self.rebuild_rows.saturating_mul(2 * CHANGE_COST), ..self }
+    }
+
     /// Whether a rebuild costs about as little as the overhead of any run. A table near the limit does not switch back and forth.
     #[must_use]
     pub fn is_small(&self) -> bool {

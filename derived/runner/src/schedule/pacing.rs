@@ -3,6 +3,8 @@
 //! Rounds therefore draw on a token bucket, by the number of their tables. After a quiet time they start at once. So does the round for a
 //! client that waits, unless writes keep arriving: many such clients would otherwise have a round each.
 //!
+//! While deltas occupy all cores, a further round would only slow them, and their tables would read different changes. It waits for those.
+//!
 //! All times are monotonic.
 
 use std::time::Duration;
@@ -13,16 +15,22 @@ const PAUSE_PER_TABLE: Duration = Duration::from_millis(90);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// The longest that the cuts of other processes can delay one of this process.
 const MAX_DELAY: Duration = Duration::from_millis(1200);
+/// The longest wait for a free core.
+const MAX_SATURATED_DELAY: Duration = Duration::from_secs(10);
 /// The pauses that a quiet time saves up.
 const BURST: Duration = Duration::from_secs(2);
 /// Writes are a stream once they have come for [`MIN_STREAM`], with shorter gaps than this.
 const MAX_GAP: Duration = Duration::from_millis(350);
-const MIN_STREAM: Duration = Duration::from_secs(2);
+const MIN_STREAM: Duration = Duration::from_secs(1);
 
 /// Decides when the next round may start.
 #[derive(Debug, Default)]
 pub struct Pacer {
+    /// Whether deltas occupy all cores.
+    pub is_saturated: bool,
     next_round: Duration,
+    /// When writes last were a stream.
+    streamed_at: Option<Duration>,
     /// Since when a round has been refused.
     delayed_since: Option<Duration>,
     /// The first and the last time of the present series of writes.
@@ -33,6 +41,7 @@ impl Pacer {
     /// A poll has found new writes.
     pub fn note_writes(&mut self, now: Duration) {
         self.writes = (if now < self.writes.1 + MAX_GAP { self.writes.0 } else { now }, now);
+        self.streamed_at = self.is_streaming(now).then_some(now).or(self.streamed_at);
     }
 
     /// Some process has made a cut, for which so many tables must run.
@@ -47,10 +56,17 @@ impl Pacer {
         self.writes.0 + MIN_STREAM <= self.writes.1 && now < self.writes.1 + MAX_GAP
     }
 
+    /// Whether the rounds of a stream may still be in progress. Under load, a stream has gaps.
+    #[must_use]
+    pub fn has_streamed(&self, now: Duration) -> bool {
+        self.streamed_at.is_some_and(|at| now < at + MAX_SATURATED_DELAY)
+    }
+
     /// Whether a round that `is_due` must still wait.
     pub fn delays(&mut self, now: Duration, is_due: bool, has_waiters: bool) -> bool {
         let since = self.delayed_since.unwrap_or(now);
-        let waits = is_due && now < self.next_round.min(since + MAX_DELAY) && (!has_waiters || self.is_streaming(now));
+        let is_early = now < self.next_round.min(since + MAX_DELAY) && (!has_waiters || self.is_streaming(now));
+        let waits = is_due && (is_early || (self.is_saturated && self.has_streamed(now) && now < since + MAX_SATURATED_DELAY));
         self.delayed_since = waits.then_some(since);
         waits
     }

@@ -108,6 +108,8 @@ impl RunSpecBuilder<'_> {
             times,
             cut: target.and_then(|target| self.cut(target)),
             has_fixed_ages: target.is_some_and(|target| target.aged_at.is_some()),
+            previous_run: self.last.get(&decision.table).filter(|run| Some(run.version) == published.map(|p| p.version)).map(|run| run.run),
+            is_streaming: self.tracker.streaming.contains(&table.id),
             inputs,
             artifact: artifact.clone(),
             fingerprint: fingerprint.clone(),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 /// The time over which loads are averaged.
-const WINDOW: Duration = Duration::from_secs(10);
+const WINDOW: Duration = Duration::from_secs(30);
 /// A table with fewer runs in that time stays with whichever gateway is first.
 const MIN_RUNS: usize = 3;
 
@@ -16,6 +16,11 @@ impl RecentRuns {
     /// Counts a published run.
     pub fn add(&mut self, table: &str, now: Duration, cpu_us: u64) {
         self.0.entry(table.to_owned()).or_default().push_back((now, cpu_us));
+    }
+
+    /// The tables that have run lately.
+    pub fn tables(&self) -> impl Iterator<Item = &String> {
+        self.0.keys()
     }
 
     /// The thousandths of a core that each busy table takes.

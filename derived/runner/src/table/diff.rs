@@ -106,22 +106,29 @@ impl<'a> DiffBuilder<'a> {
     /// `InvalidArgument` if the output has a row of the same key, but this one lies in a window that is not computed.
     pub fn stored(&mut self, row: Row) -> Result<()> {
         let stored = StoredRow::of(self.table, row);
-        self.insert_while(|key| key < stored.key.as_ref());
         let time = match self.scope {
             Scope::Whole => Micros::default(),
             Scope::Windows(_, window) => stored.time(self.table, window)?,
         };
-        let computed = self.next_if(|key| key == stored.key);
+        self.packed(OutputRow { key: &stored.key, cells: &OutputCell::pack(&stored.shown), time })
+    }
+
+    /// As [`Self::stored`], for a row in the form of the output.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn packed(&mut self, stored: OutputRow<'_>) -> Result<()> {
+        self.insert_while(|key| key < stored.key);
+        let (computed, time) = (self.next_if(|key| key == stored.key), stored.time);
         if let Scope::Windows(windows, _) = self.scope
             && !contains_time(windows, time)
         {
-            return if computed.is_some() { Err(self.elsewhere(&stored, time)) } else { Ok(()) };
+            return if computed.is_some() { Err(self.elsewhere(stored.key, time)) } else { Ok(()) };
         }
-        let shown = OutputCell::pack(&stored.shown);
-        self.found.before.push(RowDigest { time, checksum: checksum(&stored.key, &shown) });
+        self.found.before.push(RowDigest { time, checksum: checksum(stored.key, stored.cells) });
         match computed {
-            None => self.found.push(RowEdit::delete(&stored.key)),
-            Some(new) if new.cells != shown => self.put(new, true),
+            None => self.found.push(RowEdit::delete(stored.key)),
+            Some(new) if new.cells != stored.cells => self.put(new, true),
             Some(_) => {}
         }
         Ok(())
@@ -160,11 +167,11 @@ impl<'a> DiffBuilder<'a> {
         self.found.push(RowEdit { key: row.key, clears: replaces || ages, deletes: &[], sets: row.cells, timestamp });
     }
 
-    fn elsewhere(&self, stored: &StoredRow, time: Micros) -> Error {
+    fn elsewhere(&self, key: &[u8], time: Micros) -> Error {
         Error::invalid(format!(
             "table '{}': the key ({}) is already taken by a row at {time}, in another window; add the time column to the key",
             self.table.name,
-            key_text(self.table, &stored.key)
+            key_text(self.table, key)
         ))
     }
 }

@@ -4,16 +4,21 @@
 //! A weight of +w then adds the next w ordinals, and −w removes the highest w.
 
 use super::diff::{Diff, DiffBuilder, Scope};
-use super::encode::{Encoder, Output, OutputCell, OutputRow, has_tie_break, with_ordinal};
+use super::encode::{Encoder, KeyHash, Output, OutputCell, OutputRow, has_tie_break, with_ordinal};
 use super::snapshot::{MAX_KEYS, TargetSnapshot};
 use super::stored_row::StoredRow;
 use crate::run_spec::RunSpec;
 use bytes::Bytes;
+use common::key::KeyRange;
 use common::row::Row;
+use common::schema::Table;
 use common::time::{Micros, TimeRange};
+use common::value::Value;
 use delta::{Abandoned, Weighted};
 use futures::TryStreamExt;
-use std::collections::BTreeMap;
+use quick_cache::unsync::Cache;
+use std::collections::HashMap;
+use xxhash_rust::xxh3::xxh3_128;
 
 type Result<T> = std::result::Result<T, Abandoned>;
 
@@ -27,80 +32,163 @@ pub struct Applied {
 
 /// The net change of one encoded row. With a tie-break, its key has the ordinal 0.
 struct Change<'a> {
-    key: Bytes,
     row: OutputRow<'a>,
     weight: i64,
+    /// Whether it is one half of the update of a [sole row](SoleRows).
+    is_verified: bool,
+}
+
+/// The declared or inferred keys that are known to have exactly one stored row, which a delta has verified or written. Its next update
+/// needs no read. A declared key is represented by its hash.
+pub struct SoleRows(Cache<KeyHash, ()>);
+
+impl SoleRows {
+    const ENTRY_BYTES: usize = 40;
+
+    /// Nothing is known.
+    #[must_use]
+    pub fn new(max_bytes: usize) -> Self {
+        Self(Cache::new(max_bytes / Self::ENTRY_BYTES))
+    }
+
+    /// Its memory.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.0.len() * Self::ENTRY_BYTES
+    }
 }
 
 /// Stored rows that were read by key.
 pub struct StoredRows<'a> {
     base: &'a TargetSnapshot<'a>,
-    found: BTreeMap<Bytes, Row>,
+    found: HashMap<Bytes, Row>,
+    verified: u64,
 }
 
 impl<'a> StoredRows<'a> {
     /// Nothing is read yet.
     #[must_use]
     pub fn of(base: &'a TargetSnapshot<'a>) -> Self {
-        Self { base, found: BTreeMap::new() }
+        Self { base, found: HashMap::new(), verified: 0 }
     }
 
     /// The number of rows that it has read.
     #[must_use]
     pub fn rows_read(&self) -> u64 {
-        self.found.len() as u64
+        self.found.len() as u64 + self.verified
     }
 
     /// Computes the edits that add and remove `rows`. Written cells get the timestamp `at`.
     ///
     /// # Errors
     /// `Inconsistent` if a removed row is not stored. `Failed` for rows that do not fit the table, which the rebuild then reports.
-    pub async fn apply(&mut self, work: &RunSpec, rows: &Weighted, at: Micros) -> Result<Applied> {
-        let mut encoder = Encoder::for_run(work).unchecked();
+    pub async fn apply(&mut self, work: &RunSpec, rows: &Weighted, sole: &mut SoleRows, at: Micros) -> Result<Applied> {
+        let mut encoder = Encoder::for_run(work).unchecked().unnumbered();
         encoder.push(rows.batch(), TimeRange::ALL)?;
         let encoded = encoder.into_unsorted();
-        let changes = self.net_changes(&encoded, rows.weights())?;
+        let mut changes = net_changes(&encoded, rows.weights());
+        if work.ranges.is_none() && has_tie_break(&work.table) != work.key_layout.is_empty() {
+            self.verify_updates(&mut changes, sole).await?;
+        }
         let (mut added, mut removed) = (Output::default(), Output::default());
-        match has_tie_break(&work.table) {
-            true => self.number(&changes, &mut added, &mut removed).await?,
-            false => split(&changes, &mut added, &mut removed)?,
+        if has_tie_break(&work.table) {
+            self.number(&changes, &mut added, &mut removed).await?;
+        } else {
+            split(&changes, &mut added, &mut removed)?;
+            self.verify_keys(&changes).await?;
         }
-        let new_keys = added.rows().filter(|_| !has_tie_break(&work.table));
-        self.read(removed.rows().chain(new_keys).map(|row| Bytes::copy_from_slice(row.key)).collect()).await?;
-        Ok(Applied { found: self.compare(work, &added, &removed, at)?, removed })
+        let windows = work.windows();
+        let scope = work.artifact.window.as_ref().map_or(Scope::Whole, |window| Scope::Windows(&windows, window));
+        let mut comparison = DiffBuilder::new(&work.table, scope, &added, at);
+        removed.rows().try_for_each(|row| comparison.packed(row))?;
+        Ok(Applied { found: comparison.finish(), removed })
     }
 
-    /// Sums the weights of the rows that are stored alike, in key order. Different results can be cast to one stored value.
-    fn net_changes<'r>(&self, encoded: &'r Output, weights: &[i64]) -> Result<Vec<Change<'r>>> {
-        let (table, mut sums) = (self.base.table, BTreeMap::new());
-        for (row, weight) in encoded.rows().zip(weights) {
-            let key = if has_tie_break(table) { with_ordinal(table, row.key, 0)?.into_owned() } else { row.key.to_vec() };
-            let (_, sum) = sums.entry((Bytes::from(key), row.cells)).or_insert((row, 0_i64));
-            *sum = sum.saturating_add(*weight);
+    /// Marks the updates of sole rows. It reads the keys of the other updates, to find out whether theirs are.
+    async fn verify_updates(&mut self, changes: &mut [Change<'_>], sole: &mut SoleRows) -> Result<()> {
+        let (table, mut unknown) = (self.base.table, Vec::new());
+        let mut keyed = changes.iter_mut().map(|change| Ok((key_hash(table, change.row.key)?, change))).collect::<Result<Vec<_>>>()?;
+        for of_key in keyed.chunk_by_mut(|a, b| a.0 == b.0) {
+            match of_key {
+                [(hash, a), (_, b)] if matches!((a.weight, b.weight), (1, -1) | (-1, 1)) => match sole.0.get(hash) {
+                    Some(()) => (a.is_verified, b.is_verified) = (true, true),
+                    None => unknown.push(if a.weight < 0 { (*hash, a, b) } else { (*hash, b, a) }),
+                },
+                _ => _ = sole.0.remove(&of_key[0].0),
+            }
         }
-        Ok(sums.into_iter().filter(|(_, (_, sum))| *sum != 0).map(|((key, _), (row, weight))| Change { key, row, weight }).collect())
+        for some in unknown.chunks_mut(MAX_KEYS) {
+            let range = |hash: KeyHash, key: &[u8]| if has_tie_break(table) { hash.range(table) } else { Ok(KeyRange::single(key)) };
+            let ranges = some.iter().map(|(hash, old, _)| range(*hash, old.row.key)).collect::<common::Result<_>>()?;
+            let Some(stored) = self.few_rows(ranges).await? else { break };
+            // With all its rows among these, no key has a second one.
+            if stored.len() == some.len() && stored.into_iter().zip(&*some).all(|(row, (_, old, _))| is_stored_as(table, row, old.row)) {
+                for (hash, old, new) in some {
+                    (old.is_verified, new.is_verified) = (true, true);
+                    sole.0.insert(*hash, ());
+                }
+            }
+        }
+        self.verified = changes.iter().filter(|change| change.is_verified && change.weight < 0).count() as u64;
+        Ok(())
     }
 
-    /// Gives each added and each removed copy of a row its ordinal.
+    /// The rows in some ranges. `None` if they outnumber those.
+    async fn few_rows(&self, ranges: Vec<KeyRange>) -> Result<Option<Vec<Row>>> {
+        let (most, mut batches, mut rows) = (ranges.len(), self.base.rows_in(ranges, None), Vec::new());
+        while rows.len() <= most {
+            let Some(batch) = batches.try_next().await? else { return Ok(Some(rows)) };
+            rows.extend(batch);
+        }
+        Ok(None)
+    }
+
+    /// Checks that the stored rows of the changed keys are exactly the removed ones, in a table without a tie-break.
+    async fn verify_keys(&mut self, changes: &[Change<'_>]) -> Result<()> {
+        let open: Vec<&Change<'_>> = changes.iter().filter(|change| !change.is_verified).collect();
+        self.read(open.iter().map(|change| Bytes::copy_from_slice(change.row.key)).collect()).await?;
+        open.chunk_by(|a, b| a.row.key == b.row.key).try_for_each(|of_key| match of_key.iter().find(|change| change.weight < 0) {
+            Some(old) => self.verify(old.row),
+            None if self.found.contains_key(of_key[0].row.key) => Err(duplicate_key()),
+            None => Ok(()),
+        })
+    }
+
+    /// Checks a removed row whose key has been read.
+    fn verify(&self, removed: OutputRow<'_>) -> Result<()> {
+        match is_stored_as(self.base.table, self.found.get(removed.key).ok_or_else(missing_row)?.clone(), removed) {
+            true => Ok(()),
+            false => Err(Abandoned::Inconsistent("a stored row differs from the row that the delta removes".into())),
+        }
+    }
+
+    /// Gives each added and each removed copy of a row its ordinal, and verifies the removed ones.
     async fn number(&mut self, changes: &[Change<'_>], added: &mut Output, removed: &mut Output) -> Result<()> {
+        let mut open = Output::default();
         for (change, count) in changes.iter().zip(self.count_copies(changes).await?) {
             let after = i64::from(count).saturating_add(change.weight);
             let after = u32::try_from(after).map_err(|_| if after < 0 { missing_row() } else { too_many_copies() })?;
             let rows = if after > count { &mut *added } else { &mut *removed };
             for ordinal in count.min(after)..count.max(after) {
-                rows.push(OutputRow { key: &with_ordinal(self.base.table, &change.key, ordinal)?, ..change.row });
+                let key = if ordinal == 0 { change.row.key.into() } else { with_ordinal(self.base.table, change.row.key, ordinal)? };
+                rows.push(OutputRow { key: &key, ..change.row });
+                if after < count && !change.is_verified {
+                    open.push(OutputRow { key: &key, ..change.row });
+                }
             }
         }
-        Ok(())
+        self.read(open.rows().map(|row| Bytes::copy_from_slice(row.key)).collect()).await?;
+        open.rows().try_for_each(|row| self.verify(row))
     }
 
     /// The number of stored copies of each row, by an exponential and then a binary search. All rows share each round trip.
     async fn count_copies(&mut self, changes: &[Change<'_>]) -> Result<Vec<u32>> {
-        let mut searches = vec![Search::default(); changes.len()];
+        let known = changes.iter().map(|change| change.is_verified.then_some(u32::from(change.weight < 0)));
+        let mut searches: Vec<Search> = known.map(|count| Search { at_least: count.unwrap_or(0), at_most: count }).collect();
         loop {
             let mut probes = Vec::new();
             for (at, ordinal) in searches.iter().enumerate().filter_map(|(at, search)| Some((at, search.next()?))) {
-                probes.push((at, ordinal, Bytes::from(with_ordinal(self.base.table, &changes[at].key, ordinal)?.into_owned())));
+                probes.push((at, ordinal, Bytes::from(with_ordinal(self.base.table, changes[at].row.key, ordinal)?.into_owned())));
             }
             if probes.is_empty() {
                 return Ok(searches.iter().map(|search| search.at_least).collect());
@@ -120,25 +208,34 @@ impl<'a> StoredRows<'a> {
         }
         Ok(())
     }
+}
 
-    /// Checks that the stored rows are exactly the `removed` ones, and replaces them by the `added` ones. Both are in key order.
-    fn compare(&self, work: &RunSpec, added: &Output, removed: &Output, at: Micros) -> Result<Diff> {
-        let windows = work.windows();
-        let scope = work.artifact.window.as_ref().map_or(Scope::Whole, |window| Scope::Windows(&windows, window));
-        let mut comparison = DiffBuilder::new(&work.table, scope, added, at);
-        for expected in removed.rows() {
-            let stored = self.found.get(expected.key).ok_or_else(missing_row)?;
-            if OutputCell::pack(&StoredRow::of(&work.table, stored.clone()).shown) != expected.cells {
-                return Err(Abandoned::Inconsistent("a stored row differs from the row that the delta removes".into()));
-            }
-            comparison.stored(stored.clone())?;
+/// Sums the weights of the rows that are stored alike, in key order. Different results can be cast to one stored value.
+fn net_changes<'r>(encoded: &'r Output, weights: &[i64]) -> Vec<Change<'r>> {
+    let mut changes: Vec<Change<'r>> = Vec::with_capacity(weights.len());
+    for (at, row) in encoded.sorted() {
+        match changes.last_mut().filter(|last| last.row == row) {
+            Some(last) => last.weight = last.weight.saturating_add(weights[at]),
+            None => changes.push(Change { row, weight: weights[at], is_verified: false }),
         }
-        let replaced: Vec<_> = removed.rows().map(|row| row.key).collect();
-        if added.rows().any(|row| self.found.contains_key(row.key) && replaced.binary_search(&row.key).is_err()) {
-            return Err(duplicate_key());
-        }
-        Ok(comparison.finish())
     }
+    changes.retain(|change| change.weight != 0);
+    changes
+}
+
+/// See [`SoleRows`].
+fn key_hash(table: &Table, key: &[u8]) -> Result<KeyHash> {
+    if !has_tie_break(table) {
+        return Ok(KeyHash(xxh3_128(key).to_be_bytes()));
+    }
+    match table.key_schema().decode(key)?.pop().flatten() {
+        Some(Value::Bytes(ref tie)) if let Some(hash) = tie.first_chunk() => Ok(KeyHash(*hash)),
+        _ => Err(Abandoned::Failed("a row key has no key hash".into())),
+    }
+}
+
+fn is_stored_as(table: &Table, stored: Row, expected: OutputRow<'_>) -> bool {
+    stored.key == expected.key && OutputCell::pack(&StoredRow::of(table, stored).shown) == expected.cells
 }
 
 /// Separates the changes of a table whose rows have different keys.

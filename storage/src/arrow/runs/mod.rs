@@ -335,7 +335,7 @@ fn masked_heads<R: SstableHandle>(sstables: &[Handle<R>], scan: &Arc<Scan>) -> V
             continue;
         };
         for (range, cap) in caps.entries() {
-            let part = Scan { ranges: normalize(&scan.ranges, range), ..Scan::clone(&scan) };
+            let part = scan.of_ranges(normalize(&scan.ranges, range));
             if has_cells(entry, &part) {
                 heads.push_back(Head::masked(rivals.clone(), Arc::new(part), *cap));
             }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 impl Reader {
     pub(in crate::sstable) async fn row_by_cursors(&self, key: &[u8], scan: &Scan) -> Result<Option<RawRow>> {
-        let scan = Arc::new(Scan { ranges: vec![KeyRange::single(key)], reverse: false, ..scan.clone() });
+        let scan = Arc::new(Scan { reverse: false, ..scan.of_ranges(vec![KeyRange::single(key)]) });
         let mut row = RawRow::default();
         for section in [Section::Cells, Section::Deletes] {
             // Boxed, for a cursor is large and this is rare.

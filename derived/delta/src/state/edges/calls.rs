@@ -1,25 +1,54 @@
 //! The calls of a window over segments: converts between rows and items, and evaluates many segments at once.
 
-use super::segment::{Item, Items, Segment, count};
+use super::segment::{Item, Items, Segment, consolidate, count};
 use crate::budget::Meter;
 use crate::error::{Abandoned, Result};
 use crate::recompute::evaluate;
 use crate::rows::{batch_of, pick};
 use crate::spans::{is_ordinal, ordinals};
-use crate::state::values::Codec;
+use crate::state::values::{Codec, EncodedRows};
 use crate::tree::{NodeId, Shape, Tree, Window, position_of};
-use crate::weighted::{Weighted, overflow};
-use datafusion::arrow::array::{Array, ArrayRef, Int64Array, RecordBatch, UInt32Array};
+use crate::weighted::Weighted;
+use datafusion::arrow::array::{Array, ArrayRef, Int64Array, RecordBatch, UInt32Array, new_empty_array};
 use datafusion::arrow::compute::{concat, take};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Accumulator;
+use datafusion::physical_expr::PhysicalSortExpr;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
-use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// Something of each partition, by its encoded key.
-pub(super) type ByPartition<T> = BTreeMap<Vec<u8>, T>;
+/// Rows of the window's input, with the bytes that their items borrow.
+pub(super) struct EncodedItems {
+    partitions: EncodedRows,
+    orders: EncodedRows,
+    rows: EncodedRows,
+    values: Option<Int64Array>,
+    source: Weighted,
+}
+
+impl EncodedItems {
+    /// The partition, the item and the weight of each row.
+    pub fn iter(&self) -> impl Iterator<Item = (&[u8], (Item<'_>, i64))> {
+        (0..self.source.len()).map(|at| (self.partitions.get(at), self.item(at)))
+    }
+
+    /// The items of each partition, in the order of their keys.
+    pub fn by_partition(&self) -> Result<Vec<(&[u8], Items<'_>)>> {
+        let mut rows: Vec<(&[u8], usize)> = (0..self.source.len()).map(|at| (self.partitions.get(at), at)).collect();
+        rows.sort();
+        let partitions = rows.chunk_by(|a, b| a.0 == b.0).map(|rows| {
+            let mut items = rows.iter().map(|(_, at)| self.item(*at)).collect();
+            consolidate(&mut items).map(|()| (rows[0].0, items))
+        });
+        partitions.collect()
+    }
+
+    pub fn item(&self, at: usize) -> (Item<'_>, i64) {
+        let value = self.values.as_ref().filter(|values| values.is_valid(at)).map(|values| values.value(at));
+        (Item { order: self.orders.get(at).into(), row: self.rows.get(at).into(), value }, self.source.weights()[at])
+    }
+}
 
 pub(super) struct Calls<'t> {
     pub window: &'t Window,
@@ -39,8 +68,8 @@ pub(super) struct Calls<'t> {
 /// The rows of some segments, with each copy of a row by itself.
 struct Expanded<'s> {
     batch: RecordBatch,
-    items: Vec<&'s Item>,
-    parts: Vec<(&'s Segment, Range<usize>)>,
+    items: Vec<&'s Item<'s>>,
+    parts: Vec<(&'s Segment<'s>, Range<usize>)>,
 }
 
 impl Expanded<'_> {
@@ -79,30 +108,21 @@ impl<'t> Calls<'t> {
         })
     }
 
-    /// Passes the partition, the item and the position of each row to `visit`.
-    pub fn for_items(&self, batch: &RecordBatch, mut visit: impl FnMut(&[u8], Item, usize) -> Result<()>) -> Result<()> {
-        if batch.num_rows() == 0 {
-            return Ok(());
-        }
-        let batch = &batch_of(self.input, batch.columns().to_vec(), batch.num_rows())?;
-        let keys = self.window.calls[0].order_by().iter().map(|key| evaluate(&key.expr, batch)).collect::<Result<Vec<_>>>()?;
-        let (orders, rows) = (self.orders.encode(&keys)?, self.rows.encode(batch.columns())?);
-        let partitions = self.partitions.encode(&pick(batch, &self.window.partition))?;
-        let values = self.value_column.map(|column| ordinals(batch.column(column))).transpose()?;
-        (0..batch.num_rows()).try_for_each(|at| {
-            let value = values.as_ref().filter(|values| values.is_valid(at)).map(|values| values.value(at));
-            visit(partitions.get(at), Item { order: orders.get(at).to_vec(), row: rows.get(at).to_vec(), value }, at)
+    pub fn encode(&self, rows: &Weighted) -> Result<EncodedItems> {
+        let source = rows.with_schema(self.input)?;
+        let batch = source.batch();
+        // A constant that fails must not do so without rows.
+        let key = |key: &PhysicalSortExpr| match rows.is_empty() {
+            true => Ok(new_empty_array(&key.expr.data_type(self.input)?)),
+            false => evaluate(&key.expr, batch),
+        };
+        Ok(EncodedItems {
+            partitions: self.partitions.encode(&pick(batch, &self.window.partition))?,
+            orders: self.orders.encode(&self.window.calls[0].order_by().iter().map(key).collect::<Result<Vec<_>>>()?)?,
+            rows: self.rows.encode(batch.columns())?,
+            values: self.value_column.map(|column| ordinals(batch.column(column))).transpose()?,
+            source,
         })
-    }
-
-    pub fn by_partition(&self, rows: &Weighted) -> Result<ByPartition<Items>> {
-        let mut all = ByPartition::<Items>::new();
-        self.for_items(rows.batch(), |partition, item, at| {
-            let sum = all.entry(partition.to_vec()).or_default().entry(item).or_default();
-            *sum = sum.checked_add(rows.weights()[at]).ok_or_else(overflow)?;
-            Ok(())
-        })?;
-        Ok(all)
     }
 
     /// Encoded rows as rows of the input.
@@ -111,7 +131,7 @@ impl<'t> Calls<'t> {
         Weighted::new(batch_of(self.input, self.rows.decode(rows)?, weights.len())?, weights)
     }
 
-    fn expand<'s>(&self, segments: &'s [Segment]) -> Result<Expanded<'s>> {
+    fn expand<'s>(&self, segments: &'s [Segment<'s>]) -> Result<Expanded<'s>> {
         let (mut items, mut parts) = (Vec::new(), Vec::new());
         for segment in segments.iter().filter(|segment| !segment.items.is_empty()) {
             let start = items.len();
@@ -123,7 +143,7 @@ impl<'t> Calls<'t> {
     }
 
     /// The window's rows for segments whose other rows come first. A local call sees no row outside its segment.
-    pub fn evaluate(&self, segments: &[Segment], meter: &Meter) -> Result<Weighted> {
+    pub fn evaluate(&self, segments: &[Segment<'_>], meter: &Meter) -> Result<Weighted> {
         let sizes =
             segments.iter().flat_map(|segment| &segment.items).map(|(item, copies)| item.row.len().saturating_mul(*copies as usize));
         meter.fits(sizes.fold(0, usize::saturating_add))?;
@@ -174,7 +194,7 @@ impl<'t> Calls<'t> {
     }
 
     /// Adds rows that come before those of a segment to its summary.
-    pub fn fold(&self, segment: &mut Segment, earlier: Items) -> Result<()> {
+    pub fn fold(&self, segment: &mut Segment<'_>, earlier: Items<'_>) -> Result<()> {
         segment.outside = segment.outside.saturating_add(count(&earlier));
         if self.running.is_empty() || earlier.is_empty() {
             return Ok(());

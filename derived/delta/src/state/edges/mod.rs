@@ -15,15 +15,16 @@ mod segment;
 pub(super) use seed::Seeder;
 
 use super::format::{self, Kind};
-use super::store::{Entries, Payloads};
+use super::store::Entries;
 use crate::error::Result;
 use crate::probe::Probe;
 use crate::tree::{Edge, NodeId, Shape, Tree, Window};
 use crate::upstream::Upstream;
 use crate::weighted::Weighted;
 use bytes::Bytes;
-use calls::{ByPartition, Calls};
-use segment::{Item, Items, Segment, add, count};
+use calls::Calls;
+use foldhash::HashMap;
+use segment::{Item, Items, Segment, count, sum};
 
 /// A smaller partition has no entry.
 const MIN_STORED_ROWS: i64 = 6;
@@ -43,12 +44,11 @@ pub(super) struct StoredEdges<'t> {
     context: i64,
 }
 
-/// The segments that a step evaluates at both versions, and those that it stores.
+/// The segments that a step evaluates at both versions.
 #[derive(Default)]
-struct Work {
-    old: Vec<Segment>,
-    new: Vec<Segment>,
-    stored: ByPartition<Segment>,
+struct Work<'a> {
+    old: Vec<Segment<'a>>,
+    new: Vec<Segment<'a>>,
 }
 
 impl<'t> StoredEdges<'t> {
@@ -68,40 +68,53 @@ impl<'t> StoredEdges<'t> {
     /// The consolidated changes of the window. With [`Edge::First`], rows behind the bound may be missing.
     pub async fn changes(&self, entries: &Entries<'_>, upstream: &dyn Upstream) -> Result<Weighted> {
         let (window, meter) = (self.calls.window, upstream.meter());
-        let changes = self.calls.by_partition(&upstream.changes(window.input))?;
-        let payloads = entries.get(changes.keys().map(|partition| self.key(partition)).collect(), meter).await?;
-        let is_local = self.calls.shapes.iter().all(|shape| matches!(shape, Shape::Local { .. }));
-        let searchable = self.calls.value_column.filter(|column| is_local && upstream.is_ordered(window.input, &window.partition, *column));
-        let (mut work, mut searched) = (Work::default(), ByPartition::new());
-        for (partition, old) in self.segments(changes.keys(), &payloads)? {
-            let own = &changes[&partition];
+        let changes = self.calls.encode(&upstream.changes(window.input))?;
+        let changes = changes.by_partition()?;
+        let keys: Vec<Bytes> = changes.iter().map(|(partition, _)| self.key(partition)).collect();
+        let payloads = entries.get(keys.clone(), meter).await?;
+        let payloads: Vec<Option<&[u8]>> = keys.iter().map(|key| payloads.get(key).map(|payload| &payload[..])).collect();
+        let store = |at: usize, segment: Segment<'_>| entries.set(keys[at].clone(), payloads[at], self.payload(segment)?.as_deref(), meter);
+        let (mut summaries, mut rows) = (Vec::new(), Vec::new());
+        for payload in &payloads {
+            let start = rows.len();
+            summaries.push((payload.map(|payload| Segment::read(payload, &mut rows)).transpose()?, start..rows.len()));
+        }
+        let stored = self.calls.encode(&self.calls.decode(rows)?)?;
+
+        let searchable =
+            self.calls.value_column.filter(|column| self.is_local() && upstream.is_ordered(window.input, &window.partition, *column));
+        let (mut work, mut searched, mut unknown) = (Work::default(), Vec::new(), Vec::new());
+        for (at, ((partition, own), (summary, rows))) in changes.iter().zip(summaries).enumerate() {
+            let Some(old) = summary.map(|summary| Segment { items: rows.map(|row| stored.item(row)).collect(), ..summary }) else {
+                unknown.push(at);
+                continue;
+            };
             let new = self.applied(&old, own)?;
             if self.suffices(&old, &new, own) {
                 self.compare(&mut work, old, new.clone());
-                work.stored.insert(partition, new);
             } else if searchable.is_some() && new.extent.is_some() && !new.items.is_empty() && new.total() >= MIN_SEARCHED_ROWS {
-                searched.insert(partition, (own, new));
+                searched.push((*partition, own, new.clone()));
+            } else {
+                unknown.push(at);
+                continue;
             }
+            store(at, new)?;
         }
-        if let Some(column) = searchable {
-            let mut found = neighbours::read(&self.calls, column, self.context as usize, &searched, upstream).await?;
-            for (partition, (own, segment)) in searched {
-                self.compare_read(&mut work, found.remove(&partition).unwrap_or_default(), own)?;
-                work.stored.insert(partition, segment);
-            }
+
+        let around = neighbours::read(&self.calls, searchable.unwrap_or_default(), self.context as usize, &searched, upstream).await?;
+        let mut found = neighbours::by_partition(&around)?;
+        for (partition, own, _) in searched {
+            self.compare_read(&mut work, found.remove(partition).unwrap_or_default(), own)?;
         }
-        let unknown: Vec<&Vec<u8>> = changes.keys().filter(|partition| !work.stored.contains_key(*partition)).collect();
-        let keys = self.calls.partitions.decode(unknown.iter().map(|partition| &partition[..]))?;
-        let rows = upstream.lookup(window.input, &Probe::new(window.partition.clone(), &keys, unknown.len())?).await?;
-        let mut found = self.calls.by_partition(&rows)?;
-        for partition in unknown {
-            let items = found.remove(partition).unwrap_or_default();
-            work.stored.insert(partition.clone(), self.trimmed(Segment::of(items.clone()), count(&items))?);
-            self.compare_read(&mut work, items, &changes[partition])?;
-        }
-        for (partition, segment) in work.stored {
-            let key = self.key(&partition);
-            entries.set(key.clone(), payloads.get(&key).map(|old| &old[..]), self.payload(segment)?.as_deref(), meter)?;
+
+        let wanted = self.calls.partitions.decode(unknown.iter().map(|at| changes[*at].0))?;
+        let whole =
+            self.calls.encode(&upstream.lookup(window.input, &Probe::new(window.partition.clone(), &wanted, unknown.len())?).await?)?;
+        let mut found = HashMap::from_iter(whole.by_partition()?);
+        for at in unknown {
+            let items = found.remove(changes[at].0).unwrap_or_default();
+            store(at, Segment::of(items.clone()))?;
+            self.compare_read(&mut work, items, &changes[at].1)?;
         }
         self.calls.evaluate(&work.new, meter)?.minus(&self.calls.evaluate(&work.old, meter)?)
     }
@@ -117,55 +130,46 @@ impl<'t> StoredEdges<'t> {
         Weighted::concat(&others.batch().schema(), [others, self.calls.decode(rows)?])
     }
 
-    fn segments<'p>(&self, partitions: impl Iterator<Item = &'p Vec<u8>>, payloads: &Payloads) -> Result<ByPartition<Segment>> {
-        let (mut segments, mut rows) = (ByPartition::new(), Vec::new());
-        for partition in partitions {
-            if let Some(payload) = payloads.get(&self.key(partition)) {
-                segments.insert(partition.clone(), Segment::read(payload, &mut rows)?);
-            }
-        }
-        for (partition, items) in self.calls.by_partition(&self.calls.decode(rows)?)? {
-            segments.get_mut(&partition).ok_or_else(segment::inconsistent)?.items = items;
-        }
-        Ok(segments)
-    }
-
-    fn covers(&self, segment: &Segment, item: &Item) -> bool {
+    fn covers(&self, segment: &Segment<'_>, item: &Item<'_>) -> bool {
         segment.outside == 0
             || match self.edge {
-                Edge::First(_) => segment.items.keys().next_back().is_some_and(|last| item.order <= last.order),
-                Edge::Last => segment.items.keys().next().is_some_and(|first| item.order >= first.order),
+                Edge::First(_) => segment.items.last().is_some_and(|(last, _)| item.order <= last.order),
+                Edge::Last => segment.items.first().is_some_and(|(first, _)| item.order >= first.order),
             }
     }
 
     /// A change outside the segment is only counted, so it leaves the carry stale.
-    fn applied(&self, old: &Segment, changes: &Items) -> Result<Segment> {
-        let mut new = old.clone();
-        for (item, weight) in changes {
-            new.note(item);
-            if self.covers(old, item) {
-                add(&mut new.items, item, *weight)?;
-            } else {
-                new.outside = new.outside.saturating_add(*weight);
-            }
-        }
+    fn applied<'a>(&self, old: &Segment<'a>, changes: &Items<'a>) -> Result<Segment<'a>> {
+        let is_first = matches!(self.edge, Edge::First(_));
+        let (before, after) = changes.split_at(changes.partition_point(|(item, _)| self.covers(old, item) == is_first));
+        let (inside, outside) = if is_first { (before, after) } else { (after, before) };
+        let mut new = old.with_items(sum(&old.items, inside.iter().cloned())?);
+        changes.iter().for_each(|(item, _)| new.note(item));
+        new.outside = new.outside.saturating_add(count(outside));
         if new.outside < 0 { Err(segment::inconsistent()) } else { Ok(new) }
     }
 
     /// Whether the segment tells the effect of the changes.
-    fn suffices(&self, old: &Segment, new: &Segment, changes: &Items) -> bool {
-        let Some(first) = changes.keys().next().filter(|_| old.outside > 0) else { return true };
+    fn suffices(&self, old: &Segment<'_>, new: &Segment<'_>, changes: &Items<'_>) -> bool {
+        let Some((first, _)) = changes.first().filter(|_| old.outside > 0) else { return true };
+        let earlier = || old.items.partition_point(|(item, _)| item < first) as i64;
         match self.edge {
             Edge::First(rows) => count(&new.items) >= rows,
-            Edge::Last => self.covers(old, first) && old.items.range(..first).count() as i64 >= self.context && !new.items.is_empty(),
+            Edge::Last => self.covers(old, first) && earlier() >= self.context && !new.items.is_empty(),
         }
     }
 
-    fn compare(&self, work: &mut Work, mut old: Segment, mut new: Segment) {
+    /// Adds the rows of two segments whose results may differ, with those on which these depend.
+    fn compare<'a>(&self, work: &mut Work<'a>, mut old: Segment<'a>, mut new: Segment<'a>) {
         if let Edge::First(rows) = self.edge {
             for segment in [&mut old, &mut new] {
-                split_after(&mut segment.items, rows);
+                truncate(&mut segment.items, rows);
                 segment.outside = 0;
+            }
+        } else if self.is_local() {
+            let equal = old.items.iter().zip(&new.items).take_while(|(old, new)| old == new).count();
+            for segment in [&mut old, &mut new] {
+                segment.items.drain(..equal.saturating_sub(self.context as usize));
             }
         }
         if old.items != new.items {
@@ -174,27 +178,30 @@ impl<'t> StoredEdges<'t> {
         }
     }
 
-    fn compare_read(&self, work: &mut Work, new: Items, changes: &Items) -> Result<()> {
-        let mut old = new.clone();
-        changes.iter().try_for_each(|(item, weight)| add(&mut old, item, weight.saturating_neg()))?;
+    fn is_local(&self) -> bool {
+        self.calls.shapes.iter().all(|shape| matches!(shape, Shape::Local { .. }))
+    }
+
+    fn compare_read<'a>(&self, work: &mut Work<'a>, new: Items<'a>, changes: &Items<'a>) -> Result<()> {
+        let old = sum(&new, changes.iter().map(|(item, weight)| (item.clone(), weight.saturating_neg())))?;
         self.compare(work, Segment::of(old), Segment::of(new));
         Ok(())
     }
 
     /// Cuts a segment to the size that suits a partition of `total` rows.
-    fn trimmed(&self, mut segment: Segment, total: i64) -> Result<Segment> {
+    fn trimmed<'a>(&self, mut segment: Segment<'a>, total: i64) -> Result<Segment<'a>> {
         let slack = (total / SLACK).clamp(2, SLACK);
         if let Edge::First(rows) = self.edge {
-            segment.outside = segment.outside.saturating_add(count(&split_after(&mut segment.items, rows + slack)));
-        } else if let Some(first) = segment.items.keys().nth_back((self.context + slack - 1) as usize) {
-            let kept = segment.items.split_off(&Item { order: first.order.clone(), row: Vec::new(), value: None });
-            let earlier = std::mem::replace(&mut segment.items, kept);
+            segment.outside = segment.outside.saturating_add(truncate(&mut segment.items, rows + slack));
+        } else if let Some((first, _)) = segment.items.iter().nth_back((self.context + slack - 1) as usize) {
+            let start = segment.items.partition_point(|(item, _)| item.order < first.order);
+            let earlier = segment.items.drain(..start).collect();
             self.calls.fold(&mut segment, earlier)?;
         }
         Ok(segment)
     }
 
-    fn payload(&self, segment: Segment) -> Result<Option<Vec<u8>>> {
+    fn payload(&self, segment: Segment<'_>) -> Result<Option<Vec<u8>>> {
         let total = segment.total();
         if total < MIN_STORED_ROWS {
             return Ok(None);
@@ -203,13 +210,13 @@ impl<'t> StoredEdges<'t> {
     }
 }
 
-/// Keeps the first `rows` rows with their peers, and returns the others.
-fn split_after(items: &mut Items, rows: i64) -> Items {
+/// Keeps the first `rows` rows with their peers, and returns the number of the others.
+fn truncate(items: &mut Items<'_>, rows: i64) -> i64 {
     let (mut seen, mut last) = (0_i64, None);
-    let next = items.iter().find(|(item, copies)| {
+    let next = items.iter().position(|(item, copies)| {
         let is_beyond = seen >= rows && last != Some(&item.order);
-        (seen, last) = (seen.saturating_add(**copies), Some(&item.order));
+        (seen, last) = (seen.saturating_add(*copies), Some(&item.order));
         is_beyond
     });
-    next.map(|(item, _)| item.clone()).map_or_else(Items::new, |next| items.split_off(&next))
+    next.map_or(0, |next| items.drain(next..).fold(0, |sum, (_, copies)| sum.saturating_add(copies)))
 }

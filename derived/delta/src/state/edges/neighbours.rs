@@ -2,11 +2,12 @@
 //!
 //! Each change gets a span of the sort column. A side of it widens until it has enough rows, or passes the partition's end.
 
-use super::calls::{ByPartition, Calls};
+use super::calls::{Calls, EncodedItems};
 use super::segment::{Items, Segment};
 use crate::error::Result;
 use crate::spans::Spans;
 use crate::upstream::Upstream;
+use foldhash::HashMap;
 use std::collections::BTreeSet;
 
 /// The factor by which a side widens.
@@ -21,21 +22,21 @@ struct Search<'p> {
     above: i64,
 }
 
-/// For each partition, the new rows that changed, with `wanted` unchanged rows on each side of every change where there are as many.
+/// For each of the sorted partitions, the new rows that changed, with `wanted` unchanged rows on each side of every change where there are as many.
 ///
 /// Rows between two such stretches may be missing. A local call gives them the same wrong values before and after the changes.
 pub(super) async fn read(
     calls: &Calls<'_>,
     column: usize,
     wanted: usize,
-    partitions: &ByPartition<(&Items, Segment)>,
+    partitions: &[(&[u8], &Items<'_>, Segment<'_>)],
     upstream: &dyn Upstream,
-) -> Result<ByPartition<Items>> {
-    let (mut searches, mut found) = (Vec::new(), ByPartition::<Items>::new());
-    for (partition, (changes, segment)) in partitions {
+) -> Result<Vec<EncodedItems>> {
+    let (mut searches, mut found) = (Vec::new(), Vec::new());
+    for (partition, changes, segment) in partitions {
         let extent = segment.extent.unwrap_or((i64::MIN, i64::MAX));
         let width = (extent.1.saturating_sub(extent.0) / segment.total().max(1)).max(1).saturating_mul(wanted as i64 + 2);
-        let values: BTreeSet<i64> = changes.keys().filter_map(|item| item.value).collect();
+        let values: BTreeSet<i64> = changes.iter().filter_map(|(item, _)| item.value).collect();
         searches.extend(values.into_iter().map(|value| Search { partition, value, extent, below: width, above: width }));
     }
     while !searches.is_empty() {
@@ -43,17 +44,31 @@ pub(super) async fn read(
         let ranges = searches.iter().map(|search| search.start()..=search.end()).collect();
         let rows =
             upstream.lookup_spans(calls.window.input, &Spans { columns: calls.window.partition.clone(), keys, column, ranges }).await?;
-        let mut unchanged = ByPartition::<Vec<i64>>::new();
-        for (partition, items) in calls.by_partition(&rows)? {
-            let is_changed = |item| partitions.get(&partition).is_some_and(|(changes, _)| changes.contains_key(item));
-            let mut values: Vec<i64> = items.keys().filter(|item| !is_changed(*item)).filter_map(|item| item.value).collect();
+        let (rows, mut unchanged) = (calls.encode(&rows)?, HashMap::default());
+        for (partition, items) in rows.by_partition()? {
+            let changes = partitions.binary_search_by_key(&partition, |(key, ..)| key).map_or(&[][..], |at| partitions[at].1);
+            let others = items.iter().filter(|(item, _)| changes.binary_search_by(|(changed, _)| changed.cmp(item)).is_err());
+            let mut values: Vec<i64> = others.filter_map(|(item, _)| item.value).collect();
             values.sort_unstable();
-            unchanged.insert(partition.clone(), values);
-            found.entry(partition).or_default().extend(items);
+            unchanged.insert(partition, values);
         }
         searches.retain_mut(|search| search.widen(unchanged.get(search.partition).map_or(&[], Vec::as_slice), wanted));
+        found.push(rows);
     }
     Ok(found)
+}
+
+/// The rows that [`read`] has found, each once. A wider span finds those of a narrower one again.
+pub(super) fn by_partition(found: &[EncodedItems]) -> Result<HashMap<&[u8], Items<'_>>> {
+    let mut all = HashMap::<_, Items<'_>>::default();
+    for rows in found {
+        rows.by_partition()?.into_iter().for_each(|(partition, items)| all.entry(partition).or_default().extend(items));
+    }
+    for items in all.values_mut() {
+        items.sort();
+        items.dedup();
+    }
+    Ok(all)
 }
 
 impl Search<'_> {

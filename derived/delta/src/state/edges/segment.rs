@@ -3,34 +3,47 @@
 use crate::error::{Abandoned, Result};
 use crate::state::format::{Reader, Writer};
 use crate::weighted::overflow;
-use std::collections::BTreeMap;
+use std::borrow::Cow;
 
-/// A row of a window's input, ordered as in its partition.
+/// A row of a window's input, ordered as in its partition. A step borrows all its items from a few encoded batches.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Item {
+pub(super) struct Item<'a> {
     /// Its sort key, which peers share.
-    pub order: Vec<u8>,
+    pub order: Cow<'a, [u8]>,
     /// All its columns.
-    pub row: Vec<u8>,
+    pub row: Cow<'a, [u8]>,
     /// Its first sort key, if spans can bound that.
     pub value: Option<i64>,
 }
 
-/// Rows of one partition, or their changes, with their weights.
-pub(super) type Items = BTreeMap<Item, i64>;
+/// Distinct rows of one partition, or their changes, in order and with their weights.
+pub(super) type Items<'a> = Vec<(Item<'a>, i64)>;
 
-pub(super) fn count(items: &Items) -> i64 {
-    items.values().fold(0, |sum, weight| sum.saturating_add(*weight))
+pub(super) fn count(items: &[(Item<'_>, i64)]) -> i64 {
+    items.iter().fold(0, |sum, (_, weight)| sum.saturating_add(*weight))
 }
 
-/// Changes the number of copies of a row.
-pub(super) fn add(items: &mut Items, item: &Item, weight: i64) -> Result<()> {
-    match items.get(item).unwrap_or(&0).checked_add(weight).ok_or_else(overflow)? {
-        ..0 => return Err(inconsistent()),
-        0 => items.remove(item),
-        copies => items.insert(item.clone(), copies),
-    };
-    Ok(())
+/// Sorts rows, adds the weights of equal ones, and drops those whose sum is zero.
+pub(super) fn consolidate(items: &mut Items<'_>) -> Result<()> {
+    let mut fits = true;
+    items.sort();
+    items.dedup_by(|next, kept| {
+        let is_equal = next.0 == kept.0;
+        if is_equal {
+            let (sum, has_overflowed) = kept.1.overflowing_add(next.1);
+            (kept.1, fits) = (sum, fits && !has_overflowed);
+        }
+        is_equal
+    });
+    items.retain(|(_, weight)| *weight != 0);
+    if fits { Ok(()) } else { Err(overflow()) }
+}
+
+/// Rows after some changes.
+pub(super) fn sum<'a>(items: &Items<'a>, changes: impl Iterator<Item = (Item<'a>, i64)>) -> Result<Items<'a>> {
+    let mut sum = items.iter().cloned().chain(changes).collect();
+    consolidate(&mut sum)?;
+    if sum.iter().any(|(_, copies)| *copies < 0) { Err(inconsistent()) } else { Ok(sum) }
 }
 
 pub(super) fn inconsistent() -> Abandoned {
@@ -39,8 +52,8 @@ pub(super) fn inconsistent() -> Abandoned {
 
 /// It has all peers of each of its rows.
 #[derive(Clone, Debug)]
-pub(super) struct Segment {
-    pub items: Items,
+pub(super) struct Segment<'a> {
+    pub items: Items<'a>,
     /// The number of other rows.
     pub outside: i64,
     /// The state of the running aggregates over the other rows, if those come first. Empty if there is none.
@@ -49,16 +62,27 @@ pub(super) struct Segment {
     pub extent: Option<(i64, i64)>,
 }
 
-impl Segment {
+impl<'a> Segment<'a> {
     /// A whole partition.
-    pub fn of(items: Items) -> Self {
+    pub fn of(items: Items<'a>) -> Self {
         let mut segment = Self { items: Items::new(), outside: 0, carry: Vec::new(), extent: Some((i64::MAX, i64::MIN)) };
-        items.keys().for_each(|item| segment.note(item));
+        items.iter().for_each(|(item, _)| segment.note(item));
         Self { items, ..segment }
     }
 
+    /// The same summary with other rows.
+    pub fn with_items<'b>(&self, items: Items<'b>) -> Segment<'b> {
+        Segment { items, outside: self.outside, carry: self.carry.clone(), extent: self.extent }
+    }
+
+    /// A copy that outlives the batch of its rows.
+    pub fn owned(&self) -> Segment<'static> {
+        let owned = |item: &Item<'_>| Item { order: item.order.to_vec().into(), row: item.row.to_vec().into(), value: item.value };
+        self.with_items(self.items.iter().map(|(item, copies)| (owned(item), *copies)).collect())
+    }
+
     /// Widens the extent.
-    pub fn note(&mut self, item: &Item) {
+    pub fn note(&mut self, item: &Item<'_>) {
         self.extent = self.extent.zip(item.value).map(|((lowest, highest), value)| (lowest.min(value), highest.max(value)));
     }
 

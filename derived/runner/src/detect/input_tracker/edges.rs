@@ -125,7 +125,9 @@ impl InputTracker {
         if scanned.scan.to == to {
             return Ok(scanned);
         }
-        if input.on_change == OnChange::Exact && sees_expired_rows(&self.catalog, key.0, table) {
+        // A search for changes would hold up this loop, and cost as much as the delta that it might save.
+        let is_busy = self.streaming.contains(&key.0) && compiled.artifact.window.is_none() && compiled.artifact.timing.schedule.is_none();
+        if input.on_change == OnChange::Exact && (is_busy || sees_expired_rows(&self.catalog, key.0, table)) {
             (scanned.new, scanned.scan.windows) = (RangeSet::all(), RangeSet::all());
         } else if input.on_change == OnChange::Exact {
             let followed = TrackedInput { table, input, columns: compiled.columns(&input.name) };

@@ -58,7 +58,7 @@ impl<'a> Backlog<'a> {
             let is_last = piece.is_last();
             inputs.advance(work, input, changes.end_of(&piece)?);
             *inputs.images.entry(input.table.name.clone()).or_default() += piece.rows.len() as u64;
-            inputs.changes.insert(input.table.name.clone(), piece.rows);
+            inputs.add_changes(input.table.name.clone(), piece.rows)?;
             self.step(inputs).await?;
             if is_last {
                 return Ok(());

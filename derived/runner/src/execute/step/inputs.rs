@@ -1,14 +1,17 @@
 //! The input tables of a step: their changes in memory, and keyed reads at the run's pins.
 
+use super::caches::{InputCaches, MAX_LOOKUPS_PER_INPUT};
 use crate::execute::key_layout::InputLayout;
 use crate::plan::policy::defers_index;
 use crate::run_spec::{PinnedInput, RunSpec};
 use bytes::Bytes;
 use cluster_client::Cluster;
 use common::key::KeyRange;
+use common::schema::Table;
 use common::{Error, ErrorKind, Result};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::Schema;
+use delta::InputCache;
 use delta::{Abandoned, Access, AccessPaths, ClockMove, Inputs, Lookup, Path, WantedIndex, Weighted};
 use futures::future::BoxFuture;
 use futures::future::{join_all, try_join, try_join_all};
@@ -30,6 +33,13 @@ pub struct RunInputs {
     layouts: BTreeMap<String, InputLayout>,
     /// The changes of the current step, by table.
     pub(super) changes: BTreeMap<String, Weighted>,
+    /// They are at the versions of `readers`. Never locked across an await.
+    pub(super) caches: Mutex<InputCaches>,
+    /// The limit of a new cache.
+    pub(super) cache_bytes: usize,
+    /// The rows that the caches have given.
+    cached_rows: AtomicU64,
+    tables: Vec<Arc<Table>>,
     /// The clock of the current step.
     pub(super) clock: ClockMove,
     /// The changed row images that were read of each table.
@@ -63,6 +73,10 @@ impl RunInputs {
             readers,
             layouts,
             changes: BTreeMap::new(),
+            caches: Mutex::default(),
+            cache_bytes: 0,
+            cached_rows: AtomicU64::new(0),
+            tables: work.inputs.iter().map(|input| input.table.clone()).collect(),
             clock: ClockMove::default(),
             images: BTreeMap::new(),
             outage: Mutex::default(),
@@ -81,7 +95,7 @@ impl RunInputs {
     /// The changes and the looked-up rows that were read so far.
     #[must_use]
     pub fn rows_read(&self) -> u64 {
-        self.images.values().sum::<u64>() + self.readers.values().map(KeyedReader::rows_read).sum::<u64>()
+        self.images.values().sum::<u64>() + self.cached_rows.load(Relaxed) + self.readers.values().map(KeyedReader::rows_read).sum::<u64>()
     }
 
     /// Bases the estimates on samples of the tables.
@@ -109,6 +123,40 @@ impl RunInputs {
                 reader.move_to(input.version.spliced(&end, since), ages);
             }
         }
+    }
+
+    /// Gives the next step the changes over which an input has just [advanced](Self::advance).
+    pub(super) fn add_changes(&mut self, table: String, rows: Weighted) -> Result<(), Abandoned> {
+        self.caches.get_mut().get_mut(&table).into_iter().flatten().try_for_each(|cache| cache.apply(&rows))?;
+        self.changes.insert(table, rows);
+        Ok(())
+    }
+
+    /// `None` if such lookups are not cached.
+    fn with_cache<T>(&self, lookup: &Lookup<'_>, visit: impl FnOnce(&mut InputCache) -> T) -> Option<T> {
+        let mut all = self.caches.lock();
+        let caches = all.get_mut(lookup.table).filter(|_| lookup.ranges.is_none())?;
+        if caches.len() < MAX_LOOKUPS_PER_INPUT && !caches.iter().any(|cache| cache.serves(lookup)) {
+            let table = self.tables.iter().find(|table| table.name == lookup.table)?;
+            caches.push(InputCache::new(lookup, &table.arrow_schema(), self.cache_bytes)?);
+        }
+        caches.iter_mut().find(|cache| cache.serves(lookup)).map(visit)
+    }
+
+    async fn read(&self, lookup: Lookup<'_>) -> Result<Option<Vec<RecordBatch>>, Abandoned> {
+        let Lookup { table, columns, keys, output, filters, max_rows, .. } = lookup;
+        let is_scan = !columns.is_empty() && self.access(table, columns).path == Path::Scan;
+        if is_scan {
+            self.scans.lock().insert(InputLookup { table: table.to_owned(), columns: columns.to_vec() });
+        }
+        // A scan for some keys drops most rows at the tablets, so only those that it returns count against the plan's budget.
+        let left = self.max_examined.saturating_add(self.searched.load(Relaxed)).saturating_sub(self.rows_read());
+        let max_rows = if is_scan { left } else { max_rows.min(left) };
+        let found = match self.layout(table, columns) {
+            Some(layout) => self.reader(table)?.seek(layout.ranges(columns, keys)?, output, filters, max_rows).await,
+            None => self.reader(table)?.lookup(columns, keys, output, filters, max_rows).await,
+        };
+        self.note_outage(found)
     }
 
     async fn lookup_spans(&self, lookup: Lookup<'_>, spans: Spans<'_>) -> Result<Option<Vec<RecordBatch>>, Abandoned> {
@@ -205,22 +253,19 @@ impl Inputs for RunInputs {
 
     fn lookup<'a>(&'a self, lookup: Lookup<'a>) -> BoxFuture<'a, Result<Option<Vec<RecordBatch>>, Abandoned>> {
         Box::pin(async move {
-            let Lookup { table, columns, keys, ranges, output, filters, max_rows } = lookup;
+            let Lookup { table, columns, keys, ranges, .. } = lookup;
             if let Some((column, ranges)) = ranges.filter(|_| self.layout(table, columns).is_none()) {
                 return self.lookup_spans(lookup, Spans { columns, keys, column, ranges }).await;
             }
-            let is_scan = !columns.is_empty() && self.access(table, columns).path == Path::Scan;
-            if is_scan {
-                self.scans.lock().insert(InputLookup { table: table.to_owned(), columns: columns.to_vec() });
-            }
-            // A scan for some keys drops most rows at the tablets, so only those that it returns count against the plan's budget.
-            let left = self.max_examined.saturating_add(self.searched.load(Relaxed)).saturating_sub(self.rows_read());
-            let max_rows = if is_scan { left } else { max_rows.min(left) };
-            let found = match self.layout(table, columns) {
-                Some(layout) => self.reader(table)?.seek(layout.ranges(columns, keys)?, output, filters, max_rows).await,
-                None => self.reader(table)?.lookup(columns, keys, output, filters, max_rows).await,
+            let Some((cached, unknown)) = self.with_cache(&lookup, |cache| cache.get(keys)).transpose()? else {
+                return self.read(lookup).await;
             };
-            self.note_outage(found)
+            self.cached_rows.fetch_add(cached.num_rows() as u64, Relaxed);
+            if unknown[0].is_empty() {
+                return Ok(Some(vec![cached]));
+            }
+            let Some(found) = self.read(Lookup { keys: &unknown, ..lookup }).await? else { return Ok(None) };
+            Ok(self.with_cache(&lookup, |cache| cache.add(&unknown, found)).transpose()?.map(|found| vec![cached, found]))
         })
     }
 

@@ -6,16 +6,19 @@
 //! - `plans` plans definitions, and caches the plans.
 //! - `changes` reads the changed rows of the inputs. `backlog` cuts too many into several steps.
 //! - `inputs` serves these changes, and lookups, to the plan.
+//! - `caches` keeps hot state and rows for the next run.
 //! - `windows` restricts a plan and its result to the run's windows.
 //! - `merge` applies the result to the parts of a merge.
 
 mod backlog;
+mod caches;
 mod changes;
 mod inputs;
 mod merge;
 mod plans;
 mod windows;
 
+pub use caches::{TableCache, TableCaches};
 pub use inputs::RunInputs;
 pub use plans::{DeltaPlans, stamp_of};
 
@@ -24,7 +27,7 @@ use crate::plan::reason::Reason;
 use crate::run_spec::RunSpec;
 use crate::table::snapshot::TargetSnapshot;
 use crate::table::state::StoredState;
-use crate::table::weighted_delta::{Applied, StoredRows};
+use crate::table::weighted_delta::{Applied, SoleRows, StoredRows};
 use backlog::Backlog;
 use bytes::Bytes;
 use changes::{ChangeReader, changed, rows_written};
@@ -88,9 +91,16 @@ impl Attempt<'_> {
     ///
     /// # Errors
     /// `Unavailable` and the like.
-    pub async fn run(&self, session: &SessionState, inputs: &mut RunInputs, record: &mut RunRecord) -> Result<Result<Stepped, Reason>> {
+    pub async fn run(
+        &self,
+        session: &SessionState,
+        inputs: &mut RunInputs,
+        cache: &mut TableCache,
+        record: &mut RunRecord,
+    ) -> Result<Result<Stepped, Reason>> {
         inputs.limit(self.costs.max_examined(), self.max_bytes);
-        let (mut session, state) = (session.clone(), StoredState::new(self.base));
+        let (mut session, state) = (session.clone(), StoredState::new(self.base).with_cache(&cache.state));
+        (inputs.caches, inputs.cache_bytes) = (std::mem::take(&mut cache.inputs).into(), cache.lookup_bytes);
         enable_fast_path(&mut session);
         let mut outcome = Err(Reason::NoState);
         for piece_bytes in PIECE_DIVISORS.map(|divisor| self.max_bytes / divisor) {
@@ -99,15 +109,21 @@ impl Attempt<'_> {
                 outcome = Err(Reason::Changes(why));
                 break;
             }
-            let stepped = Box::pin(self.steps(&session, &state, inputs, (small, piece_bytes), record)).await;
+            let stepped = Box::pin(self.steps(&session, (&state, &mut cache.rows), inputs, (small, piece_bytes), record)).await;
             let is_too_large = matches!(stepped, Err(Abandoned::TooLarge(_)));
             outcome = stepped.map_err(|abandoned| self.explain(abandoned));
             if !is_too_large {
                 break;
             }
+            inputs.caches.get_mut().clear();
         }
         record.rows_in += inputs.rows_read() + state.rows_read();
-        inputs.check_available().map(|()| outcome)
+        cache.inputs = std::mem::take(inputs.caches.get_mut());
+        inputs.check_available()?;
+        Ok(outcome.map(|(stepped, edits)| {
+            cache.state.apply(edits);
+            stepped
+        }))
     }
 
     /// Reads the changes that fit one step into `small`, and returns the reason if a rebuild is the better way to follow them all.
@@ -150,11 +166,11 @@ impl Attempt<'_> {
     async fn steps(
         &self,
         session: &SessionState,
-        state: &StoredState<'_>,
+        (state, sole): (&StoredState<'_>, &mut SoleRows),
         inputs: &mut RunInputs,
         (small, piece_bytes): (Changes, usize),
         record: &mut RunRecord,
-    ) -> Result<Stepped, Abandoned> {
+    ) -> Result<(Stepped, StateEdits), Abandoned> {
         let (work, tables) = (self.work, self.plan.tables());
         let (from, to) = work.last_times().clock.zip(work.run_time).unwrap_or_default();
         let mut backlog = Backlog::new(self.plan, session, state, Budget { rows: self.costs.max_rows(), bytes: self.max_bytes });
@@ -170,15 +186,16 @@ impl Attempt<'_> {
             }
         }
         moved.iter().for_each(|(input, _)| inputs.advance(work, input, None));
-        (inputs.changes, inputs.clock.to) = (small, to);
-        let mut last = self.last_step(&backlog, inputs, record).await;
+        small.into_iter().try_for_each(|(table, rows)| inputs.add_changes(table, rows))?;
+        inputs.clock.to = to;
+        let mut last = self.last_step(&backlog, inputs, sole, record).await;
         if from < to && matches!(last, Err(Abandoned::TooLarge(_))) {
             backlog.move_clock(inputs).await?;
-            last = self.last_step(&backlog, inputs, record).await;
+            last = self.last_step(&backlog, inputs, sole, record).await;
         }
         let (stepped, edits) = last?;
-        backlog.state.apply(edits);
-        Ok(Stepped { state: state.edits(backlog.state.edits(), record.started_at), ..stepped })
+        let edits = backlog.state.finish(edits);
+        Ok((Stepped { state: state.edits(&edits, record.started_at), ..stepped }, edits))
     }
 
     /// The edits of the rows for all steps, and those of the state for the last one.
@@ -186,6 +203,7 @@ impl Attempt<'_> {
         &self,
         backlog: &Backlog<'_>,
         inputs: &RunInputs,
+        sole: &mut SoleRows,
         record: &mut RunRecord,
     ) -> Result<(Stepped, StateEdits), Abandoned> {
         let step = backlog.open(inputs).await?;
@@ -198,7 +216,7 @@ impl Attempt<'_> {
         let (mut stored, mut merge) = (StoredRows::of(self.base), MergeStep::of(self.base, self.work));
         let rows = match &mut merge {
             Some(merge) => merge.apply(&step, &changes, record.started_at).await,
-            None => stored.apply(self.work, &changes, record.started_at).await,
+            None => stored.apply(self.work, &changes, sole, record.started_at).await,
         };
         record.rows_in += stored.rows_read() + merge.as_ref().map_or(0, MergeStep::rows_read);
         let ClockMove { from, to, .. } = inputs.clock;

@@ -6,12 +6,15 @@ use super::wire::{RunRequest, RunResponse};
 use crate::run_spec::RunSpec;
 use cluster_client::Cluster;
 use common::Result;
-use common::ids::Seq;
+use common::ids::{Seq, TableId};
 use parking_lot::Mutex;
-use protocol::catalog::RunRecord;
+use protocol::catalog::{RunMethod, RunRecord};
 use query::process::{Allocator, Cgroup};
 use std::sync::Arc;
 use std::time::Duration;
+
+/// Under a stream, a delta that edits this many rows reserves its worker.
+const MIN_RESERVING_ROWS: u64 = 500;
 
 /// Starts workers when there are works for them, and keeps them for the next ones.
 pub struct Workers {
@@ -42,6 +45,8 @@ struct Idle<T> {
     memory: u64,
     /// Whether it was started for small works.
     small: bool,
+    /// The table for whose next run it keeps a large cache. It takes no other.
+    reserved: Option<TableId>,
     worker: T,
 }
 
@@ -87,22 +92,30 @@ impl Workers {
     async fn execute_now(&self, Task { work, base, record, is_audit }: Task<'_>, limit: RunLimit) -> Result<RunResponse> {
         let memory = limit.bytes;
         loop {
-            let mut worker = self.idle(memory, work.small).map_or_else(|| Worker::start(work.small, memory), Ok)?;
+            let mut worker = self.idle(memory, work).map_or_else(|| Worker::start(work.small, memory), Ok)?;
             let catalog = self.cluster.catalog();
             let mut request = RunRequest::new(work.clone(), &catalog, memory, base, record.clone());
             (request.cgroup, request.is_audit) = (self.cgroup.clone(), is_audit);
             // One that has ended in peace just now has done nothing.
             let Some(made) = worker.execute(&self.cluster, request, catalog, limit).await? else { continue };
-            self.with(|idle| idle.push(Idle { memory, small: work.small, worker }));
+            let RunRecord { method, rows_changed, state_rows_changed, .. } = made.record;
+            let is_hot = work.is_streaming && method == Some(RunMethod::Delta) && rows_changed + state_rows_changed >= MIN_RESERVING_ROWS;
+            self.with(|idle| {
+                let has_room = idle.iter().filter(|one| one.reserved.is_some()).count() < self.count;
+                idle.push(Idle { memory, small: work.small, reserved: (is_hot && has_room).then_some(work.table.id), worker });
+            });
             return Ok(made);
         }
     }
 
     /// Takes an idle worker, if one fits. Stops the others if running runs have reserved their memory.
-    fn idle(&self, memory: u64, small: bool) -> Option<Worker> {
+    fn idle(&self, memory: u64, work: &RunSpec) -> Option<Worker> {
         self.with(|idle| {
             idle.retain(|one| one.worker.is_alive());
-            let taken = take(idle, memory, small);
+            if let Some(own) = idle.iter().position(|one| one.reserved == Some(work.table.id)).map(|at| idle.remove(at)) {
+                idle.push(Idle { reserved: None, ..own });
+            }
+            let taken = take(idle, memory, work.small);
             if let Some(budget) = &self.budget {
                 evict(idle, budget.free_bytes());
             }
@@ -119,7 +132,9 @@ impl Workers {
 /// counts.
 fn take<T>(idle: &mut Vec<Idle<T>>, memory: u64, small: bool) -> Option<T> {
     let allocator = Allocator::smallest(memory);
-    let at = idle.iter().rposition(|one| one.small == small && one.memory <= memory && Allocator::smallest(one.memory) == allocator)?;
+    let at = idle.iter().rposition(|one| {
+        one.reserved.is_none() && one.small == small && one.memory <= memory && Allocator::smallest(one.memory) == allocator
+    })?;
     Some(idle.remove(at).worker)
 }
 
@@ -136,7 +151,7 @@ mod tests {
 
     #[test]
     fn idle_workers_are_stopped_until_they_fit_the_free_memory() {
-        let mut idle: Vec<_> = (1..=3).map(|worker| Idle { memory: 10, small: true, worker }).collect();
+        let mut idle: Vec<_> = (1..=3).map(|worker| Idle { memory: 10, small: true, reserved: None, worker }).collect();
         for (free_bytes, left) in [(30, vec![1, 2, 3]), (29, vec![2, 3]), (0, vec![])] {
             evict(&mut idle, free_bytes);
             assert_eq!(idle.iter().map(|one| one.worker).collect::<Vec<i32>>(), left);
@@ -145,7 +160,7 @@ mod tests {
 
     #[test]
     fn a_run_with_little_memory_gets_no_worker_that_had_more() {
-        let one = |memory, small, worker| Idle { memory, small, worker };
+        let one = |memory, small, worker| Idle { memory, small, reserved: None, worker };
         let mut idle = vec![one(1, true, "first"), one(2, true, "second"), one(8, true, "third"), one(1, false, "many threads")];
         assert_eq!(take(&mut idle, 2, true), Some("second"));
         assert_eq!(take(&mut idle, 8, true), Some("third"));

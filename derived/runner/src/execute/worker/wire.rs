@@ -145,6 +145,8 @@ mod tests {
             times: None,
             cut: None,
             has_fixed_ages: false,
+            previous_run: None,
+            is_streaming: false,
             small: true,
             is_dry_run: false,
             attempt: Default::default(),

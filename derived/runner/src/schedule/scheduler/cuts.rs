@@ -2,12 +2,14 @@
 
 use super::Scheduler;
 use crate::detect::input_tracker::Tick;
+use crate::execute::concurrency::fill_cores;
 use crate::schedule::pacing::Pacer;
 use crate::schedule::peers::Scope;
 use crate::schedule::proposals::Findings;
 use common::ids::TableId;
 use common::version::VersionMap;
 use derived::due::Decision;
+use protocol::catalog::RunMethod;
 use protocol::catalog::cuts::CutId;
 use protocol::catalog::cuts::{Contents, OPEN, Proposal, Track};
 use protocol::rpc::master::Command;
@@ -111,6 +113,11 @@ impl Scheduler {
             paced.1.clone_from(&proposal.versions);
         }
         self.shared.is_streaming.store(pacer.is_streaming(now), Ordering::Relaxed);
+        let is_delta = |name: &String| self.last.get(name).is_some_and(|run| run.method == Some(RunMethod::Delta));
+        let busy = self.recent_runs.tables().filter_map(|name| catalog.published(catalog.table(name)?.id));
+        let busy = busy.filter(|state| pacer.has_streamed(now) && state.delta.as_ref().is_some_and(|delta| delta.stamp != 0));
+        self.tracker.streaming = busy.map(|state| state.table).collect();
+        pacer.is_saturated = fill_cores(self.running.keys().filter(|name| is_delta(name)).count());
         let awaits_poll = |table: TableId| self.tracker.targets.all().get(&table).is_some_and(|target| target.is_newest);
         let is_routine = proposal.declared.is_empty() && proposal.outdated.is_empty() && !self.tracker.targets.waiting().any(awaits_poll);
         let is_due = !(proposal.versions.is_empty() && proposal.times.is_empty());

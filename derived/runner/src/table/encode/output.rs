@@ -127,6 +127,15 @@ impl Output {
         self.slots.retain(|slot| wanted(slot.row(&self.data)));
     }
 
+    /// The rows with their places, by key and then by cells.
+    pub fn sorted(&self) -> impl Iterator<Item = (usize, OutputRow<'_>)> {
+        let row = |at: usize| self.slots[at].row(&self.data);
+        let whole = |at: usize| (row(at).key, row(at).cells);
+        let mut order: Vec<(u128, usize)> = self.slots.iter().map(|slot| slot.head).zip(0..).collect();
+        order.sort_unstable_by(|a, b| a.0.cmp(&b.0).then_with(|| whole(a.1).cmp(&whole(b.1))));
+        order.into_iter().map(move |(_, at)| (at, row(at)))
+    }
+
     /// Sorts by key.
     pub(super) fn sort(&mut self) {
         let whole = |slot: &RowSlot| (slot.row(&self.data).key, slot.key);

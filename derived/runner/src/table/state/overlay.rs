@@ -36,10 +36,14 @@ impl<'a> Overlay<'a> {
         }
     }
 
-    /// The net edits of all steps.
+    /// The edits of all steps, with those of the `last` one.
     #[must_use]
-    pub fn edits(&self) -> &StateEdits {
-        &self.edits
+    pub fn finish(mut self, last: StateEdits) -> StateEdits {
+        if self.edits.entries.is_empty() {
+            return last;
+        }
+        self.apply(last);
+        self.edits
     }
 
     /// Their size in memory.
@@ -52,10 +56,12 @@ impl<'a> Overlay<'a> {
 #[async_trait]
 impl StateReader for Overlay<'_> {
     async fn get(&self, keys: &[Bytes]) -> Result<Vec<StateEntry>> {
+        if self.edits.entries.is_empty() {
+            return self.stored.get(keys).await;
+        }
         let unedited: Vec<Bytes> = keys.iter().filter(|key| !self.edits.entries.contains_key(*key)).cloned().collect();
         let mut found = if unedited.is_empty() { Vec::new() } else { self.stored.get(&unedited).await? };
         found.extend(keys.iter().filter_map(|key| Some((key.clone(), self.edits.entries.get(key)?.value.clone()?))));
-        found.sort();
         Ok(found)
     }
 

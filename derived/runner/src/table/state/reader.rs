@@ -7,13 +7,14 @@ use bytes::Bytes;
 use common::Result;
 use common::key::KeyRange;
 use common::time::Micros;
-use delta::{StateEdits, StateEntry, StateReader};
+use delta::{StateCache, StateEdits, StateEntry, StateReader};
 use futures::stream::{BoxStream, StreamExt, TryStreamExt};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// The state of a table at one version.
 pub struct StoredState<'a> {
     base: &'a TargetSnapshot<'a>,
+    cache: Option<&'a StateCache>,
     rows_read: AtomicU64,
 }
 
@@ -21,7 +22,13 @@ impl<'a> StoredState<'a> {
     /// The catalog must show that the state is valid for the plan that reads it.
     #[must_use]
     pub fn new(base: &'a TargetSnapshot<'a>) -> Self {
-        Self { base, rows_read: AtomicU64::new(0) }
+        Self { base, cache: None, rows_read: AtomicU64::new(0) }
+    }
+
+    /// Reads through a cache of the same version.
+    #[must_use]
+    pub fn with_cache(self, cache: &'a StateCache) -> Self {
+        Self { cache: Some(cache), ..self }
     }
 
     /// The rows that were read so far.
@@ -44,7 +51,10 @@ impl<'a> StoredState<'a> {
 #[async_trait]
 impl StateReader for StoredState<'_> {
     async fn get(&self, keys: &[Bytes]) -> Result<Vec<StateEntry>> {
-        self.read(keys.iter().map(|key| KeyRange::single(key)).collect()).try_concat().await
+        let (mut found, unknown) = self.cache.map_or_else(|| (Vec::new(), keys.to_vec()), |cache| cache.get(keys));
+        self.rows_read.fetch_add(found.len() as u64, Relaxed);
+        found.extend(self.read(unknown.iter().map(|key| KeyRange::single(key)).collect()).try_concat().await?);
+        Ok(found)
     }
 
     fn scan(&self, prefixes: Vec<Bytes>) -> BoxStream<'_, Result<Vec<StateEntry>>> {

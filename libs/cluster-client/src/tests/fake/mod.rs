@@ -123,6 +123,10 @@ impl Tablets for Fake {
         Err(Status::unimplemented("the fake cluster applies no filters"))
     }
 
+    async fn poll(&self, _: Request<protocol::rpc::tablet::PollRequest>) -> Answer<protocol::rpc::tablet::PollResponse> {
+        Err(Status::unimplemented("the fake cluster is polled by tablet, like one of an earlier release"))
+    }
+
     async fn transact(&self, _: Request<protocol::rpc::tablet::TransactRequest>) -> Answer<protocol::rpc::Frame> {
         Err(Status::unimplemented("the fake cluster has no transactions"))
     }
