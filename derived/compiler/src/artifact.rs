@@ -123,6 +123,9 @@ pub struct Artifact {
     /// The fingerprint of its own plan, if `fingerprint` is kept from an equivalent definition, or marks a repair.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compiled_fingerprint: Option<String>,
+    /// The hash of the structure of its plan, and of its settings. A definition from a release up to 0.3.0 has none until it changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub structure: Option<String>,
     /// What its author should know.
     pub warnings: Vec<String>,
     /// Windows that keep the rows of an earlier definition; a compiler knows of none.

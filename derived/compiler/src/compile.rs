@@ -31,6 +31,7 @@ mod references;
 mod review;
 mod self_reference;
 mod session;
+mod structure;
 mod view;
 
 pub use column_type::stored_type;
@@ -251,6 +252,7 @@ impl Draft {
             conditions: lineage.conditions,
             fingerprint: String::new(),
             compiled_fingerprint: None,
+            structure: None,
             warnings,
             earlier: None,
             trial: None,
@@ -261,7 +263,7 @@ impl Draft {
                 "expired: drop has no effect on windows and appended rows: remove it, and limit windows with `keep`".into(),
             ));
         }
-        artifact.fingerprint = fingerprint::of(&artifact, deciding).map_err(in_sql)?;
+        fingerprint::set(&mut artifact, deciding).map_err(in_sql)?;
         if artifact.refresh == RefreshMode::Incremental {
             let inputs: Vec<_> = reads.iter().map(|input| &input.table).collect();
             if let DeltaSupport::Impossible(why) = deltas::analyze(planner, &artifact, &inputs).map_err(in_sql)? {

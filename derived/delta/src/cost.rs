@@ -1,7 +1,7 @@
 //! The cost model of lookups: it estimates the rows that they read, and chooses the side of a join that is looked up first.
 
 use crate::inputs::{AccessPaths, Path};
-use crate::provenance::Sources;
+use crate::provenance::Provenance;
 use crate::state;
 use crate::tree::{Aggregate, Join, JoinKind, NodeId, Operator, Scalar, Scan, Tree, Window, position_of};
 use parking_lot::Mutex;
@@ -157,9 +157,9 @@ impl<'a> Costs<'a> {
     }
 
     fn project(&self, input: NodeId, values: &[Scalar], columns: &[usize]) -> Cost {
-        let sources: Vec<Sources> =
-            columns.iter().filter_map(|&column| Sources::of(&values[column], &self.tree.nodes[input].schema)).collect();
-        let copied: Vec<usize> = sources.iter().filter_map(Sources::only_column).collect();
+        let sources: Vec<Provenance> =
+            columns.iter().filter_map(|&column| Provenance::of(&values[column], &self.tree.nodes[input].schema)).collect();
+        let copied: Vec<usize> = sources.iter().filter_map(Provenance::only_column).collect();
         if !copied.is_empty() {
             return self.of(input, &copied);
         }

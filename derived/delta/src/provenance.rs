@@ -12,12 +12,12 @@ use datafusion::logical_expr::Expr;
 
 /// An expression's value always equals one of these, apart from a reversible cast. `coalesce(a, b, 0)` has two columns and a literal.
 #[derive(Debug, Default)]
-pub(crate) struct Sources {
+pub(crate) struct Provenance {
     pub columns: Vec<usize>,
     pub literals: Vec<ScalarValue>,
 }
 
-impl Sources {
+impl Provenance {
     /// `None` if the expression computes new values.
     pub fn of(scalar: &Scalar, input: &Schema) -> Option<Self> {
         let mut sources = Self::default();

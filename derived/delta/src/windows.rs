@@ -7,7 +7,7 @@
 //! - Keys and the stamp number those aggregates, and depend on no other node.
 
 use crate::plan::{DeltaPlan, RULES_VERSION};
-use crate::provenance::Sources;
+use crate::provenance::Provenance;
 use crate::state::{FORMAT_VERSION, key_prefix};
 use crate::tree::{Join, JoinKind, NodeId, Operator, Tree};
 use crate::window_scope::{WindowScope, WindowTime, WindowedGroups};
@@ -96,7 +96,7 @@ fn group_times(tree: &Tree, time: usize, is_traced: &dyn Fn(&str) -> bool) -> Ve
 fn input_column(tree: &Tree, node: NodeId, side: usize, column: usize) -> Option<usize> {
     match &tree.nodes[node].operator {
         Operator::Filter { .. } | Operator::Union(_) => Some(column),
-        Operator::Project { input, columns } => Sources::of(&columns[column], &tree.nodes[*input].schema)?.only_column(),
+        Operator::Project { input, columns } => Provenance::of(&columns[column], &tree.nodes[*input].schema)?.only_column(),
         Operator::Unnest { .. } => tree.copied_column(node, column),
         Operator::Aggregate(aggregate) => aggregate.groups.get(column).copied(),
         Operator::Window(window) => window.partition.contains(&column).then_some(column),

@@ -10,7 +10,7 @@ use common::version::{RangeSet, VersionMap};
 use derived::artifact::{Artifact, OutputWindow, Query};
 use protocol::catalog::cuts::Cut;
 use protocol::catalog::{DeltaState, TimeCursors};
-use query::Footprint;
+pub use query::Attempt;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -90,17 +90,6 @@ pub struct RunSpec {
     pub attempt: Attempt,
     /// The inputs at fixed versions.
     pub inputs: Vec<PinnedInput>,
-}
-
-/// The settings of one attempt at a run.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Attempt {
-    /// That of its queries.
-    pub footprint: Footprint,
-    /// It stays in one process, because earlier attempts have failed on the stage workers.
-    pub is_local: bool,
-    /// The earlier attempts that have lost a stage worker.
-    pub lost_workers: u8,
 }
 
 /// The windows of a delta. They include [`RunSpec::ranges`], which are as many as one rebuild can hold.

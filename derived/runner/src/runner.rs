@@ -166,10 +166,12 @@ impl Runner {
             self.shared.decide_all();
         }
         while goal.pending().next().is_some() {
-            let before = goal.pending().len();
+            let (before, asked) = (goal.pending().len(), self.cluster.clock().monotonic());
             let status = self
-                .followed(wait, |seen| {
-                    seen.settled() || goal.next(&self.cluster.catalog()).any(|(name, until)| seen.has_followed(name, until))
+                .followed_since(goal.began(), wait, |seen| {
+                    let catalog = self.cluster.catalog();
+                    (seen.as_of >= asked && seen.settled())
+                        || goal.next(&catalog).any(|(name, until)| seen.as_of >= until && seen.has_followed(name, until))
                 })
                 .await;
             let seen = self.shared.seen.borrow().clone();
@@ -186,7 +188,12 @@ impl Runner {
     }
 
     async fn followed(&self, wait: Duration, is_enough: impl Fn(&StatusSnapshot) -> bool) -> Arc<Status> {
-        let (asked, mut seen) = (self.cluster.clock().monotonic(), self.shared.seen.subscribe());
+        self.followed_since(self.cluster.clock().monotonic(), wait, is_enough).await
+    }
+
+    /// Waits for a status that knows of all changes up to the monotonic time `asked`.
+    async fn followed_since(&self, asked: Duration, wait: Duration, is_enough: impl Fn(&StatusSnapshot) -> bool) -> Arc<Status> {
+        let mut seen = self.shared.seen.subscribe();
         self.shared.wake.notify_one();
         let followed = seen.wait_for(|s| s.as_of >= asked && is_enough(s));
         // Out of time or not, the newest status says how things are.

@@ -30,6 +30,7 @@ mod frames;
 mod functions;
 mod grammar;
 mod inventory;
+pub mod lexer;
 #[cfg(test)]
 mod logic_tests;
 mod marker;

@@ -93,7 +93,7 @@ mod wide;
 mod wide_tests;
 
 pub use bound_view::BoundView;
-pub use bounded_memory::{Footprint, batch_bytes};
+pub use bounded_memory::{Attempt, Footprint, batch_bytes};
 pub use distributed::stage_service;
 pub use error::from_datafusion;
 pub use exec::{ROWS_EXAMINED, ROWS_SCANNED, count_tablet_cpu};

@@ -159,7 +159,7 @@ impl Ready {
 /// Appends rows until `out` has `limit`. Returns the last key that it examined, or `None` at the end of the range.
 fn copy(rows: &RowMap, range: &KeyRange, after: Option<&Bytes>, scan: &Scan, limit: usize, out: &mut VecDeque<Ready>) -> Option<Bytes> {
     if let Some(key) = single_key(range) {
-        let found = rows.entry(key).filter(|(_, versions)| !is_unchanged(versions, scan.above));
+        let found = rows.entry(key).filter(|(_, versions)| !is_outside(versions, scan));
         out.extend(found.map(|(key, versions)| Ready::new(key, versions, scan)));
         return None;
     }
@@ -179,7 +179,7 @@ fn copy(rows: &RowMap, range: &KeyRange, after: Option<&Bytes>, scan: &Scan, lim
     }
     let bounds = (start.map(|key| &key[..]), end.map(|key| &key[..]));
     for (examined, (key, versions)) in (1..).zip(rows.range(bounds, scan.reverse)) {
-        if !is_unchanged(versions, scan.above) {
+        if !is_outside(versions, scan) {
             out.push_back(Ready::new(key, versions, scan));
         }
         if out.len() >= limit || examined == MAX_EXAMINED_ROWS {
@@ -189,11 +189,12 @@ fn copy(rows: &RowMap, range: &KeyRange, after: Option<&Bytes>, scan: &Scan, lim
     None
 }
 
-/// Whether a row is known to have no mutation above `seq`. It reads none of the row's data.
-fn is_unchanged(versions: &Versions, seq: Seq) -> bool {
+/// Whether a row is known to have no mutation within the seqs of a scan. It reads none of the row's data.
+fn is_outside(versions: &Versions, scan: &Scan) -> bool {
+    let is_outside = |entry: &Entry| entry.seq <= scan.above || scan.at < entry.seq;
     match versions {
-        Versions::One(entry) => entry.seq <= seq,
-        Versions::Few(entries) => entries.iter().all(|entry| entry.seq <= seq),
+        Versions::One(entry) => is_outside(entry),
+        Versions::Few(entries) => entries.iter().all(is_outside),
         Versions::Many(_) => false,
     }
 }

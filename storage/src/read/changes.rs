@@ -1,7 +1,7 @@
 //! Rows touched between two seqs, as visible at both.
 //!
-//! Where no row-range delete lies between the two: first the keys, by a merge that skips memtables, SSTables and blocks
-//! without a seq in between; then, a batch of keys at a time, the rows themselves, from all sources. Where one does, every
+//! Where no row-range delete lies between the two: first what was written in between, by a merge that skips memtables, SSTables and
+//! blocks without such a seq. Then, a batch of keys at a time, what those rows held before. Where one does, every
 //! row that there was is touched: they are read as they are.
 //!
 //! If the two ends judge ages at different times, a second merge finds the keys of the cells that expire in between.
@@ -14,7 +14,6 @@ use crate::format::Delete;
 use crate::raw::{RawCell, RawRow, Scan};
 use crate::sstable::Reader;
 use crate::store_requests::Requests;
-use bytes::Bytes;
 use common::Result;
 use common::ids::Seq;
 use common::key::KeyRange;
@@ -60,10 +59,14 @@ struct State<R, G> {
     /// Asked for, until the segments are known.
     ranges: Vec<KeyRange>,
     segments: VecDeque<Segment>,
-    /// Find changes in the present segment. Each comes with the key that it has found last, unless that is taken.
-    finders: Vec<(Merge<R>, Option<Bytes>)>,
+    /// Find changes in the present segment. Each comes with the row that it has found last, unless that is taken.
+    finders: Vec<(Merge<R>, Option<RawRow>)>,
     /// The rows of the touched keys found last, or of a covered range.
     images: Option<Merge<R>>,
+    /// The next row of `images`.
+    stored: Option<RawRow>,
+    /// The rest of the batch of touched rows, each with only what was written between the two seqs.
+    written: VecDeque<RawRow>,
     between: (Seq, Seq),
     times: KeyTimes<R>,
     /// Of the old and the new images.
@@ -86,7 +89,20 @@ where
     G: Send + 'static,
 {
     let segments = VecDeque::new();
-    let state = State { sources, ranges, segments, finders: Vec::new(), images: None, between, times, views, columns, _guard: guard };
+    let state = State {
+        sources,
+        ranges,
+        segments,
+        finders: Vec::new(),
+        images: None,
+        stored: None,
+        written: VecDeque::new(),
+        between,
+        times,
+        views,
+        columns,
+        _guard: guard,
+    };
     try_unfold(state, |mut state| async move {
         let batch = state.batch().await?;
         Ok((!batch.is_empty()).then_some((batch, state)))
@@ -134,17 +150,15 @@ impl<R: Deref<Target = Reader> + Clone + Debug, G> State<R, G> {
     /// The next touched row, whole.
     async fn image(&mut self) -> Result<Option<RawRow>> {
         loop {
-            if let Some(images) = &mut self.images
-                && let Some(row) = images.next().await?
-            {
+            if let Some(row) = self.joined().await? {
                 if self.is_touched(&row) {
                     return Ok(Some(row));
                 }
                 continue;
             }
-            let keys = self.touched_keys().await?;
-            if !keys.is_empty() {
-                self.images = Some(self.images_of(keys));
+            self.written = self.touched_rows().await?;
+            if !self.written.is_empty() {
+                self.images = Some(self.old_images());
                 continue;
             }
             (self.finders, self.images) = match self.segments.pop_front() {
@@ -153,6 +167,19 @@ impl<R: Deref<Target = Reader> + Clone + Debug, G> State<R, G> {
                 Some(Segment::Changed(ranges)) => (self.finders_of(ranges).into_iter().map(|merge| (merge, None)).collect(), None),
             };
         }
+    }
+
+    /// The next row of `written` with what it held before, or else the next one of a covered range.
+    async fn joined(&mut self) -> Result<Option<RawRow>> {
+        if let Some(images) = self.images.as_mut().filter(|_| self.stored.is_none()) {
+            self.stored = images.next().await?;
+        }
+        let Some(mut row) = self.written.pop_front() else { return Ok(self.stored.take()) };
+        if let Some(mut old) = self.stored.take_if(|old| old.key == row.key) {
+            old.cells.retain(|cell| cell.seq <= self.between.0);
+            row.join(old);
+        }
+        Ok(Some(row))
     }
 
     fn is_touched(&self, row: &RawRow) -> bool {
@@ -166,7 +193,9 @@ impl<R: Deref<Target = Reader> + Clone + Debug, G> State<R, G> {
     fn finders_of(&self, ranges: Vec<KeyRange>) -> Vec<Merge<R>> {
         let (from, to) = self.between;
         let keys = Scan { columns: Columns::Some(Vec::new()), ..self.scan_of(ranges) };
-        let mut finders = Vec::from_iter((from < to).then(|| Merge::new(&self.sources, &Arc::new(Scan { above: from, ..keys.clone() }))));
+        let mut finders = Vec::from_iter(
+            (from < to).then(|| Merge::new(&self.sources, &Arc::new(Scan { above: from, ..self.scan_of(keys.ranges.clone()) }))),
+        );
         let mut expiring = self.views[0].expiring_until(self.views[1].now());
         expiring.sort_by_key(|(_, times)| times.start);
         for families in expiring.chunk_by(|a, b| a.1 == b.1) {
@@ -184,7 +213,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug, G> State<R, G> {
                     .cloned()
                     .collect(),
             };
-            finders.push(Merge::new(&sources, &Arc::new(Scan { oldest: times.start, newest: times.end, ..keys.clone() })));
+            finders.push(Merge::new(&sources, &Arc::new(Scan { oldest: times.start, newest: times.end, at: from, ..keys.clone() })));
         }
         finders
     }
@@ -194,12 +223,14 @@ impl<R: Deref<Target = Reader> + Clone + Debug, G> State<R, G> {
         Scan { columns: self.columns.clone(), others: true, ..Scan::all(ranges, self.between.1) }
     }
 
-    /// The rows of these keys. An SSTable is asked for those only that its event times allow.
-    fn images_of(&self, keys: Vec<KeyRange>) -> Merge<R> {
+    /// What the `written` rows held before. An SSTable is asked for those only that its event times allow.
+    fn old_images(&self) -> Merge<R> {
+        let (at, keys) = (self.between.0, Vec::from_iter(self.written.iter().map(|row| KeyRange::single(&row.key))));
+        let reveals_versions = self.written.iter().flat_map(|row| &row.deletes).any(|delete| delete.what.has_time_range());
         let mut timed: Vec<_> = keys.iter().map(|key| (self.times.of)(&key.start)).zip(0..).collect();
         timed.sort_unstable();
         let (untimed, timed) = timed.split_at(timed.partition_point(|(at, _)| at.is_none()));
-        let scan = Arc::new(Scan { live: Some(self.views[0].live_versions(self.between.0)), ..self.scan_of(keys) });
+        let scan = Arc::new(Scan { at, live: (!reveals_versions).then(|| self.views[0].live_versions(at)), ..self.scan_of(keys) });
         Merge::pruned(&self.sources, &scan, |table| {
             let Some((first, last)) = (self.times.within)(table) else { return clip(&scan, table.range()) };
             let within = timed[timed.partition_point(|(at, _)| *at < Some(first))..].iter().take_while(|(at, _)| *at <= Some(last));
@@ -210,15 +241,15 @@ impl<R: Deref<Target = Reader> + Clone + Debug, G> State<R, G> {
         })
     }
 
-    async fn touched_keys(&mut self) -> Result<Vec<KeyRange>> {
-        let (mut keys, mut finders) = (Vec::new(), std::mem::take(&mut self.finders));
-        while keys.len() < BATCH_ROWS {
+    async fn touched_rows(&mut self) -> Result<VecDeque<RawRow>> {
+        let (mut rows, mut bytes, mut finders) = (VecDeque::new(), 0, std::mem::take(&mut self.finders));
+        while rows.len() < BATCH_ROWS && bytes < BATCH_BYTES {
             for (merge, found) in &mut finders {
                 while found.is_none()
                     && let Some(row) = merge.next().await?
                 {
                     if self.is_touched(&row) {
-                        *found = Some(row.key);
+                        *found = Some(row);
                     } else {
                         Requests::add_examined(1);
                         // A search for expired cells can pass a whole slice of cached rows.
@@ -227,12 +258,18 @@ impl<R: Deref<Target = Reader> + Clone + Debug, G> State<R, G> {
                 }
             }
             finders.retain(|(_, found)| found.is_some());
-            let Some(least) = finders.iter().filter_map(|(_, found)| found.clone()).min() else { break };
-            finders.iter_mut().for_each(|(_, found)| drop(found.take_if(|key| *key == least)));
-            keys.push(KeyRange::single(&least));
+            // Of equal keys this takes the first, which is that of the merge of the writes.
+            let least =
+                finders.iter_mut().map(|(_, found)| found).min_by(|a, b| a.iter().map(|row| &row.key).cmp(b.iter().map(|row| &row.key)));
+            let Some(mut row) = least.and_then(Option::take) else { break };
+            finders.iter_mut().for_each(|(_, found)| drop(found.take_if(|other| other.key == row.key)));
+            row.cells.retain(|cell| self.between.0 < cell.seq);
+            row.deletes.retain(|delete| self.between.0 < delete.seq);
+            bytes += row.bytes();
+            rows.push_back(row);
         }
         self.finders = finders;
-        Ok(keys)
+        Ok(rows)
     }
 }
 

@@ -137,6 +137,6 @@ impl Artifact {
         for input in &mut self.inputs {
             (input.columns, input.reach, input.need, input.why) = (None, Reach::All, Need::Latest, String::new());
         }
-        Self { revision: 0, conditions: Vec::new(), warnings: Vec::new(), compiled_fingerprint: None, ..self }
+        Self { revision: 0, conditions: Vec::new(), warnings: Vec::new(), compiled_fingerprint: None, structure: None, ..self }
     }
 }

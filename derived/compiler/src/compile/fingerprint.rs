@@ -1,4 +1,7 @@
-//! What decides a table's rows, as one number.
+//! What decides a table's rows, as two hashes.
+//!
+//! The [structure](super::structure) tells whether two definitions differ. The *fingerprint* names a definition in the catalog, in runs and
+//! in stored rows. It starts as the hash of the plan's display, which is all that earlier releases have stored.
 
 use super::session::Plans;
 use crate::analysis::lineage;
@@ -30,9 +33,9 @@ struct Settings<'a> {
     sql_version: SqlVersion,
 }
 
-/// The SHA-256 of the plan as it would run, with the types of all its columns, and of the settings.
+/// Hashes the plan as it would run, with the types of all its columns, and the settings.
 /// Comments, layout, names of macros and columns that are not read change nothing.
-pub(super) fn of(artifact: &Artifact, plan: &LogicalPlan) -> Result<String> {
+pub(super) fn set(artifact: &mut Artifact, plan: &LogicalPlan) -> Result<()> {
     let settings = Settings {
         strategy: &artifact.strategy,
         window: &artifact.window,
@@ -46,8 +49,10 @@ pub(super) fn of(artifact: &Artifact, plan: &LogicalPlan) -> Result<String> {
     let mut hash = Sha256::new();
     hash.update(text(plan)?);
     hash.update([0]);
-    hash.update(settings);
-    Ok(hex::encode(hash.finalize()))
+    hash.update(&settings);
+    let structure = super::structure::hash(plan, &settings).map_err(|e| Error::internal(format!("a plan cannot be encoded: {e}")))?;
+    (artifact.fingerprint, artifact.structure) = (hex::encode(hash.finalize()), Some(structure));
+    Ok(())
 }
 
 /// Another fingerprint for the same plan. It makes an apply recompute the rows that an earlier revision has stored.

@@ -28,7 +28,7 @@ pub struct Templates {
 
 /// Where a text comes from, for messages.
 #[derive(Clone, Copy, Debug)]
-pub struct Origin<'a> {
+pub struct Place<'a> {
     /// Its file.
     pub file: &'a str,
     /// Lines of that file before its first.
@@ -69,9 +69,9 @@ impl Renderer {
         env.set_fuel(Some(limits::MAX_INSTRUCTIONS));
         let mut broken = BTreeMap::new();
         for (name, source) in &templates.macros {
-            let origin = Origin { file: &format!("macros/{name}"), lines_before: 0 };
-            let added = check_tags(origin, source)
-                .and_then(|()| env.add_template_owned(name.clone(), source.clone()).map_err(|e| problem(origin, source, &e)));
+            let place = Place { file: &format!("macros/{name}"), lines_before: 0 };
+            let added = check_tags(place, source)
+                .and_then(|()| env.add_template_owned(name.clone(), source.clone()).map_err(|e| problem(place, source, &e)));
             if let Err(problem) = added {
                 broken.insert(name.clone(), problem);
             }
@@ -96,20 +96,20 @@ impl Renderer {
     ///
     /// # Errors
     /// What the template asks for and cannot have, with its line.
-    pub fn render(&self, origin: Origin<'_>, text: &str) -> Result<String, Problem> {
+    pub fn render(&self, place: Place<'_>, text: &str) -> Result<String, Problem> {
         if !["{{", "{%", "{#"].iter().any(|mark| text.contains(mark)) {
             return Ok(text.strip_suffix('\n').unwrap_or(text).to_owned());
         }
-        check_tags(origin, text)?;
+        check_tags(place, text)?;
         let mut output = limits::Output::default();
-        let template = self.env.template_from_named_str(MAIN_TEMPLATE, text).map_err(|e| self.fault(origin, text, &e))?;
-        template.render_captured_to(&self.context, &mut output).map_err(|e| self.fault(origin, text, &e))?;
+        let template = self.env.template_from_named_str(MAIN_TEMPLATE, text).map_err(|e| self.fault(place, text, &e))?;
+        template.render_captured_to(&self.context, &mut output).map_err(|e| self.fault(place, text, &e))?;
         let rendered = output.into_string();
-        check_placeholders(origin, &rendered)?;
+        check_placeholders(place, &rendered)?;
         Ok(rendered)
     }
 
-    fn fault(&self, origin: Origin<'_>, text: &str, error: &minijinja::Error) -> Problem {
+    fn fault(&self, place: Place<'_>, text: &str, error: &minijinja::Error) -> Problem {
         if error.kind() == ErrorKind::TemplateNotFound
             && let Some((_, problem)) = self.broken.iter().find(|(name, _)| error.to_string().contains(name.as_str()))
         {
@@ -118,9 +118,9 @@ impl Renderer {
         match error.name() {
             Some(name) if name != MAIN_TEMPLATE => {
                 let source = self.templates.macros.get(name).map_or("", String::as_str);
-                problem(Origin { file: &format!("macros/{name}"), lines_before: 0 }, source, error)
+                problem(Place { file: &format!("macros/{name}"), lines_before: 0 }, source, error)
             }
-            _ => problem(origin, text, error),
+            _ => problem(place, text, error),
         }
     }
 }
@@ -128,7 +128,7 @@ impl Renderer {
 /// The template name of the SQL being rendered. It is not a file name, so it cannot collide with a macro file.
 const MAIN_TEMPLATE: &str = "<sql>";
 
-fn problem(origin: Origin<'_>, text: &str, error: &minijinja::Error) -> Problem {
+fn problem(place: Place<'_>, text: &str, error: &minijinja::Error) -> Problem {
     let mut message = error.detail().map_or_else(|| error.kind().to_string(), str::to_owned);
     match error.kind() {
         ErrorKind::InvalidOperation => message.push_str(
@@ -147,28 +147,28 @@ fn problem(origin: Origin<'_>, text: &str, error: &minijinja::Error) -> Problem 
     if !is_limit && let Some((tag_line, hint)) = hints::misplaced_tag(text, error) {
         (line, message) = (Some(tag_line), format!("{message}; {hint}"));
     }
-    let line = line.map_or(0, |l| origin.lines_before + l);
-    Problem { file: origin.file.into(), line, column: 0, message: format!("template: {message}") }
+    let line = line.map_or(0, |l| place.lines_before + l);
+    Problem { file: place.file.into(), line, column: 0, message: format!("template: {message}") }
 }
 
-fn check_tags(origin: Origin<'_>, text: &str) -> Result<(), Problem> {
+fn check_tags(place: Place<'_>, text: &str) -> Result<(), Problem> {
     limits::check_tags(text).map_err(|(line, message)| Problem {
-        file: origin.file.into(),
-        line: origin.lines_before + line,
+        file: place.file.into(),
+        line: place.lines_before + line,
         column: 0,
         message: format!("template: {message}"),
     })
 }
 
 /// A placeholder inside of quotes would be text: refused, as it cannot be meant.
-fn check_placeholders(origin: Origin<'_>, sql: &str) -> Result<(), Problem> {
+fn check_placeholders(place: Place<'_>, sql: &str) -> Result<(), Problem> {
     for name in [WINDOW_START, WINDOW_END, RUN_TIME] {
         for (at, _) in sql.match_indices(name) {
             let before = &sql[..at];
             if before.ends_with(['\'', '"']) {
-                let line = origin.lines_before + before.matches('\n').count() + 1;
+                let line = place.lines_before + before.matches('\n').count() + 1;
                 let message = format!("'{}' in quotes is text: write it without quotes, it is a timestamp", &name[1..].replace('_', "."));
-                return Err(Problem { file: origin.file.into(), line, column: 0, message });
+                return Err(Problem { file: place.file.into(), line, column: 0, message });
             }
         }
     }
@@ -184,7 +184,7 @@ mod tests {
             variables: BTreeMap::from([("gap".into(), serde_json::json!(30))]),
             macros: BTreeMap::from([("m.jinja".into(), "{% macro gap(c) %}{{ c }} + interval '{{ 30 }} minutes'{% endmacro %}".into())]),
         };
-        Renderer::new(templates).render(Origin { file: "derived/x.yaml", lines_before: 4 }, text)
+        Renderer::new(templates).render(Place { file: "derived/x.yaml", lines_before: 4 }, text)
     }
 
     #[test]

@@ -4,7 +4,7 @@ use super::files::Project;
 use crate::compile::{Draft, Planner, check_text, sql_problem, test_problem, with_expectation_columns, with_reference_columns};
 use crate::definition::file_ending::{SQL, has_ending};
 use crate::definition::problem::Problem;
-use crate::definition::template::{Origin, Renderer};
+use crate::definition::template::{Place, Renderer};
 use crate::definition::{self, Defaults, Definition};
 
 impl Project {
@@ -28,7 +28,7 @@ impl Project {
             }
             None => (file.to_owned(), lines_before_inline(yaml), definition.sql.clone()),
         };
-        let rendered = if is_literal { source.clone() } else { renderer.render(Origin { file: &sql_file, lines_before }, &source)? };
+        let rendered = if is_literal { source.clone() } else { renderer.render(Place { file: &sql_file, lines_before }, &source)? };
         let wrong = |e: common::Error| sql_problem(&sql_file, yaml, file, lines_before, &e.message);
         let mut parsed = planner.read(&rendered, definition.window.is_some()).map_err(wrong)?;
         if let Some(scd2) = definition.scd2().cloned() {

@@ -45,6 +45,8 @@ pub(super) struct Counterpart {
     fingerprint: String,
     #[serde(default)]
     compiled_fingerprint: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    structure: Option<String>,
     columns: Vec<TypedName>,
     #[serde(default)]
     source: String,
@@ -149,7 +151,15 @@ impl Counterpart {
     /// Whether `artifact`, as the compiler made it, has the plan and the settings of this definition.
     fn is_compiled_as(&self, artifact: &Artifact) -> bool {
         let is_ambiguous = self.review.as_ref().is_some_and(|review| review.has_ambiguous_fingerprint);
-        (!is_ambiguous && *self.compiled_fingerprint.as_ref().unwrap_or(&self.fingerprint) == artifact.fingerprint)
+        let displays_alike = !is_ambiguous && *self.compiled_fingerprint.as_ref().unwrap_or(&self.fingerprint) == artifact.fingerprint;
+        let is_same = match self.structure {
+            // The structure omits rare attributes, which only another SQL text can change.
+            Some(_) => {
+                self.structure == artifact.structure && (displays_alike || (self.sql == artifact.sql && self.spec.key == artifact.spec.key))
+            }
+            None => displays_alike && (self.sql == artifact.sql || misleading_words(&self.sql) == misleading_words(&artifact.sql)),
+        };
+        is_same
             || self.review.as_ref().is_some_and(|review| review.key == artifact.spec.key && is_same_definition(&review.artifact, artifact))
     }
 
@@ -166,6 +176,12 @@ fn is_same_definition(a: &Artifact, b: &Artifact) -> bool {
         && a.declared_reaches().eq(b.declared_reaches())
         && a.columns.len() == b.columns.len()
         && a.columns.iter().all(|old| b.columns.iter().any(|new| (&old.name, old.ty, &old.from) == (&new.name, new.ty, &new.from)))
+}
+
+/// The literals and names that can imitate the display of a plan, or that it abbreviates.
+fn misleading_words(sql: &str) -> Option<Vec<String>> {
+    let is_misleading = |word: &String| word.len() > 1 && word.trim_matches('"').contains(['"', ',', '\n', '\\']);
+    Some(words(sql)?.into_iter().filter(is_misleading).collect())
 }
 
 /// A definition, compiled under one version.
@@ -240,6 +256,10 @@ pub(super) fn select(
     if let Some(old) = same_rows.filter(|old| old.fingerprint != resolved.artifact.fingerprint) {
         resolved.set_fingerprint(old.fingerprint.clone());
         resolved.keep_layout(old)?;
+    }
+    // Its document stays as it is.
+    if same_rows.is_some_and(|old| old.structure.is_none()) {
+        Arc::make_mut(&mut resolved.artifact).structure = None;
     }
     let has_other_rows = |old: &Counterpart| old.has_defects() || (same_rows.is_none() && old.sql_version == version);
     if deployed.iter().any(|old| has_other_rows(old) && old.fingerprint == resolved.artifact.fingerprint) {

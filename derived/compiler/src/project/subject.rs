@@ -78,20 +78,20 @@ fn infer(artifact: &Artifact, plan: &LogicalPlan, graph: &Graph) -> Option<Subje
 
 /// The kind and type of a subject column.
 #[derive(Clone, Copy, PartialEq)]
-struct Origin<'a> {
+struct SubjectColumn<'a> {
     kind: &'a str,
     ty: common::value::ValueType,
 }
 
 /// The subject column of which the column `at` of `plan` is a copy.
-fn origin<'a>(plan: &LogicalPlan, at: usize, graph: &'a Graph) -> Option<Origin<'a>> {
+fn origin<'a>(plan: &LogicalPlan, at: usize, graph: &'a Graph) -> Option<SubjectColumn<'a>> {
     let through = |exprs: &[Expr], input: &LogicalPlan| origin(input, copied(exprs.get(at)?, input)?, graph);
     let field = plan.schema().fields().get(at)?;
     match plan {
         LogicalPlan::TableScan(scan) => {
             let spec = &graph.known.get(&table_name(scan))?.table.spec;
             let subject = spec.subject.as_ref().filter(|subject| subject.column == *field.name())?;
-            Some(Origin { kind: &subject.kind, ty: spec.type_of(&subject.column)? })
+            Some(SubjectColumn { kind: &subject.kind, ty: spec.type_of(&subject.column)? })
         }
         LogicalPlan::Projection(projection) => through(&projection.expr, &projection.input),
         LogicalPlan::Aggregate(aggregate) => through(&aggregate.group_expr, &aggregate.input),

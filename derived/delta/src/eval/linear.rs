@@ -4,7 +4,7 @@ use crate::budget::Meter;
 use crate::clock;
 use crate::error::{Abandoned, Result};
 use crate::probe::Probe;
-use crate::provenance::{Sources, uncast};
+use crate::provenance::{Provenance, uncast};
 use crate::recompute::{evaluate, passing};
 use crate::rows::batch_of;
 use crate::spans::Spans;
@@ -73,7 +73,7 @@ fn project(columns: &[Scalar], schema: &SchemaRef, rows: &Weighted) -> Result<We
 
 /// Probes of a projection's input. Together they select every row whose projection `probe` selects.
 pub(super) fn input_probes(values: &[Scalar], input: &Schema, probe: &Probe) -> Result<Vec<Probe>> {
-    let sources: Vec<Option<Sources>> = probe.columns().iter().map(|&column| Sources::of(&values[column], input)).collect();
+    let sources: Vec<Option<Provenance>> = probe.columns().iter().map(|&column| Provenance::of(&values[column], input)).collect();
     let mut probe = probe.clone();
     for (at, sources) in sources.iter().enumerate() {
         // A constant column, such as the tag of a branch of a union, rules out the other keys.

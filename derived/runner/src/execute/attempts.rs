@@ -19,8 +19,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A run that ends its workers must not end all of them in turn.
-const MAX_LOST_WORKERS: u8 = 3;
 /// How long a runner remembers that a table has needed another attempt.
 const REMEMBERED_FOR: Duration = Duration::from_secs(3600);
 
@@ -28,16 +26,9 @@ const REMEMBERED_FOR: Duration = Duration::from_secs(3600);
 #[must_use]
 pub fn next(failed: Attempt, error: &Error, was_distributed: bool) -> Option<Attempt> {
     match error.reason? {
-        Reason::WorkerLost if !failed.is_local => {
-            let lost_workers = failed.lost_workers + 1;
-            let is_local = lost_workers >= MAX_LOST_WORKERS;
-            // A loss does not show that rows are wide, and narrow rows need far more time and memory in minimal batches.
-            Some(Attempt { footprint: Footprint::Reduced, is_local, lost_workers })
-        }
-        Reason::OutOfMemory => match failed.footprint.smaller() {
-            Some(footprint) => Some(Attempt { footprint, ..failed }),
-            None => (was_distributed && !failed.is_local).then_some(Attempt { is_local: true, ..failed }),
-        },
+        // A loss does not show that rows are wide, and narrow rows need far more time and memory in minimal batches.
+        Reason::WorkerLost => Attempt { footprint: Footprint::Reduced, ..failed }.after_lost_worker(),
+        Reason::OutOfMemory => failed.after_exhaustion(Footprint::Minimal, was_distributed),
         _ => None,
     }
 }

@@ -11,6 +11,7 @@ use common::key::KeyRange;
 use common::time::Micros;
 use derived::Artifact;
 use derived::due::TableClock;
+use protocol::catalog::cuts::Track;
 use protocol::catalog::{Catalog, FollowedInput};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -85,13 +86,19 @@ impl CatchUp {
 
     /// The pending tables that wait for no input, each with the time that it must reach.
     pub(crate) fn next(&self, catalog: &Catalog) -> impl Iterator<Item = (&String, Duration)> {
-        self.pending.iter().filter_map(|(name, table)| Some((name, self.target(catalog, (*table)?))))
+        let is_behind = |artifact: &Artifact| TableClock::of(artifact, catalog).is_behind(self.present);
+        let has_time = move |table: &TableId| !self.behind.get(table).is_some_and(is_behind);
+        self.pending.iter().filter_map(move |(name, table)| Some((name, self.target(catalog, table.filter(has_time)?))))
     }
 
     fn target(&self, catalog: &Catalog, table: TableId) -> Duration {
         let unread = inputs(catalog, table).filter_map(|followed| {
             let (time, version) = self.done.get(&followed.input)?;
-            (!followed.dirty.is_empty() || followed.cursor.lowest(&KeyRange::ALL) < *version).then_some(*time)
+            // A table that no change has concerned reaches a cut without moving its cursors.
+            let reached = catalog.cuts.last(Track::Rows(table)).filter(|span| span.contents.is_exact());
+            let at_cut = reached.and_then(|span| catalog.cuts.at(Track::Rows(followed.input), span.until - 1)?.contents.version.single());
+            (!followed.dirty.is_empty() || followed.cursor.lowest(&KeyRange::ALL).max(at_cut.unwrap_or_default()) < *version)
+                .then_some(*time)
         });
         unread.fold(self.began, Ord::max)
     }

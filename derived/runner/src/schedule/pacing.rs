@@ -3,7 +3,7 @@
 //! Rounds therefore draw on a token bucket, by the number of their tables. After a quiet time they start at once. So does the round for a
 //! client that waits, unless writes keep arriving: many such clients would otherwise have a round each.
 //!
-//! While deltas occupy all cores, a further round would only slow them, and their tables would read different changes. It waits for those.
+//! A round that has filled all cores gets time to finish. A further one would only slow it, and tables would read different changes.
 //!
 //! All times are monotonic.
 
@@ -15,8 +15,12 @@ const PAUSE_PER_TABLE: Duration = Duration::from_millis(90);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// The longest that the cuts of other processes can delay one of this process.
 const MAX_DELAY: Duration = Duration::from_millis(1200);
-/// The longest wait for a free core.
-const MAX_SATURATED_DELAY: Duration = Duration::from_secs(10);
+/// An unfinished round delays the next by this multiple of the time for which it has filled all cores, up to [`MAX_ROUND`].
+const SATURATION_FACTOR: u32 = 3;
+/// The longest delay by an unfinished round.
+pub const MAX_ROUND: Duration = Duration::from_secs(20);
+/// Under load, a stream has gaps of up to this long.
+const MAX_STALL: Duration = Duration::from_secs(3);
 /// The pauses that a quiet time saves up.
 const BURST: Duration = Duration::from_secs(2);
 /// Writes are a stream once they have come for [`MIN_STREAM`], with shorter gaps than this.
@@ -26,8 +30,8 @@ const MIN_STREAM: Duration = Duration::from_secs(1);
 /// Decides when the next round may start.
 #[derive(Debug, Default)]
 pub struct Pacer {
-    /// Whether deltas occupy all cores.
-    pub is_saturated: bool,
+    /// For how long the unfinished round has filled all cores, and when it was last seen to.
+    saturated: (Duration, Option<Duration>),
     next_round: Duration,
     /// When writes last were a stream.
     streamed_at: Option<Duration>,
@@ -50,23 +54,32 @@ impl Pacer {
         self.next_round = self.next_round.clamp(now.saturating_sub(BURST), now) + pause;
     }
 
+    /// Takes the state of the runs that follow a stream.
+    pub fn note_runs(&mut self, now: Duration, are_finished: bool, fill_cores: bool) {
+        let total = self.saturated.0 + self.saturated.1.map_or(Duration::ZERO, |since| now.saturating_sub(since));
+        self.saturated = (if are_finished { Duration::ZERO } else { total }, fill_cores.then_some(now));
+    }
+
     /// Whether writes keep arriving.
     #[must_use]
     pub fn is_streaming(&self, now: Duration) -> bool {
         self.writes.0 + MIN_STREAM <= self.writes.1 && now < self.writes.1 + MAX_GAP
     }
 
-    /// Whether the rounds of a stream may still be in progress. Under load, a stream has gaps.
+    /// Whether writes have kept arriving until lately.
     #[must_use]
     pub fn has_streamed(&self, now: Duration) -> bool {
-        self.streamed_at.is_some_and(|at| now < at + MAX_SATURATED_DELAY)
+        self.streamed_at.is_some_and(|at| now < at + MAX_STALL)
     }
 
     /// Whether a round that `is_due` must still wait.
     pub fn delays(&mut self, now: Duration, is_due: bool, has_waiters: bool) -> bool {
         let since = self.delayed_since.unwrap_or(now);
         let is_early = now < self.next_round.min(since + MAX_DELAY) && (!has_waiters || self.is_streaming(now));
-        let waits = is_due && (is_early || (self.is_saturated && self.has_streamed(now) && now < since + MAX_SATURATED_DELAY));
+        let waits = is_due && (is_early || now < since + MAX_ROUND.min(self.saturated.0 * SATURATION_FACTOR));
+        if is_due && !waits {
+            self.saturated.0 = Duration::ZERO;
+        }
         self.delayed_since = waits.then_some(since);
         waits
     }
@@ -99,6 +112,19 @@ mod tests {
         assert!((270..290).contains(&rounds(4, 1, false)));
         assert!((100..105).contains(&rounds(1000, 1, false)));
         assert!((100..125).contains(&rounds(1000, 1, true)));
+    }
+
+    #[test]
+    fn a_round_that_has_filled_the_cores_gets_time_but_an_endless_run_does_not() {
+        for (saturated, finished, expected) in [(20, 40, 40), (20, 1000, 61), (0, 1000, 1)] {
+            let mut pacer = Pacer::default();
+            let next = (0..).find(|poll| {
+                let now = Duration::from_millis(100 * poll);
+                pacer.note_runs(now, *poll >= finished, *poll < saturated);
+                *poll > 0 && !pacer.delays(now, true, false)
+            });
+            assert_eq!(next, Some(expected));
+        }
     }
 
     #[test]

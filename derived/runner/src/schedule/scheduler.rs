@@ -191,6 +191,7 @@ impl Scheduler {
         self.seen.promoting = self.peers.scope().table().is_none() && self.tracker.definitions().promoting && self.promote(&tick.catalog);
         decided.extend(self.audit(&tick, all).await);
         let started = self.start(&tick);
+        self.note_stream(&tick);
         self.propose(proposal).await;
         if all {
             decided.extend(self.note_queued(&tick));

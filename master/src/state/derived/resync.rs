@@ -11,6 +11,7 @@ use crate::timing::MAX_CLOCK_SKEW;
 use common::ids::{RunId, Seq, TableId};
 use common::time::Micros;
 use common::version::RangeSet;
+use protocol::catalog::DeltaState;
 
 /// Applies what the manifests of all tablets show. It does nothing unless the table is unverified and all its tablets are open.
 pub(crate) fn resync(state: &mut ClusterState, table: TableId, found: &TabletRuns, at: Micros) {
@@ -18,6 +19,7 @@ pub(crate) fn resync(state: &mut ClusterState, table: TableId, found: &TabletRun
     if state.tablets_of(table).any(|(_, tablet)| !tablet.open) {
         return;
     }
+    let is_index = state.tables.get(&table).is_some_and(|table| table.index.is_some());
     // Tablets apply versions without gaps. One whose run is forgotten gets a run without rows.
     let run_of = |version: Seq| found.applied.iter().find(|(_, made)| *made == version).map(|(run, _)| *run);
     let versions = (known.0 + 1..=found.version.0).map(Seq);
@@ -32,7 +34,9 @@ pub(crate) fn resync(state: &mut ClusterState, table: TableId, found: &TabletRun
     derived.aborted = aborted.into_iter().map(|run| AbortedRun { run, at }).collect();
     if !runs.is_empty() {
         (derived.version, derived.published_at) = (found.version, at);
-        derived.delta = None;
+        // A table that follows expiry must go on doing so. The unknown runs may have written state.
+        let with_times = derived.delta.take().filter(|delta| delta.times.is_some() && !is_index);
+        derived.delta = with_times.map(|old| DeltaState { state_bytes: old.state_bytes.max(1), ..old.invalidated() });
         recheck_rows(state, table, at);
         environment_clones::published(state, table, &RangeSet::all());
     }
@@ -60,11 +64,11 @@ fn recheck_rows(state: &mut ClusterState, table: TableId, at: Micros) {
     derived.resumed += 1;
 }
 
-/// Whether the table has no windows, and reads an input whose rows expire.
+/// Whether the table has no windows, and reads an input whose expiry it does not follow.
 fn keeps_results_of_expired_rows(state: &ClusterState, table: TableId) -> bool {
     state.derived.get(&table).is_some_and(|derived| {
         let mut inputs = derived.inputs.iter().filter_map(|followed| state.tables.get(&followed.input));
-        derived.windows == RangeSet::all() && inputs.any(|input| input.max_age().is_some())
+        derived.delta.is_none() && derived.windows == RangeSet::all() && inputs.any(|input| input.max_age().is_some())
     })
 }
 

@@ -1,11 +1,11 @@
 //! A position in a statement, with the parsing steps that all statements share. A copy serves for backtracking.
 
-use super::lexer::{Kind, Token};
 use crate::limits::{MAX_NAME_BYTES, MAX_VALUES};
 use common::value::text::shown;
 use common::{Error, Reason, Result};
 use file_reader::fields::unescape;
 use query::client::PgType;
+use sql_dialect::lexer::{Kind, Token};
 
 /// The name of a table as a statement has it.
 #[derive(Clone, Debug)]

@@ -2,14 +2,13 @@
 //!
 //! It runs in the gateway, so it takes linear time and bounded depth. sqlparser gives neither.
 //!
-//! - `lexer` splits text into tokens and statements. `cursor` is the base of the parsers.
+//! - `cursor` is the base of the parsers.
 //! - `tree` defines a statement, and `parser` reads it.
 //! - `operand` parses values, and `key_condition` the condition of a `DELETE` by key.
 //! - `row_locks` finds the tables of `SELECT … FOR UPDATE`.
 
 mod cursor;
 pub(crate) mod key_condition;
-mod lexer;
 mod operand;
 mod parser;
 pub(crate) mod row_locks;
@@ -19,9 +18,9 @@ mod tree;
 
 pub use cursor::{Cursor, TableName};
 pub(crate) use key_condition::Equality;
-pub use lexer::{Kind, Token, parameter_count, quoted_name, statements, tokens};
 pub use operand::Operand;
 pub(crate) use operand::Term;
 pub use parser::{has_row_lock, is_dml};
+pub use sql_dialect::lexer::{Kind, Token, parameter_count, quoted_name, statements, tokens};
 pub(crate) use tree::{Action, Body, Clause, ConflictTarget, Insert, Modify, Scope, Source};
 pub use tree::{Dml, Verb};

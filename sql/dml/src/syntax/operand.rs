@@ -1,9 +1,9 @@
 //! The values of DML and of `EXECUTE`. Constants are read here, so most writes need no query worker.
 
 use super::cursor::Cursor;
-use super::lexer::Kind;
 use common::Result;
 use query::client::{PgType, Scalar};
+use sql_dialect::lexer::Kind;
 use std::sync::Arc;
 
 /// A value in a statement.

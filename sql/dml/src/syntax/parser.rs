@@ -2,10 +2,10 @@
 
 use super::cursor::Cursor;
 use super::key_condition::{self, SUBQUERY};
-use super::lexer::{Kind, tokens};
 use super::operand::{Operand, Term};
 use super::tree::{Action, Body, Clause, ConflictTarget, Dml, Insert, Modify, OnConflict, Scope, Source, Verb};
 use common::{Reason, Result};
+use sql_dialect::lexer::{Kind, tokens};
 use std::collections::HashSet;
 
 const VERBS: [&str; 4] = ["insert", "update", "delete", "merge"];

@@ -2,8 +2,8 @@
 
 use super::cursor::TableName;
 use super::key_condition::Alternatives;
-use super::lexer::tokens;
 use super::operand::Operand;
+use sql_dialect::lexer::tokens;
 
 /// The kind of a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -17,7 +17,7 @@ const JOIN_PARTITIONS: usize = 2;
 const AGGREGATE_SHARE: usize = 16;
 
 /// Each level follows an attempt that ran out of memory at the level before it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Footprint {
     /// The fastest plan.
@@ -29,15 +29,41 @@ pub enum Footprint {
     Minimal,
 }
 
+/// The settings of one attempt at a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attempt {
+    /// That of its queries.
+    pub footprint: Footprint,
+    /// It stays in one process, because earlier attempts have failed on the stage workers.
+    pub is_local: bool,
+    /// The earlier attempts that have lost a stage worker.
+    pub lost_workers: u8,
+}
+
+impl Attempt {
+    /// Work that ends its workers must not end all of them in turn.
+    const MAX_LOST_WORKERS: u8 = 3;
+
+    /// The attempt after the loss of a stage worker.
+    #[must_use]
+    pub fn after_lost_worker(self) -> Option<Self> {
+        let lost_workers = self.lost_workers + 1;
+        (!self.is_local).then_some(Self { is_local: lost_workers >= Self::MAX_LOST_WORKERS, lost_workers, ..self })
+    }
+
+    /// The attempt after memory has run out: the next footprint down to the `smallest`, and then one process if it `may_go_local`.
+    #[must_use]
+    pub fn after_exhaustion(self, smallest: Footprint, may_go_local: bool) -> Option<Self> {
+        let smaller = self.footprint.smaller().filter(|next| *next <= smallest);
+        smaller.map(|footprint| Self { footprint, ..self }).or((may_go_local && !self.is_local).then_some(Self { is_local: true, ..self }))
+    }
+}
+
 impl Footprint {
     /// The next level, if there is one.
     #[must_use]
     pub fn smaller(self) -> Option<Self> {
-        match self {
-            Self::Normal => Some(Self::Reduced),
-            Self::Reduced => Some(Self::Minimal),
-            Self::Minimal => None,
-        }
+        [Self::Reduced, Self::Minimal].into_iter().find(|next| self < *next)
     }
 
     /// Sets the footprint of a session that has the normal one.

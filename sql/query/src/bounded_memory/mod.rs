@@ -36,7 +36,7 @@ use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::ExecutionPlan;
-pub use footprint::Footprint;
+pub use footprint::{Attempt, Footprint};
 pub(crate) use nested_loop::ReplayExec;
 pub use spool::batch_bytes;
 use sql_dialect::plan_traversal::{PlanNode, TreeNode};

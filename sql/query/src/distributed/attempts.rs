@@ -12,7 +12,7 @@ use super::Plan;
 use super::coordinator::{Coordinator, Execution};
 use super::failure::{is_worker_failure, obstacle};
 use super::split::StagedPlan;
-use crate::bounded_memory::Footprint;
+use crate::bounded_memory::{Attempt, Footprint};
 use crate::error::{from_datafusion, into_datafusion};
 use cluster_client::is_interrupted_scan;
 use common::Reason;
@@ -24,8 +24,6 @@ use futures::future::BoxFuture;
 
 /// Enough for a query that outlives the rolling restart of a few servers.
 const MAX_RESTARTS: usize = 5;
-/// A query that ends its workers must not end all of them in turn.
-const MAX_LOST_WORKERS: usize = 3;
 /// A join finds integer keys within such a range through an array of up to 1 MiB, however few they are. Filtered dimensions have these.
 const MAX_SPARSE_KEY_RANGE: usize = 1 << 18;
 
@@ -49,13 +47,14 @@ pub(super) struct Attempts {
     /// The result of optimizing `plan` in `session`, if the caller has it.
     optimized: Option<Box<dyn Prepared>>,
     restarts: usize,
-    lost_workers: usize,
+    attempt: Attempt,
 }
 
 impl Attempts {
     pub fn new(mut session: SessionState, plan: LogicalPlan, optimized: Option<Box<dyn Prepared>>) -> Self {
         session.config_mut().options_mut().execution.perfect_hash_join_small_build_threshold = MAX_SPARSE_KEY_RANGE;
-        Self { session, plan, optimized, restarts: 0, lost_workers: 0 }
+        let attempt = Attempt { footprint: Footprint::of(session.config()), ..Attempt::default() };
+        Self { session, plan, optimized, restarts: 0, attempt }
     }
 
     /// Plans the next attempt.
@@ -64,7 +63,7 @@ impl Attempts {
             Some(optimized) => optimized.physical_plan(&self.session).await?,
             None => self.session.create_physical_plan(&self.plan).await?,
         };
-        if self.lost_workers >= MAX_LOST_WORKERS || matches!(self.plan, LogicalPlan::Explain(_) | LogicalPlan::Analyze(_)) {
+        if self.attempt.is_local || matches!(self.plan, LogicalPlan::Explain(_) | LogicalPlan::Analyze(_)) {
             return Ok(Route::Local(local, None));
         }
         let Some(coordinator) = Coordinator::for_query(&self.session, &local).await else { return Ok(Route::Local(local, None)) };
@@ -88,11 +87,11 @@ impl Attempts {
         let error = from_datafusion(error);
         if is_worker_failure(&error) {
             tracing::warn!(%error, "a distributed query is started again");
-            self.lost_workers += 1;
-            return self.lost_workers <= MAX_LOST_WORKERS;
+            return self.attempt.after_lost_worker().map(|next| self.attempt = next).is_some();
         }
-        if error.has_reason(Reason::OutOfMemory) && Footprint::of(self.session.config()) == Footprint::Normal {
-            Footprint::Reduced.apply(&mut self.session);
+        if let Some(next) = self.attempt.after_exhaustion(Footprint::Reduced, false).filter(|_| error.has_reason(Reason::OutOfMemory)) {
+            next.footprint.apply(&mut self.session);
+            self.attempt = next;
             return true;
         }
         self.restarts += 1;

@@ -1,9 +1,10 @@
-//! The lexer of key lookups: SQL text goes in, and its tokens, its literals and its shape come out.
+//! The shape of a key lookup: the dialect's tokens go in, and come out with their literals set apart.
 //!
 //! It accepts only text that every SQL tokenizer splits in the same way. Comments, parentheses, casts, fractions and backslashes are
 //! left to the planner.
 
 use super::MAX_SQL_BYTES;
+use sql_dialect::lexer::{self, Kind};
 use std::borrow::Cow;
 
 /// A token. The values of literals are kept apart.
@@ -63,115 +64,64 @@ pub(super) fn lex(sql: &str) -> Option<Lexed<'_>> {
         return None;
     }
     let mut lexed = Lexed { tokens: Vec::with_capacity(32), literals: Vec::new(), shape: String::with_capacity(2 * sql.len()) };
-    let (mut rest, mut follows_space) = (sql, true);
-    while let Some(&first) = rest.as_bytes().first() {
-        let length = match first {
-            _ if is_space(first) => 1,
-            // The tokenizer would take `>-` for one operator.
-            b'-' if !follows_space => return None,
-            b'.' if follows_space || rest.as_bytes().get(1).is_none_or(|next| is_space(*next)) => return None,
-            b',' | b';' | b'*' | b'.' => lexed.push(Token::Symbol(&rest[..1]), &rest[..1]),
-            b'<' | b'=' | b'>' => {
-                let operator = prefix(rest, |byte| matches!(byte, b'<' | b'=' | b'>'));
-                lexed.push(Token::Symbol(operator), operator)
-            }
-            _ => lexed.push_operand(rest)?,
+    let (mut tokens, mut last) = (lexer::tokens(sql).peekable(), lexer::Token { kind: Kind::Symbol, text: "", start: 0 });
+    while let Some(mut token) = tokens.next() {
+        let continues = |next: &lexer::Token<'_>| match token.text {
+            "-" => next.kind == Kind::Number,
+            "<" | ">" => next.text == "=",
+            _ => false,
         };
-        (rest, follows_space) = (&rest[length..], is_space(first));
+        if let Some(next) = tokens.next_if(|next| next.start == token.end() && continues(next)) {
+            (token.kind, token.text) = (next.kind, &sql[token.start..next.end()]);
+        }
+        if !is_plain_gap(last, &sql[last.end()..token.start], token) {
+            return None;
+        }
+        lexed.push(token)?;
+        last = token;
     }
     Some(lexed)
 }
 
+/// Whether no tokenizer joins two tokens, as in `x'00'` and `>-1`, or splits a qualified name.
+fn is_plain_gap(last: lexer::Token<'_>, gap: &str, next: lexer::Token<'_>) -> bool {
+    match gap {
+        "" => (last.kind == Kind::Symbol || matches!(next.kind, Kind::Symbol | Kind::End)) && !next.text.starts_with('-'),
+        _ => gap.bytes().all(|byte| b" \t\n\r".contains(&byte)) && last.text != "." && next.text != ".",
+    }
+}
+
 impl<'a> Lexed<'a> {
-    /// Adds a token, and returns the length of its text.
-    fn push(&mut self, token: Token<'a>, text: &str) -> usize {
-        self.tokens.push(token);
-        self.shape.push_str(text);
-        self.shape.push(' ');
-        text.len()
-    }
-
-    /// Adds the word, name or literal at the start of `rest`, and returns its length.
-    fn push_operand(&mut self, rest: &'a str) -> Option<usize> {
-        let (length, is_name) = match literal(rest) {
-            Some((literal, length)) => {
-                let mark = match literal {
-                    Literal::Integer(_) => "#",
-                    Literal::Text(_) => "'",
-                    Literal::Bool(_) => "!",
-                    Literal::Parameter(_) => "$",
-                };
-                self.push(Token::Literal(self.literals.len()), mark);
-                self.literals.push(literal);
-                (length, false)
+    fn push(&mut self, token: lexer::Token<'a>) -> Option<()> {
+        let (text, inner) = (token.text, || &token.text[1..token.text.len() - 1]);
+        let (own, shape) = match token.kind {
+            Kind::End => return Some(()),
+            Kind::Word if token.is("true") || token.is("false") => (self.literal(Literal::Bool(token.is("true"))), "!"),
+            Kind::Word if text.is_ascii() && !text.contains('$') => (Token::Word(text), text),
+            Kind::QuotedName if !inner().contains('"') => (Token::Quoted(inner()), text),
+            Kind::Symbol if matches!(text, "," | ";" | "*" | "." | "=" | "<" | "<=" | ">" | ">=") => (Token::Symbol(text), text),
+            Kind::Number => {
+                (self.literal(Literal::Integer(text.strip_prefix('-').map_or_else(|| digits(text), |rest| Some(-digits(rest)?))?)), "#")
             }
-            None => {
-                let (token, length) = name(rest)?;
-                (self.push(token, &rest[..length]), true)
+            Kind::Parameter => (self.literal(Literal::Parameter(usize::try_from(digits(&text[1..])? - 1).ok()?)), "$"),
+            Kind::String if text.starts_with('\'') && !text.contains('\\') => {
+                let value = if inner().contains('\'') { inner().replace("''", "'").into() } else { inner().into() };
+                (self.literal(Literal::Text(value)), "'")
             }
+            _ => return None,
         };
-        // Anything else could continue the token, as in `1.5`, `1e3`, `x'00'` and `"a""b"`.
-        let ends_token = |next: &u8| is_space(*next) || b",;<=>".contains(next) || (is_name && *next == b'.');
-        rest.as_bytes().get(length).is_none_or(ends_token).then_some(length)
+        self.tokens.push(own);
+        self.shape.extend([shape, " "]);
+        Some(())
+    }
+
+    fn literal(&mut self, literal: Literal<'a>) -> Token<'a> {
+        self.literals.push(literal);
+        Token::Literal(self.literals.len() - 1)
     }
 }
 
-fn literal(rest: &str) -> Option<(Literal<'_>, usize)> {
-    match *rest.as_bytes().first()? {
-        b'\'' => text(rest),
-        b'0'..=b'9' => digits(rest).map(|(number, length)| (Literal::Integer(number), length)),
-        b'-' => digits(&rest[1..]).map(|(number, length)| (Literal::Integer(-number), length + 1)),
-        b'$' => {
-            let (number, length) = digits(&rest[1..])?;
-            Some((Literal::Parameter(usize::try_from(number - 1).ok()?), length + 1))
-        }
-        _ => {
-            let word = prefix(rest, is_word);
-            let is_true = word.eq_ignore_ascii_case("true");
-            (is_true || word.eq_ignore_ascii_case("false")).then_some((Literal::Bool(is_true), word.len()))
-        }
-    }
-}
-
-/// A number without a sign or leading zeros, and its length.
-fn digits(rest: &str) -> Option<(i64, usize)> {
-    let digits = prefix(rest, |byte| byte.is_ascii_digit());
-    let number = digits.parse().ok().filter(|_| digits.len() == 1 || !digits.starts_with('0'))?;
-    Some((number, digits.len()))
-}
-
-/// The string at the start of `rest`, in which two quotes stand for one.
-fn text(rest: &str) -> Option<(Literal<'_>, usize)> {
-    let mut end = 1 + rest[1..].find('\'')?;
-    while rest[end + 1..].starts_with('\'') {
-        end += 2 + rest[end + 2..].find('\'')?;
-    }
-    let inner = &rest[1..end];
-    if inner.contains('\\') {
-        return None;
-    }
-    let value = if inner.contains('\'') { Cow::Owned(inner.replace("''", "'")) } else { Cow::Borrowed(inner) };
-    Some((Literal::Text(value), end + 1))
-}
-
-fn name(rest: &str) -> Option<(Token<'_>, usize)> {
-    if let Some(quoted) = rest.strip_prefix('"') {
-        let name = &quoted[..quoted.find('"')?];
-        return Some((Token::Quoted(name), name.len() + 2));
-    }
-    let word = prefix(rest, is_word);
-    word.starts_with(|first: char| !first.is_ascii_digit()).then_some((Token::Word(word), word.len()))
-}
-
-/// The longest start of `text` whose bytes `accept` takes. It must take only ASCII.
-fn prefix(text: &str, accept: impl Fn(u8) -> bool) -> &str {
-    &text[..text.bytes().position(|byte| !accept(byte)).unwrap_or(text.len())]
-}
-
-fn is_word(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || byte == b'_'
-}
-
-fn is_space(byte: u8) -> bool {
-    matches!(byte, b' ' | b'\t' | b'\n' | b'\r')
+/// An integer without leading zeros.
+fn digits(text: &str) -> Option<i64> {
+    text.parse().ok().filter(|_| text.len() == 1 || !text.starts_with('0'))
 }

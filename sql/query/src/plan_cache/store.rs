@@ -1,9 +1,9 @@
-//! The cache's storage: a bounded map with least-recently-used eviction.
+//! The cache's storage: a map that is bounded in entries and in bytes.
 
 use datafusion::common::ScalarValue;
 use parking_lot::Mutex;
+use quick_cache::{Weighter, unsync::Cache};
 use std::any::Any;
-use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -33,16 +33,21 @@ pub(super) struct Key {
 struct Entry {
     value: Arc<dyn Any + Send + Sync>,
     bytes: usize,
-    used: u64,
+}
+
+#[derive(Clone)]
+struct ByBytes;
+
+impl Weighter<Key, Entry> for ByBytes {
+    fn weight(&self, _: &Key, entry: &Entry) -> u64 {
+        entry.bytes as u64
+    }
 }
 
 #[derive(Default)]
 struct Entries {
-    by_key: HashMap<Key, Entry>,
-    /// Of all entries.
-    bytes: usize,
-    /// Counts reads and writes.
-    clock: u64,
+    /// With its limit in bytes.
+    by_key: Option<(usize, Cache<Key, Entry, ByBytes>)>,
     /// The progress of erasures since which all entries were added.
     erasure_progress: u64,
 }
@@ -61,34 +66,19 @@ impl PlanCache {
     }
 
     pub(super) fn get<T: Any + Send + Sync>(&self, key: &Key) -> Option<Arc<T>> {
-        let mut entries = self.0.lock();
-        entries.clock += 1;
-        let now = entries.clock;
-        let entry = entries.by_key.get_mut(key)?;
-        entry.used = now;
-        Arc::clone(&entry.value).downcast().ok()
+        Arc::clone(&self.0.lock().by_key.as_ref()?.1.get(key)?.value).downcast().ok()
     }
 
     /// Replaces the entry of `key` by a value of about `bytes`, and evicts others until the cache has at most `max_bytes`.
     pub(super) fn put<T: Any + Send + Sync>(&self, key: Key, value: T, bytes: usize, max_bytes: usize) {
         let bytes = bytes + key.statement.len() + key.values.iter().flatten().map(ScalarValue::size).sum::<usize>();
         let mut entries = self.0.lock();
-        entries.remove(&key);
-        if bytes <= max_bytes / ENTRY_DIVISOR {
-            (entries.clock, entries.bytes) = (entries.clock + 1, entries.bytes + bytes);
-            let entry = Entry { value: Arc::new(value), bytes, used: entries.clock };
-            entries.by_key.insert(key, entry);
+        entries.by_key.take_if(|(limit, _)| *limit != max_bytes);
+        let (_, cache) = entries.by_key.get_or_insert_with(|| (max_bytes, Cache::with_weighter(MAX_ENTRIES, max_bytes as u64, ByBytes)));
+        match bytes <= max_bytes / ENTRY_DIVISOR {
+            true => cache.insert(key, Entry { value: Arc::new(value), bytes: bytes.max(max_bytes / MAX_ENTRIES) }),
+            false => drop(cache.remove(&key)),
         }
-        while entries.bytes > max_bytes || entries.by_key.len() > MAX_ENTRIES {
-            let Some(oldest) = entries.by_key.iter().min_by_key(|(_, entry)| entry.used).map(|(key, _)| key.clone()) else { break };
-            entries.remove(&oldest);
-        }
-    }
-}
-
-impl Entries {
-    fn remove(&mut self, key: &Key) {
-        self.bytes -= self.by_key.remove(key).map_or(0, |entry| entry.bytes);
     }
 }
 
@@ -104,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_least_recently_used_entries_are_evicted() {
+    fn unused_entries_are_evicted() {
         let key = |n: usize| Key { purpose: Purpose::Plan, statement: format!("{n:04}").into(), values: Vec::new() };
         let cache = PlanCache::default();
         let kept = |end: usize| (0..end).filter(|n| cache.get::<usize>(&key(*n)).is_some()).collect::<Vec<_>>();
@@ -112,10 +102,10 @@ mod tests {
             cache.put(key(n), n, 96, 800);
             assert_eq!(cache.get::<usize>(&key(0)).as_deref(), Some(&0));
         }
-        assert_eq!(kept(10), [0, 3, 4, 5, 6, 7, 8, 9]);
+        assert_eq!(kept(10).len(), 8);
         cache.put(key(9), 9_usize, 97, 800);
-        assert_eq!(kept(10), [0, 3, 4, 5, 6, 7, 8]);
-        (0..2000).for_each(|n| cache.put(key(n), n, 0, usize::MAX));
+        assert!(!kept(10).contains(&9));
+        (0..2000).for_each(|n| cache.put(key(n), n, 0, 1 << 30));
         assert_eq!(kept(2000).len(), MAX_ENTRIES);
     }
 
@@ -124,7 +114,7 @@ mod tests {
         let key = Key { purpose: Purpose::Plan, statement: "select 1".into(), values: vec![Some(ScalarValue::from("ann"))] };
         let cache = PlanCache::default();
         for (progress, is_kept) in [(0, true), (7, false), (7, true), (9, false)] {
-            cache.put(key.clone(), 1_usize, 0, usize::MAX);
+            cache.put(key.clone(), 1_usize, 0, 1 << 30);
             cache.follow_erasures(progress);
             assert_eq!(cache.get::<usize>(&key).is_some(), is_kept, "{progress}");
         }

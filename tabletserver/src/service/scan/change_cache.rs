@@ -20,7 +20,7 @@ use storage::arrow::Projection;
 use tokio::sync::OnceCell;
 
 /// The limits of one server's cache.
-const MAX_BYTES: usize = 32 << 20;
+const MAX_BYTES: usize = 64 << 20;
 const MAX_ENTRIES: usize = 256;
 /// A scan reads the columns of other readers only up to this total.
 const MAX_SHARED_COLUMNS: usize = 64;

@@ -20,7 +20,7 @@ const CHUNK_ROWS: usize = 8192;
 /// The bytes at which it is closed earlier, so that wide rows do not pile up.
 const CHUNK_BYTES: usize = 4 << 20;
 /// The chunks of one scan that are cached. A longer scan would evict its own start.
-const MAX_CACHED_CHUNKS: usize = 16;
+const MAX_CACHED_CHUNKS: usize = 48;
 
 /// The times of the old and the new images, if the reader names them.
 type Ages = Option<(Micros, Micros)>;

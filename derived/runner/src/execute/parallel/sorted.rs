@@ -12,7 +12,7 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::execution::{SpillFile, TaskContext};
 use futures::stream::{self, StreamExt, TryStreamExt};
-use merge::{Merge, Source};
+use merge::{Merge, Piece};
 use query::from_datafusion;
 use std::cmp::Reverse;
 use std::io::Write;
@@ -32,7 +32,7 @@ pub struct SortedEntries {
     /// Until the first chunk is asked for.
     input: Option<Batches>,
     /// Sorted records in memory. The reservation is theirs.
-    pieces: Vec<Source>,
+    pieces: Vec<Piece>,
     reservation: MemoryReservation,
     files: Vec<Arc<dyn SpillFile>>,
     runtime: Arc<RuntimeEnv>,
@@ -86,7 +86,7 @@ impl SortedEntries {
 
     async fn add_piece(&mut self, records: Vec<u8>) -> Result<()> {
         let fits = self.reservation.try_grow(records.len()).is_ok();
-        self.pieces.push(Source::in_memory(records));
+        self.pieces.push(Piece::in_memory(records));
         tokio::task::yield_now().await;
         if fits { Ok(()) } else { self.spill().await }
     }
@@ -117,11 +117,11 @@ impl SortedEntries {
 
     async fn merge_of_smallest(&mut self, count: usize) -> Result<Merge> {
         self.files.sort_by_key(|file| Reverse(file.size()));
-        let mut sources = Vec::with_capacity(count);
+        let mut inputs = Vec::with_capacity(count);
         for file in self.files.split_off(self.files.len() - count) {
-            sources.push(Source::of_file(file.as_ref()).await?);
+            inputs.push(Piece::of_file(file.as_ref()).await?);
         }
-        Ok(Merge::of(sources))
+        Ok(Merge::of(inputs))
     }
 
     /// Adds a spill file with all records of `merge`.

@@ -44,8 +44,8 @@ use query::enable_fast_path;
 use std::collections::BTreeMap;
 use windows::RunWindows;
 
-/// The changes of one step take at most these fractions of its memory. The second is for plans that multiply their rows.
-const PIECE_DIVISORS: [usize; 2] = [16, 256];
+/// The changes of one step take at most these fractions of its memory. The later ones are for plans that multiply their rows.
+const PIECE_DIVISORS: [usize; 3] = [4, 32, 256];
 /// The memory that the edits of one changed result row need, as a share of that of a step.
 const BYTES_PER_EDIT: usize = 64;
 /// A step that changes nothing looks for the next tick this many times as far ahead as the clock has moved, within [`LOOK_AHEAD`].

@@ -3,13 +3,13 @@
 use super::Scheduler;
 use crate::detect::input_tracker::Tick;
 use crate::execute::concurrency::fill_cores;
-use crate::schedule::pacing::Pacer;
+use crate::schedule::pacing::{MAX_ROUND, Pacer};
 use crate::schedule::peers::Scope;
 use crate::schedule::proposals::Findings;
 use common::ids::TableId;
+use common::time::Micros;
 use common::version::VersionMap;
 use derived::due::Decision;
-use protocol::catalog::RunMethod;
 use protocol::catalog::cuts::CutId;
 use protocol::catalog::cuts::{Contents, OPEN, Proposal, Track};
 use protocol::rpc::master::Command;
@@ -113,11 +113,6 @@ impl Scheduler {
             paced.1.clone_from(&proposal.versions);
         }
         self.shared.is_streaming.store(pacer.is_streaming(now), Ordering::Relaxed);
-        let is_delta = |name: &String| self.last.get(name).is_some_and(|run| run.method == Some(RunMethod::Delta));
-        let busy = self.recent_runs.tables().filter_map(|name| catalog.published(catalog.table(name)?.id));
-        let busy = busy.filter(|state| pacer.has_streamed(now) && state.delta.as_ref().is_some_and(|delta| delta.stamp != 0));
-        self.tracker.streaming = busy.map(|state| state.table).collect();
-        pacer.is_saturated = fill_cores(self.running.keys().filter(|name| is_delta(name)).count());
         let awaits_poll = |table: TableId| self.tracker.targets.all().get(&table).is_some_and(|target| target.is_newest);
         let is_routine = proposal.declared.is_empty() && proposal.outdated.is_empty() && !self.tracker.targets.waiting().any(awaits_poll);
         let is_due = !(proposal.versions.is_empty() && proposal.times.is_empty());
@@ -126,6 +121,24 @@ impl Scheduler {
         if waits {
             (proposal.versions, proposal.times) = Default::default();
         }
+    }
+
+    /// Finds the tables that follow a stream by deltas, and tells the pacer of their runs.
+    pub(super) fn note_stream(&mut self, tick: &Tick) {
+        let (catalog, now, pacer) = (&tick.catalog, self.executor.cluster.clock().monotonic(), &mut self.proposed.pacer);
+        let is_behind = |table: &TableId| catalog.cuts.node(*table).is_some_and(|node| node.pending.is_some());
+        let is_finished = !self.tracker.streaming.iter().any(|table| is_behind(table) && !self.proposed.resting.contains(table));
+        if pacer.has_streamed(now) {
+            let busy = self.recent_runs.tables().filter_map(|name| catalog.published(catalog.table(name)?.id));
+            let busy = busy.filter(|state| state.delta.as_ref().is_some_and(|delta| delta.stamp != 0)).map(|state| state.table);
+            self.tracker.streaming.retain(is_behind);
+            self.tracker.streaming.extend(busy);
+        } else if is_finished && self.tracker.polls.news().is_empty() {
+            self.tracker.streaming.clear();
+        }
+        let is_routine = |since: Micros| tick.now < since.after(MAX_ROUND);
+        let runs = self.running.values().filter(|(table, run)| self.tracker.streaming.contains(table) && is_routine(run.since));
+        pacer.note_runs(now, is_finished, fill_cores(runs.count()));
     }
 
     /// Sends a proposal. The next tick sees its result.

@@ -8,14 +8,14 @@ use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use query::from_datafusion;
 
 /// One sorted sequence.
-pub struct Source {
+pub struct Piece {
     buffer: Vec<u8>,
     /// The next record. `None` at the end.
     next: Option<Place>,
     more: BoxStream<'static, datafusion::error::Result<Bytes>>,
 }
 
-impl Source {
+impl Piece {
     pub fn in_memory(records: Vec<u8>) -> Self {
         Self { next: Place::at(&records, 0), buffer: records, more: stream::empty().boxed() }
     }
@@ -48,19 +48,19 @@ impl Source {
     }
 }
 
-/// A tournament tree over the sources.
+/// A tournament tree over the inputs.
 #[derive(Default)]
 pub struct Merge {
-    sources: Vec<Source>,
+    inputs: Vec<Piece>,
     /// The source with the lowest route below each node, and its prefix. Node n has the children 2n and 2n + 1. The second half
     /// are the leaves.
     winners: Vec<(Prefix, usize)>,
 }
 
 impl Merge {
-    pub fn of(sources: Vec<Source>) -> Self {
-        let leaves: Vec<_> = sources.iter().map(Source::prefix).zip(0_usize..).collect();
-        let mut merge = Self { winners: leaves.repeat(2), sources };
+    pub fn of(inputs: Vec<Piece>) -> Self {
+        let leaves: Vec<_> = inputs.iter().map(Piece::prefix).zip(0_usize..).collect();
+        let mut merge = Self { winners: leaves.repeat(2), inputs };
         (1..leaves.len()).rev().for_each(|node| merge.play(node));
         merge
     }
@@ -70,7 +70,7 @@ impl Merge {
     pub async fn take(&mut self, out: &mut Vec<u8>, whole_routes: bool, is_enough: impl Fn(usize, usize) -> bool) -> Result<usize> {
         let (mut count, mut last) = (0, out.len());
         while let Some(&(_, winner)) = self.winners.get(1) {
-            let source = &mut self.sources[winner];
+            let source = &mut self.inputs[winner];
             let Some(place) = source.next.clone() else { break };
             if is_enough(count, out.len()) && !(whole_routes && Place::at(out, last).map(|last| &out[last.route]) == source.route()) {
                 break;
@@ -87,8 +87,8 @@ impl Merge {
     }
 
     fn replay(&mut self, source: usize) {
-        let mut node = self.sources.len() + source;
-        self.winners[node].0 = self.sources[source].prefix();
+        let mut node = self.inputs.len() + source;
+        self.winners[node].0 = self.inputs[source].prefix();
         while node > 1 {
             node /= 2;
             self.play(node);
@@ -99,7 +99,7 @@ impl Merge {
     fn play(&mut self, node: usize) {
         let (left, right) = (self.winners[2 * node], self.winners[2 * node + 1]);
         let right_wins = if left.0 == right.0 {
-            self.sources[left.1].route().is_none_or(|left| self.sources[right.1].route().is_some_and(|right| right < left))
+            self.inputs[left.1].route().is_none_or(|left| self.inputs[right.1].route().is_some_and(|right| right < left))
         } else {
             right.0 < left.0
         };

@@ -43,7 +43,8 @@ impl<'a> Token<'a> {
         Self { kind, text: &rest[..length], start }
     }
 
-    pub(crate) fn end(self) -> usize {
+    /// The byte offset behind it.
+    pub fn end(self) -> usize {
         self.start + self.text.len()
     }
 
@@ -56,7 +57,8 @@ impl<'a> Token<'a> {
         }
     }
 
-    pub(crate) fn is(self, word: &str) -> bool {
+    /// Whether it is this keyword or symbol.
+    pub fn is(self, word: &str) -> bool {
         self.text.eq_ignore_ascii_case(word)
     }
 
