@@ -5,6 +5,7 @@ The peer is DuckDB on one thread, which rebuilds the same views from the same ro
 """
 
 import argparse
+import importlib
 import random
 import statistics
 import sys
@@ -12,6 +13,7 @@ import tempfile
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
@@ -26,13 +28,25 @@ from metrics_servers import tree_cpu_seconds
 
 BATCHES_PER_SECOND = 10
 MAX_LAG_SECONDS = 3
+PAUSED_RATE = 10_000
 
 
-def stream(job: Job, rate: int, seconds: int) -> None:
+@dataclass(frozen=True)
+class Point:
+    rate: float
+    cores: float
+    median_lag: float
+    worst_lag: float
+    rebuilds: int
+
+
+def stream(job: Job, rate: int, seconds: int) -> float:
+    """Returns the seconds that it took."""
     began = time.time()
     for batch in range(seconds * BATCHES_PER_SECOND):
         time.sleep(max(0, began + batch / BATCHES_PER_SECOND - time.time()))
         job.write([time.time()] * (rate // BATCHES_PER_SECOND))
+    return max(seconds, time.time() - began)
 
 
 def latencies(job: Job, statement: Callable[[], str], pause: float, is_over: Callable[[], bool]) -> list[float]:
@@ -58,8 +72,8 @@ def duckdb_seconds(job: Job, folder: Path) -> float:
     return time.process_time() - before
 
 
-def measure(job: Job, rate: int, seconds: int, peer_seconds: float) -> bool:
-    """Prints one row, and returns whether it meets the targets."""
+def measure(job: Job, rate: int, seconds: int, peer_seconds: float) -> Point:
+    """Prints one row."""
 
     def by_key(template: str) -> str:
         return template.format(random.randrange(100))
@@ -70,14 +84,29 @@ def measure(job: Job, rate: int, seconds: int, peer_seconds: float) -> bool:
         lags = [pool.submit(latencies, job, partial(str, f"refresh materialized view {name}"), 1, writer.done) for name in LEAVES]
         reads = ["select * from profiles where visitor = {}", "select * from pages where page = {}"]
         view, raw = [pool.submit(latencies, job, partial(by_key, read), 0.05, writer.done) for read in reads]
-    writer.result()
+    stored = rate * seconds / writer.result()
     job.refresh()
     took, cpu, runs = time.time() - began, tree_cpu_seconds(job.server.pid) - cpu, job.runs(began)
     lag, rebuilds = max(max(times.result()) for times in lags), sum(runs[name].count - runs[name].deltas for name in ON_THE_STREAM)
-    rows, read = sum(own.rows_read for own in runs.values()), statistics.median(view.result()) / statistics.median(raw.result())
-    ratio, events = cpu / took * MAX_LAG_SECONDS / peer_seconds, rate * seconds
-    print(f"| {events / took:.0f} | {cpu / took:.2f} | {ratio:.2f} | {lag:.1f} | {rebuilds} | {rows / events:.0f} | {read:.2f} |")
-    return lag <= MAX_LAG_SECONDS and rebuilds == 0
+    point = Point(stored, cpu / took, max(statistics.median(times.result()) for times in lags), lag, rebuilds)
+    read, p99 = statistics.median(view.result()) / statistics.median(raw.result()), statistics.quantiles(view.result(), n=100)[-1]
+    costs = f"{point.cores:.2f} | {cpu * 1e6 / (rate * seconds):,.0f} | {point.cores * MAX_LAG_SECONDS / peer_seconds:.2f}"
+    print(f"| {stored:,.0f} | {costs} | {point.median_lag:.1f}, {lag:.1f} | {rebuilds} | {p99 * 1000:.1f} | {read:.2f} |", flush=True)
+    return point
+
+
+def plot(points: list[Point], path: Path) -> None:
+    pyplot = importlib.import_module("matplotlib.pyplot")
+    pyplot.rcParams["svg.fonttype"] = "none"
+    figure, (lag, cpu) = pyplot.subplots(1, 2, figsize=(8, 3), layout="constrained")
+    rates = [point.rate for point in points]
+    lag.plot(rates, [point.worst_lag for point in points], "o-", label="worst")
+    lag.plot(rates, [point.median_lag for point in points], "o-", label="median of the slowest view")
+    lag.legend()
+    cpu.plot(rates, [point.cores for point in points], "o-")
+    for axes, label in (lag, "Lag, s"), (cpu, "Cores"):
+        axes.set(xlabel="Rows/s", ylabel=label, ylim=0)
+    figure.savefig(path, metadata={"Date": None})
 
 
 def catch_up(job: Job, rate: int, seconds: int) -> bool:
@@ -95,16 +124,21 @@ def main() -> bool:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary", type=Path)
     parser.add_argument("--history", type=int, default=2_000_000, help="rows at the start")
-    parser.add_argument("--rates", type=int, nargs="+", default=[100, 5000], help="rows/s")
+    parser.add_argument("--rates", type=int, nargs="+", default=[100, 5000, 10_000, 25_000], help="rows/s")
     parser.add_argument("--seconds", type=int, default=30, help="for each rate, and for the pause")
+    parser.add_argument("--plot", type=Path, help="an SVG file for lag and CPU against the rate; needs matplotlib")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder, processes.up(options.binary, Path(folder), "--pg-listen=127.0.0.1:0") as server:
         job = Job(server, options.history)
         peer_seconds = duckdb_seconds(job, Path(folder))
-        print(f"| Rows/s | Cores | ÷ DuckDB every {MAX_LAG_SECONDS} s | Worst lag, s | Rebuilds | Rows read per row | Read by key ÷ raw table |")
-        print("|---:" * 7 + "|")
-        met = [measure(job, rate, options.seconds, peer_seconds) for rate in options.rates]
-        met.append(catch_up(job, options.rates[-1], options.seconds))
+        costs = f"Cores | CPU per row, µs | ÷ DuckDB every {MAX_LAG_SECONDS} s"
+        print(f"| Rows/s | {costs} | Median and worst lag, s | Rebuilds | Read by key: p99, ms | Its p50 ÷ a raw table's |")
+        print("|---:" * 8 + "|")
+        points = [measure(job, rate, options.seconds, peer_seconds) for rate in options.rates]
+        if options.plot:
+            plot(points, options.plot)
+        met = [point.worst_lag <= MAX_LAG_SECONDS and point.rebuilds == 0 for point in points]
+        met.append(catch_up(job, min(PAUSED_RATE, options.rates[-1]), options.seconds))
         print("Wrong views:", wrong := job.wrong_views())
         return all(met) and not wrong
 

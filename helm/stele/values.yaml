@@ -178,6 +178,7 @@ master: {}
 # `drainedTo` to the new `replicas`. `log: replicated` needs persistence and at least 3 replicas.
 # Each pod also runs a stage worker on port 7711, unless `settings.stage_worker` is false. It gets the memory that the
 # other settings leave of the limit, up to 2 GiB, and may fill three quarters of `spill.sizeLimit`.
+# `settings.wal_puts_per_second` limits the cost of `log: object`.
 # `settings.scrub_interval_seconds` and `settings.scrub_bytes_per_second` pace the verification of stored objects.
 # `settings.serve_without_masters_seconds` (300) limits how long open tablets serve while no master leader answers.
 tabletserver: {}

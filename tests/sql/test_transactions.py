@@ -110,6 +110,22 @@ def test_truncate_waits_for_the_commit(sql, other):
     assert notes(other) == "1f 2g"
 
 
+def test_a_swap_by_renames_waits_for_the_commit(sql, other):
+    sql.execute("create table loaded (id bigint primary key, note text)")
+    swap = ["insert into loaded values (1, 'new')", "alter table t rename to x", "alter table loaded rename to t", "alter table x rename to loaded"]
+    for end, expected in ("rollback", "1a 2b"), ("commit", "1new"):
+        for statement in ["begin", *swap]:
+            sql.execute(statement)
+            assert notes(other) == "1a 2b"
+        sql.execute(end)
+        assert notes(other) == expected
+    with pytest.raises(errors.UndefinedTable):
+        sql.execute("alter table t rename to x; alter table missing rename to t")
+    sql.execute("begin; " + "; ".join(swap[1:]))
+    assert (notes(other), notes(sql)) == ("1new", "1a 2b")
+    sql.execute("drop table loaded; commit")
+
+
 def test_a_large_transaction_stages_its_rows(sql, other):
     with pytest.raises(errors.UniqueViolation):
         sql.execute(f"truncate t; insert into t {LARGE}; insert into t values (1, 'again')")

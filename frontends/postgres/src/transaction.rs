@@ -31,6 +31,8 @@ pub(crate) struct Transaction {
     pub savepoints: Vec<Savepoint>,
     /// The `REFRESH` statements that run again after the commit, with their settings.
     pub refreshes: BTreeMap<String, Arc<Values>>,
+    /// The last statements, if they are renames that have yet to take effect.
+    pub renames: Vec<String>,
 }
 
 pub(crate) struct Savepoint {

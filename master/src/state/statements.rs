@@ -20,6 +20,7 @@ pub(super) fn apply(state: &mut ClusterState, change: &DdlChange, at: Micros) ->
         }
         rename(state, *id, name, at)?;
     }
+    change.swap.iter().try_for_each(|(id, name)| rename(state, *id, name, at))?;
     change.create.iter().try_for_each(|spec| ddl::create_new(state, spec, false).map(drop))?;
     change.change.iter().try_for_each(|spec| ddl::change_raw(state, spec).map(drop))?;
     definitions::change(state, &ApplyRequest { sources: &[], put: &change.put, remove: &change.remove, base: None, seeds: "" }, at)?;

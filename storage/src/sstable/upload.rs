@@ -72,7 +72,7 @@ impl Upload {
         fail::fail_point!("sstable-put", |_| Err(Error::unavailable("failpoint: sstable-put")));
         let size = self.offset();
         if self.parts.is_none() {
-            self.store.put(&self.path, self.buffer.freeze()).await.map_err(|e| failed("create", &self.path, &e))?;
+            self.store.put(&self.path, std::mem::take(&mut self.buffer).freeze()).await.map_err(|e| failed("create", &self.path, &e))?;
         } else if let Err(error) = self.complete().await {
             self.abort().await;
             return Err(error);
@@ -86,14 +86,30 @@ impl Upload {
         }
         self.join_part().await?;
         let parts = self.parts.as_mut().ok_or_else(|| Error::internal("an upload without parts"))?;
-        parts.complete().await.map(drop).map_err(|e| failed("create", &self.path, &e))
+        // A repeated request finds no upload if only the answer to the first was lost. Names are unique, so the object is this one.
+        if let Err(error) = parts.complete().await
+            && !self.store.head(&self.path).await.is_ok_and(|object| object.size == self.sent)
+        {
+            return Err(failed("create", &self.path, &error));
+        }
+        self.parts = None;
+        Ok(())
     }
 
     /// Gives up; parts that were sent are removed as far as the store allows.
     pub(super) async fn abort(mut self) {
         self.in_flight.shutdown().await;
-        if let Some(parts) = &mut self.parts {
+        if let Some(mut parts) = self.parts.take() {
             let _ = parts.abort().await;
+        }
+    }
+}
+
+/// A tablet that moves drops its compaction. The stored parts would cost money, and could keep erased rows.
+impl Drop for Upload {
+    fn drop(&mut self) {
+        if let Some((mut parts, runtime)) = self.parts.take().zip(tokio::runtime::Handle::try_current().ok()) {
+            runtime.spawn(async move { parts.abort().await });
         }
     }
 }
@@ -115,6 +131,40 @@ mod tests {
         }
         upload.finish().await.unwrap();
         assert!(store.get(&path).await.unwrap().bytes().await.unwrap() == writes.concat());
+    }
+
+    /// An upload whose completion is never confirmed. It tells when it is aborted.
+    #[derive(Debug)]
+    struct Unanswered(Box<dyn MultipartUpload>, Arc<tokio::sync::Notify>);
+
+    #[async_trait::async_trait]
+    impl MultipartUpload for Unanswered {
+        fn put_part(&mut self, data: object_store::PutPayload) -> object_store::UploadPart {
+            self.0.put_part(data)
+        }
+
+        async fn complete(&mut self) -> object_store::Result<object_store::PutResult> {
+            self.0.complete().await.and(Err(object_store::Error::Generic { store: "test", source: "no such upload".into() }))
+        }
+
+        async fn abort(&mut self) -> object_store::Result<()> {
+            self.1.notify_one();
+            Ok(())
+        }
+    }
+
+    #[tokio::test]
+    async fn a_lost_answer_fails_no_upload_and_a_dropped_one_is_aborted() {
+        let aborted = Arc::new(tokio::sync::Notify::new());
+        let begun = async || {
+            let mut upload = Upload::new(Arc::new(InMemory::new()), Path::from("sstable"));
+            upload.write(&vec![1; PART_BYTES + 1]).await.unwrap();
+            upload.parts = Some(Box::new(Unanswered(upload.parts.take().unwrap(), aborted.clone())));
+            upload
+        };
+        assert_eq!(begun().await.finish().await.unwrap(), PART_BYTES as u64 + 1);
+        drop(begun().await);
+        tokio::time::timeout(std::time::Duration::from_secs(10), aborted.notified()).await.unwrap();
     }
 
     #[tokio::test]

@@ -216,6 +216,16 @@ fn parentheses_and_the_join_type_of_an_unnest_are_in_the_fingerprint() {
 }
 
 #[test]
+fn no_literal_imitates_the_structure_of_a_plan() {
+    let with = |values: &str| {
+        let yaml = format!("name: a.x\nsql: select n from (values ('a')) as v(n) where n in ({values})\n");
+        compiled(&[("derived/x.yaml", &yaml)]).artifacts().next().unwrap().structure.clone().unwrap()
+    };
+    assert_ne!(with("'a', 'b', 'c'"), with(r#"'a"), Utf8("b', 'c'"#));
+    assert_eq!(with("'a', 'b', 'c'"), with("'a',  ('b'), 'c' /* last */"));
+}
+
+#[test]
 fn comments_and_layout_do_not_change_the_fingerprint() {
     let plain = daily("select user_id, at::date as day, count(*) as n from raw.events group by 1, 2");
     let same = daily(

@@ -31,8 +31,8 @@ pub(super) struct Deployment<'a> {
     /// The seeds that get a table of their own.
     pub seeds: &'a [String],
     pub environment: &'a str,
-    /// The old and the new name of a raw table.
-    pub renamed: Option<(&'a str, &'a str)>,
+    /// The old and the new names of raw tables, in order.
+    pub renamed: &'a [(&'a str, &'a str)],
     /// False for a DDL statement.
     pub has_files: bool,
 }
@@ -105,7 +105,7 @@ impl PolicyPlan {
             return Ok(());
         }
         let (confirm, old) = (applied.is_some(), applied.unwrap_or_else(empty_policy));
-        if plan.is_empty() && renamed.is_none() && seeds.is_empty() && self.write.is_none() && old.kept.tables.is_empty() {
+        if plan.is_empty() && renamed.is_empty() && seeds.is_empty() && self.write.is_none() && old.kept.tables.is_empty() {
             return Ok(());
         }
         let seeds: Vec<_> = compiled.seeds.iter().map(|seed| &seed.spec).filter(|spec| seeds.contains(&spec.name)).collect();

@@ -338,7 +338,7 @@ async fn plan_once(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOption
                 compiled: &compiled,
                 seeds: &apart,
                 environment: &options.environment,
-                renamed: None,
+                renamed: &[],
                 has_files: true,
             },
             &catalog,

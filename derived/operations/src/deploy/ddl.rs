@@ -125,7 +125,10 @@ impl Planner {
         let policy = self.check_access(&project, &compiled, &plan, changes)?;
         notices.extend(policy.widens.into_iter().map(|widening| widening.effect));
         let definitions = plan.put.iter().map(|put| put.artifact.name.clone()).collect();
-        let is_empty = plan.is_empty() && changes.tables.rename.is_none() && changes.tables.drop.is_empty() && changes.records.is_empty();
+        let is_empty = plan.is_empty()
+            && self.renamed(&changes.tables).next().is_none()
+            && changes.tables.drop.is_empty()
+            && changes.records.is_empty();
         let change =
             DdlChange { put: plan.put.iter().map(definition).collect::<Result<_>>()?, remove: plan.remove, ..changes.tables.clone() };
         let records = changes.records.iter().cloned().chain(policy.kept).collect();
@@ -143,7 +146,10 @@ impl Planner {
         tables.drop.iter().chain(&tables.remove).try_for_each(|name| self.caller.require_on(Right::Deploy, name))?;
         tables.drop.iter().try_for_each(|name| self.rights().check_drop(name))?;
         tables.change.iter().try_for_each(|spec| column_changes::check_policy(&self.catalog, spec))?;
-        let Some((table, name)) = self.renamed(tables) else { return Ok(()) };
+        self.renamed(tables).try_for_each(|(table, name)| self.check_rename(tables, table, name))
+    }
+
+    fn check_rename(&self, tables: &DdlChange, table: &Table, name: &str) -> Result<()> {
         self.rights().check_table(&TableSpec { name: name.to_owned(), ..table.spec.clone() }, "")?;
         if environment::of(&table.name).is_empty() {
             self.caller.require_on(Right::Deploy, &table.name)?;
@@ -159,15 +165,14 @@ impl Planner {
         }
     }
 
-    fn renamed<'a>(&'a self, tables: &'a DdlChange) -> Option<(&'a Arc<Table>, &'a str)> {
-        let (id, name) = tables.rename.as_ref()?;
-        Some((self.catalog.table_by_id(*id)?, name))
+    fn renamed<'a>(&'a self, tables: &'a DdlChange) -> impl Iterator<Item = (&'a Arc<Table>, &'a str)> {
+        tables.rename.iter().chain(&tables.swap).filter_map(|(id, name)| Some((self.catalog.table_by_id(*id)?, name.as_str())))
     }
 
     /// Lets the compiler see the raw tables as they will be.
     fn foresee_tables(&mut self, tables: &DdlChange) -> Result<()> {
         let renamed = self.renamed(tables).map(|(table, name)| TableSpec { name: name.to_owned(), ..table.spec.clone() });
-        for spec in tables.change.iter().cloned().chain(renamed) {
+        for spec in tables.change.iter().cloned().chain(Vec::from_iter(renamed)) {
             self.raw_tables.retain(|table| table.name != spec.name);
             self.raw_tables.push(Table::create(TableId(0), TableKind::Raw, spec)?);
         }
@@ -265,8 +270,9 @@ impl Planner {
     /// An apply asks before it widens access. A statement cannot ask, so it fails.
     fn check_access(&self, project: &Project, compiled: &Compiled, plan: &Plan, changes: &Changes) -> Result<PolicyPlan> {
         let mut policy = PolicyPlan::of(project, compiled, &self.catalog, "", &self.caller)?;
-        let renamed = self.renamed(&changes.tables).map(|(table, name)| (table.name.as_str(), name));
-        let renamed = renamed.filter(|(old, _)| environment::of(old).is_empty());
+        let mut names = HashMap::new();
+        let renamed = self.renamed(&changes.tables).map(|(table, name)| (names.insert(table.id, name).unwrap_or(&table.name), name));
+        let renamed = &Vec::from_iter(renamed.filter(|(old, _)| environment::of(old).is_empty()));
         policy.compare(
             &Deployment { plan, compiled, seeds: &[], environment: "", renamed, has_files: false },
             &self.catalog,

@@ -108,6 +108,22 @@ impl Backend {
         Ok(outcome)
     }
 
+    /// See [`ddl::can_defer`].
+    pub(crate) async fn can_defer(&self, sql: &str, settings: &Values) -> Result<bool> {
+        let options = StatementOptions { postgres: Some(self.options(settings)) };
+        Ok(self.client.guard(Action::Write, Box::pin(ddl::can_defer(self.frontend.app(), &self.statement(sql, &options)))).await?.0)
+    }
+
+    /// See [`ddl::execute_deferred`].
+    pub(crate) async fn run_deferred(&self, sql: &str, settings: &Values) -> Result<()> {
+        let options = StatementOptions { postgres: Some(self.options(settings)) };
+        let statement = self.statement(sql, &options);
+        self.client
+            .guard(Action::Write, Box::pin(ddl::execute_deferred(self.frontend.app(), &statement, Some(self.client.peer()))))
+            .await?;
+        Ok(())
+    }
+
     pub(crate) fn prepare_lookup(&self, sql: &str, settings: &Values) -> Result<Option<PreparedLookup>> {
         let caller = self.caller()?;
         let lookup = self.frontend.app().lookups.prepare(&caller, sql, |name| self.resolve(&caller, name, &settings.search_path));

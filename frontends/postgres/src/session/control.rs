@@ -29,9 +29,10 @@ impl Session<'_> {
                 Ok("RELEASE")
             }
             Control::RollbackTo(name) => {
-                let (at, Transaction { status, writes, savepoints, .. }) = (self.savepoint(name)?, &mut self.transaction);
+                let (at, Transaction { status, writes, savepoints, renames, .. }) = (self.savepoint(name)?, &mut self.transaction);
                 writes.roll_back_to(savepoints[at].writes)?;
                 savepoints.truncate(at + 1);
+                renames.clear();
                 (*status, self.settings) = (Status::Block, savepoints[at].settings.clone());
                 Ok("ROLLBACK")
             }

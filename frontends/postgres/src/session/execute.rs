@@ -47,6 +47,7 @@ impl Session<'_> {
     /// Starts the portal's query unless it has started, and returns its columns. That saves planning it only to describe it.
     pub(super) async fn open(&mut self, portal: &mut Portal) -> Result<Option<Columns>> {
         self.check_runnable(&portal.statement.command)?;
+        self.rename_before(&portal.statement.command).await?;
         if let Command::Execute { name, arguments } = &portal.statement.clone().command {
             Box::pin(self.substitute(portal, name, arguments)).await?;
         }

@@ -39,6 +39,7 @@ impl Session<'_> {
     pub(super) async fn prepare(&mut self, sql: &str, mut parameters: Vec<u32>, purpose: Purpose) -> Result<Statement> {
         let command = syntax::parse(sql)?;
         self.check_runnable(&command)?;
+        self.rename_before(&command).await?;
         if !matches!(command, Command::Prepare { .. }) {
             parameters.resize(parameters.len().max(syntax::parameter_count(sql)), 0);
         }

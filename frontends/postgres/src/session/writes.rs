@@ -107,6 +107,7 @@ impl Session<'_> {
             }
         }
         self.send_warnings()?;
+        self.apply_renames().await?;
         for (sql, settings) in std::mem::take(&mut self.transaction.refreshes) {
             let now = self.transaction_start();
             Box::pin(self.backend.run_ddl(&sql, &settings, now)).await?;
@@ -123,7 +124,7 @@ impl Session<'_> {
     }
 
     /// Commits the rows that a DDL statement needs.
-    async fn prepare_ddl(&mut self, sql: &str) -> Result<PendingRows> {
+    pub(super) async fn prepare_ddl(&mut self, sql: &str) -> Result<PendingRows> {
         if !self.transaction.writes.has_writes() {
             return Ok(PendingRows::Keep);
         }
@@ -149,6 +150,9 @@ impl Session<'_> {
     pub(super) async fn run_ddl(&mut self, sql: &str) -> Result<String> {
         if !is_analyze(sql) {
             self.check_writable("DDL")?;
+        }
+        if Box::pin(self.defer_rename(sql)).await? {
+            return Ok("ALTER TABLE".to_owned());
         }
         let pending = self.prepare_ddl(sql).await?;
         let now = self.transaction_start();

@@ -6,7 +6,7 @@
 //! - `session` is the state of one statement, and `worker` has its calls. `scope` resolves names, and `options` reads `WITH (…)`.
 //! - `tables`, `views`, `drops`, `renames` and `metadata` execute the statements. `captures` finds the views that a new column affects.
 //! - `copies` loads new tables, `existing_rows` makes rows fit new constraints, and `builds` waits for derived tables.
-//! - `pending_rows` tells a transaction whether it has to commit before a statement.
+//! - `pending_rows` tells a transaction whether it has to commit before a statement. `swaps` lets renames wait for it.
 
 mod builds;
 mod captures;
@@ -19,12 +19,14 @@ mod pending_rows;
 mod renames;
 mod scope;
 mod session;
+mod swaps;
 mod tables;
 mod views;
 mod worker;
 
 pub use pending_rows::{PendingRows, pending_rows};
 pub use session::DdlOutcome;
+pub use swaps::can_defer;
 pub(super) use worker::routes as worker_routes;
 
 use super::statements::Statement;
@@ -38,6 +40,7 @@ use futures::future::BoxFuture;
 use protocol::catalog::Author;
 use session::Session;
 use sql_dialect::ddl::{Ddl, ObjectKind, parse_in};
+use sql_dialect::lexer::statements;
 use sql_dml::metrics::StatementMeter;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -53,11 +56,25 @@ const MAX_OBJECT_BYTES: usize = 256;
 /// # Errors
 /// Those of the statement, with PostgreSQL's reason where it has one.
 pub async fn execute(app: &Arc<App>, statement: &Statement<'_>, peer: Option<IpAddr>) -> Result<DdlOutcome> {
-    let text = statement.sql.to_owned();
+    execute_as(app, statement, peer, false).await
+}
+
+/// Executes the renames that [`can_defer`] has accepted.
+///
+/// # Errors
+/// As [`execute`].
+pub async fn execute_deferred(app: &Arc<App>, statement: &Statement<'_>, peer: Option<IpAddr>) -> Result<DdlOutcome> {
+    execute_as(app, statement, peer, true).await
+}
+
+async fn execute_as(app: &Arc<App>, statement: &Statement<'_>, peer: Option<IpAddr>, is_swap: bool) -> Result<DdlOutcome> {
+    let texts: Vec<String> = if is_swap { statements(statement.sql).map(str::to_owned).collect() } else { vec![statement.sql.to_owned()] };
     let database = statement.options.postgres.as_ref().map(|session| session.database.clone()).unwrap_or_default();
-    let ddl = offload(text.len(), move || parse_in(&text, &database)).await?;
+    let mut all: Vec<Ddl> = offload(statement.sql.len(), move || texts.iter().map(|text| parse_in(text, &database)).collect()).await?;
+    let objects = Vec::from_iter(all.iter().map(Ddl::objects)).join(", ");
+    let ddl = all.pop().ok_or_else(|| Error::internal("a swap has no statement"))?;
     let meter = StatementMeter::start(ddl.verb());
-    let (tag, objects) = (ddl.tag(), truncate_middle(&ddl.objects(), MAX_OBJECT_BYTES));
+    let (tag, objects) = (ddl.tag(), truncate_middle(&objects, MAX_OBJECT_BYTES));
     let who = gate::principal().map_or_else(|| statement.user.to_owned(), |principal| principal.name.clone());
     let id_suffix = statement.protocol.id_suffix(statement.session, statement.tag);
     let mut registration = app.queries.register_with(&id_suffix, &who, app.cluster.clock().now());
@@ -66,7 +83,8 @@ pub async fn execute(app: &Arc<App>, statement: &Statement<'_>, peer: Option<IpA
     let mut session = Session { app, statement: *statement, author: author.clone(), summary: format!("{tag} {objects}"), outcome };
     let work = async {
         app.cluster.refresh_catalog().await;
-        let limited = tokio::time::timeout(statement.timeout.unwrap_or(DEFAULT_TIMEOUT), run(&mut session, ddl));
+        let run = if is_swap { session.apply(|scope| swaps::add(scope, statement)) } else { run(&mut session, ddl) };
+        let limited = tokio::time::timeout(statement.timeout.unwrap_or(DEFAULT_TIMEOUT), run);
         let timed_out = |_| Error::deadline("canceling statement due to statement timeout").with_reason(Reason::QueryCanceled);
         registration.run(limited).await?.map_err(timed_out)?
     };

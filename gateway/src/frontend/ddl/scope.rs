@@ -1,5 +1,8 @@
 //! Name resolution for DDL: finds objects through the search path, checks rights and origins, and collects the changes.
 
+use crate::app::App;
+use crate::frontend::statements::Statement;
+use crate::rest::authorized;
 use access_policy::Right;
 use common::schema::{Origin, Resolution, Table, TableKind, TableSpec, check_table_name};
 use common::{Error, Reason, Result};
@@ -8,8 +11,10 @@ use derived::rollup::VIEW_SUFFIX;
 use operations::deploy::ddl::Changes;
 use operations::deploy::readers;
 use protocol::catalog::Catalog;
+use protocol::catalog::ddl::DEFAULT_SCHEMA;
 use protocol::connectors::captured::Owner;
 use protocol::environment;
+use protocol::rpc::master::DdlChange;
 use query::authorization::Caller;
 use sql_dialect::ddl::{Name, ObjectKind};
 use std::sync::Arc;
@@ -60,6 +65,16 @@ pub(super) fn check_schema_name(name: &str) -> Result<()> {
 }
 
 impl Scope {
+    /// No changes yet.
+    pub fn of(app: &App, statement: &Statement<'_>, summary: String) -> Self {
+        let caller = authorized::caller(app);
+        let catalog = authorized::catalog(app, &caller);
+        let search_path =
+            statement.options.postgres.as_ref().map_or_else(|| vec![DEFAULT_SCHEMA.to_owned()], |session| session.search_path.clone());
+        let tables = DdlChange { base: catalog.definitions_version, summary, ..DdlChange::default() };
+        Self { caller, catalog, changes: Changes { tables, search_path, ..Changes::default() }, notices: Vec::new() }
+    }
+
     /// Turns the error into a notice if the statement has `IF EXISTS` or `IF NOT EXISTS`.
     pub fn skip(&mut self, is_allowed: bool, error: Error) -> Result<()> {
         if !is_allowed {

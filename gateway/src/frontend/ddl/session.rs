@@ -8,7 +8,6 @@ use crate::frontend::results::ResultStream;
 use crate::frontend::statements::Statement;
 use crate::frontend::wire;
 use crate::planning_lock;
-use crate::rest::authorized;
 use common::schema::Table;
 
 use common::value::{Value, ValueType, arrow_type, value_at};
@@ -19,10 +18,8 @@ use datafusion::arrow::datatypes::SchemaRef;
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
 use operations::deploy::column_changes::wait_for_tablets;
-use operations::deploy::ddl::{Changes, Committed};
+use operations::deploy::ddl::Committed;
 use protocol::catalog::Author;
-use protocol::catalog::ddl::DEFAULT_SCHEMA;
-use protocol::rpc::master::DdlChange;
 use std::sync::Arc;
 
 /// How often a statement is planned while other gateways and runners change definitions.
@@ -58,12 +55,7 @@ pub(super) type Resolve<'a> = dyn Fn(&mut Scope) -> Result<()> + Send + Sync + '
 impl Session<'_> {
     /// The present catalog and rights.
     pub fn scope(&self) -> Scope {
-        let caller = authorized::caller(self.app);
-        let catalog = authorized::catalog(self.app, &caller);
-        let search_path =
-            self.statement.options.postgres.as_ref().map_or_else(|| vec![DEFAULT_SCHEMA.to_owned()], |session| session.search_path.clone());
-        let tables = DdlChange { base: catalog.definitions_version, summary: self.summary.clone(), ..DdlChange::default() };
-        Scope { caller, catalog, changes: Changes { tables, search_path, ..Changes::default() }, notices: Vec::new() }
+        Scope::of(self.app, &self.statement, self.summary.clone())
     }
 
     /// Commits the changes of `resolve`. Returns the scope of the successful attempt, and the definitions that were submitted.

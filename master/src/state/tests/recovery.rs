@@ -27,8 +27,12 @@ fn a_derived_table_takes_over_the_runs_that_its_tablets_have_applied() {
     let (tablet, server) = (tablet_of(&c, table), c.server());
     open(&mut c, tablet, server);
     assert!(desired(&c.state, server, Incarnation(1))[0].aborted.is_empty(), "no staged rows are dropped yet");
+    let times = Some(protocol::catalog::TimeCursors { aged_at: Some(Micros(5)), ..Default::default() });
+    c.state.derived.get_mut(&table).unwrap().delta =
+        Some(protocol::catalog::DeltaState { times, windows: windows(&[(0, 10)]), ..Default::default() });
     c.change(resynced.clone());
     let derived = c.state.derived[&table].clone();
+    assert!(derived.delta.as_ref().is_some_and(|delta| delta.times == times && delta.windows.is_empty()), "it still follows expiry");
     assert_eq!((derived.version, derived.unverified, derived.runs[1]), (Seq(3), false, (published, Seq(2))));
     assert_eq!(desired(&c.state, server, Incarnation(1))[0].aborted, [unfinished, RunId(77)]);
     assert!(derived.inputs[0].dirty == derived.windows && derived.forced.covers(Micros(10), Micros(30)));

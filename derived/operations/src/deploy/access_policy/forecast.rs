@@ -18,13 +18,15 @@ pub(super) fn after_apply(
     plan: &Plan,
     seeds: &[&TableSpec],
     environment: &str,
-    renamed: Option<(&str, &str)>,
+    renamed: &[(&str, &str)],
 ) -> Result<Catalog> {
     let mut forecast = Forecast::of(before);
-    if let Some((old, new)) = renamed {
+    for &(old, new) in renamed {
         forecast.rename(old, new);
         // Its copies follow it.
-        for copy in before.tables.iter().filter(|copy| copy.name != old && copy.origins.iter().any(|origin| origin == old)) {
+        for copy in
+            forecast.catalog.tables.clone().iter().filter(|copy| copy.name != new && copy.origins.iter().any(|origin| origin == old))
+        {
             let mut copy = Table::clone(copy);
             copy.origins.push(new.to_owned());
             forecast.catalog.tables.insert(Arc::new(copy));

@@ -65,6 +65,9 @@ pub struct DdlChange {
     pub replace: Option<TableId>,
     /// A raw table and its new name. It may come from a loading environment.
     pub rename: Option<(TableId, String)>,
+    /// Raw tables without readers, and their new names, in order. A table can come twice. Needs log format 7.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub swap: Vec<(TableId, String)>,
     /// Raw tables to create.
     pub create: Vec<TableSpec>,
     /// The new specs of raw tables.

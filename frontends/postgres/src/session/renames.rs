@@ -1,0 +1,55 @@
+//! Renames of tables wait for the commit, or for the next statement of another kind, so that no reader sees half of a swap.
+
+use super::state::Session;
+use crate::error::Result;
+use crate::syntax::{Command, Control};
+use crate::transaction::Status;
+use sql_dml::syntax::tokens;
+
+/// Further renames, and longer statements, take effect at once.
+const MAX_RENAMES: usize = 64;
+const MAX_STATEMENT_BYTES: usize = 4096;
+/// It also ends a comment.
+const SEPARATOR: &str = "\n;";
+
+impl Session<'_> {
+    /// Returns whether a DDL statement waits. If not, the earlier renames have taken effect.
+    pub(super) async fn defer_rename(&mut self, sql: &str) -> Result<bool> {
+        let renames = &mut self.transaction.renames;
+        let may_wait = renames.len() < MAX_RENAMES
+            && sql.len() <= MAX_STATEMENT_BYTES
+            && tokens(sql).zip(["alter", "table"]).all(|(token, word)| token.is(word))
+            && tokens(sql).any(|token| token.is("rename") || token.is("schema"));
+        if may_wait && self.backend.can_defer(&[&renames.join(SEPARATOR), sql].join(SEPARATOR), &self.settings.current).await? {
+            renames.push(sql.to_owned());
+            return Ok(true);
+        }
+        self.rename_early().await.map(|()| false)
+    }
+
+    /// Applies the renames if a statement may need their names.
+    pub(super) async fn rename_before(&mut self, command: &Command) -> Result<()> {
+        let can_wait = matches!(command, Command::Empty | Command::Ddl(_) | Command::Control(Control::End { .. } | Control::RollbackTo(_)));
+        if can_wait || self.transaction.renames.is_empty() || self.transaction.status == Status::Failed {
+            return Ok(());
+        }
+        Box::pin(self.rename_early()).await
+    }
+
+    async fn rename_early(&mut self) -> Result<()> {
+        for sql in self.transaction.renames.clone() {
+            self.prepare_ddl(&sql).await?;
+        }
+        self.apply_renames().await
+    }
+
+    /// The rows of the renamed tables must be committed.
+    pub(super) async fn apply_renames(&mut self) -> Result<()> {
+        let renames = std::mem::take(&mut self.transaction.renames);
+        if !renames.is_empty() {
+            Box::pin(self.backend.run_deferred(&renames.join(SEPARATOR), &self.settings.current)).await?;
+            self.transaction.writes.progress.definitions += renames.len();
+        }
+        Ok(())
+    }
+}
