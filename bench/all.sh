@@ -6,7 +6,7 @@ set -euo pipefail
 speed_parts=(events live tpcds tpch-float tpch-decimal asof rows latency growth copy weeks remote-weeks runs cluster-runs)
 all_parts=(
   "${speed_parts[@]}" small-reads cassandra scaling-1 scaling-10 access bigtable pgbench transactions flight connectors metrics metrics-{history,month}
-  incremental-{ordinary,tpch,rewrite,small,stream} whole-job cuts wal wal-{object,spike,random} partitions backups console
+  incremental-{ordinary,tpch,rewrite,small,stream} whole-job nexmark cuts wal wal-{object,spike,random} partitions backups console
   ingest-{grpc,rest}-{folder,s3} overload-{folder,s3} failover-{small,large} many-tablets
   engine-{compare,cold-reads,amplification,latency,history,increments,reopen,slices}
   derived-{definitions,build,live,large,updater,repair,changes,endless,failing}
@@ -188,6 +188,7 @@ run_part() {
     incremental-*) clients; script incremental --parts "$variant" ;;
     cuts) peers; script cuts ;;
     whole-job) peers; script whole_job ;;
+    nexmark) peers; script nexmark ;;
     wal) faults wal --seconds 15 ;;
     wal-object) faults wal --case kill --log object --seconds 15 ;;
     wal-spike) faults wal --case spike --log object --servers 1 --seconds 30 ;;
