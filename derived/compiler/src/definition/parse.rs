@@ -117,7 +117,9 @@ fn check_target_lag(d: &Definition) -> Result<(), String> {
     let parse = |text: &Option<String>| text.as_deref().map(common::time::parse_duration).transpose().map_err(|e| e.to_string());
     match (parse(&d.target_lag)?, parse(&d.freshness)?) {
         (Some(lag), _) if lag.as_secs() > MAX_HOURS * 3600 => Err(format!("the maximum is {MAX_HOURS}h: use `schedule` for rarer runs")),
-        (Some(_), _) if d.schedule.is_some() => Err("a table with a `schedule` runs at its times: remove one of the two".into()),
+        (Some(_), _) if d.schedule.as_deref().is_some_and(|text| text.trim() != "on_data") => {
+            Err("a table with a `schedule` runs at its times: remove one of the two".into())
+        }
         (Some(lag), Some(freshness)) if freshness < lag => Err("it exceeds `freshness`, so the table would be stale: raise that".into()),
         _ => Ok(()),
     }

@@ -17,7 +17,9 @@ use std::sync::Arc;
 /// Those of a rename, such as a name that is taken.
 pub async fn can_defer(app: &App, statement: &Statement<'_>) -> Result<bool> {
     app.cluster.refresh_catalog().await;
-    Ok(app.cluster.has_two_phase_commits() && resolve(&mut Scope::of(app, statement, String::new()), statement)?)
+    let can_wait = resolve(&mut Scope::of(app, statement, String::new()), statement)?;
+    // Masters without two-phase commits do not know swaps either.
+    Ok(can_wait && app.cluster.enable_commits().await.is_ok())
 }
 
 /// Adds the renames that [`can_defer`] has accepted.

@@ -54,8 +54,11 @@ impl Cluster {
         self.catalog().table(COMMITS_TABLE).is_some()
     }
 
-    /// Has the masters create `system.commits`. `Unimplemented` unless all servers are known to take part in transactions.
-    pub(super) async fn enable_commits(&self) -> Result<()> {
+    /// Has the masters create `system.commits`.
+    ///
+    /// # Errors
+    /// `Unimplemented` unless all servers are known to take part in transactions.
+    pub async fn enable_commits(&self) -> Result<()> {
         if self.catalog().record(COMMITS_ENABLED).is_none() {
             self.submit(Command::EnableCommits).await.map_err(|e| Error::new(ErrorKind::Unimplemented, e.message))?;
         }
