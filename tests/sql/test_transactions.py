@@ -120,7 +120,8 @@ def test_a_swap_by_renames_waits_for_the_commit(sql, other):
         sql.execute(end)
         assert notes(other) == expected
     with pytest.raises(errors.UndefinedTable):
-        sql.execute("alter table t rename to x; alter table missing rename to t")
+        sql.execute("begin; alter table t rename to x; alter table missing rename to t")
+    sql.execute("rollback")
     sql.execute("begin; " + "; ".join(swap[1:]))
     assert (notes(other), notes(sql)) == ("1new", "1a 2b")
     sql.execute("drop table loaded; commit")

@@ -1,4 +1,4 @@
-//! Renames of tables wait for the commit, or for the next statement of another kind, so that no reader sees half of a swap.
+//! In a block, renames wait for the commit, or for the next statement of another kind, so that no reader sees half of a swap.
 
 use super::state::Session;
 use crate::error::Result;
@@ -16,7 +16,8 @@ impl Session<'_> {
     /// Returns whether a DDL statement waits. If not, the earlier renames have taken effect.
     pub(super) async fn defer_rename(&mut self, sql: &str) -> Result<bool> {
         let renames = &mut self.transaction.renames;
-        let may_wait = renames.len() < MAX_RENAMES
+        let may_wait = self.transaction.status == Status::Block
+            && renames.len() < MAX_RENAMES
             && sql.len() <= MAX_STATEMENT_BYTES
             && tokens(sql).zip(["alter", "table"]).all(|(token, word)| token.is(word))
             && tokens(sql).any(|token| token.is("rename") || token.is("schema"));

@@ -146,7 +146,7 @@ impl Session<'_> {
         Ok(pending)
     }
 
-    /// DDL other than `TRUNCATE` applies at once, also in a block. Returns the command tag.
+    /// DDL other than `TRUNCATE` and renames applies at once, also in a block. Returns the command tag.
     pub(super) async fn run_ddl(&mut self, sql: &str) -> Result<String> {
         if !is_analyze(sql) {
             self.check_writable("DDL")?;
