@@ -272,6 +272,15 @@ def test_a_replicated_wal_gets_the_zone_of_its_node():
     assert env(found["master"])["STELE_ZONE"] == "a" and "STELE_ZONE" not in env(found["gateway"])
 
 
+def test_pods_avoid_each_other_on_nodes_without_a_zone():
+    found = pods(render(CLUSTER | {"master": {"affinity": {"nodeAffinity": {}}}, "gateway": {"affinity": {"podAntiAffinity": {}}}}))
+    for pod in (found["master"], found["tabletserver"]):
+        [preferred] = pod["spec"]["affinity"]["podAntiAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"]
+        term = preferred["podAffinityTerm"]
+        assert term["topologyKey"] == "kubernetes.io/hostname" and term["labelSelector"]["matchLabels"].items() <= pod["metadata"]["labels"].items()
+    assert "nodeAffinity" in found["master"]["spec"]["affinity"] and found["gateway"]["spec"]["affinity"] == {"podAntiAffinity": {}}
+
+
 def test_self_metrics_reach_the_roles_that_have_the_setting():
     def enabled(values):
         return {name for name, pod in pods(render(values)).items() if env(pod).get("STELE_SELF_METRICS") == "true"}

@@ -48,10 +48,22 @@ spec:
   imagePullSecrets:
     {{- toYaml . | nindent 4 }}
   {{- end }}
-  {{- with pick $values "nodeSelector" "tolerations" "affinity" "priorityClassName" "topologySpreadConstraints" }}
+  {{- with pick $values "nodeSelector" "tolerations" "priorityClassName" "topologySpreadConstraints" }}
   {{- toYaml . | nindent 2 }}
   {{- end }}
-  {{- if and (hasKey $values "replicas") (not (hasKey $values "topologySpreadConstraints")) }}
+  {{- $spreads := and (hasKey $values "replicas") (not (hasKey $values "topologySpreadConstraints")) }}
+  {{- $affinity := deepCopy ($values.affinity | default dict) }}
+  {{- if and $spreads (not (hasKey $affinity "podAntiAffinity")) }}
+  {{- /* The scheduler ignores both spread constraints on a node without a zone label. */}}
+  {{- $selector := dict "matchLabels" (include "stele.componentLabels" (list $root .component) | fromYaml) }}
+  {{- $term := dict "weight" 100 "podAffinityTerm" (dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $selector) }}
+  {{- $_ := set $affinity "podAntiAffinity" (dict "preferredDuringSchedulingIgnoredDuringExecution" (list $term)) }}
+  {{- end }}
+  {{- with $affinity }}
+  affinity:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+  {{- if $spreads }}
   topologySpreadConstraints:
     {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
     - topologyKey: {{ . }}
