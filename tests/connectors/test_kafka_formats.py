@@ -165,7 +165,7 @@ def test_a_registry_that_is_restored_between_two_requests_loses_no_message(stele
     message = avro(registry, topic, record(v="long"), {"v": 1})
     source = capture(stele, topic, BY_OFFSET, connection(kafka, registry))
     source.catch_up()
-    route, misses = registry._route, [refusal(40403)] * 2
+    route, misses = registry._route, [refusal(40403)] * 4
     monkeypatch.setattr(registry, "_route", lambda path, body: misses.pop() if misses and path[-2:] == ["ids", "2"] else route(path, body))
     topic.send((None, message))
     assert (values(source), source.dead_letters(), misses) == ([1], [], [])

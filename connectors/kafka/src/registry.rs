@@ -48,6 +48,44 @@ pub(crate) struct Registered {
     references: Option<Vec<Reference>>,
     /// Only the entry of a subject has one.
     pub version: Option<i64>,
+    /// It begins with `:.context:` outside the default context.
+    subject: Option<String>,
+    #[serde(rename = "ruleSet")]
+    rules: Option<RuleSet>,
+}
+
+impl Registered {
+    /// The type of a data rule that a reader must run to get the values, such as `ENCRYPT`.
+    pub fn read_transform(&self) -> Option<&str> {
+        let RuleSet { domain_rules, encoding_rules } = self.rules.as_ref()?;
+        let applies = |rule: &&Rule| {
+            rule.disabled != Some(true) && rule.kind.as_deref() != Some("CONDITION") && rule.mode.as_deref() != Some("WRITE")
+        };
+        domain_rules.iter().chain(encoding_rules).flatten().find(applies).map(|rule| rule.r#type.as_deref().unwrap_or("TRANSFORM"))
+    }
+
+    /// A subject that this schema refers to. It is in the same context, unless it names one.
+    fn qualified(&self, subject: &str) -> String {
+        match self.subject.as_deref().and_then(|own| own.strip_prefix(":.")?.split_once(':')) {
+            Some((context, _)) if !subject.starts_with(":.") => format!(":.{context}:{subject}"),
+            _ => subject.to_owned(),
+        }
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct RuleSet {
+    domain_rules: Option<Vec<Rule>>,
+    encoding_rules: Option<Vec<Rule>>,
+}
+
+#[derive(Deserialize)]
+struct Rule {
+    kind: Option<String>,
+    mode: Option<String>,
+    r#type: Option<String>,
+    disabled: Option<bool>,
 }
 
 #[derive(Deserialize)]
@@ -96,9 +134,17 @@ impl Registry {
         self.send(&["schemas", "ids", "1"], None, None).map(drop)
     }
 
-    pub fn schema(&self, id: SchemaId) -> Result<Option<Registered>> {
-        let kind = if matches!(id, SchemaId::Guid(_)) { "guids" } else { "ids" };
-        self.call(&["schemas", kind, &id.to_string()], None, None)
+    /// A number is unique only within a context, which the registry finds by the `subject`. Other naming strategies lack that subject.
+    pub fn schema(&self, id: SchemaId, subject: &str) -> Result<Option<Registered>> {
+        let path = ["schemas", if matches!(id, SchemaId::Guid(_)) { "guids" } else { "ids" }, &id.to_string()];
+        if matches!(id, SchemaId::Number(_)) {
+            // A topic's name has no character that needs escaping.
+            let (status, reply) = self.send(&path, Some(&format!("subject={subject}")), None)?;
+            if !matches!(status, StatusCode::NOT_FOUND | StatusCode::FORBIDDEN) {
+                return self.parse(&path, false, (status, reply));
+            }
+        }
+        self.call(&path, None, None)
     }
 
     pub fn has_subject(&self, subject: &str) -> Result<bool> {
@@ -125,7 +171,7 @@ impl Registry {
             if seen.len() > MAX_REFERENCES {
                 return Err(self.failure(format!("a schema has more than {MAX_REFERENCES} references")));
             }
-            let path = ["subjects", subject, "versions", &version.to_string()];
+            let path = ["subjects", &schema.qualified(subject), "versions", &version.to_string()];
             let inner: Option<Registered> = self.call(&path, Some("deleted=true"), None)?;
             let inner =
                 inner.ok_or_else(|| self.failure(format!("it lacks version {version} of {:?}, which a schema needs", shown(subject))))?;
@@ -148,7 +194,10 @@ impl Registry {
 
     /// `None` if the registry says that it has no such entry. A request with a body is a POST.
     fn call<T: DeserializeOwned>(&self, path: &[&str], query: Option<&str>, body: Option<&str>) -> Result<Option<T>> {
-        let (status, reply) = self.send(path, query, body)?;
+        self.parse(path, body.is_some(), self.send(path, query, body)?)
+    }
+
+    fn parse<T: DeserializeOwned>(&self, path: &[&str], is_post: bool, (status, reply): (StatusCode, Vec<u8>)) -> Result<Option<T>> {
         if status.is_success() {
             return serde_json::from_slice(&reply).map(Some).map_err(|_| self.failure("the reply is not a registry's: check the url"));
         }
@@ -156,7 +205,7 @@ impl Registry {
         match status {
             StatusCode::NOT_FOUND if NOT_FOUND.contains(&error_code) => Ok(None),
             StatusCode::FORBIDDEN => Err(self.failure(format!("{status}: check the user's access to the topic's subjects"))),
-            StatusCode::CONFLICT | StatusCode::UNPROCESSABLE_ENTITY if body.is_some() => Err(Failure::incompatible(format!(
+            StatusCode::CONFLICT | StatusCode::UNPROCESSABLE_ENTITY if is_post => Err(Failure::incompatible(format!(
                 "the schema registry refuses the schema of {} ({:?}): relax that subject's compatibility and resume, or change `to`",
                 path.get(1).unwrap_or(&""),
                 shown(&message)

@@ -8,6 +8,7 @@ use super::{avro_schema, connect, protobuf};
 use crate::registry::{Registered, Registry, SchemaId};
 use common::value::ValueType;
 use common::value::text::is_json;
+use common::value::text::shown;
 use connector_api::Failure;
 use prost_reflect::MessageDescriptor;
 use std::borrow::Cow;
@@ -152,6 +153,13 @@ impl<'a> Document<'a> {
     }
 }
 
+/// A part of a message. Each has its own subject.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Part {
+    Key,
+    Value,
+}
+
 /// Decodes the keys and values of one topic.
 #[derive(Default)]
 pub(crate) struct Decoder {
@@ -162,7 +170,7 @@ pub(crate) struct Decoder {
     aliases: Aliases,
     /// Whether an unknown id is always the message's fault.
     trusts_registry: bool,
-    schemas: HashMap<SchemaId, Compiled>,
+    schemas: HashMap<(Part, SchemaId), Compiled>,
     connect_schemas: HashMap<String, Arc<connect::Schema>>,
     last_unknown: Option<(SchemaId, Instant)>,
 }
@@ -176,14 +184,18 @@ impl Decoder {
         self.registry.is_some()
     }
 
+    fn subject(&self, part: Part) -> String {
+        format!("{}-{}", self.topic, if part == Part::Key { "key" } else { "value" })
+    }
+
     /// The schema id is in `header` if there is one, or else in front of `bytes`. Bytes without an id are taken for JSON.
-    pub fn decode<'a>(&mut self, bytes: &'a [u8], header: Option<&[u8]>) -> Decoded<Document<'a>> {
+    pub fn decode<'a>(&mut self, part: Part, bytes: &'a [u8], header: Option<&[u8]>) -> Decoded<Document<'a>> {
         let Some((registry, (id, rest))) = self.registry.clone().zip(split_id(header.unwrap_or(bytes), header.is_some())) else {
             return Ok(Document::plain(json_of(bytes)));
         };
         let body = |rest: &[u8]| if header.is_some() { bytes } else { &bytes[bytes.len() - rest.len()..] };
         let reason = |why: &str| Undecoded::Message(format!("schema {id}: {why}"));
-        match self.schema(&registry, id)? {
+        match self.schema(&registry, part, id)? {
             Compiled::Json => Ok(Document::plain(body(rest))),
             Compiled::Avro(schema) => Ok(Document::typed(avro::decode(&schema, body(rest)).map_err(reason)?, Typing::Avro(schema))),
             Compiled::Protobuf(schema) => {
@@ -212,16 +224,21 @@ impl Decoder {
         Ok(Document::typed(schema.decode(payload.get())?, Typing::Connect(schema)))
     }
 
-    fn schema(&mut self, registry: &Registry, id: SchemaId) -> Decoded<Compiled> {
-        if let Some(schema) = self.schemas.get(&id) {
+    fn schema(&mut self, registry: &Registry, part: Part, id: SchemaId) -> Decoded<Compiled> {
+        if let Some(schema) = self.schemas.get(&(part, id)) {
             return Ok(schema.clone());
         }
-        let found = self.fetch(registry, id)?;
+        let found = self.fetch(registry, part, id)?;
+        if let Some(rule) = found.read_transform().map(shown) {
+            return Err(Undecoded::Schema(format!(
+                "schema {id} has the data rule {rule:?}, which Stele cannot run: read a topic without it"
+            )));
+        }
         let references = registry.references(&found)?;
         let compiled = match found.kind.as_deref().unwrap_or("AVRO") {
             "AVRO" => {
-                for part in ["key", "value"] {
-                    self.aliases.load(registry, &format!("{}-{part}", self.topic))?;
+                for part in [Part::Key, Part::Value] {
+                    self.aliases.load(registry, &self.subject(part))?;
                 }
                 references.iter().map(|(_, text)| text).chain([&found.schema]).for_each(|text| self.aliases.add(text));
                 let schema = avro_schema::Schema::compile(&found.schema, &references, &self.names, &self.aliases);
@@ -235,29 +252,29 @@ impl Decoder {
         if self.schemas.len() >= MAX_SCHEMAS {
             self.schemas.clear();
         }
-        self.schemas.insert(id, compiled.clone());
+        self.schemas.insert((part, id), compiled.clone());
         Ok(compiled)
     }
 
     /// An unknown id is the message's fault only if the registry knows the topic. An empty or wrong registry knows no id at all.
-    fn fetch(&mut self, registry: &Registry, id: SchemaId) -> Decoded<Registered> {
+    fn fetch(&mut self, registry: &Registry, part: Part, id: SchemaId) -> Decoded<Registered> {
         let unknown = || Undecoded::Message(format!("the schema registry has no schema {id}"));
         let recent = self.last_unknown.filter(|(_, at)| at.elapsed() < UNKNOWN_INTERVAL);
         if recent.is_some_and(|(last, _)| last == id) {
             return Err(unknown());
         }
-        let mut found = registry.schema(id)?;
+        let mut found = registry.schema(id, &self.subject(part))?;
         if found.is_none() && recent.is_none() {
             std::thread::sleep(REPLICA_DELAY);
-            found = registry.schema(id)?;
+            found = registry.schema(id, &self.subject(part))?;
         }
         if let Some(found) = found {
             return Ok(found);
         }
         let knows_topic = match self.schemas.keys().next() {
             _ if self.trusts_registry => true,
-            Some(known) => registry.schema(*known)?.is_some(),
-            None => registry.has_subject(&format!("{}-value", self.topic))?,
+            Some((part, known)) => registry.schema(*known, &self.subject(*part))?.is_some(),
+            None => registry.has_subject(&self.subject(Part::Value))?,
         };
         if !knows_topic {
             let advice = "restore its schemas or correct its url, or skip such messages with the option unknown_schema=dead_letter";
@@ -265,7 +282,7 @@ impl Decoder {
         }
         // The registry may have been restored since it was asked for the id.
         if !self.trusts_registry
-            && let Some(found) = registry.schema(id)?
+            && let Some(found) = registry.schema(id, &self.subject(part))?
         {
             return Ok(found);
         }

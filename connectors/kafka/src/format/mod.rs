@@ -13,9 +13,10 @@ mod decoder;
 mod logical;
 mod promotion;
 mod protobuf;
+mod protobuf_imports;
 mod shape;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use decoder::{DeclaredTypes, Decoded, Decoder, Document, Undecoded, needs_registry};
+pub(crate) use decoder::{DeclaredTypes, Decoded, Decoder, Document, Part, Undecoded, needs_registry};
 pub(crate) use logical::ANY_DECIMAL;

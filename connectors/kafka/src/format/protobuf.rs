@@ -2,6 +2,7 @@
 
 use super::avro::Input;
 use super::logical::{self, Logical, Written, close, write_name};
+use super::protobuf_imports::BUILT_IN;
 use super::shape::{self, Columns, Shape};
 use base64::Engine;
 use common::value::ValueType;
@@ -16,30 +17,6 @@ const ROOT_FILE: &str = "_message.proto";
 const MAX_BRACES: usize = 64;
 const MISMATCH: &str = "it does not match its schema";
 const NANOS: i128 = 1_000_000_000;
-/// Imports that a registry resolves itself, so that schemas have no reference to them: the path, the package and the definitions.
-const BUILT_IN: [(&str, &str, &str); 7] = [
-    ("confluent/type/decimal.proto", "confluent.type", "message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }"),
-    (
-        "confluent/meta.proto",
-        "confluent",
-        "import \"google/protobuf/descriptor.proto\";
-        message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; }
-        extend google.protobuf.FileOptions { Meta file_meta = 1088; }
-        extend google.protobuf.MessageOptions { Meta message_meta = 1088; }
-        extend google.protobuf.FieldOptions { Meta field_meta = 1088; }
-        extend google.protobuf.EnumOptions { Meta enum_meta = 1088; }
-        extend google.protobuf.EnumValueOptions { Meta enum_value_meta = 1088; }",
-    ),
-    ("google/type/date.proto", "google.type", "message Date { int32 year = 1; int32 month = 2; int32 day = 3; }"),
-    (
-        "google/type/timeofday.proto",
-        "google.type",
-        "message TimeOfDay { int32 hours = 1; int32 minutes = 2; int32 seconds = 3; int32 nanos = 4; }",
-    ),
-    ("google/type/money.proto", "google.type", "message Money { string currency_code = 1; int64 units = 2; int32 nanos = 3; }"),
-    ("google/type/latlng.proto", "google.type", "message LatLng { double latitude = 1; double longitude = 2; }"),
-    ("google/type/decimal.proto", "google.type", "message Decimal { string value = 1; }"),
-];
 
 /// The texts of a schema and of its references, by file name. Nothing is read from disk.
 struct Files(HashMap<String, String>);

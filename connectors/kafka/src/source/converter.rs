@@ -4,7 +4,7 @@ use super::debezium::{self, ChangeEvent, NEW_KEY_HEADER, OLD_KEY_HEADER, Order, 
 use super::headers::Headers;
 use super::options::{ENCODING, Envelope};
 use super::rows::{Format, KEY, Parts};
-use crate::format::{DeclaredTypes, Decoded, Decoder, Document, Undecoded};
+use crate::format::{DeclaredTypes, Decoded, Decoder, Document, Part, Undecoded};
 use crate::registry::Registry;
 use common::value::ValueType;
 use common::value::text::{is_json, write_string};
@@ -65,7 +65,7 @@ impl Converter {
         if self.format.key_type == ValueType::Bytes && self.decoder.has_registry() {
             return Ok(Some(Document::plain(bytes)));
         }
-        let document = self.decode(bytes, headers.get(KEY_SCHEMA_HEADER))?;
+        let document = self.decode(Part::Key, bytes, headers.get(KEY_SCHEMA_HEADER))?;
         let document = self.key_types.apply(document)?;
         self.with_encodings(document).map(Some)
     }
@@ -73,7 +73,7 @@ impl Converter {
     /// `None` for a tombstone.
     pub fn value<'a>(&mut self, message: &'a impl Message, headers: &Headers<'_>) -> Decoded<Option<Document<'a>>> {
         let Some(bytes) = message.payload() else { return Ok(None) };
-        let document = self.decode(bytes, headers.get(VALUE_SCHEMA_HEADER))?;
+        let document = self.decode(Part::Value, bytes, headers.get(VALUE_SCHEMA_HEADER))?;
         let document = self.value_types.apply(document)?;
         match self.format.options.envelope {
             Envelope::Connect | Envelope::Debezium if *document.json == *b"null" => Ok(None),
@@ -82,8 +82,8 @@ impl Converter {
         }
     }
 
-    fn decode<'a>(&mut self, bytes: &'a [u8], header: Option<&[u8]>) -> Decoded<Document<'a>> {
-        let document = self.decoder.decode(bytes, header)?;
+    fn decode<'a>(&mut self, part: Part, bytes: &'a [u8], header: Option<&[u8]>) -> Decoded<Document<'a>> {
+        let document = self.decoder.decode(part, bytes, header)?;
         if self.format.options.envelope == Envelope::None { Ok(document) } else { self.decoder.unwrap_connect(document) }
     }
 

@@ -58,3 +58,11 @@ fn proposed_columns_hold_every_value() {
     let types = Vec::from_iter(found.into_iter().map(|(_, ty)| ty));
     assert_eq!(types, [ValueType::Decimal { precision: 20, scale: 0 }, ValueType::Json, ValueType::Timestamp]);
 }
+
+#[test]
+fn built_in_imports_need_no_reference() {
+    let imports = crate::format::protobuf_imports::BUILT_IN.map(|(path, ..)| format!("import '{path}';")).concat();
+    let text = format!("syntax = 'proto3'; {imports} message M {{ google.type.DayOfWeek a = 1; google.type.DateTime b = 2; }}");
+    let descriptor = message_type(&compile(&text, &[]).unwrap(), &mut Input(&[0])).unwrap();
+    assert_eq!(decode(&descriptor, b"\x08\x01").unwrap(), r#"{"a":"MONDAY"}"#);
+}
