@@ -136,6 +136,11 @@ pub trait Source: Send + Sync {
     /// transient failure, a table keeps its last layout.
     async fn describe_each(&self) -> Result<Vec<Result<Layout>>>;
 
+    /// What selects a table's rows besides its name, unless positions or layouts show it. The table is copied again if that changes.
+    fn identity(&self, _table: usize) -> Option<String> {
+        None
+    }
+
     /// Whether a column's values may have been rewritten between two of its [revisions](crate::SourceColumn::revision).
     ///
     /// `known` may have been stored by an earlier release.

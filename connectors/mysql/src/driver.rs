@@ -69,6 +69,11 @@ impl Source for MysqlSource {
         Ok(self.0.tables().await?.into_iter().map(|table| table.and_then(layout)).collect())
     }
 
+    /// The database may come from the URL, and a position is valid for the whole server.
+    fn identity(&self, table: usize) -> Option<String> {
+        self.0.name(table).ok().map(|name| name.to_string())
+    }
+
     fn is_rewritten(&self, known: &str, present: &str) -> bool {
         known != present && !ColumnType::printed(known).zip(ColumnType::printed(present)).is_some_and(|(old, new)| old.widens_to(&new))
     }

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 import pytest
 from harness.rest import wait_for
 from kit.mysql_server import execute
-from kit.sources import seconds_of
+from kit.sources import deploy, seconds_of
 
 long = pytest.mark.long
 
@@ -186,3 +186,10 @@ def test_an_unknown_or_damaged_event_stops_the_source(db, source, verify, damage
             log[end - 5] ^= 1
         file.write_bytes(log)
     recover(source, verify, damage)
+
+
+def test_a_url_with_another_database_copies_the_table_again(stele, server, db, source):
+    other = server.create_database()
+    other.sql("create table t (id int primary key, n int, v longtext); insert into t values (1, 7, 'x'), (3, 8, 'y')")
+    deploy(stele, db.name, other.url, [{"from": "t", "key": [{"id": "int64"}]}])
+    wait_for("the other rows", lambda: source.rows("t") == other.sql("select * from t order by id"))

@@ -136,9 +136,11 @@ fn adopt(session: &mut Session<'_>, index: usize, evolution: Evolution) {
     // The stream omits the changes before a snapshot's start, which may have filled a column that the snapshot did not read.
     let has_missed_column = (is_copying || state.copy.is_some()) && !has_same_shape(&state.columns, &evolution.columns);
     let has_skipped_values = std::mem::take(&mut state.skipped).iter().any(|name| evolution.columns.contains_key(name));
+    let identity = session.source.identity(index);
+    let is_other_table = std::mem::replace(&mut state.identity, identity).is_some_and(|known| Some(&known) != state.identity.as_ref());
     let is_redefined = (&state.remote, state.request, state.retypings) != (remote, request, table.retypings());
     (state.remote, state.request, state.retypings, state.columns) = (remote.clone(), request, table.retypings(), evolution.columns);
-    if evolution.needs_copy || has_skipped_values || has_missed_column || is_redefined {
+    if evolution.needs_copy || has_skipped_values || has_missed_column || is_redefined || is_other_table {
         captured.discard();
     }
     session.mappers[index] = Arc::new(Mapper::new(table, evolution.rules, session.layouts[index].clone(), session.hash_key.clone()));

@@ -18,6 +18,8 @@ use std::collections::BTreeSet;
 pub(super) struct TableState {
     /// The source table that was copied.
     pub remote: String,
+    /// Its [`identity`](connector_api::Source::identity). Releases up to 0.3.0 stored none.
+    pub identity: Option<String>,
     /// The last resnapshot request that was accepted.
     pub request: u64,
     pub columns: KnownColumns,
