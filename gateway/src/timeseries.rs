@@ -1,15 +1,17 @@
 //! Conventions of the Prometheus and InfluxDB routes: their path prefix, and the statuses and bodies of their errors.
 
 use crate::admission::truncate_middle;
-use axum::Json;
-use axum::http::header::RETRY_AFTER;
-use axum::http::{HeaderValue, StatusCode};
+use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use common::{Error, ErrorKind};
 use serde_json::json;
+use tonic_types::{ErrorDetails, StatusExt};
 
 /// Each route also exists below this prefix, for clients that take only a base URL.
 pub const TABLE_PREFIX: &str = "/timeseries/{table}";
+const OTLP_ROUTE: &str = "/api/v1/otlp/v1/metrics";
 const MAX_MESSAGE_BYTES: usize = 8 << 10;
 
 /// The protocol of a route.
@@ -35,7 +37,7 @@ pub(crate) fn unprefixed(template: &str) -> &str {
 impl Api {
     pub(crate) fn of(template: &str) -> Option<Self> {
         match template.strip_prefix(TABLE_PREFIX).unwrap_or(template) {
-            "/api/v1/write" | "/api/v1/otlp/v1/metrics" => Some(Self::RemoteWrite),
+            "/api/v1/write" | OTLP_ROUTE => Some(Self::RemoteWrite),
             "/api/v1/read" => Some(Self::RemoteRead),
             "/write" | "/api/v2/write" | "/api/v3/write_lp" => Some(Self::InfluxWrite),
             "/ping" | "/health" | "/query" => Some(Self::InfluxSetup),
@@ -76,12 +78,54 @@ impl Api {
             _ => ("bad_data", "invalid"),
         };
         let body = match self {
-            Self::RemoteWrite | Self::RemoteRead => return (status, message + "\n").into_response(),
+            Self::RemoteWrite | Self::RemoteRead => {
+                return (status, Extension(PlainError(message.clone())), message + "\n").into_response();
+            }
             Self::Query => json!({"status": "error", "errorType": prometheus_type, "error": message}),
             // Clients of InfluxDB 2 read `code` and `message`. Those of versions 1 and 3 read `error`.
             Self::InfluxWrite | Self::InfluxSetup => json!({"code": influx_code, "message": message, "error": message}),
         };
         (status, Json(body)).into_response()
+    }
+}
+
+/// The message of an error response in plain text.
+#[derive(Clone)]
+struct PlainError(String);
+
+/// The encoding of an OTLP request. Its errors are a `google.rpc.Status` in the same encoding, whichever layer refuses it.
+#[derive(Clone, Copy)]
+pub(crate) enum OtlpEncoding {
+    Protobuf,
+    Json,
+}
+
+impl OtlpEncoding {
+    /// `None` for another route, and for another content type.
+    pub(crate) fn of(template: Option<&str>, headers: &HeaderMap) -> Option<Self> {
+        template.filter(|template| template.ends_with(OTLP_ROUTE))?;
+        let given = headers.get(CONTENT_TYPE)?.to_str().ok()?.split(';').next()?.trim();
+        [Self::Protobuf, Self::Json].into_iter().find(|encoding| encoding.content_type().eq_ignore_ascii_case(given))
+    }
+
+    fn content_type(self) -> &'static str {
+        match self {
+            Self::Protobuf => "application/x-protobuf",
+            Self::Json => "application/json",
+        }
+    }
+
+    /// Replaces the body of an [`Api::rejection`]. OTLP does not use the status's code.
+    pub(crate) fn encode_error(self, response: &mut Response) {
+        let Some(PlainError(message)) = response.extensions_mut().remove() else { return };
+        *response.body_mut() = match self {
+            Self::Protobuf => {
+                tonic::Status::with_error_details(tonic::Code::Unknown, message, ErrorDetails::new()).details().to_vec().into()
+            }
+            Self::Json => json!({"code": tonic::Code::Unknown as i32, "message": message}).to_string().into(),
+        };
+        response.headers_mut().remove(CONTENT_LENGTH);
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(self.content_type()));
     }
 }
 

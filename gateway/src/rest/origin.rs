@@ -8,6 +8,7 @@ use super::problem::reject;
 use crate::gate::Gate;
 use crate::metrics;
 use crate::observe::observe;
+use crate::timeseries::OtlpEncoding;
 use axum::Router;
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::header::{CONTENT_TYPE, HOST, ORIGIN, X_CONTENT_TYPE_OPTIONS};
@@ -68,18 +69,18 @@ async fn observe_and_enforce(State(checks): State<Arc<Checks>>, request: Request
 
 async fn enforce(checks: Arc<Checks>, request: Request, next: Next) -> Response {
     let template = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
-    if let Err(held) = checks.gate.check_serves_route(request.method(), template) {
-        return gated::refusal(&checks.gate, template, held);
-    }
-    let mut response = match checks.policy.check(&request) {
-        Ok(()) if checks.gate.is_enforced() => {
+    let otlp = OtlpEncoding::of(template, request.headers());
+    let mut response = match (checks.gate.check_serves_route(request.method(), template), checks.policy.check(&request)) {
+        (Err(held), _) => gated::refusal(&checks.gate, template, held),
+        (_, Ok(())) if checks.gate.is_enforced() => {
             let route = request.extensions().get::<MatchedPath>().cloned();
             // Boxed, so that a cluster without authentication does not carry this future.
             Box::pin(gated::serve(&checks.gate, route.as_ref().map(MatchedPath::as_str), request, |request| next.run(request))).await
         }
-        Ok(()) => next.run(request).await,
-        Err(detail) => reject(StatusCode::FORBIDDEN, &detail),
+        (_, Ok(())) => next.run(request).await,
+        (_, Err(detail)) => reject(StatusCode::FORBIDDEN, &detail),
     };
+    otlp.into_iter().for_each(|encoding| encoding.encode_error(&mut response));
     // Responses hold user text, which a browser must not take for a page or a script.
     response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     response

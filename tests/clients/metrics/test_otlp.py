@@ -5,6 +5,7 @@ import time
 
 import pytest
 from google.protobuf.json_format import MessageToJson
+from google.rpc.status_pb2 import Status
 from opentelemetry.exporter.otlp.proto.common.metrics_encoder import encode_metrics
 from opentelemetry.exporter.otlp.proto.http import Compression
 from opentelemetry.exporter.otlp.proto.http.metric_exporter import OTLPMetricExporter
@@ -278,3 +279,24 @@ def test_a_real_prometheus_gives_the_same_answers(metrics, exports, tmp_path):
             "rate(http_requests_total[1h]) * on (job, instance) group_left (k8s_pod_name) target_info",
         ):
             assert_same_answer(metrics, real, query, int(time.time()) + 1)
+
+
+def test_an_error_is_a_status_in_the_encoding_of_the_request(metrics):
+    assert post_json(metrics, "{").json["message"]
+    reply = metrics.request("POST", ROUTE, b"\x0a\x05", {"content-type": "application/x-protobuf"})
+    assert Status.FromString(reply.body).message
+
+
+def test_resources_do_not_overwrite_each_other(metrics):
+    def resource(pod, second, **more):
+        attributes = [{"key": key, "value": {"stringValue": value}} for key, value in ({"k8s.pod.name": pod} | more).items()]
+        point = {"timeUnixNano": str((1767225600 + second) * 10**9), "asDouble": 1}
+        return {"resource": {"attributes": attributes}, "scopeMetrics": [{"metrics": [{"name": "cpu", "gauge": {"dataPoints": [point]}}]}]}
+
+    def post(*resources):
+        return post_json(metrics, json.dumps({"resourceMetrics": resources})).json.get("partialSuccess")
+
+    partial = post(resource("a", 0), resource("b", 0), resource("c", 1), resource("a", 2))
+    assert partial["rejectedDataPoints"] == "2" and "k8s.pod.name" in partial["errorMessage"]
+    instance = {"service.instance.id": "i"}
+    assert post(resource("a", 0, **instance), resource("b", 1, **instance)) is None

@@ -27,6 +27,8 @@ pub struct Resource<'a> {
     promoted: Labels<'a>,
     /// The labels of `target_info`, if the resource has an identity and further attributes.
     pub info: Option<Labels<'a>>,
+    /// All attributes, sorted by key.
+    pub attributes: Vec<Attribute<'a>>,
 }
 
 impl<'a> Resource<'a> {
@@ -37,11 +39,11 @@ impl<'a> Resource<'a> {
         let identity = [("job", job), ("instance", instance)].into_iter();
         let identity: Labels = identity.filter_map(|(label, value)| Some((label.into(), value.filter(|text| !text.is_empty())?))).collect();
         let promoted = labels(all.iter().filter(|(key, _)| options.promoted.iter().any(|promoted| promoted == key)).cloned(), options)?;
-        let mut info = labels(all.into_iter().filter(|(key, _)| !IDENTIFYING.contains(key)), options)?;
+        let mut info = labels(all.iter().filter(|(key, _)| !IDENTIFYING.contains(key)).cloned(), options)?;
         let has_details = !info.is_empty();
         info.extend(identity.clone());
         let is_useful = has_details && (info.contains_key("job") || info.contains_key("instance"));
-        Ok(Self { identity, promoted, info: is_useful.then_some(info) })
+        Ok(Self { identity, promoted, info: is_useful.then_some(info), attributes: all })
     }
 
     /// The size of the text that each point gets.

@@ -1,10 +1,11 @@
 //! OTLP metrics: decodes an `ExportMetricsServiceRequest` into the series that Prometheus would make of it.
 //!
 //! - `names` translates the names of metrics and labels, and `attributes` turns attributes into labels.
-//! - `points` turns data points into samples.
+//! - `points` turns data points into samples, and `collisions` keeps resources from overwriting each other.
 //! - `json` converts the JSON encoding to protobuf.
 
 mod attributes;
+mod collisions;
 mod json;
 mod names;
 mod points;
@@ -14,6 +15,7 @@ use crate::error::{Error, Result, quoted};
 use crate::metadata::Metadata;
 use crate::protobuf::{Message, Parsed, put_bytes_field, put_integer_field, put_message_field};
 use attributes::Resource;
+use collisions::Collisions;
 use points::{Point, Shape};
 
 const CUMULATIVE: i64 = 2;
@@ -82,7 +84,8 @@ pub fn decode(request: &[u8], encoding: Encoding, options: Options<'_>) -> Resul
     if encoding == Encoding::Json {
         return decode(&json::to_protobuf(request)?, Encoding::Protobuf, options);
     }
-    let mut decoder = Decoder { collector: Collector::new(0), options, times: Vec::new() };
+    let collisions = Message(request).messages(1).nth(1).map(|_| Collisions::default());
+    let mut decoder = Decoder { collector: Collector::new(0), options, collisions, times: Vec::new() };
     Message(request).messages(1).try_for_each(|resource_metrics| decoder.add_resource(resource_metrics?))?;
     Ok(decoder.collector.finish())
 }
@@ -137,6 +140,8 @@ impl<'a> Metric<'a> {
 struct Decoder<'a> {
     collector: Collector<'a>,
     options: Options<'a>,
+    /// `None` for a request with one resource.
+    collisions: Option<Collisions>,
     /// The times of the current resource's points.
     times: Vec<i64>,
 }
@@ -145,6 +150,9 @@ impl Decoder<'_> {
     fn add_resource(&mut self, message: Message<'_>) -> Result<()> {
         let resource = Resource::parse(Message(message.bytes_of(1)?), self.options);
         self.times.clear();
+        if let (Some(collisions), Ok(resource)) = (&mut self.collisions, &resource) {
+            collisions.begin(resource);
+        }
         for scope in message.messages(2) {
             for metric in scope?.messages(2) {
                 let Some(metric) = Metric::parse(metric?)? else { continue };
@@ -168,7 +176,12 @@ impl Decoder<'_> {
             let point = point?;
             self.collector.expanded_bytes += resource.bytes();
             let labels = resource.labels_of(point, metric.shape.attributes_field(), self.options);
-            match labels.and_then(|labels| Point::new(point, name, &labels, &mut self.collector)?.add(metric.shape)) {
+            let added = labels.and_then(|labels| {
+                let point = Point::new(point, name, &labels, &mut self.collector)?;
+                self.collisions.iter_mut().try_for_each(|collisions| collisions.check(name, &labels, point.time))?;
+                point.add(metric.shape)
+            });
+            match added {
                 Ok(time) => self.times.push(time),
                 Err(reason) => self.reject(metric.name, 1, &reason),
             }

@@ -54,7 +54,7 @@ pub struct Point<'p, 'a> {
     name: &'p str,
     labels: &'p Labels<'p>,
     collector: &'p mut Collector<'a>,
-    time: i64,
+    pub time: i64,
     is_stale: bool,
 }
 
