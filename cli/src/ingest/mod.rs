@@ -11,8 +11,8 @@
 //! - `batch`: groups rows into batches.
 //! - `load`: joins columnar batches into large requests.
 //! - `packed`: chooses between columnar rows, packed rows and NDJSON.
-//! - `numbers`: keeps numbered rows from overwriting another load.
-//! - `upload`: sends and retries the requests.
+//! - `numbers`, `turn`: keep numbered rows from overwriting another load.
+//! - `upload`, `retry`: send and retry the requests.
 //! - `rejects`: writes rejected records to a file.
 //! - `lease`: keeps the bulk ingest open.
 //! - `identity`: detects that the table was dropped and recreated.
@@ -31,18 +31,21 @@ mod packed;
 mod progress;
 mod rejects;
 mod remote;
+mod retry;
 mod schema;
 mod source;
 #[cfg(test)]
 mod tests;
+mod turn;
 mod upload;
 
 pub use batch::{Batches, Limits};
 pub use files::FileSource;
 pub use progress::Unit;
+pub use retry::with_retries;
 pub use schema::{InferArgs, print_inferred};
 pub use source::{Next, RowSource};
-pub use upload::{Summary, Upload, upload, with_retries};
+pub use upload::{Summary, Upload, upload};
 
 use crate::client::{Client, ErrorResponse, UrlArgs};
 use crate::print;
@@ -154,7 +157,7 @@ pub async fn run(mut args: IngestArgs) -> Result<ExitCode> {
         Ok(table) => {
             let rows = Arc::new(JsonRows::new(Arc::new(table)).with_mode(mode)?);
             if let Some(column) = numbered_part.as_deref().filter(|_| !replaces) {
-                job.guard = NumberGuard::new(&client, rows.clone(), column).await?;
+                job.guard = Some(NumberGuard::new(rows.clone(), column));
             }
             Box::new(Checked::new(source, rows, numbered_part.is_none() && !spec.append_only))
         }
@@ -165,7 +168,10 @@ pub async fn run(mut args: IngestArgs) -> Result<ExitCode> {
     let rejects_later = spec.append_only || !spec.constraints.is_empty();
     let rows = if keeps_originals && rejects_later { LISTED_ERRORS.min(args.batch as usize) } else { args.batch as usize };
     // The guard reads batches as JSON.
-    let negotiated = if job.guard.is_none() { packed::encoder(&client, &args.table, mode).await } else { None };
+    let negotiated = match &job.guard {
+        Some(guard) if guard.has_rows(&client).await? => None,
+        _ => packed::encoder(&client, &args.table, mode).await,
+    };
     let (encoder, load_bytes) = negotiated.unzip();
     // The gateway has room for two loads.
     let limits = Limits { rows, keeps_originals, load_bytes: load_bytes.unwrap_or(0) / job.parallel.div_ceil(2), ..Limits::default() };

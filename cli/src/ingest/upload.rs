@@ -8,7 +8,8 @@ use super::numbers::NumberGuard;
 use super::packed::needs_json;
 use super::progress::{Progress, Unit};
 use super::rejects::Rejects;
-use crate::client::{Client, NDJSON, retry_after};
+use super::retry::with_retries;
+use crate::client::{Client, NDJSON};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use common::ids::TableId;
@@ -16,15 +17,11 @@ use common::time::Micros;
 use futures::{StreamExt, TryStreamExt};
 use gateway::api::{Ingested, PackedLayout};
 use reqwest::{Method, RequestBuilder};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio_stream::wrappers::ReceiverStream;
 
 /// Failed rows that are shown one by one; the rest is counted.
 const MAX_SHOWN_ERRORS: u64 = 100;
-/// How long a request is retried while the gateway answers 429 or 503, for example because a tablet server is overloaded.
-const UNAVAILABLE_TIMEOUT: Duration = Duration::from_secs(600);
-/// The total of the pauses after which a request is not retried again. The time that a slow server takes does not count.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The content type of packed and columnar rows.
 const BINARY: &str = "application/octet-stream";
 
@@ -78,7 +75,11 @@ pub async fn upload(client: &Client, job: &Upload, batches: Batches, stored: imp
     let mut summary = Summary::default();
     let answers = ReceiverStream::new(load::join(batches.receiver, batches.load_bytes)).map(|load| async {
         let (load, mut answers) = (load?, Vec::new());
-        let outcome = send(client, job, &load, &mut answers).await;
+        let sending = Box::pin(send(client, job, &load, &mut answers));
+        let outcome = match &job.guard {
+            Some(guard) => guard.protect(client, &load, sending).await,
+            None => sending.await,
+        };
         anyhow::Ok((load, answers, outcome))
     });
     let mut answers = std::pin::pin!(answers.buffered(job.parallel));
@@ -152,30 +153,7 @@ fn binary_request(client: &Client, job: &Upload, schema: &str, body: &Bytes) -> 
     request.query(&[("schema", schema)]).header(reqwest::header::CONTENT_TYPE, BINARY).body(body.clone())
 }
 
-/// Repeats a request until it is taken or refused for good. Sending again is safe: the same rows are the same cells.
-pub async fn with_retries<T, F: Future<Output = Result<T>>>(attempt: impl Fn() -> F) -> Result<T> {
-    let (began, mut paused) = (Instant::now(), Duration::ZERO);
-    loop {
-        match attempt().await {
-            Ok(answer) => return Ok(answer),
-            Err(e) => match retry_after(&e) {
-                Some(wait) if paused < RETRY_TIMEOUT && began.elapsed() < UNAVAILABLE_TIMEOUT => {
-                    if began.elapsed() > RETRY_TIMEOUT {
-                        tracing::warn!("the load waits for the cluster: {e:#}");
-                    }
-                    paused += wait;
-                    tokio::time::sleep(wait).await;
-                }
-                _ => return Err(e),
-            },
-        }
-    }
-}
-
 async fn attempt(client: &Client, job: &Upload, batch: &Batch) -> Result<Ingested> {
-    if let Some(guard) = &job.guard {
-        guard.check(client, batch).await?;
-    }
     if let (Some(codec), None) = (&batch.codec, &batch.columnar) {
         match client.json::<Ingested>(binary_request(client, job, &PackedLayout::schema_of(codec.table()), &batch.body)).await {
             Err(e) if needs_json(&e) => tracing::debug!("a batch is sent again as NDJSON: {e:#}"),

@@ -64,7 +64,7 @@ impl<'a> Route<'a> {
     }
 
     pub fn is_metered(&self) -> bool {
-        self.rule.is_some_and(Rule::is_metered) && !self.template.ends_with("/ingests/{ingest}")
+        self.rule.is_some_and(Rule::is_metered) && !self.template.contains("/ingests/{ingest}")
     }
 
     /// The outcome does not depend on whether the table exists.

@@ -182,6 +182,7 @@ const RULES: &[(Rule, &[&str])] = &[
             "POST /v1/tables/{table}/ingest",
             "GET,POST /v1/tables/{table}/ingest/packed",
             "PUT,DELETE /v1/tables/{table}/ingests/{ingest}",
+            "PUT,DELETE /v1/tables/{table}/ingests/{ingest}/turn",
             "PUT /v1/tables/{table}/watermark",
         ],
     ),

@@ -83,6 +83,7 @@ use utoipa_swagger_ui::SwaggerUi;
         tables::recovery::list_dropped, tables::recovery::undrop, tables::recovery::purge_dropped, tables::recovery::replace,
         feed::get_feed, feed::post_feed, feed::list_consumers, feed::release_consumer,
         rows::one, rows::range, mutate::mutate, delete::range, conditional::check, conditional::modify, ingest::ingest, ingest::open, ingest::close,
+        ingest::turn::take_turn, ingest::turn::end_turn,
         batch::get, sql::run,
         derived::list, derived::get, derived::validate, derived::plan, derived::preview, derived::apply, derived::verify, derived::audit,
         definitions::sql_versions,
@@ -154,6 +155,7 @@ pub(crate) fn api_routes(app: Arc<App>, api: &serde_json::Value) -> Router {
         .route("/v1/tables/{table}/ingest", post(ingest::ingest))
         .route("/v1/tables/{table}/ingest/packed", get(ingest::packed::layout).post(ingest::packed::write))
         .route("/v1/tables/{table}/ingests/{ingest}", put(ingest::open).delete(ingest::close))
+        .route("/v1/tables/{table}/ingests/{ingest}/turn", put(ingest::turn::take_turn).delete(ingest::turn::end_turn))
         .route("/v1/tables/{table}/feed", get(feed::get_feed).post(feed::post_feed))
         .route("/v1/tables/{table}/feed/consumers", get(feed::list_consumers))
         .route("/v1/tables/{table}/feed/consumers/{consumer}", delete(feed::release_consumer))

@@ -11,6 +11,7 @@ use common::envelope::AsJson;
 use common::ids::{ClaimId, TableId};
 use common::schema::TableKind;
 use common::{Error, Result};
+use protocol::catalog::ddl::is_load_turn_key;
 use protocol::catalog::{RecordWrite, series_records, table_state};
 use protocol::connectors::PROGRESS;
 use protocol::rpc::master::{Command, INGEST_TTL, Reply};
@@ -107,6 +108,7 @@ async fn commit(node: &Node, mut command: Command) -> Result<Reply> {
         [PROGRESS, series_records::PREFIX, table_state::PREFIX, table_state::REQUEST_PREFIX, ClusterState::TEST_RESULTS_PREFIX]
             .iter()
             .any(|prefix| write.key.starts_with(prefix))
+            || is_load_turn_key(&write.key)
     };
     let writes_records = matches!(command.without_author(), Command::WriteRecords { writes, .. } if !writes.iter().all(is_progress));
     let alters = matches!(

@@ -13,6 +13,7 @@ mod converted;
 mod format;
 pub(crate) mod load;
 pub(crate) mod packed;
+pub(crate) mod turn;
 
 use crate::admission::{MinThroughput, Upload, WritePermit, offload, truncate_middle};
 use crate::metrics::IngestCounters;
@@ -52,8 +53,6 @@ use utoipa::ToSchema;
 const MAX_IN_FLIGHT_BATCHES: usize = 4;
 /// A request keeps its parse slot while waiting for its body only if the body pauses for at most 5 ms and arrives at 10 MB/s.
 const PARSE_SLOT_MIN_THROUGHPUT: MinThroughput = MinThroughput::new(Duration::from_millis(5), 10e6);
-/// Bytes of the name of a bulk ingest, which the masters keep in their state.
-const MAX_NAME_BYTES: usize = 256;
 /// The maximum number of failed lines that a response lists.
 const MAX_REPORTED_ERRORS: usize = 100;
 
@@ -190,9 +189,7 @@ pub async fn close(State(app): State<Arc<App>>, Path((name, ingest)): Path<(Stri
 }
 
 fn open_command(name: String, ingest: String) -> Result<Command> {
-    if ingest.len() > MAX_NAME_BYTES {
-        return Err(Error::invalid(format!("the name of the ingest has {} bytes: use at most {MAX_NAME_BYTES}", ingest.len())));
-    }
+    turn::check_name(&ingest)?;
     Ok(Command::OpenIngest { name, ingest })
 }
 

@@ -40,6 +40,18 @@ pub fn declaration_key(table: TableId) -> String {
     table_prefix(table) + "declaration"
 }
 
+/// The key of the turn that numbered loads of a table take.
+#[must_use]
+pub fn load_turn_key(table: TableId) -> String {
+    table_prefix(table) + "load-turn"
+}
+
+/// Whether a key is a [`load_turn_key`].
+#[must_use]
+pub fn is_load_turn_key(key: &str) -> bool {
+    key.starts_with("table/") && key.split('/').nth(2) == Some("load-turn")
+}
+
 /// The key of the first unreserved number of a serial column. It survives renames.
 #[must_use]
 pub fn sequence_key(table: &Table, column: &str) -> Option<String> {
