@@ -5,23 +5,17 @@
 //!
 //! Writing an identical row again succeeds, so a client that retries an unacknowledged write learns that the row is stored.
 
-use super::conditional::RetryReason;
-use crate::event_time::EventTimes;
-use crate::raw::{RawRow, Scan};
-use crate::read::{View, stored};
+use super::row_lookup::{CONCURRENT_LOOKUPS, Prefetched};
 use crate::tablet::state::inner::Inner;
 use crate::tablet::state::memory_reservation::MemoryReservation;
 use bytes::Bytes;
-use common::ids::{FamilyId, Seq};
-use common::row::{Mutation, ReadSpec, Row, RowMutation};
+use common::ids::FamilyId;
+use common::row::{Mutation, Row, RowMutation};
 use common::schema::Table;
 use common::{Error, Result};
 use futures::future::try_join_all;
 use std::collections::{BTreeMap, HashMap};
 use tokio::sync::MutexGuard;
-
-/// Rows that are looked up concurrently.
-const CONCURRENT_LOOKUPS: usize = 16;
 
 /// The rows of a write that must not replace existing rows, by position.
 #[derive(Debug, Default)]
@@ -35,21 +29,21 @@ pub(crate) struct CheckedRows<'a> {
 
 impl Inner {
     /// Which of these rows an append-only table refuses; it stays true for as long as the answer is held.
-    pub(crate) async fn hold(&self, rows: &[RowMutation]) -> Result<CheckedRows<'_>> {
+    pub(super) async fn hold(&self, rows: &[RowMutation], prefetched: &Prefetched) -> Result<CheckedRows<'_>> {
         if !self.table().spec.append_only {
             return Ok(CheckedRows::default());
         }
         let reserved = Some(self.reserve(rows.iter().map(RowMutation::weight).sum()).await?);
         let seen = self.numbering.lock().next;
-        let mut refused = self.written_over(rows).await?;
+        let mut refused = self.written_over(rows, prefetched).await?;
         let alone = Some(self.appending.lock().await);
         if self.numbering.lock().next != seen {
-            refused = self.written_over(rows).await?;
+            refused = self.written_over(rows, prefetched).await?;
         }
         Ok(CheckedRows { refused, reserved, alone })
     }
 
-    async fn written_over(&self, rows: &[RowMutation]) -> Result<BTreeMap<usize, Error>> {
+    async fn written_over(&self, rows: &[RowMutation], prefetched: &Prefetched) -> Result<BTreeMap<usize, Error>> {
         let table = self.table();
         let mut first: HashMap<&Bytes, &RowMutation> = HashMap::with_capacity(rows.len());
         let mut refused = BTreeMap::new();
@@ -62,7 +56,7 @@ impl Inner {
         for (chunk, some) in rows.chunks(CONCURRENT_LOOKUPS).enumerate() {
             let mut looks = Vec::with_capacity(some.len());
             for row in some {
-                looks.push(self.row_so_far_numbered(&row.key));
+                looks.push(self.row_so_far_numbered(&row.key, prefetched));
             }
             for (place, there) in try_join_all(looks).await?.into_iter().enumerate() {
                 if there.is_some_and(|there| !is_there(&there, &some[place])) {
@@ -71,34 +65,6 @@ impl Inner {
             }
         }
         Ok(refused)
-    }
-
-    /// A row as all that is numbered leaves it; none for a key that is not the tablet's.
-    pub(super) async fn row_so_far_numbered(&self, key: &Bytes) -> Result<Option<Row>> {
-        self.row_so_far_with(key, RawRow::default()).await
-    }
-
-    /// The same, with `later` changes on top of it.
-    pub(super) async fn row_so_far_with(&self, key: &Bytes, later: RawRow) -> Result<Option<Row>> {
-        if !self.range.contains(key) {
-            return Ok(None);
-        }
-        let times = EventTimes::of(&self.table(), &[], None);
-        let time = times.as_ref().and_then(|times| times.time(key));
-        let scan = Scan::all(Vec::new(), Seq::MAX);
-        loop {
-            let held = self.state();
-            let found = stored(&held.sstables_at(time), key, &scan).await?;
-            match self.row_so_far(&held, (found, false), (key, None), &scan) {
-                Ok(mut row) => {
-                    row.join(later);
-                    row.key = key.clone();
-                    return Ok(View::new(self.rules(), &ReadSpec::default(), self.now_for(&held)).resolve(row, Seq::MAX));
-                }
-                Err(RetryReason::Stale) => {}
-                Err(RetryReason::After(seq)) => self.wait_visible(seq).await?,
-            }
-        }
     }
 }
 

@@ -6,13 +6,13 @@ use super::append_only::CheckedRows;
 use super::commit_apply::{Acknowledge, Numbered, Step};
 use crate::format::{DedupEntry, LogBody, Outcome, RowsBuilder};
 use crate::memtable;
-use crate::tablet::RequestId;
 use crate::tablet::state::commit_queue::Effect;
 use crate::tablet::state::inner::Inner;
 use crate::tablet::state::memory_reservation::MemoryReservation;
 use crate::tablet::state::request_dedup::{Results, answered, results};
 use crate::tablet::state::sequencer::Sequencer;
 use crate::tablet::state::validate::check_row;
+use crate::tablet::{RequestId, Tablet};
 use crate::wal::EncodedRecords;
 use common::envelope::AsJson;
 use common::ids::Seq;
@@ -23,6 +23,7 @@ use common::transaction::TransactionId;
 use common::{Error, Result, limits};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A request after validation.
 struct Batch {
@@ -40,10 +41,11 @@ impl Inner {
         if let Some(answer) = self.repeated(request) {
             return results(&*answered(answer).await?);
         }
+        let prefetched = self.prefetch(&rows).await?;
         let unlocked = self.pass_locks(&|locks| rows.iter().any(|row| locks.covers(&row.key))).await?;
         let CheckedRows { mut refused, reserved, alone } =
-            if self.is_metrics() { self.check_sample_rows(&rows).await? } else { self.hold(&rows).await? };
-        let existence = self.constrain(&mut rows, &mut refused).await?;
+            if self.is_metrics() { self.check_sample_rows(&rows).await? } else { self.hold(&rows, &prefetched).await? };
+        let existence = self.constrain(&mut rows, &mut refused, prefetched).await?;
         let batch = self.validate(&rows, refused)?;
         if batch.rows.is_empty() {
             // What they were held against may still be on its way to the log.
@@ -180,5 +182,14 @@ impl Inner {
     /// The timestamp given to what begins now.
     pub(crate) fn timestamp(&self, numbering: &mut Sequencer) -> Micros {
         numbering.timestamp(self.shared.config.clock.now())
+    }
+}
+
+impl Tablet {
+    /// The timestamp that writes get, if a clock that was fast has left it over a minute ahead. A heartbeat may call it: it does not block.
+    #[must_use]
+    pub fn future_timestamp(&self) -> Option<Micros> {
+        let highest = self.inner.numbering.try_lock()?.highest;
+        (highest > self.inner.shared.config.clock.now().after(Duration::from_secs(60))).then_some(highest)
     }
 }

@@ -93,7 +93,6 @@ impl Inner {
         let decision = loop {
             // The guard is not kept, because the row may have to come from the store.
             drop(self.pass_locks(&|locks| locks.covers(request.key())).await?);
-            let _existence = self.share_existence().await;
             if let Some(decision) = self.decide(request, id, weight).await? {
                 break decision;
             }
@@ -130,7 +129,7 @@ impl Inner {
         let times = EventTimes::of(&self.table(), &[], None);
         let time = times.as_ref().and_then(|times| times.time(request.key()));
         // Constraints need to know whether the row has any cell.
-        let is_plain = self.table().spec.constraints.is_empty();
+        let is_plain = !self.table().spec.checks_writes();
         let scan = Scan { columns: if is_plain { request.columns() } else { Columns::All }, ..Scan::all(Vec::new(), Seq::MAX) };
         let newest_alone = is_plain && request.newest() == Some((1, TimeRange::ALL));
         let mut keep = newest_alone;
@@ -145,7 +144,10 @@ impl Inner {
             if newest_alone && !cut {
                 self.hot.keep(request.key(), &scan.columns, &held, &stored);
             }
-            match self.decide_on(request, &held, (stored, cut), &scan, (id, weight))? {
+            let existence = self.share_existence().await;
+            let decided = self.decide_on(request, &held, (stored, cut), &scan, (id, weight))?;
+            drop(existence);
+            match decided {
                 Ok(decision) => return Ok(Some(decision)),
                 Err(_) if self.is_locked(request.key()) => return Ok(None),
                 Err(RetryReason::Stale) => {}
@@ -174,7 +176,7 @@ impl Inner {
             return Ok(Err(RetryReason::Stale));
         }
         let table = &held.known.table;
-        let is_constrained = !table.spec.constraints.is_empty() && matches!(scan.columns, Columns::All);
+        let is_constrained = table.spec.checks_writes() && matches!(scan.columns, Columns::All);
         let row = match self.row_so_far(held, stored, (request.key(), request.newest().filter(|_| !is_constrained)), scan) {
             Ok(row) => row,
             Err(again) => return Ok(Err(again)),

@@ -1,8 +1,9 @@
 //! Column constraints of plain writes: rejects rows that violate one, and gives new rows their defaults.
 //!
-//! A write that omits a required or defaulted column is right only for an existing row, or only for a new one. It looks its rows up
+//! A write that omits a required or defaulted column is right only for an existing row, or only for a new one. It checks its rows
 //! while it holds `existence` exclusively. All other writes of such a table share that lock until they have their seqs.
 
+use super::row_lookup::{CONCURRENT_LOOKUPS, Prefetched};
 use crate::tablet::state::inner::Inner;
 use crate::tablet::state::validate::check_row;
 use bytes::Bytes;
@@ -12,9 +13,6 @@ use common::{Error, Result};
 use futures::future::try_join_all;
 use std::collections::{BTreeMap, HashMap};
 use tokio::sync::{RwLockReadGuard, RwLockWriteGuard};
-
-/// Rows that are looked up concurrently.
-const CONCURRENT_LOOKUPS: usize = 16;
 
 /// Must be held until the write has its seqs.
 #[derive(Default)]
@@ -26,16 +24,21 @@ pub(super) struct ExistenceGuard<'a> {
 impl Inner {
     /// The guard of a write that may create or delete rows.
     pub(super) async fn share_existence(&self) -> ExistenceGuard<'_> {
-        if self.table().spec.constraints.is_empty() {
+        if !self.table().spec.checks_writes() {
             return ExistenceGuard::default();
         }
         ExistenceGuard { _shared: Some(self.existence.read().await), _exclusive: None }
     }
 
     /// Adds defaults to `rows`, and adds the rows that violate a constraint to `refused`.
-    pub(super) async fn constrain(&self, rows: &mut [RowMutation], refused: &mut BTreeMap<usize, Error>) -> Result<ExistenceGuard<'_>> {
+    pub(super) async fn constrain(
+        &self,
+        rows: &mut [RowMutation],
+        refused: &mut BTreeMap<usize, Error>,
+        prefetched: Prefetched,
+    ) -> Result<ExistenceGuard<'_>> {
         let table = self.table();
-        if table.spec.constraints.is_empty() {
+        if !table.spec.checks_writes() {
             return Ok(ExistenceGuard::default());
         }
         let rules = WriteRules::of(&table);
@@ -44,7 +47,7 @@ impl Inner {
             true => self.share_existence().await,
             false => ExistenceGuard { _shared: None, _exclusive: Some(self.existence.write().await) },
         };
-        let (mut existing, now) = (Box::pin(self.existing(&partial)).await?, self.shared.config.clock.now());
+        let (mut existing, now) = (Box::pin(self.existing(&partial, &prefetched)).await?, self.shared.config.clock.now());
         for (at, row) in rows.iter_mut().enumerate() {
             if refused.contains_key(&at) {
                 continue;
@@ -59,12 +62,12 @@ impl Inner {
         Ok(guard)
     }
 
-    async fn existing(&self, keys: &[Bytes]) -> Result<HashMap<Bytes, bool>> {
+    async fn existing(&self, keys: &[Bytes], prefetched: &Prefetched) -> Result<HashMap<Bytes, bool>> {
         let mut existing = HashMap::with_capacity(keys.len());
         for some in keys.chunks(CONCURRENT_LOOKUPS) {
             let mut lookups = Vec::with_capacity(some.len());
             for key in some {
-                lookups.push(self.row_so_far_numbered(key));
+                lookups.push(self.row_so_far_numbered(key, prefetched));
             }
             let rows = try_join_all(lookups).await?;
             existing.extend(some.iter().cloned().zip(rows.iter().map(Option::is_some)));

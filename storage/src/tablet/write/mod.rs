@@ -8,6 +8,7 @@
 //! - `conditional`: conditional writes and read-modify-writes.
 //! - `append_only`: protects existing rows of append-only tables.
 //! - `constraints`: `NOT NULL`, defaults and lengths.
+//! - `row_lookup`: reads the rows that those checks need.
 //! - `delete_range`: range tombstones.
 //! - `ingest`, `external_sstables`: write SSTables beside other writes, and attach them atomically.
 //! - `load`: sorts columnar batches into such SSTables.
@@ -25,6 +26,7 @@ pub(super) mod external_sstables;
 pub(super) mod ingest;
 mod load;
 mod packed;
+mod row_lookup;
 mod sample_rows;
 pub(super) mod samples;
 mod series_limit;

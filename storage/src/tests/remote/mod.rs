@@ -4,6 +4,7 @@ mod disk_cache;
 mod round_trips;
 mod row_cache;
 mod segments;
+mod writes;
 
 use super::harness::{World, object_log};
 use crate::{Engine, EngineConfig, ScanSpec, Tablet};
