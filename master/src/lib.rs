@@ -42,7 +42,7 @@ mod telemetry;
 pub mod timing;
 
 pub use backup::Progress;
-pub use backup::cluster::{ClusterRestore, Repository, Verifier, restore_cluster};
+pub use backup::cluster::{ClusterRestore, Repository, RestoreSource, Verifier, restore_cluster};
 pub use bootstrap::{bootstrap_cluster, check_bootstrapped};
 pub use restore::{Report, restore, restore_onto};
 pub use server::{Master, Running};

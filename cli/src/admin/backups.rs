@@ -249,6 +249,8 @@ fn notes(all: &ClusterBackups) -> Vec<String> {
     }));
     notes.extend(all.last_failure.iter().map(|failure| format!("the last backup failed at {}: {}", failure.at, failure.error)));
     notes.extend(all.backups.iter().filter_map(|backup| Some(format!("backup {} is damaged: {}", backup.id, backup.damage.as_ref()?))));
+    notes
+        .extend(all.incomplete_backups.iter().map(|backup| format!("incomplete backup {} lacks {}", backup.id, backup.omitted.join(", "))));
     for repository in &all.repositories {
         notes.extend(repository.ledger_error.iter().map(|error| format!("erasures and token changes are not copied: {error}")));
         notes.extend(repository.expiry_error.iter().map(|error| format!("expired backups are not deleted: {error}")));

@@ -159,6 +159,9 @@ fn render_status(overview: &Value) -> String {
         ("derived tables", Some(if derived.is_empty() { "none".to_owned() } else { derived.join(", ") })),
     ];
     let mut lines: Vec<_> = totals.iter().map(|(name, value)| format!("{name:<16}{}", value.as_deref().unwrap_or("unknown"))).collect();
+    if let (Some(time), Some(age)) = (overview["restorable_until"].as_str(), overview["restorable_age_seconds"].as_u64()) {
+        lines.push(format!("{:<16}{time} ({age} s ago)", "restorable to"));
+    }
     lines.push(String::new());
     let attention = items(&overview["attention"]);
     if attention.is_empty() {

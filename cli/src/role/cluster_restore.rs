@@ -4,7 +4,7 @@ use super::settings::MasterArgs;
 use anyhow::{Context, Result, anyhow};
 use clap::Args;
 use common::time::{Micros, SystemClock};
-use master::{ClusterRestore, Progress};
+use master::{ClusterRestore, Progress, RestoreSource};
 use protocol::rpc::master::RestoreTarget;
 use protocol::rpc::net::Tcp;
 use std::io::Write;
@@ -30,6 +30,9 @@ pub struct RestoreArgs {
     /// The id of the backup to restore [default: the newest one].
     #[arg(long, requires = "from", conflicts_with = "at")]
     backup: Option<String>,
+    /// Also take a backup or a time that lacks some tables. They are left out, with the tables that are derived from them.
+    #[arg(long, requires = "from")]
+    partial: bool,
     #[command(flatten)]
     pub settings: MasterArgs,
 }
@@ -51,7 +54,8 @@ pub async fn run(url: &str, args: &RestoreArgs) -> Result<ExitCode> {
         }
         Ok(())
     });
-    let restored = master::restore_cluster(&config, &Tcp::shared(), url, &target, SystemClock::shared().now(), &progress).await;
+    let source = RestoreSource { url, target: &target, is_partial: args.partial };
+    let restored = master::restore_cluster(&config, &Tcp::shared(), source, SystemClock::shared().now(), &progress).await;
     let mut out = std::io::stdout().lock();
     for line in report(&restored.context("the cluster was not restored")?) {
         writeln!(out, "{line}")?;
@@ -61,7 +65,7 @@ pub async fn run(url: &str, args: &RestoreArgs) -> Result<ExitCode> {
 }
 
 fn report(restored: &ClusterRestore) -> Vec<String> {
-    let ClusterRestore { cluster, backup, at, point, rounded_tables, expired_tables, tables, bytes, notes } = restored;
+    let ClusterRestore { cluster, backup, passed_over, at, point, rounded_tables, expired_tables, tables, bytes, notes } = restored;
     let mut lines =
         vec![format!("cluster {cluster} is restored from backup {} as of {}: {tables} tables, {bytes} bytes", backup.id, at.to_rfc3339())];
     let mut name = |what: String, names: &[String]| {
@@ -72,6 +76,10 @@ fn report(restored: &ClusterRestore) -> Vec<String> {
     name(format!("raw tables without `history` are as of {}", point.as_deref().unwrap_or_default()), rounded_tables);
     name("warning: the rows of these tables are older than their age rule, and read as expired".into(), expired_tables);
     name("warning: these environments are dropped, because the backup lacks their tables".into(), &notes.dropped_environments);
+    name("warning: these tables are left out, because the backup lacks them or their inputs".into(), &notes.omitted_tables);
+    if let Some(newer) = passed_over {
+        name(format!("warning: only --partial restores the newer backup {}, which lacks", newer.id), &newer.omitted);
+    }
     name("paused until `stele source resume` or `stele export resume`".into(), &notes.paused_connectors);
     lines.extend(point.map(|point| format!("definitions and derived tables are as of {point}, and continue from there")));
     lines.extend(notes.is_erasing.then(|| "clients wait until the rows of erased subjects are deleted".to_owned()));

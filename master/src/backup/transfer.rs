@@ -2,6 +2,7 @@
 
 use super::table::BackupObject;
 use bytes::Bytes;
+use common::ids::TabletId;
 use common::objects::SstableName;
 use common::store::{SharedStore, delete_objects, failed};
 use common::{Error, ErrorKind, Result};
@@ -14,7 +15,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use storage::format::{Manifest, SstableVersion, names};
 use storage::inspect::verified_chunks;
-use storage::procedures::RenamedEnd;
+use storage::procedures::{RenamedEnd, newest_manifest};
 use tokio::time::Instant;
 
 /// Objects that are copied concurrently. Each copy buffers about three parts.
@@ -109,6 +110,46 @@ pub async fn copy_sstables(
     progress.expect(copies.len());
     let copy = |sstable: SstableCopy| async move { copy_sstable(from, to, &sstable, progress).await.map(|object| (sstable.name, object)) };
     stream::iter(copies).map(copy).buffer_unordered(MAX_CONCURRENT_COPIES).try_collect().await
+}
+
+/// As [`copy_sstables`], but a damaged SSTable does not end the work. Its entry is the error.
+pub(super) async fn copy_intact_sstables(
+    from: &SharedStore,
+    to: &SharedStore,
+    copies: Vec<SstableCopy>,
+    progress: &Progress,
+) -> Result<Vec<(SstableName, Result<BackupObject>)>> {
+    progress.expect(copies.len());
+    let copy = |sstable: SstableCopy| async move {
+        match copy_sstable(from, to, &sstable, progress).await {
+            Err(e) if e.kind != ErrorKind::Corrupt => Err(e),
+            outcome => Ok((sstable.name, outcome)),
+        }
+    };
+    stream::iter(copies).map(copy).buffer_unordered(MAX_CONCURRENT_COPIES).try_collect().await
+}
+
+/// Writes the copy of an SSTable back to the cluster's store, unless the original verifies. Returns whether it has written.
+pub(super) async fn put_back(
+    from: &SharedStore,
+    to: &SharedStore,
+    tablet: TabletId,
+    copy: &SstableCopy,
+    progress: &Progress,
+) -> Result<bool> {
+    let (name, size, path) = (copy.name, copy.size, names::sstable(&copy.name));
+    match checksum(verified_chunks(to, &path, name, size), progress).await {
+        Err(e) if e.kind == ErrorKind::Corrupt => {}
+        verified => return verified.map(|_| false),
+    }
+    // An erasure may delete the SSTable during the copy. This last chunk then fails the upload.
+    let store = to.clone();
+    let still_live = stream::once(async move {
+        let is_live = newest_manifest(&store, tablet).await?.is_some_and(|manifest| manifest.sstables.iter().any(|live| live.name == name));
+        if is_live { Ok(Bytes::new()) } else { Err(Error::refused(format!("object '{}' was replaced meanwhile", name.path()))) }
+    });
+    let chunks = verified_chunks(from, &Path::from(copy.path.as_str()), name, size).chain(still_live).boxed();
+    upload(chunks, Target { store: to, path, size, end: None }, None, progress).await.map(|_| true)
 }
 
 async fn copy_sstable(from: &SharedStore, to: &SharedStore, sstable: &SstableCopy, progress: &Progress) -> Result<BackupObject> {

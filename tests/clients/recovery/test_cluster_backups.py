@@ -249,3 +249,83 @@ def test_a_rate_limited_backup_continues_after_a_crash(binary: str, tmp_path: Pa
         assert not old.rest.ended(procedure)["error"]
     with restored(binary, tmp_path / "new", repository) as new:
         assert rows(new, "select count(*) from raw.users") == [[5_000]]
+
+
+def stored_sstables(stele: Stele, table: str) -> list[Path]:
+    return sorted(stele.folder.glob(f"data/bucket/tablets/{stele.rest.tablets(table)[0]['id']}/sst/*"))
+
+
+def create_other(stele: Stele) -> None:
+    """`raw.other` has a row and a reader."""
+    for statement in ("create table raw.other (id int primary key)", "create materialized view raw.copied as select id from raw.other"):
+        stele.rest.post("/v1/sql", {"sql": statement})
+    stele.rest.ingest("raw.other", [{"id": 1}])
+
+
+@pytest.mark.long
+def test_a_purged_table_costs_no_other_its_restore_points(binary: str, tmp_path: Path, repository: str) -> None:
+    with original(binary, tmp_path) as old:
+        old.apply({"sources/users.yaml": backups.PROJECT["sources/users.yaml"]})
+        create_other(old)
+        back_up(old, repository)
+        put(old, range(5), "right")
+        time = backups.now()
+        put(old, range(5), "wrong")
+        for statement in ("drop materialized view raw.copied", "drop table raw.other purge"):
+            old.rest.post("/v1/sql", {"sql": statement})
+        back_up(old, repository)
+        assert "lacks" in refused(old, "admin", "restore", repository, "raw.then", "--table=raw.other", "--at", time)
+    assert "raw.other, raw.copied" in run(*restore_command(binary, tmp_path / "new", repository, "--at", time))
+    with servers.up(binary, tmp_path / "new") as new:
+        assert rows(new, PLANS) == [["right", 5]]
+        create_other(new)
+
+
+@pytest.mark.long
+def test_a_damaged_table_costs_no_other_its_backup(binary: str, tmp_path: Path, repository: str) -> None:
+    with original(binary, tmp_path) as old:
+        old.apply({"sources/users.yaml": backups.PROJECT["sources/users.yaml"]})
+        complete = back_up(old, repository)
+        put(old, range(5), "earlier")
+        time = backups.now()
+        put(old, range(5), "later")
+        create_other(old)
+        backups.settle(old)
+        old.cli("admin", "flush", "raw.other")
+        stored_sstables(old, "raw.other")[0].unlink()
+        assert "raw.other" in refused(old, "admin", "backup", "create", repository)
+        assert [backup["omitted"] for backup in status(old)["incomplete_backups"]] == [["raw.other"]]
+        assert old.rest.get("/v1/admin/overview")["restorable_until"] == complete["restorable"][-1]["to"]
+        assert "last good one" in refused(old, "admin", "backup", "delete", complete["id"])
+        for name, options in [("earlier", ["--at", time]), ("later", [])]:
+            old.cli("admin", "restore", repository, f"raw.{name}", "--table", USERS, *options)
+            assert rows(old, PLANS.replace(USERS, f"raw.{name}")) == [[name, 5]]
+
+        closed = old.rest.tablets("raw.later")[0]["id"]
+        old.process.stop()
+        for manifest in tmp_path.glob(f"old/data/bucket/tablets/{closed}/manifest/*"):
+            damage(manifest)
+        old.process.start()
+        wait_for("the tablet to fail", lambda: "manifest" in str(old.rest.tablets("raw.later")))
+        assert "'raw.later' and 1 more" in refused(old, "admin", "backup", "create", repository)
+    report = run(*restore_command(binary, tmp_path / "whole", repository))
+    assert complete["id"] in report and "--partial" in report
+    with restored(binary, tmp_path / "new", repository, "--partial") as new:
+        assert rows(new, PLANS) == [["later", 5]]
+
+
+@pytest.mark.long
+def test_damaged_sstables_come_back_from_the_repository(binary: str, tmp_path: Path, repository: str) -> None:
+    with original(binary, tmp_path) as old:
+        create_users(old)
+        for ids in (range(2_000), range(2_000, 2_100)):
+            put_noise(old, ids)
+            back_up(old, repository)
+        intact = {path: path.read_bytes() for path in stored_sstables(old, USERS)}
+        first, second = intact
+        damage(first)
+        second.unlink()
+        refused(old, "admin", "scrub", USERS)
+        wait_for("the repair", lambda: all(path.exists() and path.read_bytes() == content for path, content in intact.items()))
+        old.cli("admin", "scrub", USERS)
+        wait_for("the alarm to end", lambda: old.rest.metric("stele_damaged_objects") == 0)

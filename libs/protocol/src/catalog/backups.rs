@@ -175,6 +175,9 @@ pub struct BackupSummary {
     /// What that found.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub damage: Option<String>,
+    /// The tables and snapshots that it lacks, because they were damaged in the cluster.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub omitted: Vec<String>,
 }
 
 impl BackupSummary {
@@ -184,9 +187,16 @@ impl BackupSummary {
         format!("{FINISHED}{id}")
     }
 
-    /// All times that it can restore.
+    /// Whether it is complete, and has no known damage.
+    #[must_use]
+    pub fn is_good(&self) -> bool {
+        self.damage.is_none() && self.omitted.is_empty()
+    }
+
+    /// All times to which it can restore the whole cluster.
     pub fn restorable(&self) -> impl Iterator<Item = RestorableTimes> {
-        self.points.iter().copied().chain([RestorableTimes { from: self.begun_at, to: self.begun_at }])
+        let own = self.omitted.is_empty().then_some(RestorableTimes { from: self.begun_at, to: self.begun_at });
+        self.points.iter().copied().chain(own)
     }
 }
 
@@ -275,11 +285,11 @@ impl Backups {
         self.finished.iter().filter(move |backup| backup.location == location)
     }
 
-    /// The newest backup without known damage. With a schedule, only its repository counts.
+    /// The newest good backup. With a schedule, only its repository counts.
     #[must_use]
     pub fn last_good(&self) -> Option<&BackupSummary> {
         let counts = |backup: &&BackupSummary| self.active_schedule().is_none_or(|schedule| schedule.location == backup.location);
-        self.finished.iter().rev().filter(counts).find(|backup| backup.damage.is_none())
+        self.finished.iter().rev().filter(counts).find(|backup| backup.is_good())
     }
 
     /// The time since the last good backup began, or since a schedule without one was set.

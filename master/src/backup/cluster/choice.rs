@@ -18,6 +18,25 @@ use storage::format::Manifest;
 /// The ranges that an error names on each side of a time.
 const NAMED_RANGES: usize = 3;
 
+/// The tables that a restore needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Needed<'a> {
+    All,
+    Table(&'a str),
+    /// Those that the backup has.
+    Available,
+}
+
+impl Needed<'_> {
+    fn is_in(self, backup: &BackupSummary) -> bool {
+        match self {
+            Self::All => backup.omitted.is_empty(),
+            Self::Table(name) => backup.omitted.iter().all(|omitted| omitted != name),
+            Self::Available => true,
+        }
+    }
+}
+
 /// A state of the cluster in a repository.
 pub(super) struct Choice {
     pub repository: Repository,
@@ -33,6 +52,8 @@ pub(super) struct Choice {
     pub at: Micros,
     /// The time of the restore point, and its versions.
     pub point: Option<(Micros, Versions)>,
+    /// The newest backup, if it was asked for but lacks a needed table.
+    pub passed_over: Option<BackupSummary>,
 }
 
 /// One table as a restore writes it.
@@ -45,16 +66,32 @@ pub(super) struct ChosenTable<'a> {
 }
 
 impl Choice {
-    pub(super) async fn of(repository: Repository, target: &RestoreTarget) -> Result<Self> {
+    pub(super) async fn of(repository: Repository, target: &RestoreTarget, needed: Needed<'_>) -> Result<Self> {
         // It tells a wrong location or key from a repository without backups.
         repository.ledger().await?;
-        let summaries = repository.summaries(repository.ids().await?).await?;
-        let document = repository.document(&backup_for(&summaries, target).map_err(|e| repository.context(e))?.id).await?;
+        let mut summaries = repository.summaries(repository.ids().await?).await?;
+        let mut passed_over = None;
+        if *target == RestoreTarget::Newest
+            && let Some(last) = summaries.iter().rposition(|backup| needed.is_in(backup))
+        {
+            passed_over = summaries.split_off(last + 1).pop();
+        }
+        let id = match (backup_for(&summaries, target), target) {
+            (Err(e), RestoreTarget::Time(time)) => match partial_backup_for(&repository, &summaries, *time).await? {
+                Some(_) if needed == Needed::All => {
+                    Err(Error::not_found(format!("{}; --partial restores some tables to that time", e.message)))
+                }
+                found => found.ok_or(e),
+            },
+            (found, _) => found.map(|backup| backup.id.clone()),
+        };
+        let document = repository.document(&id.map_err(|e| repository.context(e))?).await?;
         let list = repository.list(&document).await?;
         let (ledger, cut, summary) = (repository.ledger_for(&list).await?, repository.state(&list).await?, document.summary);
         // A whole backup has all writes from before it began, and only some later ones.
         let at = if let RestoreTarget::Time(time) = target { summary.begun_at.min(*time) } else { summary.begun_at };
-        let is_whole = *target != RestoreTarget::Time(at) || !summary.points.iter().any(|times| times.contains(at));
+        let is_whole =
+            *target != RestoreTarget::Time(at) || !summary.points.iter().chain(&list.partial_times).any(|times| times.contains(at));
         let (point, state) = match list.points.iter().rfind(|point| !is_whole && point.at <= at) {
             None => (None, cut.clone()),
             Some(point) => {
@@ -62,7 +99,7 @@ impl Choice {
                 (Some((point.at, versions)), state)
             }
         };
-        Ok(Self { repository, summary, list, ledger, cut, state, at, point })
+        Ok(Self { repository, summary, list, ledger, cut, state, at, point, passed_over })
     }
 
     /// The manifests of a table backup as they are stored, one for each part.
@@ -73,7 +110,7 @@ impl Choice {
         all.map_err(|e| self.repository.context(e))
     }
 
-    /// A table of the state. `None` if the backup lacks its version, which happens only outside production.
+    /// A table of the state. `None` if the backup lacks its version.
     pub(super) async fn table(&self, table: &Table) -> Result<Option<ChosenTable<'_>>> {
         let Some(backup) = self.list.tables.iter().find(|backup| backup.table.id == table.id) else { return Ok(None) };
         let stored = self.manifests(backup).await?;
@@ -119,6 +156,13 @@ fn backup_for<'a>(summaries: &'a [BackupSummary], target: &RestoreTarget) -> Res
             found.or_else(|| summaries.iter().find(|backup| backup.begun_at == *time)).ok_or_else(|| outside(summaries, *time))
         }
     }
+}
+
+/// The id of the backup that has some tables as of `time`.
+async fn partial_backup_for(repository: &Repository, summaries: &[BackupSummary], time: Micros) -> Result<Option<String>> {
+    let Some(next) = summaries.iter().find(|backup| backup.begun_at > time) else { return Ok(None) };
+    let list = repository.list(&repository.document(&next.id).await?).await?;
+    Ok(list.partial_times.iter().any(|times| times.contains(time)).then(|| next.id.clone()))
 }
 
 fn outside(summaries: &[BackupSummary], time: Micros) -> Error {

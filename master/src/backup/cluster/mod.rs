@@ -8,12 +8,14 @@
 //! - `points` records the restore points between backups, and finds those that a backup covers.
 //! - `write` copies a cut of the cluster into a repository.
 //! - `verify` reads backups back, and `expire` deletes them.
+//! - `repair` writes copies of damaged SSTables back to the cluster.
 //! - `choice` finds the state and the manifests of a backup or a time.
 //! - `restore` fills an empty object store from them, and `selection` takes one table.
 
 mod choice;
 mod expire;
 mod points;
+mod repair;
 mod repository;
 mod restore;
 mod seal;
@@ -24,7 +26,7 @@ mod write;
 pub use expire::{delete_backup, delete_unused};
 pub use points::Recorder;
 pub use repository::{Claim, Repository};
-pub use restore::{ClusterRestore, restore_cluster};
+pub use restore::{ClusterRestore, RestoreSource, restore_cluster};
 pub use selection::SelectedTable;
 pub use verify::Verifier;
 pub use write::{BackupRequest, Cut, write_backup};

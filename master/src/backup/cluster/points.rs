@@ -62,11 +62,13 @@ pub(super) async fn pending_paths(repository: &Repository, cluster: &str, since:
 pub(super) struct Coverage {
     pub points: Vec<Point>,
     pub times: Vec<RestorableTimes>,
+    /// The times of which it has only some tables.
+    pub partial_times: Vec<RestorableTimes>,
     /// Whether there are points that it cannot restore.
     pub has_unused: bool,
 }
 
-/// The points from `since` to `until` whose versions a backup has.
+/// The points from `since` to `until`. `has` says whether the backup has all versions of one.
 pub(super) async fn coverage(
     repository: &Repository,
     cluster: &str,
@@ -83,14 +85,16 @@ pub(super) async fn coverage(
             Err(e) if e.kind == ErrorKind::Corrupt => None,
             read => Some(read?),
         };
-        if next.previous == point.at && versions.is_some_and(|versions| has(&versions)) {
-            covered.times.push(RestorableTimes { from: point.at, to: Micros(next.point.at.0 - 1) });
+        if let Some(versions) = versions.filter(|_| next.previous == point.at) {
+            let times = if has(&versions) { &mut covered.times } else { &mut covered.partial_times };
+            times.push(RestorableTimes { from: point.at, to: Micros(next.point.at.0 - 1) });
             covered.points.push(point.clone());
         } else {
             covered.has_unused = true;
         }
     }
     covered.times = RestorableTimes::merged(std::mem::take(&mut covered.times));
+    covered.partial_times = RestorableTimes::merged(std::mem::take(&mut covered.partial_times));
     Ok(covered)
 }
 
@@ -254,6 +258,7 @@ mod tests {
         let covered = coverage(&repository, "c", (at(15), at(240)), &|found: &Versions| *found != versions(5)).await.unwrap();
         let times = |from, to| RestorableTimes { from: at(from), to: Micros(at(to).0 - 1) };
         assert_eq!(covered.times, [times(10, 110), times(200, 210), times(220, 230), times(235, 240)]);
+        assert_eq!(covered.partial_times, [times(210, 220)]);
         assert!(covered.has_unused);
         assert_eq!(PointReader::new(&repository).whole(&covered.points[1]).await.unwrap(), (versions(2), state));
         assert_eq!(pending_paths(&repository, "c", at(240)).await.unwrap().len(), 1);

@@ -15,7 +15,7 @@ use common::{Error, ErrorKind, Result};
 use futures::{StreamExt, TryStreamExt, stream};
 use object_store::ObjectStoreExt;
 use object_store::path::Path;
-use protocol::catalog::backups::BackupSummary;
+use protocol::catalog::backups::{BackupSummary, RestorableTimes};
 use protocol::config::MasterConfig;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -59,6 +59,9 @@ pub(super) struct List {
     pub snapshots: BTreeMap<ProcedureId, Backup>,
     /// Oldest first.
     pub points: Vec<Point>,
+    /// The times whose points lack the version of some table. The other tables can be restored to them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub partial_times: Vec<RestorableTimes>,
 }
 
 /// A restore point.

@@ -5,7 +5,7 @@
 //! 3. Write the manifests, and the state as a checkpoint.
 //! 4. Write a new cluster id. The store is now that of a cluster that has lost its masters, and [`crate::restore`] does the rest.
 
-use super::choice::{Choice, ChosenTable};
+use super::choice::{Choice, ChosenTable, Needed};
 use super::repository::{MAX_CONCURRENT_REQUESTS, Repository};
 use crate::backup::destination;
 use crate::backup::location::Location;
@@ -36,6 +36,17 @@ use storage::procedures::{NewTablet, NothingPinned, Procedures};
 /// Says which backup and time a store is being filled from.
 const MARKER: &str = "cluster/restoring";
 
+/// What a cluster restore reads.
+#[derive(Clone, Copy, Debug)]
+pub struct RestoreSource<'a> {
+    /// The repository.
+    pub url: &'a str,
+    /// The backup or the time.
+    pub target: &'a RestoreTarget,
+    /// Whether to leave out the tables that the backup lacks, instead of failing.
+    pub is_partial: bool,
+}
+
 /// What a cluster restore has done.
 #[derive(Clone, Debug)]
 pub struct ClusterRestore {
@@ -43,6 +54,8 @@ pub struct ClusterRestore {
     pub cluster: String,
     /// The backup that it has read.
     pub backup: BackupSummary,
+    /// A newer backup, which lacks some tables.
+    pub passed_over: Option<BackupSummary>,
     /// The time that it has restored.
     pub at: Micros,
     /// The time of the restore point, from which the definitions and the derived tables are.
@@ -75,8 +88,7 @@ struct Plan {
 pub async fn restore_cluster(
     config: &MasterConfig,
     net: &SharedNet,
-    url: &str,
-    target: &RestoreTarget,
+    RestoreSource { url, target, is_partial }: RestoreSource<'_>,
     now: Micros,
     progress: &Progress,
 ) -> Result<ClusterRestore> {
@@ -85,8 +97,9 @@ pub async fn restore_cluster(
     }
     destination::check_apart(&Location::of_backup(url).await?, config).await.map_err(|e| e.context(format!("repository '{url}'")))?;
     identity::check_empty(&Disk::open(&config.data_dir)?)?;
-    let mut choice = Choice::of(Repository::open(url, config.backup.backup_key_file.as_deref()).await?, target).await?;
-    let (mut plan, rounded_tables, ..) = make_plan(&choice, now).await?;
+    let needed = if is_partial { Needed::Available } else { Needed::All };
+    let mut choice = Choice::of(Repository::open(url, config.backup.backup_key_file.as_deref()).await?, target, needed).await?;
+    let (mut plan, rounded_tables, ..) = make_plan(&choice, is_partial, now).await?;
     let store = claim_store(config, &format!("backup {} at {}", choice.summary.id, choice.at.to_rfc3339())).await?;
     let bytes = plan.sstables.values().map(|object| object.size).sum();
     let copies = std::mem::take(&mut plan.sstables).into_iter().map(|(name, object)| (object, names::sstable(&name))).collect();
@@ -95,23 +108,24 @@ pub async fn restore_cluster(
 
     // The copy may have taken hours, in which the old cluster may have erased subjects and revoked tokens.
     choice.ledger = choice.repository.ledger_for(&choice.list).await?;
-    let (_, _, state, notes) = make_plan(&choice, now).await?;
+    let (_, _, state, notes) = make_plan(&choice, is_partial, now).await?;
     let is_expired = |age| choice.at.after(age) <= now;
     let expired_tables = state.tables.values().filter(|table| table.max_age().is_some_and(is_expired)).map(|t| t.name.clone()).collect();
     let (tables, cluster) = (state.tables.len(), found_cluster(&store, state).await?);
     crate::restore::restore(config, net, now).await.map_err(|e| e.context("the store is filled: run the command again without --from"))?;
     let (backup, at, point) = (choice.summary, choice.at, choice.point.map(|(at, _)| at));
-    Ok(ClusterRestore { cluster, backup, at, point, rounded_tables, expired_tables, tables, bytes, notes })
+    Ok(ClusterRestore { cluster, backup, passed_over: choice.passed_over, at, point, rounded_tables, expired_tables, tables, bytes, notes })
 }
 
 /// The objects, the rounded tables and the state. The ledger has no influence on the objects.
-async fn make_plan(choice: &Choice, now: Micros) -> Result<(Plan, Vec<String>, ClusterState, RestoreNotes)> {
+async fn make_plan(choice: &Choice, is_partial: bool, now: Micros) -> Result<(Plan, Vec<String>, ClusterState, RestoreNotes)> {
     let (mut tables, mut missing) = (BTreeMap::<TableId, ChosenTable<'_>>::new(), BTreeSet::new());
     for table in choice.state.tables.values().filter(|table| table.index.is_none()) {
         match choice.table(table).await? {
             Some(chosen) => drop(tables.insert(table.id, chosen)),
-            None if protocol::environment::of(&table.name).is_empty() => {
-                return Err(Error::corrupt(format!("backup {} lacks table '{}' as of {}", choice.summary.id, table.name, choice.at)));
+            None if !is_partial && choice.state.is_in_production(table.id) && choice.cut.is_in_production(table.id) => {
+                let (id, name, at) = (&choice.summary.id, &table.name, choice.at);
+                return Err(Error::not_found(format!("backup {id} lacks table '{name}' as of {at}: --partial restores the other tables")));
             }
             None => drop(missing.insert(table.id)),
         }

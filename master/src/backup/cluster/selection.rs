@@ -1,12 +1,13 @@
 //! The restore of one table from a cluster backup.
 
-use super::choice::Choice;
+use super::choice::{Choice, Needed};
 use super::repository::Repository;
 use crate::backup::table::Backup;
 use crate::state::{ClusterState, Ledger, import_erasures};
 use common::schema::Table;
 use common::store::SharedStore;
 use common::{Error, Result};
+use protocol::catalog::backups::BackupSummary;
 use protocol::rpc::master::{BackupContents, Command, RestoreTarget, TableSelection};
 use storage::format::Manifest;
 
@@ -32,7 +33,7 @@ impl SelectedTable {
     /// # Errors
     /// `NotFound` if no backup has the target, or the table did not exist then; `Corrupt`, `Unavailable`.
     pub async fn read(repository: Repository, wanted: &TableSelection) -> Result<Self> {
-        let choice = Choice::of(repository, &wanted.target).await?;
+        let choice = Choice::of(repository, &wanted.target, Needed::Table(&wanted.table)).await?;
         let (id, time) = (&choice.summary.id, choice.at.to_rfc3339());
         let context = |e: Error| e.context(format!("backup {id} as of {time}"));
         let (table, definition) = choice.state.backed_up_table(&wanted.table).map_err(context)?;
@@ -49,6 +50,8 @@ impl SelectedTable {
         let rounded = choice.point.as_ref().filter(|_| chosen.is_rounded);
         let warning =
             rounded.map(|(at, _)| format!("the table has no `history` for that time, so it is restored as of {}", at.to_rfc3339()));
+        let older = |newest: &BackupSummary| format!("backup {} lacks the table, so it is restored as of {time}", newest.id);
+        let warning = warning.or_else(|| choice.passed_over.as_ref().map(older));
         let target = if choice.point.is_some() { RestoreTarget::Time(choice.at) } else { RestoreTarget::Backup(id.clone()) };
         let (selection, manifests) = (TableSelection { table: wanted.table.clone(), target }, chosen.manifests);
         let Choice { repository, ledger, state: origin, .. } = choice;

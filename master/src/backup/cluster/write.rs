@@ -11,6 +11,7 @@ use crate::state::{ClusterState, TableVersion, Versions};
 use bytes::Bytes;
 use common::ids::{ProcedureId, TableId, TabletId};
 use common::objects::SstableName;
+use common::schema::Table;
 use common::store::{SharedStore, delete_objects, nonce};
 use common::time::Micros;
 use common::{Error, ErrorKind, Result};
@@ -32,9 +33,32 @@ pub struct Cut {
     pub tables: Vec<Captured>,
     /// The named snapshots.
     pub snapshots: BTreeMap<ProcedureId, Captured>,
+    /// The damage of the tables and snapshots that are left out, by name.
+    pub omitted: BTreeMap<String, String>,
 }
 
 impl Cut {
+    /// Notes that a table, or its named `snapshot`, is left out. A dropped table does not count, as damage is a common reason to drop one.
+    pub fn omit(&mut self, table: &Table, snapshot: Option<&str>, damage: &str) {
+        if table.dropped.is_none() {
+            let name = snapshot.map_or_else(|| table.name.clone(), |snapshot| format!("{}@{snapshot}", table.name));
+            self.omitted.insert(name, damage.to_owned());
+        }
+    }
+
+    /// Leaves out the tables and snapshots that need a damaged SSTable.
+    fn omit_users_of(&mut self, damaged: &BTreeMap<SstableName, Error>) {
+        let mut users = Vec::new();
+        let mut is_intact = |table: &Captured| {
+            let damage = table.sstables().keys().find_map(|name| damaged.get(name));
+            users.extend(damage.map(|damage| (table.snapshot.clone(), damage)));
+            damage.is_none()
+        };
+        self.tables.retain(&mut is_intact);
+        self.snapshots.retain(|_, snapshot| is_intact(snapshot));
+        users.into_iter().for_each(|(user, damage)| self.omit(&user.table, user.name.as_deref(), &damage.message));
+    }
+
     fn all(&self) -> impl Iterator<Item = &Captured> {
         self.tables.iter().chain(self.snapshots.values())
     }
@@ -56,13 +80,14 @@ pub struct BackupRequest<'a> {
 }
 
 /// Writes all objects of a backup but its document. Returns that, and whether some restore points are of no use.
+/// Damaged tables leave the cut.
 ///
 /// # Errors
-/// `Corrupt` for a missing or damaged SSTable of the cluster; `Unavailable`: it can be repeated.
+/// `Unavailable`: it can be repeated.
 pub async fn write_backup(
     repository: &Repository,
     store: &SharedStore,
-    cut: &Cut,
+    cut: &mut Cut,
     request: &BackupRequest<'_>,
     progress: &Progress,
 ) -> Result<(Document, bool)> {
@@ -82,7 +107,15 @@ pub async fn write_backup(
     }
     drop((known, present));
     let (copied_sstables, copied_bytes) = (copies.len() as u64, copies.iter().map(|copy| copy.size).sum());
-    objects.extend(transfer::copy_sstables(store, &repository.store, copies, progress).await?);
+    let mut damaged = BTreeMap::new();
+    for (name, outcome) in transfer::copy_intact_sstables(store, &repository.store, copies, progress).await? {
+        match outcome {
+            Ok(object) => drop(objects.insert(name, object)),
+            Err(e) => drop(damaged.insert(name, e)),
+        }
+    }
+    cut.omit_users_of(&damaged);
+    repaired.retain(|path| objects.values().any(|object| object.path == *path));
 
     let (manifests, mut new) = manifest_objects(cut)?;
     let stored = repository.sizes(MANIFESTS).await?;
@@ -95,8 +128,10 @@ pub async fn write_backup(
 
     let since = request.previous.filter(|previous| previous.cluster == request.cluster).map_or(Micros::MIN, |previous| previous.begun_at);
     let retained = Retained::of(cut);
-    let covered =
-        points::coverage(repository, request.cluster, (since, cut.begun_at), &|versions: &Versions| retained.has(versions)).await?;
+    let covered = points::coverage(repository, request.cluster, (since, cut.begun_at), &|versions: &Versions| {
+        cut.omitted.is_empty() && retained.has(versions, &cut.state)
+    })
+    .await?;
     let described = cut.all().zip(&manifests).map(|(table, manifests)| table.describe(request.id, manifests, &objects));
     let mut tables: Vec<Backup> = described.collect::<Result<_>>()?;
     let snapshots = cut.snapshots.keys().copied().zip(tables.split_off(cut.tables.len())).collect();
@@ -115,12 +150,20 @@ pub async fn write_backup(
         points: covered.times,
         verified_at: None,
         damage: None,
+        omitted: cut.omitted.keys().cloned().collect(),
     };
     // Two leaders may write the same backup.
     let attempt = format!("{}-{:016x}", request.id, nonce() as u64);
     let (state, path) = (format!("{STATES}/{attempt}"), format!("{LISTS}/{attempt}"));
     repository.write(&state, repository.encode(stored_state(&cut.state)).await?).await?;
-    let list = List { state, ledger_version: request.ledger_version, tables, snapshots, points: covered.points };
+    let list = List {
+        state,
+        ledger_version: request.ledger_version,
+        tables,
+        snapshots,
+        points: covered.points,
+        partial_times: covered.partial_times,
+    };
     check_present(repository, &list).await?;
     repository.write(&path, repository.encode(list).await?).await?;
     Ok((Document { summary, list: path }, covered.has_unused))
@@ -131,12 +174,15 @@ pub(super) fn marker_of(path: &str) -> String {
     format!("{DAMAGED}/{}", content_name(path.as_bytes()))
 }
 
-fn sstable_path(cluster: &str, name: &SstableName) -> String {
+pub(super) fn sstable_path(cluster: &str, name: &SstableName) -> String {
     format!("{SSTABLES}/{cluster}/{}-{}-{}", name.home, name.epoch, name.number)
 }
 
 /// The copies that an earlier backup has verified. SSTables are compared by name, because ingested ones can have any times and seqs.
-async fn known_sstables(repository: &Repository, previous: Option<&BackupSummary>) -> Result<BTreeMap<SstableName, BackupObject>> {
+pub(super) async fn known_sstables(
+    repository: &Repository,
+    previous: Option<&BackupSummary>,
+) -> Result<BTreeMap<SstableName, BackupObject>> {
     let Some(previous) = previous else { return Ok(BTreeMap::new()) };
     let read = async { repository.list(&repository.document(&previous.id).await?).await };
     let List { tables, snapshots, .. } = match read.await {
@@ -188,11 +234,12 @@ impl Retained {
         Self(cut.tables.iter().map(entry).collect())
     }
 
-    fn has(&self, versions: &Versions) -> bool {
+    /// A table that was dropped since the point does not count.
+    fn has(&self, versions: &Versions, state: &ClusterState) -> bool {
         let has = |id: &TableId, wanted: &TableVersion| {
             let is_readable = |manifest: &Manifest| capture::at_version(manifest, &wanted.version).is_ok();
             self.0.get(id).is_some_and(|(history, manifests)| *history == wanted.history && manifests.iter().all(is_readable))
         };
-        versions.0.iter().all(|(id, wanted)| !wanted.is_required || has(id, wanted))
+        versions.0.iter().all(|(id, wanted)| !wanted.is_required || has(id, wanted) || !state.is_in_production(*id))
     }
 }

@@ -19,9 +19,9 @@ use cluster_client::{Cluster, Snapshot};
 use common::ids::{ProcedureId, Seq, TableId};
 use common::version::VersionMap;
 use common::{Error, ErrorKind, Result};
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, stream};
 use protocol::catalog::COMMITS_TABLE;
-use protocol::rpc::master::SnapshotStage;
+use protocol::rpc::master::{SnapshotStage, TabletState};
 use protocol::runtime::RuntimeEnv;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,12 +40,12 @@ const MAX_CONCURRENT_TABLES: usize = 4;
 type Caps = BTreeMap<TableId, VersionMap>;
 type Snapshots = Vec<(ProcedureId, Arc<TableSnapshot>)>;
 
-/// Takes the cut of the backup `id`, with or without the tables that can still be undropped.
-pub(super) async fn take(node: &Arc<Node>, id: ProcedureId, with_dropped: bool) -> Result<Cut> {
+/// Takes the cut of the backup `id`. It omits the tables that cannot be opened or have a damaged manifest.
+pub(super) async fn take(node: &Arc<Node>, id: ProcedureId) -> Result<Cut> {
     wait_for_change_log(node).await;
     let mut void = Error::internal("no cut was made");
     for _ in 0..MAX_CUTS {
-        match attempt(node, id, with_dropped).await {
+        match attempt(node, id).await {
             Err(e) if matches!(e.kind, ErrorKind::SnapshotTooOld | ErrorKind::FailedPrecondition) => void = e,
             outcome => return outcome,
         }
@@ -61,16 +61,17 @@ async fn wait_for_change_log(node: &Node) {
     }
 }
 
-async fn attempt(node: &Arc<Node>, id: ProcedureId, with_dropped: bool) -> Result<Cut> {
+async fn attempt(node: &Arc<Node>, id: ProcedureId) -> Result<Cut> {
     node.read_index.confirm_leadership().await?;
     let (applied, begun_at) = points::cut_state(node).await;
     let state = applied.state.clone();
     let is_open = |table: TableId| state.tablets_of(table).all(|(_, tablet)| tablet.open);
-    let tables: Vec<TableId> =
-        state.tables.values().filter(|t| t.is_listed() || (with_dropped && t.dropped.is_some() && is_open(t.id))).map(|t| t.id).collect();
+    let failed = failed_tables(node, &state);
+    let wanted = state.tables.values().filter(|t| t.is_listed() || (t.dropped.is_some() && is_open(t.id)));
+    let (closed, tables): (Vec<TableId>, Vec<TableId>) = wanted.map(|t| t.id).partition(|table| failed.contains_key(table));
     let versions = Versions::of(&state, |tablet_id, tablet| Some(points::reported_seq(node, tablet_id, tablet).unwrap_or(Seq::ZERO)));
     let holds = versions.unwrap_or_default().holds(&state);
-    let mut caps = whole_commits(node, &state).await?;
+    let mut caps = whole_commits(node, &state, &closed).await?;
     caps.extend(state.derived.iter().map(|(table, derived)| (*table, VersionMap::whole(derived.version))));
     node.backup_step(BackupStep::Cut { procedure: id, tables: tables.clone(), holds }).await?;
 
@@ -81,20 +82,32 @@ async fn attempt(node: &Arc<Node>, id: ProcedureId, with_dropped: bool) -> Resul
     let named: Snapshots = named.map(|(id, snapshot)| (*id, snapshot.clone())).collect();
     let flushed = wait_for_flushes(node, id, &state, &tables).await?;
     let procedures = Procedures::new(node.store.clone(), NodePins::new(node));
-    let tables = capture(&procedures, flushed, &caps).await?.into_values().collect();
-    let snapshots = capture(&procedures, named, &Caps::new()).await?;
-    Ok(Cut { state, begun_at, tables, snapshots })
+    let mut cut = Cut { state: state.clone(), begun_at, tables: Vec::new(), snapshots: BTreeMap::new(), omitted: BTreeMap::new() };
+    closed.iter().filter_map(|id| state.tables.get(id).zip(failed.get(id))).for_each(|(table, why)| cut.omit(table, None, why));
+    cut.tables = capture(&procedures, flushed, &caps, &mut cut).await?.into_values().collect();
+    cut.snapshots = capture(&procedures, named, &Caps::new(), &mut cut).await?;
+    Ok(cut)
+}
+
+/// The tables with a tablet that its server has failed to open, each with the reason.
+fn failed_tables(node: &Node, state: &ClusterState) -> BTreeMap<TableId, String> {
+    let soft_state = node.soft_state();
+    let failed = state.tablets.iter().filter_map(|(id, tablet)| match &soft_state.report_on(*id, tablet)?.state {
+        TabletState::Failed { reason } => Some((tablet.table, reason.clone())),
+        _ => None,
+    });
+    failed.collect()
 }
 
 /// The versions of the tables that SQL can write. Tablets flush at different times, so their snapshots alone could tear a commit.
-async fn whole_commits(node: &Node, state: &ClusterState) -> Result<Caps> {
+async fn whole_commits(node: &Node, state: &ClusterState, closed: &[TableId]) -> Result<Caps> {
     if state.table_named(COMMITS_TABLE).is_none() {
         return Ok(Caps::new());
     }
     let (cluster, feed) = Cluster::shown(&RuntimeEnv { net: node.clients.net().clone(), ..RuntimeEnv::machine(node.clock.clone()) });
     feed.show(catalog(state));
     let mut tables = cluster.tables();
-    tables.retain(|table| !table.is_metrics() && cluster.writable(&table.name).is_ok());
+    tables.retain(|table| !closed.contains(&table.id) && !table.is_metrics() && cluster.writable(&table.name).is_ok());
     // A tablet may have moved since this state, and the next cut finds it.
     let version = |(table, found): (TableId, Result<Snapshot>)| Ok((table, found.map_err(|e| Error::refused(e.message))?.version));
     cluster.snapshots(&tables, None).await.into_iter().map(version).collect()
@@ -132,9 +145,16 @@ fn snapshots_of(state: &ClusterState, id: ProcedureId, cut: &ClusterState, table
     Ok(taken)
 }
 
-async fn capture(procedures: &Procedures, snapshots: Snapshots, caps: &Caps) -> Result<BTreeMap<ProcedureId, Captured>> {
+async fn capture(procedures: &Procedures, snapshots: Snapshots, caps: &Caps, cut: &mut Cut) -> Result<BTreeMap<ProcedureId, Captured>> {
     let read = |(id, snapshot): (ProcedureId, Arc<TableSnapshot>)| async move {
-        Captured::read(procedures, id, &snapshot, caps.get(&snapshot.table.id)).await.map(|captured| (id, captured))
+        (id, Captured::read(procedures, id, &snapshot, caps.get(&snapshot.table.id)).await, snapshot)
     };
-    stream::iter(snapshots).map(read).buffer_unordered(MAX_CONCURRENT_TABLES).try_collect().await
+    let (mut reads, mut captured) = (stream::iter(snapshots).map(read).buffer_unordered(MAX_CONCURRENT_TABLES), BTreeMap::new());
+    while let Some((id, outcome, snapshot)) = reads.next().await {
+        match outcome {
+            Err(e) if e.kind == ErrorKind::Corrupt => cut.omit(&snapshot.table, snapshot.name.as_deref(), &e.message),
+            outcome => drop(captured.insert(id, outcome?)),
+        }
+    }
+    Ok(captured)
 }

@@ -6,11 +6,13 @@
 //! - `ledger` copies erasures and token changes to every repository.
 //! - `cut` takes a consistent cut of the cluster.
 //! - `procedures` runs backups, verifications and deletions.
+//! - `repair` writes damaged SSTables back from the repositories.
 
 mod cut;
 pub(super) mod ledger;
 mod points;
 mod procedures;
+mod repair;
 pub(super) mod requests;
 mod schedule;
 
@@ -25,6 +27,7 @@ pub(super) async fn run(node: Arc<Node>) {
             schedule::run(&node),
             points::run(&node),
             ledger::run(&node),
+            repair::run(&node),
             procedures::run_writes(&node),
             procedures::run_verifications(&node)
         )

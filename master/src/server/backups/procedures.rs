@@ -5,6 +5,7 @@ use crate::backup::Progress;
 use crate::backup::cluster::{BackupRequest, Claim, Repository, Verifier, delete_backup, delete_unused, write_backup};
 use crate::entry::{BackupStep, Change, ClusterOperation};
 use crate::metrics::BACKUP_COPIED_BYTES;
+use crate::server::features::Feature;
 use crate::server::node::Node;
 use crate::state::{ClusterState, TableOperation};
 use common::ids::ProcedureId;
@@ -148,17 +149,21 @@ async fn back_up(node: &Arc<Node>, id: ProcedureId, location: &str, keep: Option
     let backups = node.state().state.backups();
     let known: Vec<&BackupSummary> = backups.at(&repository.location).collect();
     if let Some(summary) = known.iter().find(|backup| backup.id == name) {
+        check_complete(summary, None)?;
         return node.backup_step(BackupStep::Finished { procedure: id, summary: BackupSummary::clone(summary), has_garbage: true }).await;
     }
     let origin = backups.restored.as_ref().and_then(|restored| known.iter().find(|backup| backup.id == restored.backup));
     let previous = known.iter().rfind(|backup| backup.cluster == node.cluster).or(origin).copied();
     let request = BackupRequest { id: &name, cluster: &node.cluster, keep, ledger_version, previous };
-    let has_dropped = node.state().state.tables.values().any(|table| table.dropped.is_some());
-    match copy(node, id, &repository, &request, bytes_per_second, true).await {
-        // Damage is a common reason to drop a table.
-        Err(e) if e.kind == ErrorKind::Corrupt && has_dropped => copy(node, id, &repository, &request, bytes_per_second, false).await,
-        outcome => outcome,
-    }
+    copy(node, id, &repository, &request, bytes_per_second).await
+}
+
+/// The procedure of an incomplete backup fails, although the backup exists.
+fn check_complete(backup: &BackupSummary, first_damage: Option<&String>) -> Result<()> {
+    let Some((first, others)) = backup.omitted.split_first() else { return Ok(()) };
+    let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    let damage = first_damage.map_or("see `stele admin status`", String::as_str);
+    Err(Error::corrupt(format!("backup {} has all tables but the damaged '{first}'{more}: {damage}", backup.id)))
 }
 
 async fn copy(
@@ -167,15 +172,21 @@ async fn copy(
     repository: &Repository,
     request: &BackupRequest<'_>,
     bytes_per_second: u64,
-    with_dropped: bool,
 ) -> Result<()> {
-    let cut = cut::take(node, id, with_dropped).await?;
+    let mut cut = cut::take(node, id).await?;
     let request = BackupRequest { ledger_version: write_ledger(node, repository, Claim::Owned).await?, ..*request };
-    let (document, has_unused) = write_backup(repository, &node.store, &cut, &request, &progress(node, id, bytes_per_second)).await?;
+    let (document, has_unused) = write_backup(repository, &node.store, &mut cut, &request, &progress(node, id, bytes_per_second)).await?;
     write_ledger(node, repository, Claim::Owned).await?;
+    if let Some((table, damage)) = cut.omitted.first_key_value().filter(|_| !Feature::Cuts.is_known(node)) {
+        // A master from before that feature would take the backup for a complete one.
+        return Err(Error::corrupt(format!("table '{table}': {damage}")));
+    }
     node.read_index.confirm_leadership().await?;
     let summary = repository.publish(&document).await?;
     BACKUP_COPIED_BYTES.inc_by(summary.copied_bytes);
+    if let Err(e) = check_complete(&summary, cut.omitted.values().next()) {
+        return follow_repository(node, repository).await.and(Err(e));
+    }
     tracing::info!(backup = summary.id, location = summary.location, copied_bytes = summary.copied_bytes, "backed up the cluster");
     let is_repeated = |(_, operation): (ProcedureId, &ClusterOperation)| matches!(operation, ClusterOperation::Backup { cuts: 2.., .. });
     let has_garbage = has_unused || node.state().state.cluster_operations().any(is_repeated);
@@ -218,7 +229,7 @@ async fn delete(node: &Arc<Node>, id: ProcedureId, location: &str, ids: &[String
     follow_repository(node, &repository).await?;
     // Another deletion may have come between the request and now.
     let backups = node.state().state.backups();
-    let has_good = |is_deleted: bool| backups.at(location).any(|backup| backup.damage.is_none() && ids.contains(&backup.id) == is_deleted);
+    let has_good = |is_deleted: bool| backups.at(location).any(|backup| backup.is_good() && ids.contains(&backup.id) == is_deleted);
     if has_good(true) && !has_good(false) {
         return Err(Error::refused(format!("no other good backup would be left in '{location}': take another backup first")));
     }

@@ -80,8 +80,8 @@ fn find<'a>(backups: &'a Backups, id: &str) -> Result<&'a BackupSummary> {
 }
 
 fn deletion(backups: &Backups, id: &str) -> Result<ClusterOperation> {
-    let BackupSummary { location, damage, .. } = find(backups, id)?;
-    if damage.is_none() && !backups.at(location).any(|other| other.id != id && other.damage.is_none()) {
+    let backup @ BackupSummary { location, .. } = find(backups, id)?;
+    if backup.is_good() && !backups.at(location).any(|other| other.id != id && other.is_good()) {
         return Err(Error::refused(format!("backup {id} is the last good one in '{location}': take another backup first")));
     }
     Ok(ClusterOperation::Delete { location: location.clone(), backups: vec![id.to_owned()] })

@@ -26,20 +26,24 @@ fn scheduled(state: &ClusterState, backups: &Backups, now: Micros) -> Option<Clu
     let every = Duration::from_secs(schedule.every);
     let mut earlier = state.copies.values().filter(|p| matches!(p.what, TableOperation::Cluster(ClusterOperation::Backup { .. })));
     let has_paused = earlier.all(|procedure| procedure.ended_at.is_some_and(|end| end.after(MIN_PAUSE.min(every / 2)) <= now));
-    let newest = backups.at(&schedule.location).next_back();
+    let mut latest = backups.at(&schedule.location).rev();
+    let newest = latest.next();
+    // The damage may pass, so the first incomplete backup is repeated like a failed one.
+    let is_first_incomplete =
+        newest.is_some_and(|backup| !backup.omitted.is_empty()) && latest.next().is_none_or(|backup| backup.omitted.is_empty());
     let is_old = newest.is_none_or(|backup| backup.begun_at.after(every) <= now);
     let may_retry = backups.failure.as_ref().is_none_or(|failure| failure.at < *set_at || failure.at.after(RETRY_DELAY.min(every)) <= now);
     let backup = || ClusterOperation::backup(schedule.location.clone(), Some(schedule.keep), schedule.bytes_per_second);
-    (has_paused && is_old && may_retry).then(backup)
+    (has_paused && (is_old || is_first_incomplete) && may_retry).then(backup)
 }
 
-/// The newest backup stays, and so does the newest one without known damage.
+/// The newest backup stays, and so does the newest good one.
 fn expired(backups: &Backups, repository: &RepositoryStatus, now: Micros) -> Option<ClusterOperation> {
     if repository.expiry_failure.as_ref().is_some_and(|failure| now < failure.at.after(EXPIRY_RETRY_DELAY)) {
         return None;
     }
     let location = &repository.location;
-    let kept = [backups.at(location).next_back(), backups.at(location).rfind(|backup| backup.damage.is_none())];
+    let kept = [backups.at(location).next_back(), backups.at(location).rfind(|backup| backup.is_good())];
     let is_over = backups.at(location).filter(|backup| backup.expires_at.is_some_and(|at| at <= now) && !kept.contains(&Some(*backup)));
     let ids: Vec<_> = is_over.map(|backup| backup.id.clone()).collect();
     (!ids.is_empty() || repository.has_garbage).then(|| ClusterOperation::Delete { location: location.clone(), backups: ids })
@@ -95,6 +99,8 @@ mod tests {
         all.schedule = Some((schedule.clone(), Micros(0)));
         let backup = Some(ClusterOperation::backup("r".into(), Some(9_000), 0));
         assert_eq!((due(&all, 999), due(&all, 1_000)), (None, backup.clone()));
+        all.finished[0].omitted = vec!["a.b".into()];
+        assert_eq!(due(&all, 999), backup);
         all.failure = Some(BackupFailure { at: Micros(1_000 * SECOND), error: "unreachable".into() });
         assert_eq!((due(&all, 1_299), due(&all, 1_300)), (None, backup));
         all.schedule = Some((BackupSchedule { paused: true, ..schedule }, Micros(0)));

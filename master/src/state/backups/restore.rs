@@ -9,7 +9,7 @@ use crate::state::derived::{claims, environments};
 use crate::state::model::history;
 use crate::state::tables::{ddl, indexes, table_procedures};
 use crate::state::tablets::tablet_gc;
-use crate::state::{ClusterState, RESTORE_GAP, Tablet, object_name, retain};
+use crate::state::{ByTable, ClusterState, RESTORE_GAP, Tablet, object_name, retain};
 use common::Result;
 use common::ids::{Epoch, ProcedureId, ServerId, TableId, TabletId};
 use common::key::KeyRange;
@@ -32,6 +32,8 @@ const INTERRUPTED: &str = "the cluster was restored from a backup";
 pub struct RestoreNotes {
     /// The environments that were dropped, because the backup lacks some of their tables.
     pub dropped_environments: Vec<String>,
+    /// The tables of production that the backup lacks, and those that are derived from them.
+    pub omitted_tables: Vec<String>,
     /// The sources and exports, as `kind/name`.
     pub paused_connectors: Vec<String>,
     /// Whether clients must wait until the rows of erased subjects are deleted.
@@ -48,8 +50,8 @@ pub struct RestoredState {
 }
 
 impl RestoredState {
-    /// Begins with `state`, which is the backup's `cut` or an earlier one. The backup lacks the tables in `missing`, of which none
-    /// belongs to production, and has the named `snapshots`.
+    /// Begins with `state`, which is the backup's `cut` or an earlier one. The backup lacks the tables in `missing`, and
+    /// has the named `snapshots`.
     ///
     /// # Errors
     /// `Internal` if a record cannot be encoded.
@@ -68,7 +70,10 @@ impl RestoredState {
         end_work(&mut state, at);
         // A backup has no entries of indexes. They are built again.
         indexes::remove_all(&mut state, at);
-        let dropped_environments = drop_environments(&mut state, missing, at);
+        let (of_production, others): (BTreeSet<_>, _) =
+            with_readers(&state, missing).into_iter().partition(|id| state.is_in_production(*id));
+        let dropped_environments = drop_environments(&mut state, &others, at);
+        let omitted_tables = drop_tables(&mut state, &of_production, at);
         retain(&mut state.snapshots, |id, snapshot| snapshot.stage == SnapshotStage::Ready && snapshots.contains(id));
         forget_servers(&mut state);
         retain(&mut state.records, |key, _| !RESET_RECORDS.iter().any(|prefix| key.starts_with(prefix)));
@@ -83,7 +88,11 @@ impl RestoredState {
         stored::update(&mut state, SCHEDULE, at, |schedule: &mut BackupSchedule| schedule.paused = true)?;
         stored::put(&mut state, RESTORED, origin, at)?;
         history::fork_cluster(&mut state, at);
-        Ok(Self { state, notes: RestoreNotes { dropped_environments, paused_connectors, is_erasing }, homes: BTreeMap::new() })
+        Ok(Self {
+            state,
+            notes: RestoreNotes { dropped_environments, omitted_tables, paused_connectors, is_erasing },
+            homes: BTreeMap::new(),
+        })
     }
 
     /// The state so far.
@@ -146,6 +155,25 @@ fn end_work(state: &mut ClusterState, at: Micros) {
             derived.since_base.clear();
         }
     }
+}
+
+/// Adds the derived tables that read those of production, directly or not.
+fn with_readers(state: &ClusterState, tables: &BTreeSet<TableId>) -> BTreeSet<TableId> {
+    let (by_table, mut all) = (ByTable::of(state), tables.clone());
+    let mut pending = Vec::from_iter(tables.iter().copied().filter(|id| state.is_in_production(*id)));
+    while let Some(input) = pending.pop() {
+        pending.extend(by_table.followers(input).filter(|reader| all.insert(*reader)));
+    }
+    all
+}
+
+/// Removes tables with their definitions, and returns their names.
+fn drop_tables(state: &mut ClusterState, tables: &BTreeSet<TableId>, at: Micros) -> Vec<String> {
+    let names = tables.iter().filter_map(|id| state.tables.get(id)).map(|table| table.name.clone()).collect();
+    retain(&mut state.definitions, |_, definition| !tables.contains(&definition.table));
+    tables.iter().for_each(|table| ddl::remove(state, *table, at));
+    state.definitions_version += u64::from(!tables.is_empty());
+    names
 }
 
 fn drop_environments(state: &mut ClusterState, missing: &BTreeSet<TableId>, at: Micros) -> Vec<String> {

@@ -71,6 +71,12 @@ impl ClusterState {
         self.records.get(&captured::Versions::key(&table.name))?.parse::<captured::Versions>().ok()?.checkpoint
     }
 
+    /// False for a table that was purged, dropped or replaced, and for one of an environment.
+    #[must_use]
+    pub fn is_in_production(&self, table: TableId) -> bool {
+        self.tables.get(&table).is_some_and(|table| environment::of(&table.name).is_empty())
+    }
+
     /// A number that changes whenever a table is rewound.
     #[must_use]
     pub fn history_of(&self, table: TableId) -> u64 {

@@ -25,6 +25,9 @@ pub struct ClusterBackups {
     pub repositories: Vec<BackupRepository>,
     /// The finished backups, newest first.
     pub backups: Vec<ClusterBackup>,
+    /// The backups that lack damaged tables, newest first. Their other tables can be restored.
+    #[serde(default)]
+    pub incomplete_backups: Vec<ClusterBackup>,
     /// The times that backups without known damage can restore, oldest first.
     pub restorable: Vec<RestorableRange>,
     /// The last backup, if it failed.
@@ -92,6 +95,9 @@ pub struct ClusterBackup {
     pub verified_at: Option<String>,
     /// The objects that were found missing or damaged then.
     pub damage: Option<String>,
+    /// The tables and snapshots that it lacks, because they were damaged in the cluster.
+    #[serde(default)]
+    pub omitted: Vec<String>,
 }
 
 /// A range of times, with both ends.
@@ -211,9 +217,11 @@ impl ClusterBackups {
             restorable: ranges(backup.restorable()),
             verified_at: backup.verified_at.map(Micros::to_rfc3339),
             damage: backup.damage.clone(),
+            omitted: backup.omitted.clone(),
         };
         let restorable = ranges(finished.iter().filter(|backup| backup.damage.is_none()).flat_map(|backup| backup.restorable()));
-        Self { backups: finished.iter().rev().map(status).collect(), restorable, ..Self::default() }
+        let (backups, incomplete_backups) = finished.iter().rev().map(status).partition(|backup| backup.omitted.is_empty());
+        Self { backups, incomplete_backups, restorable, ..Self::default() }
     }
 }
 

@@ -6,6 +6,7 @@ use crate::rest::App;
 use crate::rest::problem::ApiError;
 use axum::extract::State;
 use axum::response::Response;
+use protocol::catalog::backups::Backups;
 use protocol::rpc::master::ServerView;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -37,6 +38,10 @@ pub struct Overview {
     writes: Option<u64>,
     /// The number of running procedures.
     running_procedures: Option<usize>,
+    /// The newest time to which a backup can restore the cluster. The loss of the object store loses all later writes.
+    restorable_until: Option<String>,
+    /// The age of that time, in seconds.
+    restorable_age_seconds: Option<u64>,
     /// The number of derived tables in production, by state. The state is `unknown` if no gateway has reported it, and
     /// `unavailable` or `damaged` if the table cannot be read.
     derived: BTreeMap<String, u64>,
@@ -76,8 +81,11 @@ impl Overview {
         for (_, state) in facts.derived_states() {
             *derived.entry(state.to_owned()).or_default() += 1;
         }
+        let backups = Backups::of(&facts.catalog);
         Self {
             now: facts.now.to_rfc3339(),
+            restorable_until: backups.last_good().map(|backup| backup.begun_at.to_rfc3339()),
+            restorable_age_seconds: backups.last_good().and(backups.age(facts.now)).map(|age| age.as_secs()),
             attention: evaluate(facts),
             masters: facts.masters.as_ref().ok().map(|nodes| ProcessCount::of(nodes.iter().map(is_responsive))),
             servers: servers.map(|servers| ProcessCount::of(servers.iter().chain(facts.lost_servers()).map(|server| server.live))),
