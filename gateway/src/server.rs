@@ -116,6 +116,7 @@ impl Gateway {
         }
         let mut guards = vec![AbortOnDropHandle::new(tokio::spawn(repair_suspects(cluster.clone())))];
         guards.push(AbortOnDropHandle::new(tokio::spawn(operations::erasure::run(cluster.clone()))));
+        guards.push(AbortOnDropHandle::new(tokio::spawn(operations::deploy::alterations::resume(cluster.clone()))));
         guards.extend(config.runs.then(|| AbortOnDropHandle::new(tokio::spawn(verify_daily(cluster.clone())))));
         guards.extend((!config.runs).then(|| AbortOnDropHandle::new(tokio::spawn(runner::drain_changes(cluster.clone())))));
         let admission = Arc::new(Admission::of(config.write_buffer_bytes));

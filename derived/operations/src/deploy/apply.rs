@@ -3,6 +3,7 @@
 pub use super::plan_view::{Finding, Findings, PlanView};
 
 use super::access_policy::{Deployment, PolicyPlan};
+use super::alterations::Alteration;
 use super::connectors::{ConnectorPlan, captured_schemas};
 use super::cost_estimate::estimate;
 use super::origins::{self, Declarations};
@@ -155,10 +156,13 @@ pub async fn apply(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOption
     let mut records: Vec<_> = planned.policy.write.iter().chain(&planned.policy.kept).chain(&planned.connectors.writes).cloned().collect();
     let note = (!records.is_empty()).then(|| planned.connectors.log_entry(planned.policy.summary()));
     records.extend(planned.freshness.changes(&cluster.catalog())?);
+    let alterations = Vec::from_iter(plan.change.iter().filter_map(|change| Alteration::of_spec(&cluster.catalog(), &change.spec)));
+    records.extend(alterations.iter().map(Alteration::record).collect::<Result<Vec<_>>>()?);
     if !in_place.is_empty() {
         records.push(protocol::catalog::RecordWrite::put(environment::undo::LOADED_SEEDS, &in_place)?);
     }
     if !plan.is_empty() || !beside.is_empty() || !records.is_empty() {
+        found.warnings.extend(Box::pin(super::earlier_reads::record(sql, &put)).await?);
         let command = Command::ApplyDefinitions { sources, put, remove, base: Some(plan.base), seeds: beside };
         let (command, since) = (command.with_records(records), cluster.catalog().version);
         cluster.submit(if let Some((kind, detail)) = note { command.noted(kind, detail) } else { command }).await?;
@@ -170,6 +174,9 @@ pub async fn apply(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOption
         if change.spec.uses_ddl_settings() {
             found.warnings.extend(column_changes::wait_for_tablets(cluster, &change.spec.name).await.err().map(|e| e.message));
         }
+    }
+    for alteration in &alterations {
+        alteration.finish(cluster).await.map_err(|e| e.context("the other changes are applied"))?;
     }
     Ok(found)
 }

@@ -4,8 +4,10 @@
 //! - [`access_policy`] plans the changes of `access/*.yaml` and their effects. `rights` checks the rights of the author.
 //! - [`connectors`] plans the changes of sources and exports. `exports` has the rules for the latter.
 //! - [`ddl`] does the same for the changes of a DDL statement.
+//! - `earlier_reads` records the inputs of a replaced definition whose rows stay.
 //! - `origins` keeps a project to its own tables. [`readers`] finds the deployed definitions that a change affects or breaks.
 //! - [`column_changes`] checks new constraints against the rows, and column drops and renames against the access policy.
+//! - [`alterations`] fills and checks existing rows after such a change, also after an interruption.
 //! - `seeds` loads the project's lookup tables.
 //! - `source_freshness` stores the `freshness` and `owner` of sources.
 //! - `stream_history` warns of changes that discard a change stream's history.
@@ -17,13 +19,15 @@
 //! - [`unit_tests`] runs one unit test without a cluster.
 
 pub mod access_policy;
+pub mod alterations;
 pub(crate) mod apply;
 pub(crate) mod bounds_check;
 pub mod column_changes;
 pub mod connectors;
 pub(crate) mod cost_estimate;
 pub mod ddl;
-pub(crate) mod environments;
+pub(crate) mod earlier_reads;
+mod environments;
 mod exports;
 pub(crate) mod lint_and_test;
 mod origins;

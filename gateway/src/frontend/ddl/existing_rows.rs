@@ -2,32 +2,22 @@
 //!
 //! Rows are checked before the change, so that a failure changes nothing. They are checked again after it, for concurrent writes.
 
+use super::scope::Scope;
 use crate::app::App;
 use crate::gate;
-use bytes::Bytes;
 use cluster_client::Cluster;
-use common::conditional::{CellTest, CheckAndMutate, Predicate, ValueTest};
-use common::key::KeyRange;
-use common::row::{Mutation, ReadSpec};
-use common::schema::{Column, ColumnConstraints, Generated, Table, TableSpec};
-use common::value::Value;
+use common::ids::TableId;
+use common::schema::{ColumnConstraints, Table, TableSpec};
 use common::{Error, Result};
-use futures::TryStreamExt;
-use operations::deploy::column_changes::{check_rows, tightened, wait_for_tablets};
+use operations::deploy::alterations::Alteration;
+use operations::deploy::column_changes::check_rows;
 use protocol::catalog::Author;
-use protocol::rpc::master::{Command, TableAdminCommand, TableAlteration};
-use protocol::rpc::tablet::Conditional;
+use sql_dialect::ddl::Action;
 use std::sync::Arc;
 
-/// Conditional writes in flight.
-const CONCURRENT_WRITES: usize = 1024;
+pub(super) use operations::deploy::alterations::set_spec;
 
-pub(super) struct Work {
-    old: Arc<Table>,
-    /// The new columns that have a default.
-    filled: Vec<(String, ColumnConstraints)>,
-    checked: Vec<(String, ColumnConstraints)>,
-}
+pub(super) struct Work(Option<Alteration>);
 
 impl Work {
     /// Checks that the rows of `table` can get the spec `new`.
@@ -36,7 +26,6 @@ impl Work {
             rule.has_default() && table.spec.type_of(name).is_none() && !new.renamed_columns.contains_key(name)
         };
         let filled: Vec<_> = new.constraints.clone().into_iter().filter(is_filled).collect();
-        let checked: Vec<_> = tightened(&table.spec, new).into_iter().filter(|entry| !is_filled(entry)).collect();
         if let Some((name, _)) = filled.first() {
             gate::writable_table(&app.cluster, &table.name).await?;
             if new.append_only || new.read_only {
@@ -44,69 +33,42 @@ impl Work {
             }
         }
         filled.iter().try_for_each(|(name, rule)| rule.check_length(name, rule.default.as_deref().unwrap_or_default().as_bytes()))?;
-        check_rows(&app.cluster, table, &checked).await?;
-        Ok(Self { old: table.clone(), filled, checked })
+        let alteration = Alteration::new(table, new, filled);
+        if let Some(alteration) = &alteration {
+            check_rows(&app.cluster, table, alteration.checked()).await?;
+        }
+        Ok(Self(alteration))
+    }
+
+    /// Adds the record of the work to a change of the table. There is none if a concurrent statement has made the same change.
+    pub fn record(&self, scope: &mut Scope) -> Result<()> {
+        let alteration = self.0.as_ref().filter(|_| !scope.changes.tables.change.is_empty());
+        scope.changes.records.extend(alteration.map(Alteration::record).transpose()?);
+        Ok(())
     }
 
     /// Runs after the change, in a task that a cancelled statement does not stop.
     pub async fn run(self, cluster: Arc<Cluster>, author: Author) -> Result<()> {
+        let Some(alteration) = self.0 else { return Ok(()) };
         let task = tokio::spawn(cluster_client::with_author(author, async move {
-            let Err(e) = self.fill_and_check(&cluster).await else { return Ok(()) };
-            let table = cluster.table(&self.old.name)?;
-            let mut spec = table.spec.clone();
-            for (name, _) in self.checked.iter().chain(&self.filled) {
-                let old = self.old.spec.constraints.get(name).cloned().unwrap_or_default();
-                spec.constraints.entry(name.clone()).and_modify(|rule| (rule.not_null, rule.max_length) = (old.not_null, old.max_length));
-            }
-            spec.constraints.retain(|_, rule| *rule != ColumnConstraints::default());
-            set_spec(&cluster, &table, spec).await?;
-            Err(e.context("NOT NULL and lengths are not set, and some rows may lack new defaults"))
+            alteration.finish(&cluster).await?;
+            finish_all(&cluster, alteration.table).await
         }));
         task.await.map_err(|e| Error::internal(format!("the update of existing rows failed: {e}")))?
     }
-
-    async fn fill_and_check(&self, cluster: &Arc<Cluster>) -> Result<()> {
-        let Some(table) = cluster.catalog().table_by_id(self.old.id).cloned() else { return Ok(()) };
-        for (name, rule) in &self.filled {
-            if let Some(column) = table.column(name) {
-                fill(cluster, &table, column, rule).await?;
-            }
-        }
-        check_rows(cluster, &table, &self.checked).await
-    }
 }
 
-/// Changes settings that no reader and no right depends on, unless the table has changed meanwhile.
-pub(super) async fn set_spec(cluster: &Cluster, table: &Table, spec: TableSpec) -> Result<Arc<Table>> {
-    let alteration = TableAlteration { base: (table.id, table.schema_version), dropped_families: Vec::new(), spec, protected: None };
-    cluster.submit(Command::TableAdmin { action: TableAdminCommand::Alter(Box::new(alteration)) }).await?;
-    wait_for_tablets(cluster, &table.name).await
+/// Finishes the work of earlier statements, so that a repeated one does not succeed early. Drops and options may be what that work needs.
+pub(super) async fn finish_earlier(app: &App, table: &Table, actions: &[Action]) -> Result<()> {
+    let is_remedy = |action: &Action| matches!(action, Action::DropColumn { .. } | Action::SetOptions(_) | Action::ResetOptions(_));
+    if actions.iter().all(is_remedy) { Ok(()) } else { finish_all(&app.cluster, table.id).await }
 }
 
-async fn fill(cluster: &Arc<Cluster>, table: &Arc<Table>, column: &Column, rule: &ColumnConstraints) -> Result<()> {
-    let (now, version) = (cluster.clock().now(), cluster.snapshot(table).await?);
-    let mut batches = cluster.read(table, ReadSpec::range(KeyRange::ALL), Some(version));
-    while let Some(rows) = batches.try_next().await? {
-        let is_serial = rule.generated == Some(Generated::Serial);
-        let mut serials = if is_serial { cluster.next_serials(table, &column.name, rows.len()).await? } else { 0..0 };
-        let mut writes = Vec::with_capacity(rows.len());
-        for row in rows {
-            if let Some(value) = rule.default_value(column.ty, now)?.or(serials.next().map(Value::Int64)) {
-                writes.push(set_if_null(table, column, row.key, value));
-            }
-        }
-        for batch in writes.chunks(CONCURRENT_WRITES) {
-            cluster.write_each_conditionally(table, batch).await.into_iter().try_for_each(|result| result.map(drop))?;
+async fn finish_all(cluster: &Arc<Cluster>, table: TableId) -> Result<()> {
+    for alteration in Alteration::unfinished(&cluster.catalog()) {
+        if alteration.table == table {
+            alteration.finish(cluster).await.map_err(|e| e.context("an earlier change of the table"))?;
         }
     }
     Ok(())
-}
-
-/// A row that was deleted or updated since the scan stays as it is.
-fn set_if_null(table: &Table, column: &Column, key: Bytes, value: Value) -> Conditional {
-    let has_value = Predicate::Cell(CellTest::newest(column.family, column.stored(), ValueTest::Any));
-    let predicate = Predicate::All(vec![Predicate::Cell(CellTest::exists()), Predicate::Not(Box::new(has_value))]);
-    let timestamp = table.key_schema().event_time(&key);
-    let then = vec![Mutation::Set { family: column.family, qualifier: column.stored(), timestamp, value: value.to_cell() }];
-    Conditional::Check(CheckAndMutate { key, predicate, then, otherwise: Vec::new() })
 }

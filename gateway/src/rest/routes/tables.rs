@@ -16,6 +16,7 @@ use common::schema::{Table, TableKind, TableSpec};
 use common::time::{Micros, SystemClock};
 use common::{Error, Result};
 use operations::api::stream_history_warning;
+use operations::deploy::alterations::Alteration;
 use operations::deploy::column_changes;
 use protocol::catalog::Catalog;
 use protocol::rpc::master::{Command, Reply, UndoCommand};
@@ -186,7 +187,9 @@ pub async fn change(
         warnings.extend(access_policy::spec_losses(&old.spec, &spec));
     }
     let since = app.cluster.catalog().version;
-    let Reply::Table { table, .. } = app.cluster.submit(Command::ChangeTable { spec }).await? else {
+    let alteration = Alteration::of_spec(&app.cluster.catalog(), &spec);
+    let records = alteration.iter().map(Alteration::record).collect::<common::Result<_>>()?;
+    let Reply::Table { table, .. } = app.cluster.submit(Command::ChangeTable { spec }.with_records(records)).await? else {
         return Err(Error::internal("unexpected reply from the master to a table change").into());
     };
     deploy_rollup(&app, table.id).await;
@@ -194,6 +197,9 @@ pub async fn change(
         warnings.extend(column_changes::wait_for_tablets(&app.cluster, &name).await.err().map(|e| e.message));
     }
     warnings.extend(operations::erasure::wait_for_ledger(&app.cluster, since).await);
+    if let Some(alteration) = alteration {
+        alteration.finish(&app.cluster).await?;
+    }
     // The master's reply lacks the grace period that the change begins.
     let catalog = app.cluster.catalog();
     let table: &Table = catalog.table_by_id(table.id).filter(|stored| stored.spec == table.spec).map_or(&*table, |stored| &**stored);

@@ -9,6 +9,7 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use common::ids::TableId;
 use common::{Error, Result};
+use operations::deploy::alterations::Alteration;
 use protocol::catalog::{Catalog, RecordWrite};
 use protocol::rpc::master::UndoCommand;
 use serde::{Deserialize, Serialize};
@@ -147,9 +148,18 @@ pub async fn replace(
     let id = |name: String| catalog.table(&name).map(|table| table.id);
     let rollups = old.spec.rollups().into_keys().filter_map(|of| id(of.table_name(&name)).zip(id(of.table_name(&with))));
     let successors: Vec<_> = rollups.chain([(old.id, copy.id)]).collect();
-    let writes = Vec::from_iter(kept_protection(&catalog, &successors)?);
+    let mut writes = Vec::from_iter(kept_protection(&catalog, &successors)?);
+    // The copy gets the constraints of the replaced table, which may be younger than its rows.
+    let alteration = copy.with_column_changes_of(&old).ok().and_then(|copy| Alteration::new(&copy, &old.spec, Vec::new()));
+    writes.extend(alteration.as_ref().map(Alteration::record).transpose()?);
     app.cluster.submit(UndoCommand::Replace { table: name.clone(), with, keep_rollups }.command().with_records(writes)).await?;
-    Ok(describe(&app, &name, catalog.version).await?)
+    let failure = match alteration {
+        Some(alteration) => alteration.finish(&app.cluster).await.err(),
+        None => None,
+    };
+    let mut described = describe(&app, &name, catalog.version).await?;
+    described.warnings.extend(failure.map(|e| e.message));
+    Ok(described)
 }
 
 /// The write that gives each successor the row policy and the tags that are kept for the id of the table that it replaces.

@@ -1,4 +1,4 @@
-//! Health rules for stored data: damaged objects and free disk space.
+//! Health rules for stored data: damaged objects, unfinished changes of columns, and free disk space.
 
 use super::facts::Facts;
 use super::item::Severity::{Critical, Info, Warning};
@@ -7,6 +7,7 @@ use super::item::{Attention, Subject};
 use common::ids::TableId;
 use common::metrics::resources::DiskSpace;
 use common::schema::TableKind;
+use operations::deploy::alterations::Alteration;
 use protocol::environment;
 use protocol::rpc::master::telemetry::DamagedTablet;
 use std::collections::BTreeMap;
@@ -21,6 +22,7 @@ const FULL_FREE_BYTES: u64 = 64 << 20;
 /// Adds the problems of stored data to `found`.
 pub fn check(facts: &Facts, found: &mut Vec<Attention>) {
     damaged_tables(facts, found);
+    alterations(facts, found);
     disks(facts, found);
 }
 
@@ -55,6 +57,18 @@ fn damaged_tables(facts: &Facts, found: &mut Vec<Attention>) {
         let advice =
             format!("Put the object back from a copy of the store, or {remedy}. Check all objects with `stele admin scrub {name}`.");
         found.push(Attention::new(Critical, Tables, "damaged_table", &message, &advice).about(name));
+    }
+}
+
+fn alterations(facts: &Facts, found: &mut Vec<Attention>) {
+    for work in Alteration::unfinished(&facts.catalog) {
+        let Some(table) = facts.catalog.table_by_id(work.table) else { continue };
+        let message = format!("The change of column {} has not reached all rows of {}.", work.columns(), table.name);
+        let (severity, advice) = match &work.error {
+            None => (Info, "Wait. Until it ends, rows may lack the default or violate the constraint.".to_owned()),
+            Some(error) => (Warning, format!("It is tried again every minute. Drop the column, or fix the cause: {error}")),
+        };
+        found.push(Attention::new(severity, Tables, "unfinished_alteration", &message, &advice).about(&table.name));
     }
 }
 
