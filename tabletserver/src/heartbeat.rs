@@ -13,8 +13,9 @@ use crate::host::Host;
 use crate::identity::Identity;
 use crate::registry::Registry;
 use common::delta_sync::VersionedMap;
+use common::identity::tenure::Claim;
 use common::threads::Threads;
-use common::{Error, Result};
+use common::{Error, Reason, Result};
 use futures::StreamExt;
 use protocol::catalog::StageWorkerReport;
 use protocol::config::LogKind;
@@ -50,6 +51,8 @@ const MAX_QUEUED_REPORTS: usize = 2;
 pub struct Reporter {
     /// The server and its life.
     pub identity: Identity,
+    /// Its first claim on that identity. A process that owns its store makes none.
+    pub claim: Option<Claim>,
     /// Where its RPC listens, `host:port`.
     pub address: String,
     /// Where a takeover finds its log.
@@ -120,7 +123,7 @@ impl Heartbeat {
     /// Keeps a stream to whichever master leads, until `stop` or until this life is over.
     ///
     /// # Errors
-    /// `Fenced` once the leader has ended this life, `FailedPrecondition` if all masters belong to other clusters.
+    /// `Fenced` once the leader has ended this life, `FailedPrecondition` if the masters have another cluster or store.
     async fn run(mut self, stop: CancellationToken) -> Result<()> {
         let masters = self.reporter.masters.clone();
         let mut first = 0;
@@ -153,7 +156,8 @@ impl Heartbeat {
         let address = &addresses[at];
         self.rejected_by.remove(address);
         if let Err(e) = self.session(address, client).await {
-            if self.mailbox.is_fenced() || addresses.iter().all(|address| self.rejected_by.contains(address)) {
+            let is_foreign = e.has_reason(Reason::CopiedStore) || addresses.iter().all(|address| self.rejected_by.contains(address));
+            if self.mailbox.is_fenced() || is_foreign {
                 return Err(e);
             }
             self.log_once(address, e);
@@ -240,6 +244,7 @@ impl Heartbeat {
             stage_worker: self.reporter.stage_worker.borrow().clone(),
             store: self.host.store_probe.reach(),
             wal: self.host.replication.report(),
+            claim: self.reporter.claim.clone(),
         })?);
         Ok(())
     }

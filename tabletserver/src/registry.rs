@@ -444,6 +444,7 @@ impl Slot {
             damaged_objects: health.damaged_objects,
             first_damaged: health.first_damaged,
             scrubbed_at: health.scrubbed_at,
+            future_timestamp: open.and_then(Tablet::future_timestamp),
         });
         let (flushed, maintained) = (self.flushed, self.maintained.clone());
         let (load, split) = (self.meter.load(now), self.found.clone());

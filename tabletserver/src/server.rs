@@ -164,7 +164,7 @@ impl TabletServer {
             None => bootstrap::register(&config, &env, &store).await?,
         };
         let holder = if env.owns_store { None } else { Some(Holder::take(&data, &store, server, &address, env.threads).await?) };
-        let identity = data.begin_incarnation(server, &cluster)?;
+        let (identity, claim) = (data.begin_incarnation(server, &cluster)?, if env.owns_store { None } else { data.claim()? });
         tracing::info!(server = server.0, incarnation = identity.incarnation.0, %local_addr, "tablet server starts");
         let probed_store = env.has_remote_store(&config.store).then(|| store.clone());
         let disk = disk.unwrap_or_else(|| Arc::new(ReplicaFolder(data.replica_dir())));
@@ -197,7 +197,7 @@ impl TabletServer {
         });
         let (stage_worker, reported) = watch::channel(None);
         let (log, masters) = (if config.log == LogKind::Disk { LogKind::Disk } else { LogKind::Object }, config.masters);
-        let reporter = Reporter { identity: identity.clone(), address, log, masters, net, stage_worker: reported };
+        let reporter = Reporter { identity: identity.clone(), claim, address, log, masters, net, stage_worker: reported };
         let parts = Parts::start(host, (data, volumes), cache, reporter, listening, threads, cluster.clone())?;
         if let Some(store) = probed_store {
             tokio::spawn(parts.stop_heartbeat.clone().run_until_cancelled_owned(probe_store(parts.host.clone(), store, server)));

@@ -5,7 +5,7 @@
 use crate::heartbeat::Masters;
 use crate::host::Host;
 use crate::identity::{DataDir, Identity, save_claim};
-use common::identity::tenure::{RENEWAL_INTERVAL, Tenure};
+use common::identity::tenure::{RENEWAL_INTERVAL, Tenure, server_identity};
 use common::ids::ServerId;
 use common::store::SharedStore;
 use common::threads::Threads;
@@ -77,7 +77,7 @@ pub async fn admit(config: &TabletServerConfig, net: &SharedNet, data: &DataDir,
 }
 
 async fn open(data: &DataDir, store: &SharedStore, server: ServerId) -> Result<Tenure> {
-    Tenure::open(store.clone(), format!("server-{server}"), data.claim()?).await
+    Tenure::open(store.clone(), server_identity(server), data.claim()?).await
 }
 
 async fn predecessor(config: &TabletServerConfig, net: &SharedNet, known: &Identity, address: Option<&str>) -> Result<Predecessor> {

@@ -115,6 +115,7 @@ async fn swap(table: &str, with: &str, keep_rollups: bool, url: &AuditArgs) -> R
     let request = json!({"with": with, "keep_rollups": keep_rollups});
     let replaced: Value = url.client()?.put_json(Method::POST, &["admin", "tables", table, "replace"], &request).await?;
     warn(&replaced);
+    eprintln!("warning: writes to {table} up to this moment went to the former table, also those during the restore");
     // A table that was dropped with its roll-ups comes back only under its own name.
     Ok(if keep_rollups || replaced["spec"]["metrics"]["retention"].is_null() {
         format!("table {table} is replaced; `stele admin undrop {table} --as NAME` brings the former one back for 7 days")

@@ -60,6 +60,7 @@ reasons! {
     UntranslatableCharacter = "22P05",
     NotNullViolation = "23502",
     UniqueViolation = "23505",
+    CheckViolation = "23514",
     ActiveSqlTransaction = "25001",
     ReadOnlySqlTransaction = "25006",
     NoActiveSqlTransaction = "25P01",
@@ -82,6 +83,7 @@ reasons! {
     AmbiguousColumn = "42702",
     UndefinedColumn = "42703",
     UndefinedObject = "42704",
+    DuplicateObject = "42710",
     DuplicateAlias = "42712",
     AmbiguousFunction = "42725",
     GroupingError = "42803",
@@ -142,6 +144,8 @@ reasons! {
     StageAbandoned = "58000",
     /// A data folder is a copy of another one that is or was in use.
     CopiedFolder = "55000",
+    /// A tablet server and the master leader use different copies of the object store.
+    CopiedStore = "55000",
 }
 
 impl Reason {

@@ -4,6 +4,7 @@
 //! changes. It stores the same [`Claim`] in its folder first. A folder that lacks the newest claim is therefore an old copy, and of two
 //! copies that start together only one can write the next version.
 
+use crate::ids::ServerId;
 use crate::register::{RETAINED_VERSIONS, Register};
 use crate::store::SharedStore;
 use crate::{Error, Result};
@@ -39,6 +40,29 @@ impl Claim {
     pub fn decode(bytes: &[u8]) -> Result<Self> {
         serde_json::from_slice(bytes).map_err(|e| Error::corrupt(format!("the claim of a data folder does not decode: {e}")))
     }
+
+    /// Whether this claim on `name` was committed to `store`, and not to a copy of it.
+    ///
+    /// # Errors
+    /// `Unavailable`, `Corrupt`.
+    pub async fn is_in(&self, store: SharedStore, name: &str) -> Result<bool> {
+        let register = register_of(store, name);
+        match register.read(self.number).await? {
+            Some(version) => Ok(Self::decode(&version.content)?.token == self.token),
+            // Old claims are deleted.
+            None => Ok(register.newest().await?.is_some_and(|newest| newest.number > self.number)),
+        }
+    }
+}
+
+/// The name of a tablet server's identity.
+#[must_use]
+pub fn server_identity(server: ServerId) -> String {
+    format!("server-{server}")
+}
+
+fn register_of(store: SharedStore, name: &str) -> Register {
+    Register::new(store, format!("{TENURE_PREFIX}/{name}").into())
 }
 
 /// The register of one identity, and the claim of one folder.
@@ -58,7 +82,7 @@ impl Tenure {
     /// # Errors
     /// `Unavailable`, `Corrupt`.
     pub async fn open(store: SharedStore, name: String, local: Option<Claim>) -> Result<Self> {
-        let register = Register::new(store, format!("{TENURE_PREFIX}/{name}").into());
+        let register = register_of(store, &name);
         let stored = register.newest().await?.map(|version| Claim::decode(&version.content)).transpose()?;
         Ok(Self { name, register, stored, local })
     }

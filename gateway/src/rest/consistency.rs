@@ -89,6 +89,7 @@ async fn with_token(app: Arc<App>, mut request: Request, next: Next) -> Result<R
     let token = header(request.headers(), VERSION_TOKEN_HEADER, VersionToken::parse, "pass the token of a write unchanged, or new")?;
     let level = ReadLevel::of(max_staleness, token.clone()).filter(|_| !cut_options().is_binding());
     let Some(mut token) = token else { return Ok(run_at(&app, level, request, next).await) };
+    token.check_history(&app.cluster.catalog())?;
     let name = if durability::writes_rows(&request) { request.extract_parts::<Path<String>>().await.ok().map(|path| path.0) } else { None };
     // The name may pass to another table during the request.
     let (id, mark) = (name.as_ref().and_then(|name| app.cluster.table(name).ok()).map(|table| table.id), app.cluster.write_mark());

@@ -16,10 +16,10 @@ pub fn server_name(id: ServerId, address: &str) -> String {
     format!("tablet server {id} at {address}")
 }
 
-/// The broken links of all tablet servers.
+/// The broken links of all tablet servers, and the timestamps that a fast clock has left.
 #[must_use]
 pub fn server_faults(state: &ClusterState, soft_state: &SoftState, now: Now) -> Vec<Fault> {
-    let mut faults = Vec::new();
+    let mut faults = Vec::from_iter(future_timestamps(state, soft_state));
     for (&id, server) in &state.servers {
         let has_tablets = soft_state.index.owned(id, server.incarnation) > 0;
         let mut add = |kind: FaultKind, problem: &str, fails_requests: bool| {
@@ -38,6 +38,16 @@ pub fn server_faults(state: &ClusterState, soft_state: &SoftState, now: Now) -> 
         }
     }
     faults
+}
+
+/// Names the table that is furthest ahead.
+fn future_timestamps(state: &ClusterState, soft_state: &SoftState) -> Option<Fault> {
+    let ahead = state.tablets.iter().filter_map(|(id, tablet)| {
+        Some((soft_state.report_on(*id, tablet)?.storage?.future_timestamp?, &state.live_table(tablet.table)?.name))
+    });
+    let (until, table) = ahead.max()?;
+    let problem = format!("was written under a clock that was ahead, and gives new cells the timestamp {until} until then");
+    Some(FaultKind::WrongClock.of(format!("table {table}"), problem))
 }
 
 fn link_problems(soft_state: &SoftState, server: ServerId) -> impl Iterator<Item = (FaultKind, String)> {

@@ -126,6 +126,7 @@ impl Leader {
             rpc_version: protocol::rpc::version::RPC_VERSION,
             keeps_history: true,
             holds_ages: true,
+            claim: None,
             scrubs: true,
             sstable_version: 5,
             stage_worker: None,
@@ -273,6 +274,17 @@ fn a_server_whose_clock_is_off_is_the_last_choice() {
     leader.command(Command::CreateTable { spec: TableSpec::named("raw.a") });
     leader.settle();
     assert_eq!(leader.owners().last(), Some(&Some(other)));
+}
+
+#[test]
+fn timestamps_in_the_future_are_a_fault() {
+    let (mut leader, server) = serving();
+    let mut tablets = leader.tablets(&TabletState::Open, 0);
+    tablets[0].storage.get_or_insert_default().future_timestamp = Some(leader.now().wall.after(HOUR));
+    leader.pass(Duration::from_millis(250));
+    leader.report(server, 1, tablets);
+    let faults = super::server_faults(&leader.state, &leader.soft_state, leader.now());
+    assert_eq!(Vec::from_iter(faults.iter().map(|fault| fault.kind.as_str())), ["wrong_clock"]);
 }
 
 #[test]
@@ -584,6 +596,7 @@ fn changed(leader: &Leader, (server, incarnation): (ServerId, u64), sequence: u6
         rpc_version: protocol::rpc::version::RPC_VERSION,
         keeps_history: true,
         holds_ages: true,
+        claim: None,
         scrubs: true,
         sstable_version: 5,
         stage_worker: None,

@@ -4,13 +4,18 @@ use super::node::{Node, stopped};
 use crate::entry::Change;
 use crate::policy::{assess, can_hand_over, handover_pending, server_name, sstable_version, suspects, wal_replicas};
 use crate::raft::Applied;
-use common::{Error, Result};
+use common::identity::tenure::server_identity;
+use common::{Error, Reason, Result};
 use protocol::rpc::Json;
 use protocol::rpc::master::{Assignments, Report};
 use std::sync::Arc;
+use std::time::Duration;
 use storage::format::SstableVersion;
 use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
+
+/// A tablet server waits 1.5 s for its answer.
+const STORE_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Down = mpsc::Sender<Result<Json, Status>>;
 
@@ -51,6 +56,7 @@ async fn exchange(node: &Node, reports: &mut Streaming<Json>, down: &Down) -> Re
 /// The answer to a report, after a confirmation of leadership that began after the report came.
 async fn answer(node: &Node, report: Report, stream: &mut Option<AssignmentStream>) -> Result<Assignments> {
     let (server, incarnation, sequence, has) = (report.server, report.incarnation, report.sequence, report.order_version);
+    check_store(node, &report).await?;
     // The ids that a restore skips also count as forgotten, so an older master may still be a member.
     if node.state().state.has_forgotten(server) && Feature::Maintenance.is_known(node) {
         // Its present incarnation is recorded as dead, because its WAL may be fenced. The server then starts a new one.
@@ -67,6 +73,26 @@ async fn answer(node: &Node, report: Report, stream: &mut Option<AssignmentStrea
     stream.acknowledge(has);
     (stream.answers, stream.heard) = (sequence, heard);
     Ok(next_message(node, stream, &applied, term))
+}
+
+/// Refuses a new incarnation whose claim is not in the leader's store. A leader that is cut off from the store admits it.
+async fn check_store(node: &Node, report: &Report) -> Result<()> {
+    let (server, incarnation) = (report.server, report.incarnation);
+    let is_started = node.state().state.servers.get(&server).is_some_and(|known| known.incarnation >= incarnation);
+    let is_new = !is_started && node.leads_in().is_some() && node.soft_state().report_of(server, incarnation).is_none();
+    let Some(claim) = report.claim.as_ref().filter(|_| is_new) else { return Ok(()) };
+    match tokio::time::timeout(STORE_CHECK_TIMEOUT, claim.is_in(node.store.clone(), &server_identity(server))).await {
+        Ok(Ok(true)) => {}
+        Ok(Ok(false)) => {
+            let message = format!(
+                "the object store of tablet server {server} is a copy of the cluster's store, as its writes do not appear in the \
+                 master leader's: set `store` to the masters' store"
+            );
+            return Err(Error::refused(message).with_reason(Reason::CopiedStore));
+        }
+        _ => tracing::warn!(server = server.0, "cannot check that a starting tablet server uses this master's object store"),
+    }
+    Ok(())
 }
 
 /// The stream's next message, with what a departing server needs to know.

@@ -63,6 +63,7 @@ impl Node {
             rpc_version: 2,
             keeps_history: true,
             holds_ages: true,
+            claim: None,
             scrubs: true,
             sstable_version: 5,
             log: LogKind::Disk,

@@ -64,6 +64,8 @@ def test_an_idempotency_token_counts_once(table: Table) -> None:
         table.call("MutateRow", row_key=b"r", mutations=[add("sum", 1)], idempotency={"token": token})
     with fails("FAILED_PRECONDITION", "older"):
         table.call("MutateRow", row_key=b"r", mutations=[add("sum", 1)], idempotency={"token": b"too late", "start_time": {"seconds": 1}})
+    with fails("FAILED_PRECONDITION", "future"):
+        table.call("MutateRow", row_key=b"r", mutations=[add("sum", 1)], idempotency={"token": b"too early", "start_time": {"seconds": 2**33}})
     assert table.values() == [int64(2)]
 
 

@@ -110,3 +110,16 @@ def test_a_copy_of_stele_up_starts_only_with_a_store_of_its_own(binary: str, tmp
             with servers.up(binary, tmp_path / "copy") as separate:
                 assert rows(separate, COUNT) == [[10]]
         assert rows(original, COUNT) == [[20]]
+
+
+@pytest.mark.parametrize("log", ["disk", "object"])
+def test_a_restart_on_a_copy_of_the_store_is_refused(binary: str, tmp_path: Path, log: str) -> None:
+    with small_cluster(binary, tmp_path, log) as cluster:
+        create_users(cluster)
+        put(cluster, range(100), "before")
+        cluster.roles.servers[0].kill()
+        command = role(cluster, "tabletserver", tmp_path / "server0", f"--log={log}", "--stage-worker=false", "--listen=127.0.0.1:0")
+        command[command.index("--store") + 1] = copy_folder(tmp_path / "bucket", tmp_path / "copy")
+        assert "copy of the cluster's store" in refusal(*command)
+        cluster.roles.recover()
+        assert rows(cluster, COUNT) == [[100]]

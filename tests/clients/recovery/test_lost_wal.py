@@ -2,6 +2,8 @@
 
 import json
 import shutil
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
@@ -21,6 +23,14 @@ from support import servers
 from support.programs import run
 
 
+def with_token(stele: servers.Stele, token: str, route: str, body: str | None = None) -> tuple[int, str]:
+    """The status of a request to `raw.users`, and the version token that it returns."""
+    with closing(HTTPConnection(stele.process.address, timeout=60)) as connection:
+        connection.request("POST" if body else "GET", f"/v1/tables/{USERS}/{route}", body, {"stele-version-token": token})
+        response = connection.getresponse()
+        return response.status, response.getheader("stele-version-token", "")
+
+
 @pytest.mark.long
 def test_flushed_rows_return_and_derived_tables_follow(binary: str, tmp_path: Path) -> None:
     with small_cluster(binary, tmp_path, "disk") as cluster:
@@ -31,6 +41,7 @@ def test_flushed_rows_return_and_derived_tables_follow(binary: str, tmp_path: Pa
         for table in (USERS, "app.history"):
             cluster.cli("admin", "flush", table)
         put(cluster, range(5, 15), "lost")
+        _, token = with_token(cluster, "new", "ingest", '{"id": 5, "plan": "lost"}')
         cluster.cli("derived", "status", "--wait")
         old = positions(cluster)
         assert "server 1 is running" in refusal(binary, "admin", "abandon-wal", "1", "--yes", variables=cluster.env)
@@ -50,6 +61,8 @@ def test_flushed_rows_return_and_derived_tables_follow(binary: str, tmp_path: Pa
         expect_derived_equal_sql(cluster)
         assert rows(cluster, "select count(*) from app.history where plan = 'free'") == [[10]]
         expect_gone(cluster, old)
+        _, later = with_token(cluster, "new", "ingest", '{"id": 5, "plan": "team"}')
+        assert [with_token(cluster, given, "row?id=5")[0] for given in (token, later)] == [410, 200]
         (change,) = cluster.rest.get("/v1/changes?kind=abandon_wal")["changes"]
         assert change["why"] == "volume lost" and USERS in change["tables"]
         assert "no tablet waits" in cluster.cli("admin", "abandon-wal", "1", "--yes")

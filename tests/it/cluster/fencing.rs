@@ -122,6 +122,7 @@ fn report(server: ServerId, sequence: u64) -> Report {
         rpc_version: protocol::rpc::version::RPC_VERSION,
         keeps_history: true,
         holds_ages: true,
+        claim: None,
         scrubs: true,
         sstable_version: 5,
         stage_worker: None,

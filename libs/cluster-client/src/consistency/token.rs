@@ -9,8 +9,9 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use common::envelope::{self, Magic};
 use common::ids::{Seq, TabletId};
 use common::schema::Table;
+use common::{Error, ErrorKind, Result};
 use parking_lot::Mutex;
-use protocol::catalog::Catalog;
+use protocol::catalog::{Catalog, history};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -49,6 +50,20 @@ impl VersionToken {
             .ok()
             .filter(|_| is_exact)
             .map_or_else(|| "strong".into(), |bytes| URL_SAFE_NO_PAD.encode(bytes))
+    }
+
+    /// Checks that no table of the token has lost acknowledged writes since the token was issued.
+    ///
+    /// # Errors
+    /// `SnapshotTooOld`.
+    pub fn check_history(&self, catalog: &Catalog) -> Result<()> {
+        let rewound_at = |id: &TabletId| Some(catalog.record(&history::table_key(catalog.tablets.get(*id)?.table))?.version);
+        if self.seqs.keys().filter_map(rewound_at).any(|version| version > self.catalog) {
+            let message =
+                "the writes of this version token may be lost, because a WAL was given up: check them, and start with a new token";
+            return Err(Error::new(ErrorKind::SnapshotTooOld, message));
+        }
+        Ok(())
     }
 
     /// Adds the writes of another token, and forgets the tablets that have ended.

@@ -90,6 +90,7 @@ impl Fake {
             rpc_version: self.rpc_version,
             keeps_history: true,
             holds_ages: true,
+            claim: None,
             scrubs: true,
             sstable_version: self.sstable_version,
             stage_worker: None,

@@ -48,10 +48,9 @@ fn recheck_rows(state: &mut ClusterState, table: TableId, at: Micros) {
     let name = state.tables.get(&table).map(|table| table.name.clone()).unwrap_or_default();
     let definition = state.definitions.get_mut(&name).filter(|definition| definition.table == table);
     match definition {
-        // A full refresh would delete those results. An incremental run would append the rows of the unknown runs again.
-        Some(definition) if keeps_expired && is_appended(&definition.document) => definition.paused = true,
-        // A run by key can be repeated from the old cursors.
-        _ if keeps_expired => return,
+        // A full refresh would delete those results. A run from the old cursors would append rows again, or miss a key that changed back.
+        Some(definition) if keeps_expired => definition.paused = true,
+        None if keeps_expired => return,
         _ => {}
     }
     let Some(derived) = state.derived.get_mut(&table) else { return };
@@ -70,9 +69,4 @@ fn keeps_results_of_expired_rows(state: &ClusterState, table: TableId) -> bool {
         let mut inputs = derived.inputs.iter().filter_map(|followed| state.tables.get(&followed.input));
         derived.delta.is_none() && derived.windows == RangeSet::all() && inputs.any(|input| input.max_age().is_some())
     })
-}
-
-/// Whether a compiled definition appends to a table without windows. It then names the input that drives it.
-fn is_appended(document: &str) -> bool {
-    serde_json::from_str::<serde_json::Value>(document).is_ok_and(|document| document["driver"].is_string())
 }

@@ -42,6 +42,19 @@ fn a_derived_table_takes_over_the_runs_that_its_tablets_have_applied() {
 }
 
 #[test]
+fn a_table_with_results_of_expired_rows_is_paused_after_unknown_runs() {
+    let mut c = chain();
+    let (input, table) = (c.id("raw.a"), c.id("core.b"));
+    std::sync::Arc::make_mut(c.state.tables.get_mut(&input).unwrap()).families[0].gc = common::schema::GcRule::MaxAgeSeconds(60);
+    c.state.derived.get_mut(&table).unwrap().windows = common::version::RangeSet::all();
+    restore(&mut c.state, &StoreInventory::default(), Micros(c.at));
+    let (tablet, server) = (tablet_of(&c, table), c.server());
+    open(&mut c, tablet, server);
+    c.change(Change::Resynced { table, found: TabletRuns { version: Seq(2), applied: Vec::new(), staged: Vec::new() } });
+    assert!(c.state.definitions["core.b"].paused);
+}
+
+#[test]
 fn no_server_takes_a_tablet_while_its_wal_is_given_up() {
     let mut c = Cluster { log: LogKind::Disk, ..Cluster::default() };
     let table = c.raw("raw.a");

@@ -8,6 +8,7 @@ use crate::config::LogKind;
 use crate::links::StoreReach;
 use bytes::Bytes;
 use common::delta_sync::{Changes, Keyed};
+use common::identity::tenure::Claim;
 use common::ids::{Epoch, Incarnation, ProcedureId, RunId, Seq, ServerId, TableId, TabletId};
 use common::key::KeyRange;
 use common::schema::Table;
@@ -68,6 +69,9 @@ pub struct Report {
     /// Its zone and its WAL replicas.
     #[serde(default)]
     pub wal: WalReport,
+    /// The claim that this incarnation wrote to the object store at its start. It proves that the store is the leader's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub claim: Option<Claim>,
 }
 
 /// One tablet as its server sees it.

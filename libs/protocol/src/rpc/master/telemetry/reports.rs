@@ -89,6 +89,9 @@ pub struct TabletStorage {
     /// When its last complete scrub began.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scrubbed_at: Option<Micros>,
+    /// The timestamp that its writes get, if that is far ahead of its server's clock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub future_timestamp: Option<Micros>,
 }
 
 /// The traffic of one tablet in one interval.
