@@ -28,6 +28,7 @@ from support.programs import run
 from support.servers import Stele
 
 PLANS = "select plan, count(*) from raw.users group by 1 order by 1"
+USERS_WITH_HISTORY = {"name": USERS, "key": [{"id": "int64"}], "columns": {"plan": "string"}, "history": "1h"}
 
 
 @contextmanager
@@ -258,21 +259,21 @@ def stored_sstables(stele: Stele, table: str) -> list[Path]:
 def create_other(stele: Stele) -> None:
     """`raw.other` has a row and a reader."""
     for statement in ("create table raw.other (id int primary key)", "create materialized view raw.copied as select id from raw.other"):
-        stele.rest.post("/v1/sql", {"sql": statement})
+        stele.rest.post("/v1/sql", {"sql": statement, "write": True})
     stele.rest.ingest("raw.other", [{"id": 1}])
 
 
 @pytest.mark.long
 def test_a_purged_table_costs_no_other_its_restore_points(binary: str, tmp_path: Path, repository: str) -> None:
     with original(binary, tmp_path) as old:
-        old.apply({"sources/users.yaml": backups.PROJECT["sources/users.yaml"]})
+        old.rest.post("/v1/tables", USERS_WITH_HISTORY)
         create_other(old)
         back_up(old, repository)
         put(old, range(5), "right")
         time = backups.now()
         put(old, range(5), "wrong")
         for statement in ("drop materialized view raw.copied", "drop table raw.other purge"):
-            old.rest.post("/v1/sql", {"sql": statement})
+            old.rest.post("/v1/sql", {"sql": statement, "write": True})
         back_up(old, repository)
         assert "lacks" in refused(old, "admin", "restore", repository, "raw.then", "--table=raw.other", "--at", time)
     assert "raw.other, raw.copied" in run(*restore_command(binary, tmp_path / "new", repository, "--at", time))
@@ -284,7 +285,7 @@ def test_a_purged_table_costs_no_other_its_restore_points(binary: str, tmp_path:
 @pytest.mark.long
 def test_a_damaged_table_costs_no_other_its_backup(binary: str, tmp_path: Path, repository: str) -> None:
     with original(binary, tmp_path) as old:
-        old.apply({"sources/users.yaml": backups.PROJECT["sources/users.yaml"]})
+        old.rest.post("/v1/tables", USERS_WITH_HISTORY)
         complete = back_up(old, repository)
         put(old, range(5), "earlier")
         time = backups.now()

@@ -11,12 +11,12 @@ from recovery_support import rows, small_cluster
 from support import servers
 from support.servers import Stele
 
-MIGRATION = "alter table t add column if not exists k int not null default 3"
+MIGRATION = "alter table public.t add column if not exists k int not null default 3"
 
 
 def execute(stele: Stele, *statements: str) -> None:
     for statement in statements:
-        stele.rest.post("/v1/sql", {"sql": statement})
+        stele.rest.post("/v1/sql", {"sql": statement, "write": True})
 
 
 def is_unfinished(stele: Stele) -> bool:
@@ -27,7 +27,8 @@ def is_unfinished(stele: Stele) -> bool:
 @pytest.mark.parametrize("is_repeated", [True, False])
 def test_an_interrupted_add_column_is_finished(binary: str, tmp_path: Path, is_repeated: bool) -> None:
     with small_cluster(binary, tmp_path, "disk") as cluster, ThreadPoolExecutor() as pool:
-        execute(cluster, "create table t (id bigint primary key, n bigint)", "insert into t select i, i from generate_series(1, 20000) as s(i)")
+        execute(cluster, "create table public.t (id bigint primary key, n bigint)")
+        execute(cluster, "insert into public.t select i, i from generate_series(1, 20000) as s(i)")
         first = pool.submit(execute, cluster, MIGRATION)
         wait_for("the change", lambda: first.done() or is_unfinished(cluster))
         cluster.roles.gateway.kill()
@@ -36,17 +37,17 @@ def test_an_interrupted_add_column_is_finished(binary: str, tmp_path: Path, is_r
             execute(cluster, MIGRATION)
         else:
             wait_for("a takeover", lambda: not is_unfinished(cluster), 120)
-        assert rows(cluster, "select k, count(*) from t group by 1") == [[3, 20000]]
+        assert rows(cluster, "select k, count(*) from public.t group by 1") == [[3, 20000]]
 
 
 def test_a_replacement_does_not_claim_constraints_that_its_rows_violate(binary: str, tmp_path: Path) -> None:
     with servers.up(binary, tmp_path) as stele:
-        execute(stele, "create table t (id int primary key, a int, b int)", "insert into t values (1, 1, null)")
+        execute(stele, "create table public.t (id int primary key, a int, b int)", "insert into public.t values (1, 1, null)")
         stele.cli("admin", "clone", "public.t", "public.old")
-        execute(stele, "update t set b = 1", "alter table t alter b set not null")
+        execute(stele, "update public.t set b = 1", "alter table public.t alter b set not null")
         replaced = stele.rest.post("/v1/admin/tables/public.t/replace", {"with": "public.old"})
         assert any("contains null values" in warning for warning in replaced["warnings"])
-        execute(stele, "insert into t values (2, 2, null)")
+        execute(stele, "insert into public.t values (2, 2, null)")
         spec = stele.rest.get("/v1/tables/public.t")["spec"]
         stele.rest.call("PUT", "/v1/tables/public.t", spec | {"constraints": {"a": {"not_null": True}}})
         assert not is_unfinished(stele)
@@ -62,10 +63,10 @@ def test_concurrent_numbered_loads_keep_their_rows_or_fail(binary: str, tmp_path
             return subprocess.run(command, env=environment() | stele.env, check=False, timeout=120).returncode == 0
 
         for table, second, successes in [("same", 1, 1), ("apart", 2001, 2)]:
-            execute(stele, f"create table {table} (line bigint primary key, origin text, n bigint)")
+            execute(stele, f"create table public.{table} (line bigint primary key, origin text, n bigint)")
             outcomes = list(pool.map(load, [table] * 2, "ab", [1, second]))
             expected = [[name, 2000] for name, is_stored in zip("ab", outcomes, strict=True) if is_stored]
-            assert len(expected) == successes and rows(stele, f"select origin, count(*) from {table} group by 1 order by 1") == expected
+            assert len(expected) == successes and rows(stele, f"select origin, count(*) from public.{table} group by 1 order by 1") == expected
 
         one, other = (f"/v1/tables/public.apart/ingests/{name}/turn" for name in ("one", "other"))
         assert stele.rest.call("PUT", one) == stele.rest.call("PUT", one)
