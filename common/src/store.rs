@@ -34,7 +34,7 @@ mod s3;
 mod suffix;
 mod timeouts;
 
-pub use capability_probe::prove_create_if_absent;
+pub use capability_probe::{keeps_deleted_objects, prove_create_if_absent};
 pub use create::{Creation, create_if_absent, try_create};
 pub use delete::delete_objects;
 pub use durable_local::DurableLocal;

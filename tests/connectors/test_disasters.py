@@ -147,3 +147,12 @@ def test_a_source_is_paused_after_a_restore_and_then_gets_what_it_missed(binary,
         source.wait_until("no warning", lambda status: not status["warnings"])
         new.cli("source", "remove", db.name)
         wait_for("the cleanup", lambda: not db.sql(slots) and not db.sql("select from pg_publication"))
+
+
+def test_a_receipt_names_a_versioned_bucket(binary, minio, tmp_path):
+    versioning = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
+    signed = ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{ACCESS_KEY}:{SECRET_KEY}", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
+    run("curl", "-fsS", "--cacert", minio.ca, *signed, "-X", "PUT", "--data", versioning, f"https://{minio.address}/store?versioning=")
+    with cluster(binary, tmp_path / "versioned", "s3://store/versioned", "init") as stele:
+        stele.rest.post("/v1/tables", {"name": "raw.people", "key": [{"id": "string"}], "subject": {"column": "id"}})
+        assert "the bucket has versioning" in stele.cli("privacy", "erase", "ann")

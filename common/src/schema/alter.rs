@@ -41,7 +41,8 @@ impl Table {
                 }
             });
         }
-        Ok(Self { families, columns, schema_version: self.schema_version.next(), spec: spec.clone(), ..self.clone() })
+        let lineage = Box::new(self.lineage.redeclared(&self.spec, spec));
+        Ok(Self { families, columns, lineage, schema_version: self.schema_version.next(), spec: spec.clone(), ..self.clone() })
     }
 
     /// [`Self::redeclared`] for a table that a source writes, in which a column may take any other type.

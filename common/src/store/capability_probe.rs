@@ -6,6 +6,7 @@ use super::{Creation, SharedStore, create_if_absent, delete_objects, get_opt};
 use crate::{Error, Result};
 use futures::future::join_all;
 use object_store::path::Path;
+use object_store::{GetOptions, ObjectStore, PutOptions};
 
 /// The number of races. A store that checks and writes in two steps fails most races, but not all.
 const RACE_ROUNDS: usize = 3;
@@ -26,6 +27,23 @@ pub async fn prove_create_if_absent(store: &SharedStore) -> Result<()> {
         probe_concurrent(store).await?;
     }
     Ok(())
+}
+
+/// Whether the bucket has versioning: a put returns a version, which a delete does not provably remove. Soft delete is not detected.
+///
+/// # Errors
+/// `Unavailable`.
+pub async fn keeps_deleted_objects(store: &SharedStore) -> Result<bool> {
+    let at = probe_path();
+    let put = store.put_opts(&at, "versioning".into(), PutOptions::default()).await;
+    remove(store, &at).await?;
+    // S3 reports the version `null` while versioning is suspended. GCS reports one in any bucket.
+    let version = put.map_err(|e| super::failed("put", &at, &e))?.version.filter(|version| version != "null");
+    if version.is_none() {
+        return Ok(false);
+    }
+    let old = store.get_opts(&at, GetOptions { version, ..GetOptions::default() }).await;
+    Ok(!matches!(old, Err(object_store::Error::NotFound { .. })))
 }
 
 /// How a create ended.

@@ -8,12 +8,14 @@
 //! - `plain_types` converts results to Arrow types that all clients read, and `coalesce` joins their small batches.
 //! - `results` decodes them in the gateway.
 //! - `writes` ingests rows, and [`dml`] runs the SQL that changes them. [`ddl`] creates and changes tables.
+//! - `lineage` records from where either has copied values.
 
 mod client;
 mod coalesce;
 pub mod ddl;
 pub mod dml;
 mod handle;
+mod lineage;
 mod plain_types;
 mod results;
 mod statements;

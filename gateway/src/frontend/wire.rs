@@ -17,6 +17,8 @@ pub const RUN_ROUTE: &str = "/statement/run";
 pub const DESCRIBE_ROUTE: &str = "/statement/describe";
 /// Returns the schema that [`RUN_ROUTE`] would return.
 pub const SCHEMA_ROUTE: &str = "/statement/schema";
+/// Returns the tables and columns that a query reads, as JSON.
+pub const TRACE_ROUTE: &str = "/statement/trace";
 /// Schema metadata of a call: the SQL text and the options, as JSON.
 const STATEMENT_KEY: &str = "statement";
 

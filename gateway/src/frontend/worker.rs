@@ -25,6 +25,7 @@ pub fn routes() -> Router<Arc<App>> {
         .route(wire::RUN_ROUTE, route(run))
         .route(wire::DESCRIBE_ROUTE, route(describe))
         .route(wire::SCHEMA_ROUTE, route(result_schema))
+        .route(wire::TRACE_ROUTE, route(trace))
         .merge(super::ddl::worker_routes())
         .layer(DefaultBodyLimit::disable())
 }
@@ -55,6 +56,10 @@ async fn describe(sql: Arc<Sql>, call: Call) -> Result<Body> {
 async fn result_schema(sql: Arc<Sql>, call: Call) -> Result<Body> {
     let unread = sql.run_statement(&call.sql, call.parameters, &call.options).await?;
     Ok(wire::encode_schemas(&[&plain_schema(&unread.schema())])?.into())
+}
+
+async fn trace(sql: Arc<Sql>, call: Call) -> Result<Body> {
+    Ok(serde_json::to_vec(&sql.trace_statement(&call.sql, &call.options).await?).map_err(broken)?.into())
 }
 
 async fn run(sql: Arc<Sql>, call: Call) -> Result<Body> {

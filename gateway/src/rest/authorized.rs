@@ -105,10 +105,16 @@ impl TableReader {
         let access = row_access(&caller, &table)?;
         // Only tablets know the inferred key, so `check_row_reads` cannot test it. The Bigtable API and change feeds refuse every table
         // whose order is hidden, and SQL sorts it.
-        if let Some(access) = access.as_ref().filter(|access| access.hides_order())
-            && runner::inferred_key(&app.cluster, &table).await?.iter().any(|column| !access.is_clear(column))
-        {
-            return Err(Error::denied(format!("an access policy restricts the inferred key of '{name}': read the table with SQL")));
+        if let Some(access) = access.as_ref().filter(|access| access.hides_order()) {
+            let key = runner::inferred_key(&app.cluster, &table).await?;
+            if key.is_empty() {
+                return Err(Error::denied(format!(
+                    "the row order of '{name}' depends on masked values: read it with SQL, or give it a unique key"
+                )));
+            }
+            if key.iter().any(|column| !access.is_clear(column)) {
+                return Err(Error::denied(format!("an access policy restricts the inferred key of '{name}': read the table with SQL")));
+            }
         }
         let rows = match access.as_ref().filter(|access| access.hides_columns()) {
             Some(access) => Arc::new(JsonRows::new(access.table().clone())),

@@ -94,6 +94,22 @@ impl Condition {
         }
     }
 
+    /// Replaces `current_user` by a name.
+    pub(crate) fn bind_user(&mut self, user: &str) {
+        let literals = match self {
+            Self::All(terms) | Self::Any(terms) => return terms.iter_mut().for_each(|term| term.bind_user(user)),
+            Self::Column(_, operator) | Self::Member(_, _, operator) => match operator {
+                Operator::Compare(_, literal) => std::slice::from_mut(literal),
+                Operator::In(literals) => literals.as_mut_slice(),
+                _ => return,
+            },
+        };
+        literals
+            .iter_mut()
+            .filter(|literal| **literal == Literal::CurrentUser)
+            .for_each(|literal| *literal = Literal::Text(user.to_owned()));
+    }
+
     /// The same condition on other columns. `None` if `rename` has no name for one of them.
     #[must_use]
     pub fn renamed(&self, rename: &dyn Fn(&str) -> Option<String>) -> Option<Self> {

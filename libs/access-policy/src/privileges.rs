@@ -1,4 +1,6 @@
 //! Privileges: the union of a principal's roles. Adding a role never takes a right, a column or a row away.
+//!
+//! Masks and rules count only together with a read grant of the same role, so reads use [`Privileges::each_role`].
 
 use crate::condition::Condition;
 use crate::grant::{Grant, Object, Right};
@@ -10,11 +12,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// What one policy allows one principal. Answers depend on names only, and not on which tables exist.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Privileges {
     stored: Arc<StoredPolicy>,
     role_names: BTreeSet<String>,
     is_admin: bool,
+    user: Option<String>,
 }
 
 impl Privileges {
@@ -26,13 +29,29 @@ impl Privileges {
         let role_names: BTreeSet<_> = joined.map(|(name, _)| name).chain(&principal.roles).cloned().collect();
         let is_admin =
             role_names.iter().any(|name| name == ADMIN_ROLE || roles.get(name).is_some_and(|role| role.rights.contains(&Right::Admin)));
-        Self { stored, role_names, is_admin }
+        Self { stored, role_names, is_admin, user: Some(principal.name.clone()) }
     }
 
     /// The grants, masks and rules of exactly one role, or of none. The right `admin` is ignored.
     #[must_use]
     pub fn of_role(role: Option<&str>, stored: Arc<StoredPolicy>) -> Self {
-        Self { stored, role_names: role.map(str::to_owned).into_iter().collect(), is_admin: false }
+        Self { stored, role_names: role.map(str::to_owned).into_iter().collect(), is_admin: false, user: None }
+    }
+
+    /// The privileges of each role alone. There is at least one entry.
+    #[must_use]
+    pub fn each_role(&self) -> Vec<Self> {
+        if self.is_admin || self.role_names.is_empty() {
+            return vec![self.clone()];
+        }
+        self.role_names.iter().map(|role| Self { user: self.user.clone(), ..Self::of_role(Some(role), self.stored.clone()) }).collect()
+    }
+
+    /// The condition with the principal's name in place of `current_user`.
+    #[must_use]
+    pub fn bound(&self, mut condition: Condition) -> Condition {
+        self.user.iter().for_each(|user| condition.bind_user(user));
+        condition
     }
 
     /// The policy and its key.
@@ -112,6 +131,16 @@ impl Privileges {
     pub fn rows_of_copy(&self, origin: &str) -> Option<Condition> {
         let kept = || self.stored.kept.origins.iter().find(|(name, _)| name == origin);
         self.rows(origin).or_else(|| kept().map(|(_, rules)| self.kept_rows(rules)))
+    }
+
+    /// The names of the tables whose own row policy or column grant hides something.
+    #[must_use]
+    pub fn partly_hidden_tables(&self) -> BTreeSet<&String> {
+        let named = self.stored.policy.row_policies.keys().chain(self.stored.kept.origins.iter().map(|(name, _)| name));
+        let is_narrow =
+            |grant: &&Grant| grant.environments.iter().any(|environment| self.columns(Object { environment, table: &grant.on }).is_some());
+        let narrow = self.grants(Right::Read).filter(is_narrow).map(|grant| &grant.on);
+        named.filter(|name| self.rows_of_copy(name) != Some(Condition::TRUE)).chain(narrow).collect()
     }
 
     /// Whether any row policy hides rows from the principal.

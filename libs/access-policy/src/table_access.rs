@@ -1,33 +1,26 @@
 //! The policy enforcement point: stored rows go in, and the rows and values that one principal may see come out.
 //!
+//! - `roles` combines the restrictions of the principal's roles.
 //! - `batches` enforces the policy on columnar scans.
 //! - `rows` enforces it on row reads.
 
 mod batches;
+mod roles;
 mod rows;
 
-use crate::condition::Condition;
+pub use roles::Restrictions;
+
 use crate::key::PolicyKey;
 use crate::mask::Mask;
 use crate::row_filter::RowFilter;
 use arrow::datatypes::{Schema, SchemaRef};
-use common::schema::Table;
+use common::schema::{CopiedColumn, Table};
 use common::value::ValueType;
 use common::{Error, Result};
 use ring::hmac;
+use roles::{Exceptions, Union};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// The restrictions of one principal on one table, after lineage.
-#[derive(Debug)]
-pub struct Restrictions {
-    /// The granted columns. `None` grants all.
-    pub columns: Option<BTreeSet<String>>,
-    /// The mask of every tagged column.
-    pub masks: BTreeMap<String, Mask>,
-    /// The visible rows. `None` if the table mixes hidden rows with visible ones.
-    pub rows: Option<Condition>,
-}
 
 /// One table as one principal may read it.
 #[derive(Debug)]
@@ -36,7 +29,13 @@ pub struct TableAccess {
     visible: Arc<Table>,
     schema: SchemaRef,
     granted: Option<BTreeSet<String>>,
+    /// Of the tagged columns, and of those that are granted only in some rows.
     masks: BTreeMap<String, Mask>,
+    /// By column.
+    exceptions: BTreeMap<String, Exceptions>,
+    tagged: BTreeSet<String>,
+    /// By family: the attributes that are left out, because they have the name of a masked column.
+    hidden_attributes: BTreeMap<String, BTreeSet<Vec<u8>>>,
     filter: RowFilter,
     /// If false, `filter` passes no row.
     is_enforceable: bool,
@@ -47,27 +46,35 @@ pub struct TableAccess {
 }
 
 impl TableAccess {
-    /// Binds restrictions to a table. `user` is the principal's name.
+    /// Binds the restrictions of a principal's roles to a table. `user` is the principal's name.
     #[must_use]
-    pub fn new(stored: Arc<Table>, restrictions: Restrictions, user: &str, key: &PolicyKey) -> Self {
-        let Restrictions { columns: granted, masks: by_tag, rows } = restrictions;
-        let (mut fields, mut masks) = (Vec::new(), BTreeMap::new());
+    pub fn new(stored: &Arc<Table>, roles: &[Restrictions], user: &str, key: &PolicyKey) -> Self {
+        let lists: Option<Vec<_>> = roles.iter().map(|role| role.columns.as_ref()).collect();
+        let granted: Option<BTreeSet<String>> = lists.map(|lists| lists.into_iter().flatten().cloned().collect());
+        let union = Union::new(stored, roles, user);
+        let (mut fields, mut masks, mut exceptions, mut tagged) = (Vec::new(), BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
         for field in stored.arrow_schema().fields().iter().filter(|field| granted.as_ref().is_none_or(|names| names.contains(field.name())))
         {
-            let mask = by_tag.get(field.name()).map(|mask| mask.for_type(ValueType::of_field(field)));
-            masks.extend(mask.map(|mask| (field.name().clone(), mask)));
-            fields.push(field.as_ref().clone().with_nullable(field.is_nullable() || mask == Some(Mask::Null)));
+            let name = field.name();
+            let (mask, others) = union.mask(|role| role.mask(name).for_type(ValueType::of_field(field)));
+            tagged.extend(roles.iter().any(|role| role.masks.contains_key(name)).then(|| name.clone()));
+            masks.extend((mask != Mask::Clear || tagged.contains(name)).then(|| (name.clone(), mask)));
+            exceptions.extend((!others.is_empty()).then(|| (name.clone(), others)));
+            fields.push(field.as_ref().clone().with_nullable(field.is_nullable() || mask == Mask::Null));
         }
-        let filter = rows.and_then(|rows| RowFilter::bind(&rows, &stored, user).ok());
+        let hidden_attributes = hidden_attributes(&union, roles);
         let mut access = Self {
             visible: stored.clone(),
-            stored,
+            stored: stored.clone(),
             schema: Arc::new(Schema::new(fields)),
-            hides_values: granted.is_some() || masks.values().any(|mask| *mask != Mask::Clear),
+            hides_values: granted.is_some() || masks.values().any(|mask| *mask != Mask::Clear) || !hidden_attributes.is_empty(),
             granted,
             masks,
-            is_enforceable: filter.is_some(),
-            filter: filter.unwrap_or(RowFilter::Any(Vec::new())),
+            exceptions,
+            tagged,
+            hidden_attributes,
+            is_enforceable: union.is_enforceable,
+            filter: union.filter(),
             key: key.clone(),
             hash_key: key.hmac("mask"),
         };
@@ -90,6 +97,8 @@ impl TableAccess {
         spec.notes.retain(|name, _| self.is_granted(name));
         spec.from.retain(|name, _| self.is_granted(name));
         spec.constraints.retain(|name, _| self.is_granted(name));
+        spec.sql_types.retain(|name, _| self.is_granted(name));
+        spec.table_constraints.retain(|rule| rule.columns.iter().all(|name| self.is_granted(name)));
         spec.column_order.retain(|name| self.is_granted(name));
         spec.renamed_columns.clear();
         spec.dropped_columns.clear();
@@ -97,6 +106,7 @@ impl TableAccess {
         spec.subject.take_if(|subject| !self.is_granted(&subject.column));
         spec.indexes.retain(|index| index.columns.iter().all(|name| self.is_granted(name)));
         spec.split_at.clear();
+        table.lineage = Box::default();
         table
     }
 
@@ -145,7 +155,23 @@ impl TableAccess {
     /// Whether the principal sees the stored values of this column. Only then may tablets filter or group by it.
     #[must_use]
     pub fn is_clear(&self, column: &str) -> bool {
-        self.mask(column) == Mask::Clear
+        self.mask(column) == Mask::Clear && !self.hidden_attributes.contains_key(column)
+    }
+
+    /// Whether the principal sees the stored values of this column in no row.
+    #[must_use]
+    pub fn is_always_masked(&self, column: &str) -> bool {
+        self.mask(column) != Mask::Clear && self.exceptions(column).iter().all(|(mask, _)| *mask != Mask::Clear)
+    }
+
+    /// Whether the values of a row decide how much of it is visible.
+    #[must_use]
+    pub fn depends_on_values(&self) -> bool {
+        !self.exceptions.is_empty() || (self.hides_rows() && !self.hides_all_rows())
+    }
+
+    fn exceptions(&self, column: &str) -> &[(Mask, RowFilter)] {
+        self.exceptions.get(column).map_or(&[], Vec::as_slice)
     }
 
     fn mask(&self, column: &str) -> Mask {
@@ -154,7 +180,7 @@ impl TableAccess {
 
     /// The granted columns that have a privacy tag, masked or not.
     pub fn tagged_columns(&self) -> impl Iterator<Item = &String> {
-        self.masks.keys()
+        self.tagged.iter()
     }
 
     /// Whether a part of the row key is masked or not granted.
@@ -181,4 +207,16 @@ impl TableAccess {
         let name = &self.stored.name;
         Err(Error::denied(format!("a row policy cannot be applied to the columns of '{name}': ask an admin to give it its own row policy")))
     }
+}
+
+/// The tagged attributes that are not clear in all visible rows.
+fn hidden_attributes(union: &Union<'_>, roles: &[Restrictions]) -> BTreeMap<String, BTreeSet<Vec<u8>>> {
+    let mut hidden = BTreeMap::<String, BTreeSet<Vec<u8>>>::new();
+    for path in roles.iter().flat_map(|role| role.masks.keys()) {
+        let Some((family, name)) = path.split_once(CopiedColumn::MEMBER) else { continue };
+        if union.mask(|role| role.mask(family).and(role.masks.get(path).copied().unwrap_or(Mask::Null))).0 != Mask::Clear {
+            hidden.entry(family.to_owned()).or_default().insert(name.into());
+        }
+    }
+    hidden
 }

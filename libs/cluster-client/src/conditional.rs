@@ -76,8 +76,14 @@ impl Batch {
 }
 
 fn request(cluster: &Cluster, table: &Table, wanted: &Conditional, id: [u8; 16]) -> Result<ConditionalRequest> {
-    ErasedRows::of(&cluster.catalog(), table.id).map_or(Ok(()), |mut erased| erased.check_conditional(wanted))?;
-    Ok(ConditionalRequest { request_id: id.to_vec().into(), record: wanted.encode()?, ..Default::default() })
+    let checked_version = check_ledger(cluster, table, wanted)?;
+    Ok(ConditionalRequest { request_id: id.to_vec().into(), record: wanted.encode()?, checked_version, ..Default::default() })
+}
+
+/// Returns the catalog version whose erasure ledger allows the write.
+fn check_ledger(cluster: &Cluster, table: &Table, wanted: &Conditional) -> Result<u64> {
+    let catalog = cluster.catalog();
+    ErasedRows::of(&catalog, table.id).map_or(Ok(()), |mut erased| erased.check_conditional(wanted)).map(|()| catalog.version)
 }
 
 pub(super) async fn write(cluster: &Cluster, table: &Table, wanted: &Conditional, id: [u8; 16]) -> Result<ConditionalResponse> {
@@ -90,7 +96,7 @@ async fn send(
     cluster: &Cluster,
     table: &Table,
     wanted: &Conditional,
-    request: ConditionalRequest,
+    mut request: ConditionalRequest,
     mut failed: Option<Error>,
 ) -> Result<ConditionalResponse> {
     let (mut backoff, mut uncertain) = (Backoff::with_timeout(RETRY_TIMEOUT), false);
@@ -108,6 +114,7 @@ async fn send(
         if !again || !cluster.wait(&mut backoff, &error).await {
             return Err(if uncertain && again { unknown(&error) } else { error });
         }
+        request.checked_version = check_ledger(cluster, table, wanted)?;
     }
 }
 

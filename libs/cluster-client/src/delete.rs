@@ -6,6 +6,7 @@
 
 use super::Cluster;
 use super::call::{RETRY_TIMEOUT, is_transient};
+use super::erasure::ErasedRows;
 use super::router::MAX_CONCURRENT_WRITES;
 use common::backoff::Backoff;
 use common::ids::TabletId;
@@ -42,6 +43,10 @@ impl Cluster {
 
 /// Deletes all rows of these ranges; how many parts of tablets that was.
 pub(super) async fn delete(cluster: &Cluster, table: &Table, mut left: Vec<KeyRange>, template: &DeleteRangeRequest) -> Result<usize> {
+    // The erasure deletes these rows, and a later tombstone would store the subject again.
+    if let Some(mut erased) = ErasedRows::of(&cluster.catalog(), table.id).filter(|_| !template.erasure) {
+        left.retain(|range| !erased.contains_range(range));
+    }
     let (mut backoff, mut done) = (Backoff::with_timeout(RETRY_TIMEOUT), 0);
     loop {
         let parts = parts(cluster, table, &left, template)?;

@@ -57,6 +57,8 @@ type Results = Vec<Option<Result<Committed>>>;
 struct Writer {
     internal: bool,
     epoch: u64,
+    /// Only an erasure writes tombstones whose keys hold an erased subject, because it purges them afterwards.
+    is_erasure: bool,
 }
 
 /// The rows of a write.
@@ -116,7 +118,7 @@ pub(super) async fn write(cluster: &Cluster, table: &Table, mut rows: Vec<RowMut
     } else {
         rows.iter().map(|r| r.check().err().map(Err)).collect()
     };
-    route(cluster, table, Batch::Mutations(&rows), results, Writer { internal, epoch: 0 }).await
+    route(cluster, table, Batch::Mutations(&rows), results, Writer { internal, ..Writer::default() }).await
 }
 
 impl Cluster {
@@ -130,15 +132,24 @@ impl Cluster {
         }
         route(self, table, Batch::Packed(rows), vec![None; rows.len()], Writer::default()).await
     }
+
+    /// [`Self::write`] of the deletes of an erasure.
+    ///
+    /// # Errors
+    /// As [`Self::write`].
+    pub async fn erase_rows(&self, table: &Table, deletes: Vec<RowMutation>) -> Result<Vec<Result<Committed>>> {
+        route(self, table, Batch::Mutations(&deletes), vec![None; deletes.len()], Writer { is_erasure: true, ..Writer::default() }).await
+    }
 }
 
 /// Writes the rows that have no result yet.
 async fn route(cluster: &Cluster, table: &Table, rows: Batch<'_>, mut results: Results, writer: Writer) -> Result<Vec<Result<Committed>>> {
     cluster.view().tablets(table)?;
-    reject_erased(cluster, table, rows, &mut results);
     let (mut backoff, mut busy) = (Backoff::with_timeout(RETRY_TIMEOUT), Backoff::with_timeout(OVERLOAD_RETRY_TIMEOUT));
     loop {
-        let by_tablet = cut(cluster, table, rows, &results, writer)?;
+        let checked_version = if writer.is_erasure { 0 } else { settle_erased(cluster, table, rows, &mut results) };
+        let mut by_tablet = cut(cluster, table, rows, &results, writer)?;
+        by_tablet.iter_mut().flatten().for_each(|piece| piece.request.checked_version = checked_version);
         let sent = deliver_all(cluster, table, rows, by_tablet).await;
         let mut refused = None;
         for (piece, outcome) in sent {
@@ -153,16 +164,35 @@ async fn route(cluster: &Cluster, table: &Table, rows: Batch<'_>, mut results: R
     }
 }
 
-/// Gives the rows of erased subjects their error, so that they are never sent.
-fn reject_erased(cluster: &Cluster, table: &Table, rows: Batch<'_>, results: &mut Results) {
-    let Some(mut erased) = ErasedRows::of(&cluster.catalog(), table.id) else { return };
+/// Rejects the rows of erased subjects, and acknowledges deletes whose tombstones would store one. Returns the ledger's catalog version.
+fn settle_erased(cluster: &Cluster, table: &Table, rows: Batch<'_>, results: &mut Results) -> u64 {
+    let catalog = cluster.catalog();
+    let Some(mut erased) = ErasedRows::of(&catalog, table.id) else { return catalog.version };
     for (index, result) in results.iter_mut().enumerate().filter(|(_, result)| result.is_none()) {
-        let checked = match rows {
-            Batch::Mutations(rows) => erased.check(&rows[index].key, &rows[index].mutations),
-            Batch::Packed(rows) => erased.check_packed(rows, index),
+        *result = match check_ledger(&mut erased, rows, index) {
+            Ok(is_sent) => (!is_sent).then(|| Ok(Committed { seq: Seq::ZERO, timestamp: cluster.clock().now() })),
+            Err(rejection) => Some(Err(rejection)),
         };
-        *result = checked.err().map(Err);
     }
+    catalog.version
+}
+
+/// Whether a row is to be sent.
+fn check_ledger(erased: &mut ErasedRows, rows: Batch<'_>, index: usize) -> Result<bool> {
+    match rows {
+        Batch::Mutations(rows) => erased.check(&rows[index].key, &rows[index].mutations)?,
+        Batch::Packed(rows) => erased.check_packed(rows, index)?,
+    }
+    Ok(!erased.contains_key(rows.key(index)))
+}
+
+/// The same request under the present ledger, if that allows all of its rows.
+fn checked_again(cluster: &Cluster, table: &Table, rows: Batch<'_>, piece: &Piece) -> Option<Piece> {
+    let catalog = cluster.catalog();
+    let mut erased = ErasedRows::of(&catalog, table.id).filter(|_| piece.request.checked_version > 0)?;
+    let request = || WriteRequest { checked_version: catalog.version, ..piece.request.clone() };
+    let is_allowed = piece.rows.iter().all(|(_, index)| matches!(check_ledger(&mut erased, rows, *index), Ok(true)));
+    is_allowed.then(|| Piece { rows: piece.rows.clone(), request: request(), ..*piece })
 }
 
 fn finish(results: Results) -> Result<Vec<Result<Committed>>> {
@@ -280,7 +310,9 @@ async fn deliver_to_one(
     mut uncertain: bool,
     backoff: &mut Backoff,
 ) -> Delivered {
+    let mut renewed: Option<Box<Piece>> = None;
     loop {
+        let piece = renewed.as_deref().unwrap_or(piece);
         let gone = uncertain && cluster.view().tablet(table.id, piece.tablet).is_none();
         let sent = if gone {
             for_successors(cluster, table, rows, piece).map(Delivered::Inherited)
@@ -297,6 +329,7 @@ async fn deliver_to_one(
         if !again || (refused && !uncertain) || !cluster.wait(backoff, &error).await {
             return Delivered::Answered(Err(if uncertain && again { unknown(&error) } else { error }));
         }
+        renewed = checked_again(cluster, table, rows, piece).map(Box::new);
     }
 }
 

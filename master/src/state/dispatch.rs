@@ -6,7 +6,8 @@ use super::derived::{
     change_log, claims, commands, cuts, definitions, environments, expired_inputs, publishing, resync, retirement, seeds,
 };
 use super::tables::{
-    alerts, ddl, indexes, maintenance, managed_backups, quarantine, retention, snapshots, subjects, system, table_procedures, watermarks,
+    alerts, ddl, indexes, lineage, maintenance, managed_backups, quarantine, retention, snapshots, subjects, system, table_procedures,
+    watermarks,
 };
 use super::tablets::{assignment, fences, procedures, servers, tablet_gc};
 use super::{ClusterState, Fence, WHY_SCHEDULE, backups, lost_wal, records, restored, statements, undo};
@@ -196,7 +197,7 @@ fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Resul
         Command::KeepClaims { .. }
         | Command::OpenIngest { .. }
         | Command::CloseIngest { .. }
-        | Command::GetCatalog
+        | Command::GetCatalog { .. }
         | Command::JoinMaster { .. }
         | Command::RemoveMaster { .. }
         | Command::EnableCommits
@@ -226,6 +227,7 @@ fn run_table_admin(state: &mut ClusterState, command: &TableAdminCommand, at: Mi
             Ok(done())
         }
         TableAdminCommand::Ddl(change) => statements::apply(state, change, at).map(|()| done()),
+        TableAdminCommand::SetLineage { table, expected, lineage } => lineage::set(state, *table, expected, lineage).map(|()| done()),
         TableAdminCommand::CopyBackup(backup) => managed_backups::copy(state, backup, at).map(begun),
         TableAdminCommand::UpdateBackup(backup) => managed_backups::update(state, backup, at).map(|()| done()),
         TableAdminCommand::DeleteBackup(name) => managed_backups::delete(state, name, at).map(|()| done()),

@@ -49,6 +49,7 @@ pub use model::table_procedure::{PlannedTablet, TableOperation, TableProcedure, 
 pub use restored::{ManifestSummary, RESTORE_GAP, RestoreSummary, StoreInventory, restore};
 pub use tables::maintenance::MaintenanceProcedure;
 pub use tables::snapshots::{TableSnapshot, WHY_SCHEDULE, object_name};
+pub use tables::subjects::restore_warning;
 pub use tables::system::{named_environments, outdated_system_tables};
 pub use tablets::pins::Pins;
 pub use tablets::procedures::{FinishedProcedure, Step, TabletProcedure, new_tablets};

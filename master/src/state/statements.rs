@@ -46,6 +46,12 @@ fn replace(state: &mut ClusterState, old: TableId, new: TableId, at: Micros) -> 
     let old = movable(state, old)?;
     if let Some(table) = state.tables.get_mut(&new).map(Arc::make_mut) {
         table.origins.clone_from(&old.origins);
+        // With them, tablets would have refused the copied rows.
+        if !old.spec.table_constraints.is_empty() {
+            table.spec.table_constraints.clone_from(&old.spec.table_constraints);
+            table.schema_version = table.schema_version.next();
+        }
+        table.lineage.clone_from(&old.lineage);
         table.imported_erasures.clone_from(&old.imported_erasures);
         table.former_columns.clone_from(&old.former_columns);
         table.former_columns.iter_mut().for_each(|former| former.dropped = None);

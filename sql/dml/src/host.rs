@@ -6,7 +6,7 @@ use bytes::Bytes;
 use cluster_client::{Cluster, Coordinator, TableWrites};
 use common::Result;
 use common::ids::TableId;
-use common::schema::Table;
+use common::schema::{CopySource, Table};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
 use futures::future::BoxFuture;
@@ -61,6 +61,12 @@ pub trait Host: Send + Sync {
 
     /// Starts a query. Its schema reports the versions of the tables that are not in `pins`.
     fn run(&self, query: Query, arguments: Vec<Argument>, pins: Pins) -> BoxFuture<'_, Result<(SchemaRef, Batches)>>;
+
+    /// The tables that a query reads, if its result goes into `columns`.
+    fn trace(&self, sql: String, arguments: Vec<Argument>, columns: Vec<String>) -> BoxFuture<'_, Result<Vec<CopySource>>>;
+
+    /// Adds reads to the lineage of a table, and returns warnings.
+    fn record_lineage(&self, table: TableId, reads: Vec<CopySource>) -> BoxFuture<'_, Result<Vec<String>>>;
 
     /// Stages or commits rows. Returns a row whose condition has failed.
     fn write<'a>(&'a self, writes: Writes<'a>, progress: &'a mut Progress) -> BoxFuture<'a, Result<Option<(TableId, Bytes)>>>;

@@ -82,13 +82,8 @@ impl Datasets {
 
     /// The names of the tables that the caller may read.
     fn names(&self) -> impl Iterator<Item = &str> {
-        // A retired view cannot be planned, which listings such as `information_schema.tables` do.
-        let is_retired_view = |table: &Table| table.spec.is_view() && self.catalog.definition(&table.name).is_none();
-        self.catalog
-            .tables
-            .by_name()
-            .filter(move |table| self.caller.may_read(table) && !is_retired_view(table))
-            .map(|table| table.name.as_str())
+        let is_usable = |table: &Table| !table.spec.is_view() || stored_view::is_usable(table, &self.catalog);
+        self.catalog.tables.by_name().filter(move |table| self.caller.may_read(table) && is_usable(table)).map(|table| table.name.as_str())
     }
 
     /// A table or a view under the caller's access policy. SQL reaches stored rows only through this function.
@@ -117,7 +112,7 @@ impl CatalogProvider for Datasets {
 
     fn schema(&self, name: &str) -> Option<Arc<dyn SchemaProvider>> {
         // An unknown dataset is one without tables, so that a wrong name is met with near ones.
-        Some(Arc::new(Dataset { name: name.to_owned(), all: self.clone() }))
+        Some(Arc::new(Dataset { name: common::schema::temporary::resolve(name, &self.search_path).to_owned(), all: self.clone() }))
     }
 }
 

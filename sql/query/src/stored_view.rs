@@ -35,6 +35,7 @@ impl ViewPlanner {
         let definition = catalog.definition(&view.name).ok_or_else(|| Error::not_found(format!("view '{}' is retired", view.name)))?;
         let resolve = |input: &str| catalog.resolve(definition.environment(), input).map_or_else(|| input.to_owned(), |t| t.name.clone());
         let artifact = Artifact::from_document(&definition.document)?.placed(&definition.name, resolve)?;
+        check_opt_outs(&artifact, "", catalog)?;
         let plan = self.plan_sql(&view.name, &at_run_time(&artifact.sql, self.now), tables).await?;
         Ok(ViewTable::new(plan, Some(artifact.source)))
     }
@@ -57,4 +58,18 @@ pub(super) fn granted(view: ViewTable, access: &TableAccess) -> Result<ViewTable
     let columns = plan.schema().iter().filter(|(_, field)| access.is_granted(field.name())).map(Expr::from);
     let projected = LogicalPlanBuilder::from(plan.clone()).project(columns).and_then(LogicalPlanBuilder::build);
     Ok(ViewTable::new(projected.map_err(|e| from_datafusion(&e))?, None))
+}
+
+/// Refuses a view that would show subjects who have opted out.
+fn check_opt_outs(view: &Artifact, environment: &str, catalog: &Catalog) -> Result<()> {
+    view.inputs.iter().filter_map(|input| catalog.resolve(environment, &input.name)).try_for_each(|input| view.check_opt_out(input))
+}
+
+/// Whether a view can be planned, which listings such as `information_schema.tables` do.
+pub(super) fn is_usable(view: &Table, catalog: &Catalog) -> bool {
+    catalog.definition(&view.name).is_some_and(|definition| {
+        let has_opt_outs = catalog.tables.iter().any(|table| table.spec.subject.as_ref().is_some_and(|subject| subject.opt_out.is_some()));
+        let check = |view| check_opt_outs(&view, definition.environment(), catalog);
+        !has_opt_outs || Artifact::from_document(&definition.document).and_then(check).is_ok()
+    })
 }

@@ -6,7 +6,7 @@ mod large_tables;
 pub(crate) mod overlay;
 mod top_n;
 
-pub(super) use attributes::push_attributes;
+pub(super) use attributes::{attributes_read, push_attributes};
 pub(super) use implied_filters::push_implied_filters;
 pub(super) use large_tables::LargeTables;
 pub(super) use top_n::push_top_n;
@@ -38,6 +38,7 @@ use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::prelude::SessionConfig;
 use futures::future::BoxFuture;
 use protocol::catalog::Tablet;
+use sql_dialect::declared::{Annotations, annotations};
 use std::any::Any;
 use std::sync::Arc;
 
@@ -47,6 +48,7 @@ pub(super) struct TabletTable {
     pub(super) table: Arc<Table>,
     versions: Arc<Versions>,
     schema: SchemaRef,
+    annotations: Arc<Annotations>,
     usage: Usage,
     /// It shows these groups in the place of rows; filters still speak of rows.
     grouping: Option<Grouping>,
@@ -76,8 +78,13 @@ pub(super) struct Usage {
 impl TabletTable {
     pub(super) fn new(table: Arc<Table>, versions: Arc<Versions>, guard: Option<ScanGuard>) -> Self {
         let schema = guard.as_ref().map_or_else(|| table.arrow_schema(), |guard| guard.access.schema().clone());
+        let mut annotations = annotations(&table.spec);
+        // A mask can give any text.
+        let is_text = |name: &str| schema.field_with_name(name).is_ok_and(|field| field.data_type().is_string());
+        annotations.retain(|name, _| !guard.as_ref().is_some_and(|guard| !guard.access.is_clear(name) && is_text(name)));
         Self {
             schema,
+            annotations: Arc::new(annotations),
             table,
             versions,
             usage: Usage::default(),
@@ -153,7 +160,20 @@ impl TabletTable {
 
     /// A text that two tables of one plan have in common only if equal scans of them return the same rows.
     pub(super) fn identity(&self) -> String {
-        let Self { table, versions, schema: _, usage, grouping, tie_breakers: _, top_n, attributes, estimated: _, sample: _, guard } = self;
+        let Self {
+            annotations: _,
+            table,
+            versions,
+            schema: _,
+            usage,
+            grouping,
+            tie_breakers: _,
+            top_n,
+            attributes,
+            estimated: _,
+            sample: _,
+            guard,
+        } = self;
         let read = (table.id, Arc::as_ptr(versions), guard.is_some());
         format!("{read:?} {usage:?} {grouping:?} {top_n:?} {attributes:?}")
     }
@@ -273,6 +293,10 @@ impl TableProvider for TabletTable {
 
     fn table_type(&self) -> TableType {
         TableType::Base
+    }
+
+    fn get_column_default(&self, column: &str) -> Option<&Expr> {
+        self.annotations.get(column)
     }
 
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {

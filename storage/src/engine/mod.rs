@@ -328,6 +328,14 @@ impl Engine {
         store_puts + store_gets + store_deletes + store_lists
     }
 
+    /// See [`common::store::keeps_deleted_objects`].
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn keeps_deleted_objects(&self) -> Result<bool> {
+        common::store::keeps_deleted_objects(&self.shared.config.store).await
+    }
+
     /// The counters now.
     #[must_use]
     pub fn metrics(&self) -> MetricsSnapshot {

@@ -33,6 +33,9 @@ async fn write_row(host: &Host, request: ConditionalRequest) -> Result<Condition
     let is_outcome = table.name == COMMITS_TABLE;
     let tablet = if is_outcome { host.tablet(request.target)? } else { host.writable_tablet(request.target)? };
     check_writer(&table, is_outcome)?;
+    if request.checked_version > 0 {
+        tablet.check_ledger(request.checked_version)?;
+    }
     let id = request_id(&request.request_id)?;
     let wanted = Conditional::decode(&request.record)?;
     let meter = host.registry.meter(tablet.id());

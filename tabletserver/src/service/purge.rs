@@ -16,7 +16,7 @@ use std::time::Duration;
 /// How long a poll waits for the end of its purge.
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 
-type Outcome = Shared<BoxFuture<'static, Result<Vec<String>>>>;
+type Outcome = Shared<BoxFuture<'static, Result<PurgeResponse>>>;
 
 /// The purges whose outcome has not been fetched, with their ids. There is at most one for each tablet, and one for the server.
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ impl Purges {
         let Ok(outcome) = tokio::time::timeout(POLL_TIMEOUT, outcome).await else { return Ok(PurgeResponse::default()) };
         self.0.lock().retain(|key, (known, _)| (*key, *known) != (tablet, id));
         // After the purge of an earlier caller, the next poll starts this one.
-        if id == wanted { Ok(PurgeResponse { done: true, remaining: outcome? }) } else { Ok(PurgeResponse::default()) }
+        if id == wanted { outcome } else { Ok(PurgeResponse::default()) }
     }
 }
 
@@ -40,13 +40,14 @@ fn start(host: Arc<Host>, request: PurgeRequest) -> Outcome {
     task.map(|ended| ended.unwrap_or_else(|e| Err(Error::unavailable(format!("a purge ended early: {e}"))))).boxed().shared()
 }
 
-async fn run(host: Arc<Host>, request: PurgeRequest) -> Result<Vec<String>> {
+async fn run(host: Arc<Host>, request: PurgeRequest) -> Result<PurgeResponse> {
     if request.target.is_none() {
         // Before the disk cache is emptied, which a replica would fill again from old SSTables.
         host.read_replicas.purge(&host.clock).await;
-        return host.replication.purge_with(host.engine.purge()).await;
+        let keeps_versions = host.engine.keeps_deleted_objects().await?;
+        return Ok(PurgeResponse { done: true, remaining: host.replication.purge_with(host.engine.purge()).await?, keeps_versions });
     }
     let tablet = host.tablet(request.target)?;
     let outcome = if request.sweep { tablet.sweep().await } else { tablet.purge(Seq(request.horizon)).await.map(|()| Vec::new()) };
-    outcome.map_err(|e| host.refuse(&tablet, e))
+    Ok(PurgeResponse { done: true, remaining: outcome.map_err(|e| host.refuse(&tablet, e))?, keeps_versions: false })
 }

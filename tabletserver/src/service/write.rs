@@ -59,6 +59,9 @@ async fn write_admitted(host: &Host, request: WriteRequest) -> Result<WriteRespo
         let stored = Box::pin(load::load(host, &tablet, &request, &hidden, request_id)).await?;
         return Ok(WriteResponse { results: stored.into_iter().map(|committed| result(Ok(committed))).collect() });
     }
+    if request.checked_version > 0 {
+        tablet.check_ledger(request.checked_version)?;
+    }
     if request.packed.is_empty() {
         check_size(request.rows.iter().map(|row| row.mutations.len()).sum())?;
         let rows = request.rows.into_iter().map(|row| RowMutation::try_from(row).and_then(|row| check_families(row, &table, &hidden)));

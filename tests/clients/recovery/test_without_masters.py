@@ -41,7 +41,7 @@ def test_a_server_with_its_wal_on_disk_serves_until_its_limit(binary: str, tmp_p
 
 @pytest.mark.long
 @pytest.mark.parametrize("missed", ["erasure", "declaration"])
-def test_rows_that_a_cut_off_gateway_accepts_are_erased_when_it_returns(binary: str, tmp_path: Path, missed: str) -> None:
+def test_a_cut_off_gateway_cannot_bring_an_erased_subject_back(binary: str, tmp_path: Path, missed: str) -> None:
     with processes.cluster(binary, tmp_path, 1, master_count=1) as cluster, Link(cluster.masters[0].port) as link:
         rest, subject = cluster.rest, {"subject": {"column": "k"}}
         table = {"name": "raw.kv", "key": [{"k": "string"}], "columns": {"v": "int64"}}
@@ -65,6 +65,8 @@ def test_rows_that_a_cut_off_gateway_accepts_are_erased_when_it_returns(binary: 
                     erase()
                 else:
                     rest.call("PUT", TABLE, table | subject)
-                assert other.rest.post(f"{TABLE}/rows", {"rows": [{"set": {"k": "ann", "v": 1}}]})["failed"] == 0
-            wait_for("a further erasure", lambda: rest.sql("select k from raw.kv") == [["bob"]])
-        assert len(rest.get("/v1/privacy/erasures")["erasures"]) == 2
+                with pytest.raises(RestError, match="before an erasure began"):
+                    other.rest.post(f"{TABLE}/rows", {"rows": [{"set": {"k": "ann", "v": 1}}]})
+                with pytest.raises(RestError, match="before an erasure began"):
+                    other.rest.post(f"{TABLE}/row/modify", {"key": {"k": "ann"}, "increment": {"v": 1}})
+        assert rest.sql("select k from raw.kv") == [["bob"]]

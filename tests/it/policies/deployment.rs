@@ -52,8 +52,9 @@ fn an_invalid_policy_is_reported_with_its_place_and_applies_nothing() {
 #[test]
 fn deploying_needs_the_environment_the_inputs_and_separate_rights_for_tags_and_policies() {
     let files = Files::example().with(ROLES, "  releaser: {grants: [{on: 'shop.*', rights: [deploy]}], masks: {internal: null}}");
+    let files = files.with(ROLES, "  steward: {grants: [{on: 'shop.*', rights: [untag], environments: ['*']}]}");
     let files =
-        files.with(ROLES, "  steward: {grants: [{on: 'shop.*', rights: [untag], environments: ['*']}]}\n  unmasked: {masks: {'*': clear}}");
+        files.with(ROLES, "  unmasked: {grants: [{on: 'shop.*', rights: [read]}], masks: {'*': clear}}").with(ROWS, "    unmasked: true");
     let shop = Shop::of(&files);
     let (engineer, releaser) = (shop.user("eve", &["engineer"]), shop.user("rob", &["engineer", "releaser"]));
     let to_dev = |files: Files| files.send(&engineer, "apply", json!({"environment": "dev_eve"}));

@@ -39,8 +39,9 @@ fn hidden_tables_and_columns_look_like_missing_ones() {
 
 #[test]
 fn writes_do_not_reveal_hidden_rows_or_values() {
-    let files = Files::example().without("derived/").with(ROLES, "  unmasked: {members: [eve], masks: {'*': clear}}");
-    let shop = Shop::of(&files);
+    let unmasked = "  unmasked: {members: [eve], grants: [{on: 'shop.*', rights: [read]}], masks: {'*': clear}}";
+    let files = Files::example().without("derived/").with(ROLES, unmasked);
+    let shop = Shop::of(&files.with(ROWS, "    unmasked: true"));
     load(&shop.user("till", &["checkout"]), "shop.orders", [json!({"id": 7})]);
     let unhide = shop.user("ann", &["eu_analyst", "checkout"]).ingest("shop.orders", r#"{"id": 2, "region": "eu"}"#);
     assert_fails(unhide.unwrap(), 403, "all rows");

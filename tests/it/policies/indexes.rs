@@ -91,7 +91,7 @@ fn rows_are_not_listed_in_the_order_of_a_masked_inferred_key() {
     let files = files.with(ROWS, "  shop.by_email: {eu_analyst: true}\n  shop.by_amount: {eu_analyst: true}");
     let shop = Shop::of(&files);
     let read = |table: &str| shop.analyst.try_get(&format!("/v1/tables/shop.{table}/rows")).unwrap();
-    assert_eq!([read("by_email").0, read("by_amount").0], [200, 200]);
+    assert_eq!([read("by_email").0, read("by_amount").0], [403, 200]);
 
     files.with("derived/by_amount.yaml", "columns: {amount: {tags: [personal]}}").apply(&shop.admin);
     shop.wait_fresh();

@@ -14,7 +14,7 @@ const IDS: i64 = 90;
 /// Each cluster has its own hash key, so the twins use the other masks. `mixed` has a policy that tablets cannot evaluate.
 fn project() -> Files {
     let files = Files::example().edited(ROLES, "personal: hash", "personal: {partial: {first: 2}}");
-    let files = files.with(ROLES, "  mixed: {}").with(ROWS, "    mixed: region is null");
+    let files = files.with(ROLES, "  mixed: {grants: [{on: 'shop.*', rights: [read]}]}").with(ROWS, "    mixed: region is null");
     files.with_table("recent", "kind: view", "select * from shop.orders where id > 10").with_table(
         "plain",
         "",

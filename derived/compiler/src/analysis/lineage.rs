@@ -56,6 +56,12 @@ pub(crate) fn of(plan: &LogicalPlan) -> Lineage {
     Lineage { columns, conditions, has_unresolved: walk.has_unresolved }
 }
 
+/// The input columns of each output column of a plan.
+#[must_use]
+pub fn of_columns(plan: &LogicalPlan) -> Vec<Vec<ColumnRef>> {
+    of(plan).columns
+}
+
 #[cfg(test)]
 mod tests {
     use crate::artifact::Artifact;

@@ -10,4 +10,4 @@ pub mod affected_rows;
 pub mod bounds;
 pub(crate) mod graph;
 pub mod lineage;
-pub(crate) mod partitioning;
+pub mod partitioning;

@@ -19,7 +19,8 @@ use std::collections::BTreeSet;
 type Positions = BTreeSet<usize>;
 
 /// The positions of the columns that carry `source` in an analyzed plan. `None` if the plan does not read its table.
-pub(crate) fn carriers(plan: &LogicalPlan, source: &ColumnRef) -> Option<Positions> {
+#[must_use]
+pub fn carriers(plan: &LogicalPlan, source: &ColumnRef) -> Option<Positions> {
     if has_dependent_subquery(plan, source) {
         return Some(Positions::new());
     }

@@ -8,6 +8,7 @@ use crate::artifact::{Artifact, OutputColumn, Review, Strategy};
 use crate::compile::{NewSession, Planner, review};
 use common::Result;
 use common::schema::Table;
+use datafusion::logical_expr::LogicalPlan;
 
 /// Plans deployed definitions against schemas. It evaluates no expression.
 #[derive(Debug)]
@@ -22,20 +23,24 @@ impl ColumnTracer {
         Ok(Self(Planner::new(&new_session()?)))
     }
 
-    /// Completes the lineage of an artifact of an earlier release, and finds its defects. See [`Self::carrier`] for `inputs`.
+    /// Completes the lineage of an artifact of an earlier release, and finds its defects. See [`Self::carriers`] for `inputs`.
     pub fn review(&mut self, artifact: &Artifact, inputs: &[Table]) -> Review {
         review(&mut self.0, artifact, inputs)
     }
 
-    /// The column of `artifact` by which a condition on `source` can filter its rows, if it has one. `inputs` have the names that
+    /// For each source, the column of `artifact` by which a condition on it can filter the rows. `inputs` have the names that
     /// the SQL uses. The thread needs a stack of [`sql_dialect::parse::STACK_BYTES`].
     ///
     /// # Errors
     /// `InvalidArgument` if the SQL does not resolve against `inputs`.
-    pub fn carrier(&mut self, artifact: &Artifact, inputs: &[Table], source: &ColumnRef) -> Result<Option<String>> {
+    pub fn carriers(&mut self, artifact: &Artifact, inputs: &[Table], sources: &[ColumnRef]) -> Result<Vec<Option<String>>> {
         self.0.select(artifact.sql_version)?;
         inputs.iter().try_for_each(|table| self.0.register(table))?;
         let plan = self.0.plan(&self.0.read(&artifact.sql, artifact.window.is_some())?)?.analyzed;
+        Ok(sources.iter().map(|source| Self::carrier(artifact, inputs, &plan, source)).collect())
+    }
+
+    fn carrier(artifact: &Artifact, inputs: &[Table], plan: &LogicalPlan, source: &ColumnRef) -> Option<String> {
         let input = inputs.iter().find(|table| table.name == source.table);
         let ty = input.and_then(|table| {
             table.key_part(&source.column).map(|(_, part)| part.codec.ty).or_else(|| table.column(&source.column).map(|column| column.ty))
@@ -44,6 +49,6 @@ impl ColumnTracer {
         let folds = matches!(artifact.strategy, Strategy::Merge(_) | Strategy::Scd2(_));
         let is_stored = |column: &&OutputColumn| Some(column.ty) == ty && (!folds || artifact.unique.contains(&column.name));
         let output = |at: usize| artifact.columns.get(at).filter(|column| column.name == *plan.schema().field(at).name());
-        Ok(carriers(&plan, source).into_iter().flatten().filter_map(output).find(is_stored).map(|column| column.name.clone()))
+        carriers(plan, source).into_iter().flatten().filter_map(output).find(is_stored).map(|column| column.name.clone())
     }
 }

@@ -8,7 +8,8 @@ use crate::artifact::{Artifact, Strategy};
 use crate::compile::{Draft, InputTable, Planner};
 use crate::definition::problem::Problem;
 use crate::definition::{Late, Source};
-use common::schema::{SubjectSpec, TableSpec};
+use common::schema::{SubjectSpec, Table, TableSpec};
+use protocol::environment;
 use sql_dialect::parse::{redirect_views, with_views};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -115,4 +116,23 @@ pub(super) fn check_purpose(draft: &Draft, artifact: &Artifact, graph: &mut Grap
 pub(super) fn warning(artifact: &Artifact) -> Option<String> {
     let keeps_rows = artifact.driver.is_some() || matches!(artifact.strategy, Strategy::Scd2(_) | Strategy::Append { late: Late::Ignore });
     keeps_rows.then(|| "its strategy keeps the rows that were stored before a subject opted out; only an erasure removes them".to_owned())
+}
+
+impl Artifact {
+    /// Refuses a definition that was compiled before `input` got an opt-out. A rollback or a partial apply can leave one deployed.
+    ///
+    /// # Errors
+    /// `InvalidArgument`.
+    pub fn check_opt_out(&self, input: &Table) -> common::Result<()> {
+        let reads = |name: &str| self.inputs.iter().any(|input| environment::split(&input.name).1 == name);
+        let Some(subject) = input.spec.subject.as_ref().filter(|subject| !subject.opt_out.as_deref().is_none_or(reads)) else {
+            return Ok(());
+        };
+        let purpose = crate::definition::parse(&self.file, &self.yaml).ok().and_then(|definition| definition.purpose);
+        if subject.opt_out_for(purpose.as_deref()).is_none() {
+            return Ok(());
+        }
+        let (name, source) = (&self.name, &input.name);
+        Err(common::Error::invalid(format!("table '{name}' was deployed without the opt-out of '{source}': apply the project again")))
+    }
 }

@@ -82,6 +82,7 @@ impl PolicyPlan {
                 plan.problems.push(Problem::at_key(&artifact.file, &artifact.yaml, "renamed_from", message));
             }
         }
+        plan.warnings.extend(roles_without_reads(&new).filter(|_| caller.is_admin()));
         if !plan.changes.is_empty() {
             caller.require(Right::Admin).map_err(|e| e.context("access/ differs from the applied policy"))?;
             plan.warnings.extend(unknown_tags(&new, project, compiled, catalog));
@@ -268,6 +269,17 @@ fn unknown_tags(policy: &Policy, project: &Project, compiled: &Compiled, catalog
         .filter(|(_, tag)| *tag != "*" && !known.contains(tag))
         .map(|(name, tag)| format!("access: role '{name}' masks the tag '{tag}', which no column has: check its spelling"))
         .collect()
+}
+
+/// Warns about roles whose masks or rules are meant for the grants of another role.
+fn roles_without_reads(policy: &Policy) -> impl Iterator<Item = String> {
+    policy.roles.iter().filter_map(|(name, role)| {
+        let has_rule = role.grants.is_empty() && policy.row_policies.values().any(|rules| rules.contains_key(name));
+        let reads = role.rights.contains(&Right::Admin) || role.grants.iter().any(|grant| grant.rights.contains(&Right::Read));
+        (!reads && (has_rule || !role.masks.is_empty())).then(|| {
+            format!("access: the masks and row rules of role '{name}' do not apply to the grants of other roles: give it a read grant")
+        })
+    })
 }
 
 /// An unknown name is an error, because a misspelled row policy would leave its table open.

@@ -407,9 +407,12 @@ pub(crate) async fn compile(cluster: &Arc<Cluster>, sql: &Arc<Sql>, project: Pro
 }
 
 /// The deployed definitions. Errors can quote the columns of an input and the SQL of a view, so the caller must see those.
-pub(super) async fn deployed(sql: &Sql, environment: &str) -> Result<Deployed> {
-    let (mut deployed, caller, catalog) =
-        (runner::detect::review::deployed(sql, environment).await?, sql.caller(), sql.cluster().catalog());
+async fn deployed(sql: &Sql, environment: &str) -> Result<Deployed> {
+    reviewed_for_caller(sql, Deployed::of(&sql.cluster().catalog(), environment)).await
+}
+
+pub(super) async fn reviewed_for_caller(sql: &Sql, deployed: Deployed) -> Result<Deployed> {
+    let (mut deployed, caller, catalog) = (runner::detect::review::reviewed(sql, deployed).await?, sql.caller(), sql.cluster().catalog());
     let is_readable = |table: &Arc<Table>| caller.read(table).is_ok_and(|access| access.is_none_or(|access| !access.hides_columns()));
     deployed.retain_serving(|name| caller.is_admin() || catalog.table(name).is_some_and(is_readable));
     Ok(deployed)
@@ -424,10 +427,13 @@ async fn compile_with(sql: &Arc<Sql>, project: Project, tables: Vec<Table>, depl
 
 /// The tables that a project may read without declaring them.
 pub(crate) fn raw_tables(cluster: &Cluster, caller: &Caller) -> Vec<Table> {
-    let catalog = cluster.catalog();
+    shared_raw_tables(&cluster.catalog(), caller).into_iter().map(Arc::unwrap_or_clone).collect()
+}
+
+pub(super) fn shared_raw_tables(catalog: &protocol::catalog::Catalog, caller: &Caller) -> Vec<Arc<Table>> {
     // Those of environments are read by the names that they have in production.
     let is_known = |t: &&Arc<Table>| t.kind == TableKind::Raw && !catalog.seeds.contains_key(&t.id);
-    catalog.tables.iter().filter(is_known).filter_map(|t| caller.redacted(t)).map(Arc::unwrap_or_clone).collect()
+    catalog.tables.iter().filter(is_known).filter_map(|t| caller.redacted(t)).collect()
 }
 
 fn findings(plan: &Plan) -> Vec<Finding> {

@@ -1,11 +1,12 @@
 //! The deployment of a DDL statement. Its changes pass through the compiler, the plan and the checks of rights, as those of an apply do.
 
 use super::access_policy::{Deployment, PolicyPlan};
-use super::apply::{definition, deployed, raw_tables};
+use super::apply::{definition, reviewed_for_caller, shared_raw_tables};
 use super::rights::DeployRights;
-use super::{column_changes, readers};
+use super::{column_changes, readers, related};
 use access_policy::{Right, Tags};
 use common::ids::TableId;
+use common::schema::temporary::{self, is_temporary};
 use common::schema::{SubjectSpec, Table, TableKind, TableSpec};
 use common::{Error, Reason, Result};
 use derived::artifact::retained_history::Frozen;
@@ -46,6 +47,8 @@ pub struct Changes {
     pub may_break_readers: bool,
     /// Whether the statement itself says that it removes protection.
     pub may_widen: bool,
+    /// Whether the changes are only checked.
+    pub is_dry_run: bool,
 }
 
 /// The effects of a statement.
@@ -75,6 +78,9 @@ pub struct Inherited {
 pub async fn commit(sql: &Arc<Sql>, changes: Changes) -> Result<Committed> {
     let (command, mut committed) = Planner::run(sql, move |planner| planner.command(&changes)).await?;
     if let Some(command) = command {
+        if let Command::TableAdmin { action: TableAdminCommand::Ddl(change) } = command.plain() {
+            committed.notices.extend(Box::pin(super::earlier_reads::record(sql, &change.put)).await?);
+        }
         let (cluster, since) = (sql.cluster(), sql.cluster().catalog_version());
         cluster.submit(command).await?;
         committed.notices.extend(crate::erasure::wait_for_ledger(cluster, since).await);
@@ -95,15 +101,15 @@ struct Planner {
     sql: Arc<Sql>,
     caller: Caller,
     catalog: Arc<Catalog>,
-    deployed: Deployed,
-    raw_tables: Vec<Table>,
+    raw_tables: Vec<Arc<Table>>,
 }
 
 impl Planner {
     async fn run<T: Send + 'static>(sql: &Arc<Sql>, work: impl FnOnce(Self) -> Result<T> + Send + 'static) -> Result<T> {
         let caller = sql.caller().clone();
-        let (catalog, raw_tables) = (caller.catalog().unwrap_or_else(|| sql.cluster().catalog()), raw_tables(sql.cluster(), &caller));
-        let planner = Self { sql: sql.clone(), deployed: deployed(sql, "").await?, caller, catalog, raw_tables };
+        let (catalog, raw_tables) =
+            (caller.catalog().unwrap_or_else(|| sql.cluster().catalog()), shared_raw_tables(&sql.cluster().catalog(), &caller));
+        let planner = Self { sql: sql.clone(), caller, catalog, raw_tables };
         tokio::task::spawn_blocking(move || work(planner)).await.map_err(|e| Error::internal(format!("the planning task failed: {e}")))?
     }
 
@@ -133,7 +139,7 @@ impl Planner {
             DdlChange { put: plan.put.iter().map(definition).collect::<Result<_>>()?, remove: plan.remove, ..changes.tables.clone() };
         let records = changes.records.iter().cloned().chain(policy.kept).collect();
         let command = Command::TableAdmin { action: TableAdminCommand::Ddl(Box::new(change)) }.with_records(records);
-        Ok(((!is_empty).then_some(command), Committed { catalog: None, definitions, notices }))
+        Ok(((!is_empty && !changes.is_dry_run).then_some(command), Committed { catalog: None, definitions, notices }))
     }
 
     fn rights(&self) -> DeployRights<'_> {
@@ -174,7 +180,7 @@ impl Planner {
         let renamed = self.renamed(tables).map(|(table, name)| TableSpec { name: name.to_owned(), ..table.spec.clone() });
         for spec in tables.change.iter().cloned().chain(Vec::from_iter(renamed)) {
             self.raw_tables.retain(|table| table.name != spec.name);
-            self.raw_tables.push(Table::create(TableId(0), TableKind::Raw, spec)?);
+            self.raw_tables.push(Table::create(TableId(0), TableKind::Raw, spec)?.into());
         }
         Ok(())
     }
@@ -183,18 +189,30 @@ impl Planner {
     fn schema_of(&self, name: &Name, search_path: &[String]) -> Option<String> {
         let has_table =
             |schema: &&String| self.catalog.table(&format!("{schema}.{}", name.name)).is_some_and(|table| self.caller.sees(&table.name));
-        name.schema.as_ref().or_else(|| search_path.iter().find(has_table)).cloned()
+        name.schema.as_ref().or_else(|| search_path.iter().find(has_table)).map(|schema| temporary::resolve(schema, search_path).to_owned())
     }
 
     fn project(&self, changes: &Changes) -> Result<Project> {
         let mut project = Project::default();
         for (name, document) in &changes.definitions {
+            let mut temporary = None;
             let mut replace = |table: &Name| match changes.redirects.get(name) {
                 Some((old, new)) if *old == table.to_string() => Some(Replacement::Relation(new.clone())),
-                _ => self.schema_of(table, &changes.search_path).map(Replacement::Schema),
+                _ => {
+                    let schema = self.schema_of(table, &changes.search_path)?;
+                    if is_temporary(&schema) {
+                        temporary = Some(table.name.clone());
+                    }
+                    Some(Replacement::Schema(schema))
+                }
             };
             let mut document = document.clone();
             let sql = replace_tables(document.get("sql").and_then(|sql| sql.as_str()).unwrap_or_default(), &mut replace)?;
+            if let Some(table) = temporary.as_ref().or(Some(name).filter(|name| is_temporary(name))) {
+                return Err(
+                    Reason::FeatureNotSupported.error(format!("\"{table}\" is temporary, and a view is permanent: use an ordinary table"))
+                );
+            }
             let sql = with_aliases(sql)?;
             document.insert("sql".into(), if changes.has_new_queries { self.explicit(sql)? } else { sql }.into());
             project.add_sql_object(name, &document);
@@ -210,10 +228,22 @@ impl Planner {
         Ok(explicit.unwrap_or(query))
     }
 
+    /// A problem is confirmed with all tables, from which its message also suggests names.
+    fn compile(&self, project: &Project) -> Result<Compiled> {
+        let catalog = self.sql.cluster().catalog();
+        let among = |is_wanted: &dyn Fn(&str) -> bool| {
+            let deployed = reviewed_for_caller(&self.sql, Deployed::among(&catalog, "", is_wanted));
+            let tables: Vec<_> = self.raw_tables.iter().filter(|table| is_wanted(&table.name)).map(|table| Table::clone(table)).collect();
+            self.sql.compile(project, &tables, tokio::runtime::Handle::current().block_on(deployed)?)
+        };
+        let related = related::tables(project, &catalog);
+        let compiled = among(&|name| related.contains(name))?;
+        if compiled.problems().next().is_none() { Ok(compiled) } else { among(&|_| true) }
+    }
+
     fn plan(&self, project: &Project, changes: &Changes) -> Result<(Compiled, Plan)> {
         let has_definitions = project.definitions().next().is_some();
-        let compiled =
-            if has_definitions { self.sql.compile(project, &self.raw_tables, self.deployed.clone())? } else { Compiled::default() };
+        let compiled = if has_definitions { self.compile(project)? } else { Compiled::default() };
         self.rights().check_project(&compiled, "")?;
         // The readers of an altered table only follow it, so their frozen rows still hold.
         let frozen = (!changes.tables.change.is_empty()).then_some(Frozen::Keep);
@@ -304,7 +334,7 @@ impl Planner {
             let document =
                 [("name", spec.name.as_str()), ("sql", sql.as_str()), (key, value)].map(|(key, value)| (key.to_owned(), value.into()));
             project.add_sql_object(&spec.name, &Document::from_iter(document));
-            let compiled = self.sql.compile(&project, &self.raw_tables, self.deployed.clone())?;
+            let compiled = self.compile(&project)?;
             let has_columns = |artifact: &&Artifact| artifact.columns.iter().map(|c| &c.name).eq(spec.columns.iter().map(|c| &c.name));
             if let Some(artifact) = compiled.artifacts().find(has_columns) {
                 let tags = artifact.columns.iter().map(|column| (column.name.clone(), column.tags.iter().cloned().collect())).collect();

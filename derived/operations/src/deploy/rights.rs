@@ -131,7 +131,12 @@ impl DeployRights<'_> {
     fn check_declared_input(self, input: &Input, compiled: &Compiled, environment: &str) -> Result<()> {
         let Some(declared) = compiled.table(&input.name, &[]) else { return Ok(()) };
         let is_read = |column: &String| input.columns.as_ref().is_none_or(|names| names.contains(column));
-        declared.spec.notes.iter().filter(|(column, _)| is_read(column)).try_for_each(|(_, note)| self.caller.require_clear(&note.tags))?;
+        declared
+            .spec
+            .notes
+            .iter()
+            .filter(|(column, _)| is_read(column))
+            .try_for_each(|(_, note)| self.caller.require_clear(&input.name, &note.tags))?;
         let mut deployed = [environment, ""].into_iter().filter_map(|place| self.catalog.resolve(place, &input.name));
         if deployed.any(|table| table.arrow_schema() != declared.arrow_schema()) {
             self.check_input(&input.name, None, environment)?;

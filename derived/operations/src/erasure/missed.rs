@@ -1,4 +1,6 @@
-//! A gateway that is cut off from the masters accepts rows of subjects that are erased meanwhile. It has them found when it returns.
+//! Missed erasures: a gateway that was cut off from the masters has the tables checked again when it returns.
+//!
+//! Tablets refuse its rows meanwhile, except those of metrics tables and those that were reopened since the erasure.
 
 use super::receipt::{self, Erasure};
 use cluster_client::Cluster;

@@ -17,6 +17,7 @@
 //! - `former_readers` lists the derived tables whose old versions may come from an affected table.
 //! - `metrics` exports the state of erasures.
 
+mod copies;
 mod dead_letters;
 mod derived_rows;
 mod exports;

@@ -237,7 +237,9 @@ impl<'a> Procedure<'a> {
         self.waiting_for(Some("tablet servers to delete old WAL segments and SSTables, which takes about a minute".into())).await?;
         let servers = self.cluster.catalog().servers.clone();
         let purges: Vec<_> = servers.values().map(|server| self.cluster.purge_server(server)).collect();
-        let mut files = try_join_all(purges).await?.concat();
+        let purged = try_join_all(purges).await?;
+        let is_versioned = purged.iter().any(|server| server.keeps_versions);
+        let mut files: Vec<_> = purged.into_iter().flat_map(|server| server.remaining).collect();
         let catalog = self.cluster.catalog();
         let tablets: Vec<Tablet> = scope.tables().iter().flat_map(|table| catalog.tablets_of(table.id)).cloned().collect();
         let sweeps = stream::iter(tablets).map(|tablet| async move { self.cluster.sweep_tablet(&tablet).await });
@@ -245,7 +247,7 @@ impl<'a> Procedure<'a> {
         let mut missed_servers = self.wait_for_master().await?;
         missed_servers.extend(self.cluster.catalog().servers.keys());
         missed_servers.retain(|server| !servers.contains_key(server));
-        Ok(Leftovers { files, missed_servers, recomputed: Vec::new() })
+        Ok(Leftovers { files, missed_servers, is_versioned, recomputed: Vec::new() })
     }
 
     /// Waits until no table is being copied, and the master has deleted obsolete tablets. Returns the stopped tablet servers.

@@ -57,7 +57,7 @@ pub(super) async fn delete(cluster: &Arc<Cluster>, table: &Arc<Table>, erasure: 
             (true, _) => cluster.erase_ranges(table, ranges(table, key_part, &rows)?).await?,
             (false, Some(_)) => {
                 let deletes = rows.into_iter().map(|row| RowMutation { key: row.key, mutations: vec![Mutation::DeleteRow] }).collect();
-                cluster.write(table, deletes).await?.into_iter().try_for_each(|outcome| outcome.map(drop))?;
+                cluster.erase_rows(table, deletes).await?.into_iter().try_for_each(|outcome| outcome.map(drop))?;
             }
             (false, None) => {
                 let deletes = stream::iter(rows).map(|row| delete_if_unchanged(cluster, table, &cells, row));

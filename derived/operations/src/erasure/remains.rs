@@ -33,6 +33,8 @@ const NEXT_ERASURE: &str = "the next erasure";
 pub(super) struct Leftovers {
     pub files: Vec<String>,
     pub missed_servers: Vec<ServerId>,
+    /// Whether the bucket keeps the versions of deleted objects.
+    pub is_versioned: bool,
     /// Derived tables whose runs have computed rows of the subjects again.
     pub recomputed: Vec<String>,
 }
@@ -43,7 +45,8 @@ fn entry(kind: &str, name: impl ToString, detail: impl Into<String>, until: impl
 
 pub(super) async fn list(cluster: &Arc<Cluster>, scope: &Scope, leftovers: &Leftovers) -> Result<Vec<Remainder>> {
     let (catalog, now, tables) = (cluster.catalog(), cluster.clock().now(), scope.tables());
-    let (changes, undeclared) = (relevant_changes(cluster).await?, undeclared(&catalog, scope));
+    let (changes, mut undeclared) = (relevant_changes(cluster).await?, undeclared(&catalog, scope));
+    undeclared.extend(super::copies::list(&catalog, scope)?);
     let is_affected = |name: &str| tables.iter().any(|table| table.name == name);
     // Nothing is known of a dropped table, even if another one has its name now.
     let was_dropped = |name: &str| catalog.table(name).is_none() || changes.iter().any(|c| c.kind == "drop" && c.table == name);
@@ -83,10 +86,14 @@ pub(super) async fn list(cluster: &Arc<Cluster>, scope: &Scope, leftovers: &Left
     all.push(entry("telemetry", "heat map", "sampled row keys", now.after(HEAT_MAP_RETENTION)));
     let run_retention = catalog.table(RUNS_TABLE).and_then(|runs| runs.max_age()).filter(|_| !scope.derived.is_empty());
     all.extend(run_retention.map(|kept| entry("run_errors", RUNS_TABLE, "values quoted by the errors of failed runs", now.after(kept))));
+    if leftovers.is_versioned {
+        let detail = "the bucket has versioning, so it keeps all purged SSTables and WAL objects";
+        all.push(entry("bucket_versions", "object store", detail, "their noncurrent versions are deleted or expire"));
+    }
     all.push(entry(
         "external",
         "outside Stele",
-        "bucket versions, removed exports, and errors in process logs",
+        "soft-deleted objects (7 days by default on GCS), bucket replicas, removed exports, and errors in process logs",
         "their own retention ends",
     ));
     Ok(capped(all))

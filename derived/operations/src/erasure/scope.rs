@@ -95,12 +95,15 @@ pub(crate) fn declares_subject(artifact: &Artifact) -> bool {
     artifact.spec.subject.is_some() && derived::definition::parse(&artifact.file, &artifact.yaml).is_ok_and(|found| found.subject.is_some())
 }
 
-/// Adds all tables that read an affected one, or did so under a definition that can still be rolled back.
-fn add_readers(catalog: &Catalog, affected: &mut BTreeSet<TableId>) -> Result<()> {
+/// Adds all tables that read an affected one, or did so under a definition that can still be rolled back or whose rows they keep.
+pub(super) fn add_readers(catalog: &Catalog, affected: &mut BTreeSet<TableId>) -> Result<()> {
     let mut edges: Vec<_> = catalog.definitions.values().flat_map(|d| inputs(catalog, d).map(|input| (input, d.table))).collect();
     for retired in catalog.retired.values() {
         let names = Artifact::from_document(&retired.document)?.dependencies();
         edges.extend(names.iter().filter_map(|name| catalog.table(name)).map(|input| (input.id, retired.table)));
+    }
+    for reader in catalog.tables.iter().filter(|table| table.kind == TableKind::Derived) {
+        edges.extend(reader.lineage.sources.iter().filter_map(|source| Some((source.table?, reader.id))));
     }
     edges.extend(inherited_rows(catalog)?);
     loop {

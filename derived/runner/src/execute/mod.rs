@@ -3,7 +3,7 @@
 //! | Stage | Modules |
 //! |---|---|
 //! | Find a process | `admission`, `concurrency`, `backend`, [`worker`]; `attempts` repeats a run that lacked memory |
-//! | Prepare | `opt_out`, [`key_layout`], `facts`, `prepare` |
+//! | Prepare | [`key_layout`], `facts`, `prepare` |
 //! | Compute a delta | `step` |
 //! | Or recompute rows | `recompute` selects them, `evaluate` and `results` run the SQL, `rebuild` builds the state |
 //! | Compare and stage | `staging`, `in_process` or [`parallel`], [`data_tests`] |
@@ -21,7 +21,6 @@ pub(crate) mod facts;
 pub mod in_memory;
 pub(crate) mod in_process;
 pub mod key_layout;
-pub(crate) mod opt_out;
 pub mod parallel;
 pub(crate) mod pipeline;
 pub(crate) mod prepare;

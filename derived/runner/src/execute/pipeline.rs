@@ -98,7 +98,7 @@ impl RunPipeline {
             let (name, view) = (&work.table.name, &view.table.name);
             return Err(Error::invalid(format!("table '{name}': its input '{view}' has become a view: apply the project again")));
         }
-        super::opt_out::check(work)?;
+        work.inputs.iter().try_for_each(|input| work.artifact.check_opt_out(&input.table))?;
         let lookback = record.windows.subtract(&work.windows());
         record.windows = record.windows.subtract(&lookback);
         let (aged_at, session) = (work.aged_at(), self.session(work, work.aged_at())?);

@@ -1,11 +1,14 @@
-//! `CREATE TABLE AS` and `ADD PRIMARY KEY`: both load a table in a hidden environment, and then give it its name in one step.
+//! `CREATE TABLE AS`, and rewrites of a table: both load a table in a hidden environment, and then give it its name in one step.
 
+use super::constraints;
 use super::existing_rows::set_spec;
 use super::options;
 use super::scope::Scope;
-use super::session::{Session, stored};
+use super::session::Session;
 use super::worker::Step;
 use crate::app::App;
+use crate::frontend::lineage;
+use crate::frontend::statements::Statement;
 use crate::gate;
 use access_policy::Right;
 use bytes::Bytes;
@@ -13,12 +16,12 @@ use cluster_client::Cluster;
 use common::key::KeyRange;
 use common::limits::MAX_MUTATIONS_PER_REQUEST;
 use common::row::{Mutation, ReadSpec, RowMutation};
-use common::schema::{ROW_MARKER, RowKeys, Table, TableSpec, new_row_id};
+use common::schema::{ROW_MARKER, RowKeys, SqlType, Table, TableSpec, new_row_id};
 use common::time::TimeRange;
 use common::value::{ValueType, value_at};
 use common::{Error, Reason, Result};
 use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::datatypes::FieldRef;
+use datafusion::arrow::datatypes::{FieldRef, Schema};
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use operations::deploy::ddl::Inherited;
@@ -26,7 +29,9 @@ use operations::deploy::readers;
 use protocol::catalog::Author;
 use protocol::environment;
 use protocol::rpc::master::{Command, Reply};
+use query::client::notices_of;
 use sql_dialect::ddl::{Action, ColumnDefinition, ColumnType, QueryObject, new_spec, visible_columns};
+use sql_dml::values::stored_array;
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -41,12 +46,19 @@ pub(super) async fn create_table_as(session: &mut Session<'_>, object: QueryObje
     };
     scope.caller.require_on(Right::Write, &name)?;
     gate::use_tables([name.as_str()])?;
-    let spec = result_spec(session, &name, &object).await?;
-    let staged = Staged::create(session, spec).await?;
-    if object.with_data {
-        let rows = load(session.app, &staged.table, session.query(&object.query).await?.boxed()).await?;
-        session.selected(rows);
+    let columns = session.columns(&object.query).await?;
+    session.outcome.notices.extend(notices_of(&columns).map(str::to_owned));
+    let exact = result_spec(session, &name, &object, &columns).await?;
+    let mut spare = exact.clone();
+    for column in &mut spare.columns {
+        column.ty = ColumnType::of(&exact, &column.name).map_or(column.ty, |ty| ty.with_spare_digits().stored);
     }
+    let staged = match Box::pin(stage_result(session, &object, spare.clone())).await {
+        // A very large number leaves no digits to spare.
+        Err(e) if spare != exact && e.has_reason(Reason::DataException) => Box::pin(stage_result(session, &object, exact)).await?,
+        staged => staged?,
+    };
+    session.note_lost_types(&staged.table.name, !spare.sql_types.is_empty());
     let resolve = |scope: &mut Scope| {
         scope.changes.tables.rename = scope.free_name(&object.name, object.if_not_exists)?.map(|_| (staged.table.id, name.clone()));
         Ok(())
@@ -54,9 +66,22 @@ pub(super) async fn create_table_as(session: &mut Session<'_>, object: QueryObje
     session.apply(resolve).await
 }
 
+async fn stage_result(session: &mut Session<'_>, object: &QueryObject, spec: TableSpec) -> Result<Staged> {
+    let staged = Staged::create(session, spec).await?;
+    if object.with_data {
+        let columns: Vec<_> = staged.table.columns.iter().map(|column| column.name.clone()).collect();
+        let reads = lineage::trace(session.app, &Statement { sql: &object.query, ..session.statement }, &columns).await?;
+        let rows = load(session.app, &staged.table, session.query(&object.query).await?.boxed()).await?;
+        if rows > 0 {
+            session.outcome.notices.extend(lineage::record(session.app, gate::principal(), staged.table.id, reads).await?);
+        }
+        session.selected(rows);
+    }
+    Ok(staged)
+}
+
 /// A table for the result of the query, with the tags and the subject of the columns that it copies.
-async fn result_spec(session: &Session<'_>, name: &str, object: &QueryObject) -> Result<TableSpec> {
-    let columns = session.columns(&object.query).await?;
+async fn result_spec(session: &Session<'_>, name: &str, object: &QueryObject, columns: &Schema) -> Result<TableSpec> {
     let mut actions = columns.fields().iter().map(add_column).collect::<Result<Vec<_>>>()?;
     actions.push(Action::SetOptions(object.options.clone()));
     let mut spec = new_spec(name);
@@ -74,14 +99,15 @@ async fn result_spec(session: &Session<'_>, name: &str, object: &QueryObject) ->
 
 fn add_column(field: &FieldRef) -> Result<Action> {
     let name = field.name().clone();
-    let stored = derived::compile::stored_type(field)
+    let stored = derived::compile::stored_type(field, true)
         .map_err(|hint| Reason::FeatureNotSupported.error(format!("column \"{name}\" cannot be stored: {hint}")))?;
-    let column = ColumnDefinition { name, ty: ColumnType { stored, max_length: None }, not_null: false, default: None };
+    let sql = SqlType::of_field(field).filter(|ty| ty.fits(stored));
+    let column = ColumnDefinition { name, ty: ColumnType { stored, sql, max_length: None }, not_null: false, default: None };
     Ok(Action::AddColumn { column, if_not_exists: false })
 }
 
-/// Rewrites a table under the key of `spec`. The table is read-only meanwhile.
-pub(super) async fn add_primary_key(session: &mut Session<'_>, old: Arc<Table>, spec: TableSpec) -> Result<()> {
+/// Rewrites a table under `spec`, with its own rows or those of a query. The table is read-only meanwhile.
+pub(super) async fn rewrite_table(session: &mut Session<'_>, old: Arc<Table>, spec: TableSpec, query: Option<String>) -> Result<()> {
     let cluster = &session.app.cluster;
     gate::writable_table(cluster, &old.name).await?.check_writable()?;
     if old.undeclared.is_some() || !spec.families.is_empty() || spec.change_stream.is_some() {
@@ -89,19 +115,26 @@ pub(super) async fn add_primary_key(session: &mut Session<'_>, old: Arc<Table>, 
             .error("a rewrite would lose undeclared attributes, cell versions, the ages of cells or a change stream: create a new table"));
     }
     recompile_readers(&mut session.scope(), &old)?;
-    let mut staged = Staged::create(session, spec).await?;
+    // The master passes the constraints on, once the rows are there.
+    let mut staged = Staged::create(session, TableSpec { table_constraints: Vec::new(), ..spec }).await?;
     staged.frozen = Some(old.clone());
-    let outcome = Box::pin(rewrite(session, &old, &staged.table)).await;
+    let outcome = Box::pin(rewrite(session, &old, &staged.table, query)).await;
     // The client's next statement must find the table writable.
     let cleaned = staged.clean_up().await;
     outcome.and(cleaned)
 }
 
-async fn rewrite(session: &mut Session<'_>, old: &Arc<Table>, new: &Arc<Table>) -> Result<()> {
+async fn rewrite(session: &mut Session<'_>, old: &Arc<Table>, new: &Arc<Table>, query: Option<String>) -> Result<()> {
     let cluster = &session.app.cluster;
     let frozen = set_spec(cluster, old, TableSpec { read_only: true, ..old.spec.clone() }).await?;
     let version = cluster.snapshot(&frozen).await?;
-    let rows = cluster.scan(&frozen, visible_columns(&frozen.spec), ReadSpec::range(KeyRange::ALL), Some(version.clone()));
+    let rows = match query {
+        Some(query) => {
+            constraints::check_rows(session, &format!("({query})"), &Vec::from_iter(old.spec.sql_constraints().cloned())).await?;
+            session.query(&query).await?.boxed()
+        }
+        None => cluster.scan(&frozen, visible_columns(&frozen.spec), ReadSpec::range(KeyRange::ALL), Some(version.clone())),
+    };
     let (copied, mut distinct) = (load(session.app, new, rows).await?, 0);
     let mut keys = cluster.scan(new, RowKeys::columns(new), ReadSpec::range(KeyRange::ALL), None);
     while let Some(batch) = keys.try_next().await? {
@@ -124,8 +157,8 @@ async fn rewrite(session: &mut Session<'_>, old: &Arc<Table>, new: &Arc<Table>) 
     session.apply(resolve).await
 }
 
-/// A reader's plan depends on the key of its input.
-fn recompile_readers(scope: &mut Scope, table: &Table) -> Result<()> {
+/// A reader's plan depends on the key and the types of its input.
+pub(super) fn recompile_readers(scope: &mut Scope, table: &Table) -> Result<()> {
     for (name, reader) in readers::of(&scope.catalog, &table.name) {
         if !reader.spec.is_from_sql() || scope.caller.require_on(Right::Deploy, &name).is_err() {
             let message = format!("cannot rewrite {}, because {} reads it", table.name, readers::describe(&name, &reader, &scope.caller));
@@ -218,7 +251,7 @@ fn mutations(table: &Table, batch: &RecordBatch) -> Result<Vec<RowMutation>> {
     let array = |name: &str, ty: ValueType| {
         let found =
             batch.column_by_name(name).ok_or_else(|| Error::refused("the columns of the query have changed: run the statement again"))?;
-        stored(found, ty).map_err(|e| e.context(format!("column \"{name}\"")))
+        stored_array(found, ty).map_err(|e| e.context(format!("column \"{name}\"")))
     };
     let parts = table
         .key

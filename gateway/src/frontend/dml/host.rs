@@ -3,6 +3,7 @@
 use super::writer;
 use crate::app::App;
 use crate::frontend::client::{Action, Client, RequestPermit};
+use crate::frontend::lineage;
 use crate::frontend::statements::Statement;
 use crate::gate;
 use crate::rest::authorized;
@@ -10,7 +11,8 @@ use access_policy::Right;
 use bytes::Bytes;
 use cluster_client::{Cluster, Durability};
 use common::ids::TableId;
-use common::schema::Table;
+use common::schema::temporary;
+use common::schema::{CopySource, Table};
 use common::{Error, ErrorKind, Reason, Result};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::ScalarValue;
@@ -82,9 +84,15 @@ impl Host for SessionHost<'_> {
             }
             let caller = self.caller();
             let name = match &table.dataset {
-                Some(dataset) => format!("{dataset}.{}", table.name),
+                Some(dataset) => format!("{}.{}", temporary::resolve(dataset, self.search_path), table.name),
                 None => resolve(self.app, &caller, &table.name, self.search_path).map_or_else(
-                    || format!("{}.{}", self.search_path.first().map_or(DEFAULT_DATASET, String::as_str), table.name),
+                    || {
+                        format!(
+                            "{}.{}",
+                            self.search_path.iter().find(|name| !temporary::is_temporary(name)).map_or(DEFAULT_DATASET, String::as_str),
+                            table.name
+                        )
+                    },
                     |found| found.name.clone(),
                 ),
             };
@@ -137,6 +145,18 @@ impl Host for SessionHost<'_> {
         })
     }
 
+    fn trace(&self, sql: String, arguments: Vec<Argument>, columns: Vec<String>) -> BoxFuture<'_, Result<Vec<CopySource>>> {
+        Box::pin(async move {
+            let options = StatementOptions { postgres: Some(PostgresOptions { arguments, ..(self.settings)() }) };
+            let statement = Statement { sql: &sql, options: &options, ..self.template };
+            Ok(self.guard(Action::Describe, Box::pin(lineage::trace(self.app, &statement, &columns))).await?.0)
+        })
+    }
+
+    fn record_lineage(&self, table: TableId, reads: Vec<CopySource>) -> BoxFuture<'_, Result<Vec<String>>> {
+        Box::pin(lineage::record(self.app, self.caller().principal().cloned().map(Arc::new), table, reads))
+    }
+
     fn write<'a>(&'a self, writes: Writes<'a>, progress: &'a mut Progress) -> BoxFuture<'a, Result<Option<(TableId, Bytes)>>> {
         Box::pin(async move {
             let work = async {
@@ -169,6 +189,21 @@ impl Host for SessionHost<'_> {
 fn takes_same_rows(old: &Table, new: &Table) -> bool {
     old.id == new.id
         && (old.schema_version == new.schema_version
-            || (&old.key, &old.columns, &old.families, old.undeclared, &old.spec.constraints)
-                == (&new.key, &new.columns, &new.families, new.undeclared, &new.spec.constraints))
+            || (
+                &old.key,
+                &old.columns,
+                &old.families,
+                old.undeclared,
+                &old.spec.constraints,
+                &old.spec.table_constraints,
+                &old.spec.sql_types,
+            ) == (
+                &new.key,
+                &new.columns,
+                &new.families,
+                new.undeclared,
+                &new.spec.constraints,
+                &new.spec.table_constraints,
+                &new.spec.sql_types,
+            ))
 }

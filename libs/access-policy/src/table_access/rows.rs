@@ -7,6 +7,7 @@ use common::schema::StoredQualifier;
 use common::time::TimeRange;
 use common::value::Value;
 use common::{Error, Result};
+use std::collections::BTreeMap;
 
 impl TableAccess {
     /// Refuses row reads that would reveal a hidden key.
@@ -34,7 +35,8 @@ impl TableAccess {
             return Err(Error::denied(format!("an access policy restricts '{}': read it without a range of cells", self.stored.name)));
         }
         let mut spec = wanted.clone();
-        let tested = self.filter.columns().into_iter().filter_map(|name| self.stored.column(name));
+        let filters = self.exceptions.values().flatten().map(|(_, rows)| rows).chain([&self.filter]);
+        let tested = filters.flat_map(|filter| filter.columns()).filter_map(|name| self.stored.column(name));
         match &mut spec.columns {
             Columns::All => {}
             Columns::Some(list) => {
@@ -62,8 +64,14 @@ impl TableAccess {
         if !self.filter.passes(&self.stored, &row)? {
             return Ok(None);
         }
+        let mut excepted = BTreeMap::new();
+        for (column, exceptions) in &self.exceptions {
+            for (mask, rows) in exceptions {
+                excepted.extend(rows.passes(&self.stored, &row)?.then_some((column.as_str(), *mask)));
+            }
+        }
         row.cells.retain_mut(|cell| {
-            wanted.columns.wants(cell.family, &cell.qualifier) && (!self.hides_values || self.mask_cell(cell).is_some())
+            wanted.columns.wants(cell.family, &cell.qualifier) && (!self.hides_values || self.mask_cell(cell, &excepted).is_some())
         });
         Ok((wanted.keep_empty_rows || !row.cells.is_empty()).then_some(row))
     }
@@ -71,16 +79,23 @@ impl TableAccess {
     /// A text that differs between policies under which [`Self::enforce_on_row`] gives different results.
     #[must_use]
     pub fn fingerprint(&self) -> String {
-        format!("{:?}", (&self.granted, &self.masks, &self.filter))
+        // Stored feed positions have this text, so it stays the same for a policy without the later parts.
+        let exceptions = self.exceptions.iter().map(|entry| format!("{entry:?}"));
+        let attributes = self.hidden_attributes.iter().map(|entry| format!("{entry:?}"));
+        [format!("{:?}", (&self.granted, &self.masks, &self.filter))].into_iter().chain(exceptions).chain(attributes).collect()
     }
 
     /// Masks a cell in place. `None` if it must be dropped.
-    fn mask_cell(&self, cell: &mut Cell) -> Option<()> {
+    fn mask_cell(&self, cell: &mut Cell, excepted: &BTreeMap<&str, Mask>) -> Option<()> {
+        let mask_of = |column: &str| excepted.get(column).copied().unwrap_or_else(|| self.mask(column));
         let Some(id) = StoredQualifier::declared_id(&cell.qualifier) else {
-            return self.is_clear(&self.stored.family_by_id(cell.family)?.name).then_some(());
+            let family = self.stored.family_by_id(cell.family)?.column_name();
+            let is_hidden =
+                self.hidden_attributes.get(family).zip(cell.qualifier.get(1..)).is_some_and(|(names, name)| names.contains(name));
+            return (mask_of(family) == Mask::Clear && !is_hidden).then_some(());
         };
         let column = self.stored.column_by_id(id)?;
-        let mask = self.mask(&column.name);
+        let mask = mask_of(&column.name);
         if mask != Mask::Clear {
             cell.value = mask.apply(Value::from_cell(column.ty, &cell.value).ok()?, &self.hash_key)?.to_cell();
         }

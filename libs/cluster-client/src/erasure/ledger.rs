@@ -5,6 +5,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use common::ids::{FamilyId, TableId};
+use common::key::KeyRange;
 use common::row::packed::PackedRows;
 use common::row::{Mutation, Row};
 use common::schema::{ImportedErasures, Table};
@@ -120,6 +121,16 @@ impl ErasedRows {
         self.matches(key, std::iter::empty())
     }
 
+    /// Whether all keys of a range hold one erased subject.
+    pub(crate) fn contains_range(&mut self, range: &KeyRange) -> bool {
+        let (Some(at), mut parts) = (self.key_part(), Vec::new()) else { return false };
+        // A bound need not be a whole key.
+        _ = self.table.key_schema().decode_each(&range.start, |part| parts.push(part));
+        let prefix = parts.get(..=at).and_then(|leading| self.table.key_schema().encode_prefix(leading).ok());
+        prefix.is_some_and(|prefix| KeyRange::prefix(&prefix).intersect(range).as_ref() == Some(range))
+            && parts.swap_remove(at).is_some_and(|subject| self.is_erased(subject))
+    }
+
     /// Rejects mutations that store data of an erased subject. Deletes pass.
     pub(crate) fn check(&mut self, key: &[u8], mutations: &[Mutation]) -> Result<()> {
         for mutation in mutations {
@@ -145,8 +156,8 @@ impl ErasedRows {
     /// [`Self::check`] of a conditional write.
     pub(crate) fn check_conditional(&mut self, write: &Conditional) -> Result<()> {
         match write {
+            _ if self.contains_key(write.key()) => Err(self.rejection()),
             Conditional::Check(check) => self.check(&check.key, &check.then).and_then(|()| self.check(&check.key, &check.otherwise)),
-            Conditional::Modify(modify) if self.matches(&modify.key, std::iter::empty()) => Err(self.rejection()),
             Conditional::Modify(modify) => modify.rules.iter().try_for_each(|rule| self.check_computed(rule.family, &rule.qualifier)),
         }
     }

@@ -5,7 +5,7 @@ use crate::call::Client;
 use common::ids::Seq;
 use common::{Error, Result};
 use protocol::catalog::{Server, Tablet};
-use protocol::rpc::tablet::PurgeRequest;
+use protocol::rpc::tablet::{PurgeRequest, PurgeResponse};
 use std::time::Duration;
 
 /// A server answers a poll after 5 s.
@@ -40,18 +40,18 @@ impl Cluster {
         }
     }
 
-    /// Deletes a server's present WAL segments, and empties its disk cache. Returns the paths of the WALs that remain.
+    /// Deletes a server's present WAL segments, and empties its disk cache. The response names the WALs that remain.
     ///
     /// # Errors
     /// `Unavailable`. The call can be repeated.
-    pub async fn purge_server(&self, server: &Server) -> Result<Vec<String>> {
+    pub async fn purge_server(&self, server: &Server) -> Result<PurgeResponse> {
         let request = PurgeRequest { id: rand::random(), ..PurgeRequest::default() };
         let mut client = self.channels.tablets(&server.address, false)?;
         let silent = |_| Error::unavailable(format!("tablet server {} does not answer", server.id));
         loop {
             let response = tokio::time::timeout(POLL_TIMEOUT, client.purge(request.clone())).await.map_err(silent)??.into_inner();
             if response.done {
-                return Ok(response.remaining);
+                return Ok(response);
             }
         }
     }

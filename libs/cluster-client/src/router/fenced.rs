@@ -41,9 +41,7 @@ impl Cluster {
         if let Some(mut erased) = ErasedRows::of(&self.catalog(), table.id) {
             let (kept, rejected): (Vec<_>, Vec<_>) = (0..puts.len()).partition(|row| erased.check_packed(&puts, *row).is_ok());
             // A key with the subject was deleted by the erasure, and its tombstone would store the subject again.
-            if erased.key_part().is_some() {
-                deletes.retain(|key| !erased.contains(&common::row::Row { key: key.clone(), cells: Vec::new() }));
-            } else {
+            if erased.key_part().is_none() {
                 deletes.extend(rejected.into_iter().map(|row| puts.key(row)));
             }
             puts = puts.select(&kept);
@@ -56,7 +54,7 @@ impl Cluster {
     async fn write_all(&self, table: &Table, epoch: u64, rows: Batch<'_>, count: usize) -> Result<()> {
         let mut results = vec![None; count];
         while results.iter().any(Option::is_none) {
-            let outcomes = route(self, table, rows, results, Writer { internal: false, epoch }).await?;
+            let outcomes = route(self, table, rows, results, Writer { epoch, ..Writer::default() }).await?;
             if let Some(error) = outcomes.iter().filter_map(|row| row.as_ref().err()).find(|e| e.kind != ErrorKind::ResourceExhausted) {
                 return Err(error.clone());
             }

@@ -161,6 +161,8 @@ impl Participants {
         if let Some(mut erased) = ErasedRows::of(&catalog, tablet.table) {
             let mut rows = piece.rows.iter().map(|write| &write.row).filter(|row| !row.mutations.is_empty());
             rows.try_for_each(|row| erased.check(&row.key, &row.mutations))?;
+            // A tombstone would store the subject again.
+            piece.rows.iter_mut().filter(|write| erased.contains_key(&write.row.key)).for_each(|write| write.row.mutations.clear());
         }
         let request =
             Request { id: self.id, action: piece.action, rows: std::mem::take(&mut piece.rows), checked_version: catalog.version };

@@ -34,8 +34,16 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
         return submit::submit(node, Command::write_records(vec![RecordWrite::put(COMMITS_ENABLED, &true)?])).await;
     }
     check_command(node, &command).await?;
+    let is_ddl = matches!(command.plain(), Command::TableAdmin { action: TableAdminCommand::Ddl(_) });
     for spec in declared_specs(&mut command) {
+        if !is_ddl {
+            refuse_new_constraints(node, spec)?;
+        }
         check_spec(node, spec).await?;
+        // An ordinary `CREATE TABLE` must work during an upgrade. The gateway tells its client.
+        if !spec.sql_types.is_empty() && !has_sql_types(node).await {
+            spec.sql_types.clear();
+        }
     }
     enable_undo(node, &command).await?;
     let (author, what) = match command {
@@ -46,8 +54,15 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
         Command::RemoveMaster { node: id } => return remove_master(node, id, author).await,
         Command::RestoreTable { location, name, .. } => {
             node.check_leads()?;
-            let contents = Box::new(backup::read(&location).await?.contents());
+            let mut contents = Box::new(backup::read(&location).await?.contents());
+            if Feature::ClusterBackups.is_known(node) {
+                let is_foreign = !contents.backup.starts_with(&node.cluster);
+                contents.warning = crate::state::restore_warning(&node.state().state, &contents.table, is_foreign);
+            }
             check_spec(node, &contents.table.spec).await?;
+            if !contents.table.lineage.is_empty() {
+                Feature::Lineage.require(node, "restore a table with copied rows").await?;
+            }
             if contents.table.last_dropped_family.is_some() {
                 Feature::BigtableAdmin.require(node, "restore a table with settings of the Bigtable API").await?;
             }
@@ -124,6 +139,7 @@ async fn check_command(node: &Node, command: &Command) -> Result<()> {
         Command::TableAdmin { action: TableAdminCommand::Undo(_) } => (Feature::Undo, "undrop, purge or replace a table"),
         Command::TableAdmin { action: TableAdminCommand::Ddl(_) } => (Feature::TableSettings, USE_DDL),
         Command::TableAdmin { action: TableAdminCommand::RebuildIndexes { .. } } => (Feature::TableSettings, "create an index"),
+        Command::TableAdmin { action: TableAdminCommand::SetLineage { .. } } => (Feature::Lineage, "record the origin of a copy"),
         Command::TableAdmin { .. } => (Feature::BigtableAdmin, USE_BIGTABLE_ADMIN),
         Command::EndGracePeriod { .. } => (Feature::Undo, "end a grace period"),
         // Runners ask again and again, so they do not wait for an unreachable master once the log has cuts.
@@ -138,11 +154,29 @@ async fn check_command(node: &Node, command: &Command) -> Result<()> {
     Ok(())
 }
 
+/// Only `ALTER TABLE` checks the existing rows against a new `CHECK` or `UNIQUE`.
+fn refuse_new_constraints(node: &Node, spec: &TableSpec) -> Result<()> {
+    if spec.table_constraints.is_empty() {
+        return Ok(());
+    }
+    let Some(old) = node.state().state.table_named(&spec.name).map(|table| table.spec.with_column_changes(spec)) else { return Ok(()) };
+    match spec.sql_constraints().find(|rule| !old.table_constraints.contains(rule)) {
+        Some(rule) => Err(Error::refused(format!("table '{}': only ALTER TABLE can add the constraint '{}'", spec.name, rule.name))),
+        None => Ok(()),
+    }
+}
+
+async fn has_sql_types(node: &Node) -> bool {
+    let is_in_use = node.state().state.tables.values().any(|table| !table.spec.sql_types.is_empty());
+    is_in_use || Feature::SqlTypes.obstacle(node).await.is_none()
+}
+
 async fn check_spec(node: &Arc<Node>, spec: &TableSpec) -> Result<()> {
     let has_metrics_settings = spec.metrics.as_ref().is_some_and(|metrics| metrics.has_newer_settings());
     let needs = [
         (spec.history.is_some(), Feature::TableSettings, "keep the history of a table"),
         (spec.uses_ddl_settings(), Feature::TableSettings, USE_DDL),
+        (spec.uses_later_constraints(), Feature::SqlTypes, "use this constraint, a time column, or a capital in a name"),
         (spec.read_replicas.is_some(), Feature::TableSettings, "set read_replicas"),
         (!spec.indexes.is_empty(), Feature::TableSettings, "create an index"),
         (spec.subject.is_some(), Feature::Records, "change tokens, policies or subjects"),

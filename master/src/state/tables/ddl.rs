@@ -280,7 +280,9 @@ pub(crate) fn remove(state: &mut ClusterState, id: TableId, at: Micros) {
             tablet_gc::add(state, tablet, &was);
         }
     }
-    state.tables.remove(&id);
+    if let Some(table) = state.tables.remove(&id) {
+        super::lineage::pass_on(state, &table);
+    }
     crate::state::retain(&mut state.claims, |_, c| c.table != id);
     state.derived.remove(&id);
     crate::state::retain(&mut state.retired, |_, d| d.table != id);

@@ -2,7 +2,7 @@
 
 use crate::state::{ClusterState, TableOperation};
 use common::ids::TableId;
-use common::schema::Table;
+use common::schema::{CopySource, Table};
 use common::time::Micros;
 use protocol::catalog::{Record, RecordWrite};
 use protocol::environment::{self, undo::ENABLED};
@@ -36,6 +36,7 @@ pub(crate) fn remember(state: &mut ClusterState, (old_id, old_name): (TableId, &
     if !environment::of(old_name).is_empty() || !state.records.contains_key(ENABLED) {
         return;
     }
+    super::lineage::follow(state, old_id, id, name);
     let earlier = all(state).filter(|(_, successor)| successor.id == old_id);
     let mut moved: Vec<_> = earlier.map(|(record, successor)| (record.key.clone(), successor.former, record.written_at)).collect();
     moved.push((key(old_id, old_name), old_id, at));
@@ -79,7 +80,16 @@ pub(super) fn follow(state: &ClusterState, source: &Table, mut copy: Table) -> T
     copy.origins.extend(later);
     copy.origins.retain(|origin| *origin != name);
     copy.origins.insert(0, name);
+    copy.lineage.sources.iter_mut().for_each(|source| locate(state, source));
     copy
+}
+
+/// Updates a source in the lineage of a backup. In another cluster, its id may belong to an unrelated table.
+fn locate(state: &ClusterState, source: &mut CopySource) {
+    if let Some(successor) = source.table.and_then(|id| state.records.get(&key(id, &source.name))?.parse::<Successor>().ok()) {
+        (source.table, source.name) = (Some(successor.id), successor.name);
+    }
+    source.table.take_if(|id| state.tables.get(id).is_none_or(|table| environment::split(&table.name).1 != source.name));
 }
 
 /// The former and the last id of each table that was rewritten or replaced.

@@ -3,7 +3,7 @@
 //! The step compares the states before and after a command, so it covers every command that can declare a subject. It runs only
 //! once the record [`ENABLED`] exists, so that masters of all releases compute the same state.
 
-use super::{dropped_origins, readers};
+use super::{dropped_origins, readers, renames};
 use crate::state::{ClusterState, differences, records};
 use common::Result;
 use common::ids::TableId;
@@ -100,4 +100,22 @@ pub(super) fn of_origin(state: &ClusterState, copy: &Table, restored: bool) -> O
         Some(SubjectSpec { column: copy.column_of_origin(&subject.column, ty, &dropped.former_columns)?, ..*subject })
     };
     copy.origins.iter().find_map(|name| current(name).map_or_else(|| remembered(name), |origin| for_copy(origin, copy))).map(Box::new)
+}
+
+/// Says which protection the restore of a table backup cannot apply. `is_foreign` if another cluster has made the backup.
+#[must_use]
+pub fn restore_warning(state: &ClusterState, table: &Table, is_foreign: bool) -> Option<String> {
+    let is_personal = table.spec.subject.is_some() || table.spec.notes.values().any(|note| !note.tags.is_empty());
+    if is_foreign && is_personal {
+        return Some(
+            "a table backup lacks the erasures and row policies of the cluster that made it: repeat them in this cluster".to_owned(),
+        );
+    }
+    let copy = renames::follow(state, table, Table { id: TableId(0), ..table.clone() });
+    let declared = |name: &String| {
+        let current = state.table_named(name).and_then(|origin| origin.spec.subject.clone());
+        current.or_else(|| Some(dropped_origins::remembered(state, name).subject?.0))
+    };
+    let lost = copy.origins.iter().find_map(declared).filter(|_| of_origin(state, &copy, true).is_none())?;
+    Some(format!("the backup lacks the subject column '{}', so it may have rows of erased subjects: declare its subject", lost.column))
 }

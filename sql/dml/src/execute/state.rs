@@ -11,7 +11,7 @@ use common::time::Micros;
 use common::{Error, Reason, Result};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
-use query::client::{Argument, Input, PgType, Pins, pins_of};
+use query::client::{Argument, Input, PgType, Pins, notices_of, pins_of};
 use sql_dialect::client::SessionZone;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,7 +40,12 @@ pub struct Executor<'a> {
     pub(super) context: Context<'a>,
     start: Savepoint,
     pub(super) pins: Pins,
-    overlays: Inputs,
+    /// With the results of the statements inside `WITH`.
+    pub(super) overlays: Inputs,
+    /// For each of those, a query with its columns. All parts of such a statement read the rows from before it.
+    pub(super) nested: Vec<String>,
+    /// The keys that it has written to a table with `CHECK` or `UNIQUE`, until they are checked.
+    pub(super) unchecked: Option<(Arc<Table>, BTreeSet<Bytes>)>,
     /// The target of a statement that locks its rows, and evaluates them again after a conflict. Only one outside a block does.
     pub(super) locked_table: Option<Arc<Table>>,
     /// Its rows before this point are locked.
@@ -49,13 +54,30 @@ pub struct Executor<'a> {
     backoff: Option<Backoff>,
     /// The rows that were written or buffered.
     pub(super) count: u64,
+    /// The target and its sources, until they are recorded. An error waits, because the statement's own queries explain it better.
+    pub(super) copied: Option<(common::ids::TableId, Result<Vec<common::schema::CopySource>>)>,
 }
 
 impl<'a> Executor<'a> {
     /// An executor for the next statement of a transaction.
     pub fn new(host: &'a dyn Host, transaction: &'a mut Transaction, context: Context<'a>) -> Self {
         let (start, (pins, overlays, conflicts, backoff, count)) = (transaction.savepoint(), Default::default());
-        Self { host, transaction, context, start, pins, overlays, locked_table: None, locked: start, conflicts, backoff, count }
+        Self {
+            host,
+            transaction,
+            context,
+            start,
+            pins,
+            overlays,
+            locked_table: None,
+            locked: start,
+            conflicts,
+            backoff,
+            count,
+            copied: None,
+            nested: Vec::new(),
+            unchecked: None,
+        }
     }
 
     /// Whether the transaction commits early, with a warning, where it would otherwise fail. DDL has made a block irreversible anyway.
@@ -65,6 +87,9 @@ impl<'a> Executor<'a> {
 
     /// Lets the queries in `sql` see the earlier writes. `only` has the keys of a statement that reads no other rows.
     pub(super) async fn show_writes(&mut self, sql: &str, only: Option<&BTreeSet<Bytes>>) -> Result<()> {
+        if !self.nested.is_empty() {
+            return Ok(());
+        }
         let obstacle = self.transaction.tables_in(self.host, sql).iter().find_map(|table| self.transaction.obstacle(self.host, table));
         if let Some(why) = obstacle.filter(|_| self.may_commit()) {
             self.transaction.commit_early(self.host, &why).await?;
@@ -77,7 +102,7 @@ impl<'a> Executor<'a> {
 
     /// Has the statement lock the rows that it writes, unless it is in a block.
     pub(super) fn lock_writes(&mut self, table: &Arc<Table>) {
-        self.locked_table = self.context.block.is_none().then(|| table.clone());
+        self.locked_table = (self.context.block.is_none() && self.nested.is_empty()).then(|| table.clone());
     }
 
     /// Whether the buffer was sent during the statement.
@@ -88,15 +113,24 @@ impl<'a> Executor<'a> {
     pub(super) async fn query(&mut self, sql: String, inputs: Inputs) -> Result<(SchemaRef, Batches)> {
         let arguments = self.context.arguments.iter().map(|(ty, datum)| Argument { ty: *ty, value: datum.constant() }).collect();
         // A query without inputs can be cached.
-        let has_effect = |(input, rows): &&(Input, RecordBatch)| rows.num_rows() > 0 || matches!(input, Input::Replacement(_));
+        let has_effect =
+            |(input, rows): &&(Input, RecordBatch)| rows.num_rows() > 0 || matches!(input, Input::Replacement(_) | Input::Table(_));
         let query = Query { sql, inputs: self.overlays.iter().filter(has_effect).cloned().chain(inputs).collect() };
         let (schema, batches) = self.host.run(query, arguments, self.pins.clone()).await?;
         let read = pins_of(&schema);
-        if let Some(why) = self.transaction.missed_writes(self.host, &read, &self.overlays).filter(|_| self.count == 0) {
+        if let Some(why) =
+            self.transaction.missed_writes(self.host, &read, &self.overlays).filter(|_| self.count == 0 && self.nested.is_empty())
+        {
             return Err(unreadable(&why));
         }
+        self.transaction.warnings.extend(notices_of(&schema).map(str::to_owned));
         self.pins.extend(read);
         Ok((schema, batches))
+    }
+
+    /// A query that plans without the results of the statements inside `WITH`.
+    pub(super) fn without_nested(&self, sql: String) -> String {
+        self.nested.iter().enumerate().fold(sql, |sql, (at, query)| sql.replace(&crate::syntax::nested_rows(at), query))
     }
 
     /// Whether the buffer has a write of this statement to a row.
@@ -105,6 +139,9 @@ impl<'a> Executor<'a> {
     }
 
     pub(super) fn push(&mut self, table: &Arc<Table>, change: Change) -> Result<()> {
+        if table.spec.sql_constraints().next().is_some() {
+            self.unchecked.get_or_insert_with(|| (table.clone(), BTreeSet::new())).1.insert(change.row.key.clone());
+        }
         self.transaction.pending.push(table, change);
         self.count += 1;
         self.context.block.map_or(Ok(()), |atomicity| self.transaction.check_atomic(atomicity))
@@ -114,8 +151,18 @@ impl<'a> Executor<'a> {
     pub(super) async fn make_room(&mut self) -> Result<()> {
         tokio::task::consume_budget().await;
         if self.transaction.pending.is_full() {
+            self.record_lineage().await?;
             self.lock().await?;
+            self.check_constraints(false).await?;
             self.transaction.spill(self.host, self.may_commit()).await?;
+        }
+        Ok(())
+    }
+
+    /// Stores the sources of the statement's rows, which must happen before any of them commits.
+    pub(super) async fn record_lineage(&mut self) -> Result<()> {
+        if let Some((table, reads)) = self.copied.take_if(|_| self.count > 0) {
+            self.transaction.warnings.extend(self.host.record_lineage(table, reads?).await?);
         }
         Ok(())
     }

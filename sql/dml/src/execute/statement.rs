@@ -4,10 +4,12 @@ use super::relation::Relation;
 use super::returning::Returning;
 use super::state::Executor;
 use crate::metrics::StatementMeter;
-use crate::syntax::{Body, Dml};
+use crate::syntax::{Body, Dml, nested_name};
+use crate::transaction::unreadable;
 use crate::values::Datum;
 use common::Result;
 use datafusion::arrow::array::RecordBatch;
+use query::client::Input;
 
 /// The result of a statement.
 #[derive(Debug)]
@@ -22,14 +24,43 @@ impl Executor<'_> {
     /// Runs a statement. Its writes may still be in the transaction's buffer.
     ///
     /// If the caller has run [`Dml::source_query`] itself, `source` has the width and the rows of its result.
-    pub async fn run(self, dml: &Dml, source: Option<(usize, Vec<Vec<Datum>>)>) -> Result<Outcome> {
+    pub async fn run(mut self, dml: &Dml, source: Option<(usize, Vec<Vec<Datum>>)>) -> Result<Outcome> {
         let meter = StatementMeter::start(dml.verb.name());
-        meter.finish(self.run_body(dml, source).await)
+        meter.finish(match Box::pin(self.run_nested(dml)).await {
+            Ok(()) => self.run_body(dml, source).await,
+            Err(e) => Err(e),
+        })
     }
 
-    async fn run_body(mut self, dml: &Dml, source: Option<(usize, Vec<Vec<Datum>>)>) -> Result<Outcome> {
+    /// Runs the statements inside `WITH`, and keeps their results.
+    async fn run_nested(&mut self, dml: &Dml) -> Result<()> {
+        if dml.nested.is_empty() {
+            return Ok(());
+        }
+        self.show_writes(&dml.sql, None).await?;
+        if let Some(why) =
+            self.transaction.tables_in(self.host, &dml.sql).iter().find_map(|table| self.transaction.obstacle(self.host, table))
+        {
+            return Err(unreadable(&why));
+        }
+        self.nested = dml.nested.iter().map(Dml::returning_query).collect();
+        for (at, write) in dml.nested.iter().enumerate() {
+            let returned = self.run_body(write, None).await?.returned;
+            self.overlays.extend(returned.map(|rows| (Input::Table(nested_name(at)), rows)));
+            (self.count, self.copied) = (0, None);
+        }
+        Ok(())
+    }
+
+    async fn run_body(&mut self, dml: &Dml, source: Option<(usize, Vec<Vec<Datum>>)>) -> Result<Outcome> {
+        let selected = |rows: RecordBatch| Outcome { count: rows.num_rows() as u64, returned: Some(rows) };
+        match &dml.body {
+            Body::Query(sql) => return Box::pin(self.whole_result(sql.clone(), Vec::new())).await.map(selected),
+            Body::SetSequence(statement) => return Box::pin(self.set_sequence(statement)).await.map(selected),
+            Body::Insert(_) | Body::Modify(..) => {}
+        }
         let table = self.host.writable(&dml.table).await?;
-        let (relation, by_key) = (Relation { dml, table: &table }, self.key_delete(dml, &table));
+        let (relation, by_key) = (Relation { dml, table: &table }, self.key_delete(dml, &table).filter(|_| self.nested.is_empty()));
         if self.transaction.has_writes() && (by_key.is_some() || matches!(dml.body, Body::Insert(_))) {
             self.show_writes(dml.queries(), None).await?;
         }
@@ -42,10 +73,14 @@ impl Executor<'_> {
             self.transaction.warnings.insert("FOR UPDATE inside an INSERT locks nothing: run SELECT … FOR UPDATE before it".to_owned());
         }
         let mut returning = Returning::of(relation)?;
+        self.trace(relation, source.is_some()).await;
         match &dml.body {
             Body::Insert(insert) => Box::pin(self.insert(relation, insert, source, &mut returning)).await?,
             Body::Modify(modify, _) => Box::pin(self.modify(relation, modify, &mut returning)).await?,
+            Body::Query(_) | Body::SetSequence(_) => {}
         }
+        self.check_constraints(true).await?;
+        self.record_lineage().await?;
         Ok(Outcome { count: self.count, returned: returning.and_then(Returning::into_result) })
     }
 }

@@ -1,7 +1,7 @@
 //! The access checks of a request. A refusal is the same whether or not the named table exists.
 
 use super::decisions::{Decisions, granted_environment, sees_all};
-use access_policy::{Condition, Mask, Principal, Right, TableAccess};
+use access_policy::{Principal, Right, TableAccess};
 use cluster_client::near;
 use common::schema::Table;
 use common::{Error, Result};
@@ -15,7 +15,7 @@ const TABLE_RIGHTS: [Right; 3] = [Right::Read, Right::Write, Right::Deploy];
 ///
 /// Every check fails with `PermissionDenied`.
 #[derive(Clone, Debug, Default)]
-pub struct Caller(Option<Arc<Decisions>>);
+pub struct Caller(pub(super) Option<Arc<Decisions>>);
 
 impl Caller {
     pub(super) fn of(decisions: Decisions) -> Self {
@@ -71,13 +71,11 @@ impl Caller {
     }
 
     /// Requires a right on a table. A principal that sees only some of its rows cannot write it, because overwriting a column of a
-    /// hidden row could reveal that row.
+    /// hidden row could reveal that row. The same holds if its masks differ between rows.
     pub fn require_on(&self, right: Right, table: &str) -> Result<()> {
         self.check(|decisions| decisions.has_on(right, table), || format!("the right '{right}' on '{table}'"))?;
-        let is_unfiltered = |decisions: &Decisions| {
-            let rows = decisions.catalog.table(table).and_then(|table| decisions.protection(table).rows);
-            rows.is_none_or(|rows| rows == Condition::TRUE || rows == Condition::FALSE)
-        };
+        let is_unfiltered =
+            |decisions: &Decisions| decisions.catalog.table(table).is_none_or(|table| !decisions.access(table).depends_on_values());
         self.check(|decisions| right != Right::Write || is_unfiltered(decisions), || format!("access to all rows of '{table}' to write it"))
     }
 
@@ -98,9 +96,9 @@ impl Caller {
         self.check(holds, || format!("access to all rows of '{table}', and to the unmasked values of the columns that are read"))
     }
 
-    /// Requires that none of these tags is masked.
-    pub fn require_clear(&self, tags: &[String]) -> Result<()> {
-        self.check(|decisions| decisions.privileges.mask(tags) == Mask::Clear, || format!("the mask 'clear' for {}", tags.join(", ")))
+    /// Requires that none of these tags is masked in a table.
+    pub fn require_clear(&self, table: &str, tags: &[String]) -> Result<()> {
+        self.check(|decisions| decisions.sees_clear(table, tags), || format!("the mask 'clear' for {}", tags.join(", ")))
     }
 
     /// Requires any right that shows a table in listings.

@@ -2,9 +2,10 @@
 
 use super::definitions::Definitions;
 use super::inheritance::{Inheritance, Protection};
-use access_policy::{Condition, Literal, Object, Operator, Principal, Privileges, Restrictions, Right, TableAccess};
+use access_policy::{Condition, Literal, Mask, Object, Operator, Principal, Privileges, Restrictions, Right, TableAccess};
 use common::ids::TableId;
 use common::schema::Table;
+use common::schema::temporary::{is_owned_by, is_temporary};
 use derived::artifact::Input;
 use parking_lot::{Mutex, RwLock};
 use protocol::catalog::{AUDIT_TABLE, Catalog, RUNS_TABLE, STAGES_TABLE};
@@ -17,11 +18,17 @@ pub(super) struct Decisions {
     pub principal: Arc<Principal>,
     pub privileges: Privileges,
     pub catalog: Arc<Catalog>,
-    definitions: Arc<Definitions>,
-    /// Held while the lineage of one table is followed.
-    protections: Mutex<HashMap<TableId, Protection>>,
+    pub definitions: Arc<Definitions>,
+    roles: Vec<Role>,
     /// Held for one lookup or insertion.
     tables: RwLock<HashMap<TableId, Arc<TableAccess>>>,
+}
+
+/// One role of the principal.
+struct Role {
+    privileges: Privileges,
+    /// Held while the lineage of one table is followed.
+    protections: Mutex<HashMap<TableId, Protection>>,
 }
 
 impl std::fmt::Debug for Decisions {
@@ -41,7 +48,8 @@ fn is_run_log(plain: &str) -> bool {
 
 impl Decisions {
     pub fn new(principal: Arc<Principal>, privileges: Privileges, catalog: Arc<Catalog>, definitions: Arc<Definitions>) -> Self {
-        Self { principal, privileges, catalog, definitions, protections: Mutex::default(), tables: RwLock::default() }
+        let roles = privileges.each_role().into_iter().map(|privileges| Role { privileges, protections: Mutex::default() }).collect();
+        Self { principal, privileges, catalog, definitions, roles, tables: RwLock::default() }
     }
 
     /// Whether a grant gives `right` on the table of this name, which need not exist.
@@ -51,6 +59,9 @@ impl Decisions {
         }
         let environment = environment::of(name);
         let table = if environment.is_empty() { Cow::Borrowed(name) } else { Cow::Owned(split(name).1) };
+        if is_temporary(&table) {
+            return environment.is_empty() && is_owned_by(&table, &self.principal.name) && self.privileges.has(Right::Deploy);
+        }
         if right == Right::Read && is_run_log(&table) {
             return environment.is_empty() || self.privileges.has_in(right, environment);
         }
@@ -59,9 +70,39 @@ impl Decisions {
         !is_reserved && self.privileges.has_on(right, Object { environment: granted_environment(environment), table: &table })
     }
 
-    pub fn protection(&self, table: &Table) -> Protection {
-        let known = &mut self.protections.lock();
-        Inheritance { catalog: &self.catalog, definitions: &self.definitions, privileges: &self.privileges, known }.of(table)
+    fn protection(&self, Role { privileges, protections }: &Role, table: &Table) -> Protection {
+        Inheritance { catalog: &self.catalog, definitions: &self.definitions, privileges, known: &mut protections.lock() }.of(table)
+    }
+
+    /// The roles that may read a table. Without any, all roles: listings and exports need restrictions without the right.
+    fn readers(&self, name: &str) -> Vec<&Role> {
+        let (environment, table) = split(name);
+        let reads =
+            |role: &Role| role.privileges.has_on(Right::Read, Object { environment: granted_environment(environment), table: &table });
+        let has_reader = self.roles.iter().any(reads);
+        self.roles.iter().filter(|role| !has_reader || reads(role)).collect()
+    }
+
+    /// Whether one role that reads a table sees all of these tags in clear.
+    pub fn sees_clear(&self, table: &str, tags: &[String]) -> bool {
+        self.readers(table).iter().any(|role| role.privileges.mask(tags) == Mask::Clear)
+    }
+
+    fn restrictions(&self, role: &Role, table: &Table) -> Restrictions {
+        let (Protection { tags, rows }, (environment, plain)) = (self.protection(role, table), split(&table.name));
+        // Only its author reads a temporary table, which has only what that author has seen.
+        if is_temporary(&plain) && is_owned_by(&plain, &self.principal.name) {
+            return Restrictions {
+                columns: None,
+                masks: tags.into_keys().map(|column| (column, Mask::Clear)).collect(),
+                rows: Some(Condition::TRUE),
+            };
+        }
+        Restrictions {
+            columns: role.privileges.columns(Object { environment: granted_environment(environment), table: &plain }),
+            masks: tags.into_iter().map(|(column, tags)| (column, role.privileges.mask(&tags))).collect(),
+            rows: if is_run_log(&plain) && !self.privileges.is_admin() { Some(self.visible_runs()) } else { rows },
+        }
     }
 
     /// The restrictions on a table of the catalog. The right to read it is checked separately.
@@ -69,13 +110,8 @@ impl Decisions {
         if let Some(known) = self.tables.read().get(&table.id) {
             return known.clone();
         }
-        let (Protection { tags, rows }, (environment, plain)) = (self.protection(table), split(&table.name));
-        let restrictions = Restrictions {
-            columns: self.privileges.columns(Object { environment: granted_environment(environment), table: &plain }),
-            masks: tags.into_iter().map(|(column, tags)| (column, self.privileges.mask(&tags))).collect(),
-            rows: if is_run_log(&plain) && !self.privileges.is_admin() { Some(self.visible_runs()) } else { rows },
-        };
-        let access = Arc::new(TableAccess::new(table.clone(), restrictions, &self.principal.name, &self.privileges.stored().key));
+        let roles: Vec<_> = self.readers(&table.name).into_iter().map(|role| self.restrictions(role, table)).collect();
+        let access = Arc::new(TableAccess::new(table, &roles, &self.principal.name, &self.privileges.stored().key));
         self.tables.write().insert(table.id, access.clone());
         access
     }

@@ -1,6 +1,6 @@
 //! The cache of decoded definitions and their column traces. All principals and catalog versions share it.
 
-use common::schema::Table;
+use common::schema::{CopiedColumn, Table};
 use common::time::Micros;
 use common::{Error, Result};
 use datafusion::prelude::SessionContext;
@@ -47,6 +47,15 @@ impl Decoded {
     /// The time of its retirement. `None` if it is deployed.
     pub fn retired_at(&self) -> Option<Micros> {
         self.definition.environment().starts_with(UNDO).then_some(self.definition.applied_at)
+    }
+
+    /// What an output column reads of one of its sources: all of it, or some attributes.
+    pub fn read_of(&self, catalog: &Catalog, output: &str, source: &ColumnRef) -> CopiedColumn {
+        // A map that `*` passes on has its own name.
+        match self.input(catalog, &source.table).filter(|_| output != source.column) {
+            Some(input) => super::attributes::read_by(&self.artifact.sql, input, &source.column),
+            None => CopiedColumn { from: [source.column.clone()].into(), ..CopiedColumn::default() },
+        }
     }
 
     /// The names of its inputs, except its own.
@@ -98,17 +107,17 @@ impl Definitions {
         Some(decoded)
     }
 
-    /// See [`ColumnTracer::carrier`]. `None` also if the definition cannot be planned.
-    pub fn carrier(&self, catalog: &Catalog, decoded: &Decoded, source: ColumnRef) -> Option<String> {
-        if let Some(known) = decoded.carriers.lock().get(&source) {
-            return known.clone();
+    /// See [`ColumnTracer::carriers`]. `None` if the definition cannot be planned.
+    pub fn carriers(&self, catalog: &Catalog, decoded: &Decoded, sources: &[ColumnRef]) -> Option<Vec<Option<String>>> {
+        if let Some(known) = sources.iter().map(|source| decoded.carriers.lock().get(source).cloned()).collect() {
+            return Some(known);
         }
         let as_read = |name: &String| Some(Table { name: name.clone(), ..Table::clone(decoded.input(catalog, name)?) });
         let inputs = decoded.input_names().map(as_read).collect::<Option<Vec<_>>>()?;
         let report = |error: &Error| tracing::debug!(table = %decoded.definition.name, %error, "cannot inherit a row policy");
-        let found = self.trace(|tracer| tracer.carrier(&decoded.artifact, &inputs, &source)).inspect_err(report).ok()?;
-        decoded.carriers.lock().insert(source, found.clone());
-        found
+        let found = self.trace(|tracer| tracer.carriers(&decoded.artifact, &inputs, sources)).inspect_err(report).ok()?;
+        decoded.carriers.lock().extend(sources.iter().cloned().zip(found.clone()));
+        Some(found)
     }
 
     /// Plans on a thread whose stack fits any deployed SQL.

@@ -4,9 +4,10 @@
 //! no rebuild, promotion or restore can lose it. What a table has [kept](access_policy::Kept) applies in addition.
 
 use super::definitions::{Decoded, Definitions};
-use access_policy::{Condition, Privileges, Tags};
+use access_policy::{Condition, Literal, Operator, Privileges, Tags, implies};
 use common::ids::TableId;
-use common::schema::{Table, TableKind};
+use common::predicate::Comparison;
+use common::schema::{CopySource, Table, TableKind};
 use derived::Artifact;
 use derived::analysis::lineage::ColumnRef;
 use protocol::catalog::Catalog;
@@ -14,6 +15,9 @@ use protocol::environment::split;
 use protocol::environment::undo::DroppedOrigin;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+
+/// The prefix of the dead-letter tables. An underscore follows for those of exports.
+const DEAD_LETTERS: &str = "dead_letters.";
 
 /// The policies that reach one table.
 #[derive(Clone, Debug, Default)]
@@ -38,7 +42,7 @@ impl<'a> Inheritance<'a> {
         let (mut pending, mut entered) = (vec![(table, None)], HashSet::new());
         while let Some((next, writers)) = pending.pop() {
             if let Some(writers) = writers {
-                let protection = self.combine(next, writers);
+                let protection = self.combine(next, writers, &next.lineage.sources);
                 self.known.insert(next.id, protection);
             } else if !self.known.contains_key(&next.id) && entered.insert(next.id) {
                 let writers = self.writers(next);
@@ -52,7 +56,7 @@ impl<'a> Inheritance<'a> {
     }
 
     /// The definitions whose rows a table may hold. `None` if one of them does not decode.
-    fn writers(&self, table: &Table) -> Option<Vec<Arc<Decoded>>> {
+    pub fn writers(&self, table: &Table) -> Option<Vec<Arc<Decoded>>> {
         if table.kind != TableKind::Derived {
             return Some(Vec::new());
         }
@@ -69,7 +73,7 @@ impl<'a> Inheritance<'a> {
         earlier.map(|other| self.definitions.get(self.catalog, &other.name)).chain([Some(current)]).collect()
     }
 
-    fn combine(&self, table: &Table, writers: Option<Vec<Arc<Decoded>>>) -> Protection {
+    fn combine(&self, table: &Table, writers: Option<Vec<Arc<Decoded>>>, sources: &[CopySource]) -> Protection {
         let Some(writers) = writers else {
             return Protection { tags: Tags::new(), rows: self.privileges.is_admin().then_some(Condition::TRUE) };
         };
@@ -79,13 +83,13 @@ impl<'a> Inheritance<'a> {
             self.add_declared_tags(relative, &mut tags);
             relative.former_tags().iter().for_each(|(column, more)| add(&mut tags, column, more));
         }
-        let own_rows =
-            self.privileges.rows(&names[0]).or_else(|| names[1..].iter().find_map(|origin| self.privileges.rows_of_copy(origin)));
+        let own_rows = self.own_rows(table);
         if table.spec.is_view() {
             return Protection { tags: Tags::new(), rows: own_rows.or(Some(Condition::TRUE)) };
         }
         let kept = self.privileges.stored().kept.tables.get(&table.id);
-        let holds_earlier = writers.last().is_some_and(|current| holds_earlier_rows(self.catalog, table, &current.artifact));
+        let current = self.definitions.get(self.catalog, &table.name);
+        let holds_earlier = current.is_some_and(|current| holds_earlier_rows(self.catalog, table, &current.artifact));
         let earlier = self.privileges.stored().kept.earlier.get(&names[0]).filter(|_| holds_earlier);
         kept.iter().chain(&earlier).flat_map(|kept| &kept.tags).for_each(|(column, more)| add(&mut tags, column, more));
         table.follow_renames(&mut tags);
@@ -97,10 +101,14 @@ impl<'a> Inheritance<'a> {
             .filter(|(name, _)| table.spec.type_of(name).is_none())
             .for_each(|(name, more)| add(&mut tags, name, more));
         writers.iter().for_each(|writer| self.add_lineage_tags(writer, &mut tags));
+        let sources = sources.iter().filter(|_| holds_earlier || table.kind == TableKind::Raw);
+        let copied_rows: Vec<_> = sources.map(|source| self.add_copied(table, source, &mut tags)).collect();
         add_container_tags(table, &mut tags);
+        table.add_attribute_tags(&mut tags);
         let earlier_rows = earlier.and_then(|earlier| earlier.rows.as_ref()).map(|rules| Some(self.privileges.kept_rows(rules)));
+        let others = earlier_rows.into_iter().chain(copied_rows).chain([Some(self.visible_letters(table, &names))]);
         let inherited =
-            || writers.iter().map(|writer| self.inherited_rows(writer)).chain(earlier_rows).collect::<Option<Vec<_>>>().map(Condition::all);
+            || writers.iter().map(|writer| self.inherited_rows(writer)).chain(others).collect::<Option<Vec<_>>>().map(Condition::all);
         let rows = own_rows.or_else(inherited);
         let Some(rules) = kept.and_then(|kept| kept.rows.as_ref()) else { return Protection { tags, rows } };
         // The policy of the name may be written for the columns of the table's successor.
@@ -108,6 +116,66 @@ impl<'a> Inheritance<'a> {
             |rows: &Condition| rows.renamed(&|column| table.arrow_schema().index_of(column).ok().map(|_| column.to_owned())).is_some();
         let rows = rows.map(|rows| Condition::all(Some(rows).filter(fits).into_iter().chain([self.privileges.kept_rows(rules)])));
         Protection { tags, rows }
+    }
+
+    /// The rows that the policy of a table's name shows, or else that of its origin.
+    fn own_rows(&self, table: &Table) -> Option<Condition> {
+        let mut origins = table.dropped.iter().map(|dropped| &dropped.name).chain(&table.origins);
+        self.privileges.rows(&split(&table.name).1).or_else(|| origins.find_map(|origin| self.privileges.rows_of_copy(&split(origin).1)))
+    }
+
+    /// No row policy or column grant can judge the payload of a dead letter, so the letters of such a table are hidden.
+    fn visible_letters(&self, table: &Table, names: &[String]) -> Condition {
+        let connector = names.iter().find_map(|name| name.strip_prefix(DEAD_LETTERS)).filter(|_| table.key_part("table_name").is_some());
+        let other_than =
+            |name: &String| Condition::Column("table_name".into(), Operator::Compare(Comparison::NotEq, Literal::Text(name.clone())));
+        match connector {
+            None => Condition::TRUE,
+            // An exported table may inherit any row policy.
+            Some(export) if export.starts_with('_') && self.privileges.has_hidden_rows() => Condition::FALSE,
+            Some(_) => Condition::all(self.privileges.partly_hidden_tables().into_iter().map(other_than)),
+        }
+    }
+
+    /// The protection of a source without what it inherits, for which its copies have further edges.
+    pub fn of_source(&self, source: &CopySource) -> Protection {
+        let stored = source.table.and_then(|id| self.catalog.tables.stored(id));
+        let Some(table) = stored.or_else(|| self.catalog.table(&source.name)) else {
+            let dropped = self.catalog.record(&DroppedOrigin::key(&source.name)).and_then(|record| record.parse::<DroppedOrigin>().ok());
+            return Protection {
+                tags: dropped.unwrap_or_default().tags,
+                rows: self.privileges.rows_of_copy(&source.name).or(Some(Condition::TRUE)),
+            };
+        };
+        let Protection { mut tags, rows } = self.combine(table, Some(Vec::new()), &[]);
+        table.former_columns.iter().for_each(|former| add(&mut tags, &former.name, &former.tags));
+        let kept = self.privileges.rows_of_copy(&source.name).filter(|_| stored.is_none());
+        Protection { tags, rows: rows.map(|rows| Condition::all(kept.into_iter().chain([rows]))) }
+    }
+
+    /// Whether the rows of `source` came through another one of `all` that has its own row policy.
+    pub fn is_overridden(&self, source: &CopySource, all: &[CopySource]) -> bool {
+        let has_policy = |other: &CopySource| match other.table.and_then(|id| self.catalog.tables.stored(id)) {
+            Some(table) => self.own_rows(table).is_some(),
+            None => self.privileges.rows_of_copy(&other.name).is_some(),
+        };
+        all.iter().filter(|other| other.table.is_some_and(|id| source.through.contains(&id))).any(has_policy)
+    }
+
+    /// Adds the tags that a copy inherits from one source, and returns the rows that this source lets it show.
+    fn add_copied(&self, copy: &Table, source: &CopySource, tags: &mut Tags) -> Option<Condition> {
+        let (mut source, stored) = (source.clone(), source.table.and_then(|id| self.catalog.tables.stored(id)));
+        stored.iter().for_each(|table| source.follow(table));
+        let protection = self.of_source(&source);
+        for (name, column) in source.columns.iter().filter(|(name, _)| !copy.lineage.untagged.contains(*name)) {
+            add(tags, name, column.tags_in(&protection.tags).iter().chain(column.tags.iter().filter(|_| stored.is_none())));
+        }
+        let visible = self.privileges.bound(protection.rows.clone()?);
+        let is_visible = |copied: &String| implies(&serde_json::from_str(copied).unwrap_or(Condition::TRUE), &visible);
+        if source.filters.iter().all(is_visible) || self.is_overridden(&source, &copy.lineage.sources) {
+            return Some(Condition::TRUE);
+        }
+        protection.rows?.renamed(&|column| source.carriers.get(column).cloned())
     }
 
     fn add_declared_tags(&self, table: &Table, tags: &mut Tags) {
@@ -136,7 +204,9 @@ impl<'a> Inheritance<'a> {
             for source in &column.from {
                 let input =
                     if source.table == artifact.name { Some(own) } else { self.input(writer, &source.table).map(|input| &input.tags) };
-                add(&mut tags, &column.name, input.and_then(|input| input.get(&source.column)).into_iter().flatten());
+                if let Some(input) = input.filter(|input| !input.is_empty()) {
+                    add(&mut tags, &column.name, &writer.read_of(self.catalog, &column.name, source).tags_in(input));
+                }
                 add(&mut tags, &column.name, dropped.get(&source.table).and_then(|input| input.get(&source.column)).into_iter().flatten());
             }
         }
@@ -156,7 +226,7 @@ impl<'a> Inheritance<'a> {
             let Some(input) = self.input(writer, name) else { return (!self.privileges.has_hidden_rows()).then_some(Condition::TRUE) };
             input.rows.as_ref()?.renamed(&|column| {
                 let source = ColumnRef { table: name.clone(), column: column.to_owned() };
-                if writer.artifact.reads_itself() { None } else { self.definitions.carrier(self.catalog, writer, source) }
+                if writer.artifact.reads_itself() { None } else { self.definitions.carriers(self.catalog, writer, &[source])?.pop()? }
             })
         };
         writer.input_names().map(of_input).collect::<Option<Vec<_>>>().map(Condition::all)

@@ -5,12 +5,15 @@
 //!
 //! - `caller` has the checks that APIs call.
 //! - `decisions` computes and caches one principal's access to each table.
-//! - `inheritance` follows tags and row policies into derived tables, clones and environments.
+//! - `inheritance` follows tags and row policies into derived tables, copies, clones and environments.
+//! - `copies` extends the lineage of a table that a statement fills. `attributes` narrows a read of a map to some of its entries.
 //! - `definitions` caches the decoded definitions and their column traces.
 //! - `reads` reads rows under a policy, and logs the tables and tagged columns of a query.
 //! - `survey` lists the protection of all tables, for plans.
 
+mod attributes;
 mod caller;
+mod copies;
 mod decisions;
 mod definitions;
 mod feed;
@@ -18,7 +21,10 @@ mod inheritance;
 mod reads;
 mod survey;
 
+pub use attributes::read_by;
 pub use caller::Caller;
+pub(crate) use copies::MAX_CARRIERS;
+pub use copies::{Copier, all_rows};
 pub use feed::change_feed;
 pub use inheritance::holds_earlier_rows;
 pub(crate) use reads::ScanGuard;

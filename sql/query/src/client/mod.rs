@@ -6,8 +6,8 @@
 //! - `inference` finds the types of parameters.
 //! - `inputs` adds the rows that a gateway sends with a statement.
 //! - `explain` translates PostgreSQL's options of `EXPLAIN`.
-//! - `time_zone` applies the session's time zone to a plan.
 //! - `columns` gives result columns the names and types that PostgreSQL gives them.
+//! - `sources` finds the stored columns behind the result of a query that is copied into a table.
 //! - `statement` has the entry points. They plan user SQL, so they belong in a query worker.
 
 mod binding;
@@ -17,12 +17,12 @@ mod explain;
 mod inference;
 mod inputs;
 mod options;
+mod sources;
 mod statement;
-mod time_zone;
 mod types;
 
 pub use crate::table::overlay::{EXISTS_COLUMN, key_columns, keyed_schema};
 pub use inputs::{Input, TARGET_CATALOG};
-pub use options::{Argument, Constant, Pins, PostgresOptions, StatementOptions, pins_of, warnings_of};
+pub use options::{Argument, Constant, Pins, PostgresOptions, StatementOptions, notices_of, pins_of, warnings_of};
 pub use statement::Description;
 pub use types::{PgType, Scalar};

@@ -1,17 +1,18 @@
 //! The entry points that describe and run a driver's statement.
 
-use super::columns::{self, Label};
+use super::columns::{self, Presentation};
 use super::explain::{self, Explain};
 use super::inference::Inference;
 use super::options::{Argument, Constant, PINS_KEY, PostgresOptions, StatementOptions, WARNINGS_KEY};
 use super::types::{PgType, Scalar};
-use super::{binding, driver_syntax, inputs, time_zone};
+use super::{binding, driver_syntax, inputs};
 use crate::distributed::{Tasks, set_tasks};
 use crate::error::from_datafusion;
 use crate::plan_cache::{CachedStatement, Kind, Parameter, Plans, Resolved, compared_parameters, table_names};
 use crate::session::{Sql, execute, plan_read, refuse_row_policies, time_travel};
 use crate::versions::Versions;
 use cluster_client::CutOptions;
+use common::schema::temporary::is_temporary;
 use common::{Error, ErrorKind, Result};
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
@@ -24,7 +25,7 @@ use datafusion::sql::parser::Statement;
 use futures::StreamExt;
 use sql_dialect::client::{SessionZone, with_iso_intervals};
 use sql_dialect::resolve::Planned;
-use sql_dialect::{SessionValues, SqlVersion};
+use sql_dialect::{SessionValues, SqlVersion, deviations, time_zone};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -92,6 +93,16 @@ impl Sql {
             cached.add_description(&tables, description.clone(), fields).await;
         }
         Ok(description)
+    }
+
+    /// The stored tables that a query reads. The edges name each result column by its position.
+    ///
+    /// # Errors
+    /// As [`Self::query`].
+    pub async fn trace_statement(&self, sql: &str, options: &StatementOptions) -> Result<Vec<common::schema::CopySource>> {
+        let arguments = options.postgres.as_ref().map_or(&[][..], |postgres| &postgres.arguments);
+        let resolved = Planner::new(self, sql, options, &[])?.resolve(closed(arguments, &[]), &[]).await?;
+        super::sources::of(resolved.plan).map_err(|e| from_datafusion(&e))
     }
 
     fn warnings_entry(&self) -> Option<(String, String)> {
@@ -176,7 +187,11 @@ impl<'a> Planner<'a> {
         }
         let mut values = engine.session_values();
         if let Some(PostgresOptions { user, database, search_path, .. }) = postgres {
-            values = SessionValues { user, database, schema: search_path.first().map_or(values.schema, String::as_str) };
+            values = SessionValues {
+                user,
+                database,
+                schema: search_path.iter().find(|name| !is_temporary(name)).map_or(values.schema, String::as_str),
+            };
         }
         let translated = postgres.and_then(|_| Explain::translate(sql));
         let (sql, is_json_plan) = translated.map_or((sql.into(), false), |explain| (explain.sql.into(), explain.is_json));
@@ -211,7 +226,7 @@ impl<'a> Planner<'a> {
         engine.plans().statement(&self.session, sql, &format!("{:?} {settings:?}", engine.session_values()), parameters, is_utc)
     }
 
-    async fn plan(&self, engine: &Sql, sql: &str, arguments: &[Argument]) -> Result<Plans<Vec<Label>>> {
+    async fn plan(&self, engine: &Sql, sql: &str, arguments: &[Argument]) -> Result<Plans<Presentation>> {
         let parameters: Vec<Parameter> = arguments.iter().map(parameter).collect();
         let values: Vec<ScalarValue> = parameters.iter().map(|parameter| parameter.value.clone()).collect();
         let cached = self.cached(engine, sql, parameters);
@@ -223,7 +238,7 @@ impl<'a> Planner<'a> {
     }
 
     /// A parameter without an argument keeps its placeholder, and has the type of its entry in `values`.
-    async fn resolve(&self, arguments: Vec<Option<Argument>>, values: &[ScalarValue]) -> Result<Resolved<Vec<Label>>> {
+    async fn resolve(&self, arguments: Vec<Option<Argument>>, values: &[ScalarValue]) -> Result<Resolved<Presentation>> {
         let (mut items, mut compared) = (Vec::new(), BTreeSet::new());
         let mut statement = sql_dialect::parse::parse_with(&self.session, &self.sql, |statement| {
             (items, compared) = (columns::written_items(statement), compared_parameters(statement));
@@ -236,9 +251,14 @@ impl<'a> Planner<'a> {
         let looks_back = time_travel::bind(&self.session, &mut statement, &[], &zone).await?;
         // A plan holds the rows of its inputs, so it is not cached.
         let tables = table_names(&statement, looks_back).filter(|_| self.postgres.is_none_or(|postgres| postgres.inputs.is_empty()));
+        let written = self.postgres.map(|_| statement.clone());
         let Planned { plan, columns } = plan_read(&self.session, statement, values).await?;
         let labels = columns::labels(&items, &columns);
-        let resolved = |plan| Resolved { plan, labels, values: Vec::new(), tables, compared };
+        let resolved = |plan| {
+            let deviations =
+                if let Some(Statement::Statement(written)) = &written { deviations(written, &plan, &plan) } else { Vec::new() };
+            Resolved { plan, labels: Presentation { labels, deviations }, values: Vec::new(), tables, compared }
+        };
         let Some(postgres) = self.postgres else { return Ok(resolved(plan)) };
         let plan = columns::records_as_text(plan, &columns, &self.session).map_err(|e| from_datafusion(&e))?;
         if postgres.refuses_row_policies {

@@ -34,7 +34,7 @@ fn with_attributes(node: LogicalPlan, attributes: &[String]) -> Transformed<Logi
 }
 
 /// The names of the undeclared attributes that the plan reads. `None` if it reads none, or may use one of their maps as a whole.
-fn attributes_read(plan: &LogicalPlan) -> Result<Option<Vec<String>>> {
+pub(crate) fn attributes_read(plan: &LogicalPlan) -> Result<Option<Vec<String>>> {
     let mut maps = BTreeSet::new();
     plan.apply(|node| {
         if let LogicalPlan::TableScan(scan) = node

@@ -24,6 +24,18 @@ fn request_id(id: TransactionId) -> RequestId {
 }
 
 impl Tablet {
+    /// Refuses rows that have passed the erasure ledger of a catalog version below the [fence](Self::fence_loads).
+    ///
+    /// # Errors
+    /// `ResourceExhausted`, so that the writer checks them again.
+    pub fn check_ledger(&self, checked_version: u64) -> Result<()> {
+        if checked_version < self.inner.numbering.lock().load_fence {
+            let message = "the rows were checked before an erasure began: retry, or use a gateway that reaches the masters";
+            return Err(Error::exhausted(message, CATALOG_DELAY));
+        }
+        Ok(())
+    }
+
     /// Carries out a request of a transaction, to its end even if the caller goes away.
     ///
     /// # Errors
@@ -72,9 +84,7 @@ impl Tablet {
             Err(holder) => return Ok(Reply::Blocked(holder)),
         };
         let (Request { id, action, rows, checked_version }, table) = (request, inner.table());
-        if checked_version < inner.numbering.lock().load_fence {
-            return Err(Error::exhausted("the rows were checked before an erasure began", CATALOG_DELAY));
-        }
+        self.check_ledger(checked_version)?;
         // The next holder of a row that is only locked would not notice this commit before it is visible.
         let unlocks_early = rows.iter().all(|write| !write.row.mutations.is_empty());
         let has_updates = rows.iter().any(|write| matches!(write.condition, Condition::Unchanged(_)));

@@ -6,6 +6,7 @@
 use access_policy::{Condition, Kept, Object, Privileges, Right, Safeguards, StoredPolicy, implies, lost_tags, tag_losses};
 use common::Result;
 use common::ids::TableId;
+use common::schema::temporary::is_temporary;
 use common::schema::{Table, TableKind};
 use derived::Artifact;
 use protocol::catalog::{Catalog, Definition};
@@ -55,7 +56,7 @@ impl Comparison<'_> {
         let same_rules = self.before.stored.policy.row_policies == self.after.stored.policy.row_policies;
         let inherited = (!same_rules).then(|| survey.under(&self.before.stored));
         let mut effects = Vec::new();
-        for table in self.after.catalog.tables.by_name().filter(|table| !table.spec.is_view()) {
+        for table in self.after.catalog.tables.by_name().filter(|table| !table.spec.is_view() && !is_temporary(&table.name)) {
             let Some(new) = is.get(&table.id) else { continue };
             let mut found = Vec::new();
             if let Some((earlier, old)) = self.predecessor(table).and_then(|earlier| Some((earlier, was.get(&earlier.id)?))) {
@@ -66,7 +67,14 @@ impl Comparison<'_> {
                 };
                 tags.retain(|column, _| schema.index_of(column).is_ok() && !is_former(column));
                 found.extend(tag_losses(&table.name, &tags, &new.tags));
-                found.extend(self.row_gains(table, old, new, self.inherits_anew(earlier, table)));
+                // A copy that takes a name gets the policy that an admin has given that name.
+                if earlier.name == table.name
+                    || table.lineage.is_empty()
+                    || has_own_policy(&self.before, earlier)
+                    || !has_own_policy(&self.before, table)
+                {
+                    found.extend(self.row_gains(table, old, new, self.inherits_anew(earlier, table)));
+                }
                 found.extend(self.gains_by_name(earlier, table));
             } else if let Some(old) = inherited.as_ref().and_then(|inherited| inherited.get(&table.id)) {
                 found.extend(self.row_gains(table, old, new, false));
@@ -183,7 +191,7 @@ impl Comparison<'_> {
         let (name, mut gains) = (&table.name, Vec::new());
         for role in self.after.stored.policy.roles.keys() {
             let (was, is) = (old.rows_of(role), new.rows_of(role));
-            // A rule counts without a grant, which another role of the same principal may have.
+            // A rule counts without a grant, because it also applies to the descendants of the table.
             let has_rule = new.rows.is_some() || was != Condition::FALSE;
             let is_concerned = has_rule || readable_columns(&self.after, role, name).is_some();
             if is_concerned && !implies(&is, &was) && (is == Condition::TRUE || !inherits_anew) {

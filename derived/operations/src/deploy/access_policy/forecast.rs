@@ -68,9 +68,10 @@ impl Forecast {
         self.last_id = self.last_id.next();
         let (id, origins) = self.catalog.table(&spec.name).map_or((self.last_id, Vec::new()), |old| (old.id, old.origins.clone()));
         let changed = self.catalog.table(&spec.name).filter(|old| old.kind == TableKind::Raw).and_then(|old| old.redeclared(&spec).ok());
-        let former_columns = changed.map(|table| table.former_columns).unwrap_or_default();
+        let unchanged = || self.catalog.table(&spec.name).map(|old| (Vec::new(), old.lineage.clone()));
+        let (former_columns, lineage) = changed.map(|table| (table.former_columns, table.lineage)).or_else(unchanged).unwrap_or_default();
         if let Ok(table) = Table::create(id, kind, spec) {
-            self.catalog.tables.insert(Arc::new(Table { origins, former_columns, ..table }));
+            self.catalog.tables.insert(Arc::new(Table { origins, former_columns, lineage, ..table }));
         }
         id
     }

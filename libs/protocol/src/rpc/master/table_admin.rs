@@ -2,11 +2,11 @@
 
 use super::arguments::PutDefinition;
 use common::ids::{SchemaVersion, TableId};
-use common::schema::TableSpec;
+use common::schema::{Lineage, TableSpec};
 use common::time::Micros;
 use serde::{Deserialize, Serialize};
 
-/// A change of a raw table or of a managed backup. Only [`Self::RebuildIndexes`] is idempotent.
+/// A change of a raw table or of a managed backup. Only [`Self::RebuildIndexes`] and [`Self::SetLineage`] are idempotent.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TableAdminCommand {
@@ -52,6 +52,15 @@ pub enum TableAdminCommand {
     },
     /// Needs log format 6.
     Ddl(Box<DdlChange>),
+    /// Replaces the lineage of a raw table. Needs log format 7.
+    SetLineage {
+        /// The copy.
+        table: TableId,
+        /// With another lineage, it fails with the reason `SerializationFailure`.
+        expected: Box<Lineage>,
+        /// The new lineage.
+        lineage: Box<Lineage>,
+    },
 }
 
 /// The effect of one DDL statement on production. Its parts apply atomically, in the order of the fields.

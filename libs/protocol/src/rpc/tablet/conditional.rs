@@ -21,6 +21,9 @@ pub struct ConditionalRequest {
     /// Further, independent writes of the same tablet. Releases up to 0.2.0 ignore them.
     #[prost(message, repeated, tag = "4")]
     pub others: Vec<ConditionalRequest>,
+    /// A catalog version whose erasure ledger allows the write. Earlier releases send 0, which passes.
+    #[prost(uint64, tag = "5")]
+    pub checked_version: u64,
 }
 
 /// What a [`ConditionalRequest`] asks for.

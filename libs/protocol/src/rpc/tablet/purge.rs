@@ -28,4 +28,7 @@ pub struct PurgeResponse {
     /// Files that it could not delete, as paths.
     #[prost(string, repeated, tag = "2")]
     pub remaining: Vec<String>,
+    /// After the purge of a server: whether its bucket keeps the versions of deleted objects.
+    #[prost(bool, tag = "3")]
+    pub keeps_versions: bool,
 }

@@ -138,10 +138,10 @@ pub struct WriteRequest {
     /// The epoch of the source that writes a captured table, or else 0.
     #[prost(uint64, tag = "8")]
     pub writer_epoch: u64,
-    /// A catalog version whose erasure ledger allows all `columnar` rows. With 0, the tablet repeats an earlier result or declines.
+    /// A catalog version whose erasure ledger allows all rows. With 0, a load repeats an earlier result or is declined, and other rows pass.
     #[prost(uint64, tag = "9")]
     pub checked_version: u64,
-    /// Unless 0, the tablet declines all loads with a lower `checked_version` from now on, and waits for those that it has accepted.
+    /// Unless 0, the tablet declines all rows with a lower `checked_version` from now on, and waits for those that it has accepted.
     #[prost(uint64, tag = "10")]
     pub load_fence: u64,
     /// As `columnar`, but the tablet also declines if one of the rows exists. A flag would let an earlier release overwrite that row.

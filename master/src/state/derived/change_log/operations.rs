@@ -104,7 +104,7 @@ fn table_admin(before: &ClusterState, command: &TableAdminCommand) -> Option<Act
         TableAdminCommand::UpdateBackup(backup) => ("snapshot", None, format!("keep backup '{}' until {}", backup.name, backup.expires_at)),
         TableAdminCommand::DeleteBackup(name) => ("drop_snapshot", None, format!("delete backup '{name}'")),
         TableAdminCommand::Undo(command) => return Some(undo(before, command)),
-        TableAdminCommand::RebuildIndexes { .. } => return None,
+        TableAdminCommand::RebuildIndexes { .. } | TableAdminCommand::SetLineage { .. } => return None,
         TableAdminCommand::Ddl(change) => return Some(statement(before, change)),
         TableAdminCommand::Restore { backup, name, .. } => return Some(restore(backup, name)),
     };

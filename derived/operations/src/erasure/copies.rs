@@ -1,0 +1,46 @@
+//! SQL copies: the tables that hold values of an affected table, and in which an erasure cannot find the subjects' rows.
+
+use super::receipt::Remainder;
+use super::scope::{Scope, add_readers};
+use common::Result;
+use common::schema::{CopySource, Table, TableKind};
+use protocol::catalog::Catalog;
+use std::collections::BTreeSet;
+
+/// One entry for each such copy, and for each derived table downstream of one.
+pub(super) fn list(catalog: &Catalog, scope: &Scope) -> Result<Vec<Remainder>> {
+    let entry = |table: &Table, detail: String, until: &str| Remainder {
+        kind: "copy".into(),
+        name: table.name.clone(),
+        detail,
+        until: until.into(),
+    };
+    let (mut found, mut copies) = (Vec::new(), BTreeSet::new());
+    for copy in catalog.tables.all().filter(|table| table.kind == TableKind::Raw) {
+        let missed = copy.lineage.sources.iter().filter(|source| is_missed(catalog, scope, copy, source));
+        let names: BTreeSet<_> = missed.map(|source| if source.name.is_empty() { "a dropped table" } else { &source.name }).collect();
+        if !names.is_empty() {
+            let detail = format!("values that SQL has copied from {}", Vec::from_iter(names).join(", "));
+            found.push(entry(copy, detail, "it declares the copied subject column as its subject, or is dropped"));
+            copies.insert(copy.id);
+        }
+    }
+    let mut downstream = copies.clone();
+    add_readers(catalog, &mut downstream)?;
+    let readers = downstream.difference(&copies).filter_map(|id| catalog.table_by_id(*id)).filter(|reader| !reader.spec.is_view());
+    found.extend(readers.map(|reader| entry(reader, "results of a copy that is listed here".into(), "an erasure reaches that copy")));
+    Ok(found)
+}
+
+/// Whether the source has subjects of an erased kind, and the copy's subject column does not lead to their values.
+fn is_missed(catalog: &Catalog, scope: &Scope, copy: &Table, source: &CopySource) -> bool {
+    let (mut source, stored) = (source.clone(), source.table.and_then(|id| catalog.tables.stored(id)));
+    stored.iter().for_each(|table| source.follow(table));
+    let declared = stored.into_iter().chain(catalog.table(&source.name)).find_map(|table| table.spec.subject.as_ref());
+    let mut kinds = source.subject_kind.iter().chain(declared.map(|subject| &subject.kind));
+    let Some(kind) = kinds.find(|kind| scope.kinds.contains(*kind)) else { return false };
+    let own = copy.spec.subject.as_ref().filter(|own| own.kind == *kind);
+    let is_carried =
+        own.is_some_and(|own| source.carriers.iter().any(|(from, to)| *to == own.column && declared.is_none_or(|d| d.column == *from)));
+    !source.filters.is_empty() && !source.columns.is_empty() && !is_carried
+}

@@ -1,0 +1,56 @@
+//! Copy lineage: stores the sources of a table, and updates them when a source is renamed, replaced or deleted.
+//!
+//! No table has lineage before all masters know it, so replicas of different releases do not diverge.
+
+use crate::state::ClusterState;
+use common::ids::TableId;
+use common::schema::{CopySource, Lineage, Table};
+use common::{Error, Reason, Result};
+use std::sync::Arc;
+
+/// Applies [`protocol::rpc::master::TableAdminCommand::SetLineage`].
+pub(crate) fn set(state: &mut ClusterState, id: TableId, expected: &Lineage, lineage: &Lineage) -> Result<()> {
+    let table = state.tables.get_mut(&id).ok_or_else(|| Error::not_found(format!("table {id} was dropped by another request")))?;
+    if *table.lineage != *expected && *table.lineage != *lineage {
+        let message = format!("another request has changed the lineage of '{}': try again", table.name);
+        return Err(Error::refused(message).with_reason(Reason::SerializationFailure));
+    }
+    lineage.clone_into(&mut Arc::make_mut(table).lineage);
+    Ok(())
+}
+
+/// Lets the copies of a table follow it to another id or name.
+pub(super) fn follow(state: &mut ClusterState, old: TableId, new: TableId, name: &str) {
+    change_copies(state, old, |source| {
+        if source.table == Some(old) {
+            (source.table, source.name) = (Some(new), name.to_owned());
+        }
+        if source.through.remove(&old) {
+            source.through.insert(new);
+        }
+    });
+}
+
+/// Leaves the last tags and the subject kind of a deleted table with its copies.
+pub(super) fn pass_on(state: &mut ClusterState, deleted: &Table) {
+    let mut tags = deleted.former_tags();
+    deleted.spec.notes.iter().for_each(|(column, note)| tags.entry(column.clone()).or_default().extend(note.tags.iter().cloned()));
+    deleted.add_attribute_tags(&mut tags);
+    change_copies(state, deleted.id, |source| {
+        if source.table == Some(deleted.id) {
+            source.follow(deleted);
+            for column in source.columns.values_mut() {
+                column.tags.extend(column.tags_in(&tags));
+            }
+        }
+    });
+}
+
+/// Changes all edges of the tables that have this source.
+fn change_copies(state: &mut ClusterState, source: TableId, change: impl Fn(&mut CopySource)) {
+    let copies = state.tables.values().filter(|table| table.lineage.sources.iter().any(|edge| edge.table == Some(source)));
+    for mut copy in copies.cloned().collect::<Vec<_>>() {
+        Arc::make_mut(&mut copy).lineage.sources.iter_mut().for_each(&change);
+        state.tables.insert(copy.id, copy);
+    }
+}

@@ -1,0 +1,170 @@
+//! Statement lineage: a statement goes in, and the columns that it copies into each column of its target come out.
+//!
+//! Values that can come from other rows are traced by planning a query. Those of the same row are found by their names.
+
+use super::relation::Relation;
+use super::state::Executor;
+use crate::syntax::{Body, Clause, Cursor, Operand, Scope, Source};
+use common::Result;
+use common::schema::{CopiedColumn, CopySource, Table};
+use query::authorization::read_by;
+use query::client::Argument;
+use sql_dialect::lexer::{quoted_name, tokens};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The expressions that one query traces.
+const EXPRESSIONS_PER_QUERY: usize = 1_600;
+
+/// The values that a statement assigns.
+struct Assignments<'a> {
+    relation: Relation<'a>,
+    /// Each query, with the columns that take its result.
+    queries: Vec<(String, Vec<String>)>,
+    /// By column: the other columns of the same row that it takes.
+    moved: BTreeMap<String, CopiedColumn>,
+    /// Whether a moved value can be one that the statement proposes, as in `SET a = excluded.b`.
+    has_excluded: bool,
+}
+
+fn has_subquery(expression: &str) -> bool {
+    tokens(expression).any(|token| token.is("select") || token.is("table"))
+}
+
+fn listed_or_all(table: &Table, listed: Option<&Vec<String>>) -> Vec<String> {
+    listed.cloned().unwrap_or_else(|| table.arrow_schema().fields().iter().map(|field| field.name().clone()).collect())
+}
+
+/// The expressions among the values, each with its position.
+fn expressions(values: &[Operand]) -> impl Iterator<Item = (usize, &str)> {
+    values.iter().enumerate().filter_map(|(at, value)| Some((at, value.expression()?)))
+}
+
+/// Whether each row that an `INSERT` changes has the proposed value in a column.
+fn takes_proposed(relation: Relation<'_>, column: &str) -> bool {
+    let Body::Insert(insert) = &relation.dml.body else { return true };
+    let is_excluded = |text: &str| {
+        let cursor = &mut Cursor::new(text);
+        cursor.path().is_ok_and(|path| path == ["excluded", column]) && cursor.is_at_end()
+    };
+    let assigns = |clause: &Clause| {
+        clause
+            .columns
+            .iter()
+            .flatten()
+            .zip(&clause.values)
+            .any(|(name, value)| name == column && value.expression().is_some_and(is_excluded))
+    };
+    let mut clauses = insert.on_conflict.iter().flat_map(|conflict| &conflict.update).flat_map(|update| &update.clauses);
+    relation.table.key_part(column).is_some() || clauses.all(assigns)
+}
+
+impl<'a> Assignments<'a> {
+    fn of(relation: Relation<'a>, reads_catalog: bool) -> Self {
+        let mut all = Self { relation, queries: Vec::new(), moved: BTreeMap::new(), has_excluded: false };
+        match &relation.dml.body {
+            Body::Modify(modify, _) => modify.clauses.iter().for_each(|clause| all.add_clause(clause, modify.source.as_deref())),
+            Body::Query(_) | Body::SetSequence(_) => {}
+            Body::Insert(insert) => {
+                match &insert.source {
+                    Source::Query(_) if reads_catalog => {}
+                    Source::Query(sql) => all.queries.push((sql.clone(), listed_or_all(relation.table, insert.columns.as_ref()))),
+                    Source::Values(rows) => {
+                        let subqueries: Vec<_> =
+                            rows.iter().flat_map(|row| expressions(row)).filter(|(_, text)| has_subquery(text)).collect();
+                        all.add_query(&subqueries, insert.columns.as_ref(), "");
+                    }
+                }
+                all.has_excluded = true;
+                let updates = insert.on_conflict.iter().flat_map(|conflict| &conflict.update);
+                updates.flat_map(|update| &update.clauses).for_each(|clause| all.add_clause(clause, None));
+            }
+        }
+        all
+    }
+
+    fn add_clause(&mut self, clause: &Clause, source: Option<&str>) {
+        if source.is_none() {
+            expressions(&clause.values)
+                .for_each(|(at, text)| self.add_moved(clause.columns.as_ref().and_then(|names| names.get(at)), text));
+        }
+        let traced: Vec<_> = expressions(&clause.values).filter(|(_, text)| source.is_some() || has_subquery(text)).collect();
+        if traced.is_empty() {
+            return;
+        }
+        let (dataset, name) = self.relation.names();
+        let path = format!("{}.{}", quoted_name(dataset), quoted_name(name));
+        let target = self.relation.dml.alias.as_ref().map_or_else(|| path.clone(), |alias| format!("{path} as {}", quoted_name(alias)));
+        let from = match (source, clause.scope) {
+            (Some(source), Scope::Matched) => format!("from {target}, {source}"),
+            (Some(source), Scope::SourceOnly) => format!("from {source}"),
+            _ if self.has_excluded => format!("from {target}, {path} as excluded"),
+            _ => format!("from {target}"),
+        };
+        self.add_query(&traced, clause.columns.as_ref(), &from);
+    }
+
+    fn add_query(&mut self, values: &[(usize, &str)], listed: Option<&Vec<String>>, from: &str) {
+        for chunk in values.chunks(EXPRESSIONS_PER_QUERY) {
+            let names = listed_or_all(self.relation.table, listed);
+            let items: Vec<_> = chunk.iter().enumerate().map(|(at, (_, text))| format!("({text}) as \"#{at}\"")).collect();
+            let columns = chunk.iter().map(|(at, _)| names.get(*at).cloned().unwrap_or_default()).collect();
+            self.queries.push((format!("{}select {} {from}", self.relation.dml.with, items.join(", ")), columns));
+        }
+    }
+
+    fn add_moved(&mut self, column: Option<&String>, expression: &str) {
+        let Some(column) = column.filter(|_| self.has_excluded || !has_subquery(expression)) else { return };
+        let (table, own) = (self.relation.table, self.relation.dml.alias.as_deref().unwrap_or(self.relation.names().1));
+        let all: Vec<_> = tokens(expression).collect();
+        for (at, name) in all.iter().enumerate().filter_map(|(at, token)| Some((at, token.name()?))) {
+            let is_at = |offset: usize, text: &str| all.get(at + offset).is_some_and(|token| token.text == text);
+            let is_column = table.spec.type_of(&name).is_some() || table.family(&name).is_some() || name == Table::ROW_KEY;
+            let read = match () {
+                () if is_at(1, "(") || (is_at(1, ".") && !is_at(2, "*")) => continue,
+                () if is_column && !is_at(1, ".") => vec![name],
+                () if name == own || name == "excluded" => listed_or_all(table, None),
+                () => continue,
+            };
+            for name in read.iter().filter(|name| *name != column) {
+                self.moved.entry(column.clone()).or_default().merge(read_by(expression, table, name));
+            }
+        }
+    }
+}
+
+impl Executor<'_> {
+    /// Finds the sources of a statement. `reads_catalog` says that its query is one on `pg_catalog`.
+    pub(super) async fn trace(&mut self, relation: Relation<'_>, reads_catalog: bool) {
+        let mut assignments = Assignments::of(relation, reads_catalog);
+        assignments.queries.iter_mut().for_each(|(sql, _)| *sql = self.without_nested(std::mem::take(sql)));
+        assignments.queries.retain(|(sql, _)| self.may_name_table(sql));
+        if !assignments.queries.is_empty() || !assignments.moved.is_empty() {
+            self.copied = Some((relation.table.id, Box::pin(self.reads(assignments)).await));
+        }
+    }
+
+    /// Spares a bulk insert from `unnest` a second plan. The name of a metrics view only begins with that of its table.
+    fn may_name_table(&self, sql: &str) -> bool {
+        let names: BTreeSet<_> = tokens(sql).filter_map(|token| token.name()).collect();
+        let is_named = |table: &str| names.range(table.to_owned()..).next().is_some_and(|name| name.starts_with(table));
+        self.host.cluster().catalog().tables.iter().filter_map(|table| table.name.split_once('.')).any(|(_, name)| is_named(name))
+    }
+
+    async fn reads(&mut self, Assignments { relation, queries, moved, has_excluded }: Assignments<'_>) -> Result<Vec<CopySource>> {
+        let mut reads = Vec::new();
+        for (sql, columns) in queries {
+            let arguments = self.context.arguments.iter().map(|(ty, datum)| Argument { ty: *ty, value: datum.constant() }).collect();
+            reads.extend(self.host.trace(sql, arguments, columns).await?);
+        }
+        for read in reads.iter_mut().filter(|_| has_excluded) {
+            read.carriers.retain(|_, carrier| takes_proposed(relation, carrier));
+            for (to, column) in &moved {
+                let proposed: Vec<_> = column.from.iter().filter_map(|from| read.columns.get(from)).cloned().collect();
+                proposed.into_iter().for_each(|origins| read.columns.entry(to.clone()).or_default().merge(origins));
+            }
+        }
+        let (table, column_changes) = (Some(relation.table.id), relation.table.former_columns.len());
+        reads.push(CopySource { table, column_changes, columns: moved, ..CopySource::default() });
+        Ok(reads)
+    }
+}
