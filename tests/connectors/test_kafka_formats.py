@@ -336,3 +336,17 @@ def test_reasons_name_a_missing_registry_and_no_epoch_unit(stele, kafka, registr
     assert "schema_registry" in str(without.catch_up()["warnings"]) and not complete.catch_up()["warnings"]
     assert ["schema_registry" in letter["reason"] for letter in without.dead_letters()] == [True]
     assert [letter["reason"] for letter in complete.dead_letters()] == ["the value of 'at' does not fit the type timestamp"]
+
+
+def test_common_types_need_no_reference_and_an_encryption_rule_stops_the_table(stele, kafka, registry):
+    topic = kafka.create_topic()
+    files = ["datetime", "dayofweek", "interval", "month", "postal_address", "phone_number", "color", "expr", "fraction", "quaternion"]
+    imports = "".join(f"import 'google/type/{name}.proto';" for name in [*files, "calendar_period"])
+    number = registry.add("common", {"schemaType": "PROTOBUF", "schema": f"syntax = 'proto3'; {imports} message M {{ int64 v = 1; }}"})
+    topic.send((None, b"\0" + number.to_bytes(4, "big") + b"\0\x08\x07"))
+    source = capture(stele, topic, BY_OFFSET, connection(kafka, registry))
+    assert values(source) == [7]
+    message = avro(registry, topic, record(v="long"), {"v": 1})
+    registry.schemas[-1]["ruleSet"] = {"domainRules": [{"kind": "TRANSFORM", "mode": "WRITEREAD", "type": "ENCRYPT"}]}
+    topic.send((None, message))
+    source.wait_until("the error", lambda status: "ENCRYPT" in (status["error"] or ""))
