@@ -29,6 +29,7 @@ mod spec;
 mod stored;
 mod subject;
 mod table;
+pub mod temporary;
 
 pub use crate::value::{arrow_field, arrow_type, is_json, is_uuid};
 pub use change_stream::ChangeStreamSpec;
@@ -43,15 +44,15 @@ pub use keyspec::{DATA_PREFIX, HIDDEN_PREFIX, KeyPart, KeySchema};
 pub use limits::{MAX_COLUMNS, MAX_FAMILIES, MAX_GC_RULE_DEPTH, MAX_GC_RULE_SIZE, MAX_SPLIT_VALUE_DEPTH};
 pub use metrics::{DeduplicateSpec, MAX_RETENTION, MetricsSpec, OtlpSpec, Resolution, RetentionSpec, SampleExpiry, hour_start};
 pub use metrics_table::{ROLLUP_COLUMNS, ROLLUP_MARK};
-pub use names::{check_family_name, check_table_name};
+pub use names::{check_family_name, check_sql_table_name, check_table_name};
 pub use revert::Reverted;
 pub use row_keys::RowKeys;
 pub use spec::{
-    ColumnConstraints, ColumnSpec, CompactionKind, DATA_FAMILY, FamilySpec, Generated, IndexSpec, MAX_INDEX_COLUMNS, MAX_INDEXES, Origin,
-    ROW_ID, TableSpec, UNDECLARED_FAMILY, VIEW_KEY_PART, new_row_id,
+    ColumnConstraints, ColumnSpec, CompactionKind, ConstraintRule, DATA_FAMILY, FamilySpec, Generated, IndexSpec, MAX_INDEX_COLUMNS,
+    MAX_INDEXES, Origin, ROW_ID, SqlType, TableConstraint, TableSpec, UNDECLARED_FAMILY, VIEW_KEY_PART, new_row_id, types_beside,
 };
 pub use stored::{ROW_MARKER, StoredQualifier};
 pub use subject::SubjectSpec;
-pub use table::{
+pub use table::{CopiedColumn, CopySource, Lineage, 
     Column, Dropped, Family, FormerColumn, ImportedErasures, IndexOf, PastExpiry, RestoreOrigin, Table, TableKind, WriteRules,
 };

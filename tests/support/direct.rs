@@ -128,7 +128,7 @@ impl Direct {
 
     /// The catalog of a master.
     pub fn catalog(&self) -> impl Future<Output = Result<Catalog>> + Send + use<> {
-        let reply = self.submit(&Command::GetCatalog);
+        let reply = self.submit(&Command::GetCatalog { version_only: false });
         async move {
             match reply.await? {
                 Reply::Catalog(catalog) => Ok(*catalog),

@@ -165,7 +165,7 @@ pub async fn run(mut args: IngestArgs) -> Result<ExitCode> {
     };
     let keeps_originals = args.rejects.is_some();
     // Only the gateway knows which rows an append-only table or a constraint rejects.
-    let rejects_later = spec.append_only || !spec.constraints.is_empty();
+    let rejects_later = spec.append_only || spec.checks_writes();
     let rows = if keeps_originals && rejects_later { LISTED_ERRORS.min(args.batch as usize) } else { args.batch as usize };
     // The guard reads batches as JSON.
     let negotiated = match &job.guard {

@@ -12,7 +12,7 @@ use crate::time::TimeRange;
 use bytes::Bytes;
 use std::collections::HashMap;
 
-/// Whether loads into `table` may skip the WAL. A change stream and an append-only table must see each row.
+/// Whether loads into `table` may skip the WAL. A change stream, an append-only table and some constraints must see each row.
 #[must_use]
 pub fn may_load(table: &Table) -> bool {
     table.kind == TableKind::Raw
@@ -20,6 +20,8 @@ pub fn may_load(table: &Table) -> bool {
         && table.spec.change_stream.is_none()
         && !table.is_metrics()
         && !table.spec.read_only
+        && table.spec.sql_constraints().next().is_none()
+        && !table.spec.sql_types.keys().any(|column| table.spec.is_time_of_day(column))
 }
 
 /// Whether these batches may skip the WAL: no row needs a default or lacks a required value. It does not read single rows.

@@ -26,6 +26,15 @@ pub fn check_table_name(name: &str) -> Result<(), String> {
     Ok(())
 }
 
+/// [`check_table_name`] for a table that SQL creates, whose own name may have capitals.
+///
+/// # Errors
+/// A sentence that says what to write.
+pub fn check_sql_table_name(name: &str) -> Result<(), String> {
+    let (dataset, table) = name.split_at(name.find('.').unwrap_or(0));
+    check_table_name(&format!("{dataset}{}", table.to_ascii_lowercase()))
+}
+
 pub(super) fn check_column_name(name: &str) -> Result<(), String> {
     if name.is_empty() || name.len() > limits::MAX_TABLE_NAME_BYTES || name.contains(['\0', '"']) {
         return Err(format!("'{name}' is not a column name: 1 to {} bytes without quotes", limits::MAX_TABLE_NAME_BYTES));

@@ -33,7 +33,7 @@ impl TableSpec {
         restore!(description, lateness, append_only, compaction, subject, change_stream, metrics, history, indexes, undeclared,
             origin, column_order, strict_insert, read_only, read_replicas;
             notes, families, from;
-            name, key, columns, time_column, split_at, bigtable, constraints, renamed_columns, dropped_columns, retention);
+            name, key, columns, time_column, split_at, bigtable, constraints, table_constraints, sql_types, renamed_columns, dropped_columns, retention);
         if before.subject.is_some() && before.subject != target.subject {
             conflicts.insert("subject");
         }
@@ -58,8 +58,8 @@ impl TableSpec {
             }
         }
         let kinds = [
-            (self.columns != after.columns, "columns"),
-            (self.constraints != after.constraints, "constraints"),
+            (self.columns != after.columns || self.sql_types != after.sql_types, "columns"),
+            (self.constraints != after.constraints || self.table_constraints != after.table_constraints, "constraints"),
             (families.len() < after.family_names().len(), "families"),
             (has_tags, "privacy tags"),
             (self.subject.is_none() && after.subject.is_some(), "subject"),

@@ -4,13 +4,18 @@ mod columns;
 mod constraints;
 mod indexes;
 mod origin;
+mod releases;
 mod retention;
 mod row_id;
+mod sql_type;
+mod table_constraints;
 
 pub use constraints::{ColumnConstraints, Generated};
 pub use indexes::{IndexSpec, MAX_INDEX_COLUMNS, MAX_INDEXES};
 pub use origin::Origin;
 pub use row_id::{ROW_ID, new_row_id};
+pub use sql_type::{SqlType, types_beside};
+pub use table_constraints::{ConstraintRule, TableConstraint};
 
 use super::change_stream::ChangeStreamSpec;
 use super::column_note::ColumnNote;
@@ -19,7 +24,7 @@ use super::gc::GcRule;
 use super::key_part::KeyPartSpec;
 use super::key_role::{PartRole, Salt};
 use super::metrics::MetricsSpec;
-use super::names::{check_column_name, check_family_name, check_table_name};
+use super::names::{check_column_name, check_family_name, check_sql_table_name, check_table_name};
 use super::subject::SubjectSpec;
 use crate::row::Aggregate;
 use crate::time::parse_duration;
@@ -116,6 +121,12 @@ pub struct TableSpec {
     /// `NOT NULL`, defaults and lengths of columns and key parts, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub constraints: BTreeMap<String, ColumnConstraints>,
+    /// `CHECK`, `UNIQUE` and foreign keys.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub table_constraints: Vec<TableConstraint>,
+    /// The SQL types of columns and key parts, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub sql_types: BTreeMap<String, SqlType>,
     /// The first columns of `SELECT *`. The other key parts and columns follow.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub column_order: Vec<String>,
@@ -258,24 +269,6 @@ impl TableSpec {
         (self.split_at.len() + 1) * self.raw_salt().map_or(1, |salt| usize::from(salt.buckets))
     }
 
-    /// What servers of RPC version 1 cannot read in this spec, for messages; `None` if they can read all of it.
-    #[must_use]
-    pub fn newer_feature(&self) -> Option<String> {
-        let mut types = self.key.iter().map(|part| part.ty).chain(self.columns.iter().map(|column| column.ty));
-        let of_type = types.find(|ty| !ty.is_basic()).map(|ty| format!("the type {}", ty.name()));
-        let of_type = of_type.or_else(|| self.metrics.as_ref().map(|_| "`metrics`".to_owned()));
-        let of_type = of_type.or_else(|| self.subject.as_ref().map(|_| "`subject`".to_owned()));
-        let of_type = of_type.or_else(|| self.uses_bigtable_settings().then(|| "settings of the Bigtable API".to_owned()));
-        of_type.or_else(|| self.raw_salt().map(|_| "a salted key".to_owned())).or_else(|| self.is_view().then(|| "`kind: view`".to_owned()))
-    }
-
-    /// Whether the spec has a setting that needs Raft log format 4.
-    #[must_use]
-    pub fn uses_bigtable_settings(&self) -> bool {
-        let is_newer = |family: &FamilySpec| family.value_type.is_some() || family.gc.as_ref().is_some_and(GcRule::has_micros);
-        self.bigtable.is_some() || self.change_stream.is_some() || self.families.values().any(is_newer)
-    }
-
     pub(super) fn family_type(&self, family: &str) -> Option<FamilyType> {
         self.families.get(family)?.value_type
     }
@@ -309,6 +302,8 @@ impl TableSpec {
             indexes: Vec::new(),
             origin: None,
             constraints: BTreeMap::new(),
+            table_constraints: Vec::new(),
+            sql_types: BTreeMap::new(),
             column_order: Vec::new(),
             renamed_columns: BTreeMap::new(),
             dropped_columns: Vec::new(),
@@ -335,7 +330,8 @@ impl TableSpec {
     pub fn check_consistency(&self) -> Result<()> {
         let at = |field: &'static str| move |cause: String| self.invalid(field, &cause);
         let named = |field: &'static str| move |cause: String| self.invalid(field, &format!("{field}: {cause}"));
-        check_table_name(&self.name).map_err(at("name"))?;
+        let check_name = if self.is_from_sql() { check_sql_table_name } else { check_table_name };
+        check_name(&self.name).map_err(at("name"))?;
         self.check_metrics().map_err(named("metrics"))?;
         let names = self.check_columns().map_err(at(if self.columns.is_empty() { "key" } else { "columns" }))?;
         self.check_families(&names).map_err(at(if self.families.is_empty() { "name" } else { "families" }))?;
@@ -357,6 +353,8 @@ impl TableSpec {
         }
         self.check_indexes().map_err(named("indexes"))?;
         self.check_constraints().map_err(at("columns"))?;
+        self.check_table_constraints().map_err(named("table_constraints"))?;
+        self.check_sql_types().map_err(named("sql_types"))?;
         self.check_column_lists(&names).map_err(at("columns"))?;
         self.check_aggregates().map_err(at("families"))?;
         self.check_key().map_err(at("key"))?;

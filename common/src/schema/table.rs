@@ -1,5 +1,7 @@
+mod lineage;
 mod write_rules;
 
+pub use lineage::{CopiedColumn, CopySource, Lineage};
 pub use write_rules::WriteRules;
 
 use super::family_type::FamilyType;
@@ -57,6 +59,7 @@ pub struct Table {
     /// Grows with every change of schema or GC rules.
     pub schema_version: SchemaVersion,
     /// What the user declared.
+    #[serde(flatten, with = "super::spec::types_beside")]
     pub spec: TableSpec,
     /// The names of the tables that it was cloned or restored from, nearest first. Their access policies apply to it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -97,6 +100,9 @@ pub struct Table {
     /// Its column drops and renames, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_columns: Vec<FormerColumn>,
+    /// The tables from which SQL statements have copied values into it. Their tags and row policies apply to it.
+    #[serde(default, skip_serializing_if = "Lineage::is_empty")]
+    pub lineage: Box<Lineage>,
 }
 
 /// The rows that earlier, shorter retentions of a table may have removed.
@@ -302,6 +308,7 @@ impl Table {
             dropped: None,
             imported_erasures: Vec::new(),
             former_columns: Vec::new(),
+            lineage: Box::default(),
             index: None,
         })
     }

@@ -78,6 +78,7 @@ pub struct Artifact {
     #[serde(default = "first_sql_version", skip_serializing_if = "SqlVersion::is_v1")]
     pub sql_version: SqlVersion,
     /// The table it makes.
+    #[serde(flatten, with = "common::schema::types_beside")]
     pub spec: TableSpec,
     /// What the SQL gives, in order; not all of it is published by a merge.
     pub columns: Vec<OutputColumn>,

@@ -167,9 +167,14 @@ impl Draft {
         if !(is_literal && definition.is_view()) {
             check::determinism(&plans.analyzed).map_err(in_sql)?;
         }
-        let plans = if definition.is_view() { view::described(planner, &self.parsed.sql, plans).map_err(in_sql)? } else { plans };
+        let plans = if definition.is_view() {
+            view::described(planner, &self.parsed.sql, plans, definition.sql_types).map_err(in_sql)?
+        } else {
+            plans
+        };
         let columns = output::columns(definition, plans.analyzed.schema())?;
-        let (spec, merge) = output::table(definition, &columns)?;
+        let (mut spec, merge) = output::table(definition, &columns)?;
+        output::keep_presentation(definition, &plans, &mut spec);
         let window = self.window(&columns)?;
         let found = self.reaches(planner, &plans, &columns, window.as_ref(), &reads, &spec)?;
         let driver = match (&definition.strategy, &window) {

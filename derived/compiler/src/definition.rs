@@ -137,6 +137,15 @@ pub struct Definition {
     /// How far the table may stay behind the raw tables, up to `12h`. A longer lag saves runs. Each table follows its strictest reader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target_lag: Option<String>,
+    /// The time zone in which the SQL runs, as after `SET timezone`. Default: UTC. A table with windows names its zone in the SQL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<String>,
+    /// Gives the columns the SQL types of the query, such as `integer` and `timestamp`. Otherwise readers see the stored types.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sql_types: bool,
+    /// The name of one of `indexes`. Its columns become `key.unique`, and keep their places in `SELECT *`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unique_index: Option<String>,
     /// `strict` waits for a paused, failed, scheduled or throttled ancestor. The default, `available`, reads its last version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consistency: Option<Consistency>,

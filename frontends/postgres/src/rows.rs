@@ -26,6 +26,11 @@ pub(crate) fn columns_of(schema: &Schema) -> Result<Columns> {
     Ok(schema.fields().iter().map(|field| field.as_ref().into()).collect())
 }
 
+/// The same for columns of a table, with their SQL types.
+pub(crate) fn stored_columns(table: &common::schema::Table, schema: &Schema) -> Result<Columns> {
+    columns_of(&Schema::new(Vec::from_iter(schema.fields().iter().map(|field| table.spec.typed_field(field)))))
+}
+
 /// The format codes of a `Bind`: none for text, one for all values, or one for each.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Formats(pub Vec<i16>);
@@ -158,5 +163,5 @@ impl Rows {
 }
 
 fn encoders(columns: &[Column], arrays: &[ArrayRef]) -> Result<Batch> {
-    columns.iter().zip(arrays).map(|(column, array)| Encoder::new(column.ty, array)).collect::<Result<_>>().map(Batch::Arrow)
+    columns.iter().zip(arrays).map(|(column, array)| Encoder::of(column, array)).collect::<Result<_>>().map(Batch::Arrow)
 }

@@ -59,8 +59,10 @@ pub async fn serve(frontend: Frontend, listener: std::net::TcpListener, config: 
     let max_sessions = config.pg_max_connections.min(Semaphore::MAX_PERMITS);
     let (sessions, cancels, catalogs) = (Semaphore::new(max_sessions), Arc::default(), Arc::default());
     let (server, mut connections) = (Arc::new(Server { frontend, config, sessions, cancels, catalogs }), JoinSet::new());
+    let mut abandoned = Box::pin(gateway::frontend::ddl::drop_abandoned_tables(server.frontend.app().cluster.clone()));
     loop {
         tokio::select! {
+            () = &mut abandoned => {}
             () = server.frontend.stopping().cancelled() => break,
             Some(_) = connections.join_next() => {}
             accepted = listener.accept(), if connections.len() < max_sessions + SPARE_SOCKETS => match accepted {

@@ -4,7 +4,9 @@
 
 use crate::settings::Settings;
 use crate::settings::Values;
+use gateway::frontend::ddl::TemporarySchema;
 use query::client::Pins;
+use sql_dialect::ddl::OnCommit;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -39,4 +41,29 @@ pub(crate) struct Savepoint {
     pub name: String,
     pub writes: sql_dml::Savepoint,
     pub settings: Settings,
+}
+
+/// The temporary tables of a session.
+pub(crate) struct Temporary {
+    pub schema: TemporarySchema,
+    pub tables: BTreeMap<common::ids::TableId, TemporaryTable>,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(crate) struct TemporaryTable {
+    pub on_commit: OnCommit,
+    /// The savepoints before its creation, if that is in the present transaction.
+    pub savepoints: Option<usize>,
+    /// What must happen to it before the next statement.
+    pub due: Option<OnCommit>,
+}
+
+impl TemporaryTable {
+    pub(crate) fn end_transaction(&mut self, commits: bool) {
+        if self.savepoints.take().is_some() && !commits {
+            self.due = Some(OnCommit::Drop);
+        } else if self.on_commit != OnCommit::PreserveRows {
+            self.due.get_or_insert(self.on_commit);
+        }
+    }
 }

@@ -145,6 +145,11 @@ impl Wire {
         self.send(&NoticeResponse::new(PgError::new(reason, message).fields("WARNING")))
     }
 
+    pub(crate) fn notify(&mut self, message: &str) -> Result<()> {
+        let fields = [(b'S', "NOTICE"), (b'V', "NOTICE"), (b'C', "00000"), (b'M', message)];
+        self.send(&NoticeResponse::new(fields.map(|(tag, text)| (tag, text.replace('\0', "\\0"))).into()))
+    }
+
     pub(crate) fn is_full(&self) -> bool {
         self.output.len() >= FLUSH_BYTES
     }

@@ -38,7 +38,7 @@ impl Cluster {
                 None => {}
             }
             let started = Instant::now();
-            let _ = self.submit(Command::GetCatalog).await;
+            let _ = self.submit(Command::GetCatalog { version_only: true }).await;
             *last = Some((started, Instant::now() + started.elapsed() * PAUSE_FACTOR));
         };
         let _ = tokio::time::timeout(REFRESH_TIMEOUT, Box::pin(refresh)).await;

@@ -91,7 +91,7 @@ async fn create(address: SocketAddr, name: &str) {
 }
 
 async fn tables(address: SocketAddr) -> Vec<String> {
-    match insist(address, Command::GetCatalog).await.unwrap() {
+    match insist(address, Command::GetCatalog { version_only: false }).await.unwrap() {
         Reply::Catalog(catalog) => catalog.tables.iter().map(|t| t.name.clone()).filter(|n| !n.starts_with("system.")).collect(),
         other => panic!("{other:?}"),
     }

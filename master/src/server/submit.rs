@@ -25,9 +25,9 @@ pub(super) async fn submit(node: &Arc<Node>, command: Command) -> Result<Reply> 
     let command = without_telemetry_author(command);
     match command {
         Command::Telemetry(request) => admin::telemetry::answer(node, request).await,
-        Command::GetCatalog => {
+        Command::GetCatalog { version_only } => {
             node.read_index.confirm_leadership().await?;
-            Ok(Reply::Catalog(Box::new(state::catalog(&node.state().state))))
+            Ok(if version_only { done(node) } else { Reply::Catalog(Box::new(state::catalog(&node.state().state))) })
         }
         Command::KeepClaims { claims } => keep_claims(node, &claims),
         Command::ReportPods { pods } => {

@@ -14,16 +14,19 @@
 //! - `rollup`: the time series aggregates `rollup_agg` and `counter_increase`.
 //! - `session_values`: `current_user` and the other session information functions.
 //! - [`client`]: text forms, session time zones and column types for PostgreSQL clients.
+//! - [`declared`]: the SQL types of stored columns. [`time_zone`] applies the zone of a session or a definition.
+//! - `trace`: follows a value to its sources.
 //! - `marker`: calls that carry syntax through DataFusion's planner.
 //! - `error`: raises an error with a reason inside DataFusion.
 //! - `messages`: the reasons and plain messages of DataFusion's own errors.
 //! - [`traversal`], [`plan_traversal`]: visit syntax trees, and plans with their expressions.
 //! - `inventory`: lists every function, so that a plan can be sent to another process.
 //! - `written`: the differences from version 1 that show only in the statement as written.
-//! - `deviations`: finds the constructs whose values can still differ from PostgreSQL's, for the linter.
+//! - `deviations`: finds the constructs whose values can still differ from PostgreSQL's, for the linter and for notices.
 
 pub mod client;
 pub mod ddl;
+pub mod declared;
 mod deviations;
 mod error;
 mod frames;
@@ -48,6 +51,8 @@ mod sets;
 mod temporal;
 #[cfg(test)]
 mod testing;
+pub mod time_zone;
+mod trace;
 pub mod traversal;
 mod version;
 mod written;

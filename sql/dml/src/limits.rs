@@ -24,3 +24,7 @@ pub(crate) const READ_AHEAD_BYTES: usize = 8 << 20;
 pub const CHUNK_ROWS: usize = 1024;
 /// Their size, where it is known in advance.
 pub const CHUNK_BYTES: usize = 1 << 20;
+/// The new values of unique columns in one transaction. The gateway holds them until the commit.
+pub(crate) const MAX_UNIQUE_BYTES: usize = 512 << 20;
+/// The statements in one `WITH` that write.
+pub(crate) const MAX_NESTED_WRITES: usize = 16;

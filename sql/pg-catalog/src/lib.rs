@@ -26,8 +26,10 @@ mod tests;
 mod types;
 mod value;
 
-pub use catalog::{Column, Identity, Index, Relation, Schema, Snapshot};
+pub use catalog::{Check, Column, Identity, Index, IndexKind, Relation, Schema, Snapshot};
 pub use error::Error;
-pub use session::{Activity, Delivery, SERVER_VERSION, SERVER_VERSION_NUM, Session, Sessions, SettingChange, Signal, version};
+pub use session::{
+    Activity, Delivery, SERVER_VERSION, SERVER_VERSION_NUM, Session, Sessions, SettingChange, Signal, TEMPORARY_SCHEMA, version,
+};
 pub use statement::{Field, Output, Parameter, Statement, prepare};
 pub use value::Value;

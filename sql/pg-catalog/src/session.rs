@@ -3,6 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+/// The setting that names the temporary schema of a session, once it has one.
+pub const TEMPORARY_SCHEMA: &str = "temporary_schema";
+
 /// The PostgreSQL release whose catalog layout is served.
 pub const SERVER_VERSION: &str = "15.0";
 /// [`SERVER_VERSION`] in the form of the setting `server_version_num`.

@@ -393,7 +393,8 @@ pub(super) async fn plan_bundled(session: &SessionState, statement: &Statement, 
     let name = wide::only_table(statement)?;
     let (dataset, table) = name.split_once('.')?;
     let table = session.catalog_list().catalog(CATALOG)?.schema(dataset)?.table(table).await.ok()??;
-    if table.get_logical_plan().is_some() {
+    let has_sql_types = || table.schema().fields().iter().any(|field| table.get_column_default(field.name()).is_some());
+    if table.get_logical_plan().is_some() || has_sql_types() {
         return None;
     }
     let (statement, layout) = wide::bundle(statement, &table.schema())?;

@@ -87,19 +87,17 @@ SCRIPTS = {
         alter table u drop amount cascade; select * from top; select * from u""",
 }
 REFUSED = [
-    "create table refused (a int unique)",
-    "create table refused (a int check (a > 0))",
+    "create table refused (a int unique deferrable)",
+    "create table refused (a int check (a in (select 1)))",
+    "create temp view refused as select 1",
     "create table refused (a int references other)",
     "create table refused (a int, constraint f foreign key (a) references other (a))",
     "create table refused (a float8 default random())",
     "create table refused (a timestamp default now() + interval '1 day')",
     "create table refused (a int) partition by range (a)",
-    "create temp table refused (a int)",
-    "create unique index on refused (a)",
     "create index on refused (a) where a > 0",
     "create materialized view refused as select random() as x",
     "create sequence refused",
-    "select 1 as a into temp refused",
 ]
 
 

@@ -147,3 +147,26 @@ class TestContracts(Shop):
         assert "null" in run_dbt(["run"], expect_pass=False)[0].message
         write_file("select customer, id::text as id from {{ ref('orders') }}", "models", "keyed.sql")
         assert "data type mismatch" in run_dbt(["run"], expect_pass=False)[0].message
+
+
+class TestTruthfulRuns(Shop):
+    def test_empty_keeps_rows_and_limits_are_reported(self, project, rows):
+        spine = "{{ dbt.date_spine('day', \"date '2026-01-01'\", \"(select date '2026-01-01' + max(id) from \" ~ ref('orders') ~ ')') }}"
+        write_file(spine, project.project_root, "models", "days.sql")
+        _, log = run_dbt_and_capture(["build"])
+        assert log.count("still needs a schedule") == 1 and log.count("loses the rows that they lose") == 1
+
+        run_dbt(["run", "--empty", "--select", "stg_orders", "totals"])
+        assert rows("select cents from {schema}.report") == [(495,)]
+
+        narrow = "{{ config(materialized='incremental', on_schema_change='fail') }} select 1 as cents"
+        write_file(narrow, project.project_root, "models", "totals.sql")
+        _, log = run_dbt_and_capture(["run", "--select", "totals"], expect_pass=False)
+        assert "the columns change" in log
+
+    def test_a_plain_table_gains_the_key_of_a_new_contract(self, project, rows):
+        model = "{{ config(materialized='table', maintained=false) }} select 1 as id, 'ann' as customer"
+        for name, text in [("keyed.sql", model), ("keyed.yml", CONTRACT)]:
+            write_file(text, project.project_root, "models", name)
+            run_dbt(["run", "--select", "keyed"])
+        assert rows("select contype from pg_constraint where conrelid = '{schema}.keyed'::regclass") == [("p",)]

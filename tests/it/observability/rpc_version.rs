@@ -15,7 +15,7 @@ const ADVICE: &str = "upgrade one release at a time";
 async fn call_as(address: &str, version: u32) -> Result<Response<Json>, Status> {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap().user_agent(format!("stele-rpc/{version}")).unwrap();
     let mut client = MasterClient::new(endpoint.connect().await.unwrap());
-    client.submit(Json::of(&Command::GetCatalog).unwrap()).await
+    client.submit(Json::of(&Command::GetCatalog { version_only: false }).unwrap()).await
 }
 
 /// Starts a server that fails every call with `status`, and returns its address.

@@ -35,11 +35,13 @@ impl TableSpec {
         move_entry(&mut self.notes, old, new);
         move_entry(&mut self.from, old, new);
         move_entry(&mut self.constraints, old, new);
+        move_entry(&mut self.sql_types, old, new);
         self.renamed_columns.remove(old);
         let Some(new) = new else {
             self.columns.retain(|column| column.name != old);
             self.column_order.retain(|name| name != old);
             self.indexes.retain(|index| index.columns.iter().all(|name| name != old));
+            self.table_constraints.retain(|rule| rule.columns.iter().all(|name| name != old));
             return;
         };
         let mut names: Vec<&mut String> = self.columns.iter_mut().map(|column| &mut column.name).collect();
@@ -49,6 +51,7 @@ impl TableSpec {
         names.extend(
             self.indexes.iter_mut().flat_map(|index| &mut index.columns).chain(&mut self.column_order).chain(&mut self.time_column),
         );
+        names.extend(self.table_constraints.iter_mut().flat_map(|rule| &mut rule.columns));
         names.into_iter().filter(|name| name.as_str() == old).for_each(|name| new.clone_into(name));
     }
 
@@ -115,6 +118,7 @@ impl Table {
             (part.name, part.role) = (declared.name.clone(), declared.role.clone());
         }
         self.time_column.clone_from(&self.spec.time_column);
+        self.lineage.change_column(&change);
         self.former_columns.push(change);
     }
 

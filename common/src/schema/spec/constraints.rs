@@ -28,6 +28,12 @@ pub struct ColumnConstraints {
     /// The most characters of a string.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_length: Option<u32>,
+    /// Whether a serial column is `GENERATED ALWAYS`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub always: bool,
+    /// The first number of a serial column, if it is not 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub start: Option<i64>,
 }
 
 /// A default that differs from row to row.
@@ -36,6 +42,8 @@ pub struct ColumnConstraints {
 pub enum Generated {
     /// The time of the write, or its day in UTC.
     Now,
+    /// The time of the write in UTC, also for a `timestamp` column in a session of another zone.
+    Utc,
     /// A random UUID.
     Uuid,
     /// The next number of the column's sequence. Only SQL statements generate it.
@@ -47,7 +55,7 @@ impl Generated {
     #[must_use]
     pub fn fits(self, ty: ValueType) -> bool {
         use ValueType::{Date, Int64, String, Timestamp, Uuid};
-        matches!((self, ty), (Self::Now, Timestamp | Date) | (Self::Uuid, Uuid | String) | (Self::Serial, Int64))
+        matches!((self, ty), (Self::Now, Timestamp | Date) | (Self::Utc, Timestamp) | (Self::Uuid, Uuid | String) | (Self::Serial, Int64))
     }
 }
 
@@ -66,7 +74,7 @@ impl ColumnConstraints {
         Ok(match (self.generated, ty) {
             (None, _) => self.default.as_deref().map(|text| Value::parse(ty, text)).transpose()?,
             (Some(Generated::Now), ValueType::Date) => Some(Value::Date(now.0.div_euclid(MICROS_PER_DAY) as i32)),
-            (Some(Generated::Now), _) => Some(Value::Timestamp(now)),
+            (Some(Generated::Now | Generated::Utc), _) => Some(Value::Timestamp(now)),
             (Some(Generated::Uuid), ValueType::String) => Some(Value::String(random_uuid().to_text())),
             (Some(Generated::Uuid), _) => Some(random_uuid()),
             (Some(Generated::Serial), _) => None,
@@ -79,6 +87,7 @@ impl ColumnConstraints {
         let quoted = |text: &str| format!("'{}'", text.replace('\'', "''"));
         Some(match self.generated {
             Some(Generated::Now) => if ty == ValueType::Date { "CURRENT_DATE" } else { "now()" }.into(),
+            Some(Generated::Utc) => "(now() AT TIME ZONE 'utc'::text)".into(),
             Some(Generated::Uuid) => "gen_random_uuid()".into(),
             Some(Generated::Serial) => return None,
             None => match Value::parse(ty, self.default.as_deref()?).ok()? {
@@ -135,7 +144,8 @@ impl TableSpec {
     /// Whether tablets must look at each row that is written.
     #[must_use]
     pub fn checks_writes(&self) -> bool {
-        self.read_only || !self.constraints.is_empty()
+        let has_time = || self.sql_types.values().any(|ty| matches!(ty, super::SqlType::Time(_)));
+        self.read_only || !self.constraints.is_empty() || !self.table_constraints.is_empty() || has_time()
     }
 
     pub(super) fn check_constraints(&self) -> Result<(), String> {

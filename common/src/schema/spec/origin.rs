@@ -31,11 +31,4 @@ impl TableSpec {
     pub fn is_from_sql(&self) -> bool {
         self.origin == Some(Origin::Sql)
     }
-
-    /// Whether it has a setting that came with SQL DDL, and that release 0.2.0 cannot decode.
-    #[must_use]
-    pub fn uses_ddl_settings(&self) -> bool {
-        let changes_columns = !self.renamed_columns.is_empty() || !self.dropped_columns.is_empty();
-        self.origin.is_some() || self.checks_writes() || !self.column_order.is_empty() || changes_columns || self.strict_insert
-    }
 }

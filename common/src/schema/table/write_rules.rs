@@ -3,12 +3,13 @@
 use super::{Column, Table};
 use crate::ids::ColumnId;
 use crate::row::{Mutation, RowMutation};
-use crate::schema::spec::ColumnConstraints;
+use crate::schema::spec::{ColumnConstraints, TableConstraint};
 use crate::schema::stored::StoredQualifier;
 use crate::time::Micros;
 use crate::value::Value;
 use crate::{Error, Reason, Result};
 use std::collections::HashMap;
+use std::sync::LazyLock;
 
 /// The constraints of a table, prepared for many rows.
 #[derive(Debug)]
@@ -16,8 +17,12 @@ pub struct WriteRules<'a> {
     table: &'a Table,
     columns: Vec<(&'a Column, &'a ColumnConstraints)>,
     positions: HashMap<ColumnId, usize>,
-    has_key_lengths: bool,
+    checks_key: bool,
+    /// The constraints that this writer has not checked.
+    unchecked: Vec<&'a TableConstraint>,
 }
+
+static UNCONSTRAINED: LazyLock<ColumnConstraints> = LazyLock::new(ColumnConstraints::default);
 
 /// The effect of a row mutation on one column.
 #[derive(Clone, Copy, PartialEq)]
@@ -37,14 +42,27 @@ struct Effect {
 }
 
 impl<'a> WriteRules<'a> {
-    /// The rules of `table`.
+    /// The rules for any writer but SQL.
     #[must_use]
     pub fn of(table: &'a Table) -> Self {
-        let constraints = &table.spec.constraints;
-        let columns: Vec<_> = table.columns.iter().filter_map(|column| Some((column, constraints.get(&column.name)?))).collect();
+        Self::with(table, table.spec.sql_constraints().collect())
+    }
+
+    /// The rules for a SQL transaction, which enforces `CHECK` and `UNIQUE` itself.
+    #[must_use]
+    pub fn of_transaction(table: &'a Table) -> Self {
+        Self::with(table, Vec::new())
+    }
+
+    fn with(table: &'a Table, unchecked: Vec<&'a TableConstraint>) -> Self {
+        let spec = &table.spec;
+        let is_watched = |name: &String| spec.is_time_of_day(name) || unchecked.iter().any(|rule| rule.columns.contains(name));
+        let rule_of = |name: &String| spec.constraints.get(name).or_else(|| is_watched(name).then(|| &*UNCONSTRAINED));
+        let columns: Vec<_> = table.columns.iter().filter_map(|column| Some((column, rule_of(&column.name)?))).collect();
         let positions = columns.iter().enumerate().map(|(at, (column, _))| (column.id, at)).collect();
-        let has_key_lengths = table.key.iter().any(|part| constraints.get(&part.name).is_some_and(|rule| rule.max_length.is_some()));
-        Self { table, columns, positions, has_key_lengths }
+        let is_checked =
+            |name: &String| spec.is_time_of_day(name) || spec.constraints.get(name).is_some_and(|rule| rule.max_length.is_some());
+        Self { table, columns, positions, checks_key: table.key.iter().any(|part| is_checked(&part.name)), unchecked }
     }
 
     /// Whether the outcome of [`Self::complete`] depends on the existence of the row.
@@ -52,7 +70,7 @@ impl<'a> WriteRules<'a> {
     pub fn is_partial(&self, row: &RowMutation) -> bool {
         let Effect { touches, deletes_row, sets } = self.effect(row);
         let mut unnamed = self.columns.iter().zip(touches).filter(|(_, touch)| *touch == Touch::Unnamed);
-        sets && !deletes_row && unnamed.any(|((_, rule), _)| rule.not_null || rule.has_default())
+        sets && !deletes_row && (!self.unchecked.is_empty() || unnamed.any(|((_, rule), _)| rule.not_null || rule.has_default()))
     }
 
     /// Checks a mutation, and adds the defaults if it creates or replaces the row. Returns whether the row exists afterwards.
@@ -65,6 +83,7 @@ impl<'a> WriteRules<'a> {
             return Ok(false);
         }
         let is_new = sets && (deletes_row || !exists);
+        self.refuse_unchecked(&touches, is_new)?;
         for ((column, rule), touch) in self.columns.iter().zip(touches) {
             let value = match touch {
                 Touch::Unnamed if is_new => rule.default_value(column.ty, now)?,
@@ -77,19 +96,31 @@ impl<'a> WriteRules<'a> {
                 row.mutations.push(Mutation::Set { family: column.family, qualifier: column.stored(), timestamp, value: value.to_cell() });
             }
         }
-        self.check_lengths(row)?;
+        self.check_texts(row)?;
         Ok(exists || sets)
     }
 
-    fn check_lengths(&self, row: &RowMutation) -> Result<()> {
+    fn refuse_unchecked(&self, touches: &[Touch], is_new: bool) -> Result<()> {
+        let touched = || self.columns.iter().zip(touches).filter(|(_, touch)| **touch != Touch::Unnamed);
+        let Some(rule) = self.unchecked.iter().find(|rule| is_new || touched().any(|((column, _), _)| rule.columns.contains(&column.name)))
+        else {
+            return Ok(());
+        };
+        let (rule, table) = (&rule.name, &self.table.name);
+        Err(Reason::FeatureNotSupported
+            .error(format!("only SQL can check the constraint \"{rule}\" of '{table}': use INSERT, UPDATE or COPY, or drop it")))
+    }
+
+    fn check_texts(&self, row: &RowMutation) -> Result<()> {
         for mutation in &row.mutations {
             if let Mutation::Set { qualifier, value, .. } = mutation
                 && let Some((column, rule)) = self.position(qualifier).map(|at| self.columns[at])
             {
                 rule.check_length(&column.name, value)?;
+                self.table.check_time(&column.name, value)?;
             }
         }
-        if self.has_key_lengths {
+        if self.checks_key {
             let values = self.table.key_schema().decode(&row.key).map_err(|e| Error::invalid(e.message))?;
             self.table.key.iter().zip(values).try_for_each(|(part, value)| self.table.check_value(&part.name, value.as_ref()))?;
         }
@@ -136,9 +167,25 @@ impl Table {
         match (value, rule) {
             (None, _) if is_required() => Err(Reason::NotNullViolation
                 .error(format!("null value in column \"{column}\" of relation \"{}\" violates not-null constraint", self.name))),
-            (Some(Value::String(text)), Some(rule)) => rule.check_length(column, text.as_bytes()),
+            (Some(Value::String(text)), rule) => {
+                rule.map_or(Ok(()), |rule| rule.check_length(column, text.as_bytes()))?;
+                self.check_time(column, text.as_bytes())
+            }
             _ => Ok(()),
         }
+    }
+
+    /// A `time` has one text, so that equal times are equal keys.
+    fn check_time(&self, column: &str, text: &[u8]) -> Result<()> {
+        let is_fraction =
+            |text: &[u8]| matches!(text, [b'.', digits @ .., b'1'..=b'9'] if digits.len() < 6 && digits.iter().all(u8::is_ascii_digit));
+        let is_time = matches!(text, [b'0'..=b'2', b'0'..=b'9', b':', b'0'..=b'5', b'0'..=b'9', b':', b'0'..=b'5', b'0'..=b'9', rest @ ..]
+            if text < b"24".as_slice() && (rest.is_empty() || is_fraction(rest)));
+        if is_time || !self.spec.is_time_of_day(column) {
+            return Ok(());
+        }
+        let form = "write HH:MM:SS, with up to six fractional digits that do not end in 0";
+        Err(Reason::InvalidTextRepresentation.error(format!("column \"{column}\" is of type time: {form}")))
     }
 
     /// Rejects a write to a read-only table.

@@ -3,12 +3,15 @@
 use common::value::{MAX_DECIMAL_PRECISION, ValueType, is_json, is_uuid};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 
-/// The type that stores the values of a result column.
+/// The type that stores the values of a result column. Only its SQL type tells a time of day from text.
 ///
 /// # Errors
 /// A hint that says how to get a type that can be stored.
-pub fn stored_type(field: &Field) -> Result<ValueType, String> {
-    of_values(field, field.data_type())
+pub fn stored_type(field: &Field, has_sql_types: bool) -> Result<ValueType, String> {
+    match field.data_type() {
+        DataType::Time32(_) | DataType::Time64(_) if has_sql_types => Ok(ValueType::String),
+        ty => of_values(field, ty),
+    }
 }
 
 /// The name of a column's Arrow type without its parameters, such as `map`.
@@ -37,9 +40,9 @@ fn of_values(field: &Field, ty: &DataType) -> Result<ValueType, String> {
         | DataType::LargeList(item)
         | DataType::FixedSizeList(item, _)
         | DataType::ListView(item)
-        | DataType::LargeListView(item) => ValueType::list(stored_type(item)?).map_err(|e| e.message)?,
+        | DataType::LargeListView(item) => ValueType::list(stored_type(item, false)?).map_err(|e| e.message)?,
         DataType::Struct(fields) => {
-            let member = |field: &FieldRef| stored_type(field).map(|ty| (field.name().clone(), ty));
+            let member = |field: &FieldRef| stored_type(field, false).map(|ty| (field.name().clone(), ty));
             ValueType::structure(fields.iter().map(member).collect::<Result<_, _>>()?).map_err(|e| e.message)?
         }
         DataType::Dictionary(_, values) => of_values(field, values)?,
@@ -85,7 +88,7 @@ mod tests {
     use std::sync::Arc;
 
     fn stored(ty: DataType) -> Result<String, String> {
-        stored_type(&Field::new("v", ty, true)).map(|ty| ty.to_string())
+        stored_type(&Field::new("v", ty, true), false).map(|ty| ty.to_string())
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The table that a definition makes: columns, types and row key.
 
 use super::column_type::{accepts, stored_type, type_family};
+use super::session::Plans;
 use super::{expectations, references};
 use crate::analysis::lineage::ColumnRef;
 use crate::artifact::OutputColumn;
@@ -13,6 +14,7 @@ use common::time::parse_duration;
 use common::value::ValueType;
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::DFSchema;
+use sql_dialect::declared::stored_result_type;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -38,7 +40,7 @@ pub(super) fn columns(definition: &Definition, schema: &DFSchema) -> Result<Vec<
     let mut names = BTreeSet::new();
     let columns = schema.fields().iter().filter(|field| !is_test_column(field.name())).map(|field| {
         let refused = |hint| ("sql", format!("output column '{}' is of type {}: {hint}", field.name(), type_family(field)));
-        let ty = stored_type(field).map_err(refused)?;
+        let ty = stored_type(field, definition.sql_types).map_err(refused)?;
         if !names.insert(field.name().as_str()) {
             return Err(("sql", format!("two output columns are called '{}': name one with AS", field.name())));
         }
@@ -48,6 +50,18 @@ pub(super) fn columns(definition: &Definition, schema: &DFSchema) -> Result<Vec<
     match definition.columns.keys().find(|name| !columns.iter().any(|c| c.name == **name)) {
         Some(name) => Err(("columns", unknown("columns", name, &columns))),
         None => Ok(columns),
+    }
+}
+
+/// Gives the table the SQL types and the column order of its query, where the definition asks for them.
+pub(super) fn keep_presentation(definition: &Definition, plans: &Plans, spec: &mut TableSpec) {
+    for (at, field) in
+        plans.analyzed.schema().fields().iter().enumerate().filter(|_| definition.sql_types || definition.unique_index.is_some())
+    {
+        let Some(stored) = spec.type_of(field.name()) else { continue };
+        let ty = stored_result_type(&plans.planned, at, field).filter(|ty| definition.sql_types && ty.fits(stored));
+        spec.sql_types.extend(ty.map(|ty| (field.name().clone(), ty)));
+        spec.column_order.extend(definition.unique_index.as_ref().map(|_| field.name().clone()));
     }
 }
 

@@ -19,7 +19,7 @@ fn analyze(planner: &mut Planner, stored: &Artifact, inputs: &[Table]) -> Result
     inputs.iter().try_for_each(|table| planner.register(table))?;
     let parsed = planner.read(&stored.sql, stored.window.is_some())?;
     let (plans, is_view) = (planner.plan(&parsed)?, stored.strategy == Strategy::View);
-    let plans = if is_view { view::described(planner, &parsed.sql, plans)? } else { plans };
+    let plans = if is_view { view::described(planner, &parsed.sql, plans, !stored.spec.sql_types.is_empty())? } else { plans };
     let mut defects = Vec::new();
     if stored.is_outdated() && !is_view {
         defects.extend(planner.repairs(&parsed)?.into_iter().map(Defect::Semantics));

@@ -7,7 +7,6 @@ use common::{Error, Result};
 use datafusion::arrow::datatypes::{DataType, SchemaRef, TimeUnit};
 use datafusion::catalog::{CatalogProvider, MemoryCatalogProvider, MemorySchemaProvider};
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::datasource::empty::EmptyTable;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{ColumnarValue, Expr, LogicalPlan, Volatility, create_udf};
 use datafusion::optimizer::Optimizer;
@@ -15,6 +14,7 @@ use datafusion::prelude::SessionContext;
 use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast::{SetExpr, Statement as SqlStatement};
 use futures::FutureExt;
+use sql_dialect::declared::{self, Annotations};
 use sql_dialect::parse::{
     RUN_TIME, SessionFactory, WINDOW_END, WINDOW_START, parse, parse_as_written, placeholders, refusal, replace, without_clocks,
     without_semicolon,
@@ -47,6 +47,8 @@ pub(crate) struct ParsedSql {
 /// A resolved plan.
 #[derive(Debug)]
 pub(crate) struct Plans {
+    /// Before analysis, which forgets SQL types.
+    pub planned: LogicalPlan,
     /// Types resolved, nothing moved.
     pub analyzed: LogicalPlan,
     /// Without columns that nothing reads: what decides the rows, and no more.
@@ -61,7 +63,7 @@ pub(crate) struct Planner {
     other: Option<SessionState>,
     catalog: Arc<MemoryCatalogProvider>,
     /// Tables that the catalog has.
-    schemas: HashMap<String, SchemaRef>,
+    schemas: HashMap<String, (SchemaRef, Annotations)>,
     pruning: Optimizer,
 }
 
@@ -149,7 +151,7 @@ impl Planner {
     /// # Errors
     /// `Internal` if the table has no dataset.
     pub fn register(&mut self, table: &Table) -> Result<()> {
-        let new = table.arrow_schema();
+        let new = (table.arrow_schema(), declared::annotations(&table.spec));
         if self.schemas.get(&table.name) == Some(&new) {
             return Ok(());
         }
@@ -164,7 +166,8 @@ impl Planner {
             }
         };
         schema.deregister_table(name).map_err(|e| refusal(&e))?;
-        schema.register_table(name.into(), Arc::new(EmptyTable::new(new.clone()))).map_err(|e| refusal(&e))?;
+        let empty = declared::in_memory(&table.spec, new.0.clone(), Vec::new()).map_err(|e| refusal(&e))?;
+        schema.register_table(name.into(), Arc::new(empty)).map_err(|e| refusal(&e))?;
         self.schemas.insert(table.name.clone(), new);
         Ok(())
     }
@@ -198,9 +201,10 @@ impl Planner {
     /// # Errors
     /// What does not resolve, as DataFusion says it.
     pub fn plan(&self, parsed: &ParsedSql) -> Result<Plans> {
-        let analyzed = self.analyzed(self.planned(parsed)?)?;
+        let planned = self.planned(parsed)?;
+        let analyzed = self.analyzed(planned.clone())?;
         let pruned = self.pruning.optimize(analyzed.clone(), &self.state, |_, _| {}).map_err(|e| refusal(&e))?;
-        let plans = Plans { analyzed, pruned };
+        let plans = Plans { planned, analyzed, pruned };
         if needs_decorrelation(&plans.analyzed)? && needs_decorrelation(&self.optimized(&plans)?)? {
             return Err(Error::invalid(
                 "cannot decorrelate a subquery: compare its columns with those of the outer query using only =, \

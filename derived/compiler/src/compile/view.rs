@@ -7,9 +7,10 @@ use crate::definition::{Need, OnChange};
 use common::Result;
 
 /// The plans of the view's columns that a table could store. Only these are described in the catalog, but readers see all columns.
-pub(super) fn described(planner: &Planner, sql: &str, plans: Plans) -> Result<Plans> {
+pub(super) fn described(planner: &Planner, sql: &str, plans: Plans, has_sql_types: bool) -> Result<Plans> {
     let fields = plans.analyzed.schema().fields().clone();
-    let storable: Vec<&str> = fields.iter().filter(|field| stored_type(field).is_ok()).map(|field| field.name().as_str()).collect();
+    let storable: Vec<&str> =
+        fields.iter().filter(|field| stored_type(field, has_sql_types).is_ok()).map(|field| field.name().as_str()).collect();
     if storable.is_empty() || storable.len() == fields.len() {
         return Ok(plans);
     }

@@ -8,7 +8,7 @@ use super::yaml;
 use serde_yaml_ng::Value;
 
 /// The canonical order of a definition's keys.
-const KEY_ORDER: [&str; 40] = [
+const KEY_ORDER: [&str; 43] = [
     "name",
     "kind",
     "renamed_from",
@@ -31,6 +31,9 @@ const KEY_ORDER: [&str; 40] = [
     "eager",
     "consistency",
     "target_lag",
+    "time_zone",
+    "sql_types",
+    "unique_index",
     "min_interval",
     "repair_interval",
     "late",

@@ -13,7 +13,8 @@ use serde_yaml_ng::Value;
 const MIN_MEMORY_BYTES: u64 = 256 << 20;
 
 /// The keys that have an effect on a view.
-const VIEW_KEYS: [&str; 10] = ["name", "kind", "renamed_from", "description", "owner", "tags", "columns", "purpose", "sql", "sql_version"];
+const VIEW_KEYS: [&str; 11] =
+    ["name", "kind", "renamed_from", "description", "owner", "tags", "columns", "purpose", "sql", "sql_version", "sql_types"];
 
 /// Reads one definition.
 ///
@@ -103,6 +104,7 @@ fn check(d: &Definition) -> Result<(), KeyError> {
     if let Some(start) = &d.start {
         common::time::Micros::parse(start).map_err(|e| ("start", format!("start: {e}")))?;
     }
+    check_time_zone(d).map_err(|e| ("time_zone", format!("time_zone: {e}")))?;
     check_target_lag(d).map_err(|e| ("target_lag", format!("target_lag: {e}")))?;
     check_references(d)?;
     check_window(d)?;
@@ -111,13 +113,23 @@ fn check(d: &Definition) -> Result<(), KeyError> {
     check_inputs(d)
 }
 
+fn check_time_zone(d: &Definition) -> Result<(), String> {
+    let Some(zone) = &d.time_zone else { return Ok(()) };
+    if d.is_view() || d.window.is_some() || d.expired == Some(super::Expired::Keep) {
+        return Err("a view, and a table with `window` or `expired: keep`, has none: write AT TIME ZONE in the SQL".into());
+    }
+    sql_dialect::client::SessionZone::parse(zone).map(drop).map_err(|e| e.message)
+}
+
 fn check_target_lag(d: &Definition) -> Result<(), String> {
     /// Tablets keep expired rows for a view twice as long.
     const MAX_HOURS: u64 = 12;
     let parse = |text: &Option<String>| text.as_deref().map(common::time::parse_duration).transpose().map_err(|e| e.to_string());
     match (parse(&d.target_lag)?, parse(&d.freshness)?) {
         (Some(lag), _) if lag.as_secs() > MAX_HOURS * 3600 => Err(format!("the maximum is {MAX_HOURS}h: use `schedule` for rarer runs")),
-        (Some(_), _) if d.schedule.as_deref().is_some_and(|text| text.trim() != "on_data") => {
+        (Some(_), _)
+            if d.schedule.as_deref().is_some_and(|text| !matches!(crate::time::schedule::Schedule::parse(text, "UTC"), Ok(None))) =>
+        {
             Err("a table with a `schedule` runs at its times: remove one of the two".into())
         }
         (Some(lag), Some(freshness)) if freshness < lag => Err("it exceeds `freshness`, so the table would be stale: raise that".into()),

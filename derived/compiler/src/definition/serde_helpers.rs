@@ -88,14 +88,33 @@ struct ColumnBody {
     generated: Option<Generated>,
     /// The most characters in a source's string column.
     max_length: Option<u32>,
+    /// Whether a serial column is `GENERATED ALWAYS`.
+    #[serde(default)]
+    always: bool,
+    /// The first number of a serial column. Default: 1.
+    start: Option<i64>,
 }
 
 impl ColumnBody {
     fn named<E: de::Error>(self, name: Option<String>) -> Result<ColumnDeclaration, E> {
-        let Self { name: own, ty, description, tags, family, qualifier, renamed_from, not_null, default, generated, max_length } = self;
+        let Self {
+            name: own,
+            ty,
+            description,
+            tags,
+            family,
+            qualifier,
+            renamed_from,
+            not_null,
+            default,
+            generated,
+            max_length,
+            always,
+            start,
+        } = self;
         let default = default.map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned));
-        let constraints =
-            Some(ColumnConstraints { not_null, default, generated, max_length }).filter(|all| *all != ColumnConstraints::default());
+        let constraints = Some(ColumnConstraints { not_null, default, generated, max_length, always, start })
+            .filter(|all| *all != ColumnConstraints::default());
         let name = match (name, own) {
             (Some(name), None) | (None, Some(name)) => name,
             (Some(name), Some(_)) => return Err(E::custom(format!("column '{name}' is named twice: leave `name` out"))),

@@ -40,6 +40,14 @@ pub struct SourceFile {
     /// Columns to drop with their values. Remove them from `columns` too. A name has no effect after its drop.
     #[serde(default)]
     dropped_columns: Vec<String>,
+    /// The SQL types of columns and key parts, as `{quantity: integer, local_time: timestamp}`.
+    #[serde(default)]
+    #[schemars(with = "BTreeMap<String, String>")]
+    sql_types: BTreeMap<String, common::schema::SqlType>,
+    /// `CHECK` and `UNIQUE`, as `[{name: positive, columns: [n], rule: {check: n > 0}}]`. Only `ALTER TABLE` adds one to an existing table.
+    #[serde(default)]
+    #[schemars(with = "Vec<serde_json::Value>")]
+    table_constraints: Vec<common::schema::TableConstraint>,
     /// The first columns of `SELECT *`. Default: the key parts, then the columns.
     #[serde(default)]
     column_order: Vec<String>,
@@ -145,6 +153,8 @@ impl Source {
             constraints: declaration.columns.iter().filter_map(|c| Some((c.name.clone(), c.constraints.clone()?))).collect(),
             renamed_columns: declaration.columns.iter().filter_map(|c| Some((c.name.clone(), c.renamed_from.clone()?))).collect(),
             dropped_columns: declaration.dropped_columns,
+            sql_types: declaration.sql_types,
+            table_constraints: declaration.table_constraints,
             column_order: declaration.column_order,
             strict_insert: declaration.strict_insert,
             read_only: declaration.read_only,

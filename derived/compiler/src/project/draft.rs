@@ -31,6 +31,20 @@ impl Project {
         let rendered = if is_literal { source.clone() } else { renderer.render(Place { file: &sql_file, lines_before }, &source)? };
         let wrong = |e: common::Error| sql_problem(&sql_file, yaml, file, lines_before, &e.message);
         let mut parsed = planner.read(&rendered, definition.window.is_some()).map_err(wrong)?;
+        if let Some(zone) = &definition.time_zone {
+            if parsed.version.is_v1() {
+                return Err(Problem::at_key(file, yaml, "time_zone", "time_zone: it needs `sql_version: 2`"));
+            }
+            parsed = planner.read(&sql_dialect::time_zone::in_zone(&parsed.sql, zone), false).map_err(wrong)?;
+        }
+        if let Some(name) = &definition.unique_index {
+            let is_free = definition.key.unique.is_empty() && matches!(definition.strategy, definition::StrategySpec::Replace);
+            let problem = || {
+                Problem::at_key(file, yaml, "unique_index", "unique_index: name one of `indexes`, and remove `key.unique` and `strategy`")
+            };
+            let index = definition.indexes.iter().find(|index| is_free && index.name == *name).ok_or_else(problem)?;
+            definition.key.unique = index.columns.clone();
+        }
         if let Some(scd2) = definition.scd2().cloned() {
             parsed = planner.read(&scd2.with_validity_columns(&parsed.sql), false).map_err(wrong)?;
             definition.key = scd2.row_key();

@@ -80,10 +80,17 @@ impl Deployed {
     /// The definitions of `environment` and of production. For production (`""` or `prod`), they include the replacements being built.
     #[must_use]
     pub fn of(catalog: &Catalog, environment: &str) -> Self {
+        Self::among(catalog, environment, &|_| true)
+    }
+
+    /// As [`Self::of`], for the definitions that are wanted by their names in the catalog.
+    #[must_use]
+    pub fn among(catalog: &Catalog, environment: &str, is_wanted: &dyn Fn(&str) -> bool) -> Self {
+        let wanted: Vec<_> = catalog.definitions.values().filter(|definition| is_wanted(&definition.name)).collect();
         let own = if environment.is_empty() || environment == PRODUCTION { NEXT } else { environment };
         let mut definitions = BTreeMap::<String, Vec<Counterpart>>::new();
         for place in [own, ""] {
-            for definition in catalog.definitions.values().filter(|definition| definition.environment() == place) {
+            for definition in wanted.iter().filter(|definition| definition.environment() == place) {
                 // A document that does not decode cannot run either, and an apply replaces it.
                 if let Ok(counterpart) = serde_json::from_str::<Counterpart>(&definition.document) {
                     definitions
@@ -93,7 +100,7 @@ impl Deployed {
                 }
             }
         }
-        let serving = catalog.definitions.values().filter(|definition| definition.environment().is_empty());
+        let serving = wanted.into_iter().filter(|definition| definition.environment().is_empty());
         Self { definitions, serving: serving.map(|definition| (definition.name.clone(), definition.clone())).collect() }
     }
 

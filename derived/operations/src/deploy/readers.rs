@@ -55,7 +55,9 @@ pub(super) fn add_followers(
     let entries =
         plan.entries.iter().filter(|e| matches!(e.change, Change::Breaking | Change::Additive) || (e.view && e.change == Change::Changed));
     let sources = plan.change.iter().filter(|change| {
-        change.keys.iter().any(|key| !["description", "indexes", "notes", "origin", "constraints", "read_only"].contains(&key.as_str()))
+        change.keys.iter().any(|key| {
+            !["description", "indexes", "notes", "origin", "constraints", "table_constraints", "read_only"].contains(&key.as_str())
+        })
     });
     let mut pending: Vec<_> =
         entries.map(|e| &e.name).chain(sources.map(|change| &change.spec.name)).chain(reshaped_seeds).cloned().collect();

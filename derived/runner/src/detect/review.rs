@@ -44,8 +44,15 @@ pub async fn of(sql: &Sql, catalog: &Arc<Catalog>, name: &str) -> Result<Option<
 /// # Errors
 /// As [`of`].
 pub async fn deployed(sql: &Sql, environment: &str) -> Result<Deployed> {
+    reviewed(sql, Deployed::of(&sql.cluster().catalog(), environment)).await
+}
+
+/// Adds the reviews to deployed definitions.
+///
+/// # Errors
+/// As [`of`].
+pub async fn reviewed(sql: &Sql, mut deployed: Deployed) -> Result<Deployed> {
     let catalog = sql.cluster().catalog();
-    let mut deployed = Deployed::of(&catalog, environment);
     for name in deployed.names() {
         if let Some(review) = of(sql, &catalog, &name).await? {
             deployed.add_review(&name, review);

@@ -19,7 +19,6 @@ use common::schema::{ROW_MARKER, Table, TableKind, TableSpec};
 use common::time::{Micros, TimeRange};
 use common::{Error, Result};
 use datafusion::catalog::TableProvider;
-use datafusion::datasource::MemTable;
 use datafusion::execution::session_state::SessionState;
 use derived::artifact::{Artifact, Query};
 use derived::definition::row_test::RowTest;
@@ -46,7 +45,7 @@ impl InMemoryRun {
         let mut found = Vec::new();
         for (table, rows) in tables {
             let batch = batch(table, rows).map_err(|e| e.context(format!("table '{}'", table.name)))?;
-            let memory = MemTable::try_new(batch.schema(), vec![vec![batch]]).map_err(|e| from_datafusion(&e))?;
+            let memory = sql_dialect::declared::in_memory(&table.spec, batch.schema(), vec![batch]).map_err(|e| from_datafusion(&e))?;
             found.push((table.name.clone(), Arc::new(memory) as _));
         }
         let names = tables.iter().map(|(table, _)| table.name.clone()).collect();
@@ -140,7 +139,7 @@ fn shown(table: &Table, json: &JsonRows, row: OutputRow<'_>) -> Result<ShownRow>
 pub fn rows_in_memory(spec: &TableSpec, rows: &[FixtureRow]) -> Result<Arc<dyn TableProvider>> {
     let table = Table::create(TableId(0), TableKind::Derived, spec.clone())?;
     let batch = batch(&table, rows).map_err(|e| e.context(format!("table '{}'", table.name)))?;
-    Ok(Arc::new(MemTable::try_new(batch.schema(), vec![vec![batch]]).map_err(|e| from_datafusion(&e))?))
+    Ok(Arc::new(sql_dialect::declared::in_memory(&table.spec, batch.schema(), vec![batch]).map_err(|e| from_datafusion(&e))?))
 }
 
 #[cfg(test)]

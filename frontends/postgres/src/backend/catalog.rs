@@ -33,6 +33,7 @@ impl Backend {
     ) -> Result<Output> {
         let stop = StopOnDrop(Arc::default());
         let (catalogs, user, database) = (self.catalogs.clone(), self.user.clone(), self.database.clone());
+        let temporary_schema = settings.get(pg_catalog::TEMPORARY_SCHEMA).ok().map(str::to_owned);
         let work = async {
             let thread = THREADS.acquire().await;
             let caller = self.frontend.caller();
@@ -42,7 +43,7 @@ impl Backend {
                 Session { backend_pid: self.cancel.key.pid, now_micros, settings: settings.all(), cancelled: stop.0.clone(), sessions };
             let execute = move || {
                 let _thread = thread;
-                statement.execute(&catalogs.snapshot(&catalog, &caller, user, database), &session, &parameters)
+                statement.execute(&catalogs.snapshot(&catalog, &caller, user, database, temporary_schema), &session, &parameters)
             };
             tokio::task::spawn_blocking(execute).await.map_err(|e| Error::internal(format!("a catalog query failed: {e}")))
         };

@@ -7,7 +7,8 @@ use crate::syntax::TableName;
 use cluster_client::{CutLevel, CutOptions, ReadLevel, read_warning};
 use common::ids::TableId;
 use common::key::KeyRange;
-use common::schema::{Table, TableKind};
+use common::schema::{SqlType, Table, TableKind};
+use common::value::ValueType;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::ScalarValue;
 use gateway::frontend::ddl::{self, DdlOutcome};
@@ -111,7 +112,11 @@ impl Backend {
     /// See [`ddl::can_defer`].
     pub(crate) async fn can_defer(&self, sql: &str, settings: &Values) -> Result<bool> {
         let options = StatementOptions { postgres: Some(self.options(settings)) };
-        Ok(self.client.guard(Action::Write, Box::pin(ddl::can_defer(self.frontend.app(), &self.statement(sql, &options)))).await?.0)
+        Ok(self
+            .client
+            .guard(Action::Write, Box::pin(ddl::can_defer(self.frontend.app(), &self.statement(sql, &options), Some(self.client.peer()))))
+            .await?
+            .0)
     }
 
     /// See [`ddl::execute_deferred`].
@@ -129,7 +134,11 @@ impl Backend {
         let lookup = self.frontend.app().lookups.prepare(&caller, sql, |name| self.resolve(&caller, name, &settings.search_path));
         // Only a query worker refuses a table with a row policy.
         let lookup = lookup.filter(|_| settings.accepts_row_policies);
-        Ok(lookup.filter(|lookup| settings.zone == SessionZone::UTC || !lookup.has_timestamp_literal()))
+        // A lookup takes each timestamp for an instant, and reads a literal in UTC.
+        let has_local_times = |table: &Table| table.spec.sql_types.values().any(|ty| matches!(ty, SqlType::Timestamp(_)));
+        let compares_local =
+            |lookup: &PreparedLookup| lookup.parameter_types().contains(&ValueType::Timestamp) && has_local_times(lookup.table());
+        Ok(lookup.filter(|lookup| settings.zone == SessionZone::UTC || !(lookup.has_timestamp_literal() || compares_local(lookup))))
     }
 
     /// A table as the session may read it.

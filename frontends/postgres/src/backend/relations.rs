@@ -1,21 +1,20 @@
 //! The tables that a principal may see, as the input of `pg_catalog`.
 
-use crate::values::Column;
+use crate::values::{Column, VARCHAR, length_modifier};
 use access_policy::{Principal, Right};
-use common::schema::{Generated, Origin, Table, TableKind};
+use common::schema::temporary::is_temporary;
+use common::schema::{ConstraintRule, Generated, Origin, Table, TableKind};
 use derived::Artifact;
 use parking_lot::Mutex;
-use pg_catalog::{Identity, Index, Relation, Schema, Snapshot};
+use pg_catalog::{Check, Identity, Index, IndexKind, Relation, Schema, Snapshot};
 use protocol::catalog::Catalog;
 use protocol::environment;
 use query::authorization::Caller;
+use sql_dialect::ddl::index_name;
 use std::collections::HashSet;
 use std::sync::Arc;
 
 const MAX_SNAPSHOTS: usize = 8;
-const VARCHAR: u32 = 1043;
-/// The type modifier of `varchar(n)` exceeds `n` by this.
-const LENGTH_HEADER_BYTES: i32 = 4;
 
 #[derive(PartialEq)]
 struct Key {
@@ -23,6 +22,7 @@ struct Key {
     principal: Option<Principal>,
     user: String,
     database: String,
+    temporary_schema: Option<String>,
 }
 
 /// Snapshots of the newest catalog, which connections share because they can be large. Only blocking threads take the lock.
@@ -30,14 +30,22 @@ struct Key {
 pub(crate) struct CatalogCache(Mutex<Vec<(Key, Arc<Snapshot>)>>);
 
 impl CatalogCache {
-    pub(super) fn snapshot(&self, catalog: &Catalog, caller: &Caller, user: String, database: String) -> Arc<Snapshot> {
-        let key = Key { version: catalog.version, principal: caller.principal().cloned(), user, database };
+    pub(super) fn snapshot(
+        &self,
+        catalog: &Catalog,
+        caller: &Caller,
+        user: String,
+        database: String,
+        temporary_schema: Option<String>,
+    ) -> Arc<Snapshot> {
+        let key = Key { version: catalog.version, principal: caller.principal().cloned(), user, database, temporary_schema };
         let mut entries = self.0.lock();
         if let Some((_, snapshot)) = entries.iter().find(|(known, _)| *known == key) {
             return snapshot.clone();
         }
         let identity = Identity { user: key.user.clone(), database: key.database.clone(), is_superuser: caller.is_admin() };
         let listed = catalog.tables.by_name().filter(|table| !environment::of(&table.name).starts_with(environment::UNDO));
+        let listed = listed.filter(|table| !is_temporary(&table.name) || table.name.split('.').next() == key.temporary_schema.as_deref());
         let relations: Vec<_> = listed.filter_map(|table| relation(catalog, caller, table)).collect();
         let snapshot = Arc::new(Snapshot::new(identity, schemas(catalog, caller, &relations), relations));
         entries.retain(|(known, _)| known.version >= key.version);
@@ -50,7 +58,10 @@ impl CatalogCache {
 /// The datasets with a visible table, and those on which the caller has a right.
 fn schemas(catalog: &Catalog, caller: &Caller, relations: &[Relation]) -> Vec<Schema> {
     let used: HashSet<_> = relations.iter().map(|relation| relation.schema.as_str()).collect();
-    let visible = catalog.schemas().into_iter().filter(|(name, _)| used.contains(name.as_str()) || caller.sees(&format!("{name}.*")));
+    let visible = catalog
+        .schemas()
+        .into_iter()
+        .filter(|(name, _)| used.contains(name.as_str()) || (!is_temporary(name) && caller.sees(&format!("{name}.*"))));
     visible.map(|(name, comment)| Schema { name, comment }).collect()
 }
 
@@ -67,7 +78,7 @@ fn relation(catalog: &Catalog, caller: &Caller, table: &Arc<Table>) -> Option<Re
     let fields = access.map_or_else(|| visible.arrow_schema(), |access| access.schema().clone()).fields().clone();
     let is_unrestricted = caller.require_unrestricted(&table.name).is_ok();
     let columns = fields.iter().map(|field| {
-        let Column { name, oid, modifier, .. } = field.as_ref().into();
+        let Column { name, oid, modifier, .. } = (&table.spec.typed_field(field)).into();
         let comment = visible.spec.notes.get(&name).and_then(|note| note.description.clone());
         let mut descriptions = artifact.iter().flat_map(|artifact| &artifact.column_descriptions);
         let comment = comment.or_else(|| descriptions.find(|(column, _)| *column == name).map(|(_, text)| text.clone()));
@@ -79,8 +90,24 @@ fn relation(catalog: &Catalog, caller: &Caller, table: &Arc<Table>) -> Option<Re
     let position = |name: &str| Some(fields.find(name)?.0);
     // With a hidden key part, the visible ones are not unique.
     let parts: Option<Vec<usize>> = table.key_schema().unsalted().iter().map(|part| position(&part.name)).collect();
-    let indexes = table.spec.indexes.iter().filter_map(|index| {
-        Some(Index { name: index.name.clone(), columns: index.columns.iter().map(|name| position(name)).collect::<Option<_>>()? })
+    let positions = |columns: &[String]| columns.iter().map(|name| position(name)).collect::<Option<Vec<_>>>();
+    let constraints = || table.spec.table_constraints.iter().filter(|_| is_unrestricted);
+    let plain = table.spec.indexes.iter().filter(|index| constraints().all(|constraint| index_name(&constraint.name) != index.name));
+    let plain = plain.filter_map(|index| {
+        let is_key = artifact.as_ref().is_some_and(|artifact| artifact.unique == index.columns);
+        let kind = if is_key { IndexKind::Unique } else { IndexKind::Plain };
+        Some(Index { name: index.name.clone(), columns: positions(&index.columns)?, kind })
+    });
+    let unique = constraints().filter(|constraint| constraint.is_unique()).filter_map(|constraint| {
+        let kind = if constraint.rule == ConstraintRule::Unique { IndexKind::Constraint } else { IndexKind::Unique };
+        Some(Index { name: constraint.name.clone(), columns: positions(&constraint.columns)?, kind })
+    });
+    let checks = constraints().filter_map(|constraint| {
+        Some(Check {
+            name: constraint.name.clone(),
+            columns: positions(&constraint.columns)?,
+            condition: constraint.condition()?.to_owned(),
+        })
     });
     Some(Relation {
         schema: schema.to_owned(),
@@ -91,7 +118,8 @@ fn relation(catalog: &Catalog, caller: &Caller, table: &Arc<Table>) -> Option<Re
         comment: visible.spec.description.clone(),
         columns: columns.collect(),
         primary_key: if table.key.is_empty() { vec![0] } else { parts.unwrap_or_default() },
-        indexes: indexes.collect(),
+        indexes: plain.chain(unique).collect(),
+        checks: checks.collect(),
         writable,
     })
 }
@@ -100,9 +128,10 @@ fn with_constraints(mut column: pg_catalog::Column, table: &Table) -> pg_catalog
     let Some(constraints) = table.spec.constraints.get(&column.name) else { return column };
     column.not_null |= constraints.not_null;
     column.is_identity = matches!(constraints.generated, Some(Generated::Serial));
+    column.is_always = constraints.always;
     column.default = table.spec.type_of(&column.name).filter(|_| !column.is_identity).and_then(|ty| constraints.default_sql(ty));
-    if let Some(length) = constraints.max_length {
-        (column.type_oid, column.type_modifier) = (VARCHAR, LENGTH_HEADER_BYTES.saturating_add_unsigned(length));
+    if let Some(length) = constraints.max_length.filter(|_| column.type_modifier < 0) {
+        (column.type_oid, column.type_modifier) = (VARCHAR, length_modifier(length));
     }
     column
 }

@@ -46,7 +46,7 @@ fn schema_of(table: &Table) -> Schema {
     let time = DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into()));
     let own = [("op", DataType::Utf8), ("id", DataType::Utf8), ("cursor", DataType::Utf8), ("cut", DataType::Int64), ("time", time)];
     let own = own.into_iter().map(|(name, ty)| Arc::new(Field::new(format!("stele_{name}"), ty, true)));
-    Schema::new(own.chain(table.arrow_schema().fields().iter().cloned()).collect::<Vec<_>>())
+    Schema::new(own.chain(table.arrow_schema().fields().iter().map(|field| Arc::new(table.spec.typed_field(field)))).collect::<Vec<_>>())
 }
 
 fn unreadable(table: &Table) -> PgError {

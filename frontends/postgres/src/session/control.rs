@@ -26,6 +26,7 @@ impl Session<'_> {
             Control::Release(name) => {
                 let at = self.savepoint(name)?;
                 self.transaction.savepoints.truncate(at);
+                self.temporary_tables().for_each(|table| table.savepoints = table.savepoints.min(Some(at)));
                 Ok("RELEASE")
             }
             Control::RollbackTo(name) => {
@@ -34,6 +35,7 @@ impl Session<'_> {
                 savepoints.truncate(at + 1);
                 renames.clear();
                 (*status, self.settings) = (Status::Block, savepoints[at].settings.clone());
+                self.temporary_tables().filter(|table| table.savepoints > Some(at)).for_each(|table| table.end_transaction(false));
                 Ok("ROLLBACK")
             }
         }
@@ -95,6 +97,7 @@ impl Session<'_> {
 
     pub(super) fn end_transaction(&mut self, commits: bool) {
         self.transaction = Transaction::default();
+        self.temporary_tables().for_each(|table| table.end_transaction(commits));
         self.settings.end_transaction(commits);
         self.portals.retain(|_, portal| {
             if commits && portal.lifetime == Lifetime::Holdable {

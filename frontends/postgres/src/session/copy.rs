@@ -6,7 +6,7 @@ use crate::error::{PgError, Result};
 use crate::limits::STALL_TIMEOUT;
 use crate::rows::Rows;
 use crate::syntax::CopyFrom;
-use crate::values::{Datum, decode};
+use crate::values::{Datum, decode_field};
 use bytes::{BufMut, Bytes};
 use common::Reason;
 use common::value::text::shown;
@@ -113,7 +113,7 @@ fn values(target: &Target, fields: &Fields, kind: Kind, header: Header, zone: Se
         },
         Header::Absent => {
             let values = named.enumerate().map(|(at, (field, name))| {
-                decode(target.wire_type(at), field, kind == Kind::Binary, zone).map_err(|e| e.at(format_args!("column \"{name}\"")))
+                decode_field(target.wire_type(at), field, kind == Kind::Binary, zone).map_err(|e| e.at(format_args!("column \"{name}\"")))
             });
             values.collect::<Result<_>>().map(Some)
         }

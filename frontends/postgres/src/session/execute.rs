@@ -47,6 +47,7 @@ impl Session<'_> {
     /// Starts the portal's query unless it has started, and returns its columns. That saves planning it only to describe it.
     pub(super) async fn open(&mut self, portal: &mut Portal) -> Result<Option<Columns>> {
         self.check_runnable(&portal.statement.command)?;
+        self.settle_temporary().await?;
         self.rename_before(&portal.statement.command).await?;
         if let Command::Execute { name, arguments } = &portal.statement.clone().command {
             Box::pin(self.substitute(portal, name, arguments)).await?;
@@ -163,10 +164,14 @@ impl Session<'_> {
                 Err(PgError::new(Reason::ActiveSqlTransaction, "DISCARD ALL cannot run inside a transaction block"))
             }
             Command::DiscardAll => {
-                for part in [Command::Close(None), Command::Deallocate(None), Command::Reset(None)] {
+                for part in [Command::Close(None), Command::Deallocate(None), Command::Reset(None), Command::DiscardTemporary] {
                     self.change_state(&part)?;
                 }
                 Ok("DISCARD ALL")
+            }
+            Command::DiscardTemporary => {
+                self.temporary_tables().for_each(|table| table.due = Some(sql_dialect::ddl::OnCommit::Drop));
+                Ok("DISCARD TEMP")
             }
             Command::NoOperation(tag) => Ok(tag),
             _ => Err(PgError::unsupported("EXECUTE cannot run another EXECUTE: name the statement itself")),

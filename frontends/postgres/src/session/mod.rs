@@ -16,6 +16,7 @@ mod prepare;
 mod query;
 mod renames;
 mod state;
+mod temporary;
 mod writes;
 
 pub(crate) use state::Session;

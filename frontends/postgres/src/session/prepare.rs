@@ -2,7 +2,7 @@
 
 use super::state::Session;
 use crate::error::{PgError, Result};
-use crate::rows::{Columns, columns_of};
+use crate::rows::{Columns, columns_of, stored_columns};
 use crate::statement::{EXPANSION, Engine, Lookup, Statement};
 use crate::syntax::{self, Command};
 use crate::values::{Column, oid_of, type_of};
@@ -39,6 +39,7 @@ impl Session<'_> {
     pub(super) async fn prepare(&mut self, sql: &str, mut parameters: Vec<u32>, purpose: Purpose) -> Result<Statement> {
         let command = syntax::parse(sql)?;
         self.check_runnable(&command)?;
+        self.settle_temporary().await?;
         self.rename_before(&command).await?;
         if !matches!(command, Command::Prepare { .. }) {
             parameters.resize(parameters.len().max(syntax::parameter_count(sql)), 0);
@@ -71,7 +72,7 @@ impl Session<'_> {
         }
         if let Some(prepared) = self.backend.prepare_lookup(sql, &settings)? {
             parameters.iter_mut().zip(prepared.parameter_types()).for_each(|(oid, ty)| infer(oid, (*ty).into()));
-            let columns = columns_of(prepared.schema())?;
+            let columns = stored_columns(prepared.table(), prepared.schema())?;
             return Ok((Engine::Lookup(Mutex::new(Arc::new(Lookup { prepared, settings }))), Some(columns)));
         }
         if let Some(prepared) = prepare_catalog(sql, parameters)? {

@@ -2,7 +2,7 @@
 
 use super::state::Session;
 use crate::error::Result;
-use crate::rows::{Formats, Rows, columns_of};
+use crate::rows::{Formats, Rows, columns_of, stored_columns};
 use crate::settings::spelling;
 use crate::statement::{Arguments, Engine, Lookup, Statement};
 use crate::transaction::Status;
@@ -14,7 +14,7 @@ use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
 use parking_lot::Mutex;
 use pgwire::messages::data::MESSAGE_TYPE_BYTE_DATA_ROW;
 use protocol::catalog::cuts::{OPEN, Track};
-use query::client::{Pins, pins_of, warnings_of};
+use query::client::{Pins, notices_of, pins_of, warnings_of};
 use sql_dml::syntax::has_row_lock;
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -23,6 +23,9 @@ impl Session<'_> {
     /// Starts the query of a statement.
     pub(super) async fn start_query(&mut self, statement: &Statement, arguments: &Arguments) -> Result<Rows> {
         self.check_open_results()?;
+        if let Some(level) = &self.settings.current.read_level {
+            level.token.check_history(&self.backend.frontend.cluster().catalog())?;
+        }
         let sql = statement.command.query().unwrap_or_default();
         self.complete_refreshes().await?;
         if !matches!(statement.engine, Engine::Lookup(_))
@@ -109,7 +112,7 @@ impl Session<'_> {
             let Some(prepared) = self.backend.prepare_lookup(statement.command.query().unwrap_or_default(), settings)? else {
                 return Ok(None);
             };
-            statement.announced(columns_of(prepared.schema())?)?;
+            statement.announced(stored_columns(prepared.table(), prepared.schema())?)?;
             *lookup = Arc::new(Lookup { prepared, settings: settings.clone() });
         }
         Ok(Some(lookup.clone()))
@@ -141,6 +144,9 @@ impl Session<'_> {
                 None => {
                     self.note_read(&read);
                     warnings_of(&schema).try_for_each(|warning| self.wire.warn(Reason::Warning, warning))?;
+                    if !matches!(self.settings.current.get("client_min_messages"), Ok("warning" | "error")) {
+                        notices_of(&schema).try_for_each(|notice| self.wire.notify(notice))?;
+                    }
                     self.pin_late(pins.into_iter().flatten().chain(read).collect())?;
                     return Ok(Rows::of_stream(columns_of(&schema)?, stream));
                 }

@@ -5,7 +5,7 @@ use crate::error::{PgError, Result};
 use crate::limits::{MAX_NAME_BYTES, MAX_OPEN_RESULTS, MAX_PORTALS, MAX_RETAINED_BYTES, MAX_STATEMENTS};
 use crate::settings::{Settings, Values};
 use crate::statement::{Portal, Statement};
-use crate::transaction::Transaction;
+use crate::transaction::{Temporary, TemporaryTable, Transaction};
 use crate::wire::Wire;
 use common::Reason;
 use common::ids::{Seq, TableId};
@@ -26,17 +26,22 @@ pub(crate) struct Session<'a> {
     pub(super) portals: BTreeMap<String, Box<Portal>>,
     /// The versions of derived tables that it has read lately. A later read at a cut takes no earlier ones.
     pub(super) read_versions: BTreeMap<TableId, Seq>,
+    pub(super) temporary: Option<Temporary>,
 }
 
 impl<'a> Session<'a> {
     pub(crate) fn new(wire: &'a mut Wire, backend: &'a Backend, settings: Settings) -> Self {
         let (transaction, statements, portals, read_versions) = Default::default();
-        Self { wire, backend, settings, reported: None, transaction, statements, portals, read_versions }
+        Self { wire, backend, settings, reported: None, temporary: None, transaction, statements, portals, read_versions }
     }
 
     /// The start of the transaction in microseconds. The first call fixes it.
     pub(super) fn transaction_start(&mut self) -> i64 {
         *self.transaction.start.get_or_insert_with(|| self.backend.frontend.cluster().clock().now().0)
+    }
+
+    pub(super) fn temporary_tables(&mut self) -> impl Iterator<Item = &mut TemporaryTable> {
+        self.temporary.iter_mut().flat_map(|temporary| temporary.tables.values_mut())
     }
 
     pub(super) fn statement(&self, name: &str) -> Result<Arc<Statement>> {

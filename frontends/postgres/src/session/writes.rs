@@ -11,7 +11,6 @@ use common::Reason;
 use common::time::Micros;
 use gateway::frontend::ddl::{PendingRows, pending_rows};
 use gateway::frontend::dml::is_analyze;
-use pgwire::messages::response::NoticeResponse;
 use query::client::PgType;
 use sql_dml::syntax::{Dml, Operand};
 use sql_dml::values::Datum;
@@ -154,6 +153,7 @@ impl Session<'_> {
         if Box::pin(self.defer_rename(sql)).await? {
             return Ok("ALTER TABLE".to_owned());
         }
+        self.prepare_temporary(sql)?;
         let pending = self.prepare_ddl(sql).await?;
         let now = self.transaction_start();
         let progress = &mut self.transaction.writes.progress;
@@ -162,15 +162,12 @@ impl Session<'_> {
         progress.open_definitions -=
             usize::from(!outcome.as_ref().is_err_and(|e| matches!(e.reason, Reason::SystemError | Reason::QueryCanceled)));
         let outcome = outcome?;
-        progress.definitions += usize::from(outcome.has_changed);
+        self.transaction.writes.progress.definitions += usize::from(outcome.has_changed && !self.note_temporary(outcome.on_commit));
         outcome.truncated.iter().for_each(|(table, restarts_identity)| self.transaction.writes.truncate(table, *restarts_identity));
         if pending == PendingRows::RefreshLater {
             self.transaction.refreshes.insert(sql.to_owned(), self.settings.current.clone());
         }
-        for notice in &outcome.notices {
-            let fields = [(b'S', "NOTICE"), (b'V', "NOTICE"), (b'C', "00000"), (b'M', notice)];
-            self.wire.send(&NoticeResponse::new(fields.map(|(tag, text)| (tag, text.replace('\0', "\\0"))).into()))?;
-        }
+        outcome.notices.iter().try_for_each(|notice| self.wire.notify(notice))?;
         Ok(outcome.tag)
     }
 }

@@ -98,6 +98,7 @@ pub(super) const KNOWN: &[(&str, &str, Rule)] = &[
     ("stele.atomicity", "transaction", Rule::OneOf(&["transaction", "row"])),
     ("stele.cut", "recent", Rule::OneOf(&["recent", "strict", "fresh"])),
     ("stele.durability", "wal", Rule::OneOf(&["wal", "store"])),
+    ("stele.foreign_keys", "refused", Rule::OneOf(&["refused", "not_enforced"])),
     ("stele.max_staleness", "0", Rule::Staleness),
     ("stele.version_token", "", Rule::Token),
     ("synchronize_seqscans", "on", Rule::Bool),

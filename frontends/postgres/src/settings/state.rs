@@ -5,6 +5,8 @@ use crate::error::{PgError, Result};
 use crate::limits::MAX_SETTINGS_BYTES;
 use crate::values::TextStyle;
 use cluster_client::{CutLevel, Durability, ReadLevel, VersionToken};
+use common::schema::temporary::is_temporary;
+use pg_catalog::TEMPORARY_SCHEMA;
 use sql_dialect::client::SessionZone;
 use sql_dml::Atomicity;
 use std::collections::BTreeMap;
@@ -47,10 +49,11 @@ impl Values {
         let get = |name| value(&changed, name).unwrap_or_default();
         let dataset = |name: &str| if name.starts_with('"') { name.trim_matches('"').to_owned() } else { name.to_ascii_lowercase() };
         let is_dataset = |name: &String| !["", "$user", "pg_catalog"].contains(&name.as_str());
+        let listed = get("search_path").split(',').map(str::trim).map(dataset).filter(|name| is_dataset(name) && !is_temporary(name));
         let is_read_only = get("transaction_read_only") == "on";
         Ok(Arc::new(Self {
             zone: SessionZone::parse(get("TimeZone")).unwrap_or(SessionZone::UTC),
-            search_path: get("search_path").split(',').map(str::trim).map(dataset).filter(is_dataset).collect(),
+            search_path: changed.get(TEMPORARY_SCHEMA).cloned().into_iter().chain(listed).collect(),
             statement_timeout: known::timeout(get("statement_timeout")),
             idle_timeout: known::timeout(get("idle_in_transaction_session_timeout")),
             has_iso_intervals: get("IntervalStyle") == "iso_8601",
@@ -122,6 +125,14 @@ impl Settings {
         }
         let values = Values::new(changed)?;
         Ok(Self { initial: values.clone(), committed: values.clone(), lasting: values.clone(), current: values })
+    }
+
+    /// No statement can change it, and no rollback.
+    pub(crate) fn set_temporary_schema(&mut self, name: &str) -> Result<()> {
+        for values in [&mut self.initial, &mut self.committed, &mut self.lasting, &mut self.current] {
+            *values = values.with(TEMPORARY_SCHEMA, Some(&name.to_owned()))?;
+        }
+        Ok(())
     }
 
     /// Without a value, the setting is reset.

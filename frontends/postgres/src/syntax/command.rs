@@ -22,6 +22,7 @@ pub(crate) enum Command {
     Reset(Option<String>),
     Show(Option<String>),
     DiscardAll,
+    DiscardTemporary,
     /// `LOCK … IN ACCESS SHARE MODE`. Readers need no lock, so it only checks the tables.
     Lock(Vec<TableName>),
     Prepare {
@@ -80,12 +81,14 @@ pub(crate) fn parse(sql: &str) -> Result<Command> {
     let verb = cursor.advance().text.to_ascii_lowercase();
     let command = match verb.as_str() {
         "" => Command::Empty,
-        "insert" | "update" | "delete" | "merge" | "with" if is_dml(sql) => return Ok(Command::Dml(Box::new(Dml::parse(sql)?))),
+        "insert" | "update" | "delete" | "merge" | "with" | "select" if is_dml(sql) => return Ok(Command::Dml(Box::new(Dml::parse(sql)?))),
         "copy" => match copy::parse(cursor)? {
             Copy::From(copy) => Command::CopyFrom(copy),
             Copy::To(sql, format) => Command::CopyTo(sql, format),
         },
         "begin" | "start" | "commit" | "end" | "rollback" | "abort" | "savepoint" | "release" => Command::Control(control(&verb, cursor)?),
+        // No constraint that Stele enforces is deferrable.
+        "set" if cursor.eat("constraints") => cursor.text_until(&[]).map(|_| Command::NoOperation("SET CONSTRAINTS"))?,
         "set" => Command::Set(settings::set(cursor)?),
         "reset" => Command::Reset(unless_all(cursor, settings::name)?),
         "show" if !cursor.sees(&["tables", "columns", "functions", "create", "full"]) => Command::Show(unless_all(cursor, settings::name)?),
@@ -147,7 +150,7 @@ fn discard(cursor: &mut Cursor<'_>) -> Result<Command> {
         "all" => Command::DiscardAll,
         "plans" => Command::NoOperation("DISCARD PLANS"),
         "sequences" => Command::NoOperation("DISCARD SEQUENCES"),
-        _ => Command::NoOperation("DISCARD TEMP"),
+        _ => Command::DiscardTemporary,
     })
 }
 

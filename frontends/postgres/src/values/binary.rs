@@ -33,6 +33,18 @@ pub(crate) fn decode(ty: PgType, bytes: Option<&[u8]>, is_binary: bool, zone: Se
     decoded.ok_or_else(|| PgError::new(Reason::InvalidBinaryRepresentation, format!("the binary {ty} is invalid or out of range")))
 }
 
+/// A field of `COPY`. Its client has the binary format of the column's SQL type, or that of the stored type `ty`.
+pub(crate) fn decode_field(ty: PgType, bytes: Option<&[u8]>, is_binary: bool, zone: SessionZone) -> Result<Datum> {
+    let scalar = match (ty.scalar, bytes.filter(|_| is_binary && !ty.is_array)) {
+        (Scalar::Int8, Some([_, _])) => Scalar::Int2,
+        (Scalar::Int8, Some([_, _, _, _])) => Scalar::Int4,
+        (Scalar::Float8, Some([_, _, _, _])) => Scalar::Float4,
+        (Scalar::Jsonb, Some([first, ..])) if *first != JSONB_VERSION => Scalar::Json,
+        (stored, _) => stored,
+    };
+    decode(PgType { scalar, ..ty }, bytes, is_binary, zone)
+}
+
 fn utf8(bytes: &[u8]) -> Option<&str> {
     str::from_utf8(bytes).ok().filter(|_| !bytes.contains(&0))
 }

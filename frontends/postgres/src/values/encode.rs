@@ -2,9 +2,11 @@
 
 use super::binary::{EPOCH_DAYS, EPOCH_MICROS, JSONB_VERSION};
 use super::numeric;
-use super::oid::oid_of;
+use super::oid::{Column, oid_of};
 use crate::error::{PgError, Result};
 use bytes::{BufMut, BytesMut};
+use common::Reason;
+use common::schema::SqlType;
 use common::value::{Value, ValueType};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::datatypes::{
@@ -32,6 +34,7 @@ pub(crate) struct Encoder {
     /// A list array if there are `elements`. Otherwise it has the type that [`conform`] gives.
     array: ArrayRef,
     elements: Option<Box<Encoder>>,
+    declared: Option<SqlType>,
 }
 
 /// Writes a value after its length. `write` returns false for null.
@@ -46,9 +49,13 @@ pub(crate) fn with_length(out: &mut BytesMut, write: impl FnOnce(&mut BytesMut) 
 }
 
 impl Encoder {
-    pub(crate) fn new(ty: PgType, array: &ArrayRef) -> Result<Self> {
+    pub(crate) fn of(column: &Column, array: &ArrayRef) -> Result<Self> {
+        Ok(Self { declared: column.declared, ..Self::new(column.ty, array)? })
+    }
+
+    fn new(ty: PgType, array: &ArrayRef) -> Result<Self> {
         if !ty.is_array {
-            return Ok(Self { scalar: ty.scalar, array: conform(ty.scalar, array)?, elements: None });
+            return Ok(Self { scalar: ty.scalar, array: conform(ty.scalar, array)?, elements: None, declared: None });
         }
         let array = match array.data_type() {
             DataType::List(element) | DataType::LargeList(element) | DataType::FixedSizeList(element, _) => {
@@ -58,7 +65,7 @@ impl Encoder {
             _ => return Err(PgError::changed_result()),
         };
         let elements = Some(Box::new(Self::new(ty.scalar.into(), array.as_list::<i32>().values())?));
-        Ok(Self { scalar: ty.scalar, array, elements })
+        Ok(Self { scalar: ty.scalar, array, elements, declared: None })
     }
 
     /// Appends a value. Returns false for null.
@@ -76,6 +83,9 @@ impl Encoder {
             (Some(elements), false) => elements.text_array(range(), style, out)?,
             (Some(elements), true) => elements.binary_array(range(), out)?,
         }
+        if let Some(SqlType::Char(length)) = self.declared {
+            out.put_bytes(b' ', (length as usize).saturating_sub(self.string(row).chars().count()));
+        }
         Ok(true)
     }
 
@@ -84,7 +94,13 @@ impl Encoder {
     }
 
     fn string(&self, row: usize) -> &str {
-        self.array.as_string::<i32>().value(row)
+        let text = self.array.as_string::<i32>().value(row);
+        if let Some(SqlType::Numeric(scale)) = self.declared { client::numeric_text(text, scale) } else { text }
+    }
+
+    fn narrow<T: TryFrom<i64>>(&self, row: usize) -> Result<T> {
+        let message = "a value is out of range for its integer type: cast it to bigint, or ALTER the TYPE of its column";
+        self.value::<Int64Type>(row).try_into().map_err(|_| PgError::new(Reason::NumericValueOutOfRange, message))
     }
 
     fn text(&self, row: usize, style: TextStyle, out: &mut BytesMut) {
@@ -113,6 +129,8 @@ impl Encoder {
             Scalar::Bool => out.put_u8(self.array.as_boolean().value(row).into()),
             Scalar::Int2 => out.put_i16(self.value::<Int16Type>(row)),
             Scalar::Int4 => out.put_i32(self.value::<Int32Type>(row)),
+            Scalar::Int8 if self.declared == Some(SqlType::Smallint) => out.put_i16(self.narrow(row)?),
+            Scalar::Int8 if self.declared == Some(SqlType::Integer) => out.put_i32(self.narrow(row)?),
             Scalar::Int8 => out.put_i64(self.value::<Int64Type>(row)),
             Scalar::Float4 => out.put_f32(self.value::<Float32Type>(row)),
             Scalar::Float8 => out.put_f64(self.value::<Float64Type>(row)),

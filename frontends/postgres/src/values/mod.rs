@@ -9,7 +9,7 @@ mod encode;
 mod numeric;
 mod oid;
 
-pub(crate) use binary::decode;
+pub(crate) use binary::{decode, decode_field};
 pub(crate) use encode::{Encoder, TextStyle, with_length};
-pub(crate) use oid::{Column, oid_of, type_of};
+pub(crate) use oid::{Column, VARCHAR, length_modifier, oid_of, type_of};
 pub(crate) use sql_dml::values::{Datum, parse_bool};

@@ -1,7 +1,8 @@
 //! Type OIDs, and the description of a result column.
 
 use crate::error::{PgError, Result};
-use datafusion::arrow::datatypes::Field;
+use common::schema::SqlType;
+use datafusion::arrow::datatypes::{DataType, Field};
 use query::client::{PgType, Scalar};
 
 /// Each type with its OID, the OID of its array, and its size. The last rows are `varchar`, `bpchar`, `name` and `oid`.
@@ -30,6 +31,13 @@ const TYPES: [(Scalar, u32, u32, i16); 21] = [
 ];
 /// The OIDs with which a client leaves a type to the server.
 const UNSPECIFIED: [u32; 2] = [0, 705];
+const BPCHAR: u32 = 1042;
+pub(crate) const VARCHAR: u32 = 1043;
+
+/// The type modifier of `varchar(n)` and `char(n)` includes a header.
+pub(crate) fn length_modifier(length: u32) -> i32 {
+    4_i32.saturating_add_unsigned(length)
+}
 
 fn oid_and_size(ty: PgType) -> (u32, i16) {
     let (_, scalar, array, size) = *TYPES.iter().find(|row| row.0 == ty.scalar).expect("every type has an OID");
@@ -58,19 +66,36 @@ pub(crate) struct Column {
     pub oid: u32,
     pub size: i16,
     pub modifier: i32,
+    /// The type, where it changes the width or the text of values of `ty`.
+    pub declared: Option<SqlType>,
 }
 
 impl From<&Field> for Column {
     fn from(field: &Field) -> Self {
         let ty = PgType::of_field(field);
-        let (oid, size) = oid_and_size(ty);
-        Self { name: field.name().replace('\0', ""), ty, oid, size, modifier: PgType::modifier(field) }
+        let declared = SqlType::of_field(field);
+        let (oid, size) = match declared {
+            Some(SqlType::Smallint) => oid_and_size(Scalar::Int2.into()),
+            Some(SqlType::Integer) => oid_and_size(Scalar::Int4.into()),
+            Some(SqlType::Char(_)) => (BPCHAR, -1),
+            Some(SqlType::Varchar) => (VARCHAR, -1),
+            _ => oid_and_size(ty),
+        };
+        let modifier = match declared {
+            Some(SqlType::Char(length)) => length_modifier(length),
+            other => other.and_then(SqlType::precision).map_or_else(|| PgType::modifier(field), i32::from),
+        };
+        let declared = declared.filter(|declared| match (declared, field.data_type()) {
+            (SqlType::Numeric(least), DataType::Decimal128(_, scale)) => *least < scale.unsigned_abs(),
+            _ => ty.scalar == Scalar::Int8 || oid == BPCHAR,
+        });
+        Self { name: field.name().replace('\0', ""), ty, oid, size, modifier, declared }
     }
 }
 
 impl From<&pg_catalog::Field> for Column {
     fn from(field: &pg_catalog::Field) -> Self {
         let ty = type_of(field.type_oid).ok().flatten().unwrap_or(Scalar::Text.into());
-        Self { name: field.name.clone(), ty, oid: field.type_oid, size: field.type_size, modifier: -1 }
+        Self { name: field.name.clone(), ty, oid: field.type_oid, size: field.type_size, modifier: -1, declared: None }
     }
 }

@@ -3,6 +3,7 @@
 use super::scope::{Scope, check_kind, check_schema_name, halves, kind_of, no_schema};
 use super::session::Session;
 use access_policy::Right;
+use common::schema::temporary::is_temporary;
 use common::schema::{Table, TableKind};
 use common::{Error, Reason, Result};
 use derived::Artifact;
@@ -19,7 +20,7 @@ fn depended_on(object: &str, detail: &str) -> Error {
         .with_reason(Reason::DependentObjectsStillExist)
 }
 
-pub(super) fn drop_objects(scope: &mut Scope, kind: ObjectKind, names: &[Name], if_exists: bool, cascade: bool) -> Result<()> {
+fn drop_objects(scope: &mut Scope, kind: ObjectKind, names: &[Name], if_exists: bool, cascade: bool) -> Result<()> {
     let mut tables = Vec::new();
     for name in names {
         if kind == ObjectKind::Schema {
@@ -42,15 +43,22 @@ pub(super) fn drop_objects(scope: &mut Scope, kind: ObjectKind, names: &[Name], 
     })
 }
 
-/// Drops objects, and then deletes the tables that are kept to undo that.
-pub(super) async fn purge(session: &mut Session<'_>, kind: ObjectKind, names: Vec<Name>, if_exists: bool, cascade: bool) -> Result<()> {
+/// Drops objects. With `purges`, and for a temporary table, it then deletes what is kept to undo that.
+pub(super) async fn run(
+    session: &mut Session<'_>,
+    kind: ObjectKind,
+    names: Vec<Name>,
+    (if_exists, cascade): (bool, bool),
+    purges: bool,
+) -> Result<()> {
     let (before, _) = session.commit(&|scope| drop_objects(scope, kind, &names, if_exists, cascade)).await?;
     let (cluster, change) = (&session.app.cluster, &before.changes.tables);
     let environment = format!("{UNDO}{}", change.base + 1);
-    if !change.remove.is_empty() && cluster.catalog().retired.values().any(|retired| retired.environment() == environment) {
+    if purges && !change.remove.is_empty() && cluster.catalog().retired.values().any(|retired| retired.environment() == environment) {
         cluster.submit(Command::DropEnvironment { environment }).await?;
     }
-    let dropped: Vec<_> = change.drop.iter().filter_map(|name| Some(before.catalog.table(name)?.id)).collect();
+    let dropped: Vec<_> =
+        change.drop.iter().filter(|name| purges || is_temporary(name)).filter_map(|name| Some(before.catalog.table(name)?.id)).collect();
     if !dropped.is_empty() {
         cluster.submit(UndoCommand::Purge(dropped).command()).await?;
     }

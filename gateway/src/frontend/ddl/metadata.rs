@@ -2,7 +2,7 @@
 
 use super::scope::{Scope, check_kind, check_schema_name, duplicate, halves, no_schema};
 use access_policy::Right;
-use common::schema::{ColumnNote, IndexSpec, Table, TableKind, TableSpec};
+use common::schema::{ColumnNote, ConstraintRule, IndexSpec, Table, TableConstraint, TableKind, TableSpec};
 use common::{Error, Reason, Result};
 use derived::definition::sql_object::Document;
 use protocol::catalog::RecordWrite;
@@ -10,6 +10,8 @@ use protocol::catalog::ddl::{DEFAULT_SCHEMA, SCHEMAS, SchemaRecord};
 use serde_json::{Value, json};
 use sql_dialect::ddl::{Name, ObjectKind, index_name, no_column};
 
+/// The key of a definition that names its unique index.
+pub(super) const UNIQUE_INDEX: &str = "unique_index";
 /// The most schemas that statements can create.
 const MAX_SCHEMAS: usize = 10_000;
 /// The bytes of a comment. Every role holds it in its catalog.
@@ -134,7 +136,8 @@ pub(super) fn create_index(scope: &mut Scope, name: Option<&str>, if_not_exists:
         return scope.skip(if_not_exists, duplicate(name));
     }
     if let Some(same) = table.spec.indexes.iter().find(|index| index.columns == columns) {
-        return scope.skip(if_not_exists || name.is_none(), duplicate(&same.name).context("an index has these columns"));
+        let is_implied = table.spec.table_constraints.iter().any(|constraint| index_name(&constraint.name) == same.name);
+        return scope.skip(if_not_exists || name.is_none() || is_implied, duplicate(&same.name).context("an index has these columns"));
     }
     let stem = format!("{:.MAX_STEM_CHARS$}_idx", index_name(&format!("{plain}_{}", columns.join("_"))));
     let mut names = name.map(str::to_owned).into_iter().chain([stem.clone()]).chain((1_u32..).map(|number| format!("{stem}{number}")));
@@ -145,7 +148,13 @@ pub(super) fn create_index(scope: &mut Scope, name: Option<&str>, if_not_exists:
 /// Renames an index, or without `to` drops it.
 pub(super) fn change_index(scope: &mut Scope, name: &Name, if_exists: bool, to: Option<&str>) -> Result<()> {
     let is_it = |index: &IndexSpec| index.name == name.name;
-    let has_it = |table: &&std::sync::Arc<Table>| scope.caller.redacted(table).is_some_and(|table| table.spec.indexes.iter().any(is_it));
+    let is_unique = |constraint: &TableConstraint| constraint.is_unique() && index_name(&constraint.name) == name.name;
+    let has_it = |table: &&std::sync::Arc<Table>| {
+        scope
+            .caller
+            .redacted(table)
+            .is_some_and(|table| table.spec.indexes.iter().any(is_it) || table.spec.table_constraints.iter().any(is_unique))
+    };
     let found = scope
         .path(name)
         .iter()
@@ -162,6 +171,17 @@ pub(super) fn change_index(scope: &mut Scope, name: &Name, if_exists: bool, to: 
     };
     scope.caller.require_on(Right::Deploy, &table.name)?;
     scope.check_managed(table)?;
+    if table.kind == TableKind::Derived && scope.document(&table.name)?.get(UNIQUE_INDEX).is_some_and(|index| *index == name.name) {
+        put(scope.document(&table.name)?, UNIQUE_INDEX, to.map(index_name).into());
+    } else if let Some(constraint) = table.spec.table_constraints.iter().find(|constraint| is_unique(constraint)) {
+        if to.is_none() && constraint.rule == ConstraintRule::Unique {
+            let message = format!("cannot drop index {name} because a constraint requires it: use ALTER TABLE … DROP CONSTRAINT");
+            return Err(Error::refused(message).with_reason(Reason::DependentObjectsStillExist));
+        }
+        let constraints = &mut scope.spec(table).table_constraints;
+        constraints.retain(|other| other != constraint);
+        constraints.extend(to.map(|to| TableConstraint { name: index_name(to), ..constraint.clone() }));
+    }
     match to.map(index_name) {
         Some(to) if scope.is_taken(halves(&table.name).0, &to) => Err(duplicate(&to)),
         Some(to) => edit_indexes(scope, table, |indexes| {

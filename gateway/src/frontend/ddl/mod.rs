@@ -6,10 +6,13 @@
 //! - `session` is the state of one statement, and `worker` has its calls. `scope` resolves names, and `options` reads `WITH (…)`.
 //! - `tables`, `views`, `drops`, `renames` and `metadata` execute the statements. `captures` finds the views that a new column affects.
 //! - `copies` loads new tables, `existing_rows` makes rows fit new constraints, and `builds` waits for derived tables.
+//! - `constraints` checks new `CHECK` and `UNIQUE` constraints, and `retyping` converts columns. `unique_indexes` has those statements.
+//! - `temporary` ends temporary tables.
 //! - `pending_rows` tells a transaction whether it has to commit before a statement. `swaps` lets renames wait for it.
 
 mod builds;
 mod captures;
+mod constraints;
 mod copies;
 mod drops;
 mod existing_rows;
@@ -17,16 +20,20 @@ mod metadata;
 mod options;
 mod pending_rows;
 mod renames;
+mod retyping;
 mod scope;
 mod session;
 mod swaps;
 mod tables;
+mod temporary;
+mod unique_indexes;
 mod views;
 mod worker;
 
 pub use pending_rows::{PendingRows, pending_rows};
 pub use session::DdlOutcome;
 pub use swaps::can_defer;
+pub use temporary::{TemporarySchema, drop_abandoned_tables};
 pub(super) use worker::routes as worker_routes;
 
 use super::statements::Statement;
@@ -39,7 +46,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use protocol::catalog::Author;
 use session::Session;
-use sql_dialect::ddl::{Ddl, ObjectKind, parse_in};
+use sql_dialect::ddl::{Ddl, ObjectKind, QueryObject, parse_in};
 use sql_dialect::lexer::statements;
 use sql_dml::metrics::StatementMeter;
 use std::net::IpAddr;
@@ -73,13 +80,17 @@ async fn execute_as(app: &Arc<App>, statement: &Statement<'_>, peer: Option<IpAd
     let mut all: Vec<Ddl> = offload(statement.sql.len(), move || texts.iter().map(|text| parse_in(text, &database)).collect()).await?;
     let objects = Vec::from_iter(all.iter().map(Ddl::objects)).join(", ");
     let ddl = all.pop().ok_or_else(|| Error::internal("a swap has no statement"))?;
+    let on_commit = match &ddl {
+        Ddl::CreateTable { on_commit, .. } | Ddl::CreateFromQuery(QueryObject { on_commit, .. }) => Some(*on_commit),
+        _ => None,
+    };
     let meter = StatementMeter::start(ddl.verb());
     let (tag, objects) = (ddl.tag(), truncate_middle(&objects, MAX_OBJECT_BYTES));
     let who = gate::principal().map_or_else(|| statement.user.to_owned(), |principal| principal.name.clone());
     let id_suffix = statement.protocol.id_suffix(statement.session, statement.tag);
     let mut registration = app.queries.register_with(&id_suffix, &who, app.cluster.clock().now());
     registration.set_sql(SqlPrefix::of(statement.sql));
-    let (author, outcome) = (Author { who, ..Author::default() }, DdlOutcome { tag: tag.clone(), ..DdlOutcome::default() });
+    let (author, outcome) = (Author { who, ..Author::default() }, DdlOutcome { tag: tag.clone(), on_commit, ..DdlOutcome::default() });
     let mut session = Session { app, statement: *statement, author: author.clone(), summary: format!("{tag} {objects}"), outcome };
     let work = async {
         app.cluster.refresh_catalog().await;
@@ -99,10 +110,13 @@ async fn execute_as(app: &Arc<App>, statement: &Statement<'_>, peer: Option<IpAd
 fn run<'a>(session: &'a mut Session<'_>, ddl: Ddl) -> BoxFuture<'a, Result<()>> {
     match ddl {
         Ddl::CreateSchema { name, if_not_exists } => session.apply(move |scope| metadata::create_schema(scope, &name, if_not_exists)),
-        Ddl::CreateTable { name, if_not_exists, actions } => tables::create(session, name, if_not_exists, actions).boxed(),
+        Ddl::CreateTable { name, if_not_exists, actions, .. } => tables::create(session, name, if_not_exists, actions).boxed(),
         Ddl::CreateFromQuery(object) if object.kind == ObjectKind::Table => copies::create_table_as(session, object).boxed(),
         Ddl::CreateFromQuery(object) => views::create(session, object).boxed(),
-        Ddl::CreateIndex { name, if_not_exists, table, columns } => {
+        Ddl::CreateIndex { name, if_not_exists, table, columns, is_unique: true } => {
+            unique_indexes::create(session, name, if_not_exists, table, columns).boxed()
+        }
+        Ddl::CreateIndex { name, if_not_exists, table, columns, .. } => {
             session.apply(move |scope| metadata::create_index(scope, name.as_deref(), if_not_exists, &table, &columns))
         }
         Ddl::Alter { kind: ObjectKind::Table, name, if_exists, actions } => tables::alter(session, name, if_exists, actions).boxed(),
@@ -118,10 +132,7 @@ fn run<'a>(session: &'a mut Session<'_>, ddl: Ddl) -> BoxFuture<'a, Result<()>> 
         Ddl::Drop { kind: ObjectKind::Index, names, if_exists, .. } => {
             session.apply(move |scope| names.iter().try_for_each(|name| metadata::change_index(scope, name, if_exists, None)))
         }
-        Ddl::Drop { kind, names, if_exists, cascade, purge: true } => drops::purge(session, kind, names, if_exists, cascade).boxed(),
-        Ddl::Drop { kind, names, if_exists, cascade, .. } => {
-            session.apply(move |scope| drops::drop_objects(scope, kind, &names, if_exists, cascade))
-        }
+        Ddl::Drop { kind, names, if_exists, cascade, purge } => drops::run(session, kind, names, (if_exists, cascade), purge).boxed(),
         Ddl::Comment { kind, name, column, text } => {
             session.apply(move |scope| metadata::comment(scope, kind, &name, column.as_deref(), text.clone()))
         }

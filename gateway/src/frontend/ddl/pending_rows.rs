@@ -28,6 +28,7 @@ pub async fn pending_rows(sql: &str, database: String, written: &(dyn Fn(&str) -
     let objects = written(&ddl.objects());
     let commits = match ddl {
         Ddl::Refresh(_) => return Ok(PendingRows::RefreshLater),
+        Ddl::CreateIndex { is_unique: true, .. } => !objects.is_empty(),
         Ddl::Analyze(_) | Ddl::Vacuum(_) | Ddl::CreateSchema { .. } | Ddl::CreateTable { .. } | Ddl::CreateIndex { .. } => false,
         Ddl::Comment { .. } | Ddl::ChangeOwner { .. } => false,
         Ddl::Truncate { .. } => objects.iter().any(|table| table.is_metrics()),

@@ -3,6 +3,7 @@
 use super::captures::{may_capture, reads_outside};
 use super::scope::{Scope, halves};
 use access_policy::Right;
+use common::schema::temporary::is_temporary;
 use common::schema::{Table, TableKind};
 use common::{Error, Reason, Result};
 use derived::Artifact;
@@ -23,6 +24,9 @@ pub(super) fn rename(scope: &mut Scope, table: &Table, schema: Option<&str>, to:
     }
     let name = Name { schema: Some(schema.unwrap_or(old_schema).to_owned()), name: to.unwrap_or(old_name).to_owned() };
     let Some(new) = scope.free_name(&name, false)? else { return Ok(()) };
+    if is_temporary(old) != is_temporary(&new) {
+        return Err(Reason::FeatureNotSupported.error("cannot move objects into or out of temporary schemas: use CREATE TABLE AS"));
+    }
     if scope.catalog.tables.iter().any(|other| other.spec.subject.as_ref().is_some_and(|subject| subject.opt_out.as_ref() == Some(old))) {
         let message = format!("cannot rename {old}, because it is the opt-out table of another table");
         return Err(Error::refused(message).with_reason(Reason::DependentObjectsStillExist));

@@ -4,7 +4,8 @@ use crate::app::App;
 use crate::frontend::statements::Statement;
 use crate::rest::authorized;
 use access_policy::Right;
-use common::schema::{Origin, Resolution, Table, TableKind, TableSpec, check_table_name};
+use common::schema::temporary::{self, is_temporary};
+use common::schema::{Origin, Resolution, Table, TableKind, TableSpec, check_sql_table_name, check_table_name};
 use common::{Error, Reason, Result};
 use derived::definition::sql_object::{self, Document};
 use derived::rollup::VIEW_SUFFIX;
@@ -86,7 +87,10 @@ impl Scope {
 
     /// The schemas in which a name is looked up.
     pub fn path(&self, name: &Name) -> Vec<String> {
-        name.schema.as_ref().map_or_else(|| self.changes.search_path.clone(), |schema| vec![schema.clone()])
+        name.schema.as_ref().map_or_else(
+            || self.changes.search_path.clone(),
+            |schema| vec![temporary::resolve(schema, &self.changes.search_path).to_owned()],
+        )
     }
 
     /// An existing table on which the caller has `right`. A refusal does not tell whether it exists.
@@ -95,7 +99,7 @@ impl Scope {
         if let Some(table) = names.find_map(|name| self.catalog.table(&name).filter(|_| self.caller.sees(&name))) {
             return self.caller.require_on(right, &table.name).map(|()| table.clone());
         }
-        if let Some(schema) = &name.schema {
+        if let Some(schema) = name.schema.as_ref().filter(|schema| *schema != temporary::ALIAS) {
             self.caller.require_on(right, &name.to_string())?;
             if !self.catalog.schemas().contains_key(schema) {
                 return Err(no_schema(schema));
@@ -149,13 +153,21 @@ impl Scope {
     /// The full name of a table to create. It may be taken.
     pub fn new_name(&self, name: &Name) -> Result<String> {
         let schemas = self.catalog.schemas();
-        let schema = name.schema.as_ref().or_else(|| self.changes.search_path.iter().find(|schema| schemas.contains_key(*schema)));
+        let schema = name
+            .schema
+            .as_ref()
+            .or_else(|| self.changes.search_path.iter().find(|schema| schemas.contains_key(*schema) && !is_temporary(schema)));
         let schema = schema.ok_or_else(|| Reason::InvalidSchemaName.error("no schema has been selected to create in: set search_path"))?;
+        let [schema, own] = [schema.as_str(), temporary::ALIAS].map(|schema| temporary::resolve(schema, &self.changes.search_path));
         let full = format!("{schema}.{}", name.name);
-        check_schema_name(schema)?;
-        check_table_name(&full).map_err(|why| Reason::InvalidName.error(format!("\"{full}\": {why}")))?;
+        if schema == temporary::ALIAS {
+            return Err(Reason::FeatureNotSupported.error("a temporary table needs a session: connect to the PostgreSQL port"));
+        } else if schema != own {
+            check_schema_name(schema)?;
+        }
+        check_sql_table_name(&full).map_err(|why| Reason::InvalidName.error(format!("\"{full}\": {why}")))?;
         self.caller.require_on(Right::Deploy, &full)?;
-        if schemas.contains_key(schema) { Ok(full) } else { Err(no_schema(schema)) }
+        if schema == own || schemas.contains_key(schema) { Ok(full) } else { Err(no_schema(schema)) }
     }
 
     /// As [`Self::new_name`]. `None` if it is taken, and the statement allows that.

@@ -9,11 +9,12 @@ use crate::frontend::statements::Statement;
 use crate::frontend::wire;
 use crate::planning_lock;
 use common::schema::Table;
+use sql_dialect::client::SessionZone;
+use sql_dialect::ddl::OnCommit;
+use sql_dml::values::stored_array;
 
-use common::value::{Value, ValueType, arrow_type, value_at};
+use common::value::{Value, ValueType, value_at};
 use common::{Error, Reason, Result};
-use datafusion::arrow::array::ArrayRef;
-use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::SchemaRef;
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
@@ -36,6 +37,8 @@ pub struct DdlOutcome {
     pub notices: Vec<String>,
     /// Whether it has changed anything.
     pub has_changed: bool,
+    /// Present if the statement is one that creates a table.
+    pub on_commit: Option<OnCommit>,
     /// The tables that the caller must truncate in its transaction, each with whether its sequences restart.
     pub truncated: Vec<(Arc<Table>, bool)>,
 }
@@ -64,10 +67,27 @@ impl Session<'_> {
         self.outcome.has_changed |= committed.catalog.is_some();
         self.outcome.notices.append(&mut scope.notices);
         self.outcome.notices.extend(committed.notices);
+        for spec in scope.changes.tables.create.iter().chain(&scope.changes.tables.change) {
+            self.note_lost_types(&spec.name, !spec.sql_types.is_empty());
+        }
         for spec in &scope.changes.tables.change {
             wait_for_tablets(&self.app.cluster, &spec.name).await?;
         }
         Ok((scope, committed.definitions))
+    }
+
+    /// Masters remove SQL types while a server could not keep them.
+    pub fn note_lost_types(&mut self, table: &str, has_types: bool) {
+        if has_types && self.app.cluster.catalog().table(table).is_some_and(|table| table.spec.sql_types.is_empty()) {
+            let remedy = "ALTER their TYPE once all masters and servers are upgraded";
+            self.outcome.notices.push(format!("the columns have their stored types, such as bigint for integer: {remedy}"));
+        }
+    }
+
+    /// The time zone of the session, unless it is UTC.
+    pub fn zone(&self) -> Option<String> {
+        let zone = &self.statement.options.postgres.as_ref()?.time_zone;
+        SessionZone::parse(zone).is_ok_and(|zone| zone != SessionZone::UTC).then(|| zone.clone())
     }
 
     async fn submit(&self, resolve: &Resolve<'_>) -> Result<(Scope, Committed)> {
@@ -137,15 +157,9 @@ impl Session<'_> {
                 return Err(Reason::FeatureNotSupported.error("set-returning functions are not allowed in DEFAULT expressions"));
             }
             if batch.num_rows() == 1 {
-                values.push(value_at(ty, stored(batch.column(0), ty)?.as_ref(), 0)?);
+                values.push(value_at(ty, stored_array(batch.column(0), ty)?.as_ref(), 0)?);
             }
         }
         Ok(values.pop().flatten())
     }
-}
-
-/// A result column in the Arrow type of a stored one.
-pub(super) fn stored(array: &ArrayRef, ty: ValueType) -> Result<ArrayRef> {
-    let cast = cast_with_options(array, &arrow_type(ty), &CastOptions { safe: false, ..CastOptions::default() });
-    cast.map_err(|e| Reason::DataException.error(format!("a value does not fit the type {ty}: {e}")))
 }

@@ -2,24 +2,47 @@
 
 use super::renames;
 use super::scope::Scope;
+use super::worker::Step;
 use crate::app::App;
 use crate::frontend::statements::Statement;
+use crate::gate;
 use common::schema::{Table, TableKind, TableSpec};
 use common::{Error, Reason, Result};
+use operations::deploy::ddl::{Changes, Committed};
 use operations::deploy::readers;
-use sql_dialect::ddl::{Ddl, ObjectKind, parse_in};
+use protocol::catalog::Author;
+use sql_dialect::ddl::{Ddl, ObjectKind, parse, parse_in};
 use sql_dialect::lexer::statements;
+use std::net::IpAddr;
 use std::sync::Arc;
 
-/// Whether all the statements in the text are renames that can wait for the commit.
+/// Whether all the statements in the text are renames that can wait for the commit. `peer` is the client's address, for the audit log.
 ///
 /// # Errors
 /// Those of a rename, such as a name that is taken.
-pub async fn can_defer(app: &App, statement: &Statement<'_>) -> Result<bool> {
+pub async fn can_defer(app: &App, statement: &Statement<'_>, peer: Option<IpAddr>) -> Result<bool> {
     app.cluster.refresh_catalog().await;
-    let can_wait = resolve(&mut Scope::of(app, statement, String::new()), statement)?;
-    // Masters without two-phase commits do not know swaps either.
-    Ok(can_wait && app.cluster.enable_commits().await.is_ok())
+    match check(app, statement).await {
+        // Masters without two-phase commits do not know swaps either.
+        Ok(can_wait) => Ok(can_wait && app.cluster.enable_commits().await.is_ok()),
+        Err(e) => {
+            let last = statements(statement.sql).last().and_then(|sql| parse(sql).ok());
+            gate::admin_action("ALTER TABLE", &last.map(|ddl| ddl.objects()).unwrap_or_default(), peer, async { Err(e) }).await
+        }
+    }
+}
+
+/// The access policy must deny a rename now. At the commit, the rows of the transaction would already be stored.
+async fn check(app: &App, statement: &Statement<'_>) -> Result<bool> {
+    let mut scope = Scope::of(app, statement, String::new());
+    let can_wait = resolve(&mut scope, statement)?;
+    if !can_wait || scope.caller.principal().is_none() {
+        return Ok(can_wait);
+    }
+    match Step::Commit(Author::default(), Box::new(Changes { is_dry_run: true, ..scope.changes })).call::<Committed>(app).await {
+        Err(e) if !e.has_reason(Reason::SerializationFailure) => Err(e),
+        _ => Ok(true),
+    }
 }
 
 /// Adds the renames that [`can_defer`] has accepted.

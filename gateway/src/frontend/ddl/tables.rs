@@ -2,22 +2,26 @@
 
 use super::scope::{Scope, check_kind};
 use super::session::Session;
-use super::{copies, drops, existing_rows, options, renames, views};
+use super::{constraints, copies, drops, existing_rows, options, renames, retyping, views};
 use crate::gate;
 use access_policy::Right;
 use common::key::KeyRange;
-use common::schema::{Table, TableKind, TableSpec};
-use common::value::{Value, ValueType};
+use common::schema::{SqlType, Table, TableKind, TableSpec};
+use common::value::Value;
 use common::{Error, Reason, Result};
+use futures::future::BoxFuture;
 use operations::deploy::readers;
 use operations::retention::RollupDeletion;
-use query::client::PgType;
-use sql_dialect::ddl::{Action, DefaultValue, Name, ObjectKind, new_spec};
+use sql_dialect::ddl::{Action, ColumnType, DefaultValue, Name, ObjectKind, like, new_spec};
 use std::collections::HashMap;
 
-pub(super) async fn create(session: &mut Session<'_>, name: Name, if_not_exists: bool, mut actions: Vec<Action>) -> Result<()> {
-    let empty = new_spec(&session.scope().new_name(&name)?);
-    evaluate_defaults(session, &empty, &mut actions).await?;
+pub(super) async fn create(session: &mut Session<'_>, name: Name, if_not_exists: bool, actions: Vec<Action>) -> Result<()> {
+    let (mut trial, mut actions) = (new_spec(&session.scope().new_name(&name)?), without_like(&session.scope(), actions)?);
+    constraints::check_foreign_keys(session, &actions)?;
+    evaluate_defaults(session, &trial, &mut actions).await?;
+    if options::alter_table(&mut trial, &actions).is_ok() {
+        constraints::check_conditions(session, &trial).await?;
+    }
     let resolve = |scope: &mut Scope| {
         let Some(mut spec) = scope.free_name(&name, if_not_exists)?.as_deref().map(new_spec) else { return Ok(()) };
         options::alter_table(&mut spec, &actions)?;
@@ -27,18 +31,30 @@ pub(super) async fn create(session: &mut Session<'_>, name: Name, if_not_exists:
     session.apply(resolve).await
 }
 
+fn without_like(scope: &Scope, actions: Vec<Action>) -> Result<Vec<Action>> {
+    let expanded = actions.into_iter().map(|action| {
+        let Action::Like { table, including } = action else { return Ok(vec![action]) };
+        let source = scope.find(&table, Right::Read)?;
+        scope.caller.require_inspect(&source.name).map(|()| like(&source.spec, &including))
+    });
+    Ok(expanded.collect::<Result<Vec<_>>>()?.concat())
+}
+
 /// Replaces each constant expression by its value.
 async fn evaluate_defaults(session: &Session<'_>, spec: &TableSpec, actions: &mut [Action]) -> Result<()> {
     let mut added = HashMap::new();
     for action in actions {
         let (ty, default) = match action {
-            Action::AddColumn { column, .. } => (Some(*added.entry(column.name.clone()).or_insert(column.ty.stored)), &mut column.default),
-            Action::SetDefault { column, default } => (spec.type_of(column).or(added.get(column).copied()), default),
+            Action::AddColumn { column, .. } => (Some(*added.entry(column.name.clone()).or_insert(column.ty)), &mut column.default),
+            Action::SetDefault { column, default } => (added.get(column).copied().or(ColumnType::of(spec, column)), default),
+            Action::SetType { column, ty, .. } => {
+                added.insert(column.clone(), *ty);
+                continue;
+            }
             _ => continue,
         };
         let (Some(ty), Some(DefaultValue::Expression(expression))) = (ty, &*default) else { continue };
-        let target = if matches!(ty, ValueType::Decimal { .. }) { ty.to_string() } else { PgType::from(ty).to_string() };
-        let value = session.value(&format!("SELECT CAST({expression} AS {target})"), ty).await.map_err(|e| {
+        let value = session.value(&format!("SELECT {}", retyping::cast(expression, ty)), ty.stored).await.map_err(|e| {
             match e.has_reason(Reason::UndefinedColumn) {
                 true => Reason::FeatureNotSupported.error("cannot use column reference in DEFAULT expression"),
                 false => e,
@@ -54,26 +70,57 @@ pub(super) async fn alter(session: &mut Session<'_>, name: Name, if_exists: bool
     let Some(table) = scope.altered(ObjectKind::Table, &name, if_exists)?.filter(|table| table.kind == TableKind::Raw) else {
         return session.apply(|scope| views::alter(scope, ObjectKind::Table, &name, if_exists, &actions)).await;
     };
+    constraints::check_foreign_keys(session, &actions)?;
+    let is_filled = |action: &Action| matches!(action, Action::AddColumn { column, .. } if column.default.is_some());
+    // Tablets would refuse to fill a column that has a constraint.
+    if actions.iter().any(is_filled) && actions.iter().any(|action| matches!(action, Action::AddConstraint { .. })) {
+        return alter_in_two_steps(session, name, &table, actions).await;
+    }
     evaluate_defaults(session, &table.spec, &mut actions).await?;
     change(&mut scope, &table, &actions)?;
+    existing_rows::finish_earlier(session.app, &table, &actions).await?;
     let spec = scope.spec(&table).clone();
     if actions.iter().any(|action| matches!(action, Action::AddPrimaryKey(_))) {
         if actions.len() > 1 {
             return Err(Reason::FeatureNotSupported.error("ADD PRIMARY KEY rewrites the table: give it a statement of its own"));
         }
-        return Box::pin(copies::add_primary_key(session, table, spec)).await;
+        return Box::pin(copies::rewrite_table(session, table, spec, None)).await;
     }
+    if actions.iter().any(|action| matches!(action, Action::AddConstraint { .. } | Action::SetType { .. })) {
+        constraints::check_conditions(session, &spec).await?;
+    }
+    if let Some(query) = retyping::conversion(&table, &spec, &actions, session.zone().is_none())? {
+        return Box::pin(copies::rewrite_table(session, table, spec, Some(query))).await;
+    }
+    let added = constraints::Added::check(session, &table, &spec).await?;
     let work = existing_rows::Work::check(session.app, &table, &spec_of_existing_rows(session, &table, &actions)?).await?;
     let resolve = |scope: &mut Scope| match scope.altered(ObjectKind::Table, &name, false)?.filter(|now| now.id == table.id) {
-        Some(now) => change(scope, &now, &actions),
+        Some(now) => change(scope, &now, &actions).and_then(|()| work.record(scope)),
         None => {
             Err(Error::refused(format!("{name} was replaced meanwhile: run the statement again")).with_reason(Reason::SerializationFailure))
         }
     };
     let (_, definitions) = session.commit(&resolve).await?;
     work.run(session.app.cluster.clone(), session.author.clone()).await?;
+    added.confirm(session, &table).await?;
     session.await_cutover(&definitions).await;
     Ok(())
+}
+
+/// Adds the constraints after the other actions.
+fn alter_in_two_steps<'a>(
+    session: &'a mut Session<'_>,
+    name: Name,
+    table: &'a Table,
+    mut actions: Vec<Action>,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        evaluate_defaults(session, &table.spec, &mut actions).await?;
+        constraints::check_conditions(session, &spec_of_existing_rows(session, table, &actions)?).await?;
+        let (constraints, others) = actions.into_iter().partition(|action| matches!(action, Action::AddConstraint { .. }));
+        alter(session, name.clone(), false, others).await?;
+        alter(session, name, false, constraints).await
+    })
 }
 
 /// Existing rows get the default of `ADD COLUMN` itself, even if a later action of the statement sets another.
@@ -106,6 +153,12 @@ fn change(scope: &mut Scope, table: &Table, actions: &[Action]) -> Result<()> {
         return Err(Error::refused(message).with_reason(Reason::DependentObjectsStillExist));
     }
     actions.iter().try_for_each(|action| match action {
+        Action::SetType { column, ty, .. } if ty.sql != table.spec.sql_types.get(column).copied() => {
+            let is_read = all.iter().any(|(_, reader)| readers::needs_column(reader, &table.name, column));
+            let is_same = |ty: Option<SqlType>| matches!(ty, None | Some(SqlType::Varchar));
+            let is_same = is_same(ty.sql) && is_same(table.spec.sql_types.get(column).copied());
+            if is_read && !is_same { copies::recompile_readers(scope, table) } else { Ok(()) }
+        }
         Action::RenameColumn { from, to } => renames::rename_column(scope, table, from, to),
         Action::DropColumn { name, cascade, .. } if table.column(name).is_some() => {
             let readers = all.iter().filter(|(_, reader)| readers::needs_column(reader, &table.name, name)).cloned().collect();

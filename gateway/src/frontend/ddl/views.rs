@@ -1,7 +1,7 @@
 //! `CREATE`, `ALTER` and `REFRESH` of views and materialized views.
 
 use super::builds::{self, Stall};
-use super::metadata::{describe_column, indexes_of, put};
+use super::metadata::{UNIQUE_INDEX, describe_column, indexes_of, put};
 use super::renames::sql_name;
 use super::scope::{Scope, check_kind};
 use super::session::Session;
@@ -12,16 +12,16 @@ use common::value::{Value, ValueType};
 use common::{Error, ErrorKind, Reason, Result};
 use datafusion::arrow::datatypes::Schema;
 use derived::definition::sql_object::Document;
+use query::client::notices_of;
 use serde_json::json;
 use sql_dialect::ddl::{Action, Name, ObjectKind, QueryObject};
 
 pub(super) async fn create(session: &mut Session<'_>, object: QueryObject) -> Result<()> {
     let scope = session.scope();
     let name = scope.new_name(&object.name)?;
-    let keeps_columns =
-        object.or_replace && scope.stored_document(&name).is_ok_and(|old| old.contains_key("columns") || old.contains_key("indexes"));
-    let columns = if keeps_columns { session.columns(&object.query).await.ok() } else { None };
-    let (before, submitted) = match session.commit(&|scope| define(scope, &object, columns.as_deref())).await {
+    let (columns, zone) = (session.columns(&object.query).await.ok(), session.zone());
+    session.outcome.notices.extend(columns.iter().flat_map(|columns| notices_of(columns)).map(str::to_owned));
+    let (before, submitted) = match session.commit(&|scope| define(scope, &object, columns.as_deref(), zone.as_deref())).await {
         Err(e) if e.has_reason(Reason::InvalidObjectDefinition) => return Err(explained(session, &object.query, e).await),
         committed => committed?,
     };
@@ -57,8 +57,9 @@ pub(super) async fn create(session: &mut Session<'_>, object: QueryObject) -> Re
     Ok(())
 }
 
-fn define(scope: &mut Scope, object: &QueryObject, columns: Option<&Schema>) -> Result<()> {
+fn define(scope: &mut Scope, object: &QueryObject, columns: Option<&Schema>, zone: Option<&str>) -> Result<()> {
     let name = scope.new_name(&object.name)?;
+    common::schema::check_table_name(&name).map_err(|why| Reason::InvalidName.error(format!("view \"{name}\": {why}")))?;
     let mut document =
         Document::from_iter([("name".into(), json!(name)), ("sql".into(), json!(object.query)), ("sql_version".into(), json!(2))]);
     if object.kind == ObjectKind::View {
@@ -69,6 +70,19 @@ fn define(scope: &mut Scope, object: &QueryObject, columns: Option<&Schema>) -> 
     }
     let given = Action::SetOptions(object.options.clone());
     options::alter_definition(&mut document, &given)?;
+    // A view from before SQL types keeps the types that its readers know.
+    if !scope.stored_document(&name).is_ok_and(|old| !old.contains_key("sql_types")) {
+        document.entry("sql_types").or_insert(true.into());
+    }
+    match zone.filter(|_| object.kind == ObjectKind::MaterializedView) {
+        Some(zone) if document.contains_key("window") || document.get("expired").is_some_and(|expired| expired == "keep") => {
+            scope
+                .notices
+                .push(format!("with `window` or `expired = keep`, the query runs in UTC: write AT TIME ZONE '{zone}' where it matters"));
+        }
+        Some(zone) => _ = document.entry("time_zone").or_insert(zone.into()),
+        None => {}
+    }
     match scope.catalog.table(&name).cloned().filter(|_| object.or_replace) {
         Some(old) if old.kind != TableKind::Derived => return check_kind(&old, object.kind),
         Some(old) => {
@@ -100,6 +114,8 @@ fn keep_metadata(old: &Document, new: &mut Document, columns: Option<&Schema>) {
     if !new.contains_key("indexes") && !new.contains_key("kind") {
         let mut indexes = indexes_of(old);
         indexes.retain(|index| index.columns.iter().all(stays));
+        let unique = old.get(UNIQUE_INDEX).filter(|name| indexes.iter().any(|index| **name == index.name));
+        put(new, UNIQUE_INDEX, json!(unique));
         put(new, "indexes", json!(indexes));
     }
 }
@@ -118,7 +134,7 @@ async fn explained(session: &Session<'_>, query: &str, compiled: Error) -> Error
 }
 
 /// Restores the state before a definition whose build has failed. If that fails too, the outcome still says that it has changed.
-async fn take_back(session: &mut Session<'_>, name: &str, old: Option<Document>) {
+pub(super) async fn take_back(session: &mut Session<'_>, name: &str, old: Option<Document>) {
     session.summary.push_str(", taken back after its build failed");
     let restore = |scope: &mut Scope| {
         (scope.changes.may_break_readers, scope.changes.may_widen) = (true, true);

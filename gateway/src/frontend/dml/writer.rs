@@ -27,7 +27,7 @@ pub(super) async fn write(app: &App, writes: Writes<'_>, progress: &mut Progress
     let Writes { tables, staged, coordinator, commits } = writes;
     // A plain write of one row is atomic too, and costs less.
     let is_plain = |rows: &[RowWrite]| commits && coordinator.is_none() && matches!(rows, [RowWrite { condition: Condition::Always, .. }]);
-    let is_plain = matches!(&tables[..], [only] if !only.truncates && is_plain(&only.rows));
+    let is_plain = matches!(&tables[..], [only] if !only.truncates && only.table.spec.table_constraints.is_empty() && is_plain(&only.rows));
     let (mut by_row, together): (Vec<_>, Vec<_>) = tables.into_iter().partition(|writes| is_plain || writes.table.is_metrics());
     if !together.is_empty() || !staged.is_empty() {
         let (deadline, rows) = (Instant::now() + RETRY_TIME, together.iter().map(|writes| writes.rows.len()).sum::<usize>());

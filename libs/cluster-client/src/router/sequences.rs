@@ -51,7 +51,10 @@ impl Cluster {
                         (stored.epoch, stored.next.max(self.highest(table, column).await?.saturating_add(1)))
                     }
                     Some(stored) => (stored.epoch, stored.next),
-                    None => (rand::random(), self.highest(table, column).await?.saturating_add(1)),
+                    None => {
+                        let start = table.spec.constraints.get(column).and_then(|rule| rule.start).unwrap_or(1);
+                        (rand::random(), self.highest(table, column).await?.saturating_add(1).max(start))
+                    }
                 };
                 let end = next.checked_add(count.saturating_add(BLOCK));
                 let end = end.ok_or_else(|| {
@@ -77,6 +80,16 @@ impl Cluster {
             return Ok(taken);
         }
         Err(Error::unavailable(format!("other writers keep reserving numbers of column '{column}': try again")))
+    }
+
+    /// Sets the next number of a serial column, and voids the blocks of all processes.
+    ///
+    /// # Errors
+    /// Those of a command.
+    pub async fn set_sequence(&self, table: &Table, column: &str, next: i64) -> Result<()> {
+        let key = sequence_key(table, column).ok_or_else(|| Error::internal(format!("'{}' has no column '{column}'", table.name)))?;
+        let sequence = Sequence { epoch: rand::random(), next, nonce: rand::random(), is_restored: false };
+        self.submit(Command::write_records(vec![RecordWrite::put(&key, &sequence)?])).await.map(drop)
     }
 
     /// Makes the serial columns of a table go on after their highest stored values.

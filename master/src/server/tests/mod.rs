@@ -38,7 +38,7 @@ async fn submit(client: &mut Client, command: Command) -> Result<Reply> {
 }
 
 async fn catalog(client: &mut Client) -> Catalog {
-    match submit(client, Command::GetCatalog).await.unwrap() {
+    match submit(client, Command::GetCatalog { version_only: false }).await.unwrap() {
         Reply::Catalog(catalog) => *catalog,
         other => panic!("{other:?}"),
     }

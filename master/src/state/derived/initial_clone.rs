@@ -51,7 +51,9 @@ fn clone_schema(original: &Table, put: &PutDefinition) -> Option<(Table, Option<
     if original.spec.fits(&put.spec) {
         return put.cloned.then(|| (original.clone(), None));
     }
-    if !put.widens || !original.spec.fits(&TableSpec { columns: original.spec.columns.clone(), ..put.spec.clone() }) {
+    let mut narrowed = TableSpec { columns: original.spec.columns.clone(), ..put.spec.clone() };
+    narrowed.sql_types.retain(|name, _| original.spec.type_of(name).is_some());
+    if !put.widens || !original.spec.fits(&narrowed) {
         return None;
     }
     let known: BTreeSet<&String> = original.columns.iter().map(|c| &c.name).collect();

@@ -2,7 +2,8 @@
 
 use super::cursor::unsupported;
 use super::syntax::{Action, ColumnDefinition, ColumnType, DefaultValue};
-use common::schema::{ColumnConstraints, ColumnSpec, DATA_FAMILY, Generated, KeyPartSpec, Origin, PartRole, ROW_ID, TableSpec};
+use super::table_constraints;
+use common::schema::{ColumnConstraints, ColumnSpec, DATA_FAMILY, Generated, KeyPartSpec, Origin, PartRole, ROW_ID, SqlType, TableSpec};
 use common::value::ValueType;
 use common::{Error, Reason, Result};
 
@@ -50,7 +51,19 @@ pub fn alter_spec(spec: &mut TableSpec, action: &Action) -> Result<Option<String
         Action::RenameColumn { from, to } => change_column(spec, from, Some(to))?,
         Action::SetDefault { column, default } => set_default(spec, column, default.as_ref())?,
         Action::SetNotNull { column, not_null } => set_not_null(spec, column, *not_null)?,
-        Action::SetType { column, ty } => set_type(spec, column, *ty)?,
+        Action::DropIdentity(column) if spec.constraints.get(column).is_some_and(|rule| rule.generated == Some(Generated::Serial)) => {
+            set_default(spec, column, None)?;
+        }
+        Action::DropIdentity(column) => {
+            return type_of(spec, column).map(|_| Some(format!("column \"{column}\" is not an identity column, skipping")));
+        }
+        Action::AddConstraint { name, columns, rule, .. } => {
+            columns.iter().try_for_each(|column| type_of(spec, column).map(drop))?;
+            table_constraints::add(spec, name.as_ref(), columns.clone(), rule)?;
+        }
+        Action::DropConstraint { name, if_exists } => return table_constraints::remove(spec, name, *if_exists),
+        Action::Like { .. } => return Err(Reason::SyntaxError.error("LIKE belongs in CREATE TABLE")),
+        Action::SetType { column, ty, .. } => set_type(spec, column, *ty)?,
         Action::AddPrimaryKey(columns) => add_key(spec, columns)?,
         Action::SetOptions(_) | Action::ResetOptions(_) => return Err(Error::internal("the executor applies the options of a table")),
     }
@@ -80,6 +93,7 @@ fn add_column(spec: &mut TableSpec, ColumnDefinition { name, ty, not_null, defau
     spec.columns.push(ColumnSpec { name: name.clone(), ty: ty.stored, family: DATA_FAMILY.into(), qualifier: None });
     spec.constraints
         .insert(name.clone(), ColumnConstraints { not_null: *not_null, max_length: ty.max_length, ..ColumnConstraints::default() });
+    set_sql_type(spec, name, ty.sql);
     set_default(spec, name, default.as_ref())
 }
 
@@ -87,6 +101,9 @@ fn change_column(spec: &mut TableSpec, old: &str, new: Option<&str>) -> Result<(
     type_of(spec, old)?;
     new.map_or(Ok(()), |new| check_free(spec, new))?;
     spec.check_column_change(old, new)?;
+    if let Some(new) = new {
+        table_constraints::rename_column(spec, old, new);
+    }
     spec.change_column(old, new);
     match new {
         Some(new) => drop(spec.renamed_columns.insert(new.to_owned(), old.to_owned())),
@@ -98,7 +115,10 @@ fn change_column(spec: &mut TableSpec, old: &str, new: Option<&str>) -> Result<(
 fn set_default(spec: &mut TableSpec, column: &str, default: Option<&DefaultValue>) -> Result<()> {
     let ty = type_of(spec, column)?;
     let constraints = spec.constraints.entry(column.to_owned()).or_default();
+    (constraints.always, constraints.start) =
+        if let Some(DefaultValue::Identity { always, start }) = default { (*always, *start) } else { (false, None) };
     (constraints.default, constraints.generated) = match default {
+        Some(DefaultValue::Identity { .. }) if Generated::Serial.fits(ty) => (None, Some(Generated::Serial)),
         None => (None, None),
         Some(DefaultValue::Constant(text)) => (Some(text.clone()), None),
         Some(DefaultValue::Generated(generated)) if generated.fits(ty) => (None, Some(*generated)),
@@ -122,20 +142,32 @@ fn set_not_null(spec: &mut TableSpec, column: &str, not_null: bool) -> Result<()
     Ok(())
 }
 
+/// The executor rewrites the rows if they do not fit.
 fn set_type(spec: &mut TableSpec, column: &str, new: ColumnType) -> Result<()> {
-    let old = type_of(spec, column)?;
-    match spec.columns.iter_mut().find(|declared| declared.name == column) {
-        Some(declared) if old.widens_to(new.stored) => declared.ty = new.stored,
-        None if old == new.stored => {}
-        _ => {
-            return Err(unsupported(
-                &format!("changing \"{column}\" from {old} to {}", new.stored),
-                "add a column, fill it with UPDATE, and drop the old one",
-            ));
-        }
+    type_of(spec, column)?;
+    spec.columns.iter_mut().filter(|declared| declared.name == column).for_each(|declared| declared.ty = new.stored);
+    if let Some(part) = spec.key.iter_mut().find(|part| part.name == column && part.ty != new.stored) {
+        part.ty = key_type(new.stored)?;
     }
     spec.constraints.entry(column.to_owned()).or_default().max_length = new.max_length;
+    set_sql_type(spec, column, new.sql);
     Ok(())
+}
+
+/// A `real` in a key is a double, because statements must read keys exactly.
+fn set_sql_type(spec: &mut TableSpec, column: &str, ty: Option<SqlType>) {
+    match ty.filter(|ty| *ty != SqlType::Real || spec.key.iter().all(|part| part.name != column)) {
+        Some(ty) => spec.sql_types.insert(column.to_owned(), ty),
+        None => spec.sql_types.remove(column),
+    };
+}
+
+/// Equal intervals and equal JSON documents can have different bytes.
+fn key_type(ty: ValueType) -> Result<ValueType> {
+    if !ty.can_be_key() || matches!(ty, ValueType::Json | ValueType::Interval) {
+        return Err(unsupported(&format!("a primary key of type {ty}"), "use a number, text, time or UUID"));
+    }
+    Ok(ty)
 }
 
 fn add_key(spec: &mut TableSpec, columns: &[(String, bool)]) -> Result<()> {
@@ -145,13 +177,9 @@ fn add_key(spec: &mut TableSpec, columns: &[(String, bool)]) -> Result<()> {
     let order = visible_columns(spec);
     (spec.key, spec.column_order) = Default::default();
     for (name, descending) in columns {
-        let ty = type_of(spec, name)?;
+        let ty = key_type(type_of(spec, name)?)?;
         if spec.key.iter().any(|part| part.name == *name) {
             return Err(Reason::DuplicateColumn.error(format!("column \"{name}\" appears twice in primary key constraint")));
-        }
-        // Equal intervals and equal JSON documents can have different bytes.
-        if !ty.can_be_key() || matches!(ty, ValueType::Json | ValueType::Interval) {
-            return Err(unsupported(&format!("a primary key of type {ty}"), "use a number, text, time or UUID"));
         }
         spec.columns.retain(|column| column.name != *name);
         spec.key.push(KeyPartSpec {
@@ -163,6 +191,7 @@ fn add_key(spec: &mut TableSpec, columns: &[(String, bool)]) -> Result<()> {
             role: PartRole::Declared,
         });
         spec.constraints.entry(name.clone()).or_default().not_null = false;
+        set_sql_type(spec, name, spec.sql_types.get(name).copied());
     }
     if visible_columns(spec) != order {
         spec.column_order = order;

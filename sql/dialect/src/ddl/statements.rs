@@ -2,10 +2,11 @@
 
 use super::cursor::DATABASE;
 use super::cursor::{Cursor, unsupported};
-use super::syntax::{Action, Ddl, Name, ObjectKind, QueryObject};
+use super::syntax::{Action, Ddl, Name, ObjectKind, OnCommit, QueryObject};
 use super::tables;
 use crate::grammar::quoted;
-use common::Result;
+use common::schema::temporary;
+use common::{Reason, Result};
 
 /// PostgreSQL cuts names to this length.
 const MAX_INDEX_NAME_CHARS: usize = 63;
@@ -72,22 +73,47 @@ fn object_name(c: &mut Cursor<'_>, kind: ObjectKind) -> Result<Name> {
     }
 }
 
-fn refuse_temporary(c: &Cursor<'_>) -> Result<()> {
-    c.refuse(&["TEMP", "TEMPORARY", "GLOBAL", "LOCAL"], "create an ordinary table or view, and drop it afterwards")
+fn eat_temporary(c: &mut Cursor<'_>) -> bool {
+    c.eat_any(&["TEMP", "TEMPORARY", "GLOBAL TEMP", "GLOBAL TEMPORARY", "LOCAL TEMP", "LOCAL TEMPORARY"])
+}
+
+fn new_name(c: &mut Cursor<'_>, kind: ObjectKind, is_temporary: bool) -> Result<Name> {
+    let mut name = object_name(c, kind)?;
+    if is_temporary && name.schema.get_or_insert_with(|| temporary::ALIAS.to_owned()) != temporary::ALIAS {
+        return Err(Reason::InvalidTableDefinition.error("cannot create temporary relation in non-temporary schema"));
+    }
+    Ok(name)
+}
+
+fn on_commit(c: &mut Cursor<'_>, name: &Name) -> Result<OnCommit> {
+    if !c.eat("ON COMMIT") {
+        return Ok(OnCommit::default());
+    }
+    if name.schema.as_deref() != Some(temporary::ALIAS) {
+        return Err(Reason::InvalidTableDefinition.error("ON COMMIT can only be used on temporary tables"));
+    }
+    let all = [("PRESERVE ROWS", OnCommit::PreserveRows), ("DELETE ROWS", OnCommit::DeleteRows), ("DROP", OnCommit::Drop)];
+    all.into_iter()
+        .find(|(words, _)| c.eat(words))
+        .map(|(_, action)| action)
+        .ok_or_else(|| c.unexpected("PRESERVE ROWS, DELETE ROWS or DROP"))
 }
 
 fn create(c: &mut Cursor<'_>) -> Result<Ddl> {
     let or_replace = c.eat("OR REPLACE");
-    refuse_temporary(c)?;
-    c.refuse(&["UNIQUE INDEX"], "only a primary key enforces uniqueness; remove UNIQUE")?;
+    let is_temporary = eat_temporary(c);
+    if is_temporary && !c.is("TABLE") {
+        return Err(unsupported("a temporary object other than a table", "create an ordinary one, and drop it afterwards"));
+    }
+    let is_unique = c.is("UNIQUE INDEX") && c.eat("UNIQUE");
     if or_replace && c.is_any(&["SCHEMA", "TABLE", "INDEX", "UNLOGGED"]) {
         return Err(c.unexpected("VIEW or MATERIALIZED VIEW"));
     }
     let kind = if c.eat("UNLOGGED TABLE") { ObjectKind::Table } else { kind(c)? };
     if kind == ObjectKind::Index {
-        return create_index(c);
+        return create_index(c, is_unique);
     }
-    let (if_not_exists, name) = (!or_replace && c.eat("IF NOT EXISTS"), object_name(c, kind)?);
+    let (if_not_exists, name) = (!or_replace && c.eat("IF NOT EXISTS"), new_name(c, kind, is_temporary)?);
     if kind == ObjectKind::Schema {
         return Ok(Ddl::CreateSchema { name: name.name, if_not_exists });
     }
@@ -99,12 +125,22 @@ fn create(c: &mut Cursor<'_>) -> Result<Ddl> {
         if c.eat("WITH") {
             actions.push(Action::SetOptions(c.options()?));
         }
-        return Ok(Ddl::CreateTable { name, if_not_exists, actions });
+        return Ok(Ddl::CreateTable { on_commit: on_commit(c, &name)?, name, if_not_exists, actions });
     }
     let (columns, options) = (columns?, if c.eat("WITH") { c.options()? } else { Vec::new() });
+    let on_commit = on_commit(c, &name)?;
     c.require("AS")?;
     let with_data = kind == ObjectKind::View || c.eat_last("WITH DATA") || !c.eat_last("WITH NO DATA");
-    Ok(Ddl::CreateFromQuery(QueryObject { kind, name, or_replace, if_not_exists, options, query: query(c, &columns)?, with_data }))
+    Ok(Ddl::CreateFromQuery(QueryObject {
+        kind,
+        name,
+        or_replace,
+        if_not_exists,
+        options,
+        query: query(c, &columns)?,
+        with_data,
+        on_commit,
+    }))
 }
 
 /// `SELECT … INTO t …` is `CREATE TABLE t AS SELECT … …`.
@@ -112,13 +148,22 @@ fn select_into(c: &mut Cursor<'_>) -> Result<Ddl> {
     c.at = 0;
     let head = c.text_until(&["INTO"])?;
     c.require("INTO")?;
-    refuse_temporary(c)?;
+    let is_temporary = eat_temporary(c);
     c.eat("UNLOGGED");
     c.eat("TABLE");
-    let name = c.name()?;
+    let name = new_name(c, ObjectKind::Table, is_temporary)?;
     let query = if c.peek().is_some() { format!("{head} {}", c.text_until(&[])?) } else { head.to_owned() };
     let (kind, options) = (ObjectKind::Table, Vec::new());
-    Ok(Ddl::CreateFromQuery(QueryObject { kind, name, or_replace: false, if_not_exists: false, options, query, with_data: true }))
+    Ok(Ddl::CreateFromQuery(QueryObject {
+        kind,
+        name,
+        or_replace: false,
+        if_not_exists: false,
+        options,
+        query,
+        with_data: true,
+        on_commit: OnCommit::default(),
+    }))
 }
 
 fn query(c: &mut Cursor<'_>, columns: &[String]) -> Result<String> {
@@ -133,9 +178,9 @@ fn query(c: &mut Cursor<'_>, columns: &[String]) -> Result<String> {
     Ok(if names.is_empty() { text } else { format!("SELECT * FROM (\n{text}\n) AS named ({})", names.join(", ")) })
 }
 
-fn create_index(c: &mut Cursor<'_>) -> Result<Ddl> {
+fn create_index(c: &mut Cursor<'_>, is_unique: bool) -> Result<Ddl> {
     c.eat("CONCURRENTLY");
-    let if_not_exists = c.eat("IF NOT EXISTS");
+    let mut if_not_exists = c.eat("IF NOT EXISTS");
     let name = if c.is("ON") { None } else { Some(index_name(&c.identifier()?)) };
     c.require("ON")?;
     let table = object_name(c, ObjectKind::Table)?;
@@ -147,12 +192,14 @@ fn create_index(c: &mut Cursor<'_>) -> Result<Ddl> {
         if c.is("(") {
             return Err(unsupported("an index on an expression", "compute it in a materialized view, and index that column"));
         }
+        // Text sorts by code point, so another index on the column serves as well.
+        if_not_exists |= !is_unique & c.eat_any(&["text_pattern_ops", "varchar_pattern_ops", "bpchar_pattern_ops"]);
         // An index only finds rows, so its order has no effect.
         c.eat_any(&["ASC", "DESC"]);
         c.eat_any(&["NULLS FIRST", "NULLS LAST"]);
         column
     })?;
-    Ok(Ddl::CreateIndex { name, if_not_exists, table, columns })
+    Ok(Ddl::CreateIndex { name, if_not_exists, table, columns, is_unique })
 }
 
 fn alter(c: &mut Cursor<'_>) -> Result<Ddl> {

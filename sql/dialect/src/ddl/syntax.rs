@@ -1,7 +1,7 @@
 //! The DDL statements that Stele executes.
 #![expect(missing_docs, reason = "variants and fields are named after their SQL clauses")]
 
-use common::schema::Generated;
+use common::schema::{ConstraintRule, Generated, SqlType};
 use common::value::ValueType;
 
 /// `WITH (key = value, …)`. A key without a value has `true`.
@@ -34,6 +34,7 @@ pub enum Ddl {
         name: Name,
         if_not_exists: bool,
         actions: Vec<Action>,
+        on_commit: OnCommit,
     },
     CreateFromQuery(QueryObject),
     CreateIndex {
@@ -41,6 +42,7 @@ pub enum Ddl {
         if_not_exists: bool,
         table: Name,
         columns: Vec<String>,
+        is_unique: bool,
     },
     Alter {
         kind: ObjectKind,
@@ -95,6 +97,16 @@ pub struct QueryObject {
     /// It gives the columns the names of the statement's column list.
     pub query: String,
     pub with_data: bool,
+    pub on_commit: OnCommit,
+}
+
+/// What the end of a transaction does to a temporary table.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum OnCommit {
+    #[default]
+    PreserveRows,
+    DeleteRows,
+    Drop,
 }
 
 /// One change of a table.
@@ -124,6 +136,25 @@ pub enum Action {
     SetType {
         column: String,
         ty: ColumnType,
+        /// Absent if it only casts the column.
+        using: Option<String>,
+    },
+    DropIdentity(String),
+    /// A `CHECK` has no `columns`.
+    AddConstraint {
+        name: Option<String>,
+        columns: Vec<String>,
+        rule: ConstraintRule,
+        is_enforced: bool,
+    },
+    DropConstraint {
+        name: String,
+        if_exists: bool,
+    },
+    /// The executor replaces it by [`super::like`]. `including` has words such as `defaults`.
+    Like {
+        table: Name,
+        including: Vec<&'static str>,
     },
     /// Each column, and whether it is descending.
     AddPrimaryKey(Vec<(String, bool)>),
@@ -142,6 +173,7 @@ pub struct ColumnDefinition {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ColumnType {
     pub stored: ValueType,
+    pub sql: Option<SqlType>,
     pub max_length: Option<u32>,
 }
 
@@ -152,6 +184,10 @@ pub enum DefaultValue {
     /// A value in the text form of its type.
     Constant(String),
     Generated(Generated),
+    Identity {
+        always: bool,
+        start: Option<i64>,
+    },
     /// `current_date`.
     Today,
 }

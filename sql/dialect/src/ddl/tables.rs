@@ -1,15 +1,16 @@
-//! The grammar of columns, constraints and the actions of `ALTER TABLE`.
+//! The grammar of columns and of the actions of `ALTER TABLE`.
 
+use super::constraints;
 use super::cursor::{Cursor, unsupported};
 use super::syntax::{Action, ColumnDefinition, ColumnType, DefaultValue};
 use super::types::column_type;
-use common::schema::Generated;
+use common::schema::{Generated, SqlType};
 use common::value::ValueType;
 use common::{Reason, Result};
 
-const UNENFORCED: [&str; 8] =
-    ["UNIQUE", "CHECK", "REFERENCES", "FOREIGN KEY", "EXCLUDE USING", "EXCLUDE (", "DEFERRABLE", "INITIALLY DEFERRED"];
-const REMOVE_IT: &str = "Stele does not enforce this constraint; remove it, or test it in a materialized view";
+/// What `LIKE` can include.
+const LIKE_PARTS: [&str; 9] =
+    ["comments", "compression", "constraints", "defaults", "generated", "identity", "indexes", "statistics", "storage"];
 /// The phrases that end the expression of a default.
 const AFTER_DEFAULT: [&str; 11] =
     [",", "NOT NULL", "NULL", "PRIMARY KEY", "CONSTRAINT", "UNIQUE", "CHECK", "REFERENCES", "DEFAULT", "GENERATED", "COLLATE"];
@@ -35,13 +36,13 @@ const UUIDS: [&str; 3] = ["gen_random_uuid", "uuid_generate_v4", "uuidv4"];
 /// The columns and constraints of `CREATE TABLE`.
 pub(super) fn elements(c: &mut Cursor<'_>) -> Result<Vec<Action>> {
     let mut actions = if c.eat("( )") { Vec::new() } else { c.list(element)?.concat() };
-    actions.sort_by_key(|action| matches!(action, Action::AddPrimaryKey(_)));
+    actions.sort_by_key(|action| (matches!(action, Action::AddConstraint { .. }), matches!(action, Action::AddPrimaryKey(_))));
     Ok(actions)
 }
 
 /// The actions of `ALTER TABLE`.
 pub(super) fn actions(c: &mut Cursor<'_>) -> Result<Vec<Action>> {
-    c.refuse(&["RENAME CONSTRAINT"], "Stele keeps no names of constraints")?;
+    c.refuse(&["RENAME CONSTRAINT", "ALTER CONSTRAINT"], "drop the constraint, and add it again")?;
     if c.eat_any(&["RENAME COLUMN", "RENAME"]) {
         let from = c.identifier()?;
         c.require("TO")?;
@@ -51,7 +52,11 @@ pub(super) fn actions(c: &mut Cursor<'_>) -> Result<Vec<Action>> {
 }
 
 fn action(c: &mut Cursor<'_>) -> Result<Vec<Action>> {
-    c.refuse(&["DROP CONSTRAINT", "ALTER CONSTRAINT"], "a primary key cannot change; copy the rows to a new table")?;
+    if c.eat("DROP CONSTRAINT") {
+        let action = Action::DropConstraint { if_exists: c.eat("IF EXISTS"), name: c.identifier()? };
+        c.cascade();
+        return Ok(vec![action]);
+    }
     if c.eat_any(&["ADD COLUMN", "ADD"]) {
         return if c.eat("IF NOT EXISTS") { column(c, true) } else { element(c) };
     }
@@ -78,55 +83,102 @@ fn alter_column(c: &mut Cursor<'_>) -> Result<Action> {
     } else if c.eat_any(&["SET DEFAULT", "DROP DEFAULT"]) {
         Ok(Action::SetDefault { column, default: if is_set { default(c)? } else { None } })
     } else if c.eat_any(&["SET DATA TYPE", "TYPE"]) {
-        Ok(Action::SetType { column, ty: column_type(c)? })
+        let ty = column_type(c)?;
+        Ok(Action::SetType { using: using(c, &column, ty)?, column, ty })
+    } else if c.eat("ADD GENERATED") {
+        Ok(Action::SetDefault { column, default: Some(identity(c)?) })
+    } else if c.eat_any(&["DROP IDENTITY IF EXISTS", "DROP IDENTITY"]) {
+        Ok(Action::DropIdentity(column))
     } else {
         Err(unsupported("this form of ALTER COLUMN", "change the column's default, NOT NULL or type"))
     }
 }
 
-fn element(c: &mut Cursor<'_>) -> Result<Vec<Action>> {
-    c.refuse(&["LIKE"], "write CREATE TABLE … AS SELECT * FROM … WITH NO DATA")?;
-    if !constraint_name(c)? && !c.is("PRIMARY KEY") {
-        return column(c, false);
+fn using(c: &mut Cursor<'_>, column: &str, ty: ColumnType) -> Result<Option<String>> {
+    if !c.eat("USING") {
+        return Ok(None);
     }
-    c.require("PRIMARY KEY")?;
-    let key = c.list(|c| Ok((c.identifier()?, !c.eat("ASC") && c.eat("DESC"))))?;
-    c.refuse(&UNENFORCED, REMOVE_IT)?;
-    Ok(vec![Action::AddPrimaryKey(key)])
+    let start = c.at;
+    let is_cast = c.identifier().is_ok_and(|name| name == column) && (!c.eat("::") || column_type(c).is_ok_and(|cast| cast == ty));
+    if is_cast && (c.peek().is_none() || c.is(",")) {
+        return Ok(None);
+    }
+    c.at = start;
+    Ok(Some(c.text_until(&[","])?.to_owned()))
 }
 
-/// Skips `CONSTRAINT name`, and returns whether it was there. Refuses the constraints that Stele does not enforce.
-fn constraint_name(c: &mut Cursor<'_>) -> Result<bool> {
-    let is_named = c.eat("CONSTRAINT");
-    if is_named {
-        c.identifier()?;
+fn element(c: &mut Cursor<'_>) -> Result<Vec<Action>> {
+    if c.eat("LIKE") {
+        return Ok(vec![like(c)?]);
     }
-    c.refuse(&UNENFORCED, REMOVE_IT).map(|()| is_named)
+    let name = constraints::name(c)?;
+    match constraints::parse(c, name.clone(), None)? {
+        Some(action) => Ok(vec![action]),
+        None if name.is_some() => Err(c.unexpected("PRIMARY KEY, UNIQUE, CHECK or FOREIGN KEY")),
+        None => column(c, false),
+    }
+}
+
+fn like(c: &mut Cursor<'_>) -> Result<Action> {
+    let (table, mut including) = (c.name()?, Vec::new());
+    while let Some(verb) = ["INCLUDING", "EXCLUDING"].into_iter().find(|verb| c.eat(verb)) {
+        let parts = Vec::from_iter(LIKE_PARTS.into_iter().filter(|part| c.is_any(&["ALL", part])));
+        if !c.eat("ALL") && !c.eat_any(&parts) {
+            return Err(c.unexpected("ALL, CONSTRAINTS, DEFAULTS, IDENTITY or INDEXES"));
+        }
+        including.retain(|part| !parts.contains(part));
+        including.extend(parts.into_iter().filter(|_| verb == "INCLUDING"));
+    }
+    Ok(Action::Like { table, including })
+}
+
+/// The rest of `GENERATED … AS IDENTITY`.
+fn identity(c: &mut Cursor<'_>) -> Result<DefaultValue> {
+    let (always, mut start) = (c.eat("ALWAYS AS IDENTITY"), None);
+    if !always && !c.eat("BY DEFAULT AS IDENTITY") {
+        return Err(unsupported("a generated column", "compute it in a view"));
+    }
+    let has_options = c.eat("(");
+    while has_options && !c.eat(")") {
+        if c.eat_any(&["START WITH", "START"]) && !c.is_any(&["0", "-"]) {
+            start = Some(i64::from(c.number()?)).filter(|start| *start > 1);
+        } else if c.eat("CACHE") {
+            c.number()?;
+        } else if c.eat("SEQUENCE NAME") {
+            c.name()?;
+        } else if !c.eat_any(&["INCREMENT BY 1", "INCREMENT 1", "MINVALUE 1", "NO MINVALUE", "NO MAXVALUE", "NO CYCLE"]) {
+            return Err(unsupported("this sequence option", "an identity column counts up by 1 from a positive number"));
+        }
+    }
+    Ok(DefaultValue::Identity { always, start })
 }
 
 fn column(c: &mut Cursor<'_>, if_not_exists: bool) -> Result<Vec<Action>> {
     const SERIAL: Option<DefaultValue> = Some(DefaultValue::Generated(Generated::Serial));
     let name = c.identifier()?;
-    let mut not_null = c.eat_any(&["serial", "bigserial", "smallserial", "serial2", "serial4", "serial8"]);
-    let ty = if not_null { ColumnType { stored: ValueType::Int64, max_length: None } } else { column_type(c)? };
+    let serials = [
+        (["smallserial", "serial2"], Some(SqlType::Smallint)),
+        (["serial", "serial4"], Some(SqlType::Integer)),
+        (["bigserial", "serial8"], None),
+    ];
+    let (ty, mut not_null) = match serials.into_iter().find(|(names, _)| c.eat_any(names)) {
+        Some((_, sql)) => (ColumnType { stored: ValueType::Int64, sql, max_length: None }, true),
+        None => (column_type(c)?, false),
+    };
     let (mut defaults, mut actions, mut is_nullable) = (Vec::from_iter(not_null.then_some(SERIAL)), Vec::new(), false);
     loop {
-        constraint_name(c)?;
-        c.refuse(&["GENERATED ALWAYS"], "write GENERATED BY DEFAULT AS IDENTITY, or compute the column in a view")?;
+        let constraint = constraints::name(c)?;
         if c.eat("NOT NULL") {
             not_null = true;
         } else if c.eat("NULL") {
             is_nullable = true;
         } else if c.eat("DEFAULT") {
             defaults.push(default(c)?);
-        } else if c.eat("PRIMARY KEY") {
-            actions.push(Action::AddPrimaryKey(vec![(name.clone(), false)]));
-        } else if c.eat("GENERATED BY DEFAULT AS IDENTITY") {
-            if c.is("(") {
-                return Err(unsupported("a sequence option", "an identity column counts from 1; remove the options"));
-            }
+        } else if let Some(action) = constraints::parse(c, constraint, Some(&name))? {
+            actions.push(action);
+        } else if c.eat("GENERATED") {
             not_null = true;
-            defaults.push(SERIAL);
+            defaults.push(Some(identity(c)?));
         } else if !c.eat("COLLATE") {
             break;
         } else if !["C", "POSIX", "default"].contains(&c.name()?.name.as_str()) {
@@ -150,6 +202,14 @@ fn default(c: &mut Cursor<'_>) -> Result<Option<DefaultValue>> {
     Ok(Some(match words.as_slice() {
         ["null"] => return Ok(None),
         [clock] if CLOCKS.contains(clock) => DefaultValue::Generated(Generated::Now),
+        [clock, "at", "time", "zone", "'utc'"]
+        | [clock, "at", "time", "zone", "'utc'", "::", "text"]
+        | ["timezone", "'utc'", ",", clock]
+        | ["timezone", "'utc'", "::", "text", ",", clock]
+            if CLOCKS.contains(clock) =>
+        {
+            DefaultValue::Generated(Generated::Utc)
+        }
         ["current_date"] => DefaultValue::Today,
         [call] | [call, "::", "text"] if UUIDS.contains(call) => DefaultValue::Generated(Generated::Uuid),
         _ if words.iter().any(varies) || all.windows(2).any(|pair| pair[0] == "uuid" && pair[1] == "(") => {

@@ -1,6 +1,6 @@
 //! Deviations of JSON values and UUIDs, which are text with field metadata.
 
-use super::trace::{Scope, Source, Step, call, is_text, json_operands, literal_text};
+use crate::trace::{Scope, Source, Step, call, is_text, json_operands, literal_text};
 use common::value::{is_json, is_uuid};
 use datafusion::logical_expr::utils::grouping_set_to_exprlist;
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, Operator};

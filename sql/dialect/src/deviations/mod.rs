@@ -12,15 +12,14 @@ mod syntax;
 #[cfg(test)]
 mod tests;
 mod times;
-mod trace;
 
 use crate::plan_traversal::{PlanNode, TreeNode};
+use crate::trace::Scope;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::sql::sqlparser::ast::Statement;
 pub use rules::{DEVIATIONS, Deviation};
 use std::collections::{BTreeSet, HashSet};
-use trace::Scope;
 
 /// The deviations of a query, in the order of [`DEVIATIONS`].
 ///
@@ -61,7 +60,7 @@ fn for_each_expr(scope: &Scope<'_>, mut visit: impl FnMut(&Expr, bool)) {
         let mut rounded: HashSet<*const Expr> = HashSet::new();
         expr.apply(|part| {
             visit(part, rounded.contains(&std::ptr::from_ref(part)));
-            rounded.extend(numbers::rounded_operand(part).map(std::ptr::from_ref));
+            rounded.extend(crate::trace::rounded_operand(part).map(std::ptr::from_ref));
             Ok(TreeNodeRecursion::Continue)
         })
     });

@@ -1,6 +1,7 @@
 //! Deviations of integers, decimals and floats.
 
-use super::trace::{Scope, Source, Step, call, is_text, json_operands, text_operands};
+use crate::trace::{Scope, Source, Step, call, is_text, json_operands, rounded_operand, text_operands};
+use common::schema::SqlType;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, LogicalPlan, Operator};
@@ -9,7 +10,6 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Operator};
 const LARGE_DIVISOR: f64 = 1e12;
 /// The type of a cast to `numeric` without a precision.
 const UNCONSTRAINED: DataType = DataType::Decimal128(38, 18);
-const ROUNDING: [&str; 4] = ["round", "trunc", "ceil", "floor"];
 
 pub(super) fn node_rule(scope: &Scope<'_>) -> Option<&'static str> {
     let LogicalPlan::RecursiveQuery(query) = scope.node else { return None };
@@ -55,15 +55,6 @@ pub(super) fn text_rule(expr: &Expr, scope: &Scope<'_>) -> Option<&'static str> 
     text_operands(expr).iter().chain(json_operands(expr)).any(|operand| scope.traces(operand, common_scale)).then_some("decimal-text")
 }
 
-/// The operand of a rounding function, or of a cast to a number.
-pub(super) fn rounded_operand(expr: &Expr) -> Option<&Expr> {
-    match expr {
-        Expr::ScalarFunction(call) if ROUNDING.contains(&call.name()) => call.args.first(),
-        Expr::Cast(cast) if cast.field.data_type().is_numeric() => Some(&*cast.expr),
-        _ => None,
-    }
-}
-
 fn is_decimal(ty: &DataType) -> bool {
     matches!(ty, DataType::Decimal128(..))
 }
@@ -95,6 +86,7 @@ fn wide_value(source: Source<'_>) -> Step {
         Source::Computed(expr, scope) if matches!(scope.type_of(expr), DataType::Int8 | DataType::Int16 | DataType::Int32) => Step::Stop,
         Source::Computed(Expr::Column(_) | Expr::Alias(_) | Expr::Negative(_) | Expr::BinaryExpr(_) | Expr::Case(_), _)
         | Source::Branches => Step::Follow,
+        Source::Stored { ty: Some(SqlType::Smallint | SqlType::Integer), .. } => Step::Stop,
         _ => Step::Found,
     }
 }
@@ -124,8 +116,8 @@ fn rounded_value(source: Source<'_>) -> Step {
 fn common_scale(source: Source<'_>) -> Step {
     let expr = match source {
         Source::Computed(expr, _) => expr,
-        Source::Branches => return Step::Found,
-        Source::Unnested | Source::Stored => return Step::Stop,
+        Source::Branches | Source::Stored { is_exact: false, .. } => return Step::Found,
+        Source::Unnested | Source::Stored { .. } => return Step::Stop,
     };
     let is_choice = matches!(expr, Expr::Case(_)) || matches!(call(expr), Some(("coalesce" | "nvl" | "greatest" | "least", _)));
     match rounded_value(source) {

@@ -1,6 +1,6 @@
 //! Deviations of regular expressions: PostgreSQL takes the longest alternative, and the `regex` crate takes the first.
 
-use super::trace::{call, literal_text};
+use crate::trace::{call, literal_text};
 use datafusion::logical_expr::Expr;
 
 /// The functions whose result depends on the extent of a match. Their second argument is the pattern.

@@ -10,7 +10,7 @@ pub struct Deviation {
 }
 
 /// All deviations that [`crate::deviations()`] detects.
-pub const DEVIATIONS: [Deviation; 22] = [
+pub const DEVIATIONS: [Deviation; 23] = [
     Deviation {
         rule: "subquery-order",
         message: "the ORDER BY of a subquery is lost in a join, UNION, DISTINCT or unnest: sort in the outer query, aggregate or window",
@@ -87,4 +87,5 @@ pub const DEVIATIONS: [Deviation; 22] = [
         rule: "json-value",
         message: "json_value is unquoted text as in BigQuery, and JSON in DuckDB: write json_extract_scalar or json_extract",
     },
+    Deviation { rule: "statement-time", message: "statement_timestamp() is the start of the transaction: write now()" },
 ];

@@ -55,6 +55,7 @@ fn call_rule(function: &Function) -> Option<&'static str> {
 fn name_rule(name: &str) -> Option<&'static str> {
     match name {
         "json_array_length" | "json_array_elements" | "json_array_elements_text" | "json_object_keys" => Some("lenient-json"),
+        "statement_timestamp" => Some("statement-time"),
         "json_value" => Some("json-value"),
         "regexp_extract" => Some("regexp-extract"),
         _ => None,

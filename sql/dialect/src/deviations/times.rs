@@ -1,6 +1,6 @@
 //! Deviations of timestamps and intervals.
 
-use super::trace::{Scope, Source, Step, call, json_operands, literal_text, text_operands};
+use crate::trace::{Scope, Source, Step, call, json_operands, literal_text, text_operands};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 
@@ -47,7 +47,8 @@ fn stored(source: Source<'_>) -> Step {
     let (expr, scope) = match source {
         Source::Computed(expr, scope) => (expr, scope),
         Source::Branches => return Step::Follow,
-        Source::Unnested | Source::Stored => return Step::Found,
+        Source::Stored { ty: Some(_), .. } => return Step::Stop,
+        Source::Unnested | Source::Stored { .. } => return Step::Found,
     };
     if !matches!(scope.type_of(expr), DataType::Timestamp(..)) || matches!(expr, Expr::Cast(_) | Expr::TryCast(_)) {
         return Step::Stop;
@@ -64,6 +65,7 @@ fn stored(source: Source<'_>) -> Step {
 fn instant(source: Source<'_>) -> Step {
     match source {
         Source::Computed(Expr::Cast(cast), _) if cast.field.name().as_str() == INSTANT => Step::Found,
+        Source::Stored { ty: Some(common::schema::SqlType::Timestamptz(_)), .. } => Step::Found,
         _ => stored(source),
     }
 }
@@ -78,7 +80,7 @@ fn ambiguous(source: Source<'_>) -> Step {
         },
         Source::Branches => Step::Follow,
         Source::Unnested => Step::Found,
-        Source::Stored => Step::Stop,
+        Source::Stored { .. } => Step::Stop,
     }
 }
 

@@ -7,6 +7,7 @@ use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -163,6 +164,32 @@ impl Jsonb {
             }
             _ => self == other,
         }
+    }
+
+    /// The order of `jsonb`. At the top level, the empty array comes before any scalar.
+    pub(super) fn compare(&self, other: &Self) -> Ordering {
+        let is_empty = |value: &Self| matches!(value, Self::Array(items) if items.is_empty());
+        is_empty(other).cmp(&is_empty(self)).then_with(|| self.order(other))
+    }
+
+    fn order(&self, other: &Self) -> Ordering {
+        let rank = |value: &Self| match value {
+            Self::Null => (0, 0),
+            Self::String(_) => (1, 0),
+            Self::Number(_) => (2, 0),
+            Self::Bool(flag) => (3, usize::from(*flag)),
+            Self::Array(items) => (4, items.len()),
+            Self::Object(members) => (5, members.len()),
+        };
+        rank(self).cmp(&rank(other)).then_with(|| match (self, other) {
+            (Self::String(a), Self::String(b)) => a.cmp(b),
+            (Self::Number(a), Self::Number(b)) => a.cmp(b),
+            (Self::Array(a), Self::Array(b)) => a.iter().zip(b).fold(Ordering::Equal, |order, (a, b)| order.then_with(|| a.order(b))),
+            (Self::Object(a), Self::Object(b)) => {
+                a.iter().zip(b).fold(Ordering::Equal, |order, (a, b)| order.then_with(|| a.0.1.cmp(&b.0.1)).then_with(|| a.1.order(b.1)))
+            }
+            _ => Ordering::Equal,
+        })
     }
 
     /// The operator `?`.

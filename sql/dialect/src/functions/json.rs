@@ -89,6 +89,7 @@ fn operators() -> Vec<RowFunction> {
         })
         .called_on_null(),
         // Equal `jsonb` values have equal text here.
+        function("jsonb_cmp", &[Document, Document], Returns::Int, |row| Ok(Out::Int(jsonb(row, 0)?.compare(&jsonb(row, 1)?) as i64))),
         function("jsonb_canonical", &[Document], Returns::Text, |row| Ok(written(&jsonb(row, 0)?.apply(strip_zeros)))),
     ]
 }

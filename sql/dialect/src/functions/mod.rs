@@ -56,6 +56,7 @@ pub(crate) use records::json_arguments;
 use row_function::{RowFunction, is_binary, is_list, is_text};
 pub(crate) use set_returning::returns_sets;
 use std::sync::Arc;
+pub use text::numeric_text;
 
 pub(crate) fn install(parts: &mut Parts) {
     let functions: Vec<ScalarUDF> = [

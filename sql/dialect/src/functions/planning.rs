@@ -6,7 +6,6 @@ use super::marks::Mark;
 use super::propagation;
 use super::row_function::{is_binary, is_list, is_text};
 use super::text::uuid;
-use crate::error::sql_err;
 use crate::plan_traversal::{PlanNode, TreeNode};
 use common::value::{is_json, is_uuid};
 use datafusion::arrow::datatypes::{DataType, FieldRef};
@@ -310,7 +309,7 @@ impl TypedRewrites {
             return match op {
                 Operator::StringConcat => self.call("jsonb_concat", vec![left.clone(), right.clone()]).map(Some),
                 _ if equality => Ok(Some(binary_expr(canonical(left)?, op, canonical(right)?))),
-                _ => sql_err!(UndefinedFunction, "JSON values cannot be compared with {op}: extract text with ->>, and cast it"),
+                _ => Ok(Some(binary_expr(self.call("jsonb_cmp", vec![left.clone(), right.clone()])?, op, lit(0_i64)))),
             };
         }
         if op != Operator::StringConcat && (is_id(left, schema) || is_id(right, schema)) {

@@ -41,6 +41,7 @@ pub(super) fn functions() -> Vec<RowFunction> {
             }
         }),
         function("array_in", &[Texts], Returns::Texts, |row| text_list(row, 0).map(Out::Texts)),
+        function("numeric_out", &[Text, Int], Returns::Text, |row| Ok(Out::text(numeric_text(row.text(0), row.int(1).unwrap_or(0) as u8)))),
         function("text_out", &[Any], Returns::Text, |row| {
             let (array, at) = row.cell(0);
             Ok(text_of(array, at)?.map_or(Out::Null, Out::text))
@@ -271,4 +272,11 @@ fn format_row<'a>(row: &Row<'a>) -> Result<Out<'a>> {
         out.extend(if left { [text, padding] } else { [padding, text] });
     }
     Ok(Out::text(out))
+}
+
+/// The text of a decimal without the final zeros after its first `scale` fractional digits.
+#[must_use]
+pub fn numeric_text(text: &str, scale: u8) -> &str {
+    let Some(point) = text.find('.') else { return text };
+    text.get(..text.trim_end_matches('0').len().max(point + 1 + usize::from(scale))).unwrap_or(text).trim_end_matches('.')
 }

@@ -56,6 +56,10 @@ impl Dialect for WarehouseDialect {
         TypeId::of::<PostgreSqlDialect>()
     }
 
+    fn supports_settings(&self) -> bool {
+        !self.0.is_v1()
+    }
+
     fn is_identifier_start(&self, ch: char) -> bool {
         POSTGRES.is_identifier_start(ch)
     }

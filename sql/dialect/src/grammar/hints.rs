@@ -35,7 +35,7 @@ const MISSING_FUNCTIONS: &[(&[&str], &str)] = &[
     ),
     (&["json_to_record", "jsonb_to_record", "json_populate_record", "jsonb_populate_record"], "write (doc->>'a')::int for each column"),
     (&["pg_typeof"], "write arrow_typeof(x), or DESCRIBE the table"),
-    (&["clock_timestamp", "statement_timestamp"], "write now(), which is the start of the statement"),
+    (&["clock_timestamp"], "write now(), which is the start of the statement"),
     (&["asind", "acosd", "atand", "atan2d"], "convert the result in radians, as in degrees(asin(x))"),
     (&["scale", "min_scale", "trim_scale"], "a decimal has the scale of its type; to drop trailing zeros, write to_char(x, 'FM990.999')"),
     (&RANGES, RANGE),

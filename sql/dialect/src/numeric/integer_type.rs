@@ -5,6 +5,8 @@
 
 use super::arithmetic::is_arithmetic;
 use crate::plan_traversal::{PlanNode, TreeNode};
+use crate::trace::declared_type;
+use common::schema::SqlType;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Column, DFSchema, ScalarValue};
@@ -40,10 +42,17 @@ pub enum IntegerType {
     Numeric,
 }
 
-/// The type that clients get for an integer column of a plan that has not been analyzed.
+/// The type whose range holds an integer column of a plan that has not been analyzed. A stored `integer` has that of a bigint.
 #[must_use]
 pub fn integer_type(plan: &LogicalPlan, column: usize) -> IntegerType {
-    Tracer::default().column(plan, column)
+    match (declared_integer_type(plan, column, false), Tracer { widens: true, ..Tracer::default() }.column(plan, column)) {
+        (IntegerType::Integer, IntegerType::Bigint) => IntegerType::Bigint,
+        (declared, _) => declared,
+    }
+}
+
+pub(crate) fn declared_integer_type(plan: &LogicalPlan, column: usize, narrows: bool) -> IntegerType {
+    Tracer { narrows, ..Tracer::default() }.column(plan, column)
 }
 
 /// Whether an integer expression over these inputs is a `numeric` in PostgreSQL.
@@ -86,6 +95,8 @@ fn declared(ty: &DataType) -> IntegerType {
 struct Tracer {
     /// Whether [`Self::narrowed`] applies. Clients get those values as bigints, because programs depend on the type of a column.
     narrows: bool,
+    /// Whether a stored `integer` counts as a bigint.
+    widens: bool,
     /// By plan node and column index. Without it, each `a + a` in a chain of subqueries would double the work.
     traced: HashMap<(*const LogicalPlan, usize), IntegerType>,
 }
@@ -197,7 +208,13 @@ impl Tracer {
             LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) | LogicalPlan::RecursiveQuery(_) => {
                 return inputs.iter().map(|input| self.column(input, index)).max().unwrap_or(IntegerType::Bigint);
             }
-            _ if inputs.is_empty() => return declared(plan.schema().field(index).data_type()),
+            _ if inputs.is_empty() => {
+                return match declared_type(plan, index) {
+                    Some(SqlType::Smallint | SqlType::Integer) if !self.widens => IntegerType::Integer,
+                    Some(SqlType::Numeric(_)) => IntegerType::Numeric,
+                    _ => declared(plan.schema().field(index).data_type()),
+                };
+            }
             _ => None,
         };
         match source {

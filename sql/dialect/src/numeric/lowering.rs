@@ -34,7 +34,8 @@ impl OptimizerRule for CheckedNumbers {
             None => guards::guard_filtered(expr)?
                 .transform_data(|expr| Ok(zeros::lower(expr, &schema)))?
                 .transform_data(|expr| Ok(float_extremes::lower(expr, &schema))),
-        })
+        })?
+        .transform_data(|plan| Ok(zeros::lower_sort(plan, &schema)))
     }
 }
 

@@ -43,10 +43,11 @@ pub use aggregates::{
 };
 pub(crate) use corrections::corrections;
 pub use float::{parse as parse_float, to_text as float_text};
-pub(crate) use integer_type::division_repair;
 pub use integer_type::{IntegerType, integer_type};
+pub(crate) use integer_type::{declared_integer_type, division_repair};
 pub(crate) use internal::internal_functions;
 pub use internal::{fixed_type, functions_of_type};
+pub(crate) use plans::rewrite_expressions;
 use std::sync::Arc;
 pub(crate) use syntax::rewrite;
 

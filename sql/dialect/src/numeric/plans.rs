@@ -18,7 +18,7 @@ pub(super) fn input_schema(node: &LogicalPlan) -> Result<DFSchema> {
 }
 
 /// Rewrites all expressions of a node bottom-up. The node's columns keep their names.
-pub(super) fn rewrite_expressions(
+pub(crate) fn rewrite_expressions(
     node: LogicalPlan,
     mut rewrite: impl FnMut(Expr) -> Result<Transformed<Expr>>,
 ) -> Result<Transformed<LogicalPlan>> {

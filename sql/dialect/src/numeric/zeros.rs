@@ -3,12 +3,13 @@
 //! Comparison operators on floats, joins and group keys already treat the two as equal.
 
 use super::function::{Function, Notation, Typing, type_of};
+use crate::trace::{Scope, Source, Step};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, ListArray};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::utils::normalize_float_zero;
 use datafusion::common::{DFSchema, Result, ScalarValue};
-use datafusion::logical_expr::{Expr, Operator, lit};
+use datafusion::logical_expr::{Expr, LogicalPlan, Operator, SortExpr, lit};
 use std::sync::Arc;
 
 const UNSIGNED_ZERO: &str = "unsigned_zero";
@@ -50,6 +51,7 @@ pub(super) fn lower(mut expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
             let params = &mut call.params;
             unsign(params.args.iter_mut().chain(params.order_by.iter_mut().map(|key| &mut key.expr)), schema)
         }
+        Expr::AggregateFunction(call) if !call.params.distinct => unsign(leading(&mut call.params.order_by), schema),
         Expr::WindowFunction(call) => {
             let params = &mut call.params;
             unsign(params.partition_by.iter_mut().chain(params.order_by.iter_mut().map(|key| &mut key.expr)), schema)
@@ -57,6 +59,25 @@ pub(super) fn lower(mut expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
         _ => false,
     };
     Transformed::new_transformed(expr, changed)
+}
+
+/// The sort keys whose ties a later key decides.
+fn leading(keys: &mut [SortExpr]) -> impl Iterator<Item = &mut Expr> {
+    keys.iter_mut().rev().skip(1).map(|key| &mut key.expr)
+}
+
+/// The same for the computed keys of `ORDER BY`. A stored column stays as it is, so that tablets can sort by it.
+pub(super) fn lower_sort(mut plan: LogicalPlan, schema: &DFSchema) -> Transformed<LogicalPlan> {
+    let LogicalPlan::Sort(sort) = &mut plan else { return Transformed::no(plan) };
+    let node = LogicalPlan::Sort(sort.clone());
+    let computed = |source: Source<'_>| match source {
+        Source::Computed(Expr::Column(_) | Expr::Alias(_), _) => Step::Follow,
+        Source::Stored { .. } => Step::Stop,
+        _ => Step::Found,
+    };
+    let scope = Scope::new(&node);
+    let changed = unsign(leading(&mut sort.expr).filter(|key| has_floats(&scope.type_of(key)) && scope.traces(key, computed)), schema);
+    Transformed::new_transformed(plan, changed)
 }
 
 fn is_comparison(op: Operator) -> bool {

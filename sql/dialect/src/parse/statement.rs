@@ -113,6 +113,13 @@ impl VisitorMut for StatementRewriter<'_> {
         if let Err(wrong) = lists::in_from(table) {
             return ControlFlow::Break(wrong);
         }
+        if let TableFactor::UNNEST { array_exprs, .. } = table
+            && array_exprs.len() > 1
+            && !SqlVersion::of(self.0.config_options()).is_v1()
+            && let Err(wrong) = crate::relational::distinguish_lists(array_exprs)
+        {
+            return ControlFlow::Break(wrong);
+        }
         refuse(unsupported::in_table(table))
     }
 

@@ -17,7 +17,7 @@ use std::sync::Arc;
 pub(super) const EXACT_NAME: &str = "exact_name";
 
 pub(super) fn function() -> ScalarUDF {
-    ScalarUDF::new_from_impl(ExactName(Signature::any(1, Volatility::Immutable)))
+    ScalarUDF::new_from_impl(ExactName(Signature::variadic_any(Volatility::Immutable)))
 }
 
 /// The text of an expression with the parentheses that its `Display` omits, as in `a / (b * c)` and `NOT (a AND b)`.

@@ -42,6 +42,7 @@ pub(crate) use row_order::{loses_order, order_correction};
 use std::sync::Arc;
 pub(crate) use subqueries::single_row_function;
 pub(crate) use syntax::build;
+pub(crate) use syntax::distinguish_lists;
 pub(crate) use unguarded::unguarded;
 
 pub(crate) fn install(parts: &mut Parts) {

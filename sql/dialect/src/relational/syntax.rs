@@ -13,6 +13,7 @@ mod rows;
 use crate::traversal::VisitMut;
 use common::{Error, Reason, Result};
 use datafusion::sql::sqlparser::ast::{Expr, OrderBy, Query, Select, SetExpr, Statement, VisitorMut};
+pub(crate) use inner_names::distinguish_lists;
 use std::ops::ControlFlow;
 
 pub(super) fn rewrite(statement: &mut Statement) -> Result<()> {

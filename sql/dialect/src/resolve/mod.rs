@@ -26,6 +26,7 @@ mod value_type;
 
 use crate::parse::{lower, parse, refusal};
 use crate::version::SqlVersion;
+use crate::{declared, time_zone};
 use binder::Binder;
 pub use clauses::{column_name, name_repeated_columns};
 use datafusion::common::{DataFusionError, Result, ScalarValue};
@@ -67,9 +68,13 @@ pub async fn plan(state: &SessionState, mut statement: Statement, parameters: &[
     if SqlVersion::of(state.config_options()).is_v1() || query_of(&mut statement).is_none() {
         return Ok(Planned { plan: state.statement_to_plan(statement).await?, columns: Vec::new() });
     }
+    let zone = query_of(&mut statement).map(time_zone::take_zone).transpose()?.flatten();
     let provider = Provider::load(state, &statement).await?;
     let outputs = bind(&mut Binder::new(&provider, parameters), &mut statement).map_err(|e| DataFusionError::External(Box::new(e)))?;
-    let plan = SqlToRel::new(&provider).statement_to_plan(statement)?;
+    let mut plan = declared::apply(SqlToRel::new(&provider).statement_to_plan(statement)?, state)?;
+    if let Some(zone) = zone {
+        plan = time_zone::apply(plan, &zone, state)?;
+    }
     if matches!(plan, LogicalPlan::Explain(_) | LogicalPlan::Analyze(_)) || plan.schema().fields().len() != outputs.len() {
         return Ok(Planned { plan, columns: Vec::new() });
     }

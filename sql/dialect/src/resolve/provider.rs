@@ -1,5 +1,6 @@
 //! The tables and functions of one statement. The binder and DataFusion's planner share them, so each table is looked up once.
 
+use crate::declared;
 use crate::parts::type_planner;
 use crate::traversal::Visit;
 use crate::version::SqlVersion;
@@ -77,19 +78,22 @@ impl Visitor for TableFinder {
 pub(super) struct Provider<'a> {
     pub state: &'a SessionState,
     tables: HashMap<TableReference, Arc<dyn TableSource>>,
+    /// The columns of each table's primary key.
+    pub keys: HashMap<TableReference, Vec<String>>,
 }
 
 impl<'a> Provider<'a> {
     pub(super) async fn load(state: &'a SessionState, statement: &Statement) -> Result<Self> {
-        let mut tables = HashMap::new();
+        let (mut tables, mut keys) = (HashMap::new(), HashMap::new());
         for name in table_references(statement)? {
             if let Ok(dataset) = state.schema_for_ref(name.clone())
                 && let Some(table) = dataset.table(name.table()).await?
             {
-                tables.insert(name, provider_as_source(table));
+                keys.insert(name.clone(), declared::primary_key(table.as_ref()));
+                tables.insert(name.clone(), declared::source(&name, table)?);
             }
         }
-        Ok(Self { state, tables })
+        Ok(Self { state, tables, keys })
     }
 
     pub(super) fn simplifier(&self) -> ExprSimplifier {

@@ -52,6 +52,8 @@ pub(super) struct Relation {
     pub columns: Vec<Rc<Column>>,
     /// The column names of a stored table. Its whole row keeps them, whatever the alias calls the columns.
     pub stored_names: Vec<String>,
+    /// The positions of the primary key of a stored table.
+    pub key: Vec<usize>,
     /// Whether it is a function of one column, whose whole row is that column.
     pub is_scalar: bool,
     /// Whether it is the `j` of `USING (…) AS j`, which only names the merged columns and is no item of `FROM`.

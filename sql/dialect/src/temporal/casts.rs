@@ -20,6 +20,13 @@ use std::sync::Arc;
 pub(super) const WALL_CLOCK: &str = "timestamp";
 /// The name of the target field of a cast to `timestamptz`. See [`WALL_CLOCK`].
 pub(super) const INSTANT: &str = "timestamptz";
+/// Says that the operand is a `timestamp` already, so that no time zone converts it.
+pub(super) const KNOWN_WALL_CLOCK: &str = "local";
+
+/// A cast to `timestamp` or `timestamptz`.
+pub(super) fn marked(expr: Expr, kind: &str) -> Expr {
+    Expr::Cast(Cast { expr: Box::new(expr), field: Arc::new(Field::new(kind, T::Timestamp.data_type(), true)) })
+}
 
 /// Maps every timestamp type to microseconds.
 #[derive(Debug)]
@@ -114,7 +121,7 @@ pub(super) fn convert(operand: &mut Expr, to: T, schema: &DFSchema) -> bool {
 /// Resolves a written cast to a timestamp or an interval, before type coercion.
 pub(super) fn analyze(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
     let Some((operand, field, lenient)) = parts(expr) else { return Ok(None) };
-    let (to, is_named) = (T::of(field.data_type()), [WALL_CLOCK, INSTANT].contains(&field.name().as_str()));
+    let (to, is_named) = (T::of(field.data_type()), [WALL_CLOCK, KNOWN_WALL_CLOCK, INSTANT].contains(&field.name().as_str()));
     if !matches!(to, T::Timestamp | T::Interval) || *field.data_type() != to.data_type() {
         return Ok(None);
     }

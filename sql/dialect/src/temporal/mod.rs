@@ -3,7 +3,8 @@
 //! - Values: `unit`, `calendar`, `interval`, `zone`, `fields`.
 //! - Text: `input`, `interval_text`, `output`, `pattern`, `pattern_input`, `c_format`.
 //! - Functions: `value` and `function` are the frame for `library`, `operators` and `casts`; also `aggregate` and `overrides`.
-//! - Rewrites, in the order in which they run: `syntax`, `wall_clock`, `analyzer`, `lowering`. They share `ordering` and `walk`.
+//! - Rewrites, in the order in which they run: `syntax`, `wall_clock`, `analyzer`, `lowering`.
+//!   They share `ordering` and `walk`.
 //! - `client`: text forms and other session time zones, for PostgreSQL clients.
 //! - `corrections`: the differences from V1.
 //!
@@ -46,6 +47,7 @@ use datafusion::sql::sqlparser::ast::Statement;
 pub(crate) use interval::Interval;
 use std::sync::Arc;
 pub use wall_clock::is_wall_clock;
+pub(crate) use wall_clock::mark_local_references;
 
 /// A type whose literals denote a point in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

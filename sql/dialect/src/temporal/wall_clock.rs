@@ -2,16 +2,20 @@
 //!
 //! The answer decides the direction of `AT TIME ZONE`, and whether text ends in `+00`.
 
-use super::casts::{INSTANT, WALL_CLOCK, instant_to_text};
+use super::casts::{INSTANT, KNOWN_WALL_CLOCK, WALL_CLOCK, instant_to_text, marked};
 use super::function::{Function, Label};
 use super::value::{Out, Type};
 use super::walk::{input_schema, rewrite_expressions, text_of, type_of};
 use super::zone::Zone;
 use crate::plan_traversal::{PlanNode, TreeNode};
+use crate::trace::declared_type;
+use common::schema::SqlType;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
-use datafusion::common::{DFSchema, Result, plan_err};
+use datafusion::common::{Column, DFSchema, Result, plan_err};
+use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::utils::grouping_set_to_exprlist;
-use datafusion::logical_expr::{Cast, Distinct, Expr, LogicalPlan, TryCast};
+use datafusion::logical_expr::{Cast, Distinct, Expr, LogicalPlan, Projection, RecursiveQuery, TryCast};
+use std::sync::Arc;
 
 /// The maximum number of expressions and columns that one timestamp is traced through.
 const MAX_STEPS: usize = 100_000;
@@ -25,7 +29,7 @@ enum Kind {
     WallClock,
     /// A `timestamptz`.
     Zoned,
-    /// A value from a table. It is an instant, and prints without an offset.
+    /// A value from a column without a SQL type. It is an instant, and prints without an offset.
     Stored,
 }
 
@@ -62,6 +66,59 @@ pub fn is_wall_clock(plan: &LogicalPlan, column: usize) -> bool {
 /// Whether an expression of `node` is a `timestamptz` or a stored timestamp.
 pub(super) fn is_instant(expr: &Expr, node: &LogicalPlan, schema: &DFSchema) -> bool {
     matches!(Tracer { steps: 0 }.expr(expr, node, schema), Ok(Some(Kind::Zoned | Kind::Stored)))
+}
+
+/// Whether a call is a series between two `timestamp` values. One between dates has instants.
+pub(super) fn is_local_series(call: &ScalarFunction, node: &LogicalPlan, schema: &DFSchema) -> bool {
+    let is_local = |bound: &Expr| matches!(Tracer { steps: 0 }.expr(bound, node, schema), Ok(Some(Kind::WallClock)));
+    matches!(call.name(), "generate_series" | "timestamp_series")
+        && call.args.iter().any(is_local)
+        && !call.args.iter().any(|bound| is_instant(bound, node, schema))
+}
+
+fn has_local_series(plan: &LogicalPlan, column: usize) -> bool {
+    let LogicalPlan::Projection(projection) = plan else { return false };
+    let series = projection.expr.get(column).map(|expr| expr.clone().unalias());
+    matches!(series, Some(Expr::ScalarFunction(call)) if is_local_series(&call, plan, projection.input.schema()))
+}
+
+/// Marks local times that a subquery reads from its outer query, or a recursive term from itself. No trace crosses those references.
+pub(crate) fn mark_local_references(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let marked = plan.transform_plans_up(|mut node| {
+        match &mut node {
+            LogicalPlan::Join(join) => join.right = mark_outer(join.right.as_ref().clone(), &[&join.left])?.data.into(),
+            LogicalPlan::RecursiveQuery(query) => query.recursive_term = mark_work_table(query)?.into(),
+            _ => {}
+        }
+        let outer = node.clone();
+        Ok(Transformed::yes(node.map_subplans(|query| mark_outer(query, &outer.inputs()))?.data))
+    });
+    Ok(marked?.data)
+}
+
+fn mark_outer(query: LogicalPlan, outer: &[&LogicalPlan]) -> Result<Transformed<LogicalPlan>> {
+    let is_local =
+        |column: &Column| outer.iter().any(|plan| plan.schema().maybe_index_of_column(column).is_some_and(|at| is_wall_clock(plan, at)));
+    let mark = |part: Expr| match &part {
+        Expr::OuterReferenceColumn(_, column) if is_local(column) => Ok(Transformed::yes(marked(part, KNOWN_WALL_CLOCK))),
+        _ => Ok(Transformed::no(part)),
+    };
+    query.transform_plans_up(|node| rewrite_expressions(node, |expr, _| expr.transform_up(mark)))
+}
+
+fn mark_work_table(query: &RecursiveQuery) -> Result<LogicalPlan> {
+    let mark = |(at, column): (usize, Column)| match is_wall_clock(&query.static_term, at) {
+        true => marked(Expr::Column(column.clone()), KNOWN_WALL_CLOCK).alias_qualified(column.relation, column.name),
+        false => Expr::Column(column),
+    };
+    let term = query.recursive_term.as_ref().clone().transform_plans_up(|node| match &node {
+        LogicalPlan::TableScan(scan) if scan.table_name.schema().is_none() && scan.table_name.table() == query.name => {
+            let columns = node.schema().columns().into_iter().enumerate().map(mark).collect();
+            Ok(Transformed::yes(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(node))?)))
+        }
+        _ => Ok(Transformed::no(node)),
+    });
+    Ok(term?.data)
 }
 
 /// The timestamp whose kind decides the value of an expression.
@@ -112,7 +169,7 @@ impl Tracer {
             }
             Expr::ScalarSubquery(subquery) => return self.column(&subquery.subquery, 0),
             Expr::Cast(Cast { expr, field }) | Expr::TryCast(TryCast { expr, field }) => match field.name().as_str() {
-                WALL_CLOCK => return Ok(Some(Kind::WallClock)),
+                WALL_CLOCK | KNOWN_WALL_CLOCK => return Ok(Some(Kind::WallClock)),
                 INSTANT => return Ok(Some(Kind::Zoned)),
                 _ => (vec![expr.as_ref()], (type_of(expr, schema) == Type::Date).then_some(Kind::WallClock)),
             },
@@ -163,12 +220,28 @@ impl Tracer {
             },
             LogicalPlan::Distinct(Distinct::On(distinct)) => distinct.select_expr.get(at).into_iter().collect(),
             LogicalPlan::Values(values) => values.values.iter().filter_map(|row| row.get(at)).collect(),
+            LogicalPlan::TableScan(_) => {
+                return Ok(Some(match declared_type(plan, at) {
+                    Some(SqlType::Timestamp(_)) => Kind::WallClock,
+                    Some(_) => Kind::Zoned,
+                    None => Kind::Stored,
+                }));
+            }
+            LogicalPlan::RecursiveQuery(query) => return self.column(&query.static_term, at),
+            LogicalPlan::Unnest(unnest) => {
+                if unnest.dependency_indices.get(at).is_some_and(|from| has_local_series(&unnest.input, *from)) {
+                    return Ok(Some(Kind::WallClock));
+                }
+                let passed = unnest.dependency_indices.get(at).map(|from| self.column(&unnest.input, *from)).transpose()?;
+                return Ok(passed.flatten().or(Some(Kind::Stored)));
+            }
             LogicalPlan::Join(_) => {
                 let column = Expr::Column(plan.schema().qualified_field(at).into());
                 return self.expr(&column, plan, plan.schema());
             }
             LogicalPlan::Union(_)
             | LogicalPlan::SubqueryAlias(_)
+            | LogicalPlan::Subquery(_)
             | LogicalPlan::Filter(_)
             | LogicalPlan::Sort(_)
             | LogicalPlan::Limit(_)

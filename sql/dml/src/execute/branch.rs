@@ -9,11 +9,11 @@ use crate::host::Batches;
 use crate::limits::{CHUNK_BYTES, CHUNK_ROWS};
 use crate::rows::{Target, Values};
 use crate::syntax::{Action, Clause, Modify, Operand, Scope};
-use crate::values::{Datum, check_assignable, datums};
+use crate::values::{Datum, check_assignable, datums, datums_of};
 use common::{Reason, Result};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
-use query::client::{PgType, Scalar, key_columns};
+use query::client::{Scalar, key_columns};
 use sql_dialect::parse::MAX_SQL_BYTES;
 
 /// The clauses of one scope.
@@ -58,6 +58,7 @@ impl<'a> Branch<'a> {
                 Action::Insert => Target::of_insert(table, names, Some(clause.values.len()))?,
                 _ => Target::new(table, names)?,
             };
+            target.check_identities(|at| !clause.overrides && clause.values.get(at).is_some_and(|value| !value.is_default()))?;
             let expressions: Vec<_> =
                 (0..clause.values.len()).filter(|at| clause.values[*at].expression().is_some()).zip(width..).collect();
             width += expressions.len();
@@ -155,14 +156,16 @@ impl Executor<'_> {
     pub(super) async fn assigned(&mut self, arm: &Arm<'_>, batch: &RecordBatch, rows: &[usize]) -> Result<Vec<Values>> {
         let mut assigned = vec![arm.constants.clone(); rows.len()];
         for &(at, column) in &arm.expressions {
-            let mut values = datums(PgType::of_field(batch.schema_ref().field(column)), batch.column(column))?;
+            let mut values = datums_of(batch.schema_ref().field(column), batch.column(column))?;
             assigned
                 .iter_mut()
                 .zip(rows)
                 .for_each(|(assigned, row)| assigned[at] = Some(std::mem::replace(&mut values[*row], Datum::Null)));
         }
         self.complete(&arm.target, &mut assigned).await?;
-        assigned.into_iter().map(|row| arm.target.values(row, self.context.zone, self.context.now)).collect()
+        let values = assigned.into_iter().map(|row| arm.target.values(row, self.context.zone, self.context.now)).collect();
+        self.transaction.warnings.extend(arm.target.warning.get().cloned());
+        values
     }
 }
 

@@ -29,7 +29,20 @@ fn untyped_in(sql: &str, types: &Types) -> BTreeSet<usize> {
 
 impl Executor<'_> {
     /// Infers the missing types of a statement's parameters, and returns the columns of `RETURNING`. `types` has one entry for each.
-    pub async fn describe(&self, dml: &Dml, types: &mut [Option<PgType>]) -> Result<Option<SchemaRef>> {
+    pub async fn describe(mut self, dml: &Dml, types: &mut [Option<PgType>]) -> Result<Option<SchemaRef>> {
+        self.nested = dml.nested.iter().map(Dml::returning_query).collect();
+        for write in &dml.nested {
+            Box::pin(self.describe_write(write, types)).await?;
+        }
+        let sql = match &dml.body {
+            Body::Query(sql) => sql.clone(),
+            Body::SetSequence(statement) => format!("select setval from ({}\n) as arguments", statement.query),
+            Body::Insert(_) | Body::Modify(..) => return self.describe_write(dml, types).await,
+        };
+        self.describe_query(Query { sql, inputs: Vec::new() }, types).await.map(Some)
+    }
+
+    async fn describe_write(&self, dml: &Dml, types: &mut Types) -> Result<Option<SchemaRef>> {
         let table = self.host.writable(&dml.table).await?;
         if let Some(KeyDelete { target, alternatives }) = self.key_delete(dml, &table) {
             let parts = alternatives.into_iter().flat_map(|key| key.into_iter().enumerate());
@@ -45,6 +58,7 @@ impl Executor<'_> {
             self.host.authorize_read(&table, returning.plain_columns().as_deref()).await?;
         }
         match &dml.body {
+            Body::Query(_) | Body::SetSequence(_) => {}
             Body::Insert(insert) => self.describe_insert(relation, insert, types).await?,
             Body::Modify(modify, _) => {
                 for branch in Branch::all(relation, modify)? {
@@ -114,6 +128,7 @@ impl Executor<'_> {
     }
 
     async fn describe_query(&self, query: Query, types: &mut Types) -> Result<SchemaRef> {
+        let query = Query { sql: self.without_nested(query.sql), ..query };
         let untyped = untyped_in(&query.sql, types);
         // The worker would try other types for parameters that the query does not have.
         let declared = (0..types.len()).map(|at| types[at].or((!untyped.contains(&at)).then(|| Scalar::Text.into()))).collect();

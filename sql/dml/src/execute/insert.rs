@@ -1,5 +1,6 @@
 //! `INSERT` with its `ON CONFLICT` clause, and the rows of `COPY FROM`.
 
+use super::arbiters::{Arbiters, repeated_key};
 use super::branch::{Branch, chunks};
 use super::relation::Relation;
 use super::returning::Returning;
@@ -13,7 +14,7 @@ use crate::values::{Datum, array_bytes, rows_of};
 use bytes::Bytes;
 use common::row::{Row, RowMutation};
 use common::schema::Table;
-use common::{Error, Reason, Result};
+use common::{Reason, Result};
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use std::collections::{BTreeSet, HashMap};
 
@@ -40,13 +41,18 @@ impl<'a> Existing<'a> {
         }
     }
 
-    fn of(relation: Relation<'a>, insert: &'a Insert, target: &Target) -> Result<Self> {
+    fn of(relation: Relation<'a>, insert: &'a Insert, target: &Target, arbiters: Option<&Arbiters<'_>>) -> Result<Self> {
         let Some(clause) = &insert.on_conflict else { return Ok(Self::by_default(relation.table)) };
-        check_conflict_target(relation, &clause.target)?;
+        match arbiters {
+            Some(Arbiters { updates: false, .. }) => return Ok(Self::by_default(relation.table)),
+            Some(_) => {}
+            None => check_conflict_target(relation, &clause.target)?,
+        }
+        let needs_rows = relation.dml.returns_rows() || !relation.table.spec.table_constraints.is_empty();
         Ok(match &clause.update {
-            _ if relation.table.spec.has_row_id() => Self::Impossible,
+            _ if relation.table.spec.has_row_id() && arbiters.is_none() => Self::Impossible,
             None => Self::Skip,
-            Some(update) if is_overwrite(update, target) && !relation.dml.returns_rows() => Self::Overwrite,
+            Some(update) if is_overwrite(update, target) && !needs_rows => Self::Overwrite,
             Some(update) => Self::Update(Branch::new(relation, update, Scope::Matched)?),
         })
     }
@@ -77,10 +83,6 @@ fn is_overwrite(update: &Modify, target: &Target) -> bool {
     };
     let has_all = target.width() == target.names().len() && BTreeSet::from_iter(target.names()) == key.iter().chain(names).collect();
     update.condition.is_none() && has_all && names.iter().zip(&update.clauses[0].values).all(is_excluded)
-}
-
-fn repeated_key() -> Error {
-    Reason::CardinalityViolation.error("ON CONFLICT DO UPDATE command cannot affect row a second time: insert each key once")
 }
 
 /// Reads the start of a result. A small one thus frees its query worker and its quota for the statement's other calls.
@@ -116,6 +118,7 @@ impl Executor<'_> {
         let existing = Existing::by_default(target.table());
         let rows = self.encode(target, &existing, without_defaults(rows), Some(line)).await?;
         self.insert_rows(target, &existing, rows, &mut None).await?;
+        self.check_constraints(false).await?;
         self.make_room().await
     }
 
@@ -132,12 +135,27 @@ impl Executor<'_> {
             None => self.source(&relation.dml.with, &insert.source).await?,
         };
         let target = Target::of_insert(relation.table.clone(), insert.columns.as_deref(), Some(width))?;
-        let mut existing = Existing::of(relation, insert, &target)?;
+        target.check_identities(|at| {
+            !insert.overrides && !matches!(&insert.source, Source::Values(rows) if rows.iter().all(|row| row[at].is_default()))
+        })?;
+        let arbiters = Arbiters::of(relation.table, insert)?;
+        let mut existing = Existing::of(relation, insert, &target, arbiters.as_ref())?;
         self.prepare_insert(&target, &mut existing, returning.as_ref()).await?;
+        if insert.on_conflict.is_some()
+            && self.context.block.is_none()
+            && relation.table.spec.sql_constraints().any(|rule| rule.is_unique())
+        {
+            self.transaction.lock_unique(self.host, relation.table).await?;
+        }
+        // A retry would not search for the conflicting row again.
+        self.locked_table.take_if(|_| arbiters.is_some());
         // The rows that may have to be evaluated again.
         let mut proposed = Vec::new();
         while let Some(rows) = input.try_next().await? {
-            let rows = self.encode(&target, &existing, rows, None).await?;
+            let mut rows = self.encode(&target, &existing, rows, None).await?;
+            if let Some(arbiters) = &arbiters {
+                rows = Box::pin(self.arbitrate(relation.table, arbiters, rows)).await?;
+            }
             let kept = if self.locked_table.is_some() { rows.clone() } else { Vec::new() };
             let is_new: Vec<_> = kept.iter().map(|row| !self.has_written(relation.table, &row.key)).collect();
             self.insert_rows(&target, &existing, rows, returning).await?;
@@ -194,6 +212,9 @@ impl Executor<'_> {
 
     async fn authorize_insert(&self, target: &Target, existing: &Existing<'_>, returning: Option<&Returning<'_>>) -> Result<()> {
         let table = target.table();
+        if table.spec.sql_constraints().any(|constraint| constraint.is_unique()) {
+            self.check_conditional(table, None).await.map_err(|e| e.context("cannot check a unique constraint"))?;
+        }
         match existing {
             Existing::Impossible | Existing::Overwrite => {}
             Existing::Fail | Existing::Skip => {
@@ -223,6 +244,7 @@ impl Executor<'_> {
             row.map_err(|e| if line.is_some() { e.context(format_args!("COPY {}, line {at}", target.table().name)) } else { e })
         };
         let rows = rows.into_iter().zip(line.unwrap_or_default()..).map(encode).collect::<Result<Vec<_>>>()?;
+        self.transaction.warnings.extend(target.warning.get().cloned());
         if rows.len() == CHUNK_ROWS {
             // Encoding is CPU work on a thread that other connections share.
             tokio::task::yield_now().await;
@@ -259,6 +281,9 @@ impl Executor<'_> {
                     None => continue,
                 },
             };
+            if state.row.as_ref().is_some_and(|old| old.key != change.row.key) {
+                return Err(Reason::FeatureNotSupported.error("the key cannot change in ON CONFLICT DO UPDATE: use UPDATE or MERGE"));
+            }
             if let Some(returning) = returning {
                 returning.push(applied(state.row, &change.row), None)?;
             }

@@ -7,7 +7,7 @@ use super::branch::{Arm, Branch, chunks};
 use super::relation::{FromItem, Relation};
 use super::returning::Returning;
 use super::state::Executor;
-use crate::rows::{applied, batch_of, keys_of};
+use crate::rows::{applied, batch_of, keys_of, whole};
 use crate::syntax::{Action, Modify, Scope, Verb};
 use crate::transaction::{Base, Change, RowState, conflict, duplicate_key};
 use bytes::Bytes;
@@ -49,6 +49,12 @@ impl Executor<'_> {
         self.check_conditional(relation.table, None).await?;
         let mut branches = Branch::all(relation, modify)?;
         self.lock_writes(relation.table);
+        let is_unique = |name: &String| relation.table.spec.sql_constraints().any(|rule| rule.is_unique() && rule.columns.contains(name));
+        if self.locked_table.is_some()
+            && branches.iter().flat_map(|branch| &branch.arms).any(|arm| arm.target.names().iter().any(is_unique))
+        {
+            self.transaction.lock_unique(self.host, relation.table).await?;
+        }
         for branch in &mut branches {
             self.bind(branch).await?;
         }
@@ -168,19 +174,41 @@ impl Executor<'_> {
             return Err(conflict(table));
         }
         let (stored, assigned) = (self.read_evaluated(pass, table, wanted).await?, self.assigned(arm, batch, rows).await?);
+        let mut moved = Vec::new();
         for (&at, values) in rows.iter().zip(assigned) {
+            if !self.nested.is_empty() && self.has_written(table, &keys[at]) {
+                continue;
+            }
             // The row may have expired since the query.
             let RowState { base, row: Some(old) } = self.transaction.state(table, &keys[at], &stored) else { continue };
             let is_delete = arm.clause.action == Action::Delete;
-            let row = if is_delete {
+            let mut row = if is_delete {
                 RowMutation { key: old.key.clone(), mutations: vec![Mutation::DeleteRow] }
             } else {
                 arm.target.update(&old, &values)?
             };
             if let Some(returning) = pass.returning {
-                returning.push(if is_delete { Some(old) } else { applied(Some(old), &row) }, Some((batch, at)))?;
+                returning.push(if is_delete { Some(old.clone()) } else { applied(Some(old.clone()), &row) }, Some((batch, at)))?;
+            }
+            if row.key != old.key {
+                moved.extend(applied(Some(old), &row));
+                row = RowMutation { key: keys[at].clone(), mutations: vec![Mutation::DeleteRow] };
             }
             self.push(table, Change { row, base })?;
+        }
+        self.insert_moved(table, moved).await
+    }
+
+    /// Stores rows under their new keys. A retry works key by key, so a concurrent change of such a row fails the commit instead.
+    async fn insert_moved(&mut self, table: &Arc<Table>, rows: Vec<Row>) -> Result<()> {
+        let keys = Vec::from_iter(rows.iter().map(|row| row.key.clone()));
+        let stored = self.transaction.read(self.host, table, &keys, None).await?;
+        for row in rows {
+            let RowState { base, row: None } = self.transaction.state(table, &row.key, &stored) else {
+                return Err(duplicate_key(table, &row.key));
+            };
+            (self.locked_table, self.count) = (None, self.count - 1);
+            self.push(table, Change { row: whole(table, row), base })?;
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use common::Result;
 use common::row::Row;
 use common::schema::Table;
-use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::array::{RecordBatch, StructArray};
 use query::client::{Input, TARGET_CATALOG, key_columns};
 use std::sync::Arc;
 
@@ -25,6 +25,12 @@ pub(super) struct Relation<'a> {
 pub(super) struct FromItem {
     pub sql: String,
     pub inputs: Inputs,
+}
+
+/// Rows of a table under another name, with its SQL types.
+pub(super) fn rows_input(table: &Table, name: [&str; 3], rows: RecordBatch) -> (Input, RecordBatch) {
+    let fields = rows.schema_ref().fields().iter().map(|field| table.spec.typed_field(field)).collect();
+    (Input::Table(name.map(str::to_owned)), StructArray::new(fields, rows.into_parts().1, None).into())
 }
 
 impl<'a> Relation<'a> {
@@ -58,13 +64,13 @@ impl<'a> Relation<'a> {
     /// A table that has only these rows.
     pub(super) fn only(self, rows: RecordBatch) -> FromItem {
         let (dataset, name) = self.names();
-        self.item(Some(ROWS_CATALOG), vec![(Input::Table([ROWS_CATALOG, dataset, name].map(str::to_owned)), rows)])
+        self.item(Some(ROWS_CATALOG), vec![rows_input(self.table, [ROWS_CATALOG, dataset, name], rows)])
     }
 
     /// Existing rows, joined with the `excluded` rows of the same keys.
     pub(super) fn conflicting(self, existing: &[Row], excluded: &[Row]) -> Result<FromItem> {
         let FromItem { sql, mut inputs } = self.only(batch_of(self.table, existing)?);
-        inputs.push((Input::Table(EXCLUDED.map(str::to_owned)), batch_of(self.table, excluded)?));
+        inputs.push(rows_input(self.table, EXCLUDED, batch_of(self.table, excluded)?));
         let equals = if self.table.key.iter().any(|part| part.codec.nullable) { "is not distinct from" } else { "=" };
         let same = |name: &String| format!("({} {equals} excluded.{})", self.column(name), quoted_name(name));
         let on = key_columns(self.table).iter().map(same).collect::<Vec<_>>().join(" and ");

@@ -3,9 +3,10 @@
 //! A column of `FROM` or `USING` is *carried*: the query that finds a row also selects that column, and it joins the row's image.
 
 use super::relation::Relation;
-use super::state::{Executor, buffer_full};
+use super::selects::check_size;
+use super::state::Executor;
 use crate::host::Query;
-use crate::limits::{MAX_PENDING_BYTES, MAX_VALUES};
+use crate::limits::MAX_VALUES;
 use crate::rows::batch_of;
 use crate::syntax::{Body, Kind, Token, Verb, quoted_name, tokens};
 use crate::values::{array_bytes, from_arrow};
@@ -13,9 +14,8 @@ use bytes::Bytes;
 use common::row::Row;
 use common::{Reason, Result};
 use datafusion::arrow::array::{Array, ArrayRef, RecordBatch, new_empty_array};
-use datafusion::arrow::compute::{concat, concat_batches};
+use datafusion::arrow::compute::concat;
 use datafusion::arrow::datatypes::{Field, FieldRef, Schema, SchemaRef};
-use futures::TryStreamExt;
 use query::client::keyed_schema;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -177,8 +177,9 @@ impl<'a> Returning<'a> {
         let columns = self.items.iter().map(|item| if let Item::Column(at, name) = item { Some((*at, name)) } else { None });
         let Some(columns) = columns.collect::<Option<Vec<_>>>() else { return Ok(None) };
         let input = self.input()?;
-        let column =
-            |(at, name): (usize, &String)| (self.schema.field(at).clone().with_name(name).with_nullable(true), input.column(at).clone());
+        let column = |(at, name): (usize, &String)| {
+            (self.relation.table.spec.typed_field(self.schema.field(at)).with_name(name).with_nullable(true), input.column(at).clone())
+        };
         let (fields, arrays): (Vec<_>, Vec<_>) = columns.into_iter().map(column).unzip();
         check_size(arrays.iter().map(array_bytes).sum())?;
         RecordBatch::try_new(Arc::new(Schema::new(fields)), arrays).map(Some).map_err(from_arrow)
@@ -202,10 +203,6 @@ impl<'a> Returning<'a> {
     }
 }
 
-fn check_size(bytes: usize) -> Result<()> {
-    if bytes > MAX_PENDING_BYTES { Err(buffer_full("return fewer values, or change fewer rows at a time")) } else { Ok(()) }
-}
-
 impl Executor<'_> {
     /// Computes the result. That precedes the writes, so an error in it changes no row.
     pub(super) async fn evaluate_returning(&mut self, returning: &mut Option<Returning<'_>>) -> Result<()> {
@@ -215,13 +212,7 @@ impl Executor<'_> {
             return Ok(());
         }
         let Query { sql, inputs } = returning.query()?;
-        let ((schema, mut stream), mut batches, mut bytes) = (self.query(sql, inputs).await?, Vec::new(), 0);
-        while let Some(batch) = stream.try_next().await? {
-            bytes += batch.num_rows() + batch.columns().iter().map(array_bytes).sum::<usize>();
-            check_size(bytes)?;
-            batches.push(batch);
-        }
-        let result = concat_batches(&Arc::new(Schema::new(schema.fields().clone())), &batches).map_err(from_arrow)?;
+        let result = self.whole_result(sql, inputs).await?;
         if result.num_rows() != returning.rows.len() {
             return Err(Reason::GroupingError.error("aggregates and set-returning functions are not allowed in RETURNING"));
         }

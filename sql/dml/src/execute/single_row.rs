@@ -57,6 +57,10 @@ impl Executor<'_> {
                 Action::Delete => RowMutation { key: key.clone(), mutations: vec![Mutation::DeleteRow] },
                 _ => arm.target.update(&old, &arm.target.values(assigned, self.context.zone, self.context.now)?)?,
             };
+            if row.key != key {
+                return Ok(false);
+            }
+            self.transaction.warnings.extend(arm.target.warning.get().cloned());
             self.push(table, Change { row, base })?;
             if self.next_attempt(table).await?.is_none() {
                 return self.make_room().await.map(|()| true);
@@ -66,7 +70,7 @@ impl Executor<'_> {
 
     /// The key of a condition that compares each key column with an integer or a text of its own type.
     async fn single_key(&mut self, Branch { relation, modify, .. }: &Branch<'_>) -> Option<Bytes> {
-        if modify.source.is_some() || relation.dml.returns_rows() || !relation.dml.with.is_empty() {
+        if modify.source.is_some() || relation.dml.returns_rows() || !relation.dml.with.is_empty() || !self.nested.is_empty() {
             return None;
         }
         let condition = key_condition::parse(modify.condition.as_deref().filter(|text| names_only_target(*relation, text))?)?;

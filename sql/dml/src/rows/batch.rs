@@ -1,7 +1,7 @@
 //! Conversion between row images and Arrow batches.
 
 use super::image::{named_cells, position};
-use crate::values::{cast, from_arrow};
+use crate::values::{cast, from_arrow, stored_array};
 use bytes::Bytes;
 use common::ids::FamilyId;
 use common::row::Row;
@@ -68,8 +68,14 @@ pub(crate) fn keys_of(table: &Table, batch: &RecordBatch) -> Result<Vec<Bytes>> 
         return Ok(keys.as_binary::<i32>().iter().map(|key| Bytes::copy_from_slice(key.unwrap_or_default())).collect());
     }
     let schema = table.key_schema();
+    let arrays = schema
+        .unsalted()
+        .iter()
+        .zip(batch.columns())
+        .map(|(part, array)| stored_array(array, part.codec.ty))
+        .collect::<Result<Vec<_>>>()?;
     let key = |row| {
-        let parts = schema.unsalted().iter().zip(batch.columns()).map(|(part, array)| value_at(part.codec.ty, array, row));
+        let parts = schema.unsalted().iter().zip(&arrays).map(|(part, array)| value_at(part.codec.ty, array, row));
         schema.encode_unsalted(&parts.collect::<Result<Vec<_>>>()?)
     };
     (0..batch.num_rows()).map(key).collect()

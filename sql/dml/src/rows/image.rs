@@ -6,7 +6,7 @@ use common::ids::FamilyId;
 use common::key::KeyRange;
 use common::row::{Cell, ColumnRange, Columns, Mutation, Row, RowMutation};
 use common::schema::{StoredQualifier, Table};
-use common::time::Micros;
+use common::time::{Micros, TimeRange};
 
 pub(crate) fn position(cells: &[Cell], family: FamilyId, qualifier: &Bytes) -> Result<usize, usize> {
     cells.binary_search_by(|cell| (cell.family, &cell.qualifier).cmp(&(family, qualifier)))
@@ -38,6 +38,17 @@ pub(crate) fn applied(row: Option<Row>, change: &RowMutation) -> Option<Row> {
         }
     }
     (!cells.is_empty()).then(|| Row { key: change.key.clone(), cells })
+}
+
+/// The mutation that creates a row. Its nulls are explicit, so that they get no defaults.
+pub(crate) fn whole(table: &Table, Row { key, cells }: Row) -> RowMutation {
+    let nulls = table.columns.iter().filter(|column| position(&cells, column.family, &column.stored()).is_err());
+    let mut mutations: Vec<_> = nulls
+        .map(|column| Mutation::DeleteColumn { family: column.family, qualifier: column.stored(), timestamps: TimeRange::ALL })
+        .collect();
+    let timestamp = table.key_schema().event_time(&key);
+    mutations.extend(cells.into_iter().map(|Cell { family, qualifier, value, .. }| Mutation::Set { family, qualifier, timestamp, value }));
+    RowMutation { key, mutations }
 }
 
 /// The condition that SQL still sees this image.

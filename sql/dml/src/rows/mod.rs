@@ -8,6 +8,7 @@ mod target;
 
 pub(crate) use batch::{batch_of, keys_of, overlay_of};
 pub use image::unchanged;
+pub(crate) use image::whole;
 pub(crate) use image::{applied, position};
 pub use target::Target;
 pub(crate) use target::{Values, is_relational};

@@ -1,15 +1,15 @@
 //! The target of a write: a table with a list of its columns. Rows pass through REST's JSON codec, so both store the same cells.
 
 use super::image::named_cells;
-use crate::values::{Datum, assign};
+use crate::values::{Datum, assign_declared, is_rounded, wider_type};
 use cluster_client::rows::json::{JsonRows, ValueLayout};
 use common::row::{Mutation, Row, RowMutation};
-use common::schema::{ColumnConstraints, Generated, Table};
+use common::schema::{ColumnConstraints, Generated, SqlType, Table};
 use common::time::{Micros, TimeRange};
 use common::value::text::write_string;
 use common::value::{Value, ValueType};
 use common::{Reason, Result};
-use query::client::PgType;
+use query::client::{PgType, Scalar};
 use serde_json::value::RawValue;
 use sql_dialect::client::SessionZone;
 use std::collections::{BTreeMap, HashSet};
@@ -39,6 +39,7 @@ enum Role {
 
 struct TargetColumn {
     ty: ValueType,
+    declared: Option<SqlType>,
     wire_type: PgType,
     role: Role,
     constraints: Option<ColumnConstraints>,
@@ -53,6 +54,8 @@ pub struct Target {
     columns: Vec<TargetColumn>,
     /// The number of columns that the statement lists. An insert adds those with constraints, key parts first.
     listed: usize,
+    /// About the first value that does not fit its declared type.
+    pub(crate) warning: OnceLock<String>,
 }
 
 impl TargetColumn {
@@ -69,7 +72,13 @@ impl TargetColumn {
             (.., Some(family)) if table.undeclared == Some(family.id) => (ValueType::Json, Role::Attributes),
             _ => return Err(Reason::UndefinedColumn.error(format!("column \"{name}\" of \"{}\" does not exist", table.name))),
         };
-        Ok(Self { ty, wire_type: ty.into(), role, constraints: table.spec.constraints.get(name).cloned() })
+        let declared = table.spec.sql_types.get(name).copied();
+        let wire_type = match declared {
+            Some(SqlType::Time(_)) => Scalar::Time.into(),
+            Some(SqlType::Timestamp(_)) => Scalar::Timestamp.into(),
+            _ => ty.into(),
+        };
+        Ok(Self { ty, declared, wire_type, role, constraints: table.spec.constraints.get(name).cloned() })
     }
 }
 
@@ -82,7 +91,7 @@ impl Target {
             return Err(Reason::DuplicateColumn.error(format!("column \"{name}\" specified more than once")));
         }
         let columns = names.iter().map(|name| TargetColumn::of(&table, name)).collect::<Result<_>>()?;
-        Ok(Self { codec: JsonRows::new(table), layout: OnceLock::new(), listed: names.len(), names, columns })
+        Ok(Self { codec: JsonRows::new(table), layout: OnceLock::new(), warning: OnceLock::new(), listed: names.len(), names, columns })
     }
 
     /// The target of new rows that have `width` values, or one for each column.
@@ -124,6 +133,14 @@ impl Target {
         self.names.iter().enumerate().filter(|(at, _)| is_serial(*at)).collect()
     }
 
+    /// Refuses a value for a column that is `GENERATED ALWAYS`. `is_given` says whether a listed column gets one.
+    pub(crate) fn check_identities(&self, is_given: impl Fn(usize) -> bool) -> Result<()> {
+        let is_always = |at: &usize| self.columns[*at].constraints.as_ref().is_some_and(|rules| rules.always);
+        let Some(name) = (0..self.listed).filter(is_always).find(|at| is_given(*at)).map(|at| &self.names[at]) else { return Ok(()) };
+        Err(Reason::GeneratedAlways
+            .error(format!("column \"{name}\" is GENERATED ALWAYS: write DEFAULT, or INSERT with OVERRIDING SYSTEM VALUE")))
+    }
+
     /// The names of a table's visible key columns.
     pub(crate) fn key_of(table: &Table) -> Vec<String> {
         let parts = table.key.iter().filter(|part| !part.hidden).map(|part| part.name.clone());
@@ -149,38 +166,63 @@ impl Target {
     pub(crate) fn can_equal(&self, column: usize, datum: &Datum, zone: SessionZone) -> bool {
         match (datum, &self.columns[column]) {
             (Datum::Null, column) => matches!(column.role, Role::KeyPart { is_nullable: true }),
-            (datum, column) => !crate::values::is_rounded(datum, column.ty, zone),
+            (datum, TargetColumn { ty, declared: Some(declared), .. }) if declared.precision().is_some() => {
+                let exact = match declared {
+                    SqlType::Time(_) => SqlType::Time(None),
+                    SqlType::Timestamp(_) => SqlType::Timestamp(None),
+                    _ => SqlType::Timestamptz(None),
+                };
+                let value = |declared| assign_declared(datum.clone(), *ty, Some(declared), zone).ok();
+                value(*declared) == value(exact)
+            }
+            (datum, column) => !is_rounded(datum, column.ty, zone),
         }
     }
 
     /// The assignment cast to a column.
     pub(crate) fn value(&self, at: usize, datum: Datum, zone: SessionZone) -> Result<Option<Value>> {
-        let value = assign(datum, self.columns[at].ty, zone).map_err(|e| e.context(format_args!("column \"{}\"", self.names[at])))?;
-        Ok(value.filter(|value| !matches!(value, Value::Json(text) if text == "null")))
+        let (TargetColumn { ty, declared, role, .. }, name) = (&self.columns[at], &self.names[at]);
+        if matches!(declared, Some(SqlType::Numeric(_))) && is_rounded(&datum, *ty, zone) {
+            self.warning.get_or_init(|| format!("column \"{name}\" is stored as {ty}, so a value is rounded: declare numeric(p, s)"));
+        }
+        let value = assign_declared(datum, *ty, *declared, zone).map_err(|e| e.context(format_args!("column \"{name}\"")))?;
+        if let Some(wider) = declared.zip(value.as_ref()).and_then(|(declared, value)| wider_type(declared, value)) {
+            self.warning
+                .get_or_init(|| format!("a value is out of range for column \"{name}\", so reads can fail: ALTER its TYPE to {wider}"));
+        }
+        Ok(value.filter(|value| matches!(role, Role::Declared(_)) || !is_json_null(value)))
     }
 
     /// Casts the values of a row. `None` stands for the column's default.
     pub(crate) fn values(&self, row: Vec<Option<Datum>>, zone: SessionZone, now: Micros) -> Result<Values> {
         let value = |(at, (datum, column)): (usize, (Option<Datum>, &TargetColumn))| match datum {
             Some(datum) => self.value(at, datum, zone),
-            None => column.constraints.as_ref().map_or(Ok(None), |rules| rules.default_value(column.ty, now)),
+            None => match &column.constraints {
+                Some(rules) if rules.generated == Some(Generated::Now) => self.value(at, Datum::Instant(now.0), zone),
+                Some(rules) if rules.generated == Some(Generated::Utc) => self.value(at, Datum::WallClock(now.0), zone),
+                Some(rules) => rules.default_value(column.ty, now),
+                None => Ok(None),
+            },
         };
         row.into_iter().zip(&self.columns).enumerate().map(value).collect()
     }
 
     /// The mutation that sets the first columns to `values`.
     pub(crate) fn row(&self, values: &[Option<Value>]) -> Result<RowMutation> {
-        let Some(mut row) = self.codec.read_values(self.layout.get_or_init(|| self.codec.layout(&self.names)), values) else {
+        let direct = self.codec.read_values(self.layout.get_or_init(|| self.codec.layout(&self.names)), values);
+        let Some(mut row) = direct.filter(|_| !values.iter().flatten().any(is_json_null)) else {
             return self.encode(String::from("{"), values);
         };
         row.mutations.splice(..0, self.check(values)?);
         Ok(row)
     }
 
-    /// The mutation that assigns `values` to an existing row. It replaces maps, which [`Self::row`] merges.
+    /// The mutation that assigns `values` to an existing row. It replaces maps, which [`Self::row`] merges. It has the new key.
     pub(crate) fn update(&self, old: &Row, values: &[Option<Value>]) -> Result<RowMutation> {
         let (table, mut row) = (self.table(), self.encode(self.unassigned_key(old)?, values)?);
-        if row.key != old.key && !table.spec.has_row_id() {
+        if table.spec.has_row_id() {
+            row.key = old.key.clone();
+        } else if row.key != old.key && !is_relational(table) {
             let (name, key) = (&table.name, Self::key_of(table).join(", "));
             let advice = "INSERT the row with its new key, and DELETE the old one";
             return Err(Reason::FeatureNotSupported.error(format!("the key ({key}) of a row of '{name}' cannot change: {advice}")));
@@ -193,7 +235,7 @@ impl Target {
             timestamps: TimeRange::ALL,
         });
         row.mutations.splice(..0, cleared);
-        Ok(RowMutation { key: old.key.clone(), ..row })
+        Ok(row)
     }
 
     /// An open JSON object with the key columns of a row that are not among this target's.
@@ -244,6 +286,13 @@ impl Target {
         object.push('}');
         let mut row = self.codec.read(&object)?;
         row.mutations.splice(..0, cleared);
+        // The codec takes the document `null` for a missing value.
+        let nulls =
+            self.names.iter().zip(values).filter_map(|(name, value)| value.as_ref().filter(|value| is_json_null(value)).zip(Some(name)));
+        for (value, column) in nulls.filter_map(|(value, name)| Some((value.to_cell(), self.table().column(name)?))) {
+            let timestamp = self.table().key_schema().event_time(&row.key);
+            row.mutations.push(Mutation::Set { family: column.family, qualifier: column.stored(), timestamp, value });
+        }
         Ok(row)
     }
 
@@ -259,6 +308,10 @@ impl Target {
         }
         Ok(())
     }
+}
+
+fn is_json_null(value: &Value) -> bool {
+    matches!(value, Value::Json(text) if text == "null")
 }
 
 fn write_row_key(key: &Value, object: &mut String) {

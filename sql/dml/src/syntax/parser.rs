@@ -2,7 +2,9 @@
 
 use super::cursor::Cursor;
 use super::key_condition::{self, SUBQUERY};
+use super::nested::With;
 use super::operand::{Operand, Term};
+use super::sequences::{self, SETVAL};
 use super::tree::{Action, Body, Clause, ConflictTarget, Dml, Insert, Modify, OnConflict, Scope, Source, Verb};
 use common::{Reason, Result};
 use sql_dialect::lexer::{Kind, tokens};
@@ -16,7 +18,7 @@ pub(super) const ROW_LOCKS: [&str; 4] = ["for update", "for no key update", "for
 
 /// Whether a statement is DML, valid or not.
 pub fn is_dml(sql: &str) -> bool {
-    with_clause(&mut Cursor::new(sql)).is_some()
+    with_clause(&mut Cursor::new(sql)).is_some() || With::of(sql).is_some() || Cursor::new(sql).sees(&SETVAL)
 }
 
 /// Whether a statement has a clause such as `FOR UPDATE`.
@@ -41,6 +43,14 @@ fn contains(sql: &str, phrases: &[&str]) -> bool {
 impl Dml {
     /// Parses one statement without its semicolon.
     pub fn parse(sql: &str) -> Result<Self> {
+        match With::of(sql) {
+            Some(with) => with.parse(Self::parse_single),
+            None if Cursor::new(sql).sees(&SETVAL) => sequences::parse(sql),
+            None => Self::parse_single(sql),
+        }
+    }
+
+    fn parse_single(sql: &str) -> Result<Self> {
         let cursor = &mut Cursor::new(sql);
         let with = with_clause(cursor).ok_or_else(|| cursor.error())?;
         let verb = match cursor.eat_any(&VERBS) {
@@ -60,6 +70,7 @@ impl Dml {
             Verb::Update => Body::Modify(update(cursor, Some("from"))?, None),
             Verb::Delete => delete(cursor)?,
             Verb::Merge => Body::Modify(merge(cursor)?, None),
+            Verb::Select => return Err(cursor.error()),
         };
         let returning = if cursor.eat("returning") { cursor.list(|item| item.text_until(&[","]).map(str::to_owned))? } else { Vec::new() };
         if !cursor.is_at_end() {
@@ -70,7 +81,7 @@ impl Dml {
             let advice = "repeat the subquery's condition in WHERE, which is checked again if another writer changes the row";
             return Err(Reason::FeatureNotSupported.error(format!("row locks are not supported inside a write: {advice}")));
         }
-        Ok(Self { verb, sql: sql.to_owned(), with, table, alias, body, has_row_lock, returning })
+        Ok(Self { verb, sql: sql.to_owned(), with, table, alias, body, has_row_lock, returning, nested: Vec::new() })
     }
 }
 
@@ -86,15 +97,14 @@ fn text_after(cursor: &mut Cursor<'_>, keyword: &str, stops: &[&str]) -> Result<
     cursor.eat(keyword).then(|| cursor.text_until(stops).map(str::to_owned)).transpose()
 }
 
-fn insert_columns(cursor: &mut Cursor<'_>) -> Result<Option<Vec<String>>> {
+fn insert_columns(cursor: &mut Cursor<'_>) -> Result<(Option<Vec<String>>, bool)> {
     let has_list = cursor.sees(&["("]) && !cursor.sees(&["( select", "( with", "( values (", "( ("]);
     let columns = has_list.then(|| cursor.tuple(Cursor::name)).transpose()?;
-    cursor.eat("overriding system value");
-    Ok(columns)
+    Ok((columns, cursor.eat("overriding system value")))
 }
 
 fn insert(cursor: &mut Cursor<'_>, with: &str) -> Result<Insert> {
-    let columns = insert_columns(cursor)?;
+    let (columns, overrides) = insert_columns(cursor)?;
     let source = if cursor.eat("default values") {
         Source::Values(vec![Vec::new()])
     } else if cursor.eat("values") {
@@ -110,7 +120,7 @@ fn insert(cursor: &mut Cursor<'_>, with: &str) -> Result<Insert> {
         Source::Query(if is_nested { format!("{with}select * from ({query}) as source") } else { format!("{with}{start}{query}") })
     };
     let on_conflict = cursor.eat("on conflict").then(|| on_conflict(cursor)).transpose()?;
-    Ok(Insert { columns, source, on_conflict })
+    Ok(Insert { overrides, columns, source, on_conflict })
 }
 
 fn on_conflict(cursor: &mut Cursor<'_>) -> Result<OnConflict> {
@@ -135,7 +145,7 @@ fn on_conflict(cursor: &mut Cursor<'_>) -> Result<OnConflict> {
 }
 
 fn clause(action: Action) -> Clause {
-    Clause { scope: Scope::Matched, condition: None, action, columns: Some(Vec::new()), values: Vec::new() }
+    Clause { scope: Scope::Matched, condition: None, action, columns: Some(Vec::new()), values: Vec::new(), overrides: false }
 }
 
 fn update(cursor: &mut Cursor<'_>, source_keyword: Option<&str>) -> Result<Modify> {
@@ -238,9 +248,9 @@ fn when(cursor: &mut Cursor<'_>) -> Result<Clause> {
     let action = match cursor.eat_any(actions).ok_or_else(|| cursor.error())? {
         "insert" if cursor.eat("default values") => clause(Action::Insert),
         "insert" => {
-            let columns = insert_columns(cursor)?;
+            let (columns, overrides) = insert_columns(cursor)?;
             cursor.expect("values")?;
-            Clause { columns, values: cursor.tuple(Operand::parse)?, ..clause(Action::Insert) }
+            Clause { columns, overrides, values: cursor.tuple(Operand::parse)?, ..clause(Action::Insert) }
         }
         "update" => assignments(cursor)?,
         "delete" => clause(Action::Delete),

@@ -3,7 +3,7 @@
 use super::cursor::TableName;
 use super::key_condition::Alternatives;
 use super::operand::Operand;
-use sql_dialect::lexer::tokens;
+use sql_dialect::lexer::{quoted_name, tokens};
 
 /// The kind of a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,12 +13,14 @@ pub enum Verb {
     Update,
     Delete,
     Merge,
+    /// A query with a side effect.
+    Select,
 }
 
 impl Verb {
     /// Its keyword.
     pub fn name(self) -> &'static str {
-        ["INSERT", "UPDATE", "DELETE", "MERGE"][self as usize]
+        ["INSERT", "UPDATE", "DELETE", "MERGE", "SELECT"][self as usize]
     }
 
     /// PostgreSQL's command tag, up to the row count.
@@ -42,17 +44,51 @@ pub struct Dml {
     /// Only an `INSERT` may have a clause such as `FOR UPDATE`.
     pub(crate) has_row_lock: bool,
     pub(crate) returning: Vec<String>,
+    /// The statements inside its `WITH`, which has [`nested_rows`] in their places.
+    pub(crate) nested: Vec<Dml>,
+}
+
+/// The name of the result of a statement inside `WITH`.
+pub(crate) fn nested_name(at: usize) -> [String; 3] {
+    [format!("$with{at}"), "$with".into(), "$with".into()]
+}
+
+/// The query that reads it.
+pub(crate) fn nested_rows(at: usize) -> String {
+    format!("select * from {}", nested_name(at).map(|part| quoted_name(&part)).join("."))
 }
 
 impl Dml {
     /// Whether it has `RETURNING`.
     pub fn returns_rows(&self) -> bool {
-        !self.returning.is_empty()
+        !self.returning.is_empty() || self.verb == Verb::Select
+    }
+
+    pub(super) fn select(sql: &str, table: TableName, body: Body) -> Self {
+        let (with, alias, has_row_lock, returning, nested) = Default::default();
+        Self { verb: Verb::Select, sql: sql.to_owned(), with, table, alias, body, has_row_lock, returning, nested }
+    }
+
+    /// A query with the types and the lineage of its `RETURNING`.
+    pub(crate) fn returning_query(&self) -> String {
+        let table = Vec::from_iter(self.table.dataset.iter().chain([&self.table.name]).map(|name| quoted_name(name))).join(".");
+        let alias = self.alias.as_deref().map(quoted_name).unwrap_or_default();
+        let source = match &self.body {
+            Body::Modify(Modify { source: Some(source), .. }, _) if self.verb != Verb::Merge => format!(", {source}"),
+            _ => String::new(),
+        };
+        format!("select {} from {table} {alias}{source}", self.returning.join(", "))
     }
 
     /// The query of `INSERT … SELECT`.
     pub fn source_query(&self) -> Option<&str> {
-        if let Body::Insert(Insert { source: Source::Query(sql), .. }) = &self.body { Some(sql) } else { None }
+        if let Body::Insert(Insert { source: Source::Query(sql), .. }) = &self.body
+            && self.nested.is_empty()
+        {
+            Some(sql)
+        } else {
+            None
+        }
     }
 
     /// The text from its first query on. The name of the target comes before it, and alone reads nothing.
@@ -67,10 +103,24 @@ pub(crate) enum Body {
     Insert(Insert),
     /// The alternatives are present if it may be a `DELETE` by key.
     Modify(Modify, Option<Alternatives>),
+    /// The main query of a `WITH` that writes.
+    Query(String),
+    SetSequence(SetSequence),
+}
+
+/// `SELECT setval(…)`.
+#[derive(Debug)]
+pub(crate) struct SetSequence {
+    /// The tables and columns that the name of the sequence can mean.
+    pub candidates: Vec<(TableName, String)>,
+    /// It selects the value, and whether that counts as used.
+    pub query: String,
 }
 
 #[derive(Debug)]
 pub(crate) struct Insert {
+    /// `OVERRIDING SYSTEM VALUE`.
+    pub overrides: bool,
     pub columns: Option<Vec<String>>,
     pub source: Source,
     pub on_conflict: Option<OnConflict>,
@@ -116,6 +166,8 @@ pub(crate) struct Clause {
     /// The assigned columns. Only an `INSERT` can leave them out.
     pub columns: Option<Vec<String>>,
     pub values: Vec<Operand>,
+    /// As in [`Insert`].
+    pub overrides: bool,
 }
 
 /// The rows to which a clause applies.

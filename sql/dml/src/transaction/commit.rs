@@ -1,7 +1,7 @@
 //! Sends the write buffer: locks its rows, stages them when it is full, and commits.
 
 use super::pending::{Base, Change};
-use super::state::{Sent, Transaction};
+use super::state::Transaction;
 use crate::host::{Host, Writes};
 use crate::limits::{MAX_PENDING_BYTES, MAX_STAGED_ROWS};
 use crate::metrics::{COMMIT, StatementMeter, WRITE_CONFLICTS, WRITTEN_ROWS};
@@ -37,8 +37,11 @@ impl Transaction {
         }
         self.commits += 1;
         let meter = StatementMeter::start(COMMIT);
-        let committed = meter.finish(self.send(host, true).await);
-        self.sent = Sent::default();
+        let committed = meter.finish(match Box::pin(self.check_unique_at_commit(host)).await {
+            Ok(()) => self.send(host, true).await,
+            duplicate => duplicate,
+        });
+        self.discard();
         committed?;
         for (table, _) in std::mem::take(&mut self.restarts) {
             host.cluster().restart_sequences(&table).await?;

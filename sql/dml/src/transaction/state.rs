@@ -1,6 +1,7 @@
 //! The writes of a transaction, and the rules of its rollback.
 
 use super::pending::PendingWrites;
+use super::unique_values::UniqueValues;
 use crate::progress::Progress;
 use cluster_client::Coordinator;
 use common::ids::TableId;
@@ -24,6 +25,7 @@ pub enum Atomicity {
 pub struct Transaction {
     pub(crate) pending: PendingWrites,
     pub(super) sent: Sent,
+    pub(crate) unique: UniqueValues,
     /// The tables that were truncated with `RESTART IDENTITY`, and the last number of each serial column since.
     pub(super) restarts: Vec<(Arc<Table>, HashMap<String, i64>)>,
     /// The changes that were applied.
@@ -116,7 +118,7 @@ impl Transaction {
 
     /// Drops the uncommitted rows and frees the locks of a transaction that can only roll back.
     pub fn discard(&mut self) {
-        (self.pending, self.sent) = Default::default();
+        (self.pending, self.sent, self.unique) = Default::default();
     }
 
     /// Fails if a rollback would leave changes behind.

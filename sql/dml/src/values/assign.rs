@@ -3,13 +3,14 @@
 use super::datum::{Datum, MICROS_PER_DAY};
 use super::numeric;
 use bigdecimal::{BigDecimal, RoundingMode, ToPrimitive};
+use common::schema::SqlType;
 use common::time::Micros;
 use common::value::text::shown;
 use common::value::{Value, ValueType};
 use common::{Reason, Result};
 use datafusion::arrow::datatypes::{DataType, Field};
 use query::client::{PgType, Scalar};
-use sql_dialect::client::SessionZone;
+use sql_dialect::client::{SessionZone, jsonb_text, parse_time, parse_timestamp, time_text};
 
 /// The value to store, or `None` for null.
 pub(crate) fn assign(datum: Datum, ty: ValueType, zone: SessionZone) -> Result<Option<Value>> {
@@ -34,6 +35,46 @@ pub(crate) fn assign(datum: Datum, ty: ValueType, zone: SessionZone) -> Result<O
         (Datum::Numeric(number), ValueType::Decimal { scale, .. }) if let Some(value) = exact_decimal(&number, scale, ty) => value,
         (datum, _) => convert(&datum, ty, zone)?,
     }))
+}
+
+/// [`assign`] for a column that may have a SQL type.
+pub(crate) fn assign_declared(datum: Datum, ty: ValueType, declared: Option<SqlType>, zone: SessionZone) -> Result<Option<Value>> {
+    let Some(declared) = declared else { return assign(datum, ty, zone) };
+    let unit = 10_i64.pow(6 - u32::from(declared.precision().unwrap_or(6)));
+    let rounded = |micros: i64| micros.saturating_add(unit / 2).div_euclid(unit) * unit;
+    // Only an instant changes with the zone.
+    let datum = match (declared, datum) {
+        (SqlType::Timestamp(_), Datum::Text(text)) => Datum::Instant(parse_timestamp(&text)?),
+        (SqlType::Timestamp(_), Datum::Instant(at)) => Datum::Instant(zone.wall_clock(at)),
+        (SqlType::Timestamp(_), local) => local.instant(SessionZone::UTC).map_or(local, Datum::Instant),
+        (SqlType::Time(_), Datum::Instant(at)) => Datum::Time(zone.wall_clock(at).rem_euclid(MICROS_PER_DAY)),
+        (SqlType::Time(_), Datum::WallClock(at)) => Datum::Time(at.rem_euclid(MICROS_PER_DAY)),
+        (_, other) => other,
+    };
+    let Some(value) = assign(datum, ty, zone)? else { return Ok(None) };
+    Ok(Some(match (declared, value) {
+        (_, Value::Timestamp(at)) => Value::Timestamp(Micros(rounded(at.0))),
+        (SqlType::Time(_), Value::String(text)) => Value::String(time_text(rounded(parse_time(&text)?))),
+        (SqlType::Char(_), Value::String(text)) => Value::String(text.trim_end_matches(' ').to_owned()),
+        (SqlType::Jsonb, Value::Json(text)) => Value::Json(jsonb_text(&text).unwrap_or(text)),
+        // The shortest digits of the real, which readers of the stored double expect too.
+        (SqlType::Real, Value::Float64(number)) if is_real(number) => Value::Float64((number as f32).to_string().parse().unwrap_or(number)),
+        (_, other) => other,
+    }))
+}
+
+fn is_real(number: f64) -> bool {
+    !number.is_normal() || ((number as f32).is_finite() && number as f32 != 0.0)
+}
+
+/// The type that a column needs for a value beyond the range of its declared one.
+pub(crate) fn wider_type(declared: SqlType, value: &Value) -> Option<&'static str> {
+    match (declared, value) {
+        (SqlType::Smallint, Value::Int64(number)) => i16::try_from(*number).is_err().then_some("bigint"),
+        (SqlType::Integer, Value::Int64(number)) => i32::try_from(*number).is_err().then_some("bigint"),
+        (SqlType::Real, Value::Float64(number)) => (!is_real(*number)).then_some("double precision"),
+        _ => None,
+    }
 }
 
 /// A number that fits a decimal type of this scale without rounding.
@@ -77,7 +118,8 @@ pub(crate) fn check_assignable(expression: &Field, column: &str, to: PgType) -> 
     };
     let from = PgType::of_field(expression);
     let is_alike = from.is_array == to.is_array && (from.is_array || class(from) == class(to));
-    if is_alike || to == Scalar::Text.into() || *expression.data_type() == DataType::Null {
+    let is_time = to == Scalar::Time.into() && class(from) == Scalar::Timestamptz;
+    if is_alike || is_time || to == Scalar::Text.into() || *expression.data_type() == DataType::Null {
         return Ok(());
     }
     Err(Reason::DatatypeMismatch.error(format!("column \"{column}\" is of type {to} but expression is of type {from}: cast it")))

@@ -2,7 +2,9 @@
 
 use super::datum::Datum;
 use super::json;
-use common::{Error, Result};
+use common::schema::SqlType;
+use common::value::{ValueType, arrow_type};
+use common::{Error, Reason, Result};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, RecordBatch, StringArray};
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{
@@ -26,9 +28,31 @@ pub(crate) fn array_bytes(array: &ArrayRef) -> usize {
 pub fn rows_of(batch: &RecordBatch) -> Result<Vec<Vec<Datum>>> {
     let mut rows: Vec<_> = (0..batch.num_rows()).map(|_| Vec::with_capacity(batch.num_columns())).collect();
     for (field, array) in batch.schema_ref().fields().iter().zip(batch.columns()) {
-        rows.iter_mut().zip(datums(PgType::of_field(field), array)?).for_each(|(row, datum)| row.push(datum));
+        rows.iter_mut().zip(datums_of(field, array)?).for_each(|(row, datum)| row.push(datum));
     }
     Ok(rows)
+}
+
+/// The values of a result column. A `numeric` loses the zeros that storage has added.
+pub fn datums_of(field: &Field, array: &ArrayRef) -> Result<Vec<Datum>> {
+    let mut all = datums(PgType::of_field(field), array)?;
+    let Some(SqlType::Numeric(scale)) = SqlType::of_field(field) else { return Ok(all) };
+    for datum in &mut all {
+        if let Datum::Numeric(number) = datum
+            && number.fractional_digit_count() > scale.into()
+        {
+            *number = number.with_scale(number.normalized().fractional_digit_count().max(scale.into()));
+        }
+    }
+    Ok(all)
+}
+
+/// A result column in the Arrow type of a stored one.
+pub fn stored_array(array: &ArrayRef, ty: ValueType) -> Result<ArrayRef> {
+    if matches!(array.data_type(), DataType::Time32(_) | DataType::Time64(_)) {
+        return Ok(Arc::new(StringArray::from_iter(datums(Scalar::Time.into(), array)?.iter().map(|time| time.text(SessionZone::UTC)))));
+    }
+    cast(array, &arrow_type(ty)).map_err(|e| Reason::DataException.error(format!("a value does not fit the type {ty}: {e}")))
 }
 
 /// The values of an array of type `ty`.

@@ -81,9 +81,11 @@ pub(super) fn columns(objects: &Objects, out: &mut Rows<'_>) {
                 character_octet_length: matches!(ty, TEXT | VARCHAR).then_some(UNBOUNDED_OCTETS),
                 numeric_precision: precision, numeric_scale: types::scale(ty, modifier),
                 numeric_precision_radix: if ty == NUMERIC { Some(10) } else { precision.map(|_| 2) },
-                datetime_precision: types::datetime_precision(ty), is_updatable: yes_or_no(table.writable),
+                datetime_precision: types::datetime_precision(ty).map(|digits| if modifier < 0 { digits } else { modifier }),
+                is_updatable: yes_or_no(table.writable),
                 column_default: column.default_expression(),
-                is_identity: yes_or_no(column.is_identity), identity_generation: column.is_identity.then_some("BY DEFAULT"),
+                is_identity: yes_or_no(column.is_identity),
+                identity_generation: column.is_identity.then_some(if column.is_always { "ALWAYS" } else { "BY DEFAULT" }),
                 is_self_referencing: "NO", identity_cycle: "NO", is_generated: "NEVER",
             });
         }
@@ -106,18 +108,19 @@ pub(super) fn element_types(objects: &Objects, out: &mut Rows<'_>) {
 
 pub(super) fn constraints(objects: &Objects, out: &mut Rows<'_>) {
     let database = &objects.identity.database;
-    for index in objects.primary_keys() {
+    let checks = objects.checks.values().map(|(table, check)| (&table.relation, &check.name, "CHECK"));
+    for (table, name, kind) in objects.keys().map(|index| (&index.relation, &index.name, index.constraint_type())).chain(checks) {
         row!(out, {
-            constraint_catalog: database, constraint_schema: &index.relation.schema, constraint_name: &index.name,
-            table_catalog: database, table_schema: &index.relation.schema, table_name: &index.relation.name,
-            constraint_type: "PRIMARY KEY", is_deferrable: "NO", initially_deferred: "NO", enforced: "YES",
+            constraint_catalog: database, constraint_schema: &table.schema, constraint_name: name,
+            table_catalog: database, table_schema: &table.schema, table_name: &table.name,
+            constraint_type: kind, is_deferrable: "NO", initially_deferred: "NO", enforced: "YES",
         });
     }
 }
 
 pub(super) fn key_columns(objects: &Objects, out: &mut Rows<'_>) {
     let database = &objects.identity.database;
-    for index in objects.primary_keys() {
+    for index in objects.keys() {
         for (column, position) in index.columns().into_iter().zip(1..) {
             row!(out, {
                 constraint_catalog: database, constraint_schema: &index.relation.schema, constraint_name: &index.name,

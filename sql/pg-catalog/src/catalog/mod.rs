@@ -14,5 +14,5 @@ mod relations;
 mod rows;
 mod snapshot;
 
-pub use model::{Column, Identity, Index, Relation, Schema};
+pub use model::{Check, Column, Identity, Index, IndexKind, Relation, Schema};
 pub use snapshot::Snapshot;

@@ -32,6 +32,8 @@ pub struct Relation {
     pub primary_key: Vec<usize>,
     /// The declared secondary indexes on visible columns.
     pub indexes: Vec<Index>,
+    /// Its `CHECK` constraints.
+    pub checks: Vec<Check>,
     /// Whether the caller may insert, update and delete rows.
     pub writable: bool,
 }
@@ -50,6 +52,30 @@ pub struct Index {
     pub name: String,
     /// Positions in the relation's `columns`.
     pub columns: Vec<usize>,
+    /// What it enforces.
+    pub kind: IndexKind,
+}
+
+/// What an index enforces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IndexKind {
+    /// Nothing.
+    Plain,
+    /// Uniqueness.
+    Unique,
+    /// A `UNIQUE` constraint or a primary key.
+    Constraint,
+}
+
+/// A `CHECK` constraint of a [`Relation`].
+#[derive(Clone, Debug)]
+pub struct Check {
+    /// Its name.
+    pub name: String,
+    /// Positions in the relation's `columns`.
+    pub columns: Vec<usize>,
+    /// Its SQL.
+    pub condition: String,
 }
 
 /// A column of a [`Relation`].
@@ -67,6 +93,8 @@ pub struct Column {
     pub default: Option<String>,
     /// Whether its default is the next number of a counter.
     pub is_identity: bool,
+    /// Whether such a column is `GENERATED ALWAYS`.
+    pub is_always: bool,
     /// Its description.
     pub comment: Option<String>,
 }

@@ -4,7 +4,7 @@
 //! sorts later takes the next free hash. OIDs stay below 2^31, because some drivers read them as signed integers.
 
 use super::layout::{self, INFORMATION_SCHEMA, LAYOUTS, PG_CATALOG};
-use super::model::{Column, Identity, Relation, Schema};
+use super::model::{Check, Column, Identity, IndexKind, Relation, Schema};
 use crate::identifier::quote;
 use crate::types::Oid;
 use foldhash::{HashMap, HashSet};
@@ -26,7 +26,8 @@ const ROW_TYPE: Oid = 1;
 /// OIDs need to be unique only within each catalog.
 const VIEW_RULE: Oid = ROW_TYPE;
 const KEY_INDEX: Oid = 2;
-const KEY_CONSTRAINT: Oid = 3;
+/// The constraint of an index follows it.
+const CONSTRAINT: Oid = 1;
 pub(super) const FIRST_HASHED: Oid = DATABASE + BLOCK;
 
 /// A row of `pg_class`: a table, a view, or an index.
@@ -40,6 +41,7 @@ pub(crate) struct Class {
     pub relation_oid: Oid,
     /// The columns of an index, as positions in those of its table.
     pub indexed: Vec<usize>,
+    pub kind: IndexKind,
 }
 
 impl Class {
@@ -55,14 +57,21 @@ impl Class {
         self.relation.view_definition.is_none()
     }
 
-    /// Whether it is the index of the row key.
     pub(super) fn is_unique(&self) -> bool {
-        self.oid == self.relation_oid + KEY_INDEX
+        self.kind != IndexKind::Plain
+    }
+
+    pub(super) fn has_constraint(&self) -> bool {
+        self.kind == IndexKind::Constraint && self.is_table()
+    }
+
+    pub(super) fn constraint_type(&self) -> &'static str {
+        if self.is_primary() { "PRIMARY KEY" } else { "UNIQUE" }
     }
 
     /// A materialized view cannot have constraints, so its row key is only a unique index.
     pub(super) fn is_primary(&self) -> bool {
-        self.is_unique() && self.is_table()
+        self.oid == self.relation_oid + KEY_INDEX && self.is_table()
     }
 
     pub(super) fn has_indexes(&self) -> bool {
@@ -87,7 +96,7 @@ impl Class {
     }
 
     pub(super) fn key_constraint(&self) -> Oid {
-        self.relation_oid + KEY_CONSTRAINT
+        self.oid + CONSTRAINT
     }
 
     pub(crate) fn columns(&self) -> Vec<&Column> {
@@ -117,6 +126,8 @@ pub(crate) struct Objects {
     pub schemas: BTreeMap<String, Oid>,
     pub schema_comments: BTreeMap<Oid, String>,
     pub(super) classes: Vec<Class>,
+    /// Each with its table.
+    pub(super) checks: BTreeMap<Oid, (Class, Check)>,
     by_oid: HashMap<Oid, usize>,
     by_name: HashMap<(Oid, String), usize>,
 }
@@ -126,8 +137,15 @@ impl Objects {
         let schemas = FIXED_SCHEMAS.map(|(name, oid)| (name.to_owned(), oid)).into();
         // Without the comment of a new PostgreSQL database, restoring a dump would remove it there.
         let schema_comments = [(PUBLIC_OID, "standard public schema".to_owned())].into();
-        let mut objects =
-            Self { identity, schemas, schema_comments, classes: Vec::new(), by_oid: HashMap::default(), by_name: HashMap::default() };
+        let mut objects = Self {
+            identity,
+            schemas,
+            schema_comments,
+            classes: Vec::new(),
+            checks: BTreeMap::new(),
+            by_oid: HashMap::default(),
+            by_name: HashMap::default(),
+        };
         relations.retain(|relation| !layout::is_system_schema(&relation.schema));
         relations.sort_by(|a, b| (&a.schema, &a.name).cmp(&(&b.schema, &b.name)));
         let mut taken = HashSet::default();
@@ -143,11 +161,22 @@ impl Objects {
         for table in &tables {
             for index in &table.relation.indexes {
                 let oid = allocate(&format!("{}.{}", table.qualified_name(), index.name), &mut taken);
-                objects.add_index(table, oid, &index.name, &index.columns);
+                objects.add_index(table, oid, &index.name, &index.columns, index.kind);
+            }
+            for check in &table.relation.checks {
+                objects
+                    .checks
+                    .insert(allocate(&format!("{}.{}", table.qualified_name(), check.name), &mut taken), (table.clone(), check.clone()));
             }
         }
         for table in tables.iter().filter(|table| table.has_key()) {
-            objects.add_index(table, table.oid + KEY_INDEX, &format!("{}_pkey", table.name), &table.relation.primary_key);
+            objects.add_index(
+                table,
+                table.oid + KEY_INDEX,
+                &format!("{}_pkey", table.name),
+                &table.relation.primary_key,
+                IndexKind::Constraint,
+            );
         }
         LAYOUTS.iter().for_each(|layout| objects.add_relation(layout.oid, layout.relation.clone()));
         objects
@@ -161,17 +190,18 @@ impl Objects {
             relation,
             relation_oid: oid,
             indexed: Vec::new(),
+            kind: IndexKind::Plain,
         });
     }
 
     /// A name that is taken in the schema gets a number.
-    fn add_index(&mut self, table: &Class, oid: Oid, wanted: &str, columns: &[usize]) {
+    fn add_index(&mut self, table: &Class, oid: Oid, wanted: &str, columns: &[usize], kind: IndexKind) {
         let (mut name, mut suffix) = (wanted.to_owned(), 0);
         while self.find(&table.relation.schema, &name).is_some() {
             suffix += 1;
             name = format!("{wanted}{suffix}");
         }
-        self.add(Class { oid, name, indexed: columns.to_vec(), ..table.clone() });
+        self.add(Class { oid, name, indexed: columns.to_vec(), kind, ..table.clone() });
     }
 
     fn add(&mut self, class: Class) {
@@ -189,9 +219,9 @@ impl Objects {
         self.classes.iter().filter(|class| class.is_index())
     }
 
-    /// The indexes of primary keys.
-    pub(super) fn primary_keys(&self) -> impl Iterator<Item = &Class> {
-        self.classes.iter().filter(|class| class.is_primary())
+    /// The indexes of primary keys and of `UNIQUE` constraints.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &Class> {
+        self.classes.iter().filter(|class| class.has_constraint())
     }
 
     /// The visible relations that a view reads.
@@ -207,8 +237,11 @@ impl Objects {
         self.class(ty.checked_sub(ROW_TYPE)?).filter(|class| class.row_type().is_some())
     }
 
-    pub(crate) fn index_of_constraint(&self, constraint: Oid) -> Option<&Class> {
-        self.class(constraint.checked_sub(KEY_CONSTRAINT)? + KEY_INDEX).filter(|class| class.is_primary())
+    pub(crate) fn constraint_definition(&self, oid: Oid) -> Option<String> {
+        match self.class(oid.checked_sub(CONSTRAINT)?).filter(|class| class.has_constraint()) {
+            Some(index) => Some(format!("{} ({})", index.constraint_type(), index.key_list())),
+            None => self.checks.get(&oid).map(|(_, check)| format!("CHECK (({}))", check.condition)),
+        }
     }
 
     pub(crate) fn find(&self, schema: &str, name: &str) -> Option<&Class> {

@@ -32,7 +32,8 @@ pub(super) fn classes(objects: &Objects, out: &mut Rows<'_>) {
             oid: class.oid, relname: &class.name, relnamespace: class.namespace, relowner: ROLE,
             relkind: kind, relam: access_method, reltype: class.row_type().unwrap_or(0), relnatts: class.columns().len(),
             relhasindex: class.has_indexes(), relhasrules: !class.is_index() && !class.is_table(), relreplident: replica_identity,
-            relpersistence: "p", relispopulated: true, reltuples: -1.0,
+            relpersistence: if class.relation.schema.starts_with("pg_temp_") { "t" } else { "p" }, relispopulated: true, reltuples: -1.0,
+            relchecks: if class.is_index() { 0 } else { class.relation.checks.len() },
             relacl: (!class.is_index()).then_some(if class.relation.writable { &write } else { &read }),
         });
     }
@@ -47,7 +48,7 @@ pub(super) fn attributes(objects: &Objects, out: &mut Rows<'_>) {
                 atttypid: ty.oid, atttypmod: column.type_modifier, attndims: i32::from(types::element_of(ty.oid).is_some()),
                 attlen: ty.size, attbyval: ty.is_by_value(), attalign: ty.alignment, attstorage: ty.storage, attcollation: ty.collation,
                 atthasdef: column.default.is_some() && !class.is_index(),
-                attidentity: if column.is_identity && !class.is_index() { "d" } else { "" },
+                attidentity: if !column.is_identity || class.is_index() { "" } else if column.is_always { "a" } else { "d" },
                 attstattarget: -1, attcacheoff: -1, attislocal: true,
             });
         }
@@ -82,9 +83,17 @@ pub(super) fn indexes(objects: &Objects, out: &mut Rows<'_>) {
 }
 
 pub(super) fn constraints(objects: &Objects, out: &mut Rows<'_>) {
-    for index in objects.primary_keys() {
+    for (oid, (table, check)) in &objects.checks {
         row!(out, {
-            oid: index.key_constraint(), conname: &index.name, connamespace: index.namespace, contype: "p",
+            oid: *oid, conname: &check.name, connamespace: table.namespace, contype: "c", conrelid: table.oid,
+            conkey: Value::array(check.columns.iter().map(|at| at + 1)), conbin: format!("({})", check.condition),
+            convalidated: true, conislocal: true, confupdtype: " ", confdeltype: " ", confmatchtype: " ",
+        });
+    }
+    for index in objects.keys() {
+        row!(out, {
+            oid: index.key_constraint(), conname: &index.name, connamespace: index.namespace,
+            contype: if index.is_primary() { "p" } else { "u" },
             conrelid: index.relation_oid, conindid: index.oid, conkey: Value::array(key_numbers(index)),
             convalidated: true, conislocal: true, connoinherit: true, confupdtype: " ", confdeltype: " ", confmatchtype: " ",
         });
@@ -108,7 +117,7 @@ pub(super) fn dependencies(objects: &Objects, out: &mut Rows<'_>) {
             row!(out, { classid: PG_REWRITE, objid: rule, refclassid: PG_CLASS, refobjid: relation, deptype: kind });
         }
     }
-    for index in objects.indexes().filter(|index| !index.is_primary()) {
+    for index in objects.indexes().filter(|index| !index.has_constraint()) {
         for number in key_numbers(index) {
             row!(out, {
                 classid: PG_CLASS, objid: index.oid, refclassid: PG_CLASS, refobjid: index.relation_oid, refobjsubid: number, deptype: "a",

@@ -5,6 +5,7 @@ use crate::catalog::objects::{Class, Objects};
 use crate::error::{Error, Result};
 use crate::identifier;
 use crate::limits::{Budget, PATTERN_BYTES};
+use crate::session::TEMPORARY_SCHEMA;
 use crate::session::{Session, SettingChange};
 use common::Reason;
 use foldhash::HashMap;
@@ -34,16 +35,17 @@ impl<'a> Context<'a> {
         Self { objects, session, budget, changed_settings: Vec::new(), warnings: Vec::new(), search_path, patterns: HashMap::default() }
     }
 
-    /// The search path, which begins with `pg_catalog` unless it names that schema elsewhere.
+    /// The search path, which begins with the temporary schema, and with `pg_catalog` unless it names that schema elsewhere.
     pub(super) fn effective_path(&self) -> impl Iterator<Item = &str> {
         let implicit = self.search_path.iter().all(|schema| schema != PG_CATALOG).then_some(PG_CATALOG);
-        implicit.into_iter().chain(self.search_path.iter().map(String::as_str))
+        self.session.setting(TEMPORARY_SCHEMA).into_iter().chain(implicit).chain(self.search_path.iter().map(String::as_str))
     }
 
     /// Finds a class by a name as SQL spells it.
     pub(super) fn find_class(&self, text: &str) -> Option<&'a Class> {
         match identifier::split(text, '.').as_slice() {
             [name] => self.search(name),
+            [schema, name] if schema == "pg_temp" => self.objects.find(self.session.setting(TEMPORARY_SCHEMA)?, name),
             [schema, name] | [_, schema, name] => self.objects.find(schema, name),
             _ => None,
         }

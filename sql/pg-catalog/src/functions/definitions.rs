@@ -47,10 +47,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     })
     .requiring(1),
     function("pg_get_indexdef", &[OID, INT4, BOOL], TEXT, |cx, a| Ok(index_definition(cx, &a[0], a.get(1)).into())).requiring(1),
-    function("pg_get_constraintdef", &[OID, BOOL], TEXT, |cx, a| {
-        Ok(cx.objects.index_of_constraint(a[0].oid()).map(|index| format!("PRIMARY KEY ({})", index.key_list())).into())
-    })
-    .requiring(1),
+    function("pg_get_constraintdef", &[OID, BOOL], TEXT, |cx, a| Ok(cx.objects.constraint_definition(a[0].oid()).into())).requiring(1),
     function("pg_indexam_has_property", &[OID, TEXT], BOOL, |_, a| {
         Ok(matches!(a[1].text(), "can_order" | "can_unique" | "can_multi_col").into())
     }),

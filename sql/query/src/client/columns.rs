@@ -1,5 +1,6 @@
 //! Result columns as PostgreSQL presents them: `count` for `count(*)`, `?column?` for `a + b`, and names that may repeat.
 
+use super::options::NOTICES_KEY;
 use super::types::{PgType, Scalar};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Schema};
 use datafusion::common::Result;
@@ -8,9 +9,18 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{Expr as PlanExpr, LogicalPlan, Projection};
 use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast::{self, Expr, Ident, SelectItem, SetExpr};
-use sql_dialect::client::{IntegerType, integer_type, is_wall_clock};
+use sql_dialect::Deviation;
+use sql_dialect::client::{IntegerType, integer_type};
+use sql_dialect::declared::result_type;
 use sql_dialect::resolve::{ResultColumn, column_name};
 use std::sync::Arc;
+
+/// What a client learns of a statement besides the Arrow types of its result.
+#[derive(Clone, Debug)]
+pub(super) struct Presentation {
+    pub labels: Vec<Label>,
+    pub deviations: Vec<Deviation>,
+}
 
 /// What the syntax says about one column.
 #[derive(Clone, Debug)]
@@ -88,15 +98,19 @@ pub(super) fn normalized(name: &Ident) -> String {
 }
 
 /// The columns of `result` with their names and types. `plan` has not been analyzed.
-pub(super) fn present(labels: &[Label], plan: &LogicalPlan, result: &Schema) -> Schema {
+pub(super) fn present(Presentation { labels, deviations }: &Presentation, plan: &LogicalPlan, result: &Schema) -> Schema {
     let column = |(at, field): (usize, &FieldRef)| {
         let named = Field::clone(field).with_name(labels.get(at).map_or(field.name(), |label| &label.name)).with_nullable(true);
+        let named = result_type(plan, at, field).into_iter().fold(named, |named, ty| ty.mark(named));
         match exact_type(field, labels.get(at), plan, at) {
             Some(scalar) => PgType::from(scalar).mark(named),
             None => named,
         }
     };
-    Schema::new(result.fields().iter().enumerate().map(column).collect::<Vec<_>>())
+    let mut schema = Schema::new(result.fields().iter().enumerate().map(column).collect::<Vec<_>>());
+    let notices = Vec::from_iter(deviations.iter().map(|found| format!("{} [{}]", found.message, found.rule)));
+    schema.metadata.extend((!notices.is_empty()).then(|| (NOTICES_KEY.to_owned(), notices.join("\n"))));
+    schema
 }
 
 /// The type of a column, where its Arrow type stands for several of PostgreSQL's.
@@ -110,7 +124,6 @@ fn exact_type(field: &Field, label: Option<&Label>, plan: &LogicalPlan, at: usiz
             IntegerType::Bigint => None,
             IntegerType::Numeric => Some(Scalar::Numeric),
         },
-        DataType::Timestamp(..) => is_wall_clock(plan, at).then_some(Scalar::Timestamp),
         DataType::Decimal128(..) => label?.is_computed.then_some(Scalar::Numeric),
         DataType::Utf8 | DataType::Utf8View => match (written, planned) {
             (Some(Scalar::Text), _) | (Some(Scalar::Json), Scalar::Jsonb) => written,

@@ -3,8 +3,11 @@
 use crate::catalog::Datasets;
 use crate::error::from_datafusion;
 use common::ids::TableId;
+use common::schema::{SqlType, TableSpec};
+use common::value::{ValueType, arrow_field};
 use common::{Error, Result};
 use datafusion::arrow::array::{AsArray, RecordBatch, StructArray};
+use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::catalog::{CatalogProvider, MemoryCatalogProvider, MemorySchemaProvider, SchemaProvider};
 use datafusion::common::ScalarValue;
 use datafusion::common::utils::SingleRowListArrayBuilder;
@@ -64,7 +67,19 @@ pub(super) fn register(session: &SessionState, inputs: &[Input], values: &[Scala
 
 fn catalog_of(dataset: &str, name: &str, rows: RecordBatch) -> datafusion::common::Result<Arc<dyn CatalogProvider>> {
     let (catalog, tables) = (MemoryCatalogProvider::new(), MemorySchemaProvider::new());
-    tables.register_table(name.to_owned(), Arc::new(MemTable::try_new(rows.schema(), vec![vec![rows]])?))?;
+    tables.register_table(name.to_owned(), Arc::new(table_of(&rows)?))?;
     catalog.register_schema(dataset, Arc::new(tables))?;
     Ok(Arc::new(catalog))
+}
+
+/// The SQL types of the fields become those of the table.
+fn table_of(rows: &RecordBatch) -> datafusion::common::Result<MemTable> {
+    let (mut spec, mut fields) = (TableSpec::named(""), Vec::new());
+    for field in rows.schema_ref().fields() {
+        spec.sql_types.extend(SqlType::of_field(field).map(|ty| (field.name().clone(), ty)));
+        let marks = ValueType::of_field(field).map(|ty| arrow_field("", ty, true).metadata().clone());
+        fields.push(Field::clone(field).with_metadata(marks.unwrap_or_default()));
+    }
+    let rows = RecordBatch::try_new(Arc::new(Schema::new(fields)), rows.columns().to_vec())?;
+    sql_dialect::declared::in_memory(&spec, rows.schema(), vec![rows])
 }

@@ -13,6 +13,9 @@ pub(super) const PINS_KEY: &str = "stele:pins";
 /// Schema metadata with the warnings of a statement, one on each line.
 pub(super) const WARNINGS_KEY: &str = "stele:warnings";
 
+/// The same for its deviations from PostgreSQL.
+pub(super) const NOTICES_KEY: &str = "stele:notices";
+
 /// The version at which each of these tables is read.
 pub type Pins = Vec<(TableId, VersionMap)>;
 
@@ -87,4 +90,9 @@ pub fn pins_of(result: &Schema) -> Pins {
 /// The warnings about the tables that the statement of this result reads.
 pub fn warnings_of(result: &Schema) -> impl Iterator<Item = &str> {
     result.metadata().get(WARNINGS_KEY).into_iter().flat_map(|text| text.lines())
+}
+
+/// The constructs of the statement of this result whose values can differ from PostgreSQL's.
+pub fn notices_of(result: &Schema) -> impl Iterator<Item = &str> {
+    result.metadata().get(NOTICES_KEY).into_iter().flat_map(|text| text.lines())
 }

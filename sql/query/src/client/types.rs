@@ -1,5 +1,6 @@
 //! PostgreSQL's types, and their mapping to Arrow fields. Maps, structs and lists of lists are `jsonb`.
 
+use common::schema::SqlType;
 use common::value::{ValueType, arrow_field, is_json, is_uuid};
 use datafusion::arrow::datatypes::{DataType, Field, TimeUnit};
 use serde::{Deserialize, Serialize};
@@ -105,7 +106,16 @@ impl PgType {
     }
 
     fn marked_on(field: &Field) -> Option<Self> {
-        Self::named(field.metadata().get(TYPE_KEY)?)
+        let scalar = match SqlType::of_field(field) {
+            Some(SqlType::Real) => Scalar::Float4,
+            Some(SqlType::Numeric(_)) => Scalar::Numeric,
+            Some(SqlType::Json) => Scalar::Json,
+            Some(SqlType::Time(_)) => Scalar::Time,
+            Some(SqlType::Timestamp(_)) => Scalar::Timestamp,
+            // A declared `integer` can hold any bigint.
+            _ => return Self::named(field.metadata().get(TYPE_KEY)?),
+        };
+        Some(scalar.into())
     }
 
     /// Makes [`Self::of_field`] return this type for `field`.

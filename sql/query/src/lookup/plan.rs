@@ -9,6 +9,7 @@ use cluster_client::rows::key_hash::{KeyHash, inferred_key};
 use cluster_client::rows::ranges::{KeyPartConstraint, key_ranges};
 use common::key::KeyRange;
 use common::row::{ReadSpec, Row};
+use common::schema::SqlType;
 use common::schema::{KeyPart, Table, TableKind};
 use common::value::{Value, ValueType};
 use datafusion::arrow::array::RecordBatch;
@@ -40,7 +41,9 @@ pub(super) struct Plan {
 impl Plan {
     /// The plan of `select`, or `None` if it is not a key lookup in `table`.
     pub(super) fn bind(select: &Select, table: &Arc<Table>) -> Option<Self> {
-        if table.kind == TableKind::System || table.spec.is_view() {
+        // Several texts stand for one value of these types.
+        let is_padded = |name: &String| matches!(table.spec.sql_types.get(name), Some(SqlType::Char(_) | SqlType::Time(_)));
+        if table.kind == TableKind::System || table.spec.is_view() || select.conditions.iter().any(|found| is_padded(&found.column)) {
             return None;
         }
         let parts = table.key_schema().unsalted();

@@ -6,8 +6,9 @@ use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::TableProvider;
 use datafusion::common::{Column, JoinType, NullEquality, Result};
-use datafusion::datasource::{MemTable, ViewTable, provider_as_source};
+use datafusion::datasource::{ViewTable, provider_as_source};
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder};
+use sql_dialect::declared;
 use std::sync::Arc;
 
 /// The column of an overlay that is false for a deleted row. The others are those of [`keyed_schema`].
@@ -49,12 +50,12 @@ impl TabletTable {
         let shown = |side: &str| schema.fields().iter().map(|field| Expr::Column(column(side, field.name()))).collect::<Vec<_>>();
         let keys = |side: &str| key.iter().map(|name| column(side, name)).collect::<Vec<_>>();
         let scan = |name: &str, table: Arc<dyn TableProvider>| LogicalPlanBuilder::scan(name, provider_as_source(table), None);
-        let changed = scan("changed", Arc::new(MemTable::try_new(changed.schema(), vec![vec![changed.clone()]])?))?;
+        let changed = scan("changed", Arc::new(declared::in_memory(&self.table.spec, changed.schema(), vec![changed.clone()])?))?;
         let on = (keys("changed"), keys("stored"));
-        let stored = scan("stored", Arc::new(self.with_hidden_key()))?.build()?;
+        let stored = scan("stored", Arc::new(self.clone().with_hidden_key()))?.build()?;
         let kept = changed.clone().join_detailed(stored, JoinType::RightAnti, on, None, NullEquality::NullEqualsNull)?;
         let written = changed.filter(Expr::Column(column("changed", EXISTS_COLUMN)))?.project(shown("changed"))?;
         let all = if *is_whole { written } else { kept.project(shown("stored"))?.union(written.build()?)? };
-        Ok(ViewTable::new(all.build()?, None))
+        Ok(ViewTable::new(declared::with_casts(&self, all)?, None))
     }
 }

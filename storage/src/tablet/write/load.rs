@@ -153,7 +153,7 @@ impl Inner {
         let Some((made, load)) = built else { return Ok(None) };
         let is_valid = |numbering: &Sequencer| {
             let table = self.table();
-            let is_checked = table.spec.constraints.is_empty()
+            let is_checked = !table.spec.checks_writes()
                 || (table.spec.constraints == load.table.spec.constraints && table.schema_version == load.table.schema_version);
             is_checked && self.allows_load(numbering, checked) && !load.is_shadowed_by(&concurrent.take(), &table)
         };

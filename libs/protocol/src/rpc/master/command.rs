@@ -226,7 +226,11 @@ pub enum Command {
     /// Gives a tablet server with an empty volume its id, which it keeps there.
     RegisterServer,
     /// Reads the catalog once.
-    GetCatalog,
+    GetCatalog {
+        /// Asks for `Done`, which has only the version. An earlier master sends the catalog all the same.
+        #[serde(default)]
+        version_only: bool,
+    },
     /// Gives a number to a new master node. A node whose volume was emptied is a new one.
     NewMaster {
         /// The cluster that it takes itself for part of.
@@ -484,7 +488,6 @@ pub const SHORT_CLAIM_TTL: std::time::Duration = std::time::Duration::from_secs(
 pub const CLAIM_TTL: std::time::Duration = std::time::Duration::from_secs(30);
 /// An open ingest that is not kept for this long is closed.
 pub const INGEST_TTL: std::time::Duration = std::time::Duration::from_secs(10);
-
 /// How long what a change has replaced is kept.
 pub const UNDO_TTL: std::time::Duration = std::time::Duration::from_secs(7 * 86_400);
 

@@ -31,11 +31,12 @@ class SteleConfig(PostgresConfig):
     options: dict[str, Any] | None = None
 
 
-class Staging(threading.local):
-    """The staging relations of the node that this thread runs."""
+class Node(threading.local):
+    """The staging relations of the node that this thread runs, and whether its Jinja has read data."""
 
     def __init__(self) -> None:
         self.relations: list[SteleRelation] = []
+        self.has_read_data = False
 
 
 class SteleAdapter(PostgresAdapter):
@@ -53,9 +54,10 @@ class SteleAdapter(PostgresAdapter):
 
     def __init__(self, config: Any, mp_context: SpawnContext) -> None:
         super().__init__(config, mp_context)
-        self._staging = Staging()
+        self._node = Node()
 
     def execute(self, sql: str, auto_begin: bool = False, fetch: bool = False, limit: int | None = None) -> Any:
+        self._node.has_read_data |= fetch and models.reads_data(sql)
         sql, warnings = hooks.without_skipped(sql)
         for warning in warnings:
             logger.warning(warning)
@@ -75,18 +77,19 @@ class SteleAdapter(PostgresAdapter):
 
     @available
     def staging_relation(self, base: SteleRelation, kind: str = "table") -> Any:
-        """A new name beside `base`. Stele has no temporary tables, so the adapter drops the relation when its node ends."""
+        """A new name beside `base`. The adapter drops the relation when its node ends, unless that has renamed it."""
         relation = base.incorporate(type=kind, path={"identifier": f"{base.identifier[:30]}__dbt_tmp_{uuid4().hex[:12]}"})
-        self._staging.relations.append(relation)
+        self._node.relations.append(relation)
         return relation
 
     def release_connection(self) -> None:
-        while self._staging.relations:
-            relation = self._staging.relations.pop()
+        while self._node.relations:
+            relation = self._node.relations.pop()
             try:
                 self.execute(f"drop {relation.type.replace('_', ' ')} if exists {relation} purge")
             except DbtRuntimeError as error:
                 logger.warning(f"the staging relation {relation} remains, so drop it: {error}")
+        self._node.has_read_data = False
         super().release_connection()
 
     @available
@@ -101,8 +104,23 @@ class SteleAdapter(PostgresAdapter):
                 raise
             return str(error.msg)
         for notice in notices:
-            logger.info(notice.strip())
+            (logger.warning if "is not current" in notice else logger.info)(notice.strip())
         return None
+
+    @available
+    def maintenance_warnings(self, model: models.Model) -> list[str]:
+        """Call it before the model's own statements."""
+        return models.maintenance_warnings(model, self._node.has_read_data)
+
+    @available
+    def log_warning(self, message: str) -> None:
+        """Unlike `exceptions.warn`, it does not fail a run with `--warn-error`."""
+        logger.warning(message)
+
+    @available
+    def type_changes(self, old: Sequence[models.Column], new: Sequence[models.Column]) -> list[str] | None:
+        changes = models.type_changes(old, new)
+        return None if changes is None else [f"alter {self.quote(name)} type {kind}" for name, kind in changes]
 
     @available
     def insert_rows(self, relation: SteleRelation, columns: str, rows: Sequence[Sequence[object]]) -> None:

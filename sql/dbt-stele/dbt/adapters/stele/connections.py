@@ -6,8 +6,8 @@ from typing import Any
 from dbt.adapters.postgres import PostgresConnectionManager, PostgresCredentials
 from psycopg2 import InterfaceError
 
-# Stele stores each of these PostgreSQL types as a wider one, so a contract must accept either. Both are OIDs.
-STORED_TYPES = {21: 20, 23: 20, 700: 701, 114: 3802, 1114: 1184, 1005: 1016, 1007: 1016, 1021: 1022, 1115: 1185}
+# Stele stores each of these PostgreSQL types as a wider one, which a source may report. A contract accepts either. Both are OIDs.
+STORED_TYPES = {21: 20, 23: 20, 700: 701, 1042: 25, 1043: 25, 114: 3802, 1114: 1184, 1005: 1016, 1007: 1016, 1021: 1022, 1115: 1185}
 
 
 class TargetType(str):

@@ -2,7 +2,7 @@
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from dbt_common.exceptions import CompilationError
@@ -10,6 +10,45 @@ from dbt_common.exceptions import CompilationError
 from .hooks import writes_own_table
 
 Model = Mapping[str, Any]
+# The name, the type, whether it is NOT NULL, and whether it is in the primary key.
+Column = tuple[str, str, bool, bool]
+# The SQL types to which a column of a stored type can change without a loss.
+SAME_VALUES = {
+    "bigint": ["smallint", "integer", "numeric"],
+    "double precision": ["real"],
+    "jsonb": ["json"],
+    "text": ["character varying"],
+    "timestamp with time zone": ["timestamp without time zone"],
+}
+
+
+def type_changes(old: Sequence[Column], new: Sequence[Column]) -> list[tuple[str, str]] | None:
+    """The types that let an existing table take the new rows. `None` if it must be replaced, which drops its readers."""
+    if [(name, *rules) for name, _, *rules in old] != [(name, *rules) for name, _, *rules in new]:
+        return None
+    changes = [(a[0], a[1], b[1]) for a, b in zip(old, new, strict=True) if a[1] != b[1]]
+    if all(to in SAME_VALUES.get(was, []) or was in SAME_VALUES.get(to, []) or was.startswith(f"{to}(") for _, was, to in changes):
+        return [(name, to) for name, _, to in changes]
+    return None
+
+
+def reads_data(sql: str) -> bool:
+    """Whether the result of a query can change with the rows of a table, or with the clock."""
+    is_about_columns = re.search(r"information_schema|\bpg_|\blimit 0\b", sql, re.IGNORECASE)
+    return not is_about_columns and bool(re.search(r"\b(from|now|current_date|current_timestamp)\b", sql, re.IGNORECASE))
+
+
+def maintenance_warnings(model: Model, has_read_data: bool) -> list[str]:
+    """Where a maintained model differs from what its author may expect."""
+    config = model["config"]
+    warnings = {
+        "still needs a schedule: its SQL depends on a query that only dbt runs, as for a date spine or a pivot": has_read_data,
+        "follows its inputs, and loses the rows that they lose. Set maintained: true to accept that, or false to keep its history": (
+            config["materialized"] == "incremental" and config.get("maintained") is None
+        ),
+        "takes its new configuration, whatever on_configuration_change says": config.get("on_configuration_change", "apply") != "apply",
+    }
+    return [warning for warning, applies in warnings.items() if applies]
 
 
 def plain_table_reason(model: Model) -> str | None:

@@ -60,6 +60,15 @@ pub(super) fn make_unique(select: &mut Select, mut order_by: Option<&mut OrderBy
     })
 }
 
+/// The lists of one `unnest` in `FROM` need distinct names even if they are equal.
+pub(crate) fn distinguish_lists(lists: &mut [Expr]) -> Result<()> {
+    let mut seen = HashSet::new();
+    for (at, list) in lists.iter_mut().enumerate().filter(|(_, list)| !seen.insert(outline(list, false))) {
+        *list = expression(&format!("{EXACT_NAME}($1, {at})"), std::slice::from_ref(list), None)?;
+    }
+    Ok(())
+}
+
 fn wrap(expr: &mut Expr) -> Result<()> {
     *expr = expression(&format!("{EXACT_NAME}($1)"), std::slice::from_ref(expr), None)?;
     Ok(())
@@ -74,12 +83,12 @@ fn wrap_clause(part: &mut Expr) -> Result<()> {
     VisitMut::visit(&mut *part, &mut Scope { depth: 0, visit }).break_value().map_or_else(|| wrap(part), Err)
 }
 
-/// The arguments of an aggregate or a window function.
+/// The arguments of an aggregate, a window function or `unnest`.
 fn arguments(expr: &mut Expr) -> Option<&mut Vec<FunctionArg>> {
     let Expr::Function(call) = expr else { return None };
     let name = normalized(call.name.0.last()?.as_ident()?);
     match &mut call.args {
-        FunctionArguments::List(list) if call.over.is_some() || AGGREGATES.contains(&name) => Some(&mut list.args),
+        FunctionArguments::List(list) if call.over.is_some() || name == "unnest" || AGGREGATES.contains(&name) => Some(&mut list.args),
         _ => None,
     }
 }

@@ -14,7 +14,7 @@ use crate::resolve::nodes::{
 };
 use crate::traversal::visit_expressions;
 use common::{Error, Reason, Result};
-use datafusion::sql::sqlparser::ast::{Expr, GroupByExpr, Select, Value};
+use datafusion::sql::sqlparser::ast::{Expr, GroupByExpr, Select, SelectItem, Value};
 use std::ops::ControlFlow;
 
 impl Binder<'_> {
@@ -43,6 +43,37 @@ impl Binder<'_> {
         let is_grouped = !written.is_empty() || !self.level().aggregates.is_empty();
         *group_by = GroupByExpr::Expressions(written, modifiers);
         Ok(is_grouped.then_some(keys))
+    }
+
+    /// A primary key determines the other columns of its table. Those that the query reads after grouping become keys too.
+    pub(super) fn group_dependent_columns(
+        &self,
+        select: &mut Select,
+        keys: &mut Vec<Expr>,
+        items: impl FnOnce() -> Vec<SelectItem>,
+    ) -> Result<()> {
+        let GroupByExpr::Expressions(written, modifiers) = &mut select.group_by else { return Ok(()) };
+        let has_sets =
+            !modifiers.is_empty() || written.iter().any(|key| matches!(key, Expr::Rollup(_) | Expr::Cube(_) | Expr::GroupingSets(_)));
+        let keyed = self.level().relations.iter().filter(|relation| !has_sets && !relation.key.is_empty());
+        let grouped = keyed.filter(|relation| relation.key.iter().all(|at| keys.contains(&relation.columns[*at].value)));
+        let (dependent, known): (Vec<&Expr>, _) =
+            (grouped.flat_map(|relation| &relation.columns).map(|column| &column.value).collect(), keys.len());
+        if !dependent.is_empty() {
+            for expr in items().iter_mut().filter_map(nodes::item_expr).chain(&mut select.having).chain(&mut select.qualify) {
+                self.add_keys(&mut canonical(expr), &dependent, keys)?;
+            }
+            written.extend_from_slice(&keys[known..]);
+        }
+        Ok(())
+    }
+
+    fn add_keys(&self, expr: &mut Expr, dependent: &[&Expr], keys: &mut Vec<Expr>) -> Result<()> {
+        if keys.contains(expr) || self.level().aggregates.iter().any(|aggregate| canonical(&aggregate.call) == *expr) {
+            return Ok(());
+        }
+        keys.extend(dependent.contains(&&*expr).then(|| expr.clone()));
+        each_operand(expr, &mut |operand| self.add_keys(operand, dependent, keys))
     }
 
     /// The planner takes positions only outside grouping sets. They stay there, because later rewrites may change the select item.

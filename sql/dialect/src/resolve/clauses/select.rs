@@ -30,7 +30,10 @@ impl Binder<'_> {
         each_expr(&mut select.distribute_by, &mut |key| self.expr(key))?;
         let mut ordering = self.ordering(select, order_by)?;
         self.level_mut().clause = Clause::GroupBy;
-        let keys = self.group_by(&mut select.group_by)?;
+        let mut keys = self.group_by(&mut select.group_by)?;
+        if let Some(keys) = &mut keys {
+            self.group_dependent_columns(select, keys, || ordering.inner_projection(&self.level().items))?;
+        }
         let mut next = 0;
         select.from.iter_mut().try_for_each(|from| self.add_presence(from, &mut next))?;
 

@@ -44,7 +44,7 @@ impl Binder<'_> {
 
     fn named_table(&mut self, name: &mut ObjectName, alias: &mut Option<TableAlias>) -> Result<()> {
         let table = object_name_to_table_reference(name.clone(), true).map_err(|e| refusal(&e))?;
-        let mut stored_names = Vec::new();
+        let (mut stored_names, mut key) = (Vec::new(), None);
         let mut columns = match self.ctes.iter().rev().find(|cte| table.schema().is_none() && cte.name == table.table()) {
             Some(cte) => {
                 *name = vec![ident(&cte.planned)].into();
@@ -60,6 +60,7 @@ impl Binder<'_> {
                     stored_names.extend(source.schema().fields().iter().map(|field| field.name().clone()));
                     self.list_table(name, &stored_names);
                 }
+                key = self.provider.keys.get(&table).into_iter().flatten().map(|name| source.schema().index_of(name).ok()).collect();
                 source.schema().fields().iter().map(|field| Output::new(field.name(), Type::of(field))).collect()
             }
         };
@@ -67,7 +68,7 @@ impl Binder<'_> {
             column.label = format!("{table}.{}", column.planned);
         }
         let (name, dataset) = (Some(table.table().to_owned()), table.schema().map(str::to_owned));
-        self.add_relation(Relation { name, dataset, stored_names, ..Relation::default() }, alias, columns)
+        self.add_relation(Relation { name, dataset, stored_names, key: key.unwrap_or_default(), ..Relation::default() }, alias, columns)
     }
 
     /// Applies the alias to a relation, and then makes the alias state the planned names.

@@ -5,7 +5,7 @@
 use super::text::SessionZone;
 use crate::error::into_datafusion;
 use crate::plan_traversal::{PlanNode, TreeNode};
-use crate::temporal::casts::{INSTANT, WALL_CLOCK};
+use crate::temporal::casts::{INSTANT, WALL_CLOCK, marked};
 use crate::temporal::function::Function;
 use crate::temporal::interval::Interval;
 use crate::temporal::unit::Outcome;
@@ -13,13 +13,11 @@ use crate::temporal::value::{Out, Type as T};
 use crate::temporal::walk::{cast, rewrite_expressions, text_of, type_of};
 use crate::temporal::zone::Zone;
 use crate::temporal::{input, library, ordering, overrides, wall_clock};
-use datafusion::arrow::datatypes::Field;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{BinaryExpr, Cast, Expr, LogicalPlan, Operator, lit};
 use std::mem::take;
-use std::sync::Arc;
 
 /// Rewrites a plan that has not been analyzed yet.
 ///
@@ -75,11 +73,6 @@ fn add(at: i64, interval: Interval, zone: Zone) -> Outcome<i64> {
     let calendar = Interval { micros: 0, ..interval };
     let shifted = if calendar == Interval::default() { at } else { zone.instant(calendar.after(zone.wall_clock(at))?) };
     Interval::of_micros(interval.micros).after(shifted)
-}
-
-/// A cast to `timestamp` or `timestamptz`.
-fn marked(expr: Expr, kind: &str) -> Expr {
-    Expr::Cast(Cast { expr: Box::new(expr), field: Arc::new(Field::new(kind, T::Timestamp.data_type(), true)) })
 }
 
 /// The expressions of one plan node. Each method that takes a mutable expression returns whether it has changed it.
@@ -189,6 +182,7 @@ impl Scope<'_> {
             ("make_timestamptz", [_, _, _, _, _, _]) | ("to_timestamp", [_, _]) => {
                 in_zone(marked(Expr::ScalarFunction(call.clone()), WALL_CLOCK))
             }
+            _ if wall_clock::is_local_series(call, self.node, self.schema) => return None,
             ("generate_series" | "timestamp_series", [from, to, step]) if type_of(from, self.schema).is_temporal() => {
                 series_in_zone().call(vec![in_zone(from.clone()), in_zone(to.clone()), step.clone(), lit(self.zone)])
             }

@@ -6,6 +6,7 @@ use datafusion::sql::sqlparser::ast::{Expr, Function, FunctionArg, FunctionArgEx
 
 /// The names, the number of arguments and the expansion of each macro.
 const MACROS: &[(&[&str], usize, &str)] = &[
+    (&["transaction_timestamp", "statement_timestamp"], 0, "now()"),
     (&["age"], 2, "timestamp_age($1, $2)"),
     (&["date_add", "timestamp_add", "datetime_add"], 2, "$1 + $2"),
     (&["date_sub", "timestamp_sub", "datetime_sub"], 2, "$1 - $2"),

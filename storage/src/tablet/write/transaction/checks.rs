@@ -49,7 +49,7 @@ impl Inner {
         mut writes: Vec<RowWrite>,
         were_locked: &[bool],
     ) -> Result<Verdict> {
-        let (steps, rules, now) = (self.staged_steps(id), WriteRules::of(table), self.shared.config.clock.now());
+        let (steps, rules, now) = (self.staged_steps(id), WriteRules::of_transaction(table), self.shared.config.clock.now());
         let (numbered, mut conflicts) = (Seq(self.numbering.lock().next.0 - 1), Vec::new());
         let needs_row = |write: &RowWrite| write.condition != Condition::Always || table.spec.append_only || rules.is_partial(&write.row);
         for (writes, were_locked) in writes.chunks_mut(CHUNK_ROWS).zip(were_locked.chunks(CHUNK_ROWS)) {

@@ -17,7 +17,7 @@
   {% set ddl %}
     create table {{ staging }} (
     {%- if keeps_columns %}
-      {%- for name, type in stele_column_types(existing) %}
+      {%- for name, type, _not_null, _is_key in stele_columns(existing) %}
         {{ adapter.quote(name) }} {{ type }}{{ ',' if not loop.last }}
       {%- endfor %}
     {%- else %}

@@ -29,7 +29,11 @@
 
 {% macro stele_publish_table(staging, existing) %}
   {% set relation = this.incorporate(type='table') %}
-  {% if existing is not none and existing.is_table and stele_column_types(staging) == stele_column_types(existing) %}
+  {% set changes = adapter.type_changes(stele_columns(existing), stele_columns(staging)) if existing is not none and existing.is_table else none %}
+  {% if changes is not none %}
+    {% if changes %}
+      {% do run_query('alter table ' ~ relation ~ ' ' ~ changes | join(', ')) %}
+    {% endif %}
     {% do stele_write_differences(staging, relation) %}
   {% else %}
     {% if existing is not none %}
@@ -40,9 +44,11 @@
   {{ return(relation) }}
 {% endmacro %}
 
-{% macro stele_column_types(relation) %}
+{% macro stele_columns(relation) %}
   {% set query %}
-    select attname, format_type(atttypid, atttypmod) from pg_attribute where attrelid = '{{ relation.include(database=false) }}'::regclass order by attnum
+    select attname, format_type(atttypid, atttypmod), attnotnull,
+      exists (select 1 from pg_constraint where conrelid = attrelid and contype = 'p' and attnum = any(conkey))
+    from pg_attribute where attrelid = '{{ relation.include(database=false) }}'::regclass order by attnum
   {% endset %}
   {{ return(run_query(query).rows | map('list') | list) }}
 {% endmacro %}
@@ -56,7 +62,7 @@
     group by image having sum(copies) <> 0
   {% endset %}
   {% if run_query(changed ~ ' limit 1').rows %}
-    {% do run_query('delete from ' ~ relation ~ ' where ' ~ image ~ ' in (' ~ changed ~ ')') %}
-    {% do run_query('insert into ' ~ relation ~ ' select * from ' ~ staging ~ ' where ' ~ image ~ ' in (' ~ changed ~ ')') %}
+    {% do run_query('delete from ' ~ relation ~ ' where ' ~ image ~ ' in (' ~ changed ~ '); '
+      ~ 'insert into ' ~ relation ~ ' select * from ' ~ staging ~ ' where ' ~ image ~ ' in (' ~ changed ~ ')') %}
   {% endif %}
 {% endmacro %}

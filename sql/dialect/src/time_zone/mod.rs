@@ -3,6 +3,7 @@
 //! [`localize`] converts casts and operators. This module first writes the other implicit conversions as casts, and refuses those
 //! that have no such form.
 //!
+//! - `stored` carries the zone of a definition in its SQL.
 //! - `scope` tells instants from local times.
 //! - `relations` aligns the columns of set operations, joins, `VALUES` and subqueries.
 //! - `expressions` converts operands, `arrays` the elements of arrays, and `offsets` computes the zone's offset.
@@ -12,19 +13,25 @@ mod expressions;
 mod offsets;
 mod relations;
 mod scope;
+mod stored;
 
+use crate::client::{SessionZone, localize};
+use crate::plan_traversal::{PlanNode, TreeNode};
 use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use scope::Scope;
-use sql_dialect::client::{SessionZone, localize};
-use sql_dialect::plan_traversal::{PlanNode, TreeNode};
+pub use stored::in_zone;
+pub(crate) use stored::take_zone;
 
 /// Rewrites a plan that has not been analyzed yet.
-pub(super) fn apply(plan: LogicalPlan, name: &str, session: &SessionState) -> Result<LogicalPlan> {
-    let zone = SessionZone::parse(name).map_err(sql_dialect::into_datafusion)?;
+///
+/// # Errors
+/// For an unknown zone, and for a conversion that cannot name it.
+pub fn apply(plan: LogicalPlan, name: &str, session: &SessionState) -> Result<LogicalPlan> {
+    let zone = SessionZone::parse(name).map_err(crate::into_datafusion)?;
     // A changed type must reach the schema of every node above.
     let mut changed = false;
     let explicit = plan.transform_plans_up(|node| {

@@ -1,9 +1,9 @@
 //! Tells instants (`timestamptz`) from local times (`timestamp`, `date` and text), and casts between them.
 
+use crate::client::is_wall_clock;
 use datafusion::arrow::datatypes::{DataType, Field, TimeUnit};
 use datafusion::common::Result;
 use datafusion::logical_expr::{Cast, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Projection};
-use sql_dialect::client::is_wall_clock;
 use std::mem::take;
 use std::sync::Arc;
 

@@ -2,12 +2,12 @@
 
 use super::scope::{Scope, is_text, is_timestamp};
 use super::{arrays, offsets, relations};
+use crate::client::{SessionZone, parse_interval};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{Result, ScalarValue, plan_err};
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::expr::{ScalarFunction, WindowFunction};
 use datafusion::logical_expr::{Expr, WindowFrameBound, WindowFrameUnits, cast};
-use sql_dialect::client::{SessionZone, parse_interval};
 use std::mem::take;
 
 /// Functions that print their arguments.
@@ -91,7 +91,7 @@ fn check_frame(call: &WindowFunction, scope: &Scope, zone: SessionZone) -> Resul
     let frame = &call.params.window_frame;
     if frame.units == WindowFrameUnits::Range
         && call.params.order_by.iter().any(|key| scope.is_instant(&key.expr))
-        && (differs(&frame.start_bound) || differs(&frame.end_bound) || sql_dialect::client::has_computed_offset(call))
+        && (differs(&frame.start_bound) || differs(&frame.end_bound) || crate::client::has_computed_offset(call))
     {
         return plan_err!(
             "a RANGE of days or months over a timestamptz is not supported in this TimeZone: write ORDER BY t::timestamp for local \

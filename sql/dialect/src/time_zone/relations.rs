@@ -1,9 +1,9 @@
 //! Casts a column of local times where it meets a column of instants. Each function returns whether it has changed the plan.
 
 use super::scope::{INSTANT, Scope, WALL_CLOCK, cast_as, is_timestamp};
+use crate::client::is_wall_clock;
 use datafusion::common::{JoinConstraint, JoinType, NullEquality, Result, ScalarValue};
 use datafusion::logical_expr::{Distinct, Expr, Join, LogicalPlan, LogicalPlanBuilder, Projection, Union, Values, lit};
-use sql_dialect::client::is_wall_clock;
 use std::mem::take;
 use std::sync::Arc;
 

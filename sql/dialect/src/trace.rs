@@ -1,6 +1,7 @@
 //! Value tracing: follows an expression through its operands and through the columns of a plan.
 
 use crate::plan_traversal::TreeNode;
+use common::schema::SqlType;
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Column, DFSchema};
@@ -10,28 +11,32 @@ use std::collections::HashSet;
 
 /// The functions that write their arguments into a JSON document.
 const JSON_CONSTRUCTORS: [&str; 5] = ["to_json", "json_build_array", "json_build_object", "json_member", "json_row"];
+const ROUNDING: [&str; 4] = ["round", "trunc", "ceil", "floor"];
 
 /// A plan node, with the columns that its expressions can refer to.
-pub(super) struct Scope<'a> {
+pub(crate) struct Scope<'a> {
     pub node: &'a LogicalPlan,
     schema: DFSchema,
 }
 
 /// A place that a value passes through.
 #[derive(Clone, Copy)]
-pub(super) enum Source<'a> {
+pub(crate) enum Source<'a> {
     Computed(&'a Expr, &'a Scope<'a>),
     /// A column of a union, or of `VALUES` with several rows.
     Branches,
     /// An element of a list.
     Unnested,
-    /// A column of a table.
-    Stored,
+    /// A column of a table, with its SQL type. A `numeric` that prints its whole scale is `is_exact`.
+    Stored {
+        ty: Option<SqlType>,
+        is_exact: bool,
+    },
 }
 
 /// A visitor's verdict on one source.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Step {
+pub(crate) enum Step {
     Found,
     /// Continue with the inputs of this source.
     Follow,
@@ -39,35 +44,48 @@ pub(super) enum Step {
     Stop,
 }
 
-type Visitor = fn(Source<'_>) -> Step;
+/// The type that [`crate::declared::annotations`] has given a column of a scan.
+pub(crate) fn declared_type(scan: &LogicalPlan, column: usize) -> Option<SqlType> {
+    let LogicalPlan::TableScan(scan) = scan else { return None };
+    annotated_type(scan.source.get_column_default(scan.projected_schema.fields().get(column)?.name())?)
+}
+
+pub(crate) fn annotated_type(annotation: &Expr) -> Option<SqlType> {
+    literal_text(annotation)?.to_owned().try_into().ok()
+}
+
+/// Whether `visit` finds one of the sources of a plan's column.
+pub(crate) fn traces_column(plan: &LogicalPlan, column: usize, visit: &mut dyn FnMut(Source<'_>) -> Step) -> bool {
+    Tracer { visit, seen: HashSet::new() }.column(plan, column)
+}
 
 impl<'a> Scope<'a> {
-    pub(super) fn new(node: &'a LogicalPlan) -> Self {
+    pub(crate) fn new(node: &'a LogicalPlan) -> Self {
         Self { node, schema: merge_schema(&node.inputs()) }
     }
 
     /// The type of an expression, or the null type if it does not resolve.
-    pub(super) fn type_of(&self, expr: &Expr) -> DataType {
+    pub(crate) fn type_of(&self, expr: &Expr) -> DataType {
         expr.get_type(&self.schema).unwrap_or(DataType::Null)
     }
 
-    pub(super) fn field_of(&self, expr: &Expr) -> Option<FieldRef> {
+    pub(crate) fn field_of(&self, expr: &Expr) -> Option<FieldRef> {
         expr.to_field(&self.schema).ok().map(|(_, field)| field)
     }
 
     /// Whether `visit` finds the expression or one of its sources.
-    pub(super) fn traces(&self, expr: &Expr, visit: Visitor) -> bool {
-        Tracer { visit, seen: HashSet::new() }.expr(expr, self)
+    pub(crate) fn traces(&self, expr: &Expr, mut visit: impl FnMut(Source<'_>) -> Step) -> bool {
+        Tracer { visit: &mut visit, seen: HashSet::new() }.expr(expr, self)
     }
 }
 
-struct Tracer {
-    visit: Visitor,
+struct Tracer<'v> {
+    visit: &'v mut dyn FnMut(Source<'_>) -> Step,
     /// By plan node and column index. Without it, each `a + a` in a chain of subqueries would double the work.
     seen: HashSet<(*const LogicalPlan, usize)>,
 }
 
-impl Tracer {
+impl Tracer<'_> {
     /// Visits a source, and calls `inputs` if the visitor follows it.
     fn step(&mut self, source: Source<'_>, inputs: impl FnOnce(&mut Self) -> bool) -> bool {
         match (self.visit)(source) {
@@ -88,7 +106,7 @@ impl Tracer {
         match expr {
             Expr::Column(column) => self.named(column, scope.node),
             Expr::ScalarSubquery(subquery) => self.column(&subquery.subquery, 0),
-            Expr::OuterReferenceColumn(..) => self.step(Source::Stored, |_| false),
+            Expr::OuterReferenceColumn(..) => self.step(Source::Stored { ty: None, is_exact: true }, |_| false),
             Expr::Case(case) => {
                 case.when_then_expr.iter().map(|(_, then)| &**then).chain(case.else_expr.as_deref()).any(|result| self.expr(result, scope))
             }
@@ -118,7 +136,13 @@ impl Tracer {
             return self.expr(expr, &Scope::new(plan));
         }
         match plan {
-            LogicalPlan::TableScan(_) => self.step(Source::Stored, |_| false),
+            LogicalPlan::TableScan(_) => {
+                let (ty, stored) = (declared_type(plan, index), plan.schema().field(index).data_type());
+                let is_cut =
+                    matches!((ty, stored), (Some(SqlType::Numeric(least)), DataType::Decimal128(_, scale)) if least < scale.unsigned_abs());
+                self.step(Source::Stored { ty, is_exact: !is_cut }, |_| false)
+            }
+            LogicalPlan::Subquery(lateral) => self.column(&lateral.subquery, index),
             LogicalPlan::SubqueryAlias(alias) => self.column(&alias.input, index),
             LogicalPlan::Unnest(unnest) => {
                 let Some(&from) = unnest.dependency_indices.get(index) else { return false };
@@ -158,7 +182,7 @@ fn definition(plan: &LogicalPlan, index: usize) -> Option<&Expr> {
 }
 
 /// The name and the arguments of a scalar, aggregate or window function.
-pub(super) fn call(expr: &Expr) -> Option<(&str, &[Expr])> {
+pub(crate) fn call(expr: &Expr) -> Option<(&str, &[Expr])> {
     match expr {
         Expr::ScalarFunction(call) => Some((call.name(), call.args.as_slice())),
         Expr::AggregateFunction(call) => Some((call.func.name(), call.params.args.as_slice())),
@@ -168,19 +192,19 @@ pub(super) fn call(expr: &Expr) -> Option<(&str, &[Expr])> {
 }
 
 /// The text of a string literal.
-pub(super) fn literal_text(expr: &Expr) -> Option<&str> {
+pub(crate) fn literal_text(expr: &Expr) -> Option<&str> {
     match expr {
         Expr::Literal(value, _) => value.try_as_str().flatten(),
         _ => None,
     }
 }
 
-pub(super) fn is_text(ty: &DataType) -> bool {
+pub(crate) fn is_text(ty: &DataType) -> bool {
     matches!(ty, DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View)
 }
 
 /// The operands that an expression converts to plain text.
-pub(super) fn text_operands(expr: &Expr) -> &[Expr] {
+pub(crate) fn text_operands(expr: &Expr) -> &[Expr] {
     match expr {
         Expr::Cast(Cast { expr: operand, field }) | Expr::TryCast(TryCast { expr: operand, field }) if is_text(field.data_type()) => {
             std::slice::from_ref(&**operand)
@@ -191,9 +215,18 @@ pub(super) fn text_operands(expr: &Expr) -> &[Expr] {
 }
 
 /// The operands that an expression writes into a JSON document.
-pub(super) fn json_operands(expr: &Expr) -> &[Expr] {
+pub(crate) fn json_operands(expr: &Expr) -> &[Expr] {
     match expr {
         Expr::ScalarFunction(call) if JSON_CONSTRUCTORS.contains(&call.name()) => call.args.as_slice(),
         _ => &[],
+    }
+}
+
+/// The operand of a rounding function, or of a cast to a number.
+pub(crate) fn rounded_operand(expr: &Expr) -> Option<&Expr> {
+    match expr {
+        Expr::ScalarFunction(call) if ROUNDING.contains(&call.name()) => call.args.first(),
+        Expr::Cast(cast) if cast.field.data_type().is_numeric() => Some(&*cast.expr),
+        _ => None,
     }
 }

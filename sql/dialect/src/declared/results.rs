@@ -1,0 +1,96 @@
+//! The SQL type of a computed value, in a plan that has not been analyzed.
+
+use crate::numeric::{IntegerType, declared_integer_type};
+use crate::temporal::is_wall_clock;
+use crate::trace::{Source, Step, call, rounded_operand, traces_column};
+use common::schema::SqlType;
+use common::value::ValueType;
+use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::logical_expr::{Expr, LogicalPlan};
+
+/// The functions that return one of the values of their argument.
+const SELECTING: [&str; 8] = ["any_value", "exact_name", "first_value", "lag", "last_value", "lead", "max", "min"];
+
+/// Runs a visitor on the sources of one value.
+pub(super) type Trace<'a> = &'a dyn Fn(&mut dyn FnMut(Source<'_>) -> Step) -> bool;
+
+/// The type that clients get for a column. `field` is that of the analyzed plan.
+#[must_use]
+pub fn result_type(plan: &LogicalPlan, column: usize, field: &Field) -> Option<SqlType> {
+    sql_type(plan, column, field, false)
+}
+
+/// The type under which a column is stored. A difference of dates, which clients get as a bigint, must remain an `integer`.
+#[must_use]
+pub fn stored_result_type(plan: &LogicalPlan, column: usize, field: &Field) -> Option<SqlType> {
+    sql_type(plan, column, field, true)
+}
+
+fn sql_type(plan: &LogicalPlan, at: usize, field: &Field, narrows: bool) -> Option<SqlType> {
+    plan.schema().fields().get(at)?;
+    let trace: Trace<'_> = &|visit| traces_column(plan, at, visit);
+    let fits = |ty: &SqlType| ty.fits(ValueType::of_field(field).unwrap_or(ValueType::String));
+    copied(trace).filter(fits).or_else(|| match field.data_type() {
+        DataType::Int16 => Some(SqlType::Smallint),
+        DataType::Int32 => Some(SqlType::Integer),
+        DataType::Int64 => match declared_integer_type(plan, at, narrows) {
+            IntegerType::Integer => Some(SqlType::Integer),
+            IntegerType::Bigint => None,
+            IntegerType::Numeric => Some(SqlType::Numeric(0)),
+        },
+        DataType::Float32 => Some(SqlType::Real),
+        DataType::Time32(_) | DataType::Time64(_) => Some(SqlType::Time(None)),
+        DataType::Timestamp(..) => Some(if is_wall_clock(plan, at) { SqlType::Timestamp(None) } else { SqlType::Timestamptz(None) }),
+        DataType::Decimal128(_, scale @ 0..) => {
+            least_scale(trace).or_else(|| trace(&mut lacks_precision).then_some(scale.unsigned_abs())).map(SqlType::Numeric)
+        }
+        _ => None,
+    })
+}
+
+fn is_reference(expr: &Expr) -> bool {
+    matches!(expr, Expr::Column(_) | Expr::Alias(_) | Expr::ScalarSubquery(_))
+}
+
+/// The one type of the stored columns that a value is a copy of.
+pub(super) fn copied(trace: Trace<'_>) -> Option<SqlType> {
+    let (mut found, mut is_selected) = (None, false);
+    let differs = trace(&mut |source| match source {
+        Source::Stored { ty: Some(ty), .. } if *found.get_or_insert(ty) == ty => Step::Stop,
+        Source::Computed(expr, _) if is_reference(expr) => Step::Follow,
+        Source::Computed(Expr::Cast(cast), _) if matches!(cast.field.data_type(), DataType::Time64(_)) => Step::Follow,
+        Source::Computed(expr, _) if call(expr).is_some_and(|(name, _)| SELECTING.contains(&name)) => {
+            is_selected |= matches!(expr, Expr::AggregateFunction(_));
+            Step::Follow
+        }
+        Source::Branches => Step::Follow,
+        _ => Step::Found,
+    });
+    // The `max` of a `varchar` is `text`. A cast of one to `time` is no copy.
+    let is_cast = |source: Source<'_>| if matches!(source, Source::Computed(Expr::Cast(_), _)) { Step::Found } else { Step::Follow };
+    found.filter(|ty| !differs && (*ty != SqlType::Varchar || !is_selected) && (matches!(ty, SqlType::Time(_)) || !trace(&mut { is_cast })))
+}
+
+/// The fractional digits that a decimal shows at least, if it comes from a column that is stored with more.
+pub(super) fn least_scale(trace: Trace<'_>) -> Option<u8> {
+    let mut least = None;
+    trace(&mut |source| match source {
+        Source::Stored { ty: Some(SqlType::Numeric(scale)), is_exact: false } => {
+            least = least.max(Some(scale));
+            Step::Stop
+        }
+        Source::Computed(expr, scope) if !scope.type_of(expr).is_decimal() || rounded_operand(expr).is_some() => Step::Stop,
+        _ => Step::Follow,
+    });
+    least
+}
+
+/// Only a column and a cast give a decimal a precision.
+fn lacks_precision(source: Source<'_>) -> Step {
+    match source {
+        Source::Stored { ty: None, .. } | Source::Computed(Expr::Cast(_), _) => Step::Stop,
+        Source::Computed(expr, _) if is_reference(expr) => Step::Follow,
+        Source::Branches => Step::Follow,
+        _ => Step::Found,
+    }
+}

@@ -1,0 +1,80 @@
+//! The text of declared types. A `numeric` drops the zeros that storage has added, and a `char(n)` ignores or shows its padding.
+
+use super::results::{copied, least_scale};
+use crate::numeric::rewrite_expressions;
+use crate::plan_traversal::PlanNode;
+use crate::trace::{Scope, is_text, json_operands, text_operands};
+use common::schema::SqlType;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::Result;
+use datafusion::common::tree_node::Transformed;
+use datafusion::execution::FunctionRegistry;
+use datafusion::execution::session_state::SessionState;
+use datafusion::logical_expr::{Cast, Expr, LogicalPlan, Operator, TryCast, cast, lit};
+
+pub(super) fn rewrite(plan: LogicalPlan, session: &SessionState) -> Result<LogicalPlan> {
+    let rewritten = plan.transform_plans_down(|node| {
+        let rewriter = Rewriter { scope: Scope::new(&node), session };
+        rewrite_expressions(node.clone(), |mut expr| rewriter.convert(&mut expr).map(|changed| Transformed::new_transformed(expr, changed)))
+    });
+    Ok(rewritten?.data)
+}
+
+/// Each method that takes a mutable expression returns whether it has changed it.
+struct Rewriter<'a> {
+    scope: Scope<'a>,
+    session: &'a SessionState,
+}
+
+impl Rewriter<'_> {
+    fn convert(&self, expr: &mut Expr) -> Result<bool> {
+        use Operator::{Eq, Gt, GtEq, IsDistinctFrom, IsNotDistinctFrom, Lt, LtEq, NotEq};
+        let (prints, is_json) = (!text_operands(expr).is_empty(), !json_operands(expr).is_empty());
+        match expr {
+            Expr::Cast(Cast { expr, .. }) | Expr::TryCast(TryCast { expr, .. }) if prints => self.trim_zeros(expr, false),
+            Expr::ScalarFunction(call) if prints || is_json => {
+                call.args.iter_mut().try_fold(false, |changed, arg| Ok(changed | self.trim_zeros(arg, is_json)? | self.pad(arg)?))
+            }
+            Expr::Like(like) => self.pad(&mut like.expr),
+            Expr::BinaryExpr(binary) if matches!(binary.op, Eq | NotEq | Lt | LtEq | Gt | GtEq | IsDistinctFrom | IsNotDistinctFrom) => {
+                self.trim_spaces(vec![&mut binary.left, &mut binary.right])
+            }
+            Expr::Between(range) => self.trim_spaces(vec![&mut range.expr, &mut range.low, &mut range.high]),
+            Expr::InList(search) => self.trim_spaces(search.list.iter_mut().chain([&mut *search.expr]).collect()),
+            _ => Ok(false),
+        }
+    }
+
+    fn wrap(&self, function: &str, expr: &mut Expr, number: Option<u32>) -> Result<bool> {
+        let args = std::iter::once(std::mem::take(expr)).chain(number.map(|number| lit(i64::from(number))));
+        *expr = self.session.udf(function)?.call(args.collect());
+        Ok(true)
+    }
+
+    fn text_type(&self, expr: &Expr) -> Option<SqlType> {
+        is_text(&self.scope.type_of(expr)).then(|| copied(&|visit| self.scope.traces(expr, visit)))?
+    }
+
+    fn trim_zeros(&self, expr: &mut Expr, is_json: bool) -> Result<bool> {
+        let Some(scale) = least_scale(&|visit| self.scope.traces(expr, visit)) else { return Ok(false) };
+        *expr = cast(std::mem::take(expr), DataType::Utf8);
+        self.wrap("numeric_out", expr, Some(scale.into()))?;
+        if is_json { self.wrap("as_json", expr, None) } else { Ok(true) }
+    }
+
+    fn pad(&self, expr: &mut Expr) -> Result<bool> {
+        if let Some(SqlType::Char(length)) = self.text_type(expr) { self.wrap("rpad", expr, Some(length)) } else { Ok(false) }
+    }
+
+    /// Constants and `varchar` become `char` beside one. `text` keeps its spaces.
+    fn trim_spaces(&self, mut operands: Vec<&mut Expr>) -> Result<bool> {
+        if !operands.iter().any(|operand| matches!(self.text_type(operand), Some(SqlType::Char(_)))) {
+            return Ok(false);
+        }
+        operands.retain(|operand| {
+            let is_constant = !operand.any_column_refs() && !operand.contains_outer() && is_text(&self.scope.type_of(operand));
+            is_constant || self.text_type(operand) == Some(SqlType::Varchar)
+        });
+        operands.into_iter().try_fold(false, |_, operand| self.wrap("rtrim", operand, None))
+    }
+}

@@ -1,0 +1,125 @@
+"""A column has the type that was declared or computed, whatever stores it."""
+
+import os
+import random
+import re
+
+import psycopg
+import pytest
+from harness.rest import RestError
+from scripts import compare
+from support import LONG
+
+TYPED = """
+    create table t (id int primary key, s smallint, b bigint, r real, n numeric, d numeric(6,2), c char(3), v varchar(5), j json, jb jsonb,
+      w timestamp, w0 timestamp(0), z timestamptz, h time);
+    insert into t values (1, 3, 1, 0.1, 1.5, 2.5, 'a ', 'a ', '{"b":1,  "a":2}', '{"b":1,  "a":2}', '2026-03-07 22:00-03', '2026-01-01 10:00:00.6',
+      '2026-03-07 22:00', '8:30'), (2, 4, 2, 2.5, 100, 1, 'a', 'b', 'null', '{"a": 2, "b": 1}', '2026-07-01', null, '2026-07-01 01:00+00', '23:59:01.50'),
+      (4, null, null, null, null, null, null, null, null, 'null', null, null, null, null)"""
+SCRIPTS = {
+    "columns": f"""{TYPED}; table t; select * from t where id = 1; update t set s = s + 1 where id = 1 returning *;
+        select attname::text, format_type(atttypid, atttypmod) from pg_attribute where attrelid = 't'::regclass and attnum > 0;
+        select sum(id) / count(*), sum(s), max(s), sum(n), max(h), min(w), count(jb), count(distinct jb), count(distinct c) from t;
+        select 'EUR ' || n, concat(c, n, '|'), c || '|', length(c), w::text, z::text, r::text, n * 3, round(n, 2), to_jsonb(n) from t;
+        select id from t where c = 'a  ' and c = v; select id from t where c like 'a'; select id from t where h > '9:00' and r > 1;
+        select id from t where jb -> 'a' > '1'::jsonb; select id, v, count(*) from t group by id order by b;
+        begin; insert into t (id, s, r, h, w) values (5, 2, 0.3, '1:00', '2026-01-01'); select sum(id) / 5, max(r), min(h), min(w) from t; rollback;
+        insert into t (id, n, h) values (1, 7.25, '2:00') on conflict (id) do update set v = excluded.n, h = excluded.h returning v, h + '1h'::interval;
+        create table copied as select * from t; table copied; create table alike (like t including all); insert into alike table t; table alike;
+        create materialized view m as select * from t; update t set h = '7:00', r = 1.1; refresh materialized view m; table m;
+        create view plain as select * from m; table plain""",
+    "zones": f"""set timezone = 'America/New_York'; {TYPED}; table t;
+        select w::date, z::date, w at time zone 'UTC' at time zone 'Asia/Tokyo', z - w, coalesce(w, '2026-01-01'), date_trunc('day', w) from t;
+        select id from t where w = '2026-03-07 22:00'; select id from t where w = z; select w, unnest(array[b]) from t;
+        select id from t where exists (select from t u where u.w = t.w); select x from t, lateral (select t.w::date as x) l;
+        select (select max(u.w) from t u where u.w <= t.w) from t; select w from t union select z from t;
+        with recursive r as (select w from t where id = 1 union all select t.w from r join t on t.w > r.w) select * from r;
+        select (array_agg(w order by id))[1]::text from t; select generate_series(w, w + interval '1 day', interval '12 hours')::text from t;
+        create materialized view days as select z::date as day, count(*), max(w) as w from t where z > now() - interval '90 years' group by 1;
+        insert into t (id, z, w) values (5, '2026-03-07 23:00', now() - now() + timestamptz '2026-03-09 12:00+00');
+        refresh materialized view days; set timezone = 'Asia/Tokyo'; table days; alter table t alter w0 type timestamptz; table t;
+        create table e (a timestamp default now(), b timestamp default (now() at time zone 'utc'), c timestamp default '2026-01-01');
+        insert into e default values; select a - b, c from e""",
+    "keys": """
+        create table k (h time(0), c char(2), w timestamp, n int, primary key (h, c, w)); insert into k values ('8:00:00.2', 'a', '2026-01-01', 1);
+        insert into k values ('08:00', 'a ', '2026-01-01', 2); update k set n = 3; select * from k where h = '8:00' and c = 'a ';
+        delete from k where h = '8:00:00.2' and c = 'a' and w = '2026-01-01'; delete from k where h = '8:00' and c = 'a' and w = '2026-01-01'""",
+    "results": """
+        create table r as select 0::numeric as a, 0.5 as b, 1.50 as c, 2::numeric(4,1) as d; table r; update r set a = 19.49, b = 0.25, d = 0.25;
+        table r; create table big as select 123456789012345678901234567890.5 as n; table big;
+        select unnest(c::int[]), unnest(c) from (select '{01,02}'::text[] as c) q; select * from unnest('{0}'::bigint[], '{0}'::bigint[]);
+        create table f (id bigint, x float8); insert into f values (1, -0.2), (2, 0.3); select id from f order by round(x), id desc limit 1;
+        select distinct on (round(x)) id from f order by round(x), id desc""",
+    "changes": """
+        create table t (id serial primary key, v text unique, n int, p numeric(5,2)); insert into t (v, n, p) values ('5', 1, 1), ('05', 2, 2);
+        alter table t alter v type bigint using v::bigint; update t set v = 'x' where id = 2; alter table t alter v type bigint using v::bigint;
+        alter table t alter v type bigint using nullif(v, 'x')::bigint; alter table t alter n type bigint using n::bigint;
+        alter table t alter p type numeric(8,4), alter id type bigint; insert into t (v) values (6); insert into t (v) values (5); table t""",
+}
+# Each value, and what a reader computes from it.
+VALUES = {
+    "sum(id)": "x / 2",
+    "sum(b)": "(x / 2)::float8",
+    "max(s)": "x::bigint / 2",
+    "sum(n)": "x::text",
+    "sum(d)": "x::text",
+    "min(r)": "x::text",
+    "min(c)": "x = 'a  '",
+    "min(h)": "x + interval '1 hour'",
+    "min(w)": "x at time zone 'Europe/Berlin'",
+    "min(z)": "x::date",
+    "min(z::date)": "x + 1",
+    "min(z::time)": "x::text",
+    "min(z::text)": "length(x)",
+    "min(z at time zone 'Europe/Berlin')": "x at time zone 'UTC'",
+    "min(date_trunc('day', z))": "x::text",
+    "min(z + interval '1 day')": "extract(hour from x)::int",
+    "max(w::timestamptz)": "x::timestamp",
+}
+ZONES = ["UTC", "America/New_York", "Asia/Kolkata", "Australia/Lord_Howe"]
+FIRST_SEED = int(os.environ.get("STELE_SQL_SEED", "0"))
+
+
+@pytest.mark.parametrize("name", SCRIPTS)
+def test_a_script_has_the_types_and_texts_of_postgres(db, postgres, name):
+    compare(db, postgres, f"typed_{name}", SCRIPTS[name])
+
+
+@pytest.mark.parametrize("seed", range(FIRST_SEED, FIRST_SEED + (40 if LONG else 3)))
+def test_storing_a_subquery_changes_nothing(db, postgres, seed):
+    draw = random.Random(seed)
+    values = dict(enumerate(draw.sample(sorted(VALUES), 10)))
+    query = f"select {', '.join(f'{value} as c{at}' for at, value in values.items())} from t {draw.choice(['', 'group by c', 'group by z::date'])}"
+    readers = ", ".join(re.sub(r"\bx\b", f"c{at}", VALUES[value]) for at, value in values.items())
+    script = f"""set timezone = '{draw.choice(ZONES)}'; {TYPED}; create materialized view m as {query}; create view v as {query};
+        update t set b = b + 2, z = z + interval '5 hours' where id = 2; refresh materialized view m; create table c as {query};
+        set timezone = '{draw.choice(ZONES)}'"""
+    compare(db, postgres, f"stored_{seed}", script + "".join(f"; select *, {readers} from {name}" for name in ["m", "v", "c", f"({query}) q"]))
+
+
+def test_a_value_beyond_its_declared_width_is_stored_with_a_warning(db):
+    notices = []
+    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    db.execute("create table narrow (n integer); insert into narrow values (5000000000)")
+    assert "ALTER its TYPE to bigint" in notices[0]
+    assert db.execute("table narrow").fetchall() == [(5000000000,)]
+    with pytest.raises(psycopg.errors.NumericValueOutOfRange):
+        db.execute("table narrow", binary=True)
+    db.execute("create materialized view narrow_half as select (sum(n) + 1) / 2 as n from narrow; alter table narrow alter n type bigint")
+    assert db.execute("table narrow", binary=True).fetchall() == [(5000000000,)]
+    assert db.execute("table narrow_half").fetchall() == [(2500000000.5,)]
+
+
+def test_a_deviation_reaches_the_client(db):
+    notices = []
+    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    for start in ["", "", "create view shifted as ", "create table shifts as ", "insert into shifts "]:
+        db.execute(f"{start}select 1 << 31 as n")
+        assert "integer-shift" in notices.pop()
+
+
+def test_rest_cannot_store_a_wrong_time(db, stele):
+    db.execute("create table opening (id bigint primary key, opens time)")
+    with pytest.raises(RestError, match="is of type time"):
+        stele.rest.ingest("public.opening", [{"id": 1, "opens": "noon"}])
+    assert db.execute("table opening").fetchall() == []
