@@ -53,6 +53,7 @@ pub use spec::{
 };
 pub use stored::{ROW_MARKER, StoredQualifier};
 pub use subject::SubjectSpec;
-pub use table::{CopiedColumn, CopySource, Lineage, 
-    Column, Dropped, Family, FormerColumn, ImportedErasures, IndexOf, PastExpiry, RestoreOrigin, Table, TableKind, WriteRules,
+pub use table::{
+    Column, CopiedColumn, CopySource, Dropped, Family, FormerColumn, ImportedErasures, IndexOf, Lineage, PastExpiry, RestoreOrigin, Table,
+    TableKind, WriteRules,
 };

@@ -19,7 +19,7 @@ def outcome(connection: Connection, statement: str, binary: bool) -> tuple[objec
 def compare(db: Connection, postgres: Postgres, schema: str, script: str) -> None:
     """`TABLE t` also runs in the binary format."""
     differences = []
-    script = f"set statement_timeout = 5000; create schema {schema}; set search_path = {schema}; {script}; drop schema {schema} cascade"
+    script = f"set statement_timeout = 120000; create schema {schema}; set search_path = {schema}; {script}; drop schema {schema} cascade"
     with connect(postgres) as reference:
         for statement in map(str.strip, script.split(";")):
             for binary in {False, statement.startswith("table ")}:

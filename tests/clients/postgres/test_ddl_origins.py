@@ -151,7 +151,7 @@ def test_apply_and_adopt_succeed_beside_unrelated_ddl(stele: Stele, db: Connecti
         try:
             stele.cli("derived", "adopt", folder, "--select", "busy.*")
             for n in range(3):
-                (folder / "derived/busy/v.yaml").write_text(f"{{name: busy.v, kind: view, sql: select a + {n} as a from busy.t}}")
+                (folder / "derived/busy/v.yaml").write_text(f"{{name: busy.v, kind: view, sql_types: true, sql: select a + {n} as a from busy.t}}")
                 stele.cli("derived", "apply", folder, "--yes")
         finally:
             stop.set()

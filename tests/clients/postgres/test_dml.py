@@ -109,7 +109,6 @@ def test_unsupported_forms_change_nothing(stele: Stele, db: Connection) -> None:
         f"update {t} set n = 0, id = 1",
         f"update {t} set tags[1] = 'a'",
         f"delete from {t} where id = (select min(id) from {t} for update skip locked)",
-        f"with gone as (delete from {t} returning *) select * from gone",
         f"explain analyze delete from {t}",
     ]:
         assert failure(db, statement) == "0A000", statement

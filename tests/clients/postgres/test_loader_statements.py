@@ -73,13 +73,13 @@ def test_concurrent_writers_keep_a_column_unique(db, stele):
         with connect(stele.pg) as own:
             for n in range(10):
                 with suppress(errors.UniqueViolation), own.transaction():
-                    own.execute("insert into raced values (%s, %s, 0)", [writer * 100 + n, f"m{n}"])
-                own.execute("insert into raced values (%s, 'all', 1) on conflict (mail) do update set n = raced.n + 1", [writer * 100 + 50 + n])
+                    own.execute("insert into contended values (%s, %s, 0)", [writer * 100 + n, f"m{n}"])
+                own.execute("insert into contended values (%s, 'all', 1) on conflict (mail) do update set n = contended.n + 1", [writer * 100 + 50 + n])
 
-    db.execute("create table raced (id bigint primary key, mail text unique, n int) with (split_at = '[[100], [200]]')")
+    db.execute("create table contended (id bigint primary key, mail text unique, n int) with (split_at = '[[100], [200]]')")
     with ThreadPoolExecutor(3) as pool:
         list(pool.map(write, range(3)))
-    assert db.execute("select count(*), count(distinct mail), sum(n) from raced").fetchone() == (11, 11, 30)
+    assert db.execute("select count(*), count(distinct mail), sum(n) from contended").fetchone() == (11, 11, 30)
 
 
 def test_a_constraint_holds_for_copy_and_refuses_rest(db, stele):

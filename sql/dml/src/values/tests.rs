@@ -51,7 +51,7 @@ fn assignments_round_and_use_the_zone_of_the_session() {
         (Scalar::Timestamptz, "2024-06-30 23:00Z", ValueType::Date, "2024-07-01"),
         (Scalar::Date, "2024-07-01", ValueType::Timestamp, "2024-06-30T22:00:00Z"),
     ] {
-        let assigned = assign(Datum::parse(from.into(), text, berlin()).unwrap(), to, berlin());
+        let assigned = assign::assign(Datum::parse(from.into(), text, berlin()).unwrap(), to, berlin());
         assert_eq!(or_sqlstate(assigned.map(|value| value.unwrap().to_text())), expected, "{text} as {to}");
     }
 }

@@ -138,7 +138,7 @@ pub struct WriteRequest {
     /// The epoch of the source that writes a captured table, or else 0.
     #[prost(uint64, tag = "8")]
     pub writer_epoch: u64,
-    /// A catalog version whose erasure ledger allows all rows. With 0, a load repeats an earlier result or is declined, and other rows pass.
+    /// A catalog version whose erasure ledger allows all rows. With 0, a load repeats an earlier result or is declined; other rows pass.
     #[prost(uint64, tag = "9")]
     pub checked_version: u64,
     /// Unless 0, the tablet declines all rows with a lower `checked_version` from now on, and waits for those that it has accepted.
