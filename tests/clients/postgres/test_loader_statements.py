@@ -10,6 +10,21 @@ from scripts import compare
 from wire_tables import connect
 
 SCRIPTS = {
+    "staging": """
+        create table t (a int); insert into t values (1);
+        begin; delete from t; create temp table s (a int); insert into s values (2); drop table s; rollback; table t;
+        begin; create temp table s (a int unique); insert into s values (2); drop table s; commit;
+        begin; create temp table s (a int); truncate s; insert into s values (3); insert into t table s; drop table s; commit; table t""",
+    "rewrites": """
+        create table t (id serial, v int, c text unique); insert into t (c) values ('a '), ('b'); delete from t where id > 1;
+        alter table t alter c type char(4); insert into t (c) values ('c') returning id; insert into t (id, c) values (9, 'a');
+        select setval('t_id_seq', 5000); alter table t add primary key (id); insert into t (c) values ('d') returning id;
+        alter table t add y int default 0 check (y > 0); table t; select case c when 'a ' then 1 end, nullif(c, 'a ') is null from t""",
+    "zones": """
+        set timezone = 'UTC'; create table t (z timestamptz check (z between '2024-01-01' and '2025-01-01'), w timestamp);
+        set timezone = 'Asia/Tokyo'; insert into t values ('2024-01-01 01:00'); insert into t values ('2025-01-01 01:00', '2024-01-01 10:00+03');
+        select z from t where w = '2024-01-01 10:00+03'; alter table t add seen timestamp default now();
+        select abs(extract(epoch from now()::timestamp - seen)) < 1000 from t""",
     "checks": """
         create table t (id int primary key, n int check (n >= 0), m int, constraint ordered check (n < m)); create table u (a int check (b > 0));
         insert into t values (1, 1, 2), (2, null, null); insert into t values (3, 0, 1), (4, -1, 1); update t set m = m - 1 where id = 1;

@@ -25,16 +25,19 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Follows a DDL statement. Returns whether that has created a temporary table, which a rollback drops.
-    pub(super) fn note_temporary(&mut self, created: Option<OnCommit>) -> bool {
+    /// Follows a DDL statement. Returns whether a rollback leaves nothing of it: it has created a temporary table, or dropped a new one.
+    pub(super) fn note_temporary(&mut self, sql: &str, created: Option<OnCommit>) -> bool {
         let Some(Temporary { schema, tables }) = &mut self.temporary else { return false };
         let (mut known, savepoints) = (std::mem::take(tables), Some(self.transaction.savepoints.len()));
         let (kept, new): (Vec<_>, Vec<_>) = schema.tables().iter().map(|table| table.id).partition(|id| known.contains_key(id));
         tables.extend(kept.iter().filter_map(|id| known.remove_entry(id)));
+        known.keys().for_each(|gone| self.transaction.writes.forget(*gone));
+        let drops_one = tokens(sql).next().is_some_and(|verb| verb.is("drop")) && !tokens(sql).any(|token| token.text == ",");
+        let drops_new = drops_one && known.len() == 1 && known.values().all(|table| table.savepoints == savepoints);
         // A rewrite replaces a table.
         let state = created.map(|on_commit| TemporaryTable { on_commit, savepoints, due: None }).or(known.into_values().next());
         tables.extend(new.iter().map(|id| (*id, state.unwrap_or_default())));
-        created.is_some() && !new.is_empty()
+        drops_new || (created.is_some() && !new.is_empty())
     }
 
     /// Drops or empties the tables for which that is due. It precedes the next statement.

@@ -133,7 +133,10 @@ impl Session<'_> {
         };
         match pending {
             PendingRows::Keep => self.complete_refreshes().await?,
-            PendingRows::Commit => self.commit_writes(Some("this DDL statement applies at once, and needs them")).await?,
+            PendingRows::Forget if !self.transaction.writes.has_sent() => {}
+            PendingRows::Commit | PendingRows::Forget => {
+                self.commit_writes(Some("this DDL statement applies at once, and needs them")).await?
+            }
             PendingRows::RefreshLater if self.transaction.refreshes.len() >= MAX_DEFERRED_REFRESHES => {
                 return Err(PgError::limit(format!(
                     "a transaction can refresh {MAX_DEFERRED_REFRESHES} views after a write: COMMIT first"
@@ -162,7 +165,7 @@ impl Session<'_> {
         progress.open_definitions -=
             usize::from(!outcome.as_ref().is_err_and(|e| matches!(e.reason, Reason::SystemError | Reason::QueryCanceled)));
         let outcome = outcome?;
-        self.transaction.writes.progress.definitions += usize::from(outcome.has_changed && !self.note_temporary(outcome.on_commit));
+        self.transaction.writes.progress.definitions += usize::from(outcome.has_changed && !self.note_temporary(sql, outcome.on_commit));
         outcome.truncated.iter().for_each(|(table, restarts_identity)| self.transaction.writes.truncate(table, *restarts_identity));
         if pending == PendingRows::RefreshLater {
             self.transaction.refreshes.insert(sql.to_owned(), self.settings.current.clone());

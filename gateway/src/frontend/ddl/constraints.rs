@@ -4,10 +4,12 @@ use super::renames::sql_name;
 use super::retyping::cast;
 use super::scope::Scope;
 use super::session::Session;
-use common::schema::{ConstraintRule, Table, TableConstraint, TableSpec};
+use common::schema::{ConstraintRule, SqlType, Table, TableConstraint, TableSpec};
 use common::value::ValueType;
 use common::{Reason, Result};
+use sql_dialect::client::SessionZone;
 use sql_dialect::ddl::{Action, ColumnType, alter_spec, quoted};
+use sql_dialect::lexer::{Kind, Token, tokens};
 
 const FOREIGN_KEYS: (&str, &str) = ("stele.foreign_keys", "not_enforced");
 
@@ -25,6 +27,31 @@ pub(super) fn check_foreign_keys(session: &mut Session<'_>, actions: &[Action]) 
     }
     session.outcome.notices.push("the foreign key is not enforced, and its actions do not run".into());
     Ok(())
+}
+
+/// Gives each literal that is compared with a `timestamptz` column its offset, so that it means the same to every writer.
+pub(super) fn with_offsets(condition: &str, type_of: &dyn Fn(&str) -> Option<ColumnType>, zone: SessionZone) -> String {
+    let (all, mut rewritten) = (Vec::from_iter(tokens(condition)), condition.to_owned());
+    let is_instant = |token: &Token<'_>| {
+        let ty = token.name().and_then(|name| type_of(&name));
+        ty.is_some_and(|ty| ty.stored == ValueType::Timestamp && !matches!(ty.sql, Some(SqlType::Timestamp(_))))
+    };
+    let compares = |token: &Token<'_>| token.kind == Kind::Symbol && token.text.chars().all(|c| "<=>!".contains(c));
+    let connects = |token: &Token<'_>| {
+        compares(token) || token.kind == Kind::String || ["between", "and", "not", "timestamptz"].iter().any(|word| token.is(word))
+    };
+    for (at, token) in all.iter().enumerate().rev().filter(|(_, token)| token.kind == Kind::String) {
+        let operand = match all.get(at + 1).is_some_and(compares) {
+            true => all[at + 1..].iter().find(|token| !compares(token)),
+            false => all[..at].iter().rfind(|token| !connects(token)),
+        };
+        if operand.is_some_and(is_instant)
+            && let Ok(instant) = zone.parse_instant(token.text.trim_matches('\''))
+        {
+            rewritten.replace_range(token.start..token.end(), &format!("'{}'", zone.instant_text(instant)));
+        }
+    }
+    rewritten
 }
 
 /// Plans the conditions of a spec, so that a wrong one fails this statement and not every later write.

@@ -3,6 +3,7 @@
 use super::options::alter_table;
 use crate::admission::offload;
 use common::schema::Table;
+use common::schema::temporary::is_temporary;
 use common::{Reason, Result};
 use sql_dialect::ddl::{Action, Ddl, ObjectKind, parse_in};
 use std::sync::Arc;
@@ -14,6 +15,8 @@ pub enum PendingRows {
     Keep,
     /// It may read them, or change their tables.
     Commit,
+    /// It drops temporary tables, whose rows are then of no use.
+    Forget,
     /// It is a `REFRESH`, which must run again after their commit.
     RefreshLater,
 }
@@ -28,6 +31,9 @@ pub async fn pending_rows(sql: &str, database: String, written: &(dyn Fn(&str) -
     let objects = written(&ddl.objects());
     let commits = match ddl {
         Ddl::Refresh(_) => return Ok(PendingRows::RefreshLater),
+        Ddl::Drop { kind: ObjectKind::Table, .. } if !objects.is_empty() && objects.iter().all(|table| is_temporary(&table.name)) => {
+            return Ok(PendingRows::Forget);
+        }
         Ddl::CreateIndex { is_unique: true, .. } => !objects.is_empty(),
         Ddl::Analyze(_) | Ddl::Vacuum(_) | Ddl::CreateSchema { .. } | Ddl::CreateTable { .. } | Ddl::CreateIndex { .. } => false,
         Ddl::Comment { .. } | Ddl::ChangeOwner { .. } => false,

@@ -27,9 +27,8 @@ fn changes_values(table: &Table, column: &str, new: ColumnType, is_utc: bool) ->
     let Some(old) = ColumnType::of(&table.spec, column).filter(|old| *old != new) else { return false };
     let is_local = |ty: ColumnType| matches!(ty.sql, Some(SqlType::Timestamp(_)));
     let is_normalized = match (old.sql, new.sql) {
-        (_, Some(SqlType::Time(_))) | (Some(SqlType::Json), Some(SqlType::Jsonb)) | (Some(SqlType::Varchar), Some(SqlType::Char(_))) => {
-            true
-        }
+        (Some(SqlType::Char(_)), Some(SqlType::Char(_))) => false,
+        (_, Some(SqlType::Time(_) | SqlType::Char(_))) | (Some(SqlType::Json), Some(SqlType::Jsonb)) => true,
         (Some(from), Some(to)) => to.precision().unwrap_or(6) < from.precision().unwrap_or(6),
         _ => false,
     };

@@ -9,10 +9,6 @@ use crate::frontend::statements::Statement;
 use crate::frontend::wire;
 use crate::planning_lock;
 use common::schema::Table;
-use sql_dialect::client::SessionZone;
-use sql_dialect::ddl::OnCommit;
-use sql_dml::values::stored_array;
-
 use common::value::{Value, ValueType, value_at};
 use common::{Error, Reason, Result};
 use datafusion::arrow::datatypes::SchemaRef;
@@ -21,6 +17,9 @@ use futures::{FutureExt, TryStreamExt};
 use operations::deploy::column_changes::wait_for_tablets;
 use operations::deploy::ddl::Committed;
 use protocol::catalog::Author;
+use sql_dialect::client::SessionZone;
+use sql_dialect::ddl::OnCommit;
+use sql_dml::values::stored_array;
 use std::sync::Arc;
 
 /// How often a statement is planned while other gateways and runners change definitions.
@@ -88,6 +87,10 @@ impl Session<'_> {
     pub fn zone(&self) -> Option<String> {
         let zone = &self.statement.options.postgres.as_ref()?.time_zone;
         SessionZone::parse(zone).is_ok_and(|zone| zone != SessionZone::UTC).then(|| zone.clone())
+    }
+
+    pub fn time_zone(&self) -> SessionZone {
+        self.zone().and_then(|name| SessionZone::parse(&name).ok()).unwrap_or(SessionZone::UTC)
     }
 
     async fn submit(&self, resolve: &Resolve<'_>) -> Result<(Scope, Committed)> {

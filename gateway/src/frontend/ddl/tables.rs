@@ -6,8 +6,9 @@ use super::{constraints, copies, drops, existing_rows, options, renames, retypin
 use crate::gate;
 use access_policy::Right;
 use common::key::KeyRange;
-use common::schema::{SqlType, Table, TableKind, TableSpec};
-use common::value::Value;
+use common::schema::{ConstraintRule, Generated, SqlType, Table, TableKind, TableSpec};
+use common::time::Micros;
+use common::value::{Value, ValueType};
 use common::{Error, Reason, Result};
 use futures::future::BoxFuture;
 use operations::deploy::readers;
@@ -40,10 +41,10 @@ fn without_like(scope: &Scope, actions: Vec<Action>) -> Result<Vec<Action>> {
     Ok(expanded.collect::<Result<Vec<_>>>()?.concat())
 }
 
-/// Replaces each constant expression by its value.
+/// Replaces each constant default by its value, and gives the times in conditions the offset of the session.
 async fn evaluate_defaults(session: &Session<'_>, spec: &TableSpec, actions: &mut [Action]) -> Result<()> {
     let mut added = HashMap::new();
-    for action in actions {
+    for action in &mut *actions {
         let (ty, default) = match action {
             Action::AddColumn { column, .. } => (Some(*added.entry(column.name.clone()).or_insert(column.ty)), &mut column.default),
             Action::SetDefault { column, default } => (added.get(column).copied().or(ColumnType::of(spec, column)), default),
@@ -61,6 +62,12 @@ async fn evaluate_defaults(session: &Session<'_>, spec: &TableSpec, actions: &mu
             }
         })?;
         *default = value.as_ref().map(Value::to_text).map(DefaultValue::Constant);
+    }
+    for action in actions {
+        if let Action::AddConstraint { rule: ConstraintRule::Check(condition), .. } = action {
+            let type_of = |column: &str| added.get(column).copied().or(ColumnType::of(spec, column));
+            *condition = constraints::with_offsets(condition, &type_of, session.time_zone());
+        }
     }
     Ok(())
 }
@@ -107,7 +114,7 @@ pub(super) async fn alter(session: &mut Session<'_>, name: Name, if_exists: bool
     Ok(())
 }
 
-/// Adds the constraints after the other actions.
+/// Adds the constraints after the other actions. If they fail, new columns are dropped again.
 fn alter_in_two_steps<'a>(
     session: &'a mut Session<'_>,
     name: Name,
@@ -117,9 +124,20 @@ fn alter_in_two_steps<'a>(
     Box::pin(async move {
         evaluate_defaults(session, &table.spec, &mut actions).await?;
         constraints::check_conditions(session, &spec_of_existing_rows(session, table, &actions)?).await?;
-        let (constraints, others) = actions.into_iter().partition(|action| matches!(action, Action::AddConstraint { .. }));
+        let (constraints, others): (_, Vec<_>) = actions.into_iter().partition(|action| matches!(action, Action::AddConstraint { .. }));
+        let undo = Vec::from_iter(others.iter().filter_map(|action| match action {
+            Action::AddColumn { column, if_not_exists: false } if table.spec.type_of(&column.name).is_none() => {
+                Some(Action::DropColumn { name: column.name.clone(), if_exists: true, cascade: false })
+            }
+            _ => None,
+        }));
+        let is_reversible = undo.len() == others.len();
         alter(session, name.clone(), false, others).await?;
-        alter(session, name, false, constraints).await
+        let added = alter(session, name.clone(), false, constraints).await;
+        if added.is_err() && is_reversible && alter(session, name, false, undo).await.is_ok() {
+            session.outcome.has_changed = false;
+        }
+        added
     })
 }
 
@@ -128,6 +146,17 @@ fn spec_of_existing_rows(session: &Session<'_>, table: &Table, actions: &[Action
     let applies = |action: &&Action| !matches!(action, Action::SetDefault { column, .. } if table.spec.type_of(column).is_none());
     let mut spec = session.scope().spec(table).clone();
     options::alter_table(&mut spec, &actions.iter().filter(applies).cloned().collect::<Vec<_>>())?;
+    // The rows are filled outside the session, and so without its time zone.
+    let local = Micros(session.time_zone().wall_clock(session.app.cluster.clock().now().0));
+    for action in actions.iter().filter(|_| session.zone().is_some()) {
+        if let Action::AddColumn { column, .. } = action
+            && table.spec.type_of(&column.name).is_none()
+            && (column.ty.stored == ValueType::Date || matches!(column.ty.sql, Some(SqlType::Timestamp(_))))
+            && let Some(rule) = spec.constraints.get_mut(&column.name).filter(|rule| rule.generated == Some(Generated::Now))
+        {
+            (rule.default, rule.generated) = (rule.default_value(column.ty.stored, local)?.as_ref().map(Value::to_text), None);
+        }
+    }
     Ok(spec)
 }
 

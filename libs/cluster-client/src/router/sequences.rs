@@ -92,6 +92,23 @@ impl Cluster {
         self.submit(Command::write_records(vec![RecordWrite::put(&key, &sequence)?])).await.map(drop)
     }
 
+    /// Makes the serial columns of a rewritten table go on after every number that its predecessor has handed out.
+    ///
+    /// # Errors
+    /// Those of a command.
+    pub async fn continue_sequences(&self, old: &Table, new: &Table) -> Result<()> {
+        let (catalog, mut writes) = (self.catalog(), Vec::new());
+        for column in new.spec.constraints.keys() {
+            let Some((from, to)) = sequence_key(old, column).zip(sequence_key(new, column)) else { continue };
+            let Some(stored) = catalog.record(&from).map(|record| record.parse::<Sequence>()).transpose()? else { continue };
+            let own = self.sequences.0.lock().await.get(&from).cloned();
+            let last = own.filter(|block| block.epoch == stored.epoch && block.free.end == stored.next);
+            let next = last.map_or(stored.next, |block| block.free.start);
+            writes.push(RecordWrite::put(&to, &Sequence { next, is_restored: true, ..stored })?);
+        }
+        if writes.is_empty() { Ok(()) } else { self.submit(Command::write_records(writes)).await.map(drop) }
+    }
+
     /// Makes the serial columns of a table go on after their highest stored values.
     ///
     /// # Errors

@@ -34,5 +34,5 @@ pub(crate) fn apply(plan: LogicalPlan, session: &SessionState) -> Result<Logical
         Ok(TreeNodeRecursion::Continue)
     })?;
     let plan = if has_local_times { crate::temporal::mark_local_references(plan)? } else { plan };
-    if has_text { text::rewrite(plan, session) } else { Ok(plan) }
+    if has_text || has_local_times { text::rewrite(plan, session) } else { Ok(plan) }
 }

@@ -1,6 +1,8 @@
 //! The text of declared types. A `numeric` drops the zeros that storage has added, and a `char(n)` ignores or shows its padding.
+//! A `timestamp` ignores the offset of a literal.
 
 use super::results::{copied, least_scale};
+use crate::client::{SessionZone, parse_timestamp, timestamp_text};
 use crate::numeric::rewrite_expressions;
 use crate::plan_traversal::PlanNode;
 use crate::trace::{Scope, is_text, json_operands, text_operands};
@@ -10,7 +12,7 @@ use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
 use datafusion::execution::FunctionRegistry;
 use datafusion::execution::session_state::SessionState;
-use datafusion::logical_expr::{Cast, Expr, LogicalPlan, Operator, TryCast, cast, lit};
+use datafusion::logical_expr::{Case, Cast, Expr, LogicalPlan, Operator, TryCast, cast, lit};
 
 pub(super) fn rewrite(plan: LogicalPlan, session: &SessionState) -> Result<LogicalPlan> {
     let rewritten = plan.transform_plans_down(|node| {
@@ -35,12 +37,16 @@ impl Rewriter<'_> {
             Expr::ScalarFunction(call) if prints || is_json => {
                 call.args.iter_mut().try_fold(false, |changed, arg| Ok(changed | self.trim_zeros(arg, is_json)? | self.pad(arg)?))
             }
+            Expr::ScalarFunction(call) if call.name() == "nullif" => self.align(call.args.iter_mut().collect()),
+            Expr::Case(Case { expr: Some(operand), when_then_expr, .. }) => {
+                self.align(when_then_expr.iter_mut().map(|(when, _)| &mut **when).chain([&mut **operand]).collect())
+            }
             Expr::Like(like) => self.pad(&mut like.expr),
             Expr::BinaryExpr(binary) if matches!(binary.op, Eq | NotEq | Lt | LtEq | Gt | GtEq | IsDistinctFrom | IsNotDistinctFrom) => {
-                self.trim_spaces(vec![&mut binary.left, &mut binary.right])
+                self.align(vec![&mut binary.left, &mut binary.right])
             }
-            Expr::Between(range) => self.trim_spaces(vec![&mut range.expr, &mut range.low, &mut range.high]),
-            Expr::InList(search) => self.trim_spaces(search.list.iter_mut().chain([&mut *search.expr]).collect()),
+            Expr::Between(range) => self.align(vec![&mut range.expr, &mut range.low, &mut range.high]),
+            Expr::InList(search) => self.align(search.list.iter_mut().chain([&mut *search.expr]).collect()),
             _ => Ok(false),
         }
     }
@@ -66,6 +72,18 @@ impl Rewriter<'_> {
         if let Some(SqlType::Char(length)) = self.text_type(expr) { self.wrap("rpad", expr, Some(length)) } else { Ok(false) }
     }
 
+    /// Converts the operands of a comparison.
+    fn align(&self, mut operands: Vec<&mut Expr>) -> Result<bool> {
+        let is_local = |operand: &Expr| matches!(copied(&|visit| self.scope.traces(operand, visit)), Some(SqlType::Timestamp(_)));
+        if !operands.iter().any(|operand| without_offset(operand).is_some()) || !operands.iter().any(|operand| is_local(operand)) {
+            return self.trim_spaces(operands);
+        }
+        for operand in &mut operands {
+            **operand = without_offset(operand).unwrap_or_else(|| Expr::clone(operand));
+        }
+        Ok(true)
+    }
+
     /// Constants and `varchar` become `char` beside one. `text` keeps its spaces.
     fn trim_spaces(&self, mut operands: Vec<&mut Expr>) -> Result<bool> {
         if !operands.iter().any(|operand| matches!(self.text_type(operand), Some(SqlType::Char(_)))) {
@@ -77,4 +95,11 @@ impl Rewriter<'_> {
         });
         operands.into_iter().try_fold(false, |_, operand| self.wrap("rtrim", operand, None))
     }
+}
+
+/// The local time of a literal that has an offset.
+fn without_offset(literal: &Expr) -> Option<Expr> {
+    let text = literal.as_literal()?.try_as_str()??;
+    let local = parse_timestamp(text).ok()?;
+    (SessionZone::UTC.parse_instant(text).ok()? != local).then(|| lit(timestamp_text(local)))
 }

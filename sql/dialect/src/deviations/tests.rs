@@ -59,6 +59,7 @@ const CASES: &[(&str, &str, &str)] = &[
     ("lost-type", "select to_json(r) from (select row(j) as r from t) q", "select jsonb_agg(j), to_json(array_agg(j)) from t"),
     ("lenient-json", "select json_array_length(s) from t", "select jsonb_array_length(j) from t"),
     ("json-value", "select json_value(j, '$.a') from t", "select json_extract_scalar(j, '$.a') from t"),
+    ("statement-time", "select statement_timestamp()", "select now()"),
 ];
 
 const ORDINARY: [&str; 3] = [

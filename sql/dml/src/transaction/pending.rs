@@ -125,6 +125,12 @@ impl PendingWrites {
         self.entries.push(Entry { table: table.id, change, previous: None });
     }
 
+    /// Its entries stay, so that positions keep their meaning.
+    pub(crate) fn forget(&mut self, table: TableId) {
+        self.tables.remove(&table);
+        self.truncations.retain(|truncation| truncation.table != table);
+    }
+
     pub(crate) fn is_emptied(&self, table: TableId) -> bool {
         self.truncations.iter().any(|truncation| truncation.table == table)
     }

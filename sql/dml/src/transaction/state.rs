@@ -69,6 +69,16 @@ impl Transaction {
         self.pending.tables().chain(self.sent.tables.values()).map(|table| (table.id, table)).collect()
     }
 
+    /// Whether tablets hold rows or locks for it.
+    pub fn has_sent(&self) -> bool {
+        self.sent.coordinator.is_some() || !self.sent.tables.is_empty()
+    }
+
+    /// Discards the buffered writes of a table that is gone.
+    pub fn forget(&mut self, table: TableId) {
+        self.pending.forget(table);
+    }
+
     /// Deletes all rows of a table at the commit.
     pub fn truncate(&mut self, table: &Arc<Table>, restarts_identity: bool) {
         self.pending.empty_table(table);
