@@ -143,7 +143,7 @@ def test_a_change_by_key_equals_the_same_change_by_a_query(sql):
         try:
             with sql.transaction(force_rollback=True):
                 counts = [sql.execute(statement).rowcount for _ in range(2)]
-                looked_up = [row for key in (1, 2, 3) for row in sql.execute(f"select id, note from u where id = {key}")]
+                looked_up = [row for key in (1, 2, 3, 9) for row in sql.execute(f"select id, note from u where id = {key}")]
                 assert looked_up == sql.execute("select id, note from u order by id").fetchall()
                 return counts, sql.execute("select * from u order by id").fetchall()
         except psycopg.Error as error:
