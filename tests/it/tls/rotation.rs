@@ -34,7 +34,7 @@ fn wait_for_progress(http: &Http, written: &AtomicU64) {
 
 /// Changes files, and waits until `series` has grown in every process.
 fn change(processes: &[Http], series: &str, edit: impl FnOnce()) {
-    let before: Vec<f64> = processes.iter().map(|http| metric(http, series).unwrap()).collect();
+    let before: Vec<f64> = processes.iter().map(|http| wait_for(series, || metric(http, series))).collect();
     edit();
     for (http, before) in processes.iter().zip(before) {
         wait_for(series, || (metric(http, series)? > before).then_some(()));
