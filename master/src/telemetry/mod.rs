@@ -1,7 +1,7 @@
 //! Telemetry: the heat map, the history of the cluster, and the status of gateways, in bounded memory and outside Raft.
 //!
 //! Reports of tablet servers and gateways go in, and replies to operators' queries come out. Nothing here reads a clock or does I/O.
-//! See `docs/design/telemetry.md`.
+//! See `docs/reference/internal-state.md#telemetry`.
 //!
 //! - `inbox` queues reports, `recorder` turns them into columns, and `archive` keeps the columns in tiers.
 //! - `heat` is the traffic of one column by key range. It uses `counts`, `span`, and the re-bucketing of `grid`.
