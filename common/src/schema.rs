@@ -54,6 +54,6 @@ pub use spec::{
 pub use stored::{ROW_MARKER, StoredQualifier};
 pub use subject::SubjectSpec;
 pub use table::{
-    Column, CopiedColumn, CopySource, Dropped, Family, FormerColumn, ImportedErasures, IndexOf, Lineage, PastExpiry, RestoreOrigin, Table,
-    TableKind, WriteRules,
+    Column, CopiedColumn, CopySource, Dropped, Family, FormerColumn, FormerInputs, ImportedErasures, IndexOf, Lineage, PastExpiry,
+    RestoreOrigin, Table, TableKind, WriteRules,
 };

@@ -139,6 +139,7 @@ mod tests {
             table: table.id,
             pin: None,
             age_hold: None,
+            ledger_fence: None,
             runs,
             aborted,
             fences,

@@ -221,6 +221,7 @@ impl Registry {
 
     /// It is open; `desired` is what it was opened with.
     pub fn opened(&self, tablet: Tablet, desired: &DesiredTablet) {
+        tablet.raise_fence(desired.ledger_fence.unwrap_or(0));
         self.change(tablet.id(), |slot| {
             slot.succeed(Phase::Open { tablet, busy: false });
             (slot.pin, slot.age_hold) = (desired.pin, desired.age_hold);

@@ -57,6 +57,9 @@ impl RollupArgs {
             let source = samples["table"].as_str().context("a table backup holds only the samples")?;
             request["table"] = json!(resolution.table_name(source));
         }
+        if samples["allow_unprotected"] == true && request["procedure"] == "restore" {
+            request["allow_unprotected"] = json!(true);
+        }
         request["replaces"] = samples["replaces"].clone();
         Ok(request)
     }

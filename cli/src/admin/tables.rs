@@ -67,7 +67,7 @@ pub struct SourceArgs {
     pub(super) at: Option<String>,
 }
 
-/// One table of a cluster backup.
+/// What a restore takes from a backup.
 #[derive(Debug, Default, Args)]
 pub struct SelectionArgs {
     /// The table to restore, if the source is a repository of cluster backups. --at is then one of its restorable times.
@@ -76,6 +76,9 @@ pub struct SelectionArgs {
     /// The id of the cluster backup [default: the newest one].
     #[arg(long, requires = "table", conflicts_with = "at")]
     backup: Option<String>,
+    /// Restore a backup even if erasures or its row policy cannot be applied to it.
+    #[arg(long)]
+    allow_unprotected: bool,
 }
 
 impl SourceArgs {
@@ -175,8 +178,8 @@ pub fn describe_restore_source(argument: clap::Arg) -> clap::Arg {
 /// The request that restores a backup, a snapshot or an earlier time. It lacks the new table's name.
 pub fn restore_request(source: &SourceArgs, selection: &SelectionArgs) -> Result<Value> {
     let is_place = source.source.contains("://") || source.source.starts_with('/');
-    let SelectionArgs { table, backup } = selection;
-    match (is_place, &source.at) {
+    let SelectionArgs { table, backup, allow_unprotected } = selection;
+    let mut request = match (is_place, &source.at) {
         (true, at) if table.is_some() => {
             Ok(json!({"procedure": "restore", "location": source.source, "table": table, "backup": backup, "at": at}))
         }
@@ -187,7 +190,12 @@ pub fn restore_request(source: &SourceArgs, selection: &SelectionArgs) -> Result
             bail!("'{}' is neither a backup location nor a snapshot: write a URL, dataset.name@snapshot, or add --at TIME", source.source)
         }
         (false, _) => source.document("clone").map(Value::Object),
+    }?;
+    // An earlier release refuses the member.
+    if *allow_unprotected && is_place {
+        request["allow_unprotected"] = json!(true);
     }
+    Ok(request)
 }
 
 /// Begins the restore of a [`restore_request`], and waits for it.

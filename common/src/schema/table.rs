@@ -1,7 +1,7 @@
 mod lineage;
 mod write_rules;
 
-pub use lineage::{CopiedColumn, CopySource, Lineage};
+pub use lineage::{CopiedColumn, CopySource, FormerInputs, Lineage};
 pub use write_rules::WriteRules;
 
 use super::family_type::FamilyType;
@@ -103,6 +103,9 @@ pub struct Table {
     /// The tables from which SQL statements have copied values into it. Their tags and row policies apply to it.
     #[serde(default, skip_serializing_if = "Lineage::is_empty")]
     pub lineage: Box<Lineage>,
+    /// The tables that it no longer reads. Their erasures reach it.
+    #[serde(default, skip_serializing_if = "FormerInputs::is_empty")]
+    pub former_inputs: Box<FormerInputs>,
 }
 
 /// The rows that earlier, shorter retentions of a table may have removed.
@@ -307,6 +310,7 @@ impl Table {
             history_from: None,
             dropped: None,
             imported_erasures: Vec::new(),
+            former_inputs: Box::default(),
             former_columns: Vec::new(),
             lineage: Box::default(),
             index: None,

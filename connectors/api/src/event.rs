@@ -54,6 +54,8 @@ pub enum Event {
     /// A table has changed in a way that the log does not describe, so it must be copied again. The runtime discards all events
     /// since the last commit, and streams from there without the table.
     Resnapshot(usize),
+    /// As `Resnapshot`, after the rename of this private column in a database without column ids. The copy waits for an operator.
+    PrivateRename(usize, String),
     /// A table cannot be followed past this point. The text says why, and names a remedy. As after `Resnapshot`, but the table is
     /// copied only once the source is resumed, changed or reconnected.
     Stop(usize, String),
@@ -83,7 +85,7 @@ impl Event {
             Self::Change(_, Change::Update { old, new } | Change::Patch { old, new, .. }) => old.as_ref().map_or(0, size) + size(new),
             Self::Commit { position, .. } | Self::Progress(position) => position.len(),
             Self::Layout(_, layout) => size_of_val(layout.columns.as_slice()),
-            Self::Stop(_, text) | Self::Origin(_, text) => text.len(),
+            Self::Stop(_, text) | Self::PrivateRename(_, text) | Self::Origin(_, text) => text.len(),
             Self::Truncate(_) | Self::Resnapshot(_) | Self::Alive => 0,
         };
         size_of::<Self>() + payload

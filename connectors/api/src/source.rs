@@ -90,6 +90,8 @@ pub struct SourceTable {
     pub mentioned: Vec<String>,
     /// The excluded columns and paths. The driver may send null for them.
     pub excluded: Vec<String>,
+    /// The columns and paths that are excluded, hashed or tagged.
+    pub private: Vec<String>,
     /// The declared types, by source column or path.
     pub types: BTreeMap<String, ValueType>,
     /// The table's options, which [`SourceDriver::check_table`] has accepted.

@@ -83,6 +83,10 @@ impl ChunkedSnapshot {
         // Text arrives as it is stored, like in the log. The statement is prepared because the text protocol rounds floats.
         session.run("set character_set_results = null").await?;
         let mut rows = session.conn.exec_iter(format!("{} where {chunk}", table.select()), ()).await.map_err(failure)?;
+        // The statement has resolved its names by now, and they must still mean the same columns.
+        if !self.server.config.tables[index].private.is_empty() {
+            self.server.table(index).await?.and_then(|present| present.verify(&table.layout())).map_err(Failure::transient)?;
+        }
         while let Some(row) = rows.next().await.map_err(failure)? {
             events.send(Event::Change(index, insert(&converters, &row.unwrap()))).await;
         }

@@ -9,8 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The key of the replicated record that holds [`Kept`]. It is separate from the policy, which release 0.2.0 must still decode.
 pub const KEPT_RECORD: &str = "access/kept";
-/// The number of dropped tables whose row policy is remembered for their backups.
-pub const MAX_KEPT_ORIGINS: usize = 1_000;
 
 /// Privacy tags by column.
 pub type Tags = BTreeMap<String, BTreeSet<String>>;
@@ -42,6 +40,8 @@ pub struct Kept {
     /// By table. An id survives renames, retirement and rollback.
     pub tables: BTreeMap<TableId, Safeguards>,
     /// The row policies of dropped raw tables, oldest first. Each applies to the clones and restored backups of that name.
+    ///
+    /// There is at most one for each name that an admin has ever given a row policy.
     pub origins: Vec<(String, Rules)>,
     /// What earlier definitions of a derived table inherited, by name. It applies while the table may hold their rows.
     pub earlier: BTreeMap<String, Safeguards>,

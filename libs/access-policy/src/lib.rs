@@ -23,7 +23,7 @@ mod widening;
 
 pub use condition::{Condition, Literal, Operator};
 pub use grant::{Grant, Object, Right, SYSTEM_DATASET};
-pub use kept::{KEPT_RECORD, Kept, MAX_KEPT_ORIGINS, Rules, Safeguards, Tags};
+pub use kept::{KEPT_RECORD, Kept, Rules, Safeguards, Tags};
 pub use key::PolicyKey;
 pub use mask::Mask;
 pub use policy::{POLICY_RECORD, Policy, PolicyChange, Role, RowRule, StoredPolicy};

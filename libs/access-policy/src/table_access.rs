@@ -106,7 +106,7 @@ impl TableAccess {
         spec.subject.take_if(|subject| !self.is_granted(&subject.column));
         spec.indexes.retain(|index| index.columns.iter().all(|name| self.is_granted(name)));
         spec.split_at.clear();
-        table.lineage = Box::default();
+        (table.lineage, table.former_inputs) = Default::default();
         table
     }
 

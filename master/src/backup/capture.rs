@@ -84,6 +84,7 @@ impl Captured {
             parts: parts.collect::<Option<_>>().ok_or_else(incomplete)?,
             sstables: copies.collect::<Option<_>>().ok_or_else(incomplete)?,
             definition: None,
+            protection: None,
         })
     }
 }

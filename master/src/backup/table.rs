@@ -11,6 +11,7 @@
 
 use super::document;
 use super::location::Location;
+use crate::state::{Protection, TableRestore};
 use bytes::Bytes;
 use common::ids::{ProcedureId, Seq, TabletId};
 use common::key::KeyRange;
@@ -20,7 +21,7 @@ use common::store::{Creation, SharedStore, create_if_absent, get_opt};
 use common::time::Micros;
 use common::{Error, Result};
 use object_store::path::Path;
-use protocol::rpc::master::{BackedUpDefinition, BackupContents, BackupPart};
+use protocol::rpc::master::{BackedUpDefinition, BackupContents, BackupPart, Command};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -49,6 +50,9 @@ pub struct Backup {
     /// Of a derived table other than a roll-up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub definition: Option<Box<BackedUpDefinition>>,
+    /// A cluster backup has it in its state. Releases up to 0.3.0 neither write nor read it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub protection: Option<Box<Protection>>,
 }
 
 /// A tablet at one seq.
@@ -82,13 +86,16 @@ pub struct BackupObject {
     pub size: u64,
     /// Of all of them.
     pub crc32c: u32,
+    /// The bytes of an object that a restore has built from the archive, and that no store has.
+    #[serde(skip)]
+    pub content: Option<Bytes>,
 }
 
 impl BackupObject {
     /// The object at `path` with this content.
     #[must_use]
     pub fn of(path: String, bytes: &[u8]) -> Self {
-        Self { path, size: bytes.len() as u64, crc32c: crc32c::crc32c(bytes) }
+        Self { path, size: bytes.len() as u64, crc32c: crc32c::crc32c(bytes), content: None }
     }
 }
 
@@ -125,6 +132,15 @@ impl Backup {
             selection: None,
             warning: None,
         }
+    }
+
+    /// The command that restores it from `location`.
+    ///
+    /// # Errors
+    /// As [`TableRestore::command`].
+    pub fn restore(&self, location: String, request: TableRestore<'_>) -> Result<Command> {
+        let mut contents = self.contents();
+        request.of_backup(&mut contents, self.protection.as_deref(), self.taken_at)?.command(location, contents)
     }
 
     /// Its manifests and SSTables.
@@ -211,7 +227,7 @@ mod tests {
     use protocol::config::MasterConfig;
 
     fn backup() -> Backup {
-        let stored = |path: &str| BackupObject { path: path.into(), size: 3, crc32c: 7 };
+        let stored = |path: &str| BackupObject { path: path.into(), size: 3, crc32c: 7, content: None };
         let part = |tablet, range| Part { tablet: TabletId(tablet), range, seq: Seq(9), manifest: stored("c-1/manifest/4") };
         let m = Bytes::from_static(b"m");
         Backup {
@@ -223,6 +239,7 @@ mod tests {
             parts: vec![part(4, KeyRange::new("", Some(m.clone()))), part(5, KeyRange::new(m, None))],
             sstables: Vec::new(),
             definition: None,
+            protection: None,
         }
     }
 

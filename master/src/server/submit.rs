@@ -5,6 +5,7 @@ mod opening;
 use super::node::Node;
 use super::{admin, backups, members};
 use crate::entry::{Change, Operation};
+use crate::state::TableRestore;
 use crate::state::{ClusterState, Ledger};
 use crate::{backup, state};
 use common::envelope::AsJson;
@@ -58,10 +59,11 @@ pub(super) async fn submit(node: &Arc<Node>, command: Command) -> Result<Reply> 
         Command::ListLeftovers => seen(node, admin::leftovers).await,
         Command::ListLostWrites { server } => super::procedures::recovery::lost_writes(node, server).await,
         Command::ListSnapshots => seen(node, admin::snapshots).await,
-        Command::RestoreTable { location, name, .. } => {
+        Command::RestoreTable { location, name, allow_unprotected, .. } => {
             node.check_leads()?;
-            let contents = Some(Box::new(backup::read(&location).await?.contents()));
-            commit(node, Command::RestoreTable { location, name, contents }).await
+            let found = backup::read(&location).await?;
+            let restore = found.restore(location, TableRestore::new(&node.cluster, &node.state().state, name, allow_unprotected))?;
+            commit(node, restore).await
         }
         Command::Deletable { home, epoch, objects } => {
             node.read_index.confirm_leadership().await?;

@@ -9,7 +9,7 @@ use crate::backup::cluster::{Repository, SelectedTable};
 use crate::backup::{self, Backup, BackupObject, Captured, Progress, SstableCopy};
 use crate::entry::Change;
 use crate::policy::sstable_version;
-use crate::state::{ClusterState, PlannedTablet, TableOperation, TableProcedure, TableSnapshot, TableStep, object_name};
+use crate::state::{ClusterState, PlannedTablet, Protection, TableOperation, TableProcedure, TableSnapshot, TableStep, object_name};
 use common::ids::{Epoch, ProcedureId, TableId, TabletId};
 use common::objects::SstableName;
 use common::store::{SharedStore, failed};
@@ -199,7 +199,13 @@ impl Attempt<'_> {
             manifests.insert(*tablet, object);
         }
         self.check_active()?;
-        let document = Backup { definition: definition.cloned().map(Box::new), ..captured.describe(&folder, &manifests, &sstables)? };
+        let mut protection = Protection::of(&self.node.cluster, &self.node.state().state, &snapshot.table)?;
+        // A table backup is not sealed.
+        if self.node.backup_key_file().is_some() {
+            protection.withhold_ledger();
+        }
+        let (definition, protection) = (definition.cloned().map(Box::new), Some(Box::new(protection)));
+        let document = Backup { definition, protection, ..captured.describe(&folder, &manifests, &sstables)? };
         backup::finish(&backup_store, &document).await
     }
 

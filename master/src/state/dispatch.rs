@@ -6,8 +6,8 @@ use super::derived::{
     change_log, claims, commands, cuts, definitions, environments, expired_inputs, publishing, resync, retirement, seeds,
 };
 use super::tables::{
-    alerts, ddl, indexes, lineage, maintenance, managed_backups, quarantine, retention, snapshots, subjects, system, table_procedures,
-    watermarks,
+    alerts, ddl, former_inputs, indexes, lineage, maintenance, managed_backups, quarantine, retention, snapshots, subjects, system,
+    table_procedures, watermarks,
 };
 use super::tablets::{assignment, fences, procedures, servers, tablet_gc};
 use super::{ClusterState, Fence, WHY_SCHEDULE, backups, lost_wal, records, restored, statements, undo};
@@ -55,6 +55,7 @@ pub fn apply(state: &mut ClusterState, entry: &Entry) -> Result<Reply> {
             done()
         }
     };
+    former_inputs::follow(state, &mut next);
     undo::history::follow_tables(state, &mut next, entry.at);
     backups::follow(state, &mut next, entry.at)?;
     backups::collect_imports(state, &mut next);
@@ -172,7 +173,7 @@ fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Resul
         Command::BackupTable { source, location } => {
             table_procedures::backup_table(state, source, location, at).map(|procedure| Reply::Begun { procedure })
         }
-        Command::RestoreTable { location, name, contents } => {
+        Command::RestoreTable { location, name, contents, .. } => {
             table_procedures::restore_table(state, location, name, contents.as_deref(), at).map(|procedure| Reply::Begun { procedure })
         }
         Command::Drain { server, drain } => servers::drain(state, *server, *drain).map(|()| done()),

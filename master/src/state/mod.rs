@@ -38,18 +38,18 @@ mod view;
 #[cfg(test)]
 mod tests;
 
-pub use backups::{Ledger, RestoreNotes, RestoredState, TableVersion, Versions, due_backup_operation, import_erasures};
+pub use backups::{Ledger, Protection, RestoreNotes, RestoredState, TableRestore, TableVersion, Versions, due_backup_operation};
 pub use derived::retirement::overdue as overdue_retired;
 pub use dispatch::apply;
 pub use legacy::{apply_repaired, declared_specs, repair_backup, repair_state};
 pub use model::backup_records::BackupHolds;
 pub use model::by_table::ByTable;
 pub use model::records::{AbortedRun, Claim, Definition, DerivedState, Fence, Server, Tablet, WalRef};
+pub use model::table_map::TableMap;
 pub use model::table_procedure::{PlannedTablet, TableOperation, TableProcedure, TableStep};
 pub use restored::{ManifestSummary, RESTORE_GAP, RestoreSummary, StoreInventory, restore};
 pub use tables::maintenance::MaintenanceProcedure;
 pub use tables::snapshots::{TableSnapshot, WHY_SCHEDULE, object_name};
-pub use tables::subjects::restore_warning;
 pub use tables::system::{named_environments, outdated_system_tables};
 pub use tablets::pins::Pins;
 pub use tablets::procedures::{FinishedProcedure, Step, TabletProcedure, new_tablets};
@@ -64,6 +64,7 @@ use common::time::Micros;
 use common::{Error, Result};
 use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, Vector};
+use model::checked_graph::CheckedGraph;
 use model::ids::Ids;
 use protocol::catalog::cuts::Cuts;
 use protocol::catalog::{Alert, AlertKind, ChangeRecord, Notice, Record, RunRecord};
@@ -83,7 +84,7 @@ pub struct ClusterState {
     /// The numbers given last.
     ids: Ids,
     /// All tables.
-    pub tables: OrdMap<TableId, Arc<Table>>,
+    pub tables: TableMap,
     /// All tablets of those tables.
     pub tablets: OrdMap<TabletId, Tablet>,
     /// The registered servers. The oldest dead ones that no tablet needs are forgotten.
@@ -160,6 +161,8 @@ pub struct ClusterState {
     /// The versions that tables have at recent cuts. Runners make them anew if they are lost.
     #[serde(default, skip_serializing_if = "Cuts::is_empty")]
     pub cuts: Cuts,
+    #[serde(skip)]
+    checked_graph: CheckedGraph,
 }
 
 /// Takes out of a map what is not to be kept; a map that keeps everything goes on sharing all of it.
@@ -185,7 +188,7 @@ impl ClusterState {
     /// The table of this name, unless it is dropped or an index.
     #[must_use]
     pub fn table_named(&self, name: &str) -> Option<&Arc<Table>> {
-        self.tables.values().find(|t| t.name == name && t.is_listed())
+        self.tables.named(name).find(|table| table.is_listed())
     }
 
     /// The table of this id, unless it is dropped or an index.

@@ -52,6 +52,7 @@ fn replace(state: &mut ClusterState, old: TableId, new: TableId, at: Micros) -> 
             table.schema_version = table.schema_version.next();
         }
         table.lineage.clone_from(&old.lineage);
+        table.former_inputs.clone_from(&old.former_inputs);
         table.imported_erasures.clone_from(&old.imported_erasures);
         table.former_columns.clone_from(&old.former_columns);
         table.former_columns.iter_mut().for_each(|former| former.dropped = None);

@@ -7,6 +7,7 @@ use common::ids::{Incarnation, ProcedureId, Seq, ServerId, TableId, TabletId};
 use common::time::Micros;
 use common::version::{RangeSet, VersionMap};
 use imbl::OrdMap;
+use protocol::catalog::erasure::{CHECKED, DONE, OPEN, UNCHECKED};
 use protocol::catalog::{self, Catalog, CatalogChanges, RefreshState, feed_holds};
 use protocol::connectors::captured;
 use protocol::rpc::master::{DesiredTablet, SplitBy};
@@ -154,6 +155,7 @@ pub fn desired_tablet(state: &ClusterState, by_table: &ByTable, id: TabletId, ow
         epoch: tablet.epoch,
         table: tablet.table,
         pin: reader_pin(state, by_table, tablet).into_iter().chain(state.backup_pin(tablet.table, &tablet.range)).min(),
+        ledger_fence: ledger_fence(state, tablet.table),
         age_hold: age_hold(state, by_table, tablet.table),
         runs: derived.map(|d| d.runs.clone()).unwrap_or_default(),
         // An aborted run of an unverified table may turn out to be published.
@@ -165,6 +167,14 @@ pub fn desired_tablet(state: &ClusterState, by_table: &ByTable, id: TabletId, ow
         maintenance: state.maintenance_of(tablet.table, &tablet.range),
         writer_epoch: state.owner_of(tablet.table).map(|owner| owner.epoch),
     })
+}
+
+/// The version of the last step of any erasure. An erasure fences open tablets itself, so [`touched`] ignores it.
+fn ledger_fence(state: &ClusterState, table: TableId) -> Option<u64> {
+    state.tables.get(&table)?.spec.subject.as_ref()?;
+    let last_done = state.records.range(DONE.to_owned()..format!("{DONE}~")).next_back().map(|(_, record)| record);
+    let checks = state.records.get(CHECKED).into_iter().chain(state.records.get(&format!("{UNCHECKED}{table}")));
+    state.records_under(OPEN).chain(last_done).chain(checks).map(|record| record.version).max()
 }
 
 /// All tablets of which a server may have to hear something else in `to`, which `by_table` is of, than in `from`: in the time of what

@@ -158,6 +158,7 @@ mod tests {
             table: TableId(1),
             pin: None,
             age_hold: None,
+            ledger_fence: None,
             runs: Vec::new(),
             aborted: Vec::new(),
             fences: Vec::new(),

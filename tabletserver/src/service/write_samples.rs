@@ -15,6 +15,9 @@ const METERED_SERIES: usize = 13;
 /// Writes a batch of samples.
 pub async fn write(host: &Host, request: WriteSamplesRequest) -> Result<WriteSamplesResponse> {
     let tablet = host.writable_tablet(request.target)?;
+    if request.checked_version > 0 {
+        tablet.check_ledger(request.checked_version)?;
+    }
     let batch = SampleBatch::decode(&request.batch).map_err(|e| Error::invalid(format!("cannot decode a sample batch: {e}")))?;
     if !batch.is_empty() {
         record_load(host, &tablet, &batch, request.batch.len());

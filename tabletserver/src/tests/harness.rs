@@ -269,6 +269,7 @@ pub(super) fn desired(table: &Table, epoch: u64) -> DesiredTablet {
         table: table.id,
         pin: Some(Seq::ZERO),
         age_hold: None,
+        ledger_fence: None,
         runs: Vec::new(),
         aborted: Vec::new(),
         fences: Vec::new(),

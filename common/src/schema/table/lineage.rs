@@ -21,6 +21,26 @@ pub struct Lineage {
     pub untagged: BTreeSet<String>,
 }
 
+/// The edges "has read" of a table. Its history, its files and the rows that no run recomputes may still come from these inputs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FormerInputs {
+    /// Existing tables. A deleted one is replaced by its own inputs.
+    pub tables: BTreeSet<TableId>,
+    /// The subject kinds of the deleted ones.
+    pub kinds: BTreeSet<String>,
+    /// Whether it may have rows from a release that recorded no lineage.
+    pub is_incomplete: bool,
+}
+
+impl FormerInputs {
+    /// Whether the present inputs and the [`Lineage`] account for all rows.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
 /// The edge "copied from".
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -154,6 +174,19 @@ impl Lineage {
 }
 
 impl Table {
+    /// The column into which SQL has copied a column of `origin` unchanged, unless it also has values of an unrelated table.
+    #[must_use]
+    pub fn carrier_of(&self, origin: &Self, column: &str) -> Option<String> {
+        let mut edge = self.lineage.sources.iter().find(|edge| edge.table == Some(origin.id))?.clone();
+        edge.follow(origin);
+        let carrier = edge.carriers.remove(column).filter(|carrier| self.spec.type_of(carrier) == origin.spec.type_of(column))?;
+        let fills = |other: &&CopySource| other.columns.get(&carrier).is_some_and(|filled| !filled.from.is_empty());
+        let is_related = |other: &CopySource| {
+            other.through.contains(&origin.id) || other.table.is_some_and(|id| id == origin.id || edge.through.contains(&id))
+        };
+        self.lineage.sources.iter().filter(fills).all(is_related).then_some(carrier)
+    }
+
     /// Adds `family->name` for each attribute that may hold values of a tagged column from before its declaration.
     pub fn add_attribute_tags(&self, tags: &mut Tags) {
         if self.schema_version == SchemaVersion(1) || self.kind != super::TableKind::Raw {

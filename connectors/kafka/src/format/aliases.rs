@@ -6,7 +6,7 @@ use serde_json::Value as Json;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The newest versions of a subject whose aliases count.
-const MAX_VERSIONS: i64 = 100;
+pub(super) const MAX_VERSIONS: i64 = 100;
 
 #[derive(Default)]
 pub(super) struct Aliases {

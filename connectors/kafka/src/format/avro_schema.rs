@@ -31,6 +31,8 @@ pub(super) enum Node {
 pub(super) struct Schema {
     pub nodes: Vec<Node>,
     pub root: usize,
+    /// The full name of the root, if it is a named type.
+    pub name: String,
 }
 
 impl Schema {
@@ -42,7 +44,8 @@ impl Schema {
             // Some serializers register a primitive type without quotes.
             root = compiler.add(&serde_json::from_str(text).unwrap_or_else(|_| Json::from(text)), "")?;
         }
-        Ok(Self { nodes: compiler.nodes, root })
+        let name = compiler.named.into_iter().find(|(_, node)| *node == root).map(|(name, _)| name).unwrap_or_default();
+        Ok(Self { nodes: compiler.nodes, root, name })
     }
 
     pub fn columns(&self, within: Option<&str>) -> Columns {
@@ -51,6 +54,10 @@ impl Schema {
 
     pub fn type_at(&self, path: &[String]) -> Option<ValueType> {
         shape::type_at(self.root, path, &|node| self.shape(node))
+    }
+
+    pub fn fields_at(&self, path: &[String]) -> Option<shape::Fields> {
+        shape::fields_at(self.root, path, &|node| self.shape(node))
     }
 
     fn shape(&self, node: usize) -> Shape<usize> {

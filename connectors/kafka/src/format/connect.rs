@@ -63,6 +63,10 @@ impl Schema {
     pub(super) fn type_at(&self, path: &[String]) -> Option<ValueType> {
         shape::type_at(&self.0, path, &Node::shape)
     }
+
+    pub(super) fn fields_at(&self, path: &[String]) -> Option<shape::Fields> {
+        shape::fields_at(&self.0, path, &Node::shape)
+    }
 }
 
 impl Node {

@@ -1,9 +1,10 @@
 //! Finds the schema of each key and value, in the Schema Registry or in the message, and decodes it with exactly that schema.
 
-use super::aliases::Aliases;
+use super::aliases::{Aliases, MAX_VERSIONS};
 use super::avro::{self, Input};
+use super::private_fields::PrivateFields;
 use super::promotion::{Promotion, promote};
-use super::shape::Columns;
+use super::shape::{Columns, Fields};
 use super::{avro_schema, connect, protobuf};
 use crate::registry::{Registered, Registry, SchemaId};
 use common::value::ValueType;
@@ -77,6 +78,23 @@ impl Typing {
             Self::Avro(schema) => schema.type_at(path),
             Self::Protobuf(descriptor) => protobuf::type_at(descriptor, path),
             Self::Connect(schema) => schema.type_at(path),
+        }
+    }
+
+    fn fields_at(&self, path: &[String]) -> Option<Fields> {
+        match self {
+            Self::Avro(schema) => schema.fields_at(path),
+            Self::Protobuf(descriptor) => protobuf::fields_at(descriptor, path),
+            Self::Connect(schema) => schema.fields_at(path),
+        }
+    }
+
+    /// The name of its root type, without the namespace.
+    fn name(&self) -> &str {
+        match self {
+            Self::Avro(schema) => schema.name.rsplit('.').next().unwrap_or_default(),
+            Self::Protobuf(descriptor) => descriptor.name(),
+            Self::Connect(_) => "",
         }
     }
 }
@@ -173,11 +191,58 @@ pub(crate) struct Decoder {
     schemas: HashMap<(Part, SchemaId), Compiled>,
     connect_schemas: HashMap<String, Arc<connect::Schema>>,
     last_unknown: Option<(SchemaId, Instant)>,
+    private: PrivateFields,
+    /// The last version of the value's subject that `private` knows.
+    last_version: i64,
+    /// The schemas that `private` has accepted. A full cache is emptied.
+    accepted: Vec<Typing>,
 }
 
 impl Decoder {
     pub fn new(registry: Option<Arc<Registry>>, topic: &str, names: BTreeSet<String>, trusts_registry: bool) -> Self {
         Self { registry, topic: topic.to_owned(), names, trusts_registry, ..Self::default() }
+    }
+
+    /// Sets the private paths of the values.
+    pub fn guarding(self, private: &[Vec<String>]) -> Self {
+        Self { private: PrivateFields::new(private), ..self }
+    }
+
+    /// Refuses a value whose schema may have a private field under another name.
+    pub fn check_private_fields(&mut self, value: &Document<'_>) -> Decoded<()> {
+        let is_new = |typing: &&Typing| !self.private.is_empty() && !self.accepted.iter().any(|known| known.is(typing));
+        let Some(typing) = value.typing.as_ref().filter(is_new) else { return Ok(()) };
+        if let Some(registry) = self.registry.clone().filter(|_| !matches!(typing, Typing::Connect(_))) {
+            self.load_versions(&registry)?;
+        }
+        if let Some(why) = self.private.obstacle(typing.name(), &|path| typing.fields_at(path), &self.names) {
+            return Err(Undecoded::Schema(why));
+        }
+        self.private.add(typing.name(), &|path| typing.fields_at(path));
+        if self.accepted.len() >= MAX_SCHEMAS {
+            self.accepted.clear();
+        }
+        self.accepted.push(typing.clone());
+        Ok(())
+    }
+
+    /// Shows the guard the versions of the value's subject that are new since the last call.
+    fn load_versions(&mut self, registry: &Registry) -> Decoded<()> {
+        let subject = self.subject(Part::Value);
+        let last = registry.version(&subject, "latest")?.map_or(0, |latest| latest.version.unwrap_or(1));
+        for version in self.last_version.max(last - MAX_VERSIONS) + 1..=last {
+            let Some(found) = registry.version(&subject, &version.to_string())? else { continue };
+            let references = registry.references(&found)?;
+            let types: Vec<Typing> = if found.kind.as_deref() == Some("PROTOBUF") {
+                protobuf::compile(&found.schema, &references).iter().flat_map(protobuf::message_types).map(Typing::Protobuf).collect()
+            } else {
+                let schema = avro_schema::Schema::compile(&found.schema, &references, &self.names, &self.aliases);
+                schema.into_iter().map(|schema| Typing::Avro(Arc::new(schema))).collect()
+            };
+            types.iter().for_each(|typing| self.private.add(typing.name(), &|path| typing.fields_at(path)));
+            self.last_version = version;
+        }
+        Ok(())
     }
 
     pub fn has_registry(&self) -> bool {

@@ -223,6 +223,18 @@ pub(super) fn type_at(descriptor: &MessageDescriptor, path: &[String]) -> Option
     shape::type_at(Some(Kind::Message(descriptor.clone())), path, &shape_of)
 }
 
+pub(super) fn fields_at(descriptor: &MessageDescriptor, path: &[String]) -> Option<shape::Fields> {
+    match path.split_first() {
+        None => Some(descriptor.fields().map(|field| (field.name().to_owned(), Some(field.number()))).collect()),
+        Some((first, rest)) => fields_at(descriptor.get_field_by_name(first)?.kind().as_message()?, rest),
+    }
+}
+
+/// The message types that a schema defines itself.
+pub(super) fn message_types(schema: &Schema) -> Vec<MessageDescriptor> {
+    schema.file.parent_pool().all_messages().filter(|message| message.parent_file() == schema.file).collect()
+}
+
 /// `None` for a repeated field.
 fn single_kind(field: &FieldDescriptor) -> Option<Kind> {
     (!field.is_list() && !field.is_map()).then(|| field.kind())

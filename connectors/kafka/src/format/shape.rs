@@ -1,6 +1,7 @@
 //! The columns that discovery proposes for a schema.
 
 use common::value::ValueType;
+use std::collections::BTreeMap;
 
 /// The levels of nested records whose fields become columns, as for JSON documents.
 const MAX_DEPTH: usize = 3;
@@ -34,6 +35,18 @@ pub(super) fn type_at<T>(node: T, path: &[String], shape: &impl Fn(T) -> Shape<T
         (Shape::Scalar(ty), None) => Some(ty),
         (Shape::Record(fields), Some((first, rest))) => type_at(fields.into_iter().find(|(name, _)| name == first)?.1, rest, shape),
         _ => None,
+    }
+}
+
+/// The names of a record's fields, each with its number if the format has one.
+pub(super) type Fields = BTreeMap<String, Option<u32>>;
+
+/// The fields of the record at a path.
+pub(super) fn fields_at<T>(node: T, path: &[String], shape: &impl Fn(T) -> Shape<T>) -> Option<Fields> {
+    let Shape::Record(fields) = shape(node) else { return None };
+    match path.split_first() {
+        None => Some(fields.into_iter().map(|(name, _)| (name, None)).collect()),
+        Some((first, rest)) => fields_at(fields.into_iter().find(|(name, _)| name == first)?.1, rest, shape),
     }
 }
 

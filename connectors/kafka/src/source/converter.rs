@@ -47,7 +47,7 @@ impl Converter {
         let (table, options) = (&format.table, &format.options);
         let decimals = table.types.iter().filter(|(name, ty)| matches!(ty, ValueType::Decimal { .. }) && !options.encoded.contains(name));
         Self {
-            decoder: Decoder::new(registry, &table.name, format.names(), options.trusts_registry),
+            decoder: Decoder::new(registry, &table.name, format.names(), options.trusts_registry).guarding(&format.private_paths()),
             key_types: DeclaredTypes::new(format.key_types()),
             value_types: DeclaredTypes::new(format.value_types()),
             placeholders: Placeholders::new(options.unavailable_value.as_deref()),
@@ -74,6 +74,7 @@ impl Converter {
     pub fn value<'a>(&mut self, message: &'a impl Message, headers: &Headers<'_>) -> Decoded<Option<Document<'a>>> {
         let Some(bytes) = message.payload() else { return Ok(None) };
         let document = self.decode(Part::Value, bytes, headers.get(VALUE_SCHEMA_HEADER))?;
+        self.decoder.check_private_fields(&document)?;
         let document = self.value_types.apply(document)?;
         match self.format.options.envelope {
             Envelope::Connect | Envelope::Debezium if *document.json == *b"null" => Ok(None),

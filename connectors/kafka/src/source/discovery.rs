@@ -36,8 +36,8 @@ pub(super) fn run(brokers: &Brokers) -> Result<Vec<DiscoveredTable>> {
     let policies = brokers.cluster.policies(&topics.iter().map(String::as_str).collect::<Vec<_>>()).unwrap_or_default();
     let mut tables = Vec::new();
     for name in topics {
-        let (key, mentioned, excluded, types, options) = Default::default();
-        let format = format_of(&brokers.address, SourceTable { name: name.clone(), key, mentioned, excluded, types, options })?;
+        let (key, mentioned, excluded, private, types, options) = Default::default();
+        let format = format_of(&brokers.address, SourceTable { name: name.clone(), key, mentioned, excluded, private, types, options })?;
         let (mut converter, mut sample) = (Converter::new(format, brokers.registry.clone()), Sample::default());
         let messages = brokers.cluster.partition_count(&name).and_then(|partitions| scanner.sample(&name, partitions));
         for message in messages.iter().flatten() {

@@ -121,6 +121,15 @@ impl Format {
         types
     }
 
+    /// The private paths in a message's value. If `_rest` is private, only nested fields can escape by a rename.
+    pub fn private_paths(&self) -> Vec<Vec<String>> {
+        let prefix = (self.options.envelope == Envelope::Debezium).then_some("after");
+        let hides_rest = self.table.private.iter().any(|path| path == DOCUMENT_COLUMN);
+        let paths = self.table.private.iter().map(|path| path.strip_prefix("_rest.").unwrap_or(path));
+        let paths = paths.filter(|path| !hides_rest || path.contains('.'));
+        paths.map(|path| prefix.into_iter().chain(path.split('.')).map(str::to_owned).collect()).collect()
+    }
+
     pub fn has_optional_columns(&self) -> bool {
         !self.optional.is_empty()
     }

@@ -188,6 +188,21 @@ impl<'a> Output<'a> {
         self.copy_again(gtid, tables).await;
     }
 
+    /// The catalog need not show a rename, because names can be swapped or used again.
+    pub async fn rename_columns(&mut self, gtid: &Gtid, names: &[TableName], columns: &[String]) {
+        for table in self.candidates(names) {
+            let names_column =
+                |path: &str, column: &str| format!("{path}.").to_lowercase().starts_with(&format!("{column}.").to_lowercase());
+            let private = &self.server.config.tables[table].private;
+            let renamed = columns.iter().find(|column| private.iter().any(|path| names_column(path, column)));
+            if let Some(column) = renamed.filter(|_| self.needs(table, gtid)) {
+                self.forget_catalog(vec![table]);
+                self.send(Event::PrivateRename(table, column.clone())).await;
+            }
+        }
+        self.rewrite(gtid, names).await;
+    }
+
     /// Stops the tables that a change in statement format has written. Returns the tables that it may have written.
     pub async fn statement(&mut self, gtid: &Gtid, dml: &Dml) -> Result<Vec<usize>> {
         if !self.all_tables().any(|table| self.needs(table, gtid)) {

@@ -195,6 +195,7 @@ impl<'a> Transactions<'a> {
             }
             Statement::Truncate(name) => self.output.truncate(gtid, name).await,
             Statement::Alter(name, caveats) => self.output.alter(gtid, name, &caveats).await,
+            Statement::RenameColumns(names, columns) => self.output.rename_columns(gtid, &names, &columns).await,
             Statement::Rewrite(names) => self.output.rewrite(gtid, &names).await,
             // The snapshots may have this transaction, but lack its XA COMMIT.
             Statement::Dml(dml) => open.released.extend(self.output.statement(gtid, &dml).await?),

@@ -56,6 +56,21 @@ pub(super) fn caveats(mut parser: Parser<'_>, is_strict: bool) -> Option<Vec<Cav
     Some(caveats)
 }
 
+/// The columns that get another name. `parser` is after the table's name.
+pub(super) fn renamed_columns(mut parser: Parser<'_>) -> Vec<String> {
+    let mut renamed = Vec::new();
+    loop {
+        if parser.eat("rename column") || parser.eat("change column") || parser.eat("change") {
+            parser.eat("if exists");
+            let old = parser.identifier();
+            parser.eat("to");
+            renamed.extend(old.zip(parser.identifier()).filter(|(old, new)| !old.eq_ignore_ascii_case(new)).map(|(old, _)| old));
+        } else if parser.skip().is_none() {
+            return renamed;
+        }
+    }
+}
+
 fn clause(mut parser: Parser<'_>, is_strict: bool, caveats: &mut Vec<Caveat>) -> Option<()> {
     if parser.has(PRIMARY) || parser.has("versioning") || parser.has("system_time") {
         return None;

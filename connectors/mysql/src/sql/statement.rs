@@ -31,6 +31,8 @@ pub(crate) enum Statement {
     Truncate(TableName),
     /// DDL that may change rows without row events. An empty table name stands for the whole database.
     Rewrite(Vec<TableName>),
+    /// A rewrite that renames these columns.
+    RenameColumns(Vec<TableName>, Vec<String>),
     /// DDL that keeps all rows, unless a caveat applies to the table.
     Alter(TableName, Vec<Caveat>),
     /// A change in statement format.
@@ -114,13 +116,13 @@ impl Parser<'_> {
         if let Some(caveats) = alter::caveats(*self, is_strict).filter(|_| !ignores) {
             return Some(Statement::Alter(table, caveats));
         }
-        let mut tables = vec![table];
+        let (mut tables, renamed) = (vec![table], alter::renamed_columns(*self));
         // A new name, and the other table of a partition exchange, change too.
         while self.seek("rename|table") {
             self.eat("to|as|=");
             tables.extend(self.table());
         }
-        Some(Statement::Rewrite(tables))
+        Some(if renamed.is_empty() { Statement::Rewrite(tables) } else { Statement::RenameColumns(tables, renamed) })
     }
 }
 
@@ -132,6 +134,7 @@ mod tests {
         match Statement::classify(sql, "d", SqlMode(0)) {
             Statement::Truncate(table) => format!("truncate {table}"),
             Statement::Rewrite(tables) => tables.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
+            Statement::RenameColumns(tables, columns) => format!("{} of {}", columns.join(" "), tables[0]),
             Statement::Alter(table, caveats) if caveats == [Caveat::DropsIndex] => format!("index of {table}"),
             Statement::Alter(_, caveats) if caveats.is_empty() => "Harmless".to_owned(),
             Statement::Alter(_, caveats) => format!("{} caveats", caveats.len()),
@@ -152,7 +155,8 @@ mod tests {
             ("alter table t add c decimal(4,2) default null comment 'it\\'s, not null', add index (a, b)", "Harmless"),
             ("alter table t add (a int default null, b int default 1)", "d.t"),
             ("alter table t add index (a), drop `index`, modify v text comment 'x'", "2 caveats"),
-            ("alter table t change v w text", "d.t"),
+            ("alter table t change v w text", "v of d.t"),
+            ("alter table t change column a a int, rename column if exists `b` to c", "b of d.t"),
             ("alter table t modify v int as (a + 1)", "d.t"),
             ("alter table t comment 'x' engine = blackhole", "d.t"),
             ("alter table t algorithm = inplace, drop partition p0", "d.t"),

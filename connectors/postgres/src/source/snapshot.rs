@@ -25,6 +25,9 @@ const READER_SETTINGS: &str = "set max_parallel_workers_per_gather = 0; set jit 
 const MAX_NAMED_OBSTACLES: usize = 5;
 /// The function sees the present catalog, whatever the snapshot.
 const HAS_NEW_FILE: &str = "select from unnest($1::oid[], $2::oid[]) as leaf(id, file) where pg_relation_filenode(id) <> file limit 1";
+/// Compares the names in the snapshot with those in the present catalog, by which a query finds its columns.
+const HAS_NEW_NAME: &str = "select from pg_attribute where attrelid = $1 and attnum > 0 and not attisdropped
+    and attname::text is distinct from (pg_identify_object_as_address('pg_class'::regclass, attrelid, attnum)).object_names[3] limit 1";
 
 pub(super) struct ExportedSnapshot {
     config: SourceConfig,
@@ -182,6 +185,13 @@ impl Snapshot for ExportedSnapshot {
 
     async fn read(&self, index: usize, layout: &Layout, chunk: &str, events: &mut EventSender) -> Result<()> {
         let (table, client) = (self.table(index)?, reader(&self.endpoint, &self.name).await?);
+        if !self.config.tables[index].private.is_empty() {
+            // Its lock keeps the names until the commit.
+            client.run(&format!("{} select from {} where false", slot::tag(&self.config.id), table.own_rows())).await?;
+            if client.execute(HAS_NEW_NAME, &[&table.oid]).await.map_err(failure)? > 0 {
+                return Err(Failure::transient(format!("a column of {} was renamed or dropped during its copy", table.quoted)));
+            }
+        }
         let mut rows = pin!(self.select(index, &table, layout)?.rows(&client, chunk).await?);
         while let Some(row) = rows.try_next().await? {
             events.send(Event::Change(index, Change::Insert(row))).await;

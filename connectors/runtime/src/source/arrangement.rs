@@ -1,6 +1,6 @@
 //! Arrangement: decides for each table whether it is followed, copied again or stopped. It runs before each stream.
 
-use super::evolution::{Evolution, Schemas, changes_private, check_renames, has_same_shape};
+use super::evolution::{Evolution, Schemas, changes_private, check_logged_rename, check_renames, has_same_shape};
 use super::mapper::Mapper;
 use super::session::Session;
 use super::table::{CapturedTable, CopyState};
@@ -121,6 +121,9 @@ fn compare(session: &Session<'_>, index: usize) -> Result<Evolution> {
     let evolution = schemas.evolve_with(&state.columns, &|known, present| state.origin.is_none() && source.is_rewritten(known, present))?;
     if state.request == request(context, index) && state.remote == link.remote {
         check_renames(&state.columns, &evolution.columns).map_err(|failure| failure.context(&link.table))?;
+        if let Some(column) = &state.renamed_private {
+            check_logged_rename(column, &state.columns, &evolution.columns).map_err(|failure| failure.context(&link.table))?;
+        }
     }
     Ok(evolution)
 }
@@ -131,6 +134,7 @@ fn adopt(session: &mut Session<'_>, index: usize, evolution: Evolution) {
     let captured = &mut session.ledger.tables[index];
     let (table, is_copying) = (captured.target.table.clone(), captured.versions.checkpoint.is_none());
     let state = &mut captured.state;
+    state.renamed_private = None;
     state.may_keep_private = (state.may_keep_private && state.request == request)
         || (session.source.is_log() && changes_private(&state.columns, &evolution.columns));
     // The stream omits the changes before a snapshot's start, which may have filled a column that the snapshot did not read.

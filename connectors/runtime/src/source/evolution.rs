@@ -200,6 +200,20 @@ pub(super) fn check_renames(old: &KnownColumns, new: &KnownColumns) -> Result<()
     Ok(())
 }
 
+/// Fails after the rename of a private column, until another column has become private. Later renames may have given it any name.
+pub(super) fn check_logged_rename(renamed: &str, old: &KnownColumns, new: &KnownColumns) -> Result<()> {
+    let is_newly_private = |name: &String, column: &KnownColumn| {
+        column.is_private && column.role != Role::Ignored && old.get(name).is_none_or(|old| !old.is_private || old.usage != column.usage)
+    };
+    if new.iter().any(|(name, column)| is_newly_private(name, column)) {
+        return Ok(());
+    }
+    Err(Failure::incompatible(format!(
+        "the private column '{renamed}' was renamed at the source: exclude, hash or tag its new name, \
+         or run `stele source resnapshot` to store the table as the file says"
+    )))
+}
+
 /// Whether both have the same columns in the same places, whatever their revisions.
 pub(super) fn has_same_shape(a: &KnownColumns, b: &KnownColumns) -> bool {
     let is_same = |a: &KnownColumn, b: &KnownColumn| *a == KnownColumn { revision: a.revision.clone(), ..b.clone() };

@@ -164,12 +164,19 @@ async fn follow<'a>(context: &'a Context, ledger: Ledger<'a>, source: Arc<dyn So
 
 fn declaration(table: &Table, rules: &TableRules) -> Declaration {
     let origin = |name: &str| rules.columns.get(name).map_or(name, |rule| rule.from.as_str()).to_owned();
-    let tagged = table.spec.notes.iter().filter(|(_, note)| !note.tags.is_empty()).map(|(name, _)| origin(name));
-    let hashed = rules.columns.values().filter(|rule| rule.hash).map(|rule| rule.from.clone());
-    let private = tagged.chain(hashed).chain(rules.exclude.iter().cloned()).collect();
     let types = rules.columns.keys().filter_map(|name| table.spec.type_of(name)).collect();
-    Declaration::new(table, private, |name| rules.columns.get(name).is_none_or(|rule| !rule.hash).then(|| origin(name)))
-        .with_types(types, table.retypings())
+    Declaration::new(table, private_origins(table, rules).collect(), |name| {
+        rules.columns.get(name).is_none_or(|rule| !rule.hash).then(|| origin(name))
+    })
+    .with_types(types, table.retypings())
+}
+
+/// The source columns and paths that are tagged, hashed or excluded.
+fn private_origins(table: &Table, rules: &TableRules) -> impl Iterator<Item = String> {
+    let tagged = table.spec.notes.iter().filter(|(_, note)| !note.tags.is_empty());
+    let tagged = tagged.map(|(name, _)| rules.columns.get(name).map_or(name, |rule| &rule.from).clone());
+    let hashed = rules.columns.values().filter(|rule| rule.hash).map(|rule| rule.from.clone());
+    tagged.chain(hashed).chain(rules.exclude.iter().cloned())
 }
 
 fn source_tables(connector: &Connector, tables: &[Arc<Table>]) -> Result<Vec<SourceTable>> {
@@ -179,6 +186,7 @@ fn source_tables(connector: &Connector, tables: &[Arc<Table>]) -> Result<Vec<Sou
         key: evolution::key_origins(table, &rules),
         mentioned: rules.columns.values().map(|rule| &rule.from).chain(&rules.exclude).cloned().collect(),
         types: rules.columns.iter().filter_map(|(name, rule)| Some((rule.from.clone(), table.spec.type_of(name)?))).collect(),
+        private: private_origins(table, &rules).collect(),
         options: rules.options,
         excluded: rules.exclude.into_iter().filter(|name| name != DOCUMENT_COLUMN).collect(),
     };

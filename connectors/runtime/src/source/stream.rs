@@ -212,6 +212,10 @@ impl Stream {
             match event {
                 _ if table_of(&event).is_some_and(|table| !session.ledger.tables[table].is_followed()) => {}
                 Event::Resnapshot(table) => self.leave(session, table, None),
+                Event::PrivateRename(table, column) => {
+                    session.ledger.tables[table].state.renamed_private = Some(column);
+                    self.leave(session, table, None);
+                }
                 Event::Stop(table, reason) => self.leave(session, table, Some(reason)),
                 _ if session.is_outdated => {}
                 Event::Change(table, change) => {
@@ -377,7 +381,7 @@ async fn describe_once(session: &mut Session<'_>, described: &mut Option<Vec<Res
 fn table_of(event: &Event) -> Option<usize> {
     match event {
         Event::Change(table, _) | Event::Layout(table, _) | Event::Stop(table, _) | Event::Origin(table, _) => Some(*table),
-        Event::Truncate(table) | Event::Resnapshot(table) => Some(*table),
+        Event::Truncate(table) | Event::Resnapshot(table) | Event::PrivateRename(table, _) => Some(*table),
         Event::Alive | Event::Commit { .. } | Event::Progress(_) => None,
     }
 }

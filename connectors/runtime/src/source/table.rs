@@ -31,6 +31,8 @@ pub(super) struct TableState {
     pub skipped: BTreeSet<String>,
     /// Whether the rules of a private column have changed since the last resnapshot request, in a source that has only a log.
     pub may_keep_private: bool,
+    /// A private column that the log has renamed since `columns` were compared.
+    pub renamed_private: Option<String>,
     /// The positions that a followed table is ahead by, until the stream has passed them.
     pub copy: Option<CopyState>,
     /// The copy of a table that has no checkpoint yet.

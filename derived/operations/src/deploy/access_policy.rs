@@ -2,11 +2,13 @@
 //!
 //! - `forecast` predicts the catalog after a change.
 //! - `comparison` finds the protection that the change must keep, and the access that it widens.
+//! - `upgrade` reports what has changed for a policy that an earlier release has applied.
 
 mod comparison;
 mod forecast;
+mod upgrade;
 
-use access_policy::{KEPT_RECORD, Kept, MAX_KEPT_ORIGINS, POLICY_RECORD, Policy, PolicyChange, Right, StoredPolicy, Widening, spec_losses};
+use access_policy::{KEPT_RECORD, Kept, POLICY_RECORD, Policy, PolicyChange, Right, StoredPolicy, Widening, spec_losses};
 use common::schema::{Table, TableKind, TableSpec};
 use common::{Error, Result};
 use comparison::{Compared, Comparison, State};
@@ -105,7 +107,12 @@ impl PolicyPlan {
         if applied.is_none() && self.write.is_none() {
             return Ok(());
         }
-        let (confirm, old) = (applied.is_some(), applied.unwrap_or_else(empty_policy));
+        // A restore can bring a row policy before the cluster has an access policy.
+        let kept = catalog.record(KEPT_RECORD).map(|record| record.parse::<Kept>()).transpose()?.unwrap_or_default();
+        let (confirm, old) = (applied.is_some(), applied.unwrap_or_else(|| StoredPolicy { kept, ..empty_policy() }));
+        if has_files && caller.is_admin() {
+            self.warnings.extend(upgrade::report(catalog, &old));
+        }
         if plan.is_empty() && renamed.is_empty() && seeds.is_empty() && self.write.is_none() && old.kept.tables.is_empty() {
             return Ok(());
         }
@@ -207,7 +214,6 @@ fn keep_for_copies(old: &Policy, new: &mut StoredPolicy, is_dropped: impl Fn(&st
     for (name, rules) in old.row_policies.iter().filter(|(name, _)| !declared.contains_key(*name) && is_dropped(name)) {
         origins.push((name.clone(), rules.iter().map(|(role, rule)| (role.clone(), rule.condition.clone())).collect()));
     }
-    origins.drain(..origins.len().saturating_sub(MAX_KEPT_ORIGINS));
 }
 
 /// The statements that a plan shows for a change of the kept protection.

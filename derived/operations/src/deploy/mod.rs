@@ -26,7 +26,7 @@ pub mod column_changes;
 pub mod connectors;
 pub(crate) mod cost_estimate;
 pub mod ddl;
-mod earlier_reads;
+pub mod earlier_reads;
 pub(crate) mod environments;
 mod exports;
 pub(crate) mod lint_and_test;

@@ -1,16 +1,18 @@
 //! Former readers: derived tables outside the scope of an erasure that may have been computed from its tables earlier.
 //!
-//! The catalog forgets a replaced definition after the rollback period, and that of a development environment at once. Any derived
-//! table may therefore have old versions of the subjects' rows. These are listed and not purged, because a purge ends a history for good.
+//! Releases up to 0.3.0 recorded no former inputs. Their derived tables may therefore have old versions of the subjects' rows. These are
+//! listed and not purged, because a purge ends a history for good.
 
 use super::receipt::Remainder;
 use super::scope::Scope;
 use common::ids::TableId;
-use common::schema::Table;
+use common::schema::{Table, TableKind};
 use common::time::Micros;
 use derived::Artifact;
 use protocol::catalog::Catalog;
+use protocol::catalog::erasure::{LINEAGE_ENABLED, upstream};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 const CONDITION: &str = "if an earlier definition, here or upstream, read an affected table";
 
@@ -23,6 +25,10 @@ pub(super) fn list(catalog: &Catalog, scope: &Scope, now: Micros) -> Vec<Remaind
         let Some(table) = catalog.table_by_id(definition.table).filter(|table| !table.spec.is_view() && seen.insert(table.id)) else {
             continue;
         };
+        let is_untraced = |read: &Arc<Table>| read.kind == TableKind::Derived && read.former_inputs.is_incomplete;
+        if catalog.record(LINEAGE_ENABLED).is_some() && !upstream(catalog, table.id).into_iter().any(is_untraced) {
+            continue;
+        }
         if found.is_empty() {
             let what = "old rows in files and change feeds, and rows that are not recomputed";
             found.push(entry("other derived tables", what, "those rows are recomputed and compacted".to_owned()));

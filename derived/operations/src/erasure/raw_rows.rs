@@ -37,9 +37,9 @@ fn scan_for(cluster: &Arc<Cluster>, table: &Arc<Table>, mut erased: ErasedRows) 
     cluster.read_newest(table, spec).chain(super::histogram_rows::scan(cluster, table)).try_filter_map(matching).boxed()
 }
 
-/// Whether [`scan`] finds a row. A bulk load that has passed an earlier ledger is either seen, or never stored.
+/// Whether [`scan`] finds a row. A write that has passed an earlier ledger is either seen, or never stored.
 pub(super) async fn has_erased(cluster: &Arc<Cluster>, table: &Arc<Table>, erasure: u64) -> Result<bool> {
-    if table.kind == TableKind::Raw && !table.is_metrics() {
+    if table.kind == TableKind::Raw {
         cluster.fence_loads(table).await?;
     }
     Ok(scan(cluster, table, erasure).try_next().await?.is_some())

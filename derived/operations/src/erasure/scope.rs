@@ -41,6 +41,7 @@ impl Scope {
         let kinds = roots.iter().filter_map(|table| Some(table.spec.subject.as_ref()?.kind.clone())).chain(erasure.kinds.clone()).collect();
         let mut scope = Self { raw: roots.into_iter().filter(|table| table.kind == TableKind::Raw).cloned().collect(), ..Self::default() };
         scope.kinds = kinds;
+        affected.extend(catalog.tables.iter().filter(|table| !table.former_inputs.kinds.is_disjoint(&erasure.kinds)).map(|table| table.id));
         add_readers(catalog, &mut affected)?;
         for definition in inputs_first(catalog).into_iter().filter(|definition| affected.contains(&definition.table)) {
             scope.add(catalog, definition, &affected)?;
@@ -95,7 +96,7 @@ pub(crate) fn declares_subject(artifact: &Artifact) -> bool {
     artifact.spec.subject.is_some() && derived::definition::parse(&artifact.file, &artifact.yaml).is_ok_and(|found| found.subject.is_some())
 }
 
-/// Adds all tables that read an affected one, or did so under a definition that can still be rolled back or whose rows they keep.
+/// Adds all tables that read an affected one, or have done so. Retired definitions stand in for the edges that an earlier release lacks.
 pub(super) fn add_readers(catalog: &Catalog, affected: &mut BTreeSet<TableId>) -> Result<()> {
     let mut edges: Vec<_> = catalog.definitions.values().flat_map(|d| inputs(catalog, d).map(|input| (input, d.table))).collect();
     for retired in catalog.retired.values() {
@@ -104,6 +105,7 @@ pub(super) fn add_readers(catalog: &Catalog, affected: &mut BTreeSet<TableId>) -
     }
     for reader in catalog.tables.iter().filter(|table| table.kind == TableKind::Derived) {
         edges.extend(reader.lineage.sources.iter().filter_map(|source| Some((source.table?, reader.id))));
+        edges.extend(reader.former_inputs.tables.iter().map(|input| (*input, reader.id)));
     }
     edges.extend(inherited_rows(catalog)?);
     loop {

@@ -7,7 +7,7 @@ use super::{raw_rows, request};
 use cluster_client::Cluster;
 use common::Result;
 use common::ids::{Seq, TableId};
-use protocol::catalog::erasure::{OPEN, UNCHECKED};
+use protocol::catalog::erasure::{CHECKED, OPEN, UNCHECKED};
 use protocol::catalog::{Catalog, Record, RecordWrite};
 use protocol::rpc::master::Command;
 use std::sync::Arc;
@@ -46,6 +46,9 @@ pub(super) async fn apply_ledger(cluster: &Arc<Cluster>) -> Result<()> {
         // A table that was declared again meanwhile stays unchecked.
         let unchanged = checked.iter().filter(|seen| catalog.record(&seen.key).is_some_and(|now| now.version == seen.version));
         let mut writes: Vec<_> = unchanged.map(|seen| RecordWrite::delete(&seen.key).if_version(seen.version)).collect();
+        if !writes.is_empty() {
+            writes.push(RecordWrite::put(CHECKED, &catalog.version)?);
+        }
         if !affected.is_empty() {
             writes.extend(request::join(catalog, cluster.clock().now(), |erasure| erasure.copies.extend(&affected))?.1);
         }

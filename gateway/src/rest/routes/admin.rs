@@ -192,6 +192,9 @@ pub enum ProcedureRequest {
         /// The table that the new one is meant to replace. The request fails at once if that replacement would be refused.
         #[serde(default)]
         replaces: Option<String>,
+        /// Restore the table even if erasures or its row policy cannot be applied to it.
+        #[serde(default)]
+        allow_unprotected: bool,
     },
 }
 
@@ -388,9 +391,9 @@ pub async fn begin(State(app): State<Arc<App>>, Json(wanted): Json<ProcedureRequ
         ProcedureRequest::Backup { table, snapshot, at, location } => {
             Command::BackupTable { source: source(table, snapshot, at)?, location }
         }
-        ProcedureRequest::Restore { location, name, table, backup, at, replaces } => {
+        ProcedureRequest::Restore { location, name, table, backup, at, replaces, allow_unprotected } => {
             backups::deploy_target(&app, &name).await;
-            backups::check_replace(&app, backups::restore(location, name, table, backup, at)?, replaces).await?
+            backups::check_replace(&app, backups::restore(location, name, table, backup, at, allow_unprotected)?, replaces).await?
         }
     };
     start_procedure(&app, command).await

@@ -95,6 +95,7 @@ pub async fn promote(State(app): State<Arc<App>>, Path(name): Path<String>, para
     params.only(&["partial"])?;
     authorized::check_deploy(&app, |rights| rights.check_promotion(&name))?;
     let sources = check_rollback(&app, &name, params.flag("partial")?)?;
+    Box::pin(operations::deploy::earlier_reads::record_promotion(&app.sql, &name)).await?;
     if api::promote(&app.cluster, app.runner.as_ref(), &name).await? == Promotion::Completing {
         return Ok(StatusCode::ACCEPTED.into_response());
     }

@@ -52,14 +52,15 @@ impl Cluster {
         let (mut pending, mut refused): (Vec<u32>, _) = ((0..batch.len() as u32).collect(), Vec::new());
         loop {
             self.refresh_series_counts(table).await?;
-            if let Some(erased) = ErasedRows::of(&self.catalog(), table.id) {
+            let checked = self.catalog();
+            if let Some(erased) = ErasedRows::of(&checked, table.id) {
                 refused.extend(refusals::take_erased(erased, batch, &mut pending));
             }
             if !batch.composites().is_empty() && self.catalog().record(SSTABLE_V5).is_none() {
                 refused.extend(pending.extract_if(.., |at| batch.composite(*at).is_some()).map(|at| (Refusal::Unsupported, at)));
             }
             let mut error = None;
-            for delivery in self.deliver_all(table, batch, std::mem::take(&mut pending), settings.series_limit()).await? {
+            for delivery in self.deliver_all(table, batch, std::mem::take(&mut pending), settings.series_limit(), checked.version).await? {
                 refused.extend(delivery.refused);
                 let Some((samples, e)) = delivery.failed else { continue };
                 if !is_transient(&e) && e.kind != ErrorKind::DeadlineExceeded {
@@ -77,22 +78,29 @@ impl Cluster {
         }
     }
 
-    async fn deliver_all(&self, table: &Table, batch: &SampleBatch, samples: Vec<u32>, series_limit: u64) -> Result<Vec<Delivery>> {
+    async fn deliver_all(
+        &self,
+        table: &Table,
+        batch: &SampleBatch,
+        samples: Vec<u32>,
+        series_limit: u64,
+        checked: u64,
+    ) -> Result<Vec<Delivery>> {
         // Near the limit, each tablet must know how many series the one before it has added.
         let may_reach_limit = self.series_counts.total(table.id, None) + samples.len() as u64 > series_limit;
         let concurrency = if may_reach_limit { 1 } else { MAX_CONCURRENT_WRITES };
         let routed = pieces::by_tablet(batch, samples, self.view().tablets(table)?)?;
-        let deliveries = stream::iter(routed).map(|(tablet, samples)| self.deliver(table, tablet, batch, samples));
+        let deliveries = stream::iter(routed).map(|(tablet, samples)| self.deliver(table, tablet, batch, samples, checked));
         Ok(deliveries.buffer_unordered(concurrency).collect().await)
     }
 
     /// Sends the pieces of one tablet in order, up to the first failure.
-    async fn deliver(&self, table: &Table, tablet: TabletId, batch: &SampleBatch, samples: Vec<u32>) -> Delivery {
+    async fn deliver(&self, table: &Table, tablet: TabletId, batch: &SampleBatch, samples: Vec<u32>, checked: u64) -> Delivery {
         let (mut delivery, mut unsent) = (Delivery::default(), samples.as_slice());
         while !unsent.is_empty() {
             let (piece, rest) = unsent.split_at(pieces::first_length(batch, unsent));
             let encoded = if piece.len() == batch.len() { batch.encode() } else { batch.take(piece).encode() };
-            let response = match self.send_samples(table, tablet, encoded).await {
+            let response = match self.send_samples(table, tablet, encoded, checked).await {
                 Ok(response) => response,
                 Err(e) => return Delivery { failed: Some((unsent.to_vec(), e)), ..delivery },
             };
@@ -104,9 +112,10 @@ impl Cluster {
         delivery
     }
 
-    async fn send_samples(&self, table: &Table, tablet: TabletId, encoded: Vec<u8>) -> Result<WriteSamplesResponse> {
+    async fn send_samples(&self, table: &Table, tablet: TabletId, encoded: Vec<u8>, checked_version: u64) -> Result<WriteSamplesResponse> {
         let series_elsewhere = self.series_counts.total(table.id, Some(tablet));
-        let request = WriteSamplesRequest { target: Some(Target::new(table.id, tablet)), batch: encoded.into(), series_elsewhere };
+        let request =
+            WriteSamplesRequest { target: Some(Target::new(table.id, tablet)), batch: encoded.into(), series_elsewhere, checked_version };
         let (mut client, route) = self.client(table.id, tablet)?;
         let response = self.answered(route, client.write_samples(request)).await?.into_inner();
         self.series_counts.set(table.id, tablet, response.active_series, self.clock.monotonic());
@@ -122,7 +131,7 @@ impl Cluster {
         loop {
             self.refresh_series_counts(table).await?;
             let tablets: Vec<TabletId> = self.view().tablets(table)?.iter().map(|tablet| tablet.id).collect();
-            let responses = stream::iter(tablets).map(|tablet| self.send_samples(table, tablet, SampleBatch::default().encode()));
+            let responses = stream::iter(tablets).map(|tablet| self.send_samples(table, tablet, SampleBatch::default().encode(), 0));
             let error = match responses.buffer_unordered(MAX_CONCURRENT_WRITES).try_collect::<Vec<_>>().await {
                 Ok(responses) => return Ok(responses.iter().map(|response| response.active_series).sum()),
                 Err(error) => error,
@@ -137,7 +146,7 @@ impl Cluster {
     pub(crate) async fn refresh_series_counts(&self, table: &Table) -> Result<()> {
         let stale = self.series_counts.claim_stale(table.id, self.view().tablets(table)?, self.clock.monotonic());
         if !stale.is_empty() {
-            let ask = |tablet| async move { _ = self.send_samples(table, tablet, SampleBatch::default().encode()).await };
+            let ask = |tablet| async move { _ = self.send_samples(table, tablet, SampleBatch::default().encode(), 0).await };
             let _ = tokio::time::timeout(COUNT_TIMEOUT, stream::iter(stale).for_each_concurrent(MAX_CONCURRENT_WRITES, ask)).await;
         }
         Ok(())

@@ -2,8 +2,10 @@
 
 use super::Catalog;
 use common::ids::{ProcedureId, TableId};
+use common::schema::Table;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// The prefix of the ledger's keys and entries.
 pub const LEDGER: &str = "ledger/";
@@ -18,6 +20,10 @@ pub const QUARANTINE: &str = "erasure/quarantine/";
 /// The prefix of the tables whose rows are older than their subject, and have yet to be compared with the ledger. The value is the
 /// table's id and a number that differs for each declaration.
 pub const UNCHECKED: &str = "erasure/unchecked/";
+/// The record that changes whenever an [`UNCHECKED`] table has been compared with the ledger.
+pub const CHECKED: &str = "erasure/checked";
+/// The record that turns on [`common::schema::FormerInputs`]. The leader writes it once all masters read log format 7.
+pub const LINEAGE_ENABLED: &str = "features/lineage";
 /// The prefix of unfinished erasures. There are at most two: one has started, and the other collects new requests.
 pub const OPEN: &str = "erasure/open/";
 /// The prefix of finished erasures.
@@ -91,17 +97,24 @@ pub fn unpurged(catalog: &Catalog, table: TableId) -> Option<u64> {
 impl Pending {
     /// Whether the table or one upstream of it has rows of the subjects.
     fn reaches(&self, catalog: &Catalog, table: TableId) -> bool {
-        let (mut waiting, mut seen) = (vec![table], BTreeSet::from([table]));
-        while let Some(id) = waiting.pop() {
-            let subject = catalog.table_by_id(id).and_then(|table| table.spec.subject.as_ref());
-            if self.copies.contains(&id.0) || subject.is_some_and(|subject| self.kinds.contains(&subject.kind)) {
-                return true;
-            }
-            let inputs = catalog.published(id).into_iter().flat_map(|state| &state.inputs).map(|followed| followed.input);
-            waiting.extend(inputs.filter(|input| seen.insert(*input)));
-        }
-        false
+        upstream(catalog, table).iter().any(|table| {
+            let mut kinds = table.spec.subject.iter().map(|subject| &subject.kind).chain(&table.former_inputs.kinds);
+            self.copies.contains(&table.id.0) || kinds.any(|kind| self.kinds.contains(kind))
+        })
     }
+}
+
+/// A table, and all that it reads or has read, directly or through others.
+#[must_use]
+pub fn upstream(catalog: &Catalog, table: TableId) -> Vec<&Arc<Table>> {
+    let (mut waiting, mut seen, mut found) = (vec![table], BTreeSet::from([table]), Vec::new());
+    while let Some(id) = waiting.pop() {
+        let Some(table) = catalog.tables.stored(id) else { continue };
+        let inputs = catalog.published(id).into_iter().flat_map(|state| &state.inputs).map(|followed| followed.input);
+        waiting.extend(inputs.chain(table.former_inputs.tables.iter().copied()).filter(|input| seen.insert(*input)));
+        found.push(table);
+    }
+    found
 }
 
 /// A restored or cloned table that has a temporary name until the rows of erased subjects are deleted from it.

@@ -3,7 +3,7 @@
 use super::choice::{Choice, Needed};
 use super::repository::Repository;
 use crate::backup::table::Backup;
-use crate::state::{ClusterState, Ledger, import_erasures};
+use crate::state::{ClusterState, Ledger, TableRestore};
 use common::schema::Table;
 use common::store::SharedStore;
 use common::{Error, Result};
@@ -40,7 +40,7 @@ impl SelectedTable {
         let lacks = || context(Error::not_found(format!("it lacks that version of table '{}'", wanted.table)));
         let chosen = choice.table(&table).await?.ok_or_else(lacks)?;
         let mut backup = Backup {
-            backup: format!("{id} {} {time}", table.name),
+            backup: format!("{} {} {time}", chosen.backup.backup, table.name),
             table: choice.ledger.with_newest_subject(&table).unwrap_or_else(|| Table::clone(&table)),
             watermark: choice.state.watermarks.get(&table.id).copied(),
             definition,
@@ -52,20 +52,21 @@ impl SelectedTable {
             rounded.map(|(at, _)| format!("the table has no `history` for that time, so it is restored as of {}", at.to_rfc3339()));
         let older = |newest: &BackupSummary| format!("backup {} lacks the table, so it is restored as of {time}", newest.id);
         let warning = warning.or_else(|| choice.passed_over.as_ref().map(older));
-        let target = if choice.point.is_some() { RestoreTarget::Time(choice.at) } else { RestoreTarget::Backup(id.clone()) };
+        let is_between_backups = choice.point.is_some() || choice.is_archived;
+        let target = if is_between_backups { RestoreTarget::Time(choice.at) } else { RestoreTarget::Backup(id.clone()) };
+        let warning = warning.or_else(|| (is_between_backups && target != wanted.target).then(|| format!("the table is restored as of {time}")));
         let (selection, manifests) = (TableSelection { table: wanted.table.clone(), target }, chosen.manifests);
         let Choice { repository, ledger, state: origin, .. } = choice;
         Ok(Self { store: repository.store.clone(), backup, manifests, selection, warning, ledger, origin })
     }
 
-    /// The command that restores it as `name`, with the repository's erasures that `state` lacks.
+    /// The command that restores it, with the repository's erasures and its row policy.
     ///
     /// # Errors
-    /// `Internal` if a record does not decode.
-    pub fn restore(&self, location: String, name: String, state: &ClusterState) -> Result<Command> {
+    /// As [`TableRestore::command`].
+    pub fn restore(&self, location: String, request: TableRestore<'_>) -> Result<Command> {
         let mut contents =
             BackupContents { selection: Some(self.selection.clone()), warning: self.warning.clone(), ..self.backup.contents() };
-        let writes = import_erasures(&mut contents.table, &self.ledger, &self.origin, state)?;
-        Ok(Command::RestoreTable { location, name, contents: Some(Box::new(contents)) }.with_records(writes))
+        request.of_repository(&mut contents.table, &self.ledger, &self.origin)?.command(location, contents)
     }
 }

@@ -1,5 +1,6 @@
 //! Operators' requests about cluster backups: checks what only the repository knows, before the state machine sees them.
 
+use crate::server::features::Feature;
 use super::procedures::{follow_repository, write_ledger};
 use crate::backup::cluster::{Claim, Repository, SelectedTable};
 use crate::server::node::Node;
@@ -28,6 +29,9 @@ pub(in crate::server) async fn prepare(node: &Node, request: BackupCommand) -> R
         }
         BackupCommand::Schedule { schedule: Some(schedule) } => {
             schedule.check()?;
+            if schedule.continuous {
+                Feature::ContinuousBackup.require(node, "back up continuously").await?;
+            }
             let location = usable(node, &schedule.location).await?;
             BackupCommand::Schedule { schedule: Some(BackupSchedule { location, from_settings: false, paused: false, ..schedule }) }
         }
@@ -36,15 +40,18 @@ pub(in crate::server) async fn prepare(node: &Node, request: BackupCommand) -> R
             prepare_resume(node, take_over).await?;
             BackupCommand::Resume { take_over }
         }
-        BackupCommand::RestoreTable { location, name, selection } => return restore(node, location, name, &selection).await,
+        BackupCommand::RestoreTable { location, name, selection, allow_unprotected } => {
+            return restore(node, location, name, &selection, allow_unprotected).await;
+        }
         other => other,
     };
     Ok(Command::Backups { action })
 }
 
-async fn restore(node: &Node, location: String, name: String, selection: &TableSelection) -> Result<Command> {
+async fn restore(node: &Node, location: String, name: String, selection: &TableSelection, allow_unprotected: bool) -> Result<Command> {
     let repository = Repository::open(&location, node.backup_key_file()).await?;
-    SelectedTable::read(repository, selection).await?.restore(location, name, &node.state().state)
+    let selected = SelectedTable::read(repository, selection).await?;
+    selected.restore(location, state::TableRestore::new(&node.cluster, &node.state().state, name, allow_unprotected))
 }
 
 /// Answers [`BackupCommand::CheckReplace`].
@@ -57,9 +64,9 @@ pub(in crate::server) async fn check_replace(node: &Node, table: &str, name: Str
         CopySource::Table(source) => Command::CloneTable { source, name },
         CopySource::TableBackup(location) => {
             let contents = Some(Box::new(backup::read(&location).await?.contents()));
-            Command::RestoreTable { location, name, contents }
+            Command::RestoreTable { location, name, contents, allow_unprotected: true }
         }
-        CopySource::ClusterBackup(location, selection) => restore(node, location, name, &selection).await?,
+        CopySource::ClusterBackup(location, selection) => restore(node, location, name, &selection, true).await?,
     };
     state::check_replace(&node.state().state, table, &copy, node.clock.now())
 }

@@ -6,10 +6,11 @@ use crate::server::backups::requests;
 use crate::server::features::Feature;
 use crate::server::node::Node;
 use crate::server::{members, submit};
-use crate::state::declared_specs;
+use crate::state::{TableRestore, declared_specs};
 use common::schema::{TableKind, TableSpec};
 use common::{Error, Result};
 use protocol::catalog::COMMITS_ENABLED;
+use protocol::catalog::erasure::LINEAGE_ENABLED;
 use protocol::catalog::{Author, RecordWrite, indexes};
 use protocol::connectors::DEFINITIONS;
 use protocol::environment::undo;
@@ -52,15 +53,11 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
     };
     let what = match what {
         Command::RemoveMaster { node: id } => return remove_master(node, id, author).await,
-        Command::RestoreTable { location, name, .. } => {
+        Command::RestoreTable { location, name, allow_unprotected, .. } => {
             node.check_leads()?;
-            let mut contents = Box::new(backup::read(&location).await?.contents());
-            if Feature::ClusterBackups.is_known(node) {
-                let is_foreign = !contents.backup.starts_with(&node.cluster);
-                contents.warning = crate::state::restore_warning(&node.state().state, &contents.table, is_foreign);
-            }
+            let contents = Box::new(backup::read(&location).await?);
             check_spec(node, &contents.table.spec).await?;
-            if !contents.table.lineage.is_empty() {
+            if !contents.table.lineage.is_empty() || !contents.table.former_inputs.is_empty() {
                 Feature::Lineage.require(node, "restore a table with copied rows").await?;
             }
             if contents.table.last_dropped_family.is_some() {
@@ -69,7 +66,7 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
             if contents.definition.is_some() || contents.table.kind == TableKind::System || !contents.table.former_columns.is_empty() {
                 Feature::TableSettings.require(node, "restore this table").await?;
             }
-            Command::RestoreTable { location, name, contents: Some(contents) }
+            contents.restore(location, TableRestore::new(&node.cluster, &node.state().state, name, allow_unprotected))?
         }
         other => other,
     };
@@ -95,7 +92,7 @@ async fn cluster_backups(node: &Arc<Node>, action: BackupCommand, author: Author
     submit::submit(node, Command::By { author, what, audited: true }).await
 }
 
-/// Turns on undo records and grace periods before the first change that may need them, if all masters can keep them.
+/// Turns on undo records, grace periods and lineage before the first change that may need them, if all masters can keep them.
 async fn enable_undo(node: &Arc<Node>, command: &Command) -> Result<()> {
     let alters = matches!(
         command.plain(),
@@ -108,7 +105,21 @@ async fn enable_undo(node: &Arc<Node>, command: &Command) -> Result<()> {
     );
     let is_raw = |name: &str| node.state().state.table_named(name).is_none_or(|table| table.kind == TableKind::Raw);
     let alters = alters || matches!(command.plain(), Command::BackupTable { source: TableSource::Table { table }, .. } if !is_raw(table));
-    if alters { turn_on_undo(node).await } else { Ok(()) }
+    if alters {
+        turn_on_undo(node).await?;
+    }
+    if matches!(command, Command::By { .. }) && (alters || matches!(command.plain(), Command::CreateTable { .. })) {
+        turn_on_lineage(node).await?;
+    }
+    Ok(())
+}
+
+/// The tables that exist by then have an incomplete lineage.
+async fn turn_on_lineage(node: &Arc<Node>) -> Result<()> {
+    if node.state().state.records.contains_key(LINEAGE_ENABLED) || Feature::Lineage.obstacle(node).await.is_some() {
+        return Ok(());
+    }
+    submit::submit(node, Command::write_records(vec![RecordWrite::put(LINEAGE_ENABLED, &true)?])).await.map(drop)
 }
 
 async fn turn_on_undo(node: &Arc<Node>) -> Result<()> {

@@ -20,7 +20,7 @@ const ID_BYTES: usize = 12;
 ///
 /// # Errors
 /// `Internal` if a record does not decode.
-pub fn import_erasures(table: &mut Table, ledger: &Ledger, origin: &ClusterState, state: &ClusterState) -> Result<Vec<RecordWrite>> {
+pub(super) fn import_erasures(table: &mut Table, ledger: &Ledger, origin: &ClusterState, state: &ClusterState) -> Result<Vec<RecordWrite>> {
     let mut writes = Vec::new();
     // Existing records are written too, because their last table may be dropped before the commit.
     for import in &table.imported_erasures {

@@ -1,6 +1,7 @@
 //! Privacy tags and subjects of dropped tables. A copy follows the declarations of its origin, so it takes the tags over when the
 //! origin is dropped. A record keeps both for the copies that are restored later, from an older snapshot or backup.
 
+use super::renames;
 use crate::state::ClusterState;
 use common::schema::{SubjectSpec, Table, TableKind};
 use common::time::Micros;
@@ -67,7 +68,7 @@ pub(super) fn remembered(state: &ClusterState, name: &str) -> DroppedOrigin {
     state.records.get(&DroppedOrigin::key(name)).and_then(|record| record.parse().ok()).unwrap_or_default()
 }
 
-fn tagged(mut table: Table, tags: &Tags) -> Table {
+pub(crate) fn tagged(mut table: Table, tags: &Tags) -> Table {
     let mut tags = tags.clone();
     table.follow_renames(&mut tags);
     for (column, tag) in tags.iter().flat_map(|(column, tags)| tags.iter().map(move |tag| (column, tag))) {
@@ -92,7 +93,7 @@ fn store(state: &mut ClusterState, name: &str, declarations: &DroppedOrigin, at:
     for (newer, (_, key, size)) in newest_first.into_iter().enumerate() {
         bytes += size;
         if newer >= MAX_REMEMBERED || bytes > MAX_REMEMBERED_BYTES {
-            state.records.remove(&key);
+            renames::evict(state, &key);
         }
     }
 }

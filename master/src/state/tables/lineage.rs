@@ -6,6 +6,7 @@ use crate::state::ClusterState;
 use common::ids::TableId;
 use common::schema::{CopySource, Lineage, Table};
 use common::{Error, Reason, Result};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Applies [`protocol::rpc::master::TableAdminCommand::SetLineage`].
@@ -33,9 +34,7 @@ pub(super) fn follow(state: &mut ClusterState, old: TableId, new: TableId, name:
 
 /// Leaves the last tags and the subject kind of a deleted table with its copies.
 pub(super) fn pass_on(state: &mut ClusterState, deleted: &Table) {
-    let mut tags = deleted.former_tags();
-    deleted.spec.notes.iter().for_each(|(column, note)| tags.entry(column.clone()).or_default().extend(note.tags.iter().cloned()));
-    deleted.add_attribute_tags(&mut tags);
+    let tags = declared_tags(deleted);
     change_copies(state, deleted.id, |source| {
         if source.table == Some(deleted.id) {
             source.follow(deleted);
@@ -44,6 +43,14 @@ pub(super) fn pass_on(state: &mut ClusterState, deleted: &Table) {
             }
         }
     });
+}
+
+/// The tags of a table's present and former columns, and of the attributes that preceded them.
+pub(crate) fn declared_tags(table: &Table) -> BTreeMap<String, BTreeSet<String>> {
+    let mut tags = table.former_tags();
+    table.spec.notes.iter().for_each(|(column, note)| tags.entry(column.clone()).or_default().extend(note.tags.iter().cloned()));
+    table.add_attribute_tags(&mut tags);
+    tags
 }
 
 /// Changes all edges of the tables that have this source.

@@ -10,7 +10,7 @@
 //! - `subjects` passes a new subject to a table's copies, and has the erasure ledger applied to their rows.
 //! - `dropped_origins` passes the privacy tags and the subject of a dropped table to its copies.
 //! - `renames` lets copies and backups follow a table to its new name or id.
-//! - `lineage` stores the sources of SQL copies.
+//! - `lineage` stores the sources of SQL copies, and `former_inputs` the tables that derived tables have read.
 //! - `maintenance` runs the flushes and compactions that operators request.
 //! - `environment_clones` completes the clone of a production table for an environment.
 //! - `retention` expires the samples of metrics tables and guards their roll-ups.
@@ -23,6 +23,7 @@ pub(super) mod alerts;
 pub(super) mod ddl;
 pub(super) mod dropped_origins;
 pub(super) mod environment_clones;
+pub(super) mod former_inputs;
 pub(super) mod indexes;
 pub(super) mod lineage;
 pub(super) mod maintenance;

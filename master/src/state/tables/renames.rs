@@ -4,8 +4,10 @@ use crate::state::{ClusterState, TableOperation};
 use common::ids::TableId;
 use common::schema::{CopySource, Table};
 use common::time::Micros;
+use protocol::catalog::erasure::LINEAGE_ENABLED;
 use protocol::catalog::{Record, RecordWrite};
-use protocol::environment::{self, undo::ENABLED};
+use protocol::environment;
+use protocol::environment::undo::{DroppedOrigin, ENABLED};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -13,6 +15,8 @@ use std::sync::Arc;
 const RECORDS: &str = "renamed/";
 /// The number of records. Those of dropped tables are forgotten first, and then the oldest.
 const MAX_RECORDS: usize = 2_000;
+/// The record whose time is that of the newest rename or drop that was forgotten.
+const HORIZON: &str = "lineage/horizon";
 
 /// The last id and name of the table that had the id `former`.
 #[derive(Serialize, Deserialize)]
@@ -48,9 +52,25 @@ pub(crate) fn remember(state: &mut ClusterState, (old_id, old_name): (TableId, &
     if state.records_under(RECORDS).count() > MAX_RECORDS {
         let least_needed = all(state).min_by_key(|(record, successor)| (state.live_table(successor.id).is_some(), record.written_at));
         if let Some(key) = least_needed.map(|(record, _)| record.key.clone()) {
-            state.records.remove(&key);
+            evict(state, &key);
         }
     }
+}
+
+/// Forgets the record of a rename or a drop, and notes that earlier backups may have needed it.
+pub(super) fn evict(state: &mut ClusterState, key: &str) {
+    let Some(record) = state.records.remove(key).filter(|_| state.records.contains_key(LINEAGE_ENABLED)) else { return };
+    if state.records.get(HORIZON).is_none_or(|horizon| horizon.written_at < record.written_at) {
+        state.records.insert(HORIZON.to_owned(), Record { key: HORIZON.to_owned(), version: state.version + 1, ..record });
+    }
+}
+
+/// Whether a table may have got declarations after `since` that its backups can no longer find.
+pub(crate) fn is_forgotten(state: &ClusterState, table: &Table, since: Micros) -> bool {
+    let successor = state.records.get(&key(table.id, &table.name)).and_then(|record| record.parse::<Successor>().ok());
+    let (id, name) = successor.map_or((table.id, table.name.clone()), |successor| (successor.id, successor.name));
+    let is_known = state.live_table(id).map_or_else(|| state.records.contains_key(&DroppedOrigin::key(&name)), |found| found.name == name);
+    !is_known && state.records.get(HORIZON).is_some_and(|horizon| horizon.written_at >= since)
 }
 
 /// Adds a table's new name to the origins of its copies, including those that are still being made.

@@ -7,10 +7,10 @@ use super::{dropped_origins, readers, renames};
 use crate::state::{ClusterState, differences, records};
 use common::Result;
 use common::ids::TableId;
-use common::schema::{SubjectSpec, Table, TableKind, TableSpec};
+use common::schema::{CopySource, SubjectSpec, Table, TableKind, TableSpec};
 use common::time::Micros;
 use protocol::catalog::RecordWrite;
-use protocol::catalog::erasure::UNCHECKED;
+use protocol::catalog::erasure::{LINEAGE_ENABLED, UNCHECKED};
 use protocol::environment::{self, undo::ENABLED};
 use std::sync::Arc;
 
@@ -23,6 +23,7 @@ pub(crate) fn follow_command(before: &ClusterState, state: &mut ClusterState, at
     for id in changed {
         match (before.tables.get(&id), state.tables.get(&id).cloned()) {
             (old, Some(new)) if old.and_then(|old| identity(old)) != identity(&new) => declared(state, old, &new, at)?,
+            (Some(old), Some(new)) if old.spec.subject != new.spec.subject => pass_on_opt_out(state, old, &new),
             _ => {}
         }
     }
@@ -58,20 +59,51 @@ fn declared(state: &mut ClusterState, old: Option<&Arc<Table>>, table: &Table, a
         state.tables.insert(copy.id, Arc::new(Table { spec, schema_version: copy.schema_version.next(), ..Table::clone(&copy) }));
         request_check(state, copy.id, at)?;
     }
+    if let Some(old) = old {
+        pass_on_opt_out(state, old, table);
+    }
     Ok(())
+}
+
+/// Gives a new opt-out to the copies that have none of their own. The plan names those whose readers must be compiled again for it.
+fn pass_on_opt_out(state: &mut ClusterState, old: &Table, table: &Table) {
+    let opt_out = |table: &Table| table.spec.subject.as_ref().and_then(|subject| Some((subject.opt_out.clone()?, subject.exempt.clone())));
+    if opt_out(table).is_none() || opt_out(table) == opt_out(old) || !state.records.contains_key(LINEAGE_ENABLED) {
+        return;
+    }
+    let follows = |copy: &Table| (opt_out(copy).is_none() || opt_out(copy) == opt_out(old)) && readers::check_unread(state, copy).is_ok();
+    let copies: Vec<_> = state.tables.values().filter(|copy| is_copy(state, copy, table) && follows(copy)).cloned().collect();
+    for copy in copies {
+        let inherited = for_copy(table, &copy).filter(|new| identity(&copy) == Some((new.column.as_str(), new.kind.as_str())));
+        let Some(subject) = inherited.filter(|new| new.opt_out.as_ref() != Some(&copy.name)) else { continue };
+        let spec = TableSpec { subject: Some(Box::new(subject)), ..copy.spec.clone() };
+        state.tables.insert(copy.id, Arc::new(Table { spec, schema_version: copy.schema_version.next(), ..Table::clone(&copy) }));
+    }
 }
 
 /// The subject of `origin`, with the name that its column has in `copy`.
 fn for_copy(origin: &Table, copy: &Table) -> Option<SubjectSpec> {
     let (subject, ty) = dropped_origins::declared_subject(origin)?;
-    Some(SubjectSpec { column: copy.column_of_origin(&subject.column, ty, &origin.former_columns)?, ..*subject })
+    let column = if is_sql_copy(copy, origin) {
+        // An opt-out table must keep its rows.
+        copy.carrier_of(origin, &subject.column).filter(|_| subject.opt_out.as_ref() != Some(&copy.name))?
+    } else {
+        copy.column_of_origin(&subject.column, ty, &origin.former_columns)?
+    };
+    Some(SubjectSpec { column, ..*subject })
 }
 
-/// Whether `copy` is a clone, a restore or a dropped namesake of a raw table, or an environment's table with the SQL of a production table.
+fn is_sql_copy(copy: &Table, origin: &Table) -> bool {
+    let is_source = |edge: &CopySource| edge.table == Some(origin.id) && !edge.filters.is_empty();
+    copy.kind == TableKind::Raw && !copy.origins.contains(&origin.name) && copy.lineage.sources.iter().any(is_source)
+}
+
+/// Whether `copy` is any copy or a dropped namesake of a raw table, or an environment's table with the SQL of a production table.
 fn is_copy(state: &ClusterState, copy: &Table, table: &Table) -> bool {
     let fingerprint = |table: &Table| state.definitions.get(&table.name).map(|definition| &definition.fingerprint);
     match table.kind {
         _ if copy.id == table.id || copy.kind != table.kind => false,
+        TableKind::Raw if is_sql_copy(copy, table) => true,
         TableKind::Raw => copy.origins.contains(&table.name) || copy.dropped.as_ref().is_some_and(|drop| drop.name == table.name),
         TableKind::Derived => environment::split(&copy.name).1 == table.name && fingerprint(copy) == fingerprint(table),
         TableKind::System => false,
@@ -90,7 +122,7 @@ pub(crate) fn request_check(state: &mut ClusterState, table: TableId, at: Micros
 /// The current subject of a copy's origin, or for a `restored` copy the last one of a dropped origin.
 ///
 /// A backup or snapshot may be older than the declaration, or than a correction of it.
-pub(super) fn of_origin(state: &ClusterState, copy: &Table, restored: bool) -> Option<Box<SubjectSpec>> {
+pub(crate) fn of_origin(state: &ClusterState, copy: &Table, restored: bool) -> Option<Box<SubjectSpec>> {
     // In release 0.2.0, a copy under its original name is its own origin.
     let is_other = |origin: &&Arc<Table>| origin.id != copy.id || !state.records.contains_key(ENABLED);
     let current = |name: &str| state.table_named(name).filter(is_other).filter(|origin| origin.spec.subject.is_some());
@@ -102,20 +134,13 @@ pub(super) fn of_origin(state: &ClusterState, copy: &Table, restored: bool) -> O
     copy.origins.iter().find_map(|name| current(name).map_or_else(|| remembered(name), |origin| for_copy(origin, copy))).map(Box::new)
 }
 
-/// Says which protection the restore of a table backup cannot apply. `is_foreign` if another cluster has made the backup.
-#[must_use]
-pub fn restore_warning(state: &ClusterState, table: &Table, is_foreign: bool) -> Option<String> {
-    let is_personal = table.spec.subject.is_some() || table.spec.notes.values().any(|note| !note.tags.is_empty());
-    if is_foreign && is_personal {
-        return Some(
-            "a table backup lacks the erasures and row policies of the cluster that made it: repeat them in this cluster".to_owned(),
-        );
-    }
+/// Says that an earlier form of a table lacks the column that has become its subject since.
+pub(crate) fn lost_column(state: &ClusterState, table: &Table) -> Option<String> {
     let copy = renames::follow(state, table, Table { id: TableId(0), ..table.clone() });
     let declared = |name: &String| {
         let current = state.table_named(name).and_then(|origin| origin.spec.subject.clone());
         current.or_else(|| Some(dropped_origins::remembered(state, name).subject?.0))
     };
     let lost = copy.origins.iter().find_map(declared).filter(|_| of_origin(state, &copy, true).is_none())?;
-    Some(format!("the backup lacks the subject column '{}', so it may have rows of erased subjects: declare its subject", lost.column))
+    Some(format!("the copy lacks the subject column '{}', so it may have rows of erased subjects until you declare one", lost.column))
 }

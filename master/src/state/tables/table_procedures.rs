@@ -18,6 +18,7 @@ use common::ids::{ProcedureId, TableId};
 use common::schema::{Table, TableKind, TableSpec};
 use common::time::Micros;
 use common::{Error, Result};
+use protocol::catalog::erasure::LINEAGE_ENABLED;
 use protocol::environment;
 use protocol::rpc::master::{BackupContents, SnapshotPartView, SnapshotStage, TableSource};
 use std::collections::BTreeSet;
@@ -98,6 +99,8 @@ pub(crate) fn clone_table(state: &mut ClusterState, source: &TableSource, name: 
     if step == TableStep::Copying {
         choose_tablets(state, id);
         warn_of_snapshot(state, id, snapshot, source);
+        let lost = subjects::lost_column(state, &shape).filter(|_| state.records.contains_key(LINEAGE_ENABLED));
+        warn(state, id, lost);
     } else if let (TableSource::At { at: time, .. }, Some(procedure)) = (source, state.copies.get_mut(&id).filter(|_| shape.is_rollup())) {
         Arc::make_mut(procedure).warning = Some(rollups::history_warning(*time));
     }
@@ -158,7 +161,7 @@ pub(crate) fn restore_table(
         Some(definition) => check_derived_copy(state, &table, &contents.table, &definition.inputs)?,
         None => check_copy(state, &table)?,
     }
-    if contents.selection.is_some() && !table.imported_erasures.is_empty() {
+    if (contents.selection.is_some() || state.records.contains_key(LINEAGE_ENABLED)) && !table.imported_erasures.is_empty() {
         check_subject_column(state, &table)?;
     }
     let version = rollups::copy_version(contents.parts.iter().map(|part| part.seq)).filter(|_| table.kind == TableKind::Derived);
@@ -168,9 +171,7 @@ pub(crate) fn restore_table(
     let (definition, selection) = (contents.definition.clone(), contents.selection.clone());
     let what = TableOperation::Restore { location, backup, watermark, version, table, makes, definition, selection };
     insert(state, id, what, OPERATOR, TableStep::Copying, at);
-    if let Some((procedure, warning)) = state.copies.get_mut(&id).map(Arc::make_mut).zip(contents.warning.clone()) {
-        procedure.warning = Some(procedure.warning.take().into_iter().chain([warning]).collect::<Vec<_>>().join("; "));
-    }
+    warn(state, id, contents.warning.clone());
     Ok(id)
 }
 
@@ -291,9 +292,12 @@ fn warn_of_snapshot(state: &mut ClusterState, id: ProcedureId, snapshot: Procedu
     let TableSource::At { table, .. } = source else { return };
     let has_history = state.table_named(table).is_some_and(|table| table.history().is_some());
     let taken = state.snapshots.get(&snapshot).and_then(|snapshot| snapshot.taken_at).filter(|_| has_history);
-    if let Some((taken, procedure)) = taken.zip(state.copies.get_mut(&id).map(Arc::make_mut)) {
-        let own = format!("that time is before the table's history, so this is its snapshot of {taken}");
-        procedure.warning = Some(procedure.warning.take().into_iter().chain([own]).collect::<Vec<_>>().join("; "));
+    warn(state, id, taken.map(|taken| format!("that time is before the table's history, so this is its snapshot of {taken}")));
+}
+
+fn warn(state: &mut ClusterState, id: ProcedureId, warning: Option<String>) {
+    if let Some((procedure, warning)) = state.copies.get_mut(&id).map(Arc::make_mut).zip(warning) {
+        procedure.warning = Some(procedure.warning.take().into_iter().chain([warning]).collect::<Vec<_>>().join("; "));
     }
 }
 

@@ -329,7 +329,7 @@ fn what(state: &ClusterState, step: &Step) -> Operation {
                 selection: None,
                 warning: None,
             }));
-            command(Command::RestoreTable { location: "file:///r".into(), name: RAW[name].into(), contents })
+            command(Command::RestoreTable { location: "file:///r".into(), name: RAW[name].into(), contents, allow_unprotected: false })
         }
         Step::TableDone(p) => Operation::Change(Change::TableDone { procedure: ProcedureId(p) }),
         Step::TableFailed(p) => Operation::Change(Change::TableFailed { procedure: ProcedureId(p), error: "e".into() }),

@@ -225,7 +225,12 @@ fn a_restored_table_has_the_backups_shape_and_a_place_takes_one_backup_at_a_time
         selection: None,
         warning: None,
     }));
-    let restore = |name: &str| Command::RestoreTable { location: location.clone(), name: name.into(), contents: contents.clone() };
+    let restore = |name: &str| Command::RestoreTable {
+        location: location.clone(),
+        name: name.into(),
+        contents: contents.clone(),
+        allow_unprotected: false,
+    };
     let id = begun(&mut c, restore("raw.r")).unwrap();
     assert_eq!(begun(&mut c, restore("raw.r")), Ok(id));
     assert_eq!(kind(begun(&mut c, restore("system.r"))), ErrorKind::InvalidArgument);

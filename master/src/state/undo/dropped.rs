@@ -219,7 +219,7 @@ pub fn check_replace(state: &ClusterState, name: &str, copy: &Command, at: Micro
     let (old, mut trial) = (ddl::droppable(state, name).map_err(context)?, state.clone());
     let procedure = match copy.plain() {
         Command::CloneTable { source, name } => table_procedures::clone_table(&mut trial, source, name, at)?,
-        Command::RestoreTable { location, name, contents } => {
+        Command::RestoreTable { location, name, contents, .. } => {
             table_procedures::restore_table(&mut trial, location, name, contents.as_deref(), at)?
         }
         _ => return Err(Error::internal("only a restore or a clone can replace a table")),

@@ -70,12 +70,10 @@ impl Caller {
         self.check(|decisions| decisions.privileges.has_in(right, environment), || format!("the right '{right}' in '{environment}'"))
     }
 
-    /// Requires a right on a table. A principal that sees only some of its rows cannot write it, because overwriting a column of a
-    /// hidden row could reveal that row. The same holds if its masks differ between rows.
+    /// Requires a right on a table. A row policy can also rule out writes.
     pub fn require_on(&self, right: Right, table: &str) -> Result<()> {
         self.check(|decisions| decisions.has_on(right, table), || format!("the right '{right}' on '{table}'"))?;
-        let is_unfiltered =
-            |decisions: &Decisions| decisions.catalog.table(table).is_none_or(|table| !decisions.access(table).depends_on_values());
+        let is_unfiltered = |decisions: &Decisions| decisions.catalog.table(table).is_none_or(|table| decisions.may_write(table));
         self.check(|decisions| right != Right::Write || is_unfiltered(decisions), || format!("access to all rows of '{table}' to write it"))
     }
 

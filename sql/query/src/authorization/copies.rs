@@ -72,12 +72,12 @@ impl Copier {
         self.with_edges(target, reads.iter().map(|read| self.direct(target, read.clone())).collect())
     }
 
-    /// The lineage of a derived table whose rows outlive its definition, with what that reads and `successor` does not.
+    /// The lineage of a derived table that keeps the rows of `served`, with what that reads and `successor` does not.
     ///
     /// # Errors
     /// As [`Self::extend`].
-    pub fn retire(&self, table: &Table, successor: &Artifact) -> Result<Lineage> {
-        let mut edges = self.0.definitions.get(&self.0.catalog, &table.name).map(|writer| self.inputs(&writer)).unwrap_or_default();
+    pub fn retire(&self, served: &Table, table: &Table, successor: &Artifact) -> Result<Lineage> {
+        let mut edges = self.0.definitions.get(&self.0.catalog, &served.name).map(|writer| self.inputs(&writer)).unwrap_or_default();
         for edge in edges.iter_mut().filter(|edge| successor.input(&edge.name).is_some()) {
             for output in &successor.columns {
                 let is_read = |read: &str| output.from.iter().any(|source| source.table == edge.name && source.column == column_of(read));

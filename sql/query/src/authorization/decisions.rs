@@ -22,6 +22,8 @@ pub(super) struct Decisions {
     roles: Vec<Role>,
     /// Held for one lookup or insertion.
     tables: RwLock<HashMap<TableId, Arc<TableAccess>>>,
+    /// The answers of [`Self::may_write`]. Held for one lookup or insertion.
+    writable: RwLock<HashMap<TableId, bool>>,
 }
 
 /// One role of the principal.
@@ -49,7 +51,7 @@ fn is_run_log(plain: &str) -> bool {
 impl Decisions {
     pub fn new(principal: Arc<Principal>, privileges: Privileges, catalog: Arc<Catalog>, definitions: Arc<Definitions>) -> Self {
         let roles = privileges.each_role().into_iter().map(|privileges| Role { privileges, protections: Mutex::default() }).collect();
-        Self { principal, privileges, catalog, definitions, roles, tables: RwLock::default() }
+        Self { principal, privileges, catalog, definitions, roles, tables: RwLock::default(), writable: RwLock::default() }
     }
 
     /// Whether a grant gives `right` on the table of this name, which need not exist.
@@ -114,6 +116,24 @@ impl Decisions {
         let access = Arc::new(TableAccess::new(table, &roles, &self.principal.name, &self.privileges.stored().key));
         self.tables.write().insert(table.id, access.clone());
         access
+    }
+
+    /// Whether the row policy allows writes. Overwriting a column could make a hidden row or a masked value visible.
+    ///
+    /// A role whose write grant covers all rows is trusted with that, whatever the other roles read.
+    pub fn may_write(&self, table: &Arc<Table>) -> bool {
+        if let Some(known) = self.writable.read().get(&table.id) {
+            return *known;
+        }
+        let (environment, plain) = split(&table.name);
+        let writes =
+            |role: &Role| role.privileges.has_on(Right::Write, Object { environment: granted_environment(environment), table: &plain });
+        let rules: Vec<_> = self.roles.iter().filter_map(|role| Some((role, self.restrictions(role, table).rows?))).collect();
+        let union = Condition::any(rules.iter().map(|(_, rows)| rows.clone()));
+        let is_allowed = rules.iter().any(|(role, rows)| *rows == Condition::TRUE && writes(role))
+            || ((union == Condition::TRUE || union == Condition::FALSE) && !self.access(table).depends_on_values());
+        self.writable.write().insert(table.id, is_allowed);
+        is_allowed
     }
 
     /// A run's record has row counts, and its error can quote input values.

@@ -9,6 +9,7 @@ use common::version::VersionMap;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
+use protocol::catalog::erasure::upstream;
 use protocol::connectors::captured;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
@@ -91,18 +92,24 @@ async fn take_batch((mut batches, left): Limited) -> Result<Option<(Vec<Row>, Li
 }
 
 impl super::Caller {
-    /// Checks a read as of `time`. The masks of a derived table follow its present definition, which earlier rows may not fit.
+    /// Checks a read as of `time`. Masks follow the present definitions, here and upstream, which earlier rows may not fit.
     ///
     /// # Errors
-    /// `FailedPrecondition` for a time before that definition, unless the caller is an admin.
+    /// `FailedPrecondition` for a time before such a definition, unless the caller is an admin.
     pub fn check_as_of(&self, table: &Table, time: common::time::Micros) -> Result<()> {
-        let applied = self.catalog().and_then(|catalog| Some(catalog.definition(&table.name)?.applied_at));
-        match applied.filter(|applied| time < *applied && table.history().is_some() && !self.is_admin()) {
-            None => Ok(()),
-            Some(applied) => Err(common::Error::refused(format!(
-                "the definition of '{}' was changed at {applied}, and only admins read its earlier rows: choose a later time",
-                table.name
-            ))),
+        let Some(catalog) = self.catalog().filter(|_| table.history().is_some() && !self.is_admin()) else { return Ok(()) };
+        let is_protected = |input: &Arc<Table>| {
+            !input.former_inputs.kinds.is_empty() || self.restrictions(input).is_some_and(|access| access.is_restricted())
+        };
+        for read in upstream(&catalog, table.id) {
+            let Some(applied) = catalog.definition(&read.name).map(|found| found.applied_at).filter(|at| time < *at) else { continue };
+            if read.id == table.id || upstream(&catalog, read.id).into_iter().any(is_protected) {
+                let (name, of) = (&table.name, if read.id == table.id { "of" } else { "of an input of" });
+                return Err(common::Error::refused(format!(
+                    "the definition {of} '{name}' was changed at {applied}, and only admins read its earlier rows: choose a later time"
+                )));
+            }
         }
+        Ok(())
     }
 }

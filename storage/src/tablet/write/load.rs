@@ -86,7 +86,7 @@ impl Tablet {
 
     /// Returns once every load with a `checked_version` below `version` is either visible or certain to be declined.
     ///
-    /// The fence lasts while the tablet is open here. The next owner is found only through a later version of the catalog.
+    /// The fence lasts while the tablet is open here. The masters give the next owner [its own](Self::raise_fence).
     ///
     /// # Errors
     /// As for [`Self::write`].
@@ -96,6 +96,11 @@ impl Tablet {
         drop(self.inner.loading.lock().await);
         let last = Seq(self.inner.numbering.lock().next.0 - 1);
         self.inner.wait_visible(last).await
+    }
+
+    /// [`Self::fence_loads`] of a tablet that has accepted no write yet.
+    pub fn raise_fence(&self, version: u64) {
+        self.inner.raise_load_fence(version);
     }
 }
 

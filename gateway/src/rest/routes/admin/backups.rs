@@ -28,7 +28,7 @@ pub struct ClusterBackups {
     /// The backups that lack damaged tables, newest first. Their other tables can be restored.
     #[serde(default)]
     pub incomplete_backups: Vec<ClusterBackup>,
-    /// The times that backups without known damage can restore, oldest first.
+    /// The times that the archive and the backups without known damage can restore, oldest first.
     pub restorable: Vec<RestorableRange>,
     /// The last backup, if it failed.
     pub last_failure: Option<FailedBackup>,
@@ -49,6 +49,9 @@ pub struct BackupScheduleStatus {
     pub bytes_per_second: u64,
     /// Whether the times between backups can be restored.
     pub point_in_time: bool,
+    /// Whether all writes are also archived every few seconds.
+    #[serde(default)]
+    pub continuous: bool,
     /// Whether a restore has paused it.
     pub paused: bool,
     /// Whether it comes from the masters' settings.
@@ -64,6 +67,8 @@ pub struct BackupRepository {
     pub ledger_error: Option<String>,
     /// Why expired backups or unused objects could not be deleted.
     pub expiry_error: Option<String>,
+    /// Why continuous backup is falling behind.
+    pub archive_error: Option<String>,
 }
 
 /// A finished backup of the cluster.
@@ -175,6 +180,9 @@ pub struct BackupScheduleRequest {
     /// Whether the times between backups can be restored. Tablets then keep all versions since the last backup. Default: true.
     #[serde(default)]
     point_in_time: Option<bool>,
+    /// Whether all writes are also archived every few seconds. Default: false.
+    #[serde(default)]
+    continuous: bool,
 }
 
 /// A request to stop writing to a repository.
@@ -200,9 +208,9 @@ fn ranges(times: impl IntoIterator<Item = RestorableTimes>) -> Vec<RestorableRan
 }
 
 impl ClusterBackups {
-    /// The list of these backups, which are oldest first.
+    /// The list of these backups, which are oldest first, and of the times that continuous backup has archived.
     #[must_use]
-    pub fn of(finished: &[BackupSummary]) -> Self {
+    pub fn of(finished: &[BackupSummary], archived: &[RestorableTimes]) -> Self {
         let status = |backup: &BackupSummary| ClusterBackup {
             id: backup.id.clone(),
             location: backup.location.clone(),
@@ -219,7 +227,7 @@ impl ClusterBackups {
             damage: backup.damage.clone(),
             omitted: backup.omitted.clone(),
         };
-        let restorable = ranges(finished.iter().filter(|backup| backup.damage.is_none()).flat_map(|backup| backup.restorable()));
+        let restorable = ranges(finished.iter().filter(|backup| backup.damage.is_none()).flat_map(|backup| backup.restorable()).chain(archived.iter().copied()));
         let (backups, incomplete_backups) = finished.iter().rev().map(status).partition(|backup| backup.omitted.is_empty());
         Self { backups, incomplete_backups, restorable, ..Self::default() }
     }
@@ -230,12 +238,15 @@ impl ClusterBackups {
 pub async fn list_backups(State(app): State<Arc<App>>) -> axum::Json<ClusterBackups> {
     app.cluster.refresh_catalog().await;
     let catalog = app.cluster.catalog();
-    let Backups { schedule, repositories, finished, failure, restored } = Backups::of(&catalog);
+    let all = Backups::of(&catalog);
+    let (archived, archiving) = (all.archived(), all.active_schedule().filter(|plan| plan.continuous).map(|plan| plan.location.clone()));
+    let Backups { schedule, repositories, finished, failure, restored } = all;
     let schedule = schedule.map(|(schedule, _)| {
-        let BackupSchedule { location, every, keep, bytes_per_second, point_in_time, from_settings, paused } = schedule;
-        BackupScheduleStatus { location, every_seconds: every, keep_seconds: keep, bytes_per_second, point_in_time, paused, from_settings }
+        let BackupSchedule { location, every, keep, bytes_per_second, point_in_time, continuous, from_settings, paused } = schedule;
+        BackupScheduleStatus { location, every_seconds: every, keep_seconds: keep, bytes_per_second, point_in_time, continuous, paused, from_settings }
     });
     let repositories = repositories.into_iter().map(|repository| BackupRepository {
+        archive_error: repository.archive_error.filter(|_| archiving.as_ref() == Some(&repository.location)),
         location: repository.location,
         ledger_error: repository.ledger_error,
         expiry_error: repository.expiry_failure.map(|failure| failure.error),
@@ -249,7 +260,7 @@ pub async fn list_backups(State(app): State<Arc<App>>) -> axum::Json<ClusterBack
         erasing: catalog.record(RESTORE_STEP).is_some(),
     });
     let last_failure = failure.map(|failure| FailedBackup { at: failure.at.to_rfc3339(), error: failure.error });
-    axum::Json(ClusterBackups { schedule, repositories: repositories.collect(), last_failure, restored, ..ClusterBackups::of(&finished) })
+    axum::Json(ClusterBackups { schedule, repositories: repositories.collect(), last_failure, restored, ..ClusterBackups::of(&finished, archived.as_slice()) })
 }
 
 /// Back up the whole cluster. Only the SSTables that the repository lacks are copied.
@@ -286,7 +297,8 @@ pub async fn schedule_backups(State(app): State<Arc<App>>, Json(wanted): Json<Ba
         location: wanted.location,
         bytes_per_second: wanted.bytes_per_second.unwrap_or(DEFAULT_BYTES_PER_SECOND),
         point_in_time: wanted.point_in_time.unwrap_or(true),
-        from_settings: false,
+continuous: wanted.continuous,
+from_settings: false,
         paused: false,
     };
     submit(&app, BackupCommand::Schedule { schedule: Some(schedule) }).await
@@ -320,6 +332,7 @@ pub(super) fn restore(
     table: Option<String>,
     backup: Option<String>,
     at: Option<String>,
+    allow_unprotected: bool,
 ) -> Result<Command> {
     let target = match (backup, at) {
         (None, None) => RestoreTarget::Newest,
@@ -329,9 +342,10 @@ pub(super) fn restore(
     };
     match table {
         Some(table) => {
-            Ok(Command::Backups { action: BackupCommand::RestoreTable { location, name, selection: TableSelection { table, target } } })
+            let selection = TableSelection { table, target };
+            Ok(Command::Backups { action: BackupCommand::RestoreTable { location, name, selection, allow_unprotected } })
         }
-        None if target == RestoreTarget::Newest => Ok(Command::RestoreTable { location, name, contents: None }),
+        None if target == RestoreTarget::Newest => Ok(Command::RestoreTable { location, name, contents: None, allow_unprotected }),
         None => Err(Error::invalid("'backup' and 'at' apply to a cluster backup: name its table with 'table'")),
     }
 }
@@ -356,7 +370,7 @@ pub(super) async fn check_replace(app: &App, copy: Command, replaces: Option<Str
     let (name, source) = match copy.clone() {
         Command::CloneTable { source, name } => (name, CopySource::Table(source)),
         Command::RestoreTable { location, name, .. } => (name, CopySource::TableBackup(location)),
-        Command::Backups { action: BackupCommand::RestoreTable { location, name, selection } } => {
+        Command::Backups { action: BackupCommand::RestoreTable { location, name, selection, .. } } => {
             (name, CopySource::ClusterBackup(location, selection))
         }
         _ => return Err(Error::internal("only a restore or a clone can replace a table")),

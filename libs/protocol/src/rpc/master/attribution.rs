@@ -108,7 +108,7 @@ mod tests {
         for plain in [
             Command::RemoveMaster { node: 3 },
             Command::BackupTable { source: TableSource::Table { table: "raw.a".into() }, location: "file:///b".into() },
-            Command::RestoreTable { location: "file:///b".into(), name: "raw.a".into(), contents: None },
+            Command::RestoreTable { location: "file:///b".into(), name: "raw.a".into(), contents: None, allow_unprotected: false },
         ] {
             let attributed = plain.clone().by(ann());
             let request = attributed.to_request().unwrap();

@@ -45,6 +45,9 @@ pub enum BackupCommand {
         name: String,
         /// The table in the repository.
         selection: TableSelection,
+        /// Whether to restore even if erasures or a row policy cannot be applied. Only the leader reads it.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        allow_unprotected: bool,
     },
     /// Fails unless a restore or clone could replace a table. The leader answers it, and changes nothing.
     CheckReplace {

@@ -356,6 +356,9 @@ pub enum Command {
         /// What the backup holds: filled in by the leader, who has read it.
         #[serde(default)]
         contents: Option<Box<BackupContents>>,
+        /// Whether to restore even if erasures or a row policy cannot be applied. Only the leader reads it.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        allow_unprotected: bool,
     },
     /// Reads the snapshots and their schedules.
     ListSnapshots,

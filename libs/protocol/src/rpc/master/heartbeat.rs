@@ -216,6 +216,9 @@ pub struct DesiredTablet {
     /// The earliest time at which a derived table or an index judges the ages of its cells.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub age_hold: Option<Micros>,
+    /// The tablet opens with this fence: it refuses rows that have passed the erasure ledger of an earlier catalog version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ledger_fence: Option<u64>,
     /// Published runs that some tablet has not yet reported as applied, oldest first.
     pub runs: Vec<(RunId, Seq)>,
     /// Runs whose staged rows are to be dropped.
