@@ -307,6 +307,21 @@ def test_older_messages_follow_a_later_alias(stele, kafka, registry):
 
 
 @pytest.mark.parametrize("kind", ["AVRO", "PROTOBUF"])
+def test_a_private_field_that_is_renamed_without_an_alias_stops_its_table(stele, kafka, registry, kind):
+    topic, ids = kafka.create_topic(), []
+    for name in "card", "pan":
+        schema = json.dumps(record(**{name: "string"})) if kind == "AVRO" else f'syntax = "proto3"; message R {{ string {name} = 1; }}'
+        ids.append(registry.add(f"{topic.name}-value", {"schema": schema, "schemaType": kind}))
+    # Only the registry still has the old name.
+    topic.send((None, b"\0" + ids[1].to_bytes(4, "big") + (b"\x0e" if kind == "AVRO" else b"\0\x0a\7") + b"PRIVATE"))
+    source = capture(stele, topic, BY_OFFSET | {"exclude": ["card"]}, connection(kafka, registry))
+    source.wait_for_state("paused", "'pan' may be the private field 'card'")
+    source = capture(stele, topic, BY_OFFSET | {"exclude": ["card", "pan"]}, connection(kafka, registry))
+    source.wait_for_state("streaming")
+    assert source.rows("t", "_rest") == [{"_rest": {}}]
+
+
+@pytest.mark.parametrize("kind", ["AVRO", "PROTOBUF"])
 def test_strings_and_bytes_are_promoted_to_each_other(stele, kafka, registry, kind):
     topic = kafka.create_topic()
     for s, b, text in [("string", "bytes", b"abcd"), ("bytes", "string", b"abcd"), ("bytes", "string", b"abc\xff")]:

@@ -19,9 +19,8 @@ POLICY = """
 roles:
   sender: {grants: [{on: senders.samples, rights: [write]}]}
   sender_viewer: {grants: [{on: senders.samples, rights: [read]}]}
-  sender_owner: {grants: [{on: senders.samples, rights: [read, write]}]}
 row_policies:
-  senders.samples: {sender: "true", sender_owner: "true", sender_viewer: "name = 'public'"}
+  senders.samples: {sender: "true", sender_viewer: "name = 'public'"}
 """
 
 
@@ -100,7 +99,7 @@ def test_grants_and_row_policies(secured, metrics):
 @pytest.mark.parametrize("quota", ["principal/hasty_sender", "table/senders.samples"])
 def test_a_write_over_a_quota_gets_503(secured, metrics, quota):
     client = replace(
-        metrics, token=secured.token("hasty_sender", "sender_owner")
+        metrics, token=secured.token("hasty_sender", "sender", "sender_viewer")
     )
 
     def refusal(request):

@@ -3,6 +3,7 @@
 import itertools
 import re
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -76,13 +77,27 @@ def test_roles_show_the_union_of_their_cells(stele: Stele) -> None:
 
 
 def test_a_mask_that_depends_on_the_row_holds_in_filters_and_against_writes(stele: Stele) -> None:
-    both = user(stele, "support", "analyst", "writer")
+    both = user(stele, "support", "analyst")
     assert both.sql("select email from shop.orders order by id") == [["eu@x"], ["u****"]]
     assert both.sql("select count(*) from shop.orders where email in ('eu@x', 'us@x')") == [[1]]
     assert [row["email"] for row in both.get("/v1/tables/shop.orders/rows?columns=email")["rows"]] == ["eu@x", "u****"]
     assert "@" not in str(both.sql("select email from shop.live"))
     with pytest.raises(RestError, match="403"):
-        both.ingest("shop.orders", [{"id": 2, "region": "eu"}])
+        user(stele, "eu", "support", "analyst").ingest("shop.orders", [{"id": 2, "region": "eu"}])
+
+
+@pytest.mark.parametrize("readers", [["support"], ["support", "analyst"], ["counter", "eu"]])
+def test_read_roles_do_not_take_away_a_write_grant_on_all_rows(stele: Stele, db: Connection, readers: list[str]) -> None:
+    token, rows = stele.token("sender", "writer", *readers), "/v1/tables/shop.orders/rows"
+    rest = stele.rest_as(token)
+    rest.ingest("shop.orders", [{"id": 10}, {"id": 11}])
+    assert rest.post(rows, {"rows": [{"set": {"id": 12}}]})["failed"] == 0
+    rest.call("DELETE", f"{rows}?id=10")
+    with connect(stele.pg_as(token)) as own:
+        own.execute("insert into shop.orders (id) values (13)")
+        with own.cursor().copy("copy shop.orders (id) from stdin") as copy:
+            copy.write_row([14])
+    assert db.execute("delete from shop.orders where id > 2").rowcount == 4
 
 
 def test_a_tag_covers_the_attributes_that_preceded_its_column(stele: Stele, db: Connection) -> None:
@@ -205,27 +220,61 @@ def test_dead_letters_of_a_table_with_hidden_rows_are_hidden(stele: Stele) -> No
     assert [ids(user(stele, role), "dead_letters.shop") for role in ("eu", "analyst")] == [[2], [1, 2]]
 
 
-def test_later_protection_reaches_the_rows_of_a_forgotten_definition(stele: Stele, db: Connection) -> None:
-    old, new = new_table(db, ROWS), new_table(db)
-    head = "name: shop.versions\nstrategy: {scd2: {key: [id, region], check: all}}\nsql: select id, region, email from "
-    for source in old, new:
-        stele.apply({"derived/versions.yaml": head + source})
-        wait_for("a run", lambda: stele.rest.get("/v1/derived?wait=5s")["settled"])
+def settle(stele: Stele) -> None:
+    wait_for("the runs", lambda: stele.rest.get("/v1/derived?wait=5s")["settled"])
+
+
+@pytest.mark.parametrize("change", ["apply", "promotion", "rollback"])
+def test_later_protection_reaches_the_rows_of_a_forgotten_definition(stele: Stele, db: Connection, change: str) -> None:
+    old, new, file = new_table(db, ROWS), new_table(db), f"derived/{change}.yaml"
+    head = f"name: shop.by_{change}\nstrategy: {{scd2: {{key: [id, region], check: all}}}}\nsql: select id, region, email from "
+    for source in {"apply": [old, new], "promotion": [old], "rollback": [new, old]}[change]:
+        stele.apply({file: head + source})
+        settle(stele)
+    (stele.folder / "project" / file).write_text(head + new)
+    if change == "promotion":
+        stele.cli("derived", "apply", "--env=dev", "--yes", cwd=stele.folder / "project")
+        stele.cli("derived", "status", "--env=dev", "--wait")
+        stele.cli("derived", "promote", "dev", "--yes")
+    elif change == "rollback":
+        stele.cli("derived", "rollback", "--yes")
     for environment in set(re.findall(r"undo[0-9]+", str(stele.rest.get("/v1/environments")))):
         stele.rest.call("DELETE", f"/v1/environments/{environment}")
     db.execute(f"alter table {old} set {TAGGED}")
     stele.apply({"access/roles.yaml": ROLES + f"""  {old}: {{analyst: "region = 'us'"}}"""})
-    assert user(stele, "analyst").sql("select email from shop.versions") == [["u****"]]
+    assert user(stele, "analyst").sql(f"select email from shop.by_{change}") == [["u****"]]
 
 
-def test_a_restore_warns_of_protection_that_it_cannot_apply(stele: Stele, db: Connection, tmp_path: Path) -> None:
-    db.execute(f"create table shop.old {COLUMNS} with {TAGGED}")
-    stele.cli("admin", "backup", "shop.old", tmp_path / "backup")
-    assert "warning" not in stele.cli("admin", "restore", tmp_path / "backup", "shop.same")
-    db.execute("alter table shop.old add who text; alter table shop.old set (subject = '{column: who}')")
-    assert "lacks the subject column 'who'" in stele.cli("admin", "restore", tmp_path / "backup", "shop.older")
-    with servers.up(stele.binary, tmp_path) as other:
-        assert "lacks the erasures" in other.cli("admin", "restore", tmp_path / "backup", "shop.old")
+def test_the_past_of_a_reader_does_not_show_what_its_input_once_read(stele: Stele, db: Connection) -> None:
+    old, new = new_table(db, ROWS), new_table(db)
+    middle = "name: shop.middle\nkey: {unique: [id]}\nsql: select id, email from "
+    stele.apply({"derived/middle.yaml": middle + old, "derived/past.yaml": "{name: shop.past, history: 1h, sql: select * from shop.middle}"})
+    settle(stele)
+    query = f"select email from shop.past for system_time as of '{datetime.now(UTC).isoformat()}'"
+    stele.apply({"derived/middle.yaml": middle + new})
+    settle(stele)
+    assert "eu@x" in str(user(stele, "analyst").sql(query))
+    db.execute(f"alter table {old} set {TAGGED}")
+    with pytest.raises(RestError, match="only admins"):
+        user(stele, "analyst").sql(query)
+
+
+def test_copies_take_a_later_subject_and_opt_out(stele: Stele, db: Connection) -> None:
+    origin, other, mixed, out, notices = new_table(db, ROWS), new_table(db, ROWS), new_table(db), new_table(db, "values (1)"), []
+    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    for clone in "twin", "busy":
+        stele.cli("admin", "clone", origin, f"shop.{clone}")
+    db.execute(f"create table shop.direct as select id as who from {origin}; create table shop.computed as select id + 1 as id from {origin}")
+    db.execute("create table shop.indirect as select id from shop.twin; create view shop.busy_ids as select id from shop.busy")
+    db.execute(f"insert into {mixed} select * from {origin} where id = 1; insert into {mixed} select * from {other} where id = 2")
+    db.execute(f"alter table {origin} set (subject = '{{column: id}}')")
+    expected = {"shop.direct": "who", "shop.indirect": "id", "shop.computed": None, mixed: None}
+    assert {name: stele.rest.get(f"/v1/tables/{name}")["spec"].get("subject", {}).get("column") for name in expected} == expected
+    db.execute(f"alter table {origin} set (subject = '{{column: id, opt_out: {out}}}')")
+    for copy in "shop.twin", "shop.indirect":
+        db.execute(f"create view {copy}_ids as select id from {copy}")
+        assert ids(stele.rest, f"{copy}_ids") == [2]
+    assert "shop.direct takes this subject" in str(notices) and "shop.busy has readers that ignore this opt-out" in str(notices)
 
 
 def test_a_view_without_its_opt_out_is_refused(binary: str, tmp_path: Path) -> None:

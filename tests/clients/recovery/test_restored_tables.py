@@ -211,16 +211,31 @@ def test_an_unfinished_erasure_hides_the_past_of_former_readers(binary: str, tmp
 
 
 @pytest.mark.long
-def test_a_receipt_lists_the_past_of_a_reader_whose_earlier_definition_is_forgotten(binary: str, tmp_path: Path) -> None:
+def test_an_erasure_reaches_the_past_of_a_reader_whose_earlier_definition_is_forgotten(binary: str, tmp_path: Path) -> None:
     with up(binary, tmp_path / "old") as stele:
-        deploy_histories(stele)
+        before = deploy_histories(stele)
         # As the end of the rollback period does.
         stele.rest.call("DELETE", f"/v1/environments/{re.findall(r'undo[0-9]+', str(stele.rest.get('/v1/environments')))[-1]}")
         stele.cli("privacy", "erase", "ann")
         [receipt] = stele.rest.get("/v1/privacy/erasures")["erasures"]
-        listed = [(entry["kind"], entry["name"]) for entry in receipt["remains"] if entry["name"].startswith("app.moved")]
-        assert listed == [("former_reader", "app.moved")]
-        assert [entry["name"] for entry in receipt["remains"] if entry["kind"] == "former_reader"] == ["other derived tables", "app.moved"]
+        assert not shows_ann(stele, "app.moved", before)
+        assert "app.moved" in str(receipt["tables"]) and "former_reader" not in str(receipt["remains"])
+
+
+def test_an_erasure_hides_the_past_of_a_reader_whose_former_input_is_purged(binary: str, tmp_path: Path) -> None:
+    moved = "{name: app.moved, key: {unique: [id]}, history: 1h, sql: 'select lower(id) as id from %s where id is not null'}"
+    with up(binary, tmp_path) as stele:
+        for name, subject in ("gone", {"column": "id"}), ("people", {"column": "id"}), ("teams", None):
+            stele.rest.post("/v1/tables", {"name": f"crm.{name}", "key": [{"id": "string"}], "subject": subject})
+        stele.rest.ingest("crm.gone", [{"id": "ann"}])
+        stele.apply({"derived/moved.yaml": moved % "crm.gone"})
+        settle(stele)
+        before = now()
+        stele.apply({"derived/moved.yaml": moved % "crm.teams"})
+        stele.rest.call("DELETE", "/v1/tables/crm.gone?purge=true")
+        assert shows_ann(stele, "app.moved", before)
+        stele.cli("privacy", "erase", "ann", "--no-wait")
+        assert not shows_ann(stele, "app.moved", before)
 
 
 @pytest.mark.parametrize("is_point_in_time", [False, pytest.param(True, marks=pytest.mark.long)])

@@ -55,6 +55,7 @@ def test_a_cut_off_gateway_cannot_bring_an_erased_subject_back(binary: str, tmp_
 
         rest.post("/v1/tables", table | (subject if missed == "erasure" else {}))
         rest.ingest("raw.kv", [{"k": "bob", "v": 1}])
+        rest.post("/v1/tables", {"name": "raw.samples", "metrics": {}, "subject": {"column": "name"}})
         if missed == "declaration":
             rest.post("/v1/tables", table | subject | {"name": "raw.other"})
             erase()
@@ -69,4 +70,12 @@ def test_a_cut_off_gateway_cannot_bring_an_erased_subject_back(binary: str, tmp_
                     other.rest.post(f"{TABLE}/rows", {"rows": [{"set": {"k": "ann", "v": 1}}]})
                 with pytest.raises(RestError, match="before an erasure began"):
                     other.rest.post(f"{TABLE}/row/modify", {"key": {"k": "ann"}, "increment": {"v": 1}})
+                if missed == "erasure":
+                    with pytest.raises(RestError, match="before an erasure began"):
+                        other.rest.text("POST", "/write?table=raw.samples", b"ann value=1")
+                cluster.servers[0].kill()
+                cluster.recover()
+                rest.ingest("raw.kv", [{"k": "bob", "v": 2}])
+                with pytest.raises(RestError, match="before an erasure began"):
+                    other.rest.post(f"{TABLE}/rows", {"rows": [{"set": {"k": "ann", "v": 1}}]})
         assert rest.sql("select k from raw.kv") == [["bob"]]

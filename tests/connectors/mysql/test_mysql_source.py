@@ -82,6 +82,20 @@ def test_swapped_names_pause_the_source_until_a_resnapshot_accepts_them(stele, d
     assert source.rows("t") == db.sql("select id, w from t")
 
 
+def test_swapped_names_in_the_old_order_pause_the_source(stele, db):
+    db.sql("create table t (id int primary key, v text, w text); insert into t values (1, 'excluded', 'public')")
+    source = deploy(stele, db.name, db.url, [TABLE | {"exclude": ["v"]}])
+    source.catch_up()
+    db.sql("alter table t change w v text after id, change v w text")
+    source.wait_for_state("paused", "the private column 'v' was renamed")
+    source.request("resume")
+    source.wait_for_state("paused", "the private column 'v' was renamed")
+    assert stele.rest.sql(f"select w from {db.name}.t") == [["public"]]
+    source = deploy(stele, db.name, db.url, [TABLE | {"exclude": ["w"]}])
+    source.wait_for_state("streaming")
+    assert source.rows("t", "v, w") == [{"v": "public", "w": None}]
+
+
 @long
 def test_tls_verifies_the_server_and_presents_a_certificate(stele, db, binary, tmp_path):
     for folder in ["own", "other"]:

@@ -7,6 +7,7 @@ use crate::ids::{SchemaVersion, TableId};
 use crate::schema::spec::TableSpec;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// Privacy tags by column.
 type Tags = BTreeMap<String, BTreeSet<String>>;
@@ -176,13 +177,18 @@ impl Lineage {
 impl Table {
     /// The column into which SQL has copied a column of `origin` unchanged, unless it also has values of an unrelated table.
     #[must_use]
-    pub fn carrier_of(&self, origin: &Self, column: &str) -> Option<String> {
+    pub fn carrier_of<'a>(&self, origin: &Self, column: &str, find: impl Fn(TableId) -> Option<&'a Arc<Self>>) -> Option<String> {
         let mut edge = self.lineage.sources.iter().find(|edge| edge.table == Some(origin.id))?.clone();
         edge.follow(origin);
         let carrier = edge.carriers.remove(column).filter(|carrier| self.spec.type_of(carrier) == origin.spec.type_of(column))?;
         let fills = |other: &&CopySource| other.columns.get(&carrier).is_some_and(|filled| !filled.from.is_empty());
-        let is_related = |other: &CopySource| {
-            other.through.contains(&origin.id) || other.table.is_some_and(|id| id == origin.id || edge.through.contains(&id))
+        let descends = |copy: &Self, from: &Self| {
+            copy.id == from.id || copy.origins.contains(&from.name) || copy.lineage.sources.iter().any(|edge| edge.table == Some(from.id))
+        };
+        let is_related = |other: &CopySource| match other.table.and_then(&find) {
+            _ if other.through.contains(&origin.id) => true,
+            Some(table) => edge.through.contains(&table.id) || descends(table, origin) || descends(origin, table),
+            None => !edge.through.is_empty(),
         };
         self.lineage.sources.iter().filter(fills).all(is_related).then_some(carrier)
     }

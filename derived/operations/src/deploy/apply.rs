@@ -330,7 +330,7 @@ async fn plan_once(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOption
         plan.verify_additive_changes(&compiled, &catalog, |old, new| sql.keeps_rows((old, &catalog), (new, &compiled)));
         for change in &mut plan.change {
             let warning = catalog.table(&change.spec.name).and_then(|old| stream_history_warning(&old.spec, &change.spec));
-            change.warnings.extend(warning);
+            change.warnings.extend(warning.into_iter().chain(super::copy_subjects::warnings(&catalog, &change.spec, &caller)));
             let refusal = column_changes::check_policy(&catalog, &change.spec).err().filter(|_| policy.write.is_none());
             plan.problems.extend(refusal.map(|e| Problem::in_file("", e.message)));
         }
@@ -427,13 +427,14 @@ async fn compile_with(sql: &Arc<Sql>, project: Project, tables: Vec<Table>, depl
 
 /// The tables that a project may read without declaring them.
 pub(crate) fn raw_tables(cluster: &Cluster, caller: &Caller) -> Vec<Table> {
-    shared_raw_tables(&cluster.catalog(), caller).into_iter().map(Arc::unwrap_or_clone).collect()
+    let catalog = cluster.catalog();
+    catalog.tables.iter().filter_map(|table| raw_table(&catalog, caller, table)).collect()
 }
 
-pub(super) fn shared_raw_tables(catalog: &protocol::catalog::Catalog, caller: &Caller) -> Vec<Arc<Table>> {
-    // Those of environments are read by the names that they have in production.
-    let is_known = |t: &&Arc<Table>| t.kind == TableKind::Raw && !catalog.seeds.contains_key(&t.id);
-    catalog.tables.iter().filter(is_known).filter_map(|t| caller.redacted(t)).collect()
+/// A raw table as the compiler may see it. Those of environments are read by the names that they have in production.
+pub(super) fn raw_table(catalog: &protocol::catalog::Catalog, caller: &Caller, table: &Arc<Table>) -> Option<Table> {
+    let is_known = table.kind == TableKind::Raw && !catalog.seeds.contains_key(&table.id);
+    is_known.then(|| caller.redacted(table))?.map(Arc::unwrap_or_clone)
 }
 
 fn findings(plan: &Plan) -> Vec<Finding> {

@@ -1,7 +1,7 @@
 //! The deployment of a DDL statement. Its changes pass through the compiler, the plan and the checks of rights, as those of an apply do.
 
 use super::access_policy::{Deployment, PolicyPlan};
-use super::apply::{definition, reviewed_for_caller, shared_raw_tables};
+use super::apply::{definition, raw_table, reviewed_for_caller};
 use super::rights::DeployRights;
 use super::{column_changes, readers, related};
 use access_policy::{Right, Tags};
@@ -21,9 +21,10 @@ use query::Sql;
 use query::authorization::{Caller, stored_policy};
 use serde::{Deserialize, Serialize};
 use sql_dialect::SqlVersion;
+use sql_dialect::client::SessionZone;
 use sql_dialect::ddl::{Name, Replacement, replace_tables, with_aliases};
 use sql_dialect::resolve::with_explicit_names;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 const FLAGS_NEED_PROJECT: &str = "Only `stele derived apply` takes such flags: move the view to a project with `stele derived adopt`";
@@ -43,6 +44,8 @@ pub struct Changes {
     pub records: Vec<RecordWrite>,
     /// Whether the queries of `definitions` are as their author has written them, and not stored ones.
     pub has_new_queries: bool,
+    /// The zone of the time literals in new queries, if they run in the zones of their readers.
+    pub literal_zone: Option<String>,
     /// Whether SQL objects that read the changed ones may become invalid. They then serve their last version.
     pub may_break_readers: bool,
     /// Whether the statement itself says that it removes protection.
@@ -101,15 +104,15 @@ struct Planner {
     sql: Arc<Sql>,
     caller: Caller,
     catalog: Arc<Catalog>,
-    raw_tables: Vec<Arc<Table>>,
+    /// The raw tables that the statement changes or renames, as they will be.
+    foreseen: BTreeMap<String, Table>,
 }
 
 impl Planner {
     async fn run<T: Send + 'static>(sql: &Arc<Sql>, work: impl FnOnce(Self) -> Result<T> + Send + 'static) -> Result<T> {
         let caller = sql.caller().clone();
-        let (catalog, raw_tables) =
-            (caller.catalog().unwrap_or_else(|| sql.cluster().catalog()), shared_raw_tables(&sql.cluster().catalog(), &caller));
-        let planner = Self { sql: sql.clone(), caller, catalog, raw_tables };
+        let catalog = caller.catalog().unwrap_or_else(|| sql.cluster().catalog());
+        let planner = Self { sql: sql.clone(), caller, catalog, foreseen: BTreeMap::new() };
         tokio::task::spawn_blocking(move || work(planner)).await.map_err(|e| Error::internal(format!("the planning task failed: {e}")))?
     }
 
@@ -129,6 +132,7 @@ impl Planner {
         let mut notices = self.check_problems(&mut plan, changes)?;
         self.rights().check_plan(&mut plan, &compiled)?;
         let policy = self.check_access(&project, &compiled, &plan, changes)?;
+        notices.extend(changes.tables.change.iter().flat_map(|spec| super::copy_subjects::warnings(&self.catalog, spec, &self.caller)));
         notices.extend(policy.widens.into_iter().map(|widening| widening.effect));
         let definitions = plan.put.iter().map(|put| put.artifact.name.clone()).collect();
         let is_empty = plan.is_empty()
@@ -179,8 +183,7 @@ impl Planner {
     fn foresee_tables(&mut self, tables: &DdlChange) -> Result<()> {
         let renamed = self.renamed(tables).map(|(table, name)| TableSpec { name: name.to_owned(), ..table.spec.clone() });
         for spec in tables.change.iter().cloned().chain(Vec::from_iter(renamed)) {
-            self.raw_tables.retain(|table| table.name != spec.name);
-            self.raw_tables.push(Table::create(TableId(0), TableKind::Raw, spec)?.into());
+            self.foreseen.insert(spec.name.clone(), Table::create(TableId(0), TableKind::Raw, spec)?);
         }
         Ok(())
     }
@@ -214,16 +217,22 @@ impl Planner {
                 );
             }
             let sql = with_aliases(sql)?;
-            document.insert("sql".into(), if changes.has_new_queries { self.explicit(sql)? } else { sql }.into());
+            document.insert(
+                "sql".into(),
+                if changes.has_new_queries { self.explicit(sql, changes.literal_zone.as_deref())? } else { sql }.into(),
+            );
             project.add_sql_object(name, &document);
         }
         Ok(project)
     }
 
     /// A stored query is resolved again at each use, when its tables may have more columns. The compiler reports an invalid one.
-    fn explicit(&self, query: String) -> Result<String> {
+    fn explicit(&self, mut query: String, literal_zone: Option<&str>) -> Result<String> {
         // No row is read, so the session gets a read log of its own.
         let session = self.sql.with_caller(self.caller.clone()).session(SqlVersion::V2, HashMap::new())?;
+        if let Some(zone) = literal_zone {
+            query = tokio::runtime::Handle::current().block_on(sql_dialect::with_offsets(&session, &query, SessionZone::parse(zone)?));
+        }
         let explicit = tokio::runtime::Handle::current().block_on(with_explicit_names(&session, &query));
         Ok(explicit.unwrap_or(query))
     }
@@ -231,14 +240,19 @@ impl Planner {
     /// A problem is confirmed with all tables, from which its message also suggests names.
     fn compile(&self, project: &Project) -> Result<Compiled> {
         let catalog = self.sql.cluster().catalog();
-        let among = |is_wanted: &dyn Fn(&str) -> bool| {
-            let deployed = reviewed_for_caller(&self.sql, Deployed::among(&catalog, "", is_wanted));
-            let tables: Vec<_> = self.raw_tables.iter().filter(|table| is_wanted(&table.name)).map(|table| Table::clone(table)).collect();
+        let among = |names: BTreeSet<String>| {
+            let deployed = reviewed_for_caller(&self.sql, Deployed::among(&catalog, "", names.iter()));
+            let kept = names.iter().filter(|name| !self.foreseen.contains_key(*name));
+            let kept = kept.filter_map(|name| raw_table(&catalog, &self.caller, catalog.table(name)?));
+            let tables = Vec::from_iter(kept.chain(self.foreseen.values().cloned()));
             self.sql.compile(project, &tables, tokio::runtime::Handle::current().block_on(deployed)?)
         };
-        let related = related::tables(project, &catalog);
-        let compiled = among(&|name| related.contains(name))?;
-        if compiled.problems().next().is_none() { Ok(compiled) } else { among(&|_| true) }
+        let compiled = among(related::tables(project, &catalog))?;
+        if compiled.problems().next().is_none() {
+            Ok(compiled)
+        } else {
+            among(catalog.tables.iter().map(|table| table.name.clone()).collect())
+        }
     }
 
     fn plan(&self, project: &Project, changes: &Changes) -> Result<(Compiled, Plan)> {

@@ -4,6 +4,7 @@
 //! - [`access_policy`] plans the changes of `access/*.yaml` and their effects. `rights` checks the rights of the author.
 //! - [`connectors`] plans the changes of sources and exports. `exports` has the rules for the latter.
 //! - [`ddl`] does the same for the changes of a DDL statement.
+//! - `copy_subjects` warns of what a new subject means for the copies of a table.
 //! - `earlier_reads` records the inputs of a replaced definition whose rows stay.
 //! - `origins` keeps a project to its own tables. [`readers`] finds the deployed definitions that a change affects or breaks.
 //! - [`column_changes`] checks new constraints against the rows, and column drops and renames against the access policy.
@@ -24,6 +25,7 @@ pub(crate) mod apply;
 pub(crate) mod bounds_check;
 pub mod column_changes;
 pub mod connectors;
+pub mod copy_subjects;
 pub(crate) mod cost_estimate;
 pub mod ddl;
 pub mod earlier_reads;

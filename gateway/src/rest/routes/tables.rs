@@ -183,6 +183,7 @@ pub async fn change(
     let mut warnings = Vec::new();
     if let Some(old) = app.cluster.catalog().table(&name) {
         warnings.extend(old.spec.change_warnings(&spec));
+        warnings.extend(operations::deploy::copy_subjects::warnings(&app.cluster.catalog(), &spec, &authorized::caller(&app)));
         warnings.extend(stream_history_warning(&old.spec, &spec));
         warnings.extend(access_policy::spec_losses(&old.spec, &spec));
     }

@@ -37,6 +37,8 @@ pub struct Protection {
     /// A snapshot can be older than this declaration.
     subject: Option<Box<SubjectSpec>>,
     tags: Tags,
+    /// See [`Policy::id`].
+    policy: Option<Vec<u8>>,
     /// By the name of the table, or of a source of its copied rows.
     row_policies: BTreeMap<String, Rules>,
 }
@@ -56,7 +58,14 @@ impl Protection {
         }
         let sources = table.lineage.sources.iter().filter_map(|source| Some((source.name.clone(), policy.of_name(&source.name)?)));
         let row_policies = sources.chain(policy.of_table(table).map(|rules| (split(&table.name).1, rules))).collect();
-        Ok(Self { cluster: cluster.to_owned(), ledger: Some(ledger), subject, tags: inherited_tags(state, table), row_policies })
+        Ok(Self {
+            cluster: cluster.to_owned(),
+            ledger: Some(ledger),
+            subject,
+            tags: inherited_tags(state, table),
+            policy: policy.id(),
+            row_policies,
+        })
     }
 
     /// Leaves out the ledger, whose key is a secret.
@@ -98,6 +107,11 @@ impl Policy {
     fn of(state: &ClusterState) -> Result<Self> {
         let read = |key: &str| state.records.get(key).map_or(Ok(Value::Null), |record| record.parse::<Value>());
         Ok(Self { applied: read(POLICY)?, kept: read(KEPT)? })
+    }
+
+    /// A hash of its secret key. A cluster that was restored from a backup has the same one.
+    fn id(&self) -> Option<Vec<u8>> {
+        self.applied.get("key").map(|key| ring::digest::digest(&ring::digest::SHA256, key.to_string().as_bytes()).as_ref().to_vec())
     }
 
     fn of_name(&self, name: &str) -> Option<Rules> {
@@ -181,8 +195,11 @@ impl<'a> TableRestore<'a> {
     fn install(&mut self, table: &mut Table, protection: &Protection) -> Result<()> {
         *table = dropped_origins::tagged(table.clone(), &protection.tags);
         let (mut policy, mut added) = (Policy::of(self.state)?, Vec::new());
+        // The files of a restored cluster go on describing the tables that it has.
+        let is_continued = |name: &str| protection.policy == policy.id() && self.state.table_named(name).is_some();
+        let lacks = |name: &str| policy.of_name(name).is_none() && !is_continued(name);
         let has_own = policy.applied["policy"]["row_policies"][split(&self.name).1].is_object();
-        for (name, rules) in protection.row_policies.iter().filter(|(name, _)| !has_own && policy.of_name(name).is_none()) {
+        for (name, rules) in protection.row_policies.iter().filter(|(name, _)| !has_own && lacks(name)) {
             // A kept policy would also restrict the copies of this cluster's namesake.
             if !policy.applied.is_null() && self.state.table_named(name).is_some() {
                 self.losses.push(format!("'{name}' has a row policy in the backup, but none in this cluster"));

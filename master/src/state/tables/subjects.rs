@@ -14,11 +14,28 @@ use protocol::catalog::erasure::{LINEAGE_ENABLED, UNCHECKED};
 use protocol::environment::{self, undo::ENABLED};
 use std::sync::Arc;
 
+/// How often a declaration passes from copies to their copies. Receipts list those that it has not reached.
+const MAX_ROUNDS: usize = 32;
+
 /// Follows the declarations that a command has changed.
 pub(crate) fn follow_command(before: &ClusterState, state: &mut ClusterState, at: Micros) -> Result<()> {
-    if !before.records.contains_key(ENABLED) {
+    if !before.records.contains_key(ENABLED) || before.tables.ptr_eq(&state.tables) {
         return Ok(());
     }
+    let mut earlier = before.clone();
+    // A SQL copy of a clone knows only that clone by its id.
+    for _ in 0..if state.records.contains_key(LINEAGE_ENABLED) { MAX_ROUNDS } else { 1 } {
+        if earlier.tables.ptr_eq(&state.tables) {
+            break;
+        }
+        let present = state.clone();
+        follow_changes(&earlier, state, at)?;
+        earlier = present;
+    }
+    Ok(())
+}
+
+fn follow_changes(before: &ClusterState, state: &mut ClusterState, at: Micros) -> Result<()> {
     let changed: Vec<TableId> = differences(&before.tables, &state.tables).map(|(id, _)| *id).collect();
     for id in changed {
         match (before.tables.get(&id), state.tables.get(&id).cloned()) {
@@ -44,12 +61,12 @@ fn declared(state: &mut ClusterState, old: Option<&Arc<Table>>, table: &Table, a
     }
     // A copy that was given another subject keeps it.
     let follows = |copy: &Table| {
-        let inherited = old.and_then(|old| for_copy(old, copy));
+        let inherited = old.and_then(|old| for_copy(state, old, copy));
         identity(copy).is_none() || identity(copy) == inherited.as_ref().map(|old| (old.column.as_str(), old.kind.as_str()))
     };
     let copies: Vec<_> = state.tables.values().filter(|copy| is_copy(state, copy, table) && follows(copy)).cloned().collect();
     for copy in copies {
-        let Some(inherited) = for_copy(table, &copy) else { continue };
+        let Some(inherited) = for_copy(state, table, &copy) else { continue };
         // The SQL of a copy's readers was compiled without an opt-out.
         let takes_opt_out = readers::check_unread(state, &copy).is_ok();
         let rest = copy.spec.subject.as_deref().or(takes_opt_out.then_some(subject));
@@ -74,7 +91,7 @@ fn pass_on_opt_out(state: &mut ClusterState, old: &Table, table: &Table) {
     let follows = |copy: &Table| (opt_out(copy).is_none() || opt_out(copy) == opt_out(old)) && readers::check_unread(state, copy).is_ok();
     let copies: Vec<_> = state.tables.values().filter(|copy| is_copy(state, copy, table) && follows(copy)).cloned().collect();
     for copy in copies {
-        let inherited = for_copy(table, &copy).filter(|new| identity(&copy) == Some((new.column.as_str(), new.kind.as_str())));
+        let inherited = for_copy(state, table, &copy).filter(|new| identity(&copy) == Some((new.column.as_str(), new.kind.as_str())));
         let Some(subject) = inherited.filter(|new| new.opt_out.as_ref() != Some(&copy.name)) else { continue };
         let spec = TableSpec { subject: Some(Box::new(subject)), ..copy.spec.clone() };
         state.tables.insert(copy.id, Arc::new(Table { spec, schema_version: copy.schema_version.next(), ..Table::clone(&copy) }));
@@ -82,11 +99,11 @@ fn pass_on_opt_out(state: &mut ClusterState, old: &Table, table: &Table) {
 }
 
 /// The subject of `origin`, with the name that its column has in `copy`.
-fn for_copy(origin: &Table, copy: &Table) -> Option<SubjectSpec> {
+fn for_copy(state: &ClusterState, origin: &Table, copy: &Table) -> Option<SubjectSpec> {
     let (subject, ty) = dropped_origins::declared_subject(origin)?;
     let column = if is_sql_copy(copy, origin) {
         // An opt-out table must keep its rows.
-        copy.carrier_of(origin, &subject.column).filter(|_| subject.opt_out.as_ref() != Some(&copy.name))?
+        copy.carrier_of(origin, &subject.column, |id| state.tables.get(&id)).filter(|_| subject.opt_out.as_ref() != Some(&copy.name))?
     } else {
         copy.column_of_origin(&subject.column, ty, &origin.former_columns)?
     };
@@ -131,7 +148,15 @@ pub(crate) fn of_origin(state: &ClusterState, copy: &Table, restored: bool) -> O
         let (subject, ty) = dropped.subject.filter(|_| restored)?;
         Some(SubjectSpec { column: copy.column_of_origin(&subject.column, ty, &dropped.former_columns)?, ..*subject })
     };
-    copy.origins.iter().find_map(|name| current(name).map_or_else(|| remembered(name), |origin| for_copy(origin, copy))).map(Box::new)
+    let of_sources = || {
+        let sources = copy.lineage.sources.iter().filter_map(|edge| state.tables.get(&edge.table?));
+        let mut sources = sources.filter(|source| restored && copy.spec.subject.is_none() && is_sql_copy(copy, source));
+        // While the backed-up table exists, it has taken their subject, or was left without one on purpose.
+        let is_gone = copy.origins.first().is_none_or(|name| state.table_named(name).filter(is_other).is_none());
+        sources.find_map(|source| for_copy(state, source, copy)).filter(|_| is_gone)
+    };
+    let declared = |name: &String| current(name).map_or_else(|| remembered(name), |origin| for_copy(state, origin, copy));
+    copy.origins.iter().find_map(declared).or_else(of_sources).map(Box::new)
 }
 
 /// Says that an earlier form of a table lacks the column that has become its subject since.

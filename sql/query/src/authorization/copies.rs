@@ -8,7 +8,7 @@ use super::definitions::Decoded;
 use super::inheritance::{Inheritance, Protection};
 use access_policy::{Condition, Privileges};
 use common::schema::temporary::is_temporary;
-use common::schema::{CopiedColumn, CopySource, Lineage, Table, TableKind};
+use common::schema::{CopiedColumn, CopySource, FormerColumn, Lineage, Table, TableKind};
 use common::{Error, Reason, Result};
 use derived::Artifact;
 use derived::analysis::lineage::ColumnRef;
@@ -140,11 +140,11 @@ impl Copier {
         }
         for edge in found.sources.clone() {
             let Some(table) = self.stored(&edge) else { continue };
-            let origins = table
-                .origins
-                .iter()
-                .filter(|origin| table.kind == TableKind::Raw && **origin != table.name)
-                .map(|origin| cloned_from(origin, table));
+            let origins = table.origins.iter().filter(|origin| table.kind == TableKind::Raw && **origin != table.name).flat_map(|origin| {
+                // The id outlasts a rename of the origin, and the name a replacement.
+                let by_id = self.0.catalog.table(origin).map(|present| self.current(cloned_from(origin, Some(present), table)));
+                by_id.into_iter().chain([cloned_from(origin, None, table)])
+            });
             for source in table.lineage.sources.iter().map(|source| self.current(source.clone())).chain(origins) {
                 let source = compose(&edge, table, source);
                 // An incremental load reads its earlier result only to select the new rows of the same source.
@@ -257,12 +257,17 @@ fn compose(outer: &CopySource, middle: &Table, mut inner: CopySource) -> CopySou
     inner
 }
 
-/// The edge from a clone or a restored backup to its origin.
-fn cloned_from(origin: &str, table: &Table) -> CopySource {
-    let mut edge = CopySource { name: split(origin).1, filters: all_rows(), ..CopySource::default() };
+/// The edge from a clone or a restored backup to its origin, with the column names that both had at that time.
+fn cloned_from(origin: &str, present: Option<&Arc<Table>>, table: &Table) -> CopySource {
+    let is_same = |(a, b): &(&FormerColumn, &FormerColumn)| (&a.name, &a.renamed_to) == (&b.name, &b.renamed_to);
+    let shared = present.map(|present| present.former_columns.iter().zip(&table.former_columns).take_while(is_same).count());
+    let mut edge = CopySource { table: present.map(|found| found.id), name: split(origin).1, filters: all_rows(), ..CopySource::default() };
+    edge.column_changes = shared.unwrap_or(0);
     for name in table.arrow_schema().fields().iter().map(|field| field.name()) {
-        edge.columns.entry(name.clone()).or_default().from.insert(name.clone());
-        edge.carriers.insert(name.clone(), name.clone());
+        let later = table.former_columns[shared.unwrap_or(table.former_columns.len())..].iter().rev();
+        let earlier = later.fold(name, |name, change| if change.renamed_to.as_ref() == Some(name) { &change.name } else { name });
+        edge.columns.entry(name.clone()).or_default().from.insert(earlier.clone());
+        edge.carriers.insert(earlier.clone(), name.clone());
     }
     edge
 }

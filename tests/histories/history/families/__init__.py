@@ -14,6 +14,7 @@ from . import (
     exports,
     feeds,
     indexes,
+    lineage,
     metrics,
     permissions,
     pipelines,
@@ -62,6 +63,7 @@ _MODULES = (
     backups,
     scd2,
     ddl,
+    lineage,
     erasures,
     permissions,
 )

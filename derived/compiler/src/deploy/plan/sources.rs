@@ -52,25 +52,7 @@ fn with_ledger_warning(mut change: SourceChange, table: &Table, catalog: &Catalo
         let SubjectSpec { column, kind, .. } = subject;
         change.warnings.push(format!("rows whose {column} is an erased {kind} are erased too, for good: `stele privacy list` shows that"));
     }
-    if let Some(subject) = change.spec.subject.as_deref().filter(|new| table.spec.subject.as_deref() != Some(*new)) {
-        change.warnings.extend(catalog.tables.iter().filter_map(|copy| copy_warning(copy, table, subject, catalog)));
-    }
     change
-}
-
-/// What a new declaration of `origin` means for a copy of it.
-fn copy_warning(copy: &Table, origin: &Table, subject: &SubjectSpec, catalog: &Catalog) -> Option<String> {
-    let (name, own, is_sql_copy) = (&copy.name, copy.spec.subject.as_deref(), copy.carrier_of(origin, &subject.column).is_some());
-    let is_other = copy.kind == TableKind::Raw && copy.id != origin.id && subject.opt_out.as_ref() != Some(name);
-    if !(is_other && (is_sql_copy || copy.origins.contains(&origin.name))) {
-        return None;
-    }
-    let mut inputs = catalog.definitions.values().filter_map(|reader| catalog.published(reader.table)).flat_map(|state| &state.inputs);
-    let lacks_opt_out = subject.opt_out.is_some() && own.is_none_or(|own| own.opt_out != subject.opt_out);
-    if lacks_opt_out && inputs.any(|followed| followed.input == copy.id) {
-        return Some(format!("the readers of its copy {name} ignore this opt-out until you declare it on {name} too"));
-    }
-    (is_sql_copy && own.is_none()).then(|| format!("its copy {name} takes this subject, so erasures delete rows there too"))
 }
 
 /// How the table of a seed changes if other things are said of its columns; one of another form is replaced.

@@ -1,0 +1,79 @@
+"""A table backup carries the erasure ledger and the row policy. A restore that would lose protection needs a flag."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from harness.rest import RestError
+from support.servers import Stele, load_policy_example, up
+
+ROLES = {"access/roles.yaml": "roles: {analyst: {grants: [{on: '*', rights: [read]}]}}"}
+
+
+def execute(stele: Stele, *statements: str) -> None:
+    for statement in statements:
+        stele.rest.post("/v1/sql", {"query": statement, "write": True})
+
+
+def expect_refusal(stele: Stele, backup: Path, reason: str) -> None:
+    with pytest.raises(AssertionError, match=f"{reason}.*--allow-unprotected"):
+        stele.cli("admin", "restore", backup, "crm.forced")
+    assert reason in stele.cli("admin", "restore", backup, "crm.forced", "--allow-unprotected")
+
+
+@pytest.fixture(scope="module")
+def old(binary: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stele]:
+    """The backup `users` has the row of the erased `eve`, because it is that of an earlier snapshot."""
+    with up(binary, tmp_path_factory.mktemp("old"), auth=True) as stele:
+        load_policy_example(stele)
+        stele.rest.ingest("crm.users", [{"id": "eve", "region": "eu"}])
+        stele.cli("admin", "snapshot", "create", "crm.users", "--name=early")
+        stele.cli("privacy", "erase", "eve", "--no-wait")
+        stele.cli("admin", "backup", "crm.users@early", stele.folder / "users")
+        yield stele
+
+
+@pytest.mark.parametrize("kind", ["table", pytest.param("cluster", marks=pytest.mark.long)])
+def test_another_cluster_applies_the_ledger_and_the_row_policy(old: Stele, tmp_path: Path, kind: str) -> None:
+    source = [str(old.folder / "users")]
+    if kind == "cluster":
+        source = [(old.folder / "repository").as_uri(), "--table=crm.users"]
+        old.cli("admin", "backup", "create", source[0])
+    with up(old.binary, tmp_path, auth=True) as new:
+        assert "row policy of 'crm.users' applies" in new.cli("admin", "restore", *source, "crm.back")
+        assert new.rest.sql("select id from crm.back order by id") == [["ann"], ["bob"]]
+        with pytest.raises(RestError, match="erased"):
+            new.rest.ingest("crm.back", [{"id": "eve"}])
+        new.apply(ROLES)
+        analyst = new.rest_as(new.token("al", "analyst"))
+        assert analyst.sql("select id, card from crm.back") == [["ann", None]]
+        new.apply({"access/rows.yaml": "row_policies: {crm.back: {analyst: 'true'}}"})
+        assert analyst.sql("select count(*) from crm.back") == [[2]]
+
+
+def test_a_row_policy_that_conflicts_with_a_namesake_needs_the_flag(old: Stele, tmp_path: Path) -> None:
+    with up(old.binary, tmp_path, auth=True) as new:
+        new.apply(ROLES | {"sources/users.yaml": "{name: crm.users, key: [id: string]}"})
+        expect_refusal(new, old.folder / "users", "has a row policy in the backup")
+
+
+def test_a_backup_without_the_subject_column_needs_the_flag(old: Stele, tmp_path: Path) -> None:
+    execute(old, "create table crm.notes (id int primary key)")
+    old.cli("admin", "backup", "crm.notes", tmp_path / "backup")
+    old.cli("admin", "snapshot", "create", "crm.notes", "--name=early")
+    assert "warning" not in old.cli("admin", "restore", tmp_path / "backup", "crm.same")
+    execute(old, "alter table crm.notes add who text", "alter table crm.notes set (subject = '{column: who}')")
+    expect_refusal(old, tmp_path / "backup", "lacks the subject column 'who'")
+    assert "lacks the subject column" in old.cli("admin", "restore", "crm.notes@early", "crm.earlier")
+
+
+@pytest.mark.long
+def test_a_backup_of_a_forgotten_table_needs_the_flag(binary: str, tmp_path: Path) -> None:
+    with up(binary, tmp_path) as stele:
+        stele.rest.post("/v1/tables", {"name": "crm.gone", "key": [{"id": "string"}]})
+        stele.cli("admin", "backup", "crm.gone", tmp_path / "backup")
+        execute(stele, "alter table crm.gone set (subject = '{column: id}')", "drop table crm.gone")
+        for number in range(1_001):
+            stele.rest.post("/v1/tables", {"name": f"crm.t{number}", "key": [{"id": "string"}], "subject": {"column": "id"}})
+            stele.rest.call("DELETE", f"/v1/tables/crm.t{number}?purge=true")
+        expect_refusal(stele, tmp_path / "backup", "so long ago")
