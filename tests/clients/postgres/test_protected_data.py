@@ -234,7 +234,7 @@ def test_later_protection_reaches_the_rows_of_a_forgotten_definition(stele: Stel
     (stele.folder / "project" / file).write_text(head + new)
     if change == "promotion":
         stele.cli("derived", "apply", "--env=dev", "--yes", cwd=stele.folder / "project")
-        stele.cli("derived", "status", "--env=dev", "--wait")
+        settle(stele)
         stele.cli("derived", "promote", "dev", "--yes")
     elif change == "rollback":
         stele.cli("derived", "rollback", "--yes")

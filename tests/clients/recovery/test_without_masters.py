@@ -72,7 +72,7 @@ def test_a_cut_off_gateway_cannot_bring_an_erased_subject_back(binary: str, tmp_
                     other.rest.post(f"{TABLE}/row/modify", {"key": {"k": "ann"}, "increment": {"v": 1}})
                 if missed == "erasure":
                     with pytest.raises(RestError, match="before an erasure began"):
-                        other.rest.text("POST", "/write?table=raw.samples", b"ann value=1")
+                        other.rest.text("POST", "/write?table=raw.samples", "ann value=1")
                 cluster.servers[0].kill()
                 cluster.recover()
                 rest.ingest("raw.kv", [{"k": "bob", "v": 2}])

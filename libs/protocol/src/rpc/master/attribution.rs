@@ -32,6 +32,12 @@ impl Command {
         Self::By { author, what: Box::new(self), audited: false }
     }
 
+    /// The command inside [`Self::By`], or this one.
+    #[must_use]
+    pub fn without_author(&self) -> &Self {
+        if let Self::By { what, .. } = self { what } else { self }
+    }
+
     /// Whether `system.changes` records commands of this kind.
     #[must_use]
     pub fn is_recorded(&self) -> bool {

@@ -457,12 +457,6 @@ impl Command {
         }
     }
 
-    /// The command inside [`Self::By`], or this one.
-    #[must_use]
-    pub fn without_author(&self) -> &Self {
-        if let Self::By { what, .. } = self { what } else { self }
-    }
-
     /// A command that only writes records.
     #[must_use]
     pub fn write_records(writes: Vec<RecordWrite>) -> Self {
