@@ -119,3 +119,28 @@ def test_the_whole_job_runs_deltas_that_read_no_history(server):
         assert runs.count == runs.deltas, name
         # Until its index is ready, a search by time scans the rows that are not flushed.
         assert name == "recent" or runs.rows_read <= 20 * rounds * rows, (name, runs)
+
+
+def daily(name, source, verb="create"):
+    options = """with (window = '{every: day}', time_column = day)"""
+    days = "date_trunc('day', at) as day"
+    return f"{verb} materialized view {name} {options} as select {days}, sum(cents) as cents from {source} group by 1"
+
+
+def test_another_input_does_not_discard_frozen_windows(sql):
+    for table in ["old_sales", "new_sales"]:
+        sql.execute(f"create table {table} {COLUMNS} with (time_column = at)")
+    sql.execute("insert into old_sales values ('ann', now() - interval '20 days', 7)")
+    sql.execute(daily("switched", "old_sales"))
+    sql.execute("alter table old_sales set (retention = '10 days')")
+    with pytest.raises(psycopg.Error, match=r"drop-frozen.*derived adopt"):
+        sql.execute(daily("switched", "new_sales", "create or replace"))
+    assert [cents for _, cents in refreshed(sql, "switched")] == [7]
+
+
+def test_an_unread_family_freezes_no_window_if_rows_outlive_it(sql):
+    options = "time_column = at, undeclared = attrs, families = '{attrs: {gc: {max_age_seconds: 3600}}}'"
+    sql.execute(f"create table noted {COLUMNS.replace('bigint', 'bigint not null')} with ({options})")
+    sql.execute("insert into noted (who, at, cents) values ('ann', now() - interval '3 days', 7)")
+    sql.execute(daily("noted_days", "noted"))
+    assert [cents for _, cents in refreshed(sql, "noted_days")] == [7]

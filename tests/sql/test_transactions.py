@@ -211,6 +211,31 @@ def test_the_rows_of_a_dead_gateway_become_free(cluster, sql):
     cluster.second.start()
 
 
+def test_reads_of_the_past_warn_if_they_may_split_a_commit(cluster, sql, warnings):
+    sql.execute("alter table t set (history = '1h'); create table u (id bigint primary key) with (history = '1h')")
+    before = value(sql, "select now()::text")
+    sql.execute("insert into t (note) values ('c'); insert into u values (1)")
+    both = "select (select count(*) from t for system_time as of '{0}') + (select count(*) from u for system_time as of '{0}')"
+    warnings.clear()
+    assert value(sql, both.format(value(sql, "select now()::text"))) == 4
+    assert value(sql, f"select count(*) from t for system_time as of '{before}'") == 2
+    assert not warnings
+    assert value(sql, both.format(before)) == 2
+    assert "only in part" in warnings.pop()
+
+
+def test_a_batch_get_of_several_tables_has_whole_commits(cluster, sql):
+    sql.execute("create table u (id bigint primary key, note text); insert into u values (1, 'a')")
+    reads = [{"table": f"public.{table}", "keys": [{"id": 1}]} for table in "tu"]
+    updates = [f"update t set note = '{n}' where id = 1; update u set note = '{n}' where id = 1" for n in range(25)]
+    with ThreadPoolExecutor() as pool:
+        writer = pool.submit(list, map(sql.execute, updates))
+        while not writer.done():
+            first, second = cluster.rest.post("/v1/rows:batchGet", {"reads": reads})["tables"]
+            assert first["rows"][0]["note"] == second["rows"][0]["note"]
+        writer.result()
+
+
 def reshape(cluster):
     first, *others = (tablet["id"] for tablet in cluster.rest.tablets("public.checking"))
     order = {"procedure": "merge", "lower": first, "upper": others[0]} if others else {"procedure": "split", "tablet": first}

@@ -157,7 +157,7 @@ impl TableReader {
     }
 
     /// The table's version at an earlier time.
-    pub async fn version_at(&self, app: &App, time: common::time::Micros) -> Result<VersionMap> {
+    pub async fn version_at(&self, app: &App, time: common::time::Micros) -> Result<cluster_client::PastVersion> {
         caller(app).check_as_of(self.rows.table(), time)?;
         Box::pin(app.cluster.version_at(self.rows.table(), time)).await
     }

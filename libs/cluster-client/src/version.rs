@@ -7,7 +7,7 @@ use super::call::RETRY_TIMEOUT;
 use super::consistency::Need;
 use bytes::Bytes;
 use common::backoff::Backoff;
-use common::ids::Seq;
+use common::ids::{Seq, TabletId};
 use common::key::KeyRange;
 use common::schema::{Table, TableKind};
 use common::time::Micros;
@@ -15,9 +15,9 @@ use common::version::VersionMap;
 use common::{Error, ErrorKind, Result};
 use futures::FutureExt;
 use futures::future::try_join_all;
-use protocol::catalog::{Tablet, erasure};
+use protocol::catalog::Tablet;
 use protocol::connectors::captured::{self, Versions};
-use protocol::rpc::tablet::{Ages, ReadAt, RunVersion, StatusRequest, StatusResponse, Target, required};
+use protocol::rpc::tablet::{Ages, FollowRequest, ReadAt, RunVersion, StatusRequest, StatusResponse, TailRequest, Target};
 
 /// The maximum number of tablets that are called concurrently.
 pub(super) const MAX_CONCURRENT_CALLS: usize = 16;
@@ -72,6 +72,17 @@ impl Cluster {
         };
         Ok(self.call(tablet.table, tablet.id, send).await?.split_keys)
     }
+
+    /// The storage engine's tail of a tablet after a seq, which includes the version `at`. It makes one attempt.
+    ///
+    /// # Errors
+    /// `NotMine`, `Unavailable`.
+    pub async fn tail(&self, table: &Table, tablet: (TabletId, &KeyRange), after: Seq, at: Option<&VersionMap>) -> Result<Bytes> {
+        let tail = TailRequest { after: after.0, at: Some(read_at(self, table, at, tablet.1).await?) };
+        let request = FollowRequest { target: Some(Target::new(table.id, tablet.0)), tail: Some(tail), ..FollowRequest::default() };
+        let (mut client, route) = self.client(table.id, tablet.0)?;
+        Ok(self.answered(route, client.follow(request)).await?.into_inner().update)
+    }
 }
 
 async fn ask(cluster: &Cluster, tablet: &Tablet, request: StatusRequest) -> Result<(Tablet, StatusResponse)> {
@@ -110,36 +121,6 @@ impl Cluster {
     /// As [`Self::snapshot`].
     pub async fn latest_version(&self, table: &Table) -> Result<VersionMap> {
         visible(self, table, &[KeyRange::ALL]).await
-    }
-
-    /// The version of a table at a time in its history. For a derived table, that is the version that was published by then.
-    ///
-    /// # Errors
-    /// `FailedPrecondition` for a time outside the history, naming its range, and while an erasure is removing rows of the table.
-    pub async fn version_at(&self, table: &Table, time: Micros) -> Result<VersionMap> {
-        let (catalog, now) = (self.catalog(), self.clock().now());
-        catalog.table_by_id(table.id).map_or(table, |current| &**current).check_in_history(time, now)?;
-        if let Some(id) = erasure::unpurged(&catalog, table.id) {
-            return Err(Error::refused(format!(
-                "erasure {id} is ending the history of table '{}', so it cannot be read as of {time}: see `stele privacy list`",
-                table.name
-            )));
-        }
-        let tablets = status_of(self, table, &[KeyRange::ALL], StatusRequest { as_of: Some(time.0), ..StatusRequest::default() }).await?;
-        if let Some(start) = tablets.iter().filter_map(|(_, status)| status.history_from).max() {
-            return Err(table.outside_history(time, Micros(start), now));
-        }
-        let mut entries = Vec::new();
-        for entry in tablets.into_iter().flat_map(|(_, status)| status.version) {
-            entries.push((KeyRange::from(required(entry.range, "range")?), Seq(entry.seq)));
-        }
-        let version = VersionMap::from_ranges(entries);
-        if !version.covers(&KeyRange::ALL) {
-            return Err(Error::unavailable(format!("not all tablets of '{}' have reported their history: retry", table.name)));
-        }
-        // A tablet applies a version only after it is published, and some do so later than others.
-        let newest = version.entries().iter().map(|(_, seq)| *seq).max().unwrap_or_default();
-        Ok(if table.kind == TableKind::Derived { VersionMap::whole(newest) } else { version })
     }
 }
 

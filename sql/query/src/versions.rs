@@ -1,9 +1,10 @@
 //! Snapshot reads for a session: every scan of a table in one session reads the same version of that table.
 
 use crate::authorization::Caller;
-use cluster_client::{Cluster, CutOptions, CutRead, Snapshot};
+use cluster_client::{Cluster, CutOptions, CutRead, PastVersion, Snapshot};
 use common::Error;
 use common::ids::{Seq, TableId};
+use common::key::KeyRange;
 use common::schema::{Table, TableKind};
 use common::time::Micros;
 use common::version::VersionMap;
@@ -33,15 +34,19 @@ pub(super) struct StatementCut {
     found: OnceCell<Result<CutRead, Error>>,
     /// The raw tables outside the cut, if they are several.
     raw: OnceCell<BTreeMap<TableId, Result<Snapshot, Error>>>,
+    /// The versions of `FOR SYSTEM_TIME AS OF`. Locked like `named`.
+    past: Mutex<Vec<PastVersion>>,
 }
 
 impl StatementCut {
     pub(super) fn new(options: CutOptions, caller: Caller) -> Self {
-        Self { options, caller, named: Mutex::default(), found: OnceCell::new(), raw: OnceCell::new() }
+        Self { options, caller, named: Mutex::default(), found: OnceCell::new(), raw: OnceCell::new(), past: Mutex::default() }
     }
 
-    pub(super) fn found(&self) -> Option<&CutRead> {
-        self.found.get()?.as_ref().ok()
+    pub(super) fn found(&self) -> CutRead {
+        let mut read = self.found.get().and_then(|found| found.clone().ok()).unwrap_or_default();
+        read.warnings.extend(PastVersion::warnings(&self.past.lock()));
+        read
     }
 }
 
@@ -85,7 +90,7 @@ impl Versions {
 
     /// The versions at an earlier time.
     pub(super) fn as_of(&self, time: Micros) -> Self {
-        Self { time: Some(time), ..Self::new(self.cluster.clone(), HashMap::new()) }
+        Self { time: Some(time), cut: self.cut.clone(), ..Self::new(self.cluster.clone(), HashMap::new()) }
     }
 
     pub(super) fn at_cut(self, cut: Option<Arc<StatementCut>>) -> Self {
@@ -94,13 +99,13 @@ impl Versions {
 
     /// Notes that the statement names a stored table.
     pub(super) fn name(&self, table: &Arc<Table>) {
-        if let Some(cut) = &self.cut {
+        if let (Some(cut), None) = (&self.cut, self.time) {
             cut.named.lock().insert(table.id, table.clone());
         }
     }
 
     async fn version_at_cut(&self, table: TableId) -> Result<Option<VersionMap>, Error> {
-        let Some(cut) = &self.cut else { return Ok(None) };
+        let (Some(cut), None) = (&self.cut, self.time) else { return Ok(None) };
         let find = || async {
             let tables: Vec<Arc<Table>> = cut.named.lock().values().cloned().collect();
             self.cluster.read_cut(&tables, &|table| self.pins.contains_key(&table), &cut.options, &|name| cut.caller.sees(name)).await
@@ -112,16 +117,16 @@ impl Versions {
         }
     }
 
-    /// Versions that are taken one by one could show a commit in one table, and not in another.
     async fn raw_snapshots(&self, cut: &StatementCut, found: &CutRead) -> BTreeMap<TableId, Result<Snapshot, Error>> {
-        let catalog = self.cluster.catalog();
-        let is_open = |table: &&Arc<Table>| {
-            table.kind == TableKind::Raw
-                && !(table.is_metrics() || self.pins.contains_key(&table.id) || found.versions.contains_key(&table.id))
-                && captured::Owner::of(&catalog, &table.name).is_none()
-        };
+        let is_open = |table: &&Arc<Table>| !(self.pins.contains_key(&table.id) || found.versions.contains_key(&table.id));
         let tables: Vec<Arc<Table>> = cut.named.lock().values().filter(is_open).cloned().collect();
-        if tables.len() > 1 { self.cluster.snapshots(&tables, None).await } else { BTreeMap::new() }
+        self.cluster.joint_snapshots(tables, &[KeyRange::ALL]).await
+    }
+
+    async fn past_version(&self, table: &Table, time: Micros) -> Result<VersionMap, Error> {
+        let past = self.cluster.version_at(table, time).await?;
+        self.cut.iter().for_each(|cut| cut.past.lock().push(past.clone()));
+        Ok(past.version)
     }
 
     pub(super) fn time(&self) -> Option<Micros> {
@@ -174,7 +179,7 @@ impl Versions {
             return Ok(cell.get_or_init(|| async { version }).await.clone());
         }
         if let Some(time) = self.time {
-            return cell.get_or_try_init(|| self.cluster.version_at(table, time)).await.cloned();
+            return cell.get_or_try_init(|| self.past_version(table, time)).await.cloned();
         }
         if let Some(published) = captured::Versions::of(self.catalog.get_or_init(|| self.cluster.catalog()), &table.name).published {
             return Ok(cell.get_or_init(|| async { published }).await.clone());

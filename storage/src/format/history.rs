@@ -71,6 +71,16 @@ impl Span {
         self.samples.partition_point(|sample| sample.time <= time).checked_sub(1)
     }
 
+    /// The time up to which the sample that holds at `time` has all writes, if a dropped sample may lie between the two.
+    fn complete_until(&self, time: Micros) -> Option<Micros> {
+        let at = self.position(time)?;
+        let (own, next) = (self.samples[at], self.samples.get(at + 1)?);
+        let mut later = self.samples.len() - at - 1;
+        let (resolution, _) = TIERS.into_iter().find(|(_, count)| later.checked_sub(*count).inspect(|rest| later = *rest).is_none())?;
+        let exact = Micros(next.time.0.saturating_sub(1).div_euclid(resolution) * resolution);
+        (exact < time && own.seq.next() < next.seq).then_some(exact)
+    }
+
     /// Keeps the last sample of each interval of its tier, so that multiples of the resolution stay exact. The first sample stays.
     fn thin(&mut self) {
         let (mut tier, mut in_tier) = (0, 0);
@@ -123,6 +133,11 @@ impl History {
     pub(crate) fn version_at(&self, time: Micros) -> Option<VersionMap> {
         let entry = |span: &Span| Some((span.range.clone(), span.samples[span.position(time)?].seq));
         self.spans.iter().map(entry).collect::<Option<_>>().map(VersionMap::from_ranges)
+    }
+
+    /// The earlier time up to which the version at `time` has all writes. `None` if it is exact.
+    pub(crate) fn complete_until(&self, time: Micros) -> Option<Micros> {
+        self.spans.iter().filter_map(|span| span.complete_until(time)).min()
     }
 
     /// Whether `seq` is readable in all key ranges for which `is_read` holds.
@@ -209,10 +224,14 @@ mod tests {
         let end = commits * step;
         for (resolution, back) in [(step, 4_000), (SECOND, 3_600), (10 * SECOND, 1_080), (60 * SECOND, 1_440)] {
             for time in (0..=back).map(|n| end - n * resolution) {
-                assert_eq!(seq_at(time), time / step, "at {time}");
+                assert_eq!((seq_at(time), history.complete_until(Micros(time))), (time / step, None), "at {time}");
             }
         }
         assert!((0..end).step_by(7_654_321).all(|time| seq_at(time) <= time / step), "no later write is ever shown");
+        for time in (0..end).step_by(7_654_321) {
+            let reported = history.complete_until(Micros(time)).map_or(time, |until| until.0);
+            assert!(seq_at(time) >= reported / step && time - reported < 60 * SECOND, "at {time}");
+        }
     }
 
     #[test]

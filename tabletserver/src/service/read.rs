@@ -267,6 +267,7 @@ pub async fn status(host: &Host, request: StatusRequest) -> Result<StatusRespons
     let status = StatusResponse {
         version: entries.map(|(range, seq)| protocol::rpc::tablet::RangeSeq { range: Some(range.clone().into()), seq: seq.0 }).collect(),
         history_from: earlier.and_then(|found| found.err()).map(|start| start.0),
+        complete_until: request.as_of.and_then(|time| tablet.complete_until(common::time::Micros(time))).map(|until| until.0),
         visible_seq: tablet.visible().0,
         commits: super::transaction::recent_commits(&tablet, &request),
         floor: tablet.floor().0,

@@ -206,6 +206,9 @@ def test_raw_alone_expires_samples_without_a_rollup(stele):
     retain(stele, table, {"raw": "1w"})
     wait_for("the expiry", lambda: stele.rest.sql(f"select value from {table}_all") == [[2]])
     assert f"{table}_hourly" not in tables(stele)
+    # An undo of the retention would bring the hidden sample back.
+    with pytest.raises(RestError, match="set a later start"):
+        stele.rest.post(f"/timeseries/{table}/api/v1/admin/tsdb/delete_series?match[]={METRIC}", None)
 
 
 def test_counter_increase_is_the_same_with_and_without_pushdown(stele):

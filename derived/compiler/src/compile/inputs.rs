@@ -2,7 +2,7 @@
 
 use super::InputTable;
 use crate::analysis::bounds::{Bound, Edge, Reach, Span, Step, TimeMap};
-use crate::artifact::durations::{length, retention};
+use crate::artifact::durations::{length, max_age_for, retention};
 use crate::artifact::{Input, InputTime, OutputWindow};
 use crate::definition::problem::KeyError;
 use crate::definition::{Definition, InputRule, Need, OnChange};
@@ -130,7 +130,7 @@ pub(super) fn staleness(freshness: Option<Duration>, reads: &[&InputTable]) -> V
 pub(super) fn expiry(window: Option<&OutputWindow>, eager: bool, inputs: &[Input], reads: &[&InputTable]) -> Vec<String> {
     let Some(window) = window else { return Vec::new() };
     let warning = |(input, known): (&Input, &&InputTable)| {
-        let (time, kept, lateness) = (input.time.as_ref()?, known.table.max_age()?, known.table.lateness());
+        let (time, kept, lateness) = (input.time.as_ref()?, max_age_for(input, &known.table)?, known.table.lateness());
         let waits = !eager && input.need == Need::Complete && input.reach.has_end();
         let age = |(start, end): (Micros, Micros)| {
             let first = time.instants(input.reach.reads(&window.windows, start, end)).start;

@@ -5,12 +5,14 @@
 //! has caught up (a blue-green deployment).
 //!
 //! - `sources`, `seeds`: changes to raw tables.
+//! - `affected`: the tables downstream of a change.
 //! - `frozen`: windows that are not recomputed.
 //! - `guards`: changes that are rejected.
 //! - `renames`: tables that move to another name.
 //! - `sample`: environments that compute only recent windows.
 //! - `widening`: added columns that need no full rebuild.
 
+mod affected;
 mod frozen;
 mod guards;
 mod renames;
@@ -23,13 +25,12 @@ pub(super) use frozen::{NEEDS_WINDOWS, lost_without_windows};
 pub use sources::SourceChange;
 pub(crate) use sources::loses_tag;
 
-use crate::analysis::graph;
 use crate::artifact::retained_history::Frozen;
 use crate::artifact::{Artifact, DevState};
 use crate::definition::problem::Problem;
 use crate::project::{Compiled, NodeState};
 use common::ids::TableId;
-use common::schema::{Table, TableSpec};
+use common::schema::{ColumnSpec, KeyPartSpec, Table, TableSpec};
 use common::time::Micros;
 use common::version::{RangeSet, VersionMap};
 use common::{Error, Result};
@@ -38,7 +39,7 @@ use protocol::environment::{NEXT, name_in, split};
 use sample::Sample;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// What becomes of one definition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -180,6 +181,8 @@ pub struct Plan {
     pub remove: Vec<String>,
     /// What is wrong with the project; if anything is, only what [`super::partial_apply::drop_blocked_entries`] leaves may be applied.
     pub problems: Vec<Problem>,
+    /// The files whose problem is that they would lose rows which cannot be recomputed. [`PlanOptions::frozen`] decides on those.
+    pub irreplaceable: BTreeSet<String>,
 }
 
 /// Compares a compiled project with an environment.
@@ -195,6 +198,7 @@ pub fn plan(compiled: &Compiled, catalog: &Catalog, options: PlanOptions<'_>) ->
         put: Vec::new(),
         remove: Vec::new(),
         problems: compiled.problems().cloned().collect(),
+        irreplaceable: BTreeSet::new(),
     };
     if options.environment.is_empty() {
         plan.create.extend(compiled.seeds.iter().map(|s| &s.spec).filter(|s| catalog.table(&s.name).is_none()).cloned());
@@ -210,7 +214,7 @@ pub fn plan(compiled: &Compiled, catalog: &Catalog, options: PlanOptions<'_>) ->
     let sample = options.sample_from.map(|from| Sample::of(compiled, from)).unwrap_or_default();
     let specs = plan.change.iter().map(|change| &change.spec).chain(compiled.artifacts().map(|artifact| &artifact.spec));
     let expiring = frozen::with_shorter_retentions(catalog, specs);
-    let mut builder = PlanBuilder { catalog, expiring, options, defined, beside, base, sample };
+    let mut builder = PlanBuilder { catalog, expiring, options, defined, beside, moved: BTreeSet::new(), base, sample };
     for node in &compiled.nodes {
         let (note, repair) = (compiled.notes.get(&node.name).cloned(), compiled.repairs.get(&node.name).cloned());
         let mut entry = Entry { note, repair, ..Entry::of(&node.name, &node.file) };
@@ -219,10 +223,11 @@ pub fn plan(compiled: &Compiled, catalog: &Catalog, options: PlanOptions<'_>) ->
             NodeState::Failed(_) => entry.change = Change::Failed,
             NodeState::Blocked(by) => (entry.change, entry.blocked_by) = (Change::Blocked, by.clone()),
         }
+        builder.moved.extend(entry.renamed_from.clone());
         plan.entries.push(entry);
     }
     builder.prune(compiled, &mut plan);
-    fill_affected(&mut plan, catalog);
+    affected::fill(&mut plan, catalog);
     Ok(plan)
 }
 
@@ -260,6 +265,8 @@ struct PlanBuilder<'a> {
     defined: BTreeSet<&'a str>,
     /// Names of definitions that are not built in the place of what serves, and of seeds that differ there.
     beside: BTreeSet<String>,
+    /// The former names of the tables that keep their rows under a new one.
+    moved: BTreeSet<String>,
     /// See [`DevState::base`].
     base: Micros,
     sample: Sample,
@@ -274,7 +281,7 @@ impl<'a> PlanBuilder<'a> {
         let name_aside = name_in(aside, &artifact.name);
         let built = self.catalog.definition(&name_aside);
         self.compare(artifact, serving, entry);
-        let stay = self.retention(artifact, (serving, built), entry, &mut plan.problems);
+        let stay = self.retention(artifact, (serving, built), entry, plan);
         let artifact = &Artifact { earlier: stay.earlier, ..artifact.clone() };
         let document = artifact.to_document()?;
         if entry.change == Change::Unchanged && serving.is_some_and(|serving| !is_deployed_as(serving, artifact, &document)) {
@@ -303,13 +310,13 @@ impl<'a> PlanBuilder<'a> {
             let artifact = Artifact { trial: self.trial(artifact), ..artifact.clone() };
             let document = artifact.to_document()?;
             if !built.is_some_and(|built| is_deployed_as(built, &artifact, &document)) {
-                plan.problems.extend(serving.and_then(|serving| self.guard(&artifact, serving, entry, true)));
+                self.guard(&artifact, serving, entry, true, plan);
                 let cloned = artifact.trial.is_some();
                 plan.put.push(Put { environment: aside.to_owned(), cloned, widens, artifact, renamed_from: None });
             }
             return Ok(());
         }
-        plan.problems.extend(serving.and_then(|serving| self.guard(artifact, serving, entry, false)));
+        self.guard(artifact, serving, entry, false, plan);
         // What was to take its place is not wanted any more.
         plan.remove.extend(built.map(|_| name_aside));
         if entry.change != Change::Unchanged {
@@ -414,30 +421,16 @@ fn form(old: Option<&Table>, new: &TableSpec, entry: &mut Entry) -> Change {
     if entry.columns_lost.is_empty() && same_rest { Change::Additive } else { Change::Breaking }
 }
 
-/// Key parts and columns by name, each with its form.
-fn columns(spec: &TableSpec) -> Vec<(String, String)> {
-    let parts = spec.key.iter().map(|p| (p.name.clone(), format!("{p:?}")));
-    parts.chain(spec.columns.iter().map(|c| (c.name.clone(), format!("{c:?}")))).collect()
+#[derive(PartialEq)]
+enum ColumnForm<'a> {
+    Key(&'a KeyPartSpec),
+    Value(&'a ColumnSpec),
 }
 
-/// Fills [`Entry::affects`] with the transitive dependents of each table whose rows change.
-fn fill_affected(plan: &mut Plan, catalog: &Catalog) {
-    let mut reads: Vec<(String, Vec<String>)> = plan.entries.iter().map(|e| (e.name.clone(), e.inputs.clone())).collect();
-    let known: BTreeSet<_> = reads.iter().map(|(name, _)| name.clone()).collect();
-    let others = catalog.definitions.values().filter(|d| d.environment().is_empty() && !known.contains(&d.name));
-    reads.extend(others.filter_map(|d| {
-        let artifact = Artifact::from_document(&d.document).ok()?;
-        Some((d.name.clone(), artifact.inputs.into_iter().map(|i| i.name).collect()))
-    }));
-    let inputs: BTreeMap<&str, Vec<&str>> =
-        reads.iter().map(|(name, inputs)| (name.as_str(), inputs.iter().map(String::as_str).collect())).collect();
-    let readers = graph::readers(&inputs);
-    for entry in &mut plan.entries {
-        if matches!(entry.change, Change::Breaking | Change::Additive | Change::Changed | Change::Removed) {
-            let reached = graph::reached(&[entry.name.as_str()], &readers);
-            entry.affects = reached.into_iter().filter(|name| *name != entry.name).map(str::to_owned).collect();
-        }
-    }
+/// Key parts and columns by name, each with its form.
+fn columns(spec: &TableSpec) -> Vec<(String, ColumnForm<'_>)> {
+    let parts = spec.key.iter().map(|p| (p.name.clone(), ColumnForm::Key(p)));
+    parts.chain(spec.columns.iter().map(|c| (c.name.clone(), ColumnForm::Value(c)))).collect()
 }
 
 impl Plan {

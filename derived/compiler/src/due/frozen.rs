@@ -1,14 +1,26 @@
 //! Windows that no run computes, as an input has dropped rows that they read.
 
-use crate::artifact::durations::retention;
+use super::TableClock;
+use crate::artifact::durations::{max_age_for, retention};
 use crate::artifact::{Artifact, Input};
 use crate::definition::OnChange;
 use common::schema::Table;
 use common::time::Micros;
 use common::version::RangeSet;
-use protocol::catalog::Catalog;
+use protocol::catalog::{Catalog, Definition};
 use protocol::environment::{is_user_defined, split};
 use std::sync::Arc;
+
+/// Why a table that [holds expired results](holds_expired_results) is not recomputed.
+pub const LOSES_EXPIRED_RESULTS: &str =
+    "it may hold results of expired rows, which cannot be recomputed: copy the table if you need them, then set `expired: drop`";
+
+/// Whether a table without windows has rows, and has [not chosen](TableClock::is_undecided) what expiry means for them.
+#[must_use]
+pub fn holds_expired_results(definition: &Definition, catalog: &Catalog) -> bool {
+    catalog.published(definition.table).is_some_and(|published| published.version.0 > 0 && published.times().is_none())
+        && Artifact::from_document(&definition.document).is_ok_and(|artifact| TableClock::of(&artifact, catalog).is_undecided())
+}
 
 /// Windows that read what an input no longer holds, by its GC rule or by an earlier, shorter one.
 ///
@@ -84,7 +96,7 @@ fn reading_before(artifact: &Artifact, catalog: &Catalog, input: &Input, oldest:
 /// The time from which an input has all its rows; `None` if none expire.
 fn oldest_row(reader: &Artifact, input: &Table, now: Micros) -> Option<Micros> {
     if !input.is_metrics() {
-        return Some(now.before(input.max_age()?));
+        return Some(now.before(reader.input(&input.name).map_or_else(|| input.max_age(), |read| max_age_for(read, input))?));
     }
     // Sealed hours are about to expire, and only the roll-up holds them back.
     let expiry = input.sample_expiry?;

@@ -322,6 +322,8 @@ impl Compiler {
             match selected.and_then(|found| opt_out::check_purpose(&draft, &found.0.artifact, graph).map(|()| found)) {
                 Ok((Resolved { artifact, table, .. }, note)) => {
                     graph.known.insert(name.clone(), table);
+                    let note =
+                        note.into_iter().chain(deployed.missed_edit_note(&name)).reduce(|first, second| format!("{first}; {second}"));
                     notes.extend(note.map(|note| (name.clone(), note)));
                     nodes.push(Node { name, file, state: NodeState::Compiled(artifact) });
                 }

@@ -80,13 +80,13 @@ impl Deployed {
     /// The definitions of `environment` and of production. For production (`""` or `prod`), they include the replacements being built.
     #[must_use]
     pub fn of(catalog: &Catalog, environment: &str) -> Self {
-        Self::among(catalog, environment, &|_| true)
+        Self::among(catalog, environment, catalog.definitions.keys())
     }
 
     /// As [`Self::of`], for the definitions that are wanted by their names in the catalog.
     #[must_use]
-    pub fn among(catalog: &Catalog, environment: &str, is_wanted: &dyn Fn(&str) -> bool) -> Self {
-        let wanted: Vec<_> = catalog.definitions.values().filter(|definition| is_wanted(&definition.name)).collect();
+    pub fn among<'a>(catalog: &Catalog, environment: &str, names: impl Iterator<Item = &'a String>) -> Self {
+        let wanted: Vec<_> = names.filter_map(|name| catalog.definitions.get(name)).collect();
         let own = if environment.is_empty() || environment == PRODUCTION { NEXT } else { environment };
         let mut definitions = BTreeMap::<String, Vec<Counterpart>>::new();
         for place in [own, ""] {
@@ -133,6 +133,14 @@ impl Deployed {
     pub(super) fn repair_notice(&self, table: &str) -> Option<String> {
         let old = self.definitions.get(table)?.first()?;
         old.review.as_ref()?.notice(&old.environment)
+    }
+
+    /// A note for a table that may lack an edit of its SQL, because its fingerprint did not cover that part.
+    pub(super) fn missed_edit_note(&self, table: &str) -> Option<String> {
+        let review = self.definitions.get(table)?.first()?.review.as_ref()?;
+        (review.has_ambiguous_fingerprint && review.defects.is_empty() && !review.artifact.spec.is_view()).then(|| {
+            format!("the release that built it ignored edits of parentheses, table functions and `unnest`: check it once with `stele derived verify --recompute {table}`")
+        })
     }
 
     /// Whether the table is deployed with this SQL as written, and with the same tests embedded in it.

@@ -284,7 +284,8 @@ impl Planner {
             let (name, message) =
                 (problem.file.strip_prefix(FILE_PREFIX).unwrap_or(&problem.file), problem.message.trim_start_matches("sql: "));
             let message = message.strip_prefix(&format!("{name}: ")).unwrap_or(message);
-            let message = if message.contains("-frozen") { format!("{message}. {FLAGS_NEED_PROJECT}") } else { message.to_owned() };
+            let message =
+                if plan.irreplaceable.contains(&problem.file) { format!("{message}. {FLAGS_NEED_PROJECT}") } else { message.to_owned() };
             if changes.definitions.contains_key(name) || !problem.file.starts_with(FILE_PREFIX) {
                 return Err(Reason::InvalidObjectDefinition.error(format!("{name}: {message}")));
             }

@@ -7,6 +7,7 @@ use common::version::RangeSet;
 use common::{Error, Result};
 use derived::artifact::{Artifact, Strategy};
 use derived::definition::Late;
+use derived::due::{LOSES_EXPIRED_RESULTS, holds_expired_results};
 use protocol::catalog::{Catalog, Definition, RefreshState};
 use protocol::rpc::master::{Command, RunCommand};
 use runner::Runner;
@@ -63,7 +64,7 @@ pub struct BackfillOptions {
 /// Has windows of a table computed anew, all if no range is given; failed ones are tried again.
 ///
 /// # Errors
-/// `NotFound`; `InvalidArgument` for a range that is empty.
+/// `NotFound`; `InvalidArgument` for a range that is empty; `FailedPrecondition` if results of expired rows could be lost.
 pub async fn backfill(
     cluster: &Arc<Cluster>,
     runner: Option<&Arc<Runner>>,
@@ -71,6 +72,9 @@ pub async fn backfill(
     range: Option<(Micros, Micros)>,
     BackfillOptions { hold, unfreeze }: BackfillOptions,
 ) -> Result<()> {
+    if !unfreeze && holds_expired_results(&find(cluster, name)?, &cluster.catalog()) {
+        return Err(Error::refused(format!("table '{name}': {LOSES_EXPIRED_RESULTS}, or backfill with --unfreeze")));
+    }
     due_again(cluster, runner, name, RunCommand::Backfill { windows: windows(range)?, hold, unfreeze }).await
 }
 

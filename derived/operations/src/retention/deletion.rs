@@ -58,6 +58,7 @@ impl RollupDeletion {
     /// `InvalidArgument` if a bound lies among the samples of a roll-up; `Unavailable` if the roll-up is paused.
     pub async fn check(&self) -> Result<()> {
         self.rollup.check_running()?;
+        check_not_hidden(&self.rollup.table, self.times, self.rollup.cluster.clock().now())?;
         for bound in [self.times.min, self.times.max] {
             let mut pages = self.select(InclusiveTimeRange::new(bound, bound), SelectOutput::Samples);
             while let Some(page) = pages.try_next().await? {
@@ -99,4 +100,25 @@ impl RollupDeletion {
         }
         Ok(())
     }
+}
+
+/// Checks that a deletion finds all series in `times`. It cannot find those that a shorter retention hides, and an undo would return them.
+///
+/// # Errors
+/// `FailedPrecondition` during such a grace period.
+pub fn check_not_hidden(table: &Arc<Table>, times: InclusiveTimeRange, now: Micros) -> Result<()> {
+    let Some(grace) = table.grace_at(now) else { return Ok(()) };
+    let stored = table.clone().as_stored(now);
+    let visible_from = if stored.expired_before() < table.expired_before() {
+        // The roll-ups name the series of hidden samples.
+        table.rollup_boundary().is_none().then(|| table.expired_before())
+    } else {
+        table.max_age().filter(|age| stored.max_age() != Some(*age)).map(|age| now.before(age))
+    };
+    let (Some(from), name) = (visible_from.filter(|from| times.min < from.0), &table.name) else { return Ok(()) };
+    Err(Error::refused(format!(
+        "a shorter retention hides the data of '{name}' before {from}, and it can return until {}: set a later start, or first remove \
+         it with `stele admin compact {name}`",
+        grace.until
+    )))
 }

@@ -17,7 +17,7 @@ pub(crate) mod rollups;
 mod samples;
 mod summary;
 
-pub use deletion::RollupDeletion;
+pub use deletion::{RollupDeletion, check_not_hidden};
 pub use history::write as write_history;
 
 use cluster_client::Cluster;

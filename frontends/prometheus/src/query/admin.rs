@@ -16,7 +16,7 @@ use common::schema::{MetricsSpec, Table};
 use common::{Error, ErrorKind};
 use futures::{StreamExt, TryStreamExt};
 use gateway::frontend::{Frontend, admin_action, audit_object, authorized, use_tables};
-use operations::retention::RollupDeletion;
+use operations::retention::{RollupDeletion, check_not_hidden};
 use query::authorization::Caller;
 use serde_json::json;
 use series_model::key::{name_prefix, row_key};
@@ -108,6 +108,7 @@ impl Deletion {
 
     async fn run(&self, cluster: &Arc<Cluster>, table: &Arc<Table>) -> common::Result<()> {
         cluster.find_writable(&table.name).await?;
+        check_not_hidden(table, self.times, cluster.clock().now())?;
         let ranges = self.ranges(cluster, table).await?;
         cluster.delete(table, ranges).await?;
         // More hours may have been sealed since the check.

@@ -11,6 +11,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
 use bytes::Bytes;
 use cluster_client::CutRead;
+use cluster_client::PastVersion;
 use cluster_client::rows::bounded::list;
 use cluster_client::rows::json::{JsonRows, Shape};
 use cluster_client::rows::projection::Projection;
@@ -100,6 +101,16 @@ pub async fn get(State(app): State<Arc<App>>, Json(batch): Json<Batch>) -> Resul
             entry.insert(app.cluster.snapshot(table).await?);
         }
     }
+    if present.len() > 1 && app.cluster.has_two_phase_commits() {
+        let (open, mut ranges) = (present.into_values().filter(|table| !cut.versions.contains_key(&table.id)).collect(), Vec::new());
+        for reads in &batch.reads {
+            let reader = &schemas[reads.table.as_str()];
+            ranges.extend(key_ranges(&reader.rows, &reader.inferred_key(&app), reads)?.into_iter().flatten());
+        }
+        for (table, snapshot) in app.cluster.joint_snapshots(open, &ranges).await {
+            cut.versions.insert(table, snapshot?.version);
+        }
+    }
     let mut tables = Vec::with_capacity(batch.reads.len());
     for chunk in batch.reads.chunks(MAX_CONCURRENT_READS) {
         tables.extend(try_join_all(chunk.iter().map(|reads| read(&app, &schemas[reads.table.as_str()], reads, &cut, &fetched))).await?);
@@ -110,6 +121,7 @@ pub async fn get(State(app): State<Arc<App>>, Json(batch): Json<Batch>) -> Resul
         table.write(&mut out)?;
     }
     out.push_str("]}");
+    cut.warnings.extend(PastVersion::warnings(&Vec::from_iter(tables.into_iter().filter_map(|table| table.past))));
     Ok(consistency::with_cut(([(CONTENT_TYPE, JSON)], out), &cut))
 }
 
@@ -130,6 +142,7 @@ struct TableResult<'r> {
     rows: &'r JsonRows,
     version: u64,
     as_of: String,
+    past: Option<PastVersion>,
     /// For each key, the ranges in which its row may lie.
     keys: Vec<Vec<KeyRange>>,
     by_key: BTreeMap<Bytes, Row>,
@@ -142,8 +155,9 @@ async fn read<'r>(app: &App, reader: &'r TableReader, reads: &TableKeys, cut: &C
     let (spec, projection) = spec(rows, &keys, &reads.columns)?;
     reader.audit(&spec.columns);
     let time = reads.as_of.as_deref().map(Micros::parse).transpose().map_err(|e| Error::invalid(format!("as_of: {e}")))?;
-    let version = match (time, cut.versions.get(&table.id)) {
-        (Some(time), _) => reader.version_at(app, time).await?,
+    let past = if let Some(time) = time { Some(reader.version_at(app, time).await?) } else { None };
+    let version = match (&past, cut.versions.get(&table.id)) {
+        (Some(past), _) => past.version.clone(),
         (None, Some(version)) => version.clone(),
         (None, None) => cluster.snapshot_in(table, &spec.ranges).await?,
     };
@@ -162,7 +176,7 @@ async fn read<'r>(app: &App, reader: &'r TableReader, reads: &TableKeys, cut: &C
     // Versions and publish times count the writes of hidden rows too.
     let (version, published) = if reader.restriction().is_some() { (0, None) } else { (newest(&version), published) };
     let as_of = time.or(published).unwrap_or_else(|| cluster.clock().now()).to_rfc3339();
-    Ok(TableResult { version, as_of, keys, by_key, rows })
+    Ok(TableResult { version, as_of, past, keys, by_key, rows })
 }
 
 fn key_ranges(rows: &JsonRows, inferred: &[&Column], reads: &TableKeys) -> Result<Vec<Vec<KeyRange>>> {

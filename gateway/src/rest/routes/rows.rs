@@ -16,6 +16,7 @@ use axum::http::{HeaderMap, HeaderValue};
 use axum::response::Response;
 use bytes::Bytes;
 use cluster_client::CutRead;
+use cluster_client::PastVersion;
 use cluster_client::rows::json::{JsonRows, Shape};
 use cluster_client::rows::merge::{Order, merged};
 use cluster_client::rows::values::write_string;
@@ -64,13 +65,10 @@ pub async fn read_one(app: &App, name: &str, query: &str) -> Result<Response, Ap
     let rows = &reader.rows;
     let query = RowQuery::one(rows, &RowParams::with_inferred_key(rows.table(), &reader.inferred_key(app), query)?)?;
     reader.audit(&query.spec.columns);
-    let cut = cut_of(app, rows, &query).await?;
+    let cut = cut_of(app, &reader, &query, true).await?;
     let spec = || ReadSpec { row_limit: 1, ..query.spec.clone() };
     // One row is never too large.
-    let at = match query.as_of {
-        Some(time) => Some(reader.version_at(app, time).await?),
-        None => cut.versions.get(&rows.table().id).cloned(),
-    };
+    let at = cut.versions.get(&rows.table().id).cloned();
     let small =
         if reader.restriction().is_none() && at.is_none() { app.cluster.read_small(rows.table(), spec(), usize::MAX).await? } else { None };
     let first = match small {
@@ -100,12 +98,17 @@ fn row_response(rows: &JsonRows, row: Option<Row>, shape: Shape, cut: &CutRead) 
     Ok(json_response(out))
 }
 
-/// A time or a page token has its own version.
-async fn cut_of(app: &App, rows: &JsonRows, query: &RowQuery) -> Result<CutRead> {
-    if query.as_of.is_some() || query.page_token.is_some() {
-        Ok(CutRead::default())
-    } else {
-        consistency::read_cut(app, std::slice::from_ref(rows.table())).await
+/// Only the first page of a read of the present has a cut.
+async fn cut_of(app: &App, reader: &TableReader, query: &RowQuery, is_one_row: bool) -> Result<CutRead> {
+    let table = reader.rows.table();
+    match query.as_of {
+        Some(time) => {
+            let past = reader.version_at(app, time).await?;
+            let warnings = if is_one_row { Vec::from_iter(past.gap()) } else { PastVersion::warnings(std::slice::from_ref(&past)) };
+            Ok(CutRead { versions: [(table.id, past.version)].into(), warnings, ..CutRead::default() })
+        }
+        None if query.page_token.is_some() => Ok(CutRead::default()),
+        None => consistency::read_cut(app, std::slice::from_ref(table)).await,
     }
 }
 
@@ -164,7 +167,7 @@ pub async fn read_range(app: &Arc<App>, name: &str, query: &str, headers: &Heade
     let query = RowQuery::parse(rows, &params)?;
     reader.audit(&query.spec.columns);
     let is_stream = accepted(headers, &[JSON, NDJSON])? == NDJSON;
-    let cut = cut_of(app, rows, &query).await?;
+    let cut = cut_of(app, &reader, &query, false).await?;
     let at = cut.versions.get(&rows.table().id).cloned();
     if !is_stream
         && at.is_none()
@@ -319,11 +322,7 @@ impl RangeRead {
     async fn begin(app: Arc<App>, reader: TableReader, mut query: RowQuery, params: &RowParams, at: Option<VersionMap>) -> Result<Self> {
         let (rows, key) = (&reader.rows, reader.restriction().map(TableAccess::key));
         let catalog = app.cluster.catalog();
-        let earlier = match query.as_of {
-            Some(time) => Some(reader.version_at(&app, time).await?),
-            None => at,
-        };
-        let version = match (&query.page_token, earlier) {
+        let version = match (&query.page_token, at) {
             (None, Some(version)) => version,
             (None, None) => app.cluster.snapshot_in(rows.table(), &query.spec.ranges).await?,
             (Some(text), _) => {

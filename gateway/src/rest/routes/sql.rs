@@ -133,7 +133,7 @@ pub async fn run(State(app): State<Arc<App>>, headers: HeaderMap, Json(query): J
         }
         None => ResultForms::V2,
     };
-    Ok(consistency::with_cut(answer(&app, &headers, batches, forms, began).await?, &sql.cut_read().cloned().unwrap_or_default()))
+    Ok(consistency::with_cut(answer(&app, &headers, batches, forms, began).await?, &sql.cut_read().unwrap_or_default()))
 }
 
 /// Answers a key lookup in this process, with the body that [`run`] would send. `None` leaves the query to [`run`].

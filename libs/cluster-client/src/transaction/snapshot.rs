@@ -6,12 +6,13 @@ use crate::call::RETRY_TIMEOUT;
 use crate::version::{MAX_CONCURRENT_CALLS, status_of};
 use common::ids::{Seq, TableId, TabletId};
 use common::key::KeyRange;
-use common::schema::Table;
+use common::schema::{Table, TableKind};
 use common::version::VersionMap;
 use common::{Error, Result};
 use futures::future::join_all;
 use futures::{FutureExt, StreamExt, stream};
 use protocol::catalog::Tablet;
+use protocol::connectors::captured::Owner;
 use protocol::rpc::tablet::{PollRequest, PolledTablet, Target};
 use protocol::rpc::tablet::{RecentCommits, StatusRequest, StatusResponse};
 use std::collections::BTreeMap;
@@ -22,6 +23,8 @@ use tokio::time::Instant;
 
 /// A poll asks for the commits of twice the time so far, and of this time.
 const WINDOW_MARGIN: Duration = Duration::from_millis(100);
+/// See [`Cluster::is_committing`].
+const LATELY: Duration = Duration::from_secs(5);
 /// Later polls ask the tablets to delay new commits.
 const UNPAUSED_POLLS: u32 = 4;
 /// The search fails after this many polls, if they have taken [`RETRY_TIMEOUT`].
@@ -79,6 +82,27 @@ impl Search {
 }
 
 impl Cluster {
+    /// Snapshots of those `tables` that SQL transactions can write, if they are several. Taken one by one, they could split a commit.
+    pub async fn joint_snapshots(&self, mut tables: Vec<Arc<Table>>, ranges: &[KeyRange]) -> Snapshots {
+        let catalog = self.catalog();
+        tables.retain(|table| table.kind == TableKind::Raw && !table.is_metrics() && Owner::of(&catalog, &table.name).is_none());
+        if tables.len() > 1 {
+            self.snapshots_in(tables.iter().map(AsRef::as_ref).collect(), ranges, None).boxed().await
+        } else {
+            Snapshots::new()
+        }
+    }
+
+    /// Whether a table of several tablets has had a two-phase commit lately, or cannot tell.
+    pub async fn is_committing(&self, table: &Table) -> bool {
+        if table.kind != TableKind::Raw || !self.has_two_phase_commits() || self.view().tablets(table).map_or(0, <[_]>::len) < 2 {
+            return false;
+        }
+        let request = StatusRequest { commits_within_us: LATELY.as_micros() as u64, ..StatusRequest::default() };
+        let Ok(poll) = self.poll_table(table, &[KeyRange::ALL], request, Some(SERVER_POLL_TIMEOUT)).await else { return true };
+        poll.iter().filter_map(|(_, status)| status.commits.as_ref()).any(|commits| !commits.list.is_empty())
+    }
+
     /// The newest versions of raw tables, taken together. A table that fails, or does not answer within `limit`, has an error.
     pub async fn snapshots(&self, tables: &[Arc<Table>], limit: Option<Duration>) -> Snapshots {
         self.snapshots_in(tables.iter().map(AsRef::as_ref).collect(), &[KeyRange::ALL], limit).boxed().await

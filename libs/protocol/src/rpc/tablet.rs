@@ -33,7 +33,7 @@ pub use read::{
     ArrowChunk, ChangedTimes, ChangesRequest, IMAGE_COLUMN, KeyFilter, NEW_IMAGE, OLD_IMAGE, ReadRequest, ReadResponse, ScanRequest,
     WireCell, WireColumn, WireReadSpec, WireRow, WireTopN,
 };
-pub use replicas::{FollowRequest, FollowResponse, STALENESS_KEY};
+pub use replicas::{FollowRequest, FollowResponse, STALENESS_KEY, TailRequest};
 pub use runs::{ApplyRequest, DropStagedRequest, StageRequest};
 pub use samples::*;
 pub use select::{SeriesPage, SeriesPages, SeriesRead, WireSeriesPage, WireSeriesRead};
@@ -280,6 +280,9 @@ pub struct StatusResponse {
     /// The later time at which its history begins, in µs.
     #[prost(sint64, optional, tag = "31")]
     pub history_from: Option<i64>,
+    /// Present if `version` may lack the writes after this earlier time, in µs.
+    #[prost(sint64, optional, tag = "32")]
+    pub complete_until: Option<i64>,
     /// The ascending keys for [`StatusRequest::split_parts`]. A small tablet has fewer.
     #[prost(bytes = "bytes", repeated, tag = "40")]
     pub split_keys: Vec<Bytes>,

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use common::key::KeyRange;
 use common::row::{Columns, Mutation, ReadSpec, RowMutation};
 use common::schema::Table;
+use common::time::Micros;
 use common::{Error, Reason, Result};
 use futures::TryStreamExt;
 use query::client::{PgType, Scalar};
@@ -73,6 +74,12 @@ impl Executor<'_> {
             values => values?,
         };
         let (table, keys) = (target.table(), keys(&target, &alternatives, values, self.context.zone)?);
+        if let Some(boundary) = table.rollup_boundary().filter(|boundary| *boundary > Micros::MIN) {
+            self.transaction.warnings.insert(format!(
+                "DELETE does not change the roll-ups of '{}' before {boundary}: use POST /api/v1/admin/tsdb/delete_series for those",
+                table.name
+            ));
+        }
         let pending = |key: &Bytes| self.transaction.pending.exists(table.id, key);
         let stored: Vec<_> = keys.iter().filter(|key| pending(key).is_none()).map(|key| KeyRange::single(key)).collect();
         let inserted = keys.iter().filter(|key| pending(key) == Some(true)).count();

@@ -40,7 +40,7 @@ impl Sql {
 
     /// The cut that the statement has taken, once it has begun to read tables.
     #[must_use]
-    pub fn cut_read(&self) -> Option<&CutRead> {
-        self.cut.as_ref()?.found()
+    pub fn cut_read(&self) -> Option<CutRead> {
+        Some(self.cut.as_ref()?.found())
     }
 }

@@ -113,12 +113,7 @@ impl Block {
     /// Entries from the first with a key at or above `start`.
     pub(in crate::sstable) fn seek(&self, start: &[u8]) -> Result<Entries> {
         let mut entries = Entries { at: self.restart_before(start)?, ..Entries::default() };
-        while let Some(entry) = entries.next(self)? {
-            if entry.key.as_ref() >= start {
-                entries.peeked = Some(entry);
-                break;
-            }
-        }
+        entries.peeked = entries.skip_to(self, start, usize::MAX)?;
         Ok(entries)
     }
 
@@ -174,25 +169,36 @@ impl Entries {
     }
 
     pub(in crate::sstable) fn next(&mut self, block: &Block) -> Result<Option<Entry>> {
-        if let Some(entry) = self.peeked.take() {
+        self.skip_to(block, &[], 1)
+    }
+
+    /// The next entry at or above `start`, if it is among the next `steps`.
+    pub(in crate::sstable) fn skip_to(&mut self, block: &Block, start: &[u8], steps: usize) -> Result<Option<Entry>> {
+        let reaches = |key: &[u8]| start.is_empty() || key >= start;
+        if let Some(entry) = self.peeked.take().filter(|entry| reaches(&entry.key)) {
             return Ok(Some(entry));
         }
-        let mut input = block.entry_at(self.at);
-        if input.is_done() {
-            return Ok(None);
+        for _ in 0..steps {
+            let mut input = block.entry_at(self.at);
+            if input.is_done() {
+                break;
+            }
+            let shared = input.u64()? as usize;
+            if shared > self.key.len() {
+                return Err(Damaged("a key shares more than the key before has"));
+            }
+            let (from, to) = input.span()?;
+            self.key.truncate(shared);
+            self.key.extend_from_slice(&block.data[from..to]);
+            let body = input.span()?;
+            self.at = input.at;
+            if reaches(&self.key) {
+                // A whole key needs no copy.
+                let key = if shared == 0 { block.data.slice(from..to) } else { Bytes::copy_from_slice(&self.key) };
+                return Ok(Some(Entry { key, body }));
+            }
         }
-        let shared = input.u64()? as usize;
-        if shared > self.key.len() {
-            return Err(Damaged("a key shares more than the key before has"));
-        }
-        let (from, to) = input.span()?;
-        self.key.truncate(shared);
-        self.key.extend_from_slice(&block.data[from..to]);
-        let body = input.span()?;
-        self.at = input.at;
-        // A whole key needs no copy.
-        let key = if shared == 0 { block.data.slice(from..to) } else { Bytes::copy_from_slice(&self.key) };
-        Ok(Some(Entry { key, body }))
+        Ok(None)
     }
 }
 

@@ -169,6 +169,15 @@ impl Keyed {
         }
     }
 
+    /// The next entry at or above `start`, if walking there costs less than a seek.
+    pub(super) fn walk_to(&mut self, start: &[u8]) -> Result<Option<Entry>> {
+        const MAX_STEPS: usize = 16;
+        match &mut self.walk {
+            Walk::Forward(entries) => entries.skip_to(&self.block, start, MAX_STEPS),
+            Walk::Backward(_) => Ok(None),
+        }
+    }
+
     pub(super) fn is_done(&self) -> bool {
         match &self.walk {
             Walk::Forward(entries) => entries.is_done(&self.block),

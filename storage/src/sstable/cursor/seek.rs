@@ -1,9 +1,10 @@
 //! Which block comes next: by the index, over blocks that cannot matter.
 
-use super::{BlockCursor, State, StepOutcome};
+use super::{BlockCursor, Position, State, StepOutcome};
 use crate::raw::{Scan, single_key};
 use crate::sstable::Section;
 use crate::sstable::block::Block;
+use crate::sstable::block::keyed::Entry;
 use crate::sstable::cache_admission::CacheMode;
 use crate::sstable::filter::KeyHash;
 use crate::sstable::index::{BlockKind, Bounds, ColumnSpan, IndexEntry, PARTITION_ENTRIES};
@@ -55,6 +56,31 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
             None => self.next_range(),
         }
         Ok(())
+    }
+
+    /// `entry` or a near one, with the cursor at its range. `None` if the next range must be entered through the index.
+    ///
+    /// Tombstones have no filter, so a read of many keys merges them with its ranges instead of seeking each key.
+    pub(super) fn align(&mut self, mut entry: Entry) -> crate::codec::Result<Option<Entry>> {
+        if self.current_range().is_some_and(|range| range.contains(&entry.key)) {
+            return Ok(Some(entry));
+        }
+        self.next_range();
+        let (Section::Deletes, false, Some(Position::Keyed(at))) = (self.section, self.scan.reverse, &mut self.position) else {
+            return Ok(None);
+        };
+        while let Some(range) = self.scan.range(self.range) {
+            if range.end.as_ref().is_some_and(|end| *end <= entry.key) {
+                self.range += 1;
+            } else if range.start <= entry.key {
+                self.state = State::Read;
+                return Ok(Some(entry));
+            } else {
+                let Some(next) = at.walk_to(&range.start)? else { break };
+                entry = next;
+            }
+        }
+        Ok(None)
     }
 
     /// What the filter says of a range of one key or of keys with one prefix.

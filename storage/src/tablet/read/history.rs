@@ -15,4 +15,10 @@ impl Tablet {
         let history = self.inner.history.lock();
         Ok(history.samples.version_at(time).ok_or_else(|| history.samples.start()))
     }
+
+    /// The earlier time up to which [`Self::version_at`] has all writes, if the history is too coarse for `time`.
+    #[must_use]
+    pub fn complete_until(&self, time: Micros) -> Option<Micros> {
+        self.inner.history.lock().samples.complete_until(time)
+    }
 }

@@ -3,7 +3,7 @@
 //! A window is frozen when an input no longer holds the rows that it reads. The author must choose to keep or drop such windows.
 //! A forward-only change keeps all windows before a given time.
 
-use super::{Change, Entry, PlanBuilder};
+use super::{Change, Entry, Plan, PlanBuilder};
 use crate::artifact::Strategy;
 use crate::artifact::retained_history::{Frozen, RetainedHistory};
 use crate::artifact::{Artifact, OutputWindow};
@@ -29,13 +29,13 @@ pub(super) struct Retention {
 }
 
 impl PlanBuilder<'_> {
-    /// Decides which windows of the serving table are retained. A choice that the author has yet to make is added to `problems`.
+    /// Decides which windows of the serving table are retained. A choice that the author has yet to make is a problem of `plan`.
     pub(super) fn retention(
         &self,
         artifact: &Artifact,
         (serving, built): (Option<&Definition>, Option<&Definition>),
         entry: &mut Entry,
-        problems: &mut Vec<Problem>,
+        plan: &mut Plan,
     ) -> Retention {
         // What was once decided for a definition stays so.
         let same = |d: &&Definition| d.fingerprint == artifact.fingerprint;
@@ -55,7 +55,8 @@ impl PlanBuilder<'_> {
         let is_other = matches!(entry.change, Change::Changed | Change::Additive | Change::Breaking);
         let (Some(serving), true, true) = (serving, is_other, !is_dev || keeps) else { return Retention::default() };
         let mut refuse = |why: String| {
-            problems.push(Problem::in_file(&artifact.file, format!("{}: {why}", artifact.name)));
+            plan.irreplaceable.insert(artifact.file.clone());
+            plan.problems.push(Problem::in_file(&artifact.file, format!("{}: {why}", artifact.name)));
             Retention::default()
         };
         let drops = self.options.frozen == Some(Frozen::Drop);
@@ -64,6 +65,9 @@ impl PlanBuilder<'_> {
                 true => refuse(TOTALS_START_OVER.into()),
                 false => Retention { earlier: None, dropped: true },
             };
+        }
+        if !drops && artifact.expired.is_none() && due::holds_expired_results(serving, self.catalog) {
+            return refuse(format!("{}, or apply with --drop-frozen", due::LOSES_EXPIRED_RESULTS));
         }
         let Some(window) = &artifact.window else {
             entry.frozen = lost_without_windows(&self.expiring, serving, artifact, self.options.now);
@@ -133,9 +137,17 @@ impl PlanBuilder<'_> {
         let (Some(window), Some(published)) = (&artifact.window, self.catalog.published(serving.table)) else { return Default::default() };
         let served = self.served(artifact, published);
         let before = |at: Micros| RangeSet::of(Micros::MIN, window.windows.floor(at).min(self.copyable_until(artifact, window, &served)));
-        let frozen = due::frozen(artifact, &self.expiring, self.options.now).intersect(&served);
+        let frozen = due::frozen(artifact, &self.expiring, self.options.now).union(&self.frozen_by_former_inputs(artifact, serving));
+        let frozen = frozen.intersect(&served);
         let later = self.options.forward_only.map_or_else(RangeSet::empty, before).intersect(&served);
         (window.windows.align_out(&frozen), window.windows.align_out(&later))
+    }
+
+    /// The windows that hold results of the expired rows of an input that `artifact` no longer reads. Its successor may lack those rows.
+    fn frozen_by_former_inputs(&self, artifact: &Artifact, serving: &Definition) -> RangeSet {
+        let Ok(mut old) = Artifact::from_document(&serving.document) else { return RangeSet::empty() };
+        old.inputs.retain(|input| artifact.input(&input.name).is_none() && !self.moved.contains(&input.name));
+        due::frozen(&old, self.catalog, self.options.now)
     }
 
     /// The end of the new windows that a replacement can copy. It could be promoted before a later one runs.

@@ -1,24 +1,28 @@
 //! Plan guards: reject changes that would discard the history of an `scd2` table, leave a deployed table reading a view, or
 //! replace the roll-up of a metrics table.
 
-use super::{Change, Entry, PlanBuilder};
+use super::{Change, Entry, Plan, PlanBuilder};
 use crate::artifact::retained_history::Frozen;
 use crate::artifact::{Artifact, Strategy, has_history};
 use crate::definition::problem::Problem;
 use protocol::catalog::Definition;
 
 impl PlanBuilder<'_> {
-    /// The reason why `artifact` must not replace `serving`. `is_rebuilt`: it would get a new table.
-    pub(super) fn guard(&self, artifact: &Artifact, serving: &Definition, entry: &Entry, is_rebuilt: bool) -> Option<Problem> {
+    /// Adds a problem if `artifact` must not replace `serving`. `is_rebuilt`: it would get a new table.
+    pub(super) fn guard(&self, artifact: &Artifact, serving: Option<&Definition>, entry: &Entry, is_rebuilt: bool, plan: &mut Plan) {
+        let Some(serving) = serving else { return };
         if let Some(rollup) = crate::rollup::deployed(serving) {
-            return Some(Problem::in_file(&artifact.file, format!("'{}' belongs to {}: use another name", serving.name, rollup.file)));
+            let why = format!("'{}' belongs to {}: use another name", serving.name, rollup.file);
+            return plan.problems.push(Problem::in_file(&artifact.file, why));
         }
         // An environment leaves production's tables alone until it is promoted.
         if !self.options.environment.is_empty() || entry.change == Change::Unchanged {
-            return None;
+            return;
         }
-        let why = self.lost_history(artifact, serving, entry, is_rebuilt).or_else(|| self.stranded_reader(artifact, serving))?;
-        Some(Problem::in_file(&artifact.file, format!("{}: {why}", artifact.name)))
+        let lost = self.lost_history(artifact, serving, entry, is_rebuilt);
+        plan.irreplaceable.extend(lost.is_some().then(|| artifact.file.clone()));
+        let why = lost.or_else(|| self.stranded_reader(artifact, serving));
+        plan.problems.extend(why.map(|why| Problem::in_file(&artifact.file, format!("{}: {why}", artifact.name))));
     }
 
     fn lost_history(&self, artifact: &Artifact, serving: &Definition, entry: &Entry, is_rebuilt: bool) -> Option<String> {
