@@ -3,13 +3,9 @@
 # Usage: bench/all.sh FOLDER [PART...]. Without parts, it runs those that have no result yet. See README.md.
 set -euo pipefail
 
-speed_parts=(events live tpcds tpch-float tpch-decimal asof rows latency growth copy weeks remote-weeks runs cluster-runs)
 all_parts=(
-  "${speed_parts[@]}" small-reads cassandra scaling-1 scaling-10 access bigtable pgbench transactions flight connectors metrics metrics-{history,month}
-  incremental-{ordinary,tpch,rewrite,small,stream} whole-job nexmark cuts wal wal-{object,spike,random} partitions backups console
-  ingest-{grpc,rest}-{folder,s3} overload-{folder,s3} failover-{small,large} many-tablets
-  engine-{compare,cold-reads,amplification,latency,history,increments,reopen,slices}
-  derived-{definitions,build,live,large,updater,repair,changes,endless,failing}
+  whole-job nexmark cuts incremental-{ordinary,tpch,rewrite} events tpcds tpch-{float,decimal} copy latency rows small-reads pgbench transactions
+  cassandra weeks remote-weeks runs wal wal-{object,spike} partitions backups connectors metrics
 )
 
 fail() { echo "$*" >&2 && exit 2; }
@@ -85,7 +81,7 @@ clients() {
   python_versions
 }
 
-python_versions() { pip freeze | grep -E '^(duckdb|datafusion|pandas|psycopg|pyarrow)=='; }
+python_versions() { pip freeze | grep -E '^(duckdb|datafusion|psycopg|pyarrow)=='; }
 
 postgres() {
   STELE_TEST_POSTGRES_PROGRAMS="$(postgres_version 18)"
@@ -133,83 +129,31 @@ faults() {
   script "$@" --minio "$tools/minio/bin/minio" --checker "$out/checker"
 }
 
-# cluster_test TARGET FILTER VARIABLE=VALUE...
-cluster_test() {
-  cargo test "${everything[@]}" --test "$1" --no-run
-  measure env "${@:3}" cargo test "${everything[@]}" --test "$1" "$2" -- --nocapture --test-threads 1
-}
-
-# These commands of `bench` only drive `stele`, and measure its processes, so a debug build is enough.
-# With a test among the targets, Cargo reuses the dependencies that the tests have built.
-driver() {
-  cargo build "${everything[@]}" --bin bench --test load
-  measure "$CARGO_TARGET_DIR/debug/bench" "$@" --stele "$stele"
-}
-
-# These commands measure latencies, or the storage engine of the checkout, which `bench` links.
-optimised() {
-  debian_packages g++ libclang-dev
-  cargo build --locked --release -p bench --features peers
-  cargo tree --locked -p bench --features peers --prefix none | grep -oE '^(librocksdb-sys|fjall|slatedb|parquet) \S+' | sort -u
-  if [ -n "${ROCKSDB_LIB_DIR:-}" ]; then realpath "$ROCKSDB_LIB_DIR/librocksdb.so"; fi
-  measure "$CARGO_TARGET_DIR/release/bench" "$@"
-}
-
 run_part() {
-  local variant="${1#*-}" s3=()
-  if [[ "$1" == *-s3 ]]; then s3=(STELE_LOAD_S3=1); fi
-  # `rows` and `access` start servers with and without authentication. The engine has no server.
-  [[ "$1" =~ ^(rows|access|engine-.*)$ ]] || authenticate
+  # `rows` starts servers with and without authentication.
+  [ "$1" = rows ] || authenticate
   case "$1" in
-    tpcds | asof) speed "$1" --rounds 1 ;;
-    growth)
-      [ -d /run/systemd/system ] || : "${STELE_BENCH_LAUNCHER:?name a command that starts a program with a memory limit of 4 GiB}"
-      speed growth --rounds 2 --launcher "${STELE_BENCH_LAUNCHER:-systemd-run --scope -p MemoryMax=4G}"
-      ;;
+    tpcds) speed "$1" --rounds 1 ;;
     rows) postgres; speed rows --rounds 5 --seconds 1.2 ;;
     weeks) postgres; speed weeks ;;
     remote-weeks) store; speed "$1" --minio "$tools/minio/bin/minio" ;;
     small-reads) postgres; script postgres_reads --rounds 5 --seconds 1.5 ;;
     cassandra) grep -A 1 'cassandra-all' bench/cassandra/pom.xml; measure bench/cassandra/run.sh "$stele" rounds=3 rows=500000 reads=15000 ;;
-    scaling-1) clients; tpch_data 1; script tpch_scaling "$data/tpch-1" ;;
-    scaling-10) clients; tpch_data 10; script tpch_scaling "$data/tpch-10" --servers 4 --stage-memory-bytes $((3 << 30)) ;;
-    access) script access_cost --rounds 30 ;;
-    bigtable) script bigtable_reads ;;
     pgbench) postgres; script pgbench ;;
     transactions) postgres; script transactions ;;
-    flight) clients; postgres; script flight_pandas --rounds 2 ;;
     connectors) clients; postgres; script connectors ;;
     metrics) clients; victoria; script metrics --shuffled --scrapes 20 ;;
-    metrics-history) clients; victoria; script metrics_history --thin-peer ;;
-    metrics-month) clients; victoria; script metrics_history --days 30 ;;
     incremental-tpch) clients; tpch_data 1; script incremental --parts tpch --data "$data/tpch-1" --changes ten some ;;
     incremental-rewrite) clients; script incremental --parts tpch --scale 0.2 --changes all ;;
-    incremental-stream) clients; script incremental --parts stream --seconds 30 ;;
-    incremental-*) clients; script incremental --parts "$variant" ;;
+    incremental-ordinary) clients; script incremental --parts ordinary ;;
     cuts) peers; script cuts ;;
     whole-job) peers; script whole_job ;;
     nexmark) peers; script nexmark ;;
     wal) faults wal --seconds 15 ;;
     wal-object) faults wal --case kill --log object --seconds 15 ;;
     wal-spike) faults wal --case spike --log object --servers 1 --seconds 30 ;;
-    wal-random) faults wal --case random --log object --servers 1 --seconds 600 ;;
     partitions) debian_packages iproute2 nftables libfaketime; faults partitions --skew 300 ;;
     backups) script backups ;;
-    console) clients; debian_packages chromium; chromium --version; script console_pages --chain 200 --fan-in 200 --load-seconds 20 --log disk ;;
-    ingest-*) cluster_test load under_load STELE_LOAD_SECONDS=300 "STELE_LOAD_API=${variant%-*}" "${s3[@]}" ;;
-    overload-*) cluster_test load under_load STELE_LOAD_SECONDS=30 STELE_LOAD_OPEN=1600 "${s3[@]}" ;;
-    failover-small) cluster_test it kill_rounds STELE_KILL_ROUNDS=20 STELE_KILL_TABLETS=100 ;;
-    failover-large) cluster_test it kill_rounds::kills STELE_KILL_ROUNDS=20 STELE_KILL_TABLETS=100 STELE_KILL_FILL=75000 ;;
-    many-tablets) cluster_test load scale STELE_SCALE_TABLETS=10000 STELE_SCALE_IDLE=60 ;;
-    engine-compare) optimised compare --rounds 3 ;;
-    engine-slices) optimised slices --rows-a-day 5000 ;;
-    engine-*) optimised "$variant" ;;
-    derived-endless) script endless_neighbours ;;
-    derived-failing) script failing_tables ;;
-    derived-build | derived-large) peers; driver "$variant" ;;
-    derived-live) optimised live --stele "$stele" ;;
-    derived-repair) driver repair --repairs 8 ;;
-    derived-*) driver "$variant" ;;
     *) speed "$1" ;;
   esac
 }
@@ -243,4 +187,5 @@ for part in "${parts[@]}"; do
   printf '%-24s%s\n' "$part" "$result"
   [[ "$result" == 'Exit code 0 '* ]] || failed=1
 done
+echo "This run took $((SECONDS / 60)) minutes."
 exit "$failed"

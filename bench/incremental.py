@@ -9,11 +9,11 @@ import sys
 import tempfile
 from pathlib import Path
 
-from maintenance import ordinary, queries, small, stream
+from maintenance import ordinary, queries
 from maintenance.deployment import Build, Target
 from tpch import dataset, report
 
-PARTS = ("ordinary", "tpch", "small", "stream")
+PARTS = ("ordinary", "tpch")
 
 
 def arguments() -> argparse.Namespace:
@@ -31,13 +31,9 @@ def arguments() -> argparse.Namespace:
     add("--data", type=Path, help="tpch: a folder from tpch_data.py, instead of --scale")
     add("--queries", type=positive, nargs="+", help="tpch: the numbers of the queries; without it, all")
     add("--changes", nargs="+", choices=queries.CHANGES, default=queries.CHANGES, help="tpch: ten orders, 0.1%% of them, or all")
-    add("--tables", type=positive, default=1000, help="small: the number of tables")
-    add("--stream-rows", type=positive, default=10_000_000, help="stream: the number of earlier events")
-    add("--rate", type=positive, default=5000, help="stream: events per second")
-    add("--seconds", type=positive, default=60, help="stream: its duration")
     options = parser.parse_args()
-    if min(options.rows, options.stream_rows) < 10_000 or options.scale < 0.01:
-        parser.error("--rows and --stream-rows must be at least 10000, and --scale at least 0.01")
+    if options.rows < 10_000 or options.scale < 0.01:
+        parser.error("--rows must be at least 10000, and --scale at least 0.01")
     return options
 
 
@@ -54,10 +50,6 @@ def main() -> int:
             if not options.data:
                 dataset.generate(Path(folder), options.scale, with_csv=False)
             targets += queries.run(build, baseline, options.dir, options.data or Path(folder), options.queries, options.changes)
-    if "small" in options.parts:
-        targets += small.run(build, baseline, options.dir, options.tables)
-    if "stream" in options.parts:
-        targets += stream.run(build, options.dir, options.stream_rows, options.rate, options.seconds)
     return int(not report.targets(targets))
 
 

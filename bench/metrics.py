@@ -144,7 +144,7 @@ def main() -> None:
     if min(options.hosts, options.batch) < 1 or not 6 <= options.scrapes <= 8640:
         parser.error("--hosts and --batch must be positive, and --scrapes from 6 to 8640")
     if not (peer := shutil.which("victoria-metrics")):
-        parser.error("victoria-metrics was not found: install it as bench/metrics.md describes")
+        parser.error("victoria-metrics was not found: `bench/all.sh FOLDER metrics` installs it")
     # VictoriaMetrics treats the samples of the last 30 s specially in queries, so the workload ends before them.
     start = (int(time.time()) - options.scrapes * 10) // 60 * 60 - 60
     workload = Workload(options.hosts, options.scrapes, options.batch, options.shuffled, start * 1000)

@@ -114,11 +114,6 @@ class Stele(Server):
     def rest(self) -> Rest:
         return Rest(self.address, server.TOKEN)
 
-    def table_bytes(self, table: str) -> int:
-        # Sizes come with heartbeats.
-        self.wait_until_idle()
-        return sum(int(tablet["bytes"]) for tablet in self.rest.get(f"/v1/admin/tablets?table={table}")["tablets"])
-
     def admin(self, command: str, table: str = TABLE) -> None:
         options = ["--url", f"http://{self.address}", "--timeout", "3600"]
         subprocess.run([self.binary, "admin", command, table, *options], check=True, stdout=subprocess.DEVNULL)

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Compares `stele up` with DuckDB, DataFusion, PostgreSQL and RocksDB, and checks Stele's speed targets.
+"""Compares `stele up` with DuckDB, DataFusion and PostgreSQL, and checks Stele's speed targets.
 
 Data is loaded with `stele ingest` and queried at once, through the PostgreSQL port. Every answer is checked against DuckDB's.
-Nothing is flushed or compacted by hand, except the baseline of the part `live`. Results go to stdout as Markdown, and progress
+Nothing is flushed or compacted by hand. Results go to stdout as Markdown, and progress
 to stderr. The exit code is 1 if an answer differs, a part cannot run, or a target is missed.
 
 Needs Linux and the packages of requirements.txt. queries.md describes the parts.
@@ -17,27 +17,16 @@ from functools import partial
 from importlib.metadata import version
 from pathlib import Path
 
-from comparisons import (
-    asof,
-    delegated,
-    events,
-    merge_jobs,
-    remote_weeks,
-    rows,
-    warehouse,
-    weeks,
-)
+from comparisons import events, merge_jobs, remote_weeks, rows, warehouse, weeks
 from comparisons.run import Run
 from tpch import report
 from tpch.stele import run_command
 
 DEFAULT_PARTS: dict[str, Callable[[Run], None]] = {
     "events": events.ordinary,
-    "live": events.live,
     "tpcds": warehouse.tpcds,
     "tpch-float": partial(warehouse.tpch, as_floats=True),
     "tpch-decimal": partial(warehouse.tpch, as_floats=False),
-    "asof": asof.asof,
     "rows": rows.single_rows,
     "latency": warehouse.latency,
 }
@@ -46,19 +35,8 @@ LARGE_PARTS: dict[str, Callable[[Run], None]] = {
     "weeks": weeks.weeks,
     "remote-weeks": remote_weeks.remote_weeks,
     "runs": merge_jobs.runs,
-    "cluster-runs": merge_jobs.cluster_runs,
 }
-# These take long, or need more programs.
-PARTS: dict[str, Callable[[Run], None]] = {
-    **DEFAULT_PARTS,
-    **LARGE_PARTS,
-    "growth": warehouse.growth,
-    "copy": warehouse.copy,
-    "engine": delegated.engine,
-    "metrics": delegated.metrics,
-    "cassandra": delegated.cassandra,
-    "ingest": delegated.ingest,
-}
+PARTS: dict[str, Callable[[Run], None]] = {**DEFAULT_PARTS, **LARGE_PARTS, "copy": warehouse.copy}
 
 
 def parse_arguments() -> tuple[Run, list[str]]:
@@ -75,9 +53,8 @@ def parse_arguments() -> tuple[Run, list[str]]:
     add("--launcher", type=shlex.split, default=[], help="a command that starts the server, such as `systemd-run --scope -p MemoryMax=4G`")
     add("--keep", action="store_true", help="leave each loaded server running for a profiler, until SIGINT or SIGTERM")
     add("--reuse", type=Path, help="keep the servers' folders here, and skip the loads that an earlier run has done")
-    add("--engine-bench", type=Path, help="for the part `engine`: the `bench` binary, built with the feature `peers`")
     add("--minio", type=Path, help="for the part `remote-weeks`: the `minio` binary")
-    add("--tables", nargs="+", choices=list(merge_jobs.QUERIES), help="the derived tables of `runs` and `cluster-runs` (default: all)")
+    add("--tables", nargs="+", choices=list(merge_jobs.QUERIES), help="the derived tables of `runs` (default: all)")
     options = vars(parser.parse_args())
     if options["scale"] < 0.01 or not 0 < options["seconds"] <= 30:
         parser.error("--scale must be at least 0.01, and --seconds above 0 and at most 30")

@@ -5,7 +5,6 @@
 - `warehouse` measures TPC-H and TPC-DS, `events` an event table, and `rows` single-row reads and writes.
 - `weeks` and `remote_weeks` measure a large table, the latter behind the delaying proxy in `slow_store`.
 - `merge_jobs` measures runs of derived tables that outgrow memory.
-- `delegated` runs the benchmarks that have their own programs.
 """
 
 import sys

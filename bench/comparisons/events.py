@@ -1,9 +1,5 @@
-"""An event table with the advised key: ordinary queries straight after a load, and scans while rows are unflushed."""
+"""An event table with the advised key: ordinary queries straight after a load."""
 
-import threading
-from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from pathlib import Path
 
 from tpch import report
@@ -16,9 +12,7 @@ from .server import Stele
 from .timing import DATAFUSION, DUCKDB, STELE, Engine
 
 ROWS_AT_SCALE_1 = 4_000_000
-EVENTS_PER_USER, DAYS, ROWS_PER_WRITE = 40, 90, 500
-# The stream has this many rows per second, for at most this long. Its rows are made before it starts.
-STREAM_RATE, STREAM_SECONDS = 5000, 120
+EVENTS_PER_USER, DAYS = 40, 90
 TABLE = "raw.events"
 SPEC = {
     "name": TABLE,
@@ -28,7 +22,7 @@ SPEC = {
 }
 # Stele's `*` also has the map of undeclared attributes, which the peers lack.
 COLUMNS = 'user_id, "at", event_id, kind, country, url, cents, seconds'
-SCANS = {
+QUERIES = {
     "count": "select count(*) from raw.events",
     "sum": "select sum(cents) from raw.events",
     "extremes": 'select min("at"), max("at"), max(seconds) from raw.events',
@@ -39,8 +33,6 @@ SCANS = {
     "text search": "select count(*) from raw.events where url like '%/77%'",
     "top rows": f"select {COLUMNS} from raw.events order by seconds desc, event_id limit 10",
     "one event": f"select {COLUMNS} from raw.events where event_id = 4242",
-}
-QUERIES = SCANS | {
     "top pages": "select url, count(*) as n from raw.events group by url order by n desc, url limit 10",
     "top users": "select user_id, sum(cents) as total from raw.events where cents > 0 group by 1 order by total desc, user_id limit 10",
     "daily users": 'select cast("at" as date), count(distinct user_id) from raw.events group by 1',
@@ -58,7 +50,7 @@ class Events:
     """The rows in DuckDB. They arrive in time order, and the same id always gives the same row."""
 
     def __init__(self, run: Run) -> None:
-        self.rows = self.loaded = max(int(ROWS_AT_SCALE_1 * run.scale), 10_000)
+        self.rows = max(int(ROWS_AT_SCALE_1 * run.scale), 10_000)
         self.file: Path = run.data.resolve() / f"events-{self.rows}.parquet"
         self.duckdb = DuckDb("raw")
         self.duckdb.query(f"create table events as {self.select(0, self.rows)}")
@@ -69,8 +61,8 @@ class Events:
         def draw(salt: str, values: int) -> str:
             return f"(hash(i || '{salt}') % {values})::bigint"
 
-        return f"""select {draw("user", self.loaded // EVENTS_PER_USER)} as user_id,
-            timestamp '2026-01-01' + to_microseconds(i * {DAYS * 86_400_000_000 // self.loaded}) as "at", i as event_id,
+        return f"""select {draw("user", self.rows // EVENTS_PER_USER)} as user_id,
+            timestamp '2026-01-01' + to_microseconds(i * {DAYS * 86_400_000_000 // self.rows}) as "at", i as event_id,
             ['view', 'view', 'view', 'view', 'view', 'click', 'click', 'search', 'cart', 'purchase'][1 + {draw("kind", 10)}] as kind,
             'c' || {draw("country", 40)} as country,
             'https://shop.example/products/' || {draw("page", 200)} * {draw("part", 200)} as url,
@@ -78,25 +70,11 @@ class Events:
             {draw("seconds", 600_000)} / 1000 as seconds
             from range({first}, {end}) as ids(i)"""
 
-    def bodies(self, select: str) -> list[str]:
-        """NDJSON requests."""
-        lines = [str(line) for (line,) in self.duckdb.query(f"select to_json(own) from ({select}) as own")()]
-        return ["\n".join(lines[first : first + ROWS_PER_WRITE]) for first in range(0, len(lines), ROWS_PER_WRITE)]
-
-    def append(self, count: int) -> None:
-        self.duckdb.query(f"insert into events {self.select(self.rows, self.rows + count)}")
-        self.rows += count
-
     def load(self, stele: Stele) -> None:
         if not stele.has_table(TABLE):
             stele.rest.post("/v1/tables", SPEC)
             load = stele.timed_load(lambda: stele.command("ingest", TABLE, self.file))
             report.progress(f"loaded {self.rows} events in {load.seconds:.1f} s, with {load.cpu_seconds:.1f} s of CPU")
-
-
-def write(stele: Stele, bodies: list[str]) -> None:
-    for body in bodies:
-        stele.rest.text("POST", f"/v1/tables/{TABLE}/ingest", body)
 
 
 def ordinary(run: Run) -> None:
@@ -106,66 +84,3 @@ def ordinary(run: Run) -> None:
     with server.up(run, title) as stele:
         events.load(stele)
         timing.compare(run, title, {STELE: stele, **peers}, QUERIES, {DATAFUSION: 0.8, DUCKDB: 2.5})
-
-
-@contextmanager
-def streaming(run: Run, stele: Stele, events: Events) -> Iterator[None]:
-    bodies, stop = events.bodies(events.select(events.rows, events.rows + STREAM_RATE * STREAM_SECONDS)), threading.Event()
-
-    def send() -> int:
-        for sent, body in enumerate(bodies):
-            if stop.wait(ROWS_PER_WRITE / STREAM_RATE):
-                return sent
-            write(stele, [body])
-        run.fail(f"the scans outlasted the stream of {STREAM_SECONDS} s: lower --rounds or --scale")
-        return len(bodies)
-
-    with ThreadPoolExecutor(1) as thread:
-        sender = thread.submit(send)
-        try:
-            stop.wait(1)
-            yield
-        finally:
-            stop.set()
-        events.append(sender.result() * ROWS_PER_WRITE)
-
-
-def live(run: Run) -> None:
-    """The baseline is the compacted table before any change. A later compaction keeps overwritten versions for snapshots."""
-    if run.reuse:
-        run.fail("the part `live` changes its table: run it without --reuse")
-        return
-    events = Events(run)
-    with server.up(run, "live table") as stele:
-
-        def scan(state: str) -> timing.Times:
-            return timing.measure(run, state, {STELE: stele}, SCANS, events.duckdb)[STELE]
-
-        def compare(state: str, times: timing.Times) -> None:
-            ours = times.medians()
-            over = timing.ratios(ours, compacted)
-            rows = [[name, *(timing.milliseconds(own[name]) for own in (ours, compacted)), f"{ratio:.2f}"] for name, ratio in over.items()]
-            report.table(f"Scans {state}, milliseconds", ["Scan", "Live", "Compacted", "Ratio"], rows)
-            if over:
-                run.at_most(f"slowest scan {state} ÷ compacted", max(over.values()), 1.5)
-
-        events.load(stele)
-        stele.compact(TABLE)
-        compacted = scan("compacted").medians()
-        write(stele, events.bodies(events.select(events.rows, events.rows + events.rows // 100)))
-        events.append(events.rows // 100)
-        compare("with 1% unflushed", scan("1% unflushed"))
-
-        stele.compact(TABLE)
-        events.duckdb.query("update events set seconds = seconds + 1, country = 'c0' where hash(event_id) % 100 = 0")
-        write(stele, events.bodies("from events where hash(event_id) % 100 = 0"))
-        compare("with 1% overwritten", scan("1% overwritten"))
-
-        stele.compact(TABLE)
-        compare("with 1% overwritten, after a compaction", scan("1% overwritten, compacted"))
-
-        during = {STELE: timing.Times(first=dict.fromkeys(SCANS, 0))}
-        with streaming(run, stele, events):
-            timing.time_rounds({STELE: stele}, SCANS, during, run.rounds)
-        timing.first_pass(run, "after the stream", {STELE: stele}, SCANS, events.duckdb)
-        compare("during ingest", during[STELE])

@@ -1,24 +1,18 @@
-"""Derived tables over events that outgrow the memory of a 2 GiB container: in `stele up`, and on three tablet servers."""
+"""Derived tables over events that outgrow the memory of a 2 GiB container."""
 
 import hashlib
 import json
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
-from pathlib import Path
 
-from harness import processes
-from harness.rest import wait_for
-from maintenance.deployment import Build, Cost, Deployment, process_seconds
+from maintenance.deployment import Build, Cost, Deployment
 from tpch import report
 from tpch.dataset import literal
 
 from . import weeks
 from .run import Run
-from .server import GIB
-from .weeks import SPEC, TABLE, Events
+from .weeks import TABLE, Events
 
-SERVERS = 3
-MEMORY_VARIABLE = "STELE_MEMORY_LIMIT_BYTES"
 # The modulus of checksums, and a number for a value of each type that is not one.
 PRIME = 2**31 - 1
 AS_NUMBER = {"VARCHAR": "ascii({0}) * 256 + length({0})", "DATE": "cast(extract(doy from {0}) as bigint)"}
@@ -44,7 +38,6 @@ class Built:
     """The first build of one table, with its state, its indexes and the compactions that follow."""
 
     cost: Cost
-    gateway_seconds: float
 
     @property
     def executions(self) -> list[str]:
@@ -53,15 +46,6 @@ class Built:
     @property
     def seconds(self) -> float:
         return self.cost.total("duration_ms") / 1000
-
-
-class ClusterDeployment(Deployment):
-    def __init__(self, build: Build, cluster: processes.Cluster, folder: Path) -> None:
-        super().__init__(build, cluster.gateway, folder)
-        self.roles = [*cluster.masters, *cluster.servers, cluster.gateway]
-
-    def cpu_seconds(self) -> float:
-        return sum(process_seconds(role.pid) for role in self.roles)
 
 
 def check(deployment: Deployment, events: Events, name: str) -> None:
@@ -88,11 +72,10 @@ def build_tables(run: Run, deployment: Deployment, events: Events, names: Iterab
     with deployment.duckdb:
         deployment.sources.append(TABLE)
         for name in names:
-            before = process_seconds(deployment.server.pid)
             try:
                 cost = deployment.deploy({f"app.{name}": QUERIES[name]})
-                built = Built(cost, process_seconds(deployment.server.pid) - before)
-                report.progress(f"{cost.cpu_seconds:.2f} CPU-s, {built.gateway_seconds:.2f} in the gateway, {built.executions}")
+                built = Built(cost)
+                report.progress(f"{cost.cpu_seconds:.2f} CPU-s, {built.executions}")
                 check(deployment, events, name)
             except (AssertionError, SystemExit) as error:
                 run.fail(f"{name} of {events.rows} events: {error}")
@@ -110,46 +93,16 @@ def in_one_process(run: Run, events: Events) -> dict[str, Built]:
     return tables
 
 
-def on_three_servers(run: Run, events: Events) -> dict[str, Built]:
-    limit = {MEMORY_VARIABLE: str(2 * GIB)}
-    with (
-        run.scratch() as folder,
-        processes.cluster(run.binary, folder, SERVERS, master_count=1, workers=None, automatic=True, variables=limit) as cluster,
-    ):
-        wait_for(f"{SERVERS} stage workers", lambda: cluster.rest.metric("stele_stage_workers") == SERVERS)
-        deployment = ClusterDeployment(Build(run.binary), cluster, folder)
-        cluster.rest.post("/v1/tables", SPEC)
-        deployment.command("ingest", TABLE, events.file)
-        tables = dict(build_tables(run, deployment, events, run.tables or QUERIES))
-        for listed in cluster.rest.get("/v1/admin/servers")["servers"]:
-            if failure := listed["stage_worker"].get("last_failure"):
-                run.fail(f"a stage worker was restarted at {events.rows} events: {failure}")
-    for name, built in tables.items():
-        if not built.executions or not all(execution.startswith("distributed") for execution in built.executions):
-            run.fail(f"{name} of {events.rows} events was not distributed: {built.executions}")
-        share = 100 * built.gateway_seconds / built.cost.cpu_seconds
-        run.at_most(f"{name} of {events.rows} events: CPU of the gateway and its workers, %", share, 10)
-    return tables
-
-
-def measure(run: Run, place: str, build: Callable[[Run, Events], dict[str, Built]]) -> None:
+def runs(run: Run) -> None:
     small, large = weeks.sizes(run)
-    sizes = {rows: build(run, Events(run, rows)) for rows in (small, large)}
+    sizes = {rows: in_one_process(run, Events(run, rows)) for rows in (small, large)}
     lines = [
         [name, rows, built.cost.total("rows_out"), f"{built.seconds:.1f}", f"{built.cost.cpu_seconds:.1f}", "; ".join(built.executions)]
         for rows, tables in sizes.items()
         for name, built in tables.items()
     ]
-    report.table(f"First builds {place}", ["Table", "Events", "Rows", "Seconds", "CPU seconds", "Execution"], lines)
+    report.table("First builds", ["Table", "Events", "Rows", "Seconds", "CPU seconds", "Execution"], lines)
     for name, built in sizes[large].items():
         if name in sizes[small]:
             growth = built.cost.cpu_seconds / sizes[small][name].cost.cpu_seconds
-            run.at_most(f"{name} {place}: CPU at {large} events ÷ at {small}", growth, 13)
-
-
-def runs(run: Run) -> None:
-    measure(run, "in one process", in_one_process)
-
-
-def cluster_runs(run: Run) -> None:
-    measure(run, "on three tablet servers", on_three_servers)
+            run.at_most(f"{name}: CPU at {large} events ÷ at {small}", growth, 13)

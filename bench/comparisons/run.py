@@ -38,7 +38,6 @@ class Run:
     launcher: list[str]
     keep: bool
     reuse: Path | None
-    engine_bench: Path | None
     minio: Path | None
     tables: list[str] | None
     targets: list[Target] = field(default_factory=list)

@@ -1,7 +1,6 @@
-"""TPC-H and TPC-DS: loads with `stele ingest --create --key`, query times, stored bytes, growth, and row reads meanwhile."""
+"""TPC-H and TPC-DS: loads with `stele ingest --create --key`, query times, stored bytes, and row reads meanwhile."""
 
 import os
-import statistics
 import subprocess
 import sys
 import time
@@ -17,7 +16,6 @@ from .run import Run
 from .server import Load, Stele
 from .timing import DATAFUSION, DUCKDB, STELE, Engine
 
-GROWTH = 10
 COMPARED_KEYS = 200_000
 COPY_CHUNK_BYTES = 64 << 10
 READ_RATE = 500
@@ -162,26 +160,6 @@ def copy(run: Run) -> None:
         ranges = [f"{first} and {first + COMPARED_KEYS - 1}" for first in range(0, last + 1, COMPARED_KEYS)]
         if sum(count for keys in ranges for (count,) in stele.connection.execute(f"{equal} {keys}".encode())) != table.rows:
             run.fail("COPY and `stele ingest` have stored different rows")
-
-
-def measure_size(run: Run, scale: float) -> tuple[Load | None, dict[str, float]]:
-    title, dataset, duckdb = f"growth, TPC-H SF{scale:g}", dataset_of(run, "tpch", scale), DuckDb("tpch")
-    for table, file in parquet_files(dataset).items():
-        duckdb.query(f"create view {table} as from {literal(file)}")
-    with server.up(run, title, max_gib=4) as stele:
-        load = load_stele(stele, dataset, "parquet")
-        return load, timing.measure(run, title, {STELE: stele}, queries_of(run, dataset), duckdb)[STELE].medians()
-
-
-def growth(run: Run) -> None:
-    (small_load, small), (large_load, large) = (measure_size(run, run.scale * factor) for factor in (1, GROWTH))
-    over = timing.ratios(large, small)
-    rows = [[name, timing.milliseconds(small[name]), timing.milliseconds(large[name]), f"{ratio:.1f}"] for name, ratio in over.items()]
-    report.table(f"TPC-H at {GROWTH} times the data, milliseconds", ["Query", "Small", "Large", "Ratio"], rows)
-    if small_load and large_load:
-        run.at_most(f"{GROWTH} times the data: load time", large_load.seconds / small_load.seconds, 12)
-    if over:
-        run.at_most(f"{GROWTH} times the data: query time, geometric mean", statistics.geometric_mean(over.values()), 12)
 
 
 def latency(run: Run) -> None:

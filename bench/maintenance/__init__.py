@@ -1,5 +1,5 @@
 """The parts of the benchmark of incremental maintenance.
 
 - `deployment` keeps the same rows in `stele up` and in DuckDB, and measures what runs cost.
-- `ordinary`, `queries`, `small` and `stream` are the workloads. Each prints its tables, and returns its targets.
+- `ordinary` and `queries` are the workloads. Each prints its tables, and returns its targets.
 """

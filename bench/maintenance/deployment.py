@@ -1,6 +1,5 @@
 """`stele up` beside a DuckDB with the same rows: loads, changes, the cost of runs, and the check of answers."""
 
-import re
 import sys
 import tempfile
 import time
@@ -85,12 +84,6 @@ def process_seconds(pid: int) -> float:
         # The clock that clock_getcpuclockid(3) returns.
         seconds += time.clock_gettime(~pid << 3 | 2)
     return seconds
-
-
-def resident_bytes(pid: int) -> int:
-    """The proportional set size of a process and of all its descendants."""
-    found = re.search(r"^Pss:\s+(\d+) kB", usage.read_proc(Path(f"/proc/{pid}/smaps_rollup")), re.MULTILINE)
-    return (int(found[1]) << 10 if found else 0) + sum(map(resident_bytes, usage.children(pid)))
 
 
 class Deployment:

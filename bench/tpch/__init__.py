@@ -1,10 +1,9 @@
 """The parts of the TPC-H benchmarks.
 
 - `dataset` generates and describes the files and the queries, also those of TPC-DS.
-- `stele` runs a cluster on loopback.
-- `usage` measures CPU time and network bytes by process.
+- `stele` runs commands.
+- `usage` measures CPU time by process.
 - `row_reads` sends reads at a fixed rate.
-- `projection` extrapolates measurements to a larger cluster.
 - `report` prints Markdown.
 """
 

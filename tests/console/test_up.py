@@ -1,4 +1,4 @@
-"""The console of `stele up`: empty, and with many tables. bench/console_pages.py measures larger sizes."""
+"""The console of `stele up`: empty, and with many tables."""
 
 import os
 

@@ -28,11 +28,6 @@ pub fn print(phase: &str, outcomes: &[Outcome], lasting: Duration) {
     }
 }
 
-/// The latency that a `share` of the stored requests stayed within.
-pub fn latency(outcomes: &[Outcome], share: f64) -> Duration {
-    quantile(&of(outcomes, |end| end == End::Stored), share)
-}
-
 /// After how many seconds of the load the 99th percentile of every later one is below `bar`; `None`: never.
 pub fn calm_after(outcomes: &[Outcome], lasting: Duration, bar: Duration) -> Option<usize> {
     let seconds = by_second(outcomes, lasting);

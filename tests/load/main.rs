@@ -2,9 +2,7 @@
 //!
 //! The test in this file ingests batches of 500 events, about 400 bytes each, through one gateway into three tablet servers. It checks that
 //! every acknowledged event is stored exactly once. With `STELE_LOAD_SECONDS` above 10 it becomes a benchmark: a steady rate, one minute
-//! at 100,000 events a second, and the recovery of latency afterwards. `docs/testing.md` lists the variables.
-//!
-//! `store_latency` is a benchmark that runs only on request.
+//! at 100,000 events a second, and the recovery of latency afterwards. `docs/reference/test-options.md` lists the variables.
 
 #![allow(clippy::unwrap_used, reason = "a test panics where something fails")]
 
@@ -15,7 +13,6 @@ mod figures;
 mod options;
 mod puts;
 mod scale;
-mod store_latency;
 #[path = "../support/mod.rs"]
 mod support;
 mod table;
