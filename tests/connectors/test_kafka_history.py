@@ -90,6 +90,17 @@ def test_a_recreated_topic_replaces_the_table_only_if_it_is_compacted(stele, kaf
     source.wait_until("the warnings", lambda status: ("was replaced" in str(status["warnings"])) == (not settings))
 
 
+def test_a_recreated_topic_with_the_same_offsets_and_timestamps_is_noticed(stele, kafka):
+    topic = kafka.create_topic(1, COMPACTED)
+    topic.send(*numbered(1, 2), timestamp=1000)
+    source = capture(stele, topic)
+    pause(source)
+    topic.delete()
+    kafka.create_topic(1, COMPACTED, topic.name).send(*numbered(3, 4, 5), timestamp=1000)
+    resume(source)
+    wait_for("the new rows", lambda: values(source) == [3, 4, 5], 60)
+
+
 def test_another_cluster_at_the_same_address_is_read_from_its_beginning(stele, binary, tmp_path):
     with KafkaServer(binary, tmp_path) as kafka:
         state, log = kafka.create_topic(1, COMPACTED), kafka.create_topic()

@@ -21,11 +21,14 @@ pub(super) struct Cursor {
     /// The offset and the timestamp of the last of them. A resumed stream reads it again, to notice a replaced or truncated log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last: Option<(i64, Option<i64>)>,
+    /// A digest of its key and value, because producers can repeat timestamps. It is too short to reveal them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest: Option<u16>,
 }
 
 impl Cursor {
     pub fn at(next: i64) -> Self {
-        Self { next, last: None }
+        Self { next, last: None, digest: None }
     }
 
     /// The offset at which a consumer starts.

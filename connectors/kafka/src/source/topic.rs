@@ -77,7 +77,9 @@ impl Topic {
     pub fn accept(&mut self, message: &impl Message, events: &mut Vec<Event>) -> Result<()> {
         let (partition, offset, millis) = (message.partition(), message.offset(), message.timestamp().to_millis());
         let cursor = *self.cursors.get(partition as usize).ok_or_else(unassigned)?;
-        if self.halt.is_none() && offset < cursor.next && cursor.last != Some((offset, millis)) {
+        let digest = digest_of(message);
+        let is_last = cursor.last == Some((offset, millis)) && cursor.digest.is_none_or(|known| known == digest);
+        if self.halt.is_none() && offset < cursor.next && !is_last {
             self.reread(REPLACED, events);
         }
         if self.halt.is_some() || offset < cursor.next {
@@ -94,7 +96,7 @@ impl Topic {
             }
         };
         (self.has_hole, self.has_advanced) = (self.has_hole || offset > cursor.next, true);
-        self.cursors[partition as usize] = Cursor { next: offset + 1, last: Some((offset, millis)) };
+        self.cursors[partition as usize] = Cursor { next: offset + 1, last: Some((offset, millis)), digest: Some(digest) };
         let is_truncate = matches!(action, Action::Truncate);
         if self.is_truncated(order, is_truncate) {
             return Ok(());
@@ -147,6 +149,13 @@ impl Topic {
     pub fn finish_moves(&mut self, events: &mut Vec<Event>) {
         events.extend(std::mem::take(&mut self.moves).into_values().map(|(_, row)| Event::Change(self.table, Change::Delete(row))));
     }
+}
+
+/// FNV-1a of the key and the value, folded to 16 bits.
+fn digest_of(message: &impl Message) -> u16 {
+    let bytes = message.key().into_iter().chain(message.payload()).flatten();
+    let hash = bytes.fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193));
+    (hash ^ (hash >> 16)) as u16
 }
 
 pub(super) const REPLACED: &str = "the topic was replaced or truncated";
