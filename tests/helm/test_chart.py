@@ -272,6 +272,15 @@ def test_a_replicated_wal_gets_the_zone_of_its_node():
     assert env(found["master"])["STELE_ZONE"] == "a" and "STELE_ZONE" not in env(found["gateway"])
 
 
+def test_pods_can_ask_the_api_for_the_zone_of_their_node():
+    objects = render(CLUSTER | {"zoneFromNode": True})
+    found = pods(objects)
+    assert {name for name in ("master", "tabletserver", "gateway") if found[name]["spec"]["automountServiceAccountToken"]} == {"master", "tabletserver"}
+    assert env(found["tabletserver"])["STELE_ZONE"] == "kubernetes-node:$(NODE_NAME)"
+    [binding] = [item for item in objects if item["kind"] == "ClusterRoleBinding"]
+    assert binding["subjects"][0]["name"] == found["master"]["spec"]["serviceAccountName"]
+
+
 def test_pods_avoid_each_other_on_nodes_without_a_zone():
     found = pods(render(CLUSTER | {"master": {"affinity": {"nodeAffinity": {}}}, "gateway": {"affinity": {"podAntiAffinity": {}}}}))
     for pod in (found["master"], found["tabletserver"]):

@@ -18,6 +18,7 @@
 //! - `lock`: locks a data folder.
 //! - `reserve`: the disk space that a start on a full disk uses.
 //! - `run_marker`: detects a folder of `stele up` that was copied while it ran.
+//! - `zone`: reads the zone of a Kubernetes node.
 //! - `signal`: shutdown signals and graceful shutdown.
 
 mod cluster_restore;
@@ -40,6 +41,7 @@ mod stage_worker;
 mod store_binding;
 mod up_settings;
 mod updater;
+mod zone;
 
 pub use connector::{ConnectorArgs, connector};
 pub use controller::{ControllerArgs, controller};
@@ -164,9 +166,10 @@ async fn restore_master(args: &MasterArgs) -> Result<ExitCode> {
 /// Runs a master until told to end, or until its Raft cannot go on.
 async fn run_master(args: MasterArgs) -> Result<ExitCode> {
     let _logging = logging::start_role("master", ROLE_LOG_FILTER)?;
-    let (config, mut signals) = (args.config()?, ShutdownSignal::listen()?);
+    let (mut config, mut signals) = (args.config()?, ShutdownSignal::listen()?);
     security::secure_client_port(&config.tls, &config.auth, config.listen, Authentication::On)?;
     security::warn_if_rpc_is_open(config.listen);
+    zone::resolve(&mut config.zone).await;
     let allowed_hosts = master_api::allowed_hosts(&config.allowed_hosts, args.is_variable("allowed_hosts"))?;
     let env = RuntimeEnv::machine(SystemClock::shared());
     reserve::release_if_full(&config.data_dir);
@@ -195,6 +198,7 @@ pub async fn tabletserver(args: TabletServerArgs) -> Result<ExitCode> {
     let (mut config, mut signals) = (args.config()?, ShutdownSignal::listen()?);
     tls::install(&config.tls, Authentication::Off)?;
     security::warn_if_rpc_is_open(config.listen);
+    zone::resolve(&mut config.zone).await;
     fit::review(Process::TabletServer, Sizes::of(Some(&config), None))?;
     let worker_settings = WorkerSettings::of(&config, args.is_variable("spill_dir"))?;
     let (mut announced, mut supervisor) = (false, None);

@@ -9,6 +9,7 @@
 //! - `api` calls the Kubernetes API, with timeouts.
 //! - `reconcile` is the loop that connects them to the catalog.
 //! - `secret` creates the Helm chart's generated Secret.
+//! - `zone` reads the zone of a node.
 //! - `metrics` declares the Prometheus metrics.
 
 mod api;
@@ -20,6 +21,8 @@ mod secret;
 mod template;
 #[cfg(test)]
 mod tests;
+mod zone;
 
 pub use reconcile::{Controller, Settings};
 pub use secret::NewSecret;
+pub use zone::node_zone;

@@ -33,7 +33,7 @@ metadata:
   {{- end }}
 spec:
   serviceAccountName: {{ .store | default false | ternary (include "stele.serviceAccountName" $root) (.account | default $values.serviceAccountName | default "default") | quote }}
-  automountServiceAccountToken: {{ .token | default false }}
+  automountServiceAccountToken: {{ or .token (and $root.Values.zoneFromNode (has .component (list "master" "tabletserver"))) | default false }}
   # A Service named "stele" would otherwise add variables such as STELE_PORT.
   enableServiceLinks: false
   {{- if eq .component "sync" }}
@@ -151,11 +151,20 @@ env:
   {{- $hasZone := false }}
   {{- range .values.extraEnv }}{{ if eq .name "STELE_ZONE" }}{{ $hasZone = true }}{{ end }}{{ end }}
   {{- if and (has .component (list "master" "tabletserver")) (not $hasZone) }}
+  {{- if .root.Values.zoneFromNode }}
+  - name: NODE_NAME
+    valueFrom:
+      fieldRef:
+        fieldPath: spec.nodeName
+  - name: STELE_ZONE
+    value: kubernetes-node:$(NODE_NAME)
+  {{- else }}
   {{- /* Kubernetes 1.35 and later copy this label from the node. Without it, the variable is empty. */}}
   - name: STELE_ZONE
     valueFrom:
       fieldRef:
         fieldPath: metadata.labels['topology.kubernetes.io/zone']
+  {{- end }}
   {{- end }}
   {{- $env := include "stele.env" . | fromYaml }}
   {{- range .values.extraEnv }}{{ $_ := unset $env .name }}{{ end }}
