@@ -51,6 +51,7 @@ fn main() {
             Rpc("snapshot", "Snapshot", "Frame", "Frame", Neither),
             Rpc("elect", "Elect", "Frame", "Frame", Neither),
             Rpc("links", "Links", "Frame", "Frame", Neither),
+            Rpc("sees_mark", "SeesMark", "Frame", "Frame", Neither),
             Rpc("log_format", "LogFormat", "Frame", "Frame", Neither),
         ],
     );

@@ -11,7 +11,7 @@
 //! - `admission` validates commands before they are proposed.
 //! - `server` runs the gRPC services and the leader loop.
 //! - `bootstrap` creates a cluster, and `identity` ties data folders and object stores to it.
-//! - `succession` refuses a data folder that is a copy of another one.
+//! - `succession` refuses a data folder that is a copy of another one, and `store_proof` such an object store.
 //! - `checkpoint` writes the state to the object store, and `restore` rebuilds a master from it.
 //! - `runner_reports` relays the state of derived table runners and their pods.
 //! - `telemetry` keeps the heat map, the history and the status of gateways for the console.
@@ -37,6 +37,7 @@ mod restore;
 mod runner_reports;
 mod server;
 pub mod state;
+mod store_proof;
 mod succession;
 mod telemetry;
 pub mod timing;

@@ -1,8 +1,9 @@
 //! `stele.v1.Raft`: what the other nodes of the group say.
 
-use crate::offload;
 use crate::raft::{Addressed, LOG_FORMAT, NodeId, PeerLinks, Raft, frame, read};
+use crate::{offload, store_proof};
 use common::envelope::AsJson;
+use common::store::SharedStore;
 use openraft::error::RaftError;
 use protocol::rpc::Frame;
 use protocol::rpc::raft_service::raft_server::Raft as Rpc;
@@ -16,6 +17,7 @@ pub(super) struct PeerService {
     pub(super) id: NodeId,
     pub(super) raft: Raft,
     pub(super) links: Arc<PeerLinks>,
+    pub(super) store: SharedStore,
 }
 
 impl PeerService {
@@ -55,6 +57,11 @@ impl Rpc for PeerService {
     async fn links(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
         self.question::<()>(request.get_ref())?;
         Ok(Response::new(frame(&AsJson(self.links.report()))?))
+    }
+
+    async fn sees_mark(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
+        let mark = read(request.get_ref())?;
+        Ok(Response::new(frame(&store_proof::sees(&self.store, mark).await?)?))
     }
 
     async fn log_format(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {

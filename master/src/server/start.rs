@@ -1,3 +1,4 @@
+use super::features::Feature;
 use super::master_clients::MasterClients;
 use super::node::{Node, stopped};
 use super::peers::PeerService;
@@ -7,7 +8,7 @@ use super::{admin, backups, join, leader, members};
 use crate::identity::{self, Membership};
 use crate::raft::{self, Disk, Started};
 use crate::succession::{self, Holder};
-use crate::{bootstrap, checkpoint};
+use crate::{bootstrap, checkpoint, store_proof};
 use common::identity::ClusterId;
 use common::limits::MAX_RPC_MESSAGE_BYTES;
 use common::{Error, Result, store};
@@ -57,11 +58,15 @@ impl Running {
         }
         let store = around.open_store(&config.store)?;
         let has_remote_store = around.has_remote_store(&config.store);
+        let may_be_copy = around.store.is_none() && !around.owns_store;
         let RuntimeEnv { clock, net, threads, owns_store, .. } = around;
         store::prove_create_if_absent(&store).await?;
         let membership = identity::verify_or_create(&disk, &store, !config.masters.is_empty()).await?;
         let net = peer_check::bind(net, membership.cluster());
         peer_check::check_masters(&net, &config.masters, &membership.cluster()).await?;
+        if may_be_copy {
+            Box::pin(store_proof::check(&store, &net, &config)).await?;
+        }
         let clients = MasterClients::new(net.clone());
         let (identity, id) = match membership {
             Membership::Member(identity, id) => (identity, id),
@@ -96,14 +101,14 @@ impl Running {
         if alone {
             leader::reconcile(&node).await;
         }
-        let http = HttpApiSlot::default();
+        let (http, writer) = (HttpApiSlot::default(), node.clone());
         let mut tasks = vec![
             tokio::spawn(leader::run(node.clone())),
             tokio::spawn(backups::run(node.clone())),
             tokio::spawn(leader::wal_gc::run(node.clone())),
             tokio::spawn(leader::read_replicas::run(node.clone())),
             tokio::spawn(leader::ended_tablets::run(node.clone())),
-            tokio::spawn(checkpoint_task.run(stopping)),
+            tokio::spawn(checkpoint_task.run(stopping, move || Feature::IncrementalCheckpoints.is_known(&writer))),
             tokio::spawn(serve(node.clone(), listening, net, http.clone())),
             tokio::spawn(join::group(node.clone(), address, config.masters)),
             tokio::spawn(members::fitness::run(node.clone(), has_remote_store)),
@@ -172,7 +177,7 @@ async fn serve(node: Arc<Node>, listening: Listening, net: SharedNet, http: Http
     let mut stop = node.stop.clone();
     let ingress =
         IngressLayer { cluster: ClusterId::from(node.cluster.as_str()), readiness: Arc::new(MasterReadiness(Arc::downgrade(&node))) };
-    let peers = RaftServer::new(PeerService { id: node.id, raft: node.raft.clone(), links: node.links.clone() })
+    let peers = RaftServer::new(PeerService { id: node.id, raft: node.raft.clone(), links: node.links.clone(), store: node.store.clone() })
         .max_decoding_message_size(MAX_RPC_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_RPC_MESSAGE_BYTES);
     let service = MasterServer::new(Service { node })

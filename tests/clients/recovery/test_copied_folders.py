@@ -4,6 +4,7 @@ import signal
 from pathlib import Path
 
 import pytest
+from harness import processes
 from harness.processes import Process
 from harness.rest import wait_for
 from recovery_support import (
@@ -123,3 +124,12 @@ def test_a_restart_on_a_copy_of_the_store_is_refused(binary: str, tmp_path: Path
         assert "copy of the cluster's store" in refusal(*command)
         cluster.roles.recover()
         assert rows(cluster, COUNT) == [[100]]
+
+
+def test_a_master_on_a_copy_of_the_store_is_refused(binary: str, tmp_path: Path) -> None:
+    with processes.cluster(binary, tmp_path, servers=1, workers=0) as cluster:
+        assert cluster.masters[0].stop() == 0
+        on_copy = ["--listen=127.0.0.1:0", f"--store={copy_folder(tmp_path / 'bucket', tmp_path / 'copy')}"]
+        for options in ([f"--data-dir={tmp_path}/master0"], [f"--data-dir={tmp_path}/new", f"--masters={cluster.masters[1].address}"]):
+            assert "is a copy of the cluster's store" in refusal(binary, "master", *on_copy, *options)
+        cluster.recover()

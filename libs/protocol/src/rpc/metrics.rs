@@ -37,7 +37,7 @@ enum Traced {
 }
 
 /// The path of each method. The last entry stands for all unknown paths.
-const METHODS: [(&str, Shape, Traced); 34] = [
+const METHODS: [(&str, Shape, Traced); 35] = [
     ("/stele.v1.Tablets/Read", Shape::Stream, Traced::Always),
     ("/stele.v1.Tablets/Select", Shape::Stream, Traced::Always),
     ("/stele.v1.Tablets/WriteSamples", Shape::Unary, Traced::Always),
@@ -71,6 +71,7 @@ const METHODS: [(&str, Shape, Traced); 34] = [
     ("/stele.v1.Raft/Elect", Shape::Unary, Traced::Never),
     ("/stele.v1.Raft/LogFormat", Shape::Unary, Traced::Never),
     ("/stele.v1.Raft/Links", Shape::Unary, Traced::Never),
+    ("/stele.v1.Raft/SeesMark", Shape::Unary, Traced::Never),
     ("/other", Shape::Session, Traced::Never),
 ];
 

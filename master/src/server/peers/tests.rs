@@ -78,7 +78,9 @@ async fn start(id: NodeId, net: &Arc<SlowNet>) -> (Raft, BasicNode) {
     let disk = Disk::in_memory(InMemoryBackend::new()).unwrap();
     let raft = raft::start(&disk, id, (id == 1).then_some(address.as_str()), net.clone()).await.unwrap().raft;
     let links = std::sync::Arc::new(raft::PeerLinks::new(common::time::SystemClock::shared(), None));
-    let service = RaftServer::new(PeerService { id, raft: raft.clone(), links }).max_decoding_message_size(MAX_RPC_MESSAGE_BYTES);
+    let service =
+        RaftServer::new(PeerService { id, raft: raft.clone(), links, store: std::sync::Arc::new(object_store::memory::InMemory::new()) })
+            .max_decoding_message_size(MAX_RPC_MESSAGE_BYTES);
     tokio::spawn(tonic::transport::Server::builder().add_service(service).serve_with_incoming(listening.incoming));
     (raft, BasicNode::new(address))
 }
