@@ -1,6 +1,7 @@
 //! `stele admin`: monitors the cluster, and starts procedures such as moves, splits and backups.
 //!
 //! - `address`: the options that select a server and give the reason for a change.
+//! - `attached_rollups`: adds roll-ups to the table backups and snapshots of metrics tables.
 //! - `backups`: backups of the cluster.
 //! - `lost_wal`: gives up the WAL on a lost volume.
 //! - `monitor`: the cluster's status, gateways, hot keys, running queries and the change log.
@@ -10,6 +11,7 @@
 //! - `watch`: prints lists, and waits for procedures.
 
 mod address;
+mod attached_rollups;
 mod backups;
 mod lost_wal;
 mod monitor;
@@ -169,6 +171,9 @@ pub enum AdminCommand {
         /// Replace the existing table of that name atomically. Its derived tables follow.
         #[arg(long, conflicts_with = "no_wait")]
         replace: bool,
+        /// Make the table read-only until the swap. Writers then get an error, instead of writing to the table that is dropped.
+        #[arg(long, requires = "replace")]
+        block_writes: bool,
         #[command(flatten)]
         rollups: rollups::RollupArgs,
     },
@@ -269,12 +274,14 @@ pub async fn run(command: AdminCommand) -> Result<ExitCode> {
         AdminCommand::Clone { source, name, wait } => tables::clone(&source, &name, &wait).await?,
         AdminCommand::Backup(args) => backups::run(args).await?,
         AdminCommand::Resume(args) => backups::resume(&args).await?,
-        AdminCommand::Restore { source, name, wait, selection, replace, rollups } => {
+        AdminCommand::Restore { source, name, wait, selection, replace, block_writes, rollups } => {
             let request = tables::restore_request(&source, &selection)?;
-            if replace {
+            if block_writes {
+                recovery::restore_over_blocked(request, &name, &rollups, &wait).await?
+            } else if replace {
                 recovery::restore_over(request, &name, &rollups, &wait).await?
             } else {
-                tables::restore(request, &name, &wait).await?
+                attached_rollups::restore(request, &name, &wait).await?
             }
         }
         AdminCommand::Replace { table, with, keep_rollups, url } => recovery::replace(&table, &with, keep_rollups, &url).await?,

@@ -69,6 +69,25 @@ pub async fn replace(table: &str, with: &str, keep_rollups: bool, url: &AuditArg
     Ok(())
 }
 
+/// As [`restore_over`], while the table rejects writes.
+pub async fn restore_over_blocked(request: Value, table: &str, rollups: &RollupArgs, wait: &WaitArgs) -> Result<()> {
+    set_read_only(table, true, &wait.url).await.context("cannot block writes")?;
+    let advice = format!("{table} is read-only until this command has ended, or `ALTER TABLE {table} RESET (read_only)` is run");
+    eprintln!("{advice}");
+    let replaced = Box::pin(restore_over(request, table, rollups, wait)).await;
+    replaced.and(set_read_only(table, false, &wait.url).await.context(advice))
+}
+
+async fn set_read_only(table: &str, read_only: bool, url: &AuditArgs) -> Result<()> {
+    let client = url.client()?;
+    let mut found: Value = client.get(&["tables", table]).await?;
+    if read_only && found["spec"]["read_only"] == true {
+        bail!("table '{table}' is read-only already: omit --block-writes, and it stays so");
+    }
+    found["spec"]["read_only"] = json!(read_only);
+    client.done(client.request(Method::PUT, &["tables", table]).json(&found["spec"])).await
+}
+
 /// Restores a table under a temporary name, and then replaces the table by that copy. A refused copy is deleted.
 pub async fn restore_over(mut request: Value, table: &str, rollups: &RollupArgs, wait: &WaitArgs) -> Result<()> {
     let client = wait.url.client()?;
@@ -115,7 +134,9 @@ async fn swap(table: &str, with: &str, keep_rollups: bool, url: &AuditArgs) -> R
     let request = json!({"with": with, "keep_rollups": keep_rollups});
     let replaced: Value = url.client()?.put_json(Method::POST, &["admin", "tables", table, "replace"], &request).await?;
     warn(&replaced);
-    eprintln!("warning: writes to {table} up to this moment went to the former table, also those during the restore");
+    if replaced["spec"]["read_only"] != true {
+        eprintln!("warning: writes to {table} up to this moment went to the former table, also those during the restore");
+    }
     // A table that was dropped with its roll-ups comes back only under its own name.
     Ok(if keep_rollups || replaced["spec"]["metrics"]["retention"].is_null() {
         format!("table {table} is replaced; `stele admin undrop {table} --as NAME` brings the former one back for 7 days")

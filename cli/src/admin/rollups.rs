@@ -1,5 +1,6 @@
 //! The roll-ups in `stele admin restore --replace` of a metrics table. Each is restored into the copy before the swap.
 
+use super::attached_rollups;
 use super::tables::{self, SelectionArgs, SourceArgs};
 use super::watch::WaitArgs;
 use anyhow::{Context, Result, ensure};
@@ -10,7 +11,7 @@ use serde_json::{Value, json};
 /// Options of `stele admin restore --replace` for metrics tables.
 #[derive(Debug, Args)]
 pub struct RollupArgs {
-    /// Restore a roll-up of a metrics table from this table backup or snapshot [default: the same cluster backup, time or snapshot name].
+    /// Restore a roll-up of a metrics table from this table backup or snapshot [default: the same backup, time or snapshot name].
     #[arg(long = "rollup", value_name = "RESOLUTION=SOURCE", value_parser = parse_source, requires = "replace")]
     rollup_sources: Vec<(Resolution, Value)>,
     /// Keep the present roll-ups of a metrics table's expired hours, and restore only its samples.
@@ -41,8 +42,7 @@ impl RollupArgs {
         let wanted = spec_of(table)?.rollups();
         for resolution in spec_of(&restored)?.rollups().into_keys().filter(|resolution| wanted.contains_key(resolution)) {
             let advice = || format!("cannot restore the {resolution} roll-up (pass --rollup {resolution}=SOURCE, or --keep-rollups)");
-            let request = self.request(samples, resolution).with_context(advice)?;
-            tables::restore(request, &resolution.table_name(copy), wait).await.with_context(advice)?;
+            self.restore_one(samples, resolution, &resolution.table_name(copy), wait).await.with_context(advice)?;
             if !wait.json {
                 println!("the {resolution} roll-up is restored too");
             }
@@ -50,11 +50,22 @@ impl RollupArgs {
         Ok(())
     }
 
+    async fn restore_one(&self, samples: &Value, resolution: Resolution, name: &str, wait: &WaitArgs) -> Result<()> {
+        let is_given = self.rollup_sources.iter().any(|(of, _)| *of == resolution);
+        if let Some(attached) = attached_rollups::request_for(samples, resolution).filter(|_| !is_given) {
+            match tables::restore(attached, name, wait).await {
+                Err(e) if attached_rollups::is_missing(&e) => {}
+                restored => return restored,
+            }
+        }
+        tables::restore(self.request(samples, resolution)?, name, wait).await
+    }
+
     fn request(&self, samples: &Value, resolution: Resolution) -> Result<Value> {
         let given = self.rollup_sources.iter().find(|(of, _)| *of == resolution);
         let mut request = given.map_or(samples, |(_, request)| request).clone();
         if given.is_none() {
-            let source = samples["table"].as_str().context("a table backup holds only the samples")?;
+            let source = samples["table"].as_str().context("this table backup holds only the samples")?;
             request["table"] = json!(resolution.table_name(source));
         }
         if samples["allow_unprotected"] == true && request["procedure"] == "restore" {

@@ -1,7 +1,8 @@
 //! Admin commands for whole tables: snapshots, clones, backups, restores and drop protection.
 
 use super::address::AuditArgs;
-use super::watch::{ListArgs, WaitArgs, begin, list, wait_for};
+use super::attached_rollups;
+use super::watch::{ListArgs, WaitArgs, begin, list};
 use crate::print::Grid;
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
@@ -108,10 +109,7 @@ fn parse_snapshot(text: &str) -> Result<(&str, &str)> {
 pub async fn snapshots(command: SnapshotCommand) -> Result<()> {
     match command {
         SnapshotCommand::Create { table, name, expires, wait } => {
-            let client = wait.url.client()?;
-            let wanted = json!({"table": table, "name": name, "expires_after": expires});
-            let begun = client.put_json(Method::POST, &["admin", "snapshots"], &wanted).await?;
-            wait_for(&client, &wait, begun).await
+            attached_rollups::snapshot(&table, json!({"table": table, "name": name, "expires_after": expires}), &wait).await
         }
         SnapshotCommand::List { table, show } if show.json => list(&show, &["admin", "snapshots"], table.as_deref(), "snapshots").await,
         SnapshotCommand::List { table, show } => {
@@ -125,6 +123,7 @@ pub async fn snapshots(command: SnapshotCommand) -> Result<()> {
             let (table, name) = parse_snapshot(&snapshot)?;
             let client = url.client()?;
             client.done(client.request(Method::DELETE, &["admin", "snapshots", table, name])).await?;
+            attached_rollups::drop_snapshots(&client, table, name).await?;
             println!("snapshot {snapshot} is dropped");
             Ok(())
         }
@@ -165,7 +164,7 @@ pub async fn clone(source: &SourceArgs, name: &str, wait: &WaitArgs) -> Result<(
 pub async fn back_up(source: &SourceArgs, location: &str, wait: &WaitArgs) -> Result<()> {
     let mut document = source.document("backup")?;
     document.insert("location".to_owned(), json!(location));
-    begin(wait, &Value::Object(document)).await
+    attached_rollups::back_up(&Value::Object(document), wait).await
 }
 
 /// Replaces the help of [`SourceArgs::source`] for a restore, which also takes URLs.

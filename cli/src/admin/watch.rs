@@ -100,31 +100,44 @@ pub async fn wait_for(client: &Client, wait: &WaitArgs, StartedProcedure { id, w
         }
         return Ok(());
     }
+    report(wait, &ended(client, wait, id).await?)
+}
+
+/// Waits until a procedure has succeeded, and returns it.
+pub async fn ended(client: &Client, wait: &WaitArgs, id: u64) -> Result<Value> {
     let began = Instant::now();
     loop {
-        let found = procedures(client).await?.into_iter().find(|p| p["id"] == id);
-        let ended = found.filter(|p| !p["ended_at"].is_null());
-        if let Some(ended) = ended {
+        if let Some(ended) = procedures(client).await?.into_iter().find(|p| p["id"] == id && !p["ended_at"].is_null()) {
             if let Some(error) = ended["error"].as_str() {
                 bail!("procedure {id} has failed: {error}");
             }
-            if wait.json {
-                println!("{}", serde_json::to_string_pretty(&ended)?);
-                return Ok(());
-            }
-            let made: Vec<_> = ended["made"].as_array().into_iter().flatten().map(ToString::to_string).collect();
-            let made = if made.is_empty() { String::new() } else { format!("; new tablet ids: {}", made.join(", ")) };
-            println!("procedure {id} is done{made}");
-            if let Some((_, warning)) = ended["what"].as_str().and_then(|what| what.rsplit_once("; warning: ")) {
-                println!("warning: {warning}");
-            }
-            return Ok(());
+            return Ok(ended);
         }
         if began.elapsed() > Duration::from_secs(wait.timeout) {
             bail!("procedure {id} is still running after {} s: see `stele admin procedures`", wait.timeout);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Prints a finished procedure.
+pub fn report(wait: &WaitArgs, ended: &Value) -> Result<()> {
+    if wait.json {
+        println!("{}", serde_json::to_string_pretty(ended)?);
+        return Ok(());
+    }
+    let made: Vec<_> = ended["made"].as_array().into_iter().flatten().map(ToString::to_string).collect();
+    let made = if made.is_empty() { String::new() } else { format!("; new tablet ids: {}", made.join(", ")) };
+    println!("procedure {} is done{made}", ended["id"]);
+    if let Some(warning) = warning_of(ended) {
+        println!("warning: {warning}");
+    }
+    Ok(())
+}
+
+/// The warning in the description of a procedure.
+pub fn warning_of(procedure: &Value) -> Option<&str> {
+    Some(procedure["what"].as_str()?.rsplit_once("; warning: ")?.1)
 }
 
 /// The running and the recently finished procedures.

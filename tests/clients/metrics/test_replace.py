@@ -72,12 +72,28 @@ def test_rollups_come_back_under_their_readers(stele, tmp_path, kind):
 
 
 @pytest.mark.long
+def test_backups_and_snapshots_bring_their_rollups(stele, tmp_path):
+    table, url = "replaced.attached", (tmp_path / "backup").as_uri()
+    metrics = create(stele, table)
+    stele.cli("admin", "snapshot", "create", table, "--name=good")
+    stele.cli("admin", "backup", f"{table}@good", url)
+    for number, source in enumerate([url, f"{table}@good"]):
+        stele.cli("admin", "restore", source, f"{table}{number}")
+        assert read_mixed(Metrics.of(stele, f"{table}{number}"), "m") == GOOD
+    spoil(stele, metrics)
+    stele.cli("admin", "restore", url, table, "--replace")
+    assert read_mixed(metrics, "m") == GOOD
+    stele.cli("admin", "snapshot", "drop", f"{table}@good")
+    wait_for("no snapshots", lambda: table not in stele.cli("admin", "snapshot", "list"))
+
+
+@pytest.mark.long
 def test_a_missing_or_older_rollup_changes_nothing(stele):
     table, later = "replaced.refused", {OLD + DAY: 5.0}
     metrics = create(stele, table)
     stele.cli("admin", "snapshot", "create", f"{table}_hourly", "--name=early")
     write(stele, metrics, later)
-    stele.cli("admin", "snapshot", "create", table, "--name=late")
+    stele.rest.ended(stele.rest.post("/v1/admin/snapshots", {"table": table, "name": "late"})["id"])
     write(stele, metrics, {RAW: 9.0})
     restore = ["admin", "restore", f"{table}@late", table, "--replace"]
     for options, refusal in [

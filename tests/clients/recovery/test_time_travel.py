@@ -203,3 +203,19 @@ row_policies: {past.cards: {historian: "region = 'eu'"}}
     with pytest.raises(RestError) as failure:
         secured.rest_as(secured.token("otto", "analyst")).sql(query)
     assert failure.value.status in (403, 404)
+
+
+def test_a_replacement_can_block_writes_until_it_ends(stele: Stele) -> None:
+    name = "past.blocked"
+    stele.rest.post("/v1/tables", {"name": name, "key": [{"id": "int64"}], "history": "1h"})
+    stele.rest.ingest(name, [{"id": 1}])
+    time = now()
+    with pytest.raises(AssertionError, match="unchanged"):
+        stele.cli("admin", "restore", f"{name}@missing", name, "--replace", "--block-writes")
+    stele.rest.ingest(name, [{"id": 2}])
+    stele.cli("admin", "restore", name, name, "--at", time, "--replace", "--block-writes")
+    stele.rest.ingest(name, [{"id": 3}])
+    assert stele.rest.sql(f"select id from {name} order by id") == [[1], [3]]
+    stele.cli("admin", "undrop", name, "--as", f"{name}_former")
+    with pytest.raises(RestError, match="read-only"):
+        stele.rest.ingest(f"{name}_former", [{"id": 4}])
