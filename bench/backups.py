@@ -11,6 +11,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
+from datetime import datetime
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
@@ -31,6 +32,7 @@ BACKUP_BYTES_PER_SECOND = 128 * MIB
 # Reads are measured for at least this long. Shorter work is repeated.
 READ_SECONDS = 10
 PROCEDURE_SECONDS = 3600
+EVENTS_PER_REQUEST = 1000
 
 
 def load(rest: Rest, ids: range) -> None:
@@ -146,16 +148,58 @@ def measure(binary: str, folder: Path, rows: int, read_rate: int) -> Iterator[tu
         yield "row read p99 in ms, during a scrub", p99_during(scrub), 20
 
 
+def stream(binary: str, folder: Path, rate: int, duration: int, is_continuous: bool) -> tuple[float, float, float, float]:
+    """Writes events under a view. Returns their rate, the CPU seconds, the puts a second besides SSTables, and the largest lag."""
+    folder.mkdir()
+    with processes.cluster(binary, folder, servers=1, master_count=1, server_options=["--stage-worker=false"]) as cluster:
+        rest, roles = cluster.rest, [*cluster.masters, *cluster.servers, cluster.gateway]
+        rest.post("/v1/tables", {"name": TABLE, "key": [{"id": "int64"}], "columns": {"player": "int64", "payload": "string"}})
+        view = f"create materialized view app.players as select player, count(*) as n from {TABLE} group by 1"
+        subprocess.run([binary, "sql", "--write", view], env=environment() | {"STELE_URL": f"http://{rest.address}"}, check=True, capture_output=True)
+        schedule = {"location": (folder / "backups").as_uri(), "every": "1h", "keep": "1d", "continuous": is_continuous}
+        rest.call("PUT", "/v1/admin/backups/schedule", schedule)
+        wait_for("the first backup", lambda: rest.get("/v1/admin/backups")["backups"])
+
+        def cpu() -> float:
+            return sum(role.rest.metric("process_cpu_seconds_total") for role in roles)
+
+        began, cpu_before, lag = time.monotonic(), cpu(), 0.0
+        for first in range(0, rate * duration, EVENTS_PER_REQUEST):
+            time.sleep(max(0.0, began + first / rate - time.monotonic()))
+            ids = range(first, first + EVENTS_PER_REQUEST)
+            ingest(rest, [{"id": i, "player": random.randrange(100_000), "payload": random.randbytes(32).hex()} for i in ids])
+            if first % rate < EVENTS_PER_REQUEST:
+                lag = max(lag, time.time() - datetime.fromisoformat(rest.get("/v1/admin/backups")["restorable"][-1]["to"]).timestamp())
+        elapsed, puts = time.monotonic() - began, sum(path.is_file() for path in folder.glob("backups/archive/**/*"))
+        return rate * duration / elapsed, cpu() - cpu_before, puts / elapsed, lag
+
+
+def measure_archive(binary: str, folder: Path, rate: int, duration: int) -> Iterator[tuple[str, float, float | None]]:
+    _, plain_cpu, _, _ = stream(binary, folder / "plain", rate, duration, False)
+    reached, cpu, puts, lag = stream(binary, folder / "continuous", rate, duration, True)
+    yield "events a second", reached, None
+    yield "% more CPU with continuous backup", 100 * (cpu / plain_cpu - 1), 10
+    yield "puts a second to the archive", puts, 1
+    yield "largest age in s of the restorable time", lag, 10
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary", help="an optimised `stele`")
     parser.add_argument("--mebibytes", type=int, default=2048, help="the size of the events (default: %(default)s)")
     parser.add_argument("--reads-per-second", type=int, default=500, help="the rate of the row reads (default: %(default)s)")
+    parser.add_argument("--continuous", action="store_true", help="measure continuous backup instead")
+    parser.add_argument("--events-per-second", type=int, default=25_000, help="its stream's rate (default: %(default)s)")
+    parser.add_argument("--seconds", type=int, default=120, help="the length of each of its two streams (default: %(default)s)")
     parser.add_argument("--dir", help="where the data is kept (default: the system's temporary folder)")
     arguments = parser.parse_args()
     rows, has_missed = arguments.mebibytes * MIB // RANDOM_BYTES_PER_ROW, False
     with tempfile.TemporaryDirectory(dir=arguments.dir) as folder:
-        for name, value, limit in measure(arguments.binary, Path(folder).resolve(), rows, arguments.reads_per_second):
+        if arguments.continuous:
+            measurements = measure_archive(arguments.binary, Path(folder).resolve(), arguments.events_per_second, arguments.seconds)
+        else:
+            measurements = measure(arguments.binary, Path(folder).resolve(), rows, arguments.reads_per_second)
+        for name, value, limit in measurements:
             has_missed |= limit is not None and value > limit
             verdict = "" if limit is None else f"  at most {limit:.1f}: {'met' if value <= limit else 'MISSED'}"
             print(f"{name:45}{value:9.1f}{verdict}", flush=True)

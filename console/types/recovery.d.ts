@@ -12,6 +12,7 @@ interface BackupSchedule {
   keep_seconds: number;
   bytes_per_second: Int;
   point_in_time: boolean;
+  continuous: boolean;
   paused: boolean;
   /** Whether the masters' settings define it, so that no request can change it. */
   from_settings: boolean;
@@ -32,7 +33,7 @@ interface ClusterBackup {
 /** GET /v1/admin/backups */
 interface ClusterBackups {
   schedule: BackupSchedule | null;
-  repositories: { location: string; ledger_error: string | null; expiry_error: string | null }[];
+  repositories: { location: string; ledger_error: string | null; expiry_error: string | null; archive_error: string | null }[];
   /** Newest first. */
   backups: ClusterBackup[];
   /** The ranges of all backups, merged, oldest first. */

@@ -61,6 +61,8 @@ backup:
   bytesPerSecond: 134217728
   # Whether the times between two backups can be restored.
   pointInTime: true
+  # Whether all writes are also archived every 4 s. The loss of the store then loses only seconds.
+  continuous: false
   # A Secret with the key `backup-key` (at least 32 characters), which encrypts metadata, tokens and the erasure ledger.
   # A restore needs it, so keep a copy outside this Kubernetes cluster.
   keySecret: ""
@@ -77,6 +79,10 @@ serviceAccount:
   # Default: the prefix of all object names.
   name: ""
   annotations: {}
+
+# Whether masters and tablet servers read the zone of their node from the Kubernetes API. Before Kubernetes 1.35, they otherwise have none.
+# It mounts their API token, and creates a ClusterRole that may get nodes.
+zoneFromNode: false
 
 # The defaults of all pods meet the restricted Pod Security Standard. Set a key to null to remove it.
 podSecurityContext:

@@ -64,6 +64,8 @@ fn export_backups(backups: &Backups, now: Micros, samples: &mut Samples) {
             "Age of the last good cluster backup, or of a schedule without one",
             backups.age(now).map(|age| age.as_secs()),
         ),
+        ("stele_backup_restorable_age_seconds", "Age of the newest time to which the cluster can be restored", backups.restorable_age(now)),
+        ("stele_backup_continuous", "1 if continuous backup is on", Some(u64::from(backups.is_continuous()))),
         ("stele_backup_interval_seconds", "The interval of the backup schedule", interval),
         ("stele_backup_failing", "1 if the last cluster backup has failed", Some(u64::from(backups.failure.is_some()))),
         ("stele_backup_damaged", "Cluster backups in which a verification found damage", Some(damaged)),

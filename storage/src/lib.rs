@@ -60,7 +60,7 @@ pub use failpoints::FAILPOINTS;
 pub use metrics::MetricsSnapshot;
 pub use series::{SeriesBatches, SeriesSpec};
 pub use store_requests::Requests;
-pub use tablet::replica::{ReadReplica, ReplicaCursor, ReplicaFeed, ReplicaUpdate};
+pub use tablet::replica::{ReadReplica, ReplicaCursor, ReplicaFeed, ReplicaUpdate, Tail, TailReplay};
 pub use tablet::{
     AppliedCommit, ArrowBatches, ChangeBatches, ChangePage, Ingest, KeySample, PackedBatches, RequestId, RowBatches, SamplesOutcome,
     Tablet, TabletHealth, TabletOpen, TabletStats, Undecided,

@@ -182,6 +182,9 @@ impl Tablets for TabletsService {
 
     async fn follow(&self, request: Request<FollowRequest>) -> Answer<FollowResponse> {
         let tablet = self.host.tablet(request.get_ref().target)?;
+        if let Some(tail) = &request.get_ref().tail {
+            versions::version(&self.host, &tablet, tail.at.clone()).await?;
+        }
         let update = self.host.read_replicas.feeds.answer(&tablet, request.get_ref()).await?;
         self.host.confirm_owner(&tablet).await?;
         Ok(Response::new(update))

@@ -21,6 +21,10 @@ def test_only_the_masters_get_the_schedule_and_the_key():
     assert [name for name, pod in found.items() if any(volume["name"] == "backup-key" for volume in pod["spec"]["volumes"])] == ["master"]
 
 
+def test_continuous_backup_is_a_setting_of_the_masters():
+    assert env(pods(render(CLUSTER | {"backup": {"location": LOCATION, "continuous": True}}))["master"])["STELE_BACKUP_CONTINUOUS"] == "true"
+
+
 def test_a_standalone_pod_on_its_volume_gets_credentials_for_backups():
     store = {"azureAccount": "a", "endpoint": "https://blobs.example.com"}
     variables = env(pods(render({"store": store, "backup": {"location": "az://backups/stele"}}))["standalone"])

@@ -105,6 +105,9 @@ struct ScheduleArgs {
     /// Do not keep the versions that restore the times between backups.
     #[arg(long)]
     no_point_in_time: bool,
+    /// Also archive all writes every 4 s, so that the loss of the object store loses only seconds.
+    #[arg(long, conflicts_with_all = ["no_point_in_time", "off"])]
+    continuous: bool,
     /// Remove the schedule. Existing backups stay until they expire.
     #[arg(long, conflicts_with_all = ["location", "every", "keep", "bytes_per_second", "no_point_in_time"])]
     off: bool,
@@ -198,14 +201,19 @@ async fn create(wait: &WaitArgs, wanted: &Value) -> Result<()> {
 }
 
 async fn schedule(args: ScheduleArgs) -> Result<()> {
-    let ScheduleArgs { location, every, keep, bytes_per_second, no_point_in_time, off, url } = args;
+    let ScheduleArgs { location, every, keep, bytes_per_second, no_point_in_time, continuous, off, url } = args;
     let (client, path) = (url.client()?, ["admin", "backups", "schedule"]);
     if off {
         client.done(client.request(Method::DELETE, &path)).await?;
         println!("scheduled backups are disabled");
         return Ok(());
     }
-    let wanted = json!({"location": location, "every": every, "keep": keep, "bytes_per_second": bytes_per_second, "point_in_time": !no_point_in_time});
+    let mut wanted = json!({"location": location, "every": every, "keep": keep, "bytes_per_second": bytes_per_second});
+    wanted["point_in_time"] = json!(!no_point_in_time);
+    // An older gateway refuses the member.
+    if continuous {
+        wanted["continuous"] = json!(true);
+    }
     client.done(client.request(Method::PUT, &path).json(&wanted)).await?;
     println!("scheduled backups are enabled; `stele admin backup list` shows them");
     Ok(())
@@ -213,7 +221,10 @@ async fn schedule(args: ScheduleArgs) -> Result<()> {
 
 async fn list(repository: &RepositoryArgs, show: &ListArgs) -> Result<()> {
     let all: ClusterBackups = match repository.open().await? {
-        Some(repository) => ClusterBackups::of(&repository.summaries(repository.ids().await?).await?),
+        Some(repository) => {
+            let backups = repository.summaries(repository.ids().await?).await?;
+            ClusterBackups::of(&backups, &repository.archived_times(&backups).await?)
+        }
         None => show.url.client()?.get(&["admin", "backups"]).await?,
     };
     if show.json {
@@ -245,7 +256,11 @@ fn notes(all: &ClusterBackups) -> Vec<String> {
     let mut notes: Vec<String> = all.restorable.iter().map(|times| format!("restorable: {}", range(times))).collect();
     notes.extend(all.schedule.iter().map(|schedule| {
         let paused = if schedule.paused { "; paused until `stele admin resume`" } else { "" };
-        format!("schedule: every {} s to {}, kept for {} s{paused}", schedule.every_seconds, schedule.location, schedule.keep_seconds)
+        let continuous = if schedule.continuous { "continuous, and " } else { "" };
+        format!(
+            "schedule: {continuous}every {} s to {}, kept for {} s{paused}",
+            schedule.every_seconds, schedule.location, schedule.keep_seconds
+        )
     }));
     notes.extend(all.last_failure.iter().map(|failure| format!("the last backup failed at {}: {}", failure.at, failure.error)));
     notes.extend(all.backups.iter().filter_map(|backup| Some(format!("backup {} is damaged: {}", backup.id, backup.damage.as_ref()?))));
@@ -253,6 +268,7 @@ fn notes(all: &ClusterBackups) -> Vec<String> {
         .extend(all.incomplete_backups.iter().map(|backup| format!("incomplete backup {} lacks {}", backup.id, backup.omitted.join(", "))));
     for repository in &all.repositories {
         notes.extend(repository.ledger_error.iter().map(|error| format!("erasures and token changes are not copied: {error}")));
+        notes.extend(repository.archive_error.iter().map(|error| format!("continuous backup is falling behind: {error}")));
         notes.extend(repository.expiry_error.iter().map(|error| format!("expired backups are not deleted: {error}")));
     }
     notes
@@ -276,6 +292,11 @@ async fn verify_directly(repository: Repository, only: Option<String>, as_json: 
     }
     let damaged = results.iter().filter(|result| !result["damage"].is_null()).count();
     ensure!(damaged == 0, "{damaged} of {} backups are damaged", results.len());
+    if only.is_none()
+        && let Some(damage) = verifier.verify_archive().await?
+    {
+        bail!("{damage}");
+    }
     Ok(())
 }
 

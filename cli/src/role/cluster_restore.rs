@@ -27,7 +27,7 @@ pub struct RestoreArgs {
     /// The time to restore, such as 2026-01-31T12:00:00Z. `stele admin backup list --from URL` shows the restorable times.
     #[arg(long, requires = "from")]
     at: Option<String>,
-    /// The id of the backup to restore [default: the newest one].
+    /// The id of the backup to restore [default: the newest one, with what continuous backup has archived since].
     #[arg(long, requires = "from", conflicts_with = "at")]
     backup: Option<String>,
     /// Also take a backup or a time that lacks some tables. They are left out, with the tables that are derived from them.
@@ -65,7 +65,20 @@ pub async fn run(url: &str, args: &RestoreArgs) -> Result<ExitCode> {
 }
 
 fn report(restored: &ClusterRestore) -> Vec<String> {
-    let ClusterRestore { cluster, backup, passed_over, at, point, rounded_tables, expired_tables, tables, bytes, notes } = restored;
+    let ClusterRestore {
+        cluster,
+        backup,
+        passed_over,
+        at,
+        complete_until,
+        lost_snapshots,
+        point,
+        rounded_tables,
+        expired_tables,
+        tables,
+        bytes,
+        notes,
+    } = restored;
     let mut lines =
         vec![format!("cluster {cluster} is restored from backup {} as of {}: {tables} tables, {bytes} bytes", backup.id, at.to_rfc3339())];
     let mut name = |what: String, names: &[String]| {
@@ -77,11 +90,13 @@ fn report(restored: &ClusterRestore) -> Vec<String> {
     name("warning: the rows of these tables are older than their age rule, and read as expired".into(), expired_tables);
     name("warning: these environments are dropped, because the backup lacks their tables".into(), &notes.dropped_environments);
     name("warning: these tables are left out, because the backup lacks them or their inputs".into(), &notes.omitted_tables);
+    name("warning: these snapshots are left out, because the backup lacks them".into(), lost_snapshots);
     if let Some(newer) = passed_over {
         name(format!("warning: only --partial restores the newer backup {}, which lacks", newer.id), &newer.omitted);
     }
     name("paused until `stele source resume` or `stele export resume`".into(), &notes.paused_connectors);
     lines.extend(point.map(|point| format!("definitions and derived tables are as of {point}, and continue from there")));
+    lines.push(format!("complete up to {}: it has every write that was acknowledged before", complete_until.to_rfc3339()));
     lines.extend(notes.is_erasing.then(|| "clients wait until the rows of erased subjects are deleted".to_owned()));
     lines.push("webhooks and schedules are paused until `stele admin resume`".into());
     lines

@@ -35,6 +35,7 @@ pub struct DurableLocal {
     inner: Arc<LocalFileSystem>,
     root: PathBuf,
     reader: RangeReader,
+    is_cached: bool,
 }
 
 impl DurableLocal {
@@ -48,7 +49,13 @@ impl DurableLocal {
         fs::create_dir_all(root).map_err(|e| wrong(&e))?;
         let root = root.canonicalize().map_err(|e| wrong(&e))?;
         let inner = LocalFileSystem::new_with_prefix(&root).map_err(|e| wrong(&e))?;
-        Ok(Self { inner: Arc::new(inner), root, reader: RangeReader::default() })
+        Ok(Self { inner: Arc::new(inner), root, reader: RangeReader::default(), is_cached: true })
+    }
+
+    /// The same folder for bulk copies: large objects reach the disk in small steps, and displace nothing from the page cache.
+    #[must_use]
+    pub fn uncached(self) -> Self {
+        Self { is_cached: false, ..self }
     }
 
     fn put_blocking(&self, location: &Path, payload: &PutPayload, mode: &PutMode) -> StoreResult<PutResult> {
@@ -128,7 +135,13 @@ impl ObjectStore for DurableLocal {
         let place = self.inner.path_to_filesystem(location)?;
         let (this, at) = (self.clone(), place.clone());
         let staged = blocking(location, move || this.stage(&at)).await?;
-        Ok(Box::new(DurableUpload { staged: Some(Arc::new(staged)), offset: 0, place, location: location.clone() }))
+        Ok(Box::new(DurableUpload {
+            staged: Some(Arc::new(staged)),
+            offset: 0,
+            place,
+            location: location.clone(),
+            is_cached: self.is_cached,
+        }))
     }
 
     async fn get_opts(&self, location: &Path, options: GetOptions) -> StoreResult<GetResult> {
@@ -191,6 +204,7 @@ struct DurableUpload {
     offset: u64,
     place: PathBuf,
     location: Path,
+    is_cached: bool,
 }
 
 fn upload_ended(location: &Path) -> object_store::Error {
@@ -201,13 +215,14 @@ fn upload_ended(location: &Path) -> object_store::Error {
 impl MultipartUpload for DurableUpload {
     fn put_part(&mut self, data: PutPayload) -> UploadPart {
         let (staged, offset, location) = (self.staged.clone(), self.offset, self.location.clone());
+        let is_cached = self.is_cached;
         self.offset += data.content_length() as u64;
         Box::pin(async move {
             let Some(staged) = staged else { return Err(upload_ended(&location)) };
             // Syncing each part keeps the final sync short, which would otherwise delay the WAL's syncs on the same disk.
             let write = move || {
                 super::free_space::check_room(staged.path(), data.content_length())?;
-                staged.write_at(offset, &data).and_then(|()| staged.sync())
+                if is_cached { staged.write_at(offset, &data).and_then(|()| staged.sync()) } else { staged.write_through(offset, &data) }
             };
             blocking(&location, write).await
         })

@@ -237,6 +237,16 @@ groups:
           summary: "The last good backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old."
           runbook_url: docs/guides/runbook.md#stelebackupoverdue
 
+      - alert: SteleBackupArchiveBehind
+        expr: |
+          max by (namespace, job) (stele_backup_restorable_age_seconds{job!=""}) > 60
+          and max by (namespace, job) (stele_backup_continuous{job!=""}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The newest restorable time of {{ $labels.job }} is {{ $value | humanizeDuration }} old."
+          runbook_url: docs/guides/runbook.md#stelebackuparchivebehind
+
       - alert: SteleBackupDamaged
         expr: max by (namespace, job) (stele_backup_damaged{job!=""}) > 0
         labels: {severity: critical}

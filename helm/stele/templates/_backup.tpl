@@ -16,6 +16,9 @@
 env:
   {{- if $backup.location }}
   {{- $names := dict "location" "LOCATION" "every" "EVERY" "keep" "KEEP" "bytesPerSecond" "BYTES_PER_SECOND" "pointInTime" "POINT_IN_TIME" }}
+  {{- if $backup.continuous }}
+  STELE_BACKUP_CONTINUOUS: "true"
+  {{- end }}
   {{- range $key, $name := $names }}
   {{- if hasKey $backup $key }}
   STELE_BACKUP_{{ $name }}: {{ include "stele.text" (get $backup $key) | quote }}

@@ -88,7 +88,7 @@ impl Location {
             Self::Folder(path) => {
                 store::private_folder::create(path)
                     .map_err(|e| Error::unavailable(format!("cannot open the folder '{}' as an object store: {e}", path.display())))?;
-                Ok(Arc::new(DurableLocal::open(path)?))
+                Ok(Arc::new(DurableLocal::open(path)?.uncached()))
             }
             Self::Bucket { .. } => store::open(&self.url()),
         }

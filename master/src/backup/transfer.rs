@@ -169,7 +169,7 @@ async fn copy_sstable(from: &SharedStore, to: &SharedStore, sstable: &SstableCop
         }
     };
     progress.object_done()?;
-    Ok(BackupObject { path: sstable.path.clone(), size, crc32c })
+    Ok(BackupObject { path: sstable.path.clone(), size, crc32c, content: None })
 }
 
 /// Copies SSTables of a backup to these paths. A copy that has its size was verified before it was written.
@@ -181,7 +181,7 @@ pub(super) async fn restore_sstables(
 ) -> Result<()> {
     progress.expect(copies.len());
     let copy = |(object, path): (BackupObject, Path)| async move {
-        restore(from, &object, Target { store: to, path, size: object.size, end: None }, progress).await
+        restore(&source(from, &object).await?, &object, Target { store: to, path, size: object.size, end: None }, progress).await
     };
     stream::iter(copies).map(copy).buffer_unordered(MAX_CONCURRENT_COPIES).try_collect().await
 }
@@ -199,6 +199,7 @@ pub async fn restore_renamed(
 ) -> Result<BTreeMap<SstableName, (SstableName, u64)>> {
     progress.expect(copies.len());
     let copy = |(object, old, new): (BackupObject, SstableName, SstableName)| async move {
+        let from = &source(from, &object).await?;
         check_size(from, &object).await?;
         let end = RenamedEnd::read(from, &Path::from(object.path.as_str()), object.size, old, new).await?;
         if end.version > newest {
@@ -213,6 +214,14 @@ pub async fn restore_renamed(
         Ok::<_, Error>((old, (new, size)))
     };
     stream::iter(copies).map(copy).buffer_unordered(MAX_CONCURRENT_COPIES).try_collect().await
+}
+
+/// The store that has an object of the backup in `store`.
+async fn source(store: &SharedStore, object: &BackupObject) -> Result<SharedStore> {
+    let Some(content) = &object.content else { return Ok(store.clone()) };
+    let (memory, path) = (object_store::memory::InMemory::new(), Path::from(object.path.as_str()));
+    memory.put(&path, content.clone().into()).await.map_err(|e| failed("create", &path, &e))?;
+    Ok(std::sync::Arc::new(memory))
 }
 
 async fn restore(from: &SharedStore, object: &BackupObject, target: Target<'_>, progress: &Progress) -> Result<()> {
@@ -238,6 +247,7 @@ pub(super) async fn check(store: &SharedStore, object: &BackupObject, progress: 
 /// # Errors
 /// `Corrupt` if it is missing or damaged; `Unavailable`.
 pub async fn read_manifest(store: &SharedStore, object: &BackupObject) -> Result<Manifest> {
+    let store = &source(store, object).await?;
     let bytes = common::store::get_opt(store, &Path::from(object.path.as_str())).await?.ok_or_else(|| missing(object))?;
     compare(object, crc32c::crc32c(&bytes))?;
     Manifest::decode(&bytes).map_err(|e| e.context(format!("object '{}'", object.path)))

@@ -1,6 +1,7 @@
 //! The leader's entries about cluster backups. They need log format 6.
 
 use common::ids::{ProcedureId, TableId};
+use common::time::Micros;
 use common::version::VersionMap;
 use protocol::catalog::backups::{BackupSchedule, BackupSummary};
 use serde::{Deserialize, Serialize};
@@ -117,5 +118,12 @@ pub enum BackupStep {
         location: String,
         /// The catalog version that it has now, or the error.
         outcome: Result<u64, String>,
+    },
+    /// The leader has tried to archive a cut. It needs log format 7.
+    Archived {
+        /// The repository's URL.
+        location: String,
+        /// The time up to which the archive is now complete, or the error.
+        outcome: Result<Micros, String>,
     },
 }

@@ -33,12 +33,14 @@ pub(super) enum Feature {
     /// Reads that judge ages at an earlier time.
     AgedReads,
     Cuts,
+    IncrementalCheckpoints,
     /// The lineage of SQL copies.
     Lineage,
     /// Two-phase commits, whose staged rows any tablet server must be able to take over.
     Commits,
     /// SQL types, `CHECK` and `UNIQUE`.
     SqlTypes,
+    ContinuousBackup,
 }
 
 impl Feature {
@@ -54,9 +56,9 @@ impl Feature {
             Self::TableSettings => (6, |report| report.keeps_history),
             Self::Scrubs => (6, |report| report.scrubs),
             Self::AgedReads => (6, |report| report.holds_ages),
-            Self::Cuts | Self::Lineage => (7, |_| true),
+            Self::Cuts | Self::IncrementalCheckpoints | Self::Lineage => (7, |_| true),
             // These came with one release.
-            Self::Commits | Self::SqlTypes => (7, |report| report.holds_ages),
+            Self::Commits | Self::ContinuousBackup | Self::SqlTypes => (7, |report| report.holds_ages),
         }
     }
 

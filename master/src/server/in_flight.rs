@@ -2,12 +2,14 @@
 //!
 //! The leader loop checks here that it does not start the same work twice. Nothing is replicated.
 
-use crate::backup::cluster::Recorder;
+use crate::backup::cluster::{Archiver, Recorder};
 use crate::policy::wal_replicas::Seals;
 use crate::state::WalRef;
+use cluster_client::{CatalogFeed, Cluster};
 use common::ids::{Epoch, Incarnation, ProcedureId, ServerId, TableId, TabletId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
 
 /// Concurrent procedure tasks. Each makes several object store requests, and wakes the leader loop when it ends.
 pub(super) const MAX_CONCURRENT_TASKS: usize = 16;
@@ -87,13 +89,22 @@ impl FenceAttempts {
 pub(super) struct BackupWork {
     /// The recorder of restore points, with the term that it is of. Held while a point is written, so that points stay in order.
     pub(super) recorder: tokio::sync::Mutex<Option<(u64, Recorder)>>,
+    /// Held while a cut is archived, and while a batch of unused objects is deleted.
+    pub(super) archiver: tokio::sync::Mutex<Option<Archiver>>,
+    /// The client of the tablet servers.
+    pub(super) client: OnceLock<(Arc<Cluster>, CatalogFeed)>,
     /// The Raft index up to which the leader has tried to copy the ledger.
     pub(super) ledger_index: tokio::sync::watch::Sender<u64>,
 }
 
 impl Default for BackupWork {
     fn default() -> Self {
-        Self { recorder: tokio::sync::Mutex::new(None), ledger_index: tokio::sync::watch::Sender::new(0) }
+        Self {
+            recorder: tokio::sync::Mutex::new(None),
+            archiver: tokio::sync::Mutex::new(None),
+            client: OnceLock::new(),
+            ledger_index: tokio::sync::watch::Sender::new(0),
+        }
     }
 }
 

@@ -35,7 +35,7 @@ pub(super) struct Node {
     pub(super) cluster_clock: Arc<ClusterClock>,
     /// What this master and its peers reach.
     pub(super) links: Arc<PeerLinks>,
-    threads: Threads,
+    pub(super) threads: Threads,
     /// Validates commands before they are proposed.
     pub(super) admission: crate::admission::Admission,
     pub(super) read_index: ReadIndex,

@@ -42,6 +42,12 @@ impl Memtable {
         self.times().add_samples(seq, &times);
     }
 
+    /// Inserts the tombstone of one sample, for a memtable that is only flushed.
+    pub(crate) fn insert_sample_tombstone(&self, name: &str, labels: &str, time: i64, seq: Seq) {
+        self.widen((seq, seq), 0, u64::MAX);
+        self.change_head(1, |head| head.put(name, labels, time, None, seq.0));
+    }
+
     fn change_head(&self, samples: usize, change: impl FnOnce(&Head)) {
         let before = self.head().map_or(0, |head| head.stats().bytes);
         let head = self.head.get_or_init(Arc::default);

@@ -1,7 +1,7 @@
 //! The owner's side of read replicas: answers their polls, and forgets those that stop polling.
 
 use common::Result;
-use common::ids::TabletId;
+use common::ids::{Seq, TabletId};
 use parking_lot::Mutex;
 use protocol::rpc::tablet::{FollowRequest, FollowResponse};
 use std::collections::BTreeMap;
@@ -28,6 +28,12 @@ impl Feeds {
     /// # Errors
     /// As [`ReplicaFeed::update`].
     pub async fn answer(&self, tablet: &Tablet, request: &FollowRequest) -> Result<FollowResponse> {
+        if let Some(tail) = &request.tail {
+            return Ok(FollowResponse {
+                update: self.renew((tablet.id(), request.server)).tail(tablet, Seq(tail.after)).await?,
+                waited_us: 0,
+            });
+        }
         let (arrived, cursor) = (Instant::now(), ReplicaCursor::decode(&request.cursor)?);
         if cursor.digest.is_some() {
             tablet.reaches(cursor.seq.next(), IDLE_INTERVAL).await;

@@ -115,7 +115,7 @@ impl Followers {
     async fn poll(&self, address: &str, desired: &DesiredReplica, cursor: &ReplicaCursor) -> Result<(ReplicaUpdate, Duration)> {
         let mut client = TabletsClient::new(self.channel(address)?).max_decoding_message_size(limits::MAX_RPC_MESSAGE_BYTES);
         let (target, sent) = (Some(Target::new(desired.table, desired.tablet)), self.clock.monotonic());
-        let call = client.follow(FollowRequest { target, server: self.server.0, cursor: cursor.encode()? });
+        let call = client.follow(FollowRequest { target, server: self.server.0, cursor: cursor.encode()?, tail: None });
         let response = tokio::time::timeout(POLL_TIMEOUT, call).await.map_err(|_| Error::deadline("no answer"))??.into_inner();
         let current_at = self.clock.monotonic().min(sent + Duration::from_micros(response.waited_us));
         Ok((ReplicaUpdate::decode(&response.update)?, current_at))

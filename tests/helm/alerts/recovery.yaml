@@ -117,3 +117,19 @@ tests:
         expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
         exp_samples:
           - {labels: '{alertname="SteleBackupLedgerBehind", namespace="a"}', value: 1}
+
+  - name: continuous backup falls behind
+    interval: 1m
+    input_series:
+      - {series: 'stele_backup_restorable_age_seconds{namespace="a", job="stele", instance="p1"}', values: 4+60x20}
+      - {series: 'stele_backup_continuous{namespace="a", job="stele", instance="p1"}', values: 1+0x20}
+      - {series: 'stele_backup_restorable_age_seconds{namespace="b", job="stele", instance="p1"}', values: 4+60x20}
+      - {series: 'stele_backup_continuous{namespace="b", job="stele", instance="p1"}', values: 0+0x20}
+    promql_expr_test:
+      - eval_time: 2m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 4m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="SteleBackupArchiveBehind", namespace="a"}', value: 1}

@@ -16,6 +16,8 @@ use std::path::{Path, PathBuf};
 const MARKER: &str = ".staging#";
 /// An attempt fails only if [`remove_abandoned`] finds the file between its creation and its lock.
 const MAX_CREATE_ATTEMPTS: usize = 8;
+/// The bytes of one synced write. A read of the same disk may wait for that many.
+const WRITE_THROUGH_BYTES: usize = 1 << 20;
 
 /// A locked staging file. Dropping it removes its temporary name.
 #[derive(Debug)]
@@ -51,6 +53,18 @@ impl StagingFile {
         for part in payload.iter() {
             self.file.write_all_at(part, offset)?;
             offset += part.len() as u64;
+        }
+        Ok(())
+    }
+
+    /// Writes and syncs in small steps, and evicts each from the page cache.
+    pub(super) fn write_through(&self, mut offset: u64, payload: &PutPayload) -> io::Result<()> {
+        for step in payload.iter().flat_map(|part| part.chunks(WRITE_THROUGH_BYTES)) {
+            self.file.write_all_at(step, offset)?;
+            self.file.sync_data()?;
+            #[cfg(target_os = "linux")]
+            let _ = rustix::fs::fadvise(&self.file, 0, None, rustix::fs::Advice::DontNeed);
+            offset += step.len() as u64;
         }
         Ok(())
     }

@@ -54,6 +54,7 @@ export function scheduleBackups(current) {
         value: current?.point_in_time === false ? "" : "on",
         checkbox: true,
       },
+      { name: "continuous", label: "Also archive all writes continuously", value: current?.continuous ? "on" : "", checkbox: true },
     ],
     command: (value) => [
       ...["admin", "backup", "schedule", value("location")],
@@ -61,6 +62,7 @@ export function scheduleBackups(current) {
       ...option("--keep", value("keep")),
       ...option("--bytes-per-second", rate),
       value("any_time") === "" && "--no-point-in-time",
+      value("continuous") !== "" && "--continuous",
     ],
     request: (value) => ({
       method: "PUT",
@@ -71,6 +73,7 @@ export function scheduleBackups(current) {
         keep: value("keep"),
         bytes_per_second: rate,
         point_in_time: value("any_time") !== "",
+        continuous: value("continuous") !== "",
       },
     }),
     done: "The schedule is saved.",

@@ -59,7 +59,8 @@ function problems(page, { last_failure: failure, restored, repositories }) {
         actionButton(page, "Resume", actions.resumeCluster(), SMALL),
       ),
     failure && failed(`A backup failed ${format.ago(failure.at)}`, failure.error),
-    repositories.map(({ location, ledger_error: ledger, expiry_error: expiry }) => [
+    repositories.map(({ location, ledger_error: ledger, expiry_error: expiry, archive_error: archive }) => [
+      failed(`Continuous backup to ${format.visible(location)} is falling behind`, archive),
       failed(`Erasures and revoked tokens are not copied to ${format.visible(location)}`, ledger),
       failed(`Old backups are not deleted from ${format.visible(location)}`, expiry),
     ]),
@@ -101,6 +102,7 @@ function schedule(plan) {
     ["Every", format.duration(plan.every_seconds * 1000)],
     ["Kept for", format.duration(plan.keep_seconds * 1000)],
     ["Restores to", plan.point_in_time ? "Any time between two backups" : "The time of a backup"],
+    ["Continuous backup", plan.continuous ? "On" : "Off"],
   ]);
 }
 

@@ -30,6 +30,8 @@ pub const MAX_REPOSITORIES: usize = 8;
 pub const DEFAULT_BYTES_PER_SECOND: u64 = 128 << 20;
 /// The longest interval that has restore points. A tablet gives up a hold that has not advanced for 7 days.
 pub const MAX_POINT_IN_TIME_INTERVAL: Duration = Duration::from_secs(6 * 86_400);
+/// The longest time between two cuts of an archive that is no gap in its restorable times.
+pub const MAX_ARCHIVE_GAP: Duration = Duration::from_secs(30);
 const MAX_KEEP: Duration = Duration::from_secs(100 * 365 * 86_400);
 const MIN_BYTES_PER_SECOND: u64 = 1 << 10;
 
@@ -46,6 +48,9 @@ pub struct BackupSchedule {
     pub bytes_per_second: u64,
     /// Whether tablets keep all versions since the last backup, so that the times between two backups can be restored.
     pub point_in_time: bool,
+    /// Whether the leader also archives all writes between the backups.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub continuous: bool,
     /// Whether it comes from the masters' settings.
     pub from_settings: bool,
     /// Whether a restore has paused it.
@@ -65,6 +70,11 @@ impl BackupSchedule {
                 "a backup every {every} s that is kept for {keep} s: use an interval of 1s or more, and keep backups for 1 to {} intervals",
                 MAX_BACKUPS - 1
             )));
+        }
+        if self.continuous && (!self.point_in_time || keep / every < 2) {
+            return Err(Error::invalid(
+                "continuous backup builds on the last two backups: allow point-in-time restores, and keep backups for 2 intervals or more",
+            ));
         }
         if self.point_in_time && every > MAX_POINT_IN_TIME_INTERVAL.as_secs() {
             return Err(Error::invalid("point-in-time restores need a backup at least every 6d: shorten the interval, or turn them off"));
@@ -101,6 +111,12 @@ pub struct RepositoryStatus {
     pub has_garbage: bool,
     /// The last attempt to delete from it, if that failed.
     pub expiry_failure: Option<BackupFailure>,
+    /// The newest times that continuous backup has archived without a gap.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub archived: Option<RestorableTimes>,
+    /// Why it lacks later ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub archive_error: Option<String>,
 }
 
 /// The times from `from` to `to`, both included.
@@ -290,6 +306,34 @@ impl Backups {
     pub fn last_good(&self) -> Option<&BackupSummary> {
         let counts = |backup: &&BackupSummary| self.active_schedule().is_none_or(|schedule| schedule.location == backup.location);
         self.finished.iter().rev().filter(counts).find(|backup| backup.is_good())
+    }
+
+    /// Whether an active schedule asks for continuous backup.
+    #[must_use]
+    pub fn is_continuous(&self) -> bool {
+        self.active_schedule().is_some_and(|schedule| schedule.continuous)
+    }
+
+    /// The archived times after the last good backup.
+    #[must_use]
+    pub fn archived(&self) -> Option<RestorableTimes> {
+        let last = self.last_good()?;
+        let times = self.repositories.iter().find(|repository| repository.location == last.location)?.archived?;
+        // Later backups, which are damaged or incomplete, make the archive expire too.
+        let kept_from = self.at(&last.location).nth_back(1).map_or(last.begun_at, |previous| previous.begun_at.max(last.begun_at));
+        (times.to > kept_from).then_some(RestorableTimes { from: times.from.max(kept_from), to: times.to })
+    }
+
+    /// The newest time to which the whole cluster can be restored.
+    #[must_use]
+    pub fn restorable_until(&self) -> Option<Micros> {
+        self.archived().map(|times| times.to).or_else(|| Some(self.last_good()?.begun_at))
+    }
+
+    /// The age of that time in seconds.
+    #[must_use]
+    pub fn restorable_age(&self, now: Micros) -> Option<u64> {
+        self.restorable_until().map(|until| u64::try_from(now.0.saturating_sub(until.0) / 1_000_000).unwrap_or(0))
     }
 
     /// The time since the last good backup began, or since a schedule without one was set.

@@ -24,6 +24,8 @@ pub struct BackupConfig {
     /// Whether the times between two backups to `backup_location` can be restored. Tablets then keep overwritten and deleted cells
     /// until the next backup.
     pub backup_point_in_time: bool,
+    /// Whether all writes are also archived to `backup_location` every 4 s. The loss of the object store then loses only seconds.
+    pub backup_continuous: bool,
     /// A file with a secret of at least 32 bytes, which encrypts the metadata, tokens and erasure ledger in all backup repositories.
     /// A restore needs the same file. Default: no encryption.
     #[schemars(example = "/run/secrets/stele/backup-key")]
@@ -38,6 +40,7 @@ impl Default for BackupConfig {
             backup_keep: "30d".into(),
             backup_bytes_per_second: DEFAULT_BYTES_PER_SECOND,
             backup_point_in_time: true,
+            backup_continuous: false,
             backup_key_file: None,
         }
     }
@@ -58,6 +61,7 @@ impl BackupConfig {
             keep: seconds("backup_keep", &self.backup_keep)?,
             bytes_per_second: self.backup_bytes_per_second,
             point_in_time: self.backup_point_in_time,
+            continuous: self.backup_continuous,
             from_settings: true,
             paused: false,
         };

@@ -1,6 +1,7 @@
 //! What a restore reads: the backup that has a target, the state at that target, and the manifests of its tables.
 
-use super::points::PointReader;
+use super::archive::{CutName, StoredCut, usable_cuts};
+use super::points::{POLL_TIMEOUT, PointReader};
 use super::repository::{List, MAX_CONCURRENT_REQUESTS, Repository};
 use crate::backup::capture;
 use crate::backup::table::{Backup, Part};
@@ -9,7 +10,7 @@ use crate::state::{ClusterState, Ledger, Versions};
 use common::schema::{Table, TableKind};
 use common::time::Micros;
 use common::version::VersionMap;
-use common::{Error, Result};
+use common::{Error, ErrorKind, Result};
 use futures::{StreamExt, TryStreamExt, stream};
 use protocol::catalog::backups::{BackupSummary, RestorableTimes};
 use protocol::rpc::master::RestoreTarget;
@@ -54,6 +55,10 @@ pub(super) struct Choice {
     pub point: Option<(Micros, Versions)>,
     /// The newest backup, if it was asked for but lacks a needed table.
     pub passed_over: Option<BackupSummary>,
+    /// Whether the tables are those of a cut in the archive. The backup then adds only its named snapshots.
+    pub is_archived: bool,
+    /// Whether tables with a `history` are taken at the time itself. Continuous backup keeps to the point, which has whole commits.
+    uses_history: bool,
 }
 
 /// One table as a restore writes it.
@@ -70,6 +75,9 @@ impl Choice {
         // It tells a wrong location or key from a repository without backups.
         repository.ledger().await?;
         let mut summaries = repository.summaries(repository.ids().await?).await?;
+        if let Some(archived) = Box::pin(Self::archived(&repository, &summaries, target, needed)).await? {
+            return Ok(archived);
+        }
         let mut passed_over = None;
         if *target == RestoreTarget::Newest
             && let Some(last) = summaries.iter().rposition(|backup| needed.is_in(backup))
@@ -99,7 +107,62 @@ impl Choice {
                 (Some((point.at, versions)), state)
             }
         };
-        Ok(Self { repository, summary, list, ledger, cut, state, at, point, passed_over })
+        let uses_history = !state.backups().is_continuous();
+        let at = point.as_ref().filter(|_| !uses_history).map_or(at, |(at, _)| *at);
+        Ok(Self { repository, summary, list, ledger, cut, state, at, point, passed_over, is_archived: false, uses_history })
+    }
+
+    /// The cut of the archive that serves the target better than any backup.
+    async fn archived(
+        repository: &Repository,
+        backups: &[BackupSummary],
+        target: &RestoreTarget,
+        needed: Needed<'_>,
+    ) -> Result<Option<Self>> {
+        let time = match target {
+            RestoreTarget::Backup(_) => return Ok(None),
+            RestoreTarget::Time(time) => Some(*time),
+            RestoreTarget::Newest => None,
+        };
+        let is_rival =
+            |backup: &&BackupSummary| needed.is_in(backup) && time.is_none_or(|time| [backup.begun_at, backup.taken_at].contains(&time));
+        let rival = backups.iter().rfind(is_rival).map(|backup| backup.begun_at);
+        let mut cuts = usable_cuts(repository, backups).await?;
+        cuts.retain(|cut| Some(cut.at) > rival && time.is_none_or(|time| cut.serves(time)));
+        let (mut passed_over, advice) =
+            (None, |e: Error| e.context("cannot read the archive (an earlier --at, or --backup, avoids this cut)"));
+        while let Some(name) = cuts.pop() {
+            let Some(summary) = name.backup(backups).filter(|_| name.is_complete || passed_over.is_none()) else { continue };
+            let cut = name.read(repository).await.map_err(advice)?;
+            let lacking =
+                BackupSummary { id: format!("of {}", name.at.to_rfc3339()), omitted: cut.omitted.clone(), ..BackupSummary::default() };
+            if !needed.is_in(&lacking) {
+                passed_over = Some(lacking);
+                continue;
+            }
+            let tables = replay(repository, &name, &cut, needed).await.map_err(advice)?;
+            let list =
+                List { tables, ledger_version: cut.ledger_version, ..repository.list(&repository.document(&summary.id).await?).await? };
+            return Ok(Some(Self {
+                ledger: repository.ledger_for(&list).await?,
+                repository: repository.clone(),
+                summary: summary.clone(),
+                list,
+                cut: cut.state.clone(),
+                state: cut.state,
+                at: name.at,
+                point: None,
+                passed_over,
+                is_archived: true,
+                uses_history: false,
+            }));
+        }
+        Ok(None)
+    }
+
+    /// Every write that was acknowledged before this time is restored.
+    pub(super) fn complete_until(&self) -> Micros {
+        self.point.as_ref().map_or(self.at, |(at, _)| at.before(POLL_TIMEOUT))
     }
 
     /// The manifests of a table backup as they are stored, one for each part.
@@ -125,8 +188,11 @@ impl Choice {
         let Some(recorded) = versions.0.get(&table.id).filter(|recorded| recorded.history == self.cut.history_of(table.id)) else {
             return Ok(None);
         };
-        let exact = self.exact_version(backup, &stored).filter(|_| committed.is_none()).and_then(|exact| at(&exact.max(&recorded.version)));
-        let is_rounded = exact.is_none() && committed.is_none();
+        let exact = self
+            .exact_version(backup, &stored)
+            .filter(|_| self.uses_history && committed.is_none())
+            .and_then(|exact| at(&exact.max(&recorded.version)));
+        let is_rounded = self.uses_history && exact.is_none() && committed.is_none();
         Ok(exact.or_else(|| at(&recorded.version)).map(|manifests| ChosenTable { backup, manifests, is_rounded }))
     }
 
@@ -138,6 +204,19 @@ impl Choice {
         }
         Some(VersionMap::from_ranges(entries))
     }
+}
+
+/// The needed tables of an archived cut.
+async fn replay(repository: &Repository, name: &CutName, cut: &StoredCut, needed: Needed<'_>) -> Result<Vec<Backup>> {
+    let wanted: Vec<_> = cut.state.tables.values().filter(|table| !matches!(needed, Needed::Table(only) if only != table.name)).collect();
+    let mut tables = Vec::new();
+    for table in wanted {
+        match cut.replay(repository, name, table).await {
+            Err(e) if e.kind == ErrorKind::Corrupt && needed == Needed::Available => {}
+            replayed => tables.extend(replayed.map_err(|e| e.context(format!("table '{}'", table.name)))?),
+        }
+    }
+    Ok(tables)
 }
 
 /// `summaries` are oldest first.

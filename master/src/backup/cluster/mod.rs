@@ -7,11 +7,13 @@
 //! - `repository` reads and writes the documents, lists and ledger of a repository.
 //! - `points` records the restore points between backups, and finds those that a backup covers.
 //! - `write` copies a cut of the cluster into a repository.
+//! - `archive` adds a cut every few seconds, for continuous backup.
 //! - `verify` reads backups back, and `expire` deletes them.
 //! - `repair` writes copies of damaged SSTables back to the cluster.
 //! - `choice` finds the state and the manifests of a backup or a time.
 //! - `restore` fills an empty object store from them, and `selection` takes one table.
 
+mod archive;
 mod choice;
 mod expire;
 mod points;
@@ -23,8 +25,9 @@ mod selection;
 mod verify;
 mod write;
 
+pub use archive::{ArchiveCut, Archiver};
 pub use expire::{delete_backup, delete_unused};
-pub use points::Recorder;
+pub use points::{POLL_TIMEOUT, Recorder};
 pub use repository::{Claim, Repository};
 pub use restore::{ClusterRestore, RestoreSource, restore_cluster};
 pub use selection::SelectedTable;

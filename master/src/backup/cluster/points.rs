@@ -17,6 +17,8 @@ const INTERVAL: Duration = Duration::from_secs(10);
 const IDLE_INTERVAL: Duration = Duration::from_secs(300);
 /// A point that comes later than this after a change begins a new range of restorable times.
 const MAX_DELAY: Duration = Duration::from_secs(30);
+/// The versions of a point are at most this much older than its time.
+pub const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A point with the time of its predecessor.
 struct Listed {
@@ -181,6 +183,12 @@ impl Recorder {
                 || last.state.definitions_version != state.definitions_version
                 || last.state.tables != state.tables
         })
+    }
+
+    /// Whether the last point has these versions, and the tables of this state.
+    #[must_use]
+    pub fn has(&self, state: &ClusterState, versions: &Versions) -> bool {
+        self.last.as_ref().is_some_and(|last| last.state.version == state.version && last.versions == *versions)
     }
 
     /// Records a point if the cluster has changed. Nothing in `state` and `versions` may be later than `now`.

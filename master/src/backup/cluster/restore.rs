@@ -26,7 +26,7 @@ use object_store::ObjectStoreExt;
 use object_store::path::Path;
 use protocol::catalog::backups::{BackupSummary, Restored};
 use protocol::config::MasterConfig;
-use protocol::rpc::master::RestoreTarget;
+use protocol::rpc::master::{RestoreTarget, SnapshotStage};
 use protocol::rpc::net::SharedNet;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,6 +35,8 @@ use storage::procedures::{NewTablet, NothingPinned, Procedures};
 
 /// Says which backup and time a store is being filled from.
 const MARKER: &str = "cluster/restoring";
+/// Precedes the time in the marker of a restore from the archive.
+const ARCHIVE_SOURCE: &str = "the archive at ";
 
 /// What a cluster restore reads.
 #[derive(Clone, Copy, Debug)]
@@ -58,6 +60,10 @@ pub struct ClusterRestore {
     pub passed_over: Option<BackupSummary>,
     /// The time that it has restored.
     pub at: Micros,
+    /// Every write that was acknowledged before this time is restored.
+    pub complete_until: Micros,
+    /// The named snapshots of that time that the backup lacks.
+    pub lost_snapshots: Vec<String>,
     /// The time of the restore point, from which the definitions and the derived tables are.
     pub point: Option<Micros>,
     /// The raw tables without `history` that are from that time too.
@@ -98,9 +104,12 @@ pub async fn restore_cluster(
     destination::check_apart(&Location::of_backup(url).await?, config).await.map_err(|e| e.context(format!("repository '{url}'")))?;
     identity::check_empty(&Disk::open(&config.data_dir)?)?;
     let needed = if is_partial { Needed::Available } else { Needed::All };
-    let mut choice = Choice::of(Repository::open(url, config.backup.backup_key_file.as_deref()).await?, target, needed).await?;
+    let repository = Repository::open(url, config.backup.backup_key_file.as_deref()).await?;
+    let resumed = if *target == RestoreTarget::Newest { unfinished_cut(config).await? } else { None };
+    let mut choice = Choice::of(repository, resumed.as_ref().unwrap_or(target), needed).await?;
     let (mut plan, rounded_tables, ..) = make_plan(&choice, is_partial, now).await?;
-    let store = claim_store(config, &format!("backup {} at {}", choice.summary.id, choice.at.to_rfc3339())).await?;
+    let source = if choice.is_archived { ARCHIVE_SOURCE.to_owned() } else { format!("backup {} at ", choice.summary.id) };
+    let store = claim_store(config, &format!("{source}{}", choice.at.to_rfc3339())).await?;
     let bytes = plan.sstables.values().map(|object| object.size).sum();
     let copies = std::mem::take(&mut plan.sstables).into_iter().map(|(name, object)| (object, names::sstable(&name))).collect();
     transfer::restore_sstables(&choice.repository.store, &store, copies, progress).await.map_err(|e| choice.repository.context(e))?;
@@ -111,10 +120,26 @@ pub async fn restore_cluster(
     let (_, _, state, notes) = make_plan(&choice, is_partial, now).await?;
     let is_expired = |age| choice.at.after(age) <= now;
     let expired_tables = state.tables.values().filter(|table| table.max_age().is_some_and(is_expired)).map(|t| t.name.clone()).collect();
+    let lost = choice.state.snapshots.iter().filter(|(id, old)| old.stage == SnapshotStage::Ready && !state.snapshots.contains_key(*id));
+    let lost_snapshots = lost.filter_map(|(_, old)| Some(format!("{}@{}", old.table.name, old.name.as_ref()?))).collect();
+    let complete_until = choice.complete_until();
     let (tables, cluster) = (state.tables.len(), found_cluster(&store, state).await?);
     crate::restore::restore(config, net, now).await.map_err(|e| e.context("the store is filled: run the command again without --from"))?;
     let (backup, at, point) = (choice.summary, choice.at, choice.point.map(|(at, _)| at));
-    Ok(ClusterRestore { cluster, backup, passed_over: choice.passed_over, at, point, rounded_tables, expired_tables, tables, bytes, notes })
+    Ok(ClusterRestore {
+        cluster,
+        backup,
+        passed_over: choice.passed_over,
+        at,
+        complete_until,
+        lost_snapshots,
+        point,
+        rounded_tables,
+        expired_tables,
+        tables,
+        bytes,
+        notes,
+    })
 }
 
 /// The objects, the rounded tables and the state. The ledger has no influence on the objects.
@@ -176,6 +201,13 @@ impl Plan {
         }
         Ok(added)
     }
+}
+
+/// The archived cut that an interrupted restore has taken. The old cluster may have added newer ones since.
+async fn unfinished_cut(config: &MasterConfig) -> Result<Option<RestoreTarget>> {
+    let Some(store) = Location::of_store(&config.store).await?.open()? else { return Ok(None) };
+    let marker = get_opt(&store, &Path::from(MARKER)).await?.unwrap_or_default();
+    Ok(String::from_utf8_lossy(&marker).strip_prefix(ARCHIVE_SOURCE).and_then(|at| Micros::parse(at).ok()).map(RestoreTarget::Time))
 }
 
 /// Opens the store, which must be empty or hold an unfinished restore of the same `source`.

@@ -54,7 +54,8 @@ impl SelectedTable {
         let warning = warning.or_else(|| choice.passed_over.as_ref().map(older));
         let is_between_backups = choice.point.is_some() || choice.is_archived;
         let target = if is_between_backups { RestoreTarget::Time(choice.at) } else { RestoreTarget::Backup(id.clone()) };
-        let warning = warning.or_else(|| (is_between_backups && target != wanted.target).then(|| format!("the table is restored as of {time}")));
+        let warning =
+            warning.or_else(|| (is_between_backups && target != wanted.target).then(|| format!("the table is restored as of {time}")));
         let (selection, manifests) = (TableSelection { table: wanted.table.clone(), target }, chosen.manifests);
         let Choice { repository, ledger, state: origin, .. } = choice;
         Ok(Self { store: repository.store.clone(), backup, manifests, selection, warning, ledger, origin })

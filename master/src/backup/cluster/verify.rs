@@ -1,5 +1,6 @@
 //! Backup verification: reads every object of a backup, and compares it with the list.
 
+use super::archive::usable_cuts;
 use super::points::PointReader;
 use super::repository::{List, Repository};
 use super::write::marker_of;
@@ -59,6 +60,29 @@ impl Verifier {
         problems.truncate(MAX_NAMED);
         problems.extend((more > 0).then(|| format!("and {more} more objects")));
         Ok((!problems.is_empty()).then(|| problems.join("; ")))
+    }
+
+    /// What is missing or damaged in the newest cut of the archive, or `None`.
+    ///
+    /// # Errors
+    /// As [`Self::verify`].
+    pub async fn verify_archive(&self) -> Result<Option<String>> {
+        self.read_newest_cut().await.map_or_else(|e| damage(e.context("the archive is damaged until the next backup")), |()| Ok(None))
+    }
+
+    async fn read_newest_cut(&self) -> Result<()> {
+        let repository = &self.repository;
+        let newest = repository.summaries(repository.ids().await?).await?.pop();
+        let Some(name) = usable_cuts(repository, newest.as_slice()).await?.pop() else { return Ok(()) };
+        let cut = name.read(repository).await?;
+        cut.check_tails(repository).await?;
+        for sstable in cut.sstables {
+            if !self.seen.contains_key(&sstable.object.path) {
+                self.progress.expect(1);
+                transfer::check(&repository.store, &sstable.object, &self.progress).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn read_metadata(&self, id: &str) -> Result<List> {

@@ -1,6 +1,7 @@
 //! The recording of restore points, while the next backup can be expected to have their versions.
 
-use crate::backup::cluster::{Recorder, Repository};
+use super::versions;
+use crate::backup::cluster::{POLL_TIMEOUT, Recorder, Repository};
 use crate::raft::Applied;
 use crate::server::node::Node;
 use crate::state::{ClusterState, Tablet, Versions};
@@ -13,7 +14,7 @@ use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Recording ends this long after the last backup. Tablets hold its versions no longer.
-const MAX_BACKUP_AGE: Duration = Duration::from_secs(7 * 86_400);
+pub(super) const MAX_BACKUP_AGE: Duration = Duration::from_secs(7 * 86_400);
 /// The limit on writing one point. A backup's cut waits for it.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a cut waits for the reports of tablets that are moving.
@@ -57,6 +58,15 @@ fn reported_versions(node: &Node, state: &ClusterState) -> Option<Versions> {
     Versions::of(state, |id, tablet| reported_seq(node, id, tablet).or(state.live_table(tablet.table).is_none().then_some(Seq::ZERO)))
 }
 
+/// Servers report at different times, so the reported versions could tear a commit.
+async fn polled_versions(node: &Node, state: &ClusterState) -> Option<Versions> {
+    let polled = versions::poll(&versions::client(node), state).await;
+    Versions::of(state, |id, tablet| match state.live_table(tablet.table) {
+        Some(_) => Some(polled.get(&tablet.table)?.as_ref().ok()?.lowest(&tablet.range)),
+        None => Some(reported_seq(node, id, tablet).unwrap_or(Seq::ZERO)),
+    })
+}
+
 async fn record(node: &Node, is_cut: bool) -> ((Arc<Applied>, Micros), Result<()>) {
     let mut slot = node.backups.recorder.lock().await;
     let (applied, now) = (node.state(), node.clock.now());
@@ -75,7 +85,11 @@ async fn record(node: &Node, is_cut: bool) -> ((Arc<Applied>, Micros), Result<()
     };
     // The time comes last, so that the point has nothing later.
     let applied = node.state();
-    let (versions, now) = (reported_versions(node, &applied.state), node.clock.now());
+    let mut versions = reported_versions(node, &applied.state);
+    if versions.as_ref().is_some_and(|reported| !recorder.has(&applied.state, reported)) {
+        versions = tokio::time::timeout(POLL_TIMEOUT, polled_versions(node, &applied.state)).await.ok().flatten();
+    }
+    let now = node.clock.now();
     let write = async {
         match versions {
             Some(versions) if is_cut => recorder.record_cut(&applied.state, versions, now).await,

@@ -212,6 +212,9 @@ async fn verify(node: &Arc<Node>, id: ProcedureId, only: Option<&str>) -> Result
             damaged.extend(damage.as_ref().map(|damage| format!("backup {backup} is damaged: {damage}")));
             node.backup_step(BackupStep::Verified { backup, damage }).await?;
         }
+        if only.is_none() && damaged.is_empty() {
+            damaged.extend(verifier.verify_archive().await?);
+        }
         if write_ledger(node, &repository, Claim::Owned).await.is_ok() {
             verifier.request_repairs().await?;
         }
@@ -247,6 +250,6 @@ async fn delete(node: &Arc<Node>, id: ProcedureId, location: &str, ids: &[String
         }
         .boxed()
     };
-    delete_unused(&repository, &node.cluster, &confirm).await?;
+    delete_unused(&repository, &node.cluster, &node.backups.archiver, &confirm).await?;
     node.change(Change::TableDone { procedure: id }).await
 }

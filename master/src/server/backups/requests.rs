@@ -1,8 +1,8 @@
 //! Operators' requests about cluster backups: checks what only the repository knows, before the state machine sees them.
 
-use crate::server::features::Feature;
 use super::procedures::{follow_repository, write_ledger};
 use crate::backup::cluster::{Claim, Repository, SelectedTable};
+use crate::server::features::Feature;
 use crate::server::node::Node;
 use crate::{backup, state};
 use common::{Error, Result};

@@ -41,5 +41,9 @@ async fn check(node: &Node) -> Result<()> {
 
 async fn configured(node: &Node) -> Result<Option<BackupSchedule>> {
     let Some(schedule) = node.policy.backup.schedule()? else { return Ok(None) };
-    Ok(Some(BackupSchedule { location: Repository::canonical(&schedule.location).await?, ..schedule }))
+    // During a rolling upgrade, the backups go on without the archive.
+    let continuous = schedule.continuous
+        && (node.state().state.backups().schedule.is_some_and(|(current, _)| current.continuous)
+            || Feature::ContinuousBackup.obstacle(node).await.is_none());
+    Ok(Some(BackupSchedule { location: Repository::canonical(&schedule.location).await?, continuous, ..schedule }))
 }

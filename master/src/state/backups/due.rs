@@ -31,7 +31,8 @@ fn scheduled(state: &ClusterState, backups: &Backups, now: Micros) -> Option<Clu
     // The damage may pass, so the first incomplete backup is repeated like a failed one.
     let is_first_incomplete =
         newest.is_some_and(|backup| !backup.omitted.is_empty()) && latest.next().is_none_or(|backup| backup.omitted.is_empty());
-    let is_old = newest.is_none_or(|backup| backup.begun_at.after(every) <= now);
+    // The archive follows a backup of this cluster, which a repository lacks after a takeover.
+    let is_old = newest.is_none_or(|backup| backup.begun_at.after(every) <= now || (schedule.continuous && backup.begun_at < *set_at));
     let may_retry = backups.failure.as_ref().is_none_or(|failure| failure.at < *set_at || failure.at.after(RETRY_DELAY.min(every)) <= now);
     let backup = || ClusterOperation::backup(schedule.location.clone(), Some(schedule.keep), schedule.bytes_per_second);
     (has_paused && (is_old || is_first_incomplete) && may_retry).then(backup)
@@ -93,6 +94,7 @@ mod tests {
             keep: 9_000,
             bytes_per_second: 0,
             point_in_time: true,
+            continuous: false,
             from_settings: false,
             paused: false,
         };

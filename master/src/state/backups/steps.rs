@@ -7,7 +7,9 @@ use crate::state::{ClusterState, TableOperation, WHY_SCHEDULE};
 use common::Result;
 use common::ids::{ProcedureId, TableId};
 use common::time::Micros;
-use protocol::catalog::backups::{BackupFailure, BackupSchedule, BackupSummary, FAILURE, RepositoryStatus, SCHEDULE};
+use protocol::catalog::backups::{
+    BackupFailure, BackupSchedule, BackupSummary, FAILURE, MAX_ARCHIVE_GAP, RepositoryStatus, RestorableTimes, SCHEDULE,
+};
 use std::sync::Arc;
 
 /// The reason of the snapshots of a cut.
@@ -33,6 +35,13 @@ pub(crate) fn run_step(state: &mut ClusterState, step: &BackupStep, at: Micros) 
         BackupStep::Ledger { location, outcome } => update_repository(state, location, at, |repository| {
             repository.ledger_version = repository.ledger_version.max(*outcome.as_ref().unwrap_or(&0));
             repository.ledger_error = outcome.clone().err();
+        }),
+        BackupStep::Archived { location, outcome } => update_repository(state, location, at, |repository| {
+            if let Ok(to) = *outcome {
+                let continued = repository.archived.filter(|times| to <= times.to.after(MAX_ARCHIVE_GAP));
+                repository.archived = Some(RestorableTimes { from: continued.map_or(to, |times| times.from.min(to)), to });
+            }
+            repository.archive_error = outcome.clone().err();
         }),
     }
 }
@@ -78,7 +87,9 @@ fn finished(state: &mut ClusterState, procedure: ProcedureId, summary: &BackupSu
     if schedule.is_some_and(|schedule| schedule.point_in_time && schedule.location == summary.location) {
         state.backup_holds.kept = state.backup_holds.running.clone();
     }
-    update_repository(state, &summary.location, at, |repository| repository.has_garbage |= has_garbage || has_failed)?;
+    update_repository(state, &summary.location, at, |repository| {
+        repository.has_garbage |= has_garbage || has_failed || repository.archived.is_some()
+    })?;
     table_procedures::done(state, procedure, at);
     Ok(())
 }

@@ -124,6 +124,7 @@ fn every_field_and_record_namespace_has_a_disposition() {
         write(&mut newest, key, &"newest");
     }
     let ClusterState {
+        checked_graph: _,
         // Restored.
         tables,
         schedules,
@@ -212,6 +213,7 @@ fn a_restored_cluster_is_paused_and_connectors_stay_so() {
         keep: 86_400,
         bytes_per_second: 0,
         point_in_time: true,
+        continuous: false,
         from_settings: false,
         paused: false,
     };

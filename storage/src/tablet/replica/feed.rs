@@ -18,7 +18,7 @@ const MAX_CHANGE_BYTES: usize = limits::MAX_RPC_MESSAGE_BYTES / 4;
 #[derive(Debug, Default)]
 pub struct ReplicaFeed {
     /// Locked while the list is replaced.
-    held: Mutex<Vec<SstHandle>>,
+    pub(super) held: Mutex<Vec<SstHandle>>,
 }
 
 impl ReplicaFeed {

@@ -1,14 +1,15 @@
-//! The messages between a read replica and its tablet's owner. They are never stored.
+//! The messages between a read replica and its tablet's owner. Only a [`Change`] is also stored, in backups.
 
-use crate::format::{SstableName, SstableRef};
-use crate::memtable::JournalEntry;
+use crate::codec::Damaged;
+use crate::format::{NO_SEGMENT, Rows, SstableName, SstableRef};
+use crate::memtable::{Batch, JournalEntry, Memtable};
 use crate::range_delete::RangeDelete;
 use bytes::Bytes;
-use common::Result;
 use common::envelope::{self, Magic};
 use common::ids::{Epoch, Seq};
 use common::time::Micros;
 use common::version::VersionMap;
+use common::{Error, Result};
 use serde::{Deserialize, Serialize};
 
 const CURSOR_MAGIC: Magic = *b"STFC";
@@ -63,6 +64,25 @@ impl From<JournalEntry> for Change {
             }
             JournalEntry::Range(delete) => Self::Range(*delete),
         }
+    }
+}
+
+impl Change {
+    /// Inserts it into a memtable. `prepare` sees its rows first.
+    pub(super) fn apply(self, memtable: &Memtable, prepare: impl FnOnce(&mut Rows)) -> Result<()> {
+        match self {
+            Self::Range(delete) => memtable.insert_range_delete(delete, NO_SEGMENT),
+            Self::Rows { first, last, timestamp, columns, data } => {
+                let mut rows = Rows::decode(columns, data).map_err(|Damaged(why)| Error::corrupt(format!("copied rows: {why}")))?;
+                prepare(&mut rows);
+                let batch = if first == last { Batch::of(first, timestamp, rows) } else { Batch::rising(first, timestamp, rows) };
+                if batch.last() != Some(last) {
+                    return Err(Error::corrupt(format!("copied rows do not have the seqs {first} to {last}")));
+                }
+                memtable.insert(batch, NO_SEGMENT);
+            }
+        }
+        Ok(())
     }
 }
 

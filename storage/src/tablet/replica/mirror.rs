@@ -1,11 +1,10 @@
 //! The replica's side: applies updates to a tablet that takes no writes, and that the engine never flushes or compacts.
 
 use super::messages::{Change, ReplicaCursor, ReplicaUpdate};
-use crate::codec::Damaged;
 use crate::compaction::SnapshotList;
-use crate::format::{History, NO_SEGMENT, Rows, SstableRef};
+use crate::format::{History, SstableRef};
 use crate::manifest::ManifestStore;
-use crate::memtable::{Batch, Memtable};
+use crate::memtable::Memtable;
 use crate::shared::Shared;
 use crate::tablet::lifecycle::open::{begin, first_manifest};
 use crate::tablet::lifecycle::replay::Replayed;
@@ -13,10 +12,10 @@ use crate::tablet::state::inner::Status;
 use crate::tablet::state::read_view::{Frozen, SstHandle};
 use crate::tablet::state::sstable_handle::Sst;
 use crate::tablet::{Tablet, TabletOpen};
+use common::Result;
 use common::ids::Seq;
 use common::time::Micros;
 use common::version::VersionMap;
-use common::{Error, Result};
 use futures::future::join_all;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -102,18 +101,7 @@ impl ReadReplica {
         let known = state.memtables().find(|memtable| memtable.seqs().is_some_and(|seqs| seqs.0 == first)).cloned();
         let memtable = known.unwrap_or_else(Memtable::new);
         for change in changes {
-            match change {
-                Change::Range(delete) => memtable.insert_range_delete(delete, NO_SEGMENT),
-                Change::Rows { first, last, timestamp, columns, data } => {
-                    let mut rows = Rows::decode(columns, data).map_err(|Damaged(why)| Error::corrupt(format!("replica update: {why}")))?;
-                    rows.share(&self.tablet.inner.shapes);
-                    let batch = if first == last { Batch::of(first, timestamp, rows) } else { Batch::rising(first, timestamp, rows) };
-                    if batch.last() != Some(last) {
-                        return Err(Error::corrupt(format!("replica update: the rows do not have the seqs {first} to {last}")));
-                    }
-                    memtable.insert(batch, NO_SEGMENT);
-                }
-            }
+            change.apply(&memtable, |rows| rows.share(&self.tablet.inner.shapes))?;
         }
         Ok(memtable)
     }

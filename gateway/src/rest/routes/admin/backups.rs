@@ -227,7 +227,9 @@ impl ClusterBackups {
             damage: backup.damage.clone(),
             omitted: backup.omitted.clone(),
         };
-        let restorable = ranges(finished.iter().filter(|backup| backup.damage.is_none()).flat_map(|backup| backup.restorable()).chain(archived.iter().copied()));
+        let restorable = ranges(
+            finished.iter().filter(|backup| backup.damage.is_none()).flat_map(|backup| backup.restorable()).chain(archived.iter().copied()),
+        );
         let (backups, incomplete_backups) = finished.iter().rev().map(status).partition(|backup| backup.omitted.is_empty());
         Self { backups, incomplete_backups, restorable, ..Self::default() }
     }
@@ -243,7 +245,16 @@ pub async fn list_backups(State(app): State<Arc<App>>) -> axum::Json<ClusterBack
     let Backups { schedule, repositories, finished, failure, restored } = all;
     let schedule = schedule.map(|(schedule, _)| {
         let BackupSchedule { location, every, keep, bytes_per_second, point_in_time, continuous, from_settings, paused } = schedule;
-        BackupScheduleStatus { location, every_seconds: every, keep_seconds: keep, bytes_per_second, point_in_time, continuous, paused, from_settings }
+        BackupScheduleStatus {
+            location,
+            every_seconds: every,
+            keep_seconds: keep,
+            bytes_per_second,
+            point_in_time,
+            continuous,
+            paused,
+            from_settings,
+        }
     });
     let repositories = repositories.into_iter().map(|repository| BackupRepository {
         archive_error: repository.archive_error.filter(|_| archiving.as_ref() == Some(&repository.location)),
@@ -260,7 +271,13 @@ pub async fn list_backups(State(app): State<Arc<App>>) -> axum::Json<ClusterBack
         erasing: catalog.record(RESTORE_STEP).is_some(),
     });
     let last_failure = failure.map(|failure| FailedBackup { at: failure.at.to_rfc3339(), error: failure.error });
-    axum::Json(ClusterBackups { schedule, repositories: repositories.collect(), last_failure, restored, ..ClusterBackups::of(&finished, archived.as_slice()) })
+    axum::Json(ClusterBackups {
+        schedule,
+        repositories: repositories.collect(),
+        last_failure,
+        restored,
+        ..ClusterBackups::of(&finished, archived.as_slice())
+    })
 }
 
 /// Back up the whole cluster. Only the SSTables that the repository lacks are copied.
@@ -297,8 +314,8 @@ pub async fn schedule_backups(State(app): State<Arc<App>>, Json(wanted): Json<Ba
         location: wanted.location,
         bytes_per_second: wanted.bytes_per_second.unwrap_or(DEFAULT_BYTES_PER_SECOND),
         point_in_time: wanted.point_in_time.unwrap_or(true),
-continuous: wanted.continuous,
-from_settings: false,
+        continuous: wanted.continuous,
+        from_settings: false,
         paused: false,
     };
     submit(&app, BackupCommand::Schedule { schedule: Some(schedule) }).await

@@ -84,8 +84,8 @@ impl Overview {
         let backups = Backups::of(&facts.catalog);
         Self {
             now: facts.now.to_rfc3339(),
-            restorable_until: backups.last_good().map(|backup| backup.begun_at.to_rfc3339()),
-            restorable_age_seconds: backups.last_good().and(backups.age(facts.now)).map(|age| age.as_secs()),
+            restorable_until: backups.restorable_until().map(|until| until.to_rfc3339()),
+            restorable_age_seconds: backups.restorable_age(facts.now),
             attention: evaluate(facts),
             masters: facts.masters.as_ref().ok().map(|nodes| ProcessCount::of(nodes.iter().map(is_responsive))),
             servers: servers.map(|servers| ProcessCount::of(servers.iter().chain(facts.lost_servers()).map(|server| server.live))),

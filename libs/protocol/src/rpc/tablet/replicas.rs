@@ -1,6 +1,6 @@
 //! Read replica messages: the long poll with which a replica follows its tablet's owner.
 
-use super::Target;
+use super::{ReadAt, Target};
 use bytes::Bytes;
 
 /// The metadata of a `Read` response from a replica, with its staleness in milliseconds.
@@ -18,6 +18,20 @@ pub struct FollowRequest {
     /// The storage engine's cursor.
     #[prost(bytes = "bytes", tag = "3")]
     pub cursor: Bytes,
+    /// Asks for a tail instead, at once. The master leader sends it as server 0, without a cursor.
+    #[prost(message, optional, tag = "4")]
+    pub tail: Option<TailRequest>,
+}
+
+/// What continuous backup needs of a tablet.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct TailRequest {
+    /// The archive has the writes up to this seq.
+    #[prost(uint64, tag = "1")]
+    pub after: u64,
+    /// The version that the tail must include.
+    #[prost(message, optional, tag = "2")]
+    pub at: Option<ReadAt>,
 }
 
 /// One update.

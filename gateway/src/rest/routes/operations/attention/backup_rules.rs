@@ -8,6 +8,8 @@ use protocol::catalog::erasure::RESTORE_STEP;
 
 /// The time that a backup may take, beyond two intervals, before it is overdue.
 const GRACE_SECONDS: u64 = 600;
+/// The age of the newest restorable time from which continuous backup counts as behind.
+const ARCHIVE_LAG_SECONDS: u64 = 60;
 
 /// Adds the problems of backups to `found`.
 pub fn check(facts: &Facts, found: &mut Vec<Attention>) {
@@ -25,6 +27,15 @@ pub fn check(facts: &Facts, found: &mut Vec<Attention>) {
             "overdue_backup",
             message,
             "See `stele admin procedures` for a slow backup, and `stele admin backup list` for an error.",
+        );
+    }
+    if let Some(lag) = backups.restorable_age(facts.now).filter(|lag| backups.is_continuous() && *lag > ARCHIVE_LAG_SECONDS) {
+        let message = format!("Continuous backup lacks the writes of the last {lag} seconds.");
+        add(
+            Warning,
+            "backup_archive_behind",
+            message,
+            "`stele admin backup list` shows the error. Without one, large SSTables are being copied.",
         );
     }
     if let Some(failure) = &backups.failure {
