@@ -203,4 +203,4 @@ def test_docs_examples(stele: Stele) -> None:
 @pytest.mark.long
 def test_the_docs_example_for_jdbc(stele: Stele) -> None:
     for heading in ["Connect with psql", "JDBC"]:
-        run_examples(stele, "guides/postgres-clients.md", heading, replace={"store.": "jdbc_store."})
+        run_examples(stele, "guides/postgres-clients.md", heading, replace={"store": "jdbc_store"})
