@@ -11,6 +11,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// Each tablet puts about three objects when it releases the WAL. With this many segments for each, those puts are at most a quarter
+/// of the WAL's own.
+const SEGMENTS_PER_TABLET: usize = 16;
+/// The longest WAL, as a multiple of `log_segments`. It bounds the requests of a failover.
+const MAX_SEGMENTS_FACTOR: usize = 8;
+
 /// Settings of one [`crate::Engine`]; [`EngineConfig::new`] gives the defaults.
 #[derive(Clone, Debug)]
 pub struct EngineConfig {
@@ -51,7 +57,8 @@ pub struct EngineConfig {
     /// Bytes of log to stay within. From three quarters of it on, the tablets that hold its oldest part back are flushed, or copied to its
     /// end if they have little in it, the more at a time the longer it is. More: fewer flushes, longer recovery.
     pub log_bytes: u64,
-    /// The same as a number of segments or objects. More: more requests at recovery.
+    /// The same as a number of segments or objects. A server with many tablets keeps up to 8 times as many. More: more requests at
+    /// recovery.
     pub log_segments: usize,
     /// A tablet with less than this unflushed is copied to the log's end instead of being flushed. More: fewer tiny
     /// SSTables, more log written twice.
@@ -170,6 +177,15 @@ pub enum LogConfig {
 }
 
 impl EngineConfig {
+    /// The WAL segments that a server with this many tablets stays within.
+    pub(crate) fn segment_budget(&self, tablets: usize) -> usize {
+        tablets.saturating_mul(SEGMENTS_PER_TABLET).clamp(self.log_segments, self.max_segment_budget())
+    }
+
+    pub(crate) fn max_segment_budget(&self) -> usize {
+        self.log_segments.saturating_mul(MAX_SEGMENTS_FACTOR)
+    }
+
     /// As [`EngineConfig::new`], with the log in the object store.
     #[must_use]
     pub fn with_object_log(server: ServerId, incarnation: Incarnation, store: SharedStore, clock: SharedClock) -> Self {

@@ -14,6 +14,13 @@ use std::time::Duration;
 
 /// A day is sliced by hours until it reaches this age, so that late rows still go to small SSTables.
 const HOURLY_SLICE_AGE: Duration = Duration::from_secs(48 * 3600);
+/// The same for a table [by entity](is_by_entity), where a read of one entity takes a block from each slice.
+const ENTITY_HOURLY_SLICE_AGE: Duration = Duration::from_secs(12 * 3600);
+
+/// Whether a table of rows has a key such as `(user_id, at)`. All its tablets then receive writes, and have all time slices.
+pub(crate) fn is_by_entity(table: &Table) -> bool {
+    time_part(table).is_some_and(|part| part > 0) && !table.is_metrics() && !table.is_rollup()
+}
 
 /// The age, in seconds, at which a rule condemns every cell, whatever other versions there are; `None`: it never does.
 pub(crate) fn max_age(rule: &GcRule) -> Option<u64> {
@@ -26,8 +33,8 @@ pub(crate) fn max_age(rule: &GcRule) -> Option<u64> {
 }
 
 /// The first day that is still cut by hours.
-pub(crate) fn hours_from(now: Micros) -> Slice {
-    Slice::day(now.before(HOURLY_SLICE_AGE))
+pub(crate) fn hours_from(now: Micros, by_entity: bool) -> Slice {
+    Slice::day(now.before(if by_entity { ENTITY_HOURLY_SLICE_AGE } else { HOURLY_SLICE_AGE }))
 }
 
 /// A row by slices.
@@ -54,7 +61,12 @@ impl Slicer {
     /// The slices of a table at `now`; times before `days_from` are cut by months.
     pub(crate) fn new(table: &Arc<Table>, now: Micros, days_from: Micros) -> Self {
         let ages = table.families.iter().map(|f| (f.id, max_age(&f.gc).unwrap_or(0))).collect();
-        Self { table: table.clone(), ages, time: time_part(table), hours_from: hours_from(now), days_from }
+        Self { table: table.clone(), ages, time: time_part(table), hours_from: hours_from(now, is_by_entity(table)), days_from }
+    }
+
+    /// Cuts the times before `end` by months too.
+    pub(crate) fn with_months_until(self, end: Micros) -> Self {
+        Self { days_from: self.days_from.max(end), ..self }
     }
 
     pub(crate) fn table(&self) -> &Table {
@@ -219,8 +231,7 @@ mod tests {
             split(&slicer, row(&key, &[(1, 0), (2, 5)], true))
         };
         assert_eq!(at(100), [(0, Some(Slice::Hour(2400)), 2, 1)]);
-        assert_eq!(at(98), [(0, Some(Slice::Hour(98 * 24)), 2, 1)]);
-        assert_eq!(at(97), [(0, Some(Slice::Day(97)), 2, 1)]);
+        assert_eq!(at(99), [(0, Some(Slice::Day(99)), 2, 1)]);
         assert_eq!(at(19), [(0, Some(Slice::Month(0)), 2, 1)]);
         assert_eq!(split(&slicer, row(b"no key of it", &[(1, 0)], false)), [(0, None, 1, 0)]);
     }

@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 /// Tablets that are opened, flushed or closed concurrently. Each mostly waits for the object store.
-const MAX_CONCURRENT_TABLETS: usize = 32;
+const MAX_CONCURRENT_TABLETS: usize = 64;
 
 /// The newest assignments, or `None` before the first ones arrive.
 pub type AssignmentWatch = watch::Receiver<Option<Arc<AssignedTablets>>>;

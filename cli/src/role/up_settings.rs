@@ -144,7 +144,7 @@ mod tests {
         let config =
             parse(&["--dir", "/a", "--listen", "0.0.0.0:1", "--cache-bytes", "7", "--workers", "3", "--split-bytes", "9"]).unwrap();
         assert_eq!((config.dir.to_str(), config.gateway.listen.port()), (Some("/a"), 1));
-        assert_eq!((config.server.cache_bytes, config.gateway.workers, config.master.split_bytes), (7, 3, 9));
+        assert_eq!((config.server.cache_bytes, config.gateway.workers, config.master.split_bytes), (7, 3, Some(9)));
         assert_eq!((config.store, config.log), (None, None));
         let config = parse(&["--data-dir", "/b", "--store", "s3://b/p", "--log", "disk"]).unwrap();
         assert_eq!((config.dir.to_str(), config.store.as_deref(), config.log), (Some("/b"), Some("s3://b/p"), Some(LogKind::Disk)));

@@ -16,10 +16,8 @@ const MIN_SPLIT_AGE: Duration = Duration::from_secs(30);
 const MIN_MERGE_AGE: Duration = Duration::from_secs(600);
 /// A tablet is not split or merged for this long after one of its procedures failed.
 const FAILURE_COOLDOWN: Duration = Duration::from_secs(300);
-/// A merged tablet must be smaller than the split threshold divided by this.
+/// A merged tablet must be smaller than the split threshold of a table's first tablet, divided by this.
 const MERGE_SIZE_DIVISOR: u64 = 4;
-/// Few tablets split early: a table's first tablet at this many bytes, the n-th at n² times that.
-const FIRST_SPLIT_BYTES: u64 = 256 << 20;
 
 /// Tablets above the bounds.
 pub(super) fn splits(state: &ClusterState, soft_state: &SoftState, policy: &MasterConfig, now: Now) -> Vec<Proposal> {
@@ -29,7 +27,8 @@ pub(super) fn splits(state: &ClusterState, soft_state: &SoftState, policy: &Mast
     let mut out = Vec::new();
     for (id, tablet) in state.tablets.iter().filter(|(_, t)| is_settled(t, now, MIN_SPLIT_AGE)) {
         let Some(report) = soft_state.report_on(*id, tablet).filter(|_| !failed_recently(state, *id, now)) else { continue };
-        let large = report.bytes > split_bytes(counts.get(&tablet.table).copied().unwrap_or(1), policy);
+        let threshold = split_bytes(state, tablet.table, counts.get(&tablet.table).copied().unwrap_or(1), policy);
+        let large = threshold.is_some_and(|threshold| report.bytes > threshold);
         let hot = apart && report.load.rows() > policy.split_rows_per_second;
         if large || hot {
             out.push((Procedure::Split { tablet: *id, at: None }, if hot { WHY_LOAD } else { "size" }));
@@ -38,9 +37,9 @@ pub(super) fn splits(state: &ClusterState, soft_state: &SoftState, policy: &Mast
     out
 }
 
-/// What splits a tablet of a table with `tablets` of them.
-fn split_bytes(tablets: u64, policy: &MasterConfig) -> u64 {
-    FIRST_SPLIT_BYTES.saturating_mul(tablets.saturating_mul(tablets)).min(policy.split_bytes)
+/// The split threshold of a table with so many tablets.
+fn split_bytes(state: &ClusterState, table: TableId, tablets: u64, policy: &MasterConfig) -> Option<u64> {
+    Some(storage::procedures::split_bytes(state.tables.get(&table)?, tablets, policy.split_bytes))
 }
 
 fn is_settled(tablet: &Tablet, now: Now, since: Duration) -> bool {
@@ -66,7 +65,8 @@ pub(super) fn merges(state: &ClusterState, soft_state: &SoftState, policy: &Mast
     while at + 1 < by_key.len() {
         let ((table, _, lower, a), (other, _, upper, b)) = (by_key[at], by_key[at + 1]);
         let spare = spare.entry(table).or_default();
-        let small = small_and_cold(soft_state, (lower, a), (upper, b), policy.split_bytes / MERGE_SIZE_DIVISOR);
+        let small =
+            small_and_cold(soft_state, (lower, a), (upper, b), split_bytes(state, table, 1, policy).unwrap_or(0) / MERGE_SIZE_DIVISOR);
         let rest = is_settled(a, now, MIN_MERGE_AGE)
             && is_settled(b, now, MIN_MERGE_AGE)
             && !failed_recently(state, lower, now)
@@ -84,7 +84,7 @@ pub(super) fn merges(state: &ClusterState, soft_state: &SoftState, policy: &Mast
 fn small_and_cold(soft_state: &SoftState, a: (TabletId, &Tablet), b: (TabletId, &Tablet), most: u64) -> bool {
     let cold = |t: &TabletReport| t.load.rows() == 0;
     match (soft_state.report_on(a.0, a.1), soft_state.report_on(b.0, b.1)) {
-        (Some(a), Some(b)) => cold(a) && cold(b) && a.bytes + b.bytes < most.min(FIRST_SPLIT_BYTES / MERGE_SIZE_DIVISOR),
+        (Some(a), Some(b)) => cold(a) && cold(b) && a.bytes + b.bytes < most,
         _ => false,
     }
 }

@@ -1,4 +1,4 @@
-//! Background maintenance: scheduling flushes and compactions, trimming the WAL, and deleting dead WALs.
+//! Background maintenance: scheduling flushes and compactions, trimming the WAL, measuring tablets, and deleting dead WALs.
 //!
 //! Each is a task of its own. The scheduler never waits for the object store, so slow deletes cannot delay a flush.
 
@@ -18,6 +18,9 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time between checks for compactions that are triggered by age alone.
 const PERIODIC_COMPACTION_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The pause after a tablet could not be measured.
+const MEASURE_RETRY_DELAY: Duration = Duration::from_secs(30);
+
 /// Pairs of WAL usage, in quarters of its budget, and the number of tablets that release old segments concurrently above that usage.
 /// Hundreds of tablets that were written together become due together, and handling all at once would stall reads for a second.
 /// A constant low limit would not keep up with a slow store.
@@ -27,8 +30,6 @@ const WAL_RELEASE_CONCURRENCY: [(usize, usize); 5] = [(3, 2), (4, 8), (5, 32), (
 const LONG_WAL_MEMTABLE_BYTES: usize = 4 << 20;
 /// The bytes of that WAL, as a multiple of `series_memtable_bytes`.
 const LONG_WAL_BYTES_FACTOR: u64 = 2;
-/// Its segments, as a multiple of `log_segments`.
-const LONG_WAL_SEGMENTS_FACTOR: usize = 8;
 /// The memtable of a roll-up has no label index, so it is flushed at this size.
 const ROLLUP_MEMTABLE_BYTES: usize = 512 << 10;
 
@@ -66,11 +67,29 @@ pub(super) async fn trim_log(shared: Arc<Shared>, tablets: Arc<Tablets>) {
     }
 }
 
+/// Measures the SSTables that tablets share, one tablet at a time. Runs until it is aborted.
+pub(super) async fn measure_tablets(tablets: Arc<Tablets>) {
+    let mut pause = MAINTENANCE_INTERVAL;
+    loop {
+        tokio::time::sleep(std::mem::replace(&mut pause, MAINTENANCE_INTERVAL)).await;
+        let mut open = open_tablets(&tablets);
+        // A fixed order keeps simulations deterministic.
+        open.sort_unstable_by_key(|tablet| tablet.id);
+        for tablet in open {
+            if let Err(error) = tablet.measure_shared_sstables().await {
+                tracing::debug!(tablet = %tablet.id, %error, "failed to measure shared SSTables; will retry");
+                pause = MEASURE_RETRY_DELAY;
+            }
+        }
+    }
+}
+
 /// Deletes the dead WALs that no manifest names. Runs until it is aborted.
 pub(super) async fn delete_obsolete_wals(tablets: Arc<Tablets>, wal_recovery: Arc<WalRecovery>) {
     loop {
         tokio::time::sleep(MAINTENANCE_INTERVAL).await;
         if !is_opening(&tablets) {
+            wal_recovery.replay_cache.clear();
             wal_recovery.sweep().await;
         }
     }
@@ -104,10 +123,10 @@ fn release_old_wal_segments(shared: &Shared, tablets: &Tablets) {
     let config = &shared.config;
     let has_long_wal = |t: &Arc<Inner>| t.is_metrics() && t.active_bytes() >= LONG_WAL_MEMTABLE_BYTES;
     let (long, short): (Vec<_>, Vec<_>) = open_tablets(tablets).into_iter().partition(has_long_wal);
-    release_above(shared, &short, config.log_bytes, config.log_segments);
+    release_above(shared, &short, config.log_bytes, config.segment_budget(short.len()));
     if !long.is_empty() {
         let bytes = (config.series_memtable_bytes as u64).saturating_mul(LONG_WAL_BYTES_FACTOR).max(config.log_bytes);
-        release_above(shared, &long, bytes, config.log_segments.saturating_mul(LONG_WAL_SEGMENTS_FACTOR));
+        release_above(shared, &long, bytes, config.max_segment_budget());
     }
 }
 

@@ -139,6 +139,7 @@ impl Engine {
         if shared.config.background {
             tasks.spawn(maintenance::run(shared.clone(), Arc::clone(&tablets)));
             tasks.spawn(maintenance::trim_log(shared.clone(), Arc::clone(&tablets)));
+            tasks.spawn(maintenance::measure_tablets(Arc::clone(&tablets)));
             tasks.spawn(maintenance::delete_obsolete_wals(Arc::clone(&tablets), wal_recovery.clone()));
             tasks.spawn(wal_recovery.prefetch.clone().run(shared.config.store.clone()));
             let slots = Arc::clone(&tablets);

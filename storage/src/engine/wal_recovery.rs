@@ -10,7 +10,9 @@ use crate::format::{LogBody, LogName, LogRecord, NO_SEGMENT};
 use crate::shared::Shared;
 use crate::tablet::{LogNeed, LogSource};
 use crate::wal::replicated::{WalEnd, wal_end};
-use crate::wal::{LogReader, Part, RecordStream, fence_log, incarnations, log_exists, remove_log, remove_objects, saved_requests};
+use crate::wal::{
+    LogReader, Part, RecordStream, ReplayCache, fence_log, incarnations, log_exists, remove_log, remove_objects, saved_requests,
+};
 use common::store::{DurableLocal, SharedStore};
 use common::{Error, ErrorKind, Result};
 use futures::{StreamExt, TryStreamExt};
@@ -38,6 +40,8 @@ pub(super) struct WalRecovery {
     /// Held while dead WALs are deleted.
     deleting: tokio::sync::Mutex<()>,
     pub(super) prefetch: Arc<WalPrefetch>,
+    /// Emptied when no tablet is opening.
+    pub(super) replay_cache: Arc<ReplayCache>,
 }
 
 impl WalRecovery {
@@ -51,6 +55,7 @@ impl WalRecovery {
             None => None,
         };
         let this = Self {
+            replay_cache: Arc::new(ReplayCache::new(shared.config.log_bytes.min(shared.config.memtable_bytes as u64))),
             shared,
             files,
             logs: Mutex::default(),
@@ -109,7 +114,7 @@ impl WalRecovery {
                     }
                 },
             };
-            let listed = LogReader::objects(self.store().clone(), log, fence).await?;
+            let listed = LogReader::objects(self.store().clone(), log, fence).await?.with_cache(self.replay_cache.clone());
             Ok(Arc::new(listed.with_indexes_of(self.prefetch.take(log).as_deref())))
         });
         reader.await.cloned()
@@ -289,6 +294,8 @@ impl LogSource for WalRecovery {
     }
 
     fn forget_listing(&self, log: LogName) {
+        // A read may have delivered damaged bytes.
+        self.replay_cache.clear();
         // Never inserts: the sweep treats every entry as a dead WAL.
         if let Some(cell) = self.logs.lock().get_mut(&log) {
             *cell = Cell::default();

@@ -126,6 +126,11 @@ impl SstableRef {
         }
     }
 
+    /// Whether it has more than row-range deletes.
+    pub(crate) fn has_rows(&self) -> bool {
+        self.keys.is_some() || self.delete_keys.is_some()
+    }
+
     /// Whether all that it has lies in `range`.
     pub(crate) fn lies_within(&self, range: &KeyRange) -> bool {
         let within =

@@ -12,6 +12,7 @@
 //!
 //! - `snapshot`: creates and deletes snapshots.
 //! - `derive`: clones, splits and merges tablets.
+//! - `split_size`: the size at which a tablet is split.
 //! - `end`: retires tablets and deletes their unpinned objects.
 //! - `lost_wal`: frees a manifest of a WAL that is gone.
 
@@ -19,12 +20,14 @@ mod derive;
 mod end;
 mod lost_wal;
 mod snapshot;
+mod split_size;
 
 pub use crate::pins::{NothingPinned, ObjectPins, PinBook};
 pub use crate::sstable::RenamedEnd;
 pub use common::objects::Referrer;
 pub use derive::{NewTablet, Source};
 pub(crate) use end::list_sstables;
+pub use split_size::split_bytes;
 
 use crate::format::{LogName, Manifest, SstableName};
 use crate::manifest::ManifestStore;

@@ -4,7 +4,7 @@
 //!
 //! | Pool | Holds | Share |
 //! |---|---|---|
-//! | Partitions | Index and filter partitions | Up to half of the cache |
+//! | Partitions | SSTable metadata, and index and filter partitions | Up to half of the cache |
 //! | Reserved | The stored blocks, wide pages and excerpts that row reads use | Half of the rest |
 //! | General | All that scans, flushes and compactions leave, and the decoded copies of hot blocks | The other half |
 //!
@@ -18,6 +18,7 @@ use super::block::rowwise::Rowwise;
 use super::disk_cache::DiskCache;
 use super::filter::FilterPartition;
 use super::index::IndexEntry;
+use super::meta::Meta;
 use super::page::RawPage;
 use common::key::KeyRange;
 use parking_lot::Mutex;
@@ -76,6 +77,7 @@ pub(super) enum Rows {
 /// What finds rows.
 #[derive(Clone, Debug)]
 pub(super) enum Partition {
+    Meta(Arc<Meta>),
     Index(Arc<Vec<IndexEntry>>),
     Filter(Arc<FilterPartition>),
     /// The block directory of a file of a metrics table.
@@ -105,6 +107,7 @@ impl Partition {
             Self::Index(entries) => {
                 entries.iter().map(|e| (192 + e.first_key.len() + e.wide_pages.len() + 96 * e.values.len()) as u64).sum()
             }
+            Self::Meta(meta) => meta.weight(),
             Self::Filter(filter) => filter.size() as u64,
             Self::Directory(directory) => directory.memory_bytes() as u64,
         }

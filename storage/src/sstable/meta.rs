@@ -1,4 +1,4 @@
-//! What stays in memory of an SSTable's end.
+//! SSTable metadata: the decoded sections at the end of the object.
 
 use super::Section;
 use super::filter::FilterIndex;
@@ -7,7 +7,7 @@ use super::index::{PARTITION_ENTRIES, PartitionEntry, TopIndex};
 use super::properties::{Dictionary, Properties};
 use common::ids::Seq;
 
-/// The metadata of an SSTable that stays in memory.
+/// The metadata of an SSTable. The block cache holds it.
 #[derive(Clone, Debug)]
 pub(crate) struct Meta {
     pub(crate) dictionary: Dictionary,
@@ -34,6 +34,14 @@ impl Meta {
     pub(super) fn partitions(&self) -> impl Iterator<Item = u64> {
         let index = self.top.cells.iter().chain(&self.top.deletes).map(|p| p.offset);
         index.chain(self.filter.partitions.iter().map(|p| p.offset))
+    }
+
+    /// Bytes in memory, about.
+    pub(super) fn weight(&self) -> u64 {
+        let index = self.top.cells.iter().chain(&self.top.deletes).map(|p| size_of_val(p) + p.first_key.len());
+        let filter = self.filter.partitions.iter().map(|p| size_of_val(p) + p.first.len());
+        let columns = self.dictionary.columns.iter().map(|c| size_of_val(c) + c.qualifier.len());
+        (size_of::<Self>() + index.chain(filter).chain(columns).sum::<usize>()) as u64
     }
 
     /// The number of blocks.

@@ -11,6 +11,8 @@ use common::key::KeyRange;
 
 /// The most blocks that an estimate of new rows reads.
 const SAMPLED_BLOCKS: usize = 4;
+/// From this many index partitions on, their first keys suffice as coarse samples.
+const MIN_SAMPLED_PARTITIONS: usize = 16;
 
 impl Reader {
     /// Keys along the part of it that counts, each with the bytes that lie from it to the next.
@@ -35,6 +37,22 @@ impl Reader {
                 samples.push((entry.first_key.clone().max(self.range().start.clone()), bytes));
             }
         }
+        Ok(samples)
+    }
+
+    /// As [`Self::samples`], with at most one read of the index. All blocks count as equally large.
+    pub(crate) async fn coarse_samples(&self) -> Result<Vec<(Bytes, u64)>> {
+        let (meta, range) = (self.meta().await?, self.range());
+        let (top, block_bytes) = (meta.top(Section::Cells), self.entry().size / meta.blocks(Section::Cells).max(1) as u64);
+        let from = top.partition_point(|p| p.first_key < range.start).saturating_sub(1);
+        let to = top.partition_point(|p| range.end.as_ref().is_none_or(|end| p.first_key < *end));
+        let mut samples: Vec<_> = if (from..to).len() >= MIN_SAMPLED_PARTITIONS {
+            top[from..to].iter().map(|p| (p.first_key.clone(), u64::from(p.entries) * block_bytes)).collect()
+        } else {
+            let partitions = self.read_partitions(Section::Cells, &Vec::from_iter(from..to)).await?;
+            partitions.iter().flat_map(|entries| entries.iter()).map(|entry| (entry.first_key.clone(), block_bytes)).collect()
+        };
+        samples.retain(|(key, _)| range.contains(key));
         Ok(samples)
     }
 
@@ -64,7 +82,7 @@ impl Reader {
 
     /// All index entries of a section.
     pub(super) async fn whole_index(&self, section: Section) -> Result<Vec<IndexEntry>> {
-        let meta = self.meta().await?;
+        let meta = &self.meta().await?;
         let mut index = Vec::with_capacity(meta.blocks(section));
         for n in 0..meta.top(section).len() {
             match self.partition_now(meta, section, n) {

@@ -98,7 +98,7 @@ impl Sstable {
         let (footer, properties) = ends(&bytes)?;
         let size = bytes.len() as u64;
         let reader = Arc::new(open(bytes, &properties).await?);
-        let meta = reader.meta().await?.clone();
+        let meta = reader.meta().await?;
         let blocks = index(&reader, &meta, Section::Cells).await?;
         let delete_blocks = index(&reader, &meta, Section::Deletes).await?;
         let stored = check_places(&reader, &footer, &meta, &blocks, &delete_blocks).await?;

@@ -474,10 +474,10 @@ impl Tablet {
         self.inner.has_ended()
     }
 
-    /// The size by which it is split and merged: its SSTables, and about what a flush would add to them.
+    /// The size by which it is split and merged: its part of its SSTables, and about what a flush would add to them.
     #[must_use]
     pub fn split_size(&self, stats: &TabletStats) -> u64 {
-        stats.stored_bytes + stats.memtable_bytes / if self.inner.is_metrics() { HEAD_BYTES_PER_STORED_BYTE } else { 1 }
+        self.inner.own_bytes() + stats.memtable_bytes / if self.inner.is_metrics() { HEAD_BYTES_PER_STORED_BYTE } else { 1 }
     }
 
     /// Its size.

@@ -196,9 +196,11 @@ async fn a_compaction_of_cold_rows_leaves_none_of_them_in_memory() {
     engine.close_tablet(t.id()).await.unwrap();
     let (engine, t) = reopened(&mut world, 64 << 20, false).await;
     t.compact().await.unwrap();
-    assert_eq!(engine.metrics().cache_bytes, 0);
+    let metadata = engine.metrics().cache_partition_bytes;
+    assert_eq!(engine.metrics().cache_bytes, metadata);
     read_mixed(&t, 80).await;
-    assert!(engine.metrics().cache_bytes > 0 && engine.metrics().cache_partition_bytes > 0);
+    let after = engine.metrics();
+    assert!(after.cache_bytes > after.cache_partition_bytes && after.cache_partition_bytes > metadata);
 }
 
 #[tokio::test]

@@ -42,7 +42,7 @@ struct StoredIndex {
 impl Index {
     /// Notes records behind those that the part has already.
     pub(super) fn add(&mut self, part: Part, run: Range<u64>) {
-        let runs = self.parts.entry(part).or_default();
+        let runs = self.parts.entry(part).or_insert_with(|| Vec::with_capacity(1));
         match runs.last_mut() {
             Some(last) if last.end == run.start => last.end = run.end,
             _ => runs.push(run),
@@ -59,6 +59,11 @@ impl Index {
     /// Where the part's records lie, ascending; empty if it has none.
     pub(super) fn runs(&self, part: Part) -> &[Range<u64>] {
         self.parts.get(&part).map_or(&[], Vec::as_slice)
+    }
+
+    /// The number of parts that have records.
+    pub(super) fn part_count(&self) -> usize {
+        self.parts.len()
     }
 
     /// The index in its envelope.

@@ -12,6 +12,7 @@
 //! - `index`: the index of a segment.
 //! - `live`, `segments`: the segments of the active WAL, and the listing of stored WALs.
 //! - `reader`, `scan`: read records back, with and without an index.
+//! - `replay_cache`: the objects that the tablets of one failover share.
 //! - `saved_requests`: carries the request ids of a WAL on disk to another server.
 //! - `inspect`: verifies and describes one segment.
 
@@ -25,6 +26,7 @@ mod live;
 mod object;
 mod object_format;
 mod reader;
+mod replay_cache;
 pub mod replicated;
 pub(crate) mod saved_requests;
 mod scan;
@@ -40,6 +42,7 @@ pub use inspect::{LogGroup, LogSegment, LogSegmentKind};
 pub(crate) use object::{ObjectLog, remove_objects};
 pub use object::{ObjectLogSettings, fence_log};
 pub(crate) use reader::{LogReader, RecordStream};
+pub(crate) use replay_cache::ReplayCache;
 pub(crate) use segments::{incarnations, log_exists, remove_log};
 
 use crate::format::LogName;

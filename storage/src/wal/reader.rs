@@ -5,6 +5,7 @@
 
 use super::index::{Index, Part, find_index};
 use super::object_format::{ObjectHeader, ObjectKind};
+use super::replay_cache::ReplayCache;
 use super::scan::{damaged, scan};
 use super::segments::numbers;
 use crate::format::{LogName, LogRecord, names};
@@ -34,6 +35,8 @@ const TAILS_AHEAD: usize = 32;
 const BYTES_AHEAD: u32 = 32 << 20;
 /// Chunks that all tablets together request from one log at once. Each takes a connection.
 const MAX_CHUNK_REQUESTS: usize = 256;
+/// An object goes to the replay cache if at least so many tablets have records in it, and on average at most [`JOIN_BYTES`] each.
+const MIN_SHARING_TABLETS: u64 = 4;
 
 /// Records with the segments that hold them, in the order they were appended.
 pub(crate) type RecordStream = BoxStream<'static, Result<(u64, LogRecord)>>;
@@ -48,6 +51,7 @@ pub(crate) struct LogReader {
     torn: bool,
     /// A permit for each chunk request in flight.
     requests: Semaphore,
+    cache: Option<Arc<ReplayCache>>,
 }
 
 #[derive(Clone, Debug)]
@@ -55,6 +59,8 @@ struct Contents {
     index: Arc<Index>,
     /// All bytes, if they are few.
     whole: Option<Bytes>,
+    /// The bytes up to the end of its records, if those are worth reading at once for all tablets.
+    shared_bytes: Option<u64>,
 }
 
 /// Runs that are read together.
@@ -105,9 +111,9 @@ impl LogReader {
 
     /// The log in use, as far as it is durable now.
     pub(crate) fn live(store: SharedStore, name: LogName, indexes: Vec<(u64, Arc<Index>)>) -> Self {
-        let known = |index| OnceCell::new_with(Some(Contents { index, whole: None }));
+        let known = |index| OnceCell::new_with(Some(Contents { index, whole: None, shared_bytes: None }));
         let segments = indexes.into_iter().map(|(number, index)| (number, Arc::new(known(index)))).collect();
-        Self { store, name, segments, torn: false, requests: Semaphore::new(MAX_CHUNK_REQUESTS) }
+        Self { store, name, segments, torn: false, requests: Semaphore::new(MAX_CHUNK_REQUESTS), cache: None }
     }
 
     fn of(store: SharedStore, name: LogName, numbers: Vec<u64>, torn: bool) -> Self {
@@ -117,6 +123,7 @@ impl LogReader {
             segments: numbers.into_iter().map(|n| (n, Arc::default())).collect(),
             torn,
             requests: Semaphore::new(MAX_CHUNK_REQUESTS),
+            cache: None,
         }
     }
 
@@ -132,6 +139,17 @@ impl LogReader {
             self.segments.entry(*number).and_modify(|own| own.clone_from(cell));
         }
         self
+    }
+
+    /// Reads the objects that many tablets share through `cache`.
+    pub(crate) fn with_cache(self, cache: Arc<ReplayCache>) -> Self {
+        Self { cache: Some(cache), ..self }
+    }
+
+    /// The segments in a range that have records of a part, or whose index is not loaded yet.
+    pub(crate) fn segments_of(&self, part: Part, segments: impl RangeBounds<u64>) -> Vec<u64> {
+        let possible = self.segments.range(segments).filter(|(_, cell)| cell.get().is_none_or(|known| !known.index.runs(part).is_empty()));
+        possible.map(|(number, _)| *number).collect()
     }
 
     /// The oldest segment; `None` if there is none.
@@ -152,7 +170,7 @@ impl LogReader {
     /// As [`Self::records`], from some segments. Nothing is read before the stream is polled.
     pub(crate) fn records_in(self: &Arc<Self>, part: Part, segments: impl RangeBounds<u64>) -> RecordStream {
         let (indexing, reading) = (self.clone(), self.clone());
-        let numbers: Vec<u64> = self.segments.range(segments).map(|(number, _)| *number).collect();
+        let numbers = self.segments_of(part, segments);
         let budget = Arc::new(Semaphore::new(BYTES_AHEAD as usize));
         stream::iter(numbers)
             .map(move |number| {
@@ -197,14 +215,14 @@ impl LogReader {
     /// The part's last run in a segment.
     async fn last_run(&self, number: u64, part: Part) -> Result<Option<Chunk>> {
         let Some(cell) = self.segments.get(&number) else { return Ok(None) };
-        let Contents { index, whole } = cell.get_or_try_init(|| self.load(number)).await?;
+        let Contents { index, whole, .. } = cell.get_or_try_init(|| self.load(number)).await?;
         Ok(index.runs(part).last().map(|run| Chunk { number, part, span: run.clone(), runs: vec![run.clone()], whole: whole.clone() }))
     }
 
     /// The part's runs in a segment, joined to chunks.
     async fn chunks(&self, number: u64, part: Part) -> Result<Vec<Chunk>> {
         let Some(cell) = self.segments.get(&number) else { return Ok(Vec::new()) };
-        let Contents { index, whole } = cell.get_or_try_init(|| self.load(number)).await?;
+        let Contents { index, whole, .. } = cell.get_or_try_init(|| self.load(number)).await?;
         let mut chunks: Vec<Chunk> = Vec::new();
         for run in index.runs(part) {
             match chunks.last_mut() {
@@ -232,10 +250,10 @@ impl LogReader {
         let Some(lies) = find_index(&tail, size) else {
             if self.torn && number + 1 == self.end() {
                 let index = scan(&self.store, &path, size, (self.name, number)).await?;
-                return Ok(Contents { index: Arc::new(index), whole: None });
+                return Ok(Contents { index: Arc::new(index), whole: None, shared_bytes: None });
             }
             if start == 0 && ObjectHeader::decode(&tail, self.name, number).is_ok_and(|h| h.kind == ObjectKind::Fence) {
-                return Ok(Contents { index: Arc::default(), whole: None });
+                return Ok(Contents { index: Arc::default(), whole: None, shared_bytes: None });
             }
             return Err(at_end("no footer of a log segment, version 1"));
         };
@@ -244,7 +262,27 @@ impl LogReader {
             None => self.store.get_range(&path, lies.clone()).await.map_err(|e| failed("read", &path, &e))?,
         };
         let index = Index::decode(&index, self.name, number, lies.start).map_err(|e| damaged(&path, lies.start, &e.message))?;
-        Ok(Contents { index: Arc::new(index), whole: (start == 0).then_some(tail) })
+        let tablets = index.part_count() as u64;
+        let shared_bytes = (tablets >= MIN_SHARING_TABLETS && lies.start / tablets <= JOIN_BYTES).then_some(lies.start);
+        Ok(Contents { index: Arc::new(index), whole: (start == 0).then_some(tail), shared_bytes })
+    }
+
+    /// Reads a span of a segment, through the replay cache if that takes the segment.
+    async fn read_span(&self, number: u64, path: &Path, span: Range<u64>) -> Result<Bytes> {
+        let size = self.segments.get(&number).and_then(|cell| cell.get()?.shared_bytes);
+        let slot = size.and_then(|size| self.cache.as_ref()?.slot(self.name, number, size));
+        let Some((size, slot)) = size.zip(slot) else { return self.get(path, span).await };
+        let records = slot.get_or_try_init(|| self.get(path, 0..size)).await?;
+        Ok(records.slice(span.start as usize..span.end as usize))
+    }
+
+    async fn get(&self, path: &Path, span: Range<u64>) -> Result<Bytes> {
+        let _request = self.requests.acquire().await;
+        let bytes = self.store.get_range(path, span.clone()).await.map_err(|e| missing(path, &e))?;
+        if bytes.len() as u64 != span.end - span.start {
+            return Err(damaged(path, span.start + bytes.len() as u64, "it is cut short"));
+        }
+        Ok(bytes)
     }
 
     async fn read(&self, chunk: Chunk) -> Result<Vec<(u64, LogRecord)>> {
@@ -252,14 +290,8 @@ impl LogReader {
         let path = names::log_object(self.name, chunk.number);
         let bytes = match &chunk.whole {
             Some(whole) => whole.slice(chunk.span.start as usize..chunk.span.end as usize),
-            None => {
-                let _request = self.requests.acquire().await;
-                self.store.get_range(&path, chunk.span.clone()).await.map_err(|e| missing(&path, &e))?
-            }
+            None => self.read_span(chunk.number, &path, chunk.span.clone()).await?,
         };
-        if bytes.len() as u64 != chunk.span.end - chunk.span.start {
-            return Err(damaged(&path, chunk.span.start + bytes.len() as u64, "it is cut short"));
-        }
         let mut records = Vec::new();
         for run in &chunk.runs {
             let inner = (run.start - chunk.span.start) as usize..(run.end - chunk.span.start) as usize;

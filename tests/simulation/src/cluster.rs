@@ -34,7 +34,7 @@ async fn master(world: Arc<World>, n: usize) -> turmoil::Result {
         advertise: Some(own),
         masters,
         automatic: world.plan.automatic,
-        split_bytes: world.plan.split_bytes,
+        split_bytes: Some(world.plan.split_bytes),
         ..MasterConfig::new(anywhere(), world.folder.path().join(&me), String::new())
     };
     let volume = world.volumes[&me].open();

@@ -43,9 +43,11 @@ pub struct MasterConfig {
     #[serde(default = "yes")]
     pub automatic: bool,
     /// Size in bytes above which a tablet is split. Tables with few tablets split earlier. A lower value spreads data more evenly,
-    /// but makes more tablets to manage.
-    #[serde(default = "default_split_bytes")]
-    pub split_bytes: u64,
+    /// but makes more tablets to manage. Default: 8 GiB. For a key such as `(user_id, at)`, the default grows from 128 tablets on, up to
+    /// 512 GiB at 1,024 tablets.
+    #[serde(default)]
+    #[schemars(example = 8_u64 << 30)]
+    pub split_bytes: Option<u64>,
     /// Rows read and written per second above which a tablet is split, if several servers can share the load. A lower value spreads
     /// hot key ranges sooner, but makes more tablets.
     #[serde(default = "default_split_rows")]
@@ -77,10 +79,6 @@ pub struct MasterConfig {
     pub tls: TlsSettings,
 }
 
-fn default_split_bytes() -> u64 {
-    8 << 30
-}
-
 fn default_split_rows() -> u64 {
     50_000
 }
@@ -110,7 +108,7 @@ impl MasterConfig {
             data_dir,
             store,
             automatic: true,
-            split_bytes: default_split_bytes(),
+            split_bytes: None,
             split_rows_per_second: default_split_rows(),
             moves_per_minute: default_moves(),
             procedures_at_once: default_procedures(),

@@ -107,7 +107,7 @@ impl<R: SstableHandle> Head<R> {
                 in_time: shape.filter.times.as_ref().is_none_or(|times| times.have(reader.entry().event_times)),
                 cap: self.cap,
                 event_times: reader.entry().event_times,
-                ..Binding::new(&shape.needs, &shape.window.wanted, meta, shape.projection.table(), all.now)
+                ..Binding::new(&shape.needs, &shape.window.wanted, &meta, shape.projection.table(), all.now)
             });
             if let Some(skip) = self.rivals.as_ref().and_then(|rivals| block_skip(all, &binding, rivals)) {
                 source.set_skip(skip);

@@ -1,7 +1,7 @@
 //! Leveled: level 0 takes flushes; below it each level is a run of disjoint SSTables, `fanout` times as large as the
 //! one above. The sizes follow the data: the last level takes nearly all of it, so little of it is dead.
 
-use super::{Choice, MergePlan, Trigger, names};
+use super::{Choice, MergePlan, Trigger, into_one, names};
 use crate::format::SstableRef;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -74,7 +74,7 @@ impl Leveled {
             return Choice::Move(names(upper), level);
         }
         let inputs: Vec<_> = upper.iter().copied().chain(met).collect();
-        Choice::Merge(MergePlan { inputs: names(&inputs), level, file_bytes: self.file_bytes, trigger: Trigger::Size })
+        Choice::Merge(MergePlan { level, file_bytes: self.file_bytes, ..into_one(&inputs, Trigger::Size) })
     }
 }
 

@@ -11,11 +11,14 @@
 //! - `size_tiered`: size-tiered compaction.
 //! - `windowed`: time-window compaction.
 //!
-//! `series` has the rules that differ for metrics tables.
+//! `series` has the rules that differ for metrics tables. `purge` divides the rewrite of a whole tablet into steps.
 
 mod coalesce;
+#[cfg(test)]
+mod growth;
 mod leveled;
 mod obsolete;
+mod purge;
 mod series;
 #[cfg(test)]
 mod simulation;
@@ -23,19 +26,25 @@ mod size_tiered;
 mod windowed;
 
 use crate::format::{SliceKey, SstableName, SstableRef};
-use crate::slice::max_age;
+use crate::slice::{is_by_entity, max_age};
 use common::ids::{FamilyId, Seq};
 use common::schema::{CompactionKind, Table};
 use common::time::Micros;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, HashSet};
 
 pub(crate) use coalesce::{MAX_SLICES, months_until};
 pub(crate) use leveled::Leveled;
 pub(crate) use obsolete::keys_meet;
+pub(crate) use purge::purge_step;
 pub(crate) use size_tiered::SizeTiered;
 
 /// SSTables merged at once at most: each takes a request and a read-ahead buffer.
 const MAX_INPUTS: usize = 64;
+/// A merge closes an SSTable at this size, because an upload has at most 160 GiB.
+const MAX_FILE_BYTES: u64 = 128 << 30;
+/// An SSTable of this size is not merged for size again, because the result would be no fewer SSTables.
+const FULL_FILE_BYTES: u64 = MAX_FILE_BYTES / 4 * 3;
 
 /// Why something is done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,6 +83,10 @@ pub(crate) struct MergePlan {
     /// Bytes at which an output is closed and the next begun.
     pub(crate) file_bytes: u64,
     pub(crate) trigger: Trigger,
+    /// Rows before this time go to months, also if the tablet has no such month yet.
+    pub(crate) months_until: Micros,
+    /// The range tombstones below this seq are known to hide nothing outside the inputs.
+    pub(crate) applied_below: Seq,
 }
 
 /// The state from which a compaction is picked.
@@ -100,6 +113,7 @@ pub(crate) struct Strategy {
     pub(crate) leveled: Leveled,
     /// Present for a metrics table: its earlier samples have expired.
     expired_before: Option<Micros>,
+    by_entity: bool,
     /// Whether merges turn the rows of a roll-up table into series.
     pub(crate) converts_rollups: bool,
 }
@@ -119,6 +133,7 @@ impl Strategy {
             size_tiered: SizeTiered::default(),
             leveled: Leveled::of(memtable_bytes, file_bytes),
             expired_before: table.is_metrics().then(|| table.expired_before()),
+            by_entity: is_by_entity(table),
             converts_rollups: false,
         }
     }
@@ -139,7 +154,7 @@ impl Strategy {
         if let Some(choice) = within.into_iter().find(|choice| *choice != Choice::Nothing) {
             return choice;
         }
-        let rest = coalesce::join(&groups, at).or_else(|| obsolete::tombstones(at)).or_else(|| obsolete::aged(self, at));
+        let rest = coalesce::join(&groups, at, self.by_entity).or_else(|| obsolete::tombstones(at)).or_else(|| obsolete::aged(self, at));
         match rest.or_else(|| series::rewrite(&groups, at, self.expired_before?)) {
             // Its outputs need not fit between the others of a level.
             Some(merging) if self.kind == CompactionKind::Leveled && merging.trigger == Trigger::Tombstones => {
@@ -158,7 +173,7 @@ impl Strategy {
                 inputs.extend(merging.inputs);
             }
         }
-        let others = [coalesce::join(&groups, at), obsolete::tombstones(at), obsolete::aged(self, at)];
+        let others = [coalesce::join(&groups, at, self.by_entity), obsolete::tombstones(at), obsolete::aged(self, at)];
         inputs.extend(others.into_iter().flatten().flat_map(|merging| merging.inputs));
         for name in obsolete::expired(self, at) {
             inputs.remove(&name);
@@ -167,6 +182,11 @@ impl Strategy {
     }
 
     fn within(&self, key: SliceKey, files: &[&SstableRef], at: &PickerInput<'_>) -> Choice {
+        let mut files = Cow::Borrowed(files);
+        if self.kind != CompactionKind::Leveled && files.iter().any(|file| file.size >= FULL_FILE_BYTES) {
+            files.to_mut().retain(|file| file.size < FULL_FILE_BYTES);
+        }
+        let files = &files[..];
         match self.kind {
             _ if self.expired_before.is_some() && series::is_filling(files, at) => self.size_tiered.choose(files),
             CompactionKind::SizeTiered => self.size_tiered.choose(files),
@@ -181,9 +201,9 @@ impl Strategy {
         let highest = inputs.iter().map(|f| f.level).max().unwrap_or(0);
         let (level, file_bytes) = match self.kind {
             CompactionKind::Leveled => (self.leveled.depth(bytes).max(highest).max(1), self.leveled.file_bytes),
-            _ => (highest + 1, u64::MAX),
+            _ => (highest + 1, MAX_FILE_BYTES),
         };
-        MergePlan { inputs: names(inputs), level, file_bytes, trigger: Trigger::Full }
+        MergePlan { level, file_bytes, ..into_one(inputs, Trigger::Full) }
     }
 }
 
@@ -204,5 +224,5 @@ fn names(files: &[&SstableRef]) -> Vec<SstableName> {
 /// One SSTable of everything: what strategies without levels make.
 fn into_one(files: &[&SstableRef], trigger: Trigger) -> MergePlan {
     let level = files.iter().map(|f| f.level).max().unwrap_or(0) + 1;
-    MergePlan { inputs: names(files), level, file_bytes: u64::MAX, trigger }
+    MergePlan { inputs: names(files), level, file_bytes: MAX_FILE_BYTES, trigger, months_until: Micros::MIN, applied_below: Seq::ZERO }
 }

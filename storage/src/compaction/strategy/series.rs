@@ -46,7 +46,7 @@ fn small_month(groups: &Groups<'_>, at: &PickerInput<'_>) -> Option<MergePlan> {
         }
     }
     let is_due = |month: &Slice, files: &[&SstableRef]| {
-        month.times().end <= hours_from(at.now).times().start
+        month.times().end <= hours_from(at.now, false).times().start
             && files.iter().any(|file| file.slice != files[0].slice)
             && files.iter().all(|file| !at.busy.contains(&file.slice))
             && size(files) < SMALL_MONTH_BYTES

@@ -31,7 +31,8 @@ impl ScanStart {
     /// `Corrupt` naming object and offset, `NotFound`, `Unavailable`.
     pub(crate) async fn read(&self, reader: &Reader) -> Result<Partitions> {
         let Some(range) = self.scan.range(0) else { return Ok(Partitions::new()) };
-        let top = reader.meta().await?.top(self.section);
+        let meta = reader.meta().await?;
+        let top = meta.top(self.section);
         // The filter may say that nothing else needs to be read.
         if self.section == Section::Cells && (self.scan.prefix.is_some() || single_key(range).is_some()) {
             return Ok(Partitions::new());
@@ -46,7 +47,7 @@ impl ScanStart {
 
     /// Partition `n` and those behind it in the scan's direction, some of them, as far as they hold something of the range.
     async fn from(&self, reader: &Reader, range: &KeyRange, n: usize) -> Result<Partitions> {
-        let meta = reader.meta().await?;
+        let meta = &reader.meta().await?;
         let top = meta.top(self.section);
         let numbers: Range<usize> = if self.scan.reverse {
             let last = top.partition_point(|p| p.first_key <= range.start).saturating_sub(1);

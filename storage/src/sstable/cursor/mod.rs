@@ -195,10 +195,14 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
         if let Some(meta) = &self.meta {
             return Ok(meta.clone());
         }
-        let meta = self.reader.meta_now()?.clone();
-        self.listed = CellSelection::list(&self.scan, &meta.dictionary);
-        self.meta = Some(meta.clone());
+        let meta = self.reader.meta_now()?;
+        self.hold_meta(meta.clone());
         Ok(meta)
+    }
+
+    fn hold_meta(&mut self, meta: Arc<Meta>) {
+        self.listed = CellSelection::list(&self.scan, &meta.dictionary);
+        self.meta = Some(meta);
     }
 
     fn current_range(&self) -> Option<&KeyRange> {
@@ -270,19 +274,13 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
         let Some(Position::Keyed(at)) = &mut self.position else { return Ok(StepOutcome::Done) };
         let number = at.number;
         let entry = at.next();
-        let (entry, exhausted) = match entry {
-            Ok(entry) => (entry, at.is_done()),
-            Err(d) => return Err(self.damaged(number, d).into()),
-        };
-        let Some(entry) = entry else {
+        let Some(entry) = entry.map_err(|d| self.damaged(number, d))? else {
             self.state = State::Next(number);
             return Ok(StepOutcome::On);
         };
-        if self.current_range().is_none_or(|range| !range.contains(&entry.key)) {
-            self.next_range();
-            return Ok(StepOutcome::On);
-        }
+        let Some(entry) = self.align(entry).map_err(|d| self.damaged(number, d))? else { return Ok(StepOutcome::On) };
         let Some(Position::Keyed(at)) = &self.position else { return Ok(StepOutcome::Done) };
+        let exhausted = at.is_done();
         let mut piece = RawRow { key: entry.key, ..RawRow::default() };
         let wanted = CellSelection::listed(&self.scan, &self.listed);
         let read = match self.section {
@@ -356,6 +354,9 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
     async fn fetch_index(&mut self, need: Need) -> Result<()> {
         let mut held = PinnedReads::default();
         self.reader.fetch(need, self.scan.fill_cache, &mut held).await?;
+        if let Some(meta) = held.meta {
+            self.hold_meta(meta);
+        }
         if let Some((_, n, partition)) = held.partitions.pop() {
             self.hold(n, partition);
         }

@@ -1,4 +1,4 @@
-//! The tail of an SSTable: its footer and metadata. It is read once, usually in one request, and is kept in the disk cache.
+//! The tail of an SSTable: its footer and metadata. It is usually read in one request, and is kept in the disk cache.
 
 use super::{Meta, Reader};
 use crate::range_delete::RangeDelete;
@@ -16,7 +16,7 @@ use futures::FutureExt;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 
-/// Bytes that the first read of an SSTable takes from its end: all that stays in memory of most.
+/// Bytes that the first read of an SSTable takes from its end: all the metadata of most.
 const TAIL_BYTES: u64 = 64 << 10;
 /// From a remote store, the first read includes the index and the filter if they are estimated to fit in this size.
 const MAX_REMOTE_TAIL_BYTES: u64 = 1 << 20;
@@ -43,11 +43,18 @@ impl Tail {
 }
 
 impl Reader {
-    pub(crate) async fn meta(&self) -> Result<&Arc<Meta>> {
-        self.meta.get_or_try_init(|| self.read_meta().boxed()).await
+    pub(crate) async fn meta(&self) -> Result<Arc<Meta>> {
+        match self.cached_meta() {
+            Some(meta) => Ok(meta),
+            None => self.read_meta().boxed().await,
+        }
     }
 
     async fn read_meta(&self) -> Result<Arc<Meta>> {
+        let _one = self.meta.loading.lock().await;
+        if let Some(meta) = self.cached_meta() {
+            return Ok(meta);
+        }
         let (tail, meta) = match self.tail_from_disk().await {
             Some(found) => found,
             None => self.tail_from_store().await?,
@@ -55,7 +62,9 @@ impl Reader {
         if self.context.remote.is_some() {
             self.keep_sections(&tail, &meta);
         }
-        Ok(Arc::new(meta))
+        let meta = Arc::new(meta);
+        self.meta.set(&self.context.cache, &meta);
+        Ok(meta)
     }
 
     async fn tail_from_disk(&self) -> Option<(Tail, Meta)> {

@@ -14,7 +14,7 @@ impl Reader {
         let range_deletes = fresh.range_deletes.iter().filter_map(|d| d.within(&entry.range)).collect();
         let mut reader = Self::new(context, entry);
         reader.number = fresh.number;
-        reader.meta = OnceCell::new_with(Some(fresh.meta.clone()));
+        reader.meta.set(&reader.context.cache, &fresh.meta);
         reader.range_deletes = OnceCell::new_with(Some(range_deletes));
         fresh.partitions.iter().for_each(|(offset, partition)| reader.keep_partition(*offset, partition.clone()));
         reader
@@ -23,7 +23,7 @@ impl Reader {
     /// Bytes of it that lie in the caches, as its blocks let guess, and whether what finds them is at hand.
     fn kept(&self) -> (u64, bool) {
         let cache = &self.context.cache;
-        let Some(meta) = self.meta.get() else { return (0, false) };
+        let Some(meta) = self.cached_meta() else { return (0, false) };
         let in_memory = |offset| cache.has_rows((self.number, offset)) || self.has_rowwise(offset);
         let is_kept = |offset| in_memory(offset) || cache.disk().is_some_and(|d| d.has(self.entry.name, offset));
         let (mut kept, mut partitions) = (0, false);

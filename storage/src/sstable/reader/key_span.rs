@@ -31,7 +31,7 @@ impl Reader {
     /// # Errors
     /// `Corrupt` naming object and offset, `NotFound`, `Unavailable`.
     pub(crate) async fn entries_between(&self, section: Section, first: &[u8], last: &[u8]) -> Result<Vec<IndexEntry>> {
-        let meta = self.meta().await?;
+        let meta = &self.meta().await?;
         let top = meta.top(section);
         let from = top.partition_point(|p| p.first_key[..] < *first).saturating_sub(1);
         let to = top.partition_point(|p| p.first_key[..] <= *last);

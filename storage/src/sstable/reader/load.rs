@@ -40,6 +40,7 @@ pub(super) enum Check {
 /// The data loaded for a step. It is held until the step runs, because the cache may evict it.
 #[derive(Debug, Default)]
 pub(in crate::sstable) struct PinnedReads {
+    pub(in crate::sstable) meta: Option<Arc<Meta>>,
     pub(in crate::sstable) filters: Vec<(usize, Arc<FilterPartition>)>,
     pub(in crate::sstable) partitions: Vec<(Section, usize, Arc<Vec<IndexEntry>>)>,
     pub(in crate::sstable) blocks: Vec<(u64, Block)>,
@@ -149,7 +150,7 @@ impl Reader {
     /// Reads what a step needs. `fill`: blocks stay in the cache, and wide pages in its reserved pool.
     pub(in crate::sstable) async fn fetch(&self, need: Need, fill: bool, held: &mut PinnedReads) -> Result<()> {
         match need {
-            Need::Meta => drop(self.meta().await?),
+            Need::Meta => held.meta = Some(self.meta().await?),
             Need::Filter(n) => held.filters.push((n, self.load_filter(n).await?)),
             Need::Partition(section, n) => held.partitions.push((section, n, self.load_partition(section, n).await?)),
             Need::Block(_, entry) | Need::Rows(entry) => {
@@ -198,7 +199,7 @@ impl Reader {
 
     /// Reads partitions of the index by rising numbers, those that lie next to each other in one request.
     pub(in crate::sstable) async fn read_partitions(&self, section: Section, numbers: &[usize]) -> Result<Vec<Arc<Vec<IndexEntry>>>> {
-        let meta = self.meta().await?;
+        let meta = &self.meta().await?;
         let top = meta.top(section);
         let places: Option<Vec<_>> = numbers.iter().map(|n| top.get(*n)).collect();
         let places = places.ok_or_else(|| Error::internal("an index partition that is not there"))?;

@@ -75,7 +75,8 @@ impl Reader {
                     self.prefetch(scan, &KeyRange::single(key), limits).boxed().await?;
                 }
                 Err(Stop::Need(Need::Rows(entry))) => {
-                    let selection = Selection { meta: self.meta().await?, scan, entry: &entry, keys: WantedKeys::One(key) };
+                    let meta = self.meta().await?;
+                    let selection = Selection { meta: &meta, scan, entry: &entry, keys: WantedKeys::One(key) };
                     held.blocks.push((entry.offset, self.select(selection).boxed().await?));
                 }
                 Err(Stop::Need(Need::Wide(block, pages))) => {
@@ -96,7 +97,7 @@ impl Reader {
 
     /// Decodes the pages inside a block that the scan wants.
     fn decode_narrow_columns(&self, block: &ColumnarBlock, scan: &Scan) -> Result<()> {
-        let Some(meta) = self.meta.get() else { return Ok(()) };
+        let Some(meta) = self.cached_meta() else { return Ok(()) };
         let wanted = CellSelection::new(scan);
         block.versions()?;
         for slot in block.columns().iter().filter(|slot| wanted.asks_listed(slot.info.place, &meta.dictionary)) {
@@ -112,7 +113,7 @@ impl Reader {
             return Ok(LookupPath::Done);
         }
         if inside(&self.entry.keys) {
-            let meta = self.meta_now()?;
+            let meta = &self.meta_now()?;
             if self.ask(meta, meta.filter.row(key), hash, &held.filters)?
                 && let LookupPath::Cursor(section) = self.cells_now(meta, key, scan, held, row)?
             {
@@ -120,7 +121,7 @@ impl Reader {
             }
         }
         if inside(&self.entry.delete_keys) {
-            let meta = self.meta_now()?;
+            let meta = &self.meta_now()?;
             return self.deletes_now(meta, key, scan, held, row);
         }
         Ok(LookupPath::Done)

@@ -1,8 +1,8 @@
 //! SSTable reader: loads metadata and blocks on demand, and verifies the checksums on every read from the object store.
 //!
-//! Once loaded, the metadata at the end of the object stays in memory. Index and filter partitions and blocks go to the block cache.
+//! The metadata at the end of the object, index and filter partitions, and blocks all go to the block cache.
 //!
-//! - `end`: loads the metadata at the end of the object.
+//! - `end`, `meta_slot`: load the metadata at the end of the object, and find it in the cache.
 //! - `fresh`: opens a new SSTable with the data that its writer left in memory.
 //! - `load`, `wide`, `readahead`: load partitions, blocks and the pages of wide columns.
 //! - `lookup`, `row_location`, `rowwise`: point lookups.
@@ -17,6 +17,7 @@ mod fresh;
 mod key_span;
 mod load;
 mod lookup;
+mod meta_slot;
 mod prefetch;
 mod preload;
 mod readahead;
@@ -48,6 +49,7 @@ use common::store::SharedStore;
 pub(crate) use key_span::KeysOfBlock;
 pub(in crate::sstable) use load::PinnedReads;
 pub(crate) use lookup::Found;
+use meta_slot::MetaSlot;
 use parking_lot::Mutex;
 pub(crate) use readahead::PrefetchedBlocks;
 pub(crate) use remote::{PrefetchLimits, RemoteLimits};
@@ -74,7 +76,7 @@ pub(crate) struct Reader {
     object: Arc<Object>,
     number: u64,
     entry: SstableRef,
-    meta: OnceCell<Arc<Meta>>,
+    meta: MetaSlot,
     range_deletes: OnceCell<Arc<[RangeDelete]>>,
     /// Never held across an await.
     wide_sample: Mutex<WideSample>,
@@ -88,9 +90,12 @@ impl std::fmt::Debug for Reader {
 
 impl Drop for Reader {
     fn drop(&mut self) {
-        if let Some(meta) = self.meta.get() {
+        if self.meta.was_loaded() {
             self.context.cache.close_reader(self.number);
-            self.context.cache.forget_partitions(meta.partitions().chain([series_pages::DIRECTORY]).map(|offset| (self.number, offset)));
+            // Partitions that have outlived their metadata are left to eviction.
+            let meta = self.cached_meta();
+            let offsets = meta.iter().flat_map(|meta| meta.partitions()).chain([series_pages::DIRECTORY]);
+            self.context.cache.forget_partitions(offsets.map(|offset| (self.number, offset)).chain([self.meta.key]));
         }
     }
 }
@@ -137,7 +142,7 @@ impl Reader {
             object: Arc::new(object),
             entry,
             context,
-            meta: OnceCell::new(),
+            meta: MetaSlot::new(),
             range_deletes: OnceCell::new(),
             wide_sample: Mutex::default(),
         }
@@ -170,8 +175,11 @@ impl Reader {
         if self.entry.range_deletes.is_none() {
             return Ok(Arc::default());
         }
-        // The tail that holds the metadata may hold them too.
-        self.meta().await?;
+        if let Some(loaded) = self.range_deletes.get() {
+            return Ok(loaded.clone());
+        }
+        // The tail that holds the metadata may hold them too. A load inside the initialization could not set them.
+        let _meta = self.meta().await?;
         self.range_deletes.get_or_try_init(|| self.read_range_deletes()).await.cloned()
     }
 
@@ -207,8 +215,12 @@ impl Reader {
         Self::new(context, entry)
     }
 
-    pub(super) fn meta_now(&self) -> Step<&Arc<Meta>> {
-        self.meta.get().ok_or(Stop::Need(Need::Meta))
+    fn cached_meta(&self) -> Option<Arc<Meta>> {
+        self.meta.get(&self.context.cache)
+    }
+
+    pub(super) fn meta_now(&self) -> Step<Arc<Meta>> {
+        self.cached_meta().ok_or(Stop::Need(Need::Meta))
     }
 
     fn keep_rows(&self, offset: u64, rows: Rows) {

@@ -54,7 +54,8 @@ impl Reader {
     /// Whether the data in memory proves that no row or tombstone has this key prefix.
     pub(crate) fn lacks_prefix(&self, prefix: &[u8], hash: KeyHash) -> bool {
         let has_tombstones = self.entry.delete_keys.is_some() || self.has_range_deletes();
-        !has_tombstones && self.meta.get().is_some_and(|meta| matches!(self.ask(meta, meta.filter.prefix(prefix), hash, &[]), Ok(false)))
+        !has_tombstones
+            && self.cached_meta().is_some_and(|meta| matches!(self.ask(&meta, meta.filter.prefix(prefix), hash, &[]), Ok(false)))
     }
 
     /// Loads the start of `range`, in the scan's direction, into the block cache.
@@ -69,7 +70,7 @@ impl Reader {
         }
         let loaded = match self.meta().await {
             Ok(meta) => {
-                let request = Request { meta, scan, range: &range, limits };
+                let request = Request { meta: &meta, scan, range: &range, limits };
                 let cells = self.prefetch_section(Section::Cells, cells.then_some(request));
                 let deletes = self.prefetch_section(Section::Deletes, deletes.then_some(request));
                 try_join3(cells, deletes, self.range_deletes()).await.map(drop)

@@ -21,23 +21,24 @@ pub(crate) struct PrefetchedBlocks {
 impl Reader {
     /// Whether the metadata is in memory.
     pub(crate) fn is_open(&self) -> bool {
-        self.meta.get().is_some()
+        self.cached_meta().is_some()
     }
 
     /// The keys at which one index partition ends and the next begins. There are none until the SSTable [is open](Self::is_open).
-    pub(crate) fn partition_boundaries(&self) -> impl Iterator<Item = &Bytes> {
-        let partitions = self.meta.get().into_iter().flat_map(|meta| meta.top(Section::Cells).iter().skip(1));
-        partitions.map(|partition| &partition.first_key).filter(|key| self.range().contains(key))
+    pub(crate) fn partition_boundaries(&self) -> Vec<Bytes> {
+        let Some(meta) = self.cached_meta() else { return Vec::new() };
+        let keys = meta.top(Section::Cells).iter().skip(1).map(|partition| &partition.first_key);
+        keys.filter(|key| self.range().contains(key)).cloned().collect()
     }
 
     /// The first key and the rows of each block that begins in its range, in key order. Nothing is read: an index partition that is not
     /// cached counts as one block with estimated rows, and there are none until the SSTable [is open](Self::is_open).
     pub(crate) fn block_boundaries(&self) -> Vec<(Bytes, u32)> {
-        let Some(meta) = self.meta.get() else { return Vec::new() };
+        let Some(meta) = self.cached_meta() else { return Vec::new() };
         let mean_rows = meta.properties.rows / meta.blocks(Section::Cells).max(1) as u64;
         let mut out = Vec::new();
         for (n, partition) in meta.top(Section::Cells).iter().enumerate() {
-            match self.partition_now(meta, Section::Cells, n) {
+            match self.partition_now(&meta, Section::Cells, n) {
                 Ok(entries) => out.extend(entries.iter().filter(|e| !e.continues).map(|e| (e.first_key.clone(), e.rows))),
                 Err(_) => {
                     let rows = mean_rows.saturating_mul(u64::from(partition.entries));

@@ -30,7 +30,7 @@ pub(crate) enum RowLookup<'r> {
 /// A row of a columnar block. The SSTable has no tombstone for it, except possibly range tombstones.
 pub(crate) struct LocatedRow<'r> {
     reader: &'r Reader,
-    meta: &'r Meta,
+    meta: Arc<Meta>,
     of: RowSource,
 }
 
@@ -64,11 +64,11 @@ impl Reader {
         if !within(self.entry.keys.as_ref(), key) {
             return Ok(RowLookup::Absent);
         }
-        let meta: &Meta = self.meta_now()?;
-        if !self.ask(meta, meta.filter.row(key), hash, &[])? {
+        let meta = self.meta_now()?;
+        if !self.ask(&meta, meta.filter.row(key), hash, &[])? {
             return Ok(RowLookup::Absent);
         }
-        let Some(found) = self.last_block(meta, Section::Cells, key, &PinnedReads::default())? else { return Ok(RowLookup::Absent) };
+        let Some(found) = self.last_block(&meta, Section::Cells, key, &PinnedReads::default())? else { return Ok(RowLookup::Absent) };
         let entry = found.entry();
         if entry.kind != BlockKind::Columnar {
             return Ok(RowLookup::Unsure);
@@ -79,7 +79,7 @@ impl Reader {
         let of = match self.rowwise_now(entry.offset) {
             Some(rows) => rows.find(key, hash).map(|record| RowSource::Rowwise(rows, record)),
             None => {
-                let block = self.held_block((meta, scan, key), &found, &PinnedReads::default())?;
+                let block = self.held_block((&*meta, scan, key), &found, &PinnedReads::default())?;
                 let Block::Columnar(block) = block else { return Ok(RowLookup::Unsure) };
                 block.row_of(key, hash).map(|row| RowSource::Block(block, row))
             }

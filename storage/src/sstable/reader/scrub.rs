@@ -52,7 +52,8 @@ impl Reader {
     /// Verifies the size and the metadata sections. Returns the index entries of all blocks, the last in the object first.
     async fn verify_metadata(&self) -> Result<Vec<IndexEntry>> {
         self.check_size().await?;
-        let filters: Vec<usize> = (0..self.meta().await?.filter.partitions.len()).collect();
+        let meta = self.meta().await?;
+        let filters: Vec<usize> = (0..meta.filter.partitions.len()).collect();
         for numbers in filters.chunks(FILTER_BATCH) {
             self.read_filters(numbers).await?;
         }

@@ -40,7 +40,7 @@ impl Reader {
 
     /// Reads pages with ascending ids. Nearby pages share a request, and the requests run concurrently.
     pub(crate) async fn series_pages(&self, ids: &[PageId], fill_cache: bool) -> Result<Vec<Bytes>> {
-        let meta = self.meta().await?;
+        let meta = &self.meta().await?;
         let (mut held, mut found) = (PinnedReads::default(), Vec::with_capacity(ids.len()));
         while let Some(id) = ids.get(found.len()) {
             match self.last_block(meta, Section::Cells, &id.key(), &held) {

@@ -5,7 +5,7 @@
 
 use crate::compaction::{
     AGE_SLACK, Below, Between, Choice, MergePlan, Names, PickerInput, Retention, SnapshotList, Strategy, Target, Trigger, keys_meet, merge,
-    months_until, series,
+    months_until, purge_step, series,
 };
 use crate::format::{Manifest, Slice, SliceKey, SstableName, SstableRef, SstableVersion};
 use crate::metrics::COMPACTION_SECONDS;
@@ -157,20 +157,32 @@ impl Inner {
         Ok(())
     }
 
-    /// Merges all SSTables in one compaction. A merge of one slice must keep the tombstones whose keys another slice may have.
+    /// Rewrites all SSTables without the tombstones that no reader needs. Other compactions run between its steps.
     ///
     /// It ignores a grace period, because an erasure cannot find the hidden rows of its subject.
     pub(crate) async fn compact_together(&self) -> Result<()> {
-        let _alone = self.compacting.write().await;
-        let permit = self.permit().await?;
-        let files = entries(&self.state(), |_| true);
-        self.check_serving()?;
-        if files.is_empty() {
-            return Ok(());
+        let step_bytes = if self.state().known.has_series() { u64::MAX } else { self.shared.config.compaction.file_bytes };
+        let (mut done_from, mut oldest_read) = (None, Seq::MAX);
+        loop {
+            let _alone = self.compacting.write().await;
+            let permit = self.permit().await?;
+            // Before the listing, so that SSTables which are flushed later have only higher seqs.
+            let points = self.retained().await;
+            oldest_read = oldest_read.min(points.all().min().unwrap_or(Seq::ZERO));
+            let files = entries(&self.state(), |_| true);
+            self.check_serving()?;
+            let (inputs, reached) = purge_step(&files, done_from, step_bytes);
+            if !inputs.is_empty() {
+                // The earlier steps have removed all that these tombstones hide in the other slices.
+                let applied_below = if done_from.is_some() && reached.is_none() { oldest_read.next() } else { Seq::ZERO };
+                let merging = MergePlan { applied_below, ..self.strategy().full(&inputs) };
+                self.compact(merging, self.table(), points, permit).await.inspect_err(|_| self.count_compaction_failure())?;
+            }
+            if reached.is_none() {
+                return Ok(());
+            }
+            done_from = reached;
         }
-        let merging = self.strategy().full(&files.iter().collect::<Vec<_>>());
-        let points = self.retained().await;
-        self.compact(merging, self.table(), points, permit).await.inspect_err(|_| self.count_compaction_failure())
     }
 
     #[cfg(test)]
@@ -315,14 +327,16 @@ impl Inner {
         let named = |s: &&SstHandle| merging.inputs.contains(&s.0.entry.name);
         let inputs: Vec<_> = state.sstables.iter().filter(named).cloned().collect();
         let (below, between) = outside(&state, &merging.inputs);
-        let rule = Retention::new(table, self.removal_time(), points.clone(), below, between).with_lowest(lowest(&state, &merging.inputs));
+        let lowest = lowest(&state, &merging.inputs).max(merging.applied_below);
+        let rule = Retention::new(table, self.removal_time(), points.clone(), below, between).with_lowest(lowest);
         // The window records of a roll-up have no event time, and stay rows.
         let converts = self.converts_rollups();
         let is_series = |file: &SstHandle| self.is_metrics() || (converts && file.entry().event_times.is_some());
         let (of_series, of_rows): (Vec<_>, Vec<_>) = inputs.iter().cloned().partition(is_series);
         let warm = Reader::warm_as(&self.shared.reader, &inputs);
         let pending = self.integrity.begin_outputs();
-        let target = pending.track(Target { slicer: self.slicer_of(table), ..self.target(merging.file_bytes, Some(warm)) });
+        let slicer = self.slicer_of(table).with_months_until(merging.months_until);
+        let target = pending.track(Target { slicer, ..self.target(merging.file_bytes, Some(warm)) });
         let shared = self.shared.clone();
         let samples = if of_series.is_empty() { None } else { Some(sample_retention(&state, &merging.inputs, &points).await?) };
         let merged = async move {
@@ -457,7 +471,7 @@ fn lowest(state: &State, inputs: &[SstableName]) -> Seq {
 /// The lowest seq that a row key may have outside a merge of `inputs`, and whether it may have some between two.
 fn outside(state: &State, inputs: &[SstableName]) -> (Below, Between) {
     let (merged, others): (Vec<_>, Vec<_>) = state.sstables.iter().map(|s| &s.0.entry).partition(|f| inputs.contains(&f.name));
-    let near = others.into_iter().filter(|o| merged.iter().any(|f| keys_meet(o, f)));
+    let near = others.into_iter().filter(|o| merged.iter().any(|f| f.has_rows() && keys_meet(o, f)));
     let near: Arc<[SstableRef]> = near.cloned().collect();
     let memtables = state.frozen.iter().map(|f| &f.table).chain([&state.active]);
     let memory = memtables.filter_map(|t| t.seqs()).map(|(lowest, _)| lowest).min().unwrap_or(Seq::MAX);

@@ -12,6 +12,9 @@ use futures::TryStreamExt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+/// A rewrite reads each segment that has records of the tablet. More reads than this cost as much as the puts of a flush.
+const MAX_READ_SEGMENTS: usize = 32;
+
 impl Inner {
     /// Releases the tablet's old WAL segments: by a WAL rewrite if that suffices, otherwise by a flush.
     /// Does nothing if either is running. The next maintenance round retries after a failure.
@@ -40,7 +43,7 @@ impl Inner {
     pub(crate) async fn copy_to_tail(&self) -> Result<bool> {
         let _one = self.flushing.lock().await;
         self.check_open()?;
-        let Some(quiet) = self.quiet() else { return Ok(false) };
+        let Some(quiet) = self.quiet().filter(|_| !self.is_scattered()) else { return Ok(false) };
         let flushed = self.manifest.lock().await.current().flushed;
         let records = self.unflushed(flushed).await?;
         if records.bytes.len() > self.shared.config.log_copy_bytes {
@@ -79,6 +82,12 @@ impl Inner {
         }
         self.note_position().await?;
         Ok(true)
+    }
+
+    /// Whether a flush is cheaper than reading the tablet's records back. A flush does not release the segments of staged rows.
+    fn is_scattered(&self) -> bool {
+        let segments = || self.shared.log.reader(self.log_from()).segments_of((self.id, self.epoch), ..).len();
+        self.shared.config.remote_store && self.queue.lock().staged.references().is_empty() && segments() > MAX_READ_SEGMENTS
     }
 
     /// Whether the rewrites of other tablets may have filled the WAL since this tablet's last one. Each can add a log object, so

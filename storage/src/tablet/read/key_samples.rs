@@ -4,6 +4,7 @@ use crate::sstable::Reader;
 use crate::tablet::state::inner::Inner;
 use bytes::Bytes;
 use common::Result;
+use futures::future::try_join_all;
 use std::collections::BTreeMap;
 
 /// A key of a tablet, and how many bytes lie before it, about.
@@ -17,6 +18,12 @@ pub struct KeySample {
 
 /// Samples of a memtable.
 const MEMTABLE_SAMPLES: usize = 64;
+/// A larger tablet is sampled by index partitions, and not by blocks.
+const MAX_FINE_BYTES: u64 = 4 << 30;
+/// The SSTables that are sampled concurrently.
+const CONCURRENT_SSTABLES: usize = 16;
+/// A shared SSTable counts as at most this large until it is measured. A smaller one has too few blocks to be measured.
+const UNMEASURED_BYTES: u64 = 256 << 10;
 
 impl Inner {
     /// Keys along the tablet, ascending, and its bytes in all.
@@ -28,9 +35,10 @@ impl Inner {
         for table in state.memtables() {
             table.samples(MEMTABLE_SAMPLES).into_iter().for_each(&mut add);
         }
-        for sstable in &state.sstables {
-            let samples = if state.known.has_pages(sstable.entry()) { series_samples(sstable).await? } else { sstable.samples().await? };
-            samples.into_iter().for_each(&mut add);
+        let is_coarse = state.sstables.iter().map(|sstable| sstable.entry().size).sum::<u64>() > MAX_FINE_BYTES;
+        for batch in state.sstables.chunks(CONCURRENT_SSTABLES) {
+            let samples = try_join_all(batch.iter().map(|sstable| self.samples_of(sstable, is_coarse))).await?;
+            samples.into_iter().flatten().for_each(&mut add);
         }
         self.check_serving()?;
         let (mut samples, mut offset) = (Vec::with_capacity(weights.len()), 0);
@@ -41,6 +49,36 @@ impl Inner {
             offset += bytes;
         }
         Ok((samples, offset))
+    }
+
+    async fn samples_of(&self, sstable: &Reader, is_coarse: bool) -> Result<Vec<(Bytes, u64)>> {
+        if self.state().known.has_pages(sstable.entry()) {
+            series_samples(sstable).await
+        } else if is_coarse {
+            sstable.coarse_samples().await
+        } else {
+            sstable.samples().await
+        }
+    }
+
+    /// The SSTable bytes within its range. If shared SSTables counted whole, both halves of a split would be due for the next one.
+    pub(crate) fn own_bytes(&self) -> u64 {
+        self.state().sstables.iter().map(|s| s.0.own_bytes.get().copied().unwrap_or(s.entry().size.min(UNMEASURED_BYTES))).sum()
+    }
+
+    /// Measures the tablet's part of each SSTable that reaches beyond its range.
+    pub(crate) async fn measure_shared_sstables(&self) -> Result<()> {
+        let due = Vec::from_iter(
+            self.state().sstables.iter().filter(|s| s.0.own_bytes.get().is_none() && s.entry().size > UNMEASURED_BYTES).cloned(),
+        );
+        for batch in due.chunks(CONCURRENT_SSTABLES) {
+            self.check_open()?;
+            let samples = try_join_all(batch.iter().map(|sstable| self.samples_of(sstable, true))).await?;
+            for (sstable, samples) in batch.iter().zip(samples) {
+                sstable.0.own_bytes.get_or_init(|| samples.iter().map(|(_, bytes)| bytes).sum());
+            }
+        }
+        Ok(())
     }
 
     /// At most `parts` − 1 keys that cut the tablet into parts of about equal size.

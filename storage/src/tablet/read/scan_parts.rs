@@ -29,7 +29,7 @@ pub(super) fn part_ranges(table: &Table, sstables: &[Sstable], wanted: &[KeyRang
     let mut keys: Vec<Bytes> = if has_series {
         read.iter().flat_map(|s| series_boundaries(s)).filter(|key| meets(wanted, key, key)).collect()
     } else {
-        read.iter().flat_map(|s| s.partition_boundaries()).filter(|key| meets(wanted, key, key)).cloned().collect()
+        read.iter().flat_map(|s| s.partition_boundaries()).filter(|key| meets(wanted, key, key)).collect()
     };
     keys.sort_unstable();
     keys.dedup();
@@ -60,7 +60,7 @@ pub(super) fn part_ranges(table: &Table, sstables: &[Sstable], wanted: &[KeyRang
 /// The rising end keys of all parts but the last. There are none if the SSTables are too small or too large.
 fn ends_at_blocks(read: &[&Sstable], wanted: &[KeyRange], max_parts: usize) -> Vec<Bytes> {
     let stored_rows: u64 = read.iter().map(|s| s.entry().rows).sum();
-    let partitions: usize = read.iter().map(|s| s.partition_boundaries().count() + 1).sum();
+    let partitions: usize = read.iter().map(|s| s.partition_boundaries().len() + 1).sum();
     if stored_rows < 2 * MIN_ROWS_PER_PART || partitions > MAX_PARTITIONS_FOR_BLOCKS {
         return Vec::new();
     }

@@ -23,6 +23,8 @@ pub(crate) struct Sst {
     /// As it was opened; its level may have changed.
     pub(crate) entry: SstableRef,
     level: AtomicU32,
+    /// Its bytes within the tablet's range. If it reaches beyond that range, as after a split, they are measured in the background.
+    pub(crate) own_bytes: OnceLock<u64>,
     retired_by: OnceLock<(TabletId, Epoch)>,
     gc_queue: mpsc::UnboundedSender<Retired>,
 }
@@ -41,7 +43,9 @@ impl Sst {
             None => Reader::new(context, entry.clone()),
         };
         let level = AtomicU32::new(entry.level);
-        Arc::new(Self { reader, entry, level, retired_by: OnceLock::new(), gc_queue: shared.gc_queue.clone() })
+        let is_own = entry.keys.as_ref().is_none_or(|(first, last)| entry.range.contains(first) && entry.range.contains(last));
+        let own_bytes = if is_own { OnceLock::from(entry.size) } else { OnceLock::new() };
+        Arc::new(Self { reader, entry, level, own_bytes, retired_by: OnceLock::new(), gc_queue: shared.gc_queue.clone() })
     }
 
     /// What the newest manifest says of it.

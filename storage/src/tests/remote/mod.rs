@@ -1,6 +1,8 @@
 //! Reads from a remote store. The store is a mock that delays every request, and time is paused, so durations count round trips.
 
 mod disk_cache;
+mod history;
+mod many_tablets;
 mod round_trips;
 mod row_cache;
 mod segments;
