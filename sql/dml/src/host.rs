@@ -53,6 +53,11 @@ pub trait Host: Send + Sync {
     /// Whether the principal may read all rows and columns of a table without a mask. A denial is not audited.
     fn is_unrestricted(&self, table: &Table) -> bool;
 
+    /// Whether an insert may check for duplicates of `key`, although the principal does not see all rows.
+    fn may_check_hidden_keys(&self, _table: &Table, _key: &[String]) -> bool {
+        false
+    }
+
     /// Requires unmasked access to these columns of all rows, and audits the read. `None` stands for all columns.
     fn authorize_read<'a>(&'a self, table: &'a Arc<Table>, columns: Option<&'a [String]>) -> BoxFuture<'a, Result<()>>;
 

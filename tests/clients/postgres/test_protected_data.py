@@ -95,6 +95,8 @@ def test_read_roles_do_not_take_away_a_write_grant_on_all_rows(stele: Stele, db:
     rest.call("DELETE", f"{rows}?id=10")
     with connect(stele.pg_as(token)) as own:
         own.execute("insert into shop.orders (id) values (13)")
+        assert failure(own, "insert into shop.orders (id) values (2)") == "23505"
+        assert own.execute("insert into shop.orders (id) values (2) on conflict do nothing").rowcount == 0
         with own.cursor().copy("copy shop.orders (id) from stdin") as copy:
             copy.write_row([14])
     assert db.execute("delete from shop.orders where id > 2").rowcount == 4
@@ -233,7 +235,7 @@ def test_later_protection_reaches_the_rows_of_a_forgotten_definition(stele: Stel
         settle(stele)
     (stele.folder / "project" / file).write_text(head + new)
     if change == "promotion":
-        stele.cli("derived", "apply", "--env=dev", "--yes", cwd=stele.folder / "project")
+        stele.cli("derived", "apply", "--env=dev", "--drop-frozen", "--yes", cwd=stele.folder / "project")
         settle(stele)
         stele.cli("derived", "promote", "dev", "--yes")
     elif change == "rollback":

@@ -224,7 +224,7 @@ def test_an_erasure_reaches_the_past_of_a_reader_whose_earlier_definition_is_for
 
 def test_an_erasure_hides_the_past_of_a_reader_whose_former_input_is_purged(binary: str, tmp_path: Path) -> None:
     moved = "{name: app.moved, key: {unique: [id]}, history: 1h, sql: 'select lower(id) as id from %s where id is not null'}"
-    with up(binary, tmp_path) as stele:
+    with up(binary, tmp_path / "old") as stele:
         for name, subject in ("gone", {"column": "id"}), ("people", {"column": "id"}), ("teams", None):
             stele.rest.post("/v1/tables", {"name": f"crm.{name}", "key": [{"id": "string"}], "subject": subject})
         stele.rest.ingest("crm.gone", [{"id": "ann"}])

@@ -111,6 +111,10 @@ impl Host for SessionHost<'_> {
         self.caller().require_unrestricted(&table.name).is_ok()
     }
 
+    fn may_check_hidden_keys(&self, table: &Table, key: &[String]) -> bool {
+        self.caller().may_check_hidden_keys(table, key)
+    }
+
     fn authorize_read<'a>(&'a self, table: &'a Arc<Table>, columns: Option<&'a [String]>) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let check = async {

@@ -215,8 +215,10 @@ impl Executor<'_> {
         if table.spec.sql_constraints().any(|constraint| constraint.is_unique()) {
             self.check_conditional(table, None).await.map_err(|e| e.context("cannot check a unique constraint"))?;
         }
+        let is_mutable = !table.is_metrics() && !table.spec.append_only;
         match existing {
             Existing::Impossible | Existing::Overwrite => {}
+            Existing::Fail | Existing::Skip if is_mutable && self.host.may_check_hidden_keys(table, &Target::key_of(table)) => {}
             Existing::Fail | Existing::Skip => {
                 let checked = self.check_conditional(table, Some(&Target::key_of(table))).await;
                 checked.map_err(|e| e.context("cannot check for duplicate keys"))?;

@@ -94,6 +94,17 @@ impl Caller {
         self.check(holds, || format!("access to all rows of '{table}', and to the unmasked values of the columns that are read"))
     }
 
+    /// Whether an insert may reveal that a hidden row has its key. The caller must see keys in clear, and could overwrite that row.
+    #[must_use]
+    pub fn may_check_hidden_keys(&self, table: &Table, key: &[String]) -> bool {
+        self.limited().is_some_and(|decisions| {
+            let Some(table) = decisions.catalog.table_by_id(table.id) else { return false };
+            let access = decisions.access(table);
+            let sees_keys = || decisions.has_on(Right::Read, &table.name) && key.iter().all(|part| access.is_clear(part));
+            access.hides_rows() && sees_keys() && decisions.writes_all_rows(table)
+        })
+    }
+
     /// Requires that none of these tags is masked in a table.
     pub fn require_clear(&self, table: &str, tags: &[String]) -> Result<()> {
         self.check(|decisions| decisions.sees_clear(table, tags), || format!("the mask 'clear' for {}", tags.join(", ")))

@@ -125,15 +125,19 @@ impl Decisions {
         if let Some(known) = self.writable.read().get(&table.id) {
             return *known;
         }
-        let (environment, plain) = split(&table.name);
-        let writes =
-            |role: &Role| role.privileges.has_on(Right::Write, Object { environment: granted_environment(environment), table: &plain });
-        let rules: Vec<_> = self.roles.iter().filter_map(|role| Some((role, self.restrictions(role, table).rows?))).collect();
-        let union = Condition::any(rules.iter().map(|(_, rows)| rows.clone()));
-        let is_allowed = rules.iter().any(|(role, rows)| *rows == Condition::TRUE && writes(role))
+        let union = Condition::any(self.roles.iter().filter_map(|role| self.restrictions(role, table).rows));
+        let is_allowed = self.writes_all_rows(table)
             || ((union == Condition::TRUE || union == Condition::FALSE) && !self.access(table).depends_on_values());
         self.writable.write().insert(table.id, is_allowed);
         is_allowed
+    }
+
+    /// Whether one role has both the right to write and a rule for all rows.
+    pub fn writes_all_rows(&self, table: &Table) -> bool {
+        let (environment, plain) = split(&table.name);
+        let object = Object { environment: granted_environment(environment), table: &plain };
+        let mut writers = self.roles.iter().filter(|role| role.privileges.has_on(Right::Write, object));
+        writers.any(|role| self.restrictions(role, table).rows == Some(Condition::TRUE))
     }
 
     /// A run's record has row counts, and its error can quote input values.
