@@ -15,6 +15,7 @@ use crate::fast_path::is_fast_path;
 use crate::keyed::JoinLookup;
 use cluster_client::{Cluster, TableSample, TabletScan, with_rows_examined, with_tablet_cpu};
 use common::ids::TableId;
+use common::key::KeyRange;
 use common::partial_aggregate::Grouping;
 use common::schema::Table;
 use common::time::Micros;
@@ -35,10 +36,16 @@ use datafusion::physical_plan::statistics::StatisticsArgs;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, SendableRecordBatchStream};
 use futures::StreamExt;
-use futures::stream::BoxStream;
+use futures::future::join_all;
+use futures::stream::{self, BoxStream};
 use protocol::catalog::Tablet;
 use std::fmt;
 use std::sync::Arc;
+
+type Scan = BoxStream<'static, common::Result<RecordBatch>>;
+
+/// Each waiting tablet of a sequential scan holds a batch, and up to 1 MiB of its connection's window.
+const MAX_SEQUENTIAL_TABLETS: usize = 128;
 
 /// The metric of a scan that counts the rows that passed its conditions, whether they came singly or in groups.
 pub const ROWS_SCANNED: &str = "rows_scanned";
@@ -71,7 +78,10 @@ fn for_session(wanted: &TabletScan, context: &TaskContext) -> TabletScan {
 pub(super) struct TabletScanExec {
     cluster: Arc<Cluster>,
     table: Arc<Table>,
+    /// One for each partition.
     tablets: Vec<Tablet>,
+    /// The tablets that the only partition of a sequential scan spans.
+    spanned: Option<Vec<Tablet>>,
     wanted: TabletScan,
     at: VersionMap,
     /// About how many rows the tablets have, if somebody has asked.
@@ -100,6 +110,7 @@ impl TabletScanExec {
             cluster,
             table,
             tablets,
+            spanned: None,
             wanted,
             at,
             rows: None,
@@ -108,6 +119,22 @@ impl TabletScanExec {
             properties: Arc::new(properties),
             metrics,
         }
+    }
+
+    /// The same scan with one partition, unless it has too many tablets.
+    pub(super) fn in_sequence(self) -> Self {
+        let [first, .., last] = self.tablets.as_slice() else { return self };
+        if self.tablets.len() > MAX_SEQUENTIAL_TABLETS {
+            return self;
+        }
+        let whole = Tablet { range: KeyRange { start: first.range.start.clone(), end: last.range.end.clone() }, ..first.clone() };
+        let properties = Arc::new(PlanProperties::clone(&self.properties).with_partitioning(Partitioning::UnknownPartitioning(1)));
+        Self { tablets: vec![whole], spanned: Some(self.tablets), properties, ..self }
+    }
+
+    /// The tablets that it reads, as they were when it was planned.
+    pub(super) fn tablets_read(&self) -> &[Tablet] {
+        self.spanned.as_ref().unwrap_or(&self.tablets)
     }
 
     /// The same where its tablets have about so many rows.
@@ -153,6 +180,21 @@ impl TabletScanExec {
     }
 }
 
+/// The batches of one scan after the other. All start at once, because a version could expire before a late one opens it.
+async fn concatenated(mut scans: Vec<Scan>) -> Scan {
+    if scans.len() == 1 {
+        return scans.remove(0);
+    }
+    let (mut opening, mut opened) = (Vec::new(), Vec::new());
+    for scan in scans {
+        opening.push(scan.fuse().into_future());
+    }
+    for (first, others) in join_all(opening).await {
+        opened.push(stream::iter(first).chain(others));
+    }
+    stream::iter(opened).flatten().boxed()
+}
+
 /// The order of rows as far as the scanned columns show it: by the leading key parts.
 fn ordering(table: &Table, schema: &SchemaRef) -> Vec<PhysicalSortExpr> {
     let columns = table.key.iter().map(|p| (schema.index_of(&p.name), p)).take_while(|(at, p)| at.is_ok() && !p.hidden);
@@ -179,7 +221,7 @@ impl DisplayAs for TabletScanExec {
         let spec = &self.wanted.spec;
         let whole = spec.ranges.as_slice() == [self.table.key_schema().data_range()];
         let ranges = if whole { "all".to_owned() } else { spec.ranges.len().to_string() };
-        write!(f, "TabletScanExec: table={}, tablets={}, key ranges={ranges}", self.table.name, self.tablets.len())?;
+        write!(f, "TabletScanExec: table={}, tablets={}, key ranges={ranges}", self.table.name, self.tablets_read().len())?;
         write!(f, ", columns=[{}]", columns.join(", "))?;
         if let Some(times) = spec.event_time {
             let end = |t: Micros, open| if t == open { "…".to_owned() } else { t.to_rfc3339() };
@@ -198,6 +240,9 @@ impl DisplayAs for TabletScanExec {
             write!(f, ", attributes=[{}]", self.wanted.attributes.join(", "))?;
         }
         write!(f, "{}", self.hints)?;
+        if self.spanned.is_some() {
+            write!(f, ", in sequence")?;
+        }
         if self.wanted.any_order {
             write!(f, ", in any order")?;
         }
@@ -227,11 +272,19 @@ impl ExecutionPlan for TabletScanExec {
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let (cluster, table, tablet, at) = (self.cluster.clone(), self.table.clone(), self.tablets[partition].clone(), self.at.clone());
+        let (cluster, table, at) = (self.cluster.clone(), self.table.clone(), self.at.clone());
+        // A limit counts for the whole partition, so it needs a single request.
+        let tablets = self.spanned.clone().filter(|_| self.fetch().is_none()).unwrap_or_else(|| vec![self.tablets[partition].clone()]);
         let wanted = self.hints.narrow(table.clone(), for_session(&self.wanted, &context), &self.metrics, partition);
         let examined = MetricBuilder::new(&self.metrics).counter(ROWS_EXAMINED, partition);
         examined.add(if partition == 0 { self.hints.index_rows_read() as usize } else { 0 });
-        let batches = futures::stream::once(async move { cluster.scan_tablet(&table, &tablet, wanted.await, Some(at)) }).flatten();
+        let open = async move {
+            let requests = std::iter::repeat_n((wanted.await, at), tablets.len());
+            let scans =
+                tablets.into_iter().zip(requests).map(|(tablet, (wanted, at))| cluster.scan_tablet(&table, &tablet, wanted, Some(at)));
+            concatenated(scans.collect()).await
+        };
+        let batches = stream::once(open).flatten();
         let batches = with_rows_examined(batches.boxed(), move |rows| examined.add(rows as usize));
         let (schema, metrics) = (self.schema.clone(), BaselineMetrics::new(&self.metrics, partition));
         let scanned = MetricBuilder::new(&self.metrics).counter(ROWS_SCANNED, partition);
@@ -271,9 +324,7 @@ impl ExecutionPlan for TabletScanExec {
     fn with_fetch(&self, limit: Option<usize>) -> Option<Arc<dyn ExecutionPlan>> {
         let mut wanted = self.wanted.clone();
         wanted.spec.row_limit = limit.map_or(0, |n| n as u64);
-        let (cluster, table, tablets) = (self.cluster.clone(), self.table.clone(), self.tablets.clone());
-        let limited = Self::new(cluster, table, tablets, wanted, self.at.clone(), self.schema.clone());
-        Some(Arc::new(limited.of_rows(self.rows).with_hints(self.hints.clone())))
+        Some(Arc::new(Self { wanted, metrics: ExecutionPlanMetricsSet::new(), ..self.clone() }))
     }
 
     fn fetch(&self) -> Option<usize> {

@@ -2,7 +2,8 @@
 
 use bytesize::ByteSize;
 use datafusion::error::{DataFusionError, Result};
-use datafusion::execution::memory_pool::{MemoryPool, MemoryReservation};
+use datafusion::execution::memory_pool::{MemoryPool, MemoryReservation, TrackConsumersPool};
+use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::prelude::SessionConfig;
 use std::fmt;
 use std::sync::Arc;
@@ -21,6 +22,11 @@ const MERGE_RESERVATION_DIVISOR: u64 = 128;
 pub fn fit_merge_reservation(config: &mut SessionConfig, memory_bytes: u64) {
     let reserved = &mut config.options_mut().execution.sort_spill_reservation_bytes;
     *reserved = (memory_bytes / MERGE_RESERVATION_DIVISOR).min(*reserved as u64) as usize;
+}
+
+/// The bytes that the operators of a session may hold now. `None` for a session without a cluster.
+pub(crate) fn pool_bytes(runtime: &RuntimeEnv) -> Option<u64> {
+    runtime.memory_pool.downcast_ref::<TrackConsumersPool<AdjustablePool>>().map(|pool| pool.inner().limit())
 }
 
 /// Grants memory first come, first served. A fair pool would divide it among all operators, and refuse one of them its
@@ -54,7 +60,7 @@ impl AdjustablePool {
         }
     }
 
-    pub(super) fn limit(&self) -> u64 {
+    fn limit(&self) -> u64 {
         self.limit.load(Ordering::Relaxed)
     }
 }

@@ -8,7 +8,7 @@ mod template;
 pub(crate) use template::Optimized;
 
 use super::residual::restore_filters;
-use super::table::{LargeTables, Usage, push_attributes, push_implied_filters, push_top_n, used};
+use super::table::{LargeTables, Usage, push_attributes, push_implied_filters, push_top_n, scan_windows_in_sequence, used};
 use crate::bounded_memory::{self, Footprint};
 use crate::day_truncation::DAYS;
 use crate::distributed::is_staged;
@@ -35,6 +35,9 @@ type Plan = Arc<dyn ExecutionPlan>;
 /// Aggregate functions whose result is bit-identical for any row order, unless they add floats.
 const ORDER_INSENSITIVE: [&str; 12] =
     ["count", "min", "max", "sum", "avg", "bool_and", "bool_or", "bit_and", "bit_or", "bit_xor", "approx_distinct", "median"];
+
+/// With more threads, a query reads its tablets at once and sorts all rows. A run encodes its result on one thread anyway.
+const MAX_SEQUENTIAL_THREADS: usize = 4;
 
 /// Whoever plans with it does not mind in which order results come.
 #[derive(Debug)]
@@ -63,17 +66,20 @@ impl Planner {
 fn plan_portably<'a>(plan: &'a LogicalPlan, session: &'a dyn Session) -> BoxFuture<'a, Result<Plan>> {
     Box::pin(async move {
         let fast_path = is_fast_path(session.config_options());
-        let counted = !fast_path && plan.exists(|node| Ok(matches!(node, LogicalPlan::Join(_))))?;
         let is_run = session.config().get_extension::<Unsorted>().is_some();
         let plan = if fast_path { find_join_keys(plan.clone(), session)? } else { plan.clone() };
         let (mut plan, version) = (restore_filters(plan)?, SqlVersion::of(session.config_options()));
+        if !fast_path && !version.is_v1() {
+            plan = statistics::group_large_distinct(plan, session).await?;
+        }
+        let counted = !fast_path && plan.exists(|node| Ok(matches!(node, LogicalPlan::Join(_))))?;
         // Runs and SQL version 1 keep the key order wherever their values depend on it.
         let may_give_up_order = !fast_path && !is_run && !version.is_v1() && plan.exists(has_ties_or_rounding)?;
         let large = if may_give_up_order { LargeTables::of(&plan).await? } else { LargeTables::default() };
         if !large.is_empty() {
             plan = make_sums_exact(plan, version)?;
         }
-        plan = annotate_scans(plan, Usage { any_order: is_run, counted })?;
+        plan = annotate_scans(plan, Usage { any_order: is_run, counted, in_sequence: false })?;
         // Few rows are not worth the look.
         if !fast_path {
             if !version.is_v1() {
@@ -82,6 +88,10 @@ fn plan_portably<'a>(plan: &'a LogicalPlan, session: &'a dyn Session) -> BoxFutu
             plan = plan.transform_plans_up(number_by_image)?.data;
             plan = group_at_tablets(plan, version).await?;
             plan = push_attributes(push_top_n(plan.transform_plans_up(count_days)?.data, &large)?)?;
+            let has_few_threads = is_run || session.config().target_partitions() <= MAX_SEQUENTIAL_THREADS;
+            if has_few_threads && !version.is_v1() && !is_staged(session.config()) {
+                plan = scan_windows_in_sequence(plan)?;
+            }
         }
         statistics::plan_physical(bounded_memory::rewrite(plan, Footprint::of(session.config()))?, session).await
     })
@@ -92,7 +102,12 @@ fn for_execution(plan: Plan, session: &dyn Session) -> Result<Plan> {
         return Ok(plan);
     }
     let plan = bounded_memory::install(plan, Footprint::of(session.config()))?;
-    if is_fast_path(session.config_options()) { Ok(plan) } else { runtime_filter::install(plan) }
+    if is_fast_path(session.config_options()) {
+        return Ok(plan);
+    }
+    // SQL version 1 keeps the order of its rows while they fit in memory at all.
+    let is_v1 = SqlVersion::of(session.config_options()).is_v1();
+    runtime_filter::install(if is_v1 { plan } else { bounded_memory::let_joins_spill(plan)? })
 }
 
 impl QueryPlanner for Planner {

@@ -4,11 +4,13 @@ mod attributes;
 mod implied_filters;
 mod large_tables;
 pub(crate) mod overlay;
+mod sequential;
 mod top_n;
 
 pub(super) use attributes::{attributes_read, push_attributes};
 pub(super) use implied_filters::push_implied_filters;
 pub(super) use large_tables::LargeTables;
+pub(super) use sequential::scan_windows_in_sequence;
 pub(super) use top_n::push_top_n;
 
 use super::error::into_datafusion;
@@ -73,6 +75,8 @@ pub(super) struct Usage {
     pub(super) any_order: bool,
     /// It matters how many rows there are: joins remember those of their smaller side.
     pub(super) counted: bool,
+    /// One partition reads all tablets, in key order.
+    pub(super) in_sequence: bool,
 }
 
 impl TabletTable {
@@ -182,6 +186,10 @@ impl TabletTable {
         self.grouping.as_ref()
     }
 
+    pub(super) fn is_sequential(&self) -> bool {
+        self.usage.in_sequence
+    }
+
     pub(super) fn cluster(&self) -> &Arc<Cluster> {
         self.versions.cluster()
     }
@@ -282,6 +290,7 @@ impl TabletTable {
             tablets = cut_tablets(self.cluster(), config, &tablets, &sizes, &wanted.spec.ranges).await;
         }
         let scan = TabletScanExec::new(self.cluster().clone(), self.table.clone(), tablets, wanted, at, schema);
+        let scan = if self.is_sequential() { scan.in_sequence() } else { scan };
         Ok(Arc::new(scan.of_rows(rows).with_hints(hints)))
     }
 }

@@ -1,4 +1,4 @@
-//! `DISTINCT` aggregates by sorting. Their accumulators keep all values of a group in a hash set, which cannot spill.
+//! `DISTINCT` aggregates by sorting, or by `grouping`. Their accumulators keep all values of a group in a hash set, which cannot spill.
 //!
 //! ```sql
 //! SELECT k, count(DISTINCT x) FROM t GROUP BY k
@@ -7,6 +7,10 @@
 //! ```
 //!
 //! With grouping sets, each set has its own numbers and its own call. The grouping id of a result row picks the call of its set.
+
+mod grouping;
+
+pub(crate) use grouping::{by_grouping, distinct_values};
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{Column, Result};
@@ -48,9 +52,13 @@ pub(super) fn by_sorting(aggregate: &Aggregate) -> Result<Option<LogicalPlan>> {
     let columns: Vec<Expr> = grouped.schema().columns().into_iter().map(Expr::Column).collect();
     let (keys, results) = columns.split_at(aggregate.group_expr_len()?);
     let values = keys.iter().cloned().chain(positions.into_iter().map(|at| of_own_set(&results[at], &sets, keys)));
+    in_place_of(aggregate, values, grouped).map(Some)
+}
+
+/// A projection with the schema of `aggregate`.
+fn in_place_of(aggregate: &Aggregate, values: impl Iterator<Item = Expr>, input: LogicalPlan) -> Result<LogicalPlan> {
     let named = values.zip(aggregate.schema.iter()).map(|(value, (table, field))| value.alias_qualified(table.cloned(), field.name()));
-    let projection = Projection::try_new_with_schema(named.collect(), Arc::new(grouped), aggregate.schema.clone())?;
-    Ok(Some(LogicalPlan::Projection(projection)))
+    Projection::try_new_with_schema(named.collect(), Arc::new(input), aggregate.schema.clone()).map(LogicalPlan::Projection)
 }
 
 /// One grouping set.

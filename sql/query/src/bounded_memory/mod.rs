@@ -6,6 +6,8 @@
 //! |---|---|---|
 //! | Window function that needs its whole partition | One partition at a time, spilled if it is large | `window` |
 //! | Sort or window function over small groups | One batch of groups at a time | `segmented` |
+//! | Hash join in one process | Grace hash join, once the build side exceeds memory | `hash_join` |
+//! | `DISTINCT` aggregate with many estimated values | Group by the values first | `distinct` |
 //! | Hash aggregate of a run | The same, with a small share of the pool | `early_spill` |
 //! | Hash join | Sort-merge join | `footprint` |
 //! | Nested loop join, cross join | Block nested loop over a spilled build side | `nested_loop` |
@@ -13,18 +15,20 @@
 //! | Large top-k | Full sort | `top_k` |
 //! | `NOT IN` | Anti join, and a check for nulls | `not_in` |
 //!
-//! The first two apply to every plan. The others cost time, so they apply only to a retry with a smaller [`Footprint`].
+//! The first four apply to a first attempt. The others cost time, so they apply only to a retry with a smaller [`Footprint`].
 //! `spool` is the buffer that spills, and `frames` evaluates the sliding frames of one partition.
-//! `asof` streams the left rows of an `ASOF JOIN` without keys.
+//! `asof` streams the left rows of an `ASOF JOIN` without keys. `rest` hands a running input to another operator.
 
 mod asof;
 mod distinct;
 mod early_spill;
 mod footprint;
 mod frames;
+mod hash_join;
 pub(crate) mod hidden_options;
 mod nested_loop;
 mod not_in;
+mod rest;
 mod segmented;
 mod spool;
 #[cfg(test)]
@@ -35,14 +39,18 @@ mod window;
 use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::ExecutionPlan;
+pub(crate) use distinct::{by_grouping, distinct_values};
 pub use footprint::{Attempt, Footprint};
+pub(crate) use hash_join::let_joins_spill;
 pub(crate) use nested_loop::ReplayExec;
 pub use spool::batch_bytes;
 use sql_dialect::plan_traversal::{PlanNode, TreeNode};
 use std::sync::Arc;
 pub(crate) use window::window_of;
 
+type Expr = Arc<dyn PhysicalExpr>;
 type Plan = Arc<dyn ExecutionPlan>;
 
 /// Rewrites an optimized logical plan.
@@ -66,11 +74,11 @@ pub(crate) fn install(plan: Plan, footprint: Footprint) -> Result<Plan> {
     Ok(plan.transform_down(|node| replace(node, footprint))?.data)
 }
 
-/// Undoes [`install`], for a plan that becomes a part of another plan.
+/// Undoes [`install`] and [`let_joins_spill`], for a plan that becomes a part of another plan.
 pub(crate) fn remove(plan: Plan) -> Result<Plan> {
     let removed = plan.transform_up(|node| {
         let original = node.downcast_ref::<ReplayExec>().map(|replay| replay.input().clone()).or_else(|| window::original(&node));
-        let original = original.or_else(|| segmented::original(&node));
+        let original = original.or_else(|| segmented::original(&node)).or_else(|| hash_join::original(&node));
         Ok(original.map_or_else(|| Transformed::no(node), Transformed::yes))
     });
     Ok(removed?.data)

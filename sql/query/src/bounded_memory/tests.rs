@@ -113,6 +113,31 @@ async fn segments_give_the_same_rows() {
     }
 }
 
+/// Every other 500 rows are one group. The last one ends with the input.
+#[tokio::test]
+async fn segments_resume_after_a_large_group() {
+    let rows = "select id, id % 7 as v, case when id / 500 % 2 = 1 then id / 500 * 500 else id / 10 * 10 end as g from d.t";
+    let calls = "sum(v) over (partition by g order by v, id), row_number() over (partition by g order by v desc, id)";
+    assert_same(&format!("select id, {calls} from ({rows}) r"), Footprint::Normal).await;
+}
+
+#[tokio::test]
+async fn hash_joins_spill_in_their_first_attempt() {
+    let (a, b) = ("(select id, nullif(id, 9) + 50 as n, text from d.t) a", "(select id, nullif(id, 70) as n, text from d.t) b");
+    let lengths = "length(a.text) + length(b.text)";
+    for sql in [
+        format!("select a.id, b.id from {a} join {b} on a.text = b.text"),
+        format!("select a.id, b.id, {lengths} from {a} full join {b} on a.n = b.n and a.text < b.text"),
+        format!("select a.id, b.id, {lengths} from {a} left join {b} on a.n is not distinct from b.n"),
+        format!("select a.id from {a} where not exists (select 1 from {b} where a.text = b.text and a.id < b.id)"),
+    ] {
+        let session = session(POOL_BYTES, Footprint::Normal);
+        let plan = session.create_physical_plan(&crate::plan(&session, &sql).await.unwrap()).await.unwrap();
+        assert!(sorted_rows(plan.clone(), &session).await.unwrap() == expected(&sql).await, "{sql}");
+        assert!(plan.exists(|node| Ok(node.metrics().and_then(|metrics| metrics.spill_count()) > Some(0))).unwrap(), "{sql}");
+    }
+}
+
 #[tokio::test]
 async fn a_window_frame_that_cannot_fit_says_so() {
     let error = run("select percent_rank() over (order by text) from d.t", POOL_BYTES, Footprint::Normal).await.unwrap_err();

@@ -122,7 +122,7 @@ impl Coordinator {
         let (mut rows, mut bytes, mut is_large) = (0_u64, 0_u64, tasks != Tasks::Auto);
         for scan in scans {
             let Some(scan) = scan.downcast_ref::<TabletScanExec>() else { continue };
-            owners.extend(scan.owners().into_iter().flatten());
+            owners.extend(scan.tablets_read().iter().filter_map(|tablet| tablet.server));
             row_bytes = row_bytes.saturating_add(scan.row_bytes());
             if !is_large {
                 let returned = scan.estimated_rows().await;

@@ -91,7 +91,7 @@ impl TabletScanExec {
     async fn rows_of_whole_tablets(&self) -> u64 {
         let (data, ranges) = (self.table.key_schema().data_range(), &self.wanted.spec.ranges);
         let is_whole = |tablet: &Tablet| tablet.range.intersect(&data).is_some_and(|rows| ranges.iter().any(|range| range.covers(&rows)));
-        if self.tablets.iter().filter(|tablet| is_whole(tablet)).count() < 2 {
+        if self.tablets_read().iter().filter(|tablet| is_whole(tablet)).count() < 2 {
             return 0;
         }
         let sizes = self.cluster.status(&self.table).await.unwrap_or_default();

@@ -16,13 +16,12 @@ mod store;
 mod tests;
 
 use crate::error::from_datafusion;
-use crate::memory::AdjustablePool;
+use crate::memory::pool_bytes;
 use crate::metrics::{PlanSource, count_plan};
 use crate::planner::Optimized;
 use common::Result;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{ParamValues, ScalarValue, TableReference};
-use datafusion::execution::memory_pool::TrackConsumersPool;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
 use datafusion::sql::parser::Statement;
@@ -204,8 +203,7 @@ impl CachedStatement<'_> {
     }
 
     fn max_bytes(&self) -> usize {
-        let pool = self.session.runtime_env().memory_pool.downcast_ref::<TrackConsumersPool<AdjustablePool>>();
-        pool.map_or(MAX_BYTES, |pool| MAX_BYTES.min(pool.inner().limit() as usize / MEMORY_DIVISOR))
+        pool_bytes(self.session.runtime_env()).map_or(MAX_BYTES, |pool| MAX_BYTES.min(pool as usize / MEMORY_DIVISOR))
     }
 
     /// The value of an entry whose inputs have not changed.

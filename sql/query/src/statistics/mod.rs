@@ -7,11 +7,13 @@
 //! - `selectivity` estimates the share of rows that pass a filter.
 //! - `key_overlap` estimates joins whose keys have different ranges, and `cardinality` the output of the other operators.
 //! - `join_order` reorders inner joins, and chooses the build side of every join.
+//! - `large_distinct` finds the `DISTINCT` aggregates that must be able to spill.
 //! - `sharing_costs` supplies the estimates by which repeated subplans are shared.
 
 mod cardinality;
 mod join_order;
 mod key_overlap;
+mod large_distinct;
 mod profile;
 mod selectivity;
 mod sharing_costs;
@@ -33,6 +35,7 @@ use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, TableScan};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_planner::PhysicalPlanner;
+pub(crate) use large_distinct::group_large_distinct;
 pub(crate) use profile::Profiles;
 use sharing_costs::SharingCosts;
 use sql_dialect::SqlVersion;
@@ -69,10 +72,13 @@ pub(crate) async fn plan_physical(plan: LogicalPlan, session: &dyn Session) -> R
     let profiles = shape.profiles(wants_estimates(session.config())).await;
     let (plan, largest_build) = by_cost(plan, &shape, profiles.as_ref(), session)?;
     let explains_joins = shape.has_join && matches!(plan, LogicalPlan::Explain(_));
-    if largest_build.is_none() && !explains_joins {
+    let keeps_key_order = shape.has_sequential_scan && shape.has_range_scan && !shape.has_join;
+    if largest_build.is_none() && !explains_joins && !keeps_key_order {
         return planner.create_physical_plan(&plan, session).await;
     }
     let mut state = state.clone();
+    // Rows that are dealt out for a filter or a projection reach their window in no order.
+    state.config_mut().options_mut().optimizer.enable_round_robin_repartition &= !keeps_key_order;
     if let Some(rows) = largest_build {
         configure_joins(state.config_mut().options_mut(), rows, may_share_memory(session));
     }
@@ -145,12 +151,14 @@ struct Shape {
     /// Those that are worth sharing.
     costly_operators: usize,
     scans: usize,
+    distinct_calls: usize,
     has_join: bool,
     has_filter: bool,
     /// It groups, sorts or has windows.
     has_merge: bool,
     /// Some scan is not restricted to given values of its leading key part.
     has_range_scan: bool,
+    has_sequential_scan: bool,
     tables: Vec<TabletTable>,
 }
 
@@ -163,7 +171,11 @@ impl Shape {
             match node {
                 LogicalPlan::Join(_) => shape.has_join = true,
                 LogicalPlan::Filter(_) => shape.has_filter = true,
-                LogicalPlan::Aggregate(_) | LogicalPlan::Sort(_) | LogicalPlan::Window(_) => shape.has_merge = true,
+                LogicalPlan::Aggregate(aggregate) => {
+                    shape.has_merge = true;
+                    shape.distinct_calls += aggregate.aggr_expr.iter().filter(|call| is_distinct(call)).count();
+                }
+                LogicalPlan::Sort(_) | LogicalPlan::Window(_) => shape.has_merge = true,
                 LogicalPlan::TableScan(scan) => shape.add_scan(scan),
                 _ => {}
             }
@@ -181,6 +193,7 @@ impl Shape {
         self.scans += 1;
         let Some(table) = TabletTable::behind(&scan.source) else { return };
         self.has_range_scan |= !is_lookup(&table.table, &scan.filters);
+        self.has_sequential_scan |= table.is_sequential();
         if !self.tables.iter().any(|known| known.table.id == table.table.id) {
             self.tables.push(table);
         }
@@ -194,6 +207,13 @@ impl Shape {
         }
         let may_distribute = (self.has_merge || is_run) && !cluster.stage_workers().is_empty();
         if may_distribute { Profiles::fetch(&self.tables, MIN_ROWS_WITHOUT_JOINS).await } else { None }
+    }
+}
+
+fn is_distinct(call: &Expr) -> bool {
+    match call {
+        Expr::Alias(alias) => is_distinct(&alias.expr),
+        _ => matches!(call, Expr::AggregateFunction(call) if call.params.distinct),
     }
 }
 

@@ -152,7 +152,7 @@ fn stored_name(node: &LogicalPlan, position: usize) -> Option<&str> {
 }
 
 /// The position of `expr` among the columns of `input`, if it is one of them.
-fn position_in(input: &LogicalPlan, expr: &Expr) -> Option<usize> {
+pub(super) fn position_in(input: &LogicalPlan, expr: &Expr) -> Option<usize> {
     match expr {
         Expr::Alias(alias) => position_in(input, &alias.expr),
         Expr::Column(column) => input.schema().maybe_index_of_column(column),

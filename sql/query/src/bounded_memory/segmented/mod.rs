@@ -1,28 +1,29 @@
 //! Segmented execution: sorts and window functions over an input that arrives in small groups, such as the events of each user.
 //!
 //! A *segment* is one batch of complete groups. It is processed by itself, so the time is linear and nothing spills.
-//! DataFusion's operator takes the last rows of the input, and all rows from the first group that is too large for a segment.
+//! DataFusion's operator takes the last rows of the input, and each group that is too large for a segment.
 //!
 //! - `sort` sorts each group, if the input is already sorted by the first keys.
 //! - `running` computes ranks, shifts and running aggregates by column.
-//! - `rest` hands the remaining input over.
+//! - `large_group` cuts a group that is too large off the input.
 
-mod rest;
+mod large_group;
 mod running;
 mod sort;
 
-use super::Plan;
+use super::rest::RestExec;
 use super::spool::{Batches, batch_bytes};
+use super::{Expr, Plan};
 use datafusion::arrow::array::{ArrayRef, RecordBatch};
 use datafusion::arrow::compute::concat_batches;
 use datafusion::arrow::compute::kernels::partition::partition;
 use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{Result, Statistics};
+use datafusion::common::{Result, Statistics, internal_datafusion_err};
 use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::physical_expr::expressions::{CastExpr, Column, Literal};
-use datafusion::physical_expr::{OrderingRequirements, PhysicalExpr, ScalarFunctionExpr};
+use datafusion::physical_expr::{OrderingRequirements, ScalarFunctionExpr};
 use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet};
 use datafusion::physical_plan::statistics::{ChildStats, StatisticsArgs};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -30,9 +31,10 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, InputDistributionRequirements, PlanProperties, SendableRecordBatchStream,
     replace_children_if_necessary,
 };
+use futures::channel::oneshot;
 use futures::stream::{self, Fuse, StreamExt, TryStreamExt};
+use large_group::Remainder;
 use parking_lot::Mutex;
-use rest::RestExec;
 use std::any::Any;
 use std::fmt;
 use std::ops::Range;
@@ -41,12 +43,12 @@ use std::sync::Arc;
 /// A group is too large if it has the rows of more than this many batches, or more than this many bytes.
 const MAX_GROUP_BATCHES: usize = 16;
 const MAX_GROUP_BYTES: usize = 8 << 20;
+/// After this many large groups, the operator takes all other rows. The plan keeps the metrics of each.
+const MAX_LARGE_GROUPS: usize = 1024;
 /// The rows of a segment are in memory as input batches, as one batch, and as a result.
 const COPIES: usize = 3;
 /// The functions that put times into buckets, as partition keys often do.
 const TIME_BUCKETS: [&str; 3] = ["date_bin", "date_trunc", "day_of"];
-
-type Expr = Arc<dyn PhysicalExpr>;
 
 /// The computation of an operator on one segment.
 trait Kernel: fmt::Debug + Send + Sync {
@@ -158,7 +160,8 @@ impl ExecutionPlan for SegmentedExec {
         let segments = Segments {
             node: self.clone(),
             partition,
-            input: self.input().execute(partition, context.clone())?.fuse(),
+            input: self.input().execute(partition, context.clone())?.boxed().fuse(),
+            lent: None,
             held: Vec::new(),
             reservation: MemoryConsumer::new("Segment").register(context.memory_pool()),
             metrics: BaselineMetrics::new(&self.metrics, partition),
@@ -189,25 +192,47 @@ struct Segments {
     node: SegmentedExec,
     partition: usize,
     context: Arc<TaskContext>,
-    input: Fuse<SendableRecordBatchStream>,
+    input: Fuse<Batches>,
+    /// Returns the input once the operator has read a large group.
+    lent: Option<oneshot::Receiver<Remainder>>,
     /// The rows that were read, and have no result yet. They begin with a group.
     held: Vec<RecordBatch>,
     reservation: MemoryReservation,
     metrics: BaselineMetrics,
 }
 
-/// The state is `None` once the operator has taken over.
+enum Step {
+    /// The result of a segment.
+    Result(RecordBatch),
+    /// The held rows begin a group that is too large.
+    LargeGroup,
+    /// The input has ended, or memory is short.
+    Rest,
+}
+
+/// The state is `None` once the operator has taken all other rows.
 async fn advance(state: Option<Segments>) -> Result<Option<(Batches, Option<Segments>)>> {
     let Some(mut segments) = state else { return Ok(None) };
-    Ok(Some(match segments.next_result().await? {
-        Some(batch) => (stream::iter([Ok(batch)]).boxed(), Some(segments)),
-        None => (segments.hand_over()?, None),
+    if let Some(mut lent) = segments.lent.take() {
+        let returned = lent.try_recv().ok().flatten();
+        (segments.held, segments.input) = returned.ok_or_else(|| internal_datafusion_err!("a large group was not read to its end"))?;
+    }
+    Ok(Some(match segments.next_step().await? {
+        Step::Result(batch) => (stream::iter([Ok(batch)]).boxed(), Some(segments)),
+        Step::LargeGroup if segments.node.successors.lock().len() < MAX_LARGE_GROUPS => {
+            let (group, lent) = large_group::split(segments.take_remainder(), segments.node.kernel.keys().to_vec());
+            segments.lent = Some(lent);
+            (segments.hand_over(group)?, Some(segments))
+        }
+        Step::LargeGroup | Step::Rest => {
+            let (held, input) = segments.take_remainder();
+            (segments.hand_over(stream::iter(held).map(Ok).chain(input).boxed())?, None)
+        }
     }))
 }
 
 impl Segments {
-    /// The result of the next segment. `None` at the end of the input, and for a group that is too large.
-    async fn next_result(&mut self) -> Result<Option<RecordBatch>> {
+    async fn next_step(&mut self) -> Result<Step> {
         let batch_rows = self.context.session_config().batch_size();
         let mut rows: usize = self.held.iter().map(RecordBatch::num_rows).sum();
         let (mut bytes, mut wanted) = (self.held.iter().map(batch_bytes).sum::<usize>(), batch_rows.div_ceil(2));
@@ -221,12 +246,12 @@ impl Segments {
             if rows >= wanted || is_full {
                 let result = self.take_complete_groups()?;
                 if result.is_some() || is_full {
-                    return Ok(result);
+                    return Ok(result.map_or(Step::LargeGroup, Step::Result));
                 }
                 wanted = 2 * rows;
             }
         }
-        Ok(None)
+        Ok(Step::Rest)
     }
 
     /// The result of all held groups but the last, which may go on. `None` if there is no other.
@@ -247,10 +272,16 @@ impl Segments {
         Ok(Some(RecordBatch::try_new(self.node.schema(), kernel.apply(&rows.slice(0, open.start), complete)?)?))
     }
 
-    fn hand_over(self) -> Result<Batches> {
-        let rest = RestExec::plan(self.node.input(), stream::iter(self.held).map(Ok).chain(self.input).boxed());
+    fn take_remainder(&mut self) -> Remainder {
+        self.reservation.free();
+        (std::mem::take(&mut self.held), std::mem::replace(&mut self.input, stream::empty().boxed().fuse()))
+    }
+
+    /// The operator's own results for complete groups.
+    fn hand_over(&self, rows: Batches) -> Result<Batches> {
+        let rest = RestExec::plan(self.node.input(), rows);
         let successor = replace_children_if_necessary(self.node.operator.clone(), vec![rest])?.reset_state()?;
         self.node.successors.lock().push(successor.clone());
-        Ok(successor.execute(self.partition, self.context)?.boxed())
+        Ok(successor.execute(self.partition, self.context.clone())?.boxed())
     }
 }

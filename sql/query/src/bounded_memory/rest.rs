@@ -1,9 +1,12 @@
 //! A plan leaf for the rest of a partition that is already running.
 
-use super::{Batches, Expr, Plan};
+use super::spool::Batches;
+use super::{Expr, Plan};
+use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Result, internal_datafusion_err};
 use datafusion::execution::TaskContext;
+use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, SendableRecordBatchStream};
 use parking_lot::Mutex;
@@ -20,6 +23,11 @@ impl RestExec {
     /// A node with the properties of `input`. It can be executed once.
     pub(super) fn plan(input: &Plan, batches: Batches) -> Plan {
         Arc::new(Self { properties: input.properties().clone(), batches: Mutex::new(Some(batches)) })
+    }
+
+    /// A node with one partition, of which nothing else is known.
+    pub(super) fn unordered(schema: SchemaRef, batches: Batches) -> Plan {
+        Self::plan(&(Arc::new(EmptyExec::new(schema)) as Plan), batches)
     }
 }
 
