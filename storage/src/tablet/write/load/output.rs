@@ -33,6 +33,8 @@ struct Load<'a> {
     batches: &'a [ColumnarRows],
     sorted: &'a SortedRows,
     keys: KeySchema<'a>,
+    /// The event time of each distinct key. Empty if keys have none.
+    times: Vec<Option<Micros>>,
     /// The timestamp of rows without an event time.
     timestamp: Micros,
 }
@@ -47,7 +49,7 @@ pub(super) async fn write(
     builder: &mut Builder,
 ) -> Result<bool> {
     let (table, target) = (inner.table(), builder.target().clone());
-    let load = Load { batches, sorted, keys: table.key_schema(), timestamp };
+    let load = Load { batches, sorted, keys: table.key_schema(), times: event_times(batches, sorted, &table.key_schema()), timestamp };
     // The bytes of the longest cell of each column.
     let mut longest: BTreeMap<&PackedColumn, usize> = BTreeMap::new();
     for column in batches.iter().flat_map(ColumnarRows::columns) {
@@ -71,7 +73,7 @@ pub(super) async fn write(
     for (slice, numbers) in &slices {
         for numbers in numbers.chunks(step) {
             let keys = load.gather(numbers, &sources, &mut columns);
-            let timestamps: Vec<i64> = keys.iter().map(|key| load.keys.event_time(key).unwrap_or(timestamp).0).collect();
+            let timestamps: Vec<i64> = numbers.iter().map(|number| load.time(*number).unwrap_or(timestamp).0).collect();
             let seqs = vec![UNNUMBERED.0; keys.len()];
             builder.add_columns(*slice, &ColumnRun { keys: &keys, timestamps: &timestamps, seqs: &seqs, columns: &columns }).await?;
         }
@@ -82,7 +84,20 @@ pub(super) async fn write(
     Ok(true)
 }
 
+/// Keys are parsed in input order. In key order, each one would wait for a cache miss.
+fn event_times(batches: &[ColumnarRows], sorted: &SortedRows, keys: &KeySchema<'_>) -> Vec<Option<Micros>> {
+    if !keys.has_time() {
+        return Vec::new();
+    }
+    let times: Vec<Vec<_>> = batches.iter().map(|batch| batch.keys().map(|key| keys.event_time(key)).collect()).collect();
+    (0..sorted.keys()).map(|number| sorted.rows_of(number)[0]).map(|at| times[at.batch as usize][at.row as usize]).collect()
+}
+
 impl<'a> Load<'a> {
+    fn time(&self, number: u32) -> Option<Micros> {
+        *self.times.get(number as usize)?
+    }
+
     fn key(&self, at: RowAt) -> &'a [u8] {
         let batches = self.batches;
         batches[at.batch as usize].key(at.row as usize)
@@ -95,8 +110,7 @@ impl<'a> Load<'a> {
         }
         let mut slices: BTreeMap<SliceKey, Vec<u32>> = BTreeMap::new();
         for number in 0..self.sorted.keys() {
-            let time = self.keys.event_time(self.key(self.sorted.rows_of(number)[0]));
-            slices.entry(slice_of(time)).or_default().push(number);
+            slices.entry(slice_of(self.time(number))).or_default().push(number);
         }
         slices
     }
