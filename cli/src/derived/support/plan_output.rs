@@ -56,6 +56,8 @@ pub struct Plan {
     environment: String,
     /// Whether anything differs.
     pub changes: bool,
+    #[serde(default)]
+    warnings: Vec<String>,
     create: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     change: Vec<SourceChange>,
@@ -265,10 +267,11 @@ impl Plan {
         )
     }
 
-    /// The tables that need a repair, and what SQL versions mean for results. Unchanged tables are included.
+    /// Access warnings, the tables that need a repair, and what SQL versions mean for results. Unchanged tables are included.
     pub fn notes(&self) -> String {
         let repairs = self.tables.iter().filter_map(|t| Some(format!("warning: {}: {}\n", t.name, t.repair.as_ref()?)));
-        repairs.chain(self.tables.iter().filter_map(|t| Some(format!("note: {}: {}\n", t.name, t.note.as_ref()?)))).collect()
+        let warnings = self.warnings.iter().map(|warning| format!("warning: {warning}\n")).chain(repairs);
+        warnings.chain(self.tables.iter().filter_map(|t| Some(format!("note: {}: {}\n", t.name, t.note.as_ref()?)))).collect()
     }
 
     /// For people: what differs, one a line.

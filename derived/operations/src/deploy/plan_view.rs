@@ -112,6 +112,9 @@ pub struct PlanView {
     /// The sources and exports that change.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub connectors: Vec<ConnectorChange>,
+    /// Warnings about the access policy, such as what an upgrade has changed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 impl PlanView {
