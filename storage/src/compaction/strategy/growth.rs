@@ -106,7 +106,6 @@ fn sstables_and_puts_stay_bounded_up_to_500_tb() {
             tablet.compact(now);
             puts += tablets * (24 * hour.puts + std::mem::take(&mut tablet.puts));
             while tablet.bytes() > split_bytes(&tablet.table, tablets, None) {
-                // Real tablets split one by one, so this is the most that a table of this size can have.
                 tablets *= 2;
                 tablet.files.iter_mut().for_each(|file| file.size /= 2);
                 hour = one_hour(tablets);
@@ -119,6 +118,7 @@ fn sstables_and_puts_stay_bounded_up_to_500_tb() {
             "{terabytes:.0} TB, {tablets} tablets, {sstables} SSTables; storage ${storage:.0}, WAL ${wal:.0}, other puts ${flushes:.0}"
         );
         assert!(sstables <= 1_000_000 && flushes < wal / 2.0);
+        assert!(terabytes < 500.0 || flushes + wal <= storage / 5.0);
     }
 }
 

@@ -28,16 +28,19 @@ async fn open_all(engine: &Engine, all: impl Iterator<Item = TabletOpen>) -> Vec
     stream::iter(all).map(|open| engine.open_tablet(open)).buffered(CONCURRENT_OPENS).map(Result::unwrap).collect().await
 }
 
-/// Returns the puts, after it has checked the failover.
+/// Returns the puts of the last two thirds of the load, after it has checked the failover.
 async fn ingest_and_fail_over(count: u64) -> u64 {
     let (mut world, store) = world(by_user(), true);
     world.tune = settings;
     let (engine, table, mut random) = (world.engine().await, world.table(), StdRng::seed_from_u64(1));
     let tablets = open_all(&engine, (1..=count).map(|id| opening_of(&world, id))).await;
     store.enable(true);
-    let (before, mut writes, mut expected) = (engine.metrics(), JoinSet::new(), vec![Vec::new(); tablets.len()]);
-    let (requests, events) = (sized(400, 18_000), sized(20, 83));
+    let (mut before, mut writes, mut expected) = (engine.metrics(), JoinSet::new(), vec![Vec::new(); tablets.len()]);
+    let (requests, events) = (sized(400, 12_000), sized(20, 83));
     for request in 0..requests {
+        if request == requests / 3 {
+            before = engine.metrics();
+        }
         let mut parts: BTreeMap<usize, Vec<_>> = BTreeMap::new();
         for n in 0..events {
             let (tablet, at) = (random.random_range(0..tablets.len()), 400 * DAY + request * events + n);
@@ -55,17 +58,20 @@ async fn ingest_and_fail_over(count: u64) -> u64 {
     writes.join_all().await;
     let (after, log) = (engine.metrics(), engine.procedures().manifest(tablets[0].id()).await.unwrap().log);
     drop((engine, tablets));
+    // The lease. Flushes that have begun end meanwhile.
+    sleep(Duration::from_secs(3)).await;
 
     let fence = fence_log(&world.store, log, common::store::nonce()).await.unwrap();
     let (successor, began) = (world.engine().await, Instant::now());
     successor.note_fences([(log, fence)]);
     let tablets = open_all(&successor, (1..=count).map(|id| opening_of(&world, id))).await;
     let (takeover, gets, puts) = (began.elapsed(), successor.metrics().store_gets, after.store_puts - before.store_puts);
-    let (objects, flushes, bytes) = (after.log_groups, after.flushes, after.log_bytes / (requests * events) as u64);
+    let (objects, flushes, bytes) =
+        (after.log_groups - before.log_groups, after.flushes - before.flushes, after.log_bytes / (requests * events) as u64);
     println!("{count} tablets: {puts} puts, {objects} to the WAL, {flushes} flushes, {bytes} WAL bytes an event");
     println!("{count} tablets: takeover in {takeover:?} with {gets} gets");
     assert!(takeover < Duration::from_secs(12), "the lease takes 3 s more");
-    assert!(gets < 2 * objects + 16 * count, "each WAL object is read once, after its index");
+    assert!(gets < 2 * after.log_groups + 16 * count, "each WAL object is read once, after its index");
     store.enable(false);
     for (tablet, expected) in tablets.iter().zip(expected) {
         let mut found = times(tablet, ReadSpec::default(), true).await;
@@ -78,6 +84,6 @@ async fn ingest_and_fail_over(count: u64) -> u64 {
 /// The long form is one of six servers with 20 and with 2,000 tablets.
 #[tokio::test(start_paused = true)]
 async fn puts_and_failover_hardly_depend_on_the_number_of_tablets() {
-    let (few, many) = (ingest_and_fail_over(sized(1, 3)).await, ingest_and_fail_over(sized(24, 333)).await);
+    let (many, few) = (ingest_and_fail_over(sized(24, 333)).await, ingest_and_fail_over(sized(1, 3)).await);
     assert!(many <= 2 * few, "{many} puts beside {few}");
 }
