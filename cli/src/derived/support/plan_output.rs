@@ -56,7 +56,7 @@ pub struct Plan {
     environment: String,
     /// Whether anything differs.
     pub changes: bool,
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
     create: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -197,6 +197,7 @@ impl Plan {
             environment: _,
             problems: _,
             widens: _,
+            warnings: _,
             create: _,
             changes,
             change,
