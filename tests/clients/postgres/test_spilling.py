@@ -64,7 +64,7 @@ def test_a_join_spills_in_the_first_attempt_of_a_run(small: Connection, kind: st
 @pytest.mark.parametrize("keys", ["", "kind, "])
 def test_many_distinct_values_are_grouped(small: Connection, keys: str) -> None:
     table = f"many_{len(keys)}"
-    create(small, table, 200_000, "id", "[[1000]]")
+    create(small, table, 400_000, "id", "[[1000]]")
     calls = "count(distinct id), sum(distinct id), count(distinct other), count(distinct id % 77), count(distinct who), max(who), count(*)"
     query = f"select {keys}{calls}, count(distinct other) filter (where cents > 9) from {table} {'group by 1' if keys else ''}"
     assert "__distinct_value" in plan(small, query)

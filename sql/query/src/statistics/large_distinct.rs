@@ -1,6 +1,6 @@
 //! Finds the `DISTINCT` aggregates whose hash sets are estimated to take much of the memory, and has them group their values instead.
 //!
-//! Those sets cannot spill, and one thread merges them.
+//! The sets are faster while they fit, but they cannot spill.
 
 use super::cardinality::Estimate;
 use super::{Profiles, Shape, join_order};
@@ -12,8 +12,8 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, TableScan};
 use sql_dialect::plan_traversal::PlanNode;
 
-/// The bytes of the pool for each value that may stay in a set. Its partial set, state and final set take about a quarter of these.
-const POOL_BYTES_PER_VALUE: u64 = 256;
+/// The bytes of the pool for each value that may stay in a set. Its partial set, state and final set take about half of these.
+const POOL_BYTES_PER_VALUE: u64 = 128;
 
 pub(crate) async fn group_large_distinct(plan: LogicalPlan, session: &dyn Session) -> Result<LogicalPlan> {
     let shape = Shape::of(&plan)?;

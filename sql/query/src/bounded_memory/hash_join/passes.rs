@@ -43,13 +43,13 @@ pub(super) struct Pass {
 
 impl Pass {
     pub async fn load(&self, mut rows: Batches) -> Result<Build> {
-        let reservation = MemoryConsumer::new("HashJoinBuild").with_can_spill(true).register(self.context.memory_pool());
+        let reservation = MemoryConsumer::new("HashJoinBuild").register(self.context.memory_pool());
         let (mut held, mut counter, mut needed) = (Vec::new(), RecordBatchMemoryCounter::new(), 0);
         while let Some(batch) = rows.try_next().await? {
             let bytes = counter.count_batch(&batch);
-            // The join copies all batches into one, and does not reserve that copy.
+            // The join copies all batches into one, and does not reserve that copy. The memory outside the pool holds half of it.
             needed +=
-                bytes + (batch_bytes(&batch) + batch.num_rows() * TABLE_BYTES_PER_ROW).max(batch.num_rows() * MAX_TABLE_BYTES_PER_ROW);
+                bytes + (batch_bytes(&batch) / 2 + batch.num_rows() * TABLE_BYTES_PER_ROW).max(batch.num_rows() * MAX_TABLE_BYTES_PER_ROW);
             held.push((batch, bytes));
             if needed >= MIN_SPILL_BYTES && reservation.try_resize(needed).is_err() {
                 let keys = self.join.on().iter().map(|(key, _)| key.clone()).collect();
