@@ -32,3 +32,23 @@ queries:
     sql: >
       select user_id, country, active_days, sessions, purchases, round(cents / 100.0, 2) as spent, uses_voice_chat
       from game.user_features order by sessions desc, user_id limit 5
+stream:
+  title: about 20 scores a second go into live.scores, which keeps them for an hour, and through three views
+  setup:
+    - create schema if not exists live
+    - |
+      create table if not exists live.scores (player text, at timestamptz, n bigint, points bigint, primary key (player, at desc, n))
+      with (time_column = at, retention = '1 hour')
+    - |
+      create materialized view if not exists live.minutes as
+      select date_trunc('minute', at) as minute, count(*) as scores, sum(points) as points from live.scores group by 1
+    - |
+      create materialized view if not exists live.last_5_minutes as
+      select player, count(*) as scores, sum(points) as points from live.scores where at > now() - interval '5 minutes' group by 1
+    - |
+      create materialized view if not exists live.leaderboard as
+      select player, points from live.last_5_minutes order by points desc, player limit 10
+  batch: |
+    insert into live.scores
+    select 'player-' || (random() * 100)::int, now(), n, (random() * 1000)::int from generate_series(1, 20) n
+  query: select * from live.leaderboard order by points desc

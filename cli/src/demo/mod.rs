@@ -4,6 +4,7 @@
 //! - `load`: ingests generated events or files.
 //! - `show`: runs the sample reads and queries.
 //! - `late`: sends late events, and shows the recomputed windows.
+//! - `stream`: keeps writing rows while the demo serves.
 //! - `checkpoint`: records progress, so that a second demo resumes.
 //! - `screen`: formats the output.
 
@@ -13,6 +14,7 @@ mod load;
 mod screen;
 mod script;
 mod show;
+mod stream;
 
 pub use script::Script;
 
@@ -73,22 +75,17 @@ pub async fn run(args: DemoArgs) -> Result<ExitCode> {
     demo.screen.title(&demo.script.title)?;
     demo.screen.done(&format!("all roles run in this process on '{}'", args.dir.display()), began.elapsed())?;
 
+    let (address, pg_port) = (reachable(local.address()), local.pg_port());
+    let steps = async {
+        let code = demo.play(&args, feed, began).await?;
+        if args.exit || code != ExitCode::SUCCESS { Ok(code) } else { demo.serve(|| print_urls(address, pg_port)).await }
+    };
     // Ctrl-C ends the demo at any step; the roles are then shut down as at its end.
     let code = tokio::select! {
-        played = demo.play(&args, feed, began) => played?,
+        played = steps => played?,
         () = signals.requested() => ExitCode::SUCCESS,
         why = local.failed() => return Err(why),
     };
-    if !args.exit && code == ExitCode::SUCCESS {
-        demo.screen.section("Next steps")?;
-        print_urls(reachable(local.address()), local.pg_port());
-        demo.screen.text(&format!("stele sql --url {} \"select * from system.runs limit 5\"", demo.client.base()))?;
-        demo.screen.text("Press Ctrl-C to stop.")?;
-        tokio::select! {
-        () = signals.requested() => {}
-        why = local.failed() => return Err(why),
-        }
-    }
     let ended = signals.end(local.shutdown()).await.context("the roles did not shut down cleanly")?;
     Ok(if ended == ExitCode::SUCCESS { code } else { ended })
 }
@@ -127,6 +124,26 @@ impl Demo {
         let code = if loaded.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE };
         self.screen.done("the demo is complete", began.elapsed())?;
         Ok(code)
+    }
+
+    /// Runs the stream, and returns only if stdout fails. The demo outlives its stream, whose table a user may change or drop.
+    async fn serve(&self, print_addresses: impl FnOnce()) -> Result<ExitCode> {
+        let mut live = self.script.stream.as_ref();
+        if let Some(stream) = live
+            && let Err(error) = stream::prepare(self, stream).await
+        {
+            self.screen.text(&format!("the stream cannot start: {error:#}"))?;
+            live = None;
+        }
+        self.screen.section("Next steps")?;
+        print_addresses();
+        self.screen.text(&format!("stele sql --url {} \"select * from system.runs limit 5\"", self.client.base()))?;
+        self.screen.text("Press Ctrl-C to stop.")?;
+        if let Some(stream) = live {
+            let Err(error) = stream::write(self, stream).await;
+            eprintln!("warning: the stream has stopped until the next start of the demo: {}", print::escape(&format!("{error:#}")));
+        }
+        std::future::pending().await
     }
 }
 

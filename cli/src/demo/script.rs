@@ -32,6 +32,9 @@ pub struct Script {
     /// Late events to send at the end. Absent: the generator's, or none.
     #[serde(default)]
     pub late: Option<Late>,
+    /// Rows to write for as long as the demo serves. `--exit` skips them.
+    #[serde(default)]
+    pub stream: Option<Stream>,
 }
 
 /// The events of a demo. How a line becomes a row is said by the source (`from:` in its spec).
@@ -98,6 +101,20 @@ pub struct Late {
     pub title: String,
     /// Rows of the source, as its events are.
     pub events: Vec<serde_json::Value>,
+}
+
+/// A stream of rows, and the views on it.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Stream {
+    /// One line that describes it.
+    pub title: String,
+    /// Statements that create its tables and views. A second demo repeats them, so they need `IF NOT EXISTS`.
+    pub setup: Vec<String>,
+    /// The statement that runs about once a second. A retention on its table bounds the stored rows.
+    pub batch: String,
+    /// A query that is printed for the user to try.
+    pub query: String,
 }
 
 impl Script {

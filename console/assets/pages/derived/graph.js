@@ -21,6 +21,8 @@ import { LAGS, STATES, ageNotice, byLag, byState, symbol } from "./states.js";
 
 /** The parameters that lose their meaning when other tables are shown. */
 const NEW_SCOPE = { camera: null, offset: null };
+/** Unlike the load of tablets, the heat map counts the rows that runs write. */
+const RECENT_WRITES = "/v1/admin/heatmap?metric=writes&window=1m&rows=512";
 const MAX_SUGGESTIONS = 6;
 const ENVIRONMENTS_POLL_MS = 10_000;
 
@@ -46,6 +48,8 @@ export default function graph(page) {
   });
   /** @type {import("../../lib/page.js").Resource<Connectors>} */
   const connectors = page.poll(() => (currentModel()?.connectorCount ? "/v1/connectors" : null));
+  /** @type {import("../../lib/page.js").Resource<HeatMap>} */
+  const rates = page.poll(() => (page.param("view") === "list" ? RECENT_WRITES : null));
   const canvas = new GraphCanvas(page);
   let knownVersion = "";
 
@@ -69,6 +73,7 @@ export default function graph(page) {
     shown.setConnectors(connectors.data?.connectors ?? []);
     const scene = sceneOf(page, shown);
     const isList = page.param("view") === "list";
+    if (isList) shown.setRates(rates.data);
     return [
       legend(page, scene),
       !isList && suggestions(scene),

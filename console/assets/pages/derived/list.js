@@ -17,6 +17,7 @@ const PAGE_ROWS = 50;
 const ORDERS = new Map([
   ["state", (/** @type {Vertex} */ vertex) => STATES.indexOf(byState(vertex.state))],
   ["lag", (/** @type {Vertex} */ vertex) => -(vertex.lag ?? -1)],
+  ["writes", (/** @type {Vertex} */ vertex) => -(vertex.writes ?? -1)],
   ["readers", (/** @type {Vertex} */ vertex) => -vertex.readers.length],
 ]);
 
@@ -29,7 +30,13 @@ const COLUMNS = [
     cell: ({ node }) => [h("a", { href: pageOf(node) }, node.table), h("small", null, format.visible(node.description ?? ""))],
   },
   { title: "State", order: "state", cell: (vertex) => stateBadge(vertex.state) },
-  { title: "Lag", kind: "number", order: "lag", cell: (vertex) => format.duration(vertex.lag) },
+  {
+    title: "Lag",
+    kind: "number",
+    order: "lag",
+    cell: ({ lag, state }) => (lag === null && state === "fresh" ? "none" : format.duration(lag)),
+  },
+  { title: "Writes", kind: "number", order: "writes", cell: (vertex) => format.rate(vertex.writes) },
   { title: "Owner", cell: ({ node }) => node.owner ?? format.NONE },
   { title: "Inputs", kind: "number", cell: (vertex) => format.count(vertex.inputs.length) },
   { title: "Readers", kind: "number", order: "readers", cell: (vertex) => format.count(vertex.readers.length) },

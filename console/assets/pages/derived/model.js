@@ -12,7 +12,7 @@ const ROW = 72;
 /**
  * `x` is the left edge, and `y` the middle. `text` is what a search matches.
  * @typedef {{ node: DagNode, x: number, y: number, lane: number[], text: string, inputs: Vertex[], readers: Vertex[], state: string,
- *   lag: number | null, connector?: Connector }} Vertex
+ *   lag: number | null, writes: number | null, connector?: Connector }} Vertex
  * @typedef {{ from: Vertex, to: Vertex, top: number, bottom: number }} Edge
  */
 
@@ -39,6 +39,7 @@ export class Model {
       readers: [],
       state: node.derived || node.connector ? shownState(UNKNOWN.id, node.view) : SOURCE.id,
       lag: null,
+      writes: null,
     }));
     this.connectorCount = dag.nodes.filter((node) => node.connector).length;
     this.byTable = new Map(this.vertices.map((vertex) => [vertex.node.table, vertex]));
@@ -68,6 +69,15 @@ export class Model {
       const vertex = this.byTable.get(table);
       if (vertex) [vertex.state, vertex.lag] = [shownState(state, vertex.node.view), vertex.node.view ? null : lag];
     }
+  }
+
+  /** @param {HeatMap | null} heat A table without a row in it shows no rate. */
+  setRates(heat) {
+    /** @type {Map<string, number>} */
+    const rates = new Map();
+    const newest = heat?.recorded.lastIndexOf(true) ?? -1;
+    for (const { table, values } of heat?.rows ?? []) rates.set(table, (rates.get(table) ?? 0) + (values[newest] ?? 0));
+    for (const vertex of this.vertices) vertex.writes = rates.get(vertex.node.table) ?? null;
   }
 
   /** @param {Connector[]} connectors */
