@@ -187,5 +187,4 @@ for part in "${parts[@]}"; do
   printf '%-24s%s\n' "$part" "$result"
   [[ "$result" == 'Exit code 0 '* ]] || failed=1
 done
-echo "This run took $((SECONDS / 60)) minutes."
 exit "$failed"

@@ -24,6 +24,7 @@ jobs:
           - connectors
           - histories
           - upgrade soak
+          - whole-job
           - install
     runs-on: ubuntu-24.04
     container:

@@ -28,6 +28,6 @@ def test_invariants_hold_and_resources_level_off(binary, upstream, tmp_path):
     print(f"Steps: {dict(Counter(step.family for step in result.steps))}")
     assert not result.failed, f"failed in or after {result.failed}:\n{result.error}"
     print(f"Turns of the clients: {dict(soak.workload.turns)}, with {len(soak.workload.outages)} retries")
-    trends = soak.trends()
+    trends = soak.sampler.trends()
     print("The median of each third:", *trends, sep="\n")
     assert not [str(trend) for trend in trends if not trend.levels_off]

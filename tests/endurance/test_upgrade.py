@@ -5,15 +5,19 @@ import os
 from contextlib import ExitStack
 
 import pytest
+from endurance.page_views import PageViews
 from endurance.rollout import Rollout, replace
 from endurance.workload import EVENTS, Workload, prepare
 from harness.rest import wait_for
+from harness.whole_job import DAY_SECONDS, HISTORY_DAYS
 
 PREVIOUS = os.environ.get("STELE_TEST_PREVIOUS_BINARY")
+RATE = int(os.environ.get("STELE_JOB_RATE", "100"))
 # The kind of WAL, and the order of the roles. A role that is named again returns to the other binary.
 PLANS = {
     "documented": ("object", ["masters", "servers", "gateways"]),
     "reversed": ("disk", ["gateways", "servers", "masters"]),
+    "replicated": ("replicated", ["masters", "servers", "gateways"]),
     "rolled-back": ("object", ["masters", "servers", "servers", "masters", "servers", "gateways", "masters"]),
 }
 
@@ -33,7 +37,6 @@ def roll(cluster, workload, role, binary):
 
 
 def use_new_features(gateway):
-    """The first change of a table ends the rollback period, and compactions then write the new SSTable format."""
     gateway.cli("sql", "--write", f"create materialized view load.shards as select shard, count(*) as events from {EVENTS} group by 1")
     gateway.cli("admin", "compact", EVENTS)
     gateway.cli("admin", "scrub", EVENTS)
@@ -44,7 +47,9 @@ def use_new_features(gateway):
 def test_a_rolling_upgrade_fails_no_request_and_loses_nothing(binary, upstream, tmp_path, log, roles):
     with upstream.temporary_database() as database, ExitStack() as stack:
         cluster, project = Rollout(PREVIOUS, tmp_path, stack, log), tmp_path / "project"
-        gateway, workload = cluster.gateways[0], Workload(cluster.gateways, database)
+        gateway = cluster.gateways[0]
+        job = PageViews(gateway, RATE)
+        workload = Workload(cluster.gateways, database, job.clients)
         for name, content in prepare(database).items():
             (project / name).parent.mkdir(parents=True, exist_ok=True)
             (project / name).write_text(json.dumps(content))
@@ -54,6 +59,8 @@ def test_a_rolling_upgrade_fails_no_request_and_loses_nothing(binary, upstream, 
             workload.wait_for_export()
             for step, role in enumerate(roles):
                 roll(cluster, workload, role, PREVIOUS if roles[:step].count(role) % 2 else binary)
+            job.refresh()
+            job.has_cuts = True
             # The previous release's CLI still works.
             gateway.cli("derived", "status", "--wait")
             gateway.binary = binary
@@ -61,6 +68,9 @@ def test_a_rolling_upgrade_fails_no_request_and_loses_nothing(binary, upstream, 
             use_new_features(gateway)
             workload.wait_for_export()
         workload.verify()
+        job.verify()
+        job.retain(3 * HISTORY_DAYS * DAY_SECONDS)
+        job.verify()
         rows = gateway.rest.sql(f"select count(*) from {EVENTS}")
         wait_for("the new view", lambda: gateway.rest.sql("select sum(events)::bigint from load.shards") == rows)
         print(f"\nturns of the clients: {dict(workload.turns)}")

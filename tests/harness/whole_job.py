@@ -14,11 +14,6 @@ DAY_SECONDS = 86_400
 HISTORY_DAYS = 30
 ROWS_PER_VISITOR = 50
 BATCH_ROWS = 5000
-TABLES = f"""
-create table hits (visitor bigint, ts timestamptz, id bigint, page bigint, millis bigint, primary key (visitor, ts desc, id))
-    with (time_column = ts, retention = '{3 * HISTORY_DAYS} days');
-create table pages (page bigint primary key, section text);
-insert into pages select n, 's' || n % 7 from generate_series(0, 99) n"""
 # Inputs come before their readers.
 VIEWS = {
     "visitor_days": "select visitor, ts::date as day, count(*) as hits, sum(millis) as millis from hits group by 1, 2",
@@ -35,6 +30,15 @@ ON_THE_STREAM = ["visitor_days", "section_hours", "latest", "visits", "recent"]
 LEAVES = ["section_hours", "daily", "profiles"]
 
 
+def tables(options: str = f"time_column = ts, retention = '{3 * HISTORY_DAYS} days'") -> str:
+    """The statements that create the inputs. `options` are those of the stream's table."""
+    return f"""
+        create table hits (visitor bigint, ts timestamptz, id bigint, page bigint, millis bigint, primary key (visitor, ts desc, id))
+            with ({options});
+        create table pages (page bigint primary key, section text);
+        insert into pages select n, 's' || n % 7 from generate_series(0, 99) n"""
+
+
 @dataclass(frozen=True)
 class Runs:
     count: int
@@ -48,7 +52,7 @@ class Job:
         self.server, self.visitors, self.written = server, history // ROWS_PER_VISITOR, 0
         self.random = random.Random(history)
         self.sql = self.connect()
-        self.sql.execute(TABLES)
+        self.sql.execute(tables())
         now = time.time()
         for first in range(0, history, BATCH_ROWS):
             self.write([now - HISTORY_DAYS * DAY_SECONDS * (1 - n / history) for n in range(first, min(history, first + BATCH_ROWS))])

@@ -11,8 +11,8 @@ from traffic import TABLE, Traffic
 PROBES = ("startupProbe", "livenessProbe", "readinessProbe")
 TCP_PROBES = {probe: {"tcpSocket": {"port": "http"}, "periodSeconds": 2, "failureThreshold": 90} for probe in PROBES}
 PREVIOUS = os.environ.get("STELE_TEST_PREVIOUS_BINARY")
-# Releases 0.1.0 and 0.2.0 print the same version, but only the second has `stele certs`.
-RELEASE = PREVIOUS and ("0.2.0" if "certs" in run(PREVIOUS, "--help") else "0.1.0")
+# Release 0.1.0 has no `stele certs`, and no chart.
+RELEASE = PREVIOUS and ("0.3.0" if "certs" in run(PREVIOUS, "--help") else "0.1.0")
 INIT = {
     "name": "init",
     "image": "localhost/stele:previous",
@@ -24,9 +24,9 @@ INIT = {
 COUNTS = f"{{name: app.counts, key: {{partition: [shard]}}, sql: 'select shard, count(*) as n from {TABLE} group by 1'}}"
 
 
-@pytest.mark.skipif(RELEASE != "0.2.0", reason="STELE_TEST_PREVIOUS_BINARY does not name release 0.2.0")
+@pytest.mark.skipif(RELEASE != "0.3.0", reason="STELE_TEST_PREVIOUS_BINARY does not name release 0.3.0")
 def test_an_upgrade_with_the_previous_values_file_fails_no_request(cluster_release, tmp_path):
-    run("git", "archive", f"--output={tmp_path}/chart.tar", "ce691201", "helm/stele", cwd=ROOT)
+    run("git", "archive", f"--output={tmp_path}/chart.tar", "e5645e7e", "helm/stele", cwd=ROOT)
     run("tar", "--extract", "--file=chart.tar", cwd=tmp_path)
     chart, project = tmp_path / "helm/stele", tmp_path / "project"
     (project / "derived").mkdir(parents=True)

@@ -1,1 +1,6 @@
-"""`workload` is the steady load of both tests. `rollout` is the cluster of the upgrade, and `soak` and `trends` are the soak."""
+"""The parts of the long tests.
+
+- `workload` and `page_views` are the loads, and `clients` runs them.
+- `rollout` is a cluster of separate processes, and `soak` is one long history.
+- `sampler` measures resource use, and `trends` judges it.
+"""

@@ -1,5 +1,6 @@
 """Three masters, three tablet servers and two gateways, with authentication and mutual TLS, whose binaries can be replaced."""
 
+import time
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -7,6 +8,8 @@ from harness.processes import FREE_PG_PORT, Process
 from harness.rest import Rest, wait_for
 from support.programs import run
 from support.servers import ADMIN_TOKEN, Stele
+
+DOWN_SECONDS = 5
 
 
 class Rollout:
@@ -28,7 +31,7 @@ class Rollout:
         run(binary, "master", "init", f"--data-dir={folder}/master0", store)
         for n in range(3):
             self.masters.append(start("master", n, auth))
-        self.servers = [start("tabletserver", n, f"--log={log}") for n in range(3)]
+        self.servers = [start("tabletserver", n, f"--log={log}", f"--zone=zone{n}") for n in range(3)]
         gateways = [start("gateway", n, f"--name=gateway{n}", "--workers=2", auth, *FREE_PG_PORT) for n in range(2)]
         self.gateways = [Stele(binary, folder, process, ADMIN_TOKEN) for process in gateways]
         for process in [*self.masters, *self.servers, *gateways]:
@@ -43,6 +46,14 @@ def replace(process: Process, binary: str) -> None:
     """One step of docs/guides/upgrade.md."""
     assert process.stop() == 0, f"{process.address} did not stop in order:\n{process.output()[-2000:]}"
     process.set_program(binary)
+    process.start()
+    _wait_until_ready(process)
+
+
+def crash(process: Process) -> None:
+    """Kills a process, and starts it again once its lease and its claims have ended."""
+    process.kill()
+    time.sleep(DOWN_SECONDS)
     process.start()
     _wait_until_ready(process)
 

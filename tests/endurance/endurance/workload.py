@@ -3,33 +3,25 @@
 It uses only features of release 0.2.0. It overwrites a fixed set of rows, so only its samples add data.
 """
 
-import http.client
-import itertools
-import threading
-import time
-from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import contextmanager
+from collections.abc import Sequence
 from typing import Any
 from urllib.parse import urlencode
 
 import psycopg
-from harness.rest import Rest, RestError, wait_for
+from harness.rest import Rest, wait_for
 from kit.postgres_server import Database
 from support.servers import Stele
+
+from .clients import OUTAGE_SECONDS, Clients, Schedule
 
 EVENTS, SAMPLES = "load.events", "load.samples"
 SHARDS, SLOTS, ROWS_PER_SLOT, ITEMS, SERIES = 4, 100, 100, 20, 50
 FIRST_SECOND = 1_767_225_600
-OUTAGE_SECONDS = 90
 DEFINITIONS = {
     "load.by_item": f"select item, count(*) as events, sum(batch) as batches, max(ratio) as ratio from {EVENTS} group by item",
     "load.priced": "select i.item, i.events, i.batches * p.cents as cents from load.by_item i join stock.prices p on p.item = i.item",
     "load.by_slot": f"select slot, count(distinct item) as items, min(batch) as batch from {EVENTS} group by slot",
 }
-
-Client = Callable[[Stele, int], None]
 
 
 def prepare(database: Database) -> dict[str, Any]:
@@ -55,86 +47,18 @@ def _rows(batch: int) -> list[dict[str, Any]]:
     return [{"shard": n % SHARDS, "n": n, "item": (batch // 7 + n * n) % ITEMS, "ratio": batch / 4, **shared} for n in range(ROWS_PER_SLOT)]
 
 
-def _is_outage(error: Exception) -> bool:
-    if isinstance(error, RestError):
-        # An ingest that has stored only some of its rows has no status here.
-        return error.status in (None, 429, 503, 504)
-    return isinstance(error, OSError | http.client.HTTPException | psycopg.OperationalError)
+class Workload(Clients):
+    """`more` adds the clients of another load."""
 
-
-class Workload:
-    """Each client takes turns among the gateways, and repeats a request during an outage."""
-
-    def __init__(self, gateways: Sequence[Stele], database: Database) -> None:
-        self._gateways, self._database = list(gateways), database
-        self._clients: dict[str, tuple[Client, float]] = {
+    def __init__(self, gateways: Sequence[Stele], database: Database, more: Schedule | None = None) -> None:
+        self._database = database
+        clients: Schedule = {
             "ingest": (self._ingest, 0.25),
             "sql": (self._query, 2),
             "metrics": (self._scrape, 1),
             "source": (self._change_price, 1),
         }
-        self._stopping = threading.Event()
-        self._futures: list[Future[None]] = []
-        self._latencies: dict[str, list[float]] = defaultdict(list)
-        # The number of completed turns of each client.
-        self.turns: Counter[str] = Counter()
-        self.outages: list[str] = []
-
-    @contextmanager
-    def running(self) -> Iterator[None]:
-        self._stopping.clear()
-        with ThreadPoolExecutor(len(self._clients)) as pool:
-            self._futures = [pool.submit(self._loop, name) for name in self._clients]
-            try:
-                yield
-            finally:
-                self._stopping.set()
-        self.raise_failure()
-
-    @contextmanager
-    def avoiding(self, gateway: Stele) -> Iterator[None]:
-        """Drains a gateway, as a load balancer does."""
-        everyone = self._gateways
-        self._gateways = [other for other in everyone if other is not gateway]
-        self.wait_for_turns(1)
-        yield
-        self._gateways = everyone
-
-    def raise_failure(self) -> None:
-        for future in filter(Future.done, self._futures):
-            future.result()
-
-    def wait_for_turns(self, count: int) -> None:
-        before = self.turns.copy()
-
-        def has_advanced() -> bool:
-            return any(map(Future.done, self._futures)) or all(self.turns[name] >= before[name] + count for name in self._clients)
-
-        wait_for("all clients to advance", has_advanced, 2 * OUTAGE_SECONDS)
-        self.raise_failure()
-
-    def take_latencies(self) -> dict[str, list[float]]:
-        """The seconds of each client's turns since the last call, with their retries."""
-        taken, self._latencies = self._latencies, defaultdict(list)
-        return {name: seconds for name, seconds in taken.copy().items() if seconds and name != "source"}
-
-    def _loop(self, name: str) -> None:
-        """Keeps a fixed rate. Otherwise the number of recent WAL objects would follow the machine's speed."""
-        (client, interval), started = self._clients[name], time.monotonic()
-        while not self._stopping.wait(max(0, started + interval - time.monotonic())):
-            started, turn = time.monotonic(), self.turns[name]
-            for attempt in itertools.count(turn):
-                gateways = self._gateways
-                try:
-                    client(gateways[attempt % len(gateways)], turn)
-                    break
-                except Exception as error:
-                    if not _is_outage(error) or time.monotonic() - started > OUTAGE_SECONDS:
-                        raise
-                    self.outages.append(f"{time.strftime('%X', time.gmtime())} {name}: {error!r:.400}")
-                    time.sleep(0.2)
-            self._latencies[name].append(time.monotonic() - started)
-            self.turns[name] += 1
+        super().__init__(gateways, clients | (more or {}))
 
     @staticmethod
     def _ingest(gateway: Stele, batch: int) -> None:
