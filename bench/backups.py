@@ -154,7 +154,7 @@ def stream(binary: str, folder: Path, rate: int, duration: int, is_continuous: b
     with processes.cluster(binary, folder, servers=1, master_count=1, server_options=["--stage-worker=false"]) as cluster:
         rest, roles = cluster.rest, [*cluster.masters, *cluster.servers, cluster.gateway]
         rest.post("/v1/tables", {"name": TABLE, "key": [{"id": "int64"}], "columns": {"player": "int64", "payload": "string"}})
-        view = f"create materialized view app.players as select player, count(*) as n from {TABLE} group by 1"
+        view = f"create materialized view raw.players as select player, count(*) as n from {TABLE} group by 1"
         subprocess.run([binary, "sql", "--write", view], env=environment() | {"STELE_URL": f"http://{rest.address}"}, check=True, capture_output=True)
         schedule = {"location": (folder / "backups").as_uri(), "every": "1h", "keep": "1d", "continuous": is_continuous}
         rest.call("PUT", "/v1/admin/backups/schedule", schedule)

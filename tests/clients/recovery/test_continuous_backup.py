@@ -95,9 +95,9 @@ def test_the_archive_has_new_tables_unflushed_rows_and_samples(binary: str, tmp_
         old.cli("admin", "flush", USERS)
         sql(old, f"truncate {USERS}")
         put(old, range(5, 8), "new")
-        sql(old, f"create materialized view app.n as select count(*) as n from {USERS}")
+        sql(old, f"create materialized view raw.n as select count(*) as n from {USERS}")
         write_mixed(Metrics.create(old, "raw.samples"), {"__name__": "m"}, samples | {3_000: 9.0})
-        sql(old, "delete from raw.samples where value = 9")
+        old.rest.post("/v1/tables/raw.samples/rows", {"rows": [{"key": {"name": "m", "labels": {}, "time": "1970-01-01T00:00:03Z"}, "delete": "row"}]})
         wait_until_archived(old)
         assert old.rest.metric("stele_backup_continuous") == 1
         old.cli("admin", "restore", repository, "raw.back", "--table", USERS)
@@ -107,7 +107,7 @@ def test_the_archive_has_new_tables_unflushed_rows_and_samples(binary: str, tmp_
     with restored(binary, tmp_path / "new", repository) as (new, _):
         assert read_mixed(Metrics.of(new, "raw.samples"), "m") == samples
         put(new, [1], "later")
-        wait_for("the view", lambda: rows(new, "select n from app.n") == [[4]])
+        wait_for("the view", lambda: rows(new, "select n from raw.n") == [[4]])
 
     for pack in tmp_path.glob("backups/archive/packs/*"):
         pack.write_bytes(pack.read_bytes()[:-1])
@@ -236,3 +236,28 @@ def test_an_unavailable_table_costs_no_other_its_archive(binary: str, tmp_path: 
     for options, plan in (([], "before"), (["--partial"], "during")):
         with restored(binary, tmp_path / "new", repository, *options) as (new, _):
             assert rows(new, f"select plan from {USERS}") == [[plan]]
+
+
+@pytest.mark.long
+def test_an_encrypted_archive_takes_a_backlog_and_outlives_its_segment(binary: str, tmp_path: Path, old_folder: Path, repository: str) -> None:
+    (tmp_path / "key").write_text("k" * 32)
+    key, ids = f"--backup-key-file={tmp_path}/key", itertools.count(100)
+    with servers.up(binary, old_folder, key, f"--backup-location={repository}", "--backup-continuous=true") as old:
+        create_users(old)
+        wait_for("the first backup", lambda: status(old)["backups"])
+        # A file in the place of the folder fails all puts. The backlog then exceeds one tail.
+        wait_until_archived(old)
+        packs = tmp_path / "backups/archive/packs"
+        packs.rename(tmp_path / "packs")
+        packs.touch()
+        for number in range(40):
+            put(old, [number], "x" * (1 << 20))
+        wait_for("the error", lambda: status(old)["repositories"][0]["archive_error"])
+        packs.unlink()
+        (tmp_path / "packs").rename(packs)
+        while len(list(tmp_path.glob("backups/archive/cuts/*/*"))) == 1:
+            put(old, [next(ids)], "small")
+            wait_until_archived(old)
+        expected = rows(old, f"select id, length(plan) from {USERS} order by id")
+    with restored(binary, tmp_path / "new", repository, key) as (new, _):
+        assert rows(new, f"select id, length(plan) from {USERS} order by id") == expected
