@@ -55,7 +55,7 @@ enum Outcome {
 struct Stored {
     epoch: u64,
     nonce: u128,
-    content: Vec<u8>,
+    content: Bytes,
 }
 
 /// A register under one prefix of the store. Cheap to clone; holds no state of its own.
@@ -108,7 +108,7 @@ impl Register {
     /// `Corrupt`, naming what does not fit.
     pub fn decode(bytes: &[u8]) -> Result<(u64, Bytes)> {
         let stored: Stored = envelope::decode(MAGIC, FORMAT, bytes)?;
-        Ok((stored.epoch, stored.content.into()))
+        Ok((stored.epoch, stored.content))
     }
 
     /// Version `number`, `None` if it does not exist (any more).
@@ -116,7 +116,7 @@ impl Register {
     /// # Errors
     /// `Unavailable`, or `Corrupt` naming the object.
     pub async fn read(&self, number: u64) -> Result<Option<Version>> {
-        Ok(self.read_stored(number).await?.map(|s| Version { number, epoch: s.epoch, content: s.content.into() }))
+        Ok(self.read_stored(number).await?.map(|s| Version { number, epoch: s.epoch, content: s.content }))
     }
 
     /// Puts version `number`, which must be one more than the version the caller replaces. `Ok(false)`: lost,
@@ -126,7 +126,7 @@ impl Register {
     /// `Unavailable` if the outcome stays unknown: the caller must open the register anew.
     pub async fn put(&self, number: u64, epoch: u64, content: &[u8]) -> Result<bool> {
         let nonce = rand::random::<u128>();
-        let bytes = Bytes::from(envelope::encode(MAGIC, FORMAT, &Stored { epoch, nonce, content: content.to_vec() })?);
+        let bytes = Bytes::from(envelope::encode(MAGIC, FORMAT, &Stored { epoch, nonce, content: Bytes::copy_from_slice(content) })?);
         let hedge_delay = self.attempt + Duration::from_millis(bytes.len() as u64 * 1000 / MIN_BYTES_PER_SECOND);
         let what = || format!("create object '{}'", self.path(number));
         let put = HedgedRetry { hedge_delay, pause: BASE_RETRY_DELAY, attempts: MAX_ATTEMPTS }

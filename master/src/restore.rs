@@ -83,7 +83,7 @@ pub async fn restore_onto(config: &MasterConfig, disk: &Disk, store: SharedStore
     let register = crate::checkpoint::register(store.clone());
     let no_copy = || Error::refused("the object store has no copy of the masters' state under `cluster/raft`: nothing can be restored");
     let newest = register.newest().await?.ok_or_else(no_copy)?;
-    let mut applied = Applied::decode(&newest.content).map_err(|e| e.context(format!("object '{}'", register.path(newest.number))))?;
+    let mut applied = crate::checkpoint::load(&register, &newest).await?;
     for address in applied.addresses() {
         check_unreachable(net, &address).await?;
     }

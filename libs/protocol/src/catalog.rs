@@ -57,7 +57,7 @@ pub use stage_workers::{StageWorker, StageWorkerReport, StageWorkerStatus};
 pub use system::{
     AUDIT_TABLE, COMMITS_ENABLED, COMMITS_TABLE, RUNS_TABLE, STAGES_TABLE, audit_table, commits_table, system_tables, system_tables_of,
 };
-pub use tables::Tables;
+pub use tables::{Tables, changed_keys};
 pub use tablets::Tablets;
 pub use wire::CatalogChanges;
 

@@ -2,6 +2,7 @@
 
 use crate::state::{ClusterState, DerivedState, Tablet, differences, named_environments};
 use common::ids::{Incarnation, ServerId, TableId, TabletId};
+use protocol::environment;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What the leader looks up again and again in the committed state, kept up in the time of what changes there.
@@ -30,9 +31,10 @@ fn is_awaited(derived: &DerivedState) -> bool {
 impl Index {
     /// Goes on to a state, whatever it followed before.
     pub(crate) fn follow(&mut self, state: &ClusterState) {
-        if !self.at.definitions.ptr_eq(&state.definitions) {
-            (self.environments, self.at.definitions) = (named_environments(state), state.definitions.clone());
+        if differences(&self.at.definitions, &state.definitions).any(|(name, _)| environment::is_user_defined(environment::of(name))) {
+            self.environments = named_environments(state);
         }
+        self.at.definitions = state.definitions.clone();
         if self.at.tablets.ptr_eq(&state.tablets) && self.at.derived.ptr_eq(&state.derived) {
             return;
         }

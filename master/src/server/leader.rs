@@ -37,6 +37,8 @@ pub(super) async fn run(node: Arc<Node>) {
             () = node.wake.notified() => {}
             () = tokio::time::sleep(TICK_INTERVAL) => {}
         }
+        // While many tablets open, a wake-up is always pending, and other tasks of this thread would starve.
+        tokio::task::yield_now().await;
         let _admitted = node.transfer_gate.read().await;
         reconcile(&node).await;
         fencing::start(&node);

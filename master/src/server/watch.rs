@@ -13,7 +13,7 @@ use tonic::Status;
 
 /// The minimum time between two messages, so that a burst of changes is sent as one.
 const MIN_SEND_INTERVAL: Duration = Duration::from_millis(5);
-/// Extra time between messages for each tablet, because the watcher indexes all tablets again.
+/// Extra time between messages for each tablet, because the watcher indexes all tablets again if one has changed.
 const SEND_INTERVAL_PER_TABLET: Duration = Duration::from_micros(2);
 /// How often leadership is confirmed while nothing changes. It bounds how long a partitioned master keeps gateways on a stale
 /// catalog.
@@ -77,10 +77,11 @@ async fn follow(node: &Node, request: &WatchRequest, down: &mpsc::Sender<Result<
             let before = sent.as_ref().map(|sent| shown(&sent.state, request));
             state::catalog_changes(before.as_deref(), &shown(&newer.state, request))
         };
+        let indexed = if changes.tablets.is_empty() { 0 } else { newer.state.tablets.len() };
         // Watchers of release 0.1.0 ask for no keepalives, and use no stage workers.
         let stage_workers = workers.update(node).filter(|_| request.keepalive);
         send(node, CatalogChanges { stage_workers, ..changes }, down).await?;
-        let burst = MIN_SEND_INTERVAL + SEND_INTERVAL_PER_TABLET * u32::try_from(newer.state.tablets.len()).unwrap_or(u32::MAX);
+        let burst = MIN_SEND_INTERVAL + SEND_INTERVAL_PER_TABLET * u32::try_from(indexed).unwrap_or(u32::MAX);
         sent = Some(newer);
         tokio::time::sleep(burst).await;
     }

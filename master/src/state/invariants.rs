@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 /// That sentence.
 pub fn check(state: &ClusterState) -> Result<(), String> {
     names_are_unique(state)?;
-    for (id, table) in &state.tables {
+    for (id, table) in state.tables.iter() {
         tablets_cover(state, *id)?;
         let derived = table.kind == TableKind::Derived;
         let mut definitions = state.definitions.values().chain(state.retired.values());

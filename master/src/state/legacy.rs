@@ -57,7 +57,11 @@ pub fn repair_backup(command: &mut Command) {
 
 /// Repairs every spec in the state.
 pub fn repair_state(state: &mut ClusterState) {
-    update(&mut state.tables, |table| is_too_deep(&table.spec), |table| repair_table(Arc::make_mut(table)));
+    let mut tables = OrdMap::clone(&state.tables);
+    update(&mut tables, |table| is_too_deep(&table.spec), |table| repair_table(Arc::make_mut(table)));
+    if !tables.ptr_eq(&state.tables) {
+        state.tables = tables.into();
+    }
     update(&mut state.snapshots, |s| is_too_deep(&s.table.spec), |s| repair_table(Arc::make_mut(&mut Arc::make_mut(s).table)));
     update(
         &mut state.copies,

@@ -6,6 +6,7 @@ use access_policy::Right;
 use common::Result;
 use derived::definition::sql_object;
 use derived::deploy::plan::{Change, Plan};
+use derived::deploy::reader_index;
 use derived::{Artifact, Project, rollup};
 use protocol::catalog::Catalog;
 use protocol::environment::{NEXT, name_in, split};
@@ -15,10 +16,9 @@ use std::collections::BTreeSet;
 /// The definitions of all environments that read a table or view, directly or through views. Each has its name in the catalog.
 #[must_use]
 pub fn of(catalog: &Catalog, name: &str) -> Vec<(String, Artifact)> {
-    let quoted = format!("\"{name}\"");
-    let candidates = catalog.definitions.values().filter(|reader| split(&reader.name).1 != name && reader.document.contains(&quoted));
-    let decoded = candidates.filter_map(|reader| Some((reader.name.clone(), Artifact::from_document(&reader.document).ok()?)));
-    decoded.filter(|(_, reader)| !rollup::is_generated(&reader.file) && reader.dependencies().iter().any(|input| input == name)).collect()
+    let mut readers = reader_index::readers(catalog, name);
+    readers.retain(|(own, reader)| split(own).1 != name && !rollup::is_generated(&reader.file));
+    readers
 }
 
 /// Whether a definition reads this column of an input.

@@ -2,13 +2,19 @@
 
 use derived::{Artifact, Project};
 use protocol::catalog::Catalog;
+use protocol::environment::{NEXT, name_in};
 use std::collections::{BTreeSet, HashSet};
 
 /// The tables whose names occur in the project, and all that those read.
 pub(super) fn tables(project: &Project, catalog: &Catalog) -> BTreeSet<String> {
-    let words: HashSet<String> = project.files().flat_map(|(_, text)| text.split(is_separator)).map(str::to_lowercase).collect();
-    let is_named = |name: &&String| name.rsplit(is_separator).next().is_some_and(|last| words.contains(&last.to_lowercase()));
-    let mut pending: Vec<String> = catalog.tables.iter().map(|table| &table.name).filter(is_named).cloned().collect();
+    // A quoted YAML string has escapes for white space.
+    let texts = Vec::from_iter(project.files().map(|(_, text)| text.replace("\\n", " ").replace("\\t", " ")));
+    let words: HashSet<String> =
+        texts.iter().flat_map(|text| text.split(is_separator)).flat_map(|word| [word.to_owned(), word.to_lowercase()]).collect();
+    let datasets = words.iter().filter(|word| catalog.tables.in_dataset(word).next().is_some());
+    let names = datasets.flat_map(|dataset| words.iter().map(move |word| format!("{dataset}.{word}")));
+    let mut pending: Vec<String> =
+        names.flat_map(|name| [name_in(NEXT, &name), name]).filter(|name| catalog.table(name).is_some()).collect();
     let mut related = BTreeSet::new();
     while let Some(name) = pending.pop() {
         if related.insert(name.clone()) {

@@ -8,13 +8,18 @@ use common::ids::TableId;
 use common::schema::{Table, TableKind};
 use common::time::Micros;
 use derived::artifact::{Artifact, Input, Review};
-use protocol::catalog::{Catalog, Definition};
-use protocol::environment::NEXT;
+use protocol::catalog::{Catalog, Definition, changed_keys};
+use protocol::environment::{self, NEXT};
 use query::Sql;
 use sql_dialect::parse::at_run_time;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::OnceCell;
+
+/// A renewal visits all definitions. From this many on, a series of changes that concern no run shares one.
+const MIN_DEFERRING_DEFINITIONS: usize = 64;
+const MAX_DEFERRAL: Duration = Duration::from_secs(2);
 
 /// A compiled definition with the data needed to track its inputs.
 pub struct CompiledDefinition {
@@ -135,9 +140,35 @@ pub struct DefinitionCache {
     readers: HashMap<TableId, Vec<String>>,
     /// Changes are being built that are to take the place of others.
     pub promoting: bool,
+    /// Since when a renewal has been put off, by the monotonic clock.
+    deferred_since: Option<Duration>,
 }
 
 impl DefinitionCache {
+    /// Whether [`Self::renew`] is due, now that the catalog has moved on from `before`.
+    pub fn needs_renewal(&mut self, before: &Catalog, catalog: &Catalog, now: Duration) -> bool {
+        if !before.definitions.ptr_eq(&catalog.definitions) || !before.tables.is_same(&catalog.tables) {
+            if self.compiled.len() < MIN_DEFERRING_DEFINITIONS || !self.concerns_no_run(before, catalog) {
+                return true;
+            }
+            self.deferred_since.get_or_insert(now);
+        }
+        self.deferred_since.is_some_and(|since| now >= since + MAX_DEFERRAL)
+    }
+
+    /// Whether only plain views, and raw tables that only such views read, are new or have changed in production.
+    fn concerns_no_run(&self, before: &Catalog, catalog: &Catalog) -> bool {
+        let is_view = |name: &String| environment::of(name).is_empty() && catalog.table(name).is_some_and(|table| table.spec.is_view());
+        let is_passive = |table: &Arc<Table>| {
+            let is_same =
+                before.tables.stored(table.id).is_none_or(|old| old.name == table.name && old.spec.is_view() == table.spec.is_view());
+            let is_unread = table.kind == TableKind::Raw && self.readers_of(table.id).iter().all(is_view);
+            is_same && environment::of(&table.name).is_empty() && (is_unread || table.spec.is_view())
+        };
+        changed_keys(&before.definitions, &catalog.definitions).all(is_view)
+            && before.tables.changed_in(&catalog.tables).all(|id| catalog.table_by_id(id).is_some_and(is_passive))
+    }
+
     /// Compiles those that are new or changed, and keeps the others.
     pub async fn renew(&mut self, sql: &Sql, catalog: &Arc<Catalog>) {
         let mut known = std::mem::take(&mut self.compiled);

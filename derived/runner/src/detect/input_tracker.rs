@@ -209,7 +209,7 @@ impl InputTracker {
         let (now, as_of, catalog) = (self.cluster.clock().now(), self.cluster.clock().monotonic(), self.cluster.catalog());
         let (before, followed_until) = (std::mem::replace(&mut self.catalog, catalog.clone()), self.followed.clone());
         self.ticks += 1;
-        let renewed = !before.definitions.ptr_eq(&catalog.definitions) || !before.tables.is_same(&catalog.tables);
+        let renewed = self.definitions.needs_renewal(&before, &catalog, as_of);
         if renewed {
             self.definitions.renew(&self.sql, &catalog).await;
             self.referenced.renew(&self.definitions, &catalog, now);

@@ -93,6 +93,13 @@ impl Catalog {
         schemas
     }
 
+    /// Whether it is one of [`Self::schemas`].
+    #[must_use]
+    pub fn has_schema(&self, name: &str) -> bool {
+        let has_table = self.tables.in_dataset(name).next().is_some_and(|table| environment::of(&table.name).is_empty());
+        has_table || name == DEFAULT_SCHEMA || self.record(&format!("{SCHEMAS}{name}")).is_some()
+    }
+
     /// The manager of a table. `None` for a project without a name, and for a raw table that nothing declares.
     #[must_use]
     pub fn origin_of(&self, name: &str) -> Option<Origin> {

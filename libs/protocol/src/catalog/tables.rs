@@ -3,6 +3,7 @@
 use common::delta_sync::Part;
 use common::ids::TableId;
 use common::schema::{Dropped, Table, TableKind};
+use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
 use std::sync::Arc;
 
@@ -69,6 +70,17 @@ impl Tables {
         self.ids.values().filter_map(|id| self.by_id.get(id))
     }
 
+    /// The listed tables of one dataset, by name.
+    pub fn in_dataset<'a>(&'a self, dataset: &str) -> impl Iterator<Item = &'a Arc<Table>> + use<'a> {
+        let prefix = format!("{dataset}.");
+        self.ids.range(prefix.clone()..).take_while(move |(name, _)| name.starts_with(&prefix)).filter_map(|(_, id)| self.by_id.get(id))
+    }
+
+    /// The ids of the tables that are new, changed or gone in `other`, in the time of what differs.
+    pub fn changed_in<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = TableId> {
+        changed_keys(&self.by_id, &other.by_id).copied()
+    }
+
     /// Whether both are the same in memory: then nothing differs.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
@@ -100,6 +112,11 @@ impl Tables {
         part.gone.into_iter().for_each(|id| self.remove(id));
         part.put.into_iter().for_each(|table| self.insert(table));
     }
+}
+
+/// The keys whose values differ between two versions of a map.
+pub fn changed_keys<'a, K: Ord, V: PartialEq>(old: &'a OrdMap<K, V>, new: &'a OrdMap<K, V>) -> impl Iterator<Item = &'a K> {
+    old.diff(new).map(|(DiffItem::Add(key, _) | DiffItem::Remove(key, _) | DiffItem::Update { new: (key, _), .. })| key)
 }
 
 impl FromIterator<Arc<Table>> for Tables {

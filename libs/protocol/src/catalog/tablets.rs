@@ -28,9 +28,31 @@ impl Tablets {
     }
 
     pub(super) fn after(&self, part: Part<Tablet>) -> Self {
+        if let Some(patched) = self.patched(&part) {
+            return patched;
+        }
         let replaced: HashSet<TabletId> = part.put.iter().map(|t| t.id).chain(part.gone).collect();
         let kept = self.sorted.iter().filter(|t| !replaced.contains(&t.id)).cloned();
         kept.chain(part.put).collect::<Vec<_>>().into()
+    }
+
+    /// The result of a change that moves no tablet in the order, such as an assignment or a new table.
+    fn patched(&self, part: &Part<Tablet>) -> Option<Self> {
+        let position = |tablet: &Tablet| (tablet.table, tablet.range.start.clone());
+        let mut new = part.gone.is_empty().then(|| self.clone())?;
+        for tablet in &part.put {
+            match new.places.get(&tablet.id) {
+                Some(&at) if position(&new.sorted[at]) == position(tablet) => new.sorted[at] = tablet.clone(),
+                None if new.sorted.last().map(position) < Some(position(tablet)) => {
+                    let at = new.sorted.len();
+                    new.of.entry(tablet.table).or_insert(at..at).end = at + 1;
+                    new.places.insert(tablet.id, at);
+                    new.sorted.push(tablet.clone());
+                }
+                _ => return None,
+            }
+        }
+        Some(new)
     }
 }
 

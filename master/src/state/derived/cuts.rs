@@ -32,7 +32,8 @@ pub(crate) fn follow(before: &ClusterState, state: &mut ClusterState, entry: &En
         return;
     }
     let next = next_cut(state, entry.at);
-    if !before.definitions.ptr_eq(&state.definitions) {
+    let mut changed = differences(&before.definitions, &state.definitions);
+    if changed.any(|(name, new)| before.definitions.get(name).is_some_and(|old| new.is_none_or(|new| new.table != old.table))) {
         let defined: BTreeSet<TableId> = state.definitions.values().map(|definition| definition.table).collect();
         let removed: Vec<TableId> = state.cuts.nodes.keys().copied().filter(|table| !defined.contains(table)).collect();
         if !removed.is_empty() {

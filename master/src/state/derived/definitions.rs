@@ -3,6 +3,7 @@
 //! The resulting dependency graph must be acyclic, and every input must exist. Each derived table gets one cursor per input.
 
 use super::{claims, initial_clone, retirement, seeds};
+use crate::state::model::checked_graph::CheckedGraph;
 use crate::state::model::graph::{Graph, check_acyclic};
 use crate::state::model::names;
 use crate::state::tables::{ddl, renames, system};
@@ -89,6 +90,7 @@ fn apply(state: &mut ClusterState, put: &[PutDefinition], remove: &[String], at:
         put_one(state, one, at)?;
     }
     follow_inputs(state, at);
+    state.checked_graph = CheckedGraph::of(state);
     system::drop_unused_system_tables(state, at);
     if state.definitions != before {
         state.definitions_version += 1;
@@ -128,19 +130,27 @@ fn full_name(put: &PutDefinition) -> String {
 
 /// Checks the graph of definitions as it will be.
 pub(crate) fn check_graph(state: &ClusterState, put: &[PutDefinition], remove: &[String]) -> Result<()> {
-    let remove: Vec<_> = remove.iter().cloned().chain(renamed(state, put).into_iter().map(|(old, _)| old)).collect();
-    let kept = state.definitions.iter().filter(|(name, _)| !remove.contains(name)).map(|(name, d)| (name.clone(), d.inputs.clone()));
-    let read: BTreeMap<String, Vec<String>> = kept.chain(put.iter().map(|p| (full_name(p), p.inputs.clone()))).collect();
-    let others = state.tables.values().filter(|t| t.kind != TableKind::Derived && !remove.contains(&t.name));
-    let others: BTreeSet<_> = others.map(|t| t.name.as_str()).collect();
-    let exists = |own: &str| read.contains_key(own) || others.contains(own);
-    let resolved: BTreeMap<String, Vec<String>> = (read.iter())
-        .map(|(name, inputs)| (name.clone(), inputs.iter().map(|input| resolve_input(name, input, exists)).collect()))
-        .collect();
+    let remove: BTreeSet<_> = remove.iter().cloned().chain(renamed(state, put).into_iter().map(|(old, _)| old)).collect();
+    let put: BTreeMap<String, &Vec<String>> = put.iter().map(|p| (full_name(p), &p.inputs)).collect();
+    let inputs_of =
+        |name: &str| put.get(name).copied().or_else(|| Some(&state.definitions.get(name).filter(|_| !remove.contains(name))?.inputs));
+    let exists = |name: &str| {
+        inputs_of(name).is_some() || (!remove.contains(name) && state.tables.named(name).any(|t| t.kind != TableKind::Derived))
+    };
+    let moving = put.keys().filter(|name| !state.definitions.contains_key(*name)).chain(&remove).cloned().collect();
+    // A new cycle passes through a suspect, so it lies upstream of one.
+    let mut pending = Vec::from_iter(state.checked_graph.suspects(state, moving).into_iter().chain(put.keys().cloned()));
+    let mut resolved = BTreeMap::<String, Vec<String>>::new();
+    while let Some(name) = pending.pop() {
+        let Some(inputs) = inputs_of(&name).filter(|_| !resolved.contains_key(&name)) else { continue };
+        let inputs = Vec::from_iter(inputs.iter().map(|input| resolve_input(&name, input, exists)));
+        pending.extend(inputs.iter().cloned());
+        resolved.insert(name, inputs);
+    }
     let graph: Graph<'_> = resolved.iter().map(|(name, inputs)| (name.as_str(), inputs.iter().map(String::as_str).collect())).collect();
     for (name, inputs) in &graph {
-        let Some(missing) = inputs.iter().find(|i| !others.contains(**i) && !graph.contains_key(**i)) else { continue };
-        return Err(if remove.iter().any(|r| r == missing) {
+        let Some(missing) = inputs.iter().find(|input| !exists(input)) else { continue };
+        return Err(if remove.contains(*missing) {
             Error::refused(format!("definition '{missing}' is read by '{name}': remove or change that too"))
         } else {
             Error::invalid(format!("definition '{name}' reads '{missing}', which does not exist: create that table first"))
@@ -227,13 +237,13 @@ fn recompute(state: &mut ClusterState, table: TableId, at: Micros) {
 /// Gives each derived table one entry an input. Who loses an input (it was replaced, or is not read any
 /// more) loses the dirty set with it, so all that it has published is due.
 pub(crate) fn follow_inputs(state: &mut ClusterState, at: Micros) {
-    let ids: BTreeMap<_, _> = state.tables.values().map(|t| (t.name.clone(), t.id)).collect();
+    let id_of = |name: &str| state.tables.named(name).last().map(|table| table.id);
     let mut lost = Vec::new();
-    for (name, definition) in &state.definitions {
+    for name in state.checked_graph.suspects(state, BTreeSet::new()) {
+        let Some(definition) = state.definitions.get(&name) else { continue };
         let Some(derived) = state.derived.get_mut(&definition.table) else { continue };
-        let wanted: Vec<_> = (definition.inputs.iter())
-            .filter_map(|input| ids.get(&resolve_input(name, input, |own| ids.contains_key(own))).copied())
-            .collect();
+        let wanted: Vec<_> =
+            definition.inputs.iter().filter_map(|input| id_of(&resolve_input(&name, input, |own| id_of(own).is_some()))).collect();
         let (kept, gone): (Vec<_>, Vec<_>) = std::mem::take(&mut derived.inputs).into_iter().partition(|f| wanted.contains(&f.input));
         derived.inputs = kept;
         for followed in gone {

@@ -8,16 +8,19 @@
 //! - `ids` allocates ids.
 //! - `reference_index` stores object pins.
 //! - `by_table` indexes tablets and readers by table.
-//! - `graph` detects cycles among definitions.
+//! - `graph` detects cycles among definitions, and `checked_graph` finds the definitions to check.
+//! - `table_map` indexes tables by name.
 //! - `names` protects the `system` dataset.
 
 pub(super) mod backup_records;
 pub(super) mod by_table;
 mod captured;
+pub(super) mod checked_graph;
 pub(super) mod graph;
 pub(super) mod history;
 pub(super) mod ids;
 pub(super) mod names;
 pub(super) mod records;
 pub(super) mod reference_index;
+pub(super) mod table_map;
 pub(super) mod table_procedure;

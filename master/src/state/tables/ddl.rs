@@ -171,9 +171,9 @@ pub(crate) fn create_like(state: &mut ClusterState, other: &Table, spec: &TableS
 
 /// Gives a table another name, which nothing has.
 pub(crate) fn rename(state: &mut ClusterState, id: TableId, name: &str) {
-    if let Some(table) = state.tables.get_mut(&id) {
+    if let Some(table) = state.tables.get(&id).cloned() {
         let spec = TableSpec { name: name.to_owned(), ..table.spec.clone() };
-        *table = Arc::new(Table { name: name.to_owned(), spec, ..Table::clone(table) });
+        state.tables.insert(id, Arc::new(Table { name: name.to_owned(), spec, ..Table::clone(&table) }));
     }
 }
 

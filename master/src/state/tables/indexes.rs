@@ -27,8 +27,11 @@ const HISTORIES: &str = "history/";
 pub(crate) fn follow(before: &ClusterState, state: &mut ClusterState, at: Micros) {
     let is_relevant = |key: &str| key.starts_with(RECORDS) || key.starts_with(HISTORIES);
     let progress = |state: &ClusterState, id: &TableId| state.derived.get(id).map(|d| (d.version > Seq::ZERO, d.unverified));
-    if !before.tables.ptr_eq(&state.tables)
-        || before.definitions_version != state.definitions_version
+    let is_indexed = |table: &Arc<Table>| table.index.is_some() || !table.spec.indexes.is_empty();
+    let has_records = state.records_under(RECORDS).next().is_some();
+    if differences(&before.tables, &state.tables)
+        .any(|(id, new)| has_records || new.into_iter().chain(before.tables.get(id)).any(is_indexed))
+        || (has_records && before.definitions_version != state.definitions_version)
         || differences(&before.records, &state.records).any(|(key, _)| is_relevant(key))
         || differences(&before.derived, &state.derived).any(|(id, _)| progress(before, id) != progress(state, id))
     {

@@ -79,9 +79,11 @@ pub(crate) fn upgrade_system_tables(state: &mut ClusterState, specs: &[TableSpec
 
 /// Drops the system tables of environments that no longer exist.
 pub(crate) fn drop_unused_system_tables(state: &mut ClusterState, at: Micros) {
-    let environments = named_environments(state);
+    const PREFIX: &str = "system__";
+    let own = Vec::from_iter(state.tables.starting_at(PREFIX).take_while(|table| table.name.starts_with(PREFIX)));
+    let environments = if own.is_empty() { BTreeSet::new() } else { named_environments(state) };
     let is_left = |table: &&Arc<Table>| table.kind == TableKind::System && !is_wanted(&table.name, &environments);
-    for table in state.tables.values().filter(is_left).map(|table| table.id).collect::<Vec<_>>() {
+    for table in own.into_iter().filter(is_left).map(|table| table.id).collect::<BTreeSet<_>>() {
         remove(state, table, at);
     }
 }

@@ -38,12 +38,9 @@ pub fn diff(old: &Catalog, new: &Catalog) -> CatalogChanges {
 }
 
 fn tables(old: &Tables, new: &Tables) -> Part<Arc<Table>> {
-    if old.is_same(new) {
-        return Part::default();
-    }
     Part {
-        put: new.all().filter(|table| !old.stored(table.id).is_some_and(|before| Arc::ptr_eq(before, table))).cloned().collect(),
-        gone: old.all().map(|table| table.id).filter(|id| new.stored(*id).is_none()).collect(),
+        put: old.changed_in(new).filter_map(|id| new.stored(id)).cloned().collect(),
+        gone: old.changed_in(new).filter(|id| new.stored(*id).is_none()).collect(),
     }
 }
 
@@ -51,9 +48,10 @@ fn tablets(old: &Arc<Tablets>, new: &Arc<Tablets>) -> Part<Tablet> {
     if Arc::ptr_eq(old, new) {
         return Part::default();
     }
+    let same = old.iter().zip(new.iter()).take_while(|(old, new)| old == new).count();
     Part {
-        put: new.iter().filter(|tablet| old.get(tablet.id) != Some(tablet)).cloned().collect(),
-        gone: old.iter().map(|tablet| tablet.id).filter(|id| new.get(*id).is_none()).collect(),
+        put: new[same..].iter().filter(|tablet| old.get(tablet.id) != Some(tablet)).cloned().collect(),
+        gone: old[same..].iter().map(|tablet| tablet.id).filter(|id| new.get(*id).is_none()).collect(),
     }
 }
 
