@@ -21,7 +21,6 @@ pub fn may_load(table: &Table) -> bool {
         && !table.is_metrics()
         && !table.spec.read_only
         && table.spec.sql_constraints().next().is_none()
-        && !table.spec.sql_types.keys().any(|column| table.spec.is_time_of_day(column))
 }
 
 /// Whether these batches may skip the WAL: no row needs a default or lacks a required value. It does not read single rows.
@@ -57,7 +56,7 @@ impl ColumnarRows {
         self.columns().binary_search_by(|cells| cells.name().cmp(&name)).ok().map(|at| &self.columns()[at])
     }
 
-    /// Whether no string exceeds the maximum length of its column or key part.
+    /// Whether no string exceeds the maximum length of its column or key part, and each value has the stored form of its SQL type.
     #[must_use]
     pub fn fits_lengths(&self, table: &Table) -> bool {
         // A string has at least as many bytes as characters.
@@ -66,6 +65,9 @@ impl ColumnarRows {
         };
         let column_fits = |column: &Column| {
             let Some(cells) = self.cells_of(column) else { return true };
+            if table.spec.enforced_type(&column.name).is_some() {
+                return (0..self.rows()).all(|row| cells.cell(row, &mut [0; 16]).is_none_or(|cell| table.check_cell(column, cell).is_ok()));
+            }
             let Some(rule) = limit_below(&column.name, cells.longest()) else { return true };
             (0..self.rows()).all(|row| cells.cell(row, &mut [0; 16]).is_none_or(|cell| rule.check_length(&column.name, cell).is_ok()))
         };
@@ -75,8 +77,8 @@ impl ColumnarRows {
                 .decode(key)
                 .is_ok_and(|values| table.key.iter().zip(values).all(|(part, value)| table.check_value(&part.name, value.as_ref()).is_ok()))
         };
-        let are_keys_short = table.key.iter().all(|part| limit_below(&part.name, self.longest_key()).is_none());
-        table.columns.iter().all(column_fits) && (are_keys_short || self.keys().all(key_fits))
+        let is_free = |part: &str| limit_below(part, self.longest_key()).is_none() && table.spec.enforced_type(part).is_none();
+        table.columns.iter().all(column_fits) && (table.key.iter().all(|part| is_free(&part.name)) || self.keys().all(key_fits))
     }
 
     /// The mutation of `row` in a table with this key.

@@ -31,7 +31,7 @@ impl TableSpec {
             };
         }
         restore!(description, lateness, append_only, compaction, subject, change_stream, metrics, history, indexes, undeclared,
-            origin, column_order, strict_insert, read_only, read_replicas;
+            origin, column_order, strict_insert, strict_types, read_only, read_replicas;
             notes, families, from;
             name, key, columns, time_column, split_at, bigtable, constraints, table_constraints, sql_types, renamed_columns, dropped_columns, retention);
         if before.subject.is_some() && before.subject != target.subject {

@@ -139,6 +139,9 @@ pub struct TableSpec {
     /// Whether a SQL `INSERT` of an existing key fails. Otherwise it updates the row.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub strict_insert: bool,
+    /// Whether a number must fit its SQL type, and a timestamp in the key is rounded to its precision.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub strict_types: bool,
     /// Rejects all writes, except erasures.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub read_only: bool,
@@ -308,6 +311,7 @@ impl TableSpec {
             renamed_columns: BTreeMap::new(),
             dropped_columns: Vec::new(),
             strict_insert: false,
+            strict_types: false,
             retention: None,
             read_only: false,
         }

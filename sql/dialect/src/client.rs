@@ -8,4 +8,4 @@ pub use crate::temporal::client::text::{
     SessionZone, date_text, interval_text, iso_interval_text, parse_date, parse_interval, parse_time, parse_timestamp, time_text,
     timestamp_text,
 };
-pub use crate::temporal::{is_wall_clock, localize};
+pub use crate::temporal::{is_local_time, is_wall_clock, localize};

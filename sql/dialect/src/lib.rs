@@ -15,6 +15,8 @@
 //! - `session_values`: `current_user` and the other session information functions.
 //! - [`client`]: text forms, session time zones and column types for PostgreSQL clients.
 //! - [`declared`]: the SQL types of stored columns. [`time_zone`] applies the zone of a session or a definition.
+//! - `zoned_literals`: fixes the instants that a view names.
+//! - [`scalar`]: builds a scalar function from closures.
 //! - `trace`: follows a value to its sources.
 //! - `marker`: calls that carry syntax through DataFusion's planner.
 //! - `error`: raises an error with a reason inside DataFusion.
@@ -46,6 +48,7 @@ mod random;
 mod relational;
 pub mod resolve;
 mod rollup;
+pub mod scalar;
 mod session_values;
 mod sets;
 mod temporal;
@@ -56,6 +59,7 @@ mod trace;
 pub mod traversal;
 mod version;
 mod written;
+mod zoned_literals;
 
 use datafusion::execution::session_state::SessionStateBuilder;
 use datafusion::logical_expr::LogicalPlan;
@@ -78,6 +82,7 @@ use std::collections::BTreeSet;
 pub use temporal::TimeType;
 pub use version::SqlVersion;
 pub use written::written_corrections;
+pub use zoned_literals::with_offsets;
 
 /// Gives a session the semantics of `version`. Call it last, after the session has its configuration, functions and rules.
 #[must_use]

@@ -136,6 +136,12 @@ impl Tracer<'_> {
             return self.expr(expr, &Scope::new(plan));
         }
         match plan {
+            // A table function, such as `generate_series`.
+            LogicalPlan::TableScan(scan)
+                if scan.table_name.table().ends_with("()") && plan.schema().field(index).data_type().is_integer() =>
+            {
+                self.step(Source::Unnested, |_| false)
+            }
             LogicalPlan::TableScan(_) => {
                 let (ty, stored) = (declared_type(plan, index), plan.schema().field(index).data_type());
                 let is_cut =

@@ -57,6 +57,8 @@ pub struct Statement {
 /// A catalog query reads catalog relations, or it reads no table and calls a system function. A parameter type of 0 is inferred.
 #[must_use]
 pub fn prepare(sql: &str, parameter_types: &[u32]) -> Option<Result<Statement>> {
+    let translated = syntax::sequence_query(sql);
+    let sql = translated.as_deref().unwrap_or(sql);
     if !syntax::may_be_catalog_query(sql) {
         return None;
     }

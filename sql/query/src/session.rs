@@ -379,12 +379,12 @@ async fn resolved(session: &SessionState, (statement, looks_back): (Statement, b
 
 /// Plans a statement, and refuses one that would write.
 pub(super) async fn plan_read(session: &SessionState, statement: Statement, params: &[ScalarValue]) -> Result<Planned> {
-    let Planned { plan: planned, columns } = resolve::plan(session, statement, params).await.map_err(|e| from_datafusion(&e))?;
+    let Planned { plan: planned, columns, has_zone } = resolve::plan(session, statement, params).await.map_err(|e| from_datafusion(&e))?;
     let reads = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
     reads.verify_plan(&planned).map_err(|_| only_reads())?;
     restrictions::check_analyze(&planned)?;
     let plan = describe::with_table_types(planned, SqlVersion::of(session.config_options())).map_err(|e| from_datafusion(&e))?;
-    Ok(Planned { plan, columns })
+    Ok(Planned { plan, columns, has_zone })
 }
 
 /// The plan of a query that qualifies for [`wide`], and the schema of its result. `None` leaves the query to ordinary planning, which

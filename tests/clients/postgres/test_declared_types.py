@@ -40,6 +40,18 @@ SCRIPTS = {
         refresh materialized view days; set timezone = 'Asia/Tokyo'; table days; alter table t alter w0 type timestamptz; table t;
         create table e (a timestamp default now(), b timestamp default (now() at time zone 'utc'), c timestamp default '2026-01-01');
         insert into e default values; select a - b, c from e""",
+    "literals": f"""set timezone = 'America/New_York'; {TYPED};
+        create view v as select id, z >= '2026-03-07 23:00' as a, w < '2026-03-07 23:00' as b, '2026-03-07 23:00' as c, z::date as d,
+          timestamptz '2026-01-01' as e, z < date '2026-03-08' as f from t where z in (select z from t where z between '2026-03-07' and '2026-07-01');
+        create view g as select z > '2026-03-08' as late, count(*) from t group by z > '2026-03-08';
+        set timezone = 'UTC'; create view u as select id from t where z = '2026-03-08 03:00'; set timezone = 'Asia/Tokyo'; table v; table g; table u;
+        select id, c in (select v from t), v in (select c from t), 'a  ' in (select c from t), c <> all (select v from t where id < 4) from t;
+        select id from t where c in (select v from t u where u.id = t.id); select id from t where c = (select v::text from t where id = 1)""",
+    "strict": """
+        set stele.strict_types = on; create table t (w timestamp(0) primary key, s smallint, i int, r real);
+        insert into t values ('2026-01-01 10:00:00.2', 32767, 1, 1); insert into t values ('2026-01-01 10:00:00.3');
+        insert into t values ('2026-01-02', 1, 5000000000); update t set r = 1e300::float8; update t set s = s + 1; table t;
+        create table c as select i from t; insert into c values (5000000000)""",
     "keys": """
         create table k (h time(0), c char(2), w timestamp, n int, primary key (h, c, w)); insert into k values ('8:00:00.2', 'a', '2026-01-01', 1);
         insert into k values ('08:00', 'a ', '2026-01-01', 2); update k set n = 3; select * from k where h = '8:00' and c = 'a ';
@@ -123,3 +135,50 @@ def test_rest_cannot_store_a_wrong_time(db, stele):
     with pytest.raises(RestError, match="is of type time"):
         stele.rest.ingest("public.opening", [{"id": 1, "opens": "noon"}])
     assert db.execute("table opening").fetchall() == []
+
+
+def test_rest_keeps_the_meaning_of_a_type(db, stele):
+    db.execute("create table coded (id char(2) primary key, code char(3), n smallint) with (strict_types)")
+    stele.rest.ingest("public.coded", [{"id": "a", "code": "b    "}])
+    for row, message in [({"id": "a "}, "trailing spaces"), ({"id": "b", "n": 40000}, "out of range")]:
+        with pytest.raises(RestError, match=message):
+            stele.rest.ingest("public.coded", [row])
+    assert db.execute("select code = 'b', length(code) from coded").fetchall() == [(True, 1)]
+
+
+def test_keys_that_differ_below_their_precision_stay_distinct(db):
+    notices = []
+    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    db.execute("create table ticks (at timestamp(0) primary key); insert into ticks values ('2026-01-01 0:00:00.1'), ('2026-01-01 0:00:00.2')")
+    assert "strict_types" in notices[0]
+    assert db.execute("delete from ticks where at = '2026-01-01 0:00:00.1'").rowcount == 1
+
+
+def test_a_timestamp_parameter_ignores_its_offset(db):
+    db.execute("create table visits (at timestamp primary key, n int); insert into visits values ('2026-01-01 10:00', 0)")
+    for zone in ZONES[:2]:
+        db.execute(f"set timezone = '{zone}'")
+        for sql in ["select * from visits where at = %s", "select n + 1 from visits where at <= %s", "update visits set n = n + 1 where at = %s"]:
+            assert db.execute(sql, ["2026-01-01 10:00+03"]).rowcount == 1, sql
+
+
+def test_a_deviation_that_depends_on_the_rows_has_a_notice(db):
+    notices = []
+    db.execute("create table odd (id int primary key, a int[], w timestamp, j json, b bytea, f float8)")
+    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    cases = {
+        "select coalesce(cardinality(a), 0) / 2 from odd": "fractional-division",
+        "select sum(case when id > 0 then cardinality(a) else 0 end) / 2 from odd": "fractional-division",
+        "select sum(x) / 2 from odd, unnest(a) x": "fractional-division",
+        "select sum(x) / 2 from generate_series(1, 5) x": "fractional-division",
+        "select array_agg(w) from odd": "timestamp-array",
+        "select j -> 0 from odd": "json-scalar",
+        "select string_agg(b, ',') from odd": "bytes-text",
+        "select array[j::jsonb] = array[j::jsonb] from odd": "list-comparison",
+        "with recursive r(l) as (select array[j] from odd union all select l from r where false) select * from r": "lost-type",
+        "update odd set (f, w) = (select random(), now())": "volatile",
+    }
+    for sql, rule in cases.items():
+        notices.clear()
+        db.execute(sql)
+        assert rule in "".join(notices), sql

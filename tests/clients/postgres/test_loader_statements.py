@@ -25,6 +25,14 @@ SCRIPTS = {
         set timezone = 'Asia/Tokyo'; insert into t values ('2024-01-01 01:00'); insert into t values ('2025-01-01 01:00', '2024-01-01 10:00+03');
         select z from t where w = '2024-01-01 10:00+03'; alter table t add seen timestamp default now();
         select abs(extract(epoch from now()::timestamp - seen)) < 1000 from t""",
+    "new_columns": """
+        create table t (id int); insert into t values (1); alter table t add if not exists a int default 0 check (a > 0); table t;
+        alter table t add b int check (b is not null); table t; alter table t add if not exists id int check (id > 5); insert into t values (2)""",
+    "zoned_checks": """
+        set timezone = 'Asia/Tokyo'; create table t (z timestamptz check (coalesce(z, now()) not in ('2024-01-01', '2024-01-02')));
+        set timezone = 'UTC'; create table l (like t including all); insert into t values ('2024-01-01'); insert into t values ('2023-12-31 15:00');
+        insert into l values ('2023-12-31 15:00'); alter table t add check (z + interval '1 hour' > '2024-01-01');
+        set timezone = 'America/New_York'; insert into t values ('2023-12-31 20:00'); insert into t values ('2023-12-31 17:00')""",
     "checks": """
         create table t (id int primary key, n int check (n >= 0), m int, constraint ordered check (n < m)); create table u (a int check (b > 0));
         insert into t values (1, 1, 2), (2, null, null); insert into t values (3, 0, 1), (4, -1, 1); update t set m = m - 1 where id = 1;

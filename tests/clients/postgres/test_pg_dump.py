@@ -92,3 +92,16 @@ def test_only_a_readers_lock_is_granted(twins: Twins, db: Connection) -> None:
     locks = [f"{start} in access share mode nowait" for start in ("lock wire.items", "begin; lock table only wire.items", "lock wire.none")]
     twins.same_in_session(lambda connection: [failure(connection, lock) for lock in locks])
     assert failure(db, "begin; lock wire.items") == "0A000"
+
+
+def test_an_identity_goes_on_after_a_restore(tools: Path, source: Postgres, target: Postgres) -> None:
+    psql(source, 'create schema ids; create table ids."T" (a serial primary key, b bigint generated always as identity (start 5000))')
+    psql(source, 'create table ids.unused (a smallserial); insert into ids."T" default values')
+    script = run(tools / "pg_dump", source.url, "--schema=ids", "--no-owner", "--no-privileges")
+    psql(source, "drop schema ids cascade")
+    for server in target, source:
+        restore(tools, server, script)
+        with connect(server) as db:
+            assert db.execute('insert into ids."T" default values returning a > 1, b > 5000').fetchall() == [(True, True)]
+            assert db.execute("insert into ids.unused default values returning a").fetchall() == [(1,)]
+            db.execute("drop schema ids cascade")

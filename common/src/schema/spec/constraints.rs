@@ -144,8 +144,8 @@ impl TableSpec {
     /// Whether tablets must look at each row that is written.
     #[must_use]
     pub fn checks_writes(&self) -> bool {
-        let has_time = || self.sql_types.values().any(|ty| matches!(ty, super::SqlType::Time(_)));
-        self.read_only || !self.constraints.is_empty() || !self.table_constraints.is_empty() || has_time()
+        let has_type = || self.sql_types.values().any(|ty| self.is_enforced(*ty));
+        self.read_only || !self.constraints.is_empty() || !self.table_constraints.is_empty() || has_type()
     }
 
     pub(super) fn check_constraints(&self) -> Result<(), String> {

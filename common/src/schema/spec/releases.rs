@@ -33,6 +33,7 @@ impl TableSpec {
     #[must_use]
     pub fn uses_later_constraints(&self) -> bool {
         !self.table_constraints.is_empty()
+            || self.strict_types
             || self.constraints.values().any(|rule| rule.always || rule.start.is_some() || rule.generated == Some(super::Generated::Utc))
             || self.sql_types.keys().any(|column| self.is_time_of_day(column))
             || self.name.bytes().any(|byte| byte.is_ascii_uppercase())

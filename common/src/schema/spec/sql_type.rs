@@ -1,7 +1,7 @@
 //! The SQL types that share a stored type, such as `integer` and `bigint`.
 
 use super::TableSpec;
-use crate::value::ValueType;
+use crate::value::{Value, ValueType};
 use arrow::datatypes::Field;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -73,6 +73,19 @@ impl SqlType {
         }
     }
 
+    /// The type that a column needs for a value beyond the range of this one.
+    #[must_use]
+    pub fn wider_for(self, value: &Value) -> Option<&'static str> {
+        match (self, value) {
+            (Self::Smallint, Value::Int64(number)) => i16::try_from(*number).is_err().then_some("bigint"),
+            (Self::Integer, Value::Int64(number)) => i32::try_from(*number).is_err().then_some("bigint"),
+            (Self::Real, Value::Float64(number)) => {
+                (number.is_normal() && ((*number as f32).is_infinite() || *number as f32 == 0.0)).then_some("double precision")
+            }
+            _ => None,
+        }
+    }
+
     /// The type that [`Self::mark`] has given a field.
     #[must_use]
     pub fn of_field(field: &Field) -> Option<Self> {
@@ -139,9 +152,20 @@ impl TableSpec {
         self.sql_types.get(field.name()).filter(fits).map_or_else(|| field.clone(), |ty| ty.mark(field.clone()))
     }
 
-    /// Whether a column is a `time`, whose text tablets must check.
+    /// Whether a column is a `time`.
     pub(crate) fn is_time_of_day(&self, column: &str) -> bool {
         matches!(self.sql_types.get(column), Some(SqlType::Time(_)))
+    }
+
+    /// Whether tablets must look at the values of this type.
+    pub(super) fn is_enforced(&self, ty: SqlType) -> bool {
+        use SqlType::{Char, Integer, Real, Smallint, Time};
+        matches!(ty, Time(_) | Char(_)) || (self.strict_types && matches!(ty, Smallint | Integer | Real))
+    }
+
+    /// The type of a column, if tablets must look at its values.
+    pub(crate) fn enforced_type(&self, column: &str) -> Option<SqlType> {
+        self.sql_types.get(column).copied().filter(|ty| self.is_enforced(*ty))
     }
 
     pub(super) fn check_sql_types(&self) -> Result<(), String> {

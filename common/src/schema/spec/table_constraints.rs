@@ -17,6 +17,9 @@ pub struct TableConstraint {
     pub columns: Vec<String>,
     /// `unique`, `{check: condition}` or `{references: table (columns)}`.
     pub rule: ConstraintRule,
+    /// The zone in which its condition is evaluated for every writer, unless that is UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<String>,
 }
 
 /// What a constraint demands.
@@ -40,6 +43,12 @@ impl TableConstraint {
         matches!(self.rule, ConstraintRule::Unique | ConstraintRule::UniqueIndex)
     }
 
+    /// The time zone of its condition.
+    #[must_use]
+    pub fn zone(&self) -> &str {
+        self.time_zone.as_deref().unwrap_or("UTC")
+    }
+
     /// The condition of a `CHECK`.
     #[must_use]
     pub fn condition(&self) -> Option<&str> {
@@ -58,7 +67,7 @@ impl TableSpec {
         if self.table_constraints.len() > MAX_TABLE_CONSTRAINTS {
             return Err(format!("a table has at most {MAX_TABLE_CONSTRAINTS} constraints"));
         }
-        for TableConstraint { name, columns, rule } in &self.table_constraints {
+        for TableConstraint { name, columns, rule, .. } in &self.table_constraints {
             if self.append_only || self.key.is_empty() || !(self.strict_insert || self.has_row_id()) {
                 return Err(format!("'{name}' needs a table with key parts and `strict_insert`, and without `append_only`"));
             }

@@ -3,7 +3,7 @@
 use super::{Column, Table};
 use crate::ids::ColumnId;
 use crate::row::{Mutation, RowMutation};
-use crate::schema::spec::{ColumnConstraints, TableConstraint};
+use crate::schema::spec::{ColumnConstraints, SqlType, TableConstraint};
 use crate::schema::stored::StoredQualifier;
 use crate::time::Micros;
 use crate::value::Value;
@@ -56,12 +56,12 @@ impl<'a> WriteRules<'a> {
 
     fn with(table: &'a Table, unchecked: Vec<&'a TableConstraint>) -> Self {
         let spec = &table.spec;
-        let is_watched = |name: &String| spec.is_time_of_day(name) || unchecked.iter().any(|rule| rule.columns.contains(name));
+        let is_watched = |name: &String| spec.enforced_type(name).is_some() || unchecked.iter().any(|rule| rule.columns.contains(name));
         let rule_of = |name: &String| spec.constraints.get(name).or_else(|| is_watched(name).then(|| &*UNCONSTRAINED));
         let columns: Vec<_> = table.columns.iter().filter_map(|column| Some((column, rule_of(&column.name)?))).collect();
         let positions = columns.iter().enumerate().map(|(at, (column, _))| (column.id, at)).collect();
         let is_checked =
-            |name: &String| spec.is_time_of_day(name) || spec.constraints.get(name).is_some_and(|rule| rule.max_length.is_some());
+            |name: &String| spec.enforced_type(name).is_some() || spec.constraints.get(name).is_some_and(|rule| rule.max_length.is_some());
         Self { table, columns, positions, checks_key: table.key.iter().any(|part| is_checked(&part.name)), unchecked }
     }
 
@@ -96,7 +96,7 @@ impl<'a> WriteRules<'a> {
                 row.mutations.push(Mutation::Set { family: column.family, qualifier: column.stored(), timestamp, value: value.to_cell() });
             }
         }
-        self.check_texts(row)?;
+        self.conform_values(row)?;
         Ok(exists || sets)
     }
 
@@ -111,13 +111,23 @@ impl<'a> WriteRules<'a> {
             .error(format!("only SQL can check the constraint \"{rule}\" of '{table}': use INSERT, UPDATE or COPY, or drop it")))
     }
 
-    fn check_texts(&self, row: &RowMutation) -> Result<()> {
-        for mutation in &row.mutations {
-            if let Mutation::Set { qualifier, value, .. } = mutation
-                && let Some((column, rule)) = self.position(qualifier).map(|at| self.columns[at])
-            {
-                rule.check_length(&column.name, value)?;
-                self.table.check_time(&column.name, value)?;
+    /// Removes the padding of a `char(n)`, and checks lengths and types.
+    fn conform_values(&self, row: &mut RowMutation) -> Result<()> {
+        for mutation in &mut row.mutations {
+            let (Mutation::Set { qualifier, .. } | Mutation::Combine { qualifier, .. }) = &*mutation else { continue };
+            let Some((column, rule)) = self.position(qualifier).map(|at| self.columns[at]) else { continue };
+            match (mutation, self.table.spec.enforced_type(&column.name)) {
+                (Mutation::Set { value, .. }, None) => rule.check_length(&column.name, value)?,
+                (Mutation::Set { value, .. }, Some(SqlType::Char(_))) => {
+                    value.truncate(value.iter().rposition(|byte| *byte != b' ').map_or(0, |last| last + 1));
+                    rule.check_length(&column.name, value)?;
+                }
+                (Mutation::Set { value, .. }, Some(_)) => self.table.check_cell(column, value)?,
+                (_, Some(ty)) => {
+                    let remedy = "use UPDATE, or widen the type";
+                    return Err(Reason::FeatureNotSupported.error(format!("column \"{}\" could overflow its {ty}: {remedy}", column.name)));
+                }
+                (_, None) => {}
             }
         }
         if self.checks_key {
@@ -167,21 +177,38 @@ impl Table {
         match (value, rule) {
             (None, _) if is_required() => Err(Reason::NotNullViolation
                 .error(format!("null value in column \"{column}\" of relation \"{}\" violates not-null constraint", self.name))),
-            (Some(Value::String(text)), rule) => {
-                rule.map_or(Ok(()), |rule| rule.check_length(column, text.as_bytes()))?;
-                self.check_time(column, text.as_bytes())
+            (None, _) => Ok(()),
+            (Some(value @ Value::String(text)), Some(rule)) => {
+                rule.check_length(column, text.as_bytes()).and_then(|()| self.check_type(column, value))
+            }
+            (Some(value), _) => self.check_type(column, value),
+        }
+    }
+
+    pub(crate) fn check_cell(&self, column: &Column, cell: &[u8]) -> Result<()> {
+        self.check_value(&column.name, Some(&Value::from_slice(column.ty, cell).map_err(|e| Error::invalid(e.message))?))
+    }
+
+    fn check_type(&self, column: &str, value: &Value) -> Result<()> {
+        let Some(ty) = self.spec.enforced_type(column) else { return Ok(()) };
+        match (ty, value, ty.wider_for(value)) {
+            (SqlType::Time(_), Value::String(text), _) => Self::check_time(column, text.as_bytes()),
+            (SqlType::Char(_), Value::String(text), _) if text.ends_with(' ') => Err(Reason::InvalidTextRepresentation
+                .error(format!("column \"{column}\" is of type {ty}: send it without trailing spaces, or declare it as varchar"))),
+            (.., Some(wider)) => {
+                Err(Reason::NumericValueOutOfRange.error(format!("{ty} out of range in column \"{column}\": ALTER its TYPE to {wider}")))
             }
             _ => Ok(()),
         }
     }
 
     /// A `time` has one text, so that equal times are equal keys.
-    fn check_time(&self, column: &str, text: &[u8]) -> Result<()> {
+    fn check_time(column: &str, text: &[u8]) -> Result<()> {
         let is_fraction =
             |text: &[u8]| matches!(text, [b'.', digits @ .., b'1'..=b'9'] if digits.len() < 6 && digits.iter().all(u8::is_ascii_digit));
         let is_time = matches!(text, [b'0'..=b'2', b'0'..=b'9', b':', b'0'..=b'5', b'0'..=b'9', b':', b'0'..=b'5', b'0'..=b'9', rest @ ..]
             if text < b"24".as_slice() && (rest.is_empty() || is_fraction(rest)));
-        if is_time || !self.spec.is_time_of_day(column) {
+        if is_time {
             return Ok(());
         }
         let form = "write HH:MM:SS, with up to six fractional digits that do not end in 0";

@@ -54,6 +54,9 @@ pub struct SourceFile {
     /// Makes a SQL `INSERT` of an existing key fail. Otherwise it updates the row.
     #[serde(default)]
     strict_insert: bool,
+    /// Refuses a number beyond the range of its SQL type, and rounds a timestamp in the key to its precision.
+    #[serde(default)]
+    strict_types: bool,
     /// Rejects all writes, except erasures.
     #[serde(default)]
     read_only: bool,
@@ -157,6 +160,7 @@ impl Source {
             table_constraints: declaration.table_constraints,
             column_order: declaration.column_order,
             strict_insert: declaration.strict_insert,
+            strict_types: declaration.strict_types,
             read_only: declaration.read_only,
             families: declaration.families,
             time_column: declaration.time_column,

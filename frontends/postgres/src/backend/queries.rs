@@ -138,7 +138,7 @@ impl Backend {
         let has_local_times = |table: &Table| table.spec.sql_types.values().any(|ty| matches!(ty, SqlType::Timestamp(_)));
         let compares_local =
             |lookup: &PreparedLookup| lookup.parameter_types().contains(&ValueType::Timestamp) && has_local_times(lookup.table());
-        Ok(lookup.filter(|lookup| settings.zone == SessionZone::UTC || !(lookup.has_timestamp_literal() || compares_local(lookup))))
+        Ok(lookup.filter(|lookup| !compares_local(lookup) && (settings.zone == SessionZone::UTC || !lookup.has_timestamp_literal())))
     }
 
     /// A table as the session may read it.

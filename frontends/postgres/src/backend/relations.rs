@@ -8,6 +8,7 @@ use derived::Artifact;
 use parking_lot::Mutex;
 use pg_catalog::{Check, Identity, Index, IndexKind, Relation, Schema, Snapshot};
 use protocol::catalog::Catalog;
+use protocol::catalog::ddl::{Sequence, sequence_key};
 use protocol::environment;
 use query::authorization::Caller;
 use sql_dialect::ddl::index_name;
@@ -85,7 +86,7 @@ fn relation(catalog: &Catalog, caller: &Caller, table: &Arc<Table>) -> Option<Re
         let not_null = !field.is_nullable();
         let column = pg_catalog::Column { name, type_oid: oid, type_modifier: modifier, not_null, comment, ..Default::default() };
         // A mask can give nulls and longer text, and a default would reveal masked values.
-        if is_unrestricted { with_constraints(column, table) } else { column }
+        if is_unrestricted { with_constraints(column, table, catalog) } else { column }
     });
     let position = |name: &str| Some(fields.find(name)?.0);
     // With a hidden key part, the visible ones are not unique.
@@ -124,11 +125,13 @@ fn relation(catalog: &Catalog, caller: &Caller, table: &Arc<Table>) -> Option<Re
     })
 }
 
-fn with_constraints(mut column: pg_catalog::Column, table: &Table) -> pg_catalog::Column {
+fn with_constraints(mut column: pg_catalog::Column, table: &Table, catalog: &Catalog) -> pg_catalog::Column {
     let Some(constraints) = table.spec.constraints.get(&column.name) else { return column };
     column.not_null |= constraints.not_null;
     column.is_identity = matches!(constraints.generated, Some(Generated::Serial));
-    column.is_always = constraints.always;
+    (column.is_always, column.first_number) = (constraints.always, constraints.start);
+    let sequence = sequence_key(table, &column.name).and_then(|key| catalog.record(&key)?.parse::<Sequence>().ok());
+    column.last_number = sequence.map(|sequence| sequence.next.saturating_sub(1));
     column.default = table.spec.type_of(&column.name).filter(|_| !column.is_identity).and_then(|ty| constraints.default_sql(ty));
     if let Some(length) = constraints.max_length.filter(|_| column.type_modifier < 0) {
         (column.type_oid, column.type_modifier) = (VARCHAR, length_modifier(length));

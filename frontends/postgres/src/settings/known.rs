@@ -100,6 +100,7 @@ pub(super) const KNOWN: &[(&str, &str, Rule)] = &[
     ("stele.durability", "wal", Rule::OneOf(&["wal", "store"])),
     ("stele.foreign_keys", "refused", Rule::OneOf(&["refused", "not_enforced"])),
     ("stele.max_staleness", "0", Rule::Staleness),
+    ("stele.strict_types", "off", Rule::Bool),
     ("stele.version_token", "", Rule::Token),
     ("synchronize_seqscans", "on", Rule::Bool),
     ("synchronous_commit", "on", Rule::Any),

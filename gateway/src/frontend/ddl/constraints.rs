@@ -4,12 +4,11 @@ use super::renames::sql_name;
 use super::retyping::cast;
 use super::scope::Scope;
 use super::session::Session;
-use common::schema::{ConstraintRule, SqlType, Table, TableConstraint, TableSpec};
+use common::schema::{ConstraintRule, Table, TableConstraint, TableSpec};
 use common::value::ValueType;
 use common::{Reason, Result};
-use sql_dialect::client::SessionZone;
 use sql_dialect::ddl::{Action, ColumnType, alter_spec, quoted};
-use sql_dialect::lexer::{Kind, Token, tokens};
+use sql_dialect::time_zone::in_zone;
 
 const FOREIGN_KEYS: (&str, &str) = ("stele.foreign_keys", "not_enforced");
 
@@ -19,8 +18,8 @@ pub(super) fn check_foreign_keys(session: &mut Session<'_>, actions: &[Action]) 
     {
         return Ok(());
     }
-    let (mut settings, (name, value)) = (session.statement.options.postgres.iter().flat_map(|options| &options.settings), FOREIGN_KEYS);
-    if !settings.any(|setting| setting.0 == name && setting.1 == value) {
+    let (name, value) = FOREIGN_KEYS;
+    if !session.has_setting(name, value) {
         return Err(
             Reason::FeatureNotSupported.error(format!("Stele does not enforce REFERENCES: add NOT ENFORCED, or SET {name} = '{value}'"))
         );
@@ -29,29 +28,13 @@ pub(super) fn check_foreign_keys(session: &mut Session<'_>, actions: &[Action]) 
     Ok(())
 }
 
-/// Gives each literal that is compared with a `timestamptz` column its offset, so that it means the same to every writer.
-pub(super) fn with_offsets(condition: &str, type_of: &dyn Fn(&str) -> Option<ColumnType>, zone: SessionZone) -> String {
-    let (all, mut rewritten) = (Vec::from_iter(tokens(condition)), condition.to_owned());
-    let is_instant = |token: &Token<'_>| {
-        let ty = token.name().and_then(|name| type_of(&name));
-        ty.is_some_and(|ty| ty.stored == ValueType::Timestamp && !matches!(ty.sql, Some(SqlType::Timestamp(_))))
-    };
-    let compares = |token: &Token<'_>| token.kind == Kind::Symbol && token.text.chars().all(|c| "<=>!".contains(c));
-    let connects = |token: &Token<'_>| {
-        compares(token) || token.kind == Kind::String || ["between", "and", "not", "timestamptz"].iter().any(|word| token.is(word))
-    };
-    for (at, token) in all.iter().enumerate().rev().filter(|(_, token)| token.kind == Kind::String) {
-        let operand = match all.get(at + 1).is_some_and(compares) {
-            true => all[at + 1..].iter().find(|token| !compares(token)),
-            false => all[..at].iter().rfind(|token| !connects(token)),
-        };
-        if operand.is_some_and(is_instant)
-            && let Ok(instant) = zone.parse_instant(token.text.trim_matches('\''))
-        {
-            rewritten.replace_range(token.start..token.end(), &format!("'{}'", zone.instant_text(instant)));
+/// Gives new conditions the zone of the session, so that they mean the same to every writer.
+pub(super) fn keep_zone(session: &Session<'_>, actions: &mut [Action]) {
+    for action in actions {
+        if let Action::AddConstraint { rule: ConstraintRule::Check(_), time_zone, .. } = action {
+            *time_zone = session.zone();
         }
     }
-    rewritten
 }
 
 /// Plans the conditions of a spec, so that a wrong one fails this statement and not every later write.
@@ -61,7 +44,7 @@ pub(super) async fn check_conditions(session: &Session<'_>, spec: &TableSpec) ->
         let null = |name: &String| Some(format!(", {} AS {}", cast("NULL", ColumnType::of(spec, name)?), quoted(name)));
         let columns: String = constraint.columns.iter().filter_map(null).collect();
         let sql = format!("SELECT 1 FROM (SELECT 1{columns}) AS \"$row\" WHERE ({condition}) IS FALSE");
-        session.columns(&sql).await.map_err(|e| e.context(format!("constraint \"{}\"", constraint.name)))?;
+        session.columns(&in_zone(&sql, constraint.zone())).await.map_err(|e| e.context(format!("constraint \"{}\"", constraint.name)))?;
     }
     Ok(())
 }
@@ -77,11 +60,28 @@ pub(super) async fn check_rows(session: &Session<'_>, from: &str, constraints: &
                 Reason::UniqueViolation,
             ),
         };
-        if session.value(&format!("SELECT 1 FROM {from} AS \"$row\" WHERE {test} LIMIT 1"), ValueType::Int64).await?.is_some() {
+        let sql = format!("SELECT 1 FROM {from} AS \"$row\" WHERE {test} LIMIT 1");
+        if session.value(&in_zone(&sql, constraint.zone()), ValueType::Int64).await?.is_some() {
             return Err(reason.error(format!("constraint \"{}\" is violated by some row: correct the rows first", constraint.name)));
         }
     }
     Ok(())
+}
+
+/// Checks the rows of a query that converts columns. One query has one zone, so a condition on converted times needs that of the session.
+pub(super) async fn check_conversion(session: &Session<'_>, query: &str, old: &TableSpec, new: &TableSpec) -> Result<()> {
+    let is_time = |name: &String| [old, new].iter().any(|spec| spec.type_of(name) == Some(ValueType::Timestamp));
+    let is_converted = |name: &String| is_time(name) && ColumnType::of(old, name) != ColumnType::of(new, name);
+    let mut rules = Vec::from_iter(old.sql_constraints().cloned());
+    for rule in &mut rules {
+        if rule.is_unique() {
+            rule.time_zone = session.zone();
+        } else if rule.time_zone != session.zone() && rule.columns.iter().any(is_converted) {
+            let message = format!("constraint \"{}\" has another time zone: SET TimeZone = '{}', or drop it first", rule.name, rule.zone());
+            return Err(Reason::FeatureNotSupported.error(message));
+        }
+    }
+    check_rows(session, &format!("({query})"), &rules).await
 }
 
 /// The constraints that a statement adds to a table with rows.
@@ -98,7 +98,15 @@ impl Added {
 
     /// Checks the rows again once tablets have the constraints, and drops those if a row violates one.
     pub async fn confirm(self, session: &mut Session<'_>, table: &Table) -> Result<()> {
-        let Err(error) = check_rows(session, &sql_name(&table.name), &self.0).await else { return Ok(()) };
+        if self.0.is_empty() {
+            return Ok(());
+        }
+        let checked = async {
+            // A gateway with an earlier catalog would not check its rows.
+            session.app.cluster.fence_loads(table).await?;
+            check_rows(session, &sql_name(&table.name), &self.0).await
+        };
+        let Err(error) = checked.await else { return Ok(()) };
         let take_back = |scope: &mut Scope| {
             let Some(now) = scope.catalog.table_by_id(table.id).cloned() else { return Ok(()) };
             let mut drops = self.0.iter().map(|rule| Action::DropConstraint { name: rule.name.clone(), if_exists: true });

@@ -83,7 +83,7 @@ async fn stage_result(session: &mut Session<'_>, object: &QueryObject, spec: Tab
 /// A table for the result of the query, with the tags and the subject of the columns that it copies.
 async fn result_spec(session: &Session<'_>, name: &str, object: &QueryObject, columns: &Schema) -> Result<TableSpec> {
     let mut actions = columns.fields().iter().map(add_column).collect::<Result<Vec<_>>>()?;
-    actions.push(Action::SetOptions(object.options.clone()));
+    actions.extend([session.default_options(), Action::SetOptions(object.options.clone())]);
     let mut spec = new_spec(name);
     options::alter_table(&mut spec, &actions)?;
     let step = Step::Inherit(Box::new(spec.clone()), object.query.clone(), session.scope().changes.search_path);
@@ -130,7 +130,7 @@ async fn rewrite(session: &mut Session<'_>, old: &Arc<Table>, new: &Arc<Table>, 
     let version = cluster.snapshot(&frozen).await?;
     let rows = match query {
         Some(query) => {
-            constraints::check_rows(session, &format!("({query})"), &Vec::from_iter(old.spec.sql_constraints().cloned())).await?;
+            constraints::check_conversion(session, &query, &old.spec, &new.spec).await?;
             session.query(&query).await?.boxed()
         }
         None => cluster.scan(&frozen, visible_columns(&frozen.spec), ReadSpec::range(KeyRange::ALL), Some(version.clone())),

@@ -1,6 +1,6 @@
 //! `DROP` of schemas, tables and views, and the objects that `CASCADE` takes along.
 
-use super::scope::{Scope, check_kind, check_schema_name, halves, kind_of, no_schema};
+use super::scope::{Scope, check_kind, check_schema_name, kind_of, no_schema};
 use super::session::Session;
 use access_policy::Right;
 use common::schema::temporary::is_temporary;
@@ -68,13 +68,12 @@ pub(super) async fn run(
 /// Returns the schema's tables. A roll-up goes with its metrics table.
 fn drop_schema(scope: &mut Scope, name: &str, if_exists: bool, cascade: bool) -> Result<Vec<Arc<Table>>> {
     scope.caller.require_on(Right::Deploy, &format!("{name}.*"))?;
-    if !scope.catalog.schemas().contains_key(name) {
+    if !scope.catalog.has_schema(name) {
         return scope.skip(if_exists, no_schema(name)).map(|()| Vec::new());
     }
     check_schema_name(name)?;
     let is_rollup = |table: &Table| scope.catalog.definition(&table.name).and_then(derived::rollup::deployed).is_some();
-    let tables: Vec<_> =
-        scope.catalog.tables.by_name().filter(|table| halves(&table.name).0 == name && !is_rollup(table)).cloned().collect();
+    let tables: Vec<_> = scope.catalog.tables.in_dataset(name).filter(|table| !is_rollup(table)).cloned().collect();
     for table in &tables {
         let object = format!("{} {}", kind_of(table).noun(), table.name);
         if !cascade {

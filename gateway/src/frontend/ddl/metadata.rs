@@ -43,7 +43,7 @@ pub(super) fn create_schema(scope: &mut Scope, name: &str, if_not_exists: bool) 
 
 fn check_schema(scope: &Scope, name: &str) -> Result<()> {
     scope.caller.require_on(Right::Deploy, &format!("{name}.*"))?;
-    if scope.catalog.schemas().contains_key(name) { check_schema_name(name) } else { Err(no_schema(name)) }
+    if scope.catalog.has_schema(name) { check_schema_name(name) } else { Err(no_schema(name)) }
 }
 
 /// Dumps have `OWNER TO` for each object.

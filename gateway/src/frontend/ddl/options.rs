@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use sql_dialect::ddl::{Action, alter_spec, new_spec, no_column};
 use std::collections::BTreeMap;
 
-const TABLE_KEYS: [&str; 16] = [
+const TABLE_KEYS: [&str; 17] = [
     "append_only",
     "change_stream",
     "compaction",
@@ -22,6 +22,7 @@ const TABLE_KEYS: [&str; 16] = [
     "read_replicas",
     "split_at",
     "strict_insert",
+    "strict_types",
     "subject",
     "time_column",
     "undeclared",

@@ -101,7 +101,7 @@ impl Scope {
         }
         if let Some(schema) = name.schema.as_ref().filter(|schema| *schema != temporary::ALIAS) {
             self.caller.require_on(right, &name.to_string())?;
-            if !self.catalog.schemas().contains_key(schema) {
+            if !self.catalog.has_schema(schema) {
                 return Err(no_schema(schema));
             }
         }
@@ -152,11 +152,10 @@ impl Scope {
 
     /// The full name of a table to create. It may be taken.
     pub fn new_name(&self, name: &Name) -> Result<String> {
-        let schemas = self.catalog.schemas();
         let schema = name
             .schema
             .as_ref()
-            .or_else(|| self.changes.search_path.iter().find(|schema| schemas.contains_key(*schema) && !is_temporary(schema)));
+            .or_else(|| self.changes.search_path.iter().find(|schema| self.catalog.has_schema(schema) && !is_temporary(schema)));
         let schema = schema.ok_or_else(|| Reason::InvalidSchemaName.error("no schema has been selected to create in: set search_path"))?;
         let [schema, own] = [schema.as_str(), temporary::ALIAS].map(|schema| temporary::resolve(schema, &self.changes.search_path));
         let full = format!("{schema}.{}", name.name);
@@ -167,7 +166,7 @@ impl Scope {
         }
         check_sql_table_name(&full).map_err(|why| Reason::InvalidName.error(format!("\"{full}\": {why}")))?;
         self.caller.require_on(Right::Deploy, &full)?;
-        if schema == own || schemas.contains_key(schema) { Ok(full) } else { Err(no_schema(schema)) }
+        if schema == own || self.catalog.has_schema(schema) { Ok(full) } else { Err(no_schema(schema)) }
     }
 
     /// As [`Self::new_name`]. `None` if it is taken, and the statement allows that.
@@ -178,14 +177,17 @@ impl Scope {
 
     /// Tables, indexes and the views of metrics tables share the names of a schema.
     pub fn is_taken(&self, schema: &str, name: &str) -> bool {
-        let has_view = |table: &Table| table.is_metrics() && name.strip_suffix(VIEW_SUFFIX) == Some(halves(&table.name).1);
-        self.tables_in(schema)
-            .any(|table| halves(&table.name).1 == name || has_view(table) || table.spec.indexes.iter().any(|index| index.name == name))
+        let visible = |name: &str| self.catalog.table(&format!("{schema}.{name}")).filter(|table| self.caller.sees(&table.name));
+        let has_index = |table: &Arc<Table>| table.spec.indexes.iter().any(|index| index.name == name) && self.caller.sees(&table.name);
+        let mut indexed = self.catalog.tables.indexes().filter_map(|index| self.catalog.table_by_id(index.index.as_ref()?.base));
+        visible(name).is_some()
+            || name.strip_suffix(VIEW_SUFFIX).and_then(visible).is_some_and(|table| table.is_metrics())
+            || indexed.any(|table| has_index(table) && halves(&table.name).0 == schema)
     }
 
     /// The visible tables of a schema.
     pub fn tables_in<'a>(&'a self, schema: &'a str) -> impl Iterator<Item = &'a Arc<Table>> {
-        self.catalog.tables.by_name().filter(move |table| halves(&table.name).0 == schema && self.caller.sees(&table.name))
+        self.catalog.tables.in_dataset(schema).filter(move |table| self.caller.sees(&table.name))
     }
 
     /// The new spec of a raw table, which begins as its present one.

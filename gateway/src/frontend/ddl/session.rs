@@ -18,7 +18,7 @@ use operations::deploy::column_changes::wait_for_tablets;
 use operations::deploy::ddl::Committed;
 use protocol::catalog::Author;
 use sql_dialect::client::SessionZone;
-use sql_dialect::ddl::OnCommit;
+use sql_dialect::ddl::{Action, OnCommit};
 use sql_dml::values::stored_array;
 use std::sync::Arc;
 
@@ -91,6 +91,16 @@ impl Session<'_> {
 
     pub fn time_zone(&self) -> SessionZone {
         self.zone().and_then(|name| SessionZone::parse(&name).ok()).unwrap_or(SessionZone::UTC)
+    }
+
+    /// Whether a setting of the session has this value.
+    pub fn has_setting(&self, name: &str, value: &str) -> bool {
+        self.statement.options.postgres.iter().flat_map(|options| &options.settings).any(|setting| setting.0 == name && setting.1 == value)
+    }
+
+    /// The options that the session gives a new table, before its own.
+    pub fn default_options(&self) -> Action {
+        Action::SetOptions(Vec::from_iter(self.has_setting("stele.strict_types", "on").then(|| ("strict_types".into(), "true".into()))))
     }
 
     async fn submit(&self, resolve: &Resolve<'_>) -> Result<(Scope, Committed)> {

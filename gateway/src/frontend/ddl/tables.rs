@@ -6,7 +6,7 @@ use super::{constraints, copies, drops, existing_rows, options, renames, retypin
 use crate::gate;
 use access_policy::Right;
 use common::key::KeyRange;
-use common::schema::{ConstraintRule, Generated, SqlType, Table, TableKind, TableSpec};
+use common::schema::{Generated, SqlType, Table, TableKind, TableSpec};
 use common::time::Micros;
 use common::value::{Value, ValueType};
 use common::{Error, Reason, Result};
@@ -16,9 +16,12 @@ use operations::retention::RollupDeletion;
 use sql_dialect::ddl::{Action, ColumnType, DefaultValue, Name, ObjectKind, like, new_spec};
 use std::collections::HashMap;
 
-pub(super) async fn create(session: &mut Session<'_>, name: Name, if_not_exists: bool, actions: Vec<Action>) -> Result<()> {
+pub(super) async fn create(session: &mut Session<'_>, name: Name, if_not_exists: bool, mut actions: Vec<Action>) -> Result<()> {
+    constraints::keep_zone(session, &mut actions);
+    actions.insert(0, session.default_options());
     let (mut trial, mut actions) = (new_spec(&session.scope().new_name(&name)?), without_like(&session.scope(), actions)?);
     constraints::check_foreign_keys(session, &actions)?;
+    note_time_arrays(session, &actions);
     evaluate_defaults(session, &trial, &mut actions).await?;
     if options::alter_table(&mut trial, &actions).is_ok() {
         constraints::check_conditions(session, &trial).await?;
@@ -32,6 +35,13 @@ pub(super) async fn create(session: &mut Session<'_>, name: Name, if_not_exists:
     session.apply(resolve).await
 }
 
+fn note_time_arrays(session: &mut Session<'_>, actions: &[Action]) {
+    let has_times = |ty: ValueType| matches!(ty, ValueType::List(element) if *element == ValueType::Timestamp);
+    if actions.iter().any(|action| matches!(action, Action::AddColumn { column, .. } if has_times(column.ty.stored))) {
+        session.outcome.notices.push("an array of timestamps is a timestamptz[]: a local time is read in the zone of its writer".into());
+    }
+}
+
 fn without_like(scope: &Scope, actions: Vec<Action>) -> Result<Vec<Action>> {
     let expanded = actions.into_iter().map(|action| {
         let Action::Like { table, including } = action else { return Ok(vec![action]) };
@@ -41,10 +51,10 @@ fn without_like(scope: &Scope, actions: Vec<Action>) -> Result<Vec<Action>> {
     Ok(expanded.collect::<Result<Vec<_>>>()?.concat())
 }
 
-/// Replaces each constant default by its value, and gives the times in conditions the offset of the session.
+/// Replaces each constant default by its value.
 async fn evaluate_defaults(session: &Session<'_>, spec: &TableSpec, actions: &mut [Action]) -> Result<()> {
     let mut added = HashMap::new();
-    for action in &mut *actions {
+    for action in actions {
         let (ty, default) = match action {
             Action::AddColumn { column, .. } => (Some(*added.entry(column.name.clone()).or_insert(column.ty)), &mut column.default),
             Action::SetDefault { column, default } => (added.get(column).copied().or(ColumnType::of(spec, column)), default),
@@ -63,12 +73,6 @@ async fn evaluate_defaults(session: &Session<'_>, spec: &TableSpec, actions: &mu
         })?;
         *default = value.as_ref().map(Value::to_text).map(DefaultValue::Constant);
     }
-    for action in actions {
-        if let Action::AddConstraint { rule: ConstraintRule::Check(condition), .. } = action {
-            let type_of = |column: &str| added.get(column).copied().or(ColumnType::of(spec, column));
-            *condition = constraints::with_offsets(condition, &type_of, session.time_zone());
-        }
-    }
     Ok(())
 }
 
@@ -78,9 +82,12 @@ pub(super) async fn alter(session: &mut Session<'_>, name: Name, if_exists: bool
         return session.apply(|scope| views::alter(scope, ObjectKind::Table, &name, if_exists, &actions)).await;
     };
     constraints::check_foreign_keys(session, &actions)?;
-    let is_filled = |action: &Action| matches!(action, Action::AddColumn { column, .. } if column.default.is_some());
-    // Tablets would refuse to fill a column that has a constraint.
-    if actions.iter().any(is_filled) && actions.iter().any(|action| matches!(action, Action::AddConstraint { .. })) {
+    note_time_arrays(session, &actions);
+    constraints::keep_zone(session, &mut actions);
+    skip_constraints_of_existing_columns(&table, &mut actions);
+    let is_column = |action: &Action| matches!(action, Action::AddColumn { .. });
+    // Tablets would refuse to fill a column that has a constraint, and its rows can be checked only once it exists.
+    if actions.iter().any(is_column) && actions.iter().any(|action| matches!(action, Action::AddConstraint { .. })) {
         return alter_in_two_steps(session, name, &table, actions).await;
     }
     evaluate_defaults(session, &table.spec, &mut actions).await?;
@@ -114,6 +121,21 @@ pub(super) async fn alter(session: &mut Session<'_>, name: Name, if_exists: bool
     Ok(())
 }
 
+/// `ADD COLUMN IF NOT EXISTS` skips the whole definition.
+fn skip_constraints_of_existing_columns(table: &Table, actions: &mut Vec<Action>) {
+    let (mut dropped, mut skipped) = (Vec::new(), None);
+    actions.retain(|action| {
+        match action {
+            Action::DropColumn { name, .. } => dropped.push(name.clone()),
+            Action::AddColumn { column, if_not_exists: true } if !dropped.contains(&column.name) => {
+                skipped = table.spec.type_of(&column.name).map(|_| column.name.clone());
+            }
+            _ => {}
+        }
+        !matches!(action, Action::AddConstraint { of_column: column @ Some(_), .. } if *column == skipped)
+    });
+}
+
 /// Adds the constraints after the other actions. If they fail, new columns are dropped again.
 fn alter_in_two_steps<'a>(
     session: &'a mut Session<'_>,
@@ -123,18 +145,20 @@ fn alter_in_two_steps<'a>(
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
         evaluate_defaults(session, &table.spec, &mut actions).await?;
-        constraints::check_conditions(session, &spec_of_existing_rows(session, table, &actions)?).await?;
+        let spec = spec_of_existing_rows(session, table, &actions)?;
+        constraints::check_conditions(session, &spec).await?;
+        constraints::Added::check(session, table, &spec).await?;
         let (constraints, others): (_, Vec<_>) = actions.into_iter().partition(|action| matches!(action, Action::AddConstraint { .. }));
         let undo = Vec::from_iter(others.iter().filter_map(|action| match action {
-            Action::AddColumn { column, if_not_exists: false } if table.spec.type_of(&column.name).is_none() => {
+            Action::AddColumn { column, .. } if table.spec.type_of(&column.name).is_none() => {
                 Some(Action::DropColumn { name: column.name.clone(), if_exists: true, cascade: false })
             }
             _ => None,
         }));
-        let is_reversible = undo.len() == others.len();
+        let is_reversible = others.iter().all(|action| matches!(action, Action::AddColumn { .. }));
         alter(session, name.clone(), false, others).await?;
         let added = alter(session, name.clone(), false, constraints).await;
-        if added.is_err() && is_reversible && alter(session, name, false, undo).await.is_ok() {
+        if added.is_err() && is_reversible && (undo.is_empty() || alter(session, name, false, undo).await.is_ok()) {
             session.outcome.has_changed = false;
         }
         added

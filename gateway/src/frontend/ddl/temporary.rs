@@ -30,7 +30,7 @@ fn lease_key(table: &Table) -> String {
 }
 
 fn tables_in(cluster: &Cluster, schema: &str) -> Vec<Arc<Table>> {
-    cluster.catalog().tables.iter().filter(|table| table.name.split('.').next() == Some(schema)).cloned().collect()
+    cluster.catalog().tables.in_dataset(schema).cloned().collect()
 }
 
 async fn purge(cluster: &Cluster, table: &Table) -> Result<()> {

@@ -23,7 +23,8 @@ pub(super) async fn create(
         return session.apply(|scope| scope.skip(if_not_exists, duplicate(name))).await;
     }
     if table.kind == TableKind::Raw {
-        return Box::pin(tables::alter(session, on, false, vec![Action::AddConstraint { name, columns, rule, is_enforced: true }])).await;
+        let action = Action::AddConstraint { name, columns, rule, is_enforced: true, time_zone: None, of_column: None };
+        return Box::pin(tables::alter(session, on, false, vec![action])).await;
     }
     let resolve = |scope: &mut Scope| {
         metadata::create_index(scope, name.as_deref(), if_not_exists, &on, &columns)?;
@@ -38,7 +39,8 @@ pub(super) async fn create(
         }
     };
     resolve(&mut scope)?;
-    let constraint = TableConstraint { name: name.clone().unwrap_or_else(|| columns.join(", ")), columns: columns.clone(), rule };
+    let constraint =
+        TableConstraint { name: name.clone().unwrap_or_else(|| columns.join(", ")), columns: columns.clone(), rule, time_zone: None };
     constraints::check_rows(session, &sql_name(&table.name), &[constraint]).await?;
     let (before, submitted) = session.commit(&resolve).await?;
     match builds::cutover(session.app, &submitted).await {

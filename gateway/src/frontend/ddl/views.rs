@@ -64,6 +64,7 @@ fn define(scope: &mut Scope, object: &QueryObject, columns: Option<&Schema>, zon
         Document::from_iter([("name".into(), json!(name)), ("sql".into(), json!(object.query)), ("sql_version".into(), json!(2))]);
     if object.kind == ObjectKind::View {
         document.insert("kind".into(), "view".into());
+        scope.changes.literal_zone = Some(zone.unwrap_or("UTC").to_owned());
     } else {
         // Written out, the default also allows `now()`.
         document.insert("schedule".into(), "on_data".into());

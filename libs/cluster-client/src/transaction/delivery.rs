@@ -139,7 +139,7 @@ impl Participants {
         }
         let (began, mut suspected, mut backoff) = (Instant::now(), None, None);
         loop {
-            match self.attempt(tablet, piece).await {
+            match self.attempt(table, tablet, piece).await {
                 Ok(Reply::Blocked(holder)) => self.check_wait(table, holder, began, &mut suspected)?,
                 Ok(reply) => return Ok(Some(self.note(tablet, piece.action, reply))),
                 Err(error) => {
@@ -156,8 +156,15 @@ impl Participants {
         }
     }
 
-    async fn attempt(&self, tablet: &Tablet, piece: &mut Piece) -> Result<Reply> {
+    async fn attempt(&self, table: &Table, tablet: &Tablet, piece: &mut Piece) -> Result<Reply> {
         let (catalog, (mut client, route)) = (self.cluster.catalog(), self.cluster.client(tablet.table, tablet.id)?);
+        // The request vouches for this version of the catalog, and a new constraint fences the earlier ones.
+        let has_more = |now: &Arc<Table>| now.spec.sql_constraints().any(|rule| !table.spec.table_constraints.contains(rule));
+        if matches!(piece.action, Action::Commit | Action::Stage(_)) && catalog.table_by_id(table.id).is_some_and(has_more) {
+            let why = format!("table '{}' has a new constraint", table.name);
+            let is_in_doubt = piece.is_uncertain && piece.action == Action::Commit;
+            return Err(if is_in_doubt { Error::refused(why).with_reason(Reason::StatementCompletionUnknown) } else { rolled_back(&why) });
+        }
         if let Some(mut erased) = ErasedRows::of(&catalog, tablet.table) {
             let mut rows = piece.rows.iter().map(|write| &write.row).filter(|row| !row.mutations.is_empty());
             rows.try_for_each(|row| erased.check(&row.key, &row.mutations))?;

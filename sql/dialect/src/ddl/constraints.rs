@@ -17,18 +17,19 @@ pub(super) fn name(c: &mut Cursor<'_>) -> Result<Option<String>> {
 pub(super) fn parse(c: &mut Cursor<'_>, name: Option<String>, column: Option<&String>) -> Result<Option<Action>> {
     c.refuse(&["EXCLUDE USING", "EXCLUDE (", "UNIQUE NULLS NOT", "UNIQUE USING"], "remove it, or test it in a materialized view")?;
     let columns = |c: &mut Cursor<'_>| column.map_or_else(|| c.list(Cursor::identifier), |column| Ok(vec![column.clone()]));
+    let of_column = column.cloned();
     let action = if c.eat("PRIMARY KEY") {
         Action::AddPrimaryKey(match column {
             Some(column) => vec![(column.clone(), false)],
             None => c.list(|c| Ok((c.identifier()?, !c.eat("ASC") && c.eat("DESC"))))?,
         })
     } else if c.eat_any(&["UNIQUE NULLS DISTINCT", "UNIQUE"]) {
-        Action::AddConstraint { name, columns: columns(c)?, rule: ConstraintRule::Unique, is_enforced: true }
+        Action::AddConstraint { name, columns: columns(c)?, rule: ConstraintRule::Unique, is_enforced: true, time_zone: None, of_column }
     } else if c.eat("CHECK (") {
-        Action::AddConstraint { name, columns: Vec::new(), rule: check(c)?, is_enforced: true }
+        Action::AddConstraint { name, columns: Vec::new(), rule: check(c)?, is_enforced: true, time_zone: None, of_column }
     } else if c.eat("FOREIGN KEY") || (column.is_some() && c.is("REFERENCES")) {
         let (columns, (rule, is_enforced)) = (columns(c)?, references(c)?);
-        Action::AddConstraint { name, columns, rule, is_enforced }
+        Action::AddConstraint { name, columns, rule, is_enforced, time_zone: None, of_column }
     } else {
         return Ok(None);
     };

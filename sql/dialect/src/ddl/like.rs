@@ -28,7 +28,14 @@ pub fn like(source: &TableSpec, including: &[&str]) -> Vec<Action> {
     actions.extend(key.filter(|key| !key.is_empty() && includes("indexes")).map(Action::AddPrimaryKey));
     for constraint in source.sql_constraints().filter(|rule| includes(if rule.is_unique() { "indexes" } else { "constraints" })) {
         let name = constraint.condition().map(|_| constraint.name.clone());
-        actions.push(Action::AddConstraint { name, columns: constraint.columns.clone(), rule: constraint.rule.clone(), is_enforced: true });
+        actions.push(Action::AddConstraint {
+            name,
+            columns: constraint.columns.clone(),
+            rule: constraint.rule.clone(),
+            is_enforced: true,
+            of_column: None,
+            time_zone: constraint.time_zone.clone(),
+        });
     }
     actions
 }

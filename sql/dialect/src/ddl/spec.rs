@@ -57,9 +57,9 @@ pub fn alter_spec(spec: &mut TableSpec, action: &Action) -> Result<Option<String
         Action::DropIdentity(column) => {
             return type_of(spec, column).map(|_| Some(format!("column \"{column}\" is not an identity column, skipping")));
         }
-        Action::AddConstraint { name, columns, rule, .. } => {
+        Action::AddConstraint { name, columns, rule, time_zone, .. } => {
             columns.iter().try_for_each(|column| type_of(spec, column).map(drop))?;
-            table_constraints::add(spec, name.as_ref(), columns.clone(), rule)?;
+            table_constraints::add(spec, name.as_ref(), columns.clone(), rule, time_zone.clone())?;
         }
         Action::DropConstraint { name, if_exists } => return table_constraints::remove(spec, name, *if_exists),
         Action::Like { .. } => return Err(Reason::SyntaxError.error("LIKE belongs in CREATE TABLE")),

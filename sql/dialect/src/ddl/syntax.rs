@@ -146,6 +146,10 @@ pub enum Action {
         columns: Vec<String>,
         rule: ConstraintRule,
         is_enforced: bool,
+        /// The zone of a condition, unless it is UTC.
+        time_zone: Option<String>,
+        /// The column in whose definition it stands.
+        of_column: Option<String>,
     },
     DropConstraint {
         name: String,

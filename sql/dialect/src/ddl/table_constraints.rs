@@ -16,7 +16,13 @@ fn references<'a>(spec: &TableSpec, expression: &'a str) -> Vec<(Token<'a>, Stri
     names.filter(|(_, name)| spec.type_of(name).is_some()).collect()
 }
 
-pub(super) fn add(spec: &mut TableSpec, name: Option<&String>, mut columns: Vec<String>, rule: &ConstraintRule) -> Result<()> {
+pub(super) fn add(
+    spec: &mut TableSpec,
+    name: Option<&String>,
+    mut columns: Vec<String>,
+    rule: &ConstraintRule,
+    time_zone: Option<String>,
+) -> Result<()> {
     if let ConstraintRule::Check(condition) = rule {
         for (_, column) in references(spec, condition) {
             columns.extend((!columns.contains(&column)).then_some(column));
@@ -31,7 +37,8 @@ pub(super) fn add(spec: &mut TableSpec, name: Option<&String>, mut columns: Vec<
     }
     let stem = default_name(spec, &columns, rule);
     let mut names = name.cloned().into_iter().chain([stem.clone()]).chain((1_u32..).map(|number| format!("{stem}{number}")));
-    let constraint = TableConstraint { name: names.find(|name| !is_taken(name)).unwrap_or_default(), columns, rule: rule.clone() };
+    let constraint =
+        TableConstraint { name: names.find(|name| !is_taken(name)).unwrap_or_default(), columns, rule: rule.clone(), time_zone };
     let index = IndexSpec { name: index_name(&constraint.name), columns: constraint.columns.clone() };
     spec.table_constraints.push(constraint.clone());
     let is_checked = constraint.is_unique() && spec.sql_constraints().any(|checked| *checked == constraint);

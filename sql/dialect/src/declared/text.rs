@@ -5,14 +5,15 @@ use super::results::{copied, least_scale};
 use crate::client::{SessionZone, parse_timestamp, timestamp_text};
 use crate::numeric::rewrite_expressions;
 use crate::plan_traversal::PlanNode;
-use crate::trace::{Scope, is_text, json_operands, text_operands};
+use crate::trace::{Scope, is_text, json_operands, text_operands, traces_column};
 use common::schema::SqlType;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
 use datafusion::execution::FunctionRegistry;
 use datafusion::execution::session_state::SessionState;
-use datafusion::logical_expr::{Case, Cast, Expr, LogicalPlan, Operator, TryCast, cast, lit};
+use datafusion::logical_expr::{Case, Cast, Expr, LogicalPlan, Operator, Projection, TryCast, cast, lit};
+use std::sync::Arc;
 
 pub(super) fn rewrite(plan: LogicalPlan, session: &SessionState) -> Result<LogicalPlan> {
     let rewritten = plan.transform_plans_down(|node| {
@@ -46,6 +47,8 @@ impl Rewriter<'_> {
                 self.align(vec![&mut binary.left, &mut binary.right])
             }
             Expr::Between(range) => self.align(vec![&mut range.expr, &mut range.low, &mut range.high]),
+            Expr::InSubquery(search) => self.align_search(&mut search.expr, &mut search.subquery.subquery),
+            Expr::SetComparison(search) => self.align_search(&mut search.expr, &mut search.subquery.subquery),
             Expr::InList(search) => self.align(search.list.iter_mut().chain([&mut *search.expr]).collect()),
             _ => Ok(false),
         }
@@ -89,11 +92,28 @@ impl Rewriter<'_> {
         if !operands.iter().any(|operand| matches!(self.text_type(operand), Some(SqlType::Char(_)))) {
             return Ok(false);
         }
-        operands.retain(|operand| {
-            let is_constant = !operand.any_column_refs() && !operand.contains_outer() && is_text(&self.scope.type_of(operand));
-            is_constant || self.text_type(operand) == Some(SqlType::Varchar)
-        });
+        operands.retain(|operand| self.becomes_char(operand));
         operands.into_iter().try_fold(false, |_, operand| self.wrap("rtrim", operand, None))
+    }
+
+    fn becomes_char(&self, operand: &Expr) -> bool {
+        let is_constant = !operand.any_column_refs() && !operand.contains_outer() && is_text(&self.scope.type_of(operand));
+        (is_constant && !matches!(operand, Expr::ScalarSubquery(_))) || self.text_type(operand) == Some(SqlType::Varchar)
+    }
+
+    /// [`Self::align`] for a value and the column of a subquery.
+    fn align_search(&self, value: &mut Expr, query: &mut Arc<LogicalPlan>) -> Result<bool> {
+        let Some(mut column) = query.schema().columns().pop().map(Expr::Column) else { return Ok(false) };
+        match (self.text_type(value), copied(&|visit| traces_column(query, 0, visit))) {
+            (_, Some(SqlType::Char(_))) if self.becomes_char(value) => self.wrap("rtrim", value, None),
+            (_, Some(SqlType::Timestamp(_))) => Ok(without_offset(value).map(|local| *value = local).is_some()),
+            (Some(SqlType::Char(_)), Some(SqlType::Varchar)) => {
+                self.wrap("rtrim", &mut column, None)?;
+                *query = Arc::new(LogicalPlan::Projection(Projection::try_new(vec![column.alias("__unpadded")], query.clone())?));
+                Ok(true)
+            }
+            _ => Ok(false),
+        }
     }
 }
 

@@ -1,7 +1,10 @@
 //! Deviations of JSON values and UUIDs, which are text with field metadata.
 
-use crate::trace::{Scope, Source, Step, call, is_text, json_operands, literal_text};
+use crate::trace::{Scope, Source, Step, call, is_text, json_operands, literal_text, traces_column};
+use common::schema::SqlType;
 use common::value::{is_json, is_uuid};
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
 use datafusion::logical_expr::utils::grouping_set_to_exprlist;
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, Operator};
 
@@ -9,22 +12,38 @@ use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, Operator};
 const LOSING_FUNCTIONS: [&str; 6] = ["struct", "named_struct", "get_field", "array_agg", "make_array", "array_element"];
 
 pub(super) fn node_rule(scope: &Scope<'_>) -> Option<&'static str> {
-    let keys: Vec<&Expr> = match scope.node {
-        LogicalPlan::Aggregate(aggregate) => grouping_set_to_exprlist(&aggregate.group_expr).ok()?,
-        LogicalPlan::Sort(sort) => sort.expr.iter().map(|key| &key.expr).collect(),
-        LogicalPlan::Join(join) => join.on.iter().map(|(left, _)| left).collect(),
-        LogicalPlan::Distinct(Distinct::On(distinct)) => distinct.on_expr.iter().collect(),
-        LogicalPlan::Distinct(Distinct::All(input)) => {
-            return input.schema().fields().iter().any(|field| is_json(field) && is_text(field.data_type())).then_some("json-comparison");
-        }
-        _ => return None,
-    };
-    keys.into_iter().any(|key| is_document(key, scope)).then_some("json-comparison")
+    if let LogicalPlan::RecursiveQuery(query) = scope.node {
+        let mut lists = query.static_term.schema().fields().iter().enumerate().filter(|(_, field)| field.data_type().is_nested());
+        return lists.any(|(at, _)| traces_column(&query.static_term, at, &mut typed)).then_some("lost-type");
+    }
+    keys(scope.node).iter().any(|key| is_document(key, scope)).then_some("json-comparison")
+}
+
+/// The values by which a node groups, sorts or joins its rows.
+pub(super) fn keys(node: &LogicalPlan) -> Vec<Expr> {
+    match node {
+        LogicalPlan::Aggregate(aggregate) => grouping_set_to_exprlist(&aggregate.group_expr).into_iter().flatten().cloned().collect(),
+        LogicalPlan::Sort(sort) => sort.expr.iter().map(|key| key.expr.clone()).collect(),
+        LogicalPlan::Join(join) => join.on.iter().map(|(left, _)| left.clone()).collect(),
+        LogicalPlan::Distinct(Distinct::On(distinct)) => distinct.on_expr.clone(),
+        LogicalPlan::Distinct(Distinct::All(input)) => input.schema().columns().into_iter().map(Expr::Column).collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// Whether an expression is a list of JSON.
+pub(super) fn has_documents(list: &Expr, scope: &Scope<'_>) -> bool {
+    matches!(scope.type_of(list), DataType::List(element) if is_json(&element) || scope.traces(list, document))
 }
 
 pub(super) fn rule(expr: &Expr, scope: &Scope<'_>) -> Option<&'static str> {
     if compared(expr).into_iter().any(|key| is_document(key, scope)) {
         return Some("json-comparison");
+    }
+    if let Some(("json_get" | "json_get_text", [value, Expr::Literal(ScalarValue::Int64(Some(0 | -1)), _)])) = call(expr) {
+        let json =
+            |source: Source<'_>| if matches!(source, Source::Stored { ty: Some(SqlType::Json), .. }) { Step::Found } else { Step::Follow };
+        return scope.traces(value, json).then_some("json-scalar");
     }
     let is_quoted =
         json_operands(expr).iter().any(|value| !is_document(value, scope) && scope.traces(value, document) && scope.traces(value, row));
@@ -34,7 +53,7 @@ pub(super) fn rule(expr: &Expr, scope: &Scope<'_>) -> Option<&'static str> {
 }
 
 /// The operands that an expression compares by their text.
-fn compared(expr: &Expr) -> Vec<&Expr> {
+pub(super) fn compared(expr: &Expr) -> Vec<&Expr> {
     match expr {
         Expr::SetComparison(search) => vec![&*search.expr],
         Expr::InSubquery(search) => vec![&*search.expr],

@@ -2,9 +2,10 @@
 //!
 //! - `rules` names and describes each deviation.
 //! - `syntax` reads the statement as written.
-//! - `numbers`, `times`, `json` and `patterns` read plans, and follow values to their sources with `trace`.
+//! - `numbers`, `times`, `json`, `lists` and `patterns` read plans, and follow values to their sources with `trace`.
 
 mod json;
+mod lists;
 mod numbers;
 mod patterns;
 mod rules;
@@ -30,6 +31,7 @@ pub fn deviations(written: &Statement, planned: &LogicalPlan, analyzed: &Logical
     for_each_node(planned, |scope| {
         found.extend(crate::relational::loses_order(scope.node).then_some("subquery-order"));
         found.extend(json::node_rule(scope));
+        found.extend(lists::node_rule(scope));
         found.extend(numbers::node_rule(scope));
         for_each_expr(scope, |expr, is_rounded| {
             found.extend(numbers::rule(expr, scope));
@@ -37,6 +39,7 @@ pub fn deviations(written: &Statement, planned: &LogicalPlan, analyzed: &Logical
             found.extend(numbers::text_rule(expr, scope));
             found.extend(times::rules(expr, scope));
             found.extend(json::rule(expr, scope));
+            found.extend(lists::rule(expr, scope));
             found.extend(patterns::rule(expr));
         });
     });

@@ -10,7 +10,7 @@ pub struct Deviation {
 }
 
 /// All deviations that [`crate::deviations()`] detects.
-pub const DEVIATIONS: [Deviation; 23] = [
+pub const DEVIATIONS: [Deviation; 29] = [
     Deviation {
         rule: "subquery-order",
         message: "the ORDER BY of a subquery is lost in a join, UNION, DISTINCT or unnest: sort in the outer query, aggregate or window",
@@ -48,7 +48,7 @@ pub const DEVIATIONS: [Deviation; 23] = [
     },
     Deviation {
         rule: "time-zone-direction",
-        message: "AT TIME ZONE reads a series, or a column after AT TIME ZONE 'UTC', as an instant: cast it to timestamptz",
+        message: "AT TIME ZONE reads a list element, or an untyped column after AT TIME ZONE 'UTC', as an instant: cast it first",
     },
     Deviation {
         rule: "time-zone-pattern",
@@ -77,7 +77,7 @@ pub const DEVIATIONS: [Deviation; 23] = [
     },
     Deviation {
         rule: "lost-type",
-        message: "JSON or a UUID becomes text as a field of a computed row: cast it again, or write jsonb_build_object",
+        message: "JSON or a UUID becomes text in a computed row, or in a list of a recursive query: cast it again",
     },
     Deviation {
         rule: "lenient-json",
@@ -86,6 +86,27 @@ pub const DEVIATIONS: [Deviation; 23] = [
     Deviation {
         rule: "json-value",
         message: "json_value is unquoted text as in BigQuery, and JSON in DuckDB: write json_extract_scalar or json_extract",
+    },
+    Deviation {
+        rule: "fractional-division",
+        message: "this division keeps a fraction, which PostgreSQL drops for a series, a list element or a cardinality: cast that to int",
+    },
+    Deviation {
+        rule: "array-dimensions",
+        message: "an array of several dimensions is a list of lists, and unnest removes one level: write flatten or cardinality",
+    },
+    Deviation {
+        rule: "timestamp-array",
+        message: "an array of timestamps is a timestamptz[], so a local time that the zone skips moves: cast the elements to text",
+    },
+    Deviation {
+        rule: "list-comparison",
+        message: "intervals, JSON and the float -0 inside a list or a row are compared as they are stored: normalize the elements",
+    },
+    Deviation { rule: "bytes-text", message: "concat and string_agg read bytes as UTF-8 text: write encode(x, 'hex')" },
+    Deviation {
+        rule: "json-scalar",
+        message: "element 0 or -1 of a json scalar is that scalar, and null in PostgreSQL: test json_typeof, or use jsonb",
     },
     Deviation { rule: "statement-time", message: "statement_timestamp() is the start of the transaction: write now()" },
 ];

@@ -2,7 +2,8 @@
 
 use crate::traversal::Visit;
 use datafusion::sql::sqlparser::ast::{
-    DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, Statement, TableFactor, Value, Visitor,
+    BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, Statement, TableFactor, Value,
+    Visitor,
 };
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -30,6 +31,10 @@ impl Visitor for Finder {
         self.0.extend(match expr {
             Expr::Cast { data_type, .. } => type_rule(data_type),
             Expr::TypedString(typed) => type_rule(&typed.data_type),
+            Expr::BinaryOp { left, op: BinaryOperator::Arrow | BinaryOperator::LongArrow, right } => {
+                let is_json = matches!(**left, Expr::Cast { data_type: DataType::JSON, .. });
+                (is_json && matches!(right.to_string().as_str(), "0" | "-1")).then_some("json-scalar")
+            }
             Expr::Function(function) => call_rule(function),
             _ => None,
         });

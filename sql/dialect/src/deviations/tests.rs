@@ -59,6 +59,12 @@ const CASES: &[(&str, &str, &str)] = &[
     ("lost-type", "select to_json(r) from (select row(j) as r from t) q", "select jsonb_agg(j), to_json(array_agg(j)) from t"),
     ("lenient-json", "select json_array_length(s) from t", "select jsonb_array_length(j) from t"),
     ("json-value", "select json_value(j, '$.a') from t", "select json_extract_scalar(j, '$.a') from t"),
+    ("fractional-division", "select sum(x) / 2 from generate_series(1, 5) x", "select sum(x::int) / 2 from generate_series(1, 5) x"),
+    ("array-dimensions", "select array[array[n]] from t", "select array[n] from t"),
+    ("timestamp-array", "select array[ts::timestamp] from t", "select array[ts] from t"),
+    ("list-comparison", "select distinct array[ts - ts] from t", "select distinct array[n] from t"),
+    ("bytes-text", "select concat(decode(s, 'hex'), s) from t", "select concat(n, s) from t"),
+    ("json-scalar", "select s::json -> 0 from t", "select j -> 0 from t"),
     ("statement-time", "select statement_timestamp()", "select now()"),
 ];
 

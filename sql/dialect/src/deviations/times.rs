@@ -1,11 +1,10 @@
 //! Deviations of timestamps and intervals.
 
+use crate::temporal::INSTANT;
 use crate::trace::{Scope, Source, Step, call, json_operands, literal_text, text_operands};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 
-/// The name of the target field of a cast to `timestamptz`, until the plan is analyzed.
-const INSTANT: &str = "timestamptz";
 const UTC_NAMES: [&str; 5] = ["UTC", "Etc/UTC", "GMT", "Etc/GMT", "Z"];
 
 pub(super) fn rules(expr: &Expr, scope: &Scope<'_>) -> Vec<&'static str> {
@@ -18,7 +17,7 @@ pub(super) fn rules(expr: &Expr, scope: &Scope<'_>) -> Vec<&'static str> {
         found.push("interval-sum");
     }
     match call(expr) {
-        Some(("timezone", [_, time])) if scope.traces(time, ambiguous) => found.push("time-zone-direction"),
+        Some(("timezone", [_, time])) if scope.traces(time, ambiguous) && !scope.traces(time, series) => found.push("time-zone-direction"),
         Some(("to_char", [time, pattern])) if literal_text(pattern).is_some_and(has_zone_name) && !scope.traces(time, instant) => {
             found.push("time-zone-pattern");
         }
@@ -81,6 +80,16 @@ fn ambiguous(source: Source<'_>) -> Step {
         Source::Branches => Step::Follow,
         Source::Unnested => Step::Found,
         Source::Stored { .. } => Step::Stop,
+    }
+}
+
+/// Finds a series, which has the type of its bounds.
+fn series(source: Source<'_>) -> Step {
+    let Source::Computed(expr, _) = source else { return Step::Follow };
+    match call(expr) {
+        Some(("generate_series" | "timestamp_series" | "series_in_zone", _)) => Step::Found,
+        Some(_) => Step::Stop,
+        None => Step::Follow,
     }
 }
 

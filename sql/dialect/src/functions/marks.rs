@@ -4,11 +4,12 @@
 //! type cannot change once a query is planned. So a computed list has the mark on its own field, until it reaches the result.
 
 use super::row_function::is_text;
+use crate::scalar::Scalar;
 use common::value::{ValueType, arrow_field, is_json, is_uuid};
 use datafusion::arrow::array::make_array;
-use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
+use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::Result;
-use datafusion::logical_expr::{ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
+use datafusion::logical_expr::{ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF};
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -73,66 +74,27 @@ pub(super) fn holds_text(ty: &DataType) -> bool {
 }
 
 pub(super) fn functions() -> impl Iterator<Item = ScalarUDF> {
-    let lists = Mark::ALL.map(|mark| ScalarUDF::from(ListMarker(mark, Signature::any(1, Volatility::Immutable))));
-    lists.into_iter().chain([FieldMarker(Signature::variadic_any(Volatility::Immutable)).into()])
+    let lists = Mark::ALL.map(|mark| Scalar::identity(mark.marker(true)).arity(1).returns_field(move |args| marked_list(mark, args)));
+    lists.into_iter().chain([Scalar::new("with_json_fields", with_json_fields).returns_field(marked_struct)]).map(ScalarUDF::from)
 }
 
-/// Returns a list as it is, with a mark.
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct ListMarker(Mark, Signature);
+fn marked_list(mark: Mark, args: ReturnFieldArgs) -> Result<Field> {
+    let metadata = HashMap::from([(ELEMENTS_KEY.to_owned(), mark.value_type().name().to_owned())]);
+    Ok(Field::new("", args.arg_fields[0].data_type().clone(), true).with_metadata(metadata))
+}
 
-impl ScalarUDFImpl for ListMarker {
-    fn name(&self) -> &str {
-        self.0.marker(true)
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.1
-    }
-
-    fn return_type(&self, types: &[DataType]) -> Result<DataType> {
-        Ok(types[0].clone())
-    }
-
-    fn return_field_from_args(&self, args: ReturnFieldArgs) -> Result<FieldRef> {
-        let metadata = HashMap::from([(ELEMENTS_KEY.to_owned(), self.0.value_type().name().to_owned())]);
-        Ok(Arc::new(Field::new(self.name(), args.arg_fields[0].data_type().clone(), true).with_metadata(metadata)))
-    }
-
-    fn invoke_with_args(&self, mut args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        Ok(args.args.swap_remove(0))
-    }
+fn marked_struct(args: ReturnFieldArgs) -> Result<Field> {
+    let DataType::Struct(fields) = args.arg_fields[0].data_type() else { return Ok(Field::clone(&args.arg_fields[0])) };
+    let is_named = |field: &Field| args.scalar_arguments.iter().flatten().any(|name| name.try_as_str() == Some(Some(field.name())));
+    let fields = fields.iter().map(|field| match is_named(field) && *field.data_type() == DataType::Utf8 {
+        true => Arc::new(arrow_field(field.name(), ValueType::Json, true)),
+        false => field.clone(),
+    });
+    Ok(Field::new("", DataType::Struct(fields.collect()), true))
 }
 
 /// `with_json_fields(row, 'a', 'b')` returns a struct as it is, with the JSON mark on the named fields.
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct FieldMarker(Signature);
-
-impl ScalarUDFImpl for FieldMarker {
-    fn name(&self) -> &str {
-        "with_json_fields"
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.0
-    }
-
-    fn return_type(&self, types: &[DataType]) -> Result<DataType> {
-        Ok(types[0].clone())
-    }
-
-    fn return_field_from_args(&self, args: ReturnFieldArgs) -> Result<FieldRef> {
-        let DataType::Struct(fields) = args.arg_fields[0].data_type() else { return Ok(args.arg_fields[0].clone()) };
-        let is_named = |field: &Field| args.scalar_arguments.iter().flatten().any(|name| name.try_as_str() == Some(Some(field.name())));
-        let fields = fields.iter().map(|field| match is_named(field) && *field.data_type() == DataType::Utf8 {
-            true => Arc::new(arrow_field(field.name(), ValueType::Json, true)),
-            false => field.clone(),
-        });
-        Ok(Arc::new(Field::new(self.name(), DataType::Struct(fields.collect()), true)))
-    }
-
-    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let rows = args.args[0].to_array(args.number_rows)?.to_data().into_builder().data_type(args.return_type().clone());
-        Ok(ColumnarValue::Array(make_array(rows.build()?)))
-    }
+fn with_json_fields(args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+    let rows = args.args[0].to_array(args.number_rows)?.to_data().into_builder().data_type(args.return_type().clone());
+    Ok(ColumnarValue::Array(make_array(rows.build()?)))
 }

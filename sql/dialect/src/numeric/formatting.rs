@@ -6,11 +6,12 @@ use super::function::{no_such_function, strict_cast};
 use super::template::Template;
 use super::types::{Kind, MAX_DIGITS, as_decimal, decimal_type, is_text, kind, scale};
 use crate::error::into_datafusion;
+use crate::scalar::Scalar;
 use common::Reason;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, StringArray};
-use datafusion::arrow::datatypes::{DataType, Decimal128Type, Field, FieldRef, Float64Type};
-use datafusion::common::{Result, ScalarValue, internal_err, plan_err};
-use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
+use datafusion::arrow::datatypes::{DataType, Decimal128Type, Field, Float64Type};
+use datafusion::common::{Result, ScalarValue, plan_err};
+use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature};
 use std::sync::Arc;
 
 /// The most characters of a value that an error message repeats.
@@ -21,7 +22,7 @@ pub(super) fn install(functions: &mut Vec<ScalarUDF>) {
     for function in functions.iter_mut().filter(|function| function.name() == "to_char") {
         *function = ScalarUDF::from(ToChar(function.clone()));
     }
-    functions.push(ScalarUDF::from(ToNumber(Signature::user_defined(Volatility::Immutable))));
+    functions.push(Scalar::new("to_number", to_number).coerces(text_arguments).returns_field(number_field).into());
 }
 
 fn is_number(ty: &DataType) -> bool {
@@ -128,59 +129,42 @@ impl ScalarUDFImpl for ToChar {
     }
 }
 
-/// `to_number(text, template)`. The template is a literal, because it decides the scale of the result.
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct ToNumber(Signature);
-
-impl ScalarUDFImpl for ToNumber {
-    fn name(&self) -> &str {
-        "to_number"
+fn text_arguments(types: &[DataType]) -> Result<Vec<DataType>> {
+    match types.iter().map(text_type).collect::<Option<Vec<_>>>() {
+        Some(texts) if texts.len() == 2 => Ok(texts),
+        _ => plan_err!("to_number takes text and a template: write to_number(x, '9,999.99'), or cast(x as decimal(38, 2))"),
     }
+}
 
-    fn signature(&self) -> &Signature {
-        &self.0
+/// The template of `to_number` is a literal, because it decides the scale of the result.
+fn number_field(args: ReturnFieldArgs) -> Result<Field> {
+    let literal = args.scalar_arguments.get(1).copied().flatten().and_then(|template| template.try_as_str().flatten());
+    let Some(text) = literal else {
+        return plan_err!("the template of to_number must be a string literal, such as '9,999.99'");
+    };
+    let template = Template::parse(text)?;
+    if !(1..=MAX_DIGITS as usize).contains(&(template.whole + template.fraction)) {
+        return plan_err!("the template '{text}' of to_number must have 1 to {MAX_DIGITS} digits");
     }
+    Ok(Field::new("", decimal_type(template.whole as i32, template.fraction as i32), true))
+}
 
-    fn coerce_types(&self, types: &[DataType]) -> Result<Vec<DataType>> {
-        match types.iter().map(text_type).collect::<Option<Vec<_>>>() {
-            Some(texts) if texts.len() == 2 => Ok(texts),
-            _ => plan_err!("to_number takes text and a template: write to_number(x, '9,999.99'), or cast(x as decimal(38, 2))"),
-        }
-    }
-
-    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        internal_err!("the type of to_number depends on its template")
-    }
-
-    fn return_field_from_args(&self, args: ReturnFieldArgs) -> Result<FieldRef> {
-        let literal = args.scalar_arguments.get(1).copied().flatten().and_then(|template| template.try_as_str().flatten());
-        let Some(text) = literal else {
-            return plan_err!("the template of to_number must be a string literal, such as '9,999.99'");
+fn to_number(args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+    let (arrays, ty) = (ColumnarValue::values_to_arrays(&args.args)?, args.return_field.data_type());
+    let texts = strict_cast(&arrays[0], &DataType::Utf8)?;
+    let (texts, fits) = (texts.as_string::<i32>(), decimal::within(ty));
+    let units = map_rows(texts, &arrays[1], |row, template| {
+        let failure = |reason: Reason, cause: &str| {
+            let shown: String = texts.value(row).chars().take(SHOWN_CHARS).collect();
+            into_datafusion(reason.error(format!("to_number: '{shown}' {cause}")))
         };
-        let template = Template::parse(text)?;
-        if !(1..=MAX_DIGITS as usize).contains(&(template.whole + template.fraction)) {
-            return plan_err!("the template '{text}' of to_number must have 1 to {MAX_DIGITS} digits");
-        }
-        Ok(Arc::new(Field::new(self.name(), decimal_type(template.whole as i32, template.fraction as i32), true)))
-    }
-
-    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let (arrays, ty) = (ColumnarValue::values_to_arrays(&args.args)?, args.return_field.data_type());
-        let texts = strict_cast(&arrays[0], &DataType::Utf8)?;
-        let (texts, fits) = (texts.as_string::<i32>(), decimal::within(ty));
-        let units = map_rows(texts, &arrays[1], |row, template| {
-            let failure = |reason: Reason, cause: &str| {
-                let shown: String = texts.value(row).chars().take(SHOWN_CHARS).collect();
-                into_datafusion(reason.error(format!("to_number: '{shown}' {cause}")))
-            };
-            let number = template
-                .read(texts.value(row))
-                .ok_or_else(|| failure(Reason::InvalidTextRepresentation, "has no digit where the template has one: filter it out"))?;
-            let units = Digits::parse(&number).and_then(|digits| digits.units(scale(ty))).filter(fits);
-            units.ok_or_else(|| failure(Reason::NumericValueOutOfRange, "has more whole digits than the template: add a 9 for each"))
-        })?;
-        result_of(&args.args, Arc::new(Decimal128Array::from(units).with_data_type(ty.clone())))
-    }
+        let number = template
+            .read(texts.value(row))
+            .ok_or_else(|| failure(Reason::InvalidTextRepresentation, "has no digit where the template has one: filter it out"))?;
+        let units = Digits::parse(&number).and_then(|digits| digits.units(scale(ty))).filter(fits);
+        units.ok_or_else(|| failure(Reason::NumericValueOutOfRange, "has more whole digits than the template: add a 9 for each"))
+    })?;
+    result_of(&args.args, Arc::new(Decimal128Array::from(units).with_data_type(ty.clone())))
 }
 
 #[cfg(test)]

@@ -56,7 +56,7 @@ pub(crate) fn declared_integer_type(plan: &LogicalPlan, column: usize, narrows: 
 }
 
 /// Whether an integer expression over these inputs is a `numeric` in PostgreSQL.
-pub(super) fn is_numeric(expr: &Expr, inputs: &[&LogicalPlan]) -> bool {
+pub(crate) fn is_numeric(expr: &Expr, inputs: &[&LogicalPlan]) -> bool {
     Tracer { narrows: true, ..Tracer::default() }.expr(expr, inputs) == IntegerType::Numeric
 }
 

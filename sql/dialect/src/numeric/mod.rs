@@ -44,7 +44,7 @@ pub use aggregates::{
 pub(crate) use corrections::corrections;
 pub use float::{parse as parse_float, to_text as float_text};
 pub use integer_type::{IntegerType, integer_type};
-pub(crate) use integer_type::{declared_integer_type, division_repair};
+pub(crate) use integer_type::{declared_integer_type, division_repair, is_numeric};
 pub(crate) use internal::internal_functions;
 pub use internal::{fixed_type, functions_of_type};
 pub(crate) use plans::rewrite_expressions;

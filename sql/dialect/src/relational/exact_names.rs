@@ -4,20 +4,17 @@
 //! `exact_name(e)` has the value of `e`, and a name that keeps all of `e`. It is added only where names would collide.
 
 use crate::plan_traversal::TreeNode;
-use datafusion::arrow::datatypes::{DataType, FieldRef};
+use crate::scalar::Scalar;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result};
-use datafusion::logical_expr::{
-    ColumnarValue, Expr, LogicalPlan, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
-};
+use datafusion::logical_expr::{Expr, LogicalPlan, Operator, ScalarUDF};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use std::collections::HashMap;
-use std::sync::Arc;
 
 pub(super) const EXACT_NAME: &str = "exact_name";
 
 pub(super) fn function() -> ScalarUDF {
-    ScalarUDF::new_from_impl(ExactName(Signature::variadic_any(Volatility::Immutable)))
+    Scalar::identity(EXACT_NAME).label(label).into()
 }
 
 /// The text of an expression with the parentheses that its `Display` omits, as in `a / (b * c)` and `NOT (a AND b)`.
@@ -54,33 +51,8 @@ fn precedence(expr: &Expr) -> Option<u8> {
     }
 }
 
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct ExactName(Signature);
-
-impl ScalarUDFImpl for ExactName {
-    fn name(&self) -> &str {
-        EXACT_NAME
-    }
-
-    fn schema_name(&self, args: &[Expr]) -> Result<String> {
-        args.iter().map(|arg| Ok(format!("({})", exact_text(arg)?.unwrap_or_else(|| arg.to_string())))).collect()
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.0
-    }
-
-    fn return_type(&self, types: &[DataType]) -> Result<DataType> {
-        Ok(types[0].clone())
-    }
-
-    fn return_field_from_args(&self, args: ReturnFieldArgs) -> Result<FieldRef> {
-        Ok(Arc::new(args.arg_fields[0].as_ref().clone().with_name(EXACT_NAME)))
-    }
-
-    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        Ok(args.args[0].clone())
-    }
+fn label(args: &[Expr]) -> Result<String> {
+    args.iter().map(|arg| Ok(format!("({})", exact_text(arg)?.unwrap_or_else(|| arg.to_string())))).collect()
 }
 
 /// Optimizer rule for computed join keys, which the physical planner adds to the columns of the join's inputs.

@@ -49,6 +49,8 @@ pub struct Planned {
     pub plan: LogicalPlan,
     /// The columns of a version 2 query. Other statements have none.
     pub columns: Vec<ResultColumn>,
+    /// Whether the statement has named its own time zone, so that the session's does not apply.
+    pub has_zone: bool,
 }
 
 /// A result column as PostgreSQL describes it.
@@ -66,20 +68,21 @@ pub struct ResultColumn {
 /// An error of the planner or the catalog, or a [`common::Error`] inside `External`.
 pub async fn plan(state: &SessionState, mut statement: Statement, parameters: &[ScalarValue]) -> Result<Planned> {
     if SqlVersion::of(state.config_options()).is_v1() || query_of(&mut statement).is_none() {
-        return Ok(Planned { plan: state.statement_to_plan(statement).await?, columns: Vec::new() });
+        return Ok(Planned { plan: state.statement_to_plan(statement).await?, columns: Vec::new(), has_zone: false });
     }
     let zone = query_of(&mut statement).map(time_zone::take_zone).transpose()?.flatten();
     let provider = Provider::load(state, &statement).await?;
     let outputs = bind(&mut Binder::new(&provider, parameters), &mut statement).map_err(|e| DataFusionError::External(Box::new(e)))?;
     let mut plan = declared::apply(SqlToRel::new(&provider).statement_to_plan(statement)?, state)?;
+    let has_zone = zone.is_some();
     if let Some(zone) = zone {
         plan = time_zone::apply(plan, &zone, state)?;
     }
     if matches!(plan, LogicalPlan::Explain(_) | LogicalPlan::Analyze(_)) || plan.schema().fields().len() != outputs.len() {
-        return Ok(Planned { plan, columns: Vec::new() });
+        return Ok(Planned { plan, columns: Vec::new(), has_zone });
     }
     let columns = outputs.iter().map(|output| ResultColumn { name: output.name.clone(), is_record: output.is_record }).collect();
-    Ok(Planned { plan: with_repeated_names(plan, &outputs)?, columns })
+    Ok(Planned { plan: with_repeated_names(plan, &outputs)?, columns, has_zone })
 }
 
 /// The constructs of a version 2 query for which release 0.2.0 could compute wrong rows, as short phrases.

@@ -17,14 +17,14 @@ use std::sync::Arc;
 
 /// The name of the target field of a cast to `timestamp`. Both timestamp types are one Arrow type, so only this name tells them apart.
 /// The analyzer removes it.
-pub(super) const WALL_CLOCK: &str = "timestamp";
+pub(crate) const WALL_CLOCK: &str = "timestamp";
 /// The name of the target field of a cast to `timestamptz`. See [`WALL_CLOCK`].
-pub(super) const INSTANT: &str = "timestamptz";
+pub(crate) const INSTANT: &str = "timestamptz";
 /// Says that the operand is a `timestamp` already, so that no time zone converts it.
 pub(super) const KNOWN_WALL_CLOCK: &str = "local";
 
 /// A cast to `timestamp` or `timestamptz`.
-pub(super) fn marked(expr: Expr, kind: &str) -> Expr {
+pub(crate) fn marked(expr: Expr, kind: &str) -> Expr {
     Expr::Cast(Cast { expr: Box::new(expr), field: Arc::new(Field::new(kind, T::Timestamp.data_type(), true)) })
 }
 

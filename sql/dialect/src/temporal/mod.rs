@@ -41,13 +41,14 @@ mod wall_clock;
 mod zone;
 
 use crate::parts::Parts;
+pub(crate) use casts::{INSTANT, WALL_CLOCK, marked};
 pub use client::session_zone::localize;
 use datafusion::logical_expr::{AggregateUDF, LogicalPlan, ScalarUDF};
 use datafusion::sql::sqlparser::ast::Statement;
 pub(crate) use interval::Interval;
 use std::sync::Arc;
-pub use wall_clock::is_wall_clock;
 pub(crate) use wall_clock::mark_local_references;
+pub use wall_clock::{is_local_time, is_wall_clock};
 
 /// A type whose literals denote a point in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -63,6 +63,12 @@ pub fn is_wall_clock(plan: &LogicalPlan, column: usize) -> bool {
     matches!(Tracer { steps: 0 }.column(plan, column), Ok(Some(Kind::WallClock)))
 }
 
+/// Whether an expression of `node` is a `timestamp`. `schema` has the columns of the node's inputs.
+#[must_use]
+pub fn is_local_time(expr: &Expr, node: &LogicalPlan, schema: &DFSchema) -> bool {
+    matches!(Tracer { steps: 0 }.expr(expr, node, schema), Ok(Some(Kind::WallClock)))
+}
+
 /// Whether an expression of `node` is a `timestamptz` or a stored timestamp.
 pub(super) fn is_instant(expr: &Expr, node: &LogicalPlan, schema: &DFSchema) -> bool {
     matches!(Tracer { steps: 0 }.expr(expr, node, schema), Ok(Some(Kind::Zoned | Kind::Stored)))
@@ -70,9 +76,8 @@ pub(super) fn is_instant(expr: &Expr, node: &LogicalPlan, schema: &DFSchema) -> 
 
 /// Whether a call is a series between two `timestamp` values. One between dates has instants.
 pub(super) fn is_local_series(call: &ScalarFunction, node: &LogicalPlan, schema: &DFSchema) -> bool {
-    let is_local = |bound: &Expr| matches!(Tracer { steps: 0 }.expr(bound, node, schema), Ok(Some(Kind::WallClock)));
     matches!(call.name(), "generate_series" | "timestamp_series")
-        && call.args.iter().any(is_local)
+        && call.args.iter().any(|bound| is_local_time(bound, node, schema))
         && !call.args.iter().any(|bound| is_instant(bound, node, schema))
 }
 

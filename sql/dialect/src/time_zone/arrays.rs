@@ -2,7 +2,9 @@
 //!
 //! Only an array whose elements are written in the statement can be converted.
 
-use super::scope::{INSTANT, Scope, cast_as, is_text, is_timestamp, text_of};
+use super::scope::{Scope, is_timestamp, text_of};
+use crate::temporal::{INSTANT, marked};
+use crate::trace::is_text;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{Result, ScalarValue, plan_err};
 use datafusion::functions_nested::expr_fn::make_array;
@@ -22,7 +24,7 @@ fn elements(array: &Expr) -> Option<Vec<Expr>> {
         Expr::ScalarFunction(call) if call.name() == "make_array" => Some(call.args.clone()),
         Expr::Literal(value, _) if value.is_null() => Some(Vec::new()),
         Expr::Cast(outer) if let Some(to) = element_type(outer.field.data_type()) => {
-            let convert = |element| if is_timestamp(to) { cast_as(element, INSTANT) } else { cast(element, to.clone()) };
+            let convert = |element| if is_timestamp(to) { marked(element, INSTANT) } else { cast(element, to.clone()) };
             Some(elements(&outer.expr)?.into_iter().map(convert).collect())
         }
         _ => {
@@ -47,7 +49,7 @@ fn convert(array: &mut Expr, target: &str, each: fn(Expr) -> Expr) -> Result<boo
 pub(super) fn make_instants(array: &mut Expr, scope: &Scope) -> Result<bool> {
     let ty = scope.type_of(array);
     let element = element_type(&ty).unwrap_or(&ty);
-    Ok((is_text(element) || *element == DataType::Date32) && convert(array, INSTANT, |element| cast_as(element, INSTANT))?)
+    Ok((is_text(element) || *element == DataType::Date32) && convert(array, INSTANT, |element| marked(element, INSTANT))?)
 }
 
 /// Converts an array of timestamps. `is_optional` keeps one that cannot be converted.

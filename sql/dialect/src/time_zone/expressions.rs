@@ -1,8 +1,9 @@
 //! Writes the implicit conversions of an expression's operands as casts. Each function returns whether it has changed any.
 
-use super::scope::{Scope, is_text, is_timestamp};
+use super::scope::{Scope, is_timestamp};
 use super::{arrays, offsets, relations};
 use crate::client::{SessionZone, parse_interval};
+use crate::trace::is_text;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{Result, ScalarValue, plan_err};
 use datafusion::execution::session_state::SessionState;

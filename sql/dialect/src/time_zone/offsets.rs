@@ -1,6 +1,7 @@
 //! The zone's offset in `extract` and `to_char`. It is read from the text of the instant, such as `2026-01-31 23:00:00+05:30`.
 
-use super::scope::{INSTANT, Scope, cast_as, text_of};
+use super::scope::{Scope, text_of};
+use crate::temporal::{INSTANT, marked};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{Result, plan_err};
 use datafusion::execution::FunctionRegistry;
@@ -45,7 +46,7 @@ fn join(left: Expr, right: Expr) -> Expr {
 }
 
 fn part(at: &Expr, regex: &str, groups: &str, session: &SessionState) -> Result<Expr> {
-    let padded = join(cast(cast_as(at.clone(), INSTANT), DataType::Utf8), lit(":00:00"));
+    let padded = join(cast(marked(at.clone(), INSTANT), DataType::Utf8), lit(":00:00"));
     Ok(session.udf("regexp_replace")?.call(vec![padded, lit(regex), lit(groups)]))
 }
 

@@ -1,7 +1,8 @@
 //! Casts a column of local times where it meets a column of instants. Each function returns whether it has changed the plan.
 
-use super::scope::{INSTANT, Scope, WALL_CLOCK, cast_as, is_timestamp};
+use super::scope::{Scope, is_timestamp};
 use crate::client::is_wall_clock;
+use crate::temporal::{INSTANT, WALL_CLOCK, marked};
 use datafusion::common::{JoinConstraint, JoinType, NullEquality, Result, ScalarValue};
 use datafusion::logical_expr::{Distinct, Expr, Join, LogicalPlan, LogicalPlanBuilder, Projection, Union, Values, lit};
 use std::mem::take;
@@ -97,7 +98,7 @@ fn aligned_values(Values { schema, values }: &mut Values) -> Result<LogicalPlan>
     for at in (0..schema.fields().len()).filter(|at| is_timestamp(schema.field(*at).data_type())) {
         let cells: Vec<Expr> = values.iter_mut().map(|row| as_written(take(&mut row[at]))).collect();
         let kind = if cells.iter().any(|cell| scope.is_instant(cell)) { INSTANT } else { WALL_CLOCK };
-        values.iter_mut().zip(cells).for_each(|(row, cell)| row[at] = cast_as(cell, kind));
+        values.iter_mut().zip(cells).for_each(|(row, cell)| row[at] = marked(cell, kind));
     }
     LogicalPlanBuilder::values(take(values))?.build()
 }

@@ -1,27 +1,16 @@
 //! Tells instants (`timestamptz`) from local times (`timestamp`, `date` and text), and casts between them.
 
 use crate::client::is_wall_clock;
-use datafusion::arrow::datatypes::{DataType, Field, TimeUnit};
+use crate::temporal::{INSTANT, marked};
+use crate::trace::is_text;
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
-use datafusion::logical_expr::{Cast, Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Projection};
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, Projection};
 use std::mem::take;
 use std::sync::Arc;
 
-/// Both timestamp types are one Arrow type. The planner tells them apart by the name of a cast's target field.
-pub(super) const INSTANT: &str = "timestamptz";
-pub(super) const WALL_CLOCK: &str = "timestamp";
-
-/// A cast to [`INSTANT`] or [`WALL_CLOCK`].
-pub(super) fn cast_as(expr: Expr, kind: &str) -> Expr {
-    Expr::Cast(Cast { expr: Box::new(expr), field: Arc::new(Field::new(kind, DataType::Timestamp(TimeUnit::Microsecond, None), true)) })
-}
-
 pub(super) fn is_timestamp(ty: &DataType) -> bool {
     matches!(ty, DataType::Timestamp(..))
-}
-
-pub(super) fn is_text(ty: &DataType) -> bool {
-    matches!(ty, DataType::Utf8 | DataType::Utf8View | DataType::LargeUtf8)
 }
 
 /// The value of a string literal, also of one that is cast to text.
@@ -60,7 +49,7 @@ impl Scope {
         let ty = self.type_of(expr);
         let is_local = is_text(&ty) || ty == DataType::Date32 || (is_timestamp(&ty) && !self.is_instant(expr));
         if is_local {
-            *expr = cast_as(take(expr), INSTANT);
+            *expr = marked(take(expr), INSTANT);
         }
         is_local
     }

@@ -7,10 +7,12 @@ use crate::rows::batch_of;
 use crate::transaction::{UniqueValue, value_of};
 use crate::values::{Datum, rows_of};
 use common::row::Row;
-use common::schema::Table;
+use common::schema::{Table, TableConstraint};
 use common::{Reason, Result};
 use futures::TryStreamExt;
 use sql_dialect::lexer::tokens;
+use sql_dialect::time_zone::in_zone;
+use std::collections::BTreeSet;
 
 const ROWS: &str = "$checked";
 
@@ -26,7 +28,9 @@ impl Executor<'_> {
                 after.push(new);
             }
         }
-        Box::pin(self.check_conditions(&table, &after)).await?;
+        for zone in BTreeSet::from_iter(table.spec.table_constraints.iter().map(TableConstraint::zone)) {
+            Box::pin(self.check_conditions(&table, zone, &after)).await?;
+        }
         for constraint in Vec::from_iter(table.spec.sql_constraints().filter(|constraint| constraint.is_unique())) {
             let mut values: Vec<UniqueValue> = Vec::new();
             for (old, new) in before.iter().zip(&after) {
@@ -43,8 +47,10 @@ impl Executor<'_> {
         Ok(())
     }
 
-    async fn check_conditions(&self, table: &Table, rows: &[Row]) -> Result<()> {
-        let checks = Vec::from_iter(table.spec.table_constraints.iter().filter_map(|rule| Some((&rule.name, rule.condition()?))));
+    async fn check_conditions(&self, table: &Table, zone: &str, rows: &[Row]) -> Result<()> {
+        let checks = Vec::from_iter(
+            table.spec.table_constraints.iter().filter(|rule| rule.zone() == zone).filter_map(|rule| Some((&rule.name, rule.condition()?))),
+        );
         if checks.is_empty() || rows.is_empty() {
             return Ok(());
         }
@@ -55,7 +61,7 @@ impl Executor<'_> {
         let cases: String = checks.iter().enumerate().map(|(at, (_, text))| format!("when ({text}) is false then {at} ")).collect();
         let sql = format!("select min(case {cases}end) from \"{ROWS}\".\"{ROWS}\".\"{ROWS}\"");
         let inputs = vec![rows_input(table, [ROWS; 3], batch_of(table, rows)?)];
-        let (_, mut batches) = self.host.run(Query { sql, inputs }, Vec::new(), Vec::new()).await?;
+        let (_, mut batches) = self.host.run(Query { sql: in_zone(&sql, zone), inputs }, Vec::new(), Vec::new()).await?;
         while let Some(batch) = batches.try_next().await? {
             if let Some(Datum::Int(at)) = rows_of(&batch)?.concat().pop() {
                 let name = checks.get(at as usize).map_or("", |(name, _)| name);

@@ -63,6 +63,10 @@ impl Executor<'_> {
         {
             return Ok(());
         }
+        if modify.repeats_volatile_call(&relation.dml.sql, branches.len()) {
+            let warning = "a subquery with a volatile function runs once for each column or kind of WHEN: store its rows in a table first";
+            self.transaction.warnings.insert(warning.to_owned());
+        }
         let keys = self.named_keys(relation, modify).await;
         self.show_writes(&relation.dml.sql, keys.as_ref()).await?;
         let inserts = self.pass(&branches, Pass { target: relation.stored(Vec::new())?, returning, retried: None, inserts: 0 }).await?;

@@ -1,7 +1,7 @@
 //! The target of a write: a table with a list of its columns. Rows pass through REST's JSON codec, so both store the same cells.
 
 use super::image::named_cells;
-use crate::values::{Datum, assign_declared, is_rounded, wider_type};
+use crate::values::{Datum, assign_declared, is_rounded};
 use cluster_client::rows::json::{JsonRows, ValueLayout};
 use common::row::{Mutation, Row, RowMutation};
 use common::schema::{ColumnConstraints, Generated, SqlType, Table};
@@ -40,6 +40,8 @@ enum Role {
 struct TargetColumn {
     ty: ValueType,
     declared: Option<SqlType>,
+    /// The precision of a timestamp in the key, if values are not rounded to it. That could make two keys equal.
+    ignored_precision: Option<u8>,
     wire_type: PgType,
     role: Role,
     constraints: Option<ColumnConstraints>,
@@ -72,13 +74,17 @@ impl TargetColumn {
             (.., Some(family)) if table.undeclared == Some(family.id) => (ValueType::Json, Role::Attributes),
             _ => return Err(Reason::UndefinedColumn.error(format!("column \"{name}\" of \"{}\" does not exist", table.name))),
         };
-        let declared = table.spec.sql_types.get(name).copied();
+        let mut declared = table.spec.sql_types.get(name).copied();
+        let ignored_precision = match &mut declared {
+            Some(SqlType::Timestamp(digits) | SqlType::Timestamptz(digits)) if part.is_some() && !table.spec.strict_types => digits.take(),
+            _ => None,
+        };
         let wire_type = match declared {
             Some(SqlType::Time(_)) => Scalar::Time.into(),
             Some(SqlType::Timestamp(_)) => Scalar::Timestamp.into(),
             _ => ty.into(),
         };
-        Ok(Self { ty, declared, wire_type, role, constraints: table.spec.constraints.get(name).cloned() })
+        Ok(Self { ty, declared, ignored_precision, wire_type, role, constraints: table.spec.constraints.get(name).cloned() })
     }
 }
 
@@ -181,14 +187,20 @@ impl Target {
 
     /// The assignment cast to a column.
     pub(crate) fn value(&self, at: usize, datum: Datum, zone: SessionZone) -> Result<Option<Value>> {
-        let (TargetColumn { ty, declared, role, .. }, name) = (&self.columns[at], &self.names[at]);
+        let (TargetColumn { ty, declared, ignored_precision, role, .. }, name) = (&self.columns[at], &self.names[at]);
         if matches!(declared, Some(SqlType::Numeric(_))) && is_rounded(&datum, *ty, zone) {
             self.warning.get_or_init(|| format!("column \"{name}\" is stored as {ty}, so a value is rounded: declare numeric(p, s)"));
         }
         let value = assign_declared(datum, *ty, *declared, zone).map_err(|e| e.context(format_args!("column \"{name}\"")))?;
-        if let Some(wider) = declared.zip(value.as_ref()).and_then(|(declared, value)| wider_type(declared, value)) {
+        if let Some(wider) = declared.zip(value.as_ref()).and_then(|(declared, value)| declared.wider_for(value)) {
+            self.codec.table().check_value(name, value.as_ref())?;
             self.warning
                 .get_or_init(|| format!("a value is out of range for column \"{name}\", so reads can fail: ALTER its TYPE to {wider}"));
+        }
+        if let (Some(digits), Some(Value::Timestamp(at))) = (ignored_precision, &value)
+            && at.0 % 10_i64.pow(6 - u32::from(*digits)) != 0
+        {
+            self.warning.get_or_init(|| format!("the key column \"{name}\" is not rounded to its precision: set the option strict_types"));
         }
         Ok(value.filter(|value| matches!(role, Role::Declared(_)) || !is_json_null(value)))
     }

@@ -85,6 +85,15 @@ impl Dml {
     }
 }
 
+impl Modify {
+    /// Whether a subquery with a volatile call is evaluated several times: for each of the `passes` of a `MERGE`, or for each column.
+    pub(crate) fn repeats_volatile_call(&self, sql: &str, passes: usize) -> bool {
+        let is_volatile = |text: &str| contains(text, &VOLATILE_CALLS);
+        let assigns_row = || sql.match_indices(')').any(|(at, _)| Cursor::new(&sql[at..]).sees(&[") = ( select", ") = ( with"]));
+        (passes > 1 && self.source.as_deref().is_some_and(is_volatile)) || (assigns_row() && is_volatile(sql))
+    }
+}
+
 /// A `DELETE` that is cut off after a keyword must not pass for one without a condition.
 fn alias(cursor: &mut Cursor<'_>) -> Result<String> {
     let reserved =

@@ -58,23 +58,11 @@ pub(crate) fn assign_declared(datum: Datum, ty: ValueType, declared: Option<SqlT
         (SqlType::Char(_), Value::String(text)) => Value::String(text.trim_end_matches(' ').to_owned()),
         (SqlType::Jsonb, Value::Json(text)) => Value::Json(jsonb_text(&text).unwrap_or(text)),
         // The shortest digits of the real, which readers of the stored double expect too.
-        (SqlType::Real, Value::Float64(number)) if is_real(number) => Value::Float64((number as f32).to_string().parse().unwrap_or(number)),
+        (SqlType::Real, Value::Float64(number)) if declared.wider_for(&Value::Float64(number)).is_none() => {
+            Value::Float64((number as f32).to_string().parse().unwrap_or(number))
+        }
         (_, other) => other,
     }))
-}
-
-fn is_real(number: f64) -> bool {
-    !number.is_normal() || ((number as f32).is_finite() && number as f32 != 0.0)
-}
-
-/// The type that a column needs for a value beyond the range of its declared one.
-pub(crate) fn wider_type(declared: SqlType, value: &Value) -> Option<&'static str> {
-    match (declared, value) {
-        (SqlType::Smallint, Value::Int64(number)) => i16::try_from(*number).is_err().then_some("bigint"),
-        (SqlType::Integer, Value::Int64(number)) => i32::try_from(*number).is_err().then_some("bigint"),
-        (SqlType::Real, Value::Float64(number)) => (!is_real(*number)).then_some("double precision"),
-        _ => None,
-    }
 }
 
 /// A number that fits a decimal type of this scale without rounding.

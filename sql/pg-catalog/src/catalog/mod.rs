@@ -2,7 +2,7 @@
 //!
 //! - `model` describes tables, and `layout` has the columns of the catalog relations themselves.
 //! - `objects` assigns OIDs and resolves names.
-//! - `relations`, `built_in` and `information_schema` write rows through `rows`. All other catalog relations are empty.
+//! - `relations`, `sequences`, `built_in` and `information_schema` write rows through `rows`. All other catalog relations are empty.
 //! - `snapshot` builds each relation on first use and keeps it.
 
 mod built_in;
@@ -12,6 +12,7 @@ mod model;
 pub(crate) mod objects;
 mod relations;
 mod rows;
+mod sequences;
 mod snapshot;
 
 pub use model::{Check, Column, Identity, Index, IndexKind, Relation, Schema};

@@ -95,6 +95,10 @@ pub struct Column {
     pub is_identity: bool,
     /// Whether such a column is `GENERATED ALWAYS`.
     pub is_always: bool,
+    /// The start of its counter, if that is not 1.
+    pub first_number: Option<i64>,
+    /// The highest number that its counter may have given.
+    pub last_number: Option<i64>,
     /// Its description.
     pub comment: Option<String>,
 }

@@ -30,7 +30,7 @@ const KEY_INDEX: Oid = 2;
 const CONSTRAINT: Oid = 1;
 pub(super) const FIRST_HASHED: Oid = DATABASE + BLOCK;
 
-/// A row of `pg_class`: a table, a view, or an index.
+/// A row of `pg_class`: a table, a view, an index, or a sequence.
 #[derive(Clone, Debug)]
 pub(crate) struct Class {
     pub oid: Oid,
@@ -42,6 +42,8 @@ pub(crate) struct Class {
     /// The columns of an index, as positions in those of its table.
     pub indexed: Vec<usize>,
     pub kind: IndexKind,
+    /// The table of a sequence, and the position of its column.
+    pub sequence_of: Option<(Oid, usize)>,
 }
 
 impl Class {
@@ -92,7 +94,7 @@ impl Class {
     }
 
     pub(crate) fn row_type(&self) -> Option<Oid> {
-        (!self.is_index() && !self.is_built_in()).then_some(self.oid + ROW_TYPE)
+        (!self.is_index() && self.sequence_of.is_none() && !self.is_built_in()).then_some(self.oid + ROW_TYPE)
     }
 
     pub(super) fn key_constraint(&self) -> Oid {
@@ -178,6 +180,7 @@ impl Objects {
                 IndexKind::Constraint,
             );
         }
+        tables.iter().for_each(|table| objects.add_sequences(table, &mut taken));
         LAYOUTS.iter().for_each(|layout| objects.add_relation(layout.oid, layout.relation.clone()));
         objects
     }
@@ -191,17 +194,31 @@ impl Objects {
             relation_oid: oid,
             indexed: Vec::new(),
             kind: IndexKind::Plain,
+            sequence_of: None,
         });
+    }
+
+    fn add_sequences(&mut self, table: &Class, taken: &mut HashSet<Oid>) {
+        for (at, column) in table.relation.columns.iter().enumerate().filter(|(_, column)| column.is_identity) {
+            let (schema, name) = (table.relation.schema.clone(), self.free_name(table, &format!("{}_{}_seq", table.name, column.name)));
+            let oid = allocate(&format!("{schema}.{name}"), taken);
+            let relation = Arc::new(Relation { schema, name: name.clone(), ..Relation::default() });
+            self.add(Class { oid, name, relation, relation_oid: oid, sequence_of: Some((table.oid, at)), ..table.clone() });
+        }
     }
 
     /// A name that is taken in the schema gets a number.
     fn add_index(&mut self, table: &Class, oid: Oid, wanted: &str, columns: &[usize], kind: IndexKind) {
+        self.add(Class { oid, name: self.free_name(table, wanted), indexed: columns.to_vec(), kind, ..table.clone() });
+    }
+
+    fn free_name(&self, table: &Class, wanted: &str) -> String {
         let (mut name, mut suffix) = (wanted.to_owned(), 0);
         while self.find(&table.relation.schema, &name).is_some() {
             suffix += 1;
             name = format!("{wanted}{suffix}");
         }
-        self.add(Class { oid, name, indexed: columns.to_vec(), kind, ..table.clone() });
+        name
     }
 
     fn add(&mut self, class: Class) {
@@ -212,7 +229,7 @@ impl Objects {
 
     /// Tables and views.
     pub(super) fn relations(&self) -> impl Iterator<Item = &Class> {
-        self.classes.iter().filter(|class| !class.is_index())
+        self.classes.iter().filter(|class| !class.is_index() && class.sequence_of.is_none())
     }
 
     pub(super) fn indexes(&self) -> impl Iterator<Item = &Class> {

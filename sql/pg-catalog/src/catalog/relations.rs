@@ -24,6 +24,7 @@ pub(super) fn classes(objects: &Objects, out: &mut Rows<'_>) {
     for class in &objects.classes {
         let (kind, access_method, replica_identity) = match (class.is_index(), class.is_view()) {
             (true, _) => ("i", BTREE, "n"),
+            _ if class.sequence_of.is_some() => ("S", 0, "n"),
             (_, true) => ("v", 0, "n"),
             _ if class.relation.is_materialized => ("m", HEAP, "d"),
             _ => ("r", HEAP, "d"),
@@ -34,7 +35,7 @@ pub(super) fn classes(objects: &Objects, out: &mut Rows<'_>) {
             relhasindex: class.has_indexes(), relhasrules: !class.is_index() && !class.is_table(), relreplident: replica_identity,
             relpersistence: if class.relation.schema.starts_with("pg_temp_") { "t" } else { "p" }, relispopulated: true, reltuples: -1.0,
             relchecks: if class.is_index() { 0 } else { class.relation.checks.len() },
-            relacl: (!class.is_index()).then_some(if class.relation.writable { &write } else { &read }),
+            relacl: (!matches!(kind, "i" | "S")).then_some(if class.relation.writable { &write } else { &read }),
         });
     }
 }
@@ -116,6 +117,9 @@ pub(super) fn dependencies(objects: &Objects, out: &mut Rows<'_>) {
         for (relation, kind) in objects.inputs(view).map(|input| (input.oid, "n")).chain([(view.oid, "i")]) {
             row!(out, { classid: PG_REWRITE, objid: rule, refclassid: PG_CLASS, refobjid: relation, deptype: kind });
         }
+    }
+    for (sequence, (table, at)) in objects.classes.iter().filter_map(|class| Some((class.oid, class.sequence_of?))) {
+        row!(out, { classid: PG_CLASS, objid: sequence, refclassid: PG_CLASS, refobjid: table, refobjsubid: at + 1, deptype: "i" });
     }
     for index in objects.indexes().filter(|index| !index.has_constraint()) {
         for number in key_numbers(index) {

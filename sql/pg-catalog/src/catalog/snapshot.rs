@@ -4,7 +4,7 @@ use super::layout::Layout;
 use super::model::{Identity, Relation, Schema};
 use super::objects::Objects;
 use super::rows::Rows;
-use super::{built_in, information_schema, relations};
+use super::{built_in, information_schema, relations, sequences};
 use crate::session::Session;
 use crate::table::Table;
 use crate::types::Oid;
@@ -62,6 +62,8 @@ fn contents(relation: &str) -> fn(&Objects, &mut Rows<'_>) {
         "pg_opclass" => built_in::operator_classes,
         "pg_proc" => built_in::functions,
         "pg_rewrite" => relations::rules,
+        "pg_sequence" => sequences::parameters,
+        "pg_sequences" => sequences::states,
         "pg_shadow" | "pg_user" => built_in::users,
         "pg_stat_all_tables" | "pg_stat_user_tables" | "pg_statio_all_tables" | "pg_statio_user_tables" => relations::table_statistics,
         "pg_tables" => relations::tables,
@@ -81,7 +83,7 @@ fn contents(relation: &str) -> fn(&Objects, &mut Rows<'_>) {
         "tables" => information_schema::tables,
         "view_table_usage" => information_schema::view_inputs,
         "views" => information_schema::views,
-        // Triggers, sequences, foreign keys and the like do not exist.
+        // Triggers, foreign keys and the like do not exist.
         _ => |_, _| {},
     }
 }

@@ -13,7 +13,7 @@ use crate::error::{Error, Result};
 use crate::limits::NESTING;
 use common::Reason;
 use dialect::CatalogDialect;
-pub(crate) use routing::may_be_catalog_query;
+pub(crate) use routing::{may_be_catalog_query, sequence_query};
 use sqlparser::ast::Query;
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};

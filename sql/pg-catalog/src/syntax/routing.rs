@@ -22,6 +22,18 @@ pub(crate) fn may_be_catalog_query(sql: &str) -> bool {
     sql.len() <= STATEMENT_BYTES.0 && sql.to_ascii_lowercase().split(|c: char| !c.is_ascii_alphanumeric() && c != '_').any(is_telling)
 }
 
+/// The catalog query for `pg_dump`'s read of a sequence, which is no table here.
+pub(crate) fn sequence_query(sql: &str) -> Option<String> {
+    let name = sql.strip_prefix("SELECT last_value, is_called FROM ")?;
+    name.trim_end_matches(|c: char| c == '"' || c.is_ascii_digit()).ends_with("_seq").then(|| {
+        format!(
+            "SELECT coalesce(last_value, start_value) AS last_value, last_value IS NOT NULL AS is_called FROM pg_catalog.pg_sequences \
+             WHERE to_regclass(quote_ident(schemaname) || '.' || quote_ident(sequencename)) = '{}'::regclass",
+            name.replace('\'', "''")
+        )
+    })
+}
+
 /// Whether a query that does not parse was meant for the catalogs.
 pub(super) fn selects_from_catalog(tokens: &[TokenWithSpan]) -> bool {
     let is_catalog = |name: String| layout::is_system_schema(&name) || layout::find(&[name]).is_some();

@@ -28,6 +28,12 @@ pub(super) struct Inference {
     arrays: HashSet<usize>,
 }
 
+/// A plan node, with the columns of its inputs.
+struct Scope<'a> {
+    node: &'a LogicalPlan,
+    schema: DFSchema,
+}
+
 impl Inference {
     pub(super) fn new(declared: Vec<Option<PgType>>) -> Self {
         Self { types: declared, arrays: HashSet::new() }
@@ -58,10 +64,10 @@ impl Inference {
     /// Reads the types that the operands around each placeholder imply.
     pub(super) fn read_plan(&mut self, plan: &LogicalPlan) -> Result<()> {
         plan.apply_plans(|node| {
-            let schema = merge_schema(&node.inputs());
+            let scope = Scope { node, schema: merge_schema(&node.inputs()) };
             node.apply_exprs(|expr| {
                 expr.apply(|part| {
-                    self.read_expr(part, &schema);
+                    self.read_expr(part, &scope);
                     Ok(TreeNodeRecursion::Continue)
                 })
             })
@@ -75,38 +81,38 @@ impl Inference {
         }
     }
 
-    fn unify<'e>(&mut self, operands: impl IntoIterator<Item = &'e Expr>, schema: &DFSchema) {
+    fn unify<'e>(&mut self, operands: impl IntoIterator<Item = &'e Expr>, scope: &Scope<'_>) {
         let (placeholders, others): (Vec<_>, Vec<_>) = operands.into_iter().partition(|operand| is_placeholder(operand));
         for placeholder in placeholders {
-            self.assign(placeholder, others.iter().find_map(|other| type_of(other, schema)));
+            self.assign(placeholder, others.iter().find_map(|other| type_of(other, scope)));
         }
     }
 
-    fn read_expr(&mut self, expr: &Expr, schema: &DFSchema) {
+    fn read_expr(&mut self, expr: &Expr, scope: &Scope<'_>) {
         match expr {
             Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
                 for (operand, other) in [(left, right), (right, left)].into_iter().filter(|(operand, _)| is_placeholder(operand)) {
-                    self.assign(operand, operand_type(*op, type_of(other, schema)));
+                    self.assign(operand, operand_type(*op, type_of(other, scope)));
                 }
             }
             Expr::Cast(cast) => self.assign(&cast.expr, Some(PgType::of_field(&cast.field))),
-            Expr::Between(range) => self.unify([&*range.expr, &*range.low, &*range.high], schema),
-            Expr::InList(list) => self.unify([&*list.expr].into_iter().chain(&list.list), schema),
+            Expr::Between(range) => self.unify([&*range.expr, &*range.low, &*range.high], scope),
+            Expr::InList(list) => self.unify([&*list.expr].into_iter().chain(&list.list), scope),
             Expr::Case(case) => {
                 let (whens, thens): (Vec<_>, Vec<_>) = case.when_then_expr.iter().map(|(when, then)| (&**when, &**then)).unzip();
-                self.unify(whens.into_iter().chain([case.expr.as_deref().unwrap_or(&lit(true))]), schema);
-                self.unify(thens.into_iter().chain(case.else_expr.as_deref()), schema);
+                self.unify(whens.into_iter().chain([case.expr.as_deref().unwrap_or(&lit(true))]), scope);
+                self.unify(thens.into_iter().chain(case.else_expr.as_deref()), scope);
             }
-            Expr::ScalarFunction(call) if call.args.iter().any(is_placeholder) => self.read_call(call, schema),
+            Expr::ScalarFunction(call) if call.args.iter().any(is_placeholder) => self.read_call(call, scope),
             _ => {}
         }
     }
 
-    fn read_call(&mut self, call: &ScalarFunction, schema: &DFSchema) {
+    fn read_call(&mut self, call: &ScalarFunction, scope: &Scope<'_>) {
         match (call.name(), call.args.as_slice()) {
-            (name, args) if UNIFORM_FUNCTIONS.contains(&name) => self.unify(args, schema),
+            (name, args) if UNIFORM_FUNCTIONS.contains(&name) => self.unify(args, scope),
             ("array_has" | "array_position" | "array_append" | "array_remove", [list, element]) => {
-                self.assign(element, type_of(list, schema).map(|ty| ty.scalar.into()));
+                self.assign(element, type_of(list, scope).map(|ty| ty.scalar.into()));
             }
             ("uuid_in", [text]) => self.assign(text, Some(Scalar::Uuid.into())),
             ("numeric", [number]) => self.assign(number, Some(Scalar::Numeric.into())),
@@ -118,11 +124,11 @@ impl Inference {
             }
             ("date_bin" | "time_bucket", [width, times @ ..]) => {
                 self.assign(width, Some(Scalar::Interval.into()));
-                self.unify(times, schema);
+                self.unify(times, scope);
             }
             (_, args) => {
                 for (at, arg) in args.iter().enumerate().filter(|(_, arg)| is_placeholder(arg)) {
-                    self.assign(arg, accepted_type(call, at, schema));
+                    self.assign(arg, accepted_type(call, at, scope));
                 }
             }
         }
@@ -176,13 +182,10 @@ fn is_placeholder(expr: &Expr) -> bool {
     matches!(expr, Expr::Placeholder(_))
 }
 
-fn type_of(expr: &Expr, schema: &DFSchema) -> Option<PgType> {
-    let (_, field) = expr.to_field(schema).ok().filter(|(_, field)| !is_placeholder(expr) && *field.data_type() != DataType::Null)?;
-    let is_wall_clock = match expr {
-        Expr::Cast(cast) => cast.field.name() == "timestamp",
-        Expr::ScalarFunction(call) => call.name() == "timezone",
-        _ => false,
-    };
+fn type_of(expr: &Expr, scope: &Scope<'_>) -> Option<PgType> {
+    let (_, field) =
+        expr.to_field(&scope.schema).ok().filter(|(_, field)| !is_placeholder(expr) && *field.data_type() != DataType::Null)?;
+    let is_wall_clock = sql_dialect::client::is_local_time(expr, scope.node, &scope.schema);
     Some(if is_wall_clock { Scalar::Timestamp.into() } else { PgType::of_field(&field) })
 }
 
@@ -198,11 +201,11 @@ fn operand_type(op: Operator, other: Option<PgType>) -> Option<PgType> {
 }
 
 /// The first common type that a function accepts at a position. A later numeric argument is usually a count or an index.
-fn accepted_type(call: &ScalarFunction, at: usize, schema: &DFSchema) -> Option<PgType> {
+fn accepted_type(call: &ScalarFunction, at: usize, scope: &Scope<'_>) -> Option<PgType> {
     let accepts = |ty: &PgType| {
         let mut args = call.args.clone();
         args[at] = lit(ScalarValue::try_from(ty.field("").data_type()).unwrap_or(ScalarValue::Null));
-        call.func.call(args).to_field(schema).is_ok()
+        call.func.call(args).to_field(&scope.schema).is_ok()
     };
     let is_fractional = at == 0 || ["power", "log", "atan2"].contains(&call.name());
     let numbers = if is_fractional { [Scalar::Float8, Scalar::Int4] } else { [Scalar::Int4, Scalar::Float8] };

@@ -252,7 +252,7 @@ impl<'a> Planner<'a> {
         // A plan holds the rows of its inputs, so it is not cached.
         let tables = table_names(&statement, looks_back).filter(|_| self.postgres.is_none_or(|postgres| postgres.inputs.is_empty()));
         let written = self.postgres.map(|_| statement.clone());
-        let Planned { plan, columns } = plan_read(&self.session, statement, values).await?;
+        let Planned { plan, columns, has_zone } = plan_read(&self.session, statement, values).await?;
         let labels = columns::labels(&items, &columns);
         let resolved = |plan| {
             let deviations =
@@ -265,7 +265,7 @@ impl<'a> Planner<'a> {
             refuse_row_policies(&plan)?;
         }
         let plan = if postgres.has_iso_intervals { with_iso_intervals(plan).map_err(|e| from_datafusion(&e))? } else { plan };
-        Ok(resolved(time_zone::apply(plan, &postgres.time_zone, &self.session).map_err(|e| from_datafusion(&e))?))
+        Ok(resolved(if has_zone { plan } else { zone(plan).map_err(|e| from_datafusion(&e))? }))
     }
 
     /// A statement that does not plan with placeholders keeps unknown types. [`Self::describe`] reports its error.

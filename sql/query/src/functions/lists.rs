@@ -3,9 +3,10 @@
 use super::get::document_type;
 use common::value::documents::{as_text, elements, names};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Int64Array, ListBuilder, StringBuilder};
-use datafusion::arrow::datatypes::{DataType, Field};
-use datafusion::common::{Result, exec_err, plan_err};
-use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::{Result, plan_err};
+use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDF};
+use sql_dialect::scalar::Scalar;
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -22,74 +23,32 @@ enum ListFunction {
     ElementTexts,
 }
 
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct Lists {
-    what: ListFunction,
-    signature: Signature,
-    aliases: Vec<String>,
-}
-
 pub(super) fn functions() -> Vec<ScalarUDF> {
-    let each = [ListFunction::Keys, ListFunction::Length, ListFunction::Elements, ListFunction::ElementTexts];
-    each.map(|what| ScalarUDF::from(Lists::new(what))).into()
+    vec![
+        ListFunction::Keys.named("json_keys").with_aliases(["json_object_keys"]),
+        ListFunction::Length.named("json_array_length"),
+        ListFunction::Elements.named("json_array_elements"),
+        ListFunction::ElementTexts.named("json_array_elements_text"),
+    ]
 }
 
-impl Lists {
-    fn new(what: ListFunction) -> Self {
-        let aliases = if what == ListFunction::Keys { vec!["json_object_keys".to_owned()] } else { Vec::new() };
-        Self { what, signature: Signature::user_defined(Volatility::Immutable), aliases }
-    }
+fn coerce(name: &str, types: &[DataType]) -> Result<Vec<DataType>> {
+    let [one] = types else { return plan_err!("{name} takes one document") };
+    let Some(ty) = document_type(one) else { return plan_err!("{name} reads JSON text or a map of undeclared attributes, not {one}") };
+    Ok(vec![ty])
 }
 
-impl ScalarUDFImpl for Lists {
-    fn name(&self) -> &str {
-        match self.what {
-            ListFunction::Keys => "json_keys",
-            ListFunction::Length => "json_array_length",
-            ListFunction::Elements => "json_array_elements",
-            ListFunction::ElementTexts => "json_array_elements_text",
-        }
-    }
-
-    fn aliases(&self) -> &[String] {
-        &self.aliases
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Ok(match self.what {
-            ListFunction::Length => DataType::Int64,
-            _ => DataType::List(Arc::new(Field::new_list_field(DataType::Utf8, true))),
-        })
-    }
-
-    fn coerce_types(&self, types: &[DataType]) -> Result<Vec<DataType>> {
-        match types {
-            [one] => match document_type(one) {
-                Some(ty) => Ok(vec![ty]),
-                None => plan_err!("{} reads JSON text or a map of undeclared attributes, not {one}", self.name()),
-            },
-            _ => plan_err!("{} takes one document", self.name()),
-        }
-    }
-
-    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let [document] = args.args.as_slice() else {
-            return exec_err!("{} takes one document", self.name());
+impl ListFunction {
+    fn named(self, name: &'static str) -> ScalarUDF {
+        let kernel = move |args: ScalarFunctionArgs| {
+            let documents = args.args[0].to_array(args.number_rows)?;
+            Ok(ColumnarValue::Array(if self == Self::Length { lengths(&documents) } else { self.lists(&documents) }))
         };
-        let documents = document.to_array(args.number_rows)?;
-        Ok(ColumnarValue::Array(match self.what {
-            ListFunction::Length => lengths(&documents),
-            _ => self.lists(&documents),
-        }))
+        let result = if self == Self::Length { DataType::Int64 } else { DataType::new_list(DataType::Utf8, true) };
+        Scalar::new(name, kernel).coerces(move |types| coerce(name, types)).returns(result).into()
     }
-}
 
-impl Lists {
-    fn lists(&self, documents: &ArrayRef) -> ArrayRef {
+    fn lists(self, documents: &ArrayRef) -> ArrayRef {
         let mut out = ListBuilder::new(StringBuilder::new());
         for row in 0..documents.len() {
             match (!documents.is_null(row)).then(|| self.list(documents, row)).flatten() {
@@ -103,17 +62,17 @@ impl Lists {
         Arc::new(out.finish())
     }
 
-    fn list<'a>(&self, documents: &'a ArrayRef, row: usize) -> Option<Vec<Option<Cow<'a, str>>>> {
+    fn list(self, documents: &ArrayRef, row: usize) -> Option<Vec<Option<Cow<'_, str>>>> {
         if let DataType::Map(..) = documents.data_type() {
             let maps = documents.as_map();
             let (from, to) = (maps.value_offsets()[row] as usize, maps.value_offsets()[row + 1] as usize);
             let keys = maps.keys().as_string::<i32>();
-            return (self.what == ListFunction::Keys).then(|| (from..to).map(|i| Some(Cow::Borrowed(keys.value(i)))).collect());
+            return (self == Self::Keys).then(|| (from..to).map(|i| Some(Cow::Borrowed(keys.value(i)))).collect());
         }
         let document = documents.as_string::<i32>().value(row);
-        match self.what {
-            ListFunction::Keys => Some(names(document).unwrap_or_default().into_iter().map(|n| Some(Cow::Owned(n))).collect()),
-            ListFunction::ElementTexts => Some(elements(document)?.into_iter().map(as_text).collect()),
+        match self {
+            Self::Keys => Some(names(document).unwrap_or_default().into_iter().map(|n| Some(Cow::Owned(n))).collect()),
+            Self::ElementTexts => Some(elements(document)?.into_iter().map(as_text).collect()),
             _ => Some(elements(document)?.into_iter().map(|e| Some(Cow::Borrowed(e))).collect()),
         }
     }

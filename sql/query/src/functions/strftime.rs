@@ -5,52 +5,34 @@ use chrono::{DateTime, Utc};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringBuilder};
 use datafusion::arrow::datatypes::{DataType, TimeUnit, TimestampMicrosecondType};
 use datafusion::common::{Result, exec_err, plan_err};
-use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
+use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDF};
+use sql_dialect::scalar::Scalar;
 use std::fmt::Write;
 use std::sync::Arc;
 
-/// `strftime(time, format)`: a time or date as text by a C format, in UTC. `%f` are microseconds, as in `DuckDB`.
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct Strftime {
-    signature: Signature,
-}
-
+/// `%f` are microseconds, as in `DuckDB`.
 pub(super) fn function() -> ScalarUDF {
-    ScalarUDF::from(Strftime { signature: Signature::user_defined(Volatility::Immutable) })
+    Scalar::new("strftime", strftime).coerces(coerce).returns(DataType::Utf8).into()
 }
 
 const MICROS: DataType = DataType::Timestamp(TimeUnit::Microsecond, None);
 
-impl ScalarUDFImpl for Strftime {
-    fn name(&self) -> &str {
-        "strftime"
+fn coerce(types: &[DataType]) -> Result<Vec<DataType>> {
+    match types {
+        [time, format] if time.is_temporal() && (format.is_string() || format.is_null()) => Ok(vec![MICROS, DataType::Utf8]),
+        [DataType::Null, _] => Ok(vec![MICROS, DataType::Utf8]),
+        _ => plan_err!("strftime takes a time or date and a format, as in strftime(at, '%Y-%m')"),
     }
+}
 
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Ok(DataType::Utf8)
-    }
-
-    fn coerce_types(&self, types: &[DataType]) -> Result<Vec<DataType>> {
-        match types {
-            [time, format] if time.is_temporal() && (format.is_string() || format.is_null()) => Ok(vec![MICROS, DataType::Utf8]),
-            [DataType::Null, _] => Ok(vec![MICROS, DataType::Utf8]),
-            _ => plan_err!("strftime takes a time or date and a format, as in strftime(at, '%Y-%m')"),
-        }
-    }
-
-    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let [time, format] = args.args.as_slice() else {
-            return exec_err!("strftime takes two arguments");
-        };
-        let times = time.to_array(args.number_rows)?;
-        let single = matches!(format, ColumnarValue::Scalar(_));
-        let formats = format.to_array(if single { 1 } else { args.number_rows })?;
-        Ok(ColumnarValue::Array(texts(&times, &formats, single)?))
-    }
+fn strftime(args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+    let [time, format] = args.args.as_slice() else {
+        return exec_err!("strftime takes two arguments");
+    };
+    let times = time.to_array(args.number_rows)?;
+    let single = matches!(format, ColumnarValue::Scalar(_));
+    let formats = format.to_array(if single { 1 } else { args.number_rows })?;
+    Ok(ColumnarValue::Array(texts(&times, &formats, single)?))
 }
 
 fn texts(times: &ArrayRef, formats: &ArrayRef, single: bool) -> Result<ArrayRef> {

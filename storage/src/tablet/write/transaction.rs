@@ -30,7 +30,8 @@ impl Tablet {
     /// `ResourceExhausted`, so that the writer checks them again.
     pub fn check_ledger(&self, checked_version: u64) -> Result<()> {
         if checked_version < self.inner.numbering.lock().load_fence {
-            let message = "the rows were checked before an erasure began: retry, or use a gateway that reaches the masters";
+            let message =
+                "the rows were checked before an erasure began or a constraint was added: retry, or use a gateway that reaches the masters";
             return Err(Error::exhausted(message, CATALOG_DELAY));
         }
         Ok(())
@@ -96,6 +97,8 @@ impl Tablet {
         match action {
             Action::Commit if rows.is_empty() => inner.unlock(id),
             Action::Commit => {
+                // The fence may have risen while the rows were read.
+                self.check_ledger(checked_version)?;
                 inner.write_locked(&rows, unlocks_early.then_some(id), request_id(id)).await?;
                 inner.unlock(id);
             }

@@ -1,0 +1,66 @@
+"""Generated expressions over declared types, in a session zone, and stored as a view or a table."""
+
+import json
+import os
+import random
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import tables
+from generated import databases
+from generator import Generator
+from harness.postgres import postgres_programs
+from wire import Connection, Rejection, Rows, difference
+
+SEED = int(os.environ.get("STELE_SQL_SEED", "1"))
+ROUNDS = 12 if os.environ.get("STELE_TEST_LONG") == "1" else 1
+BATCHES = 5
+DECLARED = {"int": ["smallint", "integer"], "text": ["varchar(20)"], "ts": ["timestamptz", "timestamptz(3)", "timestamp(2)"]}
+ZONES = ["UTC", "America/New_York", "Europe/Berlin", "Asia/Kolkata"]
+
+
+@pytest.fixture(scope="module")
+def both() -> Iterator[tuple[Connection, Connection]]:
+    if postgres_programs() is None or "STELE" not in os.environ:
+        pytest.skip("needs Debian's postgresql package, and the path of a stele binary in STELE")
+    with databases(Path(os.environ["STELE"]).resolve()) as started:
+        yield started.postgres, started.stele
+
+
+def literal(value: object) -> str:
+    return "null" if value is None else f"'{value if isinstance(value, str) else json.dumps(value)}'"
+
+
+def setup(draw: random.Random) -> Iterator[str]:
+    yield f"drop schema if exists d cascade; create schema d; set timezone = '{draw.choice(ZONES)}'"
+    for table in "ab":
+        types = {"id": "int primary key", "k": "int"}
+        types |= {name: draw.choice([plain, *DECLARED.get(kind, [])]) for kind, (name, _, plain) in tables.COLUMNS.items()}
+        rows = [", ".join(literal(row.get(name)) for name in types) for row in tables.rows(table)[: tables.LAST_ORDINARY]]
+        yield f"create table d.{table} ({', '.join(map(' '.join, types.items()))}); insert into d.{table} values ({'), ('.join(rows)})"
+
+
+@pytest.mark.parametrize("seed", range(SEED, SEED + ROUNDS))
+def test_a_stored_result_is_that_of_postgresql(both, seed):
+    (postgres, stele), draw, generator, problems = both, random.Random(seed), Generator(seed), []
+    script = list(setup(draw))
+    for sql in script:
+        postgres.must(sql)
+        stele.must(sql)
+    batches = (batch for batch in iter(generator.batch, None) if batch.shape)
+    for number, batch in zip(range(BATCHES), batches):
+        nodes = []
+        for node in batch.nodes:
+            sql = batch.sql([node])
+            expected, found = postgres.run(sql), stele.run(sql)
+            # `test_differential.py` judges the errors.
+            if isinstance(expected, Rows) and isinstance(found, Rows):
+                nodes.append(node)
+                problems += [f"{sql}\n  {problem}" for problem in [difference(expected, found)] if problem]
+        if nodes:
+            sql = f"create {draw.choice(['view', 'materialized view', 'table'])} d.s{number} (first) as {batch.sql(nodes)}"
+            direct, stored = stele.run(batch.sql(nodes)), stele.run(f"{sql}; table d.s{number}")
+            problem = stored.message if isinstance(stored, Rejection) else difference(direct, stored)
+            problems += [f"{sql}\n  {problem}"] if problem else []
+    assert not problems, "\n".join(script[:1] + [sql.partition(";")[0] for sql in script[1:]] + problems)
