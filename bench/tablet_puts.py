@@ -34,8 +34,8 @@ def puts(cluster: processes.Cluster) -> float:
 
 
 def failover_seconds(cluster: processes.Cluster) -> float:
-    def tablets() -> list[dict]:
-        return cluster.rest.get("/v1/cluster")["tablets"]
+    def tablets() -> list[dict[str, object]]:
+        return list(cluster.rest.get("/v1/cluster")["tablets"])
 
     def has_failed_over() -> bool:
         time.sleep(0.4)
