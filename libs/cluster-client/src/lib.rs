@@ -72,7 +72,7 @@ use common::schema::{Table, TableKind};
 use common::time::SharedClock;
 use common::version::VersionMap;
 use common::{Error, Result};
-pub use consistency::{CutLevel, CutOptions, CutRead, PastVersion, ReadLevel, VersionToken, WriteMark, incomplete, read_warning};
+pub use consistency::{CutLevel, CutOptions, CutRead, ReadLevel, VersionToken, WriteMark, incomplete, read_warning};
 pub use corruption::is_corruption;
 use futures::stream::BoxStream;
 use hedge::Hedge;
@@ -99,6 +99,7 @@ use tokio_util::task::AbortOnDropHandle;
 use traffic::Traffic;
 pub use traffic::{with_rows_examined, with_tablet_cpu};
 pub use transaction::{Coordinator, Outcome, Snapshot, TableWrites, Written};
+pub use version::PastVersion;
 use view::View;
 pub use view::near;
 

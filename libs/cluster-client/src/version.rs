@@ -2,6 +2,10 @@
 //!
 //! A raw table's version has one sequence number per tablet. A derived table's version is the one published in the catalog.
 
+mod past;
+
+pub use past::PastVersion;
+
 use super::Cluster;
 use super::call::RETRY_TIMEOUT;
 use super::consistency::Need;

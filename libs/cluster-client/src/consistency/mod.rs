@@ -5,13 +5,11 @@
 //! - `routing`: sends a read to a tablet's replicas, and then to its owner.
 
 mod cut;
-mod past;
 mod routing;
 mod token;
 mod warnings;
 
 pub use cut::{CutLevel, CutOptions, CutRead};
-pub use past::PastVersion;
 pub(crate) use routing::Need;
 pub(crate) use token::WrittenSeqs;
 pub use token::{VersionToken, WriteMark};

@@ -1,7 +1,7 @@
 //! Versions at an earlier time, and the warnings of those that may not be exact.
 
+use super::status_of;
 use crate::Cluster;
-use crate::version::status_of;
 use common::ids::Seq;
 use common::key::KeyRange;
 use common::schema::{Table, TableKind};
