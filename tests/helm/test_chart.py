@@ -17,7 +17,7 @@ SYNC = {"enabled": True, "git": "https://git.example.com/tables.git"}
 FULL = {
     "mode": "cluster",
     "store": {"url": "gs://bucket", "existingSecret": "keys", "gcsKey": {"secret": "gcs"}, "podLabels": {"identity": "on"}},
-    "backup": {"location": "gs://backups/stele", "keySecret": "backup-key"},
+    "backup": {"location": "gs://backups/stele", "keySecret": "backup-key", "continuous": True},
     "master": {"initContainers": [{"name": "mine", "image": "mine"}]},
     "tabletserver": {"persistence": {"enabled": True}, "settings": {"log": "disk"}},
     "gateway": {"autoscaling": {"enabled": True}},
