@@ -5,12 +5,13 @@
 use super::row_function::MAX_RESULT_BYTES;
 use super::values::list_at;
 use crate::error::sql_err;
+use crate::scalar::result_of;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::compute::kernels::cmp::eq;
 use datafusion::arrow::compute::nullif;
 use datafusion::arrow::datatypes::{DataType, FieldRef, Int64Type};
+use datafusion::common::Result;
 use datafusion::common::utils::normalize_float_zero;
-use datafusion::common::{Result, ScalarValue};
 use datafusion::functions_nested::{range, repeat, resize};
 use datafusion::logical_expr::{ColumnarValue, Documentation, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature};
 use std::sync::Arc;
@@ -141,8 +142,5 @@ fn value_bytes(array: &dyn Array, at: usize) -> u128 {
 fn float_nullif(args: &[ColumnarValue]) -> Result<ColumnarValue> {
     let arrays = ColumnarValue::values_to_arrays(args)?;
     let result = nullif(arrays[0].as_ref(), &eq(&normalize_float_zero(&arrays[0]), &normalize_float_zero(&arrays[1]))?)?;
-    if args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_))) {
-        return ScalarValue::try_from_array(result.as_ref(), 0).map(ColumnarValue::Scalar);
-    }
-    Ok(ColumnarValue::Array(result))
+    result_of(args, result)
 }

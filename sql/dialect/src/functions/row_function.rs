@@ -1,15 +1,15 @@
-//! Row-wise scalar functions: one `ScalarUDFImpl` that checks argument types, evaluates a Rust function per row and builds the result.
+//! Row-wise scalar functions: a definition that checks argument types, evaluates a Rust function per row and builds the result.
 
 use crate::error::sql_err;
+use crate::scalar::{Definition, Properties, Scalar};
 use common::value::{ValueType, arrow_field};
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BinaryBuilder, BooleanBuilder, Int64Builder, ListBuilder, StringArray, StringBuilder,
 };
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Int64Type};
-use datafusion::common::{Result, ScalarValue};
-use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
+use datafusion::common::Result;
+use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF};
 use std::borrow::Cow;
-use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 /// The most text that one call can return for a batch of rows. Arrow's offsets are 32 bits wide.
@@ -184,12 +184,10 @@ pub(super) struct RowFunction {
     operator: Option<&'static str>,
     returns: Returns,
     eval: Eval,
-    signature: Signature,
 }
 
 pub(super) fn function(name: &'static str, params: &'static [Param], returns: Returns, eval: Eval) -> RowFunction {
-    let signature = Signature::user_defined(Volatility::Immutable);
-    RowFunction { name, params, required: params.len(), variadic: false, strict: true, operator: None, returns, eval, signature }
+    RowFunction { name, params, required: params.len(), variadic: false, strict: true, operator: None, returns, eval }
 }
 
 impl RowFunction {
@@ -214,7 +212,12 @@ impl RowFunction {
     }
 
     pub(super) fn udf(self) -> ScalarUDF {
-        ScalarUDF::from(self)
+        let operator = self.operator;
+        let scalar = Scalar::defined(self.name, self, Properties::default());
+        match operator {
+            Some(operator) => scalar.label(move |args| Ok(Vec::from_iter(args.iter().map(operand_name)).join(operator))).into(),
+            None => scalar.into(),
+        }
     }
 
     /// The left operand of a JSON operator whose right operand is constant.
@@ -230,8 +233,17 @@ impl RowFunction {
             _ => Ok(previous.insert((document, (self.eval)(row)?)).1.clone()),
         }
     }
+}
 
-    fn result_field(&self) -> Field {
+fn operand_name(operand: &Expr) -> String {
+    match operand {
+        Expr::Literal(value, _) => value.try_as_str().flatten().map_or_else(|| value.to_string(), |text| format!("'{text}'")),
+        other => other.schema_name().to_string(),
+    }
+}
+
+impl Definition for RowFunction {
+    fn field(&self, _: ReturnFieldArgs<'_>) -> Result<Field> {
         let texts = || DataType::new_list(DataType::Utf8, true);
         let ty = match self.returns {
             Returns::Bool => ValueType::Bool,
@@ -240,56 +252,13 @@ impl RowFunction {
             Returns::Json => ValueType::Json,
             Returns::Uuid => ValueType::Uuid,
             Returns::Bytes => ValueType::Bytes,
-            Returns::Texts => return Field::new(self.name, texts(), true),
-            Returns::TextLists => return Field::new(self.name, DataType::new_list(texts(), true), true),
+            Returns::Texts => return Ok(Field::new(self.name, texts(), true)),
+            Returns::TextLists => return Ok(Field::new(self.name, DataType::new_list(texts(), true), true)),
         };
-        arrow_field(self.name, ty, true)
-    }
-}
-
-impl PartialEq for RowFunction {
-    fn eq(&self, other: &Self) -> bool {
-        self.name == other.name
-    }
-}
-
-impl Eq for RowFunction {}
-
-impl Hash for RowFunction {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.name.hash(state);
-    }
-}
-
-impl ScalarUDFImpl for RowFunction {
-    fn name(&self) -> &str {
-        self.name
+        Ok(arrow_field(self.name, ty, true))
     }
 
-    fn schema_name(&self, args: &[Expr]) -> Result<String> {
-        let operand = |arg: &Expr| match arg {
-            Expr::Literal(value, _) => value.try_as_str().flatten().map_or_else(|| value.to_string(), |text| format!("'{text}'")),
-            other => other.schema_name().to_string(),
-        };
-        Ok(match self.operator {
-            Some(operator) => args.iter().map(operand).collect::<Vec<_>>().join(operator),
-            None => format!("{}({})", self.name, args.iter().map(|arg| arg.schema_name().to_string()).collect::<Vec<_>>().join(",")),
-        })
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Ok(self.result_field().data_type().clone())
-    }
-
-    fn return_field_from_args(&self, _: ReturnFieldArgs) -> Result<FieldRef> {
-        Ok(Arc::new(self.result_field()))
-    }
-
-    fn coerce_types(&self, types: &[DataType]) -> Result<Vec<DataType>> {
+    fn coerce(&self, types: &[DataType]) -> Result<Vec<DataType>> {
         let (name, least, most) = (self.operator.unwrap_or(self.name), self.required, self.params.len());
         if types.len() < least {
             return sql_err!(UndefinedFunction, "{name} takes at least {least} arguments, found {}", types.len());
@@ -315,17 +284,15 @@ impl ScalarUDFImpl for RowFunction {
         Ok(coerced)
     }
 
-    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let constant = args.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_)));
+    fn invoke(&self, args: &ScalarFunctionArgs) -> Result<ArrayRef> {
         let to_array = |arg: &ColumnarValue| match arg {
             ColumnarValue::Array(array) => Ok(array.clone()),
             ColumnarValue::Scalar(value) => value.to_array(),
         };
         let columns = args.args.iter().map(to_array).collect::<Result<Vec<ArrayRef>>>()?;
         let (mut builder, mut bytes) = (Builder::new(self.returns), 0);
-        let rows = if constant { 1 } else { args.number_rows };
         let (documents, mut previous) = (self.only_varying_documents(&columns), None);
-        for index in 0..rows {
+        for index in 0..args.number_rows {
             let row = Row { columns: &columns, fields: &args.arg_fields, index };
             let out = match documents {
                 _ if self.strict && (0..row.count()).any(|arg| row.is_null(arg)) => Out::Null,
@@ -338,8 +305,7 @@ impl ScalarUDFImpl for RowFunction {
             }
             builder.append(out);
         }
-        let array = builder.finish();
-        Ok(if constant { ColumnarValue::Scalar(ScalarValue::try_from_array(&array, 0)?) } else { ColumnarValue::Array(array) })
+        Ok(builder.finish())
     }
 }
 

@@ -6,11 +6,11 @@ use super::function::{no_such_function, strict_cast};
 use super::template::Template;
 use super::types::{Kind, MAX_DIGITS, as_decimal, decimal_type, is_text, kind, scale};
 use crate::error::into_datafusion;
-use crate::scalar::Scalar;
+use crate::scalar::{Scalar, result_of};
 use common::Reason;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, StringArray};
 use datafusion::arrow::datatypes::{DataType, Decimal128Type, Field, Float64Type};
-use datafusion::common::{Result, ScalarValue, plan_err};
+use datafusion::common::{Result, plan_err};
 use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature};
 use std::sync::Arc;
 
@@ -49,13 +49,6 @@ fn map_rows<T>(values: &dyn Array, templates: &ArrayRef, op: impl Fn(usize, &Tem
         results.push(Some(op(row, &template)?));
     }
     Ok(results)
-}
-
-fn result_of(args: &[ColumnarValue], array: ArrayRef) -> Result<ColumnarValue> {
-    if args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_))) {
-        return ScalarValue::try_from_array(array.as_ref(), 0).map(ColumnarValue::Scalar);
-    }
-    Ok(ColumnarValue::Array(array))
 }
 
 /// A decimal with exactly `digits` fractional digits.

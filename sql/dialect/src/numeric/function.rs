@@ -2,16 +2,14 @@
 
 use super::types::sql_name;
 use crate::error::sql_error;
+use crate::scalar::{Definition, Properties, Scalar, definition_of, joined_names};
 use datafusion::arrow::array::{Array, ArrayRef, ArrowPrimitiveType, PrimitiveArray};
 use datafusion::arrow::buffer::NullBuffer;
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
-use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
+use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::{DFSchema, DataFusionError, Result, ScalarValue};
-use datafusion::logical_expr::{
-    ColumnarValue, Expr, ExprSchemable, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
-};
-use std::fmt::{self, Debug, Display};
-use std::hash::{Hash, Hasher};
+use datafusion::logical_expr::{ColumnarValue, Expr, ExprSchemable, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF};
+use std::fmt::Display;
 use std::sync::Arc;
 
 /// Maps argument types to the types that they are coerced to, and the result type. `None` rejects the arguments.
@@ -45,7 +43,6 @@ pub(super) struct Function {
     notation: Notation,
     typing: Typing,
     kernel: Kernel,
-    signature: Signature,
 }
 
 impl Function {
@@ -59,7 +56,7 @@ impl Function {
             (Typing::Fixed(ty), Notation::Cast | Notation::TryCast) => format!("{name}<{ty}>"),
             _ => name.to_owned(),
         };
-        Self { name, notation, typing, kernel: Arc::new(kernel), signature: Signature::user_defined(Volatility::Immutable) }
+        Self { name, notation, typing, kernel: Arc::new(kernel) }
     }
 
     /// A function that SQL calls by name.
@@ -68,11 +65,11 @@ impl Function {
         resolver: Resolver,
         kernel: impl Fn(&[ArrayRef], &DataType) -> Result<ArrayRef> + Send + Sync + 'static,
     ) -> ScalarUDF {
-        ScalarUDF::new_from_impl(Self::new(name, Notation::Call, Typing::Resolved(resolver), kernel))
+        ScalarUDF::from(Self::new(name, Notation::Call, Typing::Resolved(resolver), kernel))
     }
 
     pub(super) fn call(self, args: Vec<Expr>) -> Expr {
-        ScalarUDF::new_from_impl(self).call(args)
+        ScalarUDF::from(self).call(args)
     }
 
     /// As [`Self::call`], but evaluates a call on literals. A call that fails is kept, since `CASE` may never reach it.
@@ -105,54 +102,26 @@ impl Function {
     }
 }
 
-impl Debug for Function {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.name)
-    }
-}
-
-impl PartialEq for Function {
-    fn eq(&self, other: &Self) -> bool {
-        self.name == other.name && self.fixed_type() == other.fixed_type()
-    }
-}
-
-impl Eq for Function {}
-
-impl Hash for Function {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.name.hash(state);
-    }
-}
-
-impl ScalarUDFImpl for Function {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn schema_name(&self, args: &[Expr]) -> Result<String> {
-        let names: Vec<String> = args.iter().map(|arg| arg.schema_name().to_string()).collect();
-        Ok(match self.notation {
-            Notation::Call => format!("{}({})", self.name, names.join(",")),
-            Notation::Infix(op) => names.join(format!(" {op} ").as_str()),
-            Notation::Negation => format!("(- {})", names.concat()),
-            Notation::Cast | Notation::TryCast => names.concat(),
+impl From<Function> for ScalarUDF {
+    fn from(function: Function) -> Self {
+        let notation = function.notation;
+        let properties = Properties { strict: true, fixed_type: function.fixed_type().cloned(), ..Properties::default() };
+        let scalar = Scalar::defined(function.name.clone(), function, properties);
+        Self::new_from_impl(match notation {
+            Notation::Call => scalar,
+            Notation::Infix(op) => scalar.label(move |args| Ok(joined_names(args, &format!(" {op} ")))),
+            Notation::Negation => scalar.label(|args| Ok(format!("(- {})", joined_names(args, "")))),
+            Notation::Cast | Notation::TryCast => scalar.label(|args| Ok(joined_names(args, ""))),
         })
     }
+}
 
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn coerce_types(&self, types: &[DataType]) -> Result<Vec<DataType>> {
+impl Definition for Function {
+    fn coerce(&self, types: &[DataType]) -> Result<Vec<DataType>> {
         Ok(self.resolve(types, None)?.0)
     }
 
-    fn return_type(&self, types: &[DataType]) -> Result<DataType> {
-        Ok(self.resolve(types, None)?.1)
-    }
-
-    fn return_field_from_args(&self, args: ReturnFieldArgs) -> Result<FieldRef> {
+    fn field(&self, args: ReturnFieldArgs<'_>) -> Result<Field> {
         let types: Vec<DataType> = args.arg_fields.iter().map(|field| field.data_type().clone()).collect();
         let literal = match args.scalar_arguments.get(1) {
             Some(Some(ScalarValue::Int64(value))) => *value,
@@ -161,22 +130,14 @@ impl ScalarUDFImpl for Function {
         let nullable = self.notation == Notation::TryCast || args.arg_fields.iter().any(|field| field.is_nullable());
         let field = Field::new(&self.name, self.resolve(&types, literal)?.1, nullable);
         // DataFusion passes metadata through this syntax, and the schemas of the plan already say so.
-        Ok(Arc::new(match (self.notation, args.arg_fields) {
+        Ok(match (self.notation, args.arg_fields) {
             (Notation::Negation | Notation::Cast | Notation::TryCast, [operand]) => field.with_metadata(operand.metadata().clone()),
             _ => field,
-        }))
+        })
     }
 
-    fn is_strict(&self) -> bool {
-        true
-    }
-
-    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let result = (self.kernel)(&ColumnarValue::values_to_arrays(&args.args)?, args.return_field.data_type())?;
-        if args.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_))) {
-            return Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(result.as_ref(), 0)?));
-        }
-        Ok(ColumnarValue::Array(result))
+    fn invoke(&self, args: &ScalarFunctionArgs) -> Result<ArrayRef> {
+        (self.kernel)(&ColumnarValue::values_to_arrays(&args.args)?, args.return_type())
     }
 }
 
@@ -184,7 +145,7 @@ impl ScalarUDFImpl for Function {
 pub(super) fn type_of(expr: &Expr, schema: &DFSchema) -> Option<DataType> {
     // DataFusion takes quadratic time for the type of nested calls.
     if let Expr::ScalarFunction(call) = expr
-        && let Some(ty) = call.func.inner().downcast_ref::<Function>().and_then(Function::fixed_type)
+        && let Some(ty) = definition_of::<Function>(&call.func).and_then(Function::fixed_type)
     {
         return Some(ty.clone());
     }

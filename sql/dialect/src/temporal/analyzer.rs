@@ -8,6 +8,7 @@ use super::zone::Zone;
 use super::{casts, library, operators, ordering, wall_clock};
 use crate::error::into_datafusion;
 use crate::plan_traversal::{PlanNode, TreeNode};
+use crate::scalar::definition_of;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result, ScalarValue};
 use datafusion::config::ConfigOptions;
@@ -125,7 +126,7 @@ fn resolve_call(call: &ScalarFunction, schema: &DFSchema) -> Result<Option<Expr>
 /// Converts the text arguments of a temporal function.
 fn convert_arguments(expr: &mut Expr, schema: &DFSchema) -> bool {
     let Expr::ScalarFunction(ScalarFunction { func, args }) = expr else { return false };
-    let Some(function) = func.inner().downcast_ref::<Function>() else { return false };
+    let Some(function) = definition_of::<Function>(func) else { return false };
     let given: Vec<_> = args.iter().map(|arg| type_of(arg, schema)).collect();
     let mut changed = false;
     for (at, parameter) in function.parameters(&given).unwrap_or_default().iter().enumerate() {
@@ -139,7 +140,7 @@ fn convert_arguments(expr: &mut Expr, schema: &DFSchema) -> bool {
 /// The value of a temporal function of constants, such as `3 * interval '1 day'`.
 fn fold(expr: &Expr) -> Option<ScalarValue> {
     let Expr::ScalarFunction(call) = expr else { return None };
-    let function = call.func.inner().downcast_ref::<Function>()?;
+    let function = definition_of::<Function>(&call.func)?;
     function.fold(call.args.iter().map(constant).collect::<Option<Vec<_>>>()?)
 }
 

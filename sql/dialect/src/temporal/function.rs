@@ -3,13 +3,11 @@
 use super::unit::Outcome;
 use super::value::{Column, Out, Row, Type, Value, build};
 use crate::error::{into_datafusion, sql_error};
+use crate::scalar::{Definition, Properties, Scalar, are_constant, joined_names};
 use datafusion::arrow::array::ArrayRef;
-use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
+use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::{Result, ScalarValue};
-use datafusion::logical_expr::sort_properties::{ExprProperties, SortProperties};
-use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
-use std::hash::{Hash, Hasher};
-use std::sync::Arc;
+use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF};
 
 /// Computes one row.
 pub(super) type Kernel = fn(Row<'_>) -> Outcome<Out>;
@@ -47,7 +45,7 @@ struct Overload {
     kernel: Kernel,
 }
 
-/// An immutable function. Its name identifies it, since common subexpression elimination compares nothing else.
+/// The overloads of one name.
 #[derive(Debug)]
 pub(super) struct Function {
     name: String,
@@ -57,7 +55,6 @@ pub(super) struct Function {
     fast_path: Option<FastPath>,
     typing: Option<Typing>,
     monotonic: bool,
-    signature: Signature,
 }
 
 impl Function {
@@ -71,7 +68,6 @@ impl Function {
             fast_path: None,
             typing: None,
             monotonic: false,
-            signature: Signature::user_defined(Volatility::Immutable),
         }
     }
 
@@ -170,39 +166,21 @@ impl Function {
     }
 }
 
-impl PartialEq for Function {
-    fn eq(&self, other: &Self) -> bool {
-        self.name == other.name
+impl From<Function> for ScalarUDF {
+    fn from(function: Function) -> Self {
+        let (label, properties) = (function.label, Properties { monotonic: function.monotonic, ..Properties::default() });
+        Self::new_from_impl(Scalar::defined(function.name.clone(), function, properties).label(move |args| {
+            Ok(match label {
+                Label::Call(name) => format!("{name}({})", joined_names(args, ",")),
+                Label::Infix(operator) => joined_names(args, operator),
+                Label::Operand => joined_names(args, ""),
+            })
+        }))
     }
 }
 
-impl Eq for Function {}
-
-impl Hash for Function {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.name.hash(state);
-    }
-}
-
-impl ScalarUDFImpl for Function {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn schema_name(&self, args: &[Expr]) -> Result<String> {
-        let names: Vec<_> = args.iter().map(|arg| arg.schema_name().to_string()).collect();
-        Ok(match self.label {
-            Label::Call(name) => format!("{name}({})", names.join(",")),
-            Label::Infix(operator) => names.join(operator),
-            Label::Operand => names.concat(),
-        })
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn coerce_types(&self, given: &[DataType]) -> Result<Vec<DataType>> {
+impl Definition for Function {
+    fn coerce(&self, given: &[DataType]) -> Result<Vec<DataType>> {
         let overload = self.resolve(&given.iter().map(Type::of).collect::<Vec<_>>())?;
         // Any string type is accepted as it is, because a cast would hide a constant from `typing`.
         let coerce = |(given, parameter): (&DataType, &Type)| match (given, parameter.data_type()) {
@@ -212,34 +190,19 @@ impl ScalarUDFImpl for Function {
         Ok(given.iter().zip(&overload.parameters).map(coerce).collect())
     }
 
-    fn return_type(&self, given: &[DataType]) -> Result<DataType> {
-        Ok(self.resolve(&given.iter().map(Type::of).collect::<Vec<_>>())?.result.data_type())
-    }
-
-    fn return_field_from_args(&self, args: ReturnFieldArgs) -> Result<FieldRef> {
+    fn field(&self, args: ReturnFieldArgs<'_>) -> Result<Field> {
         let data_type = match self.typing {
             Some(typing) => typing(&args)?,
-            None => self.return_type(&args.arg_fields.iter().map(|field| field.data_type().clone()).collect::<Vec<_>>())?,
+            None => self.resolve(&Vec::from_iter(args.arg_fields.iter().map(|field| Type::of(field.data_type()))))?.result.data_type(),
         };
         let nullable = self.nulls != Nulls::Strict || args.arg_fields.iter().any(|field| field.is_nullable());
-        Ok(Arc::new(Field::new(&self.name, data_type, nullable)))
+        Ok(Field::new(&self.name, data_type, nullable))
     }
 
-    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        if args.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_))) {
-            let array = self.evaluate(&args.args, 1, args.return_type())?;
-            return ScalarValue::try_from_array(array.as_ref(), 0).map(ColumnarValue::Scalar);
+    fn invoke(&self, args: &ScalarFunctionArgs) -> Result<ArrayRef> {
+        match self.fast_path.filter(|_| !are_constant(&args.args)).and_then(|fast_path| fast_path(&args.args)) {
+            Some(array) => Ok(array),
+            None => self.evaluate(&args.args, args.number_rows, args.return_type()),
         }
-        match self.fast_path.and_then(|fast_path| fast_path(&args.args)) {
-            Some(array) => Ok(ColumnarValue::Array(array)),
-            None => self.evaluate(&args.args, args.number_rows, args.return_type()).map(ColumnarValue::Array),
-        }
-    }
-
-    fn output_ordering(&self, inputs: &[ExprProperties]) -> Result<SortProperties> {
-        Ok(match inputs {
-            [constant, time] if self.monotonic && constant.sort_properties == SortProperties::Singleton => time.sort_properties,
-            _ => SortProperties::Unordered,
-        })
     }
 }

@@ -2,6 +2,7 @@
 
 use super::value::Type;
 use crate::plan_traversal::TreeNode;
+use crate::scalar::result_of;
 use datafusion::arrow::compute::is_not_null;
 use datafusion::arrow::compute::kernels::zip::zip;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
@@ -101,10 +102,7 @@ impl ScalarUDFImpl for Coalesce {
         for array in arrays.iter().rev() {
             result = zip(&is_not_null(array)?, array, &result)?;
         }
-        if args.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_))) {
-            return ScalarValue::try_from_array(&result, 0).map(ColumnarValue::Scalar);
-        }
-        Ok(ColumnarValue::Array(result))
+        result_of(&args.args, result)
     }
 
     fn simplify(&self, args: Vec<Expr>, context: &SimplifyContext) -> Result<ExprSimplifyResult> {
