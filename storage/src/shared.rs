@@ -12,7 +12,7 @@ use common::schema::Table;
 use common::time::Micros;
 use common::{Error, Result};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, mpsc};
 
@@ -36,6 +36,8 @@ pub(crate) struct Shared {
     pub(crate) wake: Notify,
     /// The master's time as it was last heard, in µs; `i64::MAX` before.
     pub(crate) master_time: AtomicI64,
+    /// See [`crate::Engine::set_wal_growth`].
+    pub(crate) wal_may_grow: AtomicBool,
     /// Compactions at once.
     pub(crate) compactions: Semaphore,
     /// Bounds the throughput of compactions.

@@ -98,7 +98,7 @@ pub struct TabletServerConfig {
     #[serde(default = "default_scrub_bytes_per_second")]
     pub scrub_bytes_per_second: u64,
     /// The most WAL objects per second that this server writes with `log: object`, unless they are full. Above that rate, writes wait
-    /// to share an object. 0 sets no limit.
+    /// to share an object. An object that many writes share counts up to twice. 0 sets no limit.
     #[serde(default = "default_wal_puts_per_second")]
     pub wal_puts_per_second: u32,
     /// Seconds for which open tablets keep serving while no master leader answers. Revoked tokens, changed policies and erasures do

@@ -43,20 +43,21 @@ fn movable(state: &ClusterState, soft_state: &SoftState, server: ServerId) -> bo
 
 /// One move from the most loaded server to the least loaded one, if it reduces the imbalance.
 ///
-/// A server's load is the mean of its shares of all bytes, all rows read and written, and all tablets. Only a tablet lighter
-/// than the difference is moved, preferably the one nearest to half of it. A tablet is not moved again within [`MOVE_COOLDOWN`],
-/// which prevents oscillation and respects an operator's moves. [`MasterConfig::moves_per_minute`] bounds the rate.
+/// A server's load is a mean of its shares of all bytes, all rows read and written, and all tablets. Only a difference that has lasted
+/// for the whole load history counts, so bursts move nothing. The best tablet has half of that difference. A tablet is not moved again
+/// within [`MOVE_COOLDOWN`], which respects an operator's moves. [`MasterConfig::moves_per_minute`] bounds the rate.
 pub(super) fn balance_move(state: &ClusterState, soft_state: &SoftState, policy: &MasterConfig, now: Now) -> Option<Proposal> {
     if recent_moves(state, now) >= policy.moves_per_minute {
         return None;
     }
     let candidates = projected_candidates(state, soft_state);
     let total = Total::of(&candidates);
-    let weigh = |c: &Candidate| total.weigh(c.bytes, c.rows, c.tablets);
     let by_weight = |a: &(&ServerId, f64), b: &(&ServerId, f64)| a.1.total_cmp(&b.1);
-    let weighed = || candidates.iter().map(|(id, c)| (id, weigh(c)));
-    let (from, most) = weighed().max_by(by_weight)?;
-    let (to, least) = weighed().min_by(by_weight)?;
+    let over_history = |pick: fn(f64, f64) -> f64| {
+        candidates.iter().map(move |(id, c)| (id, soft_state.load_history.of(*id).fold(total.weigh(c.bytes, c.rows, c.tablets), pick)))
+    };
+    let (from, most) = over_history(f64::min).max_by(by_weight)?;
+    let (to, least) = over_history(f64::max).min_by(by_weight)?;
     let gap = most - least;
     if from == to || gap * candidates.len() as f64 <= MIN_IMBALANCE || !movable(state, soft_state, *from) {
         return None;
@@ -65,9 +66,16 @@ pub(super) fn balance_move(state: &ClusterState, soft_state: &SoftState, policy:
     let of_from = state.tablets.iter().filter(|(_, t)| may_move(t) && rested(t) && t.owner.is_some_and(|(server, _)| server == *from));
     let weights = of_from.map(|(id, t)| (*id, soft_state.load_of(*id, t))).map(|(id, load)| (id, total.weigh(load.bytes, load.rows, 1)));
     // The best move leaves both as even as can be.
-    let fits = weights.filter(|(_, weight)| *weight < gap);
+    let fits = weights.filter(|(_, weight)| *weight < gap * MAX_MOVED_SHARE);
     let (tablet, _) = fits.min_by(|a, b| (a.1 - gap / 2.0).abs().total_cmp(&(b.1 - gap / 2.0).abs()))?;
     Some((Procedure::Move { tablet, to: Some(*to) }, "balance"))
+}
+
+/// Each server's share of the load, from 0 to 1.
+pub(super) fn server_loads(state: &ClusterState, soft_state: &SoftState) -> BTreeMap<ServerId, f64> {
+    let candidates = projected_candidates(state, soft_state);
+    let total = Total::of(&candidates);
+    candidates.iter().map(|(id, c)| (*id, total.weigh(c.bytes, c.rows, c.tablets))).collect()
 }
 
 /// The servers as they will be once running moves have ended and the load reports have caught up.
@@ -104,6 +112,8 @@ fn move_target(state: &ClusterState, tablet: &Tablet) -> Option<ServerId> {
 const MOVE_COOLDOWN: Duration = Duration::from_secs(60);
 /// The balancer tolerates a load difference up to this fraction of the mean load.
 const MIN_IMBALANCE: f64 = 0.2;
+/// A tablet with more than this fraction of the difference stays. Its move would only swap the roles of the two servers.
+const MAX_MOVED_SHARE: f64 = 0.75;
 
 /// All that the candidates have.
 #[derive(Clone, Copy, Debug)]
@@ -126,17 +136,16 @@ impl Total {
     /// A share of everything, from 0 to 1. Little data and little load count little: then tablets alone are evened out.
     fn weigh(&self, bytes: u64, rows: u64, tablets: usize) -> f64 {
         let share = |part: u64, of: u64| if of == 0 { 0.0 } else { part as f64 / of as f64 };
-        let (bytes_count, rows_count) =
-            (f64::from(u8::from(self.bytes > MIN_TOTAL_BYTES)), f64::from(u8::from(self.rows > MIN_TOTAL_ROWS_PER_SECOND)));
+        let (bytes_count, rows_count) = (share(self.bytes, FULL_WEIGHT_BYTES).min(1.0), share(self.rows, FULL_WEIGHT_ROWS).min(1.0));
         let sum = share(tablets as u64, self.tablets as u64) + bytes_count * share(bytes, self.bytes) + rows_count * share(rows, self.rows);
         sum / (1.0 + bytes_count + rows_count)
     }
 }
 
-/// The balancer ignores sizes unless the cluster has more bytes than this.
-const MIN_TOTAL_BYTES: u64 = 64 << 20;
-/// The balancer ignores request rates unless the cluster serves more rows per second than this.
-const MIN_TOTAL_ROWS_PER_SECOND: u64 = 500;
+/// In a cluster with fewer bytes, sizes count proportionally less.
+const FULL_WEIGHT_BYTES: u64 = 256 << 20;
+/// The same for rows read and written per second.
+const FULL_WEIGHT_ROWS: u64 = 5_000;
 
 /// Moves for balance that began within the last minute.
 fn recent_moves(state: &ClusterState, now: Now) -> usize {

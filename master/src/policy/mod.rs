@@ -14,7 +14,7 @@
 //! - `read_replicas` places the read replicas of tablets.
 //! - `handover` tells a departing server whether to wait for its tablets to move.
 //! - `placement` assigns tablets to servers.
-//! - `balancer` drains servers and evens out load, using the estimates of `carried_load`.
+//! - `balancer` drains servers and evens out load, using the estimates of `carried_load` and the samples of `load_history`.
 //! - `split_policy` chooses tablets to split and merge.
 //! - `procedure_steps` advances moves, splits and merges.
 //! - `maintenance` advances flushes and compactions.
@@ -30,6 +30,7 @@ mod handover;
 mod index;
 mod links;
 mod liveness;
+mod load_history;
 mod maintenance;
 mod placement;
 mod procedure_steps;
@@ -78,6 +79,15 @@ impl Now {
     /// clock has stamped it, and the wait would last as long as that clock's error. Nothing that deletes data may use this.
     fn has_waited(self, start: Micros, wait: Duration) -> bool {
         Duration::from_micros(self.wall.0.abs_diff(start.0)) > wait
+    }
+}
+
+/// Advances the soft state to `now`. It precedes each call of [`decide`].
+pub fn tick(state: &ClusterState, soft_state: &mut SoftState, now: Now) {
+    soft_state.tick(state, now);
+    if soft_state.rebalance_due {
+        let loads = balancer::server_loads(state, soft_state);
+        soft_state.load_history.record(loads);
     }
 }
 

@@ -4,6 +4,7 @@
 
 use super::carried_load::{CarriedLoad, TabletLoad};
 use super::links::{Links, Member, Members};
+use super::load_history::LoadHistory;
 use super::{Index, Now};
 use crate::state::{ClusterState, Tablet};
 use crate::timing::{CONTACT_TIMEOUT, LEASE, LEASE_MARGIN, MAX_TICK_GAP, REBALANCE_INTERVAL};
@@ -42,6 +43,7 @@ pub struct SoftState {
     /// Of the state at the newest look.
     pub(super) index: Index,
     pub(super) carried_load: CarriedLoad,
+    pub(super) load_history: LoadHistory,
     claims: BTreeMap<ClaimId, Duration>,
     ingests: BTreeMap<String, Ingest>,
 }
@@ -159,7 +161,7 @@ impl SoftState {
     }
 
     /// Called at each look at everything. If the leader itself was stopped for long, all silences count from now.
-    pub fn tick(&mut self, state: &ClusterState, now: Now) {
+    pub(super) fn tick(&mut self, state: &ClusterState, now: Now) {
         if now.monotonic.saturating_sub(self.last_tick) > MAX_TICK_GAP {
             self.since = now.monotonic;
         }

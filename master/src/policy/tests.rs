@@ -1,5 +1,6 @@
 //! Tests of the leader's decisions, driven by synthetic reports and a manual clock.
 
+mod balancer;
 mod departures;
 mod links;
 mod maintenance;
@@ -64,7 +65,7 @@ impl Leader {
 
     fn decide(&mut self) -> Vec<Change> {
         let now = self.now();
-        self.soft_state.tick(&self.state, now);
+        super::tick(&self.state, &mut self.soft_state, now);
         decide(&self.state, &self.soft_state, &self.policy, now)
     }
 

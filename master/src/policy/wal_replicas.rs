@@ -42,15 +42,25 @@ pub fn seal_report<'a>(soft_state: &'a SoftState, replica: ServerId, wal: &WalRe
 pub fn orders(state: &ClusterState, soft_state: &SoftState, seals: &Seals, server: ServerId) -> WalOrders {
     let seals = seals.values().filter(|seal| seal.replicas.contains(&server)).map(|seal| seal.order).collect();
     let is_replicated = soft_state.latest_report(server).is_some_and(|seen| seen.report.wal.replicas.is_some());
+    let of_any_wal = WalOrders { seals, may_grow: may_grow(state, soft_state), ..WalOrders::default() };
     if !is_replicated || !is_enabled(state) {
-        return WalOrders { seals, ..WalOrders::default() };
+        return of_any_wal;
     }
     // A new leader must not dissolve the sets of servers that it has yet to hear.
     let knows_all = state.servers.iter().all(|(id, known)| !known.live || soft_state.report_of(*id, known.incarnation).is_some());
     let holders = holders(state, soft_state);
     let is_regrouping = holders.len() > 1 && holders.iter().any(|holder| replicas_of(holder).len() < REPLICAS.min(holders.len()));
     let peers = holders.iter().map(|r| WalPeer { server: r.server, address: r.address.clone(), zone: r.wal.zone.clone() });
-    WalOrders { peers: knows_all.then(|| rank(server, peers.collect())), is_regrouping, seals, ..WalOrders::default() }
+    WalOrders { peers: knows_all.then(|| rank(server, peers.collect())), is_regrouping, ..of_any_wal }
+}
+
+/// Whether all live servers replay a long WAL quickly. Release 0.3.0 makes a request for each tablet and object.
+///
+/// A server that has yet to report is no obstacle. Otherwise, each election would make all tablets flush.
+fn may_grow(state: &ClusterState, soft_state: &SoftState) -> bool {
+    let live = state.servers.iter().filter(|(_, server)| server.live);
+    // The replay cache came in one release with `holds_ages`.
+    live.filter_map(|(id, _)| soft_state.latest_report(*id)).all(|seen| seen.report.holds_ages)
 }
 
 /// Release 0.2.0 cannot take over a replicated WAL. This record keeps its processes out of the cluster.

@@ -115,7 +115,7 @@ fn decisions(node: &Node) -> Vec<Change> {
     soft_state.lead(term, &applied.state, now);
     soft_state.masters_upgraded = upgraded;
     soft_state.can_fence = node.links.store.reach().is_proven();
-    soft_state.tick(&applied.state, now);
+    crate::policy::tick(&applied.state, &mut soft_state, now);
     let changes = decide(&applied.state, &soft_state, &node.policy, now);
     for change in &changes {
         // A report that arrives before the death is committed must not renew the lease.

@@ -1,8 +1,8 @@
-//! The SSTable format during a rolling upgrade.
+//! The SSTable format and the length of the WAL during a rolling upgrade.
 
 use super::{Leader, changed};
 use crate::policy::sstable_version::RETURN_PERIOD;
-use crate::policy::{SSTABLE_V5, is_sstable_v5_due, sstable_version};
+use crate::policy::{SSTABLE_V5, is_sstable_v5_due, sstable_version, wal_replicas};
 use crate::state::ClusterState;
 use common::ids::ServerId;
 use protocol::catalog::RecordWrite;
@@ -66,5 +66,19 @@ fn a_dead_server_of_an_old_release_counts_while_it_may_return() {
         leader.pass_with(&[new], RETURN_PERIOD * 2 / 3);
         assert!(!leader.state.servers[&old].live);
         assert_eq!(is_due(&leader), expected);
+    }
+}
+
+#[test]
+fn the_wal_is_short_while_an_old_server_could_take_over() {
+    let mut leader = Leader::new();
+    let (new, other) = (leader.server(), leader.server());
+    report(&mut leader, (new, 1), 5);
+    for (incarnation, is_upgraded) in [(1, false), (2, true), (3, false)] {
+        let report = Report { holds_ages: is_upgraded, ..changed(&leader, (other, incarnation), 1, None, Vec::new()) };
+        let now = leader.now();
+        leader.soft_state.record_report(report, now);
+        leader.settle();
+        assert_eq!(wal_replicas::orders(&leader.state, &leader.soft_state, &wal_replicas::Seals::new(), new).may_grow, is_upgraded);
     }
 }

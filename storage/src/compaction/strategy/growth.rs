@@ -23,7 +23,7 @@ const EVENTS_PER_SECOND: u64 = 25_000;
 const STORED_EVENT_BYTES: u64 = 200;
 /// The bytes of `memtable_bytes` that an event takes. It fills that budget before the WAL's.
 const MEMTABLE_EVENT_BYTES: u64 = 800;
-/// Of one server, if a put takes 50 ms or more.
+/// Of one busy server at the default settings, on any store.
 const WAL_PUTS_PER_SECOND: u64 = 20;
 const UPLOAD_PART_BYTES: u64 = 16 << 20;
 const DOLLARS_PER_PUT: f64 = 0.005 / 1000.0;

@@ -281,7 +281,11 @@ impl Reader {
             Block::Columnar(block) if block.rows() != entry.rows as usize || block.first_ordinal() != entry.first_ordinal => {
                 Err(self.damaged(entry.offset, "the block is not the one that the index names"))
             }
-            Block::Columnar(block) if check == Check::Now => block.verify().map(|()| parsed),
+            // The copy remembers the result, so that no read computes the checksums again.
+            Block::Columnar(block) if check == Check::Now => match block.verified() {
+                Some(verified) => Ok(Block::Columnar(Arc::new(verified))),
+                None => block.verify().map(|()| parsed),
+            },
             _ => Ok(parsed),
         }
     }

@@ -1,6 +1,6 @@
 //! One server's part of 25,000 events/s of random users: its puts, and the takeover of all its tablets by one other server.
 
-use super::{DAY, by_user, configure, event, times, world};
+use super::{DAY, by_user, configure, event, times, world, write_all};
 use crate::tests::harness::opening_of;
 use crate::tests::sized;
 use crate::{Engine, EngineConfig, LogConfig, ObjectLogSettings, Tablet, TabletOpen, fence_log};
@@ -86,4 +86,24 @@ async fn ingest_and_fail_over(count: u64) -> u64 {
 async fn puts_and_failover_hardly_depend_on_the_number_of_tablets() {
     let (many, few) = (ingest_and_fail_over(sized(24, 333)).await, ingest_and_fail_over(sized(1, 3)).await);
     assert!(many <= 2 * few, "{many} puts beside {few}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_wal_is_released_when_an_old_server_joins() {
+    let (mut world, _) = world(by_user(), true);
+    world.tune = |config| {
+        settings(config);
+        config.log_segments = 16;
+    };
+    let (engine, table) = (world.engine().await, world.table());
+    let tablets = open_all(&engine, (1..=8).map(|id| opening_of(&world, id))).await;
+    for at in 0..64 {
+        write_all(&tablets[0], vec![event(&table, 0, at)]).await;
+    }
+    for may_grow in [true, false] {
+        engine.set_wal_growth(may_grow);
+        sleep(Duration::from_secs(5)).await;
+        let needed = engine.log_position() - engine.procedures().manifest(tablets[0].id()).await.unwrap().log_from;
+        assert_eq!(needed > 16, may_grow, "{needed} objects");
+    }
 }

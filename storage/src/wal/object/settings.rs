@@ -9,7 +9,7 @@ pub struct ObjectLogSettings {
     pub linger: Duration,
     /// The same while puts are in flight: at most one object begins in this time. More: fewer puts, slower commits.
     pub gather: Duration,
-    /// The mean time between two puts is at least this, unless their objects are full.
+    /// The mean time between two puts is at least this, unless their objects are full. It doubles if many appends share them.
     pub put_interval: Duration,
     /// For this long after a write, the records of runs wait to share the put of the next one.
     pub piggyback: Duration,

@@ -86,6 +86,16 @@ async fn puts_keep_to_their_rate_and_runs_share_those_of_writes() {
     assert_eq!(kinds([of_run(2)]).await, [Ok(484)]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_busy_server_puts_at_half_the_rate_however_fast_the_store_is() {
+    let (log, _) = log(Gate::new(), ObjectLogSettings { put_interval: Duration::from_millis(25), ..settings() }).await;
+    let began = tokio::time::Instant::now();
+    for n in 1..=241 {
+        kinds(Vec::from_iter((1..=60).map(|tablet| append(&log, tablet, n)))).await;
+    }
+    assert_eq!(began.elapsed().as_secs(), 10);
+}
+
 #[tokio::test]
 async fn a_store_that_takes_longer_than_an_attempt_each_time_is_written_and_fenced() {
     let attempt = Duration::from_millis(5);

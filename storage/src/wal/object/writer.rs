@@ -25,6 +25,9 @@ use tracing::Instrument;
 
 /// After a quiet time, the puts of this long may come at once.
 const PUT_BURST: Duration = Duration::from_secs(2);
+/// An object that so many further appends share counts as two puts. A busy server then pays for half the rate, and a client that
+/// writes row by row keeps all of it. The count rises gradually, so more clients never get less throughput.
+const BUSY_APPENDS: u32 = 48;
 
 #[derive(Debug)]
 pub(super) enum Job {
@@ -176,9 +179,10 @@ impl Writer {
         let (objects, length) = (self.objects.clone(), bytes.len() as u64);
         let span = tracing::debug_span!(target: "stele_trace", parent: None, "wal.commit", bytes = length);
         self.puts.push(Box::pin(async move { (number, objects.put_until_known(number, nonce, bytes).await) }.instrument(span)));
+        let sharing = batch.appends().saturating_sub(1).min(BUSY_APPENDS as usize) as u32;
         self.flying.insert(number, InFlightPut { batch, index: Arc::new(index), bytes: length, since: now, landed: false });
         (self.next, self.last_cut) = (number + 1, now);
-        self.used_until = self.used_until.clamp(now, now + PUT_BURST) + self.config.put_interval;
+        self.used_until = self.used_until.clamp(now, now + PUT_BURST) + self.config.put_interval * (BUSY_APPENDS + sharing) / BUSY_APPENDS;
         self.publish();
     }
 

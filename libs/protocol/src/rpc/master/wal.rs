@@ -47,6 +47,8 @@ pub struct WalOrders {
     /// The WALs of silent servers, which it may soon have to replay.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub prefetch: Vec<WalId>,
+    /// Whether its WAL may grow with the number of its tablets.
+    pub may_grow: bool,
 }
 
 /// A server that can hold a replica.
