@@ -38,6 +38,7 @@ CHANGES = [
     "alter table t add r float8 default random(); commit; alter table t alter r drop default",
     "alter table p add r int default 7; commit; alter table p alter r drop default",
     "alter table t drop v; alter table t add v varchar(10)",
+    "alter table t add r int; update t set r = 1; commit; alter table t drop r; alter table t add r int",
     "alter type address add attribute zip text",
     "alter type mood rename value 'sad' to 'blue'",
     "alter type mood add value 'x'; commit; update t set m = 'x' where id = 2; commit; alter type mood rename value 'x' to 'y'",
@@ -123,6 +124,41 @@ def test_a_partition_that_was_written_before_it_was_attached_is_followed(source,
     db.sql("insert into p values (32, 1); update p set n = 3")
     assert is_equal(source, db, "p")
     assert source.status()["snapshots"] == snapshots
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("column", "value"), [("pair", "(1,{%s})"), ("mood[]", "{{sad},{%s}}"), ("mood[]", "[0:0]={%s}")])
+def test_a_nested_label_that_was_added_used_and_renamed_is_found(stele, db, column, value):
+    db.sql(f"create type mood as enum ('sad'); create type pair as (n int, ms mood[]); create table t (id int primary key, m mood, v {column})")
+    source = deploy(stele, db.name, db.url, [TABLES[0] | {"columns": {"v": "string"}}])
+    source.catch_up()
+    with paused(source):
+        db.sql("alter type mood add value 'x'")
+        db.sql(f"insert into t values (1, 'sad', '{value % 'x'}'); alter type mood rename value 'x' to 'y'")
+    wait_for("the new label", lambda: [row["v"] for row in source.rows("t")] == [value % "y"])
+
+
+@pytest.mark.long
+def test_an_undone_rename_among_added_and_dropped_columns_is_found(stele, db):
+    db.sql("create table t (id int primary key, v int, w int)")
+    source = deploy(stele, db.name, db.url, [TABLES[0] | {"exclude": ["v"]}])
+    source.catch_up()
+    with paused(source):
+        db.sql("alter table t drop v; alter table t rename w to v; alter table t add w int; insert into t values (1, 2, 3)")
+        db.sql("alter table t drop w; alter table t rename v to w")
+    wait_for("the column's own value", lambda: source.rows("t") == [{"id": 1, "w": 2}])
+
+
+@pytest.mark.long
+def test_a_table_that_left_a_published_schema_and_returned_is_copied(stele, db):
+    if int(db.sql("show server_version_num")[0]["server_version_num"]) < 150_000:
+        pytest.skip("publications have schemas from version 15 on")
+    db.sql(f"{SCHEMA}; create schema aside; create publication whole for tables in schema public with (publish_via_partition_root)")
+    source = deploy(stele, db.name, f"{db.url}?publication=whole", TABLES)
+    source.catch_up()
+    run_harmless(source, db, HARMLESS[:3])
+    db.sql("alter table t set schema aside; delete from aside.t where id = 2; alter table aside.t set schema public")
+    wait_for("the copy", lambda: is_equal(source, db, "t"))
 
 
 @pytest.mark.long

@@ -63,6 +63,13 @@ with publication as (
                 from publication p, unnest(
                     case when c.relispartition then array(select relid::oid from pg_partition_ancestors(c.oid)) else array[c.oid] end) line(id)
             ) as entries,
+            -- SET SCHEMA updates a table's dependency on its schema, which other DDL leaves alone.
+            (select sum((
+                    select sum(xmin::text::int8) from pg_depend
+                    where classid = 'pg_class'::regclass and objid = line.id and refclassid::int8 = 'pg_namespace'::regclass::int8))
+             from publication p, unnest(
+                 case when c.relispartition then array(select relid::oid from pg_partition_ancestors(c.oid)) else array[c.oid] end) line(id)
+             where /*SCHEMA*/ is not null) as placement,
             c.relkind = 'r' and c.relhassubclass and exists (select from pg_inherits where inhparent = c.oid offset 0) as is_inherited
         offset 0) x
     offset 0
@@ -71,7 +78,7 @@ select txid_current_snapshot()::text, p.version, p.pubviaroot, p.is_whole, p.has
     case when c.stamp <> ($4::text[])[c.index + 1] then convert_to(json_build_object(
         'oid', c.oid::int8, 'name', c.nspname || '.' || c.relname, 'quoted', format('%I.%I', c.nspname, c.relname),
         'is_partitioned', c.relkind = 'p', 'is_inherited', c.is_inherited, 'is_readable', c.is_readable, 'is_owned', c.is_owned,
-        'hides_rows', c.hides_rows, 'last_column', c.relnatts, 'entries', c.entries,
+        'hides_rows', c.hides_rows, 'last_column', c.relnatts, 'entries', c.entries, 'placement', c.placement,
         'is_listed', exists (select from pg_publication_rel where prrelid = c.oid and prpubid::int8 = p.oid::int8 offset 0),
         -- The replica identity's index, or else the primary key, or else a unique index without nulls.
         'key', (
@@ -120,7 +127,16 @@ select txid_current_snapshot()::text, p.version, p.pubviaroot, p.is_whole, p.has
                 when 'e' then array(select json_build_array(oid::int8, enumlabel) from pg_enum where enumtypid = t.oid order by oid)
                 else array(
                     select json_build_array(attnum, atttypid::text) from pg_attribute
-                    where attrelid = t.typrelid and attnum > 0 order by attnum) end)
+                    where attrelid = t.typrelid and attnum > 0 order by attnum) end,
+                'is_nested', t.oid in (
+                    with recursive nested(id) as (
+                        select part from pg_type o, unnest(
+                            array(select atttypid from pg_attribute where attrelid = o.typrelid and attnum > 0)
+                            || array(select rngsubtype from pg_range where rngtypid = o.oid)) part
+                        where o.oid = any(c.types)
+                        union
+                        select part from nested, unnest((select array[typbasetype, typelem] from pg_type where oid = id)) part)
+                    select id from nested))
             from pg_type t where t.oid = any(c.types) and t.typtype in ('e', 'c'))
     )::text, $6::text::name) end
 from (select) one left join publication p on true left join stamped c on true

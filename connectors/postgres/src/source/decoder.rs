@@ -123,7 +123,7 @@ impl TableDecoder {
             let (Field::Text(bytes), Some(base @ BaseType { is_enum: true, .. })) = (field, base) else { continue };
             let (text, labels) = (self.encoding.lossy(bytes), observed.labels.entry(base.oid).or_default());
             if base.is_array {
-                labels.extend(pg_array::split(&text, MAX_NESTED_VALUES).into_iter().flatten().flatten());
+                labels.extend(array_labels(&text));
             } else if !labels.contains(&*text) {
                 labels.insert(text.into_owned());
             }
@@ -148,6 +148,16 @@ impl TableDecoder {
         }
         Ok(row)
     }
+}
+
+/// The elements of an array with any dimensions and bounds.
+fn array_labels(text: &str) -> Vec<String> {
+    let (mut labels, mut arrays) = (Vec::new(), vec![text.trim_start_matches(|c| c != '{').to_owned()]);
+    while let Some(array) = arrays.pop() {
+        let found = if array.starts_with("{{") { &mut arrays } else { &mut labels };
+        found.extend(pg_array::split_outer(&array, MAX_NESTED_VALUES).into_iter().flatten().flatten());
+    }
+    labels
 }
 
 /// The names of the columns of a replica identity.

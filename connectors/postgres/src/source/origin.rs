@@ -17,6 +17,9 @@ pub(super) struct Origin {
     pub table: u32,
     /// See [`Table::member`]. A table that has left the publication and joined it again has another.
     member: Option<i64>,
+    /// See [`Table::placement`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    placement: Option<u64>,
     /// Transactions before this one had ended while the table had these files.
     pub horizon: u64,
     last_column: i16,
@@ -63,6 +66,7 @@ impl Origin {
         Self {
             table: table.oid,
             member: table.member,
+            placement: table.placement,
             horizon,
             last_column: table.last_column,
             columns: table.captured().map(column).collect(),
@@ -87,11 +91,17 @@ impl Origin {
         if table.oid != self.table {
             return Err("another table has taken its name".into());
         }
-        if table.member != self.member {
+        let has_moved = !table.is_listed && self.placement.is_some() && table.placement != self.placement;
+        if table.member != self.member || has_moved {
             return Err("it has left the publication".into());
         }
-        // A new label is in no old row, whereas a new attribute is in all.
-        let is_changed = |ty: &UserType, (last, known): &(u32, String)| hash(ty, if ty.is_enum { *last } else { u32::MAX }) != *known;
+        if self.has_exchanged_columns(table) {
+            return Err("columns were both added and dropped, so a logged name may be that of another column".into());
+        }
+        // A new label is in no old row, whereas a new attribute is in all. But the label may have been streamed under another name,
+        // and the stream checks only those that are not nested.
+        let may_grow = |ty: &UserType| ty.is_enum && !ty.is_nested && table.columns.iter().any(|column| column.base.oid == ty.oid);
+        let is_changed = |ty: &UserType, (last, known): &(u32, String)| hash(ty, if may_grow(ty) { *last } else { u32::MAX }) != *known;
         if table.types.iter().any(|ty| self.types.get(&ty.oid).is_some_and(|known| is_changed(ty, known))) {
             return Err("an enum or a composite type of its columns has changed".into());
         }
@@ -111,6 +121,12 @@ impl Origin {
             doubts.moved.extend(table.leaves().filter(|leaf| self.known(leaf).is_none_or(|known| known.file != leaf.file)));
         }
         Ok(doubts)
+    }
+
+    /// Whether a column was added and one was dropped. The order of the logged names then proves nothing.
+    fn has_exchanged_columns(&self, table: &Table) -> bool {
+        let mut numbers = self.columns.values().map(|known| known.0).chain(self.last_column + 1..=table.last_column);
+        table.last_column > self.last_column && numbers.any(|number| table.columns.iter().all(|column| column.number != number))
     }
 
     fn compare_partitions<'a>(&self, table: &'a Table, doubts: &mut Doubts<'a>) -> Result<(), String> {

@@ -21,6 +21,8 @@ pub(super) struct Table {
     pub last_column: i16,
     /// What publishes the table, and then each table above it: the OID of an entry, 0 for nothing, -1 for a filter.
     pub entries: Vec<i64>,
+    /// Set if a schema publishes the table, or one above it. It changes whenever that table moves into the schema.
+    pub placement: Option<u64>,
     /// Whether the publication names the table itself. PostgreSQL then refuses to make it unlogged.
     pub is_listed: bool,
     pub key: Option<Key>,
@@ -95,6 +97,8 @@ pub(super) struct Node {
 pub(super) struct UserType {
     pub oid: u32,
     pub is_enum: bool,
+    /// Whether it occurs inside a composite type or a range.
+    pub is_nested: bool,
     /// The OIDs and labels of an enum, or the numbers and type OIDs of attributes. They ascend.
     pub parts: Vec<(u32, String)>,
 }
