@@ -101,6 +101,22 @@ def test_a_recreated_topic_with_the_same_offsets_and_timestamps_is_noticed(stele
     wait_for("the new rows", lambda: values(source) == [3, 4, 5], 60)
 
 
+@pytest.mark.parametrize("is_paused", [True, False])
+def test_a_recreated_topic_with_the_same_last_message_is_noticed_by_its_id(stele, kafka, is_paused):
+    topic = kafka.create_topic(1, COMPACTED)
+    topic.send(*numbered(1, 5), timestamp=1000)
+    source = capture(stele, topic)
+    source.wait_until("the topic's id", lambda status: '"id"' in (status["position"] or ""))
+    assert values(source) == [1, 5]
+    if is_paused:
+        pause(source)
+    topic.delete()
+    kafka.create_topic(1, COMPACTED, topic.name).send(*numbered(3, 5), timestamp=1000)
+    if is_paused:
+        resume(source)
+    wait_for("the new rows", lambda: values(source) == [3, 5], 60)
+
+
 def test_another_cluster_at_the_same_address_is_read_from_its_beginning(stele, binary, tmp_path):
     with KafkaServer(binary, tmp_path) as kafka:
         state, log = kafka.create_topic(1, COMPACTED), kafka.create_topic()

@@ -4,10 +4,12 @@ use super::observer::{self, Client, Observer, failure, is_missing};
 use super::settings;
 use connector_api::{Connection, Failure, Result};
 use rdkafka::admin::{AdminClient, AdminOptions, ConfigResource, NewTopic, OwnedResourceSpecifier, ResourceSpecifier};
+use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
@@ -51,8 +53,10 @@ impl Cluster {
     /// `topic` only keeps the first request small, and may be missing.
     pub fn connect(connection: &Connection, client_id: &str, topic: Option<&str>) -> Result<Self> {
         let settings = settings::client(connection, client_id)?;
+        let mut verbose = settings.clone();
+        verbose.set("debug", "topic").set_log_level(RDKafkaLogLevel::Debug);
         // End offsets include open transactions, because committed messages can wait behind them.
-        let client = observer::create(settings.clone().set("isolation.level", "read_uncommitted"))?;
+        let client = observer::create(verbose.set("isolation.level", "read_uncommitted"))?;
         for limit in CONNECT_SECONDS.map(Duration::from_secs) {
             if client.fetch_metadata(topic, limit).is_ok() {
                 let id = client.client().fetch_cluster_id(TIMEOUT).ok_or_else(|| Failure::transient("the cluster has no id"))?;
@@ -86,6 +90,11 @@ impl Cluster {
         let metadata = self.explain(self.client.fetch_metadata(Some(topic), TIMEOUT))?;
         let found = metadata.topics().first().ok_or_else(|| Failure::transient("the broker has not described the topic"))?;
         Ok(found.error().map_or(Ok(found.partitions().len() as i32), |error| Err(KafkaError::MetadataFetch(error.into()))))
+    }
+
+    /// The id that a topic had when it was last described. Kafka has ids from version 2.8 on.
+    pub fn topic_id(&self, topic: &str) -> Option<String> {
+        self.client.context().topic_ids.lock().get(topic).cloned()
     }
 
     pub fn partition_count(&self, topic: &str) -> Result<i32> {
@@ -197,5 +206,12 @@ impl Cluster {
 
 /// Empties the event queue of a client that reads no messages.
 fn take_errors(client: &Client) -> Vec<Code> {
-    std::iter::from_fn(|| client.poll(Duration::from_millis(1))).filter_map(|event| event.err()?.rdkafka_error_code()).collect()
+    let mut codes = Vec::new();
+    loop {
+        match client.poll(Duration::from_millis(1)) {
+            Some(event) => codes.extend(event.err().and_then(|error| error.rdkafka_error_code())),
+            None if client.context().has_logged.swap(false, Ordering::Relaxed) => {}
+            None => return codes,
+        }
+    }
 }

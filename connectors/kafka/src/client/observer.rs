@@ -8,6 +8,7 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::{ClientConfig, ClientContext};
 use serde::Deserialize;
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(crate) type Client = BaseConsumer<Observer>;
 
@@ -21,6 +22,10 @@ pub(crate) struct Observer {
     /// The cause of the last error. A failed call itself reports only a timeout.
     pub reason: Mutex<Option<String>>,
     pub statistics: Mutex<Option<Statistics>>,
+    /// The ids of the described topics. Only a client with `debug=topic` reports them, in its log: the safe API has no call for them.
+    pub topic_ids: Mutex<HashMap<String, String>>,
+    /// Set by each log line. A poll can time out while more are queued.
+    pub has_logged: AtomicBool,
 }
 
 #[derive(Deserialize)]
@@ -49,8 +54,13 @@ impl Statistics {
 }
 
 impl ClientContext for Observer {
-    fn log(&self, _: RDKafkaLogLevel, facility: &str, text: &str) {
-        tracing::debug!(facility, "{text}");
+    fn log(&self, level: RDKafkaLogLevel, facility: &str, text: &str) {
+        self.has_logged.store(true, Ordering::Relaxed);
+        if let Some((topic, id)) = new_topic_id(text) {
+            self.topic_ids.lock().insert(topic.to_owned(), id.to_owned());
+        } else if !matches!(level, RDKafkaLogLevel::Debug) {
+            tracing::debug!(facility, "{text}");
+        }
     }
 
     fn stats_raw(&self, json: &[u8]) {
@@ -65,6 +75,13 @@ impl ClientContext for Observer {
 }
 
 impl ConsumerContext for Observer {}
+
+/// Parses `Topic NAME changed id from OLD to NEW`. Ids are in base64, and zero stands for none.
+fn new_topic_id(line: &str) -> Option<(&str, &str)> {
+    let (before, after) = line.split_once(" changed id from ")?;
+    let (topic, id) = (before.rsplit_once(' ')?.1, after.rsplit_once(' ')?.1);
+    id.bytes().any(|digit| digit != b'A').then_some((topic, id))
+}
 
 /// Whether a consumer continues after this error. It reconnects by itself, and needs no group.
 pub(crate) fn is_harmless(error: &KafkaError) -> bool {

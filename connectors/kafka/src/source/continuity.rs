@@ -1,6 +1,6 @@
 //! Detects a topic that was deleted and created again, even if it has grown beyond the old offsets. All calls block.
 //!
-//! The client does not show a topic's id. A [`Landmark`] stands in for it: newer messages at old offsets prove another log.
+//! Its id shows that. A [`Landmark`] covers truncation, and servers without ids: newer messages at old offsets prove another log.
 
 use super::position::{Cursor, Landmark, Notes, are_within};
 use crate::client::Cluster;
@@ -10,11 +10,16 @@ use rdkafka::{Offset, TopicPartitionList};
 
 /// Whether a topic that has these `ends` is no longer the log of these cursors.
 pub(super) fn is_replaced(cluster: &Cluster, topic: &str, cursors: &[Cursor], notes: &Notes, ends: &[i64]) -> Result<bool> {
-    if !are_within(cursors.iter().map(|cursor| cursor.next), ends) {
+    if has_other_id(cluster, topic, notes) || !are_within(cursors.iter().map(|cursor| cursor.next), ends) {
         return Ok(true);
     }
     let Some(landmark) = notes.landmark else { return Ok(false) };
     Ok(measure(cluster, &[(topic, landmark)])? != [landmark])
+}
+
+/// Whether the topic had another id than that of `notes` when it was last described.
+pub(super) fn has_other_id(cluster: &Cluster, topic: &str, notes: &Notes) -> bool {
+    notes.id.as_ref().is_some_and(|known| cluster.topic_id(topic).is_some_and(|id| id != *known))
 }
 
 /// A landmark after the last message of the longest partition. It is only a candidate, because timestamps need not be in order.

@@ -41,6 +41,9 @@ impl Cursor {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Notes {
+    /// The id of the topic that the cursors belong to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
     /// The table may have rows of the messages from here on.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub first: Vec<i64>,

@@ -110,6 +110,7 @@ impl Reader {
             std::thread::sleep(BATCH_INTERVAL);
         }
         self.skip_empty_offsets()?;
+        self.check_ids(&mut events);
         self.check_landmarks(&mut events)?;
         self.check_tombstones(&mut events)?;
         if self.topics.values().any(|topic| topic.halt.is_some()) {
@@ -180,6 +181,17 @@ impl Reader {
             }
         }
         Ok(())
+    }
+
+    /// Each sample of the heads describes the topics, which renews their ids. A position of release 0.3.0 has none yet.
+    fn check_ids(&mut self, events: &mut Vec<Event>) {
+        for (name, topic) in self.topics.iter_mut().filter(|(_, topic)| topic.halt.is_none()) {
+            if continuity::has_other_id(&self.brokers.cluster, name, &topic.notes) {
+                topic.reread(REPLACED, events);
+            } else if topic.notes.id.is_none() {
+                topic.notes.id = self.brokers.cluster.topic_id(name);
+            }
+        }
     }
 
     /// Measures the new landmarks before it checks the old ones, so that no replacement can fall between the two.

@@ -74,7 +74,8 @@ impl Plan {
     pub fn new(brokers: &Brokers, table: usize, cursors: Option<&[Cursor]>, old: &Notes) -> Result<Self> {
         let (cluster, name, options) = (&brokers.cluster, brokers.name(table), &brokers.formats[table].options);
         let read_at = Some(SystemClock::shared().now().0 / 1000);
-        let (beginnings, mut end) = (cluster.offsets(name, Offset::Beginning)?, cluster.offsets(name, Offset::End)?);
+        let (beginnings, id) = (cluster.offsets(name, Offset::Beginning)?, cluster.topic_id(name));
+        let mut end = cluster.offsets(name, Offset::End)?;
         let is_replaced = match cursors {
             Some(cursors) => continuity::is_replaced(cluster, name, cursors, old, &end)?,
             None => old.caveat == Some(Caveat::Replaced),
@@ -106,7 +107,7 @@ impl Plan {
             offsets.truncate(offsets.iter().rposition(|offset| *offset > 0).map_or(0, |last| last + 1));
         }
         let caveat = (is_replaced && !replaces).then_some(Caveat::Replaced);
-        Ok(Self { from, replaces, notes: Notes { first, start, end, read_at, caveat, ..Notes::default() } })
+        Ok(Self { from, replaces, notes: Notes { id, first, start, end, read_at, caveat, ..Notes::default() } })
     }
 }
 
