@@ -90,7 +90,7 @@ impl Sealer {
         let mut reports = self.reports.lock();
         let report = reports.entry(wal).or_default();
         match sealed.damage() {
-            None => report.entries = Some(sealed.entries()),
+            None => (report.entries, report.is_reopened) = (Some(sealed.entries()), sealed.is_reopened()),
             Some(damage) => {
                 tracing::error!(server = wal.0.0, error = %damage, "a WAL replica is damaged, so the takeover needs the other replicas");
                 *report =

@@ -1,6 +1,8 @@
 """`log: replicated` with real processes. A kill keeps the page cache, so only the simulation tests the syncs."""
 
+import shutil
 import subprocess
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -123,6 +125,30 @@ def test_damaged_replicas_wait_for_an_operator_and_then_give_what_is_intact(bina
         wait_for("the reason", lambda: any(text.count("is damaged") == 2 for text in attention(cluster, "wal_unsealed")))
         assert cluster.rest.tablets(TABLE)[0]["state"] == "waiting"
         wait_for("all tablets", lambda: accept_losses(cluster, "damaged disks"))
+        assert rows(cluster, f"select v from {TABLE} order by id") == [["stored"], ["replicated"]]
+
+
+@pytest.mark.long
+def test_a_snapshot_of_a_volume_does_not_end_a_wal(binary: str, tmp_path: Path) -> None:
+    with three_zones(binary, tmp_path) as cluster:
+        Ledger(cluster.rest)
+        first, roles = owner(cluster.roles), cluster.roles.servers
+        peer, lagging = (first + 1) % 3, (first + 2) % 3
+        replicas = tmp_path / f"server{peer}/replicas"
+        assert roles[lagging].stop() == 0
+        replace(cluster.rest, headers=STORE).ingest(TABLE, [{"id": 0, "v": "stored"}])
+        time.sleep(2)
+        # `cp` goes on if a file is trimmed meanwhile.
+        subprocess.run(["cp", "-r", replicas, tmp_path / "snapshot"], check=False)
+        cluster.rest.ingest(TABLE, [{"id": 1, "v": "replicated"}])
+        for n in (first, peer):
+            roles[n].kill()
+        shutil.rmtree(replicas)
+        (tmp_path / "snapshot").rename(replicas)
+        roles[peer].start()
+        time.sleep(4)
+        roles[first].start()
+        wait_until_whole(cluster.roles)
         assert rows(cluster, f"select v from {TABLE} order by id") == [["stored"], ["replicated"]]
 
 

@@ -50,7 +50,8 @@ pub fn damaged_replica(plan: &mut Plan, seed: u64, random: &mut StdRng) {
     let order = [[2, 3, 1], [3, 2, 1], [2, 1, 3], [3, 1, 2], [1, 2, 3], [1, 3, 2]][seed as usize % 6];
     let fault = |at, until, n, kind| Fault { at, until, victim: Victim::Host(host("server", n)), kind };
     plan.faults = vec![fault(Duration::ZERO, crash, 3, Kind::StalledDisk)];
-    for (n, seconds) in order.into_iter().zip([1, 4, 8]) {
+    // A seal waits some seconds for the last replica. The first server must return later, or its replica would hide the damage.
+    for (n, seconds) in order.into_iter().zip([1, 4, if order[2] == 1 { 17 } else { 8 }]) {
         plan.time = crash + Duration::from_secs(seconds);
         plan.faults.push(fault(crash, plan.time, n, if n == 2 { Kind::CorruptVolume } else { Kind::Crash }));
     }

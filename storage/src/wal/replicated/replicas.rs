@@ -40,6 +40,7 @@ pub struct Replicas {
 pub struct SealedReplica {
     entries: Vec<Entry>,
     damage: Option<Error>,
+    is_reopened: bool,
 }
 
 impl SealedReplica {
@@ -53,6 +54,12 @@ impl SealedReplica {
     #[must_use]
     pub fn damage(&self) -> Option<&Error> {
         self.damage.as_ref()
+    }
+
+    /// Whether an earlier process has written it. Its volume may then be a snapshot that lacks the newest entries.
+    #[must_use]
+    pub fn is_reopened(&self) -> bool {
+        self.is_reopened
     }
 
     /// Stores them as the tail of their WAL, unless another tail was first.
@@ -124,8 +131,9 @@ impl Replicas {
         let member = tail.membership.members().find(|member| member.server == self.server);
         let member = member.ok_or_else(|| Error::refused("it is not in the replica set"))?;
         let session = self.touch(SessionId { log, number: member.session })?;
-        let (entries, damage) = session.lock().await.seal(self.disk.as_ref(), tail.membership.last_entry, member.synced).await?;
-        Ok(SealedReplica { entries, damage })
+        let mut session = session.lock().await;
+        let (entries, damage) = session.seal(self.disk.as_ref(), tail.membership.last_entry, member.synced).await?;
+        Ok(SealedReplica { entries, damage, is_reopened: session.is_reopened })
     }
 
     /// Refuses the appends of other servers from now on, which then change their replica sets. Returns whether all have done so.

@@ -40,6 +40,8 @@ pub(super) struct Session {
     has_marker: bool,
     /// Whether release 0.3.0 has written it, without an end marker and without [`SUFFIX`].
     is_legacy: bool,
+    /// Whether an earlier process has written it.
+    pub(super) is_reopened: bool,
     /// `None` once sealed. It is taken out during I/O, so that a failed or cancelled write seals the session too.
     open: Option<OpenFile>,
 }
@@ -56,7 +58,7 @@ struct OpenFile {
 impl Session {
     /// A sealed session without files.
     pub(super) fn new(id: SessionId) -> Self {
-        Self { id, files: BTreeSet::new(), has_marker: false, is_legacy: false, open: None }
+        Self { id, files: BTreeSet::new(), has_marker: false, is_legacy: false, is_reopened: false, open: None }
     }
 
     /// The sealed sessions that these files belong to.
@@ -64,7 +66,7 @@ impl Session {
         let mut sessions = BTreeMap::new();
         for name in names {
             let Some((id, after)) = parse_name(name) else { continue };
-            let session = sessions.entry(id).or_insert_with(|| Self::new(id));
+            let session = sessions.entry(id).or_insert_with(|| Self { is_reopened: true, ..Self::new(id) });
             session.files.extend(after);
             session.has_marker |= after.is_none();
             session.is_legacy |= after.is_some() && !name.ends_with(SUFFIX);

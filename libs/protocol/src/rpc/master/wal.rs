@@ -28,6 +28,8 @@ pub struct SealReport {
     pub entries: Option<u64>,
     /// Instead of `entries`, if it is damaged: those before the damage. They count only once an operator accepts a loss.
     pub salvaged_entries: Option<u64>,
+    /// Its server has restarted since it wrote the replica, perhaps on a snapshot of its volume.
+    pub is_reopened: bool,
     /// The tail of the WAL is in the object store.
     pub is_stored: bool,
     /// Its damage, or why its last attempt has failed.
