@@ -1,6 +1,7 @@
 """The MongoDB source, against servers with their own setup: a short oplog, restores, logins, failover and shards."""
 
 import shutil
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -50,18 +51,23 @@ def test_an_idle_source_outlives_the_oplog_and_a_paused_one_copies_again(stele):
         assert source.status()["snapshots"] == 2
 
 
-def test_a_server_that_is_restored_from_a_backup_is_copied_again(stele):
+@pytest.mark.parametrize("has_streamed", [True, False])
+def test_a_server_that_is_restored_from_a_backup_is_copied_again(stele, has_streamed):
     with started() as server:
         db, data, backup = server.create_database(), server.folder / "data", server.folder / "backup"
         t = db.collection("t")
         server.kill()
         shutil.copytree(data, backup)
         server.start()
+        t.insert_one({"_id": 0})
         source = capture(stele, db)
         source.catch_up()
-        t.insert_one({"_id": 1})
+        if has_streamed:
+            t.insert_one({"_id": 1})
         with paused(source):
             server.kill()
+            # Start times have whole seconds.
+            time.sleep(1)
             shutil.rmtree(data)
             backup.rename(data)
             server.start()

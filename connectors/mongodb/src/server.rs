@@ -66,6 +66,12 @@ impl Server {
         self.hello.get_str("setName").unwrap_or("mongos")
     }
 
+    /// Whether this member of a replica set was started after a cluster time. The id of its process begins with its start time.
+    pub async fn has_started_after(&self, time: Timestamp) -> Result<bool> {
+        let process = hello(&self.client).await?.get_document("topologyVersion").and_then(|version| version.get_object_id("processId"));
+        Ok(!self.is_sharded() && process.is_ok_and(|id| id.timestamp().timestamp_millis() / 1000 > i64::from(time.time)))
+    }
+
     pub async fn head(&self) -> Result<Head> {
         let reply = hello(&self.client).await?;
         let read = || -> mongodb::bson::error::Result<Head> {

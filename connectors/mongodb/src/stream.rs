@@ -56,6 +56,9 @@ async fn check_history(server: &Server, position: &OplogPosition, head: Head) ->
     if position.replica_set != server.name() {
         return Err(Failure::history_lost("the stored position is of another replica set"));
     }
+    if position.last_event.is_none() && server.has_started_after(position.time).await? {
+        return Err(Failure::history_lost("the server has restarted, and no streamed change proves that it was not restored"));
+    }
     let is_intact = match position.last_event {
         _ if head.wall_time.is_some() && head.cluster_time < position.time => false,
         None => true,
