@@ -111,7 +111,7 @@ impl Window<'_> {
 
     /// Damage at `at` is a torn tail if no group later than `number` begins at or after `from`.
     async fn torn(&mut self, at: u64, from: u64, number: u64, why: &str) -> Result<Option<u64>> {
-        let mut from = from;
+        let (mut from, is_unwritten) = (from, self.read(at, HEADER_BYTES as u64).await?.iter().all(|byte| *byte == 0));
         while from < self.size {
             // Overlapping, so that a header across two reads is seen.
             let bytes = self.read(from, READ_BYTES + HEADER_BYTES as u64).await?;
@@ -119,6 +119,14 @@ impl Window<'_> {
                 return Err(damaged(self.path, at, why));
             }
             from += READ_BYTES;
+        }
+        if !is_unwritten {
+            tracing::warn!(
+                segment = %self.path,
+                offset = at,
+                why,
+                "discarding the incomplete last commit of a WAL: it was not acknowledged, unless the disk has damaged it since"
+            );
         }
         Ok(None)
     }
