@@ -1,9 +1,9 @@
 //! The simulated hosts: starts masters, tablet servers, gateways with their clients, the object store and the operator.
 
 use crate::clients::Client;
-use crate::operator;
 use crate::plan::{TABLE, host, zone_of};
 use crate::world::{Busy, OPERATOR_HOST, PORT, Stage, World};
+use crate::{commits, operator};
 use cluster_client::Cluster;
 use master::raft::Disk;
 use protocol::config::{LogKind, MasterConfig, TabletServerConfig};
@@ -109,6 +109,9 @@ async fn gateway(world: Arc<World>, n: usize, seed: u64) -> turmoil::Result {
     stage.wait_for(|stage| *stage >= Stage::Run).await?;
     while cluster.table(TABLE).is_err() {
         cluster.catalog_after(cluster.catalog().version).await;
+    }
+    for _ in 0..world.plan.commits.map_or(0, |_| commits::CLIENTS) {
+        tokio::spawn(commits::client(world.clone(), me.clone(), cluster.clone(), random.random()));
     }
     let measures = !world.plan.promises.is_empty();
     for n in 0..world.plan.clients + usize::from(measures) {

@@ -9,7 +9,7 @@
 //! - `run`: executes a plan, and returns the verdict.
 //! - `cluster`: starts the hosts.
 //! - `world`: the state that all hosts share.
-//! - `clients`, `operator`: the data workload and the admin workload.
+//! - `clients`, `commits`, `operator`: the workloads of rows, transactions and admin commands.
 //! - `witness`: records externally visible events.
 //! - `checks`, `linear`: the invariants and the linearizability checker.
 //! - `trace`: hashes all events into one number.
@@ -21,6 +21,7 @@ pub mod checks;
 mod clients;
 mod clock;
 mod cluster;
+mod commits;
 #[path = "../../it/consistency/history.rs"]
 pub mod linear;
 mod links;

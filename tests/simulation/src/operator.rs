@@ -2,6 +2,7 @@
 
 use crate::checks::Last;
 use crate::clients::{Columns, LETTERS, everything};
+use crate::commits;
 use crate::plan::TABLE;
 use crate::world::{OPERATOR_HOST, Stage, World};
 use bytes::Bytes;
@@ -34,7 +35,12 @@ pub async fn run(world: Arc<World>, seed: u64) -> Result<()> {
         // The table is then spread over all servers.
         operator.until_all_is_well("before the table").await;
     }
-    operator.make_table().await?;
+    operator.make_table(TABLE).await?;
+    if world.plan.commits.is_some() {
+        for name in commits::TABLES {
+            operator.make_table(name).await?;
+        }
+    }
     operator.until_all_is_well("at the beginning").await;
     world.clocks.values().filter(|_| world.plan.wrong_clocks && operator.random.random()).for_each(|clock| clock.jump(CLOCK_JUMP));
     let lives = world.witness.seen().lives.clone();
@@ -69,9 +75,9 @@ struct Operator {
 }
 
 impl Operator {
-    async fn make_table(&self) -> Result<()> {
+    async fn make_table(&self, name: &str) -> Result<()> {
         let split_at = serde_json::json!([["g"], ["p"]]);
-        let spec = serde_json::json!({ "name": TABLE, "families": { "f": {} }, "split_at": split_at });
+        let spec = serde_json::json!({ "name": name, "families": { "f": {} }, "split_at": split_at });
         let spec: TableSpec = serde_json::from_value(spec).map_err(|e| Error::internal(format!("the table's spec: {e}")))?;
         loop {
             match self.cluster.submit(Command::CreateTable { spec: spec.clone() }).await {
@@ -184,6 +190,9 @@ impl Operator {
     }
 
     async fn read_all(&self) -> Result<Last> {
+        if self.world.plan.commits.is_some() {
+            commits::check_last(&self.world, &self.cluster).await?;
+        }
         let table = self.cluster.table(TABLE)?;
         let columns = Columns::of(&table)?;
         let mut last = Last::default();

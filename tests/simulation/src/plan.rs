@@ -44,6 +44,17 @@ pub struct Plan {
     pub reader: Option<String>,
     /// The availability that the run must show.
     pub promises: Vec<Promise>,
+    /// Whether gateways also run transactions.
+    pub commits: Option<Commits>,
+}
+
+/// How clients commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Commits {
+    /// All rows together.
+    Atomic,
+    /// Each table by itself, which the checks must find.
+    ByTable,
 }
 
 /// A claim about availability. Times count from the moment at which clients begin.
@@ -158,6 +169,7 @@ impl Plan {
             wrong_clocks: seed % 4 == 3,
             reader: None,
             promises: Vec::new(),
+            commits: None,
         };
         let number = if random.random_bool(0.1) { 0 } else { random.random_range(1..=8) };
         plan.faults = (0..number).map(|_| plan.fault(random)).collect();
@@ -172,7 +184,7 @@ impl Plan {
         all("master", self.masters).chain(all("server", self.servers)).chain(all("gateway", self.gateways)).collect()
     }
 
-    fn fault(&self, random: &mut StdRng) -> Fault {
+    pub(crate) fn fault(&self, random: &mut StdRng) -> Fault {
         let at = random.random_range(Duration::ZERO..self.time);
         // Some are over before a lease is, some last longer.
         let most = if random.random_bool(0.5) { 1_500 } else { 6_000 };

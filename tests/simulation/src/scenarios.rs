@@ -1,6 +1,6 @@
 //! Scenarios of partial failures: plans with long cuts, and the availability that each must show while its cuts last.
 
-use crate::plan::{Fault, Kind, Plan, Promise, Victim, host};
+use crate::plan::{Commits, Fault, Kind, Plan, Promise, Victim, host};
 use crate::wal_scenarios;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -11,7 +11,7 @@ use std::time::Duration;
 type Scenario = fn(&mut Plan, u64, &mut StdRng);
 
 /// All scenarios, by name.
-pub const SCENARIOS: [(&str, Scenario); 14] = [
+pub const SCENARIOS: [(&str, Scenario); 16] = [
     ("replicated", wal_scenarios::replicated),
     ("damaged-replica", wal_scenarios::damaged_replica),
     ("lagging-replica", wal_scenarios::lagging_replica),
@@ -26,6 +26,8 @@ pub const SCENARIOS: [(&str, Scenario); 14] = [
     ("zombie", zombie),
     ("restore", restore),
     ("endless-lease", endless_lease),
+    ("commits", commits),
+    ("torn-commits", torn_commits),
 ];
 /// Seeds up to this number cut each link of the scenario `link` once.
 pub const LINKS: u64 = 66;
@@ -56,6 +58,19 @@ pub fn plan(name: &str, seed: u64) -> Option<Plan> {
     };
     scenario(&mut plan, seed, random);
     Some(plan)
+}
+
+/// Transactions under random faults, with frequent moves, splits and merges. A coordinator dies in each run.
+fn commits(plan: &mut Plan, seed: u64, random: &mut StdRng) {
+    (plan.commits, plan.time) = (Some(Commits::Atomic), Duration::from_secs(12));
+    plan.procedure_every = if seed.is_multiple_of(2) { FREQUENT } else { plan.procedure_every };
+    let crash = Fault { victim: Victim::Host(host("gateway", 1)), kind: Kind::Crash, ..plan.fault(random) };
+    plan.faults = (0..4).map(|_| plan.fault(random)).chain([crash]).collect();
+    plan.faults.sort_by_key(|fault| fault.at);
+}
+
+fn torn_commits(plan: &mut Plan, _: u64, _: &mut StdRng) {
+    (plan.commits, plan.time) = (Some(Commits::ByTable), Duration::from_secs(4));
 }
 
 fn hosts(role: &'static str, count: usize) -> impl Iterator<Item = String> {

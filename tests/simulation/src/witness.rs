@@ -2,7 +2,7 @@
 
 use crate::linear::{Answer, Event, Op};
 use bytes::Bytes;
-use common::ids::{Epoch, Incarnation, ServerId, TabletId};
+use common::ids::{Epoch, Incarnation, ServerId, TableId, TabletId};
 use common::register::Register;
 use object_store::PutPayload;
 use object_store::path::Path;
@@ -50,6 +50,15 @@ pub struct Round {
     pub succeeded: bool,
 }
 
+/// A transaction that a client has begun to commit.
+#[derive(Clone, Debug)]
+pub struct Commit {
+    /// The rows that it writes, by table and key.
+    pub rows: Vec<(TableId, Bytes)>,
+    /// What the client was told, if anything.
+    pub is_applied: Option<bool>,
+}
+
 /// Everything that was seen.
 #[derive(Debug, Default)]
 pub struct Seen {
@@ -67,6 +76,8 @@ pub struct Seen {
     pub acks: Vec<Ack>,
     /// Rows that are written once.
     pub puts: BTreeMap<Bytes, Put>,
+    /// Transactions by token.
+    pub commits: BTreeMap<u64, Commit>,
     /// Catalogs by version, each as it was first shown.
     pub catalogs: BTreeMap<u64, Arc<Catalog>>,
     /// The rounds of the clients that measure availability.

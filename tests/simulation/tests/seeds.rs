@@ -166,3 +166,13 @@ fn trust_in_a_damaged_replica_is_found_out() {
         |seed| text(&run(seed, &["--scenario", "damaged-replica", "--break", "trust-damaged-replica"])).contains("was acknowledged");
     assert!((0..60).step_by(6).any(loses), "no seed reported a lost write");
 }
+
+#[test]
+fn a_commit_applies_all_or_nothing() {
+    check_scenario("commits", 0..2, variable("STELE_SIM_SEEDS").unwrap_or(200));
+}
+
+#[test]
+fn a_torn_commit_is_found_out() {
+    assert!((0..5).any(|seed| text(&run(seed, &["--scenario", "torn-commits"])).contains("but a snapshot has it in")));
+}
