@@ -2,6 +2,8 @@
 """Measures what one consistent moment costs: the lag of a diamond, fresh reads, and subscriptions. See incremental.md."""
 
 import argparse
+import os
+import subprocess
 import sys
 import tempfile
 import time
@@ -34,6 +36,14 @@ def lag(measure: str, bank: Bank, rate: int, seconds: int) -> bool:
             time.sleep(seconds)
     ages = [arrival - datetime.fromisoformat(data["time"]).timestamp() for arrival, data, _ in total.marks if data["time"]]
     return report(measure, ages, sum(int(rows[0]["cents"]) != 0 for _, _, rows in total.marks), 1.5)
+
+
+def lag_on_busy_cores(bank: Bank, rate: int, seconds: int) -> bool:
+    """The control for an endless sibling: other programs take the cores, at the priority of runs."""
+    with ExitStack() as stack:
+        for _ in os.sched_getaffinity(0):
+            stack.callback(stack.enter_context(subprocess.Popen(["nice", "-n", "15", sys.executable, "-c", "while True: pass"])).kill)
+        return lag("Lag beside busy loops", bank, rate, seconds)
 
 
 def fresh_reads(bank: Bank, count: int) -> bool:
@@ -80,6 +90,7 @@ def main() -> bool:
         print("| Measure | Samples | Wrong | Median, ms | p99, ms | Target, ms |\n|---" + "|---:" * 5 + "|")
         met = [lag(f"Lag at {options.rate} transfers/s", bank, options.rate, options.seconds)]
         met += [fresh_reads(bank, options.reads), subscribers(bank, 200, options.seconds)]
+        lag_on_busy_cores(bank, options.rate, options.seconds)
         derived.apply(server.rest, [{"name": "app.endless", "refresh": "full", "sql": ENDLESS}])
         return lag("Lag beside an endless sibling", bank, options.rate, options.seconds) and all(met)
 

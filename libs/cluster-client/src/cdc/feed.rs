@@ -5,6 +5,7 @@
 
 use super::feed_cursor::FeedCursor;
 use super::metrics::{FEED_CHANGES, lost};
+use super::shared_diffs::DiffKey;
 use super::token::checksum;
 use crate::call::Client;
 use crate::erasure::ErasedRows;
@@ -16,7 +17,7 @@ use common::row::{ReadSpec, Row};
 use common::schema::{Table, TableKind};
 use common::version::VersionMap;
 use common::{Error, ErrorKind, Result};
-use futures::TryStreamExt;
+use futures::{FutureExt, TryStreamExt};
 use protocol::catalog::history::History;
 use protocol::rpc::tablet::cdc::RowDiffRequest;
 use std::collections::HashMap;
@@ -272,13 +273,17 @@ impl ChangeFeed {
         let (cluster, table) = (&self.cluster, &self.table);
         let first = cluster.view().tablets(table)?.iter().find_map(|tablet| Some((tablet.id, tablet.range.intersect(&range)?)));
         let (tablet, range) = first.ok_or_else(|| Error::unavailable(format!("table '{}' has no tablets yet: retry", table.name)))?;
+        let (history, old_cells) = ((self.history.lineage, self.history.start), self.policy.is_some());
+        let key = DiffKey { tablet, schema_version: table.schema_version.0, history, range: range.clone(), seqs: (from, to), old_cells };
         let to = version::read_at(cluster, table, Some(&VersionMap::whole(to)), &range).await?;
         let send = |mut client: Client, target| {
             let (to, range) = (Some(to.clone()), Some(range.clone().into()));
-            let request = RowDiffRequest { target: Some(target), from: from.0, to, range, old_cells: self.policy.is_some() };
+            let request = RowDiffRequest { target: Some(target), from: from.0, to, range, old_cells };
             async move { client.row_diff(request).await }
         };
-        let page = match cluster.call(table.id, tablet, send).await {
+        let (answer, call) = (cluster.diffs.join(key), cluster.call(table.id, tablet, send).boxed());
+        let answered = answer.get_or_init(|| call).await.clone();
+        let page = match answered {
             // After a split or merge, the next call asks the successor.
             Err(_) if cluster.view().tablet(table.id, tablet).is_none() => return Ok(Images { rows: Vec::new(), next: Some(range.start) }),
             page => page?,
