@@ -2,6 +2,7 @@
 
 import itertools
 import os
+import subprocess
 import time
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
@@ -10,6 +11,7 @@ import psycopg
 import pytest
 from harness import derived, processes, transfers
 from harness.rest import RestError, wait_for
+from harness.server import environment
 from harness.transfers import (
     DIAMOND,
     UNEQUAL,
@@ -147,6 +149,48 @@ def test_a_fresh_read_has_all_earlier_writes_or_names_what_has_stopped(server):
             assert value(sql, "select cents from careful") == 0 != value(sql, "select cents from total")
             assert "'public.debits' is paused" in notices[-1]
         assert int(fresh.sql("select cents from total")[0][0]) == 0
+
+
+def test_a_fresh_read_waits_for_a_changed_definition(server):
+    Bank(server.rest, [])
+    fresh = replace(server.rest, headers=(("stele-cut", "fresh"),))
+    for offset in range(6):
+        counted = {"name": "app.counted", "key": {"unique": ["id"]}, "sql": f"select 1 as id, count(*) + {offset} as n from public.transfers"}
+        derived.apply(server.rest, [counted, {"name": "app.copy", "key": {"unique": ["id"]}, "sql": "select id, n from app.counted"}])
+        assert fresh.get("/v1/tables/app.copy/row?id=1")["n"] == 100 + offset
+
+
+def test_windows_that_are_not_published_do_not_pass_for_published(server):
+    def command(*arguments):
+        line = [os.environ["STELE"], "derived", *arguments, "--url", f"http://{server.address}"]
+        return subprocess.run(line, env=environment(), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False).stdout
+
+    def deploy(unit, **options):
+        query = f"select date_trunc('{unit}', at) as {unit}, count(*) as n from public.events group by 1"
+        derived.apply(server.rest, [{"name": "app.counts", "time_column": unit, "window": {"every": f"1{unit[0]}"}, "sql": query} | options])
+
+    def write(minute):
+        server.rest.post("/v1/tables/public.events/ingest?complete_until=2026-01-01T02:30:00Z", {"at": f"2026-01-01T{minute}:00Z"})
+
+    transfers.execute(server.rest, "create table events (at timestamptz primary key) with (time_column = at)")
+    for minute in ("00:10", "01:10", "02:10"):
+        write(minute)
+    deploy("hour", eager=True)
+    derived.settle(server.rest)
+    deploy("hour")
+    output = command("backfill", "app.counts", "--wait")
+    assert "2 windows published anew" in output and "not published yet" in output, output
+
+    version = derived.settle(server.rest)["app.counts"]["version"]
+    write("00:20")
+    assert command("status").splitlines()[1].split()[:3] != ["app.counts", "fresh", str(version)]
+
+    deploy("day")
+    assert "has published no window yet" in command("promote", "next")
+    notices = []
+    with connect(server, notices) as sql:
+        sql.execute("set stele.cut = fresh")
+        assert value(sql, "select max(n) from app.counts") == 2 and "follows an earlier definition" in notices.pop()
 
 
 def test_a_table_without_a_first_version_is_not_empty(server):

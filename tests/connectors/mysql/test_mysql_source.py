@@ -57,6 +57,12 @@ def test_a_new_cascade_raises_a_warning_while_streaming(db, source):
     assert source.wait_until("the warning", lambda status: "`fk`" in str(status["warnings"]))["snapshots"] == 1
 
 
+def test_a_server_that_looks_like_a_replica_raises_a_warning(stele, db, set_global):
+    db.sql("create table t (id int primary key)")
+    set_global(read_only=1)
+    deploy(stele, db.name, db.url, [TABLE]).wait_until("the warning", lambda status: "looks like a replica" in str(status["warnings"]))
+
+
 @pytest.mark.parametrize("ddl", ["drop index u on t", pytest.param("alter table t drop key u", marks=long)])
 def test_a_dropped_unique_key_stops_the_source_before_a_duplicate(stele, db, ddl):
     db.sql("create table t (id int not null, v int, unique key u (id)); insert into t values (1, 1)")

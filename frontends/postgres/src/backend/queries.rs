@@ -157,8 +157,8 @@ impl Backend {
             return Ok(read_warning(&cluster.catalog(), table, &sees));
         }
         let options = CutOptions { level, ..CutOptions::default() };
-        Box::pin(cluster.read_cut(std::slice::from_ref(table), &|_| false, &options, &sees)).await?;
-        Ok(None)
+        let mut read = Box::pin(cluster.read_cut(std::slice::from_ref(table), &|_| false, &options, &sees)).await?;
+        Ok(read.warnings.pop())
     }
 
     /// Whether a table is unchanged. The catalog replaces a table when it changes.

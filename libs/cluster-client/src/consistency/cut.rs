@@ -118,10 +118,13 @@ impl Cluster {
                 warnings::stopped(&catalog, table, sees).filter(|_| !options.is_binding() || table.kind != TableKind::Derived)
             }));
         }
-        match read.warnings.first() {
-            Some(warning) if options.is_binding() => Err(not_ready(warning.clone())),
-            _ => Ok(read),
+        if let Some(warning) = read.warnings.first().filter(|_| options.is_binding()) {
+            return Err(not_ready(warning.clone()));
         }
+        if options.level == CutLevel::Fresh {
+            read.warnings.extend(tables.iter().filter_map(|table| warnings::being_replaced(&catalog, table, sees)));
+        }
+        Ok(read)
     }
 
     /// Finds the cut of a transaction, which may read any of `tables`. It does not wait for those that are far behind.
@@ -286,7 +289,8 @@ impl Cluster {
         for (id, snapshot) in owners.snapshots(&raw, None).await {
             versions.extend(Some((id, snapshot?.version)).filter(|(id, version)| !catalog.cuts.includes(*id, version)));
         }
-        self.propose(Proposal { versions, ..Proposal::default() }).await?;
+        let outdated = outdated(&self.catalog(), &ids);
+        self.propose(Proposal { versions, outdated, ..Proposal::default() }).await?;
         Ok(self.catalog().cuts.newest())
     }
 
@@ -306,6 +310,15 @@ impl Cluster {
             tokio::spawn(async move { timeout(SHORT_WAIT, cluster.propose(Proposal { read: tables, ..Proposal::default() })).await });
         }
     }
+}
+
+/// The tables and ancestors that still count as exact, because no runner has yet reported their new definition or their backfill.
+fn outdated(catalog: &Catalog, tables: &[TableId]) -> Vec<TableId> {
+    let is_outdated = |table: &TableId| {
+        catalog.published(*table).is_some_and(|state| !state.forced.intersect(&state.windows).is_empty())
+            && catalog.cuts.at(Track::Rows(*table), catalog.cuts.newest()).is_some_and(|span| span.contents.is_exact())
+    };
+    catalog.cuts.lineage(tables, &|_| true).into_iter().map(|node| node.table).filter(is_outdated).collect()
 }
 
 /// Fails if a binding read has no reason to wait any longer for the `missed` tables.

@@ -6,6 +6,7 @@ use protocol::catalog::Catalog;
 use protocol::catalog::cuts::Track;
 use protocol::catalog::table_state::TableState;
 use protocol::connectors::captured::{Behind, Owner, Versions};
+use protocol::environment::{NEXT, name_in};
 
 /// Whether the reader may know the name of a table.
 pub type Sees<'a> = &'a (dyn Fn(&str) -> bool + Sync);
@@ -52,6 +53,16 @@ pub(super) fn stopped(catalog: &Catalog, table: &Table, sees: Sees<'_>) -> Optio
             || TableState::of(catalog, definition.table).failures.iter().any(|failure| failure.is_current(definition, catalog));
         let state = if definition.paused { "is paused" } else { has_failed().then_some("has failed")? };
         Some(format!("'{name}' lacks changes, because {} {state}: see `stele derived status {name}`", subject(cause, table, sees)))
+    })
+}
+
+/// Says so if a table or an ancestor serves its old definition while a replacement is built.
+pub(super) fn being_replaced(catalog: &Catalog, table: &Table, sees: Sees<'_>) -> Option<String> {
+    catalog.cuts.lineage(&[table.id], &|_| true).into_iter().find_map(|node| {
+        let old = catalog.definition(&catalog.table_by_id(node.table)?.name)?;
+        catalog.definition(&name_in(NEXT, &old.name)).filter(|new| new.fingerprint != old.fingerprint)?;
+        let (name, cause) = (&table.name, subject(&old.name, table, sees));
+        Some(format!("'{name}' follows an earlier definition, because {cause} is being rebuilt: see `stele derived status --wait`"))
     })
 }
 
