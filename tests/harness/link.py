@@ -5,8 +5,11 @@ import socket
 import socketserver
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from typing import Any
+
+from .processes import Cluster
+from .rest import wait_for
 
 
 class Link(socketserver.ThreadingTCPServer):
@@ -40,3 +43,20 @@ class Link(socketserver.ThreadingTCPServer):
     def __exit__(self, *_: object) -> None:
         self.shutdown()
         self.server_close()
+
+
+def live_servers(cluster: Cluster) -> list[Any]:
+    return [server for server in cluster.rest.get("/v1/admin/servers")["servers"] if server["live"]]
+
+
+@contextmanager
+def behind_links(cluster: Cluster) -> Iterator[list[Link]]:
+    """Restarts each tablet server behind a link. It advertises that link, so a cut affects all its callers."""
+    with ExitStack() as stack:
+        links = [stack.enter_context(Link(server.port)) for server in cluster.servers]
+        for server, link in zip(cluster.servers, links, strict=True):
+            server.kill()
+            server.set_variables({"STELE_ADVERTISE": link.address})
+        cluster.recover()
+        wait_for("the addresses of the links", lambda: {s["address"] for s in live_servers(cluster)} == {k.address for k in links})
+        yield links

@@ -24,7 +24,7 @@ from pathlib import Path
 import psycopg
 import pytest
 from harness import processes
-from harness.link import Link
+from harness.link import behind_links, live_servers
 from harness.rest import DEADLINE_SECONDS, wait_for
 
 FAULT_SECONDS = int(os.environ.get("STELE_CUT_FAULT_SECONDS", "0"))
@@ -168,24 +168,15 @@ class Workload:
 
 @contextmanager
 def linked_cluster(folder):
-    """Yields a cluster, its gateways and its links. A tablet server advertises its link, so a cut affects all its callers."""
+    """Yields a cluster, its gateways and its links."""
     binary = os.environ["STELE"]
     with ExitStack() as stack:
         cluster = stack.enter_context(processes.cluster(binary, folder, gateway_options=processes.FREE_PG_PORT, master_count=1))
-        links = [stack.enter_context(Link(server.port)) for server in cluster.servers]
-        for server, link in zip(cluster.servers, links, strict=True):
-            server.kill()
-            server.set_variables({"STELE_ADVERTISE": link.address})
-        cluster.recover()
-        wait_for("the addresses of the links", lambda: {s["address"] for s in live_servers(cluster)} == {k.address for k in links})
+        links = stack.enter_context(behind_links(cluster))
         command = [binary, "gateway", "--masters", cluster.masters[0].address, "--workers=2", *processes.FREE_PG_PORT]
         second = stack.enter_context(processes.Process(command, folder / "second.log"))
         processes.wait_until_ready(second)
         yield cluster, [cluster.gateway, second], links
-
-
-def live_servers(cluster):
-    return [server for server in cluster.rest.get("/v1/admin/servers")["servers"] if server["live"]]
 
 
 def create_tables(cluster):

@@ -7,11 +7,12 @@ import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 
 import psycopg
 import pytest
 from harness import processes
+from harness.link import behind_links
 from harness.rest import wait_for
 from harness.server import environment
 from harness.transfers import Subscriber
@@ -41,7 +42,10 @@ def cluster(tmp_path_factory):
     options = [*processes.FREE_PG_PORT, "--pod-runners=true"]
     with processes.cluster(binary, folder, gateway_options=options, master_count=1) as started:
         command = [binary, "gateway", "--masters", started.masters[0].address, *options]
-        with processes.Process(command, folder / "second.log") as started.second:
+        with (
+            behind_links(started) if FAULT_SECONDS else nullcontext() as started.links,
+            processes.Process(command, folder / "second.log") as started.second,
+        ):
             processes.wait_until_ready(started.second)
             yield started
 
@@ -224,16 +228,73 @@ def test_reads_of_the_past_warn_if_they_may_split_a_commit(cluster, sql, warning
     assert "only in part" in warnings.pop()
 
 
-def test_a_batch_get_of_several_tables_has_whole_commits(cluster, sql):
-    sql.execute("create table u (id bigint primary key, note text); insert into u values (1, 'a')")
-    reads = [{"table": f"public.{table}", "keys": [{"id": 1}]} for table in "tu"]
-    updates = [f"update t set note = '{n}' where id = 1; update u set note = '{n}' where id = 1" for n in range(25)]
+def while_rows_change_together(sql, second, read):
+    """Each commit gives one note to row 1 of `t` and row 2 of `second`. `read` must return equal notes."""
+    sql.execute("create table u (id bigint primary key, note text); insert into u values (2, 'a'); update t set note = 'a'")
+    sql.execute("create view of_u as select * from u")
+    updates = [f"update t set note = '{n}' where id = 1; update {second} set note = '{n}' where id = 2" for n in range(40)]
     with ThreadPoolExecutor() as pool:
         writer = pool.submit(list, map(sql.execute, updates))
         while not writer.done():
-            first, second = cluster.rest.post("/v1/rows:batchGet", {"reads": reads})["tables"]
-            assert first["rows"][0]["note"] == second["rows"][0]["note"]
+            assert len(set(read())) == 1
         writer.result()
+
+
+@pytest.mark.parametrize("second", "tu")
+def test_a_batch_get_has_whole_commits(cluster, sql, second):
+    # More entries than are read at once.
+    batch = {"reads": [{"table": "public.t", "keys": [{"id": 1}]}, {"table": f"public.{second}", "keys": [{"id": 2}]}] * 40}
+    while_rows_change_together(sql, second, lambda: [t["rows"][0]["note"] for t in cluster.rest.post("/v1/rows:batchGet", batch)["tables"]])
+
+
+@pytest.mark.parametrize("source", ["u", "of_u"])
+def test_a_query_after_a_blind_write_has_whole_commits(sql, other, source):
+    def read():
+        with other.transaction(force_rollback=True):
+            other.execute("insert into t values (9, 'z') on conflict (id) do update set note = excluded.note")
+            return other.execute(f"select t.note, s.note from t, {source} s where t.id = 1").fetchone()
+
+    while_rows_change_together(sql, "u", read)
+
+
+def test_for_update_protects_its_rows_across_a_move(cluster, sql, other):
+    sql.execute("begin; select note from t where id = 1 for update")
+    move(cluster, "public.t")
+    other.execute("update t set note = 'c' where id = 1")
+    with pytest.raises(errors.SerializationFailure):
+        sql.execute("update t set note = 'd' where id = 2; commit")
+    assert notes(other) == "1c 2b"
+
+
+def test_a_clone_has_no_history_before_its_creation(cluster, sql):
+    sql.execute("alter table t set (history = '1h')")
+    before = value(sql, "select now()::text")
+    sql.execute("insert into t (note) values ('c')")
+    admin(cluster, "clone", "public.t", "public.u")
+    with pytest.raises(psycopg.Error, match="outside the history"):
+        sql.execute(f"select * from u for system_time as of '{before}'")
+
+
+def admin(cluster, *arguments):
+    command = [os.environ["STELE"], "admin", *arguments, "--url", f"http://{cluster.gateway.address}"]
+    subprocess.run(command, env=environment(), check=True)
+
+
+def move(cluster, table):
+    order = {"procedure": "move", "tablet": random.choice(cluster.rest.tablets(table))["id"]}
+    assert cluster.rest.ended(cluster.rest.post("/v1/admin/procedures", order)["id"])["step"] == "done"
+
+
+def disturb(cluster, victim):
+    """Cuts a link or ends a process, for some seconds."""
+    if victim in cluster.links:
+        with victim.cut():
+            time.sleep(random.choice([0.2, 2, 7]))
+    else:
+        random.choice([victim.kill, victim.kill, victim.stop])()
+        time.sleep(random.uniform(0, 4))
+        victim.start()
+    cluster.recover()
 
 
 def reshape(cluster):
@@ -286,8 +347,14 @@ def transfers(gateways):
 
 
 def test_the_sum_holds_in_every_read_view_version_and_backup(cluster, sql, tmp_path):
-    def admin(*arguments):
-        subprocess.run([os.environ["STELE"], "admin", *arguments, "--url", f"http://{cluster.gateway.address}"], env=environment(), check=True)
+    def check_backup():
+        location, dataset = (tmp_path / "backups").as_uri(), f"restored{len(faults)}"
+        admin(cluster, "backup", "create", location)
+        for table in ("checking", "savings"):
+            admin(cluster, "restore", location, f"{dataset}.{table}", "--table", f"public.{table}")
+        with connect(cluster.gateway) as last:
+            assert value(last, TOTAL.replace("from ", f"from {dataset}.")) == 0 < value(last, f"select sum(cents) from {dataset}.savings")
+            last.execute(f"drop table {dataset}.checking, {dataset}.savings")
 
     def advance():
         now, goal = time.time(), (len(acknowledged) + 10, len(totals) + 6)
@@ -297,7 +364,7 @@ def test_the_sum_holds_in_every_read_view_version_and_backup(cluster, sql, tmp_p
         sql.execute(f"create table {table} (id bigint primary key, cents bigint, filler text)")
         sql.execute(f"insert into {table} select g, 0, md5(g::text) from generate_series(0, 5000) g")
     sql.execute(f"create table receipts (id bigint primary key); create materialized view total as {TOTAL}")
-    gateways, end = [cluster.gateway, cluster.second], time.monotonic() + FAULT_SECONDS
+    gateways, faults = [cluster.gateway, cluster.second], []
     # An updater that reads one of the tables proposes cuts for both.
     sql.execute("create materialized view saved as select sum(cents) as cents from savings")
     updater = [os.environ["STELE"], "updater", "--watch", "--table=public.saved", "--masters", cluster.masters[0].address]
@@ -309,19 +376,17 @@ def test_the_sum_holds_in_every_read_view_version_and_backup(cluster, sql, tmp_p
         sql.execute("alter materialized view saved set (runner = pod)")
         reshape(cluster)
         advance()
-        admin("backup", "create", (tmp_path / "backups").as_uri())
+        check_backup()
+        end = time.monotonic() + FAULT_SECONDS
         while time.monotonic() < end:
-            victim = random.choice([*gateways, *cluster.servers, *cluster.servers, *cluster.masters])
-            random.choice([victim.kill, victim.kill, victim.stop])()
-            time.sleep(random.uniform(0, 4))
-            victim.start()
-            cluster.recover()
-            advance()
-            reshape(cluster)
+            for victims in (cluster.links, gateways, cluster.servers, [*cluster.servers, *cluster.masters]):
+                faults.append(random.choice(victims))
+                disturb(cluster, faults[-1])
+                advance()
+                reshape(cluster)
+                move(cluster, random.choice(["public.checking", "public.savings", "system.commits"]))
+            check_backup()
     assert set(totals) == {int(row["cents"]) for _, _, rows in view.marks for row in rows} == {0}
-    for table in ("checking", "savings"):
-        admin("restore", (tmp_path / "backups").as_uri(), f"restored.{table}", "--table", f"public.{table}")
     with connect(cluster.gateway) as last:
-        assert value(last, TOTAL.replace("from ", "from restored.")) == 0 < value(last, "select sum(cents) from restored.savings")
         assert set(acknowledged) <= {number for (number,) in last.execute("select id from receipts")}
-    print(f"{len(acknowledged)} commits, {len(totals)} reads, {len(view.marks)} versions")
+    print(f"{len(acknowledged)} commits, {len(totals)} reads, {len(view.marks)} versions, {len(faults)} faults")

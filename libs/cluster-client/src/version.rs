@@ -129,7 +129,7 @@ impl Cluster {
 }
 
 async fn visible(cluster: &Cluster, table: &Table, ranges: &[KeyRange]) -> Result<VersionMap> {
-    let found = cluster.snapshots_in(vec![table], ranges, None).boxed().await.remove(&table.id);
+    let found = cluster.snapshots_in(vec![(table, ranges)], None).boxed().await.remove(&table.id);
     Ok(found.ok_or_else(|| Error::internal("a snapshot lacks its table"))??.version)
 }
 

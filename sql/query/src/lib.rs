@@ -103,3 +103,4 @@ pub use planner::plan_for_run;
 pub use result_forms::{ResultForms, ValueForm};
 pub use session::{SessionTemplate, Sql, plan, session_with, session_without_tables, versioned_session_with};
 pub use sql_dialect::SqlVersion;
+pub use stored_view::stored_tables;

@@ -12,6 +12,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use derived::Artifact;
 use protocol::catalog::Catalog;
 use sql_dialect::parse::at_run_time;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Plans the views of one session.
@@ -50,6 +51,22 @@ impl ViewPlanner {
         let statement = sql_dialect::parse::parse(&session, sql).map_err(in_view)?;
         Ok(sql_dialect::resolve::plan(&session, statement, &[]).await.map_err(|e| in_view(from_datafusion(&e)))?.plan)
     }
+}
+
+/// These tables, with each view replaced by the stored tables that it reads.
+///
+/// # Errors
+/// If the definition of a view does not decode.
+pub fn stored_tables(catalog: &Catalog, mut tables: Vec<Arc<Table>>) -> Result<Vec<Arc<Table>>> {
+    let mut found = BTreeMap::new();
+    while let Some(table) = tables.pop() {
+        let view = catalog.definition(&table.name).filter(|_| table.spec.is_view());
+        if let (None, Some(view)) = (found.insert(table.id, table.clone()), view) {
+            let artifact = Artifact::from_document(&view.document)?;
+            tables.extend(artifact.inputs.iter().filter_map(|input| catalog.resolve(view.environment(), &input.name)).cloned());
+        }
+    }
+    Ok(found.into_values().filter(|table| !table.spec.is_view()).collect())
 }
 
 /// Removes the columns of a view that are not granted.

@@ -119,8 +119,8 @@ impl Versions {
 
     async fn raw_snapshots(&self, cut: &StatementCut, found: &CutRead) -> BTreeMap<TableId, Result<Snapshot, Error>> {
         let is_open = |table: &&Arc<Table>| !(self.pins.contains_key(&table.id) || found.versions.contains_key(&table.id));
-        let tables: Vec<Arc<Table>> = cut.named.lock().values().filter(is_open).cloned().collect();
-        self.cluster.joint_snapshots(tables, &[KeyRange::ALL]).await
+        let reads: Vec<_> = cut.named.lock().values().filter(is_open).map(|table| (table.clone(), vec![KeyRange::ALL])).collect();
+        self.cluster.joint_snapshots(reads).await
     }
 
     async fn past_version(&self, table: &Table, time: Micros) -> Result<VersionMap, Error> {

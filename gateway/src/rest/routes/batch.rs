@@ -101,19 +101,21 @@ pub async fn get(State(app): State<Arc<App>>, Json(batch): Json<Batch>) -> Resul
             entry.insert(app.cluster.snapshot(table).await?);
         }
     }
-    if present.len() > 1 && app.cluster.has_two_phase_commits() {
-        let (open, mut ranges) = (present.into_values().filter(|table| !cut.versions.contains_key(&table.id)).collect(), Vec::new());
-        for reads in &batch.reads {
-            let reader = &schemas[reads.table.as_str()];
-            ranges.extend(key_ranges(&reader.rows, &reader.inferred_key(&app), reads)?.into_iter().flatten());
+    let (mut lookups, mut open) = (Vec::new(), Vec::new());
+    for reads in &batch.reads {
+        let reader = &schemas[reads.table.as_str()];
+        let (table, keys) = (reader.rows.table(), key_ranges(&reader.rows, &reader.inferred_key(&app), reads)?);
+        if batch.reads.len() > 1 && reads.as_of.is_none() && !cut.versions.contains_key(&table.id) {
+            open.push((table.clone(), keys.concat()));
         }
-        for (table, snapshot) in app.cluster.joint_snapshots(open, &ranges).await {
-            cut.versions.insert(table, snapshot?.version);
-        }
+        lookups.push(Lookup { reader, reads, keys });
     }
-    let mut tables = Vec::with_capacity(batch.reads.len());
-    for chunk in batch.reads.chunks(MAX_CONCURRENT_READS) {
-        tables.extend(try_join_all(chunk.iter().map(|reads| read(&app, &schemas[reads.table.as_str()], reads, &cut, &fetched))).await?);
+    for (table, snapshot) in app.cluster.joint_snapshots(open).await {
+        cut.versions.insert(table, snapshot?.version);
+    }
+    let mut tables = Vec::with_capacity(lookups.len());
+    for chunk in lookups.chunks(MAX_CONCURRENT_READS) {
+        tables.extend(try_join_all(chunk.iter().map(|lookup| read(&app, lookup, &cut, &fetched))).await?);
     }
     let mut out = String::from("{\"tables\":[");
     for (i, table) in tables.iter().enumerate() {
@@ -137,22 +139,29 @@ async fn schemas<'b>(app: &App, batch: &'b Batch) -> Result<HashMap<&'b str, Tab
     Ok(schemas)
 }
 
+/// One element of `reads`, with its table and its parsed keys.
+struct Lookup<'r> {
+    reader: &'r TableReader,
+    reads: &'r TableKeys,
+    /// For each key, the ranges in which its row may lie.
+    keys: Vec<Vec<KeyRange>>,
+}
+
 /// The rows that were read from one table.
 struct TableResult<'r> {
     rows: &'r JsonRows,
     version: u64,
     as_of: String,
     past: Option<PastVersion>,
-    /// For each key, the ranges in which its row may lie.
-    keys: Vec<Vec<KeyRange>>,
+    keys: &'r [Vec<KeyRange>],
     by_key: BTreeMap<Bytes, Row>,
 }
 
 /// `fetched` counts the bytes of all reads of the call.
-async fn read<'r>(app: &App, reader: &'r TableReader, reads: &TableKeys, cut: &CutRead, fetched: &AtomicUsize) -> Result<TableResult<'r>> {
-    let (cluster, rows) = (&app.cluster, reader.rows.as_ref());
-    let (table, keys) = (rows.table(), key_ranges(rows, &reader.inferred_key(app), reads)?);
-    let (spec, projection) = spec(rows, &keys, &reads.columns)?;
+async fn read<'r>(app: &App, lookup: &'r Lookup<'r>, cut: &CutRead, fetched: &AtomicUsize) -> Result<TableResult<'r>> {
+    let (reader, reads, keys) = (lookup.reader, lookup.reads, lookup.keys.as_slice());
+    let (cluster, rows, table) = (&app.cluster, reader.rows.as_ref(), reader.rows.table());
+    let (spec, projection) = spec(rows, keys, &reads.columns)?;
     reader.audit(&spec.columns);
     let time = reads.as_of.as_deref().map(Micros::parse).transpose().map_err(|e| Error::invalid(format!("as_of: {e}")))?;
     let past = if let Some(time) = time { Some(reader.version_at(app, time).await?) } else { None };

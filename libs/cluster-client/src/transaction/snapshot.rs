@@ -42,6 +42,8 @@ pub struct Snapshot {
 }
 
 type Poll = Vec<(Tablet, StatusResponse)>;
+/// A table, and the keys that are read.
+type Part<'t> = (&'t Table, &'t [KeyRange]);
 type Snapshots = BTreeMap<TableId, Result<Snapshot>>;
 
 /// The polls since a time.
@@ -82,15 +84,19 @@ impl Search {
 }
 
 impl Cluster {
-    /// Snapshots of those `tables` that SQL transactions can write, if they are several. Taken one by one, they could split a commit.
-    pub async fn joint_snapshots(&self, mut tables: Vec<Arc<Table>>, ranges: &[KeyRange]) -> Snapshots {
+    /// Snapshots for the `reads` of tables that SQL transactions can write, if they are several. One by one, they could split a commit.
+    pub async fn joint_snapshots(&self, mut reads: Vec<(Arc<Table>, Vec<KeyRange>)>) -> Snapshots {
         let catalog = self.catalog();
-        tables.retain(|table| table.kind == TableKind::Raw && !table.is_metrics() && Owner::of(&catalog, &table.name).is_none());
-        if tables.len() > 1 {
-            self.snapshots_in(tables.iter().map(AsRef::as_ref).collect(), ranges, None).boxed().await
-        } else {
-            Snapshots::new()
+        reads.retain(|(table, _)| table.kind == TableKind::Raw && !table.is_metrics() && Owner::of(&catalog, &table.name).is_none());
+        if reads.len() < 2 {
+            return Snapshots::new();
         }
+        let mut by_table = BTreeMap::<TableId, (Arc<Table>, Vec<KeyRange>)>::new();
+        for (table, ranges) in reads {
+            by_table.entry(table.id).or_insert((table, Vec::new())).1.extend(ranges);
+        }
+        let parts: Vec<Part<'_>> = by_table.values().map(|(table, ranges)| (&**table, &ranges[..])).collect();
+        self.snapshots_in(parts, None).boxed().await
     }
 
     /// Whether a table of several tablets has had a two-phase commit lately, or cannot tell.
@@ -105,11 +111,13 @@ impl Cluster {
 
     /// The newest versions of raw tables, taken together. A table that fails, or does not answer within `limit`, has an error.
     pub async fn snapshots(&self, tables: &[Arc<Table>], limit: Option<Duration>) -> Snapshots {
-        self.snapshots_in(tables.iter().map(AsRef::as_ref).collect(), &[KeyRange::ALL], limit).boxed().await
+        let all = [KeyRange::ALL];
+        let parts: Vec<Part<'_>> = tables.iter().map(|table| (&**table, &all[..])).collect();
+        self.snapshots_in(parts, limit).boxed().await
     }
 
-    /// The same for the tablets that meet `ranges`.
-    pub(crate) async fn snapshots_in(&self, mut tables: Vec<&Table>, ranges: &[KeyRange], limit: Option<Duration>) -> Snapshots {
+    /// The same for the tablets that meet the ranges of each table.
+    pub(crate) async fn snapshots_in(&self, mut tables: Vec<Part<'_>>, limit: Option<Duration>) -> Snapshots {
         let (began, mut search, mut found, mut polls) = (Instant::now(), Search::new(), Snapshots::new(), 0);
         while polls < MIN_POLLS || began.elapsed() < RETRY_TIMEOUT {
             let window = began.elapsed() * 2 + WINDOW_MARGIN;
@@ -119,16 +127,16 @@ impl Cluster {
                 pause_commits_us: pause.as_micros() as u64,
                 ..StatusRequest::default()
             };
-            let (mut poll, rest) = self.poll_servers(&tables, ranges, request).boxed().await;
-            let calls: Vec<_> = rest.iter().map(|table| self.poll_table(table, ranges, request, limit).boxed()).collect();
+            let (mut poll, rest) = self.poll_servers(&tables, request).boxed().await;
+            let calls: Vec<_> = rest.iter().map(|&(table, ranges)| self.poll_table(table, ranges, request, limit).boxed()).collect();
             let answers: Vec<_> = stream::iter(calls).buffered(MAX_CONCURRENT_CALLS).collect().boxed().await;
-            for (table, answer) in rest.iter().zip(answers) {
+            for ((table, _), answer) in rest.iter().zip(answers) {
                 match answer {
                     Ok(tablets) => poll.extend(tablets),
                     Err(error) => drop(found.insert(table.id, Err(error))),
                 }
             }
-            tables.retain(|table| !found.contains_key(&table.id));
+            tables.retain(|(table, _)| !found.contains_key(&table.id));
             if let Some(seqs) = search.add(&poll) {
                 found.extend(snapshots_of(&tables, poll, seqs));
                 return found;
@@ -136,7 +144,7 @@ impl Cluster {
             polls += 1;
         }
         let error = Error::unavailable("found no snapshot between the commits of SQL transactions: retry");
-        found.extend(tables.iter().map(|table| (table.id, Err(error.clone()))));
+        found.extend(tables.iter().map(|(table, _)| (table.id, Err(error.clone()))));
         found
     }
 
@@ -147,11 +155,13 @@ impl Cluster {
     }
 
     /// Polls with one request for each server. Also returns the tables of which some tablet has not answered.
-    async fn poll_servers<'t>(&self, tables: &[&'t Table], ranges: &[KeyRange], request: StatusRequest) -> (Poll, Vec<&'t Table>) {
+    async fn poll_servers<'t>(&self, tables: &[Part<'t>], request: StatusRequest) -> (Poll, Vec<Part<'t>>) {
         let (view, mut by_server) = (self.view(), BTreeMap::<_, Vec<Target>>::new());
-        let meets = |tablet: &&Tablet| ranges.iter().any(|range| range.intersect(&tablet.range).is_some());
-        let tablets: Vec<Vec<&Tablet>> =
-            tables.iter().map(|table| view.tablets(table).unwrap_or_default().iter().filter(meets).collect()).collect();
+        let meets = |tablet: &Tablet, ranges: &[KeyRange]| ranges.iter().any(|range| range.intersect(&tablet.range).is_some());
+        let tablets: Vec<Vec<&Tablet>> = tables
+            .iter()
+            .map(|&(table, ranges)| view.tablets(table).unwrap_or_default().iter().filter(|tablet| meets(tablet, ranges)).collect())
+            .collect();
         tablets.iter().flatten().for_each(|tablet| by_server.entry(tablet.server).or_default().push(Target::new(tablet.table, tablet.id)));
         if self.relaxed.is_some() || by_server.values().all(|targets| targets.len() == 1) {
             return (Poll::new(), tables.to_vec());
@@ -180,8 +190,8 @@ impl Cluster {
     }
 }
 
-fn snapshots_of(tables: &[&Table], poll: Poll, seqs: Vec<u64>) -> Snapshots {
-    let mut parts: BTreeMap<_, _> = tables.iter().map(|table| (table.id, (Vec::new(), Duration::MAX))).collect();
+fn snapshots_of(tables: &[Part<'_>], poll: Poll, seqs: Vec<u64>) -> Snapshots {
+    let mut parts: BTreeMap<_, _> = tables.iter().map(|(table, _)| (table.id, (Vec::new(), Duration::MAX))).collect();
     for ((tablet, status), seq) in poll.into_iter().zip(seqs) {
         let Some((entries, quiet)) = parts.get_mut(&tablet.table) else { continue };
         entries.push((status.range.map_or(tablet.range, Into::into), Seq(seq)));

@@ -1,6 +1,6 @@
 //! Queries with side effects: `setval`, and the main query of a `WITH` that writes.
 
-use super::state::{Executor, buffer_full};
+use super::state::Executor;
 use crate::host::Inputs;
 use crate::limits::MAX_PENDING_BYTES;
 use crate::syntax::SetSequence;
@@ -14,7 +14,12 @@ use futures::TryStreamExt;
 use std::sync::Arc;
 
 pub(super) fn check_size(bytes: usize) -> Result<()> {
-    if bytes > MAX_PENDING_BYTES { Err(buffer_full("return fewer values, or change fewer rows at a time")) } else { Ok(()) }
+    if bytes > MAX_PENDING_BYTES {
+        let message =
+            format!("the returned rows exceed {} MiB: return fewer values, or change fewer rows at a time", MAX_PENDING_BYTES >> 20);
+        return Err(Reason::ProgramLimitExceeded.error(message));
+    }
+    Ok(())
 }
 
 impl Executor<'_> {

@@ -1,7 +1,7 @@
 //! The state of one statement. All its queries read one version of each table, with the earlier writes of its transaction.
 
 use crate::host::{Batches, Host, Inputs, Query};
-use crate::limits::{CONFLICT_TIMEOUT, MAX_CONFLICTS, MAX_PENDING_BYTES};
+use crate::limits::{CONFLICT_TIMEOUT, MAX_CONFLICTS};
 use crate::transaction::{Atomicity, Change, Savepoint, Transaction, conflict, unreadable};
 use crate::values::Datum;
 use bytes::Bytes;
@@ -203,11 +203,6 @@ impl<'a> Executor<'a> {
         }
         self.host.authorize_read(table, columns).await
     }
-}
-
-pub(super) fn buffer_full(advice: &str) -> Error {
-    Reason::ProgramLimitExceeded
-        .error(format!("the transaction's write buffer of at most {} MiB is full: {advice}", MAX_PENDING_BYTES >> 20))
 }
 
 pub(super) fn conflict_backoff() -> Backoff {

@@ -44,6 +44,20 @@ async fn read_stored(host: &dyn Host, table: &Arc<Table>, keys: &[Bytes], at: Op
     Ok(rows)
 }
 
+/// Whether a table's name is among the `names` in a statement.
+fn is_named(table: &Table, names: &HashSet<String>) -> bool {
+    table.name.split_once('.').is_some_and(|(_, name)| names.contains(name))
+}
+
+/// Pins the raw tables that a statement may read at one snapshot, if they are several.
+async fn joint_pins(host: &dyn Host, sql: &str) -> Result<Pins> {
+    let (catalog, names): (_, HashSet<_>) = (host.cluster().catalog(), tokens(sql).filter_map(Token::name).collect());
+    let named: Vec<_> = catalog.tables.iter().filter(|table| is_named(table, &names)).cloned().collect();
+    let reads: Vec<_> = query::stored_tables(&catalog, named)?.into_iter().map(|table| (table, vec![KeyRange::ALL])).collect();
+    let snapshots = host.cluster().joint_snapshots(reads).await;
+    snapshots.into_iter().map(|(table, found)| found.map(|snapshot| (table, snapshot.version))).collect()
+}
+
 impl Transaction {
     /// `stored` counts only if no earlier statement has read the row.
     pub(crate) fn state(&self, table: &Table, key: &Bytes, stored: &HashMap<Bytes, Row>) -> RowState {
@@ -92,10 +106,9 @@ impl Transaction {
             return Vec::new();
         }
         let (catalog, names): (_, HashSet<_>) = (host.cluster().catalog(), tokens(sql).filter_map(Token::name).collect());
-        let is_named = |table: &Table| table.name.split_once('.').is_some_and(|(_, name)| names.contains(name));
-        let has_view = catalog.tables.iter().any(|table| table.spec.is_view() && is_named(table));
+        let has_view = catalog.tables.iter().any(|table| table.spec.is_view() && is_named(table, &names));
         let tables = self.written_tables().into_keys().filter_map(|id| catalog.table_by_id(id));
-        tables.filter(|table| has_view || is_named(table)).cloned().collect()
+        tables.filter(|table| has_view || is_named(table, &names)).cloned().collect()
     }
 
     /// Why a query cannot see the transaction's writes to a table.
@@ -114,22 +127,25 @@ impl Transaction {
     pub async fn overlays(&self, host: &dyn Host, sql: &str, pins: &mut Pins, only: Option<&BTreeSet<Bytes>>) -> Result<Inputs> {
         let (mut tables, written, mut inputs) = (self.tables_in(host, sql), self.written_tables(), Vec::new());
         tables.retain(|table| self.obstacle(host, table).is_none());
-        pins.retain(|(id, _)| tables.iter().any(|table| table.id == *id) || !written.contains_key(id));
-        for table in tables {
+        for table in &tables {
             let keys = match only {
                 Some(keys) => keys.iter().filter(|key| self.pending.last(table.id, key).is_some()).cloned().collect(),
                 None => self.pending.keys(table.id),
             };
             let unread: Vec<_> = keys.iter().filter(|key| self.pending.base(table.id, key).is_none()).cloned().collect();
-            // The images of blind writes must have the version that the statement reads.
-            if !unread.is_empty() && !pins.iter().any(|(id, _)| *id == table.id) {
-                pins.push((table.id, host.cluster().snapshot(&table).await?));
+            // The images of blind writes must have the version that the statement reads. Its other tables must have the same commits.
+            if !unread.is_empty() && pins.is_empty() && only.is_none() {
+                *pins = joint_pins(host, sql).await?;
             }
-            let stored = self.read(host, &table, &unread, pins.iter().find(|(id, _)| *id == table.id).map(|(_, at)| at)).await?;
-            let images = keys.iter().map(|key| (key.clone(), self.state(&table, key, &stored).row)).collect();
+            if !unread.is_empty() && !pins.iter().any(|(id, _)| *id == table.id) {
+                pins.push((table.id, host.cluster().snapshot(table).await?));
+            }
+            let stored = self.read(host, table, &unread, pins.iter().find(|(id, _)| *id == table.id).map(|(_, at)| at)).await?;
+            let images = keys.iter().map(|key| (key.clone(), self.state(table, key, &stored).row)).collect();
             let input = if self.pending.is_emptied(table.id) { Input::Replacement(table.id) } else { Input::Overlay(table.id) };
-            inputs.push((input, overlay_of(&table, images)?));
+            inputs.push((input, overlay_of(table, images)?));
         }
+        pins.retain(|(id, _)| tables.iter().any(|table| table.id == *id) || !written.contains_key(id));
         Ok(inputs)
     }
 
