@@ -28,6 +28,12 @@ impl KeyRange {
         Self { start: end.slice(..key.len()), end: Some(end) }
     }
 
+    /// Whether it has exactly one key.
+    #[must_use]
+    pub fn is_single(&self) -> bool {
+        self.end.as_ref().and_then(|end| end.strip_suffix(b"\0")) == Some(&self.start[..])
+    }
+
     /// All keys that begin with `prefix`.
     #[must_use]
     pub fn prefix(prefix: &[u8]) -> Self {

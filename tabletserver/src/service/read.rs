@@ -104,7 +104,7 @@ async fn read_local(host: &Host, request: SmallRead) -> Result<SmallRows> {
     simplify(&mut spec);
     host.settle(&tablet, &spec.ranges, at).await?;
     if let ([range], None) = (spec.ranges.as_slice(), spec.event_time)
-        && is_single_key(range)
+        && range.is_single()
     {
         return read_key(host, &tablet, &range.start, &spec, at).instrument(span).await;
     }
@@ -115,10 +115,6 @@ async fn read_local(host: &Host, request: SmallRead) -> Result<SmallRows> {
 /// A row that exists is not empty if all its cells are wanted. Without `keep_empty_rows`, the engine can skip the merge of most rows.
 fn simplify(spec: &mut ReadSpec) {
     spec.keep_empty_rows &= spec.columns != Columns::All || spec.cell_offset > 0;
-}
-
-fn is_single_key(range: &KeyRange) -> bool {
-    range.end.as_ref().and_then(|end| end.strip_suffix(b"\0")).is_some_and(|key| key == &range.start[..])
 }
 
 /// A point lookup, which needs no stream.
@@ -194,7 +190,7 @@ impl Reading {
     fn open(host: &Host, tablet: Tablet, spec: ReadSpec, at: Seq, accepts_packed: bool) -> Result<Self> {
         let (misses, before) = (Misses::new(&spec), tablet.visible());
         // Point lookups are faster than a scan of single keys.
-        let is_packed = accepts_packed && spec.fits_packed_rows() && !spec.ranges.iter().all(is_single_key);
+        let is_packed = accepts_packed && spec.fits_packed_rows() && !spec.ranges.iter().all(KeyRange::is_single);
         let batches =
             if is_packed { tablet.read_packed(&spec, at).map(Batches::Packed) } else { tablet.read(spec, at).map(Batches::Cells) };
         let batches = batches.map_err(|e| host.refuse(&tablet, e))?;

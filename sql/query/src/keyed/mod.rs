@@ -166,7 +166,7 @@ impl KeyedReader {
         match self.paths.ranges(columns, keys, limit).await? {
             Some(ranges) => {
                 // A tablet evaluates a predicate on whole blocks, which costs more than it saves on single rows.
-                if ranges.iter().all(is_single_key) && (ranges.len() as u64) < self.table_rows() / ROWS_PER_UNFILTERED_KEY {
+                if ranges.iter().all(KeyRange::is_single) && (ranges.len() as u64) < self.table_rows() / ROWS_PER_UNFILTERED_KEY {
                     scan.predicates.clear();
                 }
                 scan.spec.ranges = intersection(ranges, scan.spec.ranges);
@@ -245,10 +245,6 @@ impl KeyedReader {
     fn count(&self, rows: u64) {
         self.base_rows_read.fetch_add(rows, Ordering::Relaxed);
     }
-}
-
-fn is_single_key(range: &KeyRange) -> bool {
-    range.end.as_ref().and_then(|end| end.strip_suffix(b"\0")) == Some(&range.start[..])
 }
 
 /// Makes tablets drop most rows of other keys. A short list of values also lets them skip blocks by their statistics.

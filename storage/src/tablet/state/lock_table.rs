@@ -72,7 +72,7 @@ impl Locks {
     }
 
     pub(crate) fn may_meet(&self, range: &KeyRange) -> bool {
-        if range.end.as_ref().and_then(|end| end.strip_suffix(b"\0")) == Some(&range.start[..]) {
+        if range.is_single() {
             return self.covers(&range.start);
         }
         self.is_exclusive || self.keys.span.as_ref().is_some_and(|span| span.intersect(range).is_some())

@@ -1,6 +1,6 @@
 //! Filtered reads: applies a cell filter to a tablet's rows until a page is full.
 
-use super::{Reading, RowSize, count_read, is_single_key, record_miss, version};
+use super::{Reading, RowSize, count_read, record_miss, version};
 use crate::host::Host;
 use common::cell_filter::{Filter, ReadStats};
 use common::ids::Seq;
@@ -31,7 +31,7 @@ pub async fn read_page(host: &Host, request: PageRead) -> Result<Page> {
     let spec = ReadSpec { reverse, row_limit: scan_limit, ..filter.read_spec(&table, ranges) };
     let mut builder = PageBuilder::new(&table, &filter, row_limit, scan_limit);
     let object_requests = match spec.ranges.as_slice() {
-        [range] if is_single_key(range) => builder.look_up(host, &tablet, &range.start, &spec, at).await?,
+        [range] if range.is_single() => builder.look_up(host, &tablet, &range.start, &spec, at).await?,
         _ => Box::pin(builder.scan(host, Reading::open(host, tablet, spec, at, false)?)).await?,
     };
     // A server that has stopped serving during the read must not return the result.
