@@ -412,6 +412,33 @@ impl Table {
         shown.filter_map(|f| f.gc.max_age()).min().map(Duration::from_secs).or_else(|| self.sample_max_age())
     }
 
+    /// The age from which a reader of `columns`, or of all, may miss rows or values.
+    ///
+    /// A row disappears with its last cell. So an unread family counts too, unless a `NOT NULL` column keeps each row for longer.
+    #[must_use]
+    pub fn max_age_of(&self, columns: Option<&[String]>) -> Option<Duration> {
+        let Some(columns) = columns.filter(|_| !self.is_metrics()) else { return self.max_age() };
+        let shortest = self.max_age()?.as_secs();
+        let age_of = |name: &String| match self.column(name).and_then(|column| self.family_by_id(column.family)) {
+            Some(family) => family.gc.max_age().unwrap_or(u64::MAX),
+            None => self.key_part(name).map_or(shortest, |_| u64::MAX),
+        };
+        let required = self.columns.iter().filter(|column| self.spec.constraints.get(&column.name).is_some_and(|rule| rule.not_null));
+        let of_rows = required.map(|column| age_of(&column.name)).max().unwrap_or(shortest);
+        let seconds = columns.iter().map(age_of).fold(of_rows, u64::min);
+        (seconds < u64::MAX).then(|| Duration::from_secs(seconds))
+    }
+
+    /// The shortest maximum age among its families that `other` keeps for longer, or does not have.
+    #[must_use]
+    pub fn max_age_below(&self, other: &Self) -> Option<Duration> {
+        let ages = self.families.iter().filter(|family| !family.hidden).filter_map(|family| {
+            let theirs = other.family(&family.name).and_then(|same| same.gc.max_age());
+            family.gc.max_age().filter(|age| theirs.is_none_or(|theirs| *age < theirs))
+        });
+        ages.min().map(Duration::from_secs)
+    }
+
     /// A hash of the maximum age of each family; 0 if none has one. At one time and seq, equal hashes show equal rows.
     #[must_use]
     pub fn age_rules(&self) -> u64 {

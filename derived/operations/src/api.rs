@@ -12,7 +12,7 @@ pub use crate::deploy::rights::DeployRights;
 pub use crate::deploy::stream_history::stream_history_warning;
 pub use crate::ops::audit::{Audited, AuditedTest, audit};
 pub use crate::ops::commands::{
-    BackfillOptions, UnderWayView, backfill, cancel, invalidate, pause, release, table_of, under_way, under_way_of,
+    BackfillOptions, UnderWayView, backfill, cancel, check_replaced_input, invalidate, pause, release, table_of, under_way, under_way_of,
 };
 pub use crate::ops::describe::{Rendered, explain, lineage, render, why_no_deltas};
 pub use crate::ops::table_diff::{Differences, Example, diff, tables_apart};
@@ -23,7 +23,7 @@ pub use runner::report::pod::PodStatus;
 pub use runner::report::status::{FailureStatus, RunStatus, RunningStatus, Status, TableStatus, WaitStatus};
 pub use runner::report::string_enums::{DiffSide, SeedStatus, TableState, VerifyState};
 
-use crate::ops::commands::find;
+use crate::ops::commands::{find, required};
 use cluster_client::Cluster;
 use common::{Error, Result};
 use derived::artifact::Artifact;
@@ -90,7 +90,7 @@ pub struct InputView {
 /// # Errors
 /// `Unavailable` if this gateway runs no derived tables, so that it cannot know.
 pub async fn status(runner: Option<&Arc<Runner>>, wait: Option<Duration>) -> Result<Arc<Status>> {
-    let runner = runner.ok_or_else(|| Error::unavailable("this gateway runs no derived tables: ask one that does"))?;
+    let runner = required(runner)?;
     Ok(match wait {
         None => runner.status(),
         Some(wait) => runner.settled(wait).await,
@@ -150,8 +150,7 @@ pub async fn verify(cluster: &Arc<Cluster>, name: &str, repair: Repair) -> Resul
 /// # Errors
 /// As [`verify`]; `FailedPrecondition` for a table whose rows need not equal its SQL; `Unavailable` without a runner.
 pub async fn verify_by_recomputing(cluster: &Arc<Cluster>, runner: Option<&Arc<Runner>>, name: &str, repair: Repair) -> Result<Verified> {
-    let runner = runner.ok_or_else(|| Error::unavailable("this process runs no derived tables: ask a gateway that does"))?;
-    crate::ops::verify::verify_by_recomputing(cluster, runner, &find(cluster, name)?, repair).await
+    crate::ops::verify::verify_by_recomputing(cluster, required(runner)?, &find(cluster, name)?, repair).await
 }
 
 /// The derived tables that a selection chooses, as `stele derived list --select` does it, by name.

@@ -78,7 +78,7 @@ impl Artifact {
         // In a table with windows, expiry retracts nothing. It freezes the windows that read an input by time.
         let freezes = |table: &Table| self.window.is_some() && self.input(&table.name).is_some_and(|input| input.reach.is_bounded());
         inputs.into_iter().find_map(|table| {
-            match retention(table).filter(|_| !freezes(table) && (table.is_metrics() || !self.follows_expiry())) {
+            match retention(table, None).filter(|_| !freezes(table) && (table.is_metrics() || !self.follows_expiry())) {
                 Some(setting) => Some(format!("rows of {} expire ({setting})", table.name)),
                 None => table.is_metrics().then(|| format!("{} is a metrics table", table.name)),
             }

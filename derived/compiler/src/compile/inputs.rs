@@ -2,7 +2,7 @@
 
 use super::InputTable;
 use crate::analysis::bounds::{Bound, Edge, Reach, Span, Step, TimeMap};
-use crate::artifact::durations::{length, max_age_for, retention};
+use crate::artifact::durations::{length, retention};
 use crate::artifact::{Input, InputTime, OutputWindow};
 use crate::definition::problem::KeyError;
 use crate::definition::{Definition, InputRule, Need, OnChange};
@@ -130,7 +130,7 @@ pub(super) fn staleness(freshness: Option<Duration>, reads: &[&InputTable]) -> V
 pub(super) fn expiry(window: Option<&OutputWindow>, eager: bool, inputs: &[Input], reads: &[&InputTable]) -> Vec<String> {
     let Some(window) = window else { return Vec::new() };
     let warning = |(input, known): (&Input, &&InputTable)| {
-        let (time, kept, lateness) = (input.time.as_ref()?, max_age_for(input, &known.table)?, known.table.lateness());
+        let (time, kept, lateness) = (input.time.as_ref()?, known.table.max_age_of(input.columns.as_deref())?, known.table.lateness());
         let waits = !eager && input.need == Need::Complete && input.reach.has_end();
         let age = |(start, end): (Micros, Micros)| {
             let first = time.instants(input.reach.reads(&window.windows, start, end)).start;
@@ -138,7 +138,7 @@ pub(super) fn expiry(window: Option<&OutputWindow>, eager: bool, inputs: &[Input
             (first != Micros::MIN).then(|| runs.0.saturating_sub(first.0))
         };
         let oldest = u64::try_from(sampled(window).filter_map(age).max()?).ok()?;
-        let (name, setting) = (&input.name, retention(&known.table)?);
+        let (name, setting) = (&input.name, retention(&known.table, input.columns.as_deref())?);
         (Duration::from_micros(oldest) >= kept).then(|| {
             let after = format!("windows run up to {} after the first row that they read of {name}", length(oldest));
             format!("{after}, which drops it by then ({setting}): such windows stay empty")
@@ -150,7 +150,8 @@ pub(super) fn expiry(window: Option<&OutputWindow>, eager: bool, inputs: &[Input
 /// Warns a table with windows of inputs that expire and have no event time. Their expiry freezes no window, and makes none due.
 pub(super) fn expired_rows(inputs: &[Input], reads: &[&InputTable]) -> Vec<String> {
     let warning = |(input, known): (&Input, &&InputTable)| {
-        let setting = retention(&known.table).filter(|_| input.on_change == OnChange::Exact && input.time.is_none())?;
+        let setting =
+            retention(&known.table, input.columns.as_deref()).filter(|_| input.on_change == OnChange::Exact && input.time.is_none())?;
         Some(format!(
             "rows of {} expire ({setting}), but expiry makes no window due: results of expired rows stay until they are computed \
              again. Read it through a table without windows, or run `stele derived backfill`",

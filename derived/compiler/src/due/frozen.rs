@@ -1,7 +1,7 @@
 //! Windows that no run computes, as an input has dropped rows that they read.
 
 use super::TableClock;
-use crate::artifact::durations::{max_age_for, retention};
+use crate::artifact::durations::retention;
 use crate::artifact::{Artifact, Input};
 use crate::definition::OnChange;
 use common::schema::Table;
@@ -11,15 +11,22 @@ use protocol::catalog::{Catalog, Definition};
 use protocol::environment::{is_user_defined, split};
 use std::sync::Arc;
 
-/// Why a table that [holds expired results](holds_expired_results) is not recomputed.
-pub const LOSES_EXPIRED_RESULTS: &str =
-    "it may hold results of expired rows, which cannot be recomputed: copy the table if you need them, then set `expired: drop`";
-
-/// Whether a table without windows has rows, and has [not chosen](TableClock::is_undecided) what expiry means for them.
+/// Why a table without windows must not be recomputed without consent. The text ends where the caller names its flag.
+///
+/// Such a table appends rows, or has [not chosen](TableClock::is_undecided) what expiry means for them.
 #[must_use]
-pub fn holds_expired_results(definition: &Definition, catalog: &Catalog) -> bool {
-    catalog.published(definition.table).is_some_and(|published| published.version.0 > 0 && published.times().is_none())
-        && Artifact::from_document(&definition.document).is_ok_and(|artifact| TableClock::of(&artifact, catalog).is_undecided())
+pub fn expired_results(definition: &Definition, catalog: &Catalog) -> Option<String> {
+    catalog.published(definition.table).filter(|published| published.version.0 > 0 && published.times().is_none())?;
+    let artifact = Artifact::from_document(&definition.document).ok()?;
+    let choice = match &artifact.driver {
+        Some(driver) => artifact.resolve(catalog, driver)?.max_age_of(columns_read(&artifact, driver)).map(|_| "")?,
+        None => TableClock::of(&artifact, catalog).is_undecided().then_some(" set `expired: drop`, or")?,
+    };
+    Some(format!("it may hold results of expired rows, which cannot be recomputed: copy the table if you need them, then{choice}"))
+}
+
+fn columns_read<'a>(reader: &'a Artifact, input: &str) -> Option<&'a [String]> {
+    reader.input(input)?.columns.as_deref()
 }
 
 /// Windows that read what an input no longer holds, by its GC rule or by an earlier, shorter one.
@@ -50,7 +57,7 @@ pub fn why_frozen(artifact: &Artifact, catalog: &Catalog, now: Micros, windows: 
     }
     let (mut reasons, mut unexplained) = (Vec::new(), windows.clone());
     for (table, frozen) in by_input(artifact, catalog, now) {
-        let setting = retention(table).unwrap_or_default();
+        let setting = retention(table, columns_read(artifact, &table.name)).unwrap_or_default();
         reasons.push((format!("no run computes them, as they read more than {} keeps ({setting})", table.name), frozen.intersect(windows)));
         unexplained = unexplained.subtract(&frozen);
     }
@@ -96,7 +103,7 @@ fn reading_before(artifact: &Artifact, catalog: &Catalog, input: &Input, oldest:
 /// The time from which an input has all its rows; `None` if none expire.
 fn oldest_row(reader: &Artifact, input: &Table, now: Micros) -> Option<Micros> {
     if !input.is_metrics() {
-        return Some(now.before(reader.input(&input.name).map_or_else(|| input.max_age(), |read| max_age_for(read, input))?));
+        return Some(now.before(input.max_age_of(columns_read(reader, &input.name))?));
     }
     // Sealed hours are about to expire, and only the roll-up holds them back.
     let expiry = input.sample_expiry?;

@@ -136,10 +136,11 @@ impl Deployed {
     }
 
     /// A note for a table that may lack an edit of its SQL, because its fingerprint did not cover that part.
+    /// The present SQL cannot rule that out, since the edit may have removed the part.
     pub(super) fn missed_edit_note(&self, table: &str) -> Option<String> {
         let review = self.definitions.get(table)?.first()?.review.as_ref()?;
-        (review.has_ambiguous_fingerprint && review.defects.is_empty() && !review.artifact.spec.is_view()).then(|| {
-            format!("the release that built it ignored edits of parentheses, table functions and `unnest`: check it once with `stele derived verify --recompute {table}`")
+        (review.artifact.is_outdated() && review.defects.is_empty() && !review.artifact.spec.is_view()).then(|| {
+            format!("the release that built it ignored edits of parentheses, table functions and `unnest`: check it once with `stele derived verify --recompute {table}`; any edit of its definition ends this note")
         })
     }
 

@@ -7,7 +7,7 @@ use common::version::RangeSet;
 use common::{Error, Result};
 use derived::artifact::{Artifact, Strategy};
 use derived::definition::Late;
-use derived::due::{LOSES_EXPIRED_RESULTS, holds_expired_results};
+use derived::due::expired_results;
 use protocol::catalog::{Catalog, Definition, RefreshState};
 use protocol::rpc::master::{Command, RunCommand};
 use runner::Runner;
@@ -72,9 +72,6 @@ pub async fn backfill(
     range: Option<(Micros, Micros)>,
     BackfillOptions { hold, unfreeze }: BackfillOptions,
 ) -> Result<()> {
-    if !unfreeze && holds_expired_results(&find(cluster, name)?, &cluster.catalog()) {
-        return Err(Error::refused(format!("table '{name}': {LOSES_EXPIRED_RESULTS}, or backfill with --unfreeze")));
-    }
     due_again(cluster, runner, name, RunCommand::Backfill { windows: windows(range)?, hold, unfreeze }).await
 }
 
@@ -90,8 +87,41 @@ pub async fn invalidate(cluster: &Arc<Cluster>, runner: Option<&Arc<Runner>>, na
     due_again(cluster, runner, name, RunCommand::Invalidate { windows: windows(range)? }).await
 }
 
+/// Checks the readers that a replacement of the table `input` recomputes, and returns a warning for each that loses results.
+///
+/// # Errors
+/// `FailedPrecondition` without `drop_frozen`, if results of expired rows could be lost.
+pub fn check_replaced_input(catalog: &Catalog, input: &str, drop_frozen: bool) -> Result<Vec<String>> {
+    let mut warnings = Vec::new();
+    for reader in catalog.definitions.values().filter(|reader| reader.environment().is_empty()) {
+        let Some(artifact) = Artifact::from_document(&reader.document).ok().filter(|artifact| artifact.input(input).is_some()) else {
+            continue;
+        };
+        let name = &reader.name;
+        if let Some(why) = expired_results(reader, catalog) {
+            if !drop_frozen {
+                return Err(Error::refused(format!("replacing '{input}' recomputes '{name}', but {why} replace with --drop-frozen")));
+            }
+            warnings.push(format!("'{name}' is recomputed, and loses its results of expired rows"));
+        } else if matches!(artifact.strategy, Strategy::Append { late: Late::Ignore }) {
+            warnings.push(format!("'{name}' is recomputed, and then includes the late rows that it has ignored"));
+        }
+    }
+    Ok(warnings)
+}
+
+/// The runner, for an operation that needs one.
+pub(crate) fn required(runner: Option<&Arc<Runner>>) -> Result<&Arc<Runner>> {
+    runner.ok_or_else(|| Error::unavailable("this gateway runs no derived tables: ask one that does"))
+}
+
 async fn due_again(cluster: &Arc<Cluster>, runner: Option<&Arc<Runner>>, name: &str, order: RunCommand) -> Result<()> {
     let definition = find(cluster, name)?;
+    if matches!(order, RunCommand::Backfill { unfreeze: false, .. } | RunCommand::Invalidate { .. })
+        && let Some(why) = expired_results(&definition, &cluster.catalog())
+    {
+        return Err(Error::refused(format!("table '{name}': {why} backfill with --unfreeze")));
+    }
     cluster.submit(Command::OrderRuns { name: definition.name, order }).await?;
     if let Some(runner) = runner {
         runner.resume(definition.table);

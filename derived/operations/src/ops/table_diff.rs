@@ -2,6 +2,7 @@
 
 use super::comparable::comparable_versions;
 use super::content_match::match_rows;
+use crate::ops::commands::required;
 use bytes::Bytes;
 use cluster_client::Cluster;
 use cluster_client::rows::json::{JsonRows, Shape};
@@ -99,7 +100,7 @@ pub async fn diff(
     environments: [&str; 2],
     values: bool,
 ) -> Result<Differences> {
-    let runner = runner.ok_or_else(|| Error::unavailable("this gateway runs no derived tables: ask one that does"))?;
+    let runner = required(runner)?;
     let catalog = cluster.catalog();
     let [first, second] = environments.map(|environment| catalog.resolve(environment, name).cloned());
     let (first, second) = match (first, second) {

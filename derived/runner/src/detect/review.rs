@@ -8,6 +8,7 @@ use futures::TryStreamExt;
 use protocol::catalog::Catalog;
 use query::authorization::Caller;
 use query::{Sql, SqlVersion, from_datafusion};
+use sql_dialect::lexer::quoted_name;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -62,10 +63,9 @@ pub async fn reviewed(sql: &Sql, mut deployed: Deployed) -> Result<Deployed> {
 }
 
 async fn has_overlap(sql: &Sql, table: &str, spec: &Scd2Spec) -> Result<bool> {
-    let quoted = |name: &str| format!("\"{}\"", name.replace('"', "\"\""));
-    let table = table.split('.').map(quoted).collect::<Vec<_>>().join(".");
-    let key = spec.key.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(", ");
-    let (from, to) = (quoted(spec.valid_from()), quoted(spec.valid_to()));
+    let table = table.split('.').map(quoted_name).collect::<Vec<_>>().join(".");
+    let key = spec.key.iter().map(|name| quoted_name(name)).collect::<Vec<_>>().join(", ");
+    let (from, to) = (quoted_name(spec.valid_from()), quoted_name(spec.valid_to()));
     let versions = format!("SELECT {from} < lag({to}) OVER (PARTITION BY {key} ORDER BY {from}) AS early FROM {table}");
     let found = sql.query(SqlVersion::V2, &format!("SELECT 1 FROM ({versions}) AS v WHERE early LIMIT 1"), Vec::new()).await?;
     found.try_any(|batch| std::future::ready(batch.num_rows() > 0)).await.map_err(|e| from_datafusion(&e))

@@ -6,8 +6,10 @@ use common::schema::{PastExpiry, Table};
 use common::time::Micros;
 use common::version::RangeSet;
 use protocol::catalog::ExpiredInput;
+use protocol::catalog::erasure::LINEAGE_ENABLED;
 use protocol::environment::{self, split, undo::ENABLED};
 use protocol::rpc::master::BackedUpDefinition;
+use serde::Deserialize;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,8 +33,10 @@ pub(crate) fn follow_command(before: &ClusterState, state: &mut ClusterState, at
         // A metrics table records its own expiry.
         let old = predecessor(before, new).filter(|old| !old.is_metrics());
         let mut past = old.and_then(|old| old.past_expiry).or(new.past_expiry);
-        if let Some(oldest) = old.and_then(|old| oldest_row(old.clone().as_stored(at).max_age()?, new, at)) {
-            mark_readers(before, state, new, oldest);
+        if let Some(old) = old.map(|old| old.clone().as_stored(at))
+            && let Some(oldest) = oldest_cell(before, &old, new, at)
+        {
+            mark_readers(before, state, &old, new, at);
             past = Some(PastExpiry { before: past.map_or(oldest, |past| past.before.max(oldest)), ended_at: at });
         }
         if past != new.past_expiry {
@@ -45,7 +49,8 @@ pub(crate) fn follow_command(before: &ClusterState, state: &mut ClusterState, at
 pub(crate) fn follow_restore(state: &ClusterState, restored: &mut DerivedState, origin: &BackedUpDefinition, at: Micros) {
     for (input, table) in origin.inputs.iter().filter_map(|input| Some((input, state.table_named(input)?))) {
         // The input may be a new table, or one of another cluster, so it may have had the earlier retention until now.
-        let at_backup = origin.retentions.get(input).and_then(|retention| oldest_row(*retention, table, at));
+        let present = max_age_for(state, &origin.document, table);
+        let at_backup = origin.retentions.get(input).and_then(|retention| oldest_row(*retention, present, at));
         let since = table.past_expiry.filter(|past| origin.published_at <= past.ended_at).map(|past| past.before);
         if let Some(before) = at_backup.max(since) {
             let windows = published(restored, before);
@@ -81,9 +86,35 @@ fn predecessor<'a>(before: &'a ClusterState, table: &Table) -> Option<&'a Arc<Ta
     if replaces { before.table_named(&name) } else { old }
 }
 
-/// The time from which the `earlier` retention has left all rows, if that of `table` reaches further back.
-fn oldest_row(earlier: Duration, table: &Table, at: Micros) -> Option<Micros> {
-    table.max_age().is_none_or(|age| earlier < age).then(|| at.before(earlier))
+/// The time from which the `earlier` retention has left all rows, if the `present` one reaches further back.
+fn oldest_row(earlier: Duration, present: Option<Duration>, at: Micros) -> Option<Micros> {
+    present.is_none_or(|age| earlier < age).then(|| at.before(earlier))
+}
+
+/// As [`oldest_row`], for any family.
+fn oldest_cell(state: &ClusterState, old: &Table, new: &Table, at: Micros) -> Option<Micros> {
+    if tells_families_apart(state) { Some(at.before(old.max_age_below(new)?)) } else { oldest_row(old.max_age()?, new.max_age(), at) }
+}
+
+/// Masters of release 0.3.0 take the shortest age of all families. This record shows that none of them is left.
+fn tells_families_apart(state: &ClusterState) -> bool {
+    state.records.contains_key(LINEAGE_ENABLED)
+}
+
+/// The age from which the definition with this `document` may miss rows or values of `input`.
+pub(crate) fn max_age_for(state: &ClusterState, document: &str, input: &Table) -> Option<Duration> {
+    #[derive(Deserialize)]
+    struct Document {
+        inputs: Vec<Read>,
+    }
+    #[derive(Deserialize)]
+    struct Read {
+        name: String,
+        columns: Option<Vec<String>>,
+    }
+    let document = serde_json::from_str::<Document>(document).ok().filter(|_| tells_families_apart(state));
+    let read = document.into_iter().flat_map(|document| document.inputs).find(|read| split(&read.name).1 == split(&input.name).1);
+    input.max_age_of(read.and_then(|read| read.columns).as_deref())
 }
 
 /// The windows that may stay frozen. A newer one that is still incomplete has to finish.
@@ -95,16 +126,20 @@ fn published(reader: &DerivedState, oldest: Micros) -> RangeSet {
 }
 
 /// Retired readers count, because a rollback can bring them back.
-fn mark_readers(before: &ClusterState, state: &mut ClusterState, input: &Table, oldest: Micros) {
-    let (place, input) = split(&input.name);
+fn mark_readers(before: &ClusterState, state: &mut ClusterState, old: &Table, new: &Table, at: Micros) {
+    let (place, input) = split(&new.name);
     let reads = |(name, reader): &(&String, &Definition)| {
         (place.is_empty() || environment::of(name) == place)
             && reader.inputs.iter().any(|name| split(name).1 == input)
             && state.tables.get(&reader.table).is_some_and(|table| !table.is_rollup())
     };
     let readers = state.definitions.iter().chain(&state.retired).filter(reads);
-    let readers: Vec<(TableId, String)> = readers.map(|(name, reader)| (reader.table, name.clone())).collect();
-    for (id, name) in readers {
+    let lengthened = |(name, reader): (&String, &Definition)| {
+        let [earlier, present] = [old, new].map(|table| max_age_for(before, &reader.document, table));
+        Some((reader.table, name.clone(), oldest_row(earlier?, present, at)?))
+    };
+    let readers: Vec<(TableId, String, Micros)> = readers.filter_map(lengthened).collect();
+    for (id, name, oldest) in readers {
         let states = before.derived.get(&id).into_iter().chain(serving(before, &name));
         let windows = states.fold(RangeSet::empty(), |all, derived| all.union(&published(derived, oldest)));
         if let Some(reader) = state.derived.get_mut(&id) {

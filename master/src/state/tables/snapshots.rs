@@ -5,6 +5,7 @@
 //! no earlier part covers. The finished snapshot therefore covers every key exactly once.
 
 use crate::state::ClusterState;
+use crate::state::derived::expired_inputs::max_age_for;
 use common::ids::{ProcedureId, TableId};
 use common::key::KeyRange;
 use common::objects::Referrer;
@@ -237,7 +238,10 @@ impl ClusterState {
             return Ok((shape, None));
         }
         let definition = self.definitions.get(name).or_else(|| self.retired.get(name)).zip(self.derived.get(&table.id));
-        let retention = |name: &String| Some((name.clone(), self.table_named(name).filter(|input| !input.is_metrics())?.max_age()?));
+        let retention = |document: &str, name: &String| {
+            let input = self.table_named(name).filter(|input| !input.is_metrics())?;
+            Some((name.clone(), max_age_for(self, document, input)?))
+        };
         let backed_up = definition.map(|(definition, derived)| BackedUpDefinition {
             document: definition.document.clone(),
             fingerprint: definition.fingerprint.clone(),
@@ -248,7 +252,7 @@ impl ClusterState {
             complete: derived.complete.clone(),
             forced: derived.due_anyway(),
             expired: derived.expired.clone(),
-            retentions: definition.inputs.iter().filter_map(retention).collect(),
+            retentions: definition.inputs.iter().filter_map(|name| retention(&definition.document, name)).collect(),
         });
         Ok((table.clone(), backed_up.map(Box::new)))
     }

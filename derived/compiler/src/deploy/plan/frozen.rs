@@ -37,9 +37,21 @@ impl PlanBuilder<'_> {
         entry: &mut Entry,
         plan: &mut Plan,
     ) -> Retention {
+        let mut refuse = |why: String| {
+            plan.irreplaceable.insert(artifact.file.clone());
+            plan.problems.push(Problem::in_file(&artifact.file, format!("{}: {why}", artifact.name)));
+            Retention::default()
+        };
         // What was once decided for a definition stays so.
         let same = |d: &&Definition| d.fingerprint == artifact.fingerprint;
         if let Some(serving) = serving.filter(same) {
+            if let Some(input) = artifact.inputs.iter().find(|input| self.beside.contains(&input.name))
+                && self.options.environment.is_empty()
+                && artifact.follows_rows()
+                && let Some(why) = self.lost_results(artifact, serving)
+            {
+                return refuse(format!("the rebuild of {} recomputes it, but {why}", input.name));
+            }
             return Retention { earlier: earlier_of(serving), dropped: false };
         }
         // An environment asks nobody before it is promoted, so it may be told later.
@@ -54,11 +66,6 @@ impl PlanBuilder<'_> {
         }
         let is_other = matches!(entry.change, Change::Changed | Change::Additive | Change::Breaking);
         let (Some(serving), true, true) = (serving, is_other, !is_dev || keeps) else { return Retention::default() };
-        let mut refuse = |why: String| {
-            plan.irreplaceable.insert(artifact.file.clone());
-            plan.problems.push(Problem::in_file(&artifact.file, format!("{}: {why}", artifact.name)));
-            Retention::default()
-        };
         let drops = self.options.frozen == Some(Frozen::Drop);
         if let Some(old) = before_totals.filter(Artifact::follows_expiry) {
             return match due::TableClock::of(&old, self.catalog).is_undecided() && !drops {
@@ -66,8 +73,8 @@ impl PlanBuilder<'_> {
                 false => Retention { earlier: None, dropped: true },
             };
         }
-        if !drops && artifact.expired.is_none() && due::holds_expired_results(serving, self.catalog) {
-            return refuse(format!("{}, or apply with --drop-frozen", due::LOSES_EXPIRED_RESULTS));
+        if let Some(why) = self.lost_results(artifact, serving) {
+            return refuse(why);
         }
         let Some(window) = &artifact.window else {
             entry.frozen = lost_without_windows(&self.expiring, serving, artifact, self.options.now);
@@ -115,6 +122,12 @@ impl PlanBuilder<'_> {
             Err(_) if continues_totals => refuse("the lifetime totals of expired rows cannot move to other columns: define a second table, or discard them with --drop-frozen".into()),
             Err(why) => refuse(format!("cannot keep the rows of earlier windows: {why}")),
         }
+    }
+
+    /// Why the serving table is not recomputed, unless the author has agreed to lose its results of expired rows.
+    fn lost_results(&self, artifact: &Artifact, serving: &Definition) -> Option<String> {
+        let agrees = self.options.frozen == Some(Frozen::Drop) || artifact.expired == Some(Expired::Drop);
+        due::expired_results(serving, self.catalog).filter(|_| !agrees).map(|why| format!("{why} apply with --drop-frozen"))
     }
 
     /// Whether only the metadata changes of a table with frozen windows. A replacement would lack their rows.
@@ -189,7 +202,8 @@ pub(super) fn with_shorter_retentions<'a, 'b>(catalog: &'a Catalog, specs: impl 
     let shortened = |spec: &TableSpec| {
         let old = catalog.table(&spec.name).filter(|old| !old.is_metrics() && old.spec != *spec)?;
         let new = Table::create(old.id, old.kind, spec.clone()).ok()?;
-        (new.max_age()? < old.max_age().unwrap_or(Duration::MAX)).then(|| (old.id, Arc::new(new)))
+        let only_shortens = new.max_age_below(old).is_some() && old.max_age_below(&new).is_none();
+        (only_shortens || new.max_age()? < old.max_age().unwrap_or(Duration::MAX)).then(|| (old.id, Arc::new(new)))
     };
     let shortened: BTreeMap<_, _> = specs.filter_map(shortened).collect();
     if shortened.is_empty() {
@@ -202,8 +216,8 @@ pub(super) fn with_shorter_retentions<'a, 'b>(catalog: &'a Catalog, specs: impl 
 /// Warns if `spec` lengthens the retention of a table whose readers have frozen windows.
 pub(super) fn longer_retention_warning(catalog: &Catalog, spec: &TableSpec, now: Micros) -> Option<String> {
     let old = catalog.table(&spec.name).filter(|old| !old.is_metrics() && old.spec != *spec)?;
-    let (was, is) = (old.max_age()?, Table::create(old.id, old.kind, spec.clone()).ok()?.max_age());
-    if is.is_some_and(|is| is <= was) || old.can_return_to(spec, now) {
+    old.max_age_below(&Table::create(old.id, old.kind, spec.clone()).ok()?)?;
+    if old.can_return_to(spec, now) {
         return None;
     }
     catalog.definitions.values().filter(|reader| reader.environment().is_empty()).find_map(|reader| {

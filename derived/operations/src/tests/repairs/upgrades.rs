@@ -48,11 +48,14 @@ async fn another_plan_of_the_same_sql_is_no_change() {
     })
     .await;
     assert_eq!(planned(&world, yaml).await.change, Change::Unchanged);
+    // An ignored edit may have removed parentheses.
+    assert!(planned(&world, yaml).await.note.is_some_and(|note| note.contains("verify --recompute test.t")));
     assert_eq!(planned(&world, &yaml.replace("> 0", "> 1")).await.change, Change::Breaking);
     let described = format!("{yaml}description: Events.\n");
     assert_eq!(planned(&world, &described).await.change, Change::Metadata);
     world.apply(&[("t.yaml", &described)]).await;
     assert_eq!(planned(&world, &described).await.change, Change::Unchanged);
+    assert_eq!(planned(&world, &described).await.note, None);
     assert_eq!(world.runs().await.len(), 1);
 }
 

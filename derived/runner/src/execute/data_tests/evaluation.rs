@@ -14,6 +14,7 @@ use derived::definition::row_test::RowTest;
 use futures::TryStreamExt;
 use protocol::catalog::Catalog;
 use query::from_datafusion;
+use sql_dialect::lexer::quoted_name;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// One test, with the SQL of what it reads.
@@ -63,7 +64,7 @@ impl Evaluation<'_> {
     fn source(&self, query: &TestQuery<'_>) -> String {
         let mut conditions = vec!["true".to_owned()];
         if let Strategy::Scd2(spec) = &self.artifact.strategy {
-            conditions.extend(query.is_of_current.then(|| format!("_q.{} is null", quoted(spec.valid_to()))));
+            conditions.extend(query.is_of_current.then(|| format!("_q.{} is null", quoted_name(spec.valid_to()))));
         }
         if let (Some(earlier), Some(window), Some(_)) = (&self.artifact.earlier, &self.artifact.window, &self.table.time_column) {
             conditions.extend(earlier.windows.ranges().iter().map(|range| outside(window, *range)));
@@ -82,7 +83,7 @@ impl Evaluation<'_> {
             )),
             RowTest::Expect { expect, .. } => Some(format!("not ({expect}\n)")),
             _ => test.target().map(|(_, to)| {
-                let found = format!("select 1 from {} as _r where _r.{} = _q.{column}", query.referenced, quoted(to));
+                let found = format!("select 1 from {} as _r where _r.{} = _q.{column}", query.referenced, quoted_name(to));
                 format!("_q.{column} is not null and not exists ({found})")
             }),
         }
@@ -134,7 +135,7 @@ pub(super) fn referenced_table(catalog: &Catalog, artifact: &Artifact, name: &st
 fn outside(window: &OutputWindow, (start, end): (Micros, Micros)) -> String {
     let compared = |operator: &str, at: Micros| {
         let time = window.time_value(at).to_rfc3339();
-        format!("cast(_q.{} as timestamp) {operator} timestamp '{}'", quoted(&window.time_column), time.trim_end_matches('Z'))
+        format!("cast(_q.{} as timestamp) {operator} timestamp '{}'", quoted_name(&window.time_column), time.trim_end_matches('Z'))
     };
     let before = if start == Micros::MIN { "false".to_owned() } else { compared("<", start) };
     let after = if end == Micros::MAX { "false".to_owned() } else { compared(">=", end) };
@@ -142,9 +143,5 @@ fn outside(window: &OutputWindow, (start, end): (Micros, Micros)) -> String {
 }
 
 fn listed<'a>(columns: impl IntoIterator<Item = &'a String>) -> String {
-    columns.into_iter().map(|column| quoted(column)).collect::<Vec<_>>().join(", ")
-}
-
-pub(super) fn quoted(column: &str) -> String {
-    format!("\"{}\"", column.replace('"', "\"\""))
+    columns.into_iter().map(|column| quoted_name(column)).collect::<Vec<_>>().join(", ")
 }

@@ -2,7 +2,7 @@
 //!
 //! [`row_checks`] has already decided some tests on the output of the query, and `unique_check` decides `unique`.
 
-use super::evaluation::{Evaluation, TestQuery, quoted, referenced_table};
+use super::evaluation::{Evaluation, TestQuery, referenced_table};
 use super::self_references::{Relevance, SelfReferences};
 use crate::queries::semi_join::is_one_of;
 use crate::queries::window_plan;
@@ -34,6 +34,7 @@ use derived::definition::row_test::RowTest;
 use futures::TryStreamExt;
 use protocol::catalog::Catalog;
 use query::from_datafusion;
+use sql_dialect::lexer::quoted_name;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
@@ -236,7 +237,7 @@ fn valid_to(artifact: &Artifact) -> Option<&str> {
 
 /// The tested and the referenced rows of a reference within the table. A kept row is tested if the run replaces the row that it references.
 fn within(column: &str, to: &str) -> (String, String) {
-    let (column, to) = (quoted(column), quoted(to));
+    let (column, to) = (quoted_name(column), quoted_name(to));
     let affected = format!("select * from {DATASET}.kept where {column} in (select {to} from {DATASET}.replaced)");
     (
         format!("(select * from {DATASET}.written union all {affected})"),
@@ -251,7 +252,7 @@ async fn looked_up(
     column: &str,
     written: &[RecordBatch],
 ) -> Result<Arc<dyn TableProvider>> {
-    let mut plan = window_plan::plan(session, &format!("select {} from {table}", quoted(to))).await?;
+    let mut plan = window_plan::plan(session, &format!("select {} from {table}", quoted_name(to))).await?;
     let (ty, mut values) = (plan.schema().field(0).data_type().clone(), HashSet::new());
     let arrays: Vec<_> = written.iter().filter_map(|batch| batch.column_by_name(column)).collect();
     if !ty.is_floating() && !ty.is_nested() && arrays.iter().all(|array| *array.data_type() == ty) {

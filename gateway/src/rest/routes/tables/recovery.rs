@@ -9,6 +9,7 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use common::ids::TableId;
 use common::{Error, Result};
+use operations::api::check_replaced_input;
 use operations::deploy::alterations::Alteration;
 use protocol::catalog::{Catalog, RecordWrite};
 use protocol::rpc::master::UndoCommand;
@@ -59,6 +60,9 @@ pub struct ReplaceRequest {
     /// Whether a metrics table keeps its present roll-ups of expired hours. By default, it takes those of the copy.
     #[serde(default)]
     keep_rollups: bool,
+    /// Whether readers without windows may lose their results of expired rows.
+    #[serde(default)]
+    drop_frozen: bool,
 }
 
 /// The dropped tables of a name, newest drop first. There is at least one.
@@ -139,12 +143,13 @@ pub async fn purge_dropped(State(app): State<Arc<App>>, Path(name): Path<String>
 pub async fn replace(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
-    Json(ReplaceRequest { with, keep_rollups }): Json<ReplaceRequest>,
+    Json(ReplaceRequest { with, keep_rollups, drop_frozen }): Json<ReplaceRequest>,
 ) -> Result<axum::Json<TableInfo>, ApiError> {
     gate::audit_object(&name);
     app.cluster.refresh_catalog().await;
     let (old, copy) = (app.cluster.find_table(&name).await?, app.cluster.find_table(&with).await?);
     let catalog = app.cluster.catalog();
+    let recomputed = check_replaced_input(&catalog, &name, drop_frozen)?;
     let id = |name: String| catalog.table(&name).map(|table| table.id);
     let rollups = old.spec.rollups().into_keys().filter_map(|of| id(of.table_name(&name)).zip(id(of.table_name(&with))));
     let successors: Vec<_> = rollups.chain([(old.id, copy.id)]).collect();
@@ -158,7 +163,7 @@ pub async fn replace(
         None => None,
     };
     let mut described = describe(&app, &name, catalog.version).await?;
-    described.warnings.extend(failure.map(|e| e.message));
+    described.warnings.extend(failure.map(|e| e.message).into_iter().chain(recomputed));
     Ok(described)
 }
 
