@@ -84,7 +84,7 @@ use protocol::rpc::master::{Command, Reply};
 use protocol::rpc::tablet::{Conditional, ConditionalResponse, StatusResponse};
 use protocol::runtime::RuntimeEnv;
 use refresh::LastRefresh;
-pub use router::{Durability, Loaded, fit_one_request, is_row_rejection};
+pub use router::{Durability, Loaded, fit_one_request, is_row_rejection, kept_rollups};
 pub use row_stream::{FilteredRead, TabletRows};
 pub use sample::{ColumnSummary, TableSample};
 pub use sample_writes::{Refusal, RefusedSamples, SamplesWritten};

@@ -21,6 +21,7 @@ pub(crate) mod sequences;
 
 pub use durability::Durability;
 pub use load::{Loaded, is_row_rejection};
+pub use sample_rows::kept_rollups;
 
 use super::Cluster;
 use super::call::{RETRY_TIMEOUT, Route, is_transient};
@@ -114,7 +115,7 @@ pub(super) async fn write(cluster: &Cluster, table: &Table, mut rows: Vec<RowMut
     let results = if table.is_metrics() {
         // The tablets learn each other's series counts, for the series limit.
         Box::pin(cluster.refresh_series_counts(table)).await?;
-        rows.iter_mut().map(|r| sample_rows::normalize_key(r).and_then(|()| r.check()).err().map(Err)).collect()
+        rows.iter_mut().map(|r| sample_rows::prepare(table, r).err().map(Err)).collect()
     } else {
         rows.iter().map(|r| r.check().err().map(Err)).collect()
     };

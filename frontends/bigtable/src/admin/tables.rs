@@ -123,5 +123,8 @@ pub async fn drop_row_range(admin: Admin, request: pb::DropRowRangeRequest) -> R
         Some(Target::DeleteAllDataFromTable(false)) => return Ok(()),
         None => return Err(Error::invalid("the request names no rows: set row_key_prefix or delete_all_data_from_table")),
     };
+    if let Some(why) = cluster_client::kept_rollups(&table, &range) {
+        return Err(Error::refused(why));
+    }
     admin.cluster().delete(&table, vec![range]).await.map(drop)
 }

@@ -5,6 +5,7 @@ use crate::rest::extract::buffered;
 use crate::rest::problem::{ApiError, Problem};
 use crate::rest::row_query::{BOUNDS, RowParams, RowQuery};
 use axum::extract::{Path, RawQuery, Request, State};
+use cluster_client::kept_rollups;
 use cluster_client::rows::json::JsonRows;
 use common::key::KeyRange;
 use common::value::ValueType;
@@ -21,6 +22,9 @@ const READ_ONLY_OPTIONS: [&str; 7] = ["columns", "limit", "page_token", "order",
 pub struct Deleted {
     /// The number of per-tablet parts of the range. Each part was deleted atomically.
     parts: usize,
+    /// Set if the roll-ups of a metrics table may still have expired samples of the range.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
 }
 
 /// Delete all rows in a key range.
@@ -53,8 +57,9 @@ pub async fn range(
     }
     let rows = JsonRows::new(app.cluster.find_writable(&name).await?);
     let ranges = ranges(&rows, &query.unwrap_or_default())?;
+    let warning = ranges.iter().find_map(|range| kept_rollups(rows.table(), range));
     let parts = app.cluster.delete(rows.table(), ranges).await?;
-    Ok(axum::Json(Deleted { parts }))
+    Ok(axum::Json(Deleted { parts, warning }))
 }
 
 /// The key ranges that a query string names.

@@ -8,10 +8,10 @@ use crate::syntax::{Body, Dml, Equality, Modify, Term, key_condition};
 use crate::transaction::{Base, Change};
 use crate::values::Datum;
 use bytes::Bytes;
+use cluster_client::kept_rollups;
 use common::key::KeyRange;
 use common::row::{Columns, Mutation, ReadSpec, RowMutation};
 use common::schema::Table;
-use common::time::Micros;
 use common::{Error, Reason, Result};
 use futures::TryStreamExt;
 use query::client::{PgType, Scalar};
@@ -74,11 +74,9 @@ impl Executor<'_> {
             values => values?,
         };
         let (table, keys) = (target.table(), keys(&target, &alternatives, values, self.context.zone)?);
-        if let Some(boundary) = table.rollup_boundary().filter(|boundary| *boundary > Micros::MIN) {
-            self.transaction.warnings.insert(format!(
-                "DELETE does not change the roll-ups of '{}' before {boundary}: use POST /api/v1/admin/tsdb/delete_series for those",
-                table.name
-            ));
+        // The write would fail too, but only after that of the other keys.
+        if let Some(why) = keys.iter().filter(|_| table.is_metrics()).find_map(|key| kept_rollups(table, &KeyRange::single(key))) {
+            return Err(Reason::FeatureNotSupported.error(why));
         }
         let pending = |key: &Bytes| self.transaction.pending.exists(table.id, key);
         let stored: Vec<_> = keys.iter().filter(|key| pending(key).is_none()).map(|key| KeyRange::single(key)).collect();
