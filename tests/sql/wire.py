@@ -8,7 +8,7 @@ import tempfile
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from decimal import Decimal
 from pathlib import Path
 
@@ -32,6 +32,7 @@ Row = list[str | None]
 class Rows:
     types: list[int]
     rows: list[Row]
+    notices: str = field(default="", compare=False)
 
 
 @dataclass(frozen=True)
@@ -55,10 +56,13 @@ class Connection:
         self.link = pq.PGconn.connect(f"host={host} port={port} user=postgres dbname={database} {options}".encode())
         if self.link.status != pq.ConnStatus.OK:
             raise ConnectionError(self.link.get_error_message())
+        self.notices: list[str] = []
+        self.link.notice_handler = lambda notice: self.notices.append(notice.get_error_message())
 
     def run(self, sql: str, copy_data: str = "") -> Result:
         if self.link.status != pq.ConnStatus.OK:
             self.link.reset()
+        self.notices.clear()
         result = self.link.exec_(sql.encode())
         if result.status == pq.ExecStatus.COPY_IN:
             self.link.put_copy_data(copy_data.encode())
@@ -70,7 +74,7 @@ class Connection:
             return Rejection(state or CONNECTION_FAILURE, message or result.get_error_message())
         columns = range(result.nfields)
         rows = [[decoded(result.get_value(row, at)) for at in columns] for row in range(result.ntuples)]
-        return Rows([result.ftype(at) for at in columns], rows)
+        return Rows([result.ftype(at) for at in columns], rows, "\n".join(self.notices))
 
     def must(self, sql: str, copy_data: str = "") -> list[list[str]]:
         """The rows of a statement that must succeed. Null is the empty string."""

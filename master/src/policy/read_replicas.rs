@@ -34,7 +34,7 @@ pub fn candidates(state: &ClusterState, soft_state: &SoftState) -> Option<Candid
 /// # Errors
 /// `Internal` if a record does not encode.
 pub fn place(state: &ClusterState, candidates: &Candidates) -> Result<Vec<RecordWrite>> {
-    let counts = state.tables.values().map(|table| (table.id, wanted(state, table)));
+    let counts = state.tables.irregular().map(|table| (table.id, wanted(state, table)));
     let counts: BTreeMap<TableId, usize> = counts.filter(|(_, count)| *count > 0).collect();
     let mut placed: BTreeMap<_, _> = placements(state).collect();
     let (mut loads, mut writes) = (BTreeMap::<ServerId, usize>::new(), Vec::new());

@@ -15,7 +15,11 @@ fn snapshot(tables: impl Iterator<Item = usize>) -> Snapshot {
         primary_key: vec![0],
         ..Relation::default()
     };
-    Snapshot::new(Identity { user: "ann".into(), database: "stele".into(), is_superuser: false }, Vec::new(), tables.map(table).collect())
+    Snapshot::new(
+        Identity { user: "ann".into(), database: "stele".into(), is_superuser: false },
+        Vec::new(),
+        tables.map(table).map(Arc::new).collect(),
+    )
 }
 
 fn value(snapshot: &Snapshot, sql: &str) -> Result<Value> {

@@ -53,6 +53,7 @@ SCRIPTS = {
         insert into t values ('2026-01-02', 1, 5000000000); update t set r = 1e300::float8; update t set s = s + 1; table t;
         create table c as select i from t; insert into c values (5000000000)""",
     "keys": """
+        set stele.strict_types = on;
         create table k (h time(0), c char(2), w timestamp, n int, primary key (h, c, w)); insert into k values ('8:00:00.2', 'a', '2026-01-01', 1);
         insert into k values ('08:00', 'a ', '2026-01-01', 2); update k set n = 3; select * from k where h = '8:00' and c = 'a ';
         delete from k where h = '8:00:00.2' and c = 'a' and w = '2026-01-01'; delete from k where h = '8:00' and c = 'a' and w = '2026-01-01'""",
@@ -152,6 +153,54 @@ def test_keys_that_differ_below_their_precision_stay_distinct(db):
     db.execute("create table ticks (at timestamp(0) primary key); insert into ticks values ('2026-01-01 0:00:00.1'), ('2026-01-01 0:00:00.2')")
     assert "strict_types" in notices[0]
     assert db.execute("delete from ticks where at = '2026-01-01 0:00:00.1'").rowcount == 1
+
+
+def test_keys_that_differ_in_their_padding_stay_distinct(db, stele):
+    notices = []
+    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    db.execute("create table padded (id char(3) primary key); insert into padded values ('a'), ('a ')")
+    stele.rest.ingest("public.padded", [{"id": "a  "}])
+    db.execute("alter table padded alter id type char(4)")
+    assert db.execute("select id from padded order by id").fetchall() == [("a",), ("a ",), ("a  ",)]
+    db.execute("create table keyed_later (id char(3)); alter table keyed_later add primary key (id)")
+    stele.rest.ingest("public.keyed_later", [{"id": "a "}])
+    assert sum("strict_types" in notice for notice in notices) == 3
+
+
+@pytest.mark.parametrize(
+    ("sql", "message"),
+    [
+        ("select (sum(n) / 3)::text from noticed", "[decimal-text]"),
+        ("select regexp_replace('ab', s, '') from noticed", "[regex-alternation]"),
+        ("select to_char(now(), s) from noticed", "[c-format]"),
+        ("select json_agg(t) from noticed t", "[json-spacing]"),
+        ("select n as a, n as b from noticed group by grouping sets ((a), (b))", "[grouping-alias]"),
+        ("select count(w) from noticed left join (noticed a full join noticed b using (n, s)) w on false", "[join-row]"),
+        ("select t from noticed t", "[row-type]"),
+        ("delete from noticed t where t is null", "_row_id"),
+        ("create temp table r (id real primary key)", "double precision"),
+    ],
+)
+def test_a_deviation_reaches_the_client(db, sql, message):
+    db.execute("create table if not exists noticed (n bigint, s text)")
+    notices = []
+    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    db.execute("delete from noticed where noticed.n in (select n from noticed)")
+    assert not notices
+    db.execute(sql)
+    assert message in " ".join(notices)
+
+
+def test_the_column_comments_of_one_message_are_one_change(db):
+    db.execute("create table noted (a int, b int); create view noted_view as table noted")
+    for name in "noted", "noted_view":
+        shown = f"select col_description('{name}'::regclass, 1), col_description('{name}'::regclass, 2)"
+        with pytest.raises(psycopg.errors.UndefinedColumn):
+            db.execute(f"comment on column {name}.a is 'x'; comment on column {name}.c is 'y'")
+        assert db.execute(shown).fetchall() == [(None, None)]
+        cursor = db.execute(f"comment on column {name}.a is $$;$$ -- a\n;; comment on column {name}.b is 'y'; {shown}")
+        assert [(cursor.statusmessage, cursor.nextset()) for _ in "ab"] == [("COMMENT", True)] * 2
+        assert cursor.fetchall() == [(";", "y")]
 
 
 def test_a_timestamp_parameter_ignores_its_offset(db):

@@ -105,3 +105,16 @@ def test_an_identity_goes_on_after_a_restore(tools: Path, source: Postgres, targ
             assert db.execute('insert into ids."T" default values returning a > 1, b > 5000').fetchall() == [(True, True)]
             assert db.execute("insert into ids.unused default values returning a").fetchall() == [(1,)]
             db.execute("drop schema ids cascade")
+
+
+def test_a_check_keeps_its_zone_in_a_dump(tools: Path, source: Postgres, target: Postgres) -> None:
+    psql(source, "set timezone = 'Asia/Tokyo'; create schema zoned; create table zoned.t (at timestamptz check (extract(hour from at) = 9))")
+    script = run(tools / "pg_dump", source.url, "--schema=zoned", "--no-owner", "--no-privileges")
+    psql(source, "drop schema zoned cascade")
+    for server in target, source:
+        restore(tools, server, script)
+    with connect(source) as db:
+        db.execute("insert into zoned.t values ('2026-01-01 00:00+00')")
+        assert failure(db, "insert into zoned.t values ('2026-01-01 09:00+00')") == "23514"
+    for server in target, source:
+        psql(server, "drop schema zoned cascade")

@@ -11,6 +11,7 @@ import os
 import subprocess
 import sys
 import tempfile
+import time
 from collections import Counter
 from collections.abc import Iterator
 from datetime import datetime
@@ -26,12 +27,14 @@ from harness import derived, processes
 from harness.postgres import postgres_programs, postgres_server
 from harness.server import free_port
 
+MAX_TIME_RATIO = 1.5
+
 
 class Warehouse:
     def __init__(self, kind: str, port: int, folder: Path, options: argparse.Namespace) -> None:
         self.folder, self.options = folder / kind, options
         login = {"host": "127.0.0.1", "port": port, "user": "postgres", "password": "", "dbname": "postgres"}
-        target = login | {"type": kind, "schema": options.schema, "threads": 4}
+        target = login | {"type": "postgres" if options.unmodified else kind, "schema": options.schema, "threads": 4}
         self.folder.mkdir()
         (self.folder / "profiles.yml").write_text(json.dumps({"compared": {"target": "dev", "outputs": {"dev": target}}}))
         self.connection = psycopg2.connect(**login)
@@ -114,6 +117,21 @@ def check(postgres: Warehouse, stele: Warehouse, server: processes.Process) -> I
     yield from differences(postgres, stele)
 
 
+def race(postgres: Warehouse, stele: Warehouse) -> Iterator[str]:
+    seconds = dict.fromkeys((postgres, stele), 0.0)
+    for warehouse in seconds:
+        yield from warehouse.dbt("seed")
+    for _ in range(2):
+        for warehouse in seconds:
+            start = time.monotonic()
+            yield from warehouse.dbt("build", "--exclude-resource-type=seed")
+            seconds[warehouse] += time.monotonic() - start
+        yield from differences(postgres, stele)
+    print(f"two builds: {seconds[postgres]:.0f} s on PostgreSQL, {seconds[stele]:.0f} s on Stele")
+    if seconds[stele] > MAX_TIME_RATIO * seconds[postgres]:
+        yield f"Stele takes more than {MAX_TIME_RATIO} times as long"
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("binary", type=Path, help="the `stele` binary")
@@ -121,17 +139,18 @@ def main() -> int:
     parser.add_argument("--schema", default="analytics", help="the schema of the profiles (default: analytics)")
     parser.add_argument("--vars", default="{}", help="dbt's variables, as YAML")
     parser.add_argument("--ignore", nargs="+", default=[], metavar="COLUMN", help="columns that depend on the time or on the order of rows")
+    parser.add_argument("--unmodified", action="store_true", help="use dbt-postgres for both, and compare and time two builds instead")
     options, programs, port, failed = parser.parse_args(), postgres_programs(), free_port(), False
     if programs is None:
         parser.error("install Debian's package postgresql")
     with (
         tempfile.TemporaryDirectory() as theirs,
         tempfile.TemporaryDirectory() as ours,
-        postgres_server(programs, Path(theirs), "listen_addresses=127.0.0.1", f"port={port}"),
+        postgres_server(programs, Path(theirs), "listen_addresses=127.0.0.1", f"port={port}", f"fsync={options.unmodified}"),
         processes.up(options.binary.resolve(), Path(ours), *processes.FREE_PG_PORT) as server,
     ):
         postgres, stele = Warehouse("postgres", port, Path(ours), options), Warehouse("stele", server.pg_port, Path(ours), options)
-        for problem in check(postgres, stele, server):
+        for problem in race(postgres, stele) if options.unmodified else check(postgres, stele, server):
             print(f"FAILED {problem}", flush=True)
             failed = True
     return int(failed)

@@ -1,11 +1,14 @@
 //! The declaration of `CHECK`, `UNIQUE` and foreign keys. SQL statements enforce the first two, and tablets refuse other writers.
 
 use super::TableSpec;
+use crate::value::ValueType;
 use serde::{Deserialize, Serialize};
 
 const MAX_TABLE_CONSTRAINTS: usize = 200;
 /// Every role holds the text in its catalog.
 const MAX_TEXT_BYTES: usize = 16 << 10;
+/// Begins the comment that takes the zone of a condition through a dump. PostgreSQL can still read that dump.
+const ZONE_COMMENT: &str = " /* time zone: ";
 
 /// A constraint with a name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,6 +56,31 @@ impl TableConstraint {
     #[must_use]
     pub fn condition(&self) -> Option<&str> {
         if let ConstraintRule::Check(condition) = &self.rule { Some(condition) } else { None }
+    }
+
+    /// The condition as the catalogs show it: with its zone, if that can matter.
+    #[must_use]
+    pub fn dumped_condition(&self, spec: &TableSpec) -> Option<String> {
+        let condition = self.condition()?;
+        let is_time = |ty: ValueType| match ty {
+            ValueType::List(element) => *element == ValueType::Timestamp,
+            _ => ty == ValueType::Timestamp,
+        };
+        let has_times = self.columns.iter().filter_map(|name| spec.type_of(name)).any(is_time)
+            || ["time", "date", "now"].iter().any(|word| condition.to_ascii_lowercase().contains(word));
+        Some(
+            self.time_zone
+                .as_ref()
+                .filter(|_| has_times)
+                .map_or_else(|| condition.to_owned(), |zone| format!("{condition}{ZONE_COMMENT}{zone} */")),
+        )
+    }
+
+    /// Splits a [dumped condition](Self::dumped_condition) in parentheses into the condition and its zone.
+    #[must_use]
+    pub fn split_zone(dumped: &str) -> Option<(String, String)> {
+        let (condition, zone) = dumped.strip_suffix(" */)")?.rsplit_once(ZONE_COMMENT)?;
+        Some((format!("{condition})"), zone.to_owned()))
     }
 }
 

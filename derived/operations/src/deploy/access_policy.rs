@@ -2,10 +2,12 @@
 //!
 //! - `forecast` predicts the catalog after a change.
 //! - `comparison` finds the protection that the change must keep, and the access that it widens.
+//! - `reach` limits that comparison to the tables that a change can affect.
 //! - `upgrade` reports what has changed for a policy that an earlier release has applied.
 
 mod comparison;
 mod forecast;
+mod reach;
 mod upgrade;
 
 use access_policy::{KEPT_RECORD, Kept, POLICY_RECORD, Policy, PolicyChange, Right, StoredPolicy, Widening, spec_losses};

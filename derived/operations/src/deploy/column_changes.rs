@@ -114,12 +114,14 @@ fn check_column(table: &Table, batch: &RecordBatch, name: &str, rule: &ColumnCon
 /// `Unavailable`.
 pub async fn wait_for_tablets(cluster: &Cluster, name: &str) -> Result<Arc<Table>> {
     let (table, deadline) = (cluster.table(name)?, tokio::time::Instant::now() + SCHEMA_TIMEOUT);
+    let mut delay = Duration::from_millis(1);
     while tokio::time::Instant::now() < deadline {
         let tablets = cluster.status(&table).await.map_err(|e| e.context(format!("table '{name}' is changed, but does not answer")))?;
         if tablets.iter().all(|(_, status)| status.schema_version >= Some(table.schema_version.0)) {
             return Ok(table);
         }
-        tokio::time::sleep(SCHEMA_POLL_INTERVAL).await;
+        tokio::time::sleep(delay).await;
+        delay = SCHEMA_POLL_INTERVAL.min(delay * 2);
     }
     Err(Error::unavailable(format!("table '{name}' is changed, but not all of its tablets have the new schema yet")))
 }

@@ -2,17 +2,18 @@
 
 use crate::values::{Column, VARCHAR, length_modifier};
 use access_policy::{Principal, Right};
+use common::ids::TableId;
 use common::schema::temporary::is_temporary;
 use common::schema::{ConstraintRule, Generated, Origin, Table, TableKind};
 use derived::Artifact;
 use parking_lot::Mutex;
 use pg_catalog::{Check, Identity, Index, IndexKind, Relation, Schema, Snapshot};
-use protocol::catalog::Catalog;
 use protocol::catalog::ddl::{Sequence, sequence_key};
+use protocol::catalog::{Catalog, Definition};
 use protocol::environment;
 use query::authorization::Caller;
 use sql_dialect::ddl::index_name;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 const MAX_SNAPSHOTS: usize = 8;
@@ -28,7 +29,10 @@ struct Key {
 
 /// Snapshots of the newest catalog, which connections share because they can be large. Only blocking threads take the lock.
 #[derive(Default)]
-pub(crate) struct CatalogCache(Mutex<Vec<(Key, Arc<Snapshot>)>>);
+pub(crate) struct CatalogCache(Mutex<Vec<(Key, Arc<Snapshot>, Descriptions)>>);
+
+/// Each relation of a snapshot, with the table and the definition that it describes.
+type Descriptions = HashMap<TableId, (Arc<Table>, Option<Arc<Definition>>, Arc<Relation>)>;
 
 impl CatalogCache {
     pub(super) fn snapshot(
@@ -41,23 +45,34 @@ impl CatalogCache {
     ) -> Arc<Snapshot> {
         let key = Key { version: catalog.version, principal: caller.principal().cloned(), user, database, temporary_schema };
         let mut entries = self.0.lock();
-        if let Some((_, snapshot)) = entries.iter().find(|(known, _)| *known == key) {
+        if let Some((_, snapshot, _)) = entries.iter().find(|(known, ..)| *known == key) {
             return snapshot.clone();
         }
         let identity = Identity { user: key.user.clone(), database: key.database.clone(), is_superuser: caller.is_admin() };
         let listed = catalog.tables.by_name().filter(|table| !environment::of(&table.name).starts_with(environment::UNDO));
         let listed = listed.filter(|table| !is_temporary(&table.name) || table.name.split('.').next() == key.temporary_schema.as_deref());
-        let relations: Vec<_> = listed.filter_map(|table| relation(catalog, caller, table)).collect();
+        // What others than admins see also depends on the policy and on the inputs of a table.
+        let earlier = entries.iter().find(|(known, ..)| caller.is_admin() && known.principal == key.principal).map(|entry| &entry.2);
+        let describe = |table: &Arc<Table>| {
+            let definition = catalog.definitions.get(&table.name).cloned();
+            let known = earlier.and_then(|earlier| earlier.get(&table.id)).filter(|(old, old_definition, relation)| {
+                Arc::ptr_eq(old, table) && *old_definition == definition && relation.columns.iter().all(|column| !column.is_identity)
+            });
+            let relation = known.map(|known| known.2.clone()).or_else(|| relation(catalog, caller, table).map(Arc::new))?;
+            Some((table.id, (table.clone(), definition, relation)))
+        };
+        let described: Vec<_> = listed.filter_map(describe).collect();
+        let relations: Vec<_> = described.iter().map(|(_, (.., relation))| relation.clone()).collect();
         let snapshot = Arc::new(Snapshot::new(identity, schemas(catalog, caller, &relations), relations));
-        entries.retain(|(known, _)| known.version >= key.version);
-        entries.insert(0, (key, snapshot.clone()));
+        entries.retain(|(known, ..)| known.version >= key.version);
+        entries.insert(0, (key, snapshot.clone(), described.into_iter().filter(|_| caller.is_admin()).collect()));
         entries.truncate(MAX_SNAPSHOTS);
         snapshot
     }
 }
 
 /// The datasets with a visible table, and those on which the caller has a right.
-fn schemas(catalog: &Catalog, caller: &Caller, relations: &[Relation]) -> Vec<Schema> {
+fn schemas(catalog: &Catalog, caller: &Caller, relations: &[Arc<Relation>]) -> Vec<Schema> {
     let used: HashSet<_> = relations.iter().map(|relation| relation.schema.as_str()).collect();
     let visible = catalog
         .schemas()
@@ -107,7 +122,7 @@ fn relation(catalog: &Catalog, caller: &Caller, table: &Arc<Table>) -> Option<Re
         Some(Check {
             name: constraint.name.clone(),
             columns: positions(&constraint.columns)?,
-            condition: constraint.condition()?.to_owned(),
+            condition: constraint.dumped_condition(&table.spec)?,
         })
     });
     Some(Relation {

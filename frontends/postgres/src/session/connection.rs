@@ -1,11 +1,13 @@
 //! The message loop of a session, and the simple query protocol.
 
+use super::comments;
+use super::execute::Completion;
 use super::prepare::Purpose;
 use super::state::Session;
 use crate::cancel::SharedSession;
 use crate::error::{PgError, Result};
 use crate::statement::{Arguments, Portal};
-use crate::syntax::{locate, statements};
+use crate::syntax::locate;
 use crate::transaction::Status;
 use common::Reason;
 use pgwire::messages::PgWireFrontendMessage as Message;
@@ -112,16 +114,17 @@ impl Session<'_> {
     async fn simple_query(&mut self, text: &str) -> Result<()> {
         self.statements.remove("");
         self.portals.remove("");
-        let mut statements = statements(text);
-        let mut next = statements.next();
+        let mut rest = text;
+        let mut next = comments::next_batch(&mut rest);
         if next.is_none() {
             self.commit_implicit().await?;
             return self.wire.send(&EmptyQueryResponse::new());
         }
-        while let Some(sql) = next {
-            next = statements.next();
+        while let Some((sql, added)) = next {
+            next = comments::next_batch(&mut rest);
             let (shared, limit) = (&self.backend.cancel.session, self.settings.current.statement_timeout);
             interruptible(pin!(self.simple_statement(sql, next.is_none())), shared, limit).await.map_err(|e| locate(e, text, sql))?;
+            (0..added).try_for_each(|_| Completion::Tag("COMMENT", None).send(self.wire))?;
         }
         Ok(())
     }

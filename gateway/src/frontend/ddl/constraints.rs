@@ -28,11 +28,14 @@ pub(super) fn check_foreign_keys(session: &mut Session<'_>, actions: &[Action]) 
     Ok(())
 }
 
-/// Gives new conditions the zone of the session, so that they mean the same to every writer.
+/// Gives new conditions the zone of their dump or of the session, so that they mean the same to every writer.
 pub(super) fn keep_zone(session: &Session<'_>, actions: &mut [Action]) {
     for action in actions {
-        if let Action::AddConstraint { rule: ConstraintRule::Check(_), time_zone, .. } = action {
+        if let Action::AddConstraint { rule: ConstraintRule::Check(condition), time_zone, .. } = action {
             *time_zone = session.zone();
+            if let Some((plain, zone)) = TableConstraint::split_zone(condition) {
+                (*condition, *time_zone) = (plain, Some(zone));
+            }
         }
     }
 }

@@ -8,7 +8,7 @@ use derived::definition::sql_object::Document;
 use protocol::catalog::RecordWrite;
 use protocol::catalog::ddl::{DEFAULT_SCHEMA, SCHEMAS, SchemaRecord};
 use serde_json::{Value, json};
-use sql_dialect::ddl::{Name, ObjectKind, index_name, no_column};
+use sql_dialect::ddl::{Ddl, Name, ObjectKind, index_name, no_column};
 
 /// The key of a definition that names its unique index.
 pub(super) const UNIQUE_INDEX: &str = "unique_index";
@@ -57,7 +57,11 @@ pub(super) fn change_owner(scope: &mut Scope, kind: ObjectKind, name: &Name, if_
     Ok(())
 }
 
-pub(super) fn comment(scope: &mut Scope, kind: ObjectKind, name: &Name, column: Option<&str>, text: Option<String>) -> Result<()> {
+pub(super) fn comment(scope: &mut Scope, statement: &Ddl) -> Result<()> {
+    let Ddl::Comment { kind, name, column, text } = statement else {
+        return Err(Reason::SyntaxError.error("send one statement at a time"));
+    };
+    let (kind, column, text) = (*kind, column.as_deref(), text.clone());
     if text.as_ref().is_some_and(|text| text.len() > MAX_COMMENT_BYTES) {
         return Err(Reason::ProgramLimitExceeded.error(format!("a comment has at most {MAX_COMMENT_BYTES} bytes")));
     }

@@ -47,7 +47,7 @@ use futures::future::BoxFuture;
 use protocol::catalog::Author;
 use session::Session;
 use sql_dialect::ddl::{Ddl, ObjectKind, QueryObject, parse_in};
-use sql_dialect::lexer::statements;
+use sql_dialect::lexer::{statements, tokens};
 use sql_dml::metrics::StatementMeter;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -58,7 +58,8 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3600);
 /// The bytes of object names in the audit trail.
 const MAX_OBJECT_BYTES: usize = 256;
 
-/// Executes one DDL statement with the rights of the current request. `peer` is the client's address, for the audit log.
+/// Executes one DDL statement, or the batched comments of a session, with the rights of the current request.
+/// `peer` is the client's address, for the audit log.
 ///
 /// # Errors
 /// Those of the statement, with PostgreSQL's reason where it has one.
@@ -75,10 +76,14 @@ pub async fn execute_deferred(app: &Arc<App>, statement: &Statement<'_>, peer: O
 }
 
 async fn execute_as(app: &Arc<App>, statement: &Statement<'_>, peer: Option<IpAddr>, is_swap: bool) -> Result<DdlOutcome> {
-    let texts: Vec<String> = if is_swap { statements(statement.sql).map(str::to_owned).collect() } else { vec![statement.sql.to_owned()] };
+    let is_comment = |sql: &str| tokens(sql).next().is_some_and(|token| token.is("comment"));
+    let is_batch = is_swap || (statement.options.postgres.is_some() && is_comment(statement.sql));
+    let texts: Vec<String> = if is_batch { statements(statement.sql).map(str::to_owned).collect() } else { vec![statement.sql.to_owned()] };
     let database = statement.options.postgres.as_ref().map(|session| session.database.clone()).unwrap_or_default();
     let mut all: Vec<Ddl> = offload(statement.sql.len(), move || texts.iter().map(|text| parse_in(text, &database)).collect()).await?;
-    let objects = Vec::from_iter(all.iter().map(Ddl::objects)).join(", ");
+    let mut objects = Vec::from_iter(all.iter().map(Ddl::objects));
+    objects.dedup();
+    let objects = objects.join(", ");
     let ddl = all.pop().ok_or_else(|| Error::internal("a swap has no statement"))?;
     let on_commit = match &ddl {
         Ddl::CreateTable { on_commit, .. } | Ddl::CreateFromQuery(QueryObject { on_commit, .. }) => Some(*on_commit),
@@ -94,7 +99,13 @@ async fn execute_as(app: &Arc<App>, statement: &Statement<'_>, peer: Option<IpAd
     let mut session = Session { app, statement: *statement, author: author.clone(), summary: format!("{tag} {objects}"), outcome };
     let work = async {
         app.cluster.refresh_catalog().await;
-        let run = if is_swap { session.apply(|scope| swaps::add(scope, statement)) } else { run(&mut session, ddl) };
+        let run = if is_swap {
+            session.apply(|scope| swaps::add(scope, statement))
+        } else if all.is_empty() {
+            run(&mut session, ddl)
+        } else {
+            session.apply(move |scope| all.iter().chain([&ddl]).try_for_each(|ddl| metadata::comment(scope, ddl)))
+        };
         let limited = tokio::time::timeout(statement.timeout.unwrap_or(DEFAULT_TIMEOUT), run);
         let timed_out = |_| Error::deadline("canceling statement due to statement timeout").with_reason(Reason::QueryCanceled);
         registration.run(limited).await?.map_err(timed_out)?
@@ -133,9 +144,7 @@ fn run<'a>(session: &'a mut Session<'_>, ddl: Ddl) -> BoxFuture<'a, Result<()>> 
             session.apply(move |scope| names.iter().try_for_each(|name| metadata::change_index(scope, name, if_exists, None)))
         }
         Ddl::Drop { kind, names, if_exists, cascade, purge } => drops::run(session, kind, names, (if_exists, cascade), purge).boxed(),
-        Ddl::Comment { kind, name, column, text } => {
-            session.apply(move |scope| metadata::comment(scope, kind, &name, column.as_deref(), text.clone()))
-        }
+        comment @ Ddl::Comment { .. } => session.apply(move |scope| metadata::comment(scope, &comment)),
         Ddl::Truncate { names, restart_identity } => tables::truncate(session, names, restart_identity).boxed(),
         Ddl::Refresh(name) => views::refresh(session, name).boxed(),
         Ddl::Analyze(names) | Ddl::Vacuum(names) => std::future::ready(tables::analyze(&session.scope(), &names)).boxed(),

@@ -1,6 +1,6 @@
 //! `WITH (key = value)`: the options of a table or a view are the keys of its YAML file.
 
-use common::schema::{ColumnNote, TableSpec};
+use common::schema::{ColumnNote, SqlType, TableSpec};
 use common::{Error, Reason, Result};
 use derived::definition::sql_object::{self, Document};
 use derived::definition::yaml;
@@ -84,7 +84,32 @@ pub(super) fn alter_table(spec: &mut TableSpec, actions: &[Action]) -> Result<Ve
         Some(text) => spec.set_retention(text).map_err(|why| invalid(RETENTION_KEY, why))?,
         None => spec.inherit_retention(&before),
     }
+    notices.extend(widen_key_types(spec, &before, actions));
     spec.check().map(|()| notices).map_err(|e| e.with_reason(Reason::InvalidTableDefinition))
+}
+
+/// Release 0.3.0 has told keys apart by their padding, so only a strict table gets a `char(n)` key. Returns a notice for each wider type.
+fn widen_key_types(spec: &mut TableSpec, before: &TableSpec, actions: &[Action]) -> Vec<String> {
+    let mut notices = Vec::new();
+    for name in spec.key.iter().map(|part| &part.name) {
+        let old = before.sql_types.get(name).copied();
+        let was_padded = matches!(old, Some(SqlType::Char(_))) && before.key.iter().any(|part| part.name == *name);
+        let declared = actions.iter().rev().find_map(|action| match action {
+            Action::AddColumn { column, .. } if column.name == *name => Some(column.ty.sql),
+            Action::SetType { column, ty, .. } if column == name => Some(ty.sql),
+            _ => None,
+        });
+        match (declared.unwrap_or(old), spec.sql_types.get(name).copied()) {
+            (Some(_), Some(SqlType::Char(length))) if !spec.strict_types && !was_padded => {
+                spec.sql_types.insert(name.clone(), SqlType::Varchar);
+                let remedy = "for a char, set the option strict_types first";
+                notices.push(format!("the key column \"{name}\" is a varchar({length}), so its trailing spaces count: {remedy}"));
+            }
+            (Some(SqlType::Real), None) => notices.push(format!("the key column \"{name}\" is a double precision, not a real")),
+            _ => {}
+        }
+    }
+    notices
 }
 
 fn set(spec: &mut TableSpec, key: &str, value: Option<Value>) -> Result<()> {

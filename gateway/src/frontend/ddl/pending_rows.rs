@@ -26,7 +26,8 @@ pub enum PendingRows {
 /// # Errors
 /// Those of the syntax.
 pub async fn pending_rows(sql: &str, database: String, written: &(dyn Fn(&str) -> Vec<Arc<Table>> + Sync)) -> Result<PendingRows> {
-    let text = sql.to_owned();
+    // The first of a batch of comments stands for all.
+    let text = sql_dialect::lexer::statements(sql).next().unwrap_or(sql).to_owned();
     let ddl = offload(text.len(), move || parse_in(&text, &database)).await?;
     let objects = written(&ddl.objects());
     let commits = match ddl {

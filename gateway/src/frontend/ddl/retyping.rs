@@ -42,7 +42,8 @@ pub(super) fn conversion(table: &Table, spec: &TableSpec, actions: &[Action], is
     let mut converted = std::collections::HashMap::new();
     for action in actions {
         let Action::SetType { column, ty, using } = action else { continue };
-        if using.is_none() && !changes_values(table, column, *ty, is_utc) {
+        let ty = ColumnType::of(spec, column).unwrap_or(*ty);
+        if using.is_none() && !changes_values(table, column, ty, is_utc) {
             continue;
         }
         if spec.subject.as_ref().is_some_and(|subject| subject.column == *column) {
@@ -54,7 +55,7 @@ pub(super) fn conversion(table: &Table, spec: &TableSpec, actions: &[Action], is
         if using.iter().flat_map(|text| tokens(text)).filter_map(|token| token.name()).any(is_foreign) {
             return refuse(format!("USING can read only \"{column}\": add a column, fill it with UPDATE, and drop the old one"));
         }
-        converted.insert(column.clone(), cast(&using.clone().unwrap_or_else(|| quoted(column)), *ty));
+        converted.insert(column.clone(), cast(&using.clone().unwrap_or_else(|| quoted(column)), ty));
     }
     if converted.is_empty() {
         return Ok(None);

@@ -209,7 +209,7 @@ impl Scope {
 
     /// The new definition of a view or materialized view, which begins as its present one.
     pub fn document(&mut self, name: &str) -> Result<&mut Document> {
-        let stored = self.stored_document(name)?;
+        let stored = self.changes.definitions.remove(name).map_or_else(|| self.stored_document(name), Ok)?;
         Ok(self.changes.definitions.entry(name.to_owned()).or_insert(stored))
     }
 }

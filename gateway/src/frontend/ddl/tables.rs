@@ -28,7 +28,7 @@ pub(super) async fn create(session: &mut Session<'_>, name: Name, if_not_exists:
     }
     let resolve = |scope: &mut Scope| {
         let Some(mut spec) = scope.free_name(&name, if_not_exists)?.as_deref().map(new_spec) else { return Ok(()) };
-        options::alter_table(&mut spec, &actions)?;
+        scope.notices.extend(options::alter_table(&mut spec, &actions)?);
         scope.changes.tables.create.push(spec);
         Ok(())
     };
@@ -98,12 +98,14 @@ pub(super) async fn alter(session: &mut Session<'_>, name: Name, if_exists: bool
         if actions.len() > 1 {
             return Err(Reason::FeatureNotSupported.error("ADD PRIMARY KEY rewrites the table: give it a statement of its own"));
         }
+        session.outcome.notices.append(&mut scope.notices);
         return Box::pin(copies::rewrite_table(session, table, spec, None)).await;
     }
     if actions.iter().any(|action| matches!(action, Action::AddConstraint { .. } | Action::SetType { .. })) {
         constraints::check_conditions(session, &spec).await?;
     }
     if let Some(query) = retyping::conversion(&table, &spec, &actions, session.zone().is_none())? {
+        session.outcome.notices.append(&mut scope.notices);
         return Box::pin(copies::rewrite_table(session, table, spec, Some(query))).await;
     }
     let added = constraints::Added::check(session, &table, &spec).await?;

@@ -15,6 +15,7 @@ pub struct Tables {
     ids: OrdMap<String, TableId>,
     /// Pairs of a base table and one of its indexes.
     indexes: OrdSet<(TableId, TableId)>,
+    irregular: OrdSet<TableId>,
 }
 
 impl Tables {
@@ -38,7 +39,7 @@ impl Tables {
     /// The dropped raw tables that can be brought back, newest drop first.
     #[must_use]
     pub fn dropped(&self) -> Vec<(&Arc<Table>, &Dropped)> {
-        let raw = self.all().filter(|table| table.kind == TableKind::Raw);
+        let raw = self.irregular().filter(|table| table.kind == TableKind::Raw);
         let mut found: Vec<_> = raw.filter_map(|table| Some((table, table.dropped.as_deref()?))).collect();
         found.sort_by_key(|(table, dropped)| std::cmp::Reverse((dropped.at, table.id)));
         found
@@ -52,6 +53,11 @@ impl Tables {
     /// The tables that store the indexes of `base`, built or not, oldest first.
     pub fn indexes_of(&self, base: TableId) -> impl Iterator<Item = &Arc<Table>> {
         self.indexes.range((base, TableId(0))..).take_while(move |(of, _)| *of == base).filter_map(|(_, id)| self.by_id.get(id))
+    }
+
+    /// The tables that most searches are for: copies, and those that are unlisted, outside production, or have metrics or a subject.
+    pub fn irregular(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.irregular.iter().filter_map(|id| self.by_id.get(id))
     }
 
     /// The table of this name.
@@ -94,11 +100,17 @@ impl Tables {
         if table.is_listed() {
             self.ids.insert(table.name.clone(), table.id);
         }
+        let is_copy = !table.origins.is_empty() || !table.lineage.sources.is_empty();
+        let is_aside = !table.is_listed() || !crate::environment::of(&table.name).is_empty();
+        if is_copy || is_aside || table.is_metrics() || table.spec.subject.is_some() {
+            self.irregular.insert(table.id);
+        }
         self.by_id.insert(table.id, table);
     }
 
     fn remove(&mut self, id: TableId) {
         let Some(old) = self.by_id.remove(&id) else { return };
+        self.irregular.remove(&id);
         if let Some(of) = &old.index {
             self.indexes.remove(&(of.base, id));
         }

@@ -10,11 +10,27 @@ use std::sync::Arc;
 type ById = OrdMap<TableId, Arc<Table>>;
 
 /// All tables, including indexes and dropped ones.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "ById", into = "ById")]
 pub struct TableMap {
     by_id: ById,
     names: OrdSet<(String, TableId)>,
+    irregular: OrdSet<TableId>,
+}
+
+/// The indexes follow from the map.
+impl PartialEq for TableMap {
+    fn eq(&self, other: &Self) -> bool {
+        self.by_id == other.by_id
+    }
+}
+
+fn is_irregular(table: &Table) -> bool {
+    !table.is_listed()
+        || table.is_metrics()
+        || !table.origins.is_empty()
+        || !table.spec.indexes.is_empty()
+        || table.spec.read_replicas.is_some()
 }
 
 impl TableMap {
@@ -24,6 +40,7 @@ impl TableMap {
             self.remove(&id);
             self.names.insert((table.name.clone(), id));
         }
+        self.irregular.extend(is_irregular(&table).then_some(id));
         self.by_id.insert(id, table);
     }
 
@@ -31,12 +48,19 @@ impl TableMap {
     pub fn remove(&mut self, id: &TableId) -> Option<Arc<Table>> {
         let old = self.by_id.remove(id)?;
         self.names.remove(&(old.name.clone(), *id));
+        self.irregular.remove(id);
         Some(old)
     }
 
     /// For any change but a rename, which needs [`Self::insert`].
     pub fn get_mut(&mut self, id: &TableId) -> Option<&mut Arc<Table>> {
+        self.irregular.extend(self.by_id.contains_key(id).then_some(*id));
         self.by_id.get_mut(id)
+    }
+
+    /// By id, without a scan: indexes, dropped tables, clones, and those with metrics, declared indexes or read replicas.
+    pub fn irregular(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.irregular.iter().filter_map(|id| self.by_id.get(id)).filter(|table| is_irregular(table))
     }
 
     /// The tables from this name on, by name and id.
@@ -60,7 +84,8 @@ impl Deref for TableMap {
 
 impl From<ById> for TableMap {
     fn from(by_id: ById) -> Self {
-        Self { names: by_id.iter().map(|(id, table)| (table.name.clone(), *id)).collect(), by_id }
+        let irregular = by_id.iter().filter(|(_, table)| is_irregular(table)).map(|(id, _)| *id).collect();
+        Self { irregular, names: by_id.iter().map(|(id, table)| (table.name.clone(), *id)).collect(), by_id }
     }
 }
 

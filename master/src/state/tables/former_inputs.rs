@@ -3,7 +3,7 @@
 //! The step compares the states around an entry, so it covers applies, promotions, rollbacks, restores and drops alike. It runs only
 //! once the record [`LINEAGE_ENABLED`] exists, so that masters of all releases compute the same state.
 
-use crate::state::ClusterState;
+use crate::state::{ClusterState, differences};
 use common::ids::TableId;
 use common::schema::{FormerInputs, Table, TableKind};
 use protocol::catalog::erasure::LINEAGE_ENABLED;
@@ -18,7 +18,16 @@ pub(crate) fn follow(before: &ClusterState, state: &mut ClusterState) {
         return;
     }
     let mut changed = Vec::new();
-    for table in state.tables.values().filter(|table| table.kind != TableKind::System && table.index.is_none()) {
+    let mut suspects: BTreeSet<TableId> = differences(&before.tables, &state.tables).map(|(id, _)| *id).collect();
+    if begins {
+        suspects.extend(state.tables.keys());
+    } else if suspects.iter().any(|id| !state.tables.contains_key(id)) {
+        suspects.extend(state.derived.keys());
+    }
+    suspects.extend(differences(&before.derived, &state.derived).map(|(id, _)| *id));
+    for table in
+        suspects.iter().filter_map(|id| state.tables.get(id)).filter(|table| table.kind != TableKind::System && table.index.is_none())
+    {
         let mut former = edges(before, state, table);
         former.is_incomplete |= begins;
         if former != *table.former_inputs {

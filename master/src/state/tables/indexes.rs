@@ -76,7 +76,7 @@ pub(crate) fn remove_all(state: &mut ClusterState, at: Micros) {
 
 /// All indexes, oldest first.
 fn all(state: &ClusterState) -> Vec<(TableId, IndexOf)> {
-    state.tables.values().filter_map(|table| Some((table.id, table.index.as_deref()?.clone()))).collect()
+    state.tables.irregular().filter_map(|table| Some((table.id, table.index.as_deref()?.clone()))).collect()
 }
 
 fn wanted(state: &ClusterState) -> Vec<IndexOf> {
@@ -89,7 +89,10 @@ fn wanted(state: &ClusterState) -> Vec<IndexOf> {
         }
     }
     let mut wanted = Vec::new();
-    for table in state.tables.values().filter(|table| !table.spec.indexes.is_empty() || uses.contains_key(&table.id)) {
+    for table in state.tables.irregular().filter(|table| !table.spec.indexes.is_empty()) {
+        uses.entry(table.id).or_default();
+    }
+    for table in uses.keys().filter_map(|id| state.tables.get(id)) {
         if table.dropped.is_none() && !environment::expires(environment::of(&table.name)) {
             let history = state.history_of(table.id).max(state.records.get(history::CLUSTER).map_or(0, |record| record.version));
             let lookups = uses.get(&table.id).cloned().unwrap_or_default();

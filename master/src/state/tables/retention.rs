@@ -80,7 +80,7 @@ pub(crate) fn follow_command(before: &ClusterState, state: &mut ClusterState, at
     if state.tables.ptr_eq(&before.tables) {
         return Ok(());
     }
-    for table in state.tables.clone().values().filter(|table| table.is_metrics()) {
+    for table in state.tables.clone().irregular().filter(|table| table.is_metrics()) {
         // A drop, an undrop and a replacement look after the roll-up themselves.
         let was = before.tables.get(&table.id);
         let is_back = was.is_some_and(|was| was.dropped.is_some() || (was.name != table.name && before.table_named(&table.name).is_some()));

@@ -64,7 +64,7 @@ impl ClusterState {
     /// The dropped tables that are too old or too many.
     #[must_use]
     pub fn overdue_drops(&self, now: Micros) -> Vec<TableId> {
-        let raw = self.tables.values().filter(|table| table.kind == TableKind::Raw);
+        let raw = self.tables.irregular().filter(|table| table.kind == TableKind::Raw);
         let mut all: Vec<_> = raw.filter_map(|table| Some((table.dropped.as_ref()?.until, table.id))).collect();
         all.sort_unstable();
         let overdue = all.partition_point(|(until, _)| *until <= now).max(all.len().saturating_sub(MAX_DROPPED));

@@ -98,7 +98,19 @@ pub(super) fn precision_rule(expr: &Expr, scope: &Scope<'_>) -> Option<&'static 
 }
 
 pub(super) fn text_rule(expr: &Expr, scope: &Scope<'_>) -> Option<&'static str> {
-    text_operands(expr).iter().chain(json_operands(expr)).any(|operand| scope.traces(operand, common_scale)).then_some("decimal-text")
+    let mut operands = text_operands(expr).iter().chain(json_operands(expr));
+    operands.any(|operand| scope.traces(operand, common_scale) || scope.traces(operand, integer_quotient)).then_some("decimal-text")
+}
+
+/// Finds a quotient of integers that becomes a decimal during analysis, such as `sum(x) / 3`.
+fn integer_quotient(source: Source<'_>) -> Step {
+    match source {
+        Source::Computed(expr, scope) if !scope.type_of(expr).is_integer() || !crate::numeric::is_numeric(expr, &scope.node.inputs()) => {
+            Step::Stop
+        }
+        Source::Computed(Expr::BinaryExpr(binary), _) if binary.op == Operator::Divide => Step::Found,
+        _ => Step::Follow,
+    }
 }
 
 fn is_decimal(ty: &DataType) -> bool {

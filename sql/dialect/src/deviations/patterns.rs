@@ -7,9 +7,10 @@ use datafusion::logical_expr::Expr;
 const EXTENT_FUNCTIONS: [&str; 7] =
     ["regexp_count", "regexp_match", "regexp_match_list", "regexp_replace", "regexp_split_to_array", "regexp_substr", "regexp_substring"];
 
+/// A computed pattern may have any alternatives.
 pub(super) fn rule(expr: &Expr) -> Option<&'static str> {
     let (_, args) = call(expr).filter(|(name, _)| EXTENT_FUNCTIONS.contains(name))?;
-    has_overlapping_alternatives(literal_text(args.get(1)?)?).then_some("regex-alternation")
+    literal_text(args.get(1)?).is_none_or(has_overlapping_alternatives).then_some("regex-alternation")
 }
 
 /// Whether two alternatives of one group may match at the same position.

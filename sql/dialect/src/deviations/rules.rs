@@ -10,7 +10,7 @@ pub struct Deviation {
 }
 
 /// All deviations that [`crate::deviations()`] detects.
-pub const DEVIATIONS: [Deviation; 29] = [
+pub const DEVIATIONS: [Deviation; 32] = [
     Deviation {
         rule: "subquery-order",
         message: "the ORDER BY of a subquery is lost in a join, UNION, DISTINCT or unnest: sort in the outer query, aggregate or window",
@@ -109,4 +109,10 @@ pub const DEVIATIONS: [Deviation; 29] = [
         message: "element 0 or -1 of a json scalar is that scalar, and null in PostgreSQL: test json_typeof, or use jsonb",
     },
     Deviation { rule: "statement-time", message: "statement_timestamp() is the start of the transaction: write now()" },
+    Deviation { rule: "json-spacing", message: "json_agg puts no line break between rows or arrays, as PostgreSQL does: write jsonb_agg" },
+    Deviation {
+        rule: "grouping-alias",
+        message: "grouping sets take two aliases of one expression for one key: repeat it in an outer query",
+    },
+    Deviation { rule: "join-row", message: "the whole row of a join is null where an outer join finds no match: name one of its columns" },
 ];

@@ -2,33 +2,58 @@
 
 use crate::traversal::Visit;
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, Statement, TableFactor, Value,
-    Visitor,
+    BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, Select, SelectItem, Statement,
+    TableFactor, Value, Visitor,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 
 pub(super) fn rules(statement: &Statement) -> BTreeSet<&'static str> {
-    let mut finder = Finder(BTreeSet::new());
+    let mut finder = Finder::default();
     let _ = Visit::visit(statement, &mut finder);
-    finder.0
+    finder.found.extend((finder.has_grouping_sets && finder.has_equal_items).then_some("grouping-alias"));
+    finder.found.extend((!finder.join_aliases.is_disjoint(&finder.names)).then_some("join-row"));
+    finder.found
 }
 
-struct Finder(BTreeSet<&'static str>);
+#[derive(Default)]
+struct Finder {
+    found: BTreeSet<&'static str>,
+    has_grouping_sets: bool,
+    /// Whether a select list has one expression twice.
+    has_equal_items: bool,
+    join_aliases: BTreeSet<String>,
+    /// The unqualified names in expressions.
+    names: BTreeSet<String>,
+}
 
 impl Visitor for Finder {
     type Break = Infallible;
 
+    fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<Infallible> {
+        let mut seen = HashSet::new();
+        self.has_equal_items |= select.projection.iter().any(
+            |item| matches!(item, SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } if !seen.insert(expr.to_string())),
+        );
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_table_factor(&mut self, table: &TableFactor) -> ControlFlow<Infallible> {
         if let TableFactor::Table { name, args: Some(_), .. } | TableFactor::Function { name, .. } = table {
-            self.0.extend(name_rule(&name_of(name)));
+            self.found.extend(name_rule(&name_of(name)));
+        } else if let TableFactor::NestedJoin { alias: Some(alias), .. } = table {
+            self.join_aliases.insert(alias.name.value.to_lowercase());
         }
         ControlFlow::Continue(())
     }
 
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Infallible> {
-        self.0.extend(match expr {
+        self.has_grouping_sets |= matches!(expr, Expr::GroupingSets(_) | Expr::Rollup(_) | Expr::Cube(_));
+        if let Expr::Identifier(name) = expr {
+            self.names.insert(name.value.to_lowercase());
+        }
+        self.found.extend(match expr {
             Expr::Cast { data_type, .. } => type_rule(data_type),
             Expr::TypedString(typed) => type_rule(&typed.data_type),
             Expr::BinaryOp { left, op: BinaryOperator::Arrow | BinaryOperator::LongArrow, right } => {
@@ -52,7 +77,7 @@ fn type_rule(ty: &DataType) -> Option<&'static str> {
 
 fn call_rule(function: &Function) -> Option<&'static str> {
     match name_of(&function.name).as_str() {
-        "to_char" | "to_date" | "to_timestamp" => is_c_format(pattern(function)?).then_some("c-format"),
+        "to_char" | "to_date" | "to_timestamp" => may_be_c_format(function)?.then_some("c-format"),
         name => name_rule(name),
     }
 }
@@ -61,19 +86,20 @@ fn name_rule(name: &str) -> Option<&'static str> {
     match name {
         "json_array_length" | "json_array_elements" | "json_array_elements_text" | "json_object_keys" => Some("lenient-json"),
         "statement_timestamp" => Some("statement-time"),
+        "json_agg" => Some("json-spacing"),
         "json_value" => Some("json-value"),
         "regexp_extract" => Some("regexp-extract"),
         _ => None,
     }
 }
 
-/// The second argument of a call, if it is a string literal.
-fn pattern(function: &Function) -> Option<&str> {
+/// Judges the second argument of a call, if it has one.
+fn may_be_c_format(function: &Function) -> Option<bool> {
     let FunctionArguments::List(list) = &function.args else { return None };
-    let FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Value(value))) = list.args.get(1)? else { return None };
+    let FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Value(value))) = list.args.get(1)? else { return Some(true) };
     match &value.value {
-        Value::SingleQuotedString(text) | Value::EscapedStringLiteral(text) => Some(text.as_str()),
-        _ => None,
+        Value::SingleQuotedString(text) | Value::EscapedStringLiteral(text) => Some(is_c_format(text)),
+        other => Some(*other != Value::Null),
     }
 }
 

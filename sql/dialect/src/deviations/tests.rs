@@ -66,6 +66,15 @@ const CASES: &[(&str, &str, &str)] = &[
     ("bytes-text", "select concat(decode(s, 'hex'), s) from t", "select concat(n, s) from t"),
     ("json-scalar", "select s::json -> 0 from t", "select j -> 0 from t"),
     ("statement-time", "select statement_timestamp()", "select now()"),
+    ("regex-alternation", "select regexp_replace('ab', s, '') from t", "select 'ab' ~ s from t"),
+    ("c-format", "select to_char(ts, s) from t", "select to_timestamp(f) from t"),
+    ("json-spacing", "select json_agg(n) from t", "select jsonb_agg(n) from t"),
+    ("grouping-alias", "select n as a, n as b from t group by rollup (n)", "select n as a, n as b from t group by n"),
+    (
+        "join-row",
+        "select count(w) from ((select 1 as x) a cross join (select 2 as y) b) w",
+        "select count(w.x) from ((select 1 as x) a cross join (select 2 as y) b) w",
+    ),
 ];
 
 const ORDINARY: [&str; 3] = [

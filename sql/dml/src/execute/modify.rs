@@ -67,6 +67,11 @@ impl Executor<'_> {
             let warning = "a subquery with a volatile function runs once for each column or kind of WHEN: store its rows in a table first";
             self.transaction.warnings.insert(warning.to_owned());
         }
+        if relation.table.spec.has_row_id()
+            && let Some(name) = relation.dml.whole_row().filter(|name| relation.table.column(name).is_none())
+        {
+            self.transaction.warnings.insert(format!("the whole row \"{name}\" includes the hidden column _row_id: name its columns"));
+        }
         let keys = self.named_keys(relation, modify).await;
         self.show_writes(&relation.dml.sql, keys.as_ref()).await?;
         let inserts = self.pass(&branches, Pass { target: relation.stored(Vec::new())?, returning, retried: None, inserts: 0 }).await?;

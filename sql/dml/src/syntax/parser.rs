@@ -50,6 +50,18 @@ impl Dml {
         }
     }
 
+    /// The name of the target, if a condition or an assignment uses it as a value.
+    pub(crate) fn whole_row(&self) -> Option<&String> {
+        let name = self.alias.as_ref().unwrap_or(&self.table.name);
+        let all = Vec::from_iter(tokens(&self.sql).take_while(|token| !token.is("returning")));
+        let is = |at: usize, words: &[&str]| all.get(at).is_some_and(|token| words.iter().any(|word| token.is(word)));
+        let first = (0..all.len()).find(|at| is(*at, &["set", "where", "on"]))?;
+        let is_value = |at: &usize| {
+            !is(at - 1, &[".", "as", "from", "into", "join", "update", "using"]) && (!is(at + 1, &["."]) || is(at + 2, &["*"]))
+        };
+        (first + 1..all.len()).filter(is_value).any(|at| all[at].name().as_ref() == Some(name)).then_some(name)
+    }
+
     fn parse_single(sql: &str) -> Result<Self> {
         let cursor = &mut Cursor::new(sql);
         let with = with_clause(cursor).ok_or_else(|| cursor.error())?;

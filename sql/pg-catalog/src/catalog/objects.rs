@@ -135,7 +135,7 @@ pub(crate) struct Objects {
 }
 
 impl Objects {
-    pub(super) fn new(identity: Identity, declared: Vec<Schema>, mut relations: Vec<Relation>) -> Self {
+    pub(super) fn new(identity: Identity, declared: Vec<Schema>, mut relations: Vec<Arc<Relation>>) -> Self {
         let schemas = FIXED_SCHEMAS.map(|(name, oid)| (name.to_owned(), oid)).into();
         // Without the comment of a new PostgreSQL database, restoring a dump would remove it there.
         let schema_comments = [(PUBLIC_OID, "standard public schema".to_owned())].into();
@@ -153,7 +153,7 @@ impl Objects {
         let mut taken = HashSet::default();
         for relation in relations {
             objects.schemas.entry(relation.schema.clone()).or_insert_with(|| allocate(&relation.schema, &mut taken));
-            objects.add_relation(allocate(&format!("{}.{}", relation.schema, relation.name), &mut taken), Arc::new(relation));
+            objects.add_relation(allocate(&format!("{}.{}", relation.schema, relation.name), &mut taken), relation);
         }
         for Schema { name, comment } in declared {
             let oid = *objects.schemas.entry(name).or_insert_with_key(|name| allocate(name, &mut taken));

@@ -23,7 +23,7 @@ pub struct Snapshot {
 impl Snapshot {
     /// `schemas` and `relations` must hold only what the caller may see. This crate makes no access decisions.
     #[must_use]
-    pub fn new(identity: Identity, schemas: Vec<Schema>, relations: Vec<Relation>) -> Self {
+    pub fn new(identity: Identity, schemas: Vec<Schema>, relations: Vec<Arc<Relation>>) -> Self {
         Self { objects: Objects::new(identity, schemas, relations), tables: Mutex::default() }
     }
 

@@ -48,6 +48,13 @@ pub(super) fn labels(items: &[Option<Label>], columns: &[ResultColumn]) -> Vec<L
     labels
 }
 
+/// The notice for a result that has rows in a column. It concerns only the protocol, so it is no lint rule.
+pub(super) fn row_notice(plan: &LogicalPlan) -> Option<Deviation> {
+    let message = "a row is sent as text or jsonb, and as a record in PostgreSQL: cast it to text, or write to_jsonb";
+    let has_rows = plan.schema().fields().iter().any(|field| matches!(field.data_type(), DataType::Struct(_)));
+    has_rows.then_some(Deviation { rule: "row-type", message })
+}
+
 /// Turns the columns that hold rows into PostgreSQL's text for them, such as `(1,ann)`.
 pub(super) fn records_as_text(plan: LogicalPlan, columns: &[ResultColumn], session: &SessionState) -> Result<LogicalPlan> {
     if !columns.iter().any(|column| column.is_record) {

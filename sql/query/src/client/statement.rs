@@ -254,9 +254,11 @@ impl<'a> Planner<'a> {
         let written = self.postgres.map(|_| statement.clone());
         let Planned { plan, columns, has_zone } = plan_read(&self.session, statement, values).await?;
         let labels = columns::labels(&items, &columns);
+        let row_notice = self.postgres.and(columns::row_notice(&plan));
         let resolved = |plan| {
-            let deviations =
+            let mut deviations =
                 if let Some(Statement::Statement(written)) = &written { deviations(written, &plan, &plan) } else { Vec::new() };
+            deviations.extend(row_notice);
             Resolved { plan, labels: Presentation { labels, deviations }, values: Vec::new(), tables, compared }
         };
         let Some(postgres) = self.postgres else { return Ok(resolved(plan)) };

@@ -40,10 +40,16 @@ pub(super) struct Comparison<'a> {
 
 impl Comparison<'_> {
     pub fn run(mut self) -> Result<Compared> {
-        let was = Survey::new(self.before.catalog, query::session_without_tables).under(&self.before.stored);
-        let survey = Survey::new(self.after.catalog, query::session_without_tables);
+        let (old, new) = (&self.before.stored, &self.after.stored);
+        let reach = if old.policy == new.policy && old.kept == new.kept {
+            super::reach::tables(self.before.catalog, self.after.catalog, self.superseded.iter().chain(old.kept.earlier.keys()))
+        } else {
+            self.before.catalog.tables.iter().chain(self.after.catalog.tables.iter()).map(|table| table.id).collect()
+        };
+        let was = Survey::among(self.before.catalog, &reach, query::session_without_tables).under(&self.before.stored);
+        let survey = Survey::among(self.after.catalog, &reach, query::session_without_tables);
         if self.before.catalog.definitions != self.after.catalog.definitions {
-            let kept = Kept { earlier: self.earlier_rows(&was), ..self.after.stored.kept.clone() };
+            let kept = Kept { earlier: self.earlier_rows(&was, &reach), ..self.after.stored.kept.clone() };
             self.after.stored = Arc::new(StoredPolicy { kept, ..StoredPolicy::clone(&self.after.stored) });
         }
         let mut is = survey.under(&self.after.stored);
@@ -56,7 +62,9 @@ impl Comparison<'_> {
         let same_rules = self.before.stored.policy.row_policies == self.after.stored.policy.row_policies;
         let inherited = (!same_rules).then(|| survey.under(&self.before.stored));
         let mut effects = Vec::new();
-        for table in self.after.catalog.tables.by_name().filter(|table| !table.spec.is_view() && !is_temporary(&table.name)) {
+        let mut tables = Vec::from_iter(reach.iter().filter_map(|id| self.after.catalog.table_by_id(*id)));
+        tables.sort_by(|a, b| a.name.cmp(&b.name));
+        for table in tables.into_iter().filter(|table| !table.spec.is_view() && !is_temporary(&table.name)) {
             let Some(new) = is.get(&table.id) else { continue };
             let mut found = Vec::new();
             if let Some((earlier, old)) = self.predecessor(table).and_then(|earlier| Some((earlier, was.get(&earlier.id)?))) {
@@ -86,14 +94,15 @@ impl Comparison<'_> {
     }
 
     /// What the rows of earlier definitions keep. Lineage finds such a definition only as long as its change can be rolled back.
-    fn earlier_rows(&self, was: &Surveyed) -> BTreeMap<String, Safeguards> {
+    fn earlier_rows(&self, was: &Surveyed, reach: &BTreeSet<TableId>) -> BTreeMap<String, Safeguards> {
         let (before, after) = (self.before.catalog, self.after.catalog);
         let decode = |catalog: &Catalog, name: &str| Artifact::from_document(&catalog.definition(name)?.document).ok();
         // The new definitions alone, under the old policy: only what the change of SQL loses is kept.
         let alone = Catalog { retired: Default::default(), ..after.clone() };
-        let alone = LazyCell::new(|| Survey::new(&alone, query::session_without_tables).under(&self.before.stored));
+        let alone = LazyCell::new(|| Survey::among(&alone, reach, query::session_without_tables).under(&self.before.stored));
         let mut all = BTreeMap::new();
-        for definition in after.definitions.values().filter(|definition| definition.environment().is_empty()) {
+        let definitions = reach.iter().filter_map(|id| after.definition(&after.table_by_id(*id)?.name));
+        for definition in definitions.filter(|definition| definition.environment().is_empty()) {
             let Some(table) = after.table_by_id(definition.table).filter(|table| !table.spec.is_view()) else { continue };
             let Some(served) = before.table(&table.name).or_else(|| before.table_by_id(table.id)) else { continue };
             let kept = self.before.stored.kept.earlier.get(&served.name);
@@ -125,7 +134,7 @@ impl Comparison<'_> {
 
     fn keep(&self, was: &Surveyed, is: &Surveyed) -> Kept {
         let mut kept = self.after.stored.kept.clone();
-        for table in self.after.catalog.tables.iter().filter(|table| !table.spec.is_view()) {
+        for table in is.keys().filter_map(|id| self.after.catalog.table_by_id(*id)).filter(|table| !table.spec.is_view()) {
             let (Some(old), Some(new)) = (was.get(&table.id), is.get(&table.id)) else { continue };
             let is_outdated = self.is_outdated(table);
             if old.loses_rows(new) && (is_outdated || self.is_detached_copy(table, new)) {

@@ -24,8 +24,12 @@ pub(super) fn after_apply(
     for &(old, new) in renamed {
         forecast.rename(old, new);
         // Its copies follow it.
-        for copy in
-            forecast.catalog.tables.clone().iter().filter(|copy| copy.name != new && copy.origins.iter().any(|origin| origin == old))
+        for copy in forecast
+            .catalog
+            .tables
+            .clone()
+            .irregular()
+            .filter(|copy| copy.is_listed() && copy.name != new && copy.origins.iter().any(|origin| origin == old))
         {
             let mut copy = Table::clone(copy);
             copy.origins.push(new.to_owned());
@@ -110,7 +114,8 @@ impl Forecast {
     }
 
     fn promote(&mut self, environment: &str) {
-        let names = self.catalog.tables.iter().map(|table| &table.name).chain(self.catalog.retired.keys());
+        let names =
+            self.catalog.tables.irregular().filter(|table| table.is_listed()).map(|table| &table.name).chain(self.catalog.retired.keys());
         let members: BTreeSet<_> = names.filter(|name| environment::of(name) == environment).cloned().collect();
         for name in members {
             let (plain, table) = (split(&name).1, self.catalog.table(&name).map(|table| table.kind));
