@@ -321,6 +321,15 @@ def test_a_private_field_that_is_renamed_without_an_alias_stops_its_table(stele,
     assert source.rows("t", "_rest") == [{"_rest": {}}]
 
 
+def test_a_private_field_that_is_renamed_in_an_array_stops_its_table(stele, kafka, registry):
+    topic = kafka.create_topic()
+    for name in "card", "pan":
+        schema = record(items=["null", {"type": "array", "items": record("Item", **{name: "string"})}])
+        topic.send((None, avro(registry, topic, schema, {"items": [{name: "PRIVATE"}]})))
+    source = capture(stele, topic, BY_OFFSET | {"exclude": ["items.card"]}, connection(kafka, registry))
+    source.wait_for_state("paused", "'pan' may be the private field 'items.card'")
+
+
 @pytest.mark.parametrize("kind", ["AVRO", "PROTOBUF"])
 def test_strings_and_bytes_are_promoted_to_each_other(stele, kafka, registry, kind):
     topic = kafka.create_topic()

@@ -147,6 +147,24 @@ def test_a_private_column_does_not_escape_by_giving_its_name_away(stele, db, rul
     assert "PRIVATE" not in str(stele.rest.sql(f"select * from {db.name}.t"))
 
 
+@pytest.mark.parametrize(
+    ("scheme", "exclude", "new_columns", "holder"),
+    [
+        ("postgres", ["doc.ssn"], "add", "doc"),
+        ("postgres", ["ssn"], "add", None),
+        ("mongodb", ["ssn"], "add", "_rest"),
+        ("mongodb", ["ssn", "_rest"], "add", None),
+        ("mongodb", ["ssn"], "ignore", None),
+    ],
+)
+def test_a_plan_warns_of_a_private_field_that_a_rename_would_expose(stele, db, scheme, exclude, new_columns, holder):
+    url, tables = f"{scheme}://{db.url.partition('://')[2]}", [TABLE | {"exclude": exclude}]
+    file = json.dumps({"name": db.name, "connection": url, "new_columns": new_columns, "tables": tables})
+    plan = stele.rest.post("/v1/derived/plan", {"files": {"sources/s.yaml": file}})
+    assert not plan.get("problems")
+    assert [f"'{holder}' stores it in clear" in warning for warning in plan["warnings"]] == ([True] if holder else [])
+
+
 def test_paths_match_flattened_members(stele, db):
     document = {"u.ssn": "PRIVATE", "u.ssn.old": "PRIVATE", "u.mail": "a@b", "u.ssnx": 1, "u": {"ssn": "PRIVATE"}}
     db.sql(f"create table t (id int primary key, doc json); insert into t values (1, '{json.dumps(document)}')")

@@ -68,7 +68,7 @@ impl RollupArgs {
             let source = samples["table"].as_str().context("this table backup holds only the samples")?;
             request["table"] = json!(resolution.table_name(source));
         }
-        if samples["allow_unprotected"] == true && request["procedure"] == "restore" {
+        if samples["allow_unprotected"] == true {
             request["allow_unprotected"] = json!(true);
         }
         request["replaces"] = samples["replaces"].clone();

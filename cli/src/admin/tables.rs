@@ -77,7 +77,7 @@ pub struct SelectionArgs {
     /// The id of the cluster backup [default: the newest one].
     #[arg(long, requires = "table", conflicts_with = "at")]
     backup: Option<String>,
-    /// Restore a backup even if erasures or its row policy cannot be applied to it.
+    /// Restore a backup or a snapshot even if erasures or its row policy cannot be applied to it.
     #[arg(long)]
     allow_unprotected: bool,
 }
@@ -191,7 +191,7 @@ pub fn restore_request(source: &SourceArgs, selection: &SelectionArgs) -> Result
         (false, _) => source.document("clone").map(Value::Object),
     }?;
     // An earlier release refuses the member.
-    if *allow_unprotected && is_place {
+    if *allow_unprotected {
         request["allow_unprotected"] = json!(true);
     }
     Ok(request)

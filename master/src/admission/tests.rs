@@ -89,7 +89,7 @@ fn unchecked_commands() -> Vec<Command> {
     vec![
         Command::CreateTable { spec: nested_rule(61) },
         Command::CreateTable { spec: nested_split(123) },
-        Command::CloneTable { source, name: "raw.clone".into() },
+        Command::CloneTable { source, name: "raw.clone".into(), allow_unprotected: false },
     ]
 }
 

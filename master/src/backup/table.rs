@@ -9,6 +9,7 @@
 //! `backup.json` holds the [`Backup`], which lists every object with its size and CRC-32C. A restore verifies both. Object names contain
 //! the procedure id, so the leftovers of an interrupted backup are never mistaken for part of another backup.
 
+use super::cluster::Key;
 use super::document;
 use super::location::Location;
 use crate::state::{Protection, TableRestore};
@@ -138,9 +139,10 @@ impl Backup {
     ///
     /// # Errors
     /// As [`TableRestore::command`].
-    pub fn restore(&self, location: String, request: TableRestore<'_>) -> Result<Command> {
+    pub fn restore(&self, location: String, key_file: Option<&std::path::Path>, request: TableRestore<'_>) -> Result<Command> {
+        let protection = self.protection.as_deref().cloned().map(|found| found.opened(|sealed| Key::load(key_file)?.open(sealed, &[])));
         let mut contents = self.contents();
-        request.of_backup(&mut contents, self.protection.as_deref(), self.taken_at)?.command(location, contents)
+        request.of_backup(&mut contents, protection.as_ref(), self.begun_at)?.command(location, contents)
     }
 
     /// Its manifests and SSTables.

@@ -6,11 +6,12 @@ mod tests;
 
 use super::node::Node;
 use crate::policy::SoftState;
-use crate::state::{ClusterState, Step, TableProcedure, TableStep, Tablet, TabletProcedure};
+use crate::state::{ClusterState, Step, TableOperation, TableProcedure, TableStep, Tablet, TabletProcedure};
 use bytes::Bytes;
 use common::ids::{ProcedureId, ServerId, TableId, TabletId};
+use protocol::catalog::erasure::LEDGER_KEY;
 use protocol::rpc::master::telemetry::DamagedTablet;
-use protocol::rpc::master::{Load, ProcedureView, Reply, ServerView, TabletState, TabletView};
+use protocol::rpc::master::{Load, ProcedureView, Reply, ServerView, TableSource, TabletState, TabletView};
 use std::collections::BTreeMap;
 
 /// See [`Command::ListServers`](protocol::rpc::master::Command::ListServers).
@@ -173,6 +174,20 @@ fn view(id: ProcedureId, under_way: &TabletProcedure) -> ProcedureView {
     }
 }
 
+/// Warns of a table backup whose ledger is not encrypted. The key file is a setting, which the replicated state does not know.
+fn ledger_warning(node: &Node, procedure: &TableProcedure) -> Option<&'static str> {
+    let TableOperation::Backup { source, .. } = &procedure.what else { return None };
+    let (TableSource::Table { table } | TableSource::Snapshot { table, .. } | TableSource::At { table, .. }) = source;
+    let applied = node.state();
+    let key = applied.state.records.get(LEDGER_KEY).filter(|key| procedure.ended_at.is_none_or(|end| key.written_at <= end));
+    let has_ledger = match applied.state.table_named(table) {
+        Some(table) => (key.is_some() && table.spec.subject.is_some()) || !table.imported_erasures.is_empty(),
+        None => key.is_some(),
+    };
+    (has_ledger && procedure.error.is_none() && node.backup_key_file().is_none())
+        .then_some("; warning: a reader of this backup can test who was erased: set the masters' backup_key_file to encrypt its ledger")
+}
+
 fn table_view(node: &Node, id: ProcedureId, p: &TableProcedure) -> ProcedureView {
     let step = match (p.ended_at, &p.error, p.step) {
         (Some(_), Some(_), _) => "failed",
@@ -182,7 +197,7 @@ fn table_view(node: &Node, id: ProcedureId, p: &TableProcedure) -> ProcedureView
     };
     ProcedureView {
         id,
-        what: p.describe(),
+        what: p.describe() + ledger_warning(node, p).unwrap_or_default(),
         why: p.why.clone(),
         step: step.into(),
         progress: node.progress.of(id).filter(|_| p.is_under_way()),

@@ -62,7 +62,11 @@ pub(super) async fn submit(node: &Arc<Node>, command: Command) -> Result<Reply> 
         Command::RestoreTable { location, name, allow_unprotected, .. } => {
             node.check_leads()?;
             let found = backup::read(&location).await?;
-            let restore = found.restore(location, TableRestore::new(&node.cluster, &node.state().state, name, allow_unprotected))?;
+            let restore = found.restore(
+                location,
+                node.backup_key_file(),
+                TableRestore::new(&node.cluster, &node.state().state, name, allow_unprotected),
+            )?;
             commit(node, restore).await
         }
         Command::Deletable { home, epoch, objects } => {

@@ -200,9 +200,8 @@ impl Attempt<'_> {
         }
         self.check_active()?;
         let mut protection = Protection::of(&self.node.cluster, &self.node.state().state, &snapshot.table)?;
-        // A table backup is not sealed.
-        if self.node.backup_key_file().is_some() {
-            protection.withhold_ledger();
+        if let Some(file) = self.node.backup_key_file() {
+            protection.seal_ledger(|plain| backup::cluster::Key::load(Some(file))?.seal(plain, &[]).map(Vec::from))?;
         }
         let (definition, protection) = (definition.cloned().map(Box::new), Some(Box::new(protection)));
         let document = Backup { definition, protection, ..captured.describe(&folder, &manifests, &sstables)? };

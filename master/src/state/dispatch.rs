@@ -167,8 +167,8 @@ fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Resul
         }
         Command::DropSnapshot { table, name } => table_procedures::drop_snapshot(state, table, name, at).map(|()| done()),
         Command::ScheduleSnapshots { table, schedule } => snapshots::schedule(state, table, *schedule).map(|()| done()),
-        Command::CloneTable { source, name } => {
-            table_procedures::clone_table(state, source, name, at).map(|procedure| Reply::Begun { procedure })
+        Command::CloneTable { source, name, allow_unprotected } => {
+            table_procedures::clone_table(state, source, name, *allow_unprotected, at).map(|procedure| Reply::Begun { procedure })
         }
         Command::BackupTable { source, location } => {
             table_procedures::backup_table(state, source, location, at).map(|procedure| Reply::Begun { procedure })

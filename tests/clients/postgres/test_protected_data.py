@@ -279,6 +279,45 @@ def test_copies_take_a_later_subject_and_opt_out(stele: Stele, db: Connection) -
     assert "shop.direct takes this subject" in str(notices) and "shop.busy has readers that ignore this opt-out" in str(notices)
 
 
+@pytest.mark.parametrize("change", ["namesake", "renamed origin"])
+def test_a_later_tag_reaches_the_backups_of_a_purged_table(stele: Stele, db: Connection, tmp_path: Path, change: str) -> None:
+    table = origin = new_table(db, ROWS)
+    if change == "renamed origin":
+        table = f"{origin}_clone"
+        stele.cli("admin", "clone", origin, table)
+    stele.cli("admin", "snapshot", "create", table, "--name=early")
+    stele.cli("admin", "backup", table, tmp_path / "backup")
+    if change == "namesake":
+        db.execute(f"alter table {table} set {TAGGED}")
+    stele.cli("table", "delete", table, "--purge")
+    renamed = f"alter table {origin} rename to moved; alter table shop.moved set {TAGGED}"
+    db.execute(f"create table {table} {COLUMNS}" if change == "namesake" else renamed)
+    for number, source in enumerate([f"{table}@early", str(tmp_path / "backup")]):
+        stele.cli("admin", "restore", source, f"{table}_{number}")
+        assert user(stele, "analyst").sql(f"select email from {table}_{number} order by id") == [["e****"], ["u****"]]
+
+
+def test_rows_are_not_listed_by_a_hash_of_masked_values(stele: Stele, db: Connection) -> None:
+    db.execute("create materialized view shop.keyless as select email from shop.orders union all select 'none'")
+    with pytest.raises(RestError, match="row order .* depends on masked values"):
+        user(stele, "analyst").get("/v1/tables/shop.keyless/rows")
+
+
+def test_no_rollback_brings_back_rows_from_before_an_opt_out(binary: str, tmp_path: Path) -> None:
+    source, table = "name: raw.users\nkey: [id: string]\n", "name: app.users\nsql: select id from raw.users\n"
+    with servers.up(binary, tmp_path) as server:
+        server.apply({"sources/users.yaml": source, "sources/out.yaml": "{name: raw.out, key: [id: string]}", "derived/users.yaml": table})
+        for name in "raw.users", "raw.out":
+            server.rest.ingest(name, [{"id": "ann"}])
+        wait_for("the row", lambda: server.rest.sql("select id from app.users"))
+        subject, key = "subject: {column: id, opt_out: raw.out}", "key: {partition: [id], unique: [id]}"
+        server.apply({"sources/users.yaml": source + subject, "derived/users.yaml": table + key})
+        wait_for("the replacement", lambda: not server.rest.sql("select id from app.users"))
+        with pytest.raises(AssertionError, match="from before the opt-out"):
+            server.cli("derived", "rollback", "--yes")
+        assert not server.rest.sql("select id from app.users")
+
+
 def test_a_view_without_its_opt_out_is_refused(binary: str, tmp_path: Path) -> None:
     source = "name: raw.users\nkey: [id: string]\n"
     with servers.up(binary, tmp_path) as server:

@@ -15,10 +15,10 @@ def execute(stele: Stele, *statements: str) -> None:
         stele.rest.post("/v1/sql", {"query": statement, "write": True})
 
 
-def expect_refusal(stele: Stele, backup: Path, reason: str) -> None:
+def expect_refusal(stele: Stele, backup: Path | str, reason: str, name: str = "crm.forced") -> None:
     with pytest.raises(AssertionError, match=f"{reason}.*--allow-unprotected"):
-        stele.cli("admin", "restore", backup, "crm.forced")
-    assert reason in stele.cli("admin", "restore", backup, "crm.forced", "--allow-unprotected")
+        stele.cli("admin", "restore", backup, name)
+    assert reason in stele.cli("admin", "restore", backup, name, "--allow-unprotected")
 
 
 @pytest.fixture(scope="module")
@@ -64,7 +64,26 @@ def test_a_backup_without_the_subject_column_needs_the_flag(old: Stele, tmp_path
     assert "warning" not in old.cli("admin", "restore", tmp_path / "backup", "crm.same")
     execute(old, "alter table crm.notes add who text", "alter table crm.notes set (subject = '{column: who}')")
     expect_refusal(old, tmp_path / "backup", "lacks the subject column 'who'")
-    assert "lacks the subject column" in old.cli("admin", "restore", "crm.notes@early", "crm.earlier")
+    expect_refusal(old, "crm.notes@early", "lacks the subject column 'who'", "crm.earlier")
+
+
+def test_a_ledger_is_encrypted_or_its_backup_warns(old: Stele, tmp_path: Path) -> None:
+    assert "can test who was erased" in old.cli("admin", "backup", "crm.users", tmp_path / "plain")
+    assert "ledger/key" in (tmp_path / "plain/backup.json").read_text()
+    (tmp_path / "key").write_text("k" * 32)
+    key, backup, folders = f"--backup-key-file={tmp_path}/key", tmp_path / "sealed", [tmp_path / "first", tmp_path / "second"]
+    for folder in folders:
+        folder.mkdir()
+    with up(old.binary, folders[0], key) as first:
+        first.rest.post("/v1/tables", {"name": "crm.people", "key": [{"id": "string"}], "subject": {"column": "id"}})
+        first.cli("privacy", "erase", "zoe", "--no-wait")
+        assert "warning" not in first.cli("admin", "backup", "crm.people", backup)
+    assert "ledger/key" not in (backup / "backup.json").read_text()
+    expect_refusal(old, backup, "need the backup_key_file", "crm.people")
+    with up(old.binary, folders[1], key) as second:
+        second.cli("admin", "restore", backup, "crm.people")
+        with pytest.raises(RestError, match="erased"):
+            second.rest.ingest("crm.people", [{"id": "zoe"}])
 
 
 @pytest.mark.long
@@ -72,7 +91,8 @@ def test_a_backup_of_a_forgotten_table_needs_the_flag(binary: str, tmp_path: Pat
     with up(binary, tmp_path) as stele:
         stele.rest.post("/v1/tables", {"name": "crm.gone", "key": [{"id": "string"}]})
         stele.cli("admin", "backup", "crm.gone", tmp_path / "backup")
-        execute(stele, "alter table crm.gone set (subject = '{column: id}')", "drop table crm.gone")
+        execute(stele, "alter table crm.gone set (subject = '{column: id}')")
+        stele.rest.call("DELETE", "/v1/tables/crm.gone?purge=true")
         for number in range(1_001):
             stele.rest.post("/v1/tables", {"name": f"crm.t{number}", "key": [{"id": "string"}], "subject": {"column": "id"}})
             stele.rest.call("DELETE", f"/v1/tables/crm.t{number}?purge=true")

@@ -57,7 +57,21 @@ impl Schema {
     }
 
     pub fn fields_at(&self, path: &[String]) -> Option<shape::Fields> {
-        shape::fields_at(self.root, path, &|node| self.shape(node))
+        shape::fields_at(self.root, path, &|node| self.fields(node))
+    }
+
+    /// The fields that a path reaches, also in arrays and unions. Only records have names to recur by, so this ends.
+    fn fields(&self, node: usize) -> Shape<usize> {
+        let (mut pending, mut found) = (vec![node], Vec::new());
+        while let Some(next) = pending.pop() {
+            match &self.nodes[next] {
+                Node::Record(fields) => found.extend_from_slice(fields),
+                Node::Array(items) => pending.push(*items),
+                Node::Union(branches) => pending.extend_from_slice(branches),
+                _ => {}
+            }
+        }
+        Shape::Record(found)
     }
 
     fn shape(&self, node: usize) -> Shape<usize> {

@@ -65,7 +65,7 @@ impl Schema {
     }
 
     pub(super) fn fields_at(&self, path: &[String]) -> Option<shape::Fields> {
-        shape::fields_at(&self.0, path, &Node::shape)
+        shape::fields_at(&self.0, path, &Node::element_shape)
     }
 }
 
@@ -86,6 +86,11 @@ impl Node {
             "bytes" => ValueType::Bytes,
             _ => ValueType::Json,
         })
+    }
+
+    /// A private path applies to each element of an array.
+    fn element_shape(&self) -> Shape<&Self> {
+        if let Self::Entries(inner) = self { inner.element_shape() } else { self.shape() }
     }
 
     fn shape(&self) -> Shape<&Self> {

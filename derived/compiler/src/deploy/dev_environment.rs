@@ -83,12 +83,32 @@ fn lost(catalog: &Catalog, member: &Definition, artifact: &Artifact, now: Micros
     windows(serving.table).subtract(&windows(member.table).union(&coming)).intersect(&frozen(artifact, catalog, now)).intersect(&meant)
 }
 
+/// Refuses to bring back stored rows together with a definition that lacks an opt-out. No run could correct them.
+fn check_opt_outs(catalog: &Catalog, members: &[&Definition]) -> Result<()> {
+    let mut tables = members.iter().filter_map(|member| catalog.table_by_id(member.table));
+    if tables.all(|table| table.spec.is_view() || split(&table.name).0.is_empty()) {
+        return Ok(());
+    }
+    for member in members {
+        let artifact = Artifact::from_document(&member.document)?;
+        let mut inputs = artifact.inputs.iter().filter_map(|input| catalog.table(&input.name));
+        if let Some(input) = inputs.find(|input| artifact.check_opt_out(input).is_err()) {
+            return Err(Error::refused(format!(
+                "a rollback would bring back rows of '{}' from before the opt-out of '{}': apply its old files instead",
+                artifact.name, input.name
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// Whether definitions that a change has replaced may be put back.
 ///
 /// # Errors
 /// `FailedPrecondition`, with what to do: one counts on rows of a still earlier definition, which the change has overwritten,
-/// or an `scd2` history would be lost.
+/// an `scd2` history would be lost, or rows from before an opt-out would return.
 pub fn check_rollback(catalog: &Catalog, members: &[&Definition]) -> Result<()> {
+    check_opt_outs(catalog, members)?;
     let kept = |definition: &Definition| Ok::<_, Error>(Artifact::from_document(&definition.document)?.kept(&RangeSet::all()));
     for member in members {
         let name = split(&member.name).1;

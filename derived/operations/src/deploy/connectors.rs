@@ -3,11 +3,12 @@
 use super::exports;
 use access_policy::Right;
 use common::Result;
-use common::schema::Table;
+use common::schema::{Table, TableSpec};
 use derived::Problem;
 use derived::project::Compiled;
 use protocol::catalog::{Catalog, RecordWrite};
 use protocol::connectors::captured::{self, Owner, Versions};
+use protocol::connectors::source::{NewColumns, SourceSettings, TableRules};
 use protocol::connectors::{Connector, ConnectorId, ConnectorKind, export};
 use query::authorization::Caller;
 use serde::{Deserialize, Serialize};
@@ -79,6 +80,28 @@ fn captured_tables(connector: &Connector) -> impl Iterator<Item = &str> {
     connector.tables.iter().filter(|_| connector.id.kind == ConnectorKind::Source && !connector.removed).map(|link| link.table.as_str())
 }
 
+/// Warns of a private field in a document that is stored too. Without a schema, its rename looks like a new field.
+fn rename_warning(connector: &Connector, spec: &TableSpec) -> Option<String> {
+    let (settings, scheme) = (connector.settings::<SourceSettings>().ok()?, connector.connection.address().ok()?.scheme);
+    let TableRules { columns, exclude, .. } = settings.tables.get(connector.tables.iter().position(|link| link.table == spec.name)?)?;
+    let is_tagged = |name: &str| spec.notes.get(name).is_some_and(|note| !note.tags.is_empty());
+    let private = columns.iter().filter(|(name, rule)| rule.hash || is_tagged(name)).map(|(_, rule)| &rule.from);
+    let private: Vec<&str> = private.chain(exclude).map(String::as_str).collect();
+    let is_declared = |path: &str| columns.values().any(|rule| rule.from == path);
+    let has_documents = scheme.starts_with("mongodb") || scheme.starts_with("kafka");
+    private.iter().filter(|path| !has_documents || !path.starts_with('_') || path.contains('.')).find_map(|path| {
+        let root = if has_documents { "_rest" } else { path.split_once('.')?.0 };
+        let mut parents = path.match_indices('.').map(|(end, _)| &path[..end]).chain([root]);
+        let is_stored = |parent: &str| is_declared(parent) || (parent == root && settings.new_columns == NewColumns::Add);
+        let parent = parents.find(|parent| is_stored(parent) && !private.contains(parent))?;
+        Some(format!(
+            "{}: if '{path}' is renamed in a document without a schema, '{parent}' stores it in clear: \
+             exclude or tag '{parent}', and declare the fields that you need",
+            spec.name
+        ))
+    })
+}
+
 impl ConnectorPlan {
     /// Only an admin changes connectors, because a connection sends the cluster's secrets and data to another host.
     pub fn of(compiled: &Compiled, catalog: &Catalog, environment: &str, prune: bool, caller: &Caller) -> Result<Self> {
@@ -103,6 +126,11 @@ impl ConnectorPlan {
                 "" => plan.note(new, if deployed.contains_key(&new.id) { "changed" } else { "added" }, ""),
                 replaced => plan.note(new, "breaking", &format!("replaces the rows of {replaced}; ")),
             }
+        }
+        for source in &compiled.sources {
+            let has_same_notes = catalog.table(&source.spec.name).is_some_and(|old| old.spec.notes == source.spec.notes);
+            let changed = source.connector.as_deref().filter(|new| deployed.get(&new.id) != Some(*new) || !has_same_notes);
+            plan.warnings.extend(changed.and_then(|connector| rename_warning(connector, &source.spec)));
         }
         if !plan.changes.is_empty() && !environment.is_empty() {
             plan.warnings.push("connectors: the files differ from the deployed ones, which only an apply to production changes".into());

@@ -93,7 +93,8 @@ pub(super) async fn list(cluster: &Arc<Cluster>, scope: &Scope, leftovers: &Left
     all.push(entry(
         "external",
         "outside Stele",
-        "soft-deleted objects (7 days by default on GCS), bucket replicas, removed exports, and errors in process logs",
+        "soft-deleted objects (7 days by default on GCS), multipart uploads that a crash has left open, bucket replicas, \
+         removed exports, and errors in process logs",
         "their own retention ends",
     ));
     Ok(capped(all))

@@ -160,6 +160,9 @@ pub enum ProcedureRequest {
         /// The table that the new one is meant to replace. The request fails at once if that replacement would be refused.
         #[serde(default)]
         replaces: Option<String>,
+        /// Clone a snapshot even if erasures cannot be applied to it.
+        #[serde(default)]
+        allow_unprotected: bool,
     },
     /// Copy a table to a location outside the cluster.
     Backup {
@@ -384,9 +387,10 @@ pub async fn begin(State(app): State<Arc<App>>, Json(wanted): Json<ProcedureRequ
         ProcedureRequest::Flush { table, tablet } => maintain(&app, table, tablet.map(TabletId), Maintenance::Flush)?,
         ProcedureRequest::Compact { table, tablet } => maintain(&app, table, tablet.map(TabletId), Maintenance::Compact)?,
         ProcedureRequest::Scrub { table, tablet } => maintain(&app, table, tablet.map(TabletId), Maintenance::Scrub)?,
-        ProcedureRequest::Clone { table, snapshot, at, name, replaces } => {
+        ProcedureRequest::Clone { table, snapshot, at, name, replaces, allow_unprotected } => {
             backups::deploy_target(&app, &name).await;
-            backups::check_replace(&app, Command::CloneTable { source: source(table, snapshot, at)?, name }, replaces).await?
+            let clone = Command::CloneTable { source: source(table, snapshot, at)?, name, allow_unprotected };
+            backups::check_replace(&app, clone, replaces).await?
         }
         ProcedureRequest::Backup { table, snapshot, at, location } => {
             Command::BackupTable { source: source(table, snapshot, at)?, location }

@@ -30,6 +30,7 @@ pub use expire::{delete_backup, delete_unused};
 pub use points::{POLL_TIMEOUT, Recorder};
 pub use repository::{Claim, Repository};
 pub use restore::{ClusterRestore, RestoreSource, restore_cluster};
+pub(crate) use seal::Key;
 pub use selection::SelectedTable;
 pub use verify::Verifier;
 pub use write::{BackupRequest, Cut, write_backup};

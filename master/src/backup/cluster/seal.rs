@@ -24,10 +24,10 @@ struct Sealed {
 
 /// The operator's secret, if there is one.
 #[derive(Clone, Default)]
-pub(super) struct Key(Option<Bytes>);
+pub(crate) struct Key(Option<Bytes>);
 
 impl Key {
-    pub(super) fn load(file: Option<&Path>) -> Result<Self> {
+    pub(crate) fn load(file: Option<&Path>) -> Result<Self> {
         let Some(file) = file else { return Ok(Self(None)) };
         let wrong = |why: &dyn std::fmt::Display| Error::refused(format!("backup_key_file '{}': {why}", file.display()));
         let secret = std::fs::read(file).map_err(|e| wrong(&e))?;
@@ -40,7 +40,7 @@ impl Key {
     }
 
     /// Seals `plain`. Parts that `base` has too take almost no space, and opening then needs the same `base`.
-    pub(super) fn seal(&self, plain: &[u8], base: &[u8]) -> Result<Bytes> {
+    pub(crate) fn seal(&self, plain: &[u8], base: &[u8]) -> Result<Bytes> {
         let mut data = compress(plain, base).map_err(|e| Error::internal(format!("cannot compress backup metadata: {e}")))?;
         let mut encryption = None;
         if let Some(secret) = &self.0 {
@@ -53,7 +53,7 @@ impl Key {
     }
 
     /// The content of a sealed object. `FailedPrecondition` for a missing or wrong key, and `Corrupt` for damage.
-    pub(super) fn open(&self, bytes: &[u8], base: &[u8]) -> Result<Vec<u8>> {
+    pub(crate) fn open(&self, bytes: &[u8], base: &[u8]) -> Result<Vec<u8>> {
         let Sealed { encryption, data } = envelope::decode(MAGIC, FORMAT, bytes)?;
         let mut data = Vec::from(data);
         if let Some((known, salt)) = encryption {

@@ -68,6 +68,6 @@ impl SelectedTable {
     pub fn restore(&self, location: String, request: TableRestore<'_>) -> Result<Command> {
         let mut contents =
             BackupContents { selection: Some(self.selection.clone()), warning: self.warning.clone(), ..self.backup.contents() };
-        request.of_repository(&mut contents.table, &self.ledger, &self.origin)?.command(location, contents)
+        request.of_repository(&mut contents.table, &self.ledger, &self.origin, self.backup.begun_at)?.command(location, contents)
     }
 }

@@ -61,7 +61,7 @@ async fn restore(node: &Node, location: String, name: String, selection: &TableS
 pub(in crate::server) async fn check_replace(node: &Node, table: &str, name: String, source: CopySource) -> Result<()> {
     node.read_index.confirm_leadership().await?;
     let copy = match source {
-        CopySource::Table(source) => Command::CloneTable { source, name },
+        CopySource::Table(source) => Command::CloneTable { source, name, allow_unprotected: true },
         CopySource::TableBackup(location) => {
             let contents = Some(Box::new(backup::read(&location).await?.contents()));
             Command::RestoreTable { location, name, contents, allow_unprotected: true }

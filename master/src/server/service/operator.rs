@@ -66,7 +66,11 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
             if contents.definition.is_some() || contents.table.kind == TableKind::System || !contents.table.former_columns.is_empty() {
                 Feature::TableSettings.require(node, "restore this table").await?;
             }
-            contents.restore(location, TableRestore::new(&node.cluster, &node.state().state, name, allow_unprotected))?
+            contents.restore(
+                location,
+                node.backup_key_file(),
+                TableRestore::new(&node.cluster, &node.state().state, name, allow_unprotected),
+            )?
         }
         other => other,
     };

@@ -32,8 +32,11 @@ type Tags = BTreeMap<String, BTreeSet<String>>;
 #[serde(default)]
 pub struct Protection {
     cluster: String,
-    /// The records of the cluster's ledger, and of those that the table has imported. `None` if they are withheld.
+    /// The records of the cluster's ledger, and of those that the table has imported. `None` while they are sealed.
     ledger: Option<Vec<Record>>,
+    /// Those records, encrypted with the masters' backup key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sealed_ledger: Option<Vec<u8>>,
     /// A snapshot can be older than this declaration.
     subject: Option<Box<SubjectSpec>>,
     tags: Tags,
@@ -61,6 +64,7 @@ impl Protection {
         Ok(Self {
             cluster: cluster.to_owned(),
             ledger: Some(ledger),
+            sealed_ledger: None,
             subject,
             tags: inherited_tags(state, table),
             policy: policy.id(),
@@ -68,9 +72,21 @@ impl Protection {
         })
     }
 
-    /// Leaves out the ledger, whose key is a secret.
-    pub fn withhold_ledger(&mut self) {
-        self.ledger.take_if(|records| !records.is_empty());
+    /// Encrypts the ledger, whose key is a secret.
+    pub(crate) fn seal_ledger(&mut self, seal: impl FnOnce(&[u8]) -> Result<Vec<u8>>) -> Result<()> {
+        if let Some(records) = self.ledger.take_if(|records| !records.is_empty()) {
+            let plain = serde_json::to_vec(&records).map_err(|e| Error::internal(format!("the ledger does not encode: {e}")))?;
+            self.sealed_ledger = Some(seal(&plain)?);
+        }
+        Ok(())
+    }
+
+    /// Decrypts the ledger. One that does not open counts as missing, because the cluster that made the backup does not need it.
+    pub(crate) fn opened(mut self, open: impl FnOnce(&[u8]) -> Result<Vec<u8>>) -> Self {
+        if let Some(sealed) = &self.sealed_ledger {
+            self.ledger = open(sealed).ok().and_then(|plain| serde_json::from_slice(&plain).ok());
+        }
+        self
     }
 }
 
@@ -153,7 +169,7 @@ impl<'a> TableRestore<'a> {
     ///
     /// # Errors
     /// `Internal` if a record does not decode.
-    pub fn of_backup(mut self, contents: &mut BackupContents, protection: Option<&Protection>, taken_at: Micros) -> Result<Self> {
+    pub fn of_backup(mut self, contents: &mut BackupContents, protection: Option<&Protection>, begun_at: Micros) -> Result<Self> {
         let (is_foreign, table) = (!contents.backup.starts_with(self.cluster), &mut contents.table);
         table.former_inputs.is_incomplete |= protection.is_none() && self.state.records.contains_key(LINEAGE_ENABLED);
         if let Some(protection) = protection.filter(|_| is_foreign) {
@@ -161,19 +177,23 @@ impl<'a> TableRestore<'a> {
             self.install(table, protection)?;
         } else if is_foreign {
             self.notes.push("the backup is of a release that stored no row policy: give the table one if it needs it".into());
-        } else if renames::is_forgotten(self.state, table, taken_at) {
-            self.losses.push("the table was dropped or renamed so long ago that its last tags and subject are unknown".into());
+        } else {
+            self.follow(table, begun_at);
         }
         let has_foreign_subjects = is_foreign && table.spec.subject.is_some();
         let Some((protection, records)) = protection.and_then(|protection| Some((protection, protection.ledger.as_ref()?))) else {
-            self.losses.extend(has_foreign_subjects.then(|| "the backup lacks the erasures of the cluster that made it".to_owned()));
+            let loss = match protection {
+                Some(_) => "the backup's erasures are encrypted, and need the backup_key_file of the cluster that made it",
+                None => "the backup lacks the erasures of the cluster that made it",
+            };
+            self.losses.extend(has_foreign_subjects.then(|| loss.to_owned()));
             return Ok(self);
         };
         let (mut ledger, mut origin) = (Ledger::default(), ClusterState::default());
         (ledger.cluster, ledger.records) = (protection.cluster.clone(), records.clone());
         origin.records.extend(records.iter().map(|record| (record.key.clone(), record.clone())));
         self.writes.extend(import_erasures(table, &ledger, &origin, self.state)?);
-        let later = || format!("the backup lacks the erasures after {}: repeat them in this cluster", taken_at.to_rfc3339());
+        let later = || format!("the backup lacks the erasures after {}: repeat them in this cluster", begun_at.to_rfc3339());
         self.notes.extend(has_foreign_subjects.then(later));
         Ok(self)
     }
@@ -182,13 +202,23 @@ impl<'a> TableRestore<'a> {
     ///
     /// # Errors
     /// `Internal` if a record does not decode.
-    pub fn of_repository(mut self, table: &mut Table, ledger: &Ledger, origin: &ClusterState) -> Result<Self> {
+    pub fn of_repository(mut self, table: &mut Table, ledger: &Ledger, origin: &ClusterState, begun_at: Micros) -> Result<Self> {
         if ledger.cluster != self.cluster {
             let protection = Protection::of(&ledger.cluster, origin, table)?;
             self.install(table, &protection)?;
+        } else {
+            self.follow(table, begun_at);
         }
         self.writes.extend(import_erasures(table, ledger, origin, self.state)?);
         Ok(self)
+    }
+
+    /// Connects a backup of this cluster with the tables whose present protection applies to it.
+    fn follow(&mut self, table: &mut Table, since: Micros) {
+        renames::catch_up(self.state, table, since);
+        if renames::is_forgotten(self.state, table, since) {
+            self.losses.push("the backup was made so long ago that the last tags and subject of its table are unknown".into());
+        }
     }
 
     /// Keeps the row policies as those of dropped tables. A policy that this cluster has for the same name takes precedence.

@@ -6,6 +6,7 @@ use crate::state::ClusterState;
 use common::schema::{SubjectSpec, Table, TableKind};
 use common::time::Micros;
 use common::value::ValueType;
+use protocol::catalog::erasure::LINEAGE_ENABLED;
 use protocol::catalog::{Record, RecordWrite};
 use protocol::environment;
 use protocol::environment::undo::{DroppedOrigin, ENABLED};
@@ -13,7 +14,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The number of dropped names that are remembered. The oldest are forgotten first.
+/// The number of dropped names that are remembered only for backups. The oldest are forgotten first.
 const MAX_REMEMBERED: usize = 1_000;
 /// The size of their records together.
 const MAX_REMEMBERED_BYTES: usize = 4 << 20;
@@ -41,9 +42,14 @@ pub(crate) fn pass_on(state: &mut ClusterState, origin: &Table, at: Micros) {
     }
 }
 
-/// A new copy, with the tags that its dropped origins had.
-pub(super) fn take_over(state: &ClusterState, copy: Table) -> Table {
-    let dropped = copy.origins.iter().filter(|origin| state.table_named(origin).is_none());
+/// A new copy of `source`, with its present origins and the tags that the dropped ones had.
+pub(super) fn take_over(state: &ClusterState, source: &Table, copy: Table) -> Table {
+    let (copy, (id, name)) = (renames::follow(state, source, copy), renames::resolve(state, source.id, &source.name));
+    // Another table may have taken the name. An origin is older than its copies.
+    let is_other = |found: &Arc<Table>| {
+        state.records.contains_key(LINEAGE_ENABLED) && if found.name == name { found.id != id } else { found.id > source.id }
+    };
+    let dropped = copy.origins.iter().filter(|origin| state.table_named(origin).is_none_or(is_other));
     let all: Vec<_> = dropped.map(|origin| remembered(state, origin).tags).collect();
     all.iter().fold(copy, tagged)
 }
@@ -87,6 +93,8 @@ fn store(state: &mut ClusterState, name: &str, declarations: &DroppedOrigin, at:
     state.records.insert(key.clone(), Record { key, value, version: state.version + 1, written_at: at });
     let prefix = DroppedOrigin::key("");
     let all = state.records.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix));
+    let pinned = renames::pinned(state);
+    let all = all.filter(|(key, _)| !pinned.contains(*key));
     let mut newest_first: Vec<_> = all.map(|(key, record)| (Reverse(record.version), key.clone(), record.value.0.len())).collect();
     newest_first.sort();
     let mut bytes = 0;

@@ -67,7 +67,7 @@ pub(crate) fn restore(state: &mut ClusterState, backup: &str, name: &str, resour
     let Found { snapshot, backup, .. } = find(state, backup, at)?;
     table_procedures::check_new(state, name)?;
     let source = TableSource::Snapshot { table: snapshot.table.name.clone(), snapshot: snapshot.name.clone().unwrap_or_default() };
-    let id = table_procedures::clone_table(state, &source, name, at)?;
+    let id = table_procedures::clone_table(state, &source, name, false, at)?;
     if let Some(TableOperation::Clone { table, .. }) = state.copies.get_mut(&id).map(|procedure| &mut Arc::make_mut(procedure).what) {
         let table = Arc::make_mut(table);
         set_resource(&mut table.spec, resource);

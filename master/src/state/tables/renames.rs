@@ -9,11 +9,12 @@ use protocol::catalog::{Record, RecordWrite};
 use protocol::environment;
 use protocol::environment::undo::{DroppedOrigin, ENABLED};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The key prefix of the records. A former name and id follow.
 const RECORDS: &str = "renamed/";
-/// The number of records. Those of dropped tables are forgotten first, and then the oldest.
+/// The number of records that only backups need. Those of dropped tables are forgotten first, and then the oldest.
 const MAX_RECORDS: usize = 2_000;
 /// The record whose time is that of the newest rename or drop that was forgotten.
 const HORIZON: &str = "lineage/horizon";
@@ -50,11 +51,42 @@ pub(crate) fn remember(state: &mut ClusterState, (old_id, old_name): (TableId, &
         }
     }
     if state.records_under(RECORDS).count() > MAX_RECORDS {
-        let least_needed = all(state).min_by_key(|(record, successor)| (state.live_table(successor.id).is_some(), record.written_at));
-        if let Some(key) = least_needed.map(|(record, _)| record.key.clone()) {
+        let pinned = pinned(state);
+        let others = all(state).filter(|(record, _)| !pinned.contains(&record.key));
+        let ranks: Vec<_> = others.map(|(record, last)| (state.live_table(last.id).is_some(), record.written_at, &record.key)).collect();
+        if let Some(key) = ranks.iter().min().filter(|_| ranks.len() > MAX_RECORDS).map(|&(_, _, key)| key.clone()) {
             evict(state, &key);
         }
     }
+}
+
+/// The last id and name of a table.
+pub(super) fn resolve(state: &ClusterState, id: TableId, name: &str) -> (TableId, String) {
+    let successor = state.records.get(&key(id, name)).and_then(|record| record.parse::<Successor>().ok());
+    successor.map_or_else(|| (id, name.to_owned()), |successor| (successor.id, successor.name))
+}
+
+/// The keys of the renames and drops that protect the rows of a table or a snapshot. No limit evicts them.
+pub(super) fn pinned(state: &ClusterState) -> BTreeSet<String> {
+    let mut keys = BTreeSet::new();
+    // Masters of an earlier release evict any record, and replicas must not diverge.
+    if !state.records.contains_key(LINEAGE_ENABLED) {
+        return keys;
+    }
+    let snapshots = || state.snapshots.values().map(|snapshot| &snapshot.table);
+    for table in state.tables.values().chain(snapshots()) {
+        let sources = table.lineage.sources.iter().map(|source| &source.name);
+        let names = table.origins.iter().chain(table.dropped.iter().map(|dropped| &dropped.name)).chain(sources);
+        keys.extend(names.map(|name| DroppedOrigin::key(name)));
+    }
+    for table in snapshots() {
+        let sources = table.lineage.sources.iter().filter_map(|source| source.table.map(|id| (id, &source.name)));
+        for (id, name) in sources.chain([(table.id, &table.name)]) {
+            keys.extend([key(id, name), DroppedOrigin::key(&resolve(state, id, name).1)]);
+        }
+    }
+    keys.extend(state.retired.values().flat_map(|definition| &definition.inputs).map(|name| DroppedOrigin::key(name)));
+    keys
 }
 
 /// Forgets the record of a rename or a drop, and notes that earlier backups may have needed it.
@@ -67,13 +99,27 @@ pub(super) fn evict(state: &mut ClusterState, key: &str) {
 
 /// Whether a table may have got declarations after `since` that its backups can no longer find.
 pub(crate) fn is_forgotten(state: &ClusterState, table: &Table, since: Micros) -> bool {
-    let successor = state.records.get(&key(table.id, &table.name)).and_then(|record| record.parse::<Successor>().ok());
-    let (id, name) = successor.map_or((table.id, table.name.clone()), |successor| (successor.id, successor.name));
-    let is_known = state.live_table(id).map_or_else(|| state.records.contains_key(&DroppedOrigin::key(&name)), |found| found.name == name);
+    let (id, name) = resolve(state, table.id, &table.name);
+    // The record of a name proves nothing: it may be that of a later table.
+    let is_known = state.tables.get(&id).is_some_and(|found| match &found.dropped {
+        Some(dropped) => dropped.name == name && found.origins == table.origins,
+        None => found.name == name,
+    });
     !is_known && state.records.get(HORIZON).is_some_and(|horizon| horizon.written_at >= since)
 }
 
-/// Adds a table's new name to the origins of its copies, including those that are still being made.
+/// Gives a backup's table the names that its origins have got since. [`pass_on`] does that for the copies in the cluster.
+pub(crate) fn catch_up(state: &ClusterState, table: &mut Table, since: Micros) {
+    for origin in table.origins.clone() {
+        let prefix = format!("{RECORDS}{origin}/");
+        for record in state.records_under(&prefix).filter(|record| record.written_at >= since) {
+            let name = record.parse::<Successor>().ok().map(|successor| successor.name).filter(|name| !table.origins.contains(name));
+            table.origins.extend(name);
+        }
+    }
+}
+
+/// Adds a table's new name to the origins of its copies, including their snapshots and those that are still being made.
 pub(crate) fn pass_on(state: &mut ClusterState, old: &str, new: &str) {
     let follows = |copy: &Table| copy.origins.iter().any(|origin| origin == old) && copy.origins.iter().all(|origin| origin != new);
     for mut copy in state.tables.values().filter(|copy| follows(copy)).cloned().collect::<Vec<_>>() {
@@ -87,14 +133,18 @@ pub(crate) fn pass_on(state: &mut ClusterState, old: &str, new: &str) {
         }
         state.copies.insert(id, procedure);
     }
+    let snapshots = state.snapshots.iter().filter(|(_, snapshot)| follows(&snapshot.table) && state.records.contains_key(LINEAGE_ENABLED));
+    for (id, mut snapshot) in snapshots.map(|(id, snapshot)| (*id, snapshot.clone())).collect::<Vec<_>>() {
+        Arc::make_mut(&mut Arc::make_mut(&mut snapshot).table).origins.push(new.to_owned());
+        state.snapshots.insert(id, snapshot);
+    }
 }
 
 /// A new copy of `source`, with the name and the origins that this table has now.
 ///
 /// That name comes first, because another table may have taken the old one.
 pub(super) fn follow(state: &ClusterState, source: &Table, mut copy: Table) -> Table {
-    let successor = state.records.get(&key(source.id, &source.name)).and_then(|record| record.parse::<Successor>().ok());
-    let (id, name) = successor.map_or((source.id, source.name.clone()), |successor| (successor.id, successor.name));
+    let (id, name) = resolve(state, source.id, &source.name);
     let present = state.tables.get(&id).filter(|table| table.name == name && state.records.contains_key(ENABLED));
     let later: Vec<_> = present.iter().flat_map(|table| &table.origins).filter(|origin| !copy.origins.contains(origin)).cloned().collect();
     copy.origins.extend(later);

@@ -10,7 +10,7 @@
 //! the entry that ends the procedure.
 
 use super::snapshots::{self, WHY_SCHEDULE};
-use super::{dropped_origins, environment_clones, renames, rollups, subjects};
+use super::{dropped_origins, environment_clones, rollups, subjects};
 use crate::state::model::names::check_dataset;
 use crate::state::tablets::tablet_gc;
 use crate::state::{ClusterState, PlannedTablet, TableOperation, TableProcedure, TableStep, Tablet};
@@ -79,8 +79,14 @@ pub(crate) fn take_snapshot(
 /// Begins a clone. The same one again is the one that is under way.
 ///
 /// # Errors
-/// `NotFound` without such a source, `FailedPrecondition` for other than raw tables, `AlreadyExists` for the new name.
-pub(crate) fn clone_table(state: &mut ClusterState, source: &TableSource, name: &str, at: Micros) -> Result<ProcedureId> {
+/// `NotFound` without such a source, `FailedPrecondition` for other than raw tables or lost protection, `AlreadyExists` for the new name.
+pub(crate) fn clone_table(
+    state: &mut ClusterState,
+    source: &TableSource,
+    name: &str,
+    unprotected: bool,
+    at: Micros,
+) -> Result<ProcedureId> {
     let same = |p: &TableProcedure| matches!(&p.what, TableOperation::Clone { source: s, table, .. } if s == source && table.name == name);
     if let Some(id) = under_way(state, same) {
         return Ok(id);
@@ -91,7 +97,7 @@ pub(crate) fn clone_table(state: &mut ClusterState, source: &TableSource, name: 
         None => find_source(state, source, at)?,
     };
     let table = copy_of(&shape, state.ids.table(), name)?;
-    let table = Arc::new(dropped_origins::take_over(state, renames::follow(state, &shape, table)));
+    let table = Arc::new(dropped_origins::take_over(state, &shape, table));
     check_copy(state, &table)?;
     let step = if snapshot == id { TableStep::Flushing } else { TableStep::Copying };
     let what = TableOperation::Clone { source: source.clone(), snapshot, table, makes: Vec::new(), begins: None };
@@ -100,6 +106,10 @@ pub(crate) fn clone_table(state: &mut ClusterState, source: &TableSource, name: 
         choose_tablets(state, id);
         warn_of_snapshot(state, id, snapshot, source);
         let lost = subjects::lost_column(state, &shape).filter(|_| state.records.contains_key(LINEAGE_ENABLED));
+        if let Some(lost) = lost.as_ref().filter(|_| !unprotected && shape.kind == TableKind::Raw && state.has_erasures_for(&shape)) {
+            let remedy = format!("to restore {source} anyway, run `stele admin restore` with --allow-unprotected");
+            return Err(Error::refused(format!("cannot protect '{name}': {lost}; {remedy}")));
+        }
         warn(state, id, lost);
     } else if let (TableSource::At { at: time, .. }, Some(procedure)) = (source, state.copies.get_mut(&id).filter(|_| shape.is_rollup())) {
         Arc::make_mut(procedure).warning = Some(rollups::history_warning(*time));
@@ -156,7 +166,7 @@ pub(crate) fn restore_table(
     check_copy_name(state, name)?;
     let id = state.ids.procedure();
     let table = copy_of(&contents.table, state.ids.table(), name)?;
-    let table = Arc::new(dropped_origins::take_over(state, renames::follow(state, &contents.table, table)));
+    let table = Arc::new(dropped_origins::take_over(state, &contents.table, table));
     match &contents.definition {
         Some(definition) => check_derived_copy(state, &table, &contents.table, &definition.inputs)?,
         None => check_copy(state, &table)?,

@@ -42,7 +42,10 @@ fn administrative_commands_are_recorded_once() {
             "schedule [raw.a] take a snapshot of raw.a every 60 s and keep 2",
         ),
         (Command::ScheduleSnapshots { table: table(), schedule: None }, "unschedule [raw.a] remove the snapshot schedule of raw.a"),
-        (Command::CloneTable { source: source(), name: "raw.b".into() }, "clone [raw.a raw.b] clone table 'raw.a' as 'raw.b'"),
+        (
+            Command::CloneTable { source: source(), name: "raw.b".into(), allow_unprotected: false },
+            "clone [raw.a raw.b] clone table 'raw.a' as 'raw.b'",
+        ),
         (
             Command::BackupTable { source: source(), location: "s3://key:secret@b/f?token=t".into() },
             "backup [raw.a] back up table 'raw.a' to 's3://b/f'",

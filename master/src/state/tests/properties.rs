@@ -315,7 +315,7 @@ fn what(state: &ClusterState, step: &Step) -> Operation {
         }
         Step::Outlived => Operation::Change(Change::OutlivedSnapshots(state.outlived_snapshots(Micros::MAX))),
         Step::Gone(id) => Operation::Change(Change::SnapshotGone(ProcedureId(id))),
-        Step::Clone(t, s, name) => command(Command::CloneTable { source: source(t, s), name: RAW[name].into() }),
+        Step::Clone(t, s, name) => command(Command::CloneTable { source: source(t, s), name: RAW[name].into(), allow_unprotected: false }),
         Step::Backup(t, s) => command(Command::BackupTable { source: source(t, s), location: format!("file:///{t}") }),
         Step::Restore(name) => {
             let table = common::schema::Table::create(TableId(77), common::schema::TableKind::Raw, spec("raw.old")).unwrap();

@@ -113,7 +113,8 @@ fn a_split_whose_parts_have_served_is_done_and_any_other_never_was() {
 fn a_clone_whose_tablets_have_served_is_a_table_and_any_other_goes_on() {
     for served_since in [false, true] {
         let (mut c, _) = served();
-        let clone = Command::CloneTable { source: TableSource::Table { table: "raw.a".into() }, name: "raw.b".into() };
+        let clone =
+            Command::CloneTable { source: TableSource::Table { table: "raw.a".into() }, name: "raw.b".into(), allow_unprotected: false };
         let Reply::Begun { procedure } = c.command(clone).unwrap() else { panic!() };
         let part = SnapshotPartView { tablet: TABLET, range: KeyRange::ALL, seq: Seq(3), bytes: 1 };
         c.change(Change::SnapshotPart { procedure, part });

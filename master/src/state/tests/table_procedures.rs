@@ -66,7 +66,7 @@ fn of_snapshot(name: &str) -> TableSource {
 }
 
 fn clone(c: &mut Cluster, source: TableSource, name: &str) -> Result<ProcedureId> {
-    begun(c, Command::CloneTable { source, name: name.into() })
+    begun(c, Command::CloneTable { source, name: name.into(), allow_unprotected: false })
 }
 
 fn shown(c: &Cluster, id: ProcedureId) -> Vec<(u64, KeyRange)> {
@@ -372,4 +372,30 @@ fn only_raw_tables_are_snapshotted() {
         kind(begun(&mut c, Command::TakeSnapshot { table: "raw.x".into(), name: "s".into(), expires_after: None })),
         ErrorKind::NotFound
     );
+}
+
+#[test]
+fn the_tags_of_a_dropped_table_last_as_long_as_its_snapshot() {
+    use protocol::catalog::{RecordWrite, erasure::LINEAGE_ENABLED};
+    use protocol::environment::undo::{DroppedOrigin, ENABLED};
+    let tag_and_purge = |c: &mut Cluster, name: &str| {
+        let mut spec = c.state.table_named(name).unwrap().spec.clone();
+        spec.notes.entry("user".into()).or_default().tags.push("personal".into());
+        c.command(Command::ChangeTable { spec }).unwrap();
+        let id = c.id(name);
+        crate::state::tables::ddl::remove(&mut c.state, id, Micros(c.at));
+    };
+    let (mut c, _) = served();
+    c.command(Command::write_records([ENABLED, LINEAGE_ENABLED].map(|key| RecordWrite::put(key, &true).unwrap()).into())).unwrap();
+    snapshot(&mut c, "s");
+    tag_and_purge(&mut c, "raw.a");
+    c.raw("raw.b");
+    tag_and_purge(&mut c, "raw.b");
+    let later = (0..1_000).map(|n| RecordWrite::put(DroppedOrigin::key(&format!("raw.t{n}")), &DroppedOrigin::default()).unwrap());
+    c.command(Command::write_records(later.collect())).unwrap();
+    c.raw("raw.c");
+    tag_and_purge(&mut c, "raw.c");
+    assert!(!c.state.records.contains_key(&DroppedOrigin::key("raw.b")));
+    let id = clone(&mut c, of_snapshot("s"), "raw.back").unwrap();
+    assert_eq!(c.state.copies[&id].new_table().unwrap().spec.notes["user"].tags, ["personal"]);
 }

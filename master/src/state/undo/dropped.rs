@@ -218,7 +218,7 @@ pub fn check_replace(state: &ClusterState, name: &str, copy: &Command, at: Micro
     let context = |e: Error| e.context(format!("cannot replace table '{name}'"));
     let (old, mut trial) = (ddl::droppable(state, name).map_err(context)?, state.clone());
     let procedure = match copy.plain() {
-        Command::CloneTable { source, name } => table_procedures::clone_table(&mut trial, source, name, at)?,
+        Command::CloneTable { source, name, .. } => table_procedures::clone_table(&mut trial, source, name, true, at)?,
         Command::RestoreTable { location, name, contents, .. } => {
             table_procedures::restore_table(&mut trial, location, name, contents.as_deref(), at)?
         }

@@ -385,7 +385,7 @@ pub(super) async fn deploy_target(app: &App, target: &str) {
 pub(super) async fn check_replace(app: &App, copy: Command, replaces: Option<String>) -> Result<Command> {
     let Some(table) = replaces else { return Ok(copy) };
     let (name, source) = match copy.clone() {
-        Command::CloneTable { source, name } => (name, CopySource::Table(source)),
+        Command::CloneTable { source, name, .. } => (name, CopySource::Table(source)),
         Command::RestoreTable { location, name, .. } => (name, CopySource::TableBackup(location)),
         Command::Backups { action: BackupCommand::RestoreTable { location, name, selection, .. } } => {
             (name, CopySource::ClusterBackup(location, selection))

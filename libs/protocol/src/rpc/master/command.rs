@@ -339,6 +339,9 @@ pub enum Command {
         source: TableSource,
         /// `dataset.name` of the new table.
         name: String,
+        /// Whether to clone a snapshot even if erasures cannot be applied to it.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        allow_unprotected: bool,
     },
     /// Copies a table to another place; answered once that has begun.
     BackupTable {

@@ -49,7 +49,7 @@ pub(super) fn action(before: &ClusterState, command: &Command) -> Option<Action>
             on("schedule", table, format!("take a snapshot of {table} every {} s and keep {}", schedule.every, schedule.keep))
         }
         Command::ScheduleSnapshots { table, schedule: None } => on("unschedule", table, format!("remove the snapshot schedule of {table}")),
-        Command::CloneTable { source, name } => clone(source, name),
+        Command::CloneTable { source, name, .. } => clone(source, name),
         Command::BackupTable { source, location } => backup(source, location),
         Command::RestoreTable { location, name, .. } => restore(location, name),
         Command::TableAdmin { action } => table_admin(before, action)?,
