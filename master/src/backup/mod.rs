@@ -6,12 +6,14 @@
 //! - `capture` reads the manifests of a snapshot, and describes them as such a backup.
 //! - `transfer` copies and verifies objects.
 //! - [`cluster`] keeps the backups of all tables, and the masters' state, in a repository.
+//! - `seal` compresses and encrypts metadata.
 
 mod capture;
 pub mod cluster;
 mod destination;
 mod document;
 mod location;
+pub(crate) mod seal;
 mod table;
 mod transfer;
 

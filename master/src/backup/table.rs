@@ -9,9 +9,9 @@
 //! `backup.json` holds the [`Backup`], which lists every object with its size and CRC-32C. A restore verifies both. Object names contain
 //! the procedure id, so the leftovers of an interrupted backup are never mistaken for part of another backup.
 
-use super::cluster::Key;
 use super::document;
 use super::location::Location;
+use super::seal::Key;
 use crate::state::{Protection, TableRestore};
 use bytes::Bytes;
 use common::ids::{ProcedureId, Seq, TabletId};

@@ -201,7 +201,7 @@ impl Attempt<'_> {
         self.check_active()?;
         let mut protection = Protection::of(&self.node.cluster, &self.node.state().state, &snapshot.table)?;
         if let Some(file) = self.node.backup_key_file() {
-            protection.seal_ledger(|plain| backup::cluster::Key::load(Some(file))?.seal(plain, &[]).map(Vec::from))?;
+            protection.seal_ledger(|plain| backup::seal::Key::load(Some(file))?.seal(plain, &[]).map(Vec::from))?;
         }
         let (definition, protection) = (definition.cloned().map(Box::new), Some(Box::new(protection)));
         let document = Backup { definition, protection, ..captured.describe(&folder, &manifests, &sstables)? };

@@ -3,7 +3,6 @@
 //! Order of writes: a backup's objects, its list, and last its document. Order of deletes: the document, and then the objects that no
 //! list names. A backup therefore exists only while it is whole.
 //!
-//! - `seal` compresses and encrypts metadata.
 //! - `repository` reads and writes the documents, lists and ledger of a repository.
 //! - `points` records the restore points between backups, and finds those that a backup covers.
 //! - `write` copies a cut of the cluster into a repository.
@@ -20,7 +19,6 @@ mod points;
 mod repair;
 mod repository;
 mod restore;
-mod seal;
 mod selection;
 mod verify;
 mod write;
@@ -30,7 +28,6 @@ pub use expire::{delete_backup, delete_unused};
 pub use points::{POLL_TIMEOUT, Recorder};
 pub use repository::{Claim, Repository};
 pub use restore::{ClusterRestore, RestoreSource, restore_cluster};
-pub(crate) use seal::Key;
 pub use selection::SelectedTable;
 pub use verify::Verifier;
 pub use write::{BackupRequest, Cut, write_backup};

@@ -1,7 +1,7 @@
 //! A backup repository: its owner and ledger, the document and the list of each backup, and its sealed objects.
 
-use super::seal::Key;
 use crate::backup::location::Location;
+use crate::backup::seal::Key;
 use crate::backup::table::{Backup, BackupObject};
 use crate::backup::{destination, document};
 use crate::state::{self, ClusterState, Ledger};

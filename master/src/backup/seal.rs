@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn objects_of_format_1_open() {
-        let golden = include_bytes!("../../../testdata/sealed-v1");
+        let golden = include_bytes!("../../testdata/sealed-v1");
         assert_eq!(key("golden").open(golden, b"").unwrap(), b"sealed");
     }
 }
