@@ -5,7 +5,7 @@ set -euo pipefail
 
 all_parts=(
   whole-job nexmark cuts incremental-{ordinary,tpch,rewrite} events tpcds tpch-{float,decimal} copy latency rows small-reads pgbench transactions
-  cassandra weeks remote-weeks runs wal wal-{object,spike} partitions backups connectors metrics
+  cassandra weeks remote-weeks history runs spills tablet-puts growth wal wal-{object,spike} partitions backups connectors metrics
 )
 
 fail() { echo "$*" >&2 && exit 2; }
@@ -137,6 +137,8 @@ run_part() {
     rows) postgres; speed rows --rounds 5 --seconds 1.2 ;;
     weeks) postgres; speed weeks ;;
     remote-weeks) store; speed "$1" --minio "$tools/minio/bin/minio" ;;
+    tablet-puts) store; script tablet_puts --minio "$tools/minio/bin/minio" ;;
+    growth) STELE_TEST_LONG=1 measure cargo test --locked -p storage --lib -- --nocapture many_tablets up_to_500_tb ;;
     small-reads) postgres; script postgres_reads --rounds 5 --seconds 1.5 ;;
     cassandra) grep -A 1 'cassandra-all' bench/cassandra/pom.xml; measure bench/cassandra/run.sh "$stele" rounds=3 rows=500000 reads=15000 ;;
     pgbench) postgres; script pgbench ;;

@@ -52,7 +52,7 @@ class Workload:
 WORKLOADS = [
     Workload("Row by key", "one", 1, 1.0),
     Workload("100 rows of one user", "many", ROWS_PER_USER, 1.5),
-    Workload("SQL lookup by key", None, 1, 0.7),
+    Workload("SQL lookup by key", None, 1, 1.1),
 ]
 
 

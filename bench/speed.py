@@ -17,7 +17,7 @@ from functools import partial
 from importlib.metadata import version
 from pathlib import Path
 
-from comparisons import events, merge_jobs, remote_weeks, rows, warehouse, weeks
+from comparisons import events, growth, merge_jobs, remote_weeks, rows, warehouse, weeks
 from comparisons.run import Run
 from tpch import report
 from tpch.stele import run_command
@@ -35,6 +35,8 @@ LARGE_PARTS: dict[str, Callable[[Run], None]] = {
     "weeks": weeks.weeks,
     "remote-weeks": remote_weeks.remote_weeks,
     "runs": merge_jobs.runs,
+    "spills": growth.spills,
+    "history": growth.history,
 }
 PARTS: dict[str, Callable[[Run], None]] = {**DEFAULT_PARTS, **LARGE_PARTS, "copy": warehouse.copy}
 

@@ -4,7 +4,7 @@
 - `timing` checks and times queries on several engines.
 - `warehouse` measures TPC-H and TPC-DS, `events` an event table, and `rows` single-row reads and writes.
 - `weeks` and `remote_weeks` measure a large table, the latter behind the delaying proxy in `slow_store`.
-- `merge_jobs` measures runs of derived tables that outgrow memory.
+- `merge_jobs` measures runs of derived tables that outgrow memory, and `growth` how CPU grows with the data.
 """
 
 import sys

@@ -30,6 +30,8 @@ QUERIES = {
     "self_join": f"""select seen.user_id, count(*) as pairs, sum(bought.cents)::bigint as cents from {TABLE} seen join {TABLE} bought
         on bought.user_id = seen.user_id and bought."at" > seen."at" and bought."at" <= seen."at" + interval '1 day'
         where seen.kind = 'view' and bought.kind = 'purchase' group by 1""",
+    "next_event": f"""select earlier.kind, count(*) as pairs, sum(later.cents)::bigint as cents
+        from {TABLE} earlier join {TABLE} later on later.event_id = earlier.event_id + 1 group by 1""",
 }
 
 

@@ -45,21 +45,21 @@ WEEK = reads.Workload("A user's week", "week", 0, 1.0)
 
 
 class Events:
-    """A Parquet file of events in time order."""
+    """A Parquet file of events in time order, with `rows` in each month. More months add earlier events of the same users."""
 
-    def __init__(self, run: Run, rows: int) -> None:
+    def __init__(self, run: Run, rows: int, months: int = 1) -> None:
         def draw(salt: str, values: int) -> str:
             return f"(hash(xor(hash(i), hash('{salt}'))) % {values})::bigint"
 
-        self.rows, self.users = rows, rows // EVENTS_PER_USER
-        self.file: Path = run.data.resolve() / f"weeks-{rows}.parquet"
+        self.rows, self.users = rows * months, rows // EVENTS_PER_USER
+        self.file: Path = run.data.resolve() / f"weeks-{rows}x{months}.parquet"
         self.duckdb = DuckDb("raw")
         if not self.file.exists():
             self.duckdb.query(f"""copy (select {draw("user", self.users)} as user_id,
                 timestamp '2026-01-01' + to_microseconds(i * {DAYS * 86_400_000_000 // rows}) as "at", i as event_id,
                 ['view', 'view', 'click', 'cart', 'purchase'][1 + {draw("kind", 5)}] as kind, 'c' || {draw("country", 40)} as country,
                 '/products/' || {draw("page", 40_000)} as page, case when kind = 'purchase' then {draw("cents", 10_000)} end as cents
-                from range({rows}) as ids(i)) to {literal(self.file)}""")
+                from range({rows - self.rows}, {rows}) as ids(i)) to {literal(self.file)}""")
 
     def check_weeks(self, run: Run, stele: Stele) -> None:
         """Compares the weeks of some users with DuckDB's."""
@@ -90,10 +90,14 @@ def limits(run: Run) -> dict[str, str]:
     return {"STELE_MEMORY_LIMIT_BYTES": str(2 * GIB), "STELE_CACHE_BYTES": str(cache_bytes(run))}
 
 
+def with_limits(run: Run) -> Run:
+    return replace(run, launcher=[*run.launcher, "env", *(f"{key}={value}" for key, value in limits(run).items())])
+
+
 @contextmanager
 def loaded(run: Run, events: Events, name: str) -> Iterator[Stele]:
     """A server on a copy of the loaded events. They are loaded once for each folder of `--reuse`."""
-    limited = replace(run, launcher=[*run.launcher, "env", *(f"{key}={value}" for key, value in limits(run).items())])
+    limited = with_limits(run)
 
     def copy(source: str, target: str) -> None:
         # SSTables never change.
