@@ -1,12 +1,15 @@
 """Materialized views while time passes: retention, the clock, lifetime totals, reads by key, and the whole job in a small form."""
 
+import json
 import os
+import subprocess
 import time
 
 import psycopg
 import pytest
 from harness import processes
 from harness.rest import RestError, wait_for
+from harness.server import environment
 from harness.whole_job import ON_THE_STREAM, Job
 
 pytestmark = pytest.mark.skipif("STELE" not in os.environ, reason="needs the path of a stele binary in STELE")
@@ -144,3 +147,76 @@ def test_an_unread_family_freezes_no_window_if_rows_outlive_it(sql):
     sql.execute("insert into noted (who, at, cents) values ('ann', now() - interval '3 days', 7)")
     sql.execute(daily("noted_days", "noted"))
     assert [cents for _, cents in refreshed(sql, "noted_days")] == [7]
+
+
+def cli(server, *arguments):
+    command = [os.environ["STELE"], *arguments, f"--url=http://{server.address}"]
+    done = subprocess.run(command, env=environment(), capture_output=True, text=True, check=False)
+    return done.returncode, done.stderr
+
+
+def test_a_longer_age_of_one_family_keeps_frozen_only_what_that_family_froze(server, sql):
+    def set_ages(**days):
+        families = {family: {"gc": {"max_age_seconds": age * 86_400}} for family, age in days.items()}
+        sql.execute(f"alter table aged set (families = '{json.dumps(families)}')")
+        assert cli(server, "admin", "compact", "public.aged")[0] == 0
+
+    sql.execute(f"create table aged {COLUMNS.replace('bigint', 'bigint not null')} with (time_column = at, undeclared = attrs)")
+    insert = "insert into aged (who, at, cents) values ('{0}', now() - interval '20 days', {1}), ('{0}', now() - interval '5 days', 1)"
+    sql.execute(insert.format("ann", 7))
+    sql.execute(daily("aged_days", "aged"))
+    set_ages(data=10, attrs=1)
+    set_ages(data=30, attrs=1)
+    set_ages(data=30, attrs=2)
+    sql.execute(insert.format("bob", 3))
+    assert [cents for _, cents in refreshed(sql, "aged_days")] == [7, 2]
+
+
+def apply(server, definitions, **options):
+    files = {f"derived/{definition['name']}.yaml": json.dumps(definition) for definition in definitions}
+    server.rest.post("/v1/derived/apply", {"files": files, **options})
+    server.rest.get("/v1/derived?wait=1m")
+
+
+def test_an_append_table_loses_results_of_expired_rows_only_with_a_flag(server, sql):
+    sql.execute(f"create table journal {COLUMNS} with (time_column = at, append_only = true)")
+    sql.execute("insert into journal values ('ann', now() - interval '20 days', 1000), ('ann', now(), 5)")
+    archive = {"name": "app.archive", "strategy": "append", "sql": "select who, at, cents from public.journal"}
+    edited, total = archive | {"sql": archive["sql"] + " where cents > 0"}, "select sum(cents)::int from app.archive"
+    apply(server, [archive])
+    sql.execute("alter table journal set (retention = '10 days')")
+    for command in ["backfill", "invalidate"]:
+        with pytest.raises(RestError, match="--unfreeze"):
+            server.rest.post(f"/v1/derived/app.archive/{command}", {})
+    with pytest.raises(RestError, match="--drop-frozen"):
+        apply(server, [edited])
+    apply(server, [edited], environment="trial")
+    with pytest.raises(RestError, match="--drop-frozen"):
+        server.rest.post("/v1/environments/trial/promote", {})
+    assert cli(server, "admin", "clone", "public.journal", "public.journal_copy")[0] == 0
+    assert cli(server, "admin", "snapshot", "create", "public.journal", "saved")[0] == 0
+    restore = ["restore", "public.journal@saved", "public.journal", "--replace"]
+    for arguments in [["replace", "public.journal", "public.journal_copy"], restore]:
+        code, errors = cli(server, "admin", *arguments)
+        assert code != 0 and "--drop-frozen" in errors
+    assert server.rest.sql(total) == [[1005]]
+    code, errors = cli(server, "admin", *restore, "--drop-frozen")
+    assert code == 0 and "loses its results" in errors
+    wait_for("the recomputation", lambda: server.rest.sql(total) == [[5]])
+
+
+def test_a_renamed_input_with_a_longer_keep_does_not_discard_frozen_windows(server, sql):
+    def days(name, source, column, **options):
+        query = f"select date_trunc('day', {column}) as day, max(cents) as cents from {source} group by 1"
+        return {"name": name, "window": {"every": "day"}, "time_column": "day", "sql": query, **options}
+
+    sql.execute(f"create table paid {COLUMNS} with (time_column = at)")
+    sql.execute("insert into paid values ('ann', now() - interval '20 days', 7)")
+    for keep in ["30 days", "10 days"]:
+        apply(server, [days("app.first", "public.paid", "at", keep=keep), days("app.reader", "app.first", "day")])
+    sql.execute("alter table paid set (retention = '10 days')")
+    renamed = [days("app.second", "public.paid", "at", keep="30 days", renamed_from="app.first"), days("app.reader", "app.second", "day")]
+    with pytest.raises(RestError, match="--keep-frozen"):
+        apply(server, renamed)
+    apply(server, renamed, frozen="keep")
+    assert server.rest.sql("select cents from app.reader") == [[7]]

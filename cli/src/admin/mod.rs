@@ -174,6 +174,9 @@ pub enum AdminCommand {
         /// Make the table read-only until the swap. Writers then get an error, instead of writing to the table that is dropped.
         #[arg(long, requires = "replace")]
         block_writes: bool,
+        /// Let derived tables without windows lose their results of expired rows.
+        #[arg(long, requires = "replace")]
+        drop_frozen: bool,
         #[command(flatten)]
         rollups: rollups::RollupArgs,
     },
@@ -186,6 +189,9 @@ pub enum AdminCommand {
         /// Keep the present roll-ups of a metrics table's expired hours, instead of taking those of the copy.
         #[arg(long)]
         keep_rollups: bool,
+        /// Let derived tables without windows lose their results of expired rows.
+        #[arg(long)]
+        drop_frozen: bool,
         #[command(flatten)]
         url: AuditArgs,
     },
@@ -274,8 +280,8 @@ pub async fn run(command: AdminCommand) -> Result<ExitCode> {
         AdminCommand::Clone { source, name, wait } => tables::clone(&source, &name, &wait).await?,
         AdminCommand::Backup(args) => backups::run(args).await?,
         AdminCommand::Resume(args) => backups::resume(&args).await?,
-        AdminCommand::Restore { source, name, wait, selection, replace, block_writes, rollups } => {
-            let request = tables::restore_request(&source, &selection)?;
+        AdminCommand::Restore { source, name, wait, selection, replace, block_writes, drop_frozen, rollups } => {
+            let request = tables::with_drop_frozen(tables::restore_request(&source, &selection)?, drop_frozen);
             if block_writes {
                 recovery::restore_over_blocked(request, &name, &rollups, &wait).await?
             } else if replace {
@@ -284,7 +290,9 @@ pub async fn run(command: AdminCommand) -> Result<ExitCode> {
                 attached_rollups::restore(request, &name, &wait).await?
             }
         }
-        AdminCommand::Replace { table, with, keep_rollups, url } => recovery::replace(&table, &with, keep_rollups, &url).await?,
+        AdminCommand::Replace { table, with, keep_rollups, drop_frozen, url } => {
+            recovery::replace(&table, &with, keep_rollups, drop_frozen, &url).await?
+        }
         AdminCommand::Undrop(args) => recovery::undrop(&args).await?,
         AdminCommand::Dropped(command) => recovery::dropped(command).await?,
         AdminCommand::Protect { table, url } => tables::protect(&table, true, &url).await?,

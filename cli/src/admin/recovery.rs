@@ -64,8 +64,8 @@ pub async fn undrop(UndropArgs { table, name, id, url }: &UndropArgs) -> Result<
 }
 
 /// Replaces a table by a copy of it.
-pub async fn replace(table: &str, with: &str, keep_rollups: bool, url: &AuditArgs) -> Result<()> {
-    println!("{}", swap(table, with, keep_rollups, url).await?);
+pub async fn replace(table: &str, with: &str, keep_rollups: bool, drop_frozen: bool, url: &AuditArgs) -> Result<()> {
+    println!("{}", swap(table, with, keep_rollups, drop_frozen, url).await?);
     Ok(())
 }
 
@@ -109,7 +109,7 @@ pub async fn restore_over(mut request: Value, table: &str, rollups: &RollupArgs,
     }
     let swapped = async {
         rollups.restore(&request, &found, &copy, wait).await?;
-        swap(table, &copy, rollups.keep_rollups, &wait.url).await
+        swap(table, &copy, rollups.keep_rollups, request["drop_frozen"] == true, &wait.url).await
     };
     let error = match swapped.await {
         Ok(_) if wait.json => return Ok(()),
@@ -130,8 +130,8 @@ pub async fn restore_over(mut request: Value, table: &str, rollups: &RollupArgs,
 }
 
 /// Returns the message of success.
-async fn swap(table: &str, with: &str, keep_rollups: bool, url: &AuditArgs) -> Result<String> {
-    let request = json!({"with": with, "keep_rollups": keep_rollups});
+async fn swap(table: &str, with: &str, keep_rollups: bool, drop_frozen: bool, url: &AuditArgs) -> Result<String> {
+    let request = tables::with_drop_frozen(json!({"with": with, "keep_rollups": keep_rollups}), drop_frozen);
     let replaced: Value = url.client()?.put_json(Method::POST, &["admin", "tables", table, "replace"], &request).await?;
     warn(&replaced);
     if replaced["spec"]["read_only"] != true {

@@ -72,7 +72,7 @@ impl RollupArgs {
             request["allow_unprotected"] = json!(true);
         }
         request["replaces"] = samples["replaces"].clone();
-        Ok(request)
+        Ok(tables::with_drop_frozen(request, samples["drop_frozen"] == true))
     }
 }
 

@@ -203,6 +203,14 @@ pub async fn restore(mut request: Value, name: &str, wait: &WaitArgs) -> Result<
     begin(wait, &request).await
 }
 
+/// Adds the field to a request only if it is set, because earlier releases reject it.
+pub fn with_drop_frozen(mut request: Value, drop_frozen: bool) -> Value {
+    if drop_frozen {
+        request["drop_frozen"] = json!(true);
+    }
+    request
+}
+
 /// Refuses to drop a table from now on, or allows it again.
 pub async fn protect(table: &str, protected: bool, url: &AuditArgs) -> Result<()> {
     let client = url.client()?;

@@ -190,6 +190,21 @@ def test_histograms_are_rolled_up_unless_they_have_opted_out(stele):
     assert count["value"][1] == "2"
 
 
+def test_a_row_delete_does_not_leave_rollups_silently(stele):
+    table = "history.deleted"
+    expire(stele, Metrics.create(stele, table, retention={"raw": "1s", "hourly": "1y"}))
+    rows = f"/v1/tables/{table}/rows"
+    old, new = (time.strftime("%FT%TZ", time.gmtime((START + days * DAY) // 1000)) for days in (30, 42))
+    statement = f"delete from {table} where name = 'seal' and labels = '{{}}' and time = "
+    with pytest.raises(RestError, match="leaves the roll-ups"):
+        stele.rest.post("/v1/sql", {"query": f"{statement}'{old}'", "write": True})
+    stele.rest.post("/v1/sql", {"query": f"{statement}'{new}'", "write": True})
+    changes = [{"key": {"name": "seal", "labels": {}, "time": at}, "delete": "row"} for at in (old, new)]
+    assert str(stele.rest.post(rows, {"rows": changes})).count("delete_series") == 1
+    assert "delete_series" in stele.rest.call("DELETE", f"{rows}?name=seal")["warning"]
+    assert stele.rest.call("DELETE", f"{rows}?" + urlencode({"name": "seal", "labels": "{}", "from": new})) == {"parts": 1}
+
+
 def test_sql_statements_and_replacement_account_for_rollups(stele):
     def execute(statement):
         stele.rest.post("/v1/sql", {"query": statement, "write": True})

@@ -11,7 +11,7 @@ pub struct OldWindows {
     /// Keep the rows of frozen windows, which cannot be recomputed because their input rows are gone. New columns are null in them.
     #[arg(long, conflicts_with = "drop_frozen")]
     keep_frozen: bool,
-    /// Delete the rows of frozen windows, and the history of an scd2 table that is rebuilt.
+    /// Delete the rows of frozen windows, other results of expired rows, and the history of an scd2 table that is rebuilt.
     #[arg(long)]
     drop_frozen: bool,
     /// Apply the change only from this time on. Earlier windows keep their rows.

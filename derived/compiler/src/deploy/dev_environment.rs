@@ -2,7 +2,8 @@
 
 use super::plan::{NEEDS_WINDOWS, lost_without_windows};
 use crate::artifact::{Artifact, has_history};
-use crate::due::frozen;
+use crate::definition::Expired;
+use crate::due::{expired_results, frozen};
 use common::time::Micros;
 use common::version::RangeSet;
 use common::{Error, Result};
@@ -26,7 +27,7 @@ pub enum Inputs {
 ///
 /// # Errors
 /// `FailedPrecondition`, with what to do: production has changed one of them since, or what they read; their inputs are clones; or
-/// windows or an `scd2` history would be lost.
+/// windows, results of expired rows or an `scd2` history would be lost.
 pub fn check_promotion(catalog: &Catalog, members: &[&Definition], now: Micros) -> Result<()> {
     for member in members {
         let artifact = Artifact::from_document(&member.document)?;
@@ -44,6 +45,12 @@ pub fn check_promotion(catalog: &Catalog, members: &[&Definition], now: Micros) 
                 "promoting '{}' would replace the scd2 history of production: apply the change to production, or {again} with --drop-frozen",
                 member.name
             )));
+        }
+        if !trial.drops_frozen
+            && artifact.expired != Some(Expired::Drop)
+            && let Some(why) = catalog.definition(&artifact.name).and_then(|serving| expired_results(serving, catalog))
+        {
+            return Err(Error::refused(format!("the promotion replaces '{}', but {why} {again} with --drop-frozen", artifact.name)));
         }
         let loses_windows = |serving| lost_without_windows(catalog, serving, &artifact, now) > 0;
         if !trial.drops_frozen && catalog.definition(&artifact.name).is_some_and(loses_windows) {

@@ -160,6 +160,9 @@ pub enum ProcedureRequest {
         /// The table that the new one is meant to replace. The request fails at once if that replacement would be refused.
         #[serde(default)]
         replaces: Option<String>,
+        /// With `replaces`: whether that replacement sets `drop_frozen`.
+        #[serde(default)]
+        drop_frozen: bool,
         /// Clone a snapshot even if erasures cannot be applied to it.
         #[serde(default)]
         allow_unprotected: bool,
@@ -195,6 +198,9 @@ pub enum ProcedureRequest {
         /// The table that the new one is meant to replace. The request fails at once if that replacement would be refused.
         #[serde(default)]
         replaces: Option<String>,
+        /// With `replaces`: whether that replacement sets `drop_frozen`.
+        #[serde(default)]
+        drop_frozen: bool,
         /// Restore the table even if erasures or its row policy cannot be applied to it.
         #[serde(default)]
         allow_unprotected: bool,
@@ -387,17 +393,18 @@ pub async fn begin(State(app): State<Arc<App>>, Json(wanted): Json<ProcedureRequ
         ProcedureRequest::Flush { table, tablet } => maintain(&app, table, tablet.map(TabletId), Maintenance::Flush)?,
         ProcedureRequest::Compact { table, tablet } => maintain(&app, table, tablet.map(TabletId), Maintenance::Compact)?,
         ProcedureRequest::Scrub { table, tablet } => maintain(&app, table, tablet.map(TabletId), Maintenance::Scrub)?,
-        ProcedureRequest::Clone { table, snapshot, at, name, replaces, allow_unprotected } => {
+        ProcedureRequest::Clone { table, snapshot, at, name, replaces, drop_frozen, allow_unprotected } => {
             backups::deploy_target(&app, &name).await;
             let clone = Command::CloneTable { source: source(table, snapshot, at)?, name, allow_unprotected };
-            backups::check_replace(&app, clone, replaces).await?
+            backups::check_replace(&app, clone, replaces, drop_frozen).await?
         }
         ProcedureRequest::Backup { table, snapshot, at, location } => {
             Command::BackupTable { source: source(table, snapshot, at)?, location }
         }
-        ProcedureRequest::Restore { location, name, table, backup, at, replaces, allow_unprotected } => {
+        ProcedureRequest::Restore { location, name, table, backup, at, replaces, drop_frozen, allow_unprotected } => {
             backups::deploy_target(&app, &name).await;
-            backups::check_replace(&app, backups::restore(location, name, table, backup, at, allow_unprotected)?, replaces).await?
+            backups::check_replace(&app, backups::restore(location, name, table, backup, at, allow_unprotected)?, replaces, drop_frozen)
+                .await?
         }
     };
     start_procedure(&app, command).await

@@ -1,15 +1,14 @@
 //! Keeps frozen windows frozen when the retention of an input gets longer, because its expired rows do not return.
 
+use crate::state::tables::reader_ages::{max_age_for, tells_families_apart};
 use crate::state::{ClusterState, Definition, DerivedState, differences};
 use common::ids::TableId;
 use common::schema::{PastExpiry, Table};
 use common::time::Micros;
 use common::version::RangeSet;
 use protocol::catalog::ExpiredInput;
-use protocol::catalog::erasure::LINEAGE_ENABLED;
 use protocol::environment::{self, split, undo::ENABLED};
 use protocol::rpc::master::BackedUpDefinition;
-use serde::Deserialize;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -94,27 +93,6 @@ fn oldest_row(earlier: Duration, present: Option<Duration>, at: Micros) -> Optio
 /// As [`oldest_row`], for any family.
 fn oldest_cell(state: &ClusterState, old: &Table, new: &Table, at: Micros) -> Option<Micros> {
     if tells_families_apart(state) { Some(at.before(old.max_age_below(new)?)) } else { oldest_row(old.max_age()?, new.max_age(), at) }
-}
-
-/// Masters of release 0.3.0 take the shortest age of all families. This record shows that none of them is left.
-fn tells_families_apart(state: &ClusterState) -> bool {
-    state.records.contains_key(LINEAGE_ENABLED)
-}
-
-/// The age from which the definition with this `document` may miss rows or values of `input`.
-pub(crate) fn max_age_for(state: &ClusterState, document: &str, input: &Table) -> Option<Duration> {
-    #[derive(Deserialize)]
-    struct Document {
-        inputs: Vec<Read>,
-    }
-    #[derive(Deserialize)]
-    struct Read {
-        name: String,
-        columns: Option<Vec<String>>,
-    }
-    let document = serde_json::from_str::<Document>(document).ok().filter(|_| tells_families_apart(state));
-    let read = document.into_iter().flat_map(|document| document.inputs).find(|read| split(&read.name).1 == split(&input.name).1);
-    input.max_age_of(read.and_then(|read| read.columns).as_deref())
 }
 
 /// The windows that may stay frozen. A newer one that is still incomplete has to finish.

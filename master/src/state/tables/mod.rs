@@ -18,6 +18,7 @@
 //! - `indexes` creates and drops the tables of secondary indexes.
 //! - `watermarks` records watermarks and open bulk ingests.
 //! - `alerts` records alerts and queues their notifications.
+//! - `reader_ages` finds the maximum age that applies to a reader of a table.
 
 pub(super) mod alerts;
 pub(super) mod ddl;
@@ -29,6 +30,7 @@ pub(super) mod lineage;
 pub(super) mod maintenance;
 pub(super) mod managed_backups;
 pub(super) mod quarantine;
+pub(super) mod reader_ages;
 pub(super) mod readers;
 pub(super) mod renames;
 pub(super) mod retention;

@@ -4,8 +4,8 @@
 //! Taking a snapshot locks nothing, so tablets may move, split and merge meanwhile. Each part covers the keys of one tablet that
 //! no earlier part covers. The finished snapshot therefore covers every key exactly once.
 
+use super::reader_ages::max_age_for;
 use crate::state::ClusterState;
-use crate::state::derived::expired_inputs::max_age_for;
 use common::ids::{ProcedureId, TableId};
 use common::key::KeyRange;
 use common::objects::Referrer;

@@ -382,8 +382,9 @@ pub(super) async fn deploy_target(app: &App, target: &str) {
 }
 
 /// Returns the command of a restore or a clone, unless its table could not replace the table `replaces`.
-pub(super) async fn check_replace(app: &App, copy: Command, replaces: Option<String>) -> Result<Command> {
+pub(super) async fn check_replace(app: &App, copy: Command, replaces: Option<String>, drop_frozen: bool) -> Result<Command> {
     let Some(table) = replaces else { return Ok(copy) };
+    operations::api::check_replaced_input(&app.cluster.catalog(), &table, drop_frozen)?;
     let (name, source) = match copy.clone() {
         Command::CloneTable { source, name, .. } => (name, CopySource::Table(source)),
         Command::RestoreTable { location, name, .. } => (name, CopySource::TableBackup(location)),
