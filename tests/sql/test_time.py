@@ -184,7 +184,11 @@ def test_an_append_table_loses_results_of_expired_rows_only_with_a_flag(server, 
     archive = {"name": "app.archive", "strategy": "append", "sql": "select who, at, cents from public.journal"}
     edited, total = archive | {"sql": archive["sql"] + " where cents > 0"}, "select sum(cents)::int from app.archive"
     apply(server, [archive])
-    sql.execute("alter table journal set (retention = '10 days')")
+    notices = []
+    sql.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    for days in (10, 1, 10):
+        sql.execute(f"alter table journal set (retention = '{days} days')")
+    assert str(notices).count("runs of app.archive may have missed") == 1
     for command in ["backfill", "invalidate"]:
         with pytest.raises(RestError, match="--unfreeze"):
             server.rest.post(f"/v1/derived/app.archive/{command}", {})

@@ -28,6 +28,7 @@ pub(crate) use sources::loses_tag;
 use crate::artifact::retained_history::Frozen;
 use crate::artifact::{Artifact, DevState};
 use crate::definition::problem::Problem;
+use crate::due::returning_rows_warning;
 use crate::project::{Compiled, NodeState};
 use common::ids::TableId;
 use common::schema::{ColumnSpec, KeyPartSpec, Table, TableSpec};
@@ -206,6 +207,7 @@ pub fn plan(compiled: &Compiled, catalog: &Catalog, options: PlanOptions<'_>) ->
     sources::place(compiled, catalog, options, &mut plan);
     for change in &mut plan.change {
         change.warnings.extend(frozen::longer_retention_warning(catalog, &change.spec, options.now));
+        change.warnings.extend(returning_rows_warning(catalog, &change.spec, options.now));
     }
     let defined = compiled.nodes.iter().map(|node| node.name.as_str()).collect();
     let beside = seeds::apart(compiled, catalog, options, &mut plan.remove);

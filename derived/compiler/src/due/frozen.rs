@@ -4,7 +4,7 @@ use super::TableClock;
 use crate::artifact::durations::retention;
 use crate::artifact::{Artifact, Input};
 use crate::definition::OnChange;
-use common::schema::Table;
+use common::schema::{Table, TableSpec};
 use common::time::Micros;
 use common::version::RangeSet;
 use protocol::catalog::{Catalog, Definition};
@@ -23,6 +23,20 @@ pub fn expired_results(definition: &Definition, catalog: &Catalog) -> Option<Str
         None => TableClock::of(&artifact, catalog).is_undecided().then_some(" set `expired: drop`, or")?,
     };
     Some(format!("it may hold results of expired rows, which cannot be recomputed: copy the table if you need them, then{choice}"))
+}
+
+/// Warns of the readers that are not recomputed when `spec` brings hidden rows back, because they have [`expired_results`].
+#[must_use]
+pub fn returning_rows_warning(catalog: &Catalog, spec: &TableSpec, now: Micros) -> Option<String> {
+    let old = catalog.table(&spec.name).filter(|old| old.grace_at(now).is_some())?;
+    Table::create(old.id, old.kind, spec.clone()).ok().filter(|new| old.max_age() < new.max_age())?;
+    let reads =
+        |reader: &Definition| catalog.published(reader.table).is_some_and(|p| p.inputs.iter().any(|followed| followed.input == old.id));
+    let readers = catalog.definitions.values().filter(|reader| reads(reader) && expired_results(reader, catalog).is_some());
+    let names = readers.map(|reader| reader.name.clone()).reduce(|all, name| format!("{all}, {name}"))?;
+    Some(format!(
+        "runs of {names} may have missed the rows that return: `stele derived backfill --unfreeze` adds them, but drops results of expired rows"
+    ))
 }
 
 fn columns_read<'a>(reader: &'a Artifact, input: &str) -> Option<&'a [String]> {

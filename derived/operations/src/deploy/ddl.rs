@@ -12,6 +12,7 @@ use common::{Error, Reason, Result};
 use derived::artifact::retained_history::Frozen;
 use derived::definition::sql_object::{Document, FILE_PREFIX};
 use derived::deploy::plan::{Change, Plan, PlanOptions, SourceChange, plan};
+use derived::due::returning_rows_warning;
 use derived::project::{Compiled, Deployed};
 use derived::{Artifact, Project};
 use protocol::catalog::{Catalog, RecordWrite};
@@ -133,6 +134,8 @@ impl Planner {
         self.rights().check_plan(&mut plan, &compiled)?;
         let policy = self.check_access(&project, &compiled, &plan, changes)?;
         notices.extend(changes.tables.change.iter().flat_map(|spec| super::copy_subjects::warnings(&self.catalog, spec, &self.caller)));
+        let now = self.sql.cluster().clock().now();
+        notices.extend(changes.tables.change.iter().filter_map(|spec| returning_rows_warning(&self.catalog, spec, now)));
         notices.extend(policy.widens.into_iter().map(|widening| widening.effect));
         let definitions = plan.put.iter().map(|put| put.artifact.name.clone()).collect();
         let is_empty = plan.is_empty()

@@ -15,6 +15,7 @@ use common::ids::TableId;
 use common::schema::{Table, TableKind, TableSpec};
 use common::time::{Micros, SystemClock};
 use common::{Error, Result};
+use derived::due::returning_rows_warning;
 use operations::api::stream_history_warning;
 use operations::deploy::alterations::Alteration;
 use operations::deploy::column_changes;
@@ -185,6 +186,7 @@ pub async fn change(
         warnings.extend(old.spec.change_warnings(&spec));
         warnings.extend(operations::deploy::copy_subjects::warnings(&app.cluster.catalog(), &spec, &authorized::caller(&app)));
         warnings.extend(stream_history_warning(&old.spec, &spec));
+        warnings.extend(returning_rows_warning(&app.cluster.catalog(), &spec, app.cluster.clock().now()));
         warnings.extend(access_policy::spec_losses(&old.spec, &spec));
     }
     let since = app.cluster.catalog().version;

@@ -1,6 +1,6 @@
 //! Keeps frozen windows frozen when the retention of an input gets longer, because its expired rows do not return.
 
-use crate::state::tables::reader_ages::{max_age_for, tells_families_apart};
+use crate::state::tables::reader_ages::{has_reader_ages, max_age_for};
 use crate::state::{ClusterState, Definition, DerivedState, differences};
 use common::ids::TableId;
 use common::schema::{PastExpiry, Table};
@@ -92,7 +92,7 @@ fn oldest_row(earlier: Duration, present: Option<Duration>, at: Micros) -> Optio
 
 /// As [`oldest_row`], for any family.
 fn oldest_cell(state: &ClusterState, old: &Table, new: &Table, at: Micros) -> Option<Micros> {
-    if tells_families_apart(state) { Some(at.before(old.max_age_below(new)?)) } else { oldest_row(old.max_age()?, new.max_age(), at) }
+    if has_reader_ages(state) { Some(at.before(old.max_age_below(new)?)) } else { oldest_row(old.max_age()?, new.max_age(), at) }
 }
 
 /// The windows that may stay frozen. A newer one that is still incomplete has to finish.

@@ -7,8 +7,8 @@ use protocol::environment::split;
 use serde::Deserialize;
 use std::time::Duration;
 
-/// Masters of release 0.3.0 take the shortest age of all families. This record shows that none of them is left.
-pub(crate) fn tells_families_apart(state: &ClusterState) -> bool {
+/// Masters of release 0.3.0 treat all readers and families alike. This record shows that none of them is left.
+pub(crate) fn has_reader_ages(state: &ClusterState) -> bool {
     state.records.contains_key(LINEAGE_ENABLED)
 }
 
@@ -23,7 +23,7 @@ pub(crate) fn max_age_for(state: &ClusterState, document: &str, input: &Table) -
         name: String,
         columns: Option<Vec<String>>,
     }
-    let document = serde_json::from_str::<Document>(document).ok().filter(|_| tells_families_apart(state));
+    let document = serde_json::from_str::<Document>(document).ok().filter(|_| has_reader_ages(state));
     let read = document.into_iter().flat_map(|document| document.inputs).find(|read| split(&read.name).1 == split(&input.name).1);
     input.max_age_of(read.and_then(|read| read.columns).as_deref())
 }

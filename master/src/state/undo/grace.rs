@@ -1,6 +1,7 @@
 //! Grace periods: gives each table whose retention a command has changed its new [`Grace`](common::schema::Grace).
 
-use crate::state::{ClusterState, differences};
+use crate::state::tables::reader_ages::has_reader_ages;
+use crate::state::{ClusterState, DerivedState, differences};
 use common::ids::TableId;
 use common::schema::{Table, TableKind};
 use common::time::Micros;
@@ -15,16 +16,18 @@ pub(super) fn follow_tables(before: &ClusterState, state: &mut ClusterState, at:
         state.tables.insert(new.id, Arc::new(new.succeeding(&old, at)));
         let age = |table: &Table| table.max_age().unwrap_or(Duration::MAX);
         if old.grace_at(at).is_some() && age(&old) < age(&new) {
-            refresh_readers(state, new.id);
+            refresh_readers(state, new.id, new.max_age().is_some() && has_reader_ages(before));
         }
     }
 }
 
 /// Rows that return are no change, so a reader without windows would go on lacking them. Other readers had those windows frozen.
-fn refresh_readers(state: &mut ClusterState, input: TableId) {
+/// With `spares_kept`, a reader that does not follow expiry is left alone, because it would lose its results of still older rows.
+fn refresh_readers(state: &mut ClusterState, input: TableId, spares_kept: bool) {
+    let is_spared = |reader: &DerivedState| spares_kept && reader.delta.as_ref().is_none_or(|delta| delta.times.is_none());
     let all = RangeSet::all();
     let readers = state.derived.iter().filter(|(_, reader)| reader.windows == all && reader.inputs.iter().any(|f| f.input == input));
-    for id in readers.map(|(id, _)| *id).collect::<Vec<_>>() {
+    for id in readers.filter(|(_, reader)| !is_spared(reader)).map(|(id, _)| *id).collect::<Vec<_>>() {
         if let Some(reader) = state.derived.get_mut(&id) {
             reader.forced = RangeSet::all();
         }
