@@ -17,6 +17,7 @@ import psycopg
 import pytest
 from harness import processes
 from harness.rest import wait_for
+from harness.whole_job import ON_THE_STREAM, Job
 from recovery_support import create_users, refusal
 from support import backups, servers
 from support.backups import USERS, back_up, put, restore_command, rows, status
@@ -150,6 +151,38 @@ def test_the_loss_of_everything_under_a_stream_costs_seconds(binary: str, tmp_pa
         assert lost_at - complete <= MAX_LOST_SECONDS
         assert {key for key, at in acknowledged.items() if at < complete} <= {key for [key] in rows(new, f"select id from {USERS}")}
         backups.expect_incremental_runs(new, since)
+
+
+@pytest.mark.long
+def test_the_whole_job_continues_as_deltas_after_the_loss_of_everything(binary: str, tmp_path: Path, old_folder: Path, repository: str) -> None:
+    acknowledged: list[tuple[float, int]] = []
+
+    def write() -> None:
+        job.write([time.time()] * 2)
+        acknowledged.append((time.time(), job.written))
+
+    with servers.up(binary, old_folder) as old:
+        job = Job(old.process, 25_000)
+        schedule(old, repository)
+        with repeating(write):
+            time.sleep(random.uniform(15, 19))
+        lost_at = time.time()
+        old.process.kill()
+        job.sql.close()
+    shutil.rmtree(old_folder)
+
+    with restored(binary, tmp_path / "new", repository) as (new, complete):
+        print(f"lost {lost_at - complete:.1f} s")
+        assert lost_at - complete <= MAX_LOST_SECONDS
+        due = max(count for at, count in acknowledged if at < complete)
+        assert rows(new, f"select count(*) from hits where id < {due}") == [[due]]
+        job.server = new.process
+        with job.connect() as job.sql:
+            write()
+            job.refresh()
+            runs = wait_for("the run log", lambda: set(found := job.runs(lost_at)) >= set(ON_THE_STREAM) and found)
+        assert all(runs[name].count == runs[name].deltas for name in ON_THE_STREAM), runs
+        assert job.wrong_views() == []
 
 
 @pytest.mark.long
