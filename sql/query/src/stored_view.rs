@@ -85,7 +85,11 @@ fn check_opt_outs(view: &Artifact, environment: &str, catalog: &Catalog) -> Resu
 /// Whether a view can be planned, which listings such as `information_schema.tables` do.
 pub(super) fn is_usable(view: &Table, catalog: &Catalog) -> bool {
     catalog.definition(&view.name).is_some_and(|definition| {
-        let has_opt_outs = catalog.tables.iter().any(|table| table.spec.subject.as_ref().is_some_and(|subject| subject.opt_out.is_some()));
+        let has_opt_outs = catalog
+            .tables
+            .irregular()
+            .filter(|table| table.is_listed())
+            .any(|table| table.spec.subject.as_ref().is_some_and(|subject| subject.opt_out.is_some()));
         let check = |view| check_opt_outs(&view, definition.environment(), catalog);
         !has_opt_outs || Artifact::from_document(&definition.document).and_then(check).is_ok()
     })

@@ -176,6 +176,7 @@ def test_keys_that_differ_in_their_padding_stay_distinct(db, stele):
         ("select json_agg(t) from noticed t", "[json-spacing]"),
         ("select n as a, n as b from noticed group by grouping sets ((a), (b))", "[grouping-alias]"),
         ("select count(w) from noticed left join (noticed a full join noticed b using (n, s)) w on false", "[join-row]"),
+        ("select current_date - current_date", "[integer-type]"),
         ("select t from noticed t", "[row-type]"),
         ("delete from noticed t where t is null", "_row_id"),
         ("create temp table r (id real primary key)", "double precision"),
@@ -189,6 +190,18 @@ def test_a_deviation_reaches_the_client(db, sql, message):
     assert not notices
     db.execute(sql)
     assert message in " ".join(notices)
+
+
+def test_duckdb_reads_the_arrays_that_it_has_copied(db):
+    db.execute("create table lists (a smallint[], b int[], c real[])")
+    types, row = ["int2[]", "int4[]", "float4[]"], ([1, None], [2], [0.5])
+    with db.cursor().copy("copy lists from stdin (format binary)") as copy:
+        copy.set_types(types)
+        copy.write_row(row)
+    with db.cursor().copy("copy (select * from lists WHERE ctid BETWEEN '(0,0)'::tid AND '(4294967295,0)'::tid) to stdout (format binary)") as copy:
+        copy.set_types(types)
+        assert list(copy.rows()) == [row]
+    assert [column.type_code for column in db.execute("table lists").description] == [1005, 1007, 1021]
 
 
 def test_the_column_comments_of_one_message_are_one_change(db):

@@ -35,9 +35,31 @@ pub enum SqlType {
     Timestamp(Option<u8>),
     /// An instant.
     Timestamptz(Option<u8>),
+    /// Its elements are stored with 64 bits.
+    SmallintArray,
+    /// Its elements are stored with 64 bits.
+    IntegerArray,
+    /// Its elements are stored as doubles.
+    RealArray,
 }
 
 impl SqlType {
+    /// Each array type, with the type of its elements.
+    const ARRAYS: [(Self, Self); 3] =
+        [(Self::SmallintArray, Self::Smallint), (Self::IntegerArray, Self::Integer), (Self::RealArray, Self::Real)];
+
+    /// The type of an array of this type, if that keeps it.
+    #[must_use]
+    pub fn array(self) -> Option<Self> {
+        Self::ARRAYS.iter().find(|pair| pair.1 == self).map(|pair| pair.0)
+    }
+
+    /// The type of the elements of an array.
+    #[must_use]
+    pub fn element(self) -> Option<Self> {
+        Self::ARRAYS.iter().find(|pair| pair.0 == self).map(|pair| pair.1)
+    }
+
     fn name(self) -> &'static str {
         match self {
             Self::Smallint => "smallint",
@@ -51,6 +73,9 @@ impl SqlType {
             Self::Time(_) => "time",
             Self::Timestamp(_) => "timestamp",
             Self::Timestamptz(_) => "timestamptz",
+            Self::SmallintArray => "smallint[]",
+            Self::IntegerArray => "integer[]",
+            Self::RealArray => "real[]",
         }
     }
 
@@ -70,6 +95,8 @@ impl SqlType {
             Self::Char(_) | Self::Varchar | Self::Time(_) => stored == ValueType::String,
             Self::Json | Self::Jsonb => stored == ValueType::Json,
             Self::Timestamp(_) | Self::Timestamptz(_) => stored == ValueType::Timestamp,
+            Self::SmallintArray | Self::IntegerArray => matches!(stored, ValueType::List(ValueType::Int64)),
+            Self::RealArray => matches!(stored, ValueType::List(ValueType::Float64)),
         }
     }
 
@@ -81,6 +108,10 @@ impl SqlType {
             (Self::Integer, Value::Int64(number)) => i32::try_from(*number).is_err().then_some("bigint"),
             (Self::Real, Value::Float64(number)) => {
                 (number.is_normal() && ((*number as f32).is_infinite() || *number as f32 == 0.0)).then_some("double precision")
+            }
+            (_, Value::List(_, values)) => {
+                let wider = if self == Self::RealArray { "double precision[]" } else { "bigint[]" };
+                values.iter().flatten().find_map(|value| self.element()?.wider_for(value)).map(|_| wider)
             }
             _ => None,
         }
@@ -138,6 +169,9 @@ impl TryFrom<String> for SqlType {
             Time(digits),
             Timestamp(digits),
             Timestamptz(digits),
+            Self::SmallintArray,
+            Self::IntegerArray,
+            Self::RealArray,
         ];
         let found = all.into_iter().find(|ty| ty.name() == name && ty.to_string() == text);
         found.ok_or_else(|| format!("'{text}' is no SQL type: write one of {}", all.map(String::from).join(", ")))
@@ -160,7 +194,7 @@ impl TableSpec {
     /// Whether tablets must look at the values of this type.
     pub(super) fn is_enforced(&self, ty: SqlType) -> bool {
         use SqlType::{Char, Integer, Real, Smallint, Time};
-        matches!(ty, Time(_) | Char(_)) || (self.strict_types && matches!(ty, Smallint | Integer | Real))
+        matches!(ty, Time(_) | Char(_)) || (self.strict_types && matches!(ty.element().unwrap_or(ty), Smallint | Integer | Real))
     }
 
     /// The type of a column, if tablets must look at its values.

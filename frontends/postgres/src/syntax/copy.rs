@@ -2,7 +2,10 @@
 
 use crate::copy::Format;
 use common::{Reason, Result};
-use sql_dml::syntax::{Cursor, TableName, quoted_name};
+use sql_dml::syntax::{Cursor, TableName, quoted_name, tokens};
+
+/// DuckDB reads a table that it has just created with this condition, which all rows meet.
+const ALL_PAGES: &str = "ctid BETWEEN '(0,0)'::tid AND '(4294967295,0)'::tid";
 
 #[derive(Debug)]
 pub(crate) struct CopyFrom {
@@ -19,7 +22,11 @@ pub(super) enum Copy {
 
 pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<Copy> {
     let query = if cursor.eat("(") {
-        let query = cursor.text_until(&[])?.to_owned();
+        let mut query = cursor.text_until(&[])?.to_owned();
+        let all_pages = tokens(&query).map(|token| token.start).find(|at| query[*at..].starts_with(ALL_PAGES));
+        if let Some(at) = all_pages {
+            query.replace_range(at..at + ALL_PAGES.len(), "true");
+        }
         cursor.expect(")").map(|()| query)?
     } else {
         let table = cursor.table()?;

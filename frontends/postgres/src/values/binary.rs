@@ -35,12 +35,18 @@ pub(crate) fn decode(ty: PgType, bytes: Option<&[u8]>, is_binary: bool, zone: Se
 
 /// A field of `COPY`. Its client has the binary format of the column's SQL type, or that of the stored type `ty`.
 pub(crate) fn decode_field(ty: PgType, bytes: Option<&[u8]>, is_binary: bool, zone: SessionZone) -> Result<Datum> {
+    // An array names the type of its elements.
+    let element =
+        bytes.filter(|_| is_binary && ty.is_array).and_then(|bytes| Some(type_of(bytes.get(8..)?.try_get_u32().ok()?).ok()??.scalar));
     let scalar = match (ty.scalar, bytes.filter(|_| is_binary && !ty.is_array)) {
         (Scalar::Int8, Some([_, _])) => Scalar::Int2,
         (Scalar::Int8, Some([_, _, _, _])) => Scalar::Int4,
         (Scalar::Float8, Some([_, _, _, _])) => Scalar::Float4,
         (Scalar::Jsonb, Some([first, ..])) if *first != JSONB_VERSION => Scalar::Json,
-        (stored, _) => stored,
+        (stored, _) => match (stored, element) {
+            (Scalar::Int8, Some(sent @ (Scalar::Int2 | Scalar::Int4))) | (Scalar::Float8, Some(sent @ Scalar::Float4)) => sent,
+            _ => stored,
+        },
     };
     decode(PgType { scalar, ..ty }, bytes, is_binary, zone)
 }

@@ -50,7 +50,11 @@ pub(crate) fn with_length(out: &mut BytesMut, write: impl FnOnce(&mut BytesMut) 
 
 impl Encoder {
     pub(crate) fn of(column: &Column, array: &ArrayRef) -> Result<Self> {
-        Ok(Self { declared: column.declared, ..Self::new(column.ty, array)? })
+        let mut encoder = Self { declared: column.declared, ..Self::new(column.ty, array)? };
+        if let Some(elements) = &mut encoder.elements {
+            elements.declared = column.declared.and_then(SqlType::element);
+        }
+        Ok(encoder)
     }
 
     fn new(ty: PgType, array: &ArrayRef) -> Result<Self> {
@@ -173,7 +177,12 @@ impl Encoder {
     fn binary_array(&self, mut rows: std::ops::Range<usize>, out: &mut BytesMut) -> Result<()> {
         out.put_u32((!rows.is_empty()).into());
         out.put_u32(rows.clone().any(|row| self.array.is_null(row)).into());
-        out.put_u32(oid_of(self.scalar.into()));
+        let sent = match self.declared {
+            Some(SqlType::Smallint) => Scalar::Int2,
+            Some(SqlType::Integer) => Scalar::Int4,
+            _ => self.scalar,
+        };
+        out.put_u32(oid_of(sent.into()));
         if !rows.is_empty() {
             out.put_u32(rows.len() as u32);
             out.put_u32(1);

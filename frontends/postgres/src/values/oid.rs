@@ -72,11 +72,13 @@ pub(crate) struct Column {
 
 impl From<&Field> for Column {
     fn from(field: &Field) -> Self {
-        let ty = PgType::of_field(field);
-        let declared = SqlType::of_field(field);
+        let (mut ty, declared) = (PgType::of_field(field), SqlType::of_field(field));
+        if declared == Some(SqlType::RealArray) {
+            ty.scalar = Scalar::Float4;
+        }
         let (oid, size) = match declared {
-            Some(SqlType::Smallint) => oid_and_size(Scalar::Int2.into()),
-            Some(SqlType::Integer) => oid_and_size(Scalar::Int4.into()),
+            Some(SqlType::Smallint | SqlType::SmallintArray) => oid_and_size(PgType { scalar: Scalar::Int2, ..ty }),
+            Some(SqlType::Integer | SqlType::IntegerArray) => oid_and_size(PgType { scalar: Scalar::Int4, ..ty }),
             Some(SqlType::Char(_)) => (BPCHAR, -1),
             Some(SqlType::Varchar) => (VARCHAR, -1),
             _ => oid_and_size(ty),

@@ -26,7 +26,7 @@ pub(crate) fn pass_on(state: &mut ClusterState, origin: &Table, at: Micros) {
     let notes = origin.spec.notes.iter().filter(|(_, note)| !note.tags.is_empty());
     let mut tags = origin.former_tags();
     notes.for_each(|(column, note)| tags.entry(column.clone()).or_default().extend(note.tags.iter().cloned()));
-    let copies = state.tables.values().filter(|table| !tags.is_empty() && table.origins.contains(&origin.name));
+    let copies = state.tables.irregular().filter(|table| !tags.is_empty() && table.origins.contains(&origin.name));
     for copy in copies.cloned().collect::<Vec<_>>() {
         state.tables.insert(copy.id, Arc::new(tagged(Table::clone(&copy), &tags)));
     }

@@ -122,7 +122,7 @@ pub(crate) fn catch_up(state: &ClusterState, table: &mut Table, since: Micros) {
 /// Adds a table's new name to the origins of its copies, including their snapshots and those that are still being made.
 pub(crate) fn pass_on(state: &mut ClusterState, old: &str, new: &str) {
     let follows = |copy: &Table| copy.origins.iter().any(|origin| origin == old) && copy.origins.iter().all(|origin| origin != new);
-    for mut copy in state.tables.values().filter(|copy| follows(copy)).cloned().collect::<Vec<_>>() {
+    for mut copy in state.tables.irregular().filter(|copy| follows(copy)).cloned().collect::<Vec<_>>() {
         Arc::make_mut(&mut copy).origins.push(new.to_owned());
         state.tables.insert(copy.id, copy);
     }

@@ -30,9 +30,10 @@ pub(super) fn column_type(c: &mut Cursor<'_>) -> Result<ColumnType> {
         if ty.max_length.is_some() {
             return Err(unsupported("a length limit on the elements of an array", "use text[]"));
         }
-        if let Some(SqlType::Time(_)) = ty.sql.take() {
+        if let Some(SqlType::Time(_)) = ty.sql {
             return Err(unsupported("an array of times", "use text[]"));
         }
+        ty.sql = ty.sql.and_then(SqlType::array);
         ty.stored = ValueType::list(ty.stored)?;
     }
     Ok(ty)

@@ -11,6 +11,7 @@ mod results;
 mod tables;
 mod text;
 
+pub(crate) use results::loses_padding;
 pub use results::{result_type, stored_result_type};
 pub use tables::{Annotations, annotations, in_memory, with_casts};
 pub(crate) use tables::{primary_key, source};

@@ -2,14 +2,17 @@
 
 use crate::numeric::{IntegerType, declared_integer_type};
 use crate::temporal::is_wall_clock;
-use crate::trace::{Source, Step, call, rounded_operand, traces_column};
+use crate::trace::{Scope, Source, Step, call, rounded_operand, traces_column};
 use common::schema::SqlType;
 use common::value::ValueType;
 use datafusion::arrow::datatypes::{DataType, Field};
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::{Expr, LogicalPlan, Operator};
 
-/// The functions that return one of the values of their argument.
-const SELECTING: [&str; 8] = ["any_value", "exact_name", "first_value", "lag", "last_value", "lead", "max", "min"];
+/// The functions that return one of the values of their arguments.
+const SELECTING: [&str; 10] =
+    ["any_value", "coalesce", "exact_name", "first_value", "greatest", "last_value", "least", "max", "min", "mode"];
+/// Those that never return their second argument.
+const SELECTING_BY: [&str; 5] = ["lag", "lead", "nth_value", "nullif", "percentile_disc"];
 
 /// Runs a visitor on the sources of one value.
 pub(super) type Trace<'a> = &'a dyn Fn(&mut dyn FnMut(Source<'_>) -> Step) -> bool;
@@ -52,23 +55,55 @@ fn is_reference(expr: &Expr) -> bool {
     matches!(expr, Expr::Column(_) | Expr::Alias(_) | Expr::ScalarSubquery(_))
 }
 
-/// The one type of the stored columns that a value is a copy of.
+/// The one type of the stored columns that a value is a copy of. Arithmetic keeps only a `smallint`.
 pub(super) fn copied(trace: Trace<'_>) -> Option<SqlType> {
-    let (mut found, mut is_selected) = (None, false);
+    use Operator::{Divide, Minus, Modulo, Multiply, Plus};
+    let (mut found, mut selectors) = (None, Vec::new());
+    let (mut is_compared, mut is_cast, mut is_arithmetic, mut has_literal) = (false, false, false, false);
     let differs = trace(&mut |source| match source {
         Source::Stored { ty: Some(ty), .. } if *found.get_or_insert(ty) == ty => Step::Stop,
+        Source::Computed(expr, _) if selectors.contains(&std::ptr::from_ref(expr)) => Step::Stop,
         Source::Computed(expr, _) if is_reference(expr) => Step::Follow,
-        Source::Computed(Expr::Cast(cast), _) if matches!(cast.field.data_type(), DataType::Time64(_)) => Step::Follow,
-        Source::Computed(expr, _) if call(expr).is_some_and(|(name, _)| SELECTING.contains(&name)) => {
-            is_selected |= matches!(expr, Expr::AggregateFunction(_));
+        Source::Computed(Expr::Literal(value, _), _) if value.is_null() || value.try_as_str().is_some() => {
+            has_literal |= !value.data_type().is_null();
+            Step::Stop
+        }
+        Source::Computed(Expr::Cast(cast), _) if matches!(cast.field.data_type(), DataType::Time64(_)) => {
+            is_cast = true;
             Step::Follow
         }
-        Source::Branches => Step::Follow,
+        Source::Computed(Expr::Case(_), _) | Source::Branches => Step::Follow,
+        Source::Computed(expr, _) => {
+            let (name, args) = call(expr).unwrap_or_default();
+            let computes = matches!(name, "abs" | "mod")
+                || matches!(expr, Expr::Negative(_))
+                || matches!(expr, Expr::BinaryExpr(binary) if matches!(binary.op, Plus | Minus | Multiply | Divide | Modulo));
+            is_arithmetic |= computes;
+            is_compared |= matches!(name, "max" | "min" | "nullif");
+            selectors.extend(args.get(1).filter(|_| SELECTING_BY.contains(&name)).map(std::ptr::from_ref));
+            if computes || SELECTING.contains(&name) || SELECTING_BY.contains(&name) { Step::Follow } else { Step::Found }
+        }
         _ => Step::Found,
     });
-    // The `max` of a `varchar` is `text`. A cast of one to `time` is no copy.
-    let is_cast = |source: Source<'_>| if matches!(source, Source::Computed(Expr::Cast(_), _)) { Step::Found } else { Step::Follow };
-    found.filter(|ty| !differs && (*ty != SqlType::Varchar || !is_selected) && (matches!(ty, SqlType::Time(_)) || !trace(&mut { is_cast })))
+    // The `max` of a `varchar` is `text`. A cast of one to `time` is no copy. A literal removes a length or a precision.
+    found.filter(|ty| match ty {
+        _ if differs => false,
+        SqlType::Varchar => !(is_compared || is_cast || is_arithmetic),
+        SqlType::Smallint => !(has_literal || is_cast),
+        SqlType::Time(_) => !(has_literal || is_arithmetic),
+        _ => !(has_literal || is_cast || is_arithmetic),
+    })
+}
+
+/// Whether an expression chooses between a `char(n)` and other text.
+pub(crate) fn loses_padding(expr: &Expr, scope: &Scope<'_>) -> bool {
+    let is_padded = |value: &Expr| matches!(copied(&|visit| scope.traces(value, visit)), Some(SqlType::Char(_)));
+    let has_padded = match (expr, call(expr)) {
+        (Expr::Case(case), _) => case.when_then_expr.iter().map(|(_, then)| &**then).chain(case.else_expr.as_deref()).any(is_padded),
+        (_, Some(("coalesce" | "greatest" | "least" | "lag" | "lead", args))) => args.iter().any(is_padded),
+        _ => false,
+    };
+    has_padded && !is_padded(expr)
 }
 
 /// The fractional digits that a decimal shows at least, if it comes from a column that is stored with more.

@@ -32,6 +32,7 @@ struct Rewriter<'a> {
 impl Rewriter<'_> {
     fn convert(&self, expr: &mut Expr) -> Result<bool> {
         use Operator::{Eq, Gt, GtEq, IsDistinctFrom, IsNotDistinctFrom, Lt, LtEq, NotEq};
+        use Operator::{RegexIMatch, RegexMatch, RegexNotIMatch, RegexNotMatch};
         let (prints, is_json) = (!text_operands(expr).is_empty(), !json_operands(expr).is_empty());
         match expr {
             Expr::Cast(Cast { expr, .. }) | Expr::TryCast(TryCast { expr, .. }) if prints => self.trim_zeros(expr, false),
@@ -41,6 +42,10 @@ impl Rewriter<'_> {
             Expr::ScalarFunction(call) if call.name() == "nullif" => self.align(call.args.iter_mut().collect()),
             Expr::Case(Case { expr: Some(operand), when_then_expr, .. }) => {
                 self.align(when_then_expr.iter_mut().map(|(when, _)| &mut **when).chain([&mut **operand]).collect())
+            }
+            Expr::ScalarFunction(call) if call.name() == "octet_length" => call.args.first_mut().map_or(Ok(false), |arg| self.pad(arg)),
+            Expr::BinaryExpr(binary) if matches!(binary.op, RegexMatch | RegexIMatch | RegexNotMatch | RegexNotIMatch) => {
+                self.pad(&mut binary.left)
             }
             Expr::Like(like) => self.pad(&mut like.expr),
             Expr::BinaryExpr(binary) if matches!(binary.op, Eq | NotEq | Lt | LtEq | Gt | GtEq | IsDistinctFrom | IsNotDistinctFrom) => {

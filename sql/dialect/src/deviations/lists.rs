@@ -1,4 +1,4 @@
-//! Deviations of lists, and of bytes that are joined as text.
+//! Deviations of lists, of padded text, and of bytes that are joined as text.
 
 use super::json::{compared, has_documents, keys};
 use crate::temporal::WALL_CLOCK;
@@ -21,6 +21,9 @@ pub(super) fn node_rule(scope: &Scope<'_>) -> Option<&'static str> {
 pub(super) fn rule(expr: &Expr, scope: &Scope<'_>) -> Option<&'static str> {
     if compares_forms(expr, scope) {
         return Some("list-comparison");
+    }
+    if crate::declared::loses_padding(expr, scope) {
+        return Some("char-padding");
     }
     let (name, args) = call(expr)?;
     let has = |is: fn(&DataType) -> bool| args.iter().any(|arg| is(&scope.type_of(arg)));

@@ -62,7 +62,10 @@ pub const DEVIATIONS: [Deviation; 32] = [
         rule: "interval-sum",
         message: "a sum of intervals moves hours to days above 292 years: write justify_hours, or extract the epoch",
     },
-    Deviation { rule: "char-padding", message: "a cast to char(n) does not pad with spaces: write rpad, or cast to varchar(n)" },
+    Deviation {
+        rule: "char-padding",
+        message: "a cast to char(n), or a choice between one and other text, has no padding: write rpad, or cast to varchar(n)",
+    },
     Deviation {
         rule: "regex-alternation",
         message: "the first alternative that matches wins, and the longest in PostgreSQL: write ab? for a|ab",

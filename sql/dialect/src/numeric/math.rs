@@ -21,7 +21,7 @@ const OVERFLOW: Cause = (Reason::NumericValueOutOfRange, "value out of range: ov
 const UNDERFLOW: Cause = (Reason::NumericValueOutOfRange, "value out of range: underflow");
 const EQUAL_BOUNDS: Cause = (Reason::InvalidArgumentForWidthBucketFunction, "lower bound cannot equal upper bound");
 
-const UNARY: [(&str, Unary); 17] = [
+const UNARY: [(&str, Unary); 24] = [
     ("sqrt", |x| {
         if x < 0.0 { Err((Reason::InvalidArgumentForPowerFunction, "cannot take square root of a negative number")) } else { Ok(x.sqrt()) }
     }),
@@ -39,6 +39,13 @@ const UNARY: [(&str, Unary); 17] = [
     ("acos", |x| defined(x, x.acos())),
     ("acosh", |x| defined(x, x.acosh())),
     ("atanh", |x| defined(x, x.atanh())),
+    ("atan", |x| Ok(x.atan())),
+    ("asinh", |x| Ok(x.asinh())),
+    ("sinh", |x| Ok(x.sinh())),
+    ("cosh", |x| Ok(x.cosh())),
+    ("tanh", |x| Ok(x.tanh())),
+    ("cbrt", |x| Ok(x.cbrt())),
+    ("cot", |x| Ok(1.0 / x.tan())),
     ("degrees", |x| in_range(x / RADIANS_PER_DEGREE, x.is_finite() && x != 0.0)),
     ("radians", |x| in_range(x * RADIANS_PER_DEGREE, x.is_finite() && x != 0.0)),
 ];
@@ -50,6 +57,7 @@ pub(super) const PARTIAL_FUNCTIONS: [&str; 9] = ["sqrt", "ln", "log", "log10", "
 pub(super) fn functions() -> Vec<ScalarUDF> {
     let mut functions = vec![
         Function::named("power", |types, _| doubles(types, 2), |args, _| binary("power", power, args)),
+        Function::named("atan2", |types, _| doubles(types, 2), |args, _| binary("atan2", |y, x| Ok(y.atan2(x)), args)),
         Function::named("log", |types, _| doubles(types, 1).or_else(|| doubles(types, 2)), |args, _| log(args)),
         Function::named("width_bucket", resolve_bucket, |args, _| width_bucket(args)),
     ];

@@ -123,7 +123,8 @@ impl<'a> Executor<'a> {
         {
             return Err(unreadable(&why));
         }
-        self.transaction.warnings.extend(notices_of(&schema).map(str::to_owned));
+        // The target column decides the type.
+        self.transaction.warnings.extend(notices_of(&schema).filter(|notice| !notice.ends_with("[integer-type]")).map(str::to_owned));
         self.pins.extend(read);
         Ok((schema, batches))
     }

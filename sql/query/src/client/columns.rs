@@ -2,6 +2,7 @@
 
 use super::options::NOTICES_KEY;
 use super::types::{PgType, Scalar};
+use common::schema::SqlType;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Schema};
 use datafusion::common::Result;
 use datafusion::execution::FunctionRegistry;
@@ -11,9 +12,12 @@ use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast::{self, Expr, Ident, SelectItem, SetExpr};
 use sql_dialect::Deviation;
 use sql_dialect::client::{IntegerType, integer_type};
-use sql_dialect::declared::result_type;
+use sql_dialect::declared::{result_type, stored_result_type};
 use sql_dialect::resolve::{ResultColumn, column_name};
 use std::sync::Arc;
+
+/// Programs for release 0.3.0 read these values as bigints.
+const WIDE_INTEGER: &str = "a result such as date - date or ntile is a bigint, and an integer in PostgreSQL: cast it [integer-type]";
 
 /// What a client learns of a statement besides the Arrow types of its result.
 #[derive(Clone, Debug)]
@@ -115,7 +119,11 @@ pub(super) fn present(Presentation { labels, deviations }: &Presentation, plan: 
         }
     };
     let mut schema = Schema::new(result.fields().iter().enumerate().map(column).collect::<Vec<_>>());
-    let notices = Vec::from_iter(deviations.iter().map(|found| format!("{} [{}]", found.message, found.rule)));
+    let mut notices = Vec::from_iter(deviations.iter().map(|found| format!("{} [{}]", found.message, found.rule)));
+    let is_wide = |(at, field): (usize, &FieldRef)| {
+        *field.data_type() == DataType::Int64 && SqlType::of_field(field).is_none() && stored_result_type(plan, at, field).is_some()
+    };
+    notices.extend(schema.fields().iter().enumerate().any(is_wide).then(|| WIDE_INTEGER.to_owned()));
     schema.metadata.extend((!notices.is_empty()).then(|| (NOTICES_KEY.to_owned(), notices.join("\n"))));
     schema
 }
