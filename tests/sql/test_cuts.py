@@ -99,6 +99,8 @@ def test_every_version_is_zero_through_splits_and_kills(tmp_path):
                 process.start()
                 cluster.recover()
                 advance()
+                print(f"{process.address} was killed, and all views have advanced; {end - time.monotonic():.0f} s are left", flush=True)
+                # Every process dies at least once, even if that takes more than FAULT_SECONDS.
                 if victim is None and time.monotonic() > end:
                     break
 
@@ -179,7 +181,7 @@ def test_windows_that_are_not_published_do_not_pass_for_published(server):
     derived.settle(server.rest)
     deploy("hour")
     output = command("backfill", "app.counts", "--wait")
-    assert "2 windows published anew" in output and "not published yet" in output, output
+    assert "\n2 windows published anew" in output and "not published yet" in output, output
 
     version = derived.settle(server.rest)["app.counts"]["version"]
     write("00:20")

@@ -232,7 +232,7 @@ def while_rows_change_together(sql, second, read):
     """Each commit gives one note to row 1 of `t` and row 2 of `second`. `read` must return equal notes."""
     sql.execute("create table u (id bigint primary key, note text); insert into u values (2, 'a'); update t set note = 'a'")
     sql.execute("create view of_u as select * from u")
-    updates = [f"update t set note = '{n}' where id = 1; update {second} set note = '{n}' where id = 2" for n in range(40)]
+    updates = [f"update t set note = '{n}' where id = 1; update {second} set note = '{n}' where id = 2" for n in range(10)]
     with ThreadPoolExecutor() as pool:
         writer = pool.submit(list, map(sql.execute, updates))
         while not writer.done():

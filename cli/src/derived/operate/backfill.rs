@@ -78,18 +78,19 @@ pub async fn run(args: BackfillArgs) -> Result<ExitCode> {
 /// Shows progress until no backfill of these tables is left; how many windows they had.
 async fn follow(client: &Client, tables: &[String]) -> Result<u64> {
     let bar = ProgressBar::new(0).with_style(ProgressStyle::with_template("  {bar:30} {pos}/{len} windows  {elapsed}  {msg}")?);
-    // The last count of each table. It falls when windows are postponed until they are complete.
+    // The last count of each table.
     let mut counts = vec![0; tables.len()];
     loop {
-        let (mut windows, mut done) = (0, 0);
+        let (mut windows, mut done, mut is_over) = (0, 0, true);
         for (table, count) in tables.iter().zip(&mut counts) {
             let applied: DefinitionView = client.get(&["derived", table]).await?;
             if let Some(backfill) = applied.backfill {
                 (*count, windows, done) = (backfill.windows, windows + backfill.windows, done + backfill.done);
+                is_over = false;
             }
         }
         let all: u64 = counts.iter().sum();
-        if windows == 0 {
+        if is_over {
             bar.finish_and_clear();
             waiting_windows(client, tables).await?.iter().for_each(|waiting| eprintln!("not published yet: {waiting}"));
             return Ok(all);

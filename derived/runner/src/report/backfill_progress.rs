@@ -36,9 +36,13 @@ impl BackfillStatus {
             Some(w) => w.windows.align_out(times).ranges().iter().map(|(start, end)| w.windows.count(*start, *end)).sum(),
             None => u64::from(!times.is_empty()),
         };
-        let (windows, left) = (count(&asked), count(&asked.intersect(&published.forced)));
+        let left = asked.intersect(&published.forced);
+        // Incomplete windows may be postponed, so they count only once they are published.
+        let grid = artifact.window.as_ref().filter(|_| !artifact.timing.eager);
+        let certain = grid.map_or_else(|| left.clone(), |w| left.intersect(&w.windows.align_in(&published.complete)));
+        let done: u64 = count(&asked).saturating_sub(count(&left));
         let (holds_downstream, since) = (backfill.hold, backfill.since.to_rfc3339());
-        (left > 0).then(|| Self { windows, done: windows.saturating_sub(left), holds_downstream, since })
+        (!left.is_empty()).then(|| Self { windows: done + count(&certain), done, holds_downstream, since })
     }
 }
 
@@ -97,6 +101,7 @@ mod tests {
             table: TableId(1),
             version: Seq(1),
             windows: RangeSet::of(day(0), day(10)),
+            complete: RangeSet::of(day(0), day(10)),
             forced,
             backfill: Some(Backfill { windows: RangeSet::of(day(0), day(10)), hold: false, since: Micros(0) }),
             ..RefreshState::default()
