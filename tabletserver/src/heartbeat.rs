@@ -11,7 +11,7 @@ pub use masters::{Masters, register};
 
 use crate::host::Host;
 use crate::identity::Identity;
-use crate::registry::Registry;
+use crate::registry::{BATCH_DELAY, Registry};
 use common::delta_sync::VersionedMap;
 use common::identity::tenure::Claim;
 use common::threads::Threads;
@@ -197,7 +197,7 @@ impl Heartbeat {
             tokio::select! {
                 _ = ticks.tick() => self.report(&reports, Registry::report)?,
                 () = news(&host, next_news) => {
-                    next_news = Instant::now() + host.registry.batch_delay();
+                    next_news = Instant::now() + BATCH_DELAY;
                     self.report(&reports, Registry::report_changes)?;
                 }
                 message = inbound.next() => {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A tablet that the master has assigned to this server, with its table.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct AssignedTablet {
     /// As ordered.
     pub desired: DesiredTablet,

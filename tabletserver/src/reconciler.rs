@@ -1,16 +1,20 @@
 //! The reconciler: opens, updates and closes tablets until the local tablets match the master's assignments.
 //!
-//! It is level-triggered: any change to the assignments or to a tablet re-evaluates all tablets. A lost message or a failed step
+//! It is level-triggered: any change to a tablet or to its assignment re-evaluates that tablet. A lost message or a failed step
 //! therefore costs only a retry. [`plan`] decides the actions, and this module starts one job for each.
 
 use crate::heartbeat::Masters;
 use crate::host::Host;
 use crate::maintenance::MaintenanceQueue;
 use crate::reconcile_plan::{Action, AssignedTablet, AssignedTablets, plan};
+use crate::registry::BATCH_DELAY;
 use bytes::Bytes;
+use common::ids::TabletId;
 use common::{ErrorKind, Result};
 use futures::{StreamExt, stream};
+use protocol::catalog::changed_keys;
 use protocol::rpc::master::{Command, Reply, SplitBy, SplitPoint};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::format::LogName;
@@ -29,16 +33,22 @@ pub type AssignmentWatch = watch::Receiver<Option<Arc<AssignedTablets>>>;
 pub async fn run(host: Arc<Host>, masters: Arc<Masters>, mut assignments: AssignmentWatch, stop: CancellationToken) {
     let (mut jobs, slots) = (JoinSet::new(), Arc::new(Semaphore::new(MAX_CONCURRENT_TABLETS)));
     let maintenance = MaintenanceQueue::new(host.clone(), assignments.clone(), stop.clone());
+    let (mut known, mut next_retry) = (Arc::new(AssignedTablets::new()), None::<Duration>);
     while !stop.is_cancelled() {
         let assigned = assignments.borrow_and_update().clone();
-        let next_retry = assigned.and_then(|assigned| {
-            maintenance.enqueue(&assigned);
-            start(&host, &masters, &assigned, &mut jobs, &slots)
-        });
-        // A look goes over all tablets: those that are opened one after the other share one.
+        if let Some(assigned) = assigned {
+            // Only the earliest retry is remembered, so its pass visits all tablets.
+            let is_retry = next_retry.take_if(|at| *at <= host.clock.monotonic()).is_some();
+            let mut ids = host.registry.take_unreconciled(is_retry);
+            ids.extend(changed_keys(&*known, &*assigned));
+            let due: AssignedTablets = ids.iter().filter_map(|id| Some((*id, assigned.get(id)?.clone()))).collect();
+            maintenance.enqueue(&due);
+            next_retry = next_retry.into_iter().chain(start(&host, &masters, &ids, &due, &mut jobs, &slots)).min();
+            known = assigned;
+        }
         tokio::select! {
             () = stop.cancelled() => break,
-            () = tokio::time::sleep(host.registry.batch_delay()) => {}
+            () = tokio::time::sleep(BATCH_DELAY) => {}
         }
         while jobs.try_join_next().is_some() {}
         tokio::select! {
@@ -52,15 +62,16 @@ pub async fn run(host: Arc<Host>, masters: Arc<Masters>, mut assignments: Assign
     while jobs.join_next().await.is_some() {}
 }
 
-/// Starts every step that is due; when to look again.
+/// Starts every step that is due for `ids`; when to look again.
 fn start(
     host: &Arc<Host>,
     masters: &Arc<Masters>,
+    ids: &BTreeSet<TabletId>,
     assigned: &AssignedTablets,
     jobs: &mut JoinSet<()>,
     slots: &Arc<Semaphore>,
 ) -> Option<Duration> {
-    let plan = plan(assigned, &host.registry.held(assigned), host.clock.monotonic());
+    let plan = plan(assigned, &host.registry.held(ids, assigned), host.clock.monotonic());
     for action in plan.actions {
         let (host, masters, slots) = (host.clone(), masters.clone(), slots.clone());
         match action {

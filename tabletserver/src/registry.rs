@@ -25,10 +25,7 @@ const BASE_BACKOFF: Duration = Duration::from_millis(250);
 const MAX_BACKOFF: Duration = Duration::from_secs(15);
 
 /// Changes within this delay are reconciled and reported together.
-const BASE_BATCH_DELAY: Duration = Duration::from_millis(10);
-/// The delay grows with the number of tablets, because each pass visits all of them.
-const BATCH_DELAY_PER_TABLET: Duration = Duration::from_micros(20);
-const MAX_BATCH_DELAY: Duration = Duration::from_millis(100);
+pub const BATCH_DELAY: Duration = Duration::from_millis(10);
 
 /// How long a closed tablet stays in reports. The leader that receives the report may fail before it has recorded it.
 const CLOSED_REPORT_DURATION: Duration = Duration::from_secs(600);
@@ -40,6 +37,8 @@ pub struct Registry {
     slots: RwLock<HashMap<TabletId, Slot>>,
     /// Tablets of which there is something new to report. Held to note one, or to take them all.
     news: Mutex<BTreeSet<TabletId>>,
+    /// Tablets that the reconciler must look at. Held like `news`.
+    unreconciled: Mutex<BTreeSet<TabletId>>,
     /// Something that reports say has changed.
     pub reportable: Notify,
     /// The reconciler's input has changed.
@@ -116,11 +115,10 @@ impl Registry {
         }
     }
 
-    /// The minimum delay between two reconciliation passes, or between two reports of changes.
-    #[must_use]
-    pub fn batch_delay(&self) -> Duration {
-        let tablets = u32::try_from(self.read().len()).unwrap_or(u32::MAX);
-        BATCH_DELAY_PER_TABLET.saturating_mul(tablets).saturating_add(BASE_BATCH_DELAY).min(MAX_BATCH_DELAY)
+    /// The tablets whose state has changed since the last call, or else all.
+    pub fn take_unreconciled(&self, all: bool) -> BTreeSet<TabletId> {
+        let changed = std::mem::take(&mut *self.unreconciled.lock());
+        if all { self.read().keys().copied().collect() } else { changed }
     }
 
     /// What counts the load of a tablet that is open here.
@@ -143,9 +141,9 @@ impl Registry {
         self.change(id, |slot| slot.fence = WriterFence::at(writer_epoch));
     }
 
-    /// What the server holds, as the reconciler sees it against `assigned`.
+    /// What the server holds of `ids`, as the reconciler sees it against `assigned`.
     #[must_use]
-    pub fn held(&self, assigned: &AssignedTablets) -> BTreeMap<TabletId, LocalTablet> {
+    pub fn held(&self, ids: &BTreeSet<TabletId>, assigned: &AssignedTablets) -> BTreeMap<TabletId, LocalTablet> {
         let held = |(id, slot): (&TabletId, &Slot)| {
             let state = match &slot.phase {
                 Phase::Opening | Phase::Open { busy: true, .. } | Phase::Closing { busy: true, .. } => LocalState::Busy,
@@ -156,7 +154,8 @@ impl Registry {
             };
             (*id, LocalTablet { epoch: slot.epoch, state, retry_at: slot.retry_at })
         };
-        self.read().iter().map(held).collect()
+        let slots = self.read();
+        ids.iter().filter_map(|id| slots.get_key_value(id)).map(held).collect()
     }
 
     /// Ids of all tablets that are not closed.
@@ -359,6 +358,7 @@ impl Registry {
             change(slot);
         }
         self.note(id);
+        self.unreconciled.lock().insert(id);
         self.work.notify_one();
     }
 }

@@ -145,9 +145,7 @@ impl AssignmentStream {
         for id in state::touched(&self.at, state, &self.by_table) {
             tables.extend(self.follow_tablet(state, id).into_iter().flatten());
         }
-        if !self.at.tables.ptr_eq(&state.tables) {
-            tables.extend(self.counts.keys());
-        }
+        tables.extend(state::differences(&self.at.tables, &state.tables).map(|(id, _)| *id).filter(|id| self.counts.contains_key(id)));
         for id in tables {
             self.follow_table(state, id);
         }

@@ -43,7 +43,8 @@ async fn reconcile(cluster: &Cluster, catalog: &Catalog, sizes: &mut Sizes) -> R
     let now = cluster.clock().monotonic();
     sizes.0.retain(|_, (_, measured_at)| now.saturating_sub(*measured_at) < RECHECK_INTERVAL);
     let mut writes = Vec::new();
-    for definition in catalog.definitions.values() {
+    let is_stored = |table: TableId| catalog.table_by_id(table).is_none_or(|table| !table.spec.is_view());
+    for definition in catalog.definitions.values().filter(|definition| is_stored(definition.table)) {
         let Some(candidates) = candidates(catalog, definition) else { continue };
         let (known, mut wanted) = (recorded(catalog, definition.table), Vec::new());
         for candidate in candidates {

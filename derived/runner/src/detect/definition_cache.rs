@@ -156,17 +156,21 @@ impl DefinitionCache {
         self.deferred_since.is_some_and(|since| now >= since + MAX_DEFERRAL)
     }
 
-    /// Whether only plain views, and raw tables that only such views read, are new or have changed in production.
+    /// Whether only plain views, and raw tables that only such views read, have come, changed or gone in production.
     fn concerns_no_run(&self, before: &Catalog, catalog: &Catalog) -> bool {
-        let is_view = |name: &String| environment::of(name).is_empty() && catalog.table(name).is_some_and(|table| table.spec.is_view());
-        let is_passive = |table: &Arc<Table>| {
-            let is_same =
-                before.tables.stored(table.id).is_none_or(|old| old.name == table.name && old.spec.is_view() == table.spec.is_view());
-            let is_unread = table.kind == TableKind::Raw && self.readers_of(table.id).iter().all(is_view);
-            is_same && environment::of(&table.name).is_empty() && (is_unread || table.spec.is_view())
+        let is_view = |name: &String| {
+            environment::of(name).is_empty()
+                && [before, catalog].iter().filter_map(|side| side.table(name)).all(|table| table.spec.is_view())
         };
+        let is_passive = |table: &Arc<Table>| {
+            let place = environment::of(&table.name);
+            let is_raw = table.kind == TableKind::Raw && !self.compiled.contains_key(&table.name);
+            let is_unread = is_raw && self.readers_of(table.id).iter().all(is_view);
+            (place.is_empty() || environment::expires(place)) && (is_unread || table.spec.is_view())
+        };
+        let changed = before.tables.changed_in(&catalog.tables);
         changed_keys(&before.definitions, &catalog.definitions).all(is_view)
-            && before.tables.changed_in(&catalog.tables).all(|id| catalog.table_by_id(id).is_some_and(is_passive))
+            && changed.flat_map(|id| [before, catalog].map(|side| side.tables.stored(id))).flatten().all(is_passive)
     }
 
     /// Compiles those that are new or changed, and keeps the others.

@@ -33,7 +33,12 @@ pub(crate) fn follow(before: &ClusterState, state: &mut ClusterState, entry: &En
     }
     let next = next_cut(state, entry.at);
     let mut changed = differences(&before.definitions, &state.definitions);
-    if changed.any(|(name, new)| before.definitions.get(name).is_some_and(|old| new.is_none_or(|new| new.table != old.table))) {
+    if changed.any(|(name, new)| {
+        before
+            .definitions
+            .get(name)
+            .is_some_and(|old| state.cuts.nodes.contains_key(&old.table) && new.is_none_or(|new| new.table != old.table))
+    }) {
         let defined: BTreeSet<TableId> = state.definitions.values().map(|definition| definition.table).collect();
         let removed: Vec<TableId> = state.cuts.nodes.keys().copied().filter(|table| !defined.contains(table)).collect();
         if !removed.is_empty() {
