@@ -227,7 +227,7 @@ impl Runner {
         let executor = self.executor.upgrade().ok_or_else(|| Error::unavailable("this gateway is stopping: ask another one"))?;
         let (mut slice, mut record) = (BASE_SLICE, RunRecord { windows: work.ranges.clone().unwrap_or_default(), ..RunRecord::default() });
         loop {
-            let turn = executor.slots.admit(slice, true);
+            let turn = executor.slots.admit(slice, true, false);
             let done = executor.slots.take(&turn, false, executor.backend.execute(work, work.seen, &mut record, &turn)).await;
             match turn.next_slice() {
                 Some(longer) => slice = longer,

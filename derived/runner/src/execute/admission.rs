@@ -3,6 +3,9 @@
 //! Nothing tells in advance how long a run takes, so this is a multilevel feedback queue. Each table has a *time slice*, at first
 //! [`BASE_SLICE`]. When long runs occupy all workers, the oldest keep theirs and always finish. The last [`SHARED_WORKERS`] are shared:
 //! a run there is stopped once it has taken longer than the slice of a waiting table. Its own slice becomes twice the time that it had.
+//!
+//! Under overload all runs that follow a stream are long. Stopping one would lose its work and its worker's cache, and add to the
+//! overload, so it has [`STREAM_GRACE`].
 
 use crate::run_spec::MAX_LARGE_RUNS;
 use std::collections::HashMap;
@@ -10,6 +13,8 @@ use std::time::Duration;
 
 /// The time slice of a table whose last run was not stopped. A run that takes longer is *long*.
 pub const BASE_SLICE: Duration = Duration::from_secs(2);
+/// A run that follows a stream is not stopped before it has executed for this long.
+const STREAM_GRACE: Duration = Duration::from_secs(30);
 /// The number of workers whose runs can be stopped, of four or more. One of them takes no run that is known to be long.
 const SHARED_WORKERS: usize = 2;
 
@@ -24,6 +29,8 @@ pub struct Occupant {
     pub slice: Duration,
     /// Whether it may read many rows.
     pub is_large: bool,
+    /// Whether it updates a built table under a stream of writes.
+    pub follows_stream: bool,
 }
 
 impl Occupant {
@@ -93,7 +100,7 @@ impl Load {
         if kept.iter().any(|(_, run)| run.age <= 2 * slice) {
             return None;
         }
-        shared.iter().rfind(|(_, run)| run.age > slice).map(|(at, _)| *at)
+        shared.iter().rfind(|(_, run)| run.age > slice && (!run.follows_stream || run.age > STREAM_GRACE)).map(|(at, _)| *at)
     }
 
     fn shared(&self) -> usize {
@@ -147,6 +154,7 @@ mod tests {
     use super::*;
 
     const STEP: Duration = Duration::from_millis(100);
+    const NEW: Occupant = Occupant { age: Duration::ZERO, has_begun: true, slice: BASE_SLICE, is_large: false, follows_stream: false };
 
     /// Runs tables that are all due at once, and returns when each is done. A table is its start time and the length of its run, in s.
     fn finished(workers: usize, tables: &[(u64, u64)]) -> Vec<Option<Duration>> {
@@ -164,7 +172,7 @@ mod tests {
             };
             match load.obstacle(slices[next]) {
                 None => {
-                    load.occupants.push(Occupant { age: Duration::ZERO, has_begun: true, slice: slices[next], is_large: false });
+                    load.occupants.push(Occupant { slice: slices[next], ..NEW });
                     running.push(next);
                 }
                 Some(Obstacle::Workers) => {
@@ -190,7 +198,7 @@ mod tests {
 
     #[test]
     fn beside_long_runs_the_newest_and_the_oldest_arrival_take_turns() {
-        let long = Occupant { age: 2 * BASE_SLICE, has_begun: true, slice: BASE_SLICE, is_large: false };
+        let long = Occupant { age: 2 * BASE_SLICE, ..NEW };
         let (load, mut arrivals) = (Load { workers: 2, short_runs: 4, occupants: vec![long] }, Arrivals::default());
         let mut waiting = vec!["a", "b", "c", "d"];
         (0..).zip(&waiting).for_each(|(at, table)| arrivals.add(table, STEP * at));
@@ -209,8 +217,14 @@ mod tests {
     }
 
     #[test]
+    fn slow_runs_of_a_stream_do_not_stop_each_other_unless_they_seem_endless() {
+        let load = |age| Load { workers: 2, short_runs: 4, occupants: vec![Occupant { age, follows_stream: true, ..NEW }; 2] };
+        assert_eq!([STREAM_GRACE, STREAM_GRACE + STEP].map(|age| load(age).victim(Some(BASE_SLICE))), [None, Some(1)]);
+    }
+
+    #[test]
     fn a_run_that_waits_after_its_admission_gets_a_worker_too() {
-        let run = |age, has_begun| Occupant { age: Duration::from_secs(age), has_begun, slice: BASE_SLICE, is_large: true };
+        let run = |age, has_begun| Occupant { age: Duration::from_secs(age), has_begun, is_large: true, ..NEW };
         let load = |queued| Load { workers: 2, short_runs: 4, occupants: vec![run(5, true), run(9, true), run(queued, false)] };
         assert_eq!((load(1).victim(None), load(3).victim(None)), (None, Some(0)));
         assert!(load(1).admits_large(Duration::ZERO) && !load(1).admits_large(Duration::from_secs(6)));

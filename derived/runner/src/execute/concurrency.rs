@@ -52,6 +52,7 @@ pub fn publish_delay(now: Duration, under_way: usize) -> Option<Duration> {
 pub struct Turn {
     slice: Duration,
     is_large: bool,
+    follows_stream: bool,
     admitted: Instant,
     began: OnceLock<Instant>,
     /// Cancelled to stop the run.
@@ -74,7 +75,8 @@ impl Turn {
 
     fn occupant(&self) -> Occupant {
         let age = self.began.get().unwrap_or(&self.admitted).elapsed();
-        Occupant { age, has_begun: self.began.get().is_some(), slice: self.slice, is_large: self.is_large }
+        let Self { slice, is_large, follows_stream, .. } = *self;
+        Occupant { age, has_begun: self.began.get().is_some(), slice, is_large, follows_stream }
     }
 }
 
@@ -107,10 +109,10 @@ impl RunSlots {
         }
     }
 
-    /// Counts a run as in progress. `slice` is the time slice of its table.
-    pub fn admit(&self, slice: Duration, is_large: bool) -> Arc<Turn> {
-        let (began, stopped_after) = (OnceLock::new(), OnceLock::new());
-        let turn = Arc::new(Turn { slice, is_large, admitted: Instant::now(), began, stop: CancellationToken::new(), stopped_after });
+    /// Counts a run as in progress. [`Occupant`] explains the arguments.
+    pub fn admit(&self, slice: Duration, is_large: bool, follows_stream: bool) -> Arc<Turn> {
+        let (began, stopped_after, stop) = (OnceLock::new(), OnceLock::new(), CancellationToken::new());
+        let turn = Arc::new(Turn { slice, is_large, follows_stream, admitted: Instant::now(), began, stop, stopped_after });
         self.turns.lock().push(Arc::downgrade(&turn));
         turn
     }
@@ -179,7 +181,7 @@ mod tests {
     async fn endless_runs_keep_no_other_of_their_batch_waiting() {
         let slots = RunSlots::new(4);
         let run = async |is_endless: bool| {
-            let turn = slots.admit(BASE_SLICE, false);
+            let turn = slots.admit(BASE_SLICE, false, false);
             let work = async {
                 turn.begin();
                 if is_endless { pending().await } else { Ok(()) }

@@ -139,7 +139,7 @@ impl Auditor {
                 writes.extend(RecordWrite::put(AuditRecord::key(table.id), record).ok().map(|write| write.if_version(expected)));
             } else if short_audits < MAX_AUDITS && tested.may_start(new.overlaps_run || has_runs(&name), clock) {
                 new.overlaps_run |= has_runs(&name);
-                let turn = executor.slots.admit(tested.slice.unwrap_or(BASE_SLICE), false);
+                let turn = executor.slots.admit(tested.slice.unwrap_or(BASE_SLICE), false, false);
                 let work = RunSpec::of_audit(artifact.clone(), table.clone(), new.version);
                 let task = AbortOnDropHandle::new(tokio::spawn(audit(executor.clone(), work, turn, new, expected)));
                 (tested.audit, short_audits) = (Some(Audit { task, started: clock }), short_audits + 1);

@@ -118,7 +118,7 @@ impl Scheduler {
         self.retries.begun(&work, tick, &self.tracker);
         self.begun.insert(work.table.name.clone(), running.windows.clone());
         self.running.insert(work.table.name.clone(), (work.table.id, running));
-        let turn = self.executor.slots.admit(slice, !work.small);
+        let turn = self.executor.slots.admit(slice, !work.small, work.is_streaming && work.has_cursors());
         let executor = self.executor.clone();
         let decision = self.decider.of(&work.table.name);
         let lookback = decision.map_or_else(RangeSet::empty, |decision| lookback::range(&work, decision, tick.now));
