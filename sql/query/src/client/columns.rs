@@ -4,7 +4,7 @@ use super::options::NOTICES_KEY;
 use super::types::{PgType, Scalar};
 use common::schema::SqlType;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Schema};
-use datafusion::common::Result;
+use datafusion::common::{Column, Result};
 use datafusion::execution::FunctionRegistry;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{Expr as PlanExpr, LogicalPlan, Projection};
@@ -17,7 +17,7 @@ use sql_dialect::resolve::{ResultColumn, column_name};
 use std::sync::Arc;
 
 /// Programs for release 0.3.0 read these values as bigints.
-const WIDE_INTEGER: &str = "a result such as date - date or ntile is a bigint, and an integer in PostgreSQL: cast it [integer-type]";
+const WIDE_INTEGER: &str = "a result of date - date, ntile or the like has a wider type than in PostgreSQL: cast it [integer-type]";
 
 /// What a client learns of a statement besides the Arrow types of its result.
 #[derive(Clone, Debug)]
@@ -121,11 +121,28 @@ pub(super) fn present(Presentation { labels, deviations }: &Presentation, plan: 
     let mut schema = Schema::new(result.fields().iter().enumerate().map(column).collect::<Vec<_>>());
     let mut notices = Vec::from_iter(deviations.iter().map(|found| format!("{} [{}]", found.message, found.rule)));
     let is_wide = |(at, field): (usize, &FieldRef)| {
-        *field.data_type() == DataType::Int64 && SqlType::of_field(field).is_none() && stored_result_type(plan, at, field).is_some()
+        *field.data_type() == DataType::Int64 && SqlType::of_field(field) != stored_result_type(plan, at, field)
     };
     notices.extend(schema.fields().iter().enumerate().any(is_wide).then(|| WIDE_INTEGER.to_owned()));
     schema.metadata.extend((!notices.is_empty()).then(|| (NOTICES_KEY.to_owned(), notices.join("\n"))));
     schema
+}
+
+/// Whether a column comes from a cast to a type without a mark. Until analysis, that has the mark of its operand.
+fn is_plain_cast(mut plan: &LogicalPlan, mut at: usize) -> bool {
+    loop {
+        let column = match plan {
+            LogicalPlan::Projection(projection) => match projection.expr[at].clone().unalias_nested().data {
+                PlanExpr::Column(column) => Some(column),
+                other => return matches!(other, PlanExpr::Cast(cast) if cast.field.metadata().is_empty()),
+            },
+            LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) => None,
+            _ => Some(Column::from(plan.schema().qualified_field(at))),
+        };
+        let position = |input: &LogicalPlan| column.as_ref().map_or(Some(at), |column| input.schema().maybe_index_of_column(column));
+        let Some(source) = plan.inputs().into_iter().find_map(|input| Some((input, position(input)?))) else { return false };
+        (plan, at) = source;
+    }
 }
 
 /// The type of a column, where its Arrow type stands for several of PostgreSQL's.
@@ -142,7 +159,7 @@ fn exact_type(field: &Field, label: Option<&Label>, plan: &LogicalPlan, at: usiz
         DataType::Decimal128(..) => label?.is_computed.then_some(Scalar::Numeric),
         DataType::Utf8 | DataType::Utf8View => match (written, planned) {
             (Some(Scalar::Text), _) | (Some(Scalar::Json), Scalar::Jsonb) => written,
-            (_, Scalar::Jsonb | Scalar::Uuid) => Some(planned),
+            (_, Scalar::Jsonb | Scalar::Uuid) if !is_plain_cast(plan, at) => Some(planned),
             _ => None,
         },
         _ => None,
