@@ -1,36 +1,27 @@
 //! Dependency graph algorithms over table names: topological sort, reachability and cycle detection.
 
+use petgraph::Direction::Incoming;
+use petgraph::graphmap::DiGraphMap;
+use petgraph::visit::{Topo, Walker};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Names so that each comes after those it reads, itself aside; names that no table has are left out, and tables
-/// on a cycle, or behind one, too. The same for the same graph, whatever the order it is given in.
+/// on a cycle, or behind one, too. The order is by depth, and then by name.
 pub fn order<'a, I: Iterator<Item = &'a str>>(tables: impl Iterator<Item = (&'a str, I)>) -> Vec<&'a str> {
     let graph: BTreeMap<&str, Vec<&str>> = tables.map(|(name, inputs)| (name, inputs.collect())).collect();
-    let mut readers: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    let mut waits: BTreeMap<&str, usize> = BTreeMap::new();
-    for (name, inputs) in &graph {
-        for input in inputs.iter().filter(|i| *i != name && graph.contains_key(*i)) {
-            readers.entry(input).or_default().push(name);
-            *waits.entry(name).or_default() += 1;
-        }
+    let mut edges = DiGraphMap::<&str, ()>::new();
+    for (&name, inputs) in &graph {
+        edges.add_node(name);
+        edges.extend(inputs.iter().filter(|input| **input != name && graph.contains_key(*input)).map(|&input| (input, name)));
     }
-    let mut out = Vec::with_capacity(graph.len());
-    let mut ready: Vec<&str> = graph.keys().copied().filter(|name| !waits.contains_key(name)).collect();
-    while !ready.is_empty() {
-        let mut next = Vec::new();
-        for reader in ready.iter().flat_map(|name| readers.get(name).into_iter().flatten()) {
-            if let Some(left) = waits.get_mut(reader) {
-                *left -= 1;
-                if *left == 0 {
-                    next.push(*reader);
-                }
-            }
-        }
-        next.sort_unstable();
-        out.append(&mut ready);
-        ready = next;
+    let mut depths = BTreeMap::<&str, usize>::new();
+    for name in Topo::new(&edges).iter(&edges) {
+        let depth = edges.neighbors_directed(name, Incoming).map(|input| depths[input] + 1).max().unwrap_or(0);
+        depths.insert(name, depth);
     }
-    out
+    let mut names = Vec::from_iter(depths.keys().copied());
+    names.sort_by_key(|name| depths[name]);
+    names
 }
 
 /// Who reads each name, of a graph that says what each reads.
@@ -77,6 +68,12 @@ pub fn cycle<'a>(graph: &BTreeMap<&'a str, Vec<&'a str>>) -> Option<Vec<&'a str>
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_order_is_by_depth_and_name_and_omits_what_follows_a_cycle() {
+        let graph = [("z", ""), ("b", "z z"), ("a", "b y"), ("y", ""), ("c", "y"), ("p", "q"), ("q", "p"), ("r", "p y")];
+        assert_eq!(order(graph.into_iter().map(|(name, inputs)| (name, inputs.split(' ')))), ["y", "z", "b", "c", "a"]);
+    }
 
     #[test]
     fn inputs_come_first_and_cycles_are_named() {
