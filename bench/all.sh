@@ -4,7 +4,7 @@
 set -euo pipefail
 
 all_parts=(
-  whole-job nexmark cuts incremental-{ordinary,tpch,rewrite} events tpcds tpch-{float,decimal} copy latency rows small-reads pgbench transactions
+  whole-job history-cost nexmark cuts incremental-{ordinary,tpch,rewrite} events tpcds tpch-{float,decimal} copy latency rows small-reads pgbench transactions
   cassandra weeks remote-weeks history runs spills tablet-puts growth wal wal-{object,spike} partitions backups connectors metrics
 )
 
@@ -150,6 +150,7 @@ run_part() {
     incremental-ordinary) clients; script incremental --parts ordinary ;;
     cuts) peers; script cuts ;;
     whole-job) peers; script whole_job ;;
+    history-cost) peers; script history_cost ;;
     nexmark) peers; script nexmark ;;
     wal) faults wal --seconds 15 ;;
     wal-object) faults wal --case kill --log object --seconds 15 ;;
