@@ -198,7 +198,7 @@ def test_an_append_table_loses_results_of_expired_rows_only_with_a_flag(server, 
     with pytest.raises(RestError, match="--drop-frozen"):
         server.rest.post("/v1/environments/trial/promote", {})
     assert cli(server, "admin", "clone", "public.journal", "public.journal_copy")[0] == 0
-    assert cli(server, "admin", "snapshot", "create", "public.journal", "saved")[0] == 0
+    assert cli(server, "admin", "snapshot", "create", "public.journal", "--name=saved")[0] == 0
     restore = ["restore", "public.journal@saved", "public.journal", "--replace"]
     for arguments in [["replace", "public.journal", "public.journal_copy"], restore]:
         code, errors = cli(server, "admin", *arguments)
@@ -224,3 +224,25 @@ def test_a_renamed_input_with_a_longer_keep_does_not_discard_frozen_windows(serv
         apply(server, renamed)
     apply(server, renamed, frozen="keep")
     assert server.rest.sql("select cents from app.reader") == [[7]]
+
+
+def test_a_rebuilt_input_does_not_discard_the_rows_of_an_append_table(server, sql):
+    sql.execute(f"create table ledger {COLUMNS} with (time_column = at, append_only = true)")
+    sql.execute("insert into ledger values ('ann', now() - interval '20 days', 7)")
+    rates = {"name": "app.rates", "sql": "select 'ann' as who, 2 as rate, 0 as spare"}
+    query = "select l.who, at, cents * rate as cents from public.ledger l join app.rates r on r.who = l.who"
+    priced = {"name": "app.priced", "strategy": "append", "inputs": {"app.rates": {"on_change": "ignore"}}, "sql": query}
+    apply(server, [rates, priced])
+    sql.execute("alter table ledger set (retention = '10 days')")
+    with pytest.raises(RestError, match=r"rebuild of app\.rates.*--drop-frozen"):
+        apply(server, [rates | {"sql": "select 'ann' as who, 2 as rate"}, priced])
+    assert server.rest.sql("select cents from app.priced") == [[14]]
+
+
+def test_an_append_table_outlasts_a_new_column_name(sql):
+    sql.execute(f"create table tips {COLUMNS} with (time_column = at, append_only = true)")
+    sql.execute("insert into tips values ('ann', now() - interval '20 days', 7)")
+    sql.execute("create materialized view all_tips with (strategy = append) as select who, at, cents from tips")
+    sql.execute("alter table tips set (retention = '10 days')")
+    sql.execute("alter table tips rename column cents to amount")
+    assert [cents for _, _, cents in refreshed(sql, "all_tips")] == [7]

@@ -123,7 +123,7 @@ def test_a_value_beyond_its_declared_width_is_stored_with_a_warning(db):
     assert db.execute("table narrow_half").fetchall() == [(2500000000.5,)]
 
 
-def test_a_deviation_reaches_the_client(db):
+def test_a_deviation_is_reported_for_each_kind_of_statement(db):
     notices = []
     db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
     for start in ["", "", "create view shifted as ", "create table shifts as ", "insert into shifts "]:
