@@ -34,7 +34,7 @@ def settled(server):
 
 
 def test_an_upgrade_recomputes_no_table(binary, tmp_path):
-    runs = 'select run, "table", path from system.runs order by 1'
+    runs = "select run, table_name, path from system.runs order by 1"
     with processes.up(PREVIOUS, tmp_path) as old:
         execute(old, "create table orders (id int primary key, buyer int, amount numeric(10, 2), at timestamp, note text)")
         execute(old, ORDERS.format(1, 3000), *(f"create materialized view {name} as {query}" for name, query in VIEWS.items()))
@@ -46,7 +46,7 @@ def test_an_upgrade_recomputes_no_table(binary, tmp_path):
         execute(new, ORDERS.format(3001, 3001), *(f"refresh materialized view {name}" for name in VIEWS))
         for name, query in VIEWS.items():
             assert sorted(new.rest.sql(f"select * from {name}")) == sorted(new.rest.sql(query))
-        paths = {(table, path) for run, table, path in new.rest.sql(runs) if run > before[-1][0]}
+        paths = {(table, path.partition(":")[0]) for run, table, path in new.rest.sql(runs) if run > before[-1][0]}
         assert paths == {(f"public.{name}", "delta") for name in VIEWS}
 
 
