@@ -76,7 +76,12 @@ impl Pacer {
     pub fn delays(&mut self, now: Duration, is_due: bool, has_waiters: bool) -> bool {
         let since = self.delayed_since.unwrap_or(now);
         let is_early = now < self.next_round.min(since + MAX_DELAY) && (!has_waiters || self.is_streaming(now));
-        let waits = is_due && (is_early || now < since + MAX_ROUND.min(self.saturated.0 * SATURATION_FACTOR));
+        let is_busy = now < since + MAX_ROUND.min(self.saturated.0 * SATURATION_FACTOR);
+        let waits = is_due && (is_early || is_busy);
+        if is_busy {
+            // This is no quiet time. Its saved pauses would start a second round straight after the delayed one.
+            self.next_round = self.next_round.max(now);
+        }
         if is_due && !waits {
             self.saturated.0 = Duration::ZERO;
         }
@@ -125,6 +130,20 @@ mod tests {
             });
             assert_eq!(next, Some(expected));
         }
+    }
+
+    #[test]
+    fn a_round_that_has_waited_for_the_cores_is_not_followed_by_another_at_once() {
+        let (mut pacer, mut starts) = (Pacer::default(), Vec::new());
+        for poll in 100..150 {
+            let now = Duration::from_millis(100 * poll);
+            pacer.note_runs(now, poll >= 140, poll < 140);
+            if poll > 100 && !pacer.delays(now, true, false) {
+                pacer.note_round(now, 20);
+                starts.push(poll);
+            }
+        }
+        assert_eq!(starts, [140, 149]);
     }
 
     #[test]
