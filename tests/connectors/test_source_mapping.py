@@ -162,7 +162,7 @@ def test_a_plan_warns_of_a_private_field_that_a_rename_would_expose(stele, db, s
     file = json.dumps({"name": db.name, "connection": url, "new_columns": new_columns, "tables": tables})
     plan = stele.rest.post("/v1/derived/plan", {"files": {"sources/s.yaml": file}})
     assert not plan.get("problems")
-    assert [f"'{holder}' stores it in clear" in warning for warning in plan["warnings"]] == ([True] if holder else [])
+    assert [f"'{holder}' stores it in clear" in warning for warning in plan.get("warnings", [])] == ([True] if holder else [])
 
 
 def test_paths_match_flattened_members(stele, db):

@@ -112,7 +112,7 @@ pub async fn show_plan(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOp
         access,
         widens,
         connectors,
-        warnings: planned.policy.warnings,
+        warnings: [planned.policy.warnings, planned.connectors.warnings].concat(),
     })
 }
 
