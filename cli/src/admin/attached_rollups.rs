@@ -5,6 +5,7 @@
 use super::watch::{WaitArgs, ended, procedures, report, wait_for, warning_of};
 use crate::client::{Client, ErrorResponse};
 use anyhow::{Context, Result};
+use common::Reason;
 use common::schema::{Resolution, TableSpec};
 use gateway::api::StartedProcedure;
 use reqwest::{Method, StatusCode};
@@ -143,7 +144,7 @@ pub async fn restore(mut request: Value, name: &str, wait: &WaitArgs) -> Result<
 
 /// Scripts restore each roll-up after its table. If the attached one is in place by then, its procedure stands for theirs.
 async fn restored_already(client: &Client, name: &str, refusal: anyhow::Error) -> Result<StartedProcedure> {
-    if !refusal.to_string().contains("expired hours of its own") {
+    if refusal.downcast_ref::<ErrorResponse>().is_none_or(|response| response.reason != Some(Reason::DuplicateObject)) {
         return Err(refusal);
     }
     let names = |procedure: &Value, text: &str| procedure["what"].as_str().is_some_and(|what| what.contains(text));

@@ -4,7 +4,7 @@ use crate::state::ClusterState;
 use common::ids::Seq;
 use common::schema::{Resolution, Table};
 use common::time::Micros;
-use common::{Error, Result};
+use common::{Error, Reason, Result};
 use std::sync::Arc;
 
 /// The deployed roll-ups of a metrics table, finest first.
@@ -89,7 +89,8 @@ pub(super) fn copy_target(state: &ClusterState, copy: &Table) -> Result<(Arc<Tab
         return refuse(&format!("it belongs to '{original}', and '{}' is no copy of that table: copy that one first", source.name));
     }
     if state.derived.get(&rollup.id).is_some_and(|derived| derived.windows.meets(Micros::MIN, source.sealed_before())) {
-        return refuse("it has expired hours of its own, which would be lost: copy both tables under a new name");
+        let refused = refuse("it has expired hours of its own, which would be lost: copy both tables under a new name");
+        return refused.map_err(|e| e.with_reason(Reason::DuplicateObject));
     }
     if rollup.spec.subject.is_some() && state.has_erasures_for(copy) {
         return refuse("it may hold erased subjects: copy it in a cluster without erasures");
