@@ -123,6 +123,7 @@ def test_a_tag_covers_the_attributes_that_preceded_its_column(stele: Stele, db: 
 
 
 KEYS = "insert into {t} (id) values (1), (2);"
+COPY = "insert into {t} table shop.orders;"
 MERGE = "merge into {t} t using shop.orders o on t.id = o.id when "
 COPIES = {
     "drop table {t}; create table {t} as select * from shop.orders": [1],
@@ -146,6 +147,12 @@ COPIES = {
     KEYS + "update {t} t set email = (select max(email) from shop.orders o where o.id = t.id)": None,
     "insert into {t} (id, email) values (1, (select max(email) from shop.orders))": None,
     "insert into {t} select id, 'eu', email from shop.orders": None,
+    COPY + "insert into {t} select 9, 'eu', null, max(phone) from {t}": None,
+    COPY + "update {t} t set phone = o.phone from {t} o where o.id = 2": None,
+    COPY + "update {t} set phone = (select max(phone) from {t})": None,
+    COPY + "insert into {t} select id + 2, region, email, phone from {t}": [1, 3],
+    COPY + "insert into {u} (id) values (1); update {t} t set phone = t.phone || u.id from {u} u": [1],
+    COPY + "insert into {t} select id + 2, region, email, phone from shop.orders where id < (select max(id) from {t})": [1, 3],
 }
 
 
@@ -167,6 +174,28 @@ def test_a_statement_that_copies_nothing_changes_no_access(stele: Stele, db: Con
     db.execute(f"update {table} set phone = phone || '0' where id in (select id from shop.orders)")
     assert failure(db, f"insert into {table} select * from shop.orders") == "23505"
     assert user(stele, "eu").sql(f"select email from {table} order by id") == [["eu@x"], ["us@x"]]
+
+
+def test_a_clone_has_the_row_policy_of_the_rows_that_are_copied_into_it(stele: Stele, db: Connection) -> None:
+    secret = new_table(db, "values (7, 'eu', 'secret@x', null)")
+    stele.apply({"access/roles.yaml": ROLES + f"""  {secret}: {{eu: "false"}}"""})
+    stele.cli("admin", "clone", "shop.orders", "shop.filled")
+    db.execute(f"insert into shop.filled table {secret}")
+    db.execute("create table shop.refilled as table shop.filled")
+    assert 7 not in (ids(user(stele, "eu"), "shop.filled") or []) + (ids(user(stele, "eu"), "shop.refilled") or [])
+    db.execute(f"drop table {secret} purge")
+    stele.apply({"access/roles.yaml": ROLES})
+
+
+def test_readers_stay_protected_when_an_earlier_state_replaces_a_copy(stele: Stele, db: Connection) -> None:
+    copy = new_table(db)
+    db.execute(f"create materialized view shop.versions with (strategy = '{{scd2: {{key: [id, region], check: [email]}}}}') as table {copy}")
+    stele.cli("admin", "snapshot", "create", copy, "--name", "empty")
+    db.execute(f"insert into {copy} table shop.orders")
+    db.execute("refresh materialized view shop.versions")
+    stele.cli("admin", "restore", f"{copy}@empty", copy, "--replace")
+    assert user(stele, "analyst").sql("select email from shop.versions order by id") == [["e***"], ["u***"]]
+    assert ids(user(stele, "eu"), "shop.versions") == [1]
 
 
 def test_a_restricted_author_reads_its_own_copies(stele: Stele) -> None:
@@ -273,7 +302,8 @@ def test_copies_take_a_later_subject_and_opt_out(stele: Stele, db: Connection) -
     expected = {"shop.direct": "who", "shop.indirect": "id", "shop.computed": None, mixed: None}
     assert {name: stele.rest.get(f"/v1/tables/{name}")["spec"].get("subject", {}).get("column") for name in expected} == expected
     db.execute(f"alter table {origin} set (subject = '{{column: id, opt_out: {out}}}')")
-    for copy in "shop.twin", "shop.indirect":
+    db.execute(f"create table shop.later as select id from {origin}")
+    for copy in "shop.twin", "shop.indirect", "shop.later":
         db.execute(f"create view {copy}_ids as select id from {copy}")
         assert ids(stele.rest, f"{copy}_ids") == [2]
     assert "shop.direct takes this subject" in str(notices) and "shop.busy has readers that ignore this opt-out" in str(notices)
@@ -316,6 +346,17 @@ def test_no_rollback_brings_back_rows_from_before_an_opt_out(binary: str, tmp_pa
         with pytest.raises(AssertionError, match="from before the opt-out"):
             server.cli("derived", "rollback", "--yes")
         assert not server.rest.sql("select id from app.users")
+
+
+def test_a_default_does_not_store_an_erased_subject(binary: str, tmp_path: Path) -> None:
+    with servers.up(binary, tmp_path) as server, connect(server.pg) as db:
+        db.execute("create table notes (id bigint primary key, who text default 'zoe', body text) with (subject = '{column: who}')")
+        server.rest.post("/v1/privacy/erasures", {"subjects": ["zoe"]})
+        for route, body in [("rows", {"rows": [{"key": {"id": 1}, "set": {"body": "a"}}]}), ("ingest", {"id": 2, "body": "b"})]:
+            with pytest.raises(RestError, match="default of the subject column"):
+                server.rest.post(f"/v1/tables/public.notes/{route}", body)
+        server.rest.post("/v1/tables/public.notes/rows", {"rows": [{"key": {"id": 3}, "set": {"who": "bob"}}]})
+        assert db.execute("select id, who from notes").fetchall() == [(3, "bob")]
 
 
 def test_a_view_without_its_opt_out_is_refused(binary: str, tmp_path: Path) -> None:

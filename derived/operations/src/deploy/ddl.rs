@@ -356,7 +356,8 @@ impl Planner {
             let has_columns = |artifact: &&Artifact| artifact.columns.iter().map(|c| &c.name).eq(spec.columns.iter().map(|c| &c.name));
             if let Some(artifact) = compiled.artifacts().find(has_columns) {
                 let tags = artifact.columns.iter().map(|column| (column.name.clone(), column.tags.iter().cloned().collect())).collect();
-                return Ok(Inherited { tags, subject: artifact.spec.subject.clone() });
+                let subject = artifact.spec.subject.clone().map(|subject| with_opt_out(subject, &inputs, &spec.name));
+                return Ok(Inherited { tags, subject });
             }
         }
         // Without lineage, any column may hold any tagged value.
@@ -366,5 +367,14 @@ impl Planner {
             tags: spec.columns.iter().map(|column| (column.name.clone(), tags.iter().cloned().collect())).collect(),
             subject: None,
         })
+    }
+}
+
+/// The subject of the table `copy`, with the opt-out of its inputs. A copy has the rows of those who have opted out, unlike a derived table.
+fn with_opt_out(subject: Box<SubjectSpec>, inputs: &[Arc<Table>], copy: &str) -> Box<SubjectSpec> {
+    let mut declared = inputs.iter().filter_map(|input| input.spec.subject.as_deref()).filter(|other| other.kind == subject.kind);
+    match declared.find(|other| other.opt_out.as_deref().is_some_and(|table| table != copy)) {
+        Some(other) => Box::new(SubjectSpec { column: subject.column, ..other.clone() }),
+        None => subject,
     }
 }

@@ -94,7 +94,7 @@ pub(super) async fn list(cluster: &Arc<Cluster>, scope: &Scope, leftovers: &Left
         "external",
         "outside Stele",
         "soft-deleted objects (7 days by default on GCS), multipart uploads that a crash has left open, bucket replicas, \
-         removed exports, and errors in process logs",
+         removed exports, results that open cursors have fetched, and errors in process logs",
         "their own retention ends",
     ));
     Ok(capped(all))

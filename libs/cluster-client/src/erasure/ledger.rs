@@ -66,6 +66,8 @@ pub struct ErasedRows {
     imports: Vec<(LedgerKey, ImportedErasures)>,
     kind: String,
     place: SubjectPlace,
+    /// Whether the default of the subject column is an erased subject. Tablets add it to a new row that omits the column.
+    has_erased_default: bool,
     /// Subjects of later erasures do not count.
     last_erasure: u64,
     /// The last subject, and whether it is erased. Neighbouring rows often have the same one.
@@ -88,7 +90,14 @@ impl ErasedRows {
             return None;
         }
         let (place, kind) = (SubjectPlace::of(table, &subject.column)?, subject.kind.clone());
-        Some(Self { catalog: catalog.clone(), table: table.clone(), key, imports, kind, place, last_erasure: u64::MAX, last: None })
+        let default = table.column(&subject.column).and_then(|column| {
+            let text = table.spec.constraints.get(&column.name)?.default.as_deref()?;
+            Value::parse(column.ty, text).ok()
+        });
+        let (catalog, table) = (catalog.clone(), table.clone());
+        let mut rows = Self { catalog, table, key, imports, kind, place, has_erased_default: false, last_erasure: u64::MAX, last: None };
+        rows.has_erased_default = default.is_some_and(|default| rows.is_erased(default));
+        Some(rows)
     }
 
     /// Leaves out the subjects of erasures after this one.
@@ -143,14 +152,29 @@ impl ErasedRows {
             Mutation::Set { family, qualifier, value, .. } => Some((*family, qualifier, &value[..])),
             _ => None,
         });
-        if stores && self.matches(key, cells) { Err(self.rejection()) } else { Ok(()) }
+        if stores { self.check_cells(key, cells) } else { Ok(()) }
     }
 
     /// [`Self::check`] of a packed row.
     pub(crate) fn check_packed(&mut self, rows: &PackedRows, index: usize) -> Result<()> {
         let row = rows.row(index);
         let cells = row.cells().filter_map(|(at, value)| rows.columns().get(at).map(|(family, qualifier)| (*family, qualifier, value)));
-        if row.cell_count() > 0 && self.matches(row.head.key, cells) { Err(self.rejection()) } else { Ok(()) }
+        if row.cell_count() > 0 { self.check_cells(row.head.key, cells) } else { Ok(()) }
+    }
+
+    fn check_cells<'a>(&mut self, key: &[u8], cells: impl Iterator<Item = (FamilyId, &'a Bytes, &'a [u8])>) -> Result<()> {
+        let (column, mut sets_column) = (self.place.cells().first().filter(|_| self.has_erased_default).cloned(), false);
+        let cells = cells.inspect(|(family, qualifier, _)| sets_column |= column.as_ref().is_some_and(|cell| cell.is(*family, qualifier)));
+        if self.matches(key, cells) {
+            return Err(self.rejection());
+        }
+        if column.is_some() && !sets_column {
+            let (table, kind) = (&self.table.name, &self.kind);
+            return Err(Error::refused(format!(
+                "table '{table}': the default of the subject column is a {kind} that was erased: write that column, or change its default"
+            )));
+        }
+        Ok(())
     }
 
     /// [`Self::check`] of a conditional write.

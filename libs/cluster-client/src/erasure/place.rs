@@ -20,7 +20,7 @@ pub(super) enum SubjectPlace {
 }
 
 /// A cell that can hold the subject.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct SubjectCell {
     pub family: FamilyId,
     /// The stored qualifier.

@@ -32,6 +32,16 @@ pub(super) fn follow(state: &mut ClusterState, old: TableId, new: TableId, name:
     });
 }
 
+/// Gives a restored table the sources of the table that it replaces, because that table's readers may still hold their values.
+pub(crate) fn take_over(state: &ClusterState, table: &mut Table, replaced: &Table) {
+    for mut source in std::mem::take(&mut table.lineage.sources).into_iter().chain(replaced.lineage.sources.iter().cloned()) {
+        source.table.and_then(|id| state.tables.get(&id)).into_iter().for_each(|present| source.follow(present));
+        source.table = source.table.map(|id| if id == replaced.id { table.id } else { id });
+        table.lineage.add(source);
+    }
+    table.lineage.untagged.extend(replaced.lineage.untagged.iter().cloned());
+}
+
 /// Leaves the last tags and the subject kind of a deleted table with its copies.
 pub(super) fn pass_on(state: &mut ClusterState, deleted: &Table) {
     let tags = declared_tags(deleted);

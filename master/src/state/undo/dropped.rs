@@ -5,7 +5,7 @@
 
 use super::replaced_rollups;
 use crate::state::derived::{claims, definitions};
-use crate::state::tables::{ddl, readers, renames, rollups, table_procedures};
+use crate::state::tables::{ddl, lineage, readers, renames, rollups, table_procedures};
 use crate::state::{ClusterState, Definition, TableOperation};
 use common::ids::TableId;
 use common::schema::{Dropped, Table, TableKind, TableSpec};
@@ -164,6 +164,7 @@ fn undrop(state: &mut ClusterState, id: TableId, name: &str, at: Micros) -> Resu
 fn replace(state: &mut ClusterState, name: &str, with: &str, keep_rollups: bool, at: Micros) -> Result<()> {
     let (old, copy) = (ddl::droppable(state, name)?, ddl::droppable(state, with)?);
     let mut table = successor(&old, &copy)?;
+    lineage::take_over(state, &mut table, &old);
     // Until samples expire, the present roll-ups can be recomputed like any other reader.
     if !keep_rollups && !old.spec.rollups().is_empty() && old.sample_expiry.or(copy.sample_expiry).is_some() {
         replace_rollups(state, &old, &copy, at)?;

@@ -7,7 +7,7 @@ use super::state::Executor;
 use crate::syntax::{Body, Clause, Cursor, Operand, Scope, Source};
 use common::Result;
 use common::schema::{CopiedColumn, CopySource, Table};
-use query::authorization::read_by;
+use query::authorization::{all_rows, read_by};
 use query::client::Argument;
 use sql_dialect::lexer::{quoted_name, tokens};
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,11 +15,19 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The expressions that one query traces.
 const EXPRESSIONS_PER_QUERY: usize = 1_600;
 
+/// A query whose result a statement assigns.
+struct Traced {
+    sql: String,
+    /// The columns that take its result.
+    columns: Vec<String>,
+    /// If it only combines each changed row with the rows of a `FROM` or `USING` clause: a query of that clause.
+    joined: Option<String>,
+}
+
 /// The values that a statement assigns.
 struct Assignments<'a> {
     relation: Relation<'a>,
-    /// Each query, with the columns that take its result.
-    queries: Vec<(String, Vec<String>)>,
+    queries: Vec<Traced>,
     /// By column: the other columns of the same row that it takes.
     moved: BTreeMap<String, CopiedColumn>,
     /// Whether a moved value can be one that the statement proposes, as in `SET a = excluded.b`.
@@ -67,11 +75,14 @@ impl<'a> Assignments<'a> {
             Body::Insert(insert) => {
                 match &insert.source {
                     Source::Query(_) if reads_catalog => {}
-                    Source::Query(sql) => all.queries.push((sql.clone(), listed_or_all(relation.table, insert.columns.as_ref()))),
+                    Source::Query(sql) => {
+                        let columns = listed_or_all(relation.table, insert.columns.as_ref());
+                        all.queries.push(Traced { sql: sql.clone(), columns, joined: None });
+                    }
                     Source::Values(rows) => {
                         let subqueries: Vec<_> =
                             rows.iter().flat_map(|row| expressions(row)).filter(|(_, text)| has_subquery(text)).collect();
-                        all.add_query(&subqueries, insert.columns.as_ref(), "");
+                        all.add_query(&subqueries, insert.columns.as_ref(), "", None);
                     }
                 }
                 all.has_excluded = true;
@@ -100,15 +111,18 @@ impl<'a> Assignments<'a> {
             _ if self.has_excluded => format!("from {target}, {path} as excluded"),
             _ => format!("from {target}"),
         };
-        self.add_query(&traced, clause.columns.as_ref(), &from);
+        let joined = source.filter(|_| !traced.iter().any(|(_, text)| has_subquery(text)));
+        self.add_query(&traced, clause.columns.as_ref(), &from, joined);
     }
 
-    fn add_query(&mut self, values: &[(usize, &str)], listed: Option<&Vec<String>>, from: &str) {
+    fn add_query(&mut self, values: &[(usize, &str)], listed: Option<&Vec<String>>, from: &str, joined: Option<&str>) {
+        let with = &self.relation.dml.with;
         for chunk in values.chunks(EXPRESSIONS_PER_QUERY) {
             let names = listed_or_all(self.relation.table, listed);
             let items: Vec<_> = chunk.iter().enumerate().map(|(at, (_, text))| format!("({text}) as \"#{at}\"")).collect();
             let columns = chunk.iter().map(|(at, _)| names.get(*at).cloned().unwrap_or_default()).collect();
-            self.queries.push((format!("{}select {} {from}", self.relation.dml.with, items.join(", ")), columns));
+            let joined = joined.map(|source| format!("{with}select 1 from {source}"));
+            self.queries.push(Traced { sql: format!("{with}select {} {from}", items.join(", ")), columns, joined });
         }
     }
 
@@ -136,8 +150,10 @@ impl Executor<'_> {
     /// Finds the sources of a statement. `reads_catalog` says that its query is one on `pg_catalog`.
     pub(super) async fn trace(&mut self, relation: Relation<'_>, reads_catalog: bool) {
         let mut assignments = Assignments::of(relation, reads_catalog);
-        assignments.queries.iter_mut().for_each(|(sql, _)| *sql = self.without_nested(std::mem::take(sql)));
-        assignments.queries.retain(|(sql, _)| self.may_name_table(sql));
+        for sql in assignments.queries.iter_mut().flat_map(|query| query.joined.iter_mut().chain([&mut query.sql])) {
+            *sql = self.without_nested(std::mem::take(sql));
+        }
+        assignments.queries.retain(|query| self.may_name_table(&query.sql));
         if !assignments.queries.is_empty() || !assignments.moved.is_empty() {
             self.copied = Some((relation.table.id, Box::pin(self.reads(assignments)).await));
         }
@@ -150,11 +166,30 @@ impl Executor<'_> {
         self.host.cluster().catalog().tables.iter().filter_map(|table| table.name.split_once('.')).any(|(_, name)| is_named(name))
     }
 
+    async fn tables_read(&mut self, sql: String, columns: Vec<String>) -> Result<Vec<CopySource>> {
+        let arguments = self.context.arguments.iter().map(|(ty, datum)| Argument { ty: *ty, value: datum.constant() }).collect();
+        self.host.trace(sql, arguments, columns).await
+    }
+
+    /// The reads of one query. That of the target has filters if its values can come from other rows than the changed one.
+    async fn reads_of(&mut self, target: &Table, Traced { sql, columns, joined }: Traced) -> Result<Vec<CopySource>> {
+        let mut reads = self.tables_read(sql, columns).await?;
+        if let Some(own) = reads.iter_mut().find(|read| read.table == Some(target.id) && !read.columns.is_empty()) {
+            let reads_other_rows = match joined {
+                Some(joined) => self.tables_read(joined, Vec::new()).await?.iter().any(|read| read.table == own.table),
+                None => true,
+            };
+            if reads_other_rows {
+                own.filters = all_rows();
+            }
+        }
+        Ok(reads)
+    }
+
     async fn reads(&mut self, Assignments { relation, queries, moved, has_excluded }: Assignments<'_>) -> Result<Vec<CopySource>> {
         let mut reads = Vec::new();
-        for (sql, columns) in queries {
-            let arguments = self.context.arguments.iter().map(|(ty, datum)| Argument { ty: *ty, value: datum.constant() }).collect();
-            reads.extend(self.host.trace(sql, arguments, columns).await?);
+        for query in queries {
+            reads.extend(self.reads_of(relation.table, query).await?);
         }
         for read in reads.iter_mut().filter(|_| has_excluded) {
             read.carriers.retain(|_, carrier| takes_proposed(relation, carrier));

@@ -118,6 +118,8 @@ impl Copier {
     }
 
     /// A value that its author has seen only masked is no copy of the stored one.
+    ///
+    /// A read of the target itself has filters only if it takes values of other rows. Row policies must then follow them.
     fn direct(&self, target: &Table, read: CopySource) -> CopySource {
         let mut read = self.current(read);
         if let Some(table) = self.stored(&read) {
@@ -125,7 +127,8 @@ impl Copier {
             read.columns.values_mut().for_each(|column| column.from.retain(|name| !access.is_always_masked(column_of(name))));
             read.carriers.retain(|from, to| access.is_clear(from) && table.spec.type_of(from) == target.spec.type_of(to));
         }
-        read.filters = if read.table == Some(target.id) { BTreeSet::new() } else { all_rows() };
+        let stays_in_row = read.table == Some(target.id) && (read.filters.is_empty() || read.columns.is_empty());
+        read.filters = if stays_in_row { BTreeSet::new() } else { all_rows() };
         read
     }
 

@@ -102,14 +102,16 @@ impl<'a> Inheritance<'a> {
             .for_each(|(name, more)| add(&mut tags, name, more));
         writers.iter().for_each(|writer| self.add_lineage_tags(writer, &mut tags));
         let sources = sources.iter().filter(|_| holds_earlier || table.kind == TableKind::Raw);
-        let copied_rows: Vec<_> = sources.map(|source| self.add_copied(table, source, &mut tags)).collect();
+        let copied = sources.map(|source| (source, self.add_copied(table, source, &mut tags)));
+        let copied_rows: Vec<_> = copied.filter(|(source, _)| !self.overrides(table, source)).map(|(_, rows)| rows).collect();
         add_container_tags(table, &mut tags);
         table.add_attribute_tags(&mut tags);
         let earlier_rows = earlier.and_then(|earlier| earlier.rows.as_ref()).map(|rules| Some(self.privileges.kept_rows(rules)));
-        let others = earlier_rows.into_iter().chain(copied_rows).chain([Some(self.visible_letters(table, &names))]);
-        let inherited =
-            || writers.iter().map(|writer| self.inherited_rows(writer)).chain(others).collect::<Option<Vec<_>>>().map(Condition::all);
-        let rows = own_rows.or_else(inherited);
+        let inherited = || {
+            let letters = Some(self.visible_letters(table, &names));
+            all(writers.iter().map(|writer| self.inherited_rows(writer)).chain(earlier_rows).chain([letters]))
+        };
+        let rows = all([own_rows.or_else(inherited)].into_iter().chain(copied_rows));
         let Some(rules) = kept.and_then(|kept| kept.rows.as_ref()) else { return Protection { tags, rows } };
         // The policy of the name may be written for the columns of the table's successor.
         let fits =
@@ -122,6 +124,15 @@ impl<'a> Inheritance<'a> {
     fn own_rows(&self, table: &Table) -> Option<Condition> {
         let mut origins = table.dropped.iter().map(|dropped| &dropped.name).chain(&table.origins);
         self.privileges.rows(&split(&table.name).1).or_else(|| origins.find_map(|origin| self.privileges.rows_of_copy(&split(origin).1)))
+    }
+
+    /// Whether the row policy of a table replaces that of a source. The policy of a clone's origin covers only that origin's own sources.
+    fn overrides(&self, table: &Table, source: &CopySource) -> bool {
+        let is_same = |other: &CopySource| other.table == source.table && (source.table.is_some() || other.name == source.name);
+        let mut origins = table.origins.iter().filter_map(|origin| self.catalog.table(origin)).filter(|origin| origin.id != table.id);
+        self.privileges.rows(&split(&table.name).1).is_some()
+            || table.dropped.as_ref().is_some_and(|dropped| self.privileges.rows_of_copy(&dropped.name).is_some())
+            || origins.any(|origin| self.privileges.rows_of_copy(&origin.name).is_some() && origin.lineage.sources.iter().any(is_same))
     }
 
     /// No row policy or column grant can judge the payload of a dead letter, so the letters of such a table are hidden.
@@ -156,7 +167,7 @@ impl<'a> Inheritance<'a> {
     /// Whether the rows of `source` came through another one of `all` that has its own row policy.
     pub fn is_overridden(&self, source: &CopySource, all: &[CopySource]) -> bool {
         let has_policy = |other: &CopySource| match other.table.and_then(|id| self.catalog.tables.stored(id)) {
-            Some(table) => self.own_rows(table).is_some(),
+            Some(table) => self.overrides(table, source),
             None => self.privileges.rows_of_copy(&other.name).is_some(),
         };
         all.iter().filter(|other| other.table.is_some_and(|id| source.through.contains(&id))).any(has_policy)
@@ -229,7 +240,7 @@ impl<'a> Inheritance<'a> {
                 if writer.artifact.reads_itself() { None } else { self.definitions.carriers(self.catalog, writer, &[source])?.pop()? }
             })
         };
-        writer.input_names().map(of_input).collect::<Option<Vec<_>>>().map(Condition::all)
+        all(writer.input_names().map(of_input))
     }
 
     fn input(&self, writer: &Decoded, name: &str) -> Option<&Protection> {
@@ -254,6 +265,11 @@ fn add_container_tags(table: &Table, tags: &mut Tags) {
             add(tags, family, &own);
         }
     }
+}
+
+/// The rows that each of the policies shows.
+fn all(rows: impl Iterator<Item = Option<Condition>>) -> Option<Condition> {
+    rows.collect::<Option<Vec<_>>>().map(Condition::all)
 }
 
 fn add<'a>(tags: &mut Tags, column: &str, more: impl IntoIterator<Item = &'a String>) {
