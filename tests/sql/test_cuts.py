@@ -140,6 +140,10 @@ def test_a_fresh_read_has_all_earlier_writes_or_names_what_has_stopped(server):
         for count, read in enumerate(reads * 2, 1):
             sql.execute(f"insert into transfers values ({-count}, now(), 0, -1, 1)")
             assert int(read()) == count
+        for read in reads[:2]:
+            with sql.transaction(force_rollback=True):
+                sql.execute("insert into transfers values (-100, now(), 0, -1, 1)")
+                assert int(read()) == count and "COMMIT before the read" in notices.pop()
         with derived.paused(server.rest, ["public.debits"]):
             bank.write(1)
             with pytest.raises(psycopg.errors.ObjectNotInPrerequisiteState, match="'public.debits' is paused"):

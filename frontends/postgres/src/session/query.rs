@@ -8,12 +8,14 @@ use crate::statement::{Arguments, Engine, Lookup, Statement};
 use crate::transaction::Status;
 use cluster_client::{CutLevel, CutOptions, ReadLevel};
 use common::Reason;
+use common::ids::TableId;
 use common::schema::TableKind;
 use common::transaction::rolled_back;
 use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
 use parking_lot::Mutex;
 use pgwire::messages::data::MESSAGE_TYPE_BYTE_DATA_ROW;
 use protocol::catalog::cuts::{OPEN, Track};
+use protocol::catalog::erasure::upstream;
 use query::client::{Pins, notices_of, pins_of, warnings_of};
 use sql_dml::syntax::has_row_lock;
 use std::collections::HashSet;
@@ -46,6 +48,7 @@ impl Session<'_> {
                         Box::pin(self.backend.look_up(&lookup.prepared, &keys, &self.transaction.writes, self.read_level(sql))).await?
                     {
                         warning.iter().try_for_each(|warning| self.wire.warn(Reason::Warning, warning))?;
+                        self.warn_of_uncommitted_inputs([table.id])?;
                         self.read_versions
                             .extend(self.backend.frontend.cluster().catalog().published(table.id).map(|state| (table.id, state.version)));
                         return Rows::of_arrays(columns.clone(), batch.columns());
@@ -76,6 +79,21 @@ impl Session<'_> {
         let mut rows = Box::pin(self.run_in_worker(sql, arguments)).await?;
         rows.columns = statement.announced(rows.columns)?;
         Ok(rows)
+    }
+
+    /// A `fresh` read stands for all earlier writes, but a derived table gets those of this transaction only at its commit.
+    fn warn_of_uncommitted_inputs(&mut self, read: impl IntoIterator<Item = TableId>) -> Result<()> {
+        let writes = &self.transaction.writes;
+        if self.settings.current.cut != CutLevel::Fresh || !writes.has_writes() {
+            return Ok(());
+        }
+        let catalog = self.backend.frontend.cluster().catalog();
+        let lacks_rows = |table: TableId| upstream(&catalog, table).iter().any(|input| input.id != table && writes.has_written(input));
+        if read.into_iter().any(lacks_rows) {
+            self.wire
+                .warn(Reason::Warning, "a materialized view gets the rows of this transaction only at its end: COMMIT before the read")?;
+        }
+        Ok(())
     }
 
     /// The level of a query. It is strong if buffered or later writes of the transaction share its snapshot, or if it announces a write.
@@ -143,6 +161,7 @@ impl Session<'_> {
             let why = match missed {
                 None => {
                     self.note_read(&read);
+                    self.warn_of_uncommitted_inputs(read.iter().map(|(table, _)| *table))?;
                     warnings_of(&schema).try_for_each(|warning| self.wire.warn(Reason::Warning, warning))?;
                     if !matches!(self.settings.current.get("client_min_messages"), Ok("warning" | "error")) {
                         notices_of(&schema).try_for_each(|notice| self.wire.notify(notice))?;

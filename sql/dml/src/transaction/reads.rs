@@ -82,6 +82,12 @@ impl Transaction {
         }
     }
 
+    /// Whether it has uncommitted writes to a table.
+    #[must_use]
+    pub fn has_written(&self, table: &Table) -> bool {
+        self.written_tables().contains_key(&table.id)
+    }
+
     /// Whether rows that the transaction sees in a table are neither stored nor buffered.
     pub(crate) fn has_staged(&self, table: &Table) -> bool {
         self.sent.tables.contains_key(&table.id) && !self.pending.is_emptied(table.id)
