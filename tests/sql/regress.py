@@ -36,7 +36,7 @@ DOCUMENTED = {
     "the rows of a set-returning function": r"unique2, generate_series\(1,10\)",
     "A computed decimal as text": r"select 4,5,6\.0 where",
     "An array of several dimensions": r"percentile_disc\(array\[\[",
-    "two aliases of one expression": r"group by alias1, rollup\(alias2\)",
+    "Two aliases of one expression": r"group by alias1, rollup\(alias2\)",
 }
 
 

@@ -70,6 +70,40 @@ def test_lifetime_totals_outlast_new_retentions_and_column_names(sql, name, firs
         sql.execute(f"alter table {name} set (retention = '1m')")
 
 
+@pytest.mark.parametrize(
+    ("name", "change"),
+    [
+        ("indexed", "create unique index on {0}_totals (who)"),
+        ("widened", "alter table {0} alter paid type bigint"),
+        ("swapped", "create or replace materialized view {0}_totals with (expired = keep) as select who, count(paid) as n from {0} group by 1"),
+    ],
+)
+def test_lifetime_totals_refuse_a_new_table_and_another_aggregate(sql, name, change):
+    sql.execute(f"create table {name} (who text, at timestamptz, cents int, primary key (who, at)) with (time_column = at)")
+    sql.execute(f"create materialized view {name}_totals with (expired = keep) as select who, sum(cents) as n from {name} group by 1")
+    # No REFRESH: the totals must count these rows before the retention hides one.
+    sql.execute(f"insert into {name} values ('ann', now() - interval '20 days', 1000), ('ann', now(), 5)")
+    sql.execute(f"alter table {name} set (retention = '10 days')")
+    sql.execute(f"alter table {name} rename cents to paid")
+    with pytest.raises(psycopg.Error, match="drop-frozen"):
+        sql.execute(change.format(name))
+    assert refreshed(sql, f"{name}_totals") == [("ann", 1005)]
+
+
+def test_redefined_lifetime_totals_go_on_with_deltas(sql):
+    sql.execute(f"create table fees {COLUMNS} with (time_column = at)")
+    sql.execute("insert into fees values ('ann', now() - interval '20 days', 1000), ('ann', now(), 5)")
+    query = "select who, sum(cents) as cents from fees group by 1"
+    sql.execute(f"create materialized view fee_totals with (expired = keep, refresh = incremental) as {query}")
+    sql.execute("alter table fees set (retention = '10 days')")
+    sql.execute("alter table fees rename cents to paid")
+    for total in 1006, 1007:
+        sql.execute("insert into fees values ('ann', now(), 1)")
+        assert refreshed(sql, "fee_totals") == [("ann", total)]
+    last = "select path from system.runs where table_name = 'public.fee_totals' order by started_at desc limit 1"
+    wait_for("a delta", lambda: (sql.execute(last).fetchone()[0] or "").startswith("delta"))
+
+
 def test_lifetime_totals_start_with_a_day_that_has_begun_to_expire(sql):
     sql.execute(f"create table tips {COLUMNS} with (time_column = at, retention = '10 days')")
     sql.execute("insert into tips values ('ann', now() - interval '10 days' + interval '5 minutes', 1000), ('ann', now(), 5)")
@@ -240,9 +274,9 @@ def test_a_rebuilt_input_does_not_discard_the_rows_of_an_append_table(server, sq
 
 
 def test_an_append_table_outlasts_a_new_column_name(sql):
-    sql.execute(f"create table tips {COLUMNS} with (time_column = at, append_only = true)")
-    sql.execute("insert into tips values ('ann', now() - interval '20 days', 7)")
-    sql.execute("create materialized view all_tips with (strategy = append) as select who, at, cents from tips")
-    sql.execute("alter table tips set (retention = '10 days')")
-    sql.execute("alter table tips rename column cents to amount")
-    assert [cents for _, _, cents in refreshed(sql, "all_tips")] == [7]
+    sql.execute(f"create table gifts {COLUMNS} with (time_column = at, append_only = true)")
+    sql.execute("insert into gifts values ('ann', now() - interval '20 days', 7)")
+    sql.execute("create materialized view all_gifts with (strategy = append) as select who, at, cents from gifts")
+    sql.execute("alter table gifts set (retention = '10 days')")
+    sql.execute("alter table gifts rename column cents to amount")
+    assert [cents for _, _, cents in refreshed(sql, "all_gifts")] == [7]

@@ -95,6 +95,9 @@ pub struct Artifact {
     /// The declared meaning of expiry. `keep` is compiled into `strategy`, `window` and `sql`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expired: Option<Expired>,
+    /// The columns of lifetime totals that are counts. Their strategy has the same rule for counts and sums.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub counts: Vec<String>,
     /// How it is cut in time; `None`: it has no windows.
     pub window: Option<OutputWindow>,
     /// Columns of which no two rows hold the same; part of the row key.

@@ -149,11 +149,14 @@ impl Draft {
         if input.derived && input.windows.is_none() {
             return Err(refused(&format!("rows that leave {} count as deleted, so read the table whose rows expire", input.table.name)));
         }
-        let (definition, parsed) =
+        let lifetime_totals::Totals { definition, parsed, counts } =
             lifetime_totals::rewrite(&self.definition, &self.parsed, planner, &input.table, self.totals_window.as_ref())
                 .map_err(|why| refused(&why))?;
-        let resolved = Self { definition, parsed, ..self.clone() }.resolve(planner, known)?;
-        if resolved.0.inputs.iter().all(|input| input.reach.is_bounded()) { Ok(resolved) } else { Err(refused(lifetime_totals::SHAPE)) }
+        let (artifact, tags) = Self { definition, parsed, ..self.clone() }.resolve(planner, known)?;
+        if !artifact.inputs.iter().all(|input| input.reach.is_bounded()) {
+            return Err(refused(lifetime_totals::SHAPE));
+        }
+        Ok((Artifact { counts, ..artifact }, tags))
     }
 
     fn resolve(&self, planner: &Planner, known: &BTreeMap<String, Arc<InputTable>>) -> Result<(Artifact, Tags), KeyError> {
@@ -240,6 +243,7 @@ impl Draft {
             strategy,
             refresh: definition.refresh,
             expired: definition.expired,
+            counts: Vec::new(),
             window,
             unique: match &definition.strategy {
                 StrategySpec::Merge(m) => m.key.clone(),

@@ -2,7 +2,7 @@
 
 use super::durations::retention;
 use super::{Artifact, Strategy};
-use crate::definition::{Late, Need, OnChange, RefreshMode};
+use crate::definition::{Expired, Late, Need, OnChange, RefreshMode};
 use common::schema::{IndexOf, Table};
 use delta::Layout;
 use protocol::catalog::{Catalog, DeltaState, InputLookup};
@@ -104,7 +104,8 @@ impl Artifact {
             Strategy::Scd2(_) => "an scd2 table compares its whole result",
             _ if self.driver.is_some() => "its rows are appended",
             _ if self.inputs.is_empty() => "it reads no table",
-            _ if self.earlier.is_some() => "it keeps rows of an earlier definition",
+            // Lifetime totals retain only frozen windows, and in place, so no run copies them.
+            _ if self.earlier.is_some() && self.expired != Some(Expired::Keep) => "it keeps rows of an earlier definition",
             _ if self.reads_itself() => "it reads itself",
             Strategy::Append { late: Late::Ignore } => "it ignores late rows",
             Strategy::Replace | Strategy::Merge(_) | Strategy::Append { .. } => return None,

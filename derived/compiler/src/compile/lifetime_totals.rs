@@ -27,14 +27,22 @@ const MIN_RETAINED_WINDOWS: u64 = 2;
 
 pub(super) const SHAPE: &str = "the SQL must be one SELECT with GROUP BY on one table, without now(), joins, subqueries, HAVING or LIMIT";
 
-/// The definition and the SQL of the merge, or the reason why there is none.
+/// Lifetime totals as a merge.
+pub(super) struct Totals {
+    pub definition: Definition,
+    pub parsed: ParsedSql,
+    /// The columns that count rows.
+    pub counts: Vec<String>,
+}
+
+/// The merge, or the reason why there is none.
 pub(super) fn rewrite(
     definition: &Definition,
     parsed: &ParsedSql,
     planner: &Planner,
     input: &Table,
     deployed: Option<&WindowSpec>,
-) -> Result<(Definition, ParsedSql), String> {
+) -> Result<Totals, String> {
     if definition.window.is_some() || definition.time_column.is_some() || definition.strategy != StrategySpec::Replace {
         return Err("it cannot be combined with window, time_column or strategy".into());
     }
@@ -49,7 +57,7 @@ pub(super) fn rewrite(
         projection.pop();
         groups.pop();
     }
-    let merge = merge_of(projection, groups, &names, input)?;
+    let (merge, counts) = merge_of(projection, groups, &names, input)?;
     let (start, every) = window_of(input, from, deployed, planner)?;
     projection.push(SelectItem::ExprWithAlias { expr: start.clone(), alias: Ident::new(WINDOW_COLUMN) });
     groups.push(start);
@@ -60,7 +68,7 @@ pub(super) fn rewrite(
         eager: true,
         ..definition.clone()
     };
-    Ok((definition, planner.read(&query.to_string(), true).map_err(|e| e.message)?))
+    Ok(Totals { definition, parsed: planner.read(&query.to_string(), true).map_err(|e| e.message)?, counts })
 }
 
 fn query_of(sql: &str, planner: &Planner) -> Option<Box<Query>> {
@@ -81,7 +89,8 @@ fn plain_select(query: &mut Query) -> Option<&mut Select> {
     is_plain.then_some(select.as_mut())
 }
 
-fn merge_of(items: &[SelectItem], groups: &[Expr], names: &[&String], input: &Table) -> Result<MergeSpec, String> {
+fn merge_of(items: &[SelectItem], groups: &[Expr], names: &[&String], input: &Table) -> Result<(MergeSpec, Vec<String>), String> {
+    let mut counts = Vec::new();
     let (mut merge, mut unselected) = (MergeSpec { key: Vec::new(), order_by: None, columns: Default::default() }, groups.to_vec());
     for (position, (item, &name)) in (1_usize..).zip(items.iter().zip(names)) {
         let (SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }) = item else {
@@ -97,26 +106,29 @@ fn merge_of(items: &[SelectItem], groups: &[Expr], names: &[&String], input: &Ta
             unselected.retain(|group| !is_own(group));
             merge.key.push(name.clone());
         } else {
-            let rule = rule_of(expr)
+            let (rule, is_count) = rule_of(expr)
                 .ok_or_else(|| format!("column '{name}' must be in GROUP BY, or be a count, sum, min or max without DISTINCT"))?;
             merge.columns.insert(name.clone(), rule);
+            counts.extend(is_count.then(|| name.clone()));
         }
     }
     match unselected.first() {
         Some(group) => Err(format!("the group key {group} must be a column of the result")),
         None if merge.key.is_empty() || merge.columns.is_empty() => Err("it needs a group key and an aggregate".into()),
-        None => Ok(merge),
+        None => Ok((merge, counts)),
     }
 }
 
-fn rule_of(expr: &Expr) -> Option<Rule> {
+/// The rule that merges the results of an aggregate, and whether that is a count.
+fn rule_of(expr: &Expr) -> Option<(Rule, bool)> {
     let Expr::Function(call) = expr else { return None };
     let FunctionArguments::List(arguments) = &call.args else { return None };
     match call.name.to_string().to_lowercase().as_str() {
         _ if call.over.is_some() || arguments.duplicate_treatment == Some(DuplicateTreatment::Distinct) => None,
-        "count" | "sum" => Some(Rule::Sum),
-        "min" => Some(Rule::Min),
-        "max" => Some(Rule::Max),
+        "count" => Some((Rule::Sum, true)),
+        "sum" => Some((Rule::Sum, false)),
+        "min" => Some((Rule::Min, false)),
+        "max" => Some((Rule::Max, false)),
         _ => None,
     }
 }

@@ -112,7 +112,7 @@ pub(super) async fn rewrite_table(session: &mut Session<'_>, old: Arc<Table>, sp
     gate::writable_table(cluster, &old.name).await?.check_writable()?;
     if old.undeclared.is_some() || !spec.families.is_empty() || spec.change_stream.is_some() {
         return Err(Reason::FeatureNotSupported
-            .error("a rewrite would lose undeclared attributes, cell versions, the ages of cells or a change stream: create a new table"));
+            .error("this change needs a rewrite, which a table with a retention, families, undeclared attributes or a change stream cannot have: copy the rows into a new table"));
     }
     recompile_readers(&mut session.scope(), &old)?;
     // The master passes the constraints on, once the rows are there.

@@ -1,12 +1,15 @@
 //! `ALTER COLUMN … TYPE`: decides whether stored values must change, and writes the query that converts them.
 
+use super::constraints;
 use super::renames::sql_name;
+use super::session::Session;
 use common::schema::{SqlType, Table, TableSpec};
 use common::value::ValueType;
-use common::{Reason, Result};
+use common::{ErrorKind, Reason, Result};
 use query::client::PgType;
-use sql_dialect::ddl::{Action, ColumnType, quoted, visible_columns};
+use sql_dialect::ddl::{Action, ColumnType, DefaultValue, quoted, visible_columns};
 use sql_dialect::lexer::tokens;
+use std::collections::HashMap;
 
 /// The alias of the table.
 const ROW: &str = "$row";
@@ -15,7 +18,10 @@ const ROW: &str = "$row";
 pub(super) fn cast(value: &str, ty: ColumnType) -> String {
     let target = match (ty.sql, ty.stored) {
         (Some(SqlType::Char(_)), _) => return format!("rtrim(CAST({value} AS text))"),
-        (Some(SqlType::Time(_)), _) => "time".to_owned(),
+        (Some(SqlType::Time(Some(digits))), _) => {
+            return format!("CAST(CAST(DATE '2000-01-01' + CAST({value} AS time) AS timestamp({digits})) AS time)");
+        }
+        (Some(SqlType::Time(None)), _) => "time".to_owned(),
         (Some(declared @ (SqlType::Timestamp(_) | SqlType::Timestamptz(_) | SqlType::Json)), _) => declared.to_string(),
         (_, ValueType::Decimal { .. }) => ty.stored.to_string(),
         _ => PgType::from(ty.stored).to_string(),
@@ -39,7 +45,7 @@ fn changes_values(table: &Table, column: &str, new: ColumnType, is_utc: bool) ->
 /// The query of the converted rows, or `None` if the stored ones stay. `spec` is that after the actions.
 pub(super) fn conversion(table: &Table, spec: &TableSpec, actions: &[Action], is_utc: bool) -> Result<Option<String>> {
     let refuse = |why: String| Err(Reason::FeatureNotSupported.error(why));
-    let mut converted = std::collections::HashMap::new();
+    let mut converted = HashMap::new();
     for action in actions {
         let Action::SetType { column, ty, using } = action else { continue };
         let ty = ColumnType::of(spec, column).unwrap_or(*ty);
@@ -63,11 +69,63 @@ pub(super) fn conversion(table: &Table, spec: &TableSpec, actions: &[Action], is
     if !actions.iter().all(|action| matches!(action, Action::SetType { .. } | Action::SetNotNull { .. } | Action::SetDefault { .. })) {
         return refuse("this change of a type rewrites the table: give it a statement of its own".into());
     }
+    Ok(Some(query(table, spec, converted)))
+}
+
+/// The columns of `spec`, with other expressions for some.
+fn query(table: &Table, spec: &TableSpec, mut converted: HashMap<String, String>) -> String {
     let item = |name: String| format!("{} AS {}", converted.remove(&name).unwrap_or_else(|| quoted(&name)), quoted(&name));
-    Ok(Some(format!(
-        "SELECT {} FROM {} AS {}",
-        Vec::from_iter(visible_columns(spec).into_iter().map(item)).join(", "),
-        sql_name(&table.name),
-        quoted(ROW)
-    )))
+    let items = Vec::from_iter(visible_columns(spec).into_iter().map(item));
+    format!("SELECT {} FROM {} AS {}", items.join(", "), sql_name(&table.name), quoted(ROW))
+}
+
+/// Adds actions that cast the constant default of each column with a new type, unless the statement sets that default itself.
+pub(super) fn convert_defaults(spec: &TableSpec, actions: &mut Vec<Action>) {
+    let is_set = |name: &String| actions.iter().any(|action| matches!(action, Action::SetDefault { column, .. } if column == name));
+    let converted = |action: &Action| {
+        let Action::SetType { column, ty, .. } = action else { return None };
+        let old = ColumnType::of(spec, column).filter(|old| old != ty && !matches!(old.stored, ValueType::List(_)))?;
+        let constant = spec.constraints.get(column).filter(|rule| rule.generated.is_none() && !is_set(column))?.default_sql(old.stored)?;
+        Some(Action::SetDefault { column: column.clone(), default: Some(DefaultValue::Expression(cast(&constant, old))) })
+    };
+    let defaults: Vec<_> = actions.iter().filter_map(converted).collect();
+    actions.extend(defaults);
+}
+
+/// Checks the rows of the numeric columns that get another type without a rewrite.
+pub(super) async fn check_numbers(session: &mut Session<'_>, table: &Table, spec: &TableSpec) -> Result<()> {
+    for name in visible_columns(&table.spec) {
+        let [Some(old), Some(new)] = [&table.spec, spec].map(|spec| ColumnType::of(spec, &name)) else { continue };
+        let column = quoted(&name);
+        let beyond = match (old.sql, new.sql) {
+            (old, new) if old == new => continue,
+            (Some(SqlType::Real), None) => {
+                session.outcome.notices.push(format!("the values of {column} keep their digits: 1.1 does not become 1.100000023841858"));
+                continue;
+            }
+            (Some(SqlType::Smallint), Some(SqlType::Integer)) => continue,
+            (_, Some(SqlType::Smallint)) => format!("{column} NOT BETWEEN {} AND {}", i16::MIN, i16::MAX),
+            (_, Some(SqlType::Integer)) => format!("{column} NOT BETWEEN {} AND {}", i32::MIN, i32::MAX),
+            // The cast fails for a value that readers could not get.
+            (_, Some(SqlType::Real)) => format!("CAST({column} AS real) IS NULL AND {column} IS NOT NULL"),
+            _ => continue,
+        };
+        let found = session.value(&format!("SELECT 1 FROM {} WHERE {beyond} LIMIT 1", sql_name(&table.name)), ValueType::Int64).await;
+        let problem = match found {
+            Err(e) if e.kind == ErrorKind::PermissionDenied => Some("may have values"),
+            found => found?.map(|_| "has values"),
+        };
+        if let Some(problem) = problem {
+            let message = format!("column {column} {problem} beyond its new type: correct them, or choose a wider type");
+            if spec.strict_types {
+                return Err(Reason::NumericValueOutOfRange.error(message));
+            }
+            session.outcome.notices.push(message);
+        }
+        if new.sql == Some(SqlType::Real) {
+            let rounded = query(table, &table.spec, [(name.clone(), format!("CAST({column} AS real)"))].into());
+            constraints::check_conversion(session, &rounded, &table.spec, spec).await?;
+        }
+    }
+    Ok(())
 }

@@ -9,7 +9,7 @@ use crate::host::Batches;
 use crate::limits::{CHUNK_BYTES, CHUNK_ROWS};
 use crate::rows::{Target, Values};
 use crate::syntax::{Action, Clause, Modify, Operand, Scope};
-use crate::values::{Datum, check_assignable, datums, datums_of};
+use crate::values::{Datum, check_assignable, datums, datums_of, keep_real_digits};
 use common::{Reason, Result};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
@@ -156,7 +156,9 @@ impl Executor<'_> {
     pub(super) async fn assigned(&mut self, arm: &Arm<'_>, batch: &RecordBatch, rows: &[usize]) -> Result<Vec<Values>> {
         let mut assigned = vec![arm.constants.clone(); rows.len()];
         for &(at, column) in &arm.expressions {
-            let mut values = datums_of(batch.schema_ref().field(column), batch.column(column))?;
+            let field = batch.schema_ref().field(column);
+            let mut values = datums_of(field, batch.column(column))?;
+            values.iter_mut().for_each(|value| keep_real_digits(value, field, arm.target.wire_type(at)));
             assigned
                 .iter_mut()
                 .zip(rows)

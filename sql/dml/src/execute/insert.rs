@@ -10,16 +10,18 @@ use crate::limits::{CHUNK_ROWS, READ_AHEAD_BYTES};
 use crate::rows::{Target, Values, applied, is_relational, keys_of};
 use crate::syntax::{ConflictTarget, Cursor, Insert, Modify, Operand, Scope, Source, TableName};
 use crate::transaction::{Base, Change, RowState, duplicate_key};
-use crate::values::{Datum, array_bytes, rows_of};
+use crate::values::{Datum, array_bytes, keep_real_digits, rows_of};
 use bytes::Bytes;
 use common::row::{Row, RowMutation};
 use common::schema::Table;
 use common::{Reason, Result};
+use datafusion::arrow::datatypes::{DataType, Fields};
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use std::collections::{BTreeSet, HashMap};
 
 /// Rows before their casts. `None` stands for a default.
 type InputRows = Vec<Vec<Option<Datum>>>;
+type Input = BoxStream<'static, Result<InputRows>>;
 
 /// The treatment of a key that has a row.
 enum Existing<'a> {
@@ -96,12 +98,24 @@ async fn read_ahead(mut batches: Batches) -> Result<Batches> {
     Ok(stream::iter(first).chain(batches).boxed())
 }
 
-fn in_chunks(rows: InputRows) -> BoxStream<'static, Result<InputRows>> {
+fn in_chunks(rows: InputRows) -> Input {
     stream::iter(rows).chunks(CHUNK_ROWS).map(Ok).boxed()
 }
 
 fn without_defaults(rows: Vec<Vec<Datum>>) -> InputRows {
     rows.into_iter().map(|row| row.into_iter().map(Some).collect()).collect()
+}
+
+fn with_real_digits(input: Input, fields: &Fields, target: &Target) -> Input {
+    let reals = fields.iter().enumerate().filter(|(_, field)| *field.data_type() == DataType::Float32);
+    let reals: Vec<_> = reals.map(|(at, field)| (at, field.clone(), target.wire_type(at))).collect();
+    let convert = move |mut rows: InputRows| {
+        for (at, field, ty) in &reals {
+            rows.iter_mut().filter_map(|row| row[*at].as_mut()).for_each(|datum| keep_real_digits(datum, field, *ty));
+        }
+        rows
+    };
+    input.map_ok(convert).boxed()
 }
 
 impl Executor<'_> {
@@ -130,11 +144,12 @@ impl Executor<'_> {
         given: Option<(usize, Vec<Vec<Datum>>)>,
         returning: &mut Option<Returning<'a>>,
     ) -> Result<()> {
-        let (width, mut input) = match given {
-            Some((width, rows)) => (width, in_chunks(without_defaults(rows))),
+        let (width, fields, input) = match given {
+            Some((width, rows)) => (width, Fields::empty(), in_chunks(without_defaults(rows))),
             None => self.source(&relation.dml.with, &insert.source).await?,
         };
         let target = Target::of_insert(relation.table.clone(), insert.columns.as_deref(), Some(width))?;
+        let mut input = with_real_digits(input, &fields, &target);
         target.check_identities(|at| {
             !insert.overrides && !matches!(&insert.source, Source::Values(rows) if rows.iter().all(|row| row[at].is_default()))
         })?;
@@ -181,20 +196,20 @@ impl Executor<'_> {
         Ok(())
     }
 
-    /// The width and the rows of a source.
-    async fn source(&mut self, with: &str, source: &Source) -> Result<(usize, BoxStream<'static, Result<InputRows>>)> {
+    /// The width of a source, its fields if it is a query, and its rows.
+    async fn source(&mut self, with: &str, source: &Source) -> Result<(usize, Fields, Input)> {
         match source {
             Source::Values(rows) => {
                 let operands = rows.iter().flatten().collect();
                 let mut values = self.evaluate(with, operands).await?.into_iter();
                 let row = |row: &Vec<Operand>| row.iter().map(|operand| values.next().filter(|_| !operand.is_default())).collect();
-                Ok((rows[0].len(), in_chunks(rows.iter().map(row).collect())))
+                Ok((rows[0].len(), Fields::empty(), in_chunks(rows.iter().map(row).collect())))
             }
             Source::Query(sql) => {
                 let (schema, batches) = self.query(sql.clone(), Vec::new()).await?;
                 let batches = read_ahead(batches).await?;
                 let rows = |batch| stream::iter(chunks(&batch, CHUNK_ROWS)).map(|chunk| rows_of(&chunk).map(without_defaults));
-                Ok((schema.fields().len(), batches.map_ok(rows).try_flatten().boxed()))
+                Ok((schema.fields().len(), schema.fields().clone(), batches.map_ok(rows).try_flatten().boxed()))
             }
         }
     }

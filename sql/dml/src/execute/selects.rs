@@ -34,7 +34,7 @@ impl Executor<'_> {
         concat_batches(&Arc::new(Schema::new(schema.fields().clone())), &batches).map_err(from_arrow)
     }
 
-    /// As in PostgreSQL, a rollback does not undo it.
+    /// As in PostgreSQL, a rollback does not undo it, unless it undoes a restart too.
     pub(super) async fn set_sequence(&mut self, statement: &SetSequence) -> Result<RecordBatch> {
         let (table, column) = self.serial_column(statement).await?;
         self.show_writes(&statement.query, None).await?;
@@ -45,7 +45,10 @@ impl Executor<'_> {
         });
         match next {
             Some((..=0, _)) => return Err(Reason::NumericValueOutOfRange.error("setval: a sequence counts from 1")),
-            Some((_, next)) => self.host.cluster().set_sequence(&table, column, next).await?,
+            Some((_, next)) => match self.transaction.restarted(table.id, column) {
+                Some(sequence) => (sequence.next, sequence.is_set) = (next, true),
+                None => self.host.cluster().set_sequence(&table, column, next).await?,
+            },
             None => {}
         }
         result.project(&[0]).map_err(from_arrow)

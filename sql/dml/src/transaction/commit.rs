@@ -43,8 +43,13 @@ impl Transaction {
         });
         self.discard();
         committed?;
-        for (table, _) in std::mem::take(&mut self.restarts) {
+        for (table, columns) in std::mem::take(&mut self.restarts) {
             host.cluster().restart_sequences(&table).await?;
+            for (column, sequence) in &columns {
+                if sequence.is_set {
+                    host.cluster().set_sequence(&table, column, sequence.next).await?;
+                }
+            }
         }
         Ok(())
     }

@@ -11,6 +11,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
 
+/// A sequence between its restart and the commit.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Restarted {
+    pub next: i64,
+    /// Whether `setval` has moved it. Otherwise it goes on after the highest committed value.
+    pub is_set: bool,
+}
+
 /// Whether a transaction block may write a metrics table together with other rows. Samples are stored one by one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Atomicity {
@@ -26,8 +34,8 @@ pub struct Transaction {
     pub(crate) pending: PendingWrites,
     pub(super) sent: Sent,
     pub(crate) unique: UniqueValues,
-    /// The tables that were truncated with `RESTART IDENTITY`, and the last number of each serial column since.
-    pub(super) restarts: Vec<(Arc<Table>, HashMap<String, i64>)>,
+    /// The tables that were truncated with `RESTART IDENTITY`, with the serial columns that were used since.
+    pub(super) restarts: Vec<(Arc<Table>, HashMap<String, Restarted>)>,
     /// The changes that were applied.
     pub progress: Progress,
     /// Messages for the client, which the caller takes after each statement.
@@ -87,11 +95,16 @@ impl Transaction {
 
     /// The next numbers of a serial column that the transaction has restarted. Others see the restart after the commit.
     pub(crate) fn restarted_serials(&mut self, table: TableId, column: &str, count: usize) -> Option<Range<i64>> {
-        let (_, columns) = self.restarts.iter_mut().rfind(|(restarted, _)| restarted.id == table)?;
-        let last = columns.entry(column.to_owned()).or_default();
-        let first = *last + 1;
-        *last += count as i64;
-        Some(first..*last + 1)
+        let Restarted { next, .. } = self.restarted(table, column)?;
+        let first = std::mem::replace(next, next.saturating_add(count as i64));
+        Some(first..*next)
+    }
+
+    /// `None` unless the transaction has restarted this sequence.
+    pub(crate) fn restarted(&mut self, table: TableId, column: &str) -> Option<&mut Restarted> {
+        let (table, columns) = self.restarts.iter_mut().rfind(|(restarted, _)| restarted.id == table)?;
+        let start = table.spec.constraints.get(column).and_then(|rule| rule.start).unwrap_or(1);
+        Some(columns.entry(column.to_owned()).or_insert(Restarted { next: start, is_set: false }))
     }
 
     /// The present state.

@@ -59,10 +59,24 @@ pub(crate) fn assign_declared(datum: Datum, ty: ValueType, declared: Option<SqlT
         (SqlType::Jsonb, Value::Json(text)) => Value::Json(jsonb_text(&text).unwrap_or(text)),
         // The shortest digits of the real, which readers of the stored double expect too.
         (SqlType::Real, Value::Float64(number)) if declared.wider_for(&Value::Float64(number)).is_none() => {
-            Value::Float64((number as f32).to_string().parse().unwrap_or(number))
+            Value::Float64(digits_of_real(number))
         }
         (_, other) => other,
     }))
+}
+
+fn digits_of_real(number: f64) -> f64 {
+    (number as f32).to_string().parse().unwrap_or(number)
+}
+
+/// A `real` becomes a text or a decimal by its own digits, and not by those of the double that holds it.
+pub(crate) fn keep_real_digits(datum: &mut Datum, from: &Field, to: PgType) {
+    if let Datum::Float(number) = datum
+        && *from.data_type() == DataType::Float32
+        && to != Scalar::Float8.into()
+    {
+        *number = digits_of_real(*number);
+    }
 }
 
 /// A number that fits a decimal type of this scale without rounding.

@@ -14,7 +14,7 @@ pub mod numeric;
 mod tests;
 
 pub use array::quote_element;
-pub(crate) use assign::{assign_declared, check_assignable, is_rounded};
+pub(crate) use assign::{assign_declared, check_assignable, is_rounded, keep_real_digits};
 pub(crate) use columns::{array_bytes, from_arrow};
 pub use columns::{cast, conform, datums, datums_of, rows_of, stored_array};
 pub use datum::{Datum, MICROS_PER_DAY, parse_bool};

@@ -44,7 +44,11 @@ impl PlanBuilder<'_> {
         };
         // What was once decided for a definition stays so.
         let same = |d: &&Definition| d.fingerprint == artifact.fingerprint;
-        if let Some(serving) = serving.filter(same) {
+        // The same SQL also needs a new table for other SQL types or indexes, and that table cannot compute all rows.
+        let is_rebuilt = matches!(entry.change, Change::Additive | Change::Breaking);
+        let loses_rows =
+            |serving: &Definition| !self.left(artifact, serving).0.is_empty() || self.lost_results(artifact, serving).is_some();
+        if let Some(serving) = serving.filter(same).filter(|serving| !(is_rebuilt && loses_rows(serving))) {
             if let Some(input) = artifact.inputs.iter().find(|input| self.beside.contains(&input.name))
                 && self.options.environment.is_empty()
                 && artifact.follows_rows()
@@ -59,7 +63,7 @@ impl PlanBuilder<'_> {
         let before_totals =
             serving.filter(|_| artifact.expired == Some(Expired::Keep)).and_then(|old| Artifact::from_document(&old.document).ok());
         let continues_totals = before_totals.as_ref().is_some_and(|old| old.window == artifact.window);
-        let choice = self.options.frozen.or(continues_totals.then_some(Frozen::Keep));
+        let choice = self.options.frozen.or((continues_totals || serving.as_ref().is_some_and(same)).then_some(Frozen::Keep));
         let keeps = choice == Some(Frozen::Keep);
         if let Some(built) = built.filter(same).filter(|_| !(is_dev && keeps)) {
             return Retention { earlier: earlier_of(built), dropped: true };
@@ -85,6 +89,8 @@ impl PlanBuilder<'_> {
         };
         let Some(published) = self.catalog.published(serving.table) else { return Retention::default() };
         let (frozen, later) = self.left(artifact, serving);
+        let retained = Some(serving).filter(same).filter(|_| keeps).and_then(earlier_of);
+        let later = retained.map_or_else(RangeSet::empty, |earlier| earlier.windows).union(&later);
         entry.frozen = count(artifact, &frozen);
         let undecided = frozen.subtract(&later);
         if !undecided.is_empty() && choice.is_none() {
@@ -119,7 +125,7 @@ impl PlanBuilder<'_> {
         let columns: Vec<&str> = artifact.columns.iter().map(|c| c.name.as_str()).collect();
         match table.map(|old| RetainedHistory::of(&artifact.spec, &columns, old, kept, beside)).transpose() {
             Ok(earlier) => Retention { earlier, dropped },
-            Err(_) if continues_totals => refuse("the lifetime totals of expired rows cannot move to other columns: define a second table, or discard them with --drop-frozen".into()),
+            Err(_) if continues_totals => refuse("the lifetime totals of expired rows cannot move to a table with other columns, types or keys: define a second table, or discard them with --drop-frozen".into()),
             Err(why) => refuse(format!("cannot keep the rows of earlier windows: {why}")),
         }
     }
@@ -257,8 +263,9 @@ fn before_start(window: &OutputWindow, published: &RefreshState, now: Micros) ->
 /// Whether the stored parts of a merge mean the same to its new definition.
 fn folds_alike(old: &Artifact, new: &Artifact) -> bool {
     let (Strategy::Merge(before), Strategy::Merge(after)) = (&old.strategy, &new.strategy) else { return true };
+    let counts_alike = old.counts == new.counts || old.expired != new.expired;
     let [old, new] = [old, new].map(|artifact| artifact.window.as_ref().map(|window| &window.windows));
-    before.columns == after.columns && old == new
+    before.columns == after.columns && old == new && counts_alike
 }
 
 fn has_no_start(windows: &RangeSet) -> bool {

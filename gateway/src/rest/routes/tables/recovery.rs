@@ -8,6 +8,7 @@ use crate::rest::problem::{ApiError, Problem, no_content};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use common::ids::TableId;
+use common::schema::TableSpec;
 use common::{Error, Result};
 use operations::api::check_replaced_input;
 use operations::deploy::alterations::Alteration;
@@ -155,7 +156,12 @@ pub async fn replace(
     let successors: Vec<_> = rollups.chain([(old.id, copy.id)]).collect();
     let mut writes = Vec::from_iter(kept_protection(&catalog, &successors)?);
     // The copy gets the constraints of the replaced table, which may be younger than its rows.
-    let alteration = copy.with_column_changes_of(&old).ok().and_then(|copy| Alteration::new(&copy, &old.spec, Vec::new()));
+    let renamed = copy.with_column_changes_of(&old).ok();
+    let alteration = renamed.as_ref().and_then(|copy| Alteration::new(copy, &old.spec, Vec::new()));
+    let unchecked = renamed.as_ref().and_then(|copy| unchecked_constraints(&old.spec, &copy.spec));
+    if let Some(copy) = &renamed {
+        Box::pin(app.cluster.continue_sequences(&old, copy)).await?;
+    }
     writes.extend(alteration.as_ref().map(Alteration::record).transpose()?);
     app.cluster.submit(UndoCommand::Replace { table: name.clone(), with, keep_rollups }.command().with_records(writes)).await?;
     let failure = match alteration {
@@ -163,8 +169,15 @@ pub async fn replace(
         None => None,
     };
     let mut described = describe(&app, &name, catalog.version).await?;
-    described.warnings.extend(failure.map(|e| e.message).into_iter().chain(recomputed));
+    described.warnings.extend(failure.map(|e| e.message).into_iter().chain(unchecked).chain(recomputed));
     Ok(described)
+}
+
+/// Warns of the `CHECK` and `UNIQUE` constraints that the rows of a copy never had to satisfy.
+fn unchecked_constraints(replaced: &TableSpec, copy: &TableSpec) -> Option<String> {
+    let later = replaced.sql_constraints().filter(|rule| !copy.table_constraints.contains(rule));
+    let names = later.map(|rule| format!("\"{}\"", rule.name)).reduce(|all, name| format!("{all}, {name}"))?;
+    Some(format!("the restored rows are older than the constraints {names}, and may violate them: to check, drop each and add it again"))
 }
 
 /// The write that gives each successor the row policy and the tags that are kept for the id of the table that it replaces.
