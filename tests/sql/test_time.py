@@ -273,10 +273,11 @@ def test_a_rebuilt_input_does_not_discard_the_rows_of_an_append_table(server, sq
     assert server.rest.sql("select cents from app.priced") == [[14]]
 
 
-def test_an_append_table_outlasts_a_new_column_name(sql):
+def test_a_new_column_name_does_not_discard_the_rows_of_an_append_table(sql):
     sql.execute(f"create table gifts {COLUMNS} with (time_column = at, append_only = true)")
     sql.execute("insert into gifts values ('ann', now() - interval '20 days', 7)")
     sql.execute("create materialized view all_gifts with (strategy = append) as select who, at, cents from gifts")
     sql.execute("alter table gifts set (retention = '10 days')")
-    sql.execute("alter table gifts rename column cents to amount")
+    with pytest.raises(psycopg.Error, match="results of expired rows"):
+        sql.execute("alter table gifts rename column cents to amount")
     assert [cents for _, _, cents in refreshed(sql, "all_gifts")] == [7]

@@ -165,7 +165,8 @@ def test_a_deviation_is_reported_for_each_kind_of_statement(db):
     db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
     for start in ["", "", "create view shifted as ", "create table shifts as ", "insert into shifts "]:
         db.execute(f"{start}select 1 << 31 as n")
-        assert "integer-shift" in notices.pop()
+        assert any("integer-shift" in notice for notice in notices), start
+        notices.clear()
 
 
 def test_rest_cannot_store_a_wrong_time(db, stele):

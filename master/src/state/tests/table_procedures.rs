@@ -391,9 +391,10 @@ fn the_tags_of_a_dropped_table_last_as_long_as_its_snapshot() {
     tag_and_purge(&mut c, "raw.a");
     c.raw("raw.b");
     tag_and_purge(&mut c, "raw.b");
+    // A command in between makes the record of that drop older than the following ones.
+    c.raw("raw.c");
     let later = (0..1_000).map(|n| RecordWrite::put(DroppedOrigin::key(&format!("raw.t{n}")), &DroppedOrigin::default()).unwrap());
     c.command(Command::write_records(later.collect())).unwrap();
-    c.raw("raw.c");
     tag_and_purge(&mut c, "raw.c");
     assert!(!c.state.records.contains_key(&DroppedOrigin::key("raw.b")));
     let id = clone(&mut c, of_snapshot("s"), "raw.back").unwrap();
