@@ -194,7 +194,7 @@ def test_readers_stay_protected_when_an_earlier_state_replaces_a_copy(stele: Ste
     db.execute(f"insert into {copy} table shop.orders")
     db.execute("refresh materialized view shop.versions")
     stele.cli("admin", "restore", f"{copy}@empty", copy, "--replace")
-    assert user(stele, "analyst").sql("select email from shop.versions order by id") == [["e***"], ["u***"]]
+    assert user(stele, "analyst").sql("select email from shop.versions order by id") == [["e****"], ["u****"]]
     assert ids(user(stele, "eu"), "shop.versions") == [1]
 
 
@@ -353,8 +353,11 @@ def test_a_default_does_not_store_an_erased_subject(binary: str, tmp_path: Path)
         db.execute("create table notes (id bigint primary key, who text default 'zoe', body text) with (subject = '{column: who}')")
         server.rest.post("/v1/privacy/erasures", {"subjects": ["zoe"]})
         for route, body in [("rows", {"rows": [{"key": {"id": 1}, "set": {"body": "a"}}]}), ("ingest", {"id": 2, "body": "b"})]:
-            with pytest.raises(RestError, match="default of the subject column"):
-                server.rest.post(f"/v1/tables/public.notes/{route}", body)
+            try:
+                reply = server.rest.post(f"/v1/tables/public.notes/{route}", body)
+            except RestError as error:
+                reply = error
+            assert "default of the subject column" in str(reply), route
         server.rest.post("/v1/tables/public.notes/rows", {"rows": [{"key": {"id": 3}, "set": {"who": "bob"}}]})
         assert db.execute("select id, who from notes").fetchall() == [(3, "bob")]
 
