@@ -82,10 +82,10 @@ test_console() {
   STELE_TEST_BINARY="$1" PYTHONDONTWRITEBYTECODE=1 pytest -p no:cacheprovider --verbose --no-header "${@:2}" tests/console
 }
 
-# Runs real clients against a binary. pytest names each test that lacks a program.
+# test_clients BINARY [PYTEST_OPTION...]: runs real clients against a binary. pytest names each test that lacks a program.
 test_clients() {
   if [ "$(id -u)" -eq 0 ]; then debian_packages postgresql prometheus victoria-metrics curl ruby-activerecord ruby-pg || true; fi
-  tests/clients/run.sh "$1"
+  tests/clients/run.sh "$@"
 }
 
 # Runs sources and exports against real databases. The fixtures install all servers but PostgreSQL.
