@@ -1,6 +1,5 @@
 //! `ALTER COLUMN … TYPE`: decides whether stored values must change, and writes the query that converts them.
 
-use super::constraints;
 use super::renames::sql_name;
 use super::session::Session;
 use common::schema::{SqlType, Table, TableSpec};
@@ -93,7 +92,10 @@ pub(super) fn convert_defaults(spec: &TableSpec, actions: &mut Vec<Action>) {
 }
 
 /// Checks the rows of the numeric columns that get another type without a rewrite.
-pub(super) async fn check_numbers(session: &mut Session<'_>, table: &Table, spec: &TableSpec) -> Result<()> {
+///
+/// Returns the query of the rows that readers will get, if it rounds some values.
+pub(super) async fn check_numbers(session: &mut Session<'_>, table: &Table, spec: &TableSpec) -> Result<Option<String>> {
+    let mut rounded = HashMap::new();
     for name in visible_columns(&table.spec) {
         let [Some(old), Some(new)] = [&table.spec, spec].map(|spec| ColumnType::of(spec, &name)) else { continue };
         let column = quoted(&name);
@@ -123,9 +125,8 @@ pub(super) async fn check_numbers(session: &mut Session<'_>, table: &Table, spec
             session.outcome.notices.push(message);
         }
         if new.sql == Some(SqlType::Real) {
-            let rounded = query(table, &table.spec, [(name.clone(), format!("CAST({column} AS real)"))].into());
-            constraints::check_conversion(session, &rounded, &table.spec, spec).await?;
+            rounded.insert(name, format!("CAST({column} AS real)"));
         }
     }
-    Ok(())
+    Ok((!rounded.is_empty()).then(|| query(table, &table.spec, rounded)))
 }

@@ -110,7 +110,9 @@ pub(super) async fn alter(session: &mut Session<'_>, name: Name, if_exists: bool
         session.outcome.notices.append(&mut scope.notices);
         return Box::pin(copies::rewrite_table(session, table, spec, Some(query))).await;
     }
-    Box::pin(retyping::check_numbers(session, &table, &spec)).await?;
+    if let Some(rounded) = Box::pin(retyping::check_numbers(session, &table, &spec)).await? {
+        constraints::check_conversion(session, &rounded, &table.spec, &spec).await?;
+    }
     let added = constraints::Added::check(session, &table, &spec).await?;
     Box::pin(update_totals(session, &table, &spec)).await;
     let work = existing_rows::Work::check(session.app, &table, &spec_of_existing_rows(session, &table, &actions)?).await?;
