@@ -159,8 +159,9 @@ pub async fn replace(
     let renamed = copy.with_column_changes_of(&old).ok();
     let alteration = renamed.as_ref().and_then(|copy| Alteration::new(copy, &old.spec, Vec::new()));
     let unchecked = renamed.as_ref().and_then(|copy| unchecked_constraints(&old.spec, &copy.spec));
-    if let Some(copy) = &renamed {
-        Box::pin(app.cluster.continue_sequences(&old, copy)).await?;
+    // The masters refuse an unrelated table, which must keep its own sequences.
+    if let Some(renamed) = renamed.as_ref().filter(|_| copy.origins.contains(&old.name)) {
+        Box::pin(app.cluster.continue_sequences(&old, renamed)).await?;
     }
     writes.extend(alteration.as_ref().map(Alteration::record).transpose()?);
     app.cluster.submit(UndoCommand::Replace { table: name.clone(), with, keep_rollups }.command().with_records(writes)).await?;
