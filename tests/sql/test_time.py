@@ -243,6 +243,50 @@ def test_an_append_table_loses_results_of_expired_rows_only_with_a_flag(server, 
     wait_for("the recomputation", lambda: server.rest.sql(total) == [[5]])
 
 
+@pytest.mark.parametrize("way", ["rest", "apply"])
+def test_lifetime_totals_count_their_rows_before_any_change_hides_them(server, sql, way):
+    spec = {"name": f"app.{way}_sales", "key": ["who: string", "at: timestamp"], "time_column": "at", "columns": {"cents": "int64"}}
+    shorter = spec | {"retention": "10 days"}
+    totals = {"name": f"app.{way}_totals", "expired": "keep", "sql": f"select who, sum(cents) as cents from {spec['name']} group by 1"}
+    files = {"sources/sales.yaml": json.dumps(spec), "derived/totals.yaml": json.dumps(totals)}
+    server.rest.post("/v1/derived/apply", {"files": files})
+    sql.execute(f"insert into {spec['name']} values ('ann', now() - interval '20 days', 1), ('ann', now(), 1)")
+    assert refreshed(sql, totals["name"]) == [("ann", 2)]
+    sql.execute(f"insert into {spec['name']} values ('ann', now() - interval '20 days', 1000)")
+    if way == "rest":
+        server.rest.put(f"/v1/tables/{spec['name']}", shorter)
+    else:
+        files |= {"sources/sales.yaml": json.dumps(shorter), "derived/late.yaml": json.dumps(totals | {"name": "app.late_totals"})}
+        assert "app.late_totals will lack" in str(server.rest.post("/v1/derived/plan", {"files": files}))
+        server.rest.post("/v1/derived/apply", {"files": files})
+    assert refreshed(sql, totals["name"]) == [("ann", 1002)]
+
+
+def test_lifetime_totals_warn_once_they_have_fallen_behind_the_retention(server, sql):
+    sql.execute(f"create table brief {COLUMNS} with (time_column = at, retention = '4 seconds')")
+    create = "create or replace materialized view brief_totals with (expired = keep) as select who, sum(cents) as cents from brief {} group by 1"
+    sql.execute(create.format(""))
+    assert cli(server, "derived", "pause", "public.brief_totals")[0] == 0
+    sql.execute("insert into brief values ('ann', now(), 1)")
+    wait_for("the expiry", lambda: not sql.execute("select * from brief").fetchall())
+    time.sleep(1)
+    assert cli(server, "derived", "resume", "public.brief_totals")[0] == 0
+    notices = []
+    sql.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    for statement in ["refresh materialized view brief_totals", create.format("where cents > 0")]:
+        sql.execute(statement)
+        notices.clear()
+        sql.execute("select * from brief_totals")
+        assert "may lack rows" in str(notices), statement
+    assert "expired before a run counted them" in str(server.rest.get("/v1/derived/public.brief_totals"))
+    sql.execute("alter table brief set (retention = '1 day')")
+    server.rest.post("/v1/derived/public.brief_totals/backfill", {"unfreeze": True})
+    sql.execute("refresh materialized view brief_totals")
+    notices.clear()
+    sql.execute("select * from brief_totals")
+    assert not notices
+
+
 def test_a_renamed_input_with_a_longer_keep_does_not_discard_frozen_windows(server, sql):
     def days(name, source, column, **options):
         query = f"select date_trunc('day', {column}) as day, max(cents) as cents from {source} group by 1"

@@ -40,7 +40,7 @@ use std::sync::Arc;
 pub use at_cut::{AtCut, Loads};
 pub use clock::TableClock;
 pub use decider::Decider;
-pub use frozen::{expired_results, frozen, frozen_until, returning_rows_warning, why_frozen};
+pub use frozen::{expired_results, frozen, frozen_until, missed, returning_rows_warning, why_frozen};
 pub use inputs::watermark;
 
 /// Everything a decision depends on.

@@ -2,7 +2,7 @@
 //!
 //! The CLI deserializes responses into these types, also from servers of other versions. A new field needs `#[serde(default)]`.
 
-pub use crate::deploy::apply::{ApplyOptions, Finding, Findings, PlanView, apply, show_plan, validate};
+pub use crate::deploy::apply::{ApplyOptions, Finding, Findings, PlanView, apply, show_plan, totals_before_apply, validate};
 pub use crate::deploy::bounds_check::{BoundsChecked, check_bounds};
 pub use crate::deploy::environments::rollback::{RollbackPlan, plan_rollbacks};
 pub use crate::deploy::environments::{EnvironmentTable, EnvironmentView, Promotion, discard, list as environments, promote};

@@ -12,13 +12,14 @@
 //! - `extract`, `json`, `json_limits` and `lines` read requests.
 //! - `row_query` parses the parameters of row reads, and `page` encodes page tokens.
 //! - `encode` formats Arrow results as JSON and CSV. `late_error` reports a failure after the first rows.
-//! - `authorized` applies the access policy to the tables that handlers read.
+//! - `builds` waits for derived tables.
 //! - `subscription` follows a change feed for a client that stays connected.
 //! - `system_rows` reads system tables without SQL.
 //! - `problem` builds error responses, and `openapi` documents them.
 
 mod author;
 pub mod authorized;
+pub(crate) mod builds;
 pub(crate) mod consistency;
 mod deadline;
 mod durability;

@@ -207,6 +207,7 @@ pub fn plan(compiled: &Compiled, catalog: &Catalog, options: PlanOptions<'_>) ->
     sources::place(compiled, catalog, options, &mut plan);
     for change in &mut plan.change {
         change.warnings.extend(frozen::longer_retention_warning(catalog, &change.spec, options.now));
+        change.warnings.extend(frozen::new_totals_warning(compiled.artifacts(), catalog, &change.spec));
         change.warnings.extend(returning_rows_warning(catalog, &change.spec, options.now));
     }
     let defined = compiled.nodes.iter().map(|node| node.name.as_str()).collect();

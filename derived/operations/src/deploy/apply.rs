@@ -21,16 +21,16 @@ use common::time::Micros;
 use common::version::VersionMap;
 use common::{Error, Result};
 use derived::artifact::retained_history::Frozen;
-use derived::definition::Seed;
 use derived::definition::file_ending::{SQL, has_ending};
 use derived::definition::sql_object::FILE_PREFIX;
+use derived::definition::{Expired, Seed};
 use derived::deploy::dev_environment::Inputs;
 use derived::deploy::partial_apply::drop_blocked_entries;
 use derived::deploy::plan::{Change, Entry, Plan, PlanOptions, Put, plan};
 use derived::deploy::selected_subgraph::only;
 use derived::project::select::Selection;
 use derived::project::{Compiled, Deployed, unknown_file};
-use derived::{Problem, Project};
+use derived::{Artifact, Problem, Project};
 use protocol::catalog::Catalog;
 use protocol::environment;
 use protocol::rpc::master::{Command, PutDefinition};
@@ -114,6 +114,21 @@ pub async fn show_plan(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOp
         connectors,
         warnings: [planned.policy.warnings, planned.connectors.warnings].concat(),
     })
+}
+
+/// The lifetime totals whose input gets a shorter retention by this apply.
+///
+/// # Errors
+/// As [`show_plan`].
+pub async fn totals_before_apply(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOptions) -> Result<Vec<String>> {
+    let catalog = cluster.catalog();
+    let is_totals = |artifact: Artifact| artifact.expired == Some(Expired::Keep);
+    // Most clusters have none, and need no second plan.
+    if !catalog.definitions.values().any(|definition| Artifact::from_document(&definition.document).is_ok_and(is_totals)) {
+        return Ok(Vec::new());
+    }
+    let changes = planned(cluster, sql, options).await?.plan.change;
+    Ok(changes.iter().flat_map(|change| super::readers::totals_before_shortening(&catalog, &change.spec)).collect())
 }
 
 /// Applies definitions, creates the sources that are missing, and gives those that are there the specs that they have here. Those that are wrong, and those that read them, stay as they serve;

@@ -4,7 +4,8 @@
 
 use access_policy::Right;
 use common::Result;
-use derived::definition::sql_object;
+use common::schema::{Table, TableSpec};
+use derived::definition::{Expired, sql_object};
 use derived::deploy::plan::{Change, Plan};
 use derived::deploy::reader_index;
 use derived::{Artifact, Project, rollup};
@@ -19,6 +20,16 @@ pub fn of(catalog: &Catalog, name: &str) -> Vec<(String, Artifact)> {
     let mut readers = reader_index::readers(catalog, name);
     readers.retain(|(own, reader)| split(own).1 != name && !rollup::is_generated(&reader.file));
     readers
+}
+
+/// The lifetime totals of a table, if `spec` shortens its retention. They have to count its rows before those are hidden.
+#[must_use]
+pub fn totals_before_shortening(catalog: &Catalog, spec: &TableSpec) -> Vec<String> {
+    let shortens = |old: &Table| Table::create(old.id, old.kind, spec.clone()).is_ok_and(|new| new.max_age_below(old).is_some());
+    if !catalog.table(&spec.name).is_some_and(|old| shortens(old)) {
+        return Vec::new();
+    }
+    of(catalog, &spec.name).into_iter().filter(|(_, reader)| reader.expired == Some(Expired::Keep)).map(|(name, _)| name).collect()
 }
 
 /// Whether a definition reads this column of an input.

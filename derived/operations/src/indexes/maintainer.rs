@@ -308,7 +308,7 @@ impl Maintainer {
 }
 
 fn progress(base: TableId, cursor: VersionMap) -> InputProgress {
-    InputProgress { input: base, cursor, newly_dirty: RangeSet::empty(), late_rows: 0 }
+    InputProgress { input: base, cursor, newly_dirty: RangeSet::empty(), late_rows: 0, missed: RangeSet::empty() }
 }
 
 fn times(base: &Table, aged_at: Option<Micros>) -> Option<TimeCursors> {

@@ -2,11 +2,12 @@
 
 use super::input_tracker::InputTracker;
 use common::ids::TableId;
+use common::time::Micros;
 use common::version::RangeSet;
 use derived::Artifact;
 use derived::artifact::{RefreshMode, Strategy};
-use derived::due::Decision;
-use protocol::catalog::{Catalog, FollowedInput, RefreshState};
+use derived::due::{self, Decision};
+use protocol::catalog::{Catalog, Definition, FollowedInput, RefreshState};
 use protocol::rpc::master::{Command, InputProgress};
 use std::collections::HashMap;
 use std::time::Duration;
@@ -24,13 +25,13 @@ impl Cursors {
         self.0.insert(table, now);
     }
 
-    /// Moves those of tables at rest that have lagged for long.
+    /// Moves those of tables at rest that have lagged for long. `now` is of the monotonic clock, and `time` of the wall clock.
     pub fn overdue<'a>(
         &mut self,
         catalog: &Catalog,
         tracker: &InputTracker,
         resting: impl Iterator<Item = &'a Decision>,
-        now: Duration,
+        (now, time): (Duration, Micros),
     ) -> Vec<Command> {
         let mut commands = Vec::new();
         for decision in resting {
@@ -39,7 +40,7 @@ impl Cursors {
             if now < moved + MAX_CURSOR_LAG {
                 continue;
             }
-            let mut inputs = lagging(catalog, tracker, definition.table);
+            let mut inputs = lagging(catalog, tracker, definition, time);
             if tracker.artifacts().get(&decision.table).is_some_and(|a| needs_changed_rows(a)) {
                 // Which rows are new or touched is known only as long as their changes are ahead of the cursor.
                 inputs.retain(|i| i.newly_dirty.is_empty());
@@ -83,12 +84,14 @@ fn needs_changed_rows(artifact: &Artifact) -> bool {
 }
 
 /// The inputs of a table that were followed further than the catalog says.
-fn lagging(catalog: &Catalog, tracker: &InputTracker, table: TableId) -> Vec<InputProgress> {
+fn lagging(catalog: &Catalog, tracker: &InputTracker, definition: &Definition, now: Micros) -> Vec<InputProgress> {
+    let (table, artifact) = (definition.table, tracker.artifacts().get(&definition.name));
     let followed = catalog.published(table).map(|p| p.inputs.as_slice()).unwrap_or_default();
     let one = |f: &FollowedInput| {
         let pin = tracker.pin(table, f.input).filter(|pin| !f.cursor.is_empty() && **pin != f.cursor)?;
         let newly_dirty: RangeSet = tracker.pending().get(&(table, f.input)).cloned().unwrap_or_default();
-        Some(InputProgress { input: f.input, cursor: pin.clone(), newly_dirty, late_rows: tracker.late_rows(table, f.input) })
+        let missed = artifact.map(|artifact| due::missed(artifact, catalog, (pin, &newly_dirty), now)).unwrap_or_default();
+        Some(InputProgress { input: f.input, cursor: pin.clone(), newly_dirty, late_rows: tracker.late_rows(table, f.input), missed })
     };
     followed.iter().filter_map(one).collect()
 }

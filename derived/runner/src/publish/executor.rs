@@ -190,6 +190,7 @@ impl Executor {
             cursor: i.version.clone(),
             newly_dirty: i.still_dirty(&work.artifact, &windows),
             late_rows: i.late_rows,
+            missed: derived::due::missed(&work.artifact, &self.cluster.catalog(), (&i.version, &i.pending), record.started_at),
         };
         let publish = Publish {
             claim: claim.id,

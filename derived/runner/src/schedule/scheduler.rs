@@ -374,7 +374,7 @@ impl Scheduler {
         let cluster = &self.executor.cluster;
         let resting = self.decider.decisions().filter(|d| d.runs.is_empty() && !self.running.contains_key(&d.table));
         let resting = resting.filter(|d| !self.peers.tables().contains(&d.table));
-        let mut commands = self.cursors.overdue(&tick.catalog, &self.tracker, resting, cluster.clock().monotonic());
+        let mut commands = self.cursors.overdue(&tick.catalog, &self.tracker, resting, (cluster.clock().monotonic(), tick.now));
         commands.extend(backfill_progress::given_up(&tick.catalog, self.tracker.artifacts(), &self.decider, tick.now));
         for command in commands {
             if let Err(e) = cluster.submit(command).await {

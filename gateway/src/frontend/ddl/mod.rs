@@ -5,12 +5,11 @@
 //!
 //! - `session` is the state of one statement, and `worker` has its calls. `scope` resolves names, and `options` reads `WITH (…)`.
 //! - `tables`, `views`, `drops`, `renames` and `metadata` execute the statements. `captures` finds the views that a new column affects.
-//! - `copies` loads new tables, `existing_rows` makes rows fit new constraints, and `builds` waits for derived tables.
+//! - `copies` loads new tables, and `existing_rows` makes rows fit new constraints.
 //! - `constraints` checks new `CHECK` and `UNIQUE` constraints, and `retyping` converts columns. `unique_indexes` has those statements.
 //! - `temporary` ends temporary tables.
 //! - `pending_rows` tells a transaction whether it has to commit before a statement. `swaps` lets renames wait for it.
 
-mod builds;
 mod captures;
 mod constraints;
 mod copies;

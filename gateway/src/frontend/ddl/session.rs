@@ -1,6 +1,5 @@
 //! The state of one DDL statement: commits its changes with optimistic concurrency, and runs its queries.
 
-use super::builds;
 use super::scope::Scope;
 use super::worker::Step;
 use crate::app::App;
@@ -8,6 +7,7 @@ use crate::frontend::results::ResultStream;
 use crate::frontend::statements::Statement;
 use crate::frontend::wire;
 use crate::planning_lock;
+use crate::rest::builds;
 use common::schema::Table;
 use common::value::{Value, ValueType, value_at};
 use common::{Error, Reason, Result};

@@ -2,15 +2,15 @@
 
 use super::scope::{Scope, check_kind};
 use super::session::Session;
-use super::{builds, constraints, copies, drops, existing_rows, options, renames, retyping, views};
+use super::{constraints, copies, drops, existing_rows, options, renames, retyping, views};
 use crate::gate;
+use crate::rest::builds;
 use access_policy::Right;
 use common::key::KeyRange;
 use common::schema::{Generated, SqlType, Table, TableKind, TableSpec};
 use common::time::Micros;
 use common::value::{Value, ValueType};
 use common::{Error, Reason, Result};
-use derived::definition::Expired;
 use futures::future::BoxFuture;
 use operations::deploy::readers;
 use operations::retention::RollupDeletion;
@@ -114,7 +114,8 @@ pub(super) async fn alter(session: &mut Session<'_>, name: Name, if_exists: bool
         constraints::check_conversion(session, &rounded, &table.spec, &spec).await?;
     }
     let added = constraints::Added::check(session, &table, &spec).await?;
-    Box::pin(update_totals(session, &table, &spec)).await;
+    let totals = readers::totals_before_shortening(&session.app.cluster.catalog(), &spec);
+    session.outcome.notices.extend(Box::pin(builds::update_totals(session.app, &totals)).await);
     let work = existing_rows::Work::check(session.app, &table, &spec_of_existing_rows(session, &table, &actions)?).await?;
     let resolve = |scope: &mut Scope| match scope.altered(ObjectKind::Table, &name, false)?.filter(|now| now.id == table.id) {
         Some(now) => change(scope, &now, &actions).and_then(|()| work.record(scope)),
@@ -127,20 +128,6 @@ pub(super) async fn alter(session: &mut Session<'_>, name: Name, if_exists: bool
     added.confirm(session, &table).await?;
     session.await_cutover(&definitions).await;
     Ok(())
-}
-
-/// Before a retention shrinks, lets lifetime totals count the rows that it will hide.
-async fn update_totals(session: &mut Session<'_>, table: &Table, spec: &TableSpec) {
-    if Table::create(table.id, table.kind, spec.clone()).is_ok_and(|new| new.max_age_below(table).is_none()) {
-        return;
-    }
-    let readers = readers::of(&session.app.cluster.catalog(), &table.name).into_iter();
-    let totals: Vec<_> = readers.filter(|(_, reader)| reader.expired == Some(Expired::Keep)).map(|(name, _)| name).collect();
-    if !totals.is_empty()
-        && let Err(stall) = builds::current(session.app, &totals).await
-    {
-        session.outcome.notices.push(format!("lifetime totals may lack rows that the shorter retention hides: {}", stall.error.message));
-    }
 }
 
 /// `ADD COLUMN IF NOT EXISTS` skips the whole definition.

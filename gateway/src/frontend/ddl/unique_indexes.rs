@@ -3,7 +3,8 @@
 use super::renames::sql_name;
 use super::scope::{Scope, duplicate, halves};
 use super::session::Session;
-use super::{builds, constraints, metadata, tables, views};
+use super::{constraints, metadata, tables, views};
+use crate::rest::builds;
 use common::schema::{ConstraintRule, TableConstraint, TableKind};
 use common::{Reason, Result};
 use sql_dialect::ddl::{Action, Name, ObjectKind};

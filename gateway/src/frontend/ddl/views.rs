@@ -1,11 +1,11 @@
 //! `CREATE`, `ALTER` and `REFRESH` of views and materialized views.
 
-use super::builds::{self, Stall};
 use super::metadata::{UNIQUE_INDEX, describe_column, indexes_of, put};
 use super::renames::sql_name;
 use super::scope::{Scope, check_kind};
 use super::session::Session;
 use super::{drops, options};
+use crate::rest::builds::{self, Stall};
 use access_policy::Right;
 use common::schema::TableKind;
 use common::value::{Value, ValueType};

@@ -2,11 +2,11 @@
 
 use super::sql::answer;
 use crate::gate;
-use crate::rest::authorized;
 use crate::rest::extract::{Json, Params};
 use crate::rest::problem::{ApiError, Problem};
 use crate::rest::system_rows::{MAX_SEARCHED_ROWS, SystemRows};
 use crate::rest::{App, Role};
+use crate::rest::{authorized, builds};
 use crate::telemetry::derived_status;
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
@@ -277,7 +277,10 @@ pub async fn apply(State(app): State<Arc<App>>, Json(mut body): Json<Files>) -> 
         }
         options.base.get_or_insert(plan.base);
     }
+    let totals = Box::pin(api::totals_before_apply(&app.cluster, &sql, &options)).await?;
+    let stalled_totals = Box::pin(builds::update_totals(&app, &totals)).await;
     let mut found = api::apply(&app.cluster, &sql, &options).await?;
+    found.warnings.extend(stalled_totals);
     if has_policy && gate::principal().is_none() && app.cluster.catalog().record(access_policy::POLICY_RECORD).is_some() {
         found.warnings.push("access: authentication is off, so the policy protects nothing: turn authentication on".into());
     }

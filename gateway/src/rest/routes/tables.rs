@@ -5,9 +5,9 @@ pub(crate) mod recovery;
 
 use crate::gate;
 use crate::rest::App;
-use crate::rest::authorized;
 use crate::rest::extract::{Json, Params};
 use crate::rest::problem::{ApiError, Problem, no_content};
+use crate::rest::{authorized, builds};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -18,7 +18,7 @@ use common::{Error, Result};
 use derived::due::returning_rows_warning;
 use operations::api::stream_history_warning;
 use operations::deploy::alterations::Alteration;
-use operations::deploy::column_changes;
+use operations::deploy::{column_changes, readers};
 use protocol::catalog::Catalog;
 use protocol::rpc::master::{Command, Reply, UndoCommand};
 use query::authorization::Caller;
@@ -189,6 +189,8 @@ pub async fn change(
         warnings.extend(returning_rows_warning(&app.cluster.catalog(), &spec, app.cluster.clock().now()));
         warnings.extend(access_policy::spec_losses(&old.spec, &spec));
     }
+    let totals = readers::totals_before_shortening(&app.cluster.catalog(), &spec);
+    warnings.extend(Box::pin(builds::update_totals(&app, &totals)).await);
     let since = app.cluster.catalog().version;
     let alteration = Alteration::of_spec(&app.cluster.catalog(), &spec);
     let records = alteration.iter().map(Alteration::record).collect::<common::Result<_>>()?;

@@ -18,7 +18,14 @@ pub fn read_warning(catalog: &Catalog, table: &Table, sees: Sees<'_>) -> Option<
     if table.kind != TableKind::Derived {
         Behind::of(catalog, &table.name)?;
     }
-    incomplete(catalog, table).or_else(|| stopped(catalog, table, sees))
+    incomplete(catalog, table).or_else(|| stopped(catalog, table, sees)).or_else(|| missed_rows(catalog, table))
+}
+
+/// Says so if lifetime totals fell behind the retention of their input.
+pub(super) fn missed_rows(catalog: &Catalog, table: &Table) -> Option<String> {
+    let (name, missed) = (&table.name, catalog.published(table.id)?.missed());
+    let (from, to) = (missed.ranges().first()?.0, missed.ranges().last()?.1);
+    Some(format!("'{name}' may lack rows from {from} to {to}, which expired before a run counted them: see `stele derived status {name}`"))
 }
 
 /// Says so if a table lacks rows because its first build or its first snapshot has not ended.

@@ -66,9 +66,15 @@ impl RefreshState {
     pub fn times(&self) -> Option<TimeCursors> {
         self.delta.as_ref()?.times
     }
+
+    /// The windows of lifetime totals that froze before a run had counted their rows.
+    #[must_use]
+    pub fn missed(&self) -> RangeSet {
+        self.expired.iter().filter(|entry| entry.is_missed).fold(RangeSet::empty(), |all, entry| all.union(&entry.windows))
+    }
 }
 
-/// What an input had lost, and its reader had published, when the input's retention became longer.
+/// What an input had lost, and its reader had published, when the input's retention became longer or the reader fell behind it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExpiredInput {
     /// The input's name, without an environment.
@@ -77,6 +83,9 @@ pub struct ExpiredInput {
     pub before: Micros,
     /// Output times. Those of them that read such rows are frozen.
     pub windows: RangeSet,
+    /// Whether rows of these windows may have expired before lifetime totals counted them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_missed: bool,
 }
 
 /// Windows whose rows are those of a table with fewer columns, and right in these.

@@ -8,7 +8,7 @@ use common::time::Micros;
 use common::version::RangeSet;
 use protocol::catalog::ExpiredInput;
 use protocol::environment::{self, split, undo::ENABLED};
-use protocol::rpc::master::BackedUpDefinition;
+use protocol::rpc::master::{BackedUpDefinition, InputProgress};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -53,7 +53,18 @@ pub(crate) fn follow_restore(state: &ClusterState, restored: &mut DerivedState, 
         let since = table.past_expiry.filter(|past| origin.published_at <= past.ended_at).map(|past| past.before);
         if let Some(before) = at_backup.max(since) {
             let windows = published(restored, before);
-            add(&mut restored.expired, ExpiredInput { input: split(input).1, before, windows });
+            add(&mut restored.expired, ExpiredInput { input: split(input).1, before, windows, is_missed: false });
+        }
+    }
+}
+
+/// Records the windows whose rows lifetime totals have missed. Replacements and backups keep them, like all frozen windows.
+pub(super) fn note_missed(state: &mut ClusterState, table: TableId, inputs: &[InputProgress]) {
+    for progress in inputs {
+        let Some(&(_, before)) = progress.missed.ranges().last() else { continue };
+        let Some(input) = state.tables.get(&progress.input).map(|input| split(&input.name).1) else { continue };
+        if let Some(derived) = state.derived.get_mut(&table) {
+            add(&mut derived.expired, ExpiredInput { input, before, windows: progress.missed.clone(), is_missed: true });
         }
     }
 }
@@ -121,7 +132,7 @@ fn mark_readers(before: &ClusterState, state: &mut ClusterState, old: &Table, ne
         let states = before.derived.get(&id).into_iter().chain(serving(before, &name));
         let windows = states.fold(RangeSet::empty(), |all, derived| all.union(&published(derived, oldest)));
         if let Some(reader) = state.derived.get_mut(&id) {
-            add(&mut reader.expired, ExpiredInput { input: input.clone(), before: oldest, windows });
+            add(&mut reader.expired, ExpiredInput { input: input.clone(), before: oldest, windows, is_missed: false });
         }
     }
 }
@@ -130,9 +141,9 @@ fn add(entries: &mut Vec<ExpiredInput>, mut new: ExpiredInput) {
     if new.windows.is_empty() {
         return;
     }
-    let is_full = entries.iter().filter(|entry| entry.input == new.input).count() >= MAX_ENTRIES;
+    let is_full = entries.iter().filter(|entry| entry.input == new.input && entry.is_missed == new.is_missed).count() >= MAX_ENTRIES;
     entries.retain(|entry| {
-        let merges = entry.input == new.input && (is_full || entry.before <= new.before);
+        let merges = entry.input == new.input && entry.is_missed == new.is_missed && (is_full || entry.before <= new.before);
         if merges {
             (new.before, new.windows) = (new.before.max(entry.before), new.windows.union(&entry.windows));
         }
@@ -165,7 +176,8 @@ mod tests {
     fn entries_are_bounded_and_lose_no_window() {
         let mut entries = Vec::new();
         for n in 0..100 {
-            add(&mut entries, ExpiredInput { input: "a.b".into(), before: Micros(-n), windows: RangeSet::of(Micros(n), Micros(n + 1)) });
+            let windows = RangeSet::of(Micros(n), Micros(n + 1));
+            add(&mut entries, ExpiredInput { input: "a.b".into(), before: Micros(-n), windows, is_missed: false });
             let is_kept = |n: i64| entries.iter().any(|entry| Micros(-n) <= entry.before && entry.windows.covers(Micros(n), Micros(n + 1)));
             assert!(entries.len() <= MAX_ENTRIES && (0..=n).all(is_kept), "{entries:?}");
         }

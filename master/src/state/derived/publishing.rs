@@ -3,6 +3,7 @@
 //! The refresh state includes the version, the computed windows, and a cursor and dirty windows for each input.
 
 use super::claims::{check_fingerprint, end, log_run};
+use super::expired_inputs;
 use crate::state::tables::{environment_clones, retention};
 use crate::state::{Claim, ClusterState, DerivedState};
 use common::ids::{RunId, Seq, TableId};
@@ -40,6 +41,7 @@ pub(crate) fn publish(state: &mut ClusterState, publish: &Publish, at: Micros) -
     note_windows(derived, publish, &cleaned);
     derived.delta = DeltaState::after(derived.delta.take(), publish.record.delta.clone(), &publish.windows);
     progress(derived, &publish.inputs, &cleaned);
+    expired_inputs::note_missed(state, claim.table, &publish.inputs);
     if publish.changed {
         environment_clones::published(state, claim.table, &publish.windows);
     }
@@ -71,6 +73,7 @@ pub(crate) fn move_cursors(
     check_inputs(derived, inputs)?;
     if seen.is_none_or(|seen| seen == derived.version) {
         progress(derived, inputs, &RangeSet::empty());
+        expired_inputs::note_missed(state, table, inputs);
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ use protocol::rpc::master::{InputProgress, SnapshotPartView};
 fn follow(c: &mut Cluster, name: &str, input: (&str, u64), over: &[(i64, i64)]) -> Seq {
     let (claim, _, _) = c.claim(c.id(name), windows(over)).unwrap();
     let (input, cursor) = (c.id(input.0), VersionMap::whole(Seq(input.1)));
-    let inputs = vec![InputProgress { input, cursor, newly_dirty: RangeSet::empty(), late_rows: 0 }];
+    let inputs = vec![InputProgress { input, cursor, newly_dirty: RangeSet::empty(), late_rows: 0, missed: RangeSet::empty() }];
     c.publish(Publish { inputs, ..publish(claim, over) }).unwrap()
 }
 

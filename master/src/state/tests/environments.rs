@@ -159,7 +159,13 @@ fn a_run_that_was_planned_before_its_input_was_replaced_is_refused() {
     let (old, reader) = (c.id("core.b"), c.id("core.c"));
     c.command(promote("dev", &[("core__dev.b", "f2")])).unwrap();
     let (claim, _, _) = c.claim(reader, windows(&[(0, 10)])).unwrap();
-    let inputs = vec![InputProgress { input: old, cursor: VersionMap::whole(Seq(1)), newly_dirty: RangeSet::empty(), late_rows: 0 }];
+    let inputs = vec![InputProgress {
+        input: old,
+        cursor: VersionMap::whole(Seq(1)),
+        newly_dirty: RangeSet::empty(),
+        late_rows: 0,
+        missed: RangeSet::empty(),
+    }];
     assert_eq!(kind(c.publish(Publish { inputs: inputs.clone(), ..publish(claim, &[(0, 10)]) })), ErrorKind::FailedPrecondition);
     assert_eq!(
         kind(c.command(Command::MoveCursors { table: reader, version: None, fingerprint: "f1".into(), inputs })),

@@ -37,7 +37,13 @@ impl Cluster {
             Command::Claim { table: index, fingerprint, windows: RangeSet::all(), whole: true, runner, short_ttl: false, cut: None };
         let Reply::Claimed { claim, .. } = self.command(command).unwrap() else { panic!("no claim") };
         let input = self.state.derived[&index].inputs[0].input;
-        let inputs = vec![InputProgress { input, cursor: VersionMap::whole(Seq(7)), newly_dirty: RangeSet::empty(), late_rows: 0 }];
+        let inputs = vec![InputProgress {
+            input,
+            cursor: VersionMap::whole(Seq(7)),
+            newly_dirty: RangeSet::empty(),
+            late_rows: 0,
+            missed: RangeSet::empty(),
+        }];
         self.publish(Publish { inputs, ..publish(claim, &[(0, 1)]) }).unwrap();
     }
 

@@ -12,7 +12,13 @@ fn one() -> (Cluster, TableId) {
 }
 
 fn progress(c: &Cluster, cursor: u64, newly_dirty: &[(i64, i64)]) -> Vec<InputProgress> {
-    vec![InputProgress { input: c.id("raw.a"), cursor: VersionMap::whole(Seq(cursor)), newly_dirty: windows(newly_dirty), late_rows: 0 }]
+    vec![InputProgress {
+        input: c.id("raw.a"),
+        cursor: VersionMap::whole(Seq(cursor)),
+        newly_dirty: windows(newly_dirty),
+        late_rows: 0,
+        missed: RangeSet::empty(),
+    }]
 }
 
 #[test]

@@ -99,7 +99,13 @@ fn orders_name_table_pin_runs_and_aborted_runs() {
     let (server, derived) = (c.server(), c.id("core.b"));
     let tablets: Vec<_> = c.state.tablets.keys().copied().collect();
     tablets.iter().for_each(|t| c.assign(*t, server, 1));
-    let inputs = vec![InputProgress { input: raw, cursor: VersionMap::whole(Seq(7)), newly_dirty: RangeSet::empty(), late_rows: 0 }];
+    let inputs = vec![InputProgress {
+        input: raw,
+        cursor: VersionMap::whole(Seq(7)),
+        newly_dirty: RangeSet::empty(),
+        late_rows: 0,
+        missed: RangeSet::empty(),
+    }];
     let (claim, run, _) = c.claim(derived, windows(&[(0, 1)])).unwrap();
     c.publish(Publish { inputs, ..publish(claim, &[(0, 1)]) }).unwrap();
     let (given_up, aborted, _) = c.claim(derived, windows(&[(0, 1)])).unwrap();

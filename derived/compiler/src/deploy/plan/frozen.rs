@@ -219,6 +219,22 @@ pub(super) fn with_shorter_retentions<'a, 'b>(catalog: &'a Catalog, specs: impl 
     Cow::Owned(Catalog { tables, ..catalog.clone() })
 }
 
+/// Warns if `spec` hides rows before new lifetime totals can count them.
+pub(super) fn new_totals_warning<'a>(
+    mut artifacts: impl Iterator<Item = &'a Artifact>,
+    catalog: &Catalog,
+    spec: &TableSpec,
+) -> Option<String> {
+    let old = catalog.table(&spec.name)?;
+    Table::create(old.id, old.kind, spec.clone()).ok()?.max_age_below(old)?;
+    let is_deployed = |totals: &Artifact| {
+        let deployed = catalog.definition(&totals.name).and_then(|definition| Artifact::from_document(&definition.document).ok());
+        deployed.is_some_and(|deployed| deployed.expired == Some(Expired::Keep))
+    };
+    let totals = artifacts.find(|new| new.expired == Some(Expired::Keep) && new.input(&spec.name).is_some() && !is_deployed(new))?;
+    Some(format!("the new lifetime totals {} will lack the rows that this retention hides: apply them before the retention", totals.name))
+}
+
 /// Warns if `spec` lengthens the retention of a table whose readers have frozen windows.
 pub(super) fn longer_retention_warning(catalog: &Catalog, spec: &TableSpec, now: Micros) -> Option<String> {
     let old = catalog.table(&spec.name).filter(|old| !old.is_metrics() && old.spec != *spec)?;

@@ -85,7 +85,13 @@ async fn put_unseen(world: &mut World, tables: &[&str], events: &[Event]) {
     let cursor = world.cluster.snapshot(&world.events).await.unwrap();
     for table in tables {
         let definition = world.cluster.catalog().definition(&format!("test.{table}")).unwrap().clone();
-        let inputs = vec![InputProgress { input: world.events.id, cursor: cursor.clone(), newly_dirty: RangeSet::empty(), late_rows: 0 }];
+        let inputs = vec![InputProgress {
+            input: world.events.id,
+            cursor: cursor.clone(),
+            newly_dirty: RangeSet::empty(),
+            late_rows: 0,
+            missed: RangeSet::empty(),
+        }];
         let moved = Command::MoveCursors { table: definition.table, fingerprint: definition.fingerprint, inputs, version: None };
         world.cluster.submit(moved).await.unwrap();
     }

@@ -19,6 +19,9 @@ use std::sync::Arc;
 const UNDECIDED_EXPIRY: &str =
     "rows of its inputs expire: set `expired: drop` to remove their results, or `expired: keep` for lifetime totals";
 
+const MISSED_ROWS: &str =
+    "rows may have expired before a run counted them: a backfill of these windows with `--unfreeze` ends this warning";
+
 /// The state from which a table's status is built.
 pub struct StatusInputs<'a> {
     /// Wall clock.
@@ -101,6 +104,7 @@ impl StatusInputs<'_> {
             .chain(audit)
             .chain(undecided)
             .map(|why| WaitStatus { windows: serde_json::Value::Array(Vec::new()), why: why.into() });
+        let missed = self.published(name).map(RefreshState::missed).filter(|windows| !windows.is_empty());
         TableStatus {
             table: name.to_owned(),
             state: self.state(name, decision, broken.is_some(), !held_by.is_empty()),
@@ -121,6 +125,7 @@ impl StatusInputs<'_> {
                 .map(|w| WaitStatus { windows: windows_json(&w.windows), why: w.why.clone() })
                 .chain(held)
                 .chain(own)
+                .chain(missed.map(|windows| WaitStatus { windows: windows_json(&windows), why: MISSED_ROWS.into() }))
                 .collect(),
             late_rows: self
                 .published(name)

@@ -75,6 +75,9 @@ pub struct InputProgress {
     /// Rows since the cursor before that came for windows which no change makes due.
     #[serde(default)]
     pub late_rows: u64,
+    /// Windows of lifetime totals that froze before a run had counted their changes.
+    #[serde(default, skip_serializing_if = "RangeSet::is_empty")]
+    pub missed: RangeSet,
 }
 
 /// How a reader goes on when another table takes the place of one of its inputs.

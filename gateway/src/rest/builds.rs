@@ -23,14 +23,14 @@ const REPORT_MARGIN: Duration = Duration::from_secs(2);
 const CUTOVER_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The reason why a wait has ended early.
-pub(super) struct Stall {
+pub(crate) struct Stall {
     pub error: Error,
     /// The table whose runs fail, if that is the reason.
     pub failed: Option<String>,
 }
 
 /// Waits until none of the definitions is being rebuilt beside its serving table.
-pub(super) async fn cutover(app: &App, names: &[String]) -> Result<(), Stall> {
+pub(crate) async fn cutover(app: &App, names: &[String]) -> Result<(), Stall> {
     let mut built_at = None;
     loop {
         let catalog = app.cluster.catalog();
@@ -50,9 +50,18 @@ pub(super) async fn cutover(app: &App, names: &[String]) -> Result<(), Stall> {
 }
 
 /// Waits until the tables reflect all writes that were acknowledged before the call, and the time of the call.
-pub(super) async fn current(app: &App, names: &[String]) -> Result<(), Stall> {
+pub(crate) async fn current(app: &App, names: &[String]) -> Result<(), Stall> {
     let tables: Vec<_> = names.iter().filter_map(|name| Some(app.cluster.table(name).ok()?.id)).collect();
     app.cluster.awaiting(&tables, Box::pin(catch_up(app, names))).await
+}
+
+/// Lets lifetime `totals` count the rows that a shorter retention is about to hide. Returns a warning if they cannot.
+pub(crate) async fn update_totals(app: &App, totals: &[String]) -> Option<String> {
+    if totals.is_empty() {
+        return None;
+    }
+    let stall = current(app, totals).await.err()?;
+    Some(format!("lifetime totals may lack rows that the shorter retention hides: {}", stall.error.message))
 }
 
 async fn catch_up(app: &App, names: &[String]) -> Result<(), Stall> {
