@@ -217,7 +217,7 @@ impl Lowering<'_> {
         let (schema, context) = (self.builder.schema(input)?, PhysicalPlanningContext::default());
         let call = |expr: &Expr| create_window_expr_with_name(expr, "window", &schema, self.builder.properties(), &context);
         let calls = bound.iter().map(call).collect::<Result<Vec<_>>>()?;
-        let shapes = bound.iter().zip(&calls).map(|(call, physical)| window_shapes::shape(call, physical)).collect();
+        let shapes = bound.iter().zip(&calls).map(|(call, physical)| window_shapes::shape(call, physical, schema.inner())).collect();
         let operator = Operator::Window(Window { input, partition, calls, order: first.params.order_by.clone(), shapes, edge: None });
         let (own, all) = (window.input.schema().fields().len(), schema.fields().len());
         let fields = [fields_of(&schema), fields_of(&window.schema).split_off(own)].concat();

@@ -124,12 +124,13 @@ const THRESHOLDS: [&str; 11] = [
 ];
 
 /// Each takes a new row from stored state.
-const APPENDS: [&str; 13] = [
+const APPENDS: [&str; 14] = [
     "select distinct on (u) u, v from d.events order by u, at desc, id",
     "select * from (select id, row_number() over (partition by u order by v desc, id) as r from d.events) q where r <= 3",
     "select id, c from (select id, u, rank() over (partition by u order by at desc) r from d.events) q join d.users using (u) where r < 3",
     "select id, v - lag(v) over (partition by u order by at, id) from d.events",
     "select id, lag(v, 2, 0) over w as a, lead(id, 3) over w as b from d.events window w as (partition by u order by at, id)",
+    "select id, first_value(v) over w as a, first_value(mail) over w as b from d.events window w as (partition by u order by at, id)",
     "select id, lead(v) over (partition by u order by at desc, id) from d.events",
     "select id, sum(v) over (partition by u order by at, id rows between 2 preceding and 1 following) from d.events",
     "select id, sum(v) over w a, avg(v) over w b, max(f) over w c, rank() over w r from d.events window w as (partition by u order by at)",
