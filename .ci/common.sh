@@ -8,7 +8,7 @@ cache="${XDG_CACHE_HOME:-$HOME/.cache}"
 # The build cache is outside the checkout, so that a fresh clone reuses it.
 export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$cache/stele-target}"
 export CARGO_TERM_COLOR=never
-# Incremental compilation only slows down a fresh clone, which builds once.
+# Incremental compilation only slows down a machine that builds once.
 if [ -n "${CI:-}" ]; then export CARGO_INCREMENTAL=0; fi
 
 # Without this folder, the tests on real data report that they were skipped.
@@ -21,6 +21,8 @@ fi
 if ! { command -v make && command -v c++ && pkg-config --exists openssl zlib; } >/dev/null 2>&1; then
   debian_packages make g++ pkg-config libssl-dev zlib1g-dev
 fi
+
+command -v rsync >/dev/null || debian_packages rsync
 
 # Selects every crate, and the connectors that the default build leaves out.
 everything=(--locked --workspace --features stele/all-connectors)
@@ -65,7 +67,7 @@ in_parallel() {
   return "$status"
 }
 
-cargo_test() { cargo test "${everything[@]}" "$@" 2>&1 | tee -a "$test_log"; }
+cargo_test() { .ci/cargo test "${everything[@]}" "$@" 2>&1 | tee -a "$test_log"; }
 
 # Compares the SQL of a binary with PostgreSQL's. Without PostgreSQL, pytest reports the test as skipped.
 test_sql() {
