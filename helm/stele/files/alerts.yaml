@@ -150,6 +150,14 @@ groups:
           summary: "{{ $labels.instance }} of {{ $labels.job }} has not moved its WAL to the object store for {{ $value | humanizeDuration }}."
           runbook_url: docs/guides/runbook.md#stelewaloffloadbehind
 
+      - alert: SteleSharedZone
+        expr: max by (namespace, job) (stele_partial_failures{job!="", kind="shared_zone"}) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "A quorum of the masters or WAL replicas of {{ $labels.job }} depends on one zone."
+          runbook_url: docs/guides/runbook.md#stelesharedzone
+
       - alert: SteleWalUnsealed
         expr: max by (namespace, job) (stele_partial_failures{job!="", kind="wal_unsealed"}) > 0
         for: 1m

@@ -48,6 +48,16 @@ tests:
           - {labels: '{alertname="SteleWalOffloadBehind", namespace="a"}', value: 1}
           - {labels: '{alertname="SteleWalUnsealed", namespace="a"}', value: 1}
 
+  - name: replicas share a zone
+    interval: 1m
+    input_series:
+      - {series: 'stele_partial_failures{namespace="a", job="stele", instance="m1", kind="shared_zone"}', values: 1x70}
+    promql_expr_test:
+      - eval_time: 65m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="SteleSharedZone", namespace="a"}', value: 1}
+
   - name: writes stall
     interval: 1m
     input_series:
