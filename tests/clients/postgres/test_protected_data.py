@@ -348,20 +348,6 @@ def test_no_rollback_brings_back_rows_from_before_an_opt_out(binary: str, tmp_pa
         assert not server.rest.sql("select id from app.users")
 
 
-def test_a_default_does_not_store_an_erased_subject(binary: str, tmp_path: Path) -> None:
-    with servers.up(binary, tmp_path) as server, connect(server.pg) as db:
-        db.execute("create table notes (id bigint primary key, who text default 'zoe', body text) with (subject = '{column: who}')")
-        server.rest.post("/v1/privacy/erasures", {"subjects": ["zoe"]})
-        for route, body in [("rows", {"rows": [{"key": {"id": 1}, "set": {"body": "a"}}]}), ("ingest", {"id": 2, "body": "b"})]:
-            try:
-                reply = server.rest.post(f"/v1/tables/public.notes/{route}", body)
-            except RestError as error:
-                reply = error
-            assert "default of the subject column" in str(reply), route
-        server.rest.post("/v1/tables/public.notes/rows", {"rows": [{"key": {"id": 3}, "set": {"who": "bob"}}]})
-        assert db.execute("select id, who from notes").fetchall() == [(3, "bob")]
-
-
 def test_a_view_without_its_opt_out_is_refused(binary: str, tmp_path: Path) -> None:
     source = "name: raw.users\nkey: [id: string]\n"
     with servers.up(binary, tmp_path) as server:

@@ -54,10 +54,18 @@ pub struct CopySource {
     pub column_changes: usize,
     /// The last known kind of its subject.
     pub subject_kind: Option<String>,
+    /// The last known column of its subject.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub subject_column: Option<String>,
     /// By column of the copy.
     pub columns: BTreeMap<String, CopiedColumn>,
     /// By column of the source: the column of the copy to which a row condition can move.
     pub carriers: BTreeMap<String, String>,
+    /// The columns of the source whose carriers a statement has overwritten. They no longer say whose the other values of a row are.
+    ///
+    /// In a statement's read of its own target, these are the columns that it assigns in existing rows.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub overwritten: BTreeSet<String>,
     /// The row conditions under which authors have read the source, as JSON. Empty if values only moved within the copy.
     pub filters: BTreeSet<String>,
     /// The other sources through which all of the rows came. A row policy of one of them replaces that of this source.
@@ -95,7 +103,7 @@ impl CopiedColumn {
 }
 
 impl CopySource {
-    /// Updates the edge to the present column names and subject of its table.
+    /// Updates the edge to the present column names and subject of its table. The copied rows keep a subject that it has lost.
     pub fn follow(&mut self, source: &Table) {
         let mut dropped = BTreeSet::new();
         for change in source.former_columns.iter().skip(self.column_changes) {
@@ -104,6 +112,10 @@ impl CopySource {
             dropped.extend(change.renamed_to.is_none().then_some(&change.name));
             let Some(new) = change.renamed_to.as_ref().filter(|_| !dropped.contains(&change.name)) else { continue };
             self.carriers.extend(carrier.map(|carrier| (new.clone(), carrier)));
+            if self.overwritten.remove(&change.name) {
+                self.overwritten.insert(new.clone());
+            }
+            self.subject_column.iter_mut().filter(|column| **column == change.name).for_each(|column| column.clone_from(new));
             for column in self.columns.values_mut() {
                 if column.from.remove(&change.name) {
                     column.from.insert(new.clone());
@@ -111,7 +123,14 @@ impl CopySource {
             }
         }
         self.column_changes = source.former_columns.len();
-        self.subject_kind = source.spec.subject.as_ref().map(|subject| subject.kind.clone());
+        if let Some(subject) = &source.spec.subject {
+            (self.subject_kind, self.subject_column) = (Some(subject.kind.clone()), Some(subject.column.clone()));
+        }
+    }
+
+    /// The columns of the source whose carrier is `column`, unless that was overwritten.
+    pub fn carried_by<'a>(&'a self, column: &'a str) -> impl Iterator<Item = &'a String> {
+        self.carriers.iter().filter(move |(from, to)| to.as_str() == column && !self.overwritten.contains(*from)).map(|(from, _)| from)
     }
 
     fn merge(&mut self, other: Self) {
@@ -121,6 +140,10 @@ impl CopySource {
             self.carriers.retain(|column, carrier| other.carriers.get(column) == Some(carrier));
             self.through.retain(|table| other.through.contains(table));
         }
+        if self.subject_kind.is_none() {
+            (self.subject_kind, self.subject_column) = (other.subject_kind, other.subject_column);
+        }
+        self.overwritten.extend(other.overwritten);
         self.filters.extend(other.filters);
         other.columns.into_iter().for_each(|(name, column)| self.columns.entry(name).or_default().merge(column));
     }
@@ -136,7 +159,8 @@ impl Lineage {
     /// Adds an edge, or merges it into that of the same source. Returns the result if anything has changed.
     pub fn add(&mut self, new: CopySource) -> Option<&CopySource> {
         let is_same = |old: &CopySource| {
-            old.table == new.table && (old.table.is_some() || (&old.name, &old.subject_kind) == (&new.name, &new.subject_kind))
+            let has_same_subject = (&old.subject_kind, &old.subject_column) == (&new.subject_kind, &new.subject_column);
+            old.table == new.table && (old.table.is_some() || (old.name == new.name && has_same_subject))
         };
         let Some(at) = self.sources.iter().position(is_same) else {
             self.sources.push(new);

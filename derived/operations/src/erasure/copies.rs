@@ -21,7 +21,7 @@ pub(super) fn list(catalog: &Catalog, scope: &Scope) -> Result<Vec<Remainder>> {
         let names: BTreeSet<_> = missed.map(|source| if source.name.is_empty() { "a dropped table" } else { &source.name }).collect();
         if !names.is_empty() {
             let detail = format!("values that SQL has copied from {}", Vec::from_iter(names).join(", "));
-            found.push(entry(copy, detail, "it declares the copied subject column as its subject, or is dropped"));
+            found.push(entry(copy, detail, "it declares an unchanged copy of their subject column as its subject, or is dropped"));
             copies.insert(copy.id);
         }
     }
@@ -32,15 +32,15 @@ pub(super) fn list(catalog: &Catalog, scope: &Scope) -> Result<Vec<Remainder>> {
     Ok(found)
 }
 
-/// Whether the source has subjects of an erased kind, and the copy's subject column does not lead to their values.
+/// Whether the source has or had subjects of an erased kind, and the copy's subject column does not lead to their values.
 fn is_missed(catalog: &Catalog, scope: &Scope, copy: &Table, source: &CopySource) -> bool {
     let (mut source, stored) = (source.clone(), source.table.and_then(|id| catalog.tables.stored(id)));
     stored.iter().for_each(|table| source.follow(table));
     let declared = stored.into_iter().chain(catalog.table(&source.name)).find_map(|table| table.spec.subject.as_ref());
-    let mut kinds = source.subject_kind.iter().chain(declared.map(|subject| &subject.kind));
-    let Some(kind) = kinds.find(|kind| scope.kinds.contains(*kind)) else { return false };
+    let known = source.subject_kind.iter().map(|kind| (kind, source.subject_column.as_ref()));
+    let mut subjects = known.chain(declared.map(|subject| (&subject.kind, Some(&subject.column))));
+    let Some((kind, column)) = subjects.find(|(kind, _)| scope.kinds.contains(*kind)) else { return false };
     let own = copy.spec.subject.as_ref().filter(|own| own.kind == *kind);
-    let is_carried =
-        own.is_some_and(|own| source.carriers.iter().any(|(from, to)| *to == own.column && declared.is_none_or(|d| d.column == *from)));
+    let is_carried = own.is_some_and(|own| source.carried_by(&own.column).any(|from| column.is_none_or(|column| column == from)));
     !source.filters.is_empty() && !source.columns.is_empty() && !is_carried
 }

@@ -1,9 +1,10 @@
 //! The erasure ledger: the keyed hashes of all erased subjects. It recognizes a subject without storing its identifier.
 
-use super::place::SubjectPlace;
+use super::place::{SubjectCell, SubjectPlace};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use common::conditional::Predicate;
 use common::ids::{FamilyId, TableId};
 use common::key::KeyRange;
 use common::row::packed::PackedRows;
@@ -142,48 +143,70 @@ impl ErasedRows {
 
     /// Rejects mutations that store data of an erased subject. Deletes pass.
     pub(crate) fn check(&mut self, key: &[u8], mutations: &[Mutation]) -> Result<()> {
+        self.check_change(key, mutations, false)
+    }
+
+    /// [`Self::check`], where `exists` says that the tablet applies the mutations only to an existing row. That takes no default.
+    pub(crate) fn check_change(&mut self, key: &[u8], mutations: &[Mutation], exists: bool) -> Result<()> {
         for mutation in mutations {
             if let Mutation::Combine { family, qualifier, .. } = mutation {
                 self.check_computed(*family, qualifier)?;
             }
         }
-        let stores = mutations.iter().any(|mutation| matches!(mutation, Mutation::Set { .. } | Mutation::Combine { .. }));
         let cells = mutations.iter().filter_map(|mutation| match mutation {
             Mutation::Set { family, qualifier, value, .. } => Some((*family, qualifier, &value[..])),
             _ => None,
         });
-        if stores { self.check_cells(key, cells) } else { Ok(()) }
+        if mutations.iter().any(stores) && self.matches(key, cells) {
+            return Err(self.rejection());
+        }
+        let Some(column) = self.erased_default() else { return Ok(()) };
+        let deleted = mutations.iter().rposition(|mutation| matches!(mutation, Mutation::DeleteRow));
+        let rest = &mutations[deleted.map_or(0, |at| at + 1)..];
+        let is_new = (!exists || deleted.is_some()) && rest.iter().any(stores);
+        if is_new && !rest.iter().any(|mutation| assigns(mutation, column)) { Err(self.default_rejection()) } else { Ok(()) }
     }
 
     /// [`Self::check`] of a packed row.
     pub(crate) fn check_packed(&mut self, rows: &PackedRows, index: usize) -> Result<()> {
         let row = rows.row(index);
-        let cells = row.cells().filter_map(|(at, value)| rows.columns().get(at).map(|(family, qualifier)| (*family, qualifier, value)));
-        if row.cell_count() > 0 { self.check_cells(row.head.key, cells) } else { Ok(()) }
-    }
-
-    fn check_cells<'a>(&mut self, key: &[u8], cells: impl Iterator<Item = (FamilyId, &'a Bytes, &'a [u8])>) -> Result<()> {
-        let (column, mut sets_column) = (self.place.cells().first().filter(|_| self.has_erased_default).cloned(), false);
-        let cells = cells.inspect(|(family, qualifier, _)| sets_column |= column.as_ref().is_some_and(|cell| cell.is(*family, qualifier)));
-        if self.matches(key, cells) {
+        let cells = || row.cells().filter_map(|(at, value)| rows.columns().get(at).map(|(family, qualifier)| (*family, qualifier, value)));
+        if row.cell_count() == 0 {
+            return Ok(());
+        }
+        if self.matches(row.head.key, cells()) {
             return Err(self.rejection());
         }
-        if column.is_some() && !sets_column {
-            let (table, kind) = (&self.table.name, &self.kind);
-            return Err(Error::refused(format!(
-                "table '{table}': the default of the subject column is a {kind} that was erased: write that column, or change its default"
-            )));
+        match self.erased_default() {
+            Some(column) if !cells().any(|(family, qualifier, _)| column.is(family, qualifier)) => Err(self.default_rejection()),
+            _ => Ok(()),
         }
-        Ok(())
     }
 
     /// [`Self::check`] of a conditional write.
     pub(crate) fn check_conditional(&mut self, write: &Conditional) -> Result<()> {
         match write {
             _ if self.contains_key(write.key()) => Err(self.rejection()),
-            Conditional::Check(check) => self.check(&check.key, &check.then).and_then(|()| self.check(&check.key, &check.otherwise)),
+            Conditional::Check(check) => {
+                self.check_change(&check.key, &check.then, needs_row(&check.predicate))?;
+                self.check(&check.key, &check.otherwise)
+            }
+            // It creates a row that does not exist.
+            Conditional::Modify(_) if self.has_erased_default => Err(self.default_rejection()),
             Conditional::Modify(modify) => modify.rules.iter().try_for_each(|rule| self.check_computed(rule.family, &rule.qualifier)),
         }
+    }
+
+    /// The subject column, if its default is an erased subject.
+    fn erased_default(&self) -> Option<&SubjectCell> {
+        self.place.cells().first().filter(|_| self.has_erased_default)
+    }
+
+    fn default_rejection(&self) -> Error {
+        let (table, kind) = (&self.table.name, &self.kind);
+        Error::refused(format!(
+            "table '{table}': the default of the subject column is a {kind} that was erased: write that column, or change its default"
+        ))
     }
 
     /// Only the tablet server learns the result of an append or an increment, and it has no ledger.
@@ -234,5 +257,28 @@ impl ErasedRows {
             || self.imports.iter().any(is_imported);
         self.last = Some((subject, erased));
         erased
+    }
+}
+
+fn stores(mutation: &Mutation) -> bool {
+    matches!(mutation, Mutation::Set { .. } | Mutation::Combine { .. })
+}
+
+/// Whether a mutation gives a column a value or an explicit null.
+fn assigns(mutation: &Mutation, column: &SubjectCell) -> bool {
+    match mutation {
+        Mutation::Set { family, qualifier, .. } | Mutation::DeleteColumn { family, qualifier, .. } => column.is(*family, qualifier),
+        Mutation::DeleteFamily { family } => *family == column.family,
+        Mutation::Combine { .. } | Mutation::DeleteRow => false,
+    }
+}
+
+/// Whether a predicate holds only for a row that exists.
+fn needs_row(predicate: &Predicate) -> bool {
+    match predicate {
+        Predicate::Cell(_) | Predicate::Filter(..) => true,
+        Predicate::All(all) => all.iter().any(needs_row),
+        Predicate::OneOf(any) => any.iter().all(needs_row),
+        Predicate::Not(_) => false,
     }
 }

@@ -11,7 +11,7 @@ use common::backoff::Backoff;
 use common::ids::{TableId, TabletId};
 use common::key::KeyRange;
 use common::schema::Table;
-use common::transaction::{Action, Holder, Reply, Request, RowWrite, Step, TransactionId, rolled_back};
+use common::transaction::{Action, Condition, Holder, Reply, Request, RowWrite, Step, TransactionId, rolled_back};
 use common::{Error, ErrorKind, Reason, Result};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
@@ -166,8 +166,9 @@ impl Participants {
             return Err(if is_in_doubt { Error::refused(why).with_reason(Reason::StatementCompletionUnknown) } else { rolled_back(&why) });
         }
         if let Some(mut erased) = ErasedRows::of(&catalog, tablet.table) {
-            let mut rows = piece.rows.iter().map(|write| &write.row).filter(|row| !row.mutations.is_empty());
-            rows.try_for_each(|row| erased.check(&row.key, &row.mutations))?;
+            let mut rows = piece.rows.iter().filter(|write| !write.row.mutations.is_empty());
+            let exists = |write: &RowWrite| matches!(write.condition, Condition::Unchanged(_));
+            rows.try_for_each(|write| erased.check_change(&write.row.key, &write.row.mutations, exists(write)))?;
             // A tombstone would store the subject again.
             piece.rows.iter_mut().filter(|write| erased.contains_key(&write.row.key)).for_each(|write| write.row.mutations.clear());
         }

@@ -55,6 +55,15 @@ pub(super) fn pass_on(state: &mut ClusterState, deleted: &Table) {
     });
 }
 
+/// Leaves the subject of a table with its copies, when the table gives it up. `old` still has it.
+pub(super) fn keep_subject(state: &mut ClusterState, old: &Table) {
+    change_copies(state, old.id, |source| {
+        if source.table == Some(old.id) {
+            source.follow(old);
+        }
+    });
+}
+
 /// The tags of a table's present and former columns, and of the attributes that preceded them.
 pub(crate) fn declared_tags(table: &Table) -> BTreeMap<String, BTreeSet<String>> {
     let mut tags = table.former_tags();

@@ -3,7 +3,7 @@
 //! The step compares the states before and after a command, so it covers every command that can declare a subject. It runs only
 //! once the record [`ENABLED`] exists, so that masters of all releases compute the same state.
 
-use super::{dropped_origins, readers, renames};
+use super::{dropped_origins, lineage, readers, renames};
 use crate::state::{ClusterState, differences, records};
 use common::Result;
 use common::ids::TableId;
@@ -54,7 +54,10 @@ fn identity(table: &Table) -> Option<(&str, &str)> {
 
 fn declared(state: &mut ClusterState, old: Option<&Arc<Table>>, table: &Table, at: Micros) -> Result<()> {
     dropped_origins::forget_subject(state, &table.name);
-    let Some(subject) = table.spec.subject.as_deref() else { return Ok(()) };
+    let Some(subject) = table.spec.subject.as_deref() else {
+        old.into_iter().for_each(|old| lineage::keep_subject(state, old));
+        return Ok(());
+    };
     let cloned = state.derived.get(&table.id).and_then(|derived| derived.clone_of).and_then(|(origin, _)| state.tables.get(&origin));
     if old.is_some() || cloned.is_some_and(|origin| identity(origin) != identity(table)) {
         request_check(state, table.id, at)?;

@@ -4,9 +4,10 @@
 
 use super::relation::Relation;
 use super::state::Executor;
-use crate::syntax::{Body, Clause, Cursor, Operand, Scope, Source};
+use crate::rows::is_relational;
+use crate::syntax::{Action, Body, Clause, Cursor, Insert, Operand, Scope, Source};
 use common::Result;
-use common::schema::{CopiedColumn, CopySource, Table};
+use common::schema::{CopiedColumn, CopySource, SubjectSpec, Table};
 use query::authorization::{all_rows, read_by};
 use query::client::Argument;
 use sql_dialect::lexer::{quoted_name, tokens};
@@ -30,6 +31,10 @@ struct Assignments<'a> {
     queries: Vec<Traced>,
     /// By column: the other columns of the same row that it takes.
     moved: BTreeMap<String, CopiedColumn>,
+    /// The columns that it assigns in existing rows, and that may name the subjects of copied values.
+    overwritten: BTreeSet<String>,
+    /// Those of them that get a constant, while another clause may copy into them.
+    constant: BTreeSet<String>,
     /// Whether a moved value can be one that the statement proposes, as in `SET a = excluded.b`.
     has_excluded: bool,
 }
@@ -68,7 +73,8 @@ fn takes_proposed(relation: Relation<'_>, column: &str) -> bool {
 
 impl<'a> Assignments<'a> {
     fn of(relation: Relation<'a>, reads_catalog: bool) -> Self {
-        let mut all = Self { relation, queries: Vec::new(), moved: BTreeMap::new(), has_excluded: false };
+        let (queries, moved, overwritten, constant) = Default::default();
+        let mut all = Self { relation, queries, moved, overwritten, constant, has_excluded: false };
         match &relation.dml.body {
             Body::Modify(modify, _) => modify.clauses.iter().for_each(|clause| all.add_clause(clause, modify.source.as_deref())),
             Body::Query(_) | Body::SetSequence(_) => {}
@@ -86,6 +92,7 @@ impl<'a> Assignments<'a> {
                     }
                 }
                 all.has_excluded = true;
+                all.add_blind_write(insert);
                 let updates = insert.on_conflict.iter().flat_map(|conflict| &conflict.update);
                 updates.flat_map(|update| &update.clauses).for_each(|clause| all.add_clause(clause, None));
             }
@@ -93,7 +100,32 @@ impl<'a> Assignments<'a> {
         all
     }
 
+    /// An `INSERT` without a check for duplicate keys leaves the copied values in the columns that it does not list.
+    fn add_blind_write(&mut self, insert: &Insert) {
+        let table = self.relation.table;
+        let Some(listed) = insert.columns.as_ref().filter(|_| insert.on_conflict.is_none() && !is_relational(table)) else { return };
+        let mut copied = table.lineage.sources.iter().flat_map(|source| source.columns.keys());
+        if copied.any(|name| table.column(name).is_some() && !listed.contains(name)) {
+            listed.iter().filter(|name| table.column(name).is_some()).for_each(|name| self.add_overwritten(name));
+        }
+    }
+
+    /// A subject can be declared later, so each carrier of a fitting type counts. Only its first change needs the masters.
+    fn add_overwritten(&mut self, column: &str) {
+        let table = self.relation.table;
+        let is_carrier = table.lineage.sources.iter().any(|source| source.carried_by(column).next().is_some());
+        if is_carrier && table.spec.type_of(column).is_some_and(SubjectSpec::allows) {
+            self.overwritten.insert(column.to_owned());
+        }
+    }
+
     fn add_clause(&mut self, clause: &Clause, source: Option<&str>) {
+        for (name, value) in clause.columns.iter().flatten().zip(&clause.values).filter(|_| clause.action == Action::Update) {
+            self.add_overwritten(name);
+            if value.expression().is_none() && self.overwritten.contains(name) {
+                self.constant.insert(name.clone());
+            }
+        }
         if source.is_none() {
             expressions(&clause.values)
                 .for_each(|(at, text)| self.add_moved(clause.columns.as_ref().and_then(|names| names.get(at)), text));
@@ -154,7 +186,7 @@ impl Executor<'_> {
             *sql = self.without_nested(std::mem::take(sql));
         }
         assignments.queries.retain(|query| self.may_name_table(&query.sql));
-        if !assignments.queries.is_empty() || !assignments.moved.is_empty() {
+        if !assignments.queries.is_empty() || !assignments.moved.is_empty() || !assignments.overwritten.is_empty() {
             self.copied = Some((relation.table.id, Box::pin(self.reads(assignments)).await));
         }
     }
@@ -186,10 +218,14 @@ impl Executor<'_> {
         Ok(reads)
     }
 
-    async fn reads(&mut self, Assignments { relation, queries, moved, has_excluded }: Assignments<'_>) -> Result<Vec<CopySource>> {
+    async fn reads(&mut self, assignments: Assignments<'_>) -> Result<Vec<CopySource>> {
+        let Assignments { relation, queries, moved, overwritten, constant, has_excluded } = assignments;
         let mut reads = Vec::new();
         for query in queries {
             reads.extend(self.reads_of(relation.table, query).await?);
+        }
+        for read in reads.iter_mut().filter(|read| read.table != Some(relation.table.id)) {
+            read.overwritten.extend(read.carriers.iter().filter(|(_, to)| constant.contains(*to)).map(|(from, _)| from.clone()));
         }
         for read in reads.iter_mut().filter(|_| has_excluded) {
             read.carriers.retain(|_, carrier| takes_proposed(relation, carrier));
@@ -199,7 +235,7 @@ impl Executor<'_> {
             }
         }
         let (table, column_changes) = (Some(relation.table.id), relation.table.former_columns.len());
-        reads.push(CopySource { table, column_changes, columns: moved, ..CopySource::default() });
+        reads.push(CopySource { table, column_changes, columns: moved, overwritten, ..CopySource::default() });
         Ok(reads)
     }
 }

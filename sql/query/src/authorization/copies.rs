@@ -69,7 +69,8 @@ impl Copier {
     /// # Errors
     /// `Internal` if a definition does not decode; the reason `ProgramLimitExceeded` for too many sources.
     pub fn extend(&self, target: &Table, reads: &[CopySource]) -> Result<Lineage> {
-        self.with_edges(target, reads.iter().map(|read| self.direct(target, read.clone())).collect())
+        let assigned: Vec<&String> = reads.iter().filter(|read| read.table == Some(target.id)).flat_map(|read| &read.overwritten).collect();
+        self.with_edges(target, reads.iter().map(|read| self.direct(target, read.clone())).collect(), &assigned)
     }
 
     /// The lineage of a derived table that keeps the rows of `served`, with what that reads and `successor` does not.
@@ -86,13 +87,15 @@ impl Copier {
             edge.columns.retain(|_, column| !column.from.is_empty());
             edge.filters.clear();
         }
-        self.with_edges(table, edges)
+        self.with_edges(table, edges, &[])
     }
 
-    fn with_edges(&self, target: &Table, edges: Vec<CopySource>) -> Result<Lineage> {
+    /// `assigned` are the columns that get new values in existing rows.
+    fn with_edges(&self, target: &Table, edges: Vec<CopySource>, assigned: &[&String]) -> Result<Lineage> {
         let found = self.closure(edges)?;
         let mut lineage = Lineage { sources: Vec::new(), untagged: target.lineage.untagged.clone() };
         target.lineage.sources.iter().for_each(|source| _ = lineage.add(self.current(source.clone())));
+        lineage.sources.iter_mut().for_each(|source| overwrite(source, assigned, &found));
         for mut source in found.iter().cloned() {
             self.stamp(&mut source, &found);
             if source.table == Some(target.id) {
@@ -122,6 +125,9 @@ impl Copier {
     /// A read of the target itself has filters only if it takes values of other rows. Row policies must then follow them.
     fn direct(&self, target: &Table, read: CopySource) -> CopySource {
         let mut read = self.current(read);
+        if read.table == Some(target.id) {
+            read.overwritten.clear();
+        }
         if let Some(table) = self.stored(&read) {
             let access = self.0.access(table);
             read.columns.values_mut().for_each(|column| column.from.retain(|name| !access.is_always_masked(column_of(name))));
@@ -230,6 +236,9 @@ impl Copier {
             if let Some(kind) = source.subject_kind.as_ref().filter(|kind| own.is_none_or(|own| own.kind != **kind)) {
                 effects.insert(format!("erasures of a {kind} do not delete the copied rows of {name}: declare its subject"));
             }
+            if source.subject_column.as_ref().is_some_and(|column| source.overwritten.contains(column)) {
+                effects.insert(format!("erasures miss the copied rows of {name} whose subject is overwritten, so receipts will list it"));
+            }
             let opt_out = self.stored(source).and_then(|table| table.spec.subject.as_ref()?.opt_out.as_ref());
             if opt_out.is_some() && opt_out != own.and_then(|own| own.opt_out.as_ref()) {
                 effects.insert(format!("the opt-outs of a copied table do not apply to the readers of {name}: declare its opt_out"));
@@ -244,6 +253,16 @@ fn column_of(read: &str) -> &str {
     read.split_once(CopiedColumn::MEMBER).map_or(read, |(family, _)| family)
 }
 
+/// Marks the carriers of `source` that a statement assigns, unless its `reads` copy the same column of that source again.
+fn overwrite(source: &mut CopySource, assigned: &[&String], reads: &[CopySource]) {
+    for (from, to) in source.carriers.iter().filter(|(_, to)| assigned.contains(to)) {
+        let is_same = |read: &CopySource| read.table == source.table && (read.table.is_some() || read.name == source.name);
+        if !reads.iter().any(|read| is_same(read) && read.carriers.get(from) == Some(to)) {
+            source.overwritten.insert(from.clone());
+        }
+    }
+}
+
 /// The edge to a source of `middle`, given the edge `outer` to `middle`.
 fn compose(outer: &CopySource, middle: &Table, mut inner: CopySource) -> CopySource {
     let origins = std::mem::take(&mut inner.columns);
@@ -254,6 +273,7 @@ fn compose(outer: &CopySource, middle: &Table, mut inner: CopySource) -> CopySou
             inner.columns.entry(name.clone()).or_default().merge(if inherits(read) { origin.clone() } else { CopiedColumn::default() });
         }
     }
+    inner.overwritten.extend(inner.carriers.iter().filter(|(_, to)| outer.overwritten.contains(*to)).map(|(from, _)| from.clone()));
     inner.carriers = inner.carriers.into_iter().filter_map(|(from, to)| Some((from, outer.carriers.get(&to)?.clone()))).collect();
     inner.through.extend(outer.through.iter().copied().chain((!is_temporary(&middle.name)).then_some(middle.id)));
     inner.filters.retain(|_| !outer.filters.is_empty());
