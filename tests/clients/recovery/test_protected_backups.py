@@ -87,13 +87,24 @@ def test_a_ledger_is_encrypted_or_its_backup_warns(old: Stele, tmp_path: Path) -
 
 
 @pytest.mark.long
-def test_a_backup_of_a_forgotten_table_needs_the_flag(binary: str, tmp_path: Path) -> None:
+def test_a_table_backup_keeps_its_protection_through_any_number_of_drops(binary: str, tmp_path: Path) -> None:
+    """A cluster backup has no edges of its own, so its table needs the flag by then."""
+    repository = (tmp_path / "repository").as_uri()
     with up(binary, tmp_path) as stele:
-        stele.rest.post("/v1/tables", {"name": "crm.gone", "key": [{"id": "string"}]})
+        execute(stele, "create schema crm", *(f"create table crm.{name} (id text primary key, email text)" for name in ("gone", "other")))
+        stele.rest.ingest("crm.gone", [{"id": "eve"}, {"id": "ann"}])
         stele.cli("admin", "backup", "crm.gone", tmp_path / "backup")
-        execute(stele, "alter table crm.gone set (subject = '{column: id}')")
-        stele.rest.call("DELETE", "/v1/tables/crm.gone?purge=true")
+        stele.cli("admin", "backup", "create", repository)
+        execute(stele, "alter table crm.gone rename to moved")
+        for table in "crm.moved", "crm.other":
+            execute(stele, f"alter table {table} set (subject = '{{column: id}}', column_tags = '{{email: [personal]}}')")
+        stele.cli("privacy", "erase", "eve", "--no-wait")
+        execute(stele, "drop table crm.moved purge", "drop table crm.other purge")
         for number in range(1_001):
             stele.rest.post("/v1/tables", {"name": f"crm.t{number}", "key": [{"id": "string"}], "subject": {"column": "id"}})
             stele.rest.call("DELETE", f"/v1/tables/crm.t{number}?purge=true")
-        expect_refusal(stele, tmp_path / "backup", "so long ago")
+        assert "warning" not in stele.cli("admin", "restore", tmp_path / "backup", "crm.back")
+        assert stele.rest.sql("select id from crm.back") == [["ann"]]
+        assert stele.rest.get("/v1/tables/crm.back")["spec"]["notes"]["email"]["tags"] == ["personal"]
+        with pytest.raises(AssertionError, match="so long ago.*--allow-unprotected"):
+            stele.cli("admin", "restore", repository, "--table=crm.other", "crm.other")

@@ -2,7 +2,7 @@
 
 use crate::state::tables::renames;
 use crate::state::{ClusterState, differences, retain};
-use common::ids::TableId;
+use common::ids::{SchemaVersion, TableId};
 use common::schema::{FormerColumn, SubjectSpec, Table, TableSpec};
 use common::value::ValueType;
 use protocol::catalog::Record;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 /// The key prefixes of its records. `erasure/last` numbers the erasures.
 const PREFIXES: [&str; 4] = ["auth/", DONE, "erasure/last", LEDGER];
-/// The subjects of dropped tables that it keeps. Those of the oldest tables are forgotten first.
+/// The [original](Declaration::is_original) subjects of dropped tables that it keeps, newest first. It keeps all other ones.
 const MAX_DROPPED_SUBJECTS: usize = 10_000;
 
 /// Whether a record belongs to the ledger.
@@ -46,13 +46,17 @@ struct Declaration {
     ty: ValueType,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     former_columns: Vec<FormerColumn>,
+    /// Whether the table was created with it. Every backup of that table then has it too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_original: bool,
 }
 
 impl Declaration {
     fn of(table: &Table) -> Option<Self> {
         let subject = table.spec.subject.as_deref()?.clone();
         let ty = table.spec.type_of(&subject.column)?;
-        Some(Self { table: table.id, name: table.name.clone(), subject, ty, former_columns: table.former_columns.clone() })
+        let is_original = table.schema_version == SchemaVersion(1);
+        Some(Self { table: table.id, name: table.name.clone(), subject, ty, former_columns: table.former_columns.clone(), is_original })
     }
 }
 
@@ -61,7 +65,9 @@ impl Ledger {
     #[must_use]
     pub fn updated(&self, cluster: &str, state: &ClusterState) -> Self {
         let records = PREFIXES.iter().flat_map(|prefix| state.records_under(prefix)).cloned().collect();
-        let dropped = self.subjects.iter().rev().filter(|known| !state.tables.contains_key(&known.table)).take(MAX_DROPPED_SUBJECTS);
+        let dropped = self.subjects.iter().rev().filter(|known| !state.tables.contains_key(&known.table));
+        let (original, later): (Vec<&Declaration>, Vec<&Declaration>) = dropped.partition(|known| known.is_original);
+        let dropped = original.into_iter().take(MAX_DROPPED_SUBJECTS).chain(later);
         let mut subjects: Vec<_> = dropped.cloned().chain(state.tables.values().filter_map(|table| Declaration::of(table))).collect();
         subjects.sort_by_key(|declaration| declaration.table);
         Self { cluster: cluster.to_owned(), version: state.version, records, subjects, replacements: renames::replacements(state) }

@@ -14,7 +14,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The number of dropped names that are remembered only for backups. The oldest are forgotten first.
+/// The number of records that are not [pinned](renames::pinned). The oldest are forgotten first.
 const MAX_REMEMBERED: usize = 1_000;
 /// The size of their records together.
 const MAX_REMEMBERED_BYTES: usize = 4 << 20;

@@ -1,4 +1,8 @@
 //! Renames and replacements of tables. A backup has the name and the id of its time, and must get its table's present protection.
+//!
+//! These records are the edges from rows outside the catalog to their table. Those of a snapshot live as long as it does, and those of
+//! a table backup for good, because Stele never learns that one is deleted. Only the other records are evicted. Cluster backups and
+//! the table backups of release 0.3.0 use those, and a restore is refused if it may lack one.
 
 use crate::state::{ClusterState, TableOperation};
 use common::ids::TableId;
@@ -14,7 +18,7 @@ use std::sync::Arc;
 
 /// The key prefix of the records. A former name and id follow.
 const RECORDS: &str = "renamed/";
-/// The number of records that only backups need. Those of dropped tables are forgotten first, and then the oldest.
+/// The number of records that are not [`pinned`]. Those of dropped tables are forgotten first, and then the oldest.
 const MAX_RECORDS: usize = 2_000;
 /// The record whose time is that of the newest rename or drop that was forgotten.
 const HORIZON: &str = "lineage/horizon";
@@ -25,6 +29,9 @@ struct Successor {
     former: TableId,
     id: TableId,
     name: String,
+    /// Whether a table backup refers to the former id and name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_backed_up: bool,
 }
 
 fn key(id: TableId, name: &str) -> String {
@@ -35,6 +42,41 @@ fn all(state: &ClusterState) -> impl Iterator<Item = (&Record, Successor)> {
     state.records_under(RECORDS).filter_map(|record| Some((record, record.parse().ok()?)))
 }
 
+fn successor(state: &ClusterState, id: TableId, name: &str) -> Option<Successor> {
+    state.records.get(&key(id, name))?.parse().ok()
+}
+
+fn store(state: &mut ClusterState, key: String, successor: &Successor, written_at: Micros) {
+    if let Ok(RecordWrite { key, value: Some(value), .. }) = RecordWrite::put(key, successor) {
+        state.records.insert(key.clone(), Record { key, value, version: state.version + 1, written_at });
+    }
+}
+
+/// Records the edges from a new table backup to its table, origins and sources. One that is known only by name has the id 0.
+pub(super) fn note_backup(state: &mut ClusterState, table: &Table, at: Micros) {
+    // Masters of an earlier release keep no such record, and replicas must not diverge.
+    if !state.records.contains_key(LINEAGE_ENABLED) {
+        return;
+    }
+    let named = |name: &String| {
+        let dropped = || {
+            state.tables.values().filter(|found| found.dropped.as_ref().is_some_and(|drop| drop.name == *name)).max_by_key(|found| found.id)
+        };
+        state.table_named(name).map(|found| found.id).or_else(|| dropped().map(|found| found.id)).unwrap_or(TableId(0))
+    };
+    let mut edges = vec![(table.id, &table.name)];
+    edges.extend(table.origins.iter().map(|origin| (named(origin), origin)));
+    let sources = table.lineage.sources.iter().filter(|source| !source.name.is_empty());
+    edges.extend(sources.map(|source| (source.table.unwrap_or_else(|| named(&source.name)), &source.name)));
+    for (id, name) in edges {
+        let known = successor(state, id, name).unwrap_or_else(|| Successor { former: id, id, name: name.clone(), is_backed_up: false });
+        if !known.is_backed_up {
+            let written_at = state.records.get(&key(id, name)).map_or(at, |record| record.written_at);
+            store(state, key(id, name), &Successor { is_backed_up: true, ..known }, written_at);
+        }
+    }
+}
+
 /// Records that a table of production continues under another id or name.
 pub(crate) fn remember(state: &mut ClusterState, (old_id, old_name): (TableId, &str), (id, name): (TableId, &str), at: Micros) {
     // Masters of an earlier release keep no such record, and replicas must not diverge.
@@ -43,12 +85,10 @@ pub(crate) fn remember(state: &mut ClusterState, (old_id, old_name): (TableId, &
     }
     super::lineage::follow(state, old_id, id, name);
     let earlier = all(state).filter(|(_, successor)| successor.id == old_id);
-    let mut moved: Vec<_> = earlier.map(|(record, successor)| (record.key.clone(), successor.former, record.written_at)).collect();
-    moved.push((key(old_id, old_name), old_id, at));
-    for (key, former, written_at) in moved {
-        if let Ok(RecordWrite { key, value: Some(value), .. }) = RecordWrite::put(key, &Successor { former, id, name: name.to_owned() }) {
-            state.records.insert(key.clone(), Record { key, value, version: state.version + 1, written_at });
-        }
+    let mut moved: Vec<_> = earlier.map(|(record, old)| (record.key.clone(), old.former, old.is_backed_up, record.written_at)).collect();
+    moved.push((key(old_id, old_name), old_id, successor(state, old_id, old_name).is_some_and(|old| old.is_backed_up), at));
+    for (key, former, is_backed_up, written_at) in moved {
+        store(state, key, &Successor { former, id, name: name.to_owned(), is_backed_up }, written_at);
     }
     if state.records_under(RECORDS).count() > MAX_RECORDS {
         let pinned = pinned(state);
@@ -62,11 +102,10 @@ pub(crate) fn remember(state: &mut ClusterState, (old_id, old_name): (TableId, &
 
 /// The last id and name of a table.
 pub(super) fn resolve(state: &ClusterState, id: TableId, name: &str) -> (TableId, String) {
-    let successor = state.records.get(&key(id, name)).and_then(|record| record.parse::<Successor>().ok());
-    successor.map_or_else(|| (id, name.to_owned()), |successor| (successor.id, successor.name))
+    successor(state, id, name).map_or_else(|| (id, name.to_owned()), |last| (last.id, last.name))
 }
 
-/// The keys of the renames and drops that protect the rows of a table or a snapshot. No limit evicts them.
+/// The keys of the renames and drops that protect the rows of a table, a snapshot or a table backup. No limit evicts them.
 pub(super) fn pinned(state: &ClusterState) -> BTreeSet<String> {
     let mut keys = BTreeSet::new();
     // Masters of an earlier release evict any record, and replicas must not diverge.
@@ -84,6 +123,10 @@ pub(super) fn pinned(state: &ClusterState) -> BTreeSet<String> {
         for (id, name) in sources.chain([(table.id, &table.name)]) {
             keys.extend([key(id, name), DroppedOrigin::key(&resolve(state, id, name).1)]);
         }
+    }
+    for (record, last) in all(state).filter(|(_, last)| last.is_backed_up) {
+        let former = record.key[RECORDS.len()..].rsplit_once('/').map_or("", |(name, _)| name);
+        keys.extend([record.key.clone(), DroppedOrigin::key(former), DroppedOrigin::key(&last.name)]);
     }
     keys.extend(state.retired.values().flat_map(|definition| &definition.inputs).map(|name| DroppedOrigin::key(name)));
     keys
@@ -105,7 +148,8 @@ pub(crate) fn is_forgotten(state: &ClusterState, table: &Table, since: Micros) -
         Some(dropped) => dropped.name == name && found.origins == table.origins,
         None => found.name == name,
     });
-    !is_known && state.records.get(HORIZON).is_some_and(|horizon| horizon.written_at >= since)
+    let is_pinned = successor(state, table.id, &table.name).is_some_and(|last| last.is_backed_up);
+    !is_known && !is_pinned && state.records.get(HORIZON).is_some_and(|horizon| horizon.written_at >= since)
 }
 
 /// Gives a backup's table the names that its origins have got since. [`pass_on`] does that for the copies in the cluster.
@@ -156,8 +200,8 @@ pub(super) fn follow(state: &ClusterState, source: &Table, mut copy: Table) -> T
 
 /// Updates a source in the lineage of a backup. In another cluster, its id may belong to an unrelated table.
 fn locate(state: &ClusterState, source: &mut CopySource) {
-    if let Some(successor) = source.table.and_then(|id| state.records.get(&key(id, &source.name))?.parse::<Successor>().ok()) {
-        (source.table, source.name) = (Some(successor.id), successor.name);
+    if let Some(last) = source.table.and_then(|id| successor(state, id, &source.name)) {
+        (source.table, source.name) = (Some(last.id), last.name);
     }
     source.table.take_if(|id| state.tables.get(id).is_none_or(|table| environment::split(&table.name).1 != source.name));
 }

@@ -10,7 +10,7 @@
 //! the entry that ends the procedure.
 
 use super::snapshots::{self, WHY_SCHEDULE};
-use super::{dropped_origins, environment_clones, rollups, subjects};
+use super::{dropped_origins, environment_clones, renames, rollups, subjects};
 use crate::state::model::names::check_dataset;
 use crate::state::tablets::tablet_gc;
 use crate::state::{ClusterState, PlannedTablet, TableOperation, TableProcedure, TableStep, Tablet};
@@ -127,7 +127,7 @@ pub(crate) fn backup_table(state: &mut ClusterState, source: &TableSource, locat
         let other = Error::refused(format!("procedure {id} is writing a backup to '{location}': choose another location"));
         return if same { Ok(id) } else { Err(other) };
     }
-    let ((id, snapshot, _), definition) = match source {
+    let ((id, snapshot, shape), definition) = match source {
         // Masters of an earlier release refuse derived and system tables, and replicas must not diverge.
         TableSource::Table { table } if state.records.contains_key(environment::undo::ENABLED) => {
             let (shape, definition) = state.backed_up_table(table)?;
@@ -135,6 +135,7 @@ pub(crate) fn backup_table(state: &mut ClusterState, source: &TableSource, locat
         }
         _ => (find_source(state, source, at)?, None),
     };
+    renames::note_backup(state, &shape, at);
     let step = if snapshot == id { TableStep::Flushing } else { TableStep::Copying };
     insert(
         state,
