@@ -6,11 +6,13 @@
 //! - `free_space`: the limits that keep a local disk from filling up.
 //! - `timeouts`, `http_errors`, `diagnosis`: HTTP timeouts, and the classification and explanation of failures.
 //! - `create`, `delete`, `suffix`: create-if-absent, batched deletes, and reads of an object's tail.
+//! - `abort_on_drop`: the cleanup of cancelled multipart uploads.
 //! - `hedged_retry`: hedging and backoff for idempotent requests.
 //! - `capability_probe`: the startup check of create-if-absent.
 //! - `observed`, `redaction`: metrics and spans of all requests, and the removal of credentials from their errors.
 //! - `faulty`: fault injection for tests.
 
+mod abort_on_drop;
 mod aws_profile;
 mod azure;
 mod capability_probe;
@@ -34,6 +36,7 @@ mod s3;
 mod suffix;
 mod timeouts;
 
+pub use abort_on_drop::AbortOnDrop;
 pub use capability_probe::{keeps_deleted_objects, prove_create_if_absent};
 pub use create::{Creation, create_if_absent, try_create};
 pub use delete::delete_objects;

@@ -4,7 +4,7 @@ use super::table::BackupObject;
 use bytes::Bytes;
 use common::ids::TabletId;
 use common::objects::SstableName;
-use common::store::{SharedStore, delete_objects, failed};
+use common::store::{AbortOnDrop, SharedStore, delete_objects, failed};
 use common::{Error, ErrorKind, Result};
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -333,7 +333,9 @@ async fn upload(chunks: Chunks, target: Target<'_>, expected: Option<&BackupObje
     let mut sink = match target.size <= PART_BYTES as u64 {
         true => Sink::Whole(Vec::new()),
         false => {
-            Sink::Parts(WriteMultipart::new_with_chunk_size(target.store.put_multipart(&target.path).await.map_err(unwritten)?, PART_BYTES))
+            // The failure of another copy, a cancellation and the loss of leadership drop this one.
+            let parts = AbortOnDrop::boxed(target.store.put_multipart(&target.path).await.map_err(unwritten)?);
+            Sink::Parts(WriteMultipart::new_with_chunk_size(parts, PART_BYTES))
         }
     };
     let sent = send(chunks, &mut sink, &target, progress)

@@ -2,7 +2,7 @@
 //!
 //! One part is in flight while the writer fills the next, so encoding does not wait for the store.
 
-use common::store::{SharedStore, failed};
+use common::store::{AbortOnDrop, SharedStore, failed};
 use common::{Error, Result};
 use object_store::path::Path;
 use object_store::{MultipartUpload, ObjectStoreExt, PutPayloadMut};
@@ -53,7 +53,11 @@ impl Upload {
         self.join_part().await?;
         let parts = match &mut self.parts {
             Some(parts) => parts,
-            none => none.insert(self.store.put_multipart(&self.path).await.map_err(|e| failed("create", &self.path, &e))?),
+            none => {
+                let parts = self.store.put_multipart(&self.path).await.map_err(|e| failed("create", &self.path, &e))?;
+                // A tablet that moves drops its compaction.
+                none.insert(AbortOnDrop::boxed(parts))
+            }
         };
         self.sent += self.buffer.content_length() as u64;
         self.in_flight.spawn(parts.put_part(std::mem::take(&mut self.buffer).freeze()).in_current_span());
@@ -105,15 +109,6 @@ impl Upload {
     }
 }
 
-/// A tablet that moves drops its compaction. The stored parts would cost money, and could keep erased rows.
-impl Drop for Upload {
-    fn drop(&mut self) {
-        if let Some((mut parts, runtime)) = self.parts.take().zip(tokio::runtime::Handle::try_current().ok()) {
-            runtime.spawn(async move { parts.abort().await });
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -155,15 +150,16 @@ mod tests {
 
     #[tokio::test]
     async fn a_lost_answer_fails_no_upload_and_a_dropped_one_is_aborted() {
-        let aborted = Arc::new(tokio::sync::Notify::new());
         let begun = async || {
+            let aborted = Arc::new(tokio::sync::Notify::new());
             let mut upload = Upload::new(Arc::new(InMemory::new()), Path::from("sstable"));
             upload.write(&vec![1; PART_BYTES + 1]).await.unwrap();
-            upload.parts = Some(Box::new(Unanswered(upload.parts.take().unwrap(), aborted.clone())));
-            upload
+            upload.parts = Some(AbortOnDrop::boxed(Box::new(Unanswered(upload.parts.take().unwrap(), aborted.clone()))));
+            (upload, aborted)
         };
-        assert_eq!(begun().await.finish().await.unwrap(), PART_BYTES as u64 + 1);
-        drop(begun().await);
+        assert_eq!(begun().await.0.finish().await.unwrap(), PART_BYTES as u64 + 1);
+        let (upload, aborted) = begun().await;
+        drop(upload);
         tokio::time::timeout(std::time::Duration::from_secs(10), aborted.notified()).await.unwrap();
     }
 
