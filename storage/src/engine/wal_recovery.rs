@@ -9,9 +9,9 @@ use crate::LogConfig;
 use crate::format::{LogBody, LogName, LogRecord, NO_SEGMENT};
 use crate::shared::Shared;
 use crate::tablet::{LogNeed, LogSource};
-use crate::wal::replicated::{WalEnd, wal_end};
+use crate::wal::replicated::{WalEnd, check_end, wal_end};
 use crate::wal::{
-    LogReader, Part, RecordStream, ReplayCache, fence_log, incarnations, log_exists, remove_log, remove_objects, saved_requests,
+    LastCommit, LogReader, Part, RecordStream, ReplayCache, fence_log, incarnations, log_exists, remove_log, remove_objects, saved_requests,
 };
 use common::store::{DurableLocal, SharedStore};
 use common::{Error, ErrorKind, Result};
@@ -102,8 +102,8 @@ impl WalRecovery {
     async fn dead(&self, log: LogName, fence: Option<u64>) -> Result<Arc<LogReader>> {
         let cell = self.logs.lock().entry(log).or_default().clone();
         let reader = cell.get_or_try_init(|| async {
-            if let Some((_, files)) = self.folder(log) {
-                return LogReader::files(files.clone(), log).await.map(Arc::new);
+            if let Some((dir, files)) = self.folder(log) {
+                return Ok(Arc::new(LogReader::files(files.clone(), log).await?.reaching(LastCommit::read(dir, log))));
             }
             let fence = match fence {
                 Some(fence) => fence,
@@ -114,8 +114,9 @@ impl WalRecovery {
                     }
                 },
             };
-            let listed = LogReader::objects(self.store().clone(), log, fence).await?.with_cache(self.replay_cache.clone());
-            Ok(Arc::new(listed.with_indexes_of(self.prefetch.take(log).as_deref())))
+            let (listing, check) = (LogReader::objects(self.store().clone(), log, fence), Box::pin(check_end(self.store(), log, fence)));
+            let (listed, ()) = futures::future::try_join(listing, check).await?;
+            Ok::<_, Error>(Arc::new(listed.with_cache(self.replay_cache.clone()).with_indexes_of(self.prefetch.take(log).as_deref())))
         });
         reader.await.cloned()
     }

@@ -91,6 +91,12 @@ pub fn log_folder(log_dir: &std::path::Path, log: LogName) -> PathBuf {
     server_folder(log_dir, log).join(log.incarnation.to_string())
 }
 
+/// The commit marker of a log, beside its folder.
+#[must_use]
+pub fn commit_marker(log_dir: &std::path::Path, log: LogName) -> PathBuf {
+    server_folder(log_dir, log).join(format!("{}.end", log.incarnation))
+}
+
 /// The folder of all logs of a server.
 #[must_use]
 pub fn server_folder(log_dir: &std::path::Path, log: LogName) -> PathBuf {

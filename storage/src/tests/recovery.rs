@@ -47,8 +47,10 @@ async fn a_torn_tail_was_never_acknowledged_and_is_cut() {
     let (_, tablet) = world.start().await;
     write(&tablet, set("a", "1")).await;
     let file = segments(&world).pop().unwrap();
-    let acknowledged = groups_of(&file).len();
+    let (acknowledged, marker) = (groups_of(&file).len(), world.log_dir().join("log/1/1.end"));
+    let marked = fs::read(&marker).unwrap();
     write(&tablet, set("b", "2")).await;
+    fs::write(marker, marked).unwrap();
     let whole = groups_of(&file);
     let epoch_one = world.store.clone();
     drop(tablet);
@@ -137,7 +139,7 @@ async fn a_missing_segment_is_damage() {
     }
     let files = segments(&world);
     assert!(files.len() >= 3, "{files:?}");
-    for lost in &files[..files.len() - 1] {
+    for lost in &files {
         let kept = fs::read(lost).unwrap();
         fs::remove_file(lost).unwrap();
         let engine = world.engine().await;

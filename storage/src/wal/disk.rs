@@ -2,6 +2,7 @@
 
 use super::batch::{Batch, Done, EncodedRecords};
 use super::commit_delay::{CommitDelay, Wait};
+use super::commit_marker::CommitMarker;
 use super::group::{GroupHeader, HEADER_BYTES, segment_end, segment_header};
 use super::index::Index;
 use super::live::LiveSegments;
@@ -156,6 +157,7 @@ struct Writer {
     shared: Arc<Shared>,
     metrics: Arc<Metrics>,
     file: SegmentFile,
+    marker: CommitMarker,
     segment: u64,
     /// Number of the next group in it.
     group: u64,
@@ -167,8 +169,8 @@ impl Writer {
     fn begin(config: &DiskLogConfig, folder: PathBuf, shared: Arc<Shared>, metrics: Arc<Metrics>) -> Result<Self> {
         let file = create_segment(&folder, config.name, 1, config.segment_bytes)?;
         let (name, segment_bytes, clock) = (config.name, config.segment_bytes, config.clock.clone());
-        let buffer = Vec::new();
-        let writer = Self { name, folder, segment_bytes, clock, shared, metrics, file, segment: 1, group: 1, buffer };
+        let (marker, buffer) = (CommitMarker::create(&config.log_dir, name)?, Vec::new());
+        let writer = Self { name, folder, segment_bytes, clock, shared, metrics, file, marker, segment: 1, group: 1, buffer };
         writer.publish(|_| {});
         Ok(writer)
     }
@@ -220,6 +222,7 @@ impl Writer {
         let header = GroupHeader::of(self.group, records, &self.buffer[HEADER_BYTES..])?.encode();
         self.buffer[..HEADER_BYTES].copy_from_slice(&header);
         self.write_synced()?;
+        self.marker.advance(self.segment, self.group - 1);
         WAL_COMMIT_SECONDS.observe(started.elapsed().as_secs_f64());
         self.metrics.log_groups.add(1);
         self.metrics.log_bytes.add(batch.bytes() as u64);

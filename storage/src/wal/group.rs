@@ -13,7 +13,7 @@
 //! ```
 //!
 //! Each group takes one write and one fdatasync, and the next group is written only afterwards.
-//! A damaged group that is followed by a later group is therefore corruption. Damage at the end of the file is a torn tail.
+//! A damaged group that is followed by a later group is therefore corruption. Damage at the end, after the commit marker, is a torn tail.
 //! A segment without a footer may end with preallocated zeros.
 
 use super::index::{Index, footer};

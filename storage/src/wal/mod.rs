@@ -6,6 +6,7 @@
 //!
 //! - `disk`, `group`: the WAL on a local disk, and its framing.
 //! - `segment_file`, `commit_delay`: its preallocated file, and the wait for larger groups.
+//! - `commit_marker`: tells damage at its end from a torn write.
 //! - `object`, `object_format`: the WAL in the object store, and its format.
 //! - `replicated`: the same, with the newest appends on the disks of three servers.
 //! - `batch`: the appends of one group commit.
@@ -18,6 +19,7 @@
 
 mod batch;
 mod commit_delay;
+mod commit_marker;
 mod disk;
 mod group;
 mod index;
@@ -34,6 +36,7 @@ mod segment_file;
 mod segments;
 
 pub(crate) use batch::EncodedRecords;
+pub(crate) use commit_marker::LastCommit;
 pub(crate) use disk::{DiskLog, DiskLogConfig};
 #[cfg(test)]
 pub(crate) use index::Index;

@@ -3,6 +3,7 @@
 //! Files of a [`super::DiskLog`] and objects of an [`super::ObjectLog`] share their naming, trailing index and read interface.
 //! Only the newest file may lack its index. That file is scanned, and a torn tail is discarded.
 
+use super::commit_marker::LastCommit;
 use super::index::{Index, Part, find_index};
 use super::object_format::{ObjectHeader, ObjectKind};
 use super::replay_cache::ReplayCache;
@@ -49,6 +50,8 @@ pub(crate) struct LogReader {
     segments: BTreeMap<u64, Arc<OnceCell<Contents>>>,
     /// Whether the newest may be torn.
     torn: bool,
+    /// Nothing up to here is torn.
+    last_commit: Option<LastCommit>,
     /// A permit for each chunk request in flight.
     requests: Semaphore,
     cache: Option<Arc<ReplayCache>>,
@@ -87,6 +90,14 @@ impl LogReader {
         Ok(Self::of(store, name, numbers, true))
     }
 
+    /// Makes the loss of anything up to `last_commit` an error of the reads that need it.
+    pub(crate) fn reaching(mut self, last_commit: Option<LastCommit>) -> Self {
+        if let Some(last) = last_commit.as_ref().filter(|last| last.segment >= self.end()) {
+            self.segments.insert(last.segment, Arc::default());
+        }
+        Self { last_commit, ..self }
+    }
+
     /// The objects of a log that lie without gap below its fence.
     ///
     /// # Errors
@@ -113,7 +124,7 @@ impl LogReader {
     pub(crate) fn live(store: SharedStore, name: LogName, indexes: Vec<(u64, Arc<Index>)>) -> Self {
         let known = |index| OnceCell::new_with(Some(Contents { index, whole: None, shared_bytes: None }));
         let segments = indexes.into_iter().map(|(number, index)| (number, Arc::new(known(index)))).collect();
-        Self { store, name, segments, torn: false, requests: Semaphore::new(MAX_CHUNK_REQUESTS), cache: None }
+        Self { store, name, segments, torn: false, last_commit: None, requests: Semaphore::new(MAX_CHUNK_REQUESTS), cache: None }
     }
 
     fn of(store: SharedStore, name: LogName, numbers: Vec<u64>, torn: bool) -> Self {
@@ -122,6 +133,7 @@ impl LogReader {
             name,
             segments: numbers.into_iter().map(|n| (n, Arc::default())).collect(),
             torn,
+            last_commit: None,
             requests: Semaphore::new(MAX_CHUNK_REQUESTS),
             cache: None,
         }
@@ -249,7 +261,7 @@ impl LogReader {
         let at_end = |why: &str| damaged(&path, size.saturating_sub(super::index::FOOTER_BYTES as u64), why);
         let Some(lies) = find_index(&tail, size) else {
             if self.torn && number + 1 == self.end() {
-                let index = scan(&self.store, &path, size, (self.name, number)).await?;
+                let index = scan(&self.store, &path, size, (self.name, number), self.last_commit.as_ref()).await?;
                 return Ok(Contents { index: Arc::new(index), whole: None, shared_bytes: None });
             }
             if start == 0 && ObjectHeader::decode(&tail, self.name, number).is_ok_and(|h| h.kind == ObjectKind::Fence) {

@@ -1,5 +1,6 @@
 //! Sequential scan of a WAL segment that has no index: reads groups in order, up to the first incomplete one.
 
+use super::commit_marker::LastCommit;
 use super::group::{GroupHeader, HEADER_BYTES, check_segment_header, later_group_in};
 use super::index::Index;
 use crate::format::{LogName, LogRecord};
@@ -21,28 +22,31 @@ pub(super) fn damaged(path: &Path, at: u64, why: &str) -> Error {
     Error::corrupt(format!("log segment '{path}' at offset {at}: {why}"))
 }
 
-/// What the whole groups of a file of `size` bytes hold. Damage that no later group follows is a torn tail: it was never
+/// What the whole groups of a file of `size` bytes hold. Damage after `last` that no later group follows is a torn tail: it was never
 /// acknowledged, and is cut.
 ///
 /// # Errors
 /// `Corrupt`, naming file and offset, `Unavailable`.
-pub(super) async fn scan(store: &SharedStore, path: &Path, size: u64, segment: (LogName, u64)) -> Result<Index> {
+pub(super) async fn scan(store: &SharedStore, path: &Path, size: u64, segment: (LogName, u64), last: Option<&LastCommit>) -> Result<Index> {
     let mut file = Window { store, path, size, at: 0, bytes: Bytes::new() };
     let head = file.read(0, SEGMENT_HEADER_BYTES).await?;
-    let mut at = match check_segment_header(&head, segment.0, segment.1) {
-        Ok(length) => length as u64,
-        Err(e) => {
-            file.torn(0, 0, 0, &e.message).await?;
-            return Ok(Index::default());
-        }
+    let mut next = match check_segment_header(&head, segment.0, segment.1) {
+        Ok(length) => Some(length as u64),
+        Err(e) => file.torn(0, 0, 0, &e.message).await?,
     };
-    let mut index = Index::default();
-    for number in 1.. {
-        match group(&mut file, at, number, &mut index).await? {
-            Some(next) => at = next,
-            None => break,
-        }
+    let (mut index, mut number, mut end) = (Index::default(), 0, 0);
+    while let Some(at) = next {
+        (number, end) = (number + 1, at);
+        next = group(&mut file, at, number, &mut index).await?;
     }
+    if let Some(last) = last.filter(|last| last.segment == segment.1 && last.group >= number) {
+        return Err(damaged(path, end, &format!("acknowledged writes are damaged or cut off: {}", last.remedy())));
+    }
+    tracing::warn!(
+        segment = %path,
+        offset = end,
+        "recovering a WAL that was not closed: if its volume is a snapshot or a copy, send the writes since that was taken again"
+    );
     Ok(index)
 }
 
@@ -121,12 +125,7 @@ impl Window<'_> {
             from += READ_BYTES;
         }
         if !is_unwritten {
-            tracing::warn!(
-                segment = %self.path,
-                offset = at,
-                why,
-                "discarding the incomplete last commit of a WAL: it was not acknowledged, unless the disk has damaged it since"
-            );
+            tracing::warn!(segment = %self.path, offset = at, why, "the last commit of a WAL is incomplete");
         }
         Ok(None)
     }

@@ -29,6 +29,9 @@ pub(crate) fn remove_log(log_dir: &Path, log: LogName) -> Result<()> {
     let folder = names::log_folder(log_dir, log);
     let mut numbers = numbered(&folder)?.unwrap_or_default();
     numbers.sort_unstable();
+    let marker = names::commit_marker(log_dir, log);
+    fs::remove_file(&marker)
+        .or_else(|e| if e.kind() == std::io::ErrorKind::NotFound { Ok(()) } else { Err(failed("delete", &marker, &e)) })?;
     for number in numbers {
         fail::fail_point!("dead-log-delete", |_| Err(Error::unavailable("failpoint: dead-log-delete")));
         let path = folder.join(names::segment(number));

@@ -1,6 +1,7 @@
 """`stele admin abandon-wal` reopens the tablets of a lost volume."""
 
 import json
+import os
 import shutil
 from contextlib import closing
 from http.client import HTTPConnection
@@ -11,6 +12,7 @@ from harness.rest import wait_for
 from recovery_support import (
     PROJECT,
     USERS,
+    create_users,
     expect_derived_equal_sql,
     expect_gone,
     positions,
@@ -75,6 +77,33 @@ def test_flushed_rows_return_and_derived_tables_follow(binary: str, tmp_path: Pa
         cluster.roles.servers[0].start()
         wait_for("the old server", lambda: [s for s in cluster.rest.get("/v1/admin/servers")["servers"] if s["id"] == 1 and s["live"]])
         wait_for("the tablet to stay with its new server", lambda: cluster.rest.tablets(USERS)[0].get("waits_for_server") == 2)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("damage", ["cut", "flipped"])
+def test_damage_at_the_end_of_a_wal_on_disk_is_no_torn_write(binary: str, tmp_path: Path, damage: str) -> None:
+    with small_cluster(binary, tmp_path, "disk") as cluster:
+        create_users(cluster)
+        put(cluster, range(10), "kept")
+        put(cluster, [10], "last-commit")
+        server = cluster.roles.servers[0]
+        server.kill()
+        [marker] = (tmp_path / "server0").rglob("1.end")
+        segment = max(marker.with_suffix("").iterdir())
+        content = segment.read_bytes()
+        if damage == "cut":
+            os.truncate(segment, content.rindex(b"STLG", 0, content.index(b"last-commit")))
+        else:
+            last = content.rindex(b"STLG") + 40
+            segment.write_bytes(content[:last] + bytes([content[last] ^ 1]) + content[last + 1 :])
+        server.start()
+        wait_for("the error", lambda: f"delete '{marker}'" in cluster.cli("admin", "tablets", "--json"))
+        assert cluster.rest.tablets(USERS)[0]["state"] != "open"
+        server.kill()
+        marker.unlink()
+        server.start()
+        assert rows(cluster, "select count(*) from raw.users where plan = 'kept'") == [[10]]
+        assert "recovering a WAL that was not closed" in server.output()
 
 
 @pytest.mark.long

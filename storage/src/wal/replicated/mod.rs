@@ -29,6 +29,7 @@ pub(crate) use log::ReplicatedLog;
 pub use messages::{Peer, ReplicaRequest, ReplicaTransport};
 pub use replica_set::{Replication, ReplicationStatus};
 pub use replicas::{Replicas, SealedReplica};
+pub(crate) use tail::check_end;
 pub use tail::{MissingTail, WalEnd, wal_end};
 
 /// The size of a whole replica set, with the owner.

@@ -17,7 +17,7 @@ use crate::wal::object_format::{Membership, ObjectHeader, ObjectKind, finish_obj
 use bytes::Bytes;
 use common::ids::ServerId;
 use common::store::{HedgedRetry, SharedStore, delete_objects};
-use common::{Error, Result};
+use common::{Error, ErrorKind, Result};
 use std::time::Duration;
 
 /// An unanswered request is sent again after this delay, and a put after as long again for each [`HEDGE_BYTES`].
@@ -64,6 +64,22 @@ pub async fn wal_end(store: &SharedStore, log: LogName, fence: u64) -> Result<Wa
                 return Err(Error::corrupt(format!("object '{}' follows the fence, but is no tail", names::log_object(log, number))));
             }
         }
+    }
+}
+
+/// Checks that the writer has no object at `end`. It has one if the WAL was fenced in a copy of the store.
+///
+/// # Errors
+/// `Corrupt` if it has, `Unavailable`.
+pub(crate) async fn check_end(store: &SharedStore, log: LogName, end: u64) -> Result<()> {
+    match kind_of(&objects_of(store, log), end).await {
+        Ok(Some(kind)) if kind.is_from_writer() => Err(Error::corrupt(format!(
+            "object '{}' has writes, but the masters have ended its WAL before it: they have run on a copy of the object store; stop \
+             them, and run `stele master restore` with the store of the tablet servers",
+            names::log_object(log, end)
+        ))),
+        Err(e) if e.kind != ErrorKind::Corrupt => Err(e),
+        _ => Ok(()),
     }
 }
 
