@@ -61,7 +61,7 @@ impl Rpc for PeerService {
 
     async fn sees_mark(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
         let mark = read(request.get_ref())?;
-        Ok(Response::new(frame(&store_proof::sees(&self.store, mark).await?)?))
+        Ok(Response::new(frame(&store_proof::sees(&self.store, mark, self.id).await?)?))
     }
 
     async fn log_format(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {

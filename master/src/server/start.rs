@@ -64,9 +64,7 @@ impl Running {
         let membership = identity::verify_or_create(&disk, &store, !config.masters.is_empty()).await?;
         let net = peer_check::bind(net, membership.cluster());
         peer_check::check_masters(&net, &config.masters, &membership.cluster()).await?;
-        if may_be_copy {
-            Box::pin(store_proof::check(&store, &net, &config)).await?;
-        }
+        let question = if may_be_copy { Box::pin(store_proof::check(&store, &net, &config)).await? } else { None };
         let clients = MasterClients::new(net.clone());
         let (identity, id) = match membership {
             Membership::Member(identity, id) => (identity, id),
@@ -116,6 +114,7 @@ impl Running {
             tokio::spawn(members::upkeep::run(node.clone())),
             tokio::spawn(admin::telemetry::run(node.clone())),
         ];
+        tasks.extend(question.map(|question| tokio::spawn(question.repeat(id, node.stop.clone(), fence.clone()))));
         tasks.extend(holder.map(|holder| tokio::spawn(holder.keep(disk.clone(), node.raft.clone(), node.stop.clone(), fence))));
         tracing::info!(address = %bound, cluster = %identity.cluster, node = id, "master started");
         Ok(Self { address: bound, cluster: identity.cluster, node, http, disk, fenced, stop, tasks })

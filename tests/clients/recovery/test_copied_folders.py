@@ -8,10 +8,12 @@ from harness import processes
 from harness.processes import Process
 from harness.rest import wait_for
 from recovery_support import (
+    USERS,
     copy_folder,
     create_users,
     put,
     refusal,
+    restore_master,
     rows,
     small_cluster,
 )
@@ -133,3 +135,36 @@ def test_a_master_on_a_copy_of_the_store_is_refused(binary: str, tmp_path: Path)
         for options in ([f"--data-dir={tmp_path}/master0"], [f"--data-dir={tmp_path}/new", f"--masters={cluster.masters[1].address}"]):
             assert "is a copy of the cluster's store" in refusal(binary, "master", *on_copy, *options)
         cluster.recover()
+
+
+@pytest.mark.long
+def test_a_master_that_starts_alone_on_a_copy_of_the_store_exits_later(binary: str, tmp_path: Path) -> None:
+    with processes.cluster(binary, tmp_path, servers=1, workers=0) as cluster:
+        first, *others = cluster.masters
+        assert first.stop() == 0
+        for master in others:
+            master.signal(signal.SIGSTOP)
+        first.set_option("--store", str(copy_folder(tmp_path / "bucket", tmp_path / "copy")))
+        first.start()
+        for master in others:
+            master.signal(signal.SIGCONT)
+        wait_for("the refusal", lambda: "is a copy of the cluster's store" in first.output())
+
+
+@pytest.mark.long
+def test_a_failover_by_masters_on_a_copy_of_the_store_loses_no_write(binary: str, tmp_path: Path) -> None:
+    with small_cluster(binary, tmp_path, "object", count=2) as cluster:
+        create_users(cluster)
+        put(cluster, range(100), "before")
+        master, owner = cluster.roles.masters[0], cluster.rest.tablets(USERS)[0]["server"]
+        [address] = [server["address"] for server in cluster.rest.get("/v1/admin/servers")["servers"] if server["id"] == owner]
+        assert master.stop() == 0
+        master.set_option("--store", str(copy_folder(tmp_path / "bucket", tmp_path / "copy")))
+        master.start()
+        put(cluster, range(100, 200), "after")
+        [server] = [server for server in cluster.roles.servers if server.address == address]
+        server.kill()
+        wait_for("the error", lambda: "copy of the object store" in cluster.cli("admin", "tablets", "--json"))
+        master.set_option("--store", str(tmp_path / "bucket"))
+        restore_master(cluster)
+        assert rows(cluster, COUNT) == [[200]]
