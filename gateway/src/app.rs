@@ -7,6 +7,7 @@ use crate::queries::RunningQueries;
 use crate::row_codecs::RowCodecs;
 use crate::sql_write::{SqlOutcome, SqlWrite};
 use cluster_client::Cluster;
+use common::schema::Table;
 use futures::future::BoxFuture;
 use query::Sql;
 use query::lookup::KeyLookups;
@@ -29,6 +30,9 @@ pub enum Role {
 
 /// Runs DML or DDL.
 pub type SqlWriter = for<'a> fn(&'a Arc<App>, SqlWrite<'a>) -> BoxFuture<'a, common::Result<SqlOutcome>>;
+
+/// Checks the rows of a copy, the second table, against the constraints of the table that it is to replace.
+pub type CopyChecker = for<'a> fn(&'a App, &'a Table, &'a Table) -> BoxFuture<'a, common::Result<()>>;
 
 /// The state that all handlers share.
 #[derive(Clone)]
@@ -57,6 +61,8 @@ pub struct App {
     pub pg_port: Option<u16>,
     /// The executor of the SQL route's writes, which lies above REST. Only a gateway has one.
     pub sql_writer: Option<SqlWriter>,
+    /// It runs SQL in the query workers, so only a gateway has one.
+    pub copy_checker: Option<CopyChecker>,
     /// The gate that checks each page of a subscription, and the signal that ends all of them.
     pub(crate) subscriptions: Option<(Arc<Gate>, CancellationToken)>,
 }
@@ -78,6 +84,7 @@ impl App {
             query_timeout: None,
             pg_port: None,
             sql_writer: None,
+            copy_checker: None,
             subscriptions: None,
         }
     }

@@ -132,6 +132,7 @@ impl Gateway {
             query_timeout: timeout,
             pg_port,
             sql_writer: Some(|app, write| Box::pin(crate::frontend::dml::execute(app, write))),
+            copy_checker: Some(|app, old, copy| Box::pin(crate::frontend::dml::check_copy(app, old, copy))),
             ..app
         });
         let frontend = Frontend::new(app.clone(), gate.clone(), stop.clone());

@@ -151,12 +151,15 @@ def test_a_narrower_type_reports_the_values_beyond_it(db):
         db.execute("alter table wide alter n type smallint")
 
 
-def test_a_replaced_table_keeps_its_sequence_and_names_unchecked_constraints(db, stele):
+def test_a_replaced_table_keeps_its_sequence_and_its_constraints(db, stele):
     db.execute("create table reset (id serial primary key, n int); insert into reset (n) values (-1)")
     stele.cli("admin", "clone", "public.reset", "public.earlier")
     db.execute("delete from reset; select setval('reset_id_seq', 5000)")
     db.execute("alter table reset add constraint positive check (n > 0)")
-    assert '"positive"' in str(stele.rest.post("/v1/admin/tables/public.reset/replace", {"with": "public.earlier"})["warnings"])
+    with pytest.raises(RestError, match="violates constraint .*positive"):
+        stele.rest.post("/v1/admin/tables/public.reset/replace", {"with": "public.earlier"})
+    db.execute("update earlier set n = 1")
+    stele.rest.post("/v1/admin/tables/public.reset/replace", {"with": "public.earlier"})
     assert db.execute("insert into reset (n) values (1) returning id").fetchone() == (5001,)
 
 

@@ -53,6 +53,37 @@ def test_a_replacement_does_not_claim_constraints_that_its_rows_violate(binary: 
         assert not is_unfinished(stele)
 
 
+@pytest.mark.long
+def test_a_replacement_checks_later_constraints_and_a_refused_one_changes_no_sequence(binary: str, tmp_path: Path) -> None:
+    with servers.up(binary, tmp_path) as stele:
+        execute(stele, "create table public.t (id serial primary key, a int)", "insert into public.t (a) values (7), (7)")
+        stele.cli("admin", "clone", "public.t", "public.old")
+        execute(stele, "insert into public.old (a) values (8)", "create table public.other (id serial primary key, a int)")
+        execute(stele, "insert into public.t (a) select i from generate_series(100, 3000) as s(i)")
+
+        def refused(copy: str, message: str) -> None:
+            with pytest.raises(RestError, match=message):
+                stele.rest.post("/v1/admin/tables/public.t/replace", {"with": copy})
+
+        def next_id(table: str) -> int:
+            return int(stele.rest.post("/v1/sql", {"sql": f"insert into {table} default values returning id", "write": True})["rows"][0][0])
+
+        refused("public.other", "is no copy")
+        execute(stele, "create materialized view public.reader as select count(*) as n from public.old")
+        refused("public.old", "public.reader")
+        assert (next_id("public.other"), next_id("public.old")) == (1, 4)
+
+        execute(stele, "drop materialized view public.reader", "delete from public.t", "alter table public.t rename a to b")
+        execute(stele, "alter table public.t add c int", "alter table public.t add constraint small check (c < b)")
+        execute(stele, "alter table public.t add constraint once unique (b)")
+        refused("public.old", "violates constraint .*once")
+        execute(stele, "delete from public.old where id = 2")
+        stele.rest.post("/v1/admin/tables/public.t/replace", {"with": "public.old"})
+        assert next_id("public.t") > 2903
+        with pytest.raises(RestError, match="once"):
+            execute(stele, "insert into public.t (b) values (7)")
+
+
 def test_concurrent_numbered_loads_keep_their_rows_or_fail(binary: str, tmp_path: Path) -> None:
     with servers.up(binary, tmp_path) as stele, ThreadPoolExecutor() as pool:
 

@@ -4,13 +4,19 @@ use super::renames::sql_name;
 use super::retyping::cast;
 use super::scope::Scope;
 use super::session::Session;
+use crate::app::App;
+use crate::frontend::statements::Statement;
 use common::schema::{ConstraintRule, Table, TableConstraint, TableSpec};
 use common::value::ValueType;
-use common::{Reason, Result};
+use common::{Error, Reason, Result};
+use futures::TryStreamExt;
 use sql_dialect::ddl::{Action, ColumnType, alter_spec, quoted};
 use sql_dialect::time_zone::in_zone;
+use std::collections::BTreeSet;
 
 const FOREIGN_KEYS: (&str, &str) = ("stele.foreign_keys", "not_enforced");
+/// How often a copy is checked while its version changes, which a split also does.
+const COPY_CHECKS: usize = 3;
 
 /// Refuses a foreign key that its author expects to be enforced.
 pub(super) fn check_foreign_keys(session: &mut Session<'_>, actions: &[Action]) -> Result<()> {
@@ -54,6 +60,18 @@ pub(super) async fn check_conditions(session: &Session<'_>, spec: &TableSpec) ->
 
 /// Checks the rows of `from`, which is a table or a subquery.
 pub(super) async fn check_rows(session: &Session<'_>, from: &str, constraints: &[TableConstraint]) -> Result<()> {
+    match first_violated(session.app, &session.statement, from, constraints).await? {
+        Some((name, reason)) => Err(reason.error(format!("constraint \"{name}\" is violated by some row: correct the rows first"))),
+        None => Ok(()),
+    }
+}
+
+async fn first_violated(
+    app: &App,
+    template: &Statement<'_>,
+    from: &str,
+    constraints: &[TableConstraint],
+) -> Result<Option<(String, Reason)>> {
     for constraint in constraints {
         let columns = Vec::from_iter(constraint.columns.iter().map(|name| quoted(name)));
         let (test, reason) = match constraint.condition() {
@@ -64,11 +82,51 @@ pub(super) async fn check_rows(session: &Session<'_>, from: &str, constraints: &
             ),
         };
         let sql = format!("SELECT 1 FROM {from} AS \"$row\" WHERE {test} LIMIT 1");
-        if session.value(&in_zone(&sql, constraint.zone()), ValueType::Int64).await?.is_some() {
-            return Err(reason.error(format!("constraint \"{}\" is violated by some row: correct the rows first", constraint.name)));
+        let zoned = in_zone(&sql, constraint.zone());
+        let statement = Statement { sql: &zoned, ..*template };
+        let mut batches = Box::pin(app.run_statement(&statement, Vec::new())).await?;
+        let mut rows = 0;
+        while let Some(batch) = batches.try_next().await? {
+            rows += batch.num_rows();
+        }
+        if rows > 0 {
+            return Ok(Some((constraint.name.clone(), reason)));
         }
     }
-    Ok(())
+    Ok(None)
+}
+
+/// Checks the rows of a copy that is to replace `old` against the constraints that `old` has gained since the copy was made.
+pub(in crate::frontend) async fn check_copy(app: &App, template: &Statement<'_>, old: &Table, copy: &Table) -> Result<()> {
+    // The masters refuse such a copy.
+    let Ok(renamed) = copy.with_column_changes_of(old) else { return Ok(()) };
+    let later = Vec::from_iter(old.spec.sql_constraints().filter(|rule| !renamed.spec.table_constraints.contains(rule)).cloned());
+    if later.is_empty() {
+        return Ok(());
+    }
+    let from = with_present_columns(old, copy, &renamed.spec, &later);
+    for _ in 0..COPY_CHECKS {
+        let version = app.cluster.snapshot(copy).await?;
+        if let Some((name, reason)) = first_violated(app, template, &from, &later).await? {
+            let remedy = "drop the constraint first, or correct the rows in a copy and use `stele admin replace`";
+            return Err(reason.error(format!("a row of '{}' violates constraint \"{name}\" of '{}': {remedy}", copy.name, old.name)));
+        }
+        if app.cluster.snapshot(copy).await? == version {
+            return Ok(());
+        }
+    }
+    Err(Error::refused(format!("'{}' keeps changing while its rows are checked: stop its writers, and try again", copy.name)))
+}
+
+/// A subquery of `copy` with the columns of `constraints`, named as in `old`. Those that were added since are null.
+fn with_present_columns(old: &Table, copy: &Table, renamed: &TableSpec, constraints: &[TableConstraint]) -> String {
+    let column = |name: &String| {
+        let ty = ColumnType::of(&old.spec, name)?;
+        let stored = renamed.type_of(name).and_then(|stored| copy.column_of_origin(name, stored, &old.former_columns));
+        Some(format!(", {} AS {}", stored.map_or_else(|| cast("NULL", ty), |stored| quoted(&stored)), quoted(name)))
+    };
+    let names: BTreeSet<&String> = constraints.iter().flat_map(|rule| &rule.columns).collect();
+    format!("(SELECT 1{} FROM {})", names.into_iter().filter_map(column).collect::<String>(), sql_name(&copy.name))
 }
 
 /// Checks the rows of a query that converts columns. One query has one zone, so a condition on converted times needs that of the session.

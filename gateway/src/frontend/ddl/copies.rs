@@ -144,7 +144,7 @@ async fn rewrite(session: &mut Session<'_>, old: &Arc<Table>, new: &Arc<Table>, 
         let message = format!("could not create the primary key of \"{}\": {} rows repeat a key", old.name, copied - distinct);
         return Err(Reason::UniqueViolation.error(message));
     }
-    Box::pin(cluster.continue_sequences(old, new)).await?;
+    let sequences = Box::pin(cluster.continued_sequences(old, new)).await?;
     let is_written = cluster.snapshot(&frozen).await? != version;
     let resolve = |scope: &mut Scope| {
         if is_written || scope.catalog.table(&old.name).is_none_or(|now| (now.id, now.schema_version) != (frozen.id, frozen.schema_version))
@@ -153,6 +153,7 @@ async fn rewrite(session: &mut Session<'_>, old: &Arc<Table>, new: &Arc<Table>, 
             return Err(Error::refused(message).with_reason(Reason::SerializationFailure));
         }
         (scope.changes.tables.replace, scope.changes.tables.rename) = (Some(old.id), Some((new.id, old.name.clone())));
+        scope.changes.records.extend(sequences.iter().cloned());
         recompile_readers(scope, old)
     };
     session.apply(resolve).await

@@ -29,6 +29,7 @@ mod unique_indexes;
 mod views;
 mod worker;
 
+pub(super) use constraints::check_copy;
 pub use pending_rows::{PendingRows, pending_rows};
 pub use session::DdlOutcome;
 pub use swaps::can_defer;

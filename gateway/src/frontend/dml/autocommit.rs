@@ -5,8 +5,10 @@ use crate::app::App;
 use crate::frontend::ddl;
 use crate::frontend::statements::Statement;
 use crate::gate;
+use crate::queries::Protocol;
 use crate::sql_write::{SqlOutcome, SqlWrite, is_ddl};
 use cluster_client::Durability;
+use common::schema::Table;
 use common::time::Micros;
 use common::{Error, Reason, Result};
 use datafusion::arrow::array::RecordBatch;
@@ -24,6 +26,8 @@ use std::time::Duration;
 const DEFAULT_NAME: &str = "stele";
 /// A statement stops up to this long before its client's deadline, so that the client learns how many rows it has changed.
 const REPORT_TIME: Duration = Duration::from_millis(200);
+/// The time limit of each query that checks a copy.
+const COPY_CHECK_TIME: Duration = Duration::from_secs(3600);
 
 fn single(text: &str) -> Result<&str> {
     match statements(text).take(2).collect::<Vec<_>>()[..] {
@@ -108,6 +112,14 @@ pub async fn execute(app: &Arc<App>, write: SqlWrite<'_>) -> Result<SqlOutcome> 
         error = expiry(timeout.filter(|_| !is_ddl(sql))) => Err(error),
     };
     outcome.map_err(|error| transaction.progress.explain(error))
+}
+
+/// Checks that the rows of `copy` satisfy the `CHECK` and `UNIQUE` constraints of the table that it is to replace.
+pub(crate) async fn check_copy(app: &App, old: &Table, copy: &Table) -> Result<()> {
+    let options = StatementOptions { postgres: Some(settings(app.cluster.clock().now())) };
+    let (protocol, timeout) = (Protocol::Rest, Some(COPY_CHECK_TIME));
+    let template = Statement { sql: "", options: &options, protocol, user: DEFAULT_NAME, tag: None, session: None, timeout };
+    ddl::check_copy(app, &template, old, copy).await
 }
 
 async fn expiry(timeout: Option<Duration>) -> Error {

@@ -8,5 +8,6 @@ mod host;
 mod writer;
 
 pub use crate::sql_write::{SqlOutcome, SqlWrite, is_analyze, is_ddl, is_write};
+pub(crate) use autocommit::check_copy;
 pub use autocommit::{describe, execute, returns_rows};
 pub use host::{SessionHost, resolve};

@@ -92,11 +92,12 @@ impl Cluster {
         self.submit(Command::write_records(vec![RecordWrite::put(&key, &sequence)?])).await.map(drop)
     }
 
-    /// Makes the serial columns of a rewritten table go on after every number that its predecessor has handed out.
+    /// The writes that make the serial columns of `new` go on after every number that its predecessor has handed out.
+    /// They belong in the Raft entry of the replacement.
     ///
     /// # Errors
-    /// Those of a command.
-    pub async fn continue_sequences(&self, old: &Table, new: &Table) -> Result<()> {
+    /// Those of a record's encoding.
+    pub async fn continued_sequences(&self, old: &Table, new: &Table) -> Result<Vec<RecordWrite>> {
         let (catalog, mut writes) = (self.catalog(), Vec::new());
         for column in new.spec.constraints.keys() {
             let Some((from, to)) = sequence_key(old, column).zip(sequence_key(new, column)) else { continue };
@@ -106,7 +107,7 @@ impl Cluster {
             let next = last.map_or(stored.next, |block| block.free.start);
             writes.push(RecordWrite::put(&to, &Sequence { next, is_restored: true, ..stored })?);
         }
-        if writes.is_empty() { Ok(()) } else { self.submit(Command::write_records(writes)).await.map(drop) }
+        Ok(writes)
     }
 
     /// Makes the serial columns of a table go on after their highest stored values.

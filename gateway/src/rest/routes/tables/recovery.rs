@@ -8,7 +8,7 @@ use crate::rest::problem::{ApiError, Problem, no_content};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use common::ids::TableId;
-use common::schema::TableSpec;
+use common::schema::Table;
 use common::{Error, Result};
 use operations::api::check_replaced_input;
 use operations::deploy::alterations::Alteration;
@@ -149,7 +149,11 @@ pub async fn replace(
     gate::audit_object(&name);
     app.cluster.refresh_catalog().await;
     let (old, copy) = (app.cluster.find_table(&name).await?, app.cluster.find_table(&with).await?);
+    check_constraints(&app, &old, &copy).await?;
     let catalog = app.cluster.catalog();
+    if catalog.table(&name).is_none_or(|now| now.spec.table_constraints != old.spec.table_constraints) {
+        return Err(Error::refused(format!("the constraints of '{name}' have changed while the copy was checked: try again")).into());
+    }
     let recomputed = check_replaced_input(&catalog, &name, drop_frozen)?;
     let id = |name: String| catalog.table(&name).map(|table| table.id);
     let rollups = old.spec.rollups().into_keys().filter_map(|of| id(of.table_name(&name)).zip(id(of.table_name(&with))));
@@ -158,10 +162,8 @@ pub async fn replace(
     // The copy gets the constraints of the replaced table, which may be younger than its rows.
     let renamed = copy.with_column_changes_of(&old).ok();
     let alteration = renamed.as_ref().and_then(|copy| Alteration::new(copy, &old.spec, Vec::new()));
-    let unchecked = renamed.as_ref().and_then(|copy| unchecked_constraints(&old.spec, &copy.spec));
-    // The masters refuse an unrelated table, which must keep its own sequences.
-    if let Some(renamed) = renamed.as_ref().filter(|_| copy.origins.contains(&old.name)) {
-        Box::pin(app.cluster.continue_sequences(&old, renamed)).await?;
+    if let Some(renamed) = &renamed {
+        writes.extend(Box::pin(app.cluster.continued_sequences(&old, renamed)).await?);
     }
     writes.extend(alteration.as_ref().map(Alteration::record).transpose()?);
     app.cluster.submit(UndoCommand::Replace { table: name.clone(), with, keep_rollups }.command().with_records(writes)).await?;
@@ -170,15 +172,17 @@ pub async fn replace(
         None => None,
     };
     let mut described = describe(&app, &name, catalog.version).await?;
-    described.warnings.extend(failure.map(|e| e.message).into_iter().chain(unchecked).chain(recomputed));
+    described.warnings.extend(failure.map(|e| e.message).into_iter().chain(recomputed));
     Ok(described)
 }
 
-/// Warns of the `CHECK` and `UNIQUE` constraints that the rows of a copy never had to satisfy.
-fn unchecked_constraints(replaced: &TableSpec, copy: &TableSpec) -> Option<String> {
-    let later = replaced.sql_constraints().filter(|rule| !copy.table_constraints.contains(rule));
-    let names = later.map(|rule| format!("\"{}\"", rule.name)).reduce(|all, name| format!("{all}, {name}"))?;
-    Some(format!("the restored rows are older than the constraints {names}, and may violate them: to check, drop each and add it again"))
+/// The copy gets the `CHECK` and `UNIQUE` constraints of the replaced table, so its rows must satisfy them.
+async fn check_constraints(app: &App, old: &Table, copy: &Table) -> Result<()> {
+    match app.copy_checker {
+        Some(check) => check(app, old, copy).await,
+        None if old.spec.sql_constraints().all(|rule| copy.spec.table_constraints.contains(rule)) => Ok(()),
+        None => Err(Error::refused("a master cannot check rows against CHECK and UNIQUE constraints: send the request to a gateway")),
+    }
 }
 
 /// The write that gives each successor the row policy and the tags that are kept for the id of the table that it replaces.
