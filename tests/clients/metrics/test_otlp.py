@@ -298,5 +298,7 @@ def test_resources_do_not_overwrite_each_other(metrics):
 
     partial = post(resource("a", 0), resource("b", 0), resource("c", 1), resource("a", 2))
     assert partial["rejectedDataPoints"] == "2" and "k8s.pod.name" in partial["errorMessage"]
+    alone = post(resource("d", 3))
+    assert alone["rejectedDataPoints"] == "0" and "k8s.pod.name" in alone["errorMessage"]
     instance = {"service.instance.id": "i"}
     assert post(resource("a", 0, **instance), resource("b", 1, **instance)) is None

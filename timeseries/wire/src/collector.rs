@@ -74,6 +74,8 @@ pub struct Rejections {
     samples: usize,
     reasons: Vec<String>,
     omitted_reasons: usize,
+    /// A remark on the stored samples. Only OTLP can send it.
+    pub(crate) warning: Option<String>,
 }
 
 impl Rejections {

@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 
 /// These resource attributes make `job` and `instance`.
 const IDENTIFYING: [&str; 3] = ["service.namespace", "service.name", "service.instance.id"];
+/// Without an `instance`, these tell apart the resources that send the same metrics.
+const DISTINGUISHING: [&str; 5] = ["k8s.pod.name", "k8s.pod.uid", "container.id", "host.name", "host.id"];
 /// The limits on an attribute that is a list or a map.
 const MAX_DEPTH: usize = 16;
 const MAX_NESTED_BYTES: usize = 1 << 20;
@@ -49,6 +51,17 @@ impl<'a> Resource<'a> {
     /// The size of the text that each point gets.
     pub fn bytes(&self) -> usize {
         self.identity.iter().chain(&self.promoted).map(|(name, value)| name.len() + value.len()).sum()
+    }
+
+    /// A warning if the `labels` of a point do not tell its pod, container or host from those of other requests.
+    pub fn lost_identity(&self, labels: &Labels<'_>) -> Option<String> {
+        let value_of = |key: &str| self.attributes.iter().find(|found| found.0 == key).map(|found| &*found.1);
+        let is_kept = |key: &&str| value_of(key).is_some_and(|value| labels.values().any(|label| **label == *value));
+        if labels.contains_key("instance") || DISTINGUISHING.iter().any(is_kept) {
+            return None;
+        }
+        let key = DISTINGUISHING.into_iter().find(|key| value_of(key).is_some())?;
+        Some(format!("resources that differ only in \"{key}\" write the same series; add it to promote_resource_attributes"))
     }
 
     /// The labels of a data point that has its attributes in `field`.

@@ -51,10 +51,11 @@ impl Encoding {
         }
     }
 
-    /// An `ExportMetricsServiceResponse`, which reports a partial success if anything was rejected.
+    /// An `ExportMetricsServiceResponse`, which reports a partial success if anything was rejected, or there is a warning.
     pub fn response(self, rejected: &Rejections) -> Vec<u8> {
-        let (mut out, count, message) = (Vec::new(), rejected.samples(), rejected.to_string());
-        match (self, rejected.is_empty()) {
+        let remarks = (!rejected.is_empty()).then(|| rejected.to_string()).into_iter().chain(rejected.warning.clone());
+        let (mut out, count, message) = (Vec::new(), rejected.samples(), Vec::from_iter(remarks).join(" | "));
+        match (self, message.is_empty()) {
             (Self::Protobuf, true) => {}
             (Self::Protobuf, false) => put_message_field(&mut out, 1, |out| {
                 put_integer_field(out, 1, count as i64);
@@ -177,6 +178,9 @@ impl Decoder<'_> {
             self.collector.expanded_bytes += resource.bytes();
             let labels = resource.labels_of(point, metric.shape.attributes_field(), self.options);
             let added = labels.and_then(|labels| {
+                if self.times.is_empty() && self.collector.rejected.warning.is_none() {
+                    self.collector.rejected.warning = resource.lost_identity(&labels);
+                }
                 let point = Point::new(point, name, &labels, &mut self.collector)?;
                 self.collisions.iter_mut().try_for_each(|collisions| collisions.check(name, &labels, point.time))?;
                 point.add(metric.shape)
