@@ -245,7 +245,7 @@ def test_an_append_table_loses_results_of_expired_rows_only_with_a_flag(server, 
 
 @pytest.mark.parametrize("way", ["rest", "apply"])
 def test_lifetime_totals_count_their_rows_before_any_change_hides_them(server, sql, way):
-    spec = {"name": f"app.{way}_sales", "key": ["who: string", "at: timestamp"], "time_column": "at", "columns": {"cents": "int64"}}
+    spec = {"name": f"app.{way}_sales", "key": [{"who": "string"}, {"at": "timestamp"}], "time_column": "at", "columns": {"cents": "int64"}}
     shorter = spec | {"retention": "10 days"}
     totals = {"name": f"app.{way}_totals", "expired": "keep", "sql": f"select who, sum(cents) as cents from {spec['name']} group by 1"}
     files = {"sources/sales.yaml": json.dumps(spec), "derived/totals.yaml": json.dumps(totals)}
@@ -254,7 +254,7 @@ def test_lifetime_totals_count_their_rows_before_any_change_hides_them(server, s
     assert refreshed(sql, totals["name"]) == [("ann", 2)]
     sql.execute(f"insert into {spec['name']} values ('ann', now() - interval '20 days', 1000)")
     if way == "rest":
-        server.rest.put(f"/v1/tables/{spec['name']}", shorter)
+        server.rest.call("PUT", f"/v1/tables/{spec['name']}", shorter)
     else:
         files |= {"sources/sales.yaml": json.dumps(shorter), "derived/late.yaml": json.dumps(totals | {"name": "app.late_totals"})}
         assert "app.late_totals will lack" in str(server.rest.post("/v1/derived/plan", {"files": files}))
@@ -262,10 +262,13 @@ def test_lifetime_totals_count_their_rows_before_any_change_hides_them(server, s
     assert refreshed(sql, totals["name"]) == [("ann", 1002)]
 
 
+@pytest.mark.skipif(os.environ.get("STELE_TEST_LONG") != "1", reason="its windows of a second need an idle machine: set STELE_TEST_LONG=1")
 def test_lifetime_totals_warn_once_they_have_fallen_behind_the_retention(server, sql):
     sql.execute(f"create table brief {COLUMNS} with (time_column = at, retention = '4 seconds')")
     create = "create or replace materialized view brief_totals with (expired = keep) as select who, sum(cents) as cents from brief {} group by 1"
     sql.execute(create.format(""))
+    sql.execute("insert into brief values ('bob', now() + interval '2 seconds', 1)")
+    wait_for("the first row", lambda: refreshed(sql, "brief_totals"))
     assert cli(server, "derived", "pause", "public.brief_totals")[0] == 0
     sql.execute("insert into brief values ('ann', now(), 1)")
     wait_for("the expiry", lambda: not sql.execute("select * from brief").fetchall())

@@ -364,6 +364,20 @@ fn a_merge_may_write_any_row() {
 }
 
 #[test]
+fn lifetime_totals_miss_only_the_changes_that_froze_while_they_were_behind() {
+    let mut w = world(&[("a", "select user_id, count(*) as n from raw.events group by 1", "expired: keep")]);
+    let [old, new] = [1, 2].map(|seq| VersionMap::whole(Seq(seq)));
+    w.keep_events(4 * 86_400);
+    w.pause("a");
+    w.publish("a", days(1, 11), days(1, 10)).inputs = vec![FollowedInput { input: EVENTS_ID, cursor: old.clone(), dirty: days(8, 9) }];
+    let missed_at = |now, cursor, pending| missed(&w.artifacts["g.a"], &w.catalog, (cursor, &pending), at(now));
+    assert_eq!(missed_at("2026-01-10T12:00:00Z", &new, days(2, 11)), RangeSet::empty(), "late rows of a current table are only counted");
+    assert_eq!(missed_at("2026-01-13T12:00:00Z", &new, days(10, 14)), days(8, 9));
+    assert_eq!(missed_at("2026-01-15T12:00:00Z", &old, RangeSet::empty()), days(8, 9), "nothing was written meanwhile");
+    assert_eq!(missed_at("2026-01-15T12:00:00Z", &new, RangeSet::empty()), days(8, 9).union(&days(10, 12)));
+}
+
+#[test]
 fn windows_that_read_what_an_input_no_longer_holds_are_frozen() {
     let mut w = daily();
     w.keep_events(3 * 86_400);
