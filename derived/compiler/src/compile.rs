@@ -166,6 +166,12 @@ impl Draft {
         let reads: Vec<&InputTable> = self.parsed.reads.iter().filter_map(|name| known.get(name).map(Arc::as_ref)).collect();
         let in_sql = |e: common::Error| ("sql", e.message);
         let plans = planner.plan(&self.parsed).map_err(in_sql)?;
+        if !self.parsed.version.is_v1()
+            && let Some(sql) = sql_dialect::resolve::with_exact_integers(&self.parsed.sql, &plans.planned, definition.sql_types)
+        {
+            let parsed = planner.read(&sql, definition.window.is_some()).map_err(in_sql)?;
+            return Self { parsed, ..self.clone() }.resolve(planner, known);
+        }
         let is_literal = crate::definition::sql_object::is_literal(&self.file);
         if !(is_literal && definition.is_view()) {
             check::determinism(&plans.analyzed).map_err(in_sql)?;

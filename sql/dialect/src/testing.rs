@@ -29,7 +29,7 @@ async fn plan(session: &SessionState, sql: &str) -> Result<LogicalPlan> {
         SqlVersion::V1 => session.sql_to_statement(sql, &Dialect::PostgreSQL)?,
         SqlVersion::V2 => crate::parse::parse(session, sql).map_err(|e| DataFusionError::External(Box::new(e)))?,
     };
-    Ok(crate::resolve::plan(session, statement, &[]).await?.plan)
+    Ok(crate::resolve::plan_query(session, statement, &[]).await?.plan)
 }
 
 /// The analyzed plan of a query. That of [`SqlVersion::V1`] is the input of [`crate::corrections`].

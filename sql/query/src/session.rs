@@ -6,6 +6,7 @@
 
 mod describe;
 mod pinned;
+mod queries;
 mod restrictions;
 #[cfg(test)]
 mod tests;
@@ -17,7 +18,7 @@ use crate::distributed::{Tasks, set_tasks};
 use crate::error::from_datafusion;
 use crate::isolation::{Limits, QueryWorkers};
 use crate::memory::AdjustablePool;
-use crate::plan_cache::{Parameter, PlanCache, Resolved, compared_parameters, table_names, with_arguments};
+use crate::plan_cache::PlanCache;
 use crate::planner::Optimized;
 use crate::process::threads_for;
 use crate::stored_view::ViewPlanner;
@@ -47,6 +48,8 @@ use derived::project::{Compiled, Compiler, Deployed};
 use derived::{Artifact, Project};
 use parking_lot::Mutex;
 use protocol::catalog::{Catalog, erasure};
+#[cfg(test)]
+pub(super) use queries::run;
 pub(crate) use restrictions::refuse_row_policies;
 use sql_dialect::parse::SessionFactory;
 use sql_dialect::resolve::{self, Planned};
@@ -322,64 +325,12 @@ impl Sql {
     pub fn keeps_rows(&self, old: (&Artifact, &Catalog), new: (&Artifact, &Compiled)) -> bool {
         self.compiler.lock().as_mut().is_some_and(|compiler| compiler.keeps_rows(old, new))
     }
-
-    /// Runs one statement that only reads: SELECT, EXPLAIN, SHOW or DESCRIBE. `params` are `$1`, `$2`, ….
-    ///
-    /// # Errors
-    /// `InvalidArgument` for SQL that does not parse or resolve, or that would write.
-    pub async fn query(&self, version: SqlVersion, sql: &str, params: Vec<ScalarValue>) -> Result<SendableRecordBatchStream> {
-        run_as(self.session(version, HashMap::new())?, self.session_values(), self.plans(), sql, params).await
-    }
-}
-
-#[cfg(test)]
-pub(super) async fn run(session: SessionState, sql: &str, params: Vec<ScalarValue>) -> Result<SendableRecordBatchStream> {
-    run_as(session, ANONYMOUS, &PlanCache::default(), sql, params).await
-}
-
-/// See [`Sql::query`].
-async fn run_as(
-    mut session: SessionState,
-    values: SessionValues<'_>,
-    cache: &PlanCache,
-    sql: &str,
-    params: Vec<ScalarValue>,
-) -> Result<SendableRecordBatchStream> {
-    if let Some(tasks) = Tasks::from_hint(sql)? {
-        set_tasks(&mut session, tasks);
-    }
-    let cached = cache.statement(&session, sql, &format!("{values:?}"), params.iter().map(Parameter::from).collect(), true);
-    // All placeholders stay in the plan, so a generic plan is resolved like any other.
-    let generic = |_: Vec<bool>| async { resolved(&session, parsed(&session, &values, sql, &params).await?, &params).await };
-    let plans = match cached.find(generic).await {
-        Some(plans) => plans,
-        None => {
-            let (statement, looks_back) = parsed(&session, &values, sql, &params).await?;
-            if !looks_back && let Some((frame, schema)) = plan_bundled(&session, &statement, &params).await {
-                let (narrow, plan) = frame.into_parts();
-                return Ok(wide::unbundle(execute(narrow, with_arguments(plan, params.clone())?, None).await?, schema));
-            }
-            cached.add(resolved(&session, (statement, looks_back), &params).await?).await?
-        }
-    };
-    execute(session, plans.plan, plans.optimized).await
-}
-
-/// The statement with its session values and times, and whether it reads a table as of an earlier time.
-async fn parsed(session: &SessionState, values: &SessionValues<'_>, sql: &str, params: &[ScalarValue]) -> Result<(Statement, bool)> {
-    let mut statement = sql_dialect::parse::parse_with(session, sql, |statement| sql_dialect::bind_session(statement, values))?;
-    let looks_back = time_travel::bind(session, &mut statement, params, &Ok).await?;
-    Ok((statement, looks_back))
-}
-
-async fn resolved(session: &SessionState, (statement, looks_back): (Statement, bool), params: &[ScalarValue]) -> Result<Resolved<()>> {
-    let (tables, compared) = (table_names(&statement, looks_back), compared_parameters(&statement));
-    Ok(Resolved { plan: plan_read(session, statement, params).await?.plan, labels: (), values: params.to_vec(), tables, compared })
 }
 
 /// Plans a statement, and refuses one that would write.
 pub(super) async fn plan_read(session: &SessionState, statement: Statement, params: &[ScalarValue]) -> Result<Planned> {
-    let Planned { plan: planned, columns, has_zone } = resolve::plan(session, statement, params).await.map_err(|e| from_datafusion(&e))?;
+    let Planned { plan: planned, columns, has_zone } =
+        resolve::plan_query(session, statement, params).await.map_err(|e| from_datafusion(&e))?;
     let reads = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
     reads.verify_plan(&planned).map_err(|_| only_reads())?;
     restrictions::check_analyze(&planned)?;
@@ -401,7 +352,7 @@ pub(super) async fn plan_bundled(session: &SessionState, statement: &Statement, 
     let mut narrow = session.clone();
     narrow.register_catalog_list(Arc::new(MemoryCatalogProviderList::new()));
     let narrow = fill(SessionContext::new_with_state(narrow), vec![(name, Arc::new(wide::BundledTable::new(table, layout)))]).ok()?.state();
-    let planned = resolve::plan(&narrow, statement, params).await.ok()?.plan;
+    let planned = resolve::plan_query(&narrow, statement, params).await.ok()?.plan;
     let schema = wide::unbundled_schema(planned.schema().as_arrow())?;
     Some((DataFrame::new(narrow, planned), schema))
 }

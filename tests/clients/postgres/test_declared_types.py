@@ -270,10 +270,6 @@ def test_a_deviation_that_depends_on_the_rows_has_a_notice(db):
     db.execute("create table odd (id int primary key, a int[], w timestamp, j json, b bytea, f float8)")
     db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
     cases = {
-        "select coalesce(cardinality(a), 0) / 2 from odd": "fractional-division",
-        "select sum(case when id > 0 then cardinality(a) else 0 end) / 2 from odd": "fractional-division",
-        "select sum(x) / 2 from odd, unnest(a) x": "fractional-division",
-        "select sum(x) / 2 from generate_series(1, 5) x": "fractional-division",
         "select array_agg(w) from odd": "timestamp-array",
         "select j -> 0 from odd": "json-scalar",
         "select string_agg(b, ',') from odd": "bytes-text",

@@ -107,7 +107,8 @@ pub(crate) fn statement_of(body: &[u8]) -> (SqlPrefix, bool) {
 ///
 /// `Accept: text/csv; formulas=escape` puts `'` before text that a spreadsheet would evaluate as a formula.
 ///
-/// The response header `stele-query-id` has the id under which `GET /v1/admin/queries` lists the query.
+/// The response header `stele-query-id` has the id under which `GET /v1/admin/queries` lists the query. `stele-notice` names each
+/// construct whose result can differ from PostgreSQL's.
 #[utoipa::path(post, path = "/v1/sql", tag = "sql", request_body = Query,
     responses((status = 200, description = "the rows", body = serde_json::Value, content_type = "application/json"),
         (status = 400, body = Problem), (status = 404, body = Problem),
@@ -116,7 +117,7 @@ pub(crate) fn statement_of(body: &[u8]) -> (SqlPrefix, bool) {
 pub async fn run(State(app): State<Arc<App>>, headers: HeaderMap, Json(query): Json<Query>) -> Result<Response, ApiError> {
     let began = app.cluster.clock().monotonic();
     let sql = authorized::sql(&consistency::reader(&app)).at_cut(consistency::cut_options());
-    let batches = sql.query(query.sql_version.unwrap_or_default(), &query.query, query.values()?).await;
+    let batches = sql.query_with_notices(query.sql_version.unwrap_or_default(), &query.query, query.values()?).await;
     let batches = batches.map_err(|e| match e.kind {
         ErrorKind::InvalidArgument if is_write(&query.query) => write::refusal(),
         ErrorKind::NotFound if is_write(&query.query) => e.context(write::refusal().message),
@@ -133,7 +134,10 @@ pub async fn run(State(app): State<Arc<App>>, headers: HeaderMap, Json(query): J
         }
         None => ResultForms::V2,
     };
-    Ok(consistency::with_cut(answer(&app, &headers, batches, forms, began).await?, &sql.cut_read().unwrap_or_default()))
+    let response = answer(&app, &headers, batches, forms, began).await?;
+    let mut read = sql.cut_read().unwrap_or_default();
+    read.warnings.extend(query::client::notices_of(&schema).map(str::to_owned));
+    Ok(consistency::with_cut(response, &read))
 }
 
 /// Answers a key lookup in this process, with the body that [`run`] would send. `None` leaves the query to [`run`].

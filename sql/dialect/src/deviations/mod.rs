@@ -28,6 +28,7 @@ use std::collections::{BTreeSet, HashSet};
 #[must_use]
 pub fn deviations(written: &Statement, planned: &LogicalPlan, analyzed: &LogicalPlan) -> Vec<Deviation> {
     let mut found: BTreeSet<&'static str> = syntax::rules(written);
+    found.extend(crate::numeric::has_wrong_division(planned).then_some("fractional-division"));
     for_each_node(planned, |scope| {
         found.extend(crate::relational::loses_order(scope.node).then_some("subquery-order"));
         found.extend(json::node_rule(scope));

@@ -23,9 +23,6 @@ pub(super) fn rule(expr: &Expr, scope: &Scope<'_>) -> Option<&'static str> {
     {
         return (is_narrow(&binary.left, scope) && !is_safe_shift(&binary.left, binary.op, &binary.right)).then_some("integer-shift");
     }
-    if keeps_fraction(expr, scope) {
-        return Some("fractional-division");
-    }
     match call(expr)? {
         ("to_hex", [value]) => (is_narrow(value, scope) && integer(value).is_none_or(|value| value < 0)).then_some("integer-hex"),
         ("sum", [value]) => (scope.type_of(value) == DataType::Float32).then_some("real-sum"),
@@ -35,49 +32,6 @@ pub(super) fn rule(expr: &Expr, scope: &Scope<'_>) -> Option<&'static str> {
             is_small.then_some("small-quotient")
         }
         _ => None,
-    }
-}
-
-/// Whether a division has a fraction here, while its operands can be integers in PostgreSQL.
-fn keeps_fraction(expr: &Expr, scope: &Scope<'_>) -> bool {
-    let operands = match (expr, call(expr)) {
-        (Expr::BinaryExpr(binary), _) if binary.op == Operator::Divide => [&*binary.left, &*binary.right],
-        (_, Some(("decimal_divide", [dividend, divisor]))) => [dividend, divisor],
-        _ => return false,
-    };
-    let is_widened = |operand: &Expr| match scope.type_of(operand) {
-        DataType::Decimal128(..) => scope.traces(operand, narrow_value),
-        _ => crate::numeric::is_numeric(operand, &scope.node.inputs()) && scope.traces(operand, narrow_value),
-    };
-    let mixes_signs = |source: Source<'_>| match source {
-        Source::Computed(Expr::Case(_), _) | Source::Branches => Step::Found,
-        _ => Step::Follow,
-    };
-    let is_mixed = |operand: &Expr| scope.traces(operand, unsigned_value) && scope.traces(operand, mixes_signs);
-    operands.iter().all(|operand| is_whole(&scope.type_of(operand)))
-        && operands.iter().any(|operand| is_widened(operand) || is_mixed(operand))
-}
-
-fn is_whole(ty: &DataType) -> bool {
-    ty.is_integer() || matches!(ty, DataType::Decimal128(_, 0))
-}
-
-fn unsigned_value(source: Source<'_>) -> Step {
-    let Source::Computed(expr, scope) = source else { return Step::Follow };
-    match call(expr) {
-        Some(("cardinality" | "array_position" | "array_ndims", _)) => Step::Found,
-        Some(("count" | "numeric", _)) => Step::Stop,
-        _ if matches!(expr, Expr::Cast(_)) || !is_whole(&scope.type_of(expr)) => Step::Stop,
-        _ => Step::Follow,
-    }
-}
-
-/// Finds a value that has 64 bits here, and can have 32 in PostgreSQL.
-fn narrow_value(source: Source<'_>) -> Step {
-    match source {
-        Source::Unnested => Step::Found,
-        Source::Computed(expr, _) if matches!(call(expr), Some(("array_element", _))) => Step::Found,
-        _ => unsigned_value(source),
     }
 }
 

@@ -76,7 +76,7 @@ pub const DEVIATIONS: [Deviation; 32] = [
     },
     Deviation {
         rule: "json-comparison",
-        message: "grouping, DISTINCT, set operations, ORDER BY and IN (SELECT …) compare JSON by its text: extract a value with ->>",
+        message: "grouping, DISTINCT, set operations, ORDER BY and IN with a subquery compare JSON by its text: extract a value with ->>",
     },
     Deviation {
         rule: "lost-type",
@@ -92,7 +92,7 @@ pub const DEVIATIONS: [Deviation; 32] = [
     },
     Deviation {
         rule: "fractional-division",
-        message: "this division keeps a fraction, which PostgreSQL drops for a series, a list element or a cardinality: cast that to int",
+        message: "this division keeps a fraction, which PostgreSQL drops for a cardinality or an array_position: cast that to int",
     },
     Deviation {
         rule: "array-dimensions",

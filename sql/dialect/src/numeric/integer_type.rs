@@ -4,19 +4,24 @@
 //! are integers. Here all of these are bigints, so the difference is found by tracing columns back through the plan.
 
 use super::arithmetic::is_arithmetic;
+use super::series;
 use crate::plan_traversal::{PlanNode, TreeNode};
-use crate::trace::declared_type;
+use crate::trace::{call, declared_type};
 use common::schema::SqlType;
 use datafusion::arrow::datatypes::DataType;
+use datafusion::catalog::TableProvider;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Column, DFSchema, ScalarValue};
 use datafusion::logical_expr::{Distinct, Expr, ExprSchemable, LogicalPlan, Operator};
 use std::collections::HashMap;
+use std::sync::Arc;
 
 /// Scalar functions whose result has the widest type of their arguments.
 const WIDEST_ARGUMENT: [&str; 7] = ["abs", "coalesce", "greatest", "least", "mod", "nullif", "nvl"];
 /// Aggregate and window functions whose result has the type of their first argument.
 const FIRST_ARGUMENT: [&str; 8] = ["any_value", "first_value", "lag", "last_value", "lead", "max", "min", "nth_value"];
+/// Scalar functions whose elements have the widest type of their arguments, or of the elements of these.
+const LIST_BUILDERS: [&str; 6] = ["array_append", "array_concat", "array_prepend", "array_replace_all", "generate_series", "make_array"];
 /// Scalar functions that return an `integer` in PostgreSQL, and 64 bits here.
 const INTEGER_RESULT: [&str; 10] = [
     "array_ndims",
@@ -52,12 +57,25 @@ pub fn integer_type(plan: &LogicalPlan, column: usize) -> IntegerType {
 }
 
 pub(crate) fn declared_integer_type(plan: &LogicalPlan, column: usize, narrows: bool) -> IntegerType {
-    Tracer { narrows, ..Tracer::default() }.column(plan, column)
+    Tracer { narrows, root: narrows.then_some(plan), ..Tracer::default() }.column(plan, column)
 }
 
-/// Whether an integer expression over these inputs is a `numeric` in PostgreSQL.
+/// The rows of a table function, with the width that PostgreSQL would choose for these arguments.
+pub(crate) fn typed_series(name: &str, args: &[Expr], rows: Arc<dyn TableProvider>) -> Arc<dyn TableProvider> {
+    let is_wide = name.eq_ignore_ascii_case("generate_series") && Tracer::default().widest(args.iter(), &[]) != IntegerType::Integer;
+    if is_wide { series::wide(rows) } else { rows }
+}
+
+/// Whether analysis takes an integer expression over these inputs for a `numeric` of PostgreSQL. Deployed plans depend on the answer.
 pub(crate) fn is_numeric(expr: &Expr, inputs: &[&LogicalPlan]) -> bool {
     Tracer { narrows: true, ..Tracer::default() }.expr(expr, inputs) == IntegerType::Numeric
+}
+
+/// As [`is_numeric`], but it also follows elements, and references to the outer queries in `root`. `None` unless it is an integer.
+pub(super) fn is_exactly_numeric(expr: &Expr, inputs: &[&LogicalPlan], root: &LogicalPlan) -> Option<bool> {
+    let mut tracer = Tracer { narrows: true, root: Some(root), ..Tracer::default() };
+    let ty = tracer.expr(expr, inputs);
+    (!tracer.has_other_types).then_some(ty == IntegerType::Numeric)
 }
 
 /// Names an integer division to which release 0.2.0 gave a fraction, if a plan has one. The plan has not been analyzed.
@@ -91,23 +109,32 @@ fn declared(ty: &DataType) -> IntegerType {
     }
 }
 
+/// The type of the innermost elements of a list, or any other type itself.
+fn element(ty: &DataType) -> &DataType {
+    if let DataType::List(field) = ty { element(field.data_type()) } else { ty }
+}
+
 #[derive(Default)]
-struct Tracer {
+struct Tracer<'a> {
     /// Whether [`Self::narrowed`] applies. Clients get those values as bigints, because programs depend on the type of a column.
     narrows: bool,
     /// Whether a stored `integer` counts as a bigint.
     widens: bool,
+    /// The whole plan, if [`Self::elements`] applies. A list then stands for its elements.
+    root: Option<&'a LogicalPlan>,
+    /// Whether the trace has met a value that is no integer. Before analysis, a `CASE` or a union has the type of its first branch.
+    has_other_types: bool,
     /// By plan node and column index. Without it, each `a + a` in a chain of subqueries would double the work.
     traced: HashMap<(*const LogicalPlan, usize), IntegerType>,
 }
 
-impl Tracer {
+impl Tracer<'_> {
     /// A trace is as deep as all expressions along a column's lineage together. `apply` grows the stack when little of it is left.
     fn expr(&mut self, expr: &Expr, inputs: &[&LogicalPlan]) -> IntegerType {
         let mut ty = IntegerType::Bigint;
         // The closure never fails.
         let _ = expr.apply(|root| {
-            ty = self.narrowed(root, inputs).unwrap_or_else(|| self.root(root, inputs));
+            ty = self.elements(root, inputs).or_else(|| self.narrowed(root, inputs)).unwrap_or_else(|| self.root(root, inputs));
             Ok(TreeNodeRecursion::Stop)
         });
         ty
@@ -125,8 +152,48 @@ impl Tracer {
             Expr::AggregateFunction(call) => self.aggregate(call.func.name(), &call.params.args, inputs),
             Expr::WindowFunction(call) => self.aggregate(call.fun.name(), &call.params.args, inputs),
             Expr::ScalarSubquery(subquery) => self.column(&subquery.subquery, 0),
-            _ => type_of(expr, inputs).map_or(IntegerType::Bigint, |ty| declared(&ty)),
+            _ => type_of(expr, inputs).map_or(IntegerType::Bigint, |ty| self.declared(&ty)),
         }
+    }
+
+    fn declared(&self, ty: &DataType) -> IntegerType {
+        declared(if self.root.is_some() { element(ty) } else { ty })
+    }
+
+    /// The type of an expression that builds or reads a list, or that refers to an outer query.
+    fn elements(&mut self, expr: &Expr, inputs: &[&LogicalPlan]) -> Option<IntegerType> {
+        let root = self.root?;
+        let ty = type_of(expr, inputs).unwrap_or(DataType::Null);
+        self.has_other_types |= !element(&ty).is_integer() && !element(&ty).is_null();
+        if let Expr::OuterReferenceColumn(_, column) = expr {
+            return self.outer(column, root);
+        }
+        let is_ordinality = |end: &Expr| end.exists(|part| Ok(matches!(call(part), Some(("array_length", [_]))))).unwrap_or(false);
+        match call(expr)? {
+            ("generate_series", [_, end]) if is_ordinality(end) => Some(IntegerType::Bigint),
+            (name, args) if LIST_BUILDERS.contains(&name) || (WIDEST_ARGUMENT.contains(&name) && ty.is_nested()) => {
+                Some(self.widest(args.iter(), inputs))
+            }
+            ("array_positions", _) => Some(IntegerType::Integer),
+            ("array_agg" | "array_element" | "array_repeat", [first, ..]) => Some(self.expr(first, inputs)),
+            (_, [first, ..]) if ty.is_nested() && type_of(first, inputs).as_ref() == Some(&ty) => Some(self.expr(first, inputs)),
+            _ => None,
+        }
+    }
+
+    /// The widest type of the columns with this name. The binder gives no relation the name of one that encloses it.
+    fn outer(&mut self, column: &Column, root: &LogicalPlan) -> Option<IntegerType> {
+        let mut widest = None;
+        // The closure never fails.
+        let _ = root.apply_plans(|node| {
+            let index = node.schema().maybe_index_of_column(column);
+            let Some(index) = index.filter(|_| matches!(node, LogicalPlan::SubqueryAlias(_) | LogicalPlan::TableScan(_))) else {
+                return Ok(TreeNodeRecursion::Continue);
+            };
+            widest = widest.max(Some(self.column(node, index)));
+            Ok(TreeNodeRecursion::Jump)
+        });
+        widest
     }
 
     /// The type of an operator or a function that has 64 bits here, and can have 32 in PostgreSQL.
@@ -186,6 +253,8 @@ impl Tracer {
         if let Some(ty) = self.traced.get(&key) {
             return *ty;
         }
+        // An inlined view can repeat the name of an outer relation, which closes a cycle.
+        self.traced.insert(key, IntegerType::Integer);
         let ty = self.trace(plan, index);
         self.traced.insert(key, ty);
         ty
@@ -194,12 +263,12 @@ impl Tracer {
     fn trace(&mut self, plan: &LogicalPlan, index: usize) -> IntegerType {
         let (inputs, width) = (plan.inputs(), plan.schema().fields().len());
         // The results of aggregate and window functions are the last columns.
-        let call = |calls: &[Expr]| (index + calls.len()).checked_sub(width);
+        let among = |calls: &[Expr]| (index + calls.len()).checked_sub(width);
         let source = match plan {
             LogicalPlan::Projection(projection) => projection.expr.get(index),
             LogicalPlan::Distinct(Distinct::On(distinct)) => distinct.select_expr.get(index),
-            LogicalPlan::Window(window) => call(&window.window_expr).map(|at| &window.window_expr[at]),
-            LogicalPlan::Aggregate(aggregate) => match call(&aggregate.aggr_expr) {
+            LogicalPlan::Window(window) => among(&window.window_expr).map(|at| &window.window_expr[at]),
+            LogicalPlan::Aggregate(aggregate) => match among(&aggregate.aggr_expr) {
                 Some(at) => aggregate.aggr_expr.get(at),
                 None if aggregate.group_expr.iter().any(|key| matches!(key, Expr::GroupingSet(_))) => None,
                 None => aggregate.group_expr.get(index),
@@ -208,11 +277,16 @@ impl Tracer {
             LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) | LogicalPlan::RecursiveQuery(_) => {
                 return inputs.iter().map(|input| self.column(input, index)).max().unwrap_or(IntegerType::Bigint);
             }
+            LogicalPlan::Unnest(unnest) if self.root.is_some() => {
+                return unnest.dependency_indices.get(index).map_or(IntegerType::Bigint, |from| self.column(&unnest.input, *from));
+            }
+            LogicalPlan::TableScan(scan) if self.root.is_some() && series::is_narrow(scan) => return IntegerType::Integer,
             _ if inputs.is_empty() => {
                 return match declared_type(plan, index) {
                     Some(SqlType::Smallint | SqlType::Integer) if !self.widens => IntegerType::Integer,
+                    Some(SqlType::SmallintArray | SqlType::IntegerArray) if self.root.is_some() => IntegerType::Integer,
                     Some(SqlType::Numeric(_)) => IntegerType::Numeric,
-                    _ => declared(plan.schema().field(index).data_type()),
+                    _ => self.declared(plan.schema().field(index).data_type()),
                 };
             }
             _ => None,

@@ -4,6 +4,7 @@
 //!
 //! - `syntax` normalizes literals and type names, and `planner` types decimal operators and ranks.
 //! - `coercion` resolves mixed operand types before DataFusion does. `integer_type` tells it which integer divisions are fractional.
+//!   `division` corrects the operands that it misjudges, such as the sums of a `series`.
 //! - `lowering` replaces operators and casts by checked functions, and `guards` keeps those from failing on rows that a condition excludes.
 //! - `zeros` makes `-0` equal to `0`, as a part of the lowering.
 //!
@@ -17,6 +18,7 @@ mod casts;
 mod coercion;
 mod corrections;
 mod decimal;
+mod division;
 mod float;
 mod formatting;
 mod function;
@@ -28,6 +30,7 @@ mod math;
 mod planner;
 mod plans;
 mod rounding;
+mod series;
 mod syntax;
 mod template;
 #[cfg(test)]
@@ -42,9 +45,10 @@ pub use aggregates::{
     make_sums_exact,
 };
 pub(crate) use corrections::corrections;
+pub(crate) use division::{UNSIGNED_FUNCTIONS, correct_divisions, has_wrong_division, merges_signs};
 pub use float::{parse as parse_float, to_text as float_text};
 pub use integer_type::{IntegerType, integer_type};
-pub(crate) use integer_type::{declared_integer_type, division_repair, is_numeric};
+pub(crate) use integer_type::{declared_integer_type, division_repair, is_numeric, typed_series};
 pub(crate) use internal::internal_functions;
 pub use internal::{fixed_type, functions_of_type};
 pub(crate) use plans::rewrite_expressions;

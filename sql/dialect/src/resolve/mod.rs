@@ -10,10 +10,12 @@
 //!
 //! `binder` holds the state, and `scope` the visible names. `clauses` walks queries, `names` walks expressions and resolves references,
 //! and `types` converts operands. `provider` gives the planner its tables, `nodes` constructs syntax, and `edits` changes text.
+//! `exact_integers` corrects divisions.
 
 mod binder;
 mod clauses;
 mod edits;
+mod exact_integers;
 mod names;
 mod nodes;
 mod provider;
@@ -25,6 +27,7 @@ mod types;
 mod value_type;
 
 use crate::parse::{lower, parse, refusal};
+use crate::time_zone::{Settings, take_settings};
 use crate::version::SqlVersion;
 use crate::{declared, time_zone};
 use binder::Binder;
@@ -36,6 +39,7 @@ use datafusion::sql::parser::Statement;
 use datafusion::sql::planner::SqlToRel;
 use datafusion::sql::sqlparser::ast::{Query, Statement as SqlStatement};
 use edits::Edits;
+pub use exact_integers::with_exact_integers;
 use provider::Provider;
 pub use provider::table_references;
 use scope::Output;
@@ -62,18 +66,35 @@ pub struct ResultColumn {
     pub is_record: bool,
 }
 
-/// Plans a statement from [`parse`]. `parameters` are the values of `$1`, `$2` and so on, as far as they are known.
+/// Plans the SQL of a definition, from [`parse`]. `parameters` are the values of `$1`, `$2` and so on, as far as they are known.
 ///
 /// # Errors
 /// An error of the planner or the catalog, or a [`common::Error`] inside `External`.
-pub async fn plan(state: &SessionState, mut statement: Statement, parameters: &[ScalarValue]) -> Result<Planned> {
+pub async fn plan(state: &SessionState, statement: Statement, parameters: &[ScalarValue]) -> Result<Planned> {
+    plan_as(state, statement, parameters, false).await
+}
+
+/// As [`plan`], for a statement that is not deployed. It has the corrections of [`with_exact_integers`].
+///
+/// # Errors
+/// As [`plan`].
+pub async fn plan_query(state: &SessionState, statement: Statement, parameters: &[ScalarValue]) -> Result<Planned> {
+    plan_as(state, statement, parameters, true).await
+}
+
+async fn plan_as(state: &SessionState, mut statement: Statement, parameters: &[ScalarValue], is_query: bool) -> Result<Planned> {
     if SqlVersion::of(state.config_options()).is_v1() || query_of(&mut statement).is_none() {
         return Ok(Planned { plan: state.statement_to_plan(statement).await?, columns: Vec::new(), has_zone: false });
     }
-    let zone = query_of(&mut statement).map(time_zone::take_zone).transpose()?.flatten();
+    let Settings { zone, has_exact_integers } = query_of(&mut statement).map(take_settings).transpose()?.unwrap_or_default();
     let provider = Provider::load(state, &statement).await?;
     let outputs = bind(&mut Binder::new(&provider, parameters), &mut statement).map_err(|e| DataFusionError::External(Box::new(e)))?;
-    let mut plan = declared::apply(SqlToRel::new(&provider).statement_to_plan(statement)?, state)?;
+    let plan = if is_query || has_exact_integers {
+        exact_integers::plan(&provider, statement, query_of)?
+    } else {
+        SqlToRel::new(&provider).statement_to_plan(statement)?
+    };
+    let mut plan = declared::apply(plan, state)?;
     let has_zone = zone.is_some();
     if let Some(zone) = zone {
         plan = time_zone::apply(plan, &zone, state)?;

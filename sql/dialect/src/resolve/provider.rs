@@ -1,6 +1,7 @@
 //! The tables and functions of one statement. The binder and DataFusion's planner share them, so each table is looked up once.
 
 use crate::declared;
+use crate::numeric::typed_series;
 use crate::parts::type_planner;
 use crate::traversal::Visit;
 use crate::version::SqlVersion;
@@ -113,9 +114,10 @@ impl ContextProvider for Provider<'_> {
         let function = self.state.table_functions().get(&name.to_ascii_lowercase());
         let function = function.ok_or_else(|| plan_datafusion_err!("table function '{name}' not found"))?;
         let simplifier = self.simplifier();
-        let constants = args.into_iter().map(|arg| simplifier.simplify(simplifier.coerce(arg, &DFSchema::empty())?));
+        let constants = args.iter().map(|arg| simplifier.simplify(simplifier.coerce(arg.clone(), &DFSchema::empty())?));
         let constants = constants.collect::<Result<Vec<_>>>()?;
-        function.create_table_provider_with_args(TableFunctionArgs::new(&constants, self.state)).map(provider_as_source)
+        let rows = function.create_table_provider_with_args(TableFunctionArgs::new(&constants, self.state))?;
+        Ok(provider_as_source(typed_series(name, &args, rows)))
     }
 
     fn create_cte_work_table(&self, name: &str, schema: SchemaRef) -> Result<Arc<dyn TableSource>> {

@@ -3,7 +3,7 @@
 //! [`localize`] converts casts and operators. This module first writes the other implicit conversions as casts, and refuses those
 //! that have no such form.
 //!
-//! - `stored` carries the zone of a definition in its SQL.
+//! - `stored` carries the zone and other settings of a definition in its SQL.
 //! - `scope` tells instants from local times.
 //! - `relations` aligns the columns of set operations, joins, `VALUES` and subqueries.
 //! - `expressions` converts operands, `arrays` the elements of arrays, and `offsets` computes the zone's offset.
@@ -24,7 +24,7 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use scope::Scope;
 pub use stored::in_zone;
-pub(crate) use stored::take_zone;
+pub(crate) use stored::{EXACT_INTEGERS, Settings, take_settings, with_setting};
 
 /// Rewrites a plan that has not been analyzed yet.
 ///

@@ -17,7 +17,8 @@ use sql_dialect::resolve::{ResultColumn, column_name};
 use std::sync::Arc;
 
 /// Programs for release 0.3.0 read these values as bigints.
-const WIDE_INTEGER: &str = "a result of date - date, ntile or the like has a wider type than in PostgreSQL: cast it [integer-type]";
+const WIDE_INTEGER: &str =
+    "a result of generate_series, date - date or the like has a wider type than in PostgreSQL: cast it [integer-type]";
 
 /// What a client learns of a statement besides the Arrow types of its result.
 #[derive(Clone, Debug)]
@@ -119,13 +120,18 @@ pub(super) fn present(Presentation { labels, deviations }: &Presentation, plan: 
         }
     };
     let mut schema = Schema::new(result.fields().iter().enumerate().map(column).collect::<Vec<_>>());
-    let mut notices = Vec::from_iter(deviations.iter().map(|found| format!("{} [{}]", found.message, found.rule)));
     let is_wide = |(at, field): (usize, &FieldRef)| {
         *field.data_type() == DataType::Int64 && SqlType::of_field(field) != stored_result_type(plan, at, field)
     };
-    notices.extend(schema.fields().iter().enumerate().any(is_wide).then(|| WIDE_INTEGER.to_owned()));
-    schema.metadata.extend((!notices.is_empty()).then(|| (NOTICES_KEY.to_owned(), notices.join("\n"))));
+    let wide = schema.fields().iter().enumerate().any(is_wide).then_some(WIDE_INTEGER);
+    schema.metadata.extend(notices_entry(deviations, wide));
     schema
+}
+
+/// The entry of a schema's metadata that has the notices, if there are any.
+pub(super) fn notices_entry(deviations: &[Deviation], other: Option<&str>) -> Option<(String, String)> {
+    let notices = deviations.iter().map(|found| format!("{} [{}]", found.message, found.rule)).chain(other.map(str::to_owned));
+    notices.reduce(|all, next| format!("{all}\n{next}")).map(|text| (NOTICES_KEY.to_owned(), text))
 }
 
 /// Whether a column comes from a cast to a type without a mark. Until analysis, that has the mark of its operand.

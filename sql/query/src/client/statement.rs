@@ -48,6 +48,15 @@ pub struct Description {
 type Described = (Description, Option<Vec<TableReference>>);
 
 impl Sql {
+    /// As [`Self::query`]. The schema has the [notices](super::notices_of) of the statement.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn query_with_notices(&self, version: SqlVersion, sql: &str, params: Vec<ScalarValue>) -> Result<SendableRecordBatchStream> {
+        let (batches, found) = self.answer(version, sql, params).await?;
+        Ok(with_metadata(batches, columns::notices_entry(&found, None)))
+    }
+
     /// As [`Self::query`]. A PostgreSQL session has its arguments in `options`, and the rows of its inputs in `params`.
     ///
     /// # Errors
@@ -59,11 +68,8 @@ impl Sql {
         options: &StatementOptions,
     ) -> Result<SendableRecordBatchStream> {
         let Some(postgres) = &options.postgres else {
-            let batches = self.query(SqlVersion::V2, sql, params).await?;
-            let Some(warnings) = self.warnings_entry() else { return Ok(batches) };
-            let mut schema = Arc::unwrap_or_clone(batches.schema());
-            schema.metadata.extend([warnings]);
-            return Ok(relabel(batches, Arc::new(schema)));
+            let batches = self.query_with_notices(SqlVersion::V2, sql, params).await?;
+            return Ok(with_metadata(batches, self.warnings_entry()));
         };
         let planner = Planner::new(self, sql, options, &params)?;
         let Plans { plan, optimized, labels } = planner.plan(self, sql, &postgres.arguments).await?;
@@ -146,6 +152,13 @@ fn alternatives(inference: &Inference) -> Vec<Vec<Argument>> {
     let without_text = |ty: PgType| if ty.scalar == Scalar::Text { Argument { ty, value: Constant::Null } } else { binding::sample(ty) };
     alternatives.push(types.into_iter().map(without_text).collect());
     alternatives
+}
+
+fn with_metadata(batches: SendableRecordBatchStream, entry: Option<(String, String)>) -> SendableRecordBatchStream {
+    let Some(entry) = entry else { return batches };
+    let mut schema = Arc::unwrap_or_clone(batches.schema());
+    schema.metadata.extend([entry]);
+    relabel(batches, Arc::new(schema))
 }
 
 fn relabel(batches: SendableRecordBatchStream, schema: SchemaRef) -> SendableRecordBatchStream {
