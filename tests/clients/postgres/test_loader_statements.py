@@ -28,6 +28,17 @@ SCRIPTS = {
     "new_columns": """
         create table t (id int); insert into t values (1); alter table t add if not exists a int default 0 check (a > 0); table t;
         alter table t add b int check (b is not null); table t; alter table t add if not exists id int check (id > 5); insert into t values (2)""",
+    "constrained_columns": """
+        create table t (id int primary key, n int); insert into t values (1, 1), (2, 5); alter table t add a int default 3 check (a > n);
+        alter table t add a int default 3 unique; alter table t add a serial check (a < 2); alter table t add a int[] default '{1}' check (a[1] > 1);
+        alter table t alter n set not null, add a int default 0 check (a > 0); insert into t values (3); table t;
+        alter table t add a int default 9 check (a > n), add u uuid default gen_random_uuid() unique, add s serial unique, add e text unique;
+        update t set a = 1; update t set s = 1; select id, a, s > 0, u is null, e from t""",
+    "lengths": """
+        create table t (id varchar(2) primary key, v varchar(3), s text, n int); insert into t values ('a   ', 'ab    ', 'abcdef', 12345);
+        insert into t values ('b', 'ab  c'); update t set v = v || '  '; delete from t where id = 'a    '; table t;
+        alter table t alter s type varchar(3); alter table t alter s type varchar(3) using s::varchar(3);
+        alter table t alter n type varchar(2) using n::varchar(2); alter table t alter s type varchar(9) using s::varchar(9), add b int; table t""",
     "zoned_checks": """
         set timezone = 'Asia/Tokyo'; create table t (z timestamptz check (coalesce(z, now()) not in ('2024-01-01', '2024-01-02')));
         set timezone = 'UTC'; create table l (like t including all); insert into t values ('2024-01-01'); insert into t values ('2023-12-31 15:00');
@@ -115,6 +126,22 @@ def test_a_constraint_holds_for_copy_and_refuses_rest(db, stele):
             stele.rest.ingest("public.guarded", [row])
     stele.rest.ingest("public.guarded", [{"id": 1, "note": "free"}])
     assert db.execute("table guarded").fetchall() == [(1, 1, "free")]
+
+
+def test_a_filled_column_with_a_constraint_refuses_rest(db, stele):
+    db.execute("create table filled (id bigint primary key); insert into filled values (1)")
+    db.execute("alter table filled add n int default 1 check (n > 0)")
+    with pytest.raises(RestError, match="only SQL can check"):
+        stele.rest.ingest("public.filled", [{"id": 1, "n": 0}])
+    assert stele.rest.get("/v1/tables/public.filled")["spec"]["constraints"] == {"n": {"default": "1"}}
+
+
+def test_a_rewrite_reports_the_values_beyond_each_new_type(db):
+    notices = []
+    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    db.execute("create table retyped (a bigint, b text, c int, d bigint); insert into retyped values (40000, '40000', 40000, 1)")
+    db.execute("alter table retyped alter a type smallint, alter b type smallint using b::bigint, alter c type int using c * c * c, alter d type int")
+    assert [notice.split()[1] for notice in notices if "beyond its new type" in notice] == ["a", "b", "c"]
 
 
 def test_a_foreign_key_needs_consent(db):

@@ -1,6 +1,7 @@
 //! The declaration of column constraints: `NOT NULL`, defaults and maximum lengths.
 
 use super::TableSpec;
+use crate::ids::TableId;
 use crate::time::Micros;
 use crate::value::{Value, ValueType};
 use crate::{Reason, Result};
@@ -34,6 +35,10 @@ pub struct ColumnConstraints {
     /// The first number of a serial column, if it is not 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub start: Option<i64>,
+    /// Present while the existing rows of this table get the default. Tablets then accept those writes despite a `CHECK` or `UNIQUE`.
+    /// A copy of the table has another id, and accepts none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub filling: Option<TableId>,
 }
 
 /// A default that differs from row to row.

@@ -101,7 +101,9 @@ impl<'a> WriteRules<'a> {
     }
 
     fn refuse_unchecked(&self, touches: &[Touch], is_new: bool) -> Result<()> {
-        let touched = || self.columns.iter().zip(touches).filter(|(_, touch)| **touch != Touch::Unnamed);
+        let is_filled = |rule: &ColumnConstraints, touch: Touch| touch == Touch::Set && rule.filling == Some(self.table.id);
+        let touched =
+            || self.columns.iter().zip(touches).filter(|((_, rule), touch)| **touch != Touch::Unnamed && !is_filled(rule, **touch));
         let Some(rule) = self.unchecked.iter().find(|rule| is_new || touched().any(|((column, _), _)| rule.columns.contains(&column.name)))
         else {
             return Ok(());

@@ -113,7 +113,7 @@ impl ColumnBody {
             start,
         } = self;
         let default = default.map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned));
-        let constraints = Some(ColumnConstraints { not_null, default, generated, max_length, always, start })
+        let constraints = Some(ColumnConstraints { not_null, default, generated, max_length, always, start, filling: None })
             .filter(|all| *all != ColumnConstraints::default());
         let name = match (name, own) {
             (Some(name), None) | (None, Some(name)) => name,

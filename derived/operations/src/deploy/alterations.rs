@@ -90,6 +90,15 @@ impl Alteration {
         Vec::from_iter(self.filled.iter().chain(&self.checked).map(|(name, _)| format!("\"{name}\""))).join(", ")
     }
 
+    /// Lets tablets accept the defaults of the columns that a `CHECK` or `UNIQUE` of the changed `spec` concerns.
+    pub fn permit_fill(&self, spec: &mut TableSpec) {
+        for (name, _) in &self.filled {
+            if spec.sql_constraints().any(|rule| rule.columns.contains(name)) {
+                spec.constraints.entry(name.clone()).or_default().filling = Some(self.table);
+            }
+        }
+    }
+
     /// The write to commit with the change.
     ///
     /// # Errors
@@ -156,12 +165,31 @@ impl Alteration {
                 fill(cluster, &table, column, rule, &self.key()).await?;
             }
         }
+        self.end_fill(cluster).await?;
         let checked: Constraints =
             self.checked.iter().filter_map(|(name, rule)| Some((present_name(&table.spec, name)?, rule.clone()))).collect();
         match check_rows(cluster, &table, &checked).await {
             Err(e) if e.kind == ErrorKind::InvalidArgument && e.reason.is_some() => self.take_back(cluster).await.map(|()| Some(e)),
             outcome => outcome.map(|()| None),
         }
+    }
+
+    /// Undoes [`Self::permit_fill`].
+    async fn end_fill(&self, cluster: &Cluster) -> Result<()> {
+        let is_filled = |spec: &TableSpec, name: &String| self.filled.iter().any(|(old, _)| present_name(spec, old).as_ref() == Some(name));
+        let permitted = |table: &Table| -> Vec<String> {
+            let marked = table.spec.constraints.iter().filter(|(name, rule)| rule.filling.is_some() && is_filled(&table.spec, name));
+            marked.map(|(name, _)| name.clone()).collect()
+        };
+        let present = || cluster.catalog().table_by_id(self.table).filter(|table| !permitted(table).is_empty()).cloned();
+        let Some(table) = present() else { return Ok(()) };
+        let (names, mut spec) = (permitted(&table), table.spec.clone());
+        spec.constraints.iter_mut().filter(|(name, _)| names.contains(name)).for_each(|(_, rule)| rule.filling = None);
+        spec.constraints.retain(|_, rule| *rule != ColumnConstraints::default());
+        let Err(error) = set_spec(cluster, &table, spec).await else { return Ok(()) };
+        // Another gateway may have finished the same work.
+        cluster.refresh_catalog().await;
+        if present().is_some() { Err(error) } else { Ok(()) }
     }
 
     async fn take_back(&self, cluster: &Cluster) -> Result<()> {

@@ -2,17 +2,23 @@
 //!
 //! Rows are checked before the change, so that a failure changes nothing. They are checked again after it, for concurrent writes.
 
+use super::constraints;
+use super::renames::sql_name;
+use super::retyping::cast;
 use super::scope::Scope;
+use super::session::Session;
 use crate::app::App;
 use crate::gate;
 use cluster_client::Cluster;
 use common::ids::TableId;
-use common::schema::{ColumnConstraints, Table, TableSpec};
+use common::schema::{ColumnConstraints, Generated, Table, TableConstraint, TableSpec};
+use common::value::ValueType;
 use common::{Error, Result};
 use operations::deploy::alterations::Alteration;
 use operations::deploy::column_changes::check_rows;
 use protocol::catalog::Author;
-use sql_dialect::ddl::Action;
+use sql_dialect::ddl::{Action, ColumnType, quoted};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub(super) use operations::deploy::alterations::set_spec;
@@ -43,6 +49,9 @@ impl Work {
     /// Adds the record of the work to a change of the table. There is none if a concurrent statement has made the same change.
     pub fn record(&self, scope: &mut Scope) -> Result<()> {
         let alteration = self.0.as_ref().filter(|_| !scope.changes.tables.change.is_empty());
+        if let Some(alteration) = alteration {
+            scope.changes.tables.change.iter_mut().for_each(|spec| alteration.permit_fill(spec));
+        }
         scope.changes.records.extend(alteration.map(Alteration::record).transpose()?);
         Ok(())
     }
@@ -56,6 +65,28 @@ impl Work {
         }));
         task.await.map_err(|e| Error::internal(format!("the update of existing rows failed: {e}")))?
     }
+}
+
+/// Checks the `CHECK` and `UNIQUE` constraints on new columns, against the values that the rows will get under the spec `new`.
+pub(super) async fn check_new_columns(session: &Session<'_>, table: &Table, new: &TableSpec) -> Result<()> {
+    let is_new = |name: &String| table.spec.type_of(name).is_none();
+    let value = |name: &String| {
+        let ty = ColumnType::of(new, name)?;
+        let default = match new.constraints.get(name).filter(|rule| rule.has_default()) {
+            _ if !is_new(name) => return Some(quoted(name)),
+            None => "NULL".to_owned(),
+            // SQL does not read the stored text of a list, so such rows are checked only once they have it.
+            Some(_) if matches!(ty.stored, ValueType::List(_)) => return None,
+            Some(rule) if rule.generated == Some(Generated::Serial) => format!("row_number() OVER () - 1 + {}", rule.start.unwrap_or(1)),
+            Some(rule) => rule.default_sql(ty.stored)?,
+        };
+        Some(cast(&default, ty))
+    };
+    let applies = |rule: &&TableConstraint| rule.columns.iter().any(is_new) && rule.columns.iter().all(|name| value(name).is_some());
+    let rules = Vec::from_iter(new.sql_constraints().filter(|_| new.renamed_columns.is_empty()).filter(applies).cloned());
+    let names = BTreeSet::from_iter(rules.iter().flat_map(|rule| &rule.columns));
+    let items = Vec::from_iter(names.into_iter().filter_map(|name| Some(format!("{} AS {}", value(name)?, quoted(name)))));
+    constraints::check_rows(session, &format!("(SELECT {} FROM {})", items.join(", "), sql_name(&table.name)), &rules).await
 }
 
 /// Finishes the work of earlier statements, so that a repeated one does not succeed early. Drops and options may be what that work needs.

@@ -3,7 +3,7 @@
 use super::renames::sql_name;
 use super::session::Session;
 use common::schema::{SqlType, Table, TableSpec};
-use common::value::ValueType;
+use common::value::{Value, ValueType};
 use common::{ErrorKind, Reason, Result};
 use query::client::PgType;
 use sql_dialect::ddl::{Action, ColumnType, DefaultValue, quoted, visible_columns};
@@ -41,6 +41,20 @@ fn changes_values(table: &Table, column: &str, new: ColumnType, is_utc: bool) ->
     !fits || is_normalized || (!is_utc && is_local(old) != is_local(new))
 }
 
+/// Removes each `USING c::varchar(n)` that cuts no value, and so needs no rewrite.
+pub(super) async fn skip_idle_casts(session: &Session<'_>, table: &Table, actions: &mut [Action]) -> Result<()> {
+    for action in actions {
+        let Action::SetType { column, ty, using } = action else { continue };
+        let old = ColumnType::of(&table.spec, column).filter(|old| old.stored == ValueType::String && *using == ty.cutting_cast(column));
+        let Some((old, length)) = old.zip(ty.max_length) else { continue };
+        let longer = format!("SELECT 1 FROM {} WHERE length(CAST({} AS text)) > {length} LIMIT 1", sql_name(&table.name), quoted(column));
+        if old.max_length.is_some_and(|old| old <= length) || session.value(&longer, ValueType::Int64).await?.is_none() {
+            *using = None;
+        }
+    }
+    Ok(())
+}
+
 /// The query of the converted rows, or `None` if the stored ones stay. `spec` is that after the actions.
 pub(super) fn conversion(table: &Table, spec: &TableSpec, actions: &[Action], is_utc: bool) -> Result<Option<String>> {
     let refuse = |why: String| Err(Reason::FeatureNotSupported.error(why));
@@ -68,14 +82,14 @@ pub(super) fn conversion(table: &Table, spec: &TableSpec, actions: &[Action], is
     if !actions.iter().all(|action| matches!(action, Action::SetType { .. } | Action::SetNotNull { .. } | Action::SetDefault { .. })) {
         return refuse("this change of a type rewrites the table: give it a statement of its own".into());
     }
-    Ok(Some(query(table, spec, converted)))
+    Ok(Some(query(&sql_name(&table.name), spec, converted)))
 }
 
-/// The columns of `spec`, with other expressions for some.
-fn query(table: &Table, spec: &TableSpec, mut converted: HashMap<String, String>) -> String {
+/// The columns of `spec` in a table or subquery, with other expressions for some.
+fn query(from: &str, spec: &TableSpec, mut converted: HashMap<String, String>) -> String {
     let item = |name: String| format!("{} AS {}", converted.remove(&name).unwrap_or_else(|| quoted(&name)), quoted(&name));
     let items = Vec::from_iter(visible_columns(spec).into_iter().map(item));
-    format!("SELECT {} FROM {} AS {}", items.join(", "), sql_name(&table.name), quoted(ROW))
+    format!("SELECT {} FROM {from} AS {}", items.join(", "), quoted(ROW))
 }
 
 /// Adds actions that cast the constant default of each column with a new type, unless the statement sets that default itself.
@@ -91,42 +105,63 @@ pub(super) fn convert_defaults(spec: &TableSpec, actions: &mut Vec<Action>) {
     actions.extend(defaults);
 }
 
-/// Checks the rows of the numeric columns that get another type without a rewrite.
+/// Checks the values of the numeric columns that get another type, in one scan of the table or of its `conversion`.
 ///
 /// Returns the query of the rows that readers will get, if it rounds some values.
-pub(super) async fn check_numbers(session: &mut Session<'_>, table: &Table, spec: &TableSpec) -> Result<Option<String>> {
-    let mut rounded = HashMap::new();
+pub(super) async fn check_numbers(
+    session: &mut Session<'_>,
+    table: &Table,
+    spec: &TableSpec,
+    actions: &[Action],
+    conversion: Option<&str>,
+) -> Result<Option<String>> {
+    let (mut tests, mut rounded) = (Vec::new(), HashMap::new());
     for name in visible_columns(&table.spec) {
         let [Some(old), Some(new)] = [&table.spec, spec].map(|spec| ColumnType::of(spec, &name)) else { continue };
+        let has_using = actions.iter().any(|action| matches!(action, Action::SetType { column, using: Some(_), .. } if *column == name));
         let column = quoted(&name);
-        let beyond = match (old.sql, new.sql) {
+        let beyond = match (old.sql.filter(|_| !has_using), new.sql) {
             (old, new) if old == new => continue,
-            (Some(SqlType::Real), None) => {
+            (Some(SqlType::Real), None) if old.stored == new.stored => {
                 session.outcome.notices.push(format!("the values of {column} keep their digits: 1.1 does not become 1.100000023841858"));
                 continue;
             }
             (Some(SqlType::Smallint), Some(SqlType::Integer)) => continue,
             (_, Some(SqlType::Smallint)) => format!("{column} NOT BETWEEN {} AND {}", i16::MIN, i16::MAX),
             (_, Some(SqlType::Integer)) => format!("{column} NOT BETWEEN {} AND {}", i32::MIN, i32::MAX),
-            // The cast fails for a value that readers could not get.
-            (_, Some(SqlType::Real)) => format!("CAST({column} AS real) IS NULL AND {column} IS NOT NULL"),
+            (_, Some(SqlType::Real)) => {
+                rounded.insert(name, format!("CAST({column} AS real)"));
+                // The cast fails for a value that readers could not get.
+                format!("CAST({column} AS real) IS NULL AND {column} IS NOT NULL")
+            }
             _ => continue,
         };
-        let found = session.value(&format!("SELECT 1 FROM {} WHERE {beyond} LIMIT 1", sql_name(&table.name)), ValueType::Int64).await;
-        let problem = match found {
-            Err(e) if e.kind == ErrorKind::PermissionDenied => Some("may have values"),
-            found => found?.map(|_| "has values"),
-        };
-        if let Some(problem) = problem {
-            let message = format!("column {column} {problem} beyond its new type: correct them, or choose a wider type");
-            if spec.strict_types {
-                return Err(Reason::NumericValueOutOfRange.error(message));
-            }
-            session.outcome.notices.push(message);
+        tests.push((column, beyond));
+    }
+    let from = conversion.map_or_else(|| sql_name(&table.name), |query| format!("({query})"));
+    for (column, problem) in columns_beyond(session, &from, tests).await? {
+        let message = format!("column {column} {problem} beyond its new type: correct them, or choose a wider type");
+        if spec.strict_types {
+            return Err(Reason::NumericValueOutOfRange.error(message));
         }
-        if new.sql == Some(SqlType::Real) {
-            rounded.insert(name, format!("CAST({column} AS real)"));
+        session.outcome.notices.push(message);
+    }
+    Ok((!rounded.is_empty()).then(|| query(&from, &table.spec, rounded)))
+}
+
+/// The columns whose condition holds for some row, each with how certain that is.
+async fn columns_beyond(session: &Session<'_>, from: &str, tests: Vec<(String, String)>) -> Result<Vec<(String, &'static str)>> {
+    if tests.is_empty() {
+        return Ok(Vec::new());
+    }
+    let flags = Vec::from_iter(tests.iter().map(|(_, test)| format!("CASE WHEN bool_or({test}) THEN 't' ELSE 'f' END")));
+    let sql = format!("SELECT concat({}) FROM {from} AS {}", flags.join(", "), quoted(ROW));
+    let columns = tests.into_iter().map(|(column, _)| column);
+    match session.value(&sql, ValueType::String).await {
+        Err(e) if e.kind == ErrorKind::PermissionDenied => Ok(columns.map(|column| (column, "may have values")).collect()),
+        found => {
+            let flags = found?.as_ref().map(Value::to_text).unwrap_or_default();
+            Ok(columns.zip(flags.chars()).filter(|(_, flag)| *flag == 't').map(|(column, _)| (column, "has values")).collect())
         }
     }
-    Ok((!rounded.is_empty()).then(|| query(table, &table.spec, rounded)))
 }

@@ -11,7 +11,6 @@ use common::schema::{Generated, SqlType, Table, TableKind, TableSpec};
 use common::time::Micros;
 use common::value::{Value, ValueType};
 use common::{Error, Reason, Result};
-use futures::future::BoxFuture;
 use operations::deploy::readers;
 use operations::retention::RollupDeletion;
 use sql_dialect::ddl::{Action, ColumnType, DefaultValue, Name, ObjectKind, like, new_spec};
@@ -86,11 +85,6 @@ pub(super) async fn alter(session: &mut Session<'_>, name: Name, if_exists: bool
     note_time_arrays(session, &actions);
     constraints::keep_zone(session, &mut actions);
     skip_constraints_of_existing_columns(&table, &mut actions);
-    let is_column = |action: &Action| matches!(action, Action::AddColumn { .. });
-    // Tablets would refuse to fill a column that has a constraint, and its rows can be checked only once it exists.
-    if actions.iter().any(is_column) && actions.iter().any(|action| matches!(action, Action::AddConstraint { .. })) {
-        return alter_in_two_steps(session, name, &table, actions).await;
-    }
     retyping::convert_defaults(&table.spec, &mut actions);
     evaluate_defaults(session, &table.spec, &mut actions).await?;
     change(&mut scope, &table, &actions)?;
@@ -106,17 +100,21 @@ pub(super) async fn alter(session: &mut Session<'_>, name: Name, if_exists: bool
     if actions.iter().any(|action| matches!(action, Action::AddConstraint { .. } | Action::SetType { .. })) {
         constraints::check_conditions(session, &spec).await?;
     }
-    if let Some(query) = retyping::conversion(&table, &spec, &actions, session.zone().is_none())? {
-        session.outcome.notices.append(&mut scope.notices);
-        return Box::pin(copies::rewrite_table(session, table, spec, Some(query))).await;
-    }
-    if let Some(rounded) = Box::pin(retyping::check_numbers(session, &table, &spec)).await? {
+    Box::pin(retyping::skip_idle_casts(session, &table, &mut actions)).await?;
+    let conversion = retyping::conversion(&table, &spec, &actions, session.zone().is_none())?;
+    if let Some(rounded) = Box::pin(retyping::check_numbers(session, &table, &spec, &actions, conversion.as_deref())).await? {
         constraints::check_conversion(session, &rounded, &table.spec, &spec).await?;
     }
+    if conversion.is_some() {
+        session.outcome.notices.append(&mut scope.notices);
+        return Box::pin(copies::rewrite_table(session, table, spec, conversion)).await;
+    }
+    let filled = spec_of_existing_rows(session, &table, &actions)?;
+    Box::pin(existing_rows::check_new_columns(session, &table, &filled)).await?;
     let added = constraints::Added::check(session, &table, &spec).await?;
     let totals = readers::totals_before_shortening(&session.app.cluster.catalog(), &spec);
     session.outcome.notices.extend(Box::pin(builds::update_totals(session.app, &totals)).await);
-    let work = existing_rows::Work::check(session.app, &table, &spec_of_existing_rows(session, &table, &actions)?).await?;
+    let work = existing_rows::Work::check(session.app, &table, &filled).await?;
     let resolve = |scope: &mut Scope| match scope.altered(ObjectKind::Table, &name, false)?.filter(|now| now.id == table.id) {
         Some(now) => change(scope, &now, &actions).and_then(|()| work.record(scope)),
         None => {
@@ -125,7 +123,10 @@ pub(super) async fn alter(session: &mut Session<'_>, name: Name, if_exists: bool
     };
     let (_, definitions) = session.commit(&resolve).await?;
     work.run(session.app.cluster.clone(), session.author.clone()).await?;
-    added.confirm(session, &table).await?;
+    if let Err(error) = added.confirm(session, &table).await {
+        Box::pin(drop_new_columns(session, &table, &actions)).await;
+        return Err(error);
+    }
     session.await_cutover(&definitions).await;
     Ok(())
 }
@@ -145,33 +146,25 @@ fn skip_constraints_of_existing_columns(table: &Table, actions: &mut Vec<Action>
     });
 }
 
-/// Adds the constraints after the other actions. If they fail, new columns are dropped again.
-fn alter_in_two_steps<'a>(
-    session: &'a mut Session<'_>,
-    name: Name,
-    table: &'a Table,
-    mut actions: Vec<Action>,
-) -> BoxFuture<'a, Result<()>> {
-    Box::pin(async move {
-        evaluate_defaults(session, &table.spec, &mut actions).await?;
-        let spec = spec_of_existing_rows(session, table, &actions)?;
-        constraints::check_conditions(session, &spec).await?;
-        constraints::Added::check(session, table, &spec).await?;
-        let (constraints, others): (_, Vec<_>) = actions.into_iter().partition(|action| matches!(action, Action::AddConstraint { .. }));
-        let undo = Vec::from_iter(others.iter().filter_map(|action| match action {
+/// Undoes a statement that has only added columns and constraints, after a row has violated one of these.
+async fn drop_new_columns(session: &mut Session<'_>, table: &Table, actions: &[Action]) {
+    let mut drops = Vec::new();
+    for action in actions {
+        match action {
             Action::AddColumn { column, .. } if table.spec.type_of(&column.name).is_none() => {
-                Some(Action::DropColumn { name: column.name.clone(), if_exists: true, cascade: false })
+                drops.push(Action::DropColumn { name: column.name.clone(), if_exists: true, cascade: false });
             }
-            _ => None,
-        }));
-        let is_reversible = others.iter().all(|action| matches!(action, Action::AddColumn { .. }));
-        alter(session, name.clone(), false, others).await?;
-        let added = alter(session, name.clone(), false, constraints).await;
-        if added.is_err() && is_reversible && (undo.is_empty() || alter(session, name, false, undo).await.is_ok()) {
-            session.outcome.has_changed = false;
+            Action::AddColumn { .. } | Action::AddConstraint { .. } => {}
+            _ => return,
         }
-        added
-    })
+    }
+    if drops.is_empty() {
+        return;
+    }
+    let resolve = |scope: &mut Scope| scope.catalog.table_by_id(table.id).cloned().map_or(Ok(()), |now| change(scope, &now, &drops));
+    if session.apply(resolve).await.is_ok() {
+        session.outcome.has_changed = false;
+    }
 }
 
 /// Existing rows get the default of `ADD COLUMN` itself, even if a later action of the statement sets another.

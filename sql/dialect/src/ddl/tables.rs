@@ -99,9 +99,10 @@ fn using(c: &mut Cursor<'_>, column: &str, ty: ColumnType) -> Result<Option<Stri
         return Ok(None);
     }
     let start = c.at;
-    let is_cast = c.identifier().is_ok_and(|name| name == column) && (!c.eat("::") || column_type(c).is_ok_and(|cast| cast == ty));
-    if is_cast && (c.peek().is_none() || c.is(",")) {
-        return Ok(None);
+    let is_column = c.identifier().is_ok_and(|name| name == column);
+    let is_cast = c.eat("::");
+    if is_column && (!is_cast || column_type(c).is_ok_and(|cast| cast == ty)) && (c.peek().is_none() || c.is(",")) {
+        return Ok(ty.cutting_cast(column).filter(|_| is_cast));
     }
     c.at = start;
     Ok(Some(c.text_until(&[","])?.to_owned()))

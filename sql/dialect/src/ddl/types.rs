@@ -2,6 +2,7 @@
 
 use super::cursor::{Cursor, unsupported};
 use super::syntax::ColumnType;
+use crate::grammar::quoted;
 use common::schema::{SqlType, TableSpec};
 use common::value::{MAX_DECIMAL_PRECISION, ValueType};
 use common::{Reason, Result};
@@ -93,6 +94,12 @@ impl ColumnType {
     pub fn of(spec: &TableSpec, column: &str) -> Option<Self> {
         let max_length = spec.constraints.get(column).and_then(|rule| rule.max_length);
         Some(Self { stored: spec.type_of(column)?, sql: spec.sql_types.get(column).copied(), max_length })
+    }
+
+    /// The explicit cast of a column to this type, if that has a length. Unlike an assignment, it cuts a longer text.
+    #[must_use]
+    pub fn cutting_cast(self, column: &str) -> Option<String> {
+        self.max_length.map(|length| format!("CAST({} AS varchar({length}))", quoted(column)))
     }
 
     /// A `numeric` without a precision must also hold later values with more fractional digits than the present ones.

@@ -64,6 +64,8 @@ impl Executor<'_> {
                 _ => {}
             }
         }
-        Err(Error::not_found("setval: no serial or identity column has this sequence").with_reason(Reason::UndefinedTable))
+        let advice = "a sequence is renamed with its table and its column, so write pg_get_serial_sequence('table', 'column')";
+        Err(Error::not_found(format!("setval: no serial or identity column has this sequence: {advice}"))
+            .with_reason(Reason::UndefinedTable))
     }
 }

@@ -47,6 +47,17 @@ struct TargetColumn {
     constraints: Option<ColumnConstraints>,
 }
 
+/// As in PostgreSQL, an assignment cuts a text that exceeds its length only by spaces.
+fn without_surplus_spaces(mut datum: Datum, column: &TargetColumn) -> Datum {
+    if let (Datum::Text(text), Some(length)) = (&mut datum, column.constraints.as_ref().and_then(|rules| rules.max_length))
+        && let Some((end, _)) = text.char_indices().nth(length as usize)
+        && text[end..].bytes().all(|byte| byte == b' ')
+    {
+        text.truncate(end);
+    }
+    datum
+}
+
 /// A table with the columns that a statement writes.
 pub struct Target {
     codec: JsonRows,
@@ -208,7 +219,7 @@ impl Target {
     /// Casts the values of a row. `None` stands for the column's default.
     pub(crate) fn values(&self, row: Vec<Option<Datum>>, zone: SessionZone, now: Micros) -> Result<Values> {
         let value = |(at, (datum, column)): (usize, (Option<Datum>, &TargetColumn))| match datum {
-            Some(datum) => self.value(at, datum, zone),
+            Some(datum) => self.value(at, without_surplus_spaces(datum, column), zone),
             None => match &column.constraints {
                 Some(rules) if rules.generated == Some(Generated::Now) => self.value(at, Datum::Instant(now.0), zone),
                 Some(rules) if rules.generated == Some(Generated::Utc) => self.value(at, Datum::WallClock(now.0), zone),
