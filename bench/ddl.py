@@ -17,6 +17,8 @@ from tpch.usage import cpu_seconds
 MAX_RATIO = 2
 IDLE_SECONDS = 12
 PROJECT_TABLES = 250
+# Each new view has a first run, and a debug build takes minutes for those of one project.
+SETTLE_SECONDS = 1800
 TOKEN = "the-admin-token-of-the-ddl-benchmark"
 POLICY = {"access/roles.yaml": 'roles: {reader: {grants: [{on: "public.*", rights: [read]}]}}'}
 STATEMENTS = [
@@ -56,7 +58,7 @@ def add_objects(rest: Rest, count: int) -> None:
         names = [f"other.t{number}" for number in range(first, min(first + PROJECT_TABLES, count // 2))]
         views = [{"name": f"{name}_view", "kind": "view", "sql": f"select id, a from {name}"} for name in names]
         derived.apply(rest, views, [{"name": name, "key": [{"id": "int64"}], "columns": {"a": "string"}} for name in names])
-        derived.settle(rest)
+        derived.settle(rest, SETTLE_SECONDS)
 
 
 def main() -> int:
