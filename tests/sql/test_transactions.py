@@ -131,6 +131,37 @@ def test_a_swap_by_renames_waits_for_the_commit(sql, other):
     sql.execute("drop table loaded; commit")
 
 
+@pytest.mark.parametrize("meanwhile", ["drop table u", "create table x (id int)", "alter table u rename to x; create table u (id int)"])
+def test_a_waiting_rename_fails_its_commit_if_a_name_has_changed(sql, other, meanwhile):
+    sql.execute("create table u (id int)")
+    sql.execute(f"begin; truncate t; alter table u rename to {'y' if 'rename' in meanwhile else 'x'}")
+    other.execute(meanwhile)
+    with pytest.raises((errors.UndefinedTable, errors.DuplicateTable, errors.SerializationFailure)):
+        sql.execute("commit")
+    assert notes(other) == "1a 2b"
+    sql.execute("drop table if exists x")
+
+
+def test_a_transaction_cannot_overwrite_its_own_row_of_an_append_only_table(sql):
+    sql.execute("create table u (id int primary key, v int) with (append_only = true)")
+    for statements in ["insert into u values (3, 1); insert into u values (3, 2)", "insert into u values (3, 1), (3, 2)"]:
+        with pytest.raises(errors.UniqueViolation):
+            sql.execute(statements)
+    sql.execute("insert into u values (3, 1); insert into u values (3, 1)")
+    assert sql.execute("select * from u").fetchall() == [(3, 1)]
+
+
+def test_a_late_isolation_level_warns_and_a_rollback_closes_later_cursors(sql, warnings):
+    sql.execute("begin; declare early cursor for select 1; savepoint a; insert into t (note) values ('c'); declare late cursor for select * from t")
+    sql.execute("set transaction isolation level serializable")
+    assert "READ COMMITTED" in str(warnings)
+    sql.execute("rollback to a")
+    assert value(sql, "fetch early") == 1
+    with pytest.raises(errors.InvalidCursorName):
+        sql.execute("fetch late")
+    sql.execute("rollback")
+
+
 def test_a_large_transaction_stages_its_rows(sql, other):
     with pytest.raises(errors.UniqueViolation):
         sql.execute(f"truncate t; insert into t {LARGE}; insert into t values (1, 'again')")

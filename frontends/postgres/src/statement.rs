@@ -109,6 +109,8 @@ pub(crate) struct Portal {
     pub rows: Option<Rows>,
     pub has_run: bool,
     pub lifetime: Lifetime,
+    /// The savepoints before a cursor was declared. A rollback to one of them closes it.
+    pub savepoints: usize,
     /// The estimated memory of the statement and the arguments.
     pub bytes: usize,
 }
@@ -123,6 +125,15 @@ pub(crate) enum Lifetime {
 
 impl Portal {
     pub(crate) fn new(statement: Arc<Statement>, arguments: Arguments, formats: Formats) -> Self {
-        Self { bytes: statement.bytes, statement, arguments, formats, rows: None, has_run: false, lifetime: Lifetime::Transaction }
+        Self {
+            bytes: statement.bytes,
+            statement,
+            arguments,
+            formats,
+            rows: None,
+            has_run: false,
+            lifetime: Lifetime::Transaction,
+            savepoints: 0,
+        }
     }
 }

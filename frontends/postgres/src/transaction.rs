@@ -10,6 +10,9 @@ use sql_dialect::ddl::OnCommit;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// The warning for a transaction that has asked for a higher isolation level.
+pub(crate) const RUNS_AS_READ_COMMITTED: &str = "a transaction that writes or locks rows runs as READ COMMITTED";
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Status {
     #[default]
@@ -35,6 +38,8 @@ pub(crate) struct Transaction {
     pub refreshes: BTreeMap<String, Arc<Values>>,
     /// The last statements, if they are renames that have yet to take effect.
     pub renames: Vec<String>,
+    /// The table that each of them named when it was accepted.
+    pub renamed: Vec<common::ids::TableId>,
 }
 
 pub(crate) struct Savepoint {

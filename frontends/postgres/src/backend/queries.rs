@@ -110,7 +110,7 @@ impl Backend {
     }
 
     /// See [`ddl::can_defer`].
-    pub(crate) async fn can_defer(&self, sql: &str, settings: &Values) -> Result<bool> {
+    pub(crate) async fn can_defer(&self, sql: &str, settings: &Values) -> Result<Option<Vec<TableId>>> {
         let options = StatementOptions { postgres: Some(self.options(settings)) };
         Ok(self
             .client
@@ -120,11 +120,11 @@ impl Backend {
     }
 
     /// See [`ddl::execute_deferred`].
-    pub(crate) async fn run_deferred(&self, sql: &str, settings: &Values) -> Result<()> {
+    pub(crate) async fn run_deferred(&self, sql: &str, tables: &[TableId], settings: &Values) -> Result<()> {
         let options = StatementOptions { postgres: Some(self.options(settings)) };
         let statement = self.statement(sql, &options);
         self.client
-            .guard(Action::Write, Box::pin(ddl::execute_deferred(self.frontend.app(), &statement, Some(self.client.peer()))))
+            .guard(Action::Write, Box::pin(ddl::execute_deferred(self.frontend.app(), &statement, Some(self.client.peer()), tables)))
             .await?;
         Ok(())
     }

@@ -5,7 +5,7 @@ use crate::error::{PgError, Result};
 use crate::limits::MAX_SAVEPOINTS;
 use crate::statement::Lifetime;
 use crate::syntax::{Assignment, Command, Control};
-use crate::transaction::{Savepoint, Status, Transaction};
+use crate::transaction::{RUNS_AS_READ_COMMITTED, Savepoint, Status, Transaction};
 use common::Reason;
 
 impl Session<'_> {
@@ -27,13 +27,16 @@ impl Session<'_> {
                 let at = self.savepoint(name)?;
                 self.transaction.savepoints.truncate(at);
                 self.temporary_tables().for_each(|table| table.savepoints = table.savepoints.min(Some(at)));
+                self.portals.values_mut().for_each(|portal| portal.savepoints = portal.savepoints.min(at));
                 Ok("RELEASE")
             }
             Control::RollbackTo(name) => {
-                let (at, Transaction { status, writes, savepoints, renames, .. }) = (self.savepoint(name)?, &mut self.transaction);
+                let (at, Transaction { status, writes, savepoints, renames, renamed, .. }) = (self.savepoint(name)?, &mut self.transaction);
                 writes.roll_back_to(savepoints[at].writes)?;
                 savepoints.truncate(at + 1);
                 renames.clear();
+                renamed.clear();
+                self.portals.retain(|_, portal| portal.savepoints <= at);
                 (*status, self.settings) = (Status::Block, savepoints[at].settings.clone());
                 self.temporary_tables().filter(|table| table.savepoints > Some(at)).for_each(|table| table.end_transaction(false));
                 Ok("ROLLBACK")
@@ -84,7 +87,12 @@ impl Session<'_> {
     }
 
     pub(super) fn assign(&mut self, assignments: &[Assignment]) -> Result<()> {
-        assignments.iter().try_for_each(|change| self.settings.set(&change.name, change.value.as_deref(), change.is_local))
+        let (was_repeatable, writes) = (self.settings.current.is_repeatable, &self.transaction.writes);
+        assignments.iter().try_for_each(|change| self.settings.set(&change.name, change.value.as_deref(), change.is_local))?;
+        if self.settings.current.is_repeatable && !was_repeatable && (writes.has_writes() || writes.has_sent()) {
+            self.wire.warn(Reason::Warning, RUNS_AS_READ_COMMITTED)?;
+        }
+        Ok(())
     }
 
     pub(super) async fn commit_implicit(&mut self) -> Result<()> {
@@ -101,7 +109,7 @@ impl Session<'_> {
         self.settings.end_transaction(commits);
         self.portals.retain(|_, portal| {
             if commits && portal.lifetime == Lifetime::Holdable {
-                portal.lifetime = Lifetime::Session;
+                (portal.lifetime, portal.savepoints) = (Lifetime::Session, 0);
             }
             portal.lifetime == Lifetime::Session
         });

@@ -126,7 +126,8 @@ impl Session<'_> {
                     if *is_holdable { Lifetime::Holdable } else { self.require_block("DECLARE CURSOR").map(|()| Lifetime::Transaction)? };
                 let rows = Some(self.start_query(statement, arguments).await?);
                 let cursor = Portal::new(statement.clone(), Arguments::default(), Formats(vec![(*is_binary).into()]));
-                self.add_portal(name.clone(), Portal { rows, lifetime, has_run: true, ..cursor })?;
+                let savepoints = self.transaction.savepoints.len();
+                self.add_portal(name.clone(), Portal { rows, lifetime, savepoints, has_run: true, ..cursor })?;
                 ("DECLARE CURSOR", None)
             }
             Command::Lock(tables) => {

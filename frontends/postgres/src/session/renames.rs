@@ -1,9 +1,10 @@
 //! In a block, renames wait for the commit, or for the next statement of another kind, so that no reader sees half of a swap.
 
 use super::state::Session;
-use crate::error::Result;
+use crate::error::{PgError, Result};
 use crate::syntax::{Command, Control};
-use crate::transaction::Status;
+use crate::transaction::{Status, Transaction};
+use common::Reason;
 use sql_dml::syntax::tokens;
 
 /// Further renames, and longer statements, take effect at once.
@@ -15,14 +16,17 @@ const SEPARATOR: &str = "\n;";
 impl Session<'_> {
     /// Returns whether a DDL statement waits. If not, the earlier renames have taken effect.
     pub(super) async fn defer_rename(&mut self, sql: &str) -> Result<bool> {
-        let renames = &mut self.transaction.renames;
-        let may_wait = self.transaction.status == Status::Block
+        let Transaction { status, renames, renamed, .. } = &mut self.transaction;
+        let may_wait = *status == Status::Block
             && renames.len() < MAX_RENAMES
             && sql.len() <= MAX_STATEMENT_BYTES
             && tokens(sql).zip(["alter", "table"]).all(|(token, word)| token.is(word))
             && tokens(sql).any(|token| token.is("rename") || token.is("schema"));
-        if may_wait && self.backend.can_defer(&[&renames.join(SEPARATOR), sql].join(SEPARATOR), &self.settings.current).await? {
+        if may_wait
+            && let Some(tables) = self.backend.can_defer(&[&renames.join(SEPARATOR), sql].join(SEPARATOR), &self.settings.current).await?
+        {
             renames.push(sql.to_owned());
+            renamed.extend(tables.last());
             return Ok(true);
         }
         self.rename_early().await.map(|()| false)
@@ -44,11 +48,21 @@ impl Session<'_> {
         self.apply_renames().await
     }
 
+    /// Fails if another session has made a rename impossible, or has given its name to another table.
+    pub(super) async fn check_renames(&mut self) -> Result<()> {
+        let Transaction { renames, renamed, .. } = &self.transaction;
+        if !renames.is_empty() && self.backend.can_defer(&renames.join(SEPARATOR), &self.settings.current).await?.as_ref() != Some(renamed)
+        {
+            return Err(PgError::new(Reason::SerializationFailure, "a renamed table has changed meanwhile: run the transaction again"));
+        }
+        Ok(())
+    }
+
     /// The rows of the renamed tables must be committed.
     pub(super) async fn apply_renames(&mut self) -> Result<()> {
-        let renames = std::mem::take(&mut self.transaction.renames);
+        let (renames, tables) = (std::mem::take(&mut self.transaction.renames), std::mem::take(&mut self.transaction.renamed));
         if !renames.is_empty() {
-            Box::pin(self.backend.run_deferred(&renames.join(SEPARATOR), &self.settings.current)).await?;
+            Box::pin(self.backend.run_deferred(&renames.join(SEPARATOR), &tables, &self.settings.current)).await?;
             self.transaction.writes.progress.definitions += renames.len();
         }
         Ok(())

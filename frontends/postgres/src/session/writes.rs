@@ -5,7 +5,7 @@ use crate::error::{PgError, Result};
 use crate::limits::MAX_DEFERRED_REFRESHES;
 use crate::rows::{Columns, Rows, columns_of};
 use crate::statement::{Arguments, Engine, Statement};
-use crate::transaction::Status;
+use crate::transaction::{RUNS_AS_READ_COMMITTED, Status};
 use crate::values::{oid_of, type_of};
 use common::Reason;
 use common::time::Micros;
@@ -88,7 +88,7 @@ impl Session<'_> {
     /// Only a transaction that does not write reads one snapshot.
     fn warn_of_isolation(&mut self) {
         if self.settings.current.is_repeatable && !self.transaction.writes.has_writes() {
-            self.transaction.writes.warnings.insert("a transaction that writes or locks rows runs as READ COMMITTED".to_owned());
+            self.transaction.writes.warnings.insert(RUNS_AS_READ_COMMITTED.to_owned());
         }
     }
 
@@ -99,6 +99,7 @@ impl Session<'_> {
     /// Commits the rows so far. `early` has the reason for doing so before the end of the transaction.
     pub(super) async fn commit_writes(&mut self, early: Option<&str>) -> Result<()> {
         if self.transaction.writes.has_writes() {
+            Box::pin(self.check_renames()).await?;
             let (writes, host) = (&mut self.transaction.writes, self.backend.host(&self.settings.current, None)?);
             match early {
                 Some(why) => Box::pin(writes.commit_early(&host, why)).await?,

@@ -41,6 +41,7 @@ use crate::admission::{offload, truncate_middle};
 use crate::app::App;
 use crate::gate;
 use crate::queries::SqlPrefix;
+use common::ids::TableId;
 use common::{Error, Reason, Result};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -64,20 +65,20 @@ const MAX_OBJECT_BYTES: usize = 256;
 /// # Errors
 /// Those of the statement, with PostgreSQL's reason where it has one.
 pub async fn execute(app: &Arc<App>, statement: &Statement<'_>, peer: Option<IpAddr>) -> Result<DdlOutcome> {
-    execute_as(app, statement, peer, false).await
+    execute_as(app, statement, peer, None).await
 }
 
-/// Executes the renames that [`can_defer`] has accepted.
+/// Executes the renames that [`can_defer`] has accepted, if they still name its `tables`.
 ///
 /// # Errors
 /// As [`execute`].
-pub async fn execute_deferred(app: &Arc<App>, statement: &Statement<'_>, peer: Option<IpAddr>) -> Result<DdlOutcome> {
-    execute_as(app, statement, peer, true).await
+pub async fn execute_deferred(app: &Arc<App>, statement: &Statement<'_>, peer: Option<IpAddr>, tables: &[TableId]) -> Result<DdlOutcome> {
+    execute_as(app, statement, peer, Some(tables)).await
 }
 
-async fn execute_as(app: &Arc<App>, statement: &Statement<'_>, peer: Option<IpAddr>, is_swap: bool) -> Result<DdlOutcome> {
+async fn execute_as(app: &Arc<App>, statement: &Statement<'_>, peer: Option<IpAddr>, swapped: Option<&[TableId]>) -> Result<DdlOutcome> {
     let is_comment = |sql: &str| tokens(sql).next().is_some_and(|token| token.is("comment"));
-    let is_batch = is_swap || (statement.options.postgres.is_some() && is_comment(statement.sql));
+    let is_batch = swapped.is_some() || (statement.options.postgres.is_some() && is_comment(statement.sql));
     let texts: Vec<String> = if is_batch { statements(statement.sql).map(str::to_owned).collect() } else { vec![statement.sql.to_owned()] };
     let database = statement.options.postgres.as_ref().map(|session| session.database.clone()).unwrap_or_default();
     let mut all: Vec<Ddl> = offload(statement.sql.len(), move || texts.iter().map(|text| parse_in(text, &database)).collect()).await?;
@@ -99,8 +100,8 @@ async fn execute_as(app: &Arc<App>, statement: &Statement<'_>, peer: Option<IpAd
     let mut session = Session { app, statement: *statement, author: author.clone(), summary: format!("{tag} {objects}"), outcome };
     let work = async {
         app.cluster.refresh_catalog().await;
-        let run = if is_swap {
-            session.apply(|scope| swaps::add(scope, statement))
+        let run = if let Some(tables) = swapped {
+            session.apply(move |scope| swaps::add(scope, statement, tables))
         } else if all.is_empty() {
             run(&mut session, ddl)
         } else {

@@ -286,6 +286,11 @@ impl Executor<'_> {
                 if is_blind { RowState { base: Base::Unread, row: None } } else { self.transaction.state(table, &row.key, &stored) };
             let change = match (existing, &state.row) {
                 (Existing::Impossible, _) => Change { row, base: Base::Generated },
+                // A tablet gets one write for each row, and cannot see that it replaces another.
+                (Existing::Overwrite, _) if table.spec.append_only && self.transaction.pending.has_other_values(table.id, &row) => {
+                    return Err(duplicate_key(table, &row.key));
+                }
+                (Existing::Overwrite, _) if table.spec.append_only => Change { row, base: Base::Unread },
                 (Existing::Overwrite, _) if is_relational(table) && self.has_written(table, &row.key) => return Err(repeated_key()),
                 (Existing::Overwrite, _) => Change { row, base: Base::Unread },
                 (Existing::Fail, None) if state.base.row().is_none() => Change { row, base: Base::Vacant },

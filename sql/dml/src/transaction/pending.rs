@@ -179,6 +179,11 @@ impl PendingWrites {
         std::iter::successors(self.last(table, key), |at| self.entries[*at].previous).map(|at| &self.entries[at].change)
     }
 
+    /// Whether an earlier write has given the row other values.
+    pub(crate) fn has_other_values(&self, table: TableId, row: &RowMutation) -> bool {
+        self.changes(table, &row.key).any(|change| !change.row.mutations.is_empty() && change.row.mutations != row.mutations)
+    }
+
     /// The base of a row's writes, unless all of them are blind.
     pub(crate) fn base(&self, table: TableId, key: &Bytes) -> Option<&Base> {
         self.changes(table, key).map(|change| &change.base).find(|base| !matches!(base, Base::Unread))
