@@ -24,6 +24,11 @@ pub enum InspectCommand {
     Manifest(PathArgs),
     /// Verify and show a WAL segment from a disk or an object store.
     Log(PathArgs),
+    /// Print the decoded row keys, qualifiers and values of an SSTable, one on each line, including hidden versions.
+    Values {
+        /// A file, or s3://bucket/…/object, gs://bucket/…/object, az://container/…/object.
+        path: String,
+    },
 }
 
 /// Where the object is.
@@ -38,26 +43,32 @@ pub struct PathArgs {
 
 /// Prints the object; fails if it is damaged.
 pub async fn run(command: InspectCommand) -> Result<ExitCode> {
-    let (InspectCommand::Sstable(args) | InspectCommand::Manifest(args) | InspectCommand::Log(args)) = &command;
-    let bytes = inspect::read_object(&args.path).await?;
-    let named = || format!("'{}' is damaged", args.path);
+    let (path, all) = match &command {
+        InspectCommand::Sstable(args) | InspectCommand::Manifest(args) | InspectCommand::Log(args) => (&args.path, args.all),
+        InspectCommand::Values { path } => (path, true),
+    };
+    let bytes = inspect::read_object(path).await?;
+    let named = || format!("'{path}' is damaged");
     let mut page = Page::default();
     let mut torn = None;
     match &command {
-        InspectCommand::Sstable(_) => sstable(&mut page, &Sstable::read(bytes).await.with_context(named)?, args.all),
+        InspectCommand::Sstable(_) => sstable(&mut page, &Sstable::read(bytes).await.with_context(named)?, all),
         InspectCommand::Manifest(_) => {
             let (epoch, found) = inspect::manifest(&bytes).with_context(named)?;
             manifest(&mut page, epoch, &found);
         }
         InspectCommand::Log(_) => {
             let segment = LogSegment::read(&bytes).with_context(named)?;
-            log(&mut page, &segment, args.all);
+            log(&mut page, &segment, all);
             torn = segment.torn;
+        }
+        InspectCommand::Values { .. } => {
+            page.0.extend(Sstable::contents(bytes).await.with_context(named)?.iter().map(|value| text(value) + "\n"));
         }
     }
     page.print()?;
     if let Some((offset, why)) = torn {
-        return Err(anyhow!("'{}' has a torn tail at offset {offset}: {why}; recovery cuts it if no segment follows", args.path));
+        return Err(anyhow!("'{path}' has a torn tail at offset {offset}: {why}; recovery cuts it if no segment follows"));
     }
     Ok(ExitCode::SUCCESS)
 }

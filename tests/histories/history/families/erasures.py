@@ -1,6 +1,8 @@
 """Erasures. They go on in the background during later steps, and each receipt is checked once it is final."""
 
 import itertools
+import re
+import subprocess
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -20,6 +22,9 @@ WAL_GC_SECONDS = 120
 ATTEMPTS_PER_QUERY = 20
 WALS = ("bucket", "log")
 CHECKPOINTS = ("bucket", "cluster", "raft")
+DATASETS = ("shop", "crm", "cop", "app", "vault", "trace")
+# A file that is still being written has a suffix.
+SSTABLE = re.compile(r"/sst/(.+/)?[0-9-]+$")
 SYSTEM_COLUMNS = {"system.statistics": "min_value, max_value", "system.changes": "detail", "system.runs": "error"}
 
 
@@ -59,11 +64,22 @@ def _receipts(world: World) -> list[Any]:
     return list(world.get("/v1/privacy/erasures")["erasures"])
 
 
+def _decoded(world: World, path: Path, content: bytes) -> bytes:
+    """Prefix compression, FSST and LZ4 can each split a marker."""
+    if not SSTABLE.search(str(path)):
+        return b""
+    # A compaction may delete the original meanwhile.
+    copy = world.folder / "sstable"
+    copy.write_bytes(content)
+    return subprocess.run([world.deployment.binary, "inspect", "values", copy], stdout=subprocess.PIPE, check=True).stdout
+
+
 def _files(world: World) -> Iterator[tuple[Path, bytes]]:
     for folder in [*DATA_FOLDERS, "backups"]:
         for path in (world.folder / folder).rglob("*"):
             with suppress(FileNotFoundError, IsADirectoryError):
-                yield path.relative_to(world.folder), path.read_bytes()
+                content = path.read_bytes()
+                yield path.relative_to(world.folder), content + _decoded(world, path, content)
 
 
 def _contains(content: bytes, marker: str) -> bool:
@@ -91,7 +107,7 @@ def _lists_file(remains: list[Any], path: Path, origin: str) -> bool:
 
 
 def _expect_gone(world: World, markers: dict[str, str], remains: list[Any]) -> None:
-    tables = [table["name"] for table in world.get("/v1/tables")["tables"] if table["name"].startswith(("shop", "crm", "cop", "app", "vault"))]
+    tables = [table["name"] for table in world.get("/v1/tables")["tables"] if table["name"].startswith(DATASETS)]
     texts = {name: str(world.read_if_present(name, "admin")) for name in tables}
     for name, columns in SYSTEM_COLUMNS.items():
         if name not in str(remains):
