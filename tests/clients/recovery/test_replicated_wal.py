@@ -1,11 +1,13 @@
 """`log: replicated` with real processes. A kill keeps the page cache, so only the simulation tests the syncs."""
 
 import shutil
+import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from itertools import permutations
 from pathlib import Path
 
 import psycopg
@@ -93,6 +95,37 @@ def test_no_acknowledged_row_is_lost(shared: tuple[servers.Cluster, Ledger], fau
     wait_until_whole(cluster.roles)
     with ledger.writing():
         FAULTS[fault](cluster.roles, cluster.folder)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("order", permutations(["damaged", "intact", "lagging"]), ids="-".join)
+@pytest.mark.parametrize("damage", ["flipped", "cut", "missing"])
+@pytest.mark.parametrize("holder", ["owner", "peer"])
+def test_one_damaged_replica_loses_no_row_in_any_order_of_restarts(
+    shared: tuple[servers.Cluster, Ledger], holder: str, damage: str, order: tuple[str, ...]
+) -> None:
+    (cluster, _), value = shared, f"{holder}-{damage}-{'-'.join(order)}"
+    wait_until_whole(cluster.roles)
+    first, roles, key = owner(cluster.roles), cluster.roles.servers, -time.time_ns()
+    damaged, intact = (first, (first + 1) % 3) if holder == "owner" else ((first + 1) % 3, first)
+    named = {"damaged": roles[damaged], "intact": roles[intact], "lagging": roles[(first + 2) % 3]}
+    replace(cluster.rest, headers=STORE).ingest(TABLE, [{"id": key, "v": "stored"}])
+    named["lagging"].signal(signal.SIGSTOP)
+    cluster.rest.ingest(TABLE, [{"id": key + 1, "v": value}])
+    for process in named.values():
+        process.kill()
+    for file in map(Path, files_with(value, cluster.folder / f"server{damaged}/replicas")):
+        content = file.read_bytes()
+        at = content.rindex(value.encode())
+        file.write_bytes(content[:at] if damage == "cut" else content[:at] + b"!" + content[at + 1 :])
+        if damage == "missing":
+            file.unlink()
+    for name in order:
+        # The leader waits 8 s for a third replica. The other two must not end the WAL after that.
+        time.sleep(12 if name == order[-1] == "intact" else 0.5)
+        named[name].start()
+    wait_until_whole(cluster.roles)
+    assert rows(cluster, f"select v from {TABLE} where id = {key + 1}") == [[value]]
 
 
 @pytest.mark.long
