@@ -1,7 +1,6 @@
 //! Operator commands: refuses those that need a [`Feature`] during a rolling upgrade, and turns on audits and undo records after it.
 
 use crate::backup;
-use crate::policy::sstable_version;
 use crate::server::backups::requests;
 use crate::server::features::Feature;
 use crate::server::node::Node;
@@ -16,7 +15,6 @@ use protocol::connectors::DEFINITIONS;
 use protocol::environment::undo;
 use protocol::rpc::master::{BackupCommand, Command, Maintenance, Reply, TableAdminCommand, TableSource};
 use std::sync::Arc;
-use storage::format::SstableVersion;
 
 const USE_DDL: &str = "use SQL DDL, a project name, constraints, or column drops and renames";
 const USE_BIGTABLE_ADMIN: &str = "use the Bigtable admin API or its table settings";
@@ -87,10 +85,9 @@ async fn cluster_backups(node: &Arc<Node>, action: BackupCommand, author: Author
     if matches!(action, BackupCommand::RestoreTable { .. }) {
         // The restored manifests may have seq caps.
         Feature::TableSettings.require(node, "restore a table").await?;
-        // The SSTables may have version 5, which an upgraded cluster turns on together with undo records.
-        if sstable_version(&node.state().state) < SstableVersion::V5 {
-            turn_on_undo(node).await?;
-        }
+        // The restore's warnings need undo records. An upgraded cluster turns on SSTable version 5 together with them.
+        turn_on_undo(node).await?;
+        turn_on_lineage(node).await?;
     }
     let what = Box::new(Box::pin(requests::prepare(node, action)).await?);
     submit::submit(node, Command::By { author, what, audited: true }).await
@@ -105,6 +102,7 @@ async fn enable_undo(node: &Arc<Node>, command: &Command) -> Result<()> {
             | Command::ChangeTable { .. }
             | Command::DropTable { .. }
             | Command::RestoreTable { .. }
+            | Command::CloneTable { source: TableSource::Snapshot { .. } | TableSource::At { .. }, .. }
             | Command::TableAdmin { .. }
     );
     let is_raw = |name: &str| node.state().state.table_named(name).is_none_or(|table| table.kind == TableKind::Raw);

@@ -203,6 +203,8 @@ impl<'a> TableRestore<'a> {
     /// # Errors
     /// `Internal` if a record does not decode.
     pub fn of_repository(mut self, table: &mut Table, ledger: &Ledger, origin: &ClusterState, begun_at: Micros) -> Result<Self> {
+        let has_lineage = |state: &ClusterState| state.records.contains_key(LINEAGE_ENABLED);
+        table.former_inputs.is_incomplete |= has_lineage(self.state) && !has_lineage(origin);
         if ledger.cluster != self.cluster {
             let protection = Protection::of(&ledger.cluster, origin, table)?;
             self.install(table, &protection)?;
