@@ -11,7 +11,7 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
 
 import psycopg
 from harness import derived, processes
-from harness.rest import Rest
+from harness.rest import Rest, wait_for
 from tpch.usage import cpu_seconds
 
 MAX_RATIO = 2
@@ -58,7 +58,7 @@ def add_objects(rest: Rest, count: int) -> None:
         names = [f"other.t{number}" for number in range(first, min(first + PROJECT_TABLES, count // 2))]
         views = [{"name": f"{name}_view", "kind": "view", "sql": f"select id, a from {name}"} for name in names]
         derived.apply(rest, views, [{"name": name, "key": [{"id": "int64"}], "columns": {"a": "string"}} for name in names])
-        derived.settle(rest, SETTLE_SECONDS)
+        wait_for("the first runs", lambda: all(table["version"] for table in derived.settle(rest, SETTLE_SECONDS).values()), SETTLE_SECONDS)
 
 
 def main() -> int:
@@ -80,7 +80,8 @@ def main() -> int:
     print(f"| Statement | Alone, ms | Beside {options.objects}, ms | Ratio |\n|---|---|---|---|")
     for statement, few, many in rows:
         print(f"| `{statement}` | {few:.1f} | {many:.1f} | {many / few:.2f} |")
-    return int(any(many > MAX_RATIO * few for _, few, many in rows))
+    # A negative cost means that the server was not idle.
+    return int(not all(0 < many <= MAX_RATIO * few for _, few, many in rows))
 
 
 if __name__ == "__main__":
