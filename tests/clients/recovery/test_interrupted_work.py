@@ -11,7 +11,7 @@ from recovery_support import rows, small_cluster
 from support import servers
 from support.servers import Stele
 
-MIGRATION = "alter table public.t add column if not exists k int not null default 3"
+MIGRATION = "alter table public.t add column if not exists k int not null default 3 check (k > 0)"
 
 
 def execute(stele: Stele, *statements: str) -> None:
@@ -38,6 +38,10 @@ def test_an_interrupted_add_column_is_finished(binary: str, tmp_path: Path, is_r
         else:
             wait_for("a takeover", lambda: not is_unfinished(cluster), 120)
         assert rows(cluster, "select k, count(*) from public.t group by 1") == [[3, 20000]]
+        with pytest.raises(RestError, match="violates check constraint"):
+            execute(cluster, "update public.t set k = 0 where id = 1")
+        with pytest.raises(RestError, match="only SQL can check"):
+            cluster.rest.ingest("public.t", [{"id": 1, "k": 0}])
 
 
 def test_a_replacement_does_not_claim_constraints_that_its_rows_violate(binary: str, tmp_path: Path) -> None:
