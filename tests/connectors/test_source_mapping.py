@@ -212,6 +212,19 @@ def test_a_private_column_does_not_escape_by_taking_another_name(stele, db, hash
     assert "PRIVATE" not in str(source.rows("t"))
 
 
+@pytest.mark.long
+def test_a_private_column_does_not_escape_by_a_swap_during_the_snapshot(stele, db):
+    marker = "5be1c07f93ad"
+    # Chunks are cut by the table's size on disk.
+    db.sql("create table t (id int primary key, w text, v text) with (fillfactor = 10)")
+    db.sql(f"insert into t select n, 'public', '{marker}' from generate_series(1, 200000) n; analyze t")
+    source = deploy(stele, db.name, db.url, [TABLE | {"columns": {"w": "string"}, "exclude": ["v"]}], snapshot_parallelism=1)
+    assert source.wait_until("a chunk", lambda status: status["rows"])["rows"] < 200_000
+    db.sql(SWAP)
+    source.wait_for_state("paused", "the private column 'v'")
+    assert [path for path in stele.folder.rglob("*") if path.is_file() and marker.encode() in path.read_bytes()] == []
+
+
 TAKE, GIVE_BACK = "alter table t rename w to x; alter table t rename v to w", "alter table t rename w to v; alter table t rename x to w"
 
 

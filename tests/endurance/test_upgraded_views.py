@@ -5,6 +5,7 @@ import os
 import pytest
 from harness import processes
 from harness.rest import RestError
+from support import servers
 
 PREVIOUS = os.environ.get("STELE_TEST_PREVIOUS_BINARY")
 ORDERS = "insert into orders select n, n % 7, n * 1.25, now() - n * interval '1 minute', 'n' || n from generate_series({}, {}) n"
@@ -86,3 +87,36 @@ def test_results_of_expired_rows_are_lost_only_with_consent(binary, tmp_path, co
             apply(new, source, SPEND + "expired: drop\n")
         assert "expired: drop" not in str(settled(new)["app.spend"])
         assert new.rest.sql(total) == [[5]]
+
+
+ROLES = """
+roles:
+  support: {grants: [{on: public.orders, rights: [read]}], masks: {personal: clear}}
+  analyst: {grants: [{on: "*", rights: [read]}], masks: {personal: hash}}
+row_policies:
+  public.orders: {support: "region = 'eu'", analyst: "true"}
+"""
+STATEMENTS = [
+    "create table orders (id bigint primary key, region text, email text) with (column_tags = '{email: [personal]}')",
+    "create table mails (id bigint primary key, email text)",
+    "create table other (id bigint primary key, cents bigint)",
+]
+
+
+def report(server, roles):
+    plan = server.rest.post("/v1/derived/plan", {"files": {"access/roles.yaml": roles}})
+    return [warning for warning in plan.get("warnings", []) if warning.startswith("upgrade: ")]
+
+
+def test_plans_report_narrowed_roles_and_unknown_origins_until_the_policy_changes(binary, tmp_path):
+    with servers.up(PREVIOUS, tmp_path, auth=True) as old:
+        for statement in STATEMENTS:
+            old.rest.post("/v1/sql", {"query": statement, "write": True})
+        old.apply({"access/roles.yaml": ROLES})
+    with servers.up(binary, tmp_path, auth=True) as new:
+        lines = report(new, ROLES)
+        assert any("role support no longer widens what role analyst reads of public.orders" in line for line in lines), lines
+        assert [line.split()[4] for line in lines if "is unknown" in line] == ["public.mails"]
+        changed = ROLES.replace("'eu'", "'uk'")
+        new.apply({"access/roles.yaml": changed})
+        assert report(new, changed) == []

@@ -88,6 +88,17 @@ def test_swapped_names_pause_the_source_until_a_resnapshot_accepts_them(stele, d
     assert source.rows("t") == db.sql("select id, w from t")
 
 
+@long
+def test_swapped_names_during_the_snapshot_store_no_private_value(stele, db):
+    marker = "5be1c07f93ad"
+    db.sql(f"create table t (id int primary key, v text, w text); insert into t select n, '{marker}', 'public' from {numbers(5)}")
+    source = deploy(stele, db.name, f"{db.url}?chunk_rows=100", [TABLE | {"exclude": ["v"]}], snapshot_parallelism=1)
+    assert source.wait_until("a chunk", lambda status: status["rows"])["rows"] < 100_000
+    db.sql("alter table t rename column v to w, rename column w to v")
+    source.wait_for_state("paused", "the private column 'v'")
+    assert [path for path in stele.folder.rglob("*") if path.is_file() and marker.encode() in path.read_bytes()] == []
+
+
 def test_swapped_names_in_the_old_order_pause_the_source(stele, db):
     db.sql("create table t (id int primary key, v text, w text); insert into t values (1, 'excluded', 'public')")
     source = deploy(stele, db.name, db.url, [TABLE | {"exclude": ["v"]}])
