@@ -40,8 +40,6 @@ mod prepared_reads;
 mod problem;
 pub(crate) mod routes;
 mod row_query;
-#[cfg(test)]
-mod row_query_tests;
 pub(crate) mod subscription;
 mod system_rows;
 

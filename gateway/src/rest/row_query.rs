@@ -1,5 +1,7 @@
 //! Row query planning: the parameters of a row request go in, and a read spec with its residual filter and projection comes out.
 
+#[cfg(test)]
+mod filter_tests;
 mod params;
 mod plain_key;
 mod value_filter;

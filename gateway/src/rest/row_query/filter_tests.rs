@@ -1,6 +1,6 @@
 //! Tests that compare reads by parameters with a plain filter over all rows.
 
-use super::row_query::{RowParams, RowQuery};
+use super::{RowParams, RowQuery};
 use cluster_client::rows::json::JsonRows;
 use common::Result;
 use common::ids::TableId;
