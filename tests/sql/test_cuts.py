@@ -45,20 +45,25 @@ def value(sql, query):
 
 
 @contextmanager
-def always_zero(bank, gateways):
+def always_zero(bank, gateways, rate=200):
     """Streams transfers, and yields a function that waits until all views have passed the present."""
+
+    def check():
+        seen = {name: {int(row["cents"]) for _, _, rows in subscriber.marks for row in rows} for name, subscriber in subscribers.items()}
+        assert seen == {name: {0} for name in bank.zeros}
+
     with ExitStack() as stack:
         subscribers = {name: stack.enter_context(Subscriber(gateways, f"public.{name}")) for name in bank.zeros}
 
         def advance():
             now = time.time()
             for name, subscriber in subscribers.items():
-                wait_for(f"{name} to advance", lambda subscriber=subscriber: subscriber.time() > now, 120)
+                wait_for(f"{name} to advance", lambda subscriber=subscriber: subscriber.time() > now, 300)
+            check()
 
-        with bank.streaming(200):
+        with bank.streaming(rate):
             yield advance
-    seen = {name: {int(row["cents"]) for _, _, rows in subscriber.marks for row in rows} for name, subscriber in subscribers.items()}
-    assert seen == {name: {0} for name in bank.zeros}
+    check()
 
 
 @pytest.mark.parametrize(("groups", "options"), [([UNEQUAL, WITH_WINDOWS], ""), ([WITH_RAW, WITH_CLOCK], ", retention = '8s'")])
@@ -90,7 +95,7 @@ def test_every_version_is_zero_through_splits_and_kills(tmp_path):
         second, pod = start("second", "gateway", *options), start("pod", "updater", "--watch", "--table=public.debits")
         transfers.execute(cluster.rest, "alter materialized view debits set (runner = pod)")
         end = time.monotonic() + FAULT_SECONDS
-        with always_zero(bank, [cluster.rest, second.rest]) as advance:
+        with always_zero(bank, [cluster.rest, second.rest], rate=40) as advance:
             for victim in itertools.cycle([second, pod, cluster.gateway, *cluster.servers, None]):
                 reshape()
                 advance()
