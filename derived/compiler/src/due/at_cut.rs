@@ -26,6 +26,8 @@ pub struct Loads {
 pub struct AtCut {
     /// `None` while its inputs share no cut that it has yet to reach.
     pub cut: Option<CutId>,
+    /// When the masters made the cut. That follows its polls, so it has rows up to this time.
+    pub made_at: Option<Micros>,
     /// Whether no later cut concerns the table.
     pub is_newest: bool,
     /// Why it must not run.

@@ -311,6 +311,11 @@ impl Inputs<'_> {
         self.cut.and_then(|cut| cut.loads.as_ref()).map_or(self.facts.now, |loads| loads.time.min(self.facts.now))
     }
 
+    /// The latest time at which the rows of the table's cut can have been written. A poll also finds rows that arrive while it runs.
+    pub fn written_until(&self) -> Micros {
+        self.cut.and_then(|cut| cut.made_at).map_or(self.now(), |made_at| made_at.max(self.now()))
+    }
+
     fn loads(&self) -> &Loads {
         self.cut.and_then(|cut| cut.loads.as_deref()).unwrap_or(self.facts.loads)
     }

@@ -200,6 +200,7 @@ impl Floor {
             || (aged_at.is_some() && aged_at < self.aged_at.max(TableClock::of(artifact, at.catalog).min_aged_at()));
         AtCut {
             cut: Some(cut),
+            made_at: cuts.time(cut),
             is_newest: until == OPEN,
             wait: is_too_old.then(|| AWAITS_NEW_CUT.into()),
             inputs,

@@ -26,7 +26,7 @@ impl TableDecider<'_> {
     pub(super) fn sets(&self, window: &OutputWindow, start: Option<Micros>, frozen: &RangeSet) -> WindowSets {
         // An input that no time bounds is always complete, but what is appended is written once the window is.
         let is_appended = matches!(self.artifact.strategy, Strategy::Append { .. });
-        let upto = if is_appended { window.windows.floor(self.inputs.now()) } else { window.windows.next(self.inputs.now()) };
+        let upto = if is_appended { window.windows.floor(self.inputs.now()) } else { window.windows.next(self.inputs.written_until()) };
         let base = start.map_or_else(RangeSet::empty, |s| RangeSet::of(s, upto));
         let changed = if self.ignores_late() { RangeSet::empty() } else { self.dirty() };
         let dirty = window.windows.align_out(&changed).intersect(&base);

@@ -52,3 +52,15 @@ fn without_cuts_published_windows_run_mixed() {
     let w = diamond("");
     assert_eq!(decide(&Facts { lacks_cuts: true, ..w.facts() })[1].runs[0].mixed_with, ["g.a"]);
 }
+
+#[test]
+fn an_eager_table_computes_a_window_that_began_during_the_poll_of_its_cut() {
+    let mut w = world(&[("a", FROM_EVENTS, &format!("{DAILY}\neager: true"))]);
+    w.publish("a", days(1, 3), days(1, 2));
+    w.change("a", EVENTS_ID, days(2, 4));
+    let loads = Some(Arc::new(Loads { time: at("2026-01-02T23:59:59Z"), ..Loads::default() }));
+    for (made_at, runs) in [("2026-01-02T23:59:59.5Z", days(2, 3)), ("2026-01-03T00:00:01Z", days(2, 4))] {
+        w.cuts.insert(w.id("a"), AtCut { cut: Some(1), made_at: Some(at(made_at)), loads: loads.clone(), ..AtCut::default() });
+        assert_eq!(w.runs("a"), runs);
+    }
+}
