@@ -7,7 +7,7 @@ import time
 
 import psycopg
 import pytest
-from harness import processes
+from harness import derived, processes
 from harness.rest import RestError, wait_for
 from harness.server import environment
 from harness.whole_job import ON_THE_STREAM, Job
@@ -262,13 +262,29 @@ def test_lifetime_totals_count_their_rows_before_any_change_hides_them(server, s
     assert refreshed(sql, totals["name"]) == [("ann", 1002)]
 
 
+def test_lifetime_totals_count_their_rows_before_a_rollback_hides_them(server, sql):
+    spec = {"name": "app.undone_sales", "key": [{"who": "string"}, {"at": "timestamp"}], "time_column": "at", "columns": {"cents": "int64"}}
+    totals = {"name": "app.undone_totals", "expired": "keep", "sql": "select who, sum(cents) as cents from app.undone_sales group by 1"}
+    for retention in ("10 days", "30 days"):
+        files = {"sources/sales.yaml": json.dumps(spec | {"retention": retention}), "derived/totals.yaml": json.dumps(totals)}
+        server.rest.post("/v1/derived/apply", {"files": files})
+        assert refreshed(sql, totals["name"]) == []
+    rollback = f"/v1/environments/{server.rest.get('/v1/environments')['rollbacks'][-1]['environment']}/promote"
+    with derived.paused(server.rest, [totals["name"]]):
+        sql.execute("insert into app.undone_sales values ('ann', now() - interval '20 days', 1000)")
+        with pytest.raises(RestError, match="lifetime totals may lack rows"):
+            server.rest.post(rollback)
+    server.rest.post(rollback)
+    assert sql.execute("select * from app.undone_sales").fetchall() == []
+    assert refreshed(sql, totals["name"]) == [("ann", 1000)]
+
+
 @pytest.mark.skipif(os.environ.get("STELE_TEST_LONG") != "1", reason="its windows of a second need an idle machine: set STELE_TEST_LONG=1")
 def test_lifetime_totals_warn_once_they_have_fallen_behind_the_retention(server, sql):
     sql.execute(f"create table brief {COLUMNS} with (time_column = at, retention = '4 seconds')")
     create = "create or replace materialized view brief_totals with (expired = keep) as select who, sum(cents) as cents from brief {} group by 1"
     sql.execute(create.format(""))
-    sql.execute("insert into brief values ('bob', now() + interval '2 seconds', 1)")
-    wait_for("the first row", lambda: refreshed(sql, "brief_totals"))
+    sql.execute("create materialized view brief_sum as select sum(cents) as cents from brief_totals")
     assert cli(server, "derived", "pause", "public.brief_totals")[0] == 0
     sql.execute("insert into brief values ('ann', now(), 1)")
     wait_for("the expiry", lambda: not sql.execute("select * from brief").fetchall())
@@ -278,9 +294,10 @@ def test_lifetime_totals_warn_once_they_have_fallen_behind_the_retention(server,
     sql.add_notice_handler(lambda notice: notices.append(notice.message_primary))
     for statement in ["refresh materialized view brief_totals", create.format("where cents > 0")]:
         sql.execute(statement)
-        notices.clear()
-        sql.execute("select * from brief_totals")
-        assert "may lack rows" in str(notices), statement
+        for query in ("select * from brief_totals", "select * from brief_sum"):
+            notices.clear()
+            sql.execute(query)
+            assert "may lack rows" in str(notices), (statement, query)
     assert "expired before a run counted them" in str(server.rest.get("/v1/derived/public.brief_totals"))
     sql.execute("alter table brief set (retention = '1 day')")
     server.rest.post("/v1/derived/public.brief_totals/backfill", {"unfreeze": True})

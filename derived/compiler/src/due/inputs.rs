@@ -37,7 +37,9 @@ impl Inputs<'_> {
     /// dropped by their age, or that lies before a sample. An [open start](Artifact::has_open_start) includes all published windows.
     pub fn start(&self, window: &OutputWindow) -> Option<Micros> {
         let declared = window.start.map(|s| window.windows.floor(s));
-        let start = declared.or_else(|| self.artifact.inputs.iter().filter_map(|i| self.first_window(window, i)).min())?;
+        // Lifetime totals also run without rows. Only their runs show later that they have kept up with the retention.
+        let present = (self.artifact.expired == Some(Expired::Keep)).then(|| window.windows.floor(self.now()));
+        let start = declared.or_else(|| self.artifact.inputs.iter().filter_map(|i| self.first_window(window, i)).min()).or(present)?;
         let earlier = self.artifact.earlier.as_ref().and_then(|earlier| earlier.windows.ranges().first().map(|r| r.0));
         let start = earlier.into_iter().chain(self.first_published(window)).fold(start, Micros::min);
         Some(self.wanted_from(start))

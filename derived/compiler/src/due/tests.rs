@@ -364,6 +364,16 @@ fn a_merge_may_write_any_row() {
 }
 
 #[test]
+fn lifetime_totals_run_before_their_first_row() {
+    let mut w = world(&[("a", "select user_id, count(*) as n from raw.events group by 1", "expired: keep")]);
+    w.earliest.clear();
+    assert_eq!(w.runs("a"), days(3, 4));
+    w.publish("a", days(3, 4), RangeSet::empty());
+    w.earliest.insert(EVENTS_ID, at("2026-01-01T05:00:00Z"));
+    assert_eq!(w.runs("a"), days(1, 3), "the first rows may be older");
+}
+
+#[test]
 fn lifetime_totals_miss_only_the_changes_that_froze_while_they_were_behind() {
     let mut w = world(&[("a", "select user_id, count(*) as n from raw.events group by 1", "expired: keep")]);
     let [old, new] = [1, 2].map(|seq| VersionMap::whole(Seq(seq)));

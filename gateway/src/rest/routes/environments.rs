@@ -1,16 +1,18 @@
 //! Routes for environments of derived tables: list, promote, compare and drop.
 
 use crate::rest::App;
-use crate::rest::authorized;
 use crate::rest::extract::Params;
 use crate::rest::problem::{ApiError, Problem, no_content};
+use crate::rest::{authorized, builds};
 use access_policy::{Right, Widening};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use common::ids::TableId;
+use common::schema::TableSpec;
 use common::{Error, ErrorKind};
 use operations::api::{self, Differences, EnvironmentView, Promotion, RollbackPlan};
+use operations::deploy::readers::totals_before_shortening;
 use protocol::environment::undo::Effect;
 use query::authorization::{Caller, ReadLog};
 use serde::{Deserialize, Serialize};
@@ -94,19 +96,24 @@ pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<axum::J
 pub async fn promote(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params) -> Result<Response, ApiError> {
     params.only(&["partial"])?;
     authorized::check_deploy(&app, |rights| rights.check_promotion(&name))?;
-    let sources = check_rollback(&app, &name, params.flag("partial")?)?;
+    let is_partial = params.flag("partial")?;
+    let sources = check_rollback(&app, &name, is_partial)?;
+    let totals: Vec<_> = sources.iter().flat_map(|(_, spec)| totals_before_shortening(&app.cluster.catalog(), spec)).collect();
+    if let Some(loss) = Box::pin(builds::update_totals(&app, &totals)).await.filter(|_| !is_partial) {
+        return Err(Error::refused(format!("nothing was rolled back, because {loss}. Roll back with --partial to accept that")).into());
+    }
     Box::pin(operations::deploy::earlier_reads::record_promotion(&app.sql, &name)).await?;
     if api::promote(&app.cluster, app.runner.as_ref(), &name).await? == Promotion::Completing {
         return Ok(StatusCode::ACCEPTED.into_response());
     }
-    for table in sources {
+    for (table, _) in sources {
         super::tables::deploy_rollup(&app, table).await;
     }
     Ok(no_content())
 }
 
 /// Checks that the caller may roll a change back, and that nothing of it remains unasked. Returns the raw tables that change.
-fn check_rollback(app: &App, environment: &str, is_partial: bool) -> common::Result<Vec<TableId>> {
+fn check_rollback(app: &App, environment: &str, is_partial: bool) -> common::Result<Vec<(TableId, TableSpec)>> {
     let plans = api::plan_rollbacks(&app.cluster.catalog(), app.cluster.clock().now())?;
     let Some(plan) = plans.iter().find(|plan| plan.environment == environment) else { return Ok(Vec::new()) };
     authorized::check_deploy(app, |rights| plan.sources.iter().try_for_each(|(_, spec)| rights.check_table(spec, "")))?;
@@ -117,7 +124,7 @@ fn check_rollback(app: &App, environment: &str, is_partial: bool) -> common::Res
             RollbackView::of(plan, &authorized::caller(app)).irreversible.join("; ")
         )));
     }
-    Ok(plan.sources.iter().map(|(table, _)| *table).collect())
+    Ok(plan.sources.clone())
 }
 
 /// The differences between two environments.

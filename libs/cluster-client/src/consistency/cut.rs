@@ -121,7 +121,7 @@ impl Cluster {
         if let Some(warning) = read.warnings.first().filter(|_| options.is_binding()) {
             return Err(not_ready(warning.clone()));
         }
-        read.warnings.extend(tables.iter().filter_map(|table| warnings::missed_rows(&catalog, table)));
+        read.warnings.extend(tables.iter().filter_map(|table| warnings::missed_rows(&catalog, table, sees)));
         if options.level == CutLevel::Fresh {
             read.warnings.extend(tables.iter().filter_map(|table| warnings::being_replaced(&catalog, table, sees)));
         }

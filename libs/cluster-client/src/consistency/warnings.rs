@@ -18,14 +18,18 @@ pub fn read_warning(catalog: &Catalog, table: &Table, sees: Sees<'_>) -> Option<
     if table.kind != TableKind::Derived {
         Behind::of(catalog, &table.name)?;
     }
-    incomplete(catalog, table).or_else(|| stopped(catalog, table, sees)).or_else(|| missed_rows(catalog, table))
+    incomplete(catalog, table).or_else(|| stopped(catalog, table, sees)).or_else(|| missed_rows(catalog, table, sees))
 }
 
-/// Says so if lifetime totals fell behind the retention of their input.
-pub(super) fn missed_rows(catalog: &Catalog, table: &Table) -> Option<String> {
-    let (name, missed) = (&table.name, catalog.published(table.id)?.missed());
-    let (from, to) = (missed.ranges().first()?.0, missed.ranges().last()?.1);
-    Some(format!("'{name}' may lack rows from {from} to {to}, which expired before a run counted them: see `stele derived status {name}`"))
+/// Says so if a table or an ancestor has lifetime totals that fell behind the retention of their input.
+pub(super) fn missed_rows(catalog: &Catalog, table: &Table, sees: Sees<'_>) -> Option<String> {
+    let ancestors = catalog.cuts.lineage(&[table.id], &|_| true).into_iter().map(|node| node.table);
+    std::iter::once(table.id).chain(ancestors).find_map(|totals| {
+        let missed = catalog.published(totals)?.missed();
+        let (from, to) = (missed.ranges().first()?.0, missed.ranges().last()?.1);
+        let (name, cause) = (&table.name, subject(&catalog.table_by_id(totals)?.name, table, sees));
+        Some(format!("'{name}' may lack rows from {from} to {to}, which expired before {cause} counted them: see `stele derived status`"))
+    })
 }
 
 /// Says so if a table lacks rows because its first build or its first snapshot has not ended.
