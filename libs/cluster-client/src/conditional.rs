@@ -3,7 +3,7 @@
 
 use super::Cluster;
 use super::call::{RETRY_TIMEOUT, is_transient};
-use super::erasure::ErasedRows;
+use super::erasure::{Carriers, ErasedRows};
 use super::router::unknown;
 use common::backoff::Backoff;
 use common::ids::TabletId;
@@ -87,6 +87,10 @@ fn check_ledger(cluster: &Cluster, table: &Table, wanted: &Conditional) -> Resul
 }
 
 pub(super) async fn write(cluster: &Cluster, table: &Table, wanted: &Conditional, id: [u8; 16]) -> Result<ConditionalResponse> {
+    if let Some(mut carriers) = Carriers::of(cluster, table.id) {
+        carriers.add_conditional(wanted);
+        Box::pin(carriers.record(cluster)).await?;
+    }
     send(cluster, table, wanted, request(cluster, table, wanted, id)?, None).await
 }
 

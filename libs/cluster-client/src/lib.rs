@@ -388,7 +388,7 @@ impl Cluster {
     /// Moves and back-pressure are waited out for about ten seconds.
     ///
     /// # Errors
-    /// `NotFound` if the table is gone. All else is in the rows' results.
+    /// `NotFound` if the table is gone; those of a command if the lineage of a copy must change first. All else is in the rows' results.
     pub async fn write(&self, table: &Table, rows: Vec<RowMutation>) -> Result<Vec<Result<Committed>>> {
         router::write(self, table, rows, false).await
     }

@@ -25,7 +25,7 @@ pub use sample_rows::kept_rollups;
 
 use super::Cluster;
 use super::call::{RETRY_TIMEOUT, Route, is_transient};
-use super::erasure::ErasedRows;
+use super::erasure::{Carriers, ErasedRows};
 use bytes::Bytes;
 use common::backoff::Backoff;
 use common::ids::{Seq, TabletId};
@@ -146,6 +146,13 @@ impl Cluster {
 /// Writes the rows that have no result yet.
 async fn route(cluster: &Cluster, table: &Table, rows: Batch<'_>, mut results: Results, writer: Writer) -> Result<Vec<Result<Committed>>> {
     cluster.view().tablets(table)?;
+    if let Some(mut carriers) = Carriers::of(cluster, table.id) {
+        match rows {
+            Batch::Mutations(rows) => rows.iter().for_each(|row| carriers.add_mutations(&row.mutations)),
+            Batch::Packed(rows) => carriers.add_packed(rows),
+        }
+        Box::pin(carriers.record(cluster)).await?;
+    }
     let (mut backoff, mut busy) = (Backoff::with_timeout(RETRY_TIMEOUT), Backoff::with_timeout(OVERLOAD_RETRY_TIMEOUT));
     loop {
         let checked_version = if writer.is_erasure { 0 } else { settle_erased(cluster, table, rows, &mut results) };

@@ -1,4 +1,4 @@
-"""Erasures where SQL has changed what identifies a subject: overwritten columns, removed declarations and defaults."""
+"""Erasures where a write or DDL has changed what identifies a subject: overwritten columns, removed declarations and defaults."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -75,6 +75,51 @@ def test_a_receipt_names_copies_that_have_lost_their_subjects(stele: Stele, db: 
     listed = {entry["name"].removeprefix("public.") for entry in remains if entry["kind"] == "copy"}
     assert listed == missed | {"indirect", "blind", "hashed", "mails"}
     for table in {f"c{number}" for number in range(len(CHANGES))} - missed | {"whole"}:
+        assert "z@x" not in str(db.execute(f"table {table}").fetchall()).lower(), table
+
+
+def change_copies_by_rows(stele: Stele, db: Connection) -> set[str]:
+    """Writes copies of `people` without UPDATE, and returns those that erasures can miss."""
+    key, who = {"key": {"id": 1}}, {"who": "nobody"}
+    writes = {
+        "by_rows": ("rows", {"rows": [key | {"set": who}]}),
+        "by_ingest": ("ingest", {"id": 1} | who),
+        "by_modify": ("row/modify", key | {"append": who}),
+        "by_check": ("row/check", key | {"if": {"who": "zoe"}, "then": {"set": who}}),
+        "kept_whole": ("ingest", {"id": 1, "email": "n@x"} | who),
+        "kept_replaced": ("rows?mode=replace", {"rows": [key | {"set": who}]}),
+        "kept_subject": ("rows", {"rows": [key | {"set": {"email": "Z@X"}}]}),
+    }
+    create(db, "people")
+    for table, (route, request) in writes.items():
+        db.execute(f"create table {table} {COLUMNS} with {SUBJECT}; insert into {table} table people")
+        stele.rest.post(f"/v1/tables/public.{table}/{route}", request)
+
+    stele.rest.post("/v1/tables", {"name": "public.by_copy", "key": [{"id": "int64"}], "columns": {"who": "string", "email": "string"}})
+    db.execute(f"insert into by_copy (id, who, email) table people; alter table by_copy set {SUBJECT}")
+    with db.cursor().copy("copy by_copy (id, who) from stdin") as copy:
+        copy.write("1\tnobody\n2\tnobody\n")
+
+    db.execute(f"create table by_type {COLUMNS} with {SUBJECT}; insert into by_type table people")
+    for action in "reset (subject)", "alter who type text using md5(who)", f"set {SUBJECT}":
+        db.execute(f"alter table by_type {action}")
+    return {table for table in writes if table.startswith("by_")} | {"by_copy", "by_type"}
+
+
+def test_a_copy_from_or_a_conversion_of_a_copied_subject_warns(stele: Stele, db: Connection) -> None:
+    notices: list[str] = []
+    db.add_notice_handler(lambda notice: notices.append(str(notice.message_primary)))
+    change_copies_by_rows(stele, db)
+    assert {notice.partition("public.")[2].split()[0] for notice in notices if "subject is overwritten" in notice} == {"by_copy", "by_type"}
+
+
+@pytest.mark.long
+def test_a_receipt_names_copies_whose_subjects_other_writers_have_changed(stele: Stele, db: Connection) -> None:
+    missed = change_copies_by_rows(stele, db)
+    erasure = stele.rest.post("/v1/privacy/erasures", {"subjects": ["zoe"]})["id"]
+    remains = wait_for("the receipt", lambda: stele.rest.get(f"/v1/privacy/erasures/{erasure}").get("remains"), 240)
+    assert {entry["name"].removeprefix("public.") for entry in remains if entry["kind"] == "copy"} == missed
+    for table in "kept_whole", "kept_replaced", "kept_subject":
         assert "z@x" not in str(db.execute(f"table {table}").fetchall()).lower(), table
 
 

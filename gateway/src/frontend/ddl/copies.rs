@@ -16,7 +16,7 @@ use cluster_client::Cluster;
 use common::key::KeyRange;
 use common::limits::MAX_MUTATIONS_PER_REQUEST;
 use common::row::{Mutation, ReadSpec, RowMutation};
-use common::schema::{ROW_MARKER, RowKeys, SqlType, Table, TableSpec, new_row_id};
+use common::schema::{CopySource, ROW_MARKER, RowKeys, SqlType, Table, TableSpec, new_row_id};
 use common::time::TimeRange;
 use common::value::{ValueType, value_at};
 use common::{Error, Reason, Result};
@@ -32,6 +32,7 @@ use protocol::rpc::master::{Command, Reply};
 use query::client::notices_of;
 use sql_dialect::ddl::{Action, ColumnDefinition, ColumnType, QueryObject, new_spec, visible_columns};
 use sql_dml::values::stored_array;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -106,8 +107,20 @@ fn add_column(field: &FieldRef) -> Result<Action> {
     Ok(Action::AddColumn { column, if_not_exists: false })
 }
 
-/// Rewrites a table under `spec`, with its own rows or those of a query. The table is read-only meanwhile.
-pub(super) async fn rewrite_table(session: &mut Session<'_>, old: Arc<Table>, spec: TableSpec, query: Option<String>) -> Result<()> {
+/// The rows of a table with converted values.
+pub(super) struct Conversion {
+    pub query: String,
+    /// The columns whose values may change.
+    pub columns: BTreeSet<String>,
+}
+
+/// Rewrites a table under `spec`, with its own rows or converted ones. The table is read-only meanwhile.
+pub(super) async fn rewrite_table(
+    session: &mut Session<'_>,
+    old: Arc<Table>,
+    spec: TableSpec,
+    conversion: Option<Conversion>,
+) -> Result<()> {
     let cluster = &session.app.cluster;
     gate::writable_table(cluster, &old.name).await?.check_writable()?;
     if old.undeclared.is_some() || !spec.families.is_empty() || spec.change_stream.is_some() {
@@ -118,20 +131,20 @@ pub(super) async fn rewrite_table(session: &mut Session<'_>, old: Arc<Table>, sp
     // The master passes the constraints on, once the rows are there.
     let mut staged = Staged::create(session, TableSpec { table_constraints: Vec::new(), ..spec }).await?;
     staged.frozen = Some(old.clone());
-    let outcome = Box::pin(rewrite(session, &old, &staged.table, query)).await;
+    let outcome = Box::pin(rewrite(session, &old, &staged.table, conversion)).await;
     // The client's next statement must find the table writable.
     let cleaned = staged.clean_up().await;
     outcome.and(cleaned)
 }
 
-async fn rewrite(session: &mut Session<'_>, old: &Arc<Table>, new: &Arc<Table>, query: Option<String>) -> Result<()> {
+async fn rewrite(session: &mut Session<'_>, old: &Arc<Table>, new: &Arc<Table>, conversion: Option<Conversion>) -> Result<()> {
     let cluster = &session.app.cluster;
     let frozen = set_spec(cluster, old, TableSpec { read_only: true, ..old.spec.clone() }).await?;
     let version = cluster.snapshot(&frozen).await?;
-    let rows = match query {
-        Some(query) => {
-            constraints::check_conversion(session, &query, &old.spec, &new.spec).await?;
-            session.query(&query).await?.boxed()
+    let rows = match &conversion {
+        Some(Conversion { query, .. }) => {
+            constraints::check_conversion(session, query, &old.spec, &new.spec).await?;
+            session.query(query).await?.boxed()
         }
         None => cluster.scan(&frozen, visible_columns(&frozen.spec), ReadSpec::range(KeyRange::ALL), Some(version.clone())),
     };
@@ -143,6 +156,11 @@ async fn rewrite(session: &mut Session<'_>, old: &Arc<Table>, new: &Arc<Table>, 
     if distinct < copied {
         let message = format!("could not create the primary key of \"{}\": {} rows repeat a key", old.name, copied - distinct);
         return Err(Reason::UniqueViolation.error(message));
+    }
+    // The new table takes over this lineage, in which a converted column no longer identifies the copied values.
+    if let Some(Conversion { columns: overwritten, .. }) = conversion.filter(|_| !frozen.lineage.is_empty()) {
+        let own = CopySource { table: Some(old.id), column_changes: old.former_columns.len(), overwritten, ..CopySource::default() };
+        session.outcome.notices.extend(Box::pin(lineage::record(session.app, gate::principal(), old.id, vec![own])).await?);
     }
     let sequences = Box::pin(cluster.continued_sequences(old, new)).await?;
     let is_written = cluster.snapshot(&frozen).await? != version;

@@ -8,7 +8,7 @@ use common::{ErrorKind, Reason, Result};
 use query::client::PgType;
 use sql_dialect::ddl::{Action, ColumnType, DefaultValue, quoted, visible_columns};
 use sql_dialect::lexer::tokens;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 /// The alias of the table.
 const ROW: &str = "$row";
@@ -53,6 +53,11 @@ pub(super) async fn skip_idle_casts(session: &Session<'_>, table: &Table, action
         }
     }
     Ok(())
+}
+
+/// The columns whose types the actions set.
+pub(super) fn retyped_columns(actions: &[Action]) -> BTreeSet<String> {
+    actions.iter().filter_map(|action| if let Action::SetType { column, .. } = action { Some(column.clone()) } else { None }).collect()
 }
 
 /// The query of the converted rows, or `None` if the stored ones stay. `spec` is that after the actions.

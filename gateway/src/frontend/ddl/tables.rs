@@ -105,9 +105,10 @@ pub(super) async fn alter(session: &mut Session<'_>, name: Name, if_exists: bool
     if let Some(rounded) = Box::pin(retyping::check_numbers(session, &table, &spec, &actions, conversion.as_deref())).await? {
         constraints::check_conversion(session, &rounded, &table.spec, &spec).await?;
     }
-    if conversion.is_some() {
+    if let Some(query) = conversion {
         session.outcome.notices.append(&mut scope.notices);
-        return Box::pin(copies::rewrite_table(session, table, spec, conversion)).await;
+        let conversion = copies::Conversion { query, columns: retyping::retyped_columns(&actions) };
+        return Box::pin(copies::rewrite_table(session, table, spec, Some(conversion))).await;
     }
     let filled = spec_of_existing_rows(session, &table, &actions)?;
     Box::pin(existing_rows::check_new_columns(session, &table, &filled)).await?;

@@ -120,10 +120,13 @@ fn with_real_digits(input: Input, fields: &Fields, target: &Target) -> Input {
 
 impl Executor<'_> {
     /// The target of `COPY FROM`.
-    pub async fn copy_target(&self, table: &TableName, columns: Option<&[String]>) -> Result<Target> {
+    pub async fn copy_target(&mut self, table: &TableName, columns: Option<&[String]>) -> Result<Target> {
         let table = self.host.writable(table).await?;
         let target = Target::of_insert(table.clone(), columns, None)?;
         self.authorize_insert(&target, &Existing::by_default(&table), None).await?;
+        if let Some(listed) = columns {
+            self.record_copy_from(&table, listed).await?;
+        }
         Ok(target)
     }
 

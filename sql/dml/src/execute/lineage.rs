@@ -71,6 +71,21 @@ fn takes_proposed(relation: Relation<'_>, column: &str) -> bool {
     relation.table.key_part(column).is_some() || clauses.all(assigns)
 }
 
+/// A subject can be declared later, so each carrier of a fitting type counts. Only its first change needs the masters.
+fn may_identify_subjects(table: &Table, column: &str) -> bool {
+    let is_carrier = table.lineage.sources.iter().any(|source| source.carried_by(column).next().is_some());
+    is_carrier && table.spec.type_of(column).is_some_and(SubjectSpec::allows)
+}
+
+/// The carriers among the columns of an insert without a check for duplicate keys, if it leaves copied values in other columns.
+fn overwritten_blindly(table: &Table, listed: &[String]) -> BTreeSet<String> {
+    let mut copied = table.lineage.sources.iter().flat_map(|source| source.columns.keys());
+    if is_relational(table) || !copied.any(|name| table.column(name).is_some() && !listed.contains(name)) {
+        return BTreeSet::new();
+    }
+    listed.iter().filter(|name| table.column(name).is_some() && may_identify_subjects(table, name)).cloned().collect()
+}
+
 impl<'a> Assignments<'a> {
     fn of(relation: Relation<'a>, reads_catalog: bool) -> Self {
         let (queries, moved, overwritten, constant) = Default::default();
@@ -100,21 +115,14 @@ impl<'a> Assignments<'a> {
         all
     }
 
-    /// An `INSERT` without a check for duplicate keys leaves the copied values in the columns that it does not list.
     fn add_blind_write(&mut self, insert: &Insert) {
-        let table = self.relation.table;
-        let Some(listed) = insert.columns.as_ref().filter(|_| insert.on_conflict.is_none() && !is_relational(table)) else { return };
-        let mut copied = table.lineage.sources.iter().flat_map(|source| source.columns.keys());
-        if copied.any(|name| table.column(name).is_some() && !listed.contains(name)) {
-            listed.iter().filter(|name| table.column(name).is_some()).for_each(|name| self.add_overwritten(name));
+        if let Some(listed) = insert.columns.as_ref().filter(|_| insert.on_conflict.is_none()) {
+            self.overwritten.extend(overwritten_blindly(self.relation.table, listed));
         }
     }
 
-    /// A subject can be declared later, so each carrier of a fitting type counts. Only its first change needs the masters.
     fn add_overwritten(&mut self, column: &str) {
-        let table = self.relation.table;
-        let is_carrier = table.lineage.sources.iter().any(|source| source.carried_by(column).next().is_some());
-        if is_carrier && table.spec.type_of(column).is_some_and(SubjectSpec::allows) {
+        if may_identify_subjects(self.relation.table, column) {
             self.overwritten.insert(column.to_owned());
         }
     }
@@ -189,6 +197,17 @@ impl Executor<'_> {
         if !assignments.queries.is_empty() || !assignments.moved.is_empty() || !assignments.overwritten.is_empty() {
             self.copied = Some((relation.table.id, Box::pin(self.reads(assignments)).await));
         }
+    }
+
+    /// Stores the carriers that a `COPY FROM` of these columns overwrites.
+    pub(super) async fn record_copy_from(&mut self, table: &Table, listed: &[String]) -> Result<()> {
+        let overwritten = overwritten_blindly(table, listed);
+        if !overwritten.is_empty() {
+            let own =
+                CopySource { table: Some(table.id), column_changes: table.former_columns.len(), overwritten, ..CopySource::default() };
+            self.transaction.warnings.extend(self.host.record_lineage(table.id, vec![own]).await?);
+        }
+        Ok(())
     }
 
     /// Spares a bulk insert from `unnest` a second plan. The name of a metrics view only begins with that of its table.
