@@ -114,6 +114,28 @@ def test_truncate_waits_for_the_commit(sql, other):
     assert notes(other) == "1f 2g"
 
 
+@pytest.mark.parametrize("gateway", ["gateway", "second"])
+def test_a_restart_fails_the_transactions_that_hold_its_numbers(cluster, sql, gateway):
+    sql.execute("create table u (note text primary key, n serial)")
+    with connect(getattr(cluster, gateway)) as holder:
+        holder.execute("begin; insert into u values ('held')")
+        sql.execute("truncate u restart identity; insert into u values ('a')")
+        with pytest.raises(errors.SerializationFailure, match="restarted the sequences"):
+            holder.execute("commit")
+        holder.execute("insert into u values ('b')")
+    assert sql.execute("table u order by n").fetchall() == [("a", 1), ("b", 2)]
+
+
+def test_drawn_numbers_survive_what_is_no_restart_by_another_transaction(sql, other, warnings):
+    for statement in "truncate t", "select setval('t_id_seq', 5000)", "begin; truncate t restart identity; rollback":
+        sql.execute("begin; insert into t (note) values ('c')")
+        other.execute(statement)
+        sql.execute("commit")
+    assert value(sql, "select count(*) from t") == 3
+    sql.execute("begin; insert into t (note) values ('d'); truncate t restart identity; insert into t (note) values ('e'); commit")
+    assert (notes(other), warnings) == ("1e", [])
+
+
 def test_a_swap_by_renames_waits_for_the_commit(sql, other):
     sql.execute("create table loaded (id bigint primary key, note text)")
     swap = ["insert into loaded values (1, 'new')", "alter table t rename to x", "alter table loaded rename to t", "alter table x rename to loaded"]

@@ -1,26 +1,35 @@
 //! Sequences of serial columns. A process reserves blocks of numbers in a replicated record, and hands them out from memory.
+//!
+//! A restart can hand out a number again that an open transaction still holds. A table's restart record therefore changes before
+//! and after the commit of a restart. No transaction begins to draw in between, and each compares the record's version at its commit.
 
 use crate::Cluster;
 use arrow::array::AsArray;
 use arrow::datatypes::Int64Type;
+use common::ids::TableId;
 use common::key::KeyRange;
 use common::row::ReadSpec;
-use common::schema::Table;
+use common::schema::{Generated, Table};
+use common::time::Micros;
 use common::{Error, ErrorKind, Reason, Result};
 use futures::TryStreamExt;
 use protocol::catalog::RecordWrite;
-use protocol::catalog::ddl::Sequence;
-use protocol::catalog::ddl::sequence_key;
+use protocol::catalog::ddl::{Sequence, sequence_key, table_prefix};
 use protocol::rpc::master::Command;
-use std::collections::HashMap;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::Mutex;
 
 /// The numbers that a process reserves ahead. A restart skips those that are left.
 const BLOCK: i64 = 1_000;
 /// Attempts to reserve a block while other processes do the same.
 const MAX_ATTEMPTS: usize = 32;
+/// How long the commit of a restart holds up other writers. Its process may have died.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(15);
+const RESTART_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The blocks of this process, by record. The lock is held while one is reserved.
 #[derive(Debug, Default)]
@@ -30,6 +39,26 @@ pub(crate) struct Sequences(Mutex<HashMap<String, Block>>);
 struct Block {
     epoch: u64,
     free: Range<i64>,
+}
+
+/// The restart record of a table.
+#[derive(Debug, Serialize, Deserialize)]
+struct Restart {
+    /// Set while the restart commits.
+    pending_until: Option<Micros>,
+    /// Makes each write distinct, so that it changes the record's version.
+    nonce: u64,
+}
+
+fn restart_key(table: TableId) -> String {
+    table_prefix(table) + "sequence-restart"
+}
+
+/// New restart records for those of the tables that have a serial column.
+fn restart_writes(tables: &[&Table], pending_until: Option<Micros>) -> Result<Vec<RecordWrite>> {
+    let has_serial = |table: &Table| table.spec.constraints.values().any(|rule| rule.generated == Some(Generated::Serial));
+    let ids: BTreeSet<_> = tables.iter().filter(|table| has_serial(table)).map(|table| table.id).collect();
+    ids.into_iter().map(|id| RecordWrite::put(restart_key(id), &Restart { pending_until, nonce: rand::random() })).collect()
 }
 
 impl Cluster {
@@ -110,13 +139,53 @@ impl Cluster {
         Ok(writes)
     }
 
+    /// A number that changes when a restart of the table's sequences begins or ends.
+    #[must_use]
+    pub fn restart_version(&self, table: TableId) -> u64 {
+        self.catalog().record(&restart_key(table)).map_or(0, |record| record.version)
+    }
+
+    /// [`Self::restart_version`], once no restart is committing.
+    pub async fn settled_restart_version(&self, table: TableId) -> u64 {
+        let (key, deadline) = (restart_key(table), tokio::time::Instant::now() + RESTART_TIMEOUT);
+        loop {
+            let Some(record) = self.catalog().record(&key).cloned() else { return 0 };
+            let pending_until = record.parse::<Restart>().ok().and_then(|restart| restart.pending_until);
+            if pending_until.is_none_or(|until| until <= self.clock().now()) || tokio::time::Instant::now() >= deadline {
+                return record.version;
+            }
+            tokio::time::sleep(RESTART_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Announces the commit of a restart. [`Self::restart_sequences`] or [`Self::cancel_restart`] must follow.
+    ///
+    /// # Errors
+    /// Those of a command.
+    pub async fn begin_restart(&self, tables: &[&Table]) -> Result<()> {
+        self.write_sequence_records(restart_writes(tables, Some(self.clock().now().after(RESTART_TIMEOUT)))?).await
+    }
+
+    /// Lets other writers go on after the commit of a restart has failed.
+    ///
+    /// # Errors
+    /// Those of a command.
+    pub async fn cancel_restart(&self, tables: &[&Table]) -> Result<()> {
+        self.write_sequence_records(restart_writes(tables, None)?).await
+    }
+
     /// Makes the serial columns of a table go on after their highest stored values.
     ///
     /// # Errors
     /// Those of a command.
     pub async fn restart_sequences(&self, table: &Table) -> Result<()> {
-        let (catalog, keys) = (self.catalog(), table.spec.constraints.keys().filter_map(|column| sequence_key(table, column)));
-        let writes: Vec<_> = keys.filter(|key| catalog.record(key).is_some()).map(RecordWrite::delete).collect();
+        let (catalog, mut writes) = (self.catalog(), restart_writes(&[table], None)?);
+        let keys = table.spec.constraints.keys().filter_map(|column| sequence_key(table, column));
+        writes.extend(keys.filter(|key| catalog.record(key).is_some()).map(RecordWrite::delete));
+        self.write_sequence_records(writes).await
+    }
+
+    async fn write_sequence_records(&self, writes: Vec<RecordWrite>) -> Result<()> {
         if writes.is_empty() { Ok(()) } else { self.submit(Command::write_records(writes)).await.map(drop) }
     }
 

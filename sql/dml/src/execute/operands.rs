@@ -79,7 +79,12 @@ impl Executor<'_> {
             if !open.is_empty() {
                 let numbers = match self.transaction.restarted_serials(target.table().id, name, open.len()) {
                     Some(numbers) => numbers,
-                    None => self.host.cluster().next_serials(target.table(), name, open.len()).await?,
+                    None => {
+                        let (cluster, table) = (self.host.cluster(), target.table());
+                        let version = cluster.settled_restart_version(table.id).await;
+                        self.transaction.drawn.entry(table.id).or_insert(version);
+                        cluster.next_serials(table, name, open.len()).await?
+                    }
                 };
                 open.into_iter().zip(numbers).for_each(|(datum, number)| *datum = Some(Datum::Int(number)));
             }

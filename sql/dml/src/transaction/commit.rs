@@ -8,6 +8,7 @@ use crate::metrics::{COMMIT, StatementMeter, WRITE_CONFLICTS, WRITTEN_ROWS};
 use crate::rows::{Target, is_relational};
 use bytes::Bytes;
 use cluster_client::{Coordinator, TableWrites};
+use common::ids::TableId;
 use common::schema::Table;
 use common::transaction::RowWrite;
 use common::value::Value;
@@ -38,7 +39,7 @@ impl Transaction {
         self.commits += 1;
         let meter = StatementMeter::start(COMMIT);
         let committed = meter.finish(match Box::pin(self.check_unique_at_commit(host)).await {
-            Ok(()) => self.send(host, true).await,
+            Ok(()) => self.commit_serials(host).await,
             duplicate => duplicate,
         });
         self.discard();
@@ -52,6 +53,48 @@ impl Transaction {
             }
         }
         Ok(())
+    }
+
+    /// Commits, unless another transaction has restarted a sequence that this one has drawn from. It could repeat those numbers.
+    async fn commit_serials(&mut self, host: &dyn Host) -> Result<()> {
+        if let Some(table) = self.restarted_by_other(host, self.written_tables().into_values()) {
+            let message = format!("another transaction has restarted the sequences of '{table}': run the transaction again");
+            return Err(Error::refused(message).with_reason(Reason::SerializationFailure));
+        }
+        let drawn: Vec<Arc<Table>> =
+            self.written_tables().into_values().filter(|table| self.drawn.contains_key(&table.id)).cloned().collect();
+        if self.restarts.is_empty() {
+            self.send(host, true).await?;
+        } else {
+            Box::pin(self.commit_restarts(host)).await?;
+        }
+        // The commit may have waited for the lock of that TRUNCATE.
+        if let Some(table) = self.restarted_by_other(host, drawn.iter()) {
+            self.warnings.insert(format!(
+                "another transaction restarted the sequences of '{table}' during this commit: check its serial columns for repeated values"
+            ));
+        }
+        Ok(())
+    }
+
+    /// The name of a table whose restart version has changed since the first draw. An own restart has removed the drawn numbers.
+    fn restarted_by_other<'a>(&self, host: &dyn Host, mut tables: impl Iterator<Item = &'a Arc<Table>>) -> Option<String> {
+        let has_changed = |id: TableId| self.drawn.get(&id).is_some_and(|version| *version != host.cluster().restart_version(id));
+        let is_own = |id: TableId| self.restarts.iter().any(|(table, _)| table.id == id);
+        tables.find(|table| has_changed(table.id) && !is_own(table.id)).map(|table| table.name.clone())
+    }
+
+    /// Commits while other writers wait to draw from the restarted sequences.
+    async fn commit_restarts(&mut self, host: &dyn Host) -> Result<()> {
+        let restarted: Vec<Arc<Table>> = self.restarts.iter().map(|(table, _)| table.clone()).collect();
+        let tables: Vec<&Table> = restarted.iter().map(Arc::as_ref).collect();
+        host.cluster().begin_restart(&tables).await?;
+        let sent = self.send(host, true).await;
+        if sent.is_err() {
+            // If this fails too, the restart expires.
+            let _ = host.cluster().cancel_restart(&tables).await;
+        }
+        sent
     }
 
     /// Commits before the end of the transaction, with a warning.

@@ -36,6 +36,8 @@ pub struct Transaction {
     pub(crate) unique: UniqueValues,
     /// The tables that were truncated with `RESTART IDENTITY`, with the serial columns that were used since.
     pub(super) restarts: Vec<(Arc<Table>, HashMap<String, Restarted>)>,
+    /// The tables from whose sequences it has drawn, each with its restart version before the first draw.
+    pub(crate) drawn: BTreeMap<TableId, u64>,
     /// The changes that were applied.
     pub progress: Progress,
     /// Messages for the client, which the caller takes after each statement.
@@ -141,7 +143,7 @@ impl Transaction {
 
     /// Drops the uncommitted rows and frees the locks of a transaction that can only roll back.
     pub fn discard(&mut self) {
-        (self.pending, self.sent, self.unique) = Default::default();
+        (self.pending, self.sent, self.unique, self.drawn) = Default::default();
     }
 
     /// Fails if a rollback would leave changes behind.
