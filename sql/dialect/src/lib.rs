@@ -64,7 +64,7 @@ mod zoned_literals;
 use datafusion::execution::session_state::SessionStateBuilder;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::Statement;
-pub use deviations::{DEVIATIONS, Deviation, deviations};
+pub use deviations::{ASSIGNED_ROW, DEVIATIONS, Deviation, deviations};
 pub use error::{into_datafusion, wrapped_error};
 pub use grammar::{WarehouseDialect, syntax_corrections, take_system_times};
 pub use inventory::Inventory;

@@ -281,3 +281,49 @@ def test_a_deviation_that_depends_on_the_rows_has_a_notice(db):
         notices.clear()
         db.execute(sql)
         assert rule in "".join(notices), sql
+
+
+def test_a_write_that_postgresql_rejects_has_a_notice(db, stele):
+    stele.rest.post("/v1/tables", {"name": "public.upserted", "key": [{"id": "int64"}], "columns": {"n": "int64"}})
+    db.execute("create table lenient (id int primary key, n int, s text, j jsonb, u uuid); insert into lenient values (1, 1, '2')")
+    notices = []
+    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    overwrite = "insert into upserted (id, n) values {} on conflict (id) do update set n = excluded.n".format
+    cases = {
+        "update lenient set (n, s) = (select 1, '2', 3)": "surplus-columns",
+        "update lenient set (n, s) = (select 1, '2')": None,
+        "insert into upserted (id, n) values (1, 1)": "insert-upsert",
+        overwrite("(1, 1), (1, 2)"): "repeated-key",
+        overwrite("(1, 1), (2, 2)"): None,
+        "insert into lenient (id, n) select 2, s from lenient": "assignment-type",
+        "insert into lenient (id, n) select 3, true where false": "assignment-type",
+        "insert into lenient (id, n) values (4, lower('1'))": "assignment-type",
+        "update lenient set j = s": "assignment-type",
+        "insert into lenient values (5, '1', 'a', '{}', gen_random_uuid())": None,
+        "insert into lenient select 6, '1' as n, null, '{}'::jsonb, gen_random_uuid()": None,
+        "insert into lenient (select id + 10, n, s, j, u from lenient)": None,
+        "update lenient set j = jsonb_build_object('n', n), u = u": None,
+        "update lenient set n = row_number() over ()": "write-window",
+    }
+    for sql, rule in cases.items():
+        notices.clear()
+        db.execute(sql)
+        assert re.findall(r"\[([a-z-]+)\]", " ".join(notices)) == ([rule] if rule else []), sql
+
+
+def test_an_upsert_beyond_the_write_buffer_has_a_notice(db):
+    notices = []
+    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    db.execute("create table spilled (id bigint primary key, s text)")
+    db.execute("insert into spilled select x, repeat('a', 10000) from generate_series(1, 6000) x on conflict (id) do update set s = excluded.s")
+    assert "[repeated-key]" in str(notices)
+
+
+def test_ddl_names_the_materialized_view_that_it_rebuilds(db):
+    notices = []
+    db.execute("create table rebuilt_from (n int); create view rebuilt_via as select n from rebuilt_from")
+    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    db.execute("create materialized view rebuilt as select n from rebuilt_via; comment on table rebuilt_from is 'x'")
+    assert "rebuilds" not in str(notices)
+    db.execute("create or replace view rebuilt_via as select n from rebuilt_from where n > 0")
+    assert "rebuilds the materialized view public.rebuilt" in str(notices)

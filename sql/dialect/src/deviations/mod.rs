@@ -2,11 +2,12 @@
 //!
 //! - `rules` names and describes each deviation.
 //! - `syntax` reads the statement as written.
-//! - `numbers`, `times`, `json`, `lists` and `patterns` read plans, and follow values to their sources with `trace`.
+//! - `numbers`, `times`, `json`, `lists`, `operands` and `patterns` read plans, and follow values to their sources with `trace`.
 
 mod json;
 mod lists;
 mod numbers;
+mod operands;
 mod patterns;
 mod rules;
 mod syntax;
@@ -19,21 +20,23 @@ use crate::trace::Scope;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::sql::sqlparser::ast::Statement;
+pub use operands::ASSIGNED_ROW;
 pub use rules::{DEVIATIONS, Deviation};
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 
 /// The deviations of a query, in the order of [`DEVIATIONS`].
 ///
 /// `written` is the statement before `crate::rewrite`. `planned` is its plan before analysis, and `analyzed` is the plan after it.
 #[must_use]
 pub fn deviations(written: &Statement, planned: &LogicalPlan, analyzed: &LogicalPlan) -> Vec<Deviation> {
-    let mut found: BTreeSet<&'static str> = syntax::rules(written);
+    let (mut found, concatenated) = syntax::rules(written);
     found.extend(crate::numeric::has_wrong_division(planned).then_some("fractional-division"));
     for_each_node(planned, |scope| {
         found.extend(crate::relational::loses_order(scope.node).then_some("subquery-order"));
         found.extend(json::node_rule(scope));
         found.extend(lists::node_rule(scope));
         found.extend(numbers::node_rule(scope));
+        found.extend(operands::node_rule(scope));
         for_each_expr(scope, |expr, is_rounded| {
             found.extend(numbers::rule(expr, scope));
             found.extend(numbers::precision_rule(expr, scope).filter(|_| !is_rounded));
@@ -41,6 +44,7 @@ pub fn deviations(written: &Statement, planned: &LogicalPlan, analyzed: &Logical
             found.extend(times::rules(expr, scope));
             found.extend(json::rule(expr, scope));
             found.extend(lists::rule(expr, scope));
+            found.extend(operands::rule(expr, scope, &concatenated));
             found.extend(patterns::rule(expr));
         });
     });

@@ -1,6 +1,6 @@
 //! The lint rules for deviations. `docs/reference/sql-deviations.md` names each of them.
 
-/// A construct that succeeds with another value than in PostgreSQL, or than in the database that it comes from.
+/// A construct that PostgreSQL rejects, or that has another value than there or in the database that it comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Deviation {
     /// The stable name of its lint rule.
@@ -10,7 +10,7 @@ pub struct Deviation {
 }
 
 /// All deviations that [`crate::deviations()`] detects.
-pub const DEVIATIONS: [Deviation; 32] = [
+pub const DEVIATIONS: [Deviation; 40] = [
     Deviation {
         rule: "subquery-order",
         message: "the ORDER BY of a subquery is lost in a join, UNION, DISTINCT or unnest: sort in the outer query, aggregate or window",
@@ -118,4 +118,36 @@ pub const DEVIATIONS: [Deviation; 32] = [
         message: "grouping sets take two aliases of one expression for one key: repeat it in an outer query",
     },
     Deviation { rule: "join-row", message: "the whole row of a join is null where an outer join finds no match: name one of its columns" },
+    Deviation {
+        rule: "surplus-columns",
+        message: "the subquery of SET (…) has more columns than are assigned, and the last ones are ignored: remove them",
+    },
+    Deviation {
+        rule: "jsonb-text",
+        message: "JSON in a column without a SQL type keeps its writer's white space and key order as text: cast it to jsonb first",
+    },
+    Deviation {
+        rule: "mixed-types",
+        message: "CASE or UNION of text and another type gives text, and an error in PostgreSQL: cast the branches to one type",
+    },
+    Deviation {
+        rule: "literal-append",
+        message: "|| appends a quoted literal to an array as one element, and PostgreSQL rejects it: write array_append",
+    },
+    Deviation {
+        rule: "text-as-json",
+        message: "a JSON operator gives null for text that is not JSON, and PostgreSQL rejects text: cast the operand to jsonb",
+    },
+    Deviation {
+        rule: "json-boolean",
+        message: "a cast of JSON to boolean accepts the numbers 1 and 0, unlike in PostgreSQL: extract the value with ->> first",
+    },
+    Deviation {
+        rule: "like-escape",
+        message: "PostgreSQL rejects a LIKE pattern that ends in its escape character: double the last backslash",
+    },
+    Deviation {
+        rule: "null-character",
+        message: "chr(0) puts a null character into text, which PostgreSQL rejects: use another character, or bytea",
+    },
 ];

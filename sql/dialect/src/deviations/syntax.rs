@@ -5,16 +5,18 @@ use datafusion::sql::sqlparser::ast::{
     BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, Select, SelectItem, Statement,
     TableFactor, Value, Visitor,
 };
+use datafusion::sql::sqlparser::tokenizer::Span;
 use std::collections::{BTreeSet, HashSet};
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 
-pub(super) fn rules(statement: &Statement) -> BTreeSet<&'static str> {
+/// The broken rules, and the quoted literals beside `||`.
+pub(super) fn rules(statement: &Statement) -> (BTreeSet<&'static str>, BTreeSet<String>) {
     let mut finder = Finder::default();
     let _ = Visit::visit(statement, &mut finder);
     finder.found.extend((finder.has_grouping_sets && finder.has_equal_items).then_some("grouping-alias"));
     finder.found.extend((!finder.join_aliases.is_disjoint(&finder.names)).then_some("join-row"));
-    finder.found
+    (finder.found, finder.concatenated)
 }
 
 #[derive(Default)]
@@ -26,6 +28,7 @@ struct Finder {
     join_aliases: BTreeSet<String>,
     /// The unqualified names in expressions.
     names: BTreeSet<String>,
+    concatenated: BTreeSet<String>,
 }
 
 impl Visitor for Finder {
@@ -53,7 +56,16 @@ impl Visitor for Finder {
         if let Expr::Identifier(name) = expr {
             self.names.insert(name.value.to_lowercase());
         }
+        if let Expr::BinaryOp { left, op: BinaryOperator::StringConcat, right } = expr {
+            // A bound parameter has no place in the statement.
+            let operands = [&**left, &**right].into_iter().filter(|side| matches!(side, Expr::Value(value) if value.span != Span::empty()));
+            self.concatenated.extend(operands.filter_map(quoted));
+        }
         self.found.extend(match expr {
+            Expr::Like { pattern, escape_char, .. } | Expr::ILike { pattern, escape_char, .. } => {
+                let has_backslash = escape_char.as_ref().is_none_or(|escape| escape.clone().into_string().as_deref() == Some("\\"));
+                (has_backslash && ends_in_escape(&quoted(pattern).unwrap_or_default())).then_some("like-escape")
+            }
             Expr::Cast { data_type, .. } => type_rule(data_type),
             Expr::TypedString(typed) => type_rule(&typed.data_type),
             Expr::BinaryOp { left, op: BinaryOperator::Arrow | BinaryOperator::LongArrow, right } => {
@@ -71,6 +83,14 @@ fn name_of(name: &ObjectName) -> String {
     name.to_string().to_ascii_lowercase().trim_start_matches("pg_catalog.").to_owned()
 }
 
+fn quoted(expr: &Expr) -> Option<String> {
+    if let Expr::Value(value) = expr { value.clone().into_string() } else { None }
+}
+
+fn ends_in_escape(pattern: &str) -> bool {
+    (pattern.len() - pattern.trim_end_matches('\\').len()) % 2 == 1
+}
+
 fn type_rule(ty: &DataType) -> Option<&'static str> {
     matches!(ty, DataType::Char(_) | DataType::Character(_)).then_some("char-padding")
 }
@@ -78,6 +98,7 @@ fn type_rule(ty: &DataType) -> Option<&'static str> {
 fn call_rule(function: &Function) -> Option<&'static str> {
     match name_of(&function.name).as_str() {
         "to_char" | "to_date" | "to_timestamp" => may_be_c_format(function)?.then_some("c-format"),
+        "chr" => (function.args.to_string() == "(0)").then_some("null-character"),
         name => name_rule(name),
     }
 }

@@ -1,5 +1,6 @@
 use super::{DEVIATIONS, deviations};
 use crate::SqlVersion;
+use common::value::{ValueType, arrow_field};
 use datafusion::arrow::datatypes::{DataType, Field, Schema, TimeUnit};
 use datafusion::common::config::Dialect;
 use datafusion::common::exec_err;
@@ -75,6 +76,20 @@ const CASES: &[(&str, &str, &str)] = &[
         "select count(w) from ((select 1 as x) a cross join (select 2 as y) b) w",
         "select count(w.x) from ((select 1 as x) a cross join (select 2 as y) b) w",
     ),
+    (
+        "surplus-columns",
+        r#"select (select c0 from (select 1, 2) as "$assigned1" (c0))"#,
+        r#"select (select c0 from (select 1, 2) as "$assigned2" (c0, c1))"#,
+    ),
+    ("jsonb-text", "select doc::text from deviation_input", "select doc::jsonb::text as a, doc ->> 'a' as b from deviation_input"),
+    ("mixed-types", "select case when n > 0 then n else 'none' end from t", "select case when n > 0 then n else '0' end from t"),
+    ("mixed-types", "select case when n > 0 then n else s end from t", "select case when n > 0 then ts else '2026-01-01' end from t"),
+    ("mixed-types", "select n from t union all select s from t", "select j::text from t union all select s from t"),
+    ("literal-append", "select array[s] || 'c' from t", "select array[s] || '{c}' as a, array_append(array[s], 'd') as b, s || 'c' from t"),
+    ("text-as-json", "select s -> 'a' from t", "select s::jsonb -> 'a' -> 'b' from t"),
+    ("json-boolean", "select (j -> 'a')::boolean from t", "select (j ->> 'a')::boolean from t"),
+    ("like-escape", r"select s like 'a\' from t", r"select s like 'a\\' as a, s like 'a\' escape '!' as b from t"),
+    ("null-character", "select chr(0)", "select chr(10), chr(n::int) from t"),
 ];
 
 const ORDINARY: [&str; 3] = [
@@ -94,7 +109,9 @@ fn session() -> SessionState {
         ("s", DataType::Utf8),
         ("ts", DataType::Timestamp(TimeUnit::Microsecond, None)),
     ];
-    let schema = Schema::new(columns.map(|(name, ty)| Field::new(name, ty, true)).to_vec());
+    let mut fields = columns.map(|(name, ty)| Field::new(name, ty, true)).to_vec();
+    fields.push(arrow_field("doc", ValueType::Json, true));
+    let schema = Schema::new(fields);
     context.register_table("deviation_input", Arc::new(EmptyTable::new(Arc::new(schema)))).unwrap();
     let never = Arc::new(|_: &[ColumnarValue]| exec_err!("types only"));
     context.register_udf(create_udf("json_array_length", vec![DataType::Utf8], DataType::Int64, Volatility::Immutable, never));

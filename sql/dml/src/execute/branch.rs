@@ -144,10 +144,11 @@ impl Executor<'_> {
     /// Starts the query of a branch.
     pub(super) async fn open(&mut self, branch: &Branch<'_>, target: &FromItem, carried: &[String]) -> Result<(SchemaRef, Batches)> {
         let (schema, batches) = self.query(branch.sql(target, carried)?, target.inputs.clone()).await?;
-        for Arm { target, expressions, .. } in &branch.arms {
-            expressions
-                .iter()
-                .try_for_each(|(at, column)| check_assignable(schema.field(*column), &target.names()[*at], target.wire_type(*at)))?;
+        for Arm { clause, target, expressions, .. } in &branch.arms {
+            for &(at, column) in expressions {
+                check_assignable(schema.field(column), &target.names()[at], target.wire_type(at))?;
+                self.note_assignment(target, at, &clause.values[at], schema.field(column));
+            }
         }
         Ok((schema, batches))
     }

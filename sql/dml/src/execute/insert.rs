@@ -2,6 +2,8 @@
 
 use super::arbiters::{Arbiters, repeated_key};
 use super::branch::{Branch, chunks};
+use super::deviations::{REPEATED_KEY, UNCHECKED_KEYS};
+use super::operands::Evaluated;
 use super::relation::Relation;
 use super::returning::Returning;
 use super::state::Executor;
@@ -133,6 +135,7 @@ impl Executor<'_> {
     /// Inserts rows of `COPY FROM`, of which the first is in line `line`.
     pub async fn copy_rows(&mut self, target: &Target, rows: Vec<Vec<Datum>>, line: u64) -> Result<()> {
         let existing = Existing::by_default(target.table());
+        self.note_upsert(target.table());
         let rows = self.encode(target, &existing, without_defaults(rows), Some(line)).await?;
         self.insert_rows(target, &existing, rows, &mut None).await?;
         self.check_constraints(false).await?;
@@ -147,8 +150,8 @@ impl Executor<'_> {
         given: Option<(usize, Vec<Vec<Datum>>)>,
         returning: &mut Option<Returning<'a>>,
     ) -> Result<()> {
-        let (width, fields, input) = match given {
-            Some((width, rows)) => (width, Fields::empty(), in_chunks(without_defaults(rows))),
+        let (width, fields, evaluated, input) = match given {
+            Some((width, rows)) => (width, Fields::empty(), Vec::new(), in_chunks(without_defaults(rows))),
             None => self.source(&relation.dml.with, &insert.source).await?,
         };
         let target = Target::of_insert(relation.table.clone(), insert.columns.as_deref(), Some(width))?;
@@ -159,6 +162,7 @@ impl Executor<'_> {
         let arbiters = Arbiters::of(relation.table, insert)?;
         let mut existing = Existing::of(relation, insert, &target, arbiters.as_ref())?;
         self.prepare_insert(&target, &mut existing, returning.as_ref()).await?;
+        self.note_source(relation, insert, &target, &fields, &evaluated);
         if insert.on_conflict.is_some()
             && self.context.block.is_none()
             && relation.table.spec.sql_constraints().any(|rule| rule.is_unique())
@@ -176,7 +180,11 @@ impl Executor<'_> {
             }
             let kept = if self.locked_table.is_some() { rows.clone() } else { Vec::new() };
             let is_new: Vec<_> = kept.iter().map(|row| !self.has_written(relation.table, &row.key)).collect();
+            let (position, distinct) = (self.transaction.pending.position(), self.transaction.pending.rows());
             self.insert_rows(&target, &existing, rows, returning).await?;
+            if insert.on_conflict.as_ref().is_some_and(|clause| clause.update.is_some()) {
+                self.note_repeated_keys(position, distinct);
+            }
             proposed.extend(
                 kept.into_iter()
                     .zip(is_new)
@@ -199,20 +207,48 @@ impl Executor<'_> {
         Ok(())
     }
 
-    /// The width of a source, its fields if it is a query, and its rows.
-    async fn source(&mut self, with: &str, source: &Source) -> Result<(usize, Fields, Input)> {
+    /// Adds the notices that depend on no row.
+    fn note_source(&mut self, relation: Relation<'_>, insert: &Insert, target: &Target, fields: &Fields, evaluated: &Evaluated) {
+        if insert.on_conflict.is_none() {
+            self.note_upsert(relation.table);
+        }
+        match &insert.source {
+            Source::Query(sql) => self.note_selected(target, sql.strip_prefix(relation.dml.with.as_str()).unwrap_or(sql), fields),
+            Source::Values(rows) => {
+                for (at, field) in evaluated {
+                    let (row, column) = (at / rows[0].len(), at % rows[0].len());
+                    self.note_assignment(target, column, &rows[row][column], field);
+                }
+            }
+        }
+    }
+
+    /// Adds the notices for a chunk of `DO UPDATE`. Before it, the buffer had `position` writes of `distinct` rows.
+    fn note_repeated_keys(&mut self, position: usize, distinct: usize) {
+        let pending = &self.transaction.pending;
+        let (writes, new_rows) = (pending.position().saturating_sub(position), pending.rows().saturating_sub(distinct));
+        if new_rows < writes && self.has_repeats(position) {
+            self.transaction.warnings.insert(REPEATED_KEY.to_owned());
+        } else if writes > 0 && self.has_sent() {
+            self.transaction.warnings.insert(UNCHECKED_KEYS.to_owned());
+        }
+    }
+
+    /// The width of a source, its fields if it is a query, those of its expressions if it is `VALUES`, and its rows.
+    async fn source(&mut self, with: &str, source: &Source) -> Result<(usize, Fields, Evaluated, Input)> {
         match source {
             Source::Values(rows) => {
                 let operands = rows.iter().flatten().collect();
-                let mut values = self.evaluate(with, operands).await?.into_iter();
+                let (values, evaluated) = self.evaluate_with_fields(with, operands).await?;
+                let mut values = values.into_iter();
                 let row = |row: &Vec<Operand>| row.iter().map(|operand| values.next().filter(|_| !operand.is_default())).collect();
-                Ok((rows[0].len(), Fields::empty(), in_chunks(rows.iter().map(row).collect())))
+                Ok((rows[0].len(), Fields::empty(), evaluated, in_chunks(rows.iter().map(row).collect())))
             }
             Source::Query(sql) => {
                 let (schema, batches) = self.query(sql.clone(), Vec::new()).await?;
                 let batches = read_ahead(batches).await?;
                 let rows = |batch| stream::iter(chunks(&batch, CHUNK_ROWS)).map(|chunk| rows_of(&chunk).map(without_defaults));
-                Ok((schema.fields().len(), schema.fields().clone(), batches.map_ok(rows).try_flatten().boxed()))
+                Ok((schema.fields().len(), schema.fields().clone(), Vec::new(), batches.map_ok(rows).try_flatten().boxed()))
             }
         }
     }

@@ -7,13 +7,14 @@
 //! - `operands` evaluates the values that depend on no row, and `returning` the result.
 //! - `constraints` checks `CHECK` and `UNIQUE`, and `arbiters` finds the rows of `ON CONFLICT` by unique values.
 //! - `selects` runs the queries with side effects.
-//! - `lineage` finds the columns that a statement copies.
+//! - `lineage` finds the columns that a statement copies, and `deviations` its differences from PostgreSQL.
 //! - `row_locks` runs `SELECT … FOR UPDATE`, and `single_row` the changes of one row that need no query.
 
 mod arbiters;
 mod branch;
 mod constraints;
 mod describe;
+mod deviations;
 mod insert;
 mod key_delete;
 mod lineage;

@@ -6,6 +6,7 @@ use crate::rows::Target;
 use crate::syntax::{Operand, Term};
 use crate::values::{Datum, rows_of};
 use common::{Reason, Result};
+use datafusion::arrow::datatypes::{FieldRef, SchemaRef};
 use futures::TryStreamExt;
 use query::client::PgType;
 
@@ -13,6 +14,9 @@ use query::client::PgType;
 const EXPRESSIONS_PER_QUERY: usize = 200;
 /// The start of the transaction, which needs no query.
 const NOW: [&str; 2] = ["now()", "current_timestamp"];
+
+/// The result fields of the operands that a query has evaluated, with their positions among all operands.
+pub(super) type Evaluated = Vec<(usize, FieldRef)>;
 
 fn select_of(with: &str, expressions: &[String]) -> String {
     format!("{with}select {}", expressions.iter().enumerate().map(|(at, text)| format!("({text}) as v{at}")).collect::<Vec<_>>().join(", "))
@@ -26,6 +30,10 @@ pub(super) fn queries_of(with: &str, expressions: &[String]) -> Vec<String> {
 impl Executor<'_> {
     /// The values of operands, which may read the CTEs of `with`. Only those that are not constants need a query worker.
     pub async fn evaluate(&mut self, with: &str, operands: Vec<&Operand>) -> Result<Vec<Datum>> {
+        Ok(self.evaluate_with_fields(with, operands).await?.0)
+    }
+
+    pub(super) async fn evaluate_with_fields(&mut self, with: &str, operands: Vec<&Operand>) -> Result<(Vec<Datum>, Evaluated)> {
         let (mut values, mut positions, mut expressions, mut bytes) = (Vec::new(), Vec::new(), Vec::new(), 0);
         for Operand { term, ty } in operands {
             let value = match (term, *ty) {
@@ -46,29 +54,31 @@ impl Executor<'_> {
                 Datum::Null
             }));
         }
-        let mut positions = positions.into_iter();
+        let (mut positions, mut fields) = (positions.into_iter(), Vec::new());
         for sql in queries_of(with, &expressions) {
-            for (datum, at) in self.single_row(sql).await?.into_iter().zip(&mut positions) {
+            let (schema, row) = self.single_row(sql).await?;
+            for ((datum, field), at) in row.into_iter().zip(schema.fields().iter()).zip(&mut positions) {
                 count_bytes(&mut bytes, datum.bytes())?;
                 values[at] = datum;
+                fields.push((at, field.clone()));
             }
         }
-        Ok(values)
+        Ok((values, fields))
     }
 
     fn argument(&self, at: usize) -> Result<&(PgType, Datum)> {
         self.context.arguments.get(at).ok_or_else(|| Reason::UndefinedParameter.error(format!("there is no parameter ${}", at + 1)))
     }
 
-    async fn single_row(&mut self, sql: String) -> Result<Vec<Datum>> {
-        let ((_, mut batches), mut rows) = (self.query(sql, Vec::new()).await?, Vec::new());
+    async fn single_row(&mut self, sql: String) -> Result<(SchemaRef, Vec<Datum>)> {
+        let ((schema, mut batches), mut rows) = (self.query(sql, Vec::new()).await?, Vec::new());
         while rows.len() < 2
             && let Some(batch) = batches.try_next().await?
         {
             rows.extend(rows_of(&batch)?);
         }
         let refusal = || Reason::FeatureNotSupported.error("a set-returning function cannot be a value: write INSERT … SELECT");
-        rows.pop().filter(|_| rows.is_empty()).ok_or_else(refusal)
+        rows.pop().filter(|_| rows.is_empty()).map(|row| (schema, row)).ok_or_else(refusal)
     }
 
     /// Extends rows to all columns of their target, and replaces the defaults of serial columns by new numbers.

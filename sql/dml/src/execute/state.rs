@@ -139,6 +139,11 @@ impl<'a> Executor<'a> {
         self.transaction.pending.last(table.id, key).is_some_and(|at| at >= self.transaction.position_of(self.start).unwrap_or(0))
     }
 
+    /// Whether a write from `position` of the buffer on replaces another of this statement.
+    pub(super) fn has_repeats(&self, position: usize) -> bool {
+        self.transaction.pending.has_repeats(self.transaction.position_of(self.start).unwrap_or(0), position)
+    }
+
     pub(super) fn push(&mut self, table: &Arc<Table>, change: Change) -> Result<()> {
         if table.spec.sql_constraints().next().is_some() {
             self.unchecked.get_or_insert_with(|| (table.clone(), BTreeSet::new())).1.insert(change.row.key.clone());

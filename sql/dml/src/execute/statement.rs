@@ -73,6 +73,7 @@ impl Executor<'_> {
             self.transaction.warnings.insert("FOR UPDATE inside an INSERT locks nothing: run SELECT … FOR UPDATE before it".to_owned());
         }
         let mut returning = Returning::of(relation)?;
+        self.note_window_calls(dml);
         self.trace(relation, source.is_some()).await;
         match &dml.body {
             Body::Insert(insert) => Box::pin(self.insert(relation, insert, source, &mut returning)).await?,

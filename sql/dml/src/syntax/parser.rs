@@ -7,6 +7,7 @@ use super::operand::{Operand, Term};
 use super::sequences::{self, SETVAL};
 use super::tree::{Action, Body, Clause, ConflictTarget, Dml, Insert, Modify, OnConflict, Scope, Source, Verb};
 use common::{Reason, Result};
+use sql_dialect::ASSIGNED_ROW;
 use sql_dialect::lexer::{Kind, tokens};
 use std::collections::HashSet;
 
@@ -221,7 +222,7 @@ fn assignment(cursor: &mut Cursor<'_>) -> Result<Vec<(String, Operand)>> {
 /// One scalar subquery for each column of `SET (a, b) = (SELECT …)`.
 fn subquery_columns(cursor: &mut Cursor<'_>, width: usize) -> Result<Vec<Operand>> {
     let names: Vec<_> = (0..width).map(|at| format!("c{at}")).collect();
-    let from = format!("{} as \"$row\" ({})", cursor.text_until(&VALUE_ENDS)?, names.join(", "));
+    let from = format!("{} as \"{ASSIGNED_ROW}{width}\" ({})", cursor.text_until(&VALUE_ENDS)?, names.join(", "));
     cursor.count(width * from.len() / size_of::<Operand>())?;
     Ok(names.iter().map(|name| Operand { term: Term::Expression(format!("(select {name} from {from})").into()), ty: None }).collect())
 }

@@ -169,6 +169,11 @@ impl PendingWrites {
         self.entries.iter().skip(position).map(|entry| &entry.change)
     }
 
+    /// Whether a write from `position` on replaces one that is not before `start`.
+    pub(crate) fn has_repeats(&self, start: usize, position: usize) -> bool {
+        self.entries.iter().skip(position).any(|entry| entry.previous.is_some_and(|previous| previous >= start))
+    }
+
     /// The position of a row's last write.
     pub(crate) fn last(&self, table: TableId, key: &Bytes) -> Option<usize> {
         self.tables.get(&table)?.1.get(key).copied()
