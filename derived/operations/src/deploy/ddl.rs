@@ -307,6 +307,12 @@ impl Planner {
             }
             notices.extend(entry.warnings.iter().filter(|_| !entry.view && entry.change != Change::Metadata).cloned());
         }
+        for entry in plan.entries.iter().filter(|entry| !entry.view) {
+            let is_replaced = changes.has_new_queries && changes.definitions.contains_key(&entry.name);
+            if !is_replaced && matches!(entry.change, Change::Breaking | Change::Additive | Change::Changed | Change::Affected) {
+                notices.push(format!("this change rebuilds the materialized view {}", entry.name));
+            }
+        }
         // A table that becomes a view would leave such a reader with no rows to read.
         let is_stranded = |reader: &Artifact| plan.entries.iter().any(|entry| entry.view && reader.input(&entry.name).is_some());
         let is_tolerated = |reader: &Artifact| changes.may_break_readers && plan.entries.iter().any(|entry| entry.name == reader.name);
