@@ -293,6 +293,7 @@ def test_a_write_that_postgresql_rejects_has_a_notice(db, stele):
         "update lenient set (n, s) = (select 1, '2', 3)": "surplus-columns",
         "update lenient set (n, s) = (select 1, '2')": None,
         "insert into upserted (id, n) values (1, 1)": "insert-upsert",
+        "insert into upserted (id, n) values (1, 2)": None,
         overwrite("(1, 1), (1, 2)"): "repeated-key",
         overwrite("(1, 1), (2, 2)"): None,
         "insert into lenient (id, n) select 2, s from lenient": "assignment-type",

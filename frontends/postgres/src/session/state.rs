@@ -27,12 +27,25 @@ pub(crate) struct Session<'a> {
     /// The versions of derived tables that it has read lately. A later read at a cut takes no earlier ones.
     pub(super) read_versions: BTreeMap<TableId, Seq>,
     pub(super) temporary: Option<Temporary>,
+    /// Whether it was told that an insert can be an upsert. That holds for most writes of a stream, so it is said once.
+    pub(super) knows_of_upserts: bool,
 }
 
 impl<'a> Session<'a> {
     pub(crate) fn new(wire: &'a mut Wire, backend: &'a Backend, settings: Settings) -> Self {
         let (transaction, statements, portals, read_versions) = Default::default();
-        Self { wire, backend, settings, reported: None, temporary: None, transaction, statements, portals, read_versions }
+        Self {
+            wire,
+            backend,
+            settings,
+            reported: None,
+            temporary: None,
+            knows_of_upserts: false,
+            transaction,
+            statements,
+            portals,
+            read_versions,
+        }
     }
 
     /// The start of the transaction in microseconds. The first call fixes it.

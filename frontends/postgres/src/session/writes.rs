@@ -16,6 +16,8 @@ use sql_dml::syntax::{Dml, Operand};
 use sql_dml::values::Datum;
 use sql_dml::{Context, Executor, Outcome};
 
+const UPSERT_RULE: &str = "[insert-upsert]";
+
 impl Session<'_> {
     pub(super) fn context<'c>(&mut self, arguments: &'c [(PgType, Datum)]) -> Context<'c> {
         let block = (self.transaction.status != Status::Implicit).then_some(self.settings.current.atomicity);
@@ -93,7 +95,12 @@ impl Session<'_> {
     }
 
     pub(super) fn send_warnings(&mut self) -> Result<()> {
-        std::mem::take(&mut self.transaction.writes.warnings).iter().try_for_each(|warning| self.wire.warn(Reason::Warning, warning))
+        for warning in std::mem::take(&mut self.transaction.writes.warnings) {
+            if !(warning.ends_with(UPSERT_RULE) && std::mem::replace(&mut self.knows_of_upserts, true)) {
+                self.wire.warn(Reason::Warning, &warning)?;
+            }
+        }
+        Ok(())
     }
 
     /// Commits the rows so far. `early` has the reason for doing so before the end of the transaction.
