@@ -7,6 +7,7 @@
 //!
 //! - `activity` tracks the state of one connection.
 //! - `socket` and `bodies` report I/O progress to that state.
+//! - `query_escape` lets a typed URL contain plain quotes.
 //! - `registry` bounds the number of connections and evicts waiting ones.
 //! - `repoll` keeps a connection that wakes itself on its thread.
 
@@ -14,6 +15,7 @@ mod activity;
 mod bodies;
 #[cfg(test)]
 mod limits_tests;
+mod query_escape;
 mod registry;
 mod repoll;
 mod socket;
