@@ -57,13 +57,17 @@ impl VersionToken {
     /// # Errors
     /// `SnapshotTooOld`.
     pub fn check_history(&self, catalog: &Catalog) -> Result<()> {
-        let rewound_at = |id: &TabletId| Some(catalog.record(&history::table_key(catalog.tablets.get(*id)?.table))?.version);
-        if self.seqs.keys().filter_map(rewound_at).any(|version| version > self.catalog) {
-            let message =
-                "the writes of this version token may be lost, because a WAL was given up: check them, and start with a new token";
-            return Err(Error::new(ErrorKind::SnapshotTooOld, message));
-        }
-        Ok(())
+        let is_later = |key: &str| catalog.record(key).is_some_and(|record| record.version > self.catalog);
+        let mut tables = self.seqs.keys().filter_map(|id| Some(catalog.tablets.get(*id)?.table));
+        let cause = if !self.seqs.is_empty() && is_later(history::CLUSTER) {
+            "the cluster was restored"
+        } else if tables.any(|table| is_later(&history::table_key(table))) {
+            "a WAL was given up"
+        } else {
+            return Ok(());
+        };
+        let message = format!("the writes of this version token may be lost, because {cause}: check them, and start with a new token");
+        Err(Error::new(ErrorKind::SnapshotTooOld, message))
     }
 
     /// Adds the writes of another token, and forgets the tablets that have ended.
@@ -136,9 +140,25 @@ impl Cluster {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use common::time::Micros;
+    use protocol::catalog::{Record, RecordValue};
+    use std::sync::Arc;
 
     fn token(tablets: u64) -> VersionToken {
         VersionToken { catalog: 7, seqs: (0..tablets).map(|id| (TabletId(1 << 30 | id), Seq(1 << 60))).collect() }
+    }
+
+    #[test]
+    fn a_token_with_writes_from_before_a_cluster_restore_is_refused() {
+        let restored_at = |version: u64| {
+            let record = Record { key: history::CLUSTER.to_owned(), value: RecordValue("{}".to_owned()), version, written_at: Micros(1) };
+            let mut catalog = Catalog::default();
+            catalog.records.insert(record.key.clone(), Arc::new(record));
+            catalog
+        };
+        assert_eq!(token(1).check_history(&restored_at(8)).unwrap_err().kind, ErrorKind::SnapshotTooOld);
+        assert!(token(1).check_history(&restored_at(7)).is_ok());
+        assert!(VersionToken::default().check_history(&restored_at(8)).is_ok());
     }
 
     #[test]
