@@ -7,7 +7,6 @@
 //!
 //! - `activity` tracks the state of one connection.
 //! - `socket` and `bodies` report I/O progress to that state.
-//! - `query_escape` lets a typed URL contain plain quotes.
 //! - `registry` bounds the number of connections and evicts waiting ones.
 //! - `repoll` keeps a connection that wakes itself on its thread.
 
@@ -15,7 +14,6 @@ mod activity;
 mod bodies;
 #[cfg(test)]
 mod limits_tests;
-mod query_escape;
 mod registry;
 mod repoll;
 mod socket;

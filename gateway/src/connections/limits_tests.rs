@@ -92,13 +92,6 @@ async fn unfinished_headers_and_idle_connections_time_out() {
 }
 
 #[tokio::test]
-async fn a_query_string_may_contain_plain_quotes() {
-    let server = Server::start(PATIENT).await;
-    let stream = server.send("GET /ok?query=up{job=\"api\"}>0 HTTP/1.1\r\nconnection: close\r\n\r\n").await;
-    assert!(until_closed(stream).await.ends_with("ok"));
-}
-
-#[tokio::test]
 async fn a_response_that_is_not_read_is_dropped() {
     let mut server = Server::start(Limits { timeouts: Timeouts { send: SHORT, ..PATIENT.timeouts }, ..PATIENT }).await;
     let _http1 = server.send("GET /endless HTTP/1.1\r\n\r\n").await;

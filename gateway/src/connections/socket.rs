@@ -1,7 +1,6 @@
 //! A TCP socket that reports reads to its connection's [`Activity`], and that the watchdog can check for a disconnect.
 
 use super::activity::Activity;
-use super::query_escape::QueryEscaper;
 use futures::FutureExt;
 use parking_lot::{Mutex, MutexGuard};
 use std::io::{self, IoSlice};
@@ -20,14 +19,12 @@ pub struct Socket {
     /// Only the connection's task takes this lock, and only for one poll.
     stream: Arc<Mutex<Accepted>>,
     activity: Arc<Activity>,
-    /// Not shared between handles, because only one of them reads.
-    escaper: QueryEscaper,
 }
 
 impl Socket {
     /// Wraps an accepted stream.
     pub fn new(stream: Accepted, activity: Arc<Activity>) -> Self {
-        Self { stream: Arc::new(Mutex::new(stream)), activity, escaper: QueryEscaper::default() }
+        Self { stream: Arc::new(Mutex::new(stream)), activity }
     }
 
     fn stream(&self) -> MutexGuard<'_, Accepted> {
@@ -42,15 +39,11 @@ impl Socket {
 }
 
 impl AsyncRead for Socket {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        if self.escaper.drain(buffer) {
-            return Poll::Ready(Ok(()));
-        }
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let polled = Pin::new(&mut *self.stream()).poll_read(cx, buffer);
         if buffer.filled().len() > before {
             self.activity.record_read(&buffer.filled()[before..]);
-            self.escaper.escape(buffer, before);
         }
         polled
     }
